@@ -49,7 +49,7 @@ use zoneward_sectors::ids::NodeId;
 
 use crate::cli::{Cli, Command, Global, TargetCommand};
 use crate::daemon::client::Client;
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, exit, table};
 use crate::kit::file::Settled;
 use crate::output::Out;
 
@@ -71,9 +71,7 @@ pub(crate) fn home(g: &Global) -> Result<PathBuf, Failure> {
     }
     match std::env::var_os("HOME") {
         Some(h) if !h.is_empty() => Ok(PathBuf::from(h).join(".zoneward")),
-        _ => {
-            Err(Failure::new(1006, exit::USAGE, "there is no home folder").help("give --home DIR or set ZONEWARD_HOME"))
-        }
+        _ => Err(Failure::new(table::NO_HOME, "there is no home folder").help("give --home DIR or set ZONEWARD_HOME")),
     }
 }
 
@@ -108,7 +106,7 @@ fn open_home(g: &Global) -> Result<Zone, Failure> {
             Ok(Zone::shared(home, authority)?)
         }
         Err(ZoneError::Unfinished) if dir.join("introduction.json").exists() => {
-            Err(Failure::new(1005, exit::FAILED, "this home joined a zone and has not met it yet")
+            Err(Failure::new(table::ZONE_UNFINISHED, "this home joined a zone and has not met it yet")
                 .help("start it, so that it gets the zone's state: zoneward up"))
         }
         Err(e) if READS.load(Ordering::Relaxed) && is_in_the_way(&e) => Ok(Zone::glance(&dir).map_err(|_| e)?),
@@ -155,10 +153,8 @@ pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure>
     let mut fits = state.nodes.keys().filter(|id| text.len() >= 4 && id.to_string().starts_with(&text.to_lowercase()));
     match (fits.next(), fits.next()) {
         (Some(id), None) => Ok(*id),
-        _ => {
-            Err(Failure::new(2001, exit::FAILED, format!("no node is called {text:?}"))
-                .help("zoneward node ls lists them"))
-        }
+        _ => Err(Failure::new(table::NO_SUCH_NODE, format!("no node is called {text:?}"))
+            .help("zoneward node ls lists them")),
     }
 }
 
@@ -259,7 +255,7 @@ pub fn usage_error(e: &clap::Error, args: &[std::ffi::OsString]) -> i32 {
         let text = e.to_string();
         let what = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
         let what = what.split_whitespace().collect::<Vec<_>>().join(" ");
-        Failure::new(1703, code, what).help("zoneward COMMAND --help lists what there is").put();
+        Failure::new(table::BAD_COMMAND_LINE, what).help("zoneward COMMAND --help lists what there is").put();
     }
     crate::output::tell(numbered(&e.render().to_string()).trim_end());
     if let Some((_, hint)) = args.get(1).and_then(|w| HINTS.iter().find(|(k, _)| w == k)) {
@@ -271,7 +267,7 @@ pub fn usage_error(e: &clap::Error, args: &[std::ffi::OsString]) -> i32 {
 /// What clap says of a command line, with the number under which it is explained.
 fn numbered(text: &str) -> String {
     match text.strip_prefix("error: ") {
-        Some(rest) => format!("error[ZW-1703] {rest}"),
+        Some(rest) => format!("error[ZW-{}] {rest}", table::BAD_COMMAND_LINE.number),
         // A command without what it needs shows its help, which is no error's text.
         None => text.to_owned(),
     }
@@ -283,7 +279,7 @@ pub(crate) fn absolute(path: &std::path::Path) -> Result<PathBuf, Failure> {
         return Ok(path.to_owned());
     }
     std::path::absolute(path)
-        .map_err(|e| Failure::new(1404, exit::USAGE, format!("{} is not a path", path.display())).why(e.to_string()))
+        .map_err(|e| Failure::new(table::BAD_PATH, format!("{} is not a path", path.display())).why(e.to_string()))
 }
 
 /// A path as checkpoints spell it: from the root, without `.`, `..` and slashes at the end. Links in it are not looked

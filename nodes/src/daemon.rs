@@ -24,7 +24,7 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::store::Store;
 
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 
 /// Where nodes talk to each other unless something else is said.
 pub const LISTEN: &str = "0.0.0.0:7441";
@@ -118,9 +118,10 @@ impl Daemon {
         let node = Arc::new(node);
         zoneward_actors::node::peer_calls::serve(&node);
         let engine = Engine::start(node.clone())
-            .map_err(|e| Failure::new(2002, exit::FAILED, "the actors cannot be started").why(e.to_string()))?;
-        let server = socket::serve(home.dir(), &node, engine.health_board())
-            .map_err(|e| Failure::new(2003, exit::FAILED, "the daemon's socket cannot be opened").why(e.to_string()))?;
+            .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(e.to_string()))?;
+        let server = socket::serve(home.dir(), &node, engine.health_board()).map_err(|e| {
+            Failure::new(table::SOCKET_FAILED, "the daemon's socket cannot be opened").why(e.to_string())
+        })?;
         Ok(Self { node, _home: home, engine, server: Some(server) })
     }
 

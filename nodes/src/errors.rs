@@ -1,11 +1,14 @@
 //! Errors as a person sees them: what, why, what to do, with a stable code and an exit code.
 
+pub mod table;
+
 use std::fmt;
 
 use crate::output::one_line;
 
 /// Exit codes (`docs/cli.md`). Any other code is a failure; codes may be added.
 pub mod exit {
+    pub const OK: i32 = 0;
     pub const FAILED: i32 = 1;
     pub const USAGE: i32 = 2;
     pub const INCOMPLETE: i32 = 3;
@@ -20,6 +23,28 @@ pub mod exit {
     pub const INTERRUPTED: i32 = 130;
 }
 
+/// A kind of error: one row of the [`table`].
+#[derive(Clone, Copy, Debug)]
+pub struct Kind {
+    /// Stable and searchable: 1001 is shown as `ZW-1001`.
+    pub number: u16,
+    pub exit: i32,
+    /// Every exit code that this number can have. The usual one comes first.
+    pub exits: &'static [i32],
+}
+
+impl Kind {
+    const fn new(number: u16, exits: &'static [i32]) -> Self {
+        Self { number, exit: exits[0], exits }
+    }
+
+    /// Chooses among the exit codes that the table lists for this number.
+    pub fn with_exit(self, exit: i32) -> Self {
+        debug_assert!(self.exits.contains(&exit), "the table lacks exit code {exit} for ZW-{}", self.number);
+        Self { exit, ..self }
+    }
+}
+
 /// An error with all that is shown of it.
 #[derive(Clone, Debug)]
 pub struct Failure {
@@ -32,8 +57,13 @@ pub struct Failure {
 }
 
 impl Failure {
-    pub fn new(code: u16, exit: i32, what: impl Into<String>) -> Self {
-        Self { code, exit, what: what.into(), why: None, help: None }
+    pub fn new(kind: Kind, what: impl Into<String>) -> Self {
+        Self { code: kind.number, exit: kind.exit, what: what.into(), why: None, help: None }
+    }
+
+    /// Whether the failure has this kind's number.
+    pub fn is(&self, kind: Kind) -> bool {
+        self.code == kind.number
     }
 
     pub fn why(mut self, why: impl Into<String>) -> Self {

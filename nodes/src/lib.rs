@@ -28,6 +28,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::{CommandFactory, Parser};
 
+use crate::errors::{Failure, table};
+
 /// Runs a command line and answers the exit code.
 pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     let args: Vec<_> = args.into_iter().collect();
@@ -54,7 +56,7 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     };
     zoneward_sectors::fsx::report();
     if output::is_lost() && code == 0 {
-        let failure = errors::Failure::new(1702, errors::exit::FAILED, "the answer cannot be written")
+        let failure = Failure::new(table::STDOUT_UNWRITABLE, "the answer cannot be written")
             .help("is the disk full? what the command did is done: zoneward status");
         failure.show(false);
         return failure.exit;
@@ -63,7 +65,7 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
 }
 
 /// Runs a command. The state's database asserts on some damaged pages: that is damage, and is told as such.
-fn guarded(command: impl FnOnce() -> Result<i32, errors::Failure>) -> Result<i32, errors::Failure> {
+fn guarded(command: impl FnOnce() -> Result<i32, Failure>) -> Result<i32, Failure> {
     static DAMAGED: AtomicBool = AtomicBool::new(false);
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
@@ -79,7 +81,7 @@ fn guarded(command: impl FnOnce() -> Result<i32, errors::Failure>) -> Result<i32
     match std::panic::catch_unwind(std::panic::AssertUnwindSafe(command)) {
         Ok(done) => done,
         Err(_) if DAMAGED.load(Ordering::Relaxed) => {
-            Err(errors::Failure::new(1202, errors::exit::DAMAGE, "the state in this home is damaged")
+            Err(Failure::new(table::STATE_DAMAGED, "the state in this home is damaged")
                 .why("the pages of zone.redb contradict each other")
                 .help("the zone can be rebuilt from a target and the recovery kit: docs/rescue/README.md"))
         }

@@ -8,12 +8,12 @@ use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tc
 use zeroize::Zeroizing;
 use zoneward_sectors::keyfile::{WORD_COUNT, Words, WordsError};
 
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, exit, table};
 use crate::output::show;
 
 fn first_line(path: &Path) -> Result<Zeroizing<String>, Failure> {
     let fail = |why: String| {
-        Failure::new(1102, exit::FAILED, format!("the passphrase file {} cannot be used", path.display()))
+        Failure::new(table::PASSPHRASE_UNUSABLE, format!("the passphrase file {} cannot be used", path.display()))
             .why(why)
             .help("give a file whose first line is the passphrase")
     };
@@ -90,11 +90,14 @@ fn key(line: &mut Zeroizing<Vec<u8>>, key: u8) -> Typed {
 fn prompt(question: &str, variable: &str) -> Result<Zeroizing<String>, Failure> {
     let (stdin, option) = (std::io::stdin(), option_of(variable));
     if !stdin.is_terminal() {
-        return Err(Failure::new(1101, exit::USAGE, "a passphrase is needed")
+        return Err(Failure::new(table::PASSPHRASE_NEEDED, "a passphrase is needed")
             .why("there is no terminal to ask on")
             .help(format!("set {variable}, or give a file whose first line it is: {option} FILE")));
     }
-    let fail = |e: std::io::Error| Failure::new(1101, exit::FAILED, "the passphrase cannot be read").why(e.to_string());
+    let fail = |e: std::io::Error| {
+        Failure::new(table::PASSPHRASE_NEEDED.with_exit(exit::FAILED), "the passphrase cannot be read")
+            .why(e.to_string())
+    };
     show(&format!("{question}: "));
     let silent = Silent::new(stdin).map_err(fail)?;
     // Room for all of it at once: a line that grows leaves its pieces in memory.
@@ -114,10 +117,10 @@ fn prompt(question: &str, variable: &str) -> Result<Zeroizing<String>, Failure> 
     drop(silent);
     show("\n");
     if let Typed::Interrupted = end.map_err(fail)? {
-        return Err(Failure::new(1902, exit::INTERRUPTED, "no passphrase was given").help("nothing was changed"));
+        return Err(Failure::new(table::PROMPT_INTERRUPTED, "no passphrase was given").help("nothing was changed"));
     }
     let text = std::str::from_utf8(&line).map_err(|_| {
-        Failure::new(1102, exit::USAGE, "the passphrase is not UTF-8")
+        Failure::new(table::PASSPHRASE_UNUSABLE.with_exit(exit::USAGE), "the passphrase is not UTF-8")
             .help("set the terminal to UTF-8 and run it again")
     })?;
     Ok(Zeroizing::new(text.to_owned()))
@@ -126,7 +129,7 @@ fn prompt(question: &str, variable: &str) -> Result<Zeroizing<String>, Failure> 
 fn not_empty(text: Zeroizing<String>, variable: &str) -> Result<Zeroizing<String>, Failure> {
     if text.is_empty() {
         let option = option_of(variable);
-        return Err(Failure::new(1103, exit::USAGE, "the passphrase is empty")
+        return Err(Failure::new(table::PASSPHRASE_EMPTY, "the passphrase is empty")
             .help(format!("type one, set {variable}, or write it into the first line of the file of {option}")));
     }
     Ok(text)
@@ -148,7 +151,8 @@ fn given(file: Option<&Path>, variable: &str) -> Result<Option<Zeroizing<String>
     }
     let Some(text) = std::env::var_os(variable) else { return Ok(None) };
     let text = text.into_string().map_err(|_| {
-        Failure::new(1102, exit::USAGE, format!("{variable} is not UTF-8")).help("set it again, as UTF-8 text")
+        Failure::new(table::PASSPHRASE_UNUSABLE.with_exit(exit::USAGE), format!("{variable} is not UTF-8"))
+            .help("set it again, as UTF-8 text")
     })?;
     not_empty(Zeroizing::new(text), variable).map(Some)
 }
@@ -180,7 +184,7 @@ fn slip(text: &str) -> Option<WordsError> {
 
 /// What helps where a passphrase, or the words, opened nothing: that depends on where they came from.
 pub fn named(f: Failure, file: Option<&Path>, variable: &str) -> Failure {
-    if f.code != 1107 {
+    if !f.is(table::WRONG_PASSPHRASE) {
         return f;
     }
     let option = option_of(variable);
@@ -202,7 +206,9 @@ pub fn get_new(file: Option<&Path>, variable: &str, question: &str) -> Result<Ze
     }
     let first = not_empty(prompt(question, variable)?, variable)?;
     if *first != *prompt("once more", variable)? {
-        return Err(Failure::new(1104, exit::USAGE, "the two passphrases differ").help("nothing was done: try again"));
+        return Err(
+            Failure::new(table::PASSPHRASES_DIFFER, "the two passphrases differ").help("nothing was done: try again")
+        );
     }
     Ok(first)
 }
@@ -237,12 +243,12 @@ mod tests {
 
     #[test]
     fn what_opened_nothing_is_told_with_where_it_came_from() {
-        let wrong = || Failure::new(1107, exit::WRONG_KEY, "wrong").help("try again");
+        let wrong = || Failure::new(table::WRONG_PASSPHRASE, "wrong").help("try again");
         let help = |f: Failure| f.help.unwrap();
         assert!(help(named(wrong(), None, "ZONEWARD_PASSPHRASE")).contains("ZONEWARD_PASSPHRASE"));
         let of_file = help(named(wrong(), Some(Path::new("/etc/pass")), "ZONEWARD_USER_PASSPHRASE"));
         assert!(of_file.contains("/etc/pass") && of_file.contains("--user-passphrase-file"), "{of_file}");
-        assert_eq!(help(named(Failure::new(1108, 1, "").help("x"), None, "ZONEWARD_PASSPHRASE")), "x");
+        assert_eq!(help(named(Failure::new(table::KEY_FILE_UNUSABLE, "").help("x"), None, "ZONEWARD_PASSPHRASE")), "x");
     }
 
     #[test]

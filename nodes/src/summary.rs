@@ -7,7 +7,7 @@ use zoneward_consensus::model::{Checkpoint, RawSector, Source, State, TaskState,
 use zoneward_consensus::turns::How;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::units::{bytes, count, duration, plural, show_path};
 
@@ -150,12 +150,7 @@ impl Summary {
         let copies: u64 = sectors.iter().map(|s| copies_of(s.id).count().saturating_sub(1) as u64).sum();
         let refused = made.iter().flat_map(|c| c.refused.iter().filter(move |r| !r.was_away() && took(r.source, c.id)));
         let refused = refused.map(|r| {
-            let exit = match r.code {
-                1403 | 1411 | 1420 => exit::FAILED,
-                1410 => exit::HOOK,
-                _ => exit::REFUSED,
-            };
-            Failure::new(r.code, exit, format!("{}: {}", path(&r.source), r.why))
+            Failure::new(table::of_refused_source(r.code), format!("{}: {}", path(&r.source), r.why))
                 .help("what is stored of it is untouched; docs/errors.md says what to do")
         });
         Self {

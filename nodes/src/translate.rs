@@ -16,7 +16,7 @@ use zoneward_sectors::sector_reader::SectorReadError;
 use zoneward_targets::{Op, Retry, TargetError};
 use zoneward_transport::identity::IdentityError;
 
-use crate::errors::{Failure, chain, exit, typed};
+use crate::errors::{Failure, chain, exit, table, typed};
 use files::{ANEW, mend};
 
 impl From<HomeError> for Failure {
@@ -29,25 +29,25 @@ impl From<&HomeError> for Failure {
     fn from(e: &HomeError) -> Self {
         match e {
             HomeError::NoZone(home) => {
-                Failure::new(1001, exit::NO_ZONE, format!("there is no zone in {}", home.display())).help(no_zone())
+                Failure::new(table::NO_ZONE, format!("there is no zone in {}", home.display())).help(no_zone())
             }
             HomeError::Exists(home) => {
-                Failure::new(1002, exit::REFUSED, format!("{} holds a zone already", home.display()))
+                Failure::new(table::ZONE_EXISTS, format!("{} holds a zone already", home.display()))
                     .help("zoneward status shows it, zoneward backup PATH uses it; another zone needs another --home")
             }
             HomeError::Busy { pid, .. } if pid.is_empty() => {
-                Failure::new(1003, exit::BUSY, e.to_string()).help("wait until it is done; there is no lock to remove")
+                Failure::new(table::HOME_BUSY, e.to_string()).help("wait until it is done; there is no lock to remove")
             }
-            HomeError::Busy { pid, .. } => Failure::new(1003, exit::BUSY, e.to_string())
+            HomeError::Busy { pid, .. } => Failure::new(table::HOME_BUSY, e.to_string())
                 .help(format!("wait until it is done (ps -p {pid} shows it); there is no lock to remove")),
             HomeError::OnlySeen(_) => {
-                Failure::new(1003, exit::BUSY, e.to_string()).help("run it again when the home is free")
+                Failure::new(table::HOME_BUSY, e.to_string()).help("run it again when the home is free")
             }
-            HomeError::Wiping(_) => Failure::new(2042, exit::REFUSED, e.to_string())
+            HomeError::Wiping(_) => Failure::new(table::HOME_BEING_WIPED, e.to_string())
                 .help("zoneward up finishes it; then the folder can be removed, or used to join a zone as a new node"),
-            HomeError::NoModes(_) => Failure::new(1105, exit::REFUSED, e.to_string())
+            HomeError::NoModes(_) => Failure::new(table::SECRET_EXPOSED, e.to_string())
                 .help("give a --home on a disk of this computer; a stick with FAT can hold a target"),
-            HomeError::Io { path, source, .. } => Failure::new(1004, exit::FAILED, chain(e)).help(mend(path, source)),
+            HomeError::Io { path, source, .. } => Failure::new(table::HOME_IO, chain(e)).help(mend(path, source)),
         }
     }
 }
@@ -79,37 +79,37 @@ impl From<&ZoneError> for Failure {
         match e {
             ZoneError::Home(e) => e.into(),
             ZoneError::Store(StoreError::Busy) => {
-                Failure::new(1003, exit::BUSY, text).help("wait until the other process is done")
+                Failure::new(table::HOME_BUSY, text).help("wait until the other process is done")
             }
-            ZoneError::Store(StoreError::Clustered(_)) => Failure::new(2035, exit::REFUSED, text)
+            ZoneError::Store(StoreError::Clustered(_)) => Failure::new(table::DAEMON_NEEDED, text)
                 .help("its nodes decide together: zoneward up, then this command again"),
             ZoneError::Store(StoreError::Refused(Refusal::Maintenance)) => in_maintenance(text),
             ZoneError::Store(StoreError::Refused(_)) => refused(text),
-            ZoneError::Store(StoreError::Damaged(_)) => Failure::new(1202, exit::DAMAGE, text).help(ANEW),
+            ZoneError::Store(StoreError::Damaged(_)) => Failure::new(table::STATE_DAMAGED, text).help(ANEW),
             ZoneError::Store(StoreError::Open { path, source }) => {
-                Failure::new(1203, exit::FAILED, text).help(mend(path, source))
+                Failure::new(table::STATE_IO, text).help(mend(path, source))
             }
-            ZoneError::Store(_) => Failure::new(1203, exit::FAILED, text),
+            ZoneError::Store(_) => Failure::new(table::STATE_IO, text),
             ZoneError::Witness => {
-                Failure::new(2027, exit::REFUSED, text).help("ask another node: zoneward node ls there shows them all")
+                Failure::new(table::NODE_IS_WITNESS, text).help("ask another node: zoneward node ls there shows them all")
             }
-            ZoneError::Served => Failure::new(2051, exit::REFUSED, text)
+            ZoneError::Served => Failure::new(table::DAEMON_RUNNING, text)
                 .help("end zoneward up (Ctrl-C, or systemctl stop zoneward), then run this again"),
             ZoneError::Command(e) => of_command(e),
-            ZoneError::Cluster(_) => Failure::new(2041, exit::FAILED, text)
+            ZoneError::Cluster(_) => Failure::new(table::CLUSTER_NOT_STARTED, text)
                 .help("is another program listening there? zoneward up --listen ADDR"),
-            ZoneError::SecretAway { .. } => Failure::new(2036, exit::FAILED, text)
+            ZoneError::SecretAway { .. } => Failure::new(table::NEWEST_SECRET_MISSING, text)
                 .help("start another node of the zone: zoneward node ls shows who answers. Nothing was changed"),
-            ZoneError::Unsigned { .. } => Failure::new(2038, exit::FAILED, text)
+            ZoneError::Unsigned { .. } => Failure::new(table::HEAD_UNSIGNED, text)
                 .help("start the zone's daemons: zoneward node ls shows who answers. It is published then"),
             ZoneError::LeaseEnded => {
-                Failure::new(2034, exit::FAILED, text).help("nothing to do here: zoneward status shows how it goes on")
+                Failure::new(table::LEASE_ENDED, text).help("nothing to do here: zoneward status shows how it goes on")
             }
             ZoneError::Target(t) => from_target(t),
-            ZoneError::NoTarget(_) => Failure::new(1302, exit::TARGET, text)
+            ZoneError::NoTarget(_) => Failure::new(table::NO_USABLE_TARGET, text)
                 .help("mounted, switched on? zoneward target ls says why; zoneward target resume ends a pause"),
             ZoneError::TargetUrl(_) => {
-                Failure::new(1303, exit::USAGE, text).help("zoneward target set NAME --url URL gives it another one")
+                Failure::new(table::BAD_TARGET_URL, text).help("zoneward target set NAME --url URL gives it another one")
             }
             ZoneError::SourceEmpty { .. } | ZoneError::SourceMoved { .. } | ZoneError::Source { .. } => of_source(e),
             ZoneError::Hook { .. }
@@ -120,41 +120,41 @@ impl From<&ZoneError> for Failure {
             | ZoneError::Elsewhere { .. }
             | ZoneError::Unmapped { .. }
             | ZoneError::SourceSilent { .. } => of_source(e),
-            ZoneError::OwnerOnly(_) => Failure::new(1691, exit::REFUSED, text).help(OWNER_KEY),
-            ZoneError::Exposed(_) => Failure::new(1105, exit::REFUSED, text),
-            ZoneError::OlderHome { .. } => Failure::new(1206, exit::REFUSED, text).help(
+            ZoneError::OwnerOnly(_) => Failure::new(table::OWNER_KEY_NEEDED, text).help(OWNER_KEY),
+            ZoneError::Exposed(_) => Failure::new(table::SECRET_EXPOSED, text),
+            ZoneError::OlderHome { .. } => Failure::new(table::OLDER_HOME, text).help(
                 "nothing was changed on the target. Is there a newer copy of this home? Put it back. Is it lost? zoneward \
                  --home DIR recover --target URL brings the newest state. To go on with this older one: zoneward backup \
                  --allow-older-home",
             ),
-            ZoneError::KeysWithoutState(_) => Failure::new(1008, exit::REFUSED, text).help(ANEW),
-            ZoneError::Unfinished => Failure::new(1005, exit::FAILED, text)
+            ZoneError::KeysWithoutState(_) => Failure::new(table::KEYS_WITHOUT_STATE, text).help(ANEW),
+            ZoneError::Unfinished => Failure::new(table::ZONE_UNFINISHED, text)
                 .help("else the zone comes back from a target: zoneward --home DIR recover --target URL"),
             ZoneError::Identity(IdentityError::Io { path, source, .. }) => {
-                Failure::new(1004, exit::FAILED, text).help(mend(path, source))
+                Failure::new(table::HOME_IO, text).help(mend(path, source))
             }
-            ZoneError::Identity(IdentityError::Readable { .. }) => Failure::new(1105, exit::REFUSED, text),
+            ZoneError::Identity(IdentityError::Readable { .. }) => Failure::new(table::SECRET_EXPOSED, text),
             ZoneError::Secret(_) | ZoneError::Identity(_) | ZoneError::State { .. } => {
-                Failure::new(1204, exit::DAMAGE, text).help(ANEW)
+                Failure::new(table::SECRET_DAMAGED, text).help(ANEW)
             }
-            ZoneError::Interrupted => Failure::new(1900, exit::INTERRUPTED, "interrupted")
+            ZoneError::Interrupted => Failure::new(table::INTERRUPTED, "interrupted")
                 .help("run it again: it goes on where sealed work ended"),
             ZoneError::Restore(RestoreError::Interrupted) => ZoneError::Interrupted.into(),
-            e if e.is_damage() => Failure::new(1501, exit::DAMAGE, text)
+            e if e.is_damage() => Failure::new(table::DATA_DAMAGED, text)
                 .help("zoneward check --read-data names the files that it concerns; all others can be restored"),
             // It stands among what is said of each copy.
             ZoneError::Catalogs(_) | ZoneError::Read(_) | ZoneError::NoCopy(_)
                 if is_owners(&text) =>
             {
-                Failure::new(1691, exit::REFUSED, text).help(OWNER_KEY)
+                Failure::new(table::OWNER_KEY_NEEDED, text).help(OWNER_KEY)
             }
             ZoneError::Catalogs(_) | ZoneError::Read(_) | ZoneError::NoCopy(_) => {
-                Failure::new(1503, exit::TARGET, text)
+                Failure::new(table::DATA_UNREACHABLE, text)
                     .help("nothing is known to be damaged: try again when the target, or its disk, can be read")
             }
             e => match of_target(e) {
                 Some(t) => from_target(t),
-                None => Failure::new(1502, exit::FAILED, text)
+                None => Failure::new(table::WORK_FAILED, text)
                     .help("nothing that was acknowledged is lost; mend the cause and run it again"),
             },
         }
@@ -172,14 +172,14 @@ pub(crate) fn is_owners(text: &str) -> bool {
 
 /// Sources that are half of one state and half of another are not backed up.
 pub fn in_maintenance(why: String) -> Failure {
-    Failure::new(1656, exit::REFUSED, "nothing is backed up now")
+    Failure::new(table::IN_MAINTENANCE, "nothing is backed up now")
         .why(why)
         .help("zoneward rollback on that node shows how it stands, and how it ends")
 }
 
 /// What the zone's state speaks against.
 fn refused(text: String) -> Failure {
-    Failure::new(1201, exit::REFUSED, text).help("nothing was changed; zoneward status shows how the zone stands")
+    Failure::new(table::CHANGE_REFUSED, text).help("nothing was changed; zoneward status shows how the zone stands")
 }
 
 /// A command that did not come through.
@@ -188,11 +188,11 @@ fn of_command(e: &CommandError) -> Failure {
     match e {
         CommandError::Refused { code, .. } if code == Refusal::Maintenance.code() => in_maintenance(text),
         CommandError::Refused { .. } => refused(text),
-        CommandError::NoLeader => Failure::new(2031, exit::FAILED, text)
+        CommandError::NoLeader => Failure::new(table::NO_LEADER, text)
             .help("start zoneward up on the others. If more than half of them are lost: zoneward zone recover-quorum"),
-        CommandError::Unknown => Failure::new(2032, exit::FAILED, text).help("zoneward status shows how it stands"),
+        CommandError::Unknown => Failure::new(table::OUTCOME_UNKNOWN, text).help("zoneward status shows how it stands"),
         CommandError::Busy | CommandError::Decode(_) | CommandError::Stopped(_) => {
-            Failure::new(2033, exit::FAILED, text).help("zoneward status shows how this node does")
+            Failure::new(table::COMMAND_NOT_DELIVERED, text).help("zoneward status shows how this node does")
         }
     }
 }
@@ -201,34 +201,34 @@ fn of_command(e: &CommandError) -> Failure {
 pub fn of_source(e: &ZoneError) -> Failure {
     let text = chain(e);
     match e {
-        ZoneError::SourceEmpty { .. } => Failure::new(1401, exit::REFUSED, text)
+        ZoneError::SourceEmpty { .. } => Failure::new(table::SOURCE_EMPTY, text)
             .help("is its disk mounted? If it is to be empty: zoneward backup --allow-empty. What is stored stays"),
-        ZoneError::SourceMoved { .. } => Failure::new(1402, exit::REFUSED, text)
+        ZoneError::SourceMoved { .. } => Failure::new(table::SOURCE_MOVED, text)
             .help("mount the right disk; if this one is right: zoneward backup --allow-empty. What is stored stays"),
-        ZoneError::Hook { .. } => Failure::new(1410, exit::HOOK, text)
+        ZoneError::Hook { .. } => Failure::new(table::HOOK_FAILED, text)
             .help("mend the command, or set another one: zoneward source set PATH --before CMD. What is stored stays"),
-        ZoneError::Snapshot { .. } => Failure::new(1411, exit::FAILED, text)
+        ZoneError::Snapshot { .. } => Failure::new(table::SNAPSHOT_FAILED, text)
             .help("to back it up without one where there can be none: zoneward source set PATH --snapshot auto"),
-        ZoneError::SourceSilent { .. } => Failure::new(1420, exit::FAILED, text)
+        ZoneError::SourceSilent { .. } => Failure::new(table::SOURCE_SILENT, text)
             .help("is its server on? umount -l ends the wait, --exclude leaves it out. What is stored stays"),
         ZoneError::Unmapped { .. } => {
-            Failure::new(1415, exit::REFUSED, text).help("say where it lies: zoneward dfs map NAME PATH --node NODE")
+            Failure::new(table::DFS_UNMAPPED, text).help("say where it lies: zoneward dfs map NAME PATH --node NODE")
         }
-        ZoneError::OwnSource { path, .. } => Failure::new(1417, exit::REFUSED, text).help(format!(
+        ZoneError::OwnSource { path, .. } => Failure::new(table::SOURCE_IS_HOME_OR_KIT, text).help(format!(
             "what is needed of it is in every backup anyway; stop asking for it: zoneward source remove {}",
             named(path)
         )),
-        ZoneError::Pattern { path, .. } => Failure::new(1416, exit::REFUSED, text)
+        ZoneError::Pattern { path, .. } => Failure::new(table::SOURCE_PATTERN_UNUSABLE, text)
             .help(format!("take the pattern away: zoneward source set {} --no-exclude PATTERN", named(path))),
-        ZoneError::Elsewhere { .. } => Failure::new(1423, exit::REFUSED, text)
+        ZoneError::Elsewhere { .. } => Failure::new(table::SOURCE_NEEDS_DAEMON, text)
             .help("its own device backs it up; zoneward up lets the devices speak with each other"),
-        ZoneError::NotAllowed { path, .. } => Failure::new(1412, exit::REFUSED, text)
+        ZoneError::NotAllowed { path, .. } => Failure::new(table::HOOK_NOT_ALLOWED, text)
             .help(format!("look at it and allow it, on that node: zoneward source allow {}", named(path))),
-        ZoneError::Source { path, .. } => Failure::new(1403, exit::FAILED, text).help(format!(
+        ZoneError::Source { path, .. } => Failure::new(table::SOURCE_UNREADABLE, text).help(format!(
             "is its disk mounted, may this user read it? To back it up no more: zoneward source remove {}",
             named(path)
         )),
-        _ => Failure::new(1403, exit::FAILED, text).help("zoneward source ls shows what is backed up, and how"),
+        _ => Failure::new(table::SOURCE_UNREADABLE, text).help("zoneward source ls shows what is backed up, and how"),
     }
 }
 
@@ -259,29 +259,25 @@ fn of_target<'e>(e: &'e (dyn std::error::Error + 'static)) -> Option<&'e TargetE
 
 /// A target's trouble.
 pub fn from_target(e: &TargetError) -> Failure {
-    let code = match e {
-        TargetError::Unplugged { .. } => 1311,
-        TargetError::Full { .. } => 1312,
-        TargetError::Denied { .. } => 1313,
-        TargetError::Busy { .. } => 1314,
-        TargetError::Auth { .. } => 1316,
-        TargetError::Clock { .. } => 1210,
-        TargetError::Throttled { .. } => 1317,
-        TargetError::Unreachable { .. } => 1318,
-        TargetError::Protocol { .. } => 1319,
-        TargetError::OtherTarget { .. } | TargetError::BadMarker { .. } | TargetError::Foreign { .. } => 1315,
-        TargetError::Untrusted { .. } => 1322,
-        TargetError::Locked { .. } => 1323,
-        TargetError::TakesLess { .. } => 1333,
-        TargetError::FilesEnd { .. } => 1334,
-        _ => 1310,
+    let kind = match e {
+        TargetError::Unplugged { .. } => table::TARGET_UNPLUGGED,
+        TargetError::Full { .. } => table::TARGET_FULL,
+        TargetError::Denied { .. } => table::TARGET_DENIED,
+        TargetError::Busy { .. } => table::TARGET_BUSY,
+        TargetError::Auth { .. } => table::CREDENTIALS_REFUSED,
+        TargetError::Clock { .. } => table::CLOCK_WRONG,
+        TargetError::Throttled { .. } => table::TARGET_THROTTLED,
+        TargetError::Unreachable { .. } => table::TARGET_UNREACHABLE,
+        TargetError::Protocol { .. } => table::TARGET_PROTOCOL,
+        TargetError::OtherTarget { .. } | TargetError::Foreign { .. } => table::OTHER_TARGET,
+        TargetError::BadMarker { .. } => table::OTHER_TARGET.with_exit(exit::TARGET),
+        TargetError::Untrusted { .. } => table::TARGET_UNTRUSTED,
+        TargetError::Locked { .. } => table::TARGET_LOCKED,
+        TargetError::TakesLess { .. } => table::TARGET_UPLOAD_LIMIT,
+        TargetError::FilesEnd { .. } => table::TARGET_FILE_SIZE_LIMIT,
+        _ => table::TARGET_FAILED,
     };
-    let exit = match e {
-        TargetError::Busy { .. } => exit::BUSY,
-        TargetError::OtherTarget { .. } | TargetError::Foreign { .. } | TargetError::Locked { .. } => exit::REFUSED,
-        _ => exit::TARGET,
-    };
-    let f = Failure::new(code, exit, chain(e));
+    let f = Failure::new(kind, chain(e));
     match (e, e.retry()) {
         (TargetError::Auth { .. }, _) => f.help(
             "mend the file of credentials; a target that the zone has takes it with: zoneward target credentials NAME \
@@ -313,6 +309,6 @@ fn taken(place: &str) -> String {
 
 impl From<NoSuchCheckpoint> for Failure {
     fn from(e: NoSuchCheckpoint) -> Self {
-        Failure::new(1601, exit::FAILED, e.to_string()).help("zoneward checkpoints lists them")
+        Failure::new(table::NO_SUCH_CHECKPOINT, e.to_string()).help("zoneward checkpoints lists them")
     }
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::cluster::CommandError;
 
-use crate::errors::{Failure, chain, exit};
+use crate::errors::{Failure, chain, table};
 
 /// The media type of every failure.
 pub const PROBLEM: &str = "application/problem+json";
@@ -69,13 +69,16 @@ impl Problem {
 
     /// The request cannot be understood.
     pub fn malformed(why: impl Into<String>) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, Failure::new(3001, exit::USAGE, "the request cannot be understood").why(why))
+        Self::new(
+            StatusCode::BAD_REQUEST,
+            Failure::new(table::BAD_REQUEST, "the request cannot be understood").why(why),
+        )
     }
 
     pub fn unauthorized(why: &str) -> Self {
         Self::new(
             StatusCode::UNAUTHORIZED,
-            Failure::new(3002, exit::NOT_PERMITTED, "a valid token is needed")
+            Failure::new(table::TOKEN_NEEDED, "a valid token is needed")
                 .why(why)
                 .help("Authorization: Bearer zwt_…; zoneward token create makes one"),
         )
@@ -84,31 +87,29 @@ impl Problem {
     pub fn forbidden(scope: &str) -> Self {
         Self::new(
             StatusCode::FORBIDDEN,
-            Failure::new(3003, exit::NOT_PERMITTED, "the token does not permit this")
+            Failure::new(table::SCOPE_MISSING, "the token does not permit this")
                 .why(format!("it has not the scope {scope}")),
         )
     }
 
     pub fn not_found(what: &str) -> Self {
-        Self::new(StatusCode::NOT_FOUND, Failure::new(3004, exit::FAILED, "there is no such thing").why(what))
+        Self::new(StatusCode::NOT_FOUND, Failure::new(table::NO_SUCH_RESOURCE, "there is no such thing").why(what))
     }
 
     pub fn method(allow: String) -> Self {
-        let failure = Failure::new(3005, exit::USAGE, "this cannot be done here").why(format!("allowed: {allow}"));
+        let failure =
+            Failure::new(table::METHOD_NOT_ALLOWED, "this cannot be done here").why(format!("allowed: {allow}"));
         Self { allow: Some(allow), ..Self::new(StatusCode::METHOD_NOT_ALLOWED, failure) }
     }
 
     pub fn conflict(why: impl Into<String>) -> Self {
-        Self::new(
-            StatusCode::CONFLICT,
-            Failure::new(3006, exit::REFUSED, "it does not fit what the zone holds").why(why),
-        )
+        Self::new(StatusCode::CONFLICT, Failure::new(table::CONFLICT, "it does not fit what the zone holds").why(why))
     }
 
     pub fn stale() -> Self {
         Self::new(
             StatusCode::PRECONDITION_FAILED,
-            Failure::new(3007, exit::REFUSED, "it was changed since you looked")
+            Failure::new(table::STALE_ETAG, "it was changed since you looked")
                 .help("read it again, and send the new ETag as If-Match"),
         )
     }
@@ -116,27 +117,27 @@ impl Problem {
     pub fn too_large(max: usize) -> Self {
         Self::new(
             StatusCode::PAYLOAD_TOO_LARGE,
-            Failure::new(3008, exit::USAGE, "the body is too long").why(format!("at most {max} bytes are taken")),
+            Failure::new(table::BODY_TOO_LONG, "the body is too long").why(format!("at most {max} bytes are taken")),
         )
     }
 
     pub fn media_type() -> Self {
         Self::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            Failure::new(3009, exit::USAGE, "the body's media type is not taken").why("application/json is"),
+            Failure::new(table::BAD_MEDIA_TYPE, "the body's media type is not taken").why("application/json is"),
         )
     }
 
     /// The request is understood and asks for something that cannot be.
     pub fn value(pointer: &str, detail: impl Into<String>) -> Self {
-        Self::new(StatusCode::UNPROCESSABLE_ENTITY, Failure::new(3010, exit::USAGE, "a value is not valid"))
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, Failure::new(table::BAD_VALUE, "a value is not valid"))
             .at(pointer, detail)
     }
 
     pub fn unseen() -> Self {
         Self::new(
             StatusCode::PRECONDITION_REQUIRED,
-            Failure::new(3011, exit::USAGE, "If-Match is needed")
+            Failure::new(table::IF_MATCH_NEEDED, "If-Match is needed")
                 .why("a change says what it was made from, so that it undoes nobody's")
                 .help("read the resource and send its ETag"),
         )
@@ -145,7 +146,9 @@ impl Problem {
     pub fn too_many(why: &str, seconds: u64) -> Self {
         Self::new(
             StatusCode::TOO_MANY_REQUESTS,
-            Failure::new(3012, exit::BUSY, "too many at once").why(why).help("wait as long as Retry-After says"),
+            Failure::new(table::TOO_MANY_REQUESTS, "too many at once")
+                .why(why)
+                .help("wait as long as Retry-After says"),
         )
         .retry_after(seconds)
     }
@@ -153,14 +156,15 @@ impl Problem {
     pub fn headers(max: usize) -> Self {
         Self::new(
             StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
-            Failure::new(3013, exit::USAGE, "the headers are too long").why(format!("at most {max} bytes are taken")),
+            Failure::new(table::HEADERS_TOO_LONG, "the headers are too long")
+                .why(format!("at most {max} bytes are taken")),
         )
     }
 
     pub fn host() -> Self {
         Self::new(
             StatusCode::MISDIRECTED_REQUEST,
-            Failure::new(3014, exit::REFUSED, "this is not the host that was asked for")
+            Failure::new(table::WRONG_HOST, "this is not the host that was asked for")
                 .why("Host must be localhost or an address: a name that others own may lead a browser here")
                 .help("a proxy in front sets Host to localhost"),
         )
@@ -169,7 +173,7 @@ impl Problem {
     pub fn behind(min: u64) -> Self {
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
-            Failure::new(3015, exit::FAILED, "this node is not as far yet")
+            Failure::new(table::NODE_BEHIND, "this node is not as far yet")
                 .why(format!("revision {min} was asked for")),
         )
         .retry_after(1)
@@ -178,14 +182,14 @@ impl Problem {
     pub fn key_reused() -> Self {
         Self::new(
             StatusCode::UNPROCESSABLE_ENTITY,
-            Failure::new(3016, exit::USAGE, "the Idempotency-Key was used for another request"),
+            Failure::new(table::IDEMPOTENCY_KEY_REUSED, "the Idempotency-Key was used for another request"),
         )
         .at("Idempotency-Key", "a new request needs a new key")
     }
 
     /// Only the owner may say this, and not here.
     pub fn owner(why: &str, command: &str) -> Self {
-        let failure = Failure::new(3050, exit::REFUSED, "only the owner may say this")
+        let failure = Failure::new(table::OWNER_NEEDED, "only the owner may say this")
             .why(why)
             .help(format!("on a node: {command}; the owner's key never goes over HTTP"));
         Self::new(StatusCode::FORBIDDEN, failure)
@@ -195,7 +199,7 @@ impl Problem {
     pub fn internal(why: impl Into<String>) -> Self {
         Self::new(
             StatusCode::INTERNAL_SERVER_ERROR,
-            Failure::new(3019, exit::FAILED, "the node could not answer").why(why),
+            Failure::new(table::API_INTERNAL, "the node could not answer").why(why),
         )
     }
 
@@ -212,19 +216,19 @@ impl Problem {
                 _ => Self::refused(text),
             },
             CommandError::NoLeader => {
-                Self::unavailable(Failure::new(2031, exit::FAILED, "no leader was found").why(text))
+                Self::unavailable(Failure::new(table::NO_LEADER, "no leader was found").why(text))
             }
             CommandError::Unknown => {
-                Self::unavailable(Failure::new(2032, exit::FAILED, "the zone's majority gave no answer").why(text))
+                Self::unavailable(Failure::new(table::OUTCOME_UNKNOWN, "the zone's majority gave no answer").why(text))
             }
             CommandError::Busy | CommandError::Decode(_) | CommandError::Stopped(_) => Self::unavailable(
-                Failure::new(2033, exit::FAILED, "the command could not be brought to the zone").why(text),
+                Failure::new(table::COMMAND_NOT_DELIVERED, "the command could not be brought to the zone").why(text),
             ),
         }
     }
 
     fn refused(text: String) -> Self {
-        Self::new(StatusCode::CONFLICT, Failure::new(1201, exit::REFUSED, "the zone refuses the change").why(text))
+        Self::new(StatusCode::CONFLICT, Failure::new(table::CHANGE_REFUSED, "the zone refuses the change").why(text))
     }
 
     fn unavailable(failure: Failure) -> Self {

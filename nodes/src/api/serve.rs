@@ -13,7 +13,7 @@ use zoneward_actors::node::Node;
 use zoneward_actors::node::engine::HealthBoard;
 
 use super::{BODY_LEN_MAX, Problem, Shared, document, envelope, front};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 
 /// Where the API listens unless something else is said.
 pub const LISTEN: &str = "127.0.0.1:7440";
@@ -45,11 +45,11 @@ pub fn bind(choice: Option<&str>) -> Result<(Option<Listener>, Option<String>), 
     }
     let text = choice.unwrap_or(LISTEN);
     let address: SocketAddr = text.parse().map_err(|_| {
-        Failure::new(3102, exit::USAGE, format!("{text:?} is no address for the API"))
+        Failure::new(table::BAD_API_ADDRESS, format!("{text:?} is no address for the API"))
             .help("an IP address and a port, as in 127.0.0.1:7440, or off")
     })?;
     if !address.ip().is_loopback() {
-        return Err(Failure::new(3103, exit::REFUSED, format!("the API does not listen on {address}"))
+        return Err(Failure::new(table::API_NOT_LOCAL, format!("the API does not listen on {address}"))
             .why("without TLS, tokens would pass the network as they are")
             .help("use 127.0.0.1 or [::1]; from elsewhere reach it through SSH (ssh -L 7440:127.0.0.1:7440) or a TLS proxy on this device"));
     }
@@ -63,7 +63,7 @@ pub fn bind(choice: Option<&str>) -> Result<(Option<Listener>, Option<String>), 
             None,
             Some(format!("no API: {address} cannot be used ({e}); zoneward up --api ADDR takes another place")),
         )),
-        Err(e) => Err(Failure::new(3104, exit::FAILED, format!("the API cannot listen on {address}"))
+        Err(e) => Err(Failure::new(table::API_CANNOT_LISTEN, format!("the API cannot listen on {address}"))
             .why(e.to_string())
             .help("is another program there? Give another --api ADDR, or --api off")),
     }
@@ -80,7 +80,7 @@ pub struct Server {
 impl Server {
     /// Serves a node's API.
     pub fn start(listener: Listener, node: &Arc<Node>, health: HealthBoard, home: &Path) -> Result<Self, Failure> {
-        let failed = |why: String| Failure::new(3105, exit::FAILED, "the API cannot be started").why(why);
+        let failed = |why: String| Failure::new(table::API_NOT_STARTED, "the API cannot be started").why(why);
         let shared = web::Data::new(Shared::new(node.clone(), health, home.to_owned()));
         let Listener { socket, address } = listener;
         let mut server = Self { address, shared: shared.clone(), running: None, follower: None };

@@ -19,24 +19,24 @@ use zoneward_sectors::pack::Progress;
 use super::source::{self, Remembered};
 use super::{open, threads};
 use crate::cli::{BackupArgs, Global, ReadingArgs, RuleArgs, SourceArgs};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
 use crate::summary::{Summary, Waiting};
 
-/// Number of the error for a pattern that keeps a source from being backed up.
-const PATTERN: u16 = 1416;
-
 /// What is to be left out, with the lines of files.
 fn rules(a: &BackupArgs) -> Result<RuleArgs, Failure> {
     if a.paths.is_empty() && a.rules.any() {
-        return Err(Failure::new(1703, exit::USAGE, "patterns and switches are of one source, and none is named")
-            .help("zoneward backup PATH --exclude GLOB, or zoneward source set PATH --exclude GLOB"));
+        return Err(Failure::new(
+            table::BAD_COMMAND_LINE,
+            "patterns and switches are of one source, and none is named",
+        )
+        .help("zoneward backup PATH --exclude GLOB, or zoneward source set PATH --exclude GLOB"));
     }
     let mut all = a.rules.clone();
     for path in &a.exclude_from {
         let fail = |why: String| {
-            Failure::new(1405, exit::USAGE, format!("{} cannot be used", path.display()))
+            Failure::new(table::PATTERN_FILE_UNUSABLE, format!("{} cannot be used", path.display()))
                 .why(why)
                 .help("a file of patterns has one in each line, as --exclude takes them; nothing was stored")
         };
@@ -112,12 +112,12 @@ fn chosen_sources(zone: &mut Zone, a: &BackupArgs, remembered: &mut Vec<Remember
     }
     if ids.is_empty() && !waiting.is_empty() {
         let why: Vec<String> = waiting.iter().map(Waiting::text).collect();
-        return Err(Failure::new(1407, exit::USAGE, "there is nothing to back up")
+        return Err(Failure::new(table::NOTHING_TO_BACK_UP, "there is nothing to back up")
             .why(format!("this device has no source of its own; {}", why.join("; ")))
             .help("name one: zoneward backup ~/Documents"));
     }
     if ids.is_empty() {
-        return Err(Failure::new(1407, exit::USAGE, "there is nothing to back up")
+        return Err(Failure::new(table::NOTHING_TO_BACK_UP, "there is nothing to back up")
             .why("the zone knows no source yet")
             .help("name one: zoneward backup ~/Documents"));
     }
@@ -173,7 +173,9 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     let typed = a.rules.any() || !a.exclude_from.is_empty();
     let done = match done {
         // Its own advice is to take the pattern from the source, which does not keep it.
-        Err(e) if e.code == PATTERN && typed => Err(e.help("give a narrower one; the source keeps what it had")),
+        Err(e) if e.is(table::SOURCE_PATTERN_UNUSABLE) && typed => {
+            Err(e.help("give a narrower one; the source keeps what it had"))
+        }
         Ok(made) => set_tags(&mut zone, a, &made.checkpoints).map(|()| made.code),
         Err(e) => Err(e),
     };

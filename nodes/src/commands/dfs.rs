@@ -8,7 +8,7 @@ use zoneward_consensus::names::{SCHEME, is_name, is_place};
 
 use super::{absolute, node_by_name, open};
 use crate::cli::{DfsCommand, Global};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::output::Out;
 
 pub fn dfs(g: &Global, out: Out, command: DfsCommand) -> Result<i32, Failure> {
@@ -66,7 +66,7 @@ fn plain(text: &str) -> Result<String, Failure> {
     if is_name(name) {
         return Ok(name.to_owned());
     }
-    Err(Failure::new(1414, exit::USAGE, format!("{text:?} is no dfs name")).why("letters, digits and -_. make one"))
+    Err(Failure::new(table::BAD_DFS_NAME, format!("{text:?} is no dfs name")).why("letters, digits and -_. make one"))
 }
 
 /// A place as it is kept. It need not be there now, nor on this node.
@@ -74,7 +74,7 @@ fn place(path: &Path) -> Result<String, Failure> {
     let path = absolute(path)?;
     let text = path.components().collect::<std::path::PathBuf>().to_str().map(str::to_owned);
     text.filter(|t| is_place(t)).ok_or_else(|| {
-        Failure::new(1404, exit::USAGE, format!("{} is no place for a dfs name", path.display()))
+        Failure::new(table::BAD_PATH, format!("{} is no place for a dfs name", path.display()))
             .why("an absolute path of UTF-8, without .., is one")
     })
 }

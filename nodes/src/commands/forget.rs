@@ -18,7 +18,7 @@ use zoneward_sectors::ids::CheckpointId;
 use super::keys::unlock;
 use super::open;
 use crate::cli::{ForgetArgs, Global, KeepArgs, RetentionCommand, TagArgs, UndeleteArgs};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::units::{bytes, local_time, plural, show_path, span};
 
@@ -27,7 +27,8 @@ const WORD_MS: u64 = 600_000;
 
 /// The owner's word for an act: asks for the passphrase.
 pub(super) fn owner_word(g: &Global, zone: &Zone, act: Act<'_>) -> Result<OwnerWord, Failure> {
-    let record = zone.state().zone.as_ref().ok_or_else(|| Failure::new(1005, exit::FAILED, "this home has no zone"))?;
+    let record =
+        zone.state().zone.as_ref().ok_or_else(|| Failure::new(table::ZONE_UNFINISHED, "this home has no zone"))?;
     let unlocked = unlock(g, zone)?;
     // The zone's time may be ahead of this machine's.
     let expires_ms = now_ms().max(zone.state().last_time_ms) + WORD_MS;
@@ -115,7 +116,7 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
         let own = state.policy.retention.clone();
         let rules = if rules.keep_something() { Some(rules) } else { own };
         let rules = rules.ok_or_else(|| {
-            Failure::new(1621, exit::USAGE, "nothing says what to forget")
+            Failure::new(table::BAD_FORGET_RULES, "nothing says what to forget")
                 .why("rules that keep nothing would forget everything")
                 .help("name checkpoints, or give rules: zoneward forget --keep-daily 7 --keep-weekly 5")
         })?;
@@ -143,7 +144,7 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
         return Ok(0);
     }
     if let (Some(h), true, false) = (&hold, a.apply, said) {
-        return Err(Failure::new(1623, exit::REFUSED, "this waits for the owner")
+        return Err(Failure::new(table::FORGET_NEEDS_OWNER, "this waits for the owner")
             .why(hold_text(state, h))
             .help("say so with the owner's passphrase: add --owner"));
     }
@@ -183,7 +184,7 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
 fn refuse_newest(state: &State, ids: &[CheckpointId]) -> Result<(), Failure> {
     match state.complete().last() {
         Some(newest) if ids.contains(&newest.id) => {
-            Err(Failure::new(1622, exit::REFUSED, "the newest checkpoint stays")
+            Err(Failure::new(table::NEWEST_CHECKPOINT_STAYS, "the newest checkpoint stays")
                 .why("the next backup builds on it")
                 .help("make another one first: zoneward backup"))
         }
@@ -204,7 +205,7 @@ pub fn undelete(g: &Global, out: Out, a: &UndeleteArgs) -> Result<i32, Failure> 
     let ids = find(zone.state(), &a.checkpoints)?;
     for id in &ids {
         if let Some(c) = zone.state().checkpoints.get(id).filter(|c| c.forgotten.is_none()) {
-            return Err(Failure::new(1624, exit::FAILED, format!("checkpoint {} is not forgotten", c.seq))
+            return Err(Failure::new(table::NOT_FORGOTTEN, format!("checkpoint {} is not forgotten", c.seq))
                 .help("zoneward checkpoints --forgotten lists those that are"));
         }
     }
@@ -220,7 +221,7 @@ pub(super) fn tags_ok(tags: &[String]) -> Result<(), Failure> {
     let bad = |t: &&String| t.is_empty() || t.len() > 100 || t.contains(',') || t.chars().any(char::is_control);
     match tags.iter().find(bad) {
         None => Ok(()),
-        Some(t) => Err(Failure::new(1625, exit::USAGE, format!("{t:?} cannot be a tag"))
+        Some(t) => Err(Failure::new(table::BAD_TAG, format!("{t:?} cannot be a tag"))
             .why("a tag is 1 to 100 bytes of text without commas and control characters")),
     }
 }
@@ -236,7 +237,7 @@ pub fn tag(g: &Global, out: Out, a: &TagArgs) -> Result<i32, Failure> {
         tags.extend(a.add.iter().cloned());
         tags.retain(|t| !a.remove.contains(t));
         if tags.len() > zoneward_consensus::limits::TAGS_MAX {
-            return Err(Failure::new(1625, exit::USAGE, format!("checkpoint {} would have too many tags", c.seq)));
+            return Err(Failure::new(table::BAD_TAG, format!("checkpoint {} would have too many tags", c.seq)));
         }
         zone.propose(Command::SetTags { checkpoint: id, tags: tags.clone() })?;
         told.push(serde_json::json!({"id": id, "tags": tags}));
@@ -257,13 +258,13 @@ pub fn retention(g: &Global, out: Out, command: RetentionCommand) -> Result<i32,
             let rules = rules_of(&keep);
             tags_ok(&keep.keep_tag)?;
             if !rules.keep_something() && grace.is_none() {
-                return Err(Failure::new(1621, exit::USAGE, "these rules would keep nothing")
+                return Err(Failure::new(table::BAD_FORGET_RULES, "these rules would keep nothing")
                     .help("zoneward retention set --keep-daily 7 --keep-weekly 5 --keep-monthly 12"));
             }
             if let Some(grace_s) = grace {
                 let shorter = grace_s < zone.state().policy.grace_s;
                 if shorter && !owner {
-                    return Err(Failure::new(1626, exit::REFUSED, "only the owner can make the grace shorter")
+                    return Err(Failure::new(table::GRACE_NEEDS_OWNER, "only the owner can make the grace shorter")
                         .why("whoever holds a node could then remove what was backed up, at once")
                         .help("say so with the owner's passphrase: add --owner"));
                 }

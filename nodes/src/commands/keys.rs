@@ -17,7 +17,7 @@ use zoneward_targets::ObjectName;
 use super::make::{kit_for, rsa_size};
 use super::open;
 use crate::cli::{Global, KeyCommand};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::kit::file::{refuse_foreign, settle, stage};
 use crate::output::Out;
 use crate::passphrase;
@@ -29,9 +29,9 @@ const DAY_S: u32 = 86_400;
 const VARIABLE: &str = "ZONEWARD_PASSPHRASE";
 
 fn wrong(e: &KeyFileError) -> Failure {
-    let unusable = || Failure::new(1108, exit::FAILED, "the owner's key file cannot be used").why(e.to_string());
+    let unusable = || Failure::new(table::KEY_FILE_UNUSABLE, "the owner's key file cannot be used").why(e.to_string());
     match e {
-        KeyFileError::WrongPassphrase(_) => Failure::new(1107, exit::WRONG_KEY, "this is not the passphrase")
+        KeyFileError::WrongPassphrase(_) => Failure::new(table::WRONG_PASSPHRASE, "this is not the passphrase")
             .help("the 24 words of the recovery kit open it as well. Nothing was changed"),
         KeyFileError::NoPassphrase => unusable()
             .help("give the 24 words of the recovery kit; with them zoneward key passphrase sets a passphrase"),
@@ -54,7 +54,7 @@ impl Unlocked {
     /// The passphrase, to seal the keys anew under it.
     fn passphrase(&self) -> Result<&str, Failure> {
         self.passphrase.as_ref().map(|p| p.as_str()).ok_or_else(|| {
-            Failure::new(1107, exit::WRONG_KEY, "this needs the passphrase, not the 24 words")
+            Failure::new(table::WRONG_PASSPHRASE, "this needs the passphrase, not the 24 words")
                 .help("if it is forgotten, set a new one with the words: zoneward key passphrase")
         })
     }
@@ -64,7 +64,7 @@ impl Unlocked {
 pub(crate) fn unlock(g: &Global, zone: &Zone) -> Result<Unlocked, Failure> {
     let path = zone.home.owner_key();
     let bytes = fsx::read_limited(&path, 1 << 16).map_err(|e| {
-        Failure::new(1108, exit::FAILED, format!("{} cannot be read", path.display()))
+        Failure::new(table::KEY_FILE_UNUSABLE, format!("{} cannot be read", path.display()))
             .why(e.to_string())
             .help(OTHER_KEY_FILE)
     })?;
@@ -86,7 +86,9 @@ pub(crate) fn unlock(g: &Global, zone: &Zone) -> Result<Unlocked, Failure> {
         let _ = fsx::write_durably(&path, &file.to_bytes(), 0o600);
     }
     if keys.public().sign_public() != zone.owner().sign_public() {
-        return Err(Failure::new(1109, exit::REFUSED, "the owner's key file is another zone's").help(OTHER_KEY_FILE));
+        return Err(
+            Failure::new(table::KEY_FILE_OF_OTHER_ZONE, "the owner's key file is another zone's").help(OTHER_KEY_FILE)
+        );
     }
     Ok(Unlocked { file, keys, passphrase })
 }
@@ -109,16 +111,19 @@ fn replace(zone: &mut Zone, file: &OwnerKeyFile) -> Result<(), Failure> {
     let before = fsx::read_limited(&path, 1 << 16).unwrap_or_default();
     zone.propose(zoneward_actors::home::keyfile::replaced(&before, &file.to_bytes())).map_err(|e| {
         if e.is_refusal() {
-            return Failure::new(1119, exit::REFUSED, "the owner's keys were changed on another node just now")
+            return Failure::new(table::KEYS_JUST_CHANGED, "the owner's keys were changed on another node just now")
                 .why("what that one made counts, and this node may not have it yet")
                 .help("nothing was changed, and no new kit is of use: wait some seconds, look at the other node, then run it again");
         }
         Failure::from(e)
     })?;
     fsx::write_durably(&path, &file.to_bytes(), 0o600).map_err(|e| {
-        Failure::new(1110, exit::FAILED, format!("{} cannot be written; the old one is still there", path.display()))
-            .why(e.to_string())
-            .help("the old passphrase and kit still count; make room or mend the rights, then run it again")
+        Failure::new(
+            table::KEY_FILE_UNWRITABLE,
+            format!("{} cannot be written; the old one is still there", path.display()),
+        )
+        .why(e.to_string())
+        .help("the old passphrase and kit still count; make room or mend the rights, then run it again")
     })?;
     put_owner_key(zone, file, with_passphrase).map_err(|e| {
         Failure::from(e).help(
@@ -165,19 +170,19 @@ fn same_words(g: &Global, out: Out, kit: Option<&Path>) -> Result<i32, Failure> 
     let (kit, path) = (kit_path(&zone, kit), zone.home.owner_key());
     refuse_foreign(&kit, zone.state().zone.as_ref().map(|z| z.id))?;
     let unusable = |why: String| {
-        Failure::new(1108, exit::FAILED, "the owner's key file cannot be used").why(why).help(OTHER_KEY_FILE)
+        Failure::new(table::KEY_FILE_UNUSABLE, "the owner's key file cannot be used").why(why).help(OTHER_KEY_FILE)
     };
     let bytes = fsx::read_limited(&path, 1 << 16).map_err(|e| unusable(e.to_string()))?;
     let file = g.passphrase_file.as_deref();
     let typed = passphrase::get(file, VARIABLE, "24 words of the recovery kit")?;
     let words = Words::parse(&typed).map_err(|e| {
-        let f = Failure::new(1107, exit::WRONG_KEY, "this needs the 24 words of the recovery kit")
+        let f = Failure::new(table::WRONG_PASSPHRASE, "this needs the 24 words of the recovery kit")
             .why(e.to_string())
             .help("without them: zoneward key show-recovery makes new ones");
         passphrase::named(f, file, VARIABLE)
     })?;
     let opened = Opener::new(Secret::Words(&words)).open(&bytes).map_err(|e| match e.is_wrong_secret() {
-        true => Failure::new(1107, exit::WRONG_KEY, "these words are of another recovery kit, or an older one")
+        true => Failure::new(table::WRONG_PASSPHRASE, "these words are of another recovery kit, or an older one")
             .why(e.to_string())
             .help(
                 "take the newest kit; if it is lost: zoneward key show-recovery makes new words. Nothing was changed",
@@ -202,7 +207,7 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
     let mut zone = open(g)?;
     if let Some(u) = zone.unreachable().first() {
         // A target that keeps the old key file would open with the old words alone: say so before anything changes.
-        return Err(Failure::new(1302, exit::TARGET, format!("target {} cannot be reached", u.name))
+        return Err(Failure::new(table::NO_USABLE_TARGET, format!("target {} cannot be reached", u.name))
             .why(crate::errors::chain(&u.error))
             .help("keys are changed on all targets at once: bring it back and try again"));
     }
@@ -238,7 +243,7 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
             let passphrase = Zeroizing::new(u.passphrase()?.to_owned());
             u.keys
                 .rotate(rsa_size(&rsa_bits))
-                .map_err(|e| Failure::new(1111, exit::FAILED, "no new key could be made").why(e.to_string()))?;
+                .map_err(|e| Failure::new(table::KEY_NOT_MADE, "no new key could be made").why(e.to_string()))?;
             let words = Words::generate();
             let file = OwnerKeyFile::seal(&u.keys, &words, Some(&passphrase)).map_err(|e| wrong(&e))?;
             // The file that opens old and new sectors is everywhere before the first sector needs the new key.

@@ -22,7 +22,7 @@ use super::named::{name, other_name, patterns};
 use super::source::place;
 use super::{PATTERNS, as_stored, open};
 use crate::cli::{CatArgs, CheckpointsArgs, DiffArgs, FindArgs, Global, LsArgs};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::units::{bytes, local_time, show_path, utc_time};
 
@@ -96,7 +96,7 @@ pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Fai
         let path = as_stored(path)?;
         let id = place::find(zone.state(), &path).map(|s| s.id);
         let id = id.ok_or_else(|| {
-            Failure::new(1408, exit::FAILED, format!("{} is not a source", path.display()))
+            Failure::new(table::NO_SUCH_SOURCE, format!("{} is not a source", path.display()))
                 .help("zoneward source ls lists them; zoneward find PATTERN looks for files")
         })?;
         all.retain(|c| c.tasks.iter().any(|t| t.source == id));
@@ -217,7 +217,7 @@ pub fn ls(g: &Global, out: Out, a: &LsArgs) -> Result<i32, Failure> {
     {
         let none = || format!("checkpoint {} holds no {}", a.checkpoint, show_path(t));
         let name = other_name(&zone, &[checkpoint], t)?.ok_or_else(|| {
-            Failure::new(1602, exit::FAILED, none()).help("zoneward find PATTERN looks in all checkpoints")
+            Failure::new(table::NO_SUCH_PATH, none()).help("zoneward find PATTERN looks in all checkpoints")
         })?;
         n = list(Some(&name))?;
     }
@@ -228,7 +228,7 @@ pub fn ls(g: &Global, out: Out, a: &LsArgs) -> Result<i32, Failure> {
 pub fn find(g: &Global, out: Out, a: &FindArgs) -> Result<i32, Failure> {
     let zone = open(g)?;
     let rules = Excludes::new(&patterns(&zone, std::slice::from_ref(&a.pattern)), false)
-        .map_err(|e| Failure::new(1406, exit::USAGE, "the pattern is wrong").why(e.to_string()).help(PATTERNS))?;
+        .map_err(|e| Failure::new(table::BAD_PATTERN, "the pattern is wrong").why(e.to_string()).help(PATTERNS))?;
     let chosen: Vec<(CheckpointId, u64)> = match &a.checkpoint {
         Some(text) => zone.state().find_checkpoint(text).map(|c| vec![(c.id, c.seq)])?,
         None => zone.state().complete().iter().map(|c| (c.id, c.seq)).collect(),
@@ -349,7 +349,7 @@ pub fn diff(g: &Global, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
     }
     if let Some(t) = top.filter(|_| !met) {
         let text = format!("neither {} nor {} holds {}", a.from, a.to, show_path(&t));
-        return Err(Failure::new(1602, exit::FAILED, text).help("zoneward find PATTERN looks in all checkpoints"));
+        return Err(Failure::new(table::NO_SUCH_PATH, text).help("zoneward find PATTERN looks in all checkpoints"));
     }
     let [gone, added, changed] = counts;
     out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.diff/1", "gone": gone, "new": added, "changed": changed}));
@@ -370,11 +370,11 @@ pub fn cat(g: &Global, a: &CatArgs) -> Result<i32, Failure> {
     };
     let shown = show_path(&wanted);
     let Some(e) = found else {
-        return Err(Failure::new(1602, exit::FAILED, format!("checkpoint {} holds no {shown}", a.checkpoint))
+        return Err(Failure::new(table::NO_SUCH_PATH, format!("checkpoint {} holds no {shown}", a.checkpoint))
             .help("zoneward find PATTERN looks in all checkpoints"));
     };
     if e.meta.kind != Kind::File {
-        return Err(Failure::new(1603, exit::FAILED, format!("{shown} is no file but a {}", kind_name(e.meta.kind)))
+        return Err(Failure::new(table::NOT_A_FILE, format!("{shown} is no file but a {}", kind_name(e.meta.kind)))
             .help("cat shows files; zoneward ls shows what a directory holds"));
     }
     let opener = zone.opener();
@@ -383,7 +383,7 @@ pub fn cat(g: &Global, a: &CatArgs) -> Result<i32, Failure> {
     let told = |written: std::io::Result<()>| match written {
         Ok(()) => Ok(true),
         Err(e) if e.kind() == std::io::ErrorKind::BrokenPipe => Ok(false),
-        Err(e) => Err(Failure::new(1702, exit::FAILED, "standard output cannot be written")
+        Err(e) => Err(Failure::new(table::STDOUT_UNWRITABLE, "standard output cannot be written")
             .why(e.to_string())
             .help("is the disk full? zoneward restore brings the file to another one: --to DIR")),
     };

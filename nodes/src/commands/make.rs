@@ -15,7 +15,7 @@ use zoneward_targets::{Credentials, DirectoryTarget, Url};
 
 use super::home;
 use crate::cli::{Cli, Global, InitArgs};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::kit::file::refuse_foreign;
 use crate::kit::{KitInput, render_html};
 use crate::output::Out;
@@ -24,14 +24,14 @@ use crate::{passphrase, units};
 pub(crate) fn parse_url(text: &str) -> Result<Url, Failure> {
     if zoneward_targets::code::is_code(text) {
         // It is not repeated: it may carry credentials.
-        return Err(Failure::new(1665, exit::USAGE, "the code of a target cannot be used here")
+        return Err(Failure::new(table::TARGET_CODE_MISPLACED, "the code of a target cannot be used here")
             .help("zoneward target add - takes it; here give the target's URL"));
     }
     Url::parse_or_path(text).map(Url::worked_out).map_err(|e| {
         // A URL that is refused may hold a password: standard error often ends in a log.
         let secret = text.contains("://") && text.contains(['@', '?', '#']);
         let what = if secret { "this is not a target".to_owned() } else { format!("{text:?} is not a target") };
-        Failure::new(1303, exit::USAGE, what)
+        Failure::new(table::BAD_TARGET_URL, what)
             .why(e.to_string())
             .help("a folder is named as /mnt/backup or file:///mnt/backup; docs/cli.md has the URLs of servers")
     })
@@ -43,7 +43,7 @@ pub(crate) fn place(url: Url, credentials: Option<&Path>) -> Result<Place, Failu
     let credentials = match credentials.filter(|_| needed) {
         Some(path) => Some(read_credentials(path)?),
         None if needed => {
-            return Err(Failure::new(1320, exit::USAGE, format!("{url} needs credentials")).help(
+            return Err(Failure::new(table::CREDENTIALS_NEEDED, format!("{url} needs credentials")).help(
                 "put them in a file that only you can read, and name it: --credentials-file FILE (docs/cli.md)",
             ));
         }
@@ -64,13 +64,13 @@ pub(super) fn existing(out: Out, place: Place) -> Result<Place, Failure> {
         }
         [] => {
             let folder = folder.display();
-            Err(Failure::new(1311, exit::TARGET, format!("no target of Zoneward lies in {folder}"))
+            Err(Failure::new(table::TARGET_UNPLUGGED, format!("no target of Zoneward lies in {folder}"))
                 .why("neither it nor a folder in it holds a zoneward-target.json")
                 .help("is the right disk mounted? Name the folder that holds zoneward-target.json and zones/"))
         }
         several => {
             let all: Vec<String> = several.iter().map(|t| t.display().to_string()).collect();
-            Err(Failure::new(1303, exit::USAGE, format!("{} targets lie in {}", all.len(), folder.display()))
+            Err(Failure::new(table::BAD_TARGET_URL, format!("{} targets lie in {}", all.len(), folder.display()))
                 .help(format!("name the one that is meant: {}", all.join(", "))))
         }
     }
@@ -79,7 +79,7 @@ pub(super) fn existing(out: Out, place: Place) -> Result<Place, Failure> {
 /// Reads a file of credentials.
 pub(crate) fn read_credentials(path: &Path) -> Result<Credentials, Failure> {
     Credentials::read(path).map_err(|e| {
-        Failure::new(1321, exit::USAGE, "the credentials cannot be used")
+        Failure::new(table::CREDENTIALS_UNUSABLE, "the credentials cannot be used")
             .why(e.to_string())
             .help("the file is JSON that only you can read (chmod 600); docs/cli.md shows one for each kind of target")
     })
@@ -96,16 +96,21 @@ pub(super) fn apart(home: &Path, targets: &[Url]) -> Result<(), Failure> {
         if let Url::File(folder) = url
             && real(folder).starts_with(real(home))
         {
-            return Err(Failure::new(1007, exit::REFUSED, format!("the target {} lies in the home", folder.display()))
-                .why("who loses the home would lose its backups too")
-                .help("choose another folder for one of them"));
+            return Err(Failure::new(
+                table::HOME_OVERLAPS_TARGET,
+                format!("the target {} lies in the home", folder.display()),
+            )
+            .why("who loses the home would lose its backups too")
+            .help("choose another folder for one of them"));
         }
     }
     match target_around(home, targets) {
         None => Ok(()),
-        Some(target) => Err(Failure::new(1007, exit::REFUSED, format!("the home {} lies in a target", home.display()))
-            .why(format!("whoever holds {} would hold the zone's keys with its backups", target.display()))
-            .help("choose another folder for one of them")),
+        Some(target) => {
+            Err(Failure::new(table::HOME_OVERLAPS_TARGET, format!("the home {} lies in a target", home.display()))
+                .why(format!("whoever holds {} would hold the zone's keys with its backups", target.display()))
+                .help("choose another folder for one of them"))
+        }
     }
 }
 
@@ -121,7 +126,7 @@ pub(super) fn separate(new: &Url, others: &[Url]) -> Result<(), Failure> {
         None => Ok(()),
         Some(other) => {
             let text = format!("of the targets {} and {} one lies in the other", at.display(), other.display());
-            Err(Failure::new(1324, exit::REFUSED, text)
+            Err(Failure::new(table::TARGETS_NESTED, text)
                 .why("copies on both would be lost together")
                 .help("choose another folder for one of them"))
         }
@@ -133,7 +138,7 @@ pub(super) fn kit_is_apart(kit: &Path, targets: &[Url]) -> Result<(), Failure> {
     match target_around(kit, targets) {
         None => Ok(()),
         Some(target) => {
-            Err(Failure::new(1112, exit::REFUSED, format!("the kit {} would lie in a target", kit.display()))
+            Err(Failure::new(table::KIT_IN_TARGET, format!("the kit {} would lie in a target", kit.display()))
                 .why(format!("whoever holds {} could then read every backup on it", target.display()))
                 .help("name another file with --kit"))
         }
@@ -149,14 +154,14 @@ pub(crate) fn write_kit(zone: &Zone, words: &Words, path: &Path) -> Result<(), F
     let html = kit_for(zone, words, &file, path)?;
     kits::note(zone.home.dir(), path)?;
     fsx::write_durably(path, html.as_bytes(), 0o600).map_err(|e| {
-        Failure::new(1106, exit::FAILED, format!("the recovery kit {} cannot be written", path.display()))
+        Failure::new(table::KIT_UNWRITABLE, format!("the recovery kit {} cannot be written", path.display()))
             .why(e.to_string())
             .help("name another file with --kit")
     })
 }
 
 fn no_key(path: &Path, why: String) -> Failure {
-    Failure::new(1108, exit::FAILED, format!("the owner's key file {} cannot be used", path.display()))
+    Failure::new(table::KEY_FILE_UNUSABLE, format!("the owner's key file {} cannot be used", path.display()))
         .why(why)
         .help(super::keys::OTHER_KEY_FILE)
 }
@@ -169,7 +174,7 @@ pub(crate) fn kit_for(
     path: &Path,
 ) -> Result<zeroize::Zeroizing<String>, Failure> {
     let Some(z) = zone.state().zone.as_ref() else {
-        return Err(Failure::new(1005, exit::FAILED, "the home holds no zone"));
+        return Err(Failure::new(table::ZONE_UNFINISHED, "the home holds no zone"));
     };
     let targets: Vec<String> = zone.state().targets.values().map(|t| t.url.clone()).collect();
     let urls: Vec<Url> = targets.iter().filter_map(|t| t.parse().ok()).collect();
@@ -256,7 +261,7 @@ pub(crate) fn host_name() -> String {
 pub fn man(out: Out, dir: Option<&Path>) -> Result<i32, Failure> {
     let place = dir.map_or_else(|| "standard output".to_owned(), units::shown);
     let what = format!("the manual cannot be written to {place}");
-    let fail = |e: std::io::Error| Failure::new(1701, exit::FAILED, what.clone()).why(e.to_string());
+    let fail = |e: std::io::Error| Failure::new(table::MANUAL_UNWRITABLE, what.clone()).why(e.to_string());
     let page = |c: clap::Command| {
         let mut text = Vec::new();
         clap_mangen::Man::new(c).render(&mut text).map(|()| text)

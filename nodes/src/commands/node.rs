@@ -20,7 +20,7 @@ use super::{keys, node_by_name, node_out, open, serving};
 use crate::cli::{Global, InviteArgs, NodeCommand};
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::local::{NewInvite, Signed, Status};
-use crate::errors::{Failure, chain, exit};
+use crate::errors::{Failure, chain, table};
 use crate::output::Out;
 use crate::units::duration;
 
@@ -77,9 +77,8 @@ fn set(
     let mut zone = open(g)?;
     let id = node_by_name(zone.state(), node)?;
     if zone.state().nodes.get(&id).is_some_and(|n| n.standing == Standing::Witness) && standing.is_some() {
-        return Err(
-            Failure::new(2021, exit::REFUSED, "a witness holds no work").help("zoneward node remove takes it out")
-        );
+        return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, "a witness holds no work")
+            .help("zoneward node remove takes it out"));
     }
     zone.propose(Command::SetNode { node: id, name, standing })?;
     out.say(said);
@@ -95,7 +94,7 @@ fn ls(g: &Global, out: Out) -> Result<i32, Failure> {
 }
 
 pub(crate) fn client_failed(e: ClientError) -> Failure {
-    Failure::new(2006, exit::FAILED, "the daemon did not do it").why(chain(&e))
+    Failure::new(table::DAEMON_FAILED, "the daemon did not do it").why(chain(&e))
 }
 
 /// What is known of one node.
@@ -190,7 +189,7 @@ pub(crate) fn line(id: NodeId, n: &Known, me: NodeId) -> String {
 
 pub(super) fn need_daemon(g: &Global) -> Result<Client, Failure> {
     serving(g).ok_or_else(|| {
-        Failure::new(2007, exit::FAILED, "no daemon runs in this home")
+        Failure::new(table::NO_DAEMON, "no daemon runs in this home")
             .why("nodes talk to each other by their daemons")
             .help("start it: zoneward up")
     })
@@ -217,11 +216,11 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
         to = address
             .to_socket_addrs()
             .map(Iterator::collect)
-            .map_err(|e| Failure::new(2004, exit::USAGE, format!("{address:?} is no address")).why(e.to_string()))?;
+            .map_err(|e| Failure::new(table::BAD_ADDRESS, format!("{address:?} is no address")).why(e.to_string()))?;
         to.truncate(INVITE_ADDRESSES_MAX);
     }
     let invite = Invite::new(id, zone_fingerprint(zone.owner().sign_public()), to, expires, role)
-        .map_err(|e| Failure::new(2022, exit::FAILED, "no invite can be made").why(e.to_string()))?;
+        .map_err(|e| Failure::new(table::INVITE_FAILED, "no invite can be made").why(e.to_string()))?;
     let text = invite.to_text();
     let new = NewInvite { invite: text.to_string(), name: a.name.clone() };
     client.send(Method::POST, "/local/invites", &new).map_err(client_failed)?;
@@ -284,18 +283,17 @@ fn attend(
                 let _ = client.send(Method::PUT, &format!("{path}/certificate"), &Signed { certificate });
             }
             Some(Waiting::Failed { why }) if now_ms() / 1000 >= expires => {
-                return Err(Failure::new(2023, exit::FAILED, "nobody joined").why(why));
+                return Err(Failure::new(table::NOBODY_JOINED, "nobody joined").why(why));
             }
             Some(Waiting::Joiner | Waiting::Admission { .. } | Waiting::Failed { .. }) => {}
-            None => return Err(Failure::new(2023, exit::FAILED, "the invite was taken back")),
+            None => return Err(Failure::new(table::NOBODY_JOINED, "the invite was taken back")),
         }
         if now_ms() / 1000 >= expires {
-            return Err(
-                Failure::new(2023, exit::FAILED, "nobody joined in time").help("zoneward node invite makes a new code")
-            );
+            return Err(Failure::new(table::NOBODY_JOINED, "nobody joined in time")
+                .help("zoneward node invite makes a new code"));
         }
         if stop.load(std::sync::atomic::Ordering::Relaxed) {
-            return Err(Failure::new(1900, exit::INTERRUPTED, "interrupted").why("the invite was taken back"));
+            return Err(Failure::new(table::INTERRUPTED, "interrupted").why("the invite was taken back"));
         }
         std::thread::sleep(Duration::from_millis(LOOK_MS));
     }

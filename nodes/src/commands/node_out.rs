@@ -16,7 +16,7 @@ use super::{node_by_name, open};
 use crate::cli::Global;
 use crate::daemon::client::Client;
 use crate::daemon::local::Status;
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::units::{plural, show_path};
 
@@ -110,7 +110,7 @@ fn walk(client: &Client, steps: &[MemberChange]) -> Result<(), Failure> {
 }
 
 fn stuck(node: &str) -> Failure {
-    Failure::new(2043, exit::REFUSED, format!("without {node}, too few of the nodes that vote are heard"))
+    Failure::new(table::TOO_FEW_VOTERS, format!("without {node}, too few of the nodes that vote are heard"))
         .why("what would be left could decide nothing any more; nothing was changed")
         .help("start the other nodes first (zoneward node ls), or take those out that will not come back")
 }
@@ -124,7 +124,7 @@ pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32,
     let only: Vec<String> =
         zone.state().sources.values().filter(|s| s.nodes == [id]).map(|s| show_path(&s.path)).collect();
     if !only.is_empty() && !yes {
-        return Err(Failure::new(2025, exit::REFUSED, "only this node can read some sources")
+        return Err(Failure::new(table::NODE_IS_ONLY_READER, "only this node can read some sources")
             .why(only.join(", "))
             .help(
                 "give them another node (zoneward source set PATH --node NAME), or say --yes: what is stored stays",
@@ -165,9 +165,8 @@ pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32,
 
 fn not_this(zone: &Zone, id: NodeId) -> Result<(), Failure> {
     if id == zone.node() {
-        return Err(
-            Failure::new(2024, exit::REFUSED, "this is the node that you are on").help("take it out from another node")
-        );
+        return Err(Failure::new(table::NODE_IS_THIS_ONE, "this is the node that you are on")
+            .help("take it out from another node"));
     }
     Ok(())
 }
@@ -201,7 +200,7 @@ fn ended(zone: &mut Zone, out: Out, holds: impl Fn(&State) -> bool) -> Result<()
             said = true;
         }
         if Instant::now() > until || stop.load(std::sync::atomic::Ordering::Relaxed) {
-            return Err(Failure::new(2026, exit::FAILED, "the node still holds work")
+            return Err(Failure::new(table::NODE_HOLDS_WORK, "the node still holds work")
                 .help("wait for it, or give it up for broken: zoneward node mark-faulty NAME"));
         }
         std::thread::sleep(Duration::from_millis(LOOK_MS));
@@ -216,17 +215,16 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
     let mut zone = open(g)?;
     let (old_id, new_id) = (node_by_name(zone.state(), old)?, node_by_name(zone.state(), new)?);
     if old_id == new_id {
-        return Err(Failure::new(2001, exit::USAGE, "a node cannot replace itself"));
+        return Err(Failure::new(table::NO_SUCH_NODE.with_exit(exit::USAGE), "a node cannot replace itself"));
     }
     let standing = |id| zone.state().nodes.get(&id).map(|n| n.standing);
     if standing(new_id) != Some(Standing::Member) {
-        return Err(Failure::new(2044, exit::REFUSED, format!("{new} takes no work"))
+        return Err(Failure::new(table::SUCCESSOR_TAKES_NO_WORK, format!("{new} takes no work"))
             .help(format!("let it: zoneward node drain {new} --undo")));
     }
     if keep && standing(old_id) == Some(Standing::Witness) {
-        return Err(
-            Failure::new(2021, exit::REFUSED, "a witness holds no work").help("zoneward node remove takes it out")
-        );
+        return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, "a witness holds no work")
+            .help("zoneward node remove takes it out"));
     }
     let sources: Vec<_> = zone.state().sources.values().filter(|s| s.nodes.contains(&old_id)).cloned().collect();
     for mut source in sources {
@@ -263,15 +261,15 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
     let id = node_by_name(zone.state(), node)?;
     not_this(&zone, id)?;
     let known = zone.state().nodes.get(&id).cloned();
-    let known = known.ok_or_else(|| Failure::new(2001, exit::FAILED, format!("no node is called {node:?}")))?;
+    let known = known.ok_or_else(|| Failure::new(table::NO_SUCH_NODE, format!("no node is called {node:?}")))?;
     if !matches!(known.standing, Standing::Standby | Standing::Faulty) {
-        return Err(Failure::new(2045, exit::REFUSED, format!("{node} is not on standby"))
+        return Err(Failure::new(table::NOT_ON_STANDBY, format!("{node} is not on standby"))
             .help(format!("zoneward node replace {node} NEW --keep, or zoneward node standby {node}")));
     }
     let only = zone.state().sources.values().filter(|s| s.nodes == [id]).count();
     if confirm != Some(known.name.as_str()) {
         let sources = plural(only as u64, "source", "sources");
-        return Err(Failure::new(2046, exit::REFUSED, "nothing was wiped")
+        return Err(Failure::new(table::WIPE_NOT_CONFIRMED, "nothing was wiped")
             .why(format!(
                 "{node} would delete its keys and all it keeps of the zone, and belong to it no more; {sources} that it alone reads \
                  would be backed up no more. The files of sources and targets stay"
@@ -314,7 +312,7 @@ fn wait_for_wipe(client: &Client, zone: &mut Zone, id: NodeId) -> Result<bool, F
             Some(_) => {}
         }
         if stop.load(std::sync::atomic::Ordering::Relaxed) || Instant::now() > until {
-            return Err(Failure::new(2047, exit::FAILED, "the node has not said yet that it is wiped")
+            return Err(Failure::new(table::WIPE_PENDING, "the node has not said yet that it is wiped")
                 .help("it goes on by itself; the same command again waits for it and takes it out"));
         }
         if !is_heard(&client.status().map_err(client_failed)?, id) {

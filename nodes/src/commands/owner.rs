@@ -18,7 +18,7 @@ use zoneward_sectors::keyfile::{FILE_LEN_MAX, Opened, Opener, OwnerKeyFile, Secr
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::Target;
 
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::kit::grouped;
 use crate::output::Out;
 use crate::units::plural;
@@ -96,7 +96,7 @@ pub(super) fn choose(
     let costly = |z: &&ZoneOn| z.keyfile().is_some_and(|f| f.has_passphrase());
     if words.is_err() && zones.iter().filter(costly).count() > TRIED_MAX {
         let text = format!("the target holds more than {TRIED_MAX} zones that a passphrase might open");
-        return Err(Failure::new(1614, exit::USAGE, text)
+        return Err(Failure::new(table::SEVERAL_ZONES, text)
             .help("name yours: --zone NAME, the beginning of its folder in zones/; or give the 24 words"));
     }
     let (mut tried, mut opened) = (Tried::default(), Vec::new());
@@ -126,8 +126,10 @@ pub(super) fn choose(
             tell(out, &one);
             Ok(Chosen { alias, file: one.file, keys: one.keys, fresh: false })
         }
-        Some(_) => Err(Failure::new(1614, exit::USAGE, format!("the target holds {many} zones that these keys open"))
-            .help("name one: --zone NAME, the beginning of its folder in zones/")),
+        Some(_) => {
+            Err(Failure::new(table::SEVERAL_ZONES, format!("the target holds {many} zones that these keys open"))
+                .help("name one: --zone NAME, the beginning of its folder in zones/"))
+        }
         None => Err(none_opened(&target.describe(), &tried, words.err())),
     }
 }
@@ -151,9 +153,12 @@ fn none_opened(on: &str, tried: &Tried, no_words: Option<WordsError>) -> Failure
             0 => "its owner-key.json and owner-key.2.json are gone, or the target belongs to no zone".to_owned(),
             _ => format!("{files} there cannot be read, and more than one bit is wrong"),
         };
-        return Failure::new(1615, exit::FAILED, format!("the target {on} holds no owner's sealed key of such a zone"))
-            .why(why)
-            .help("give the third sheet of the recovery kit or a key file with --key FILE, or another --target");
+        return Failure::new(
+            table::NO_KEY_ON_TARGET,
+            format!("the target {on} holds no owner's sealed key of such a zone"),
+        )
+        .why(why)
+        .help("give the third sheet of the recovery kit or a key file with --key FILE, or another --target");
     }
     let what = if no_words.is_some() { "this passphrase opens" } else { "these 24 words open" };
     let names: Vec<String> = tried.names.iter().take(SHOWN_MAX).map(grouped).collect();
@@ -166,7 +171,7 @@ fn none_opened(on: &str, tried: &Tried, no_words: Option<WordsError>) -> Failure
         }
         _ => {}
     }
-    Failure::new(1107, exit::WRONG_KEY, format!("{what} no sealed key on the target {on}: {files} tried")).why(why).help(
+    Failure::new(table::WRONG_PASSPHRASE, format!("{what} no sealed key on the target {on}: {files} tried")).why(why).help(
         "compare with the fingerprint on the recovery kit. Another one there: it is another zone's target. The same one: look \
          for a typing mistake in the 24 words; or the file is damaged, and another target or the kit's third sheet (--key FILE) \
          opens the zone",
@@ -176,26 +181,26 @@ fn none_opened(on: &str, tried: &Tried, no_words: Option<WordsError>) -> Failure
 /// Opens the owner's own key file, or the keys on the third sheet of the kit.
 fn by_file(path: &Path, opener: &mut Opener<'_>, words: Option<&Words>) -> Result<(Opened, bool), Failure> {
     let fail = |why: String| {
-        Failure::new(1108, exit::FAILED, format!("the owner's key file {} cannot be used", path.display()))
+        Failure::new(table::KEY_FILE_UNUSABLE, format!("the owner's key file {} cannot be used", path.display()))
             .why(why)
             .help("--key takes a copy of owner-key.json, or the kit's third sheet with all of its codes")
     };
     let bytes = fsx::read_limited(path, FILE_LEN_MAX as u64).map(Zeroizing::new).map_err(|e| fail(e.to_string()))?;
     if !printed::is_printed(&bytes) {
         return opener.open(&bytes).map(|opened| (opened, false)).map_err(|e| match e.is_wrong_secret() {
-            true => Failure::new(1107, exit::WRONG_KEY, format!("{} does not open with this", path.display()))
+            true => Failure::new(table::WRONG_PASSPHRASE, format!("{} does not open with this", path.display()))
                 .why(e.to_string())
                 .help("compare the fingerprint with that on the recovery kit, and look for a typing mistake"),
             false => fail(e.to_string()),
         });
     }
     let words = words.ok_or_else(|| {
-        Failure::new(1107, exit::WRONG_KEY, "a printed key is opened by the 24 words")
+        Failure::new(table::WRONG_PASSPHRASE, "a printed key is opened by the 24 words")
             .help("type the 24 words of the same recovery kit, in order")
     })?;
     let text = std::str::from_utf8(&bytes).map_err(|_| fail("it is no text".into()))?;
     let keys = printed::read(text, words).map_err(|e| match e {
-        printed::PrintedError::WrongWords => Failure::new(1107, exit::WRONG_KEY, e.to_string())
+        printed::PrintedError::WrongWords => Failure::new(table::WRONG_PASSPHRASE, e.to_string())
             .help("words and third sheet must be of the same kit, made on the same day"),
         e => fail(e.to_string()),
     })?;
@@ -216,14 +221,15 @@ fn whose(target: &Arc<dyn Target>, zones: &[ZoneOn], keys: &OwnerKeys) -> Result
     }
     match own.as_slice() {
         [one] => Ok(*one),
-        [] => {
-            Err(Failure::new(1615, exit::FAILED, format!("the target {} holds no zone of this key", target.describe()))
-                .why(format!("no sector there is sealed for {}", grouped(&keys.public().fingerprint())))
-                .help("give another --target"))
-        }
+        [] => Err(Failure::new(
+            table::NO_KEY_ON_TARGET,
+            format!("the target {} holds no zone of this key", target.describe()),
+        )
+        .why(format!("no sector there is sealed for {}", grouped(&keys.public().fingerprint())))
+        .help("give another --target")),
         many => {
             let text = format!("the target holds {} zones that these keys open", many.len());
-            Err(Failure::new(1614, exit::USAGE, text)
+            Err(Failure::new(table::SEVERAL_ZONES, text)
                 .help("name one: --zone NAME, the beginning of its folder in zones/"))
         }
     }

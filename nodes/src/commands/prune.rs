@@ -16,7 +16,7 @@ use super::backup::shared;
 use super::forget::owner_word;
 use super::{open, threads};
 use crate::cli::{Global, PruneArgs};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
 use crate::units::{bytes, duration, plural};
@@ -40,7 +40,7 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         return Ok(if left.failed.is_empty() { 0 } else { exit::INCOMPLETE });
     }
     if seen.is_much() && !a.owner && a.apply {
-        return Err(Failure::new(1623, exit::REFUSED, "this waits for the owner")
+        return Err(Failure::new(table::FORGET_NEEDS_OWNER, "this waits for the owner")
             .why(format!("{} of {} would go", bytes(seen.freed()), bytes(seen.bytes())))
             .help("say so with the owner's passphrase: add --owner"));
     }
@@ -78,7 +78,7 @@ pub fn synthetic(g: &Global, out: Out, zone: &mut Zone) -> Result<i32, Failure> 
     let checkpoint = CheckpointId::random();
     if zone.state().complete().is_empty() {
         return Err(
-            Failure::new(1601, exit::FAILED, "there is no finished checkpoint yet").help("zoneward backup PATH")
+            Failure::new(table::NO_SUCH_CHECKPOINT, "there is no finished checkpoint yet").help("zoneward backup PATH")
         );
     }
     if zone.is_shared() {

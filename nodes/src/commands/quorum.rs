@@ -9,7 +9,7 @@ use zoneward_sectors::crypto::Signer;
 use super::keys::unlock;
 use super::{open, serving};
 use crate::cli::{Global, ZoneCommand};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::output::Out;
 
 pub fn zone(g: &Global, out: Out, command: ZoneCommand) -> Result<i32, Failure> {
@@ -20,21 +20,23 @@ pub fn zone(g: &Global, out: Out, command: ZoneCommand) -> Result<i32, Failure> 
 
 fn recover_quorum(g: &Global, out: Out, confirm: Option<&str>) -> Result<i32, Failure> {
     if serving(g).is_some() {
-        return Err(Failure::new(2051, exit::REFUSED, "a daemon runs on this home, and it may still find the others")
-            .help("stop it first; then this command again"));
+        return Err(Failure::new(
+            table::DAEMON_RUNNING,
+            "a daemon runs on this home, and it may still find the others",
+        )
+        .help("stop it first; then this command again"));
     }
     let mut zone = open(g)?;
     let me = zone.node();
-    let record = zone.state().zone.clone().ok_or_else(|| Failure::new(1005, exit::FAILED, "this home has no zone"))?;
+    let record =
+        zone.state().zone.clone().ok_or_else(|| Failure::new(table::ZONE_UNFINISHED, "this home has no zone"))?;
     let others: Vec<String> = zone.state().nodes.values().filter(|n| n.id != me).map(|n| n.name.clone()).collect();
     if others.is_empty() {
-        return Err(Failure::new(2052, exit::REFUSED, "this node is the zone's only one, and decides alone already")
+        return Err(Failure::new(table::NO_OTHER_NODE, "this node is the zone's only one, and decides alone already")
             .help("zoneward status says what it waits for"));
     }
     if confirm != Some(record.name.as_str()) {
-        return Err(Failure::new(
-            2053,
-            exit::REFUSED,
+        return Err(Failure::new(table::LOSS_NOT_CONFIRMED,
             format!("this takes {} for lost for good and goes on with this node alone", others.join(", ")),
         )
         .why(

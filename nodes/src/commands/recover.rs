@@ -26,7 +26,7 @@ use super::owner::{Chosen, choose, lacking};
 use super::restore::{Selection, missing, run, tell};
 use super::{absolute, home, open, threads};
 use crate::cli::{Global, RecoverArgs};
-use crate::errors::{Failure, chain, exit};
+use crate::errors::{Failure, chain, exit, table};
 use crate::kit::grouped;
 use crate::output::Out;
 use crate::passphrase;
@@ -37,8 +37,7 @@ pub(crate) fn refuse_while_pending(dir: &Path) -> Result<(), Failure> {
     let Some(p) = pending(dir)? else { return Ok(()) };
     let what = p.checkpoint.map_or_else(String::new, |seq| format!(" from checkpoint {seq}"));
     Err(Failure::new(
-        1612,
-        exit::REFUSED,
+        table::ZONE_RECOVERING,
         format!("this zone is being brought back{what}, and is read-only until then"),
     )
     .why("a backup now would take files that are not back yet for deleted ones")
@@ -74,7 +73,7 @@ pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
 
 fn end(out: Out, dir: &Path, before: Option<Pending>) -> Result<i32, Failure> {
     if before.is_none() {
-        return Err(Failure::new(1613, exit::REFUSED, "no zone is being brought back in this home"));
+        return Err(Failure::new(table::NOT_RECOVERING, "no zone is being brought back in this home"));
     }
     finish(dir)?;
     out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.recover/1", "finished": true}));
@@ -92,12 +91,10 @@ pub(super) fn failed(e: RecoverError) -> Failure {
     match e {
         RecoverError::Zone(e) => e.into(),
         RecoverError::Target(e) => ZoneError::Target(e).into(),
-        RecoverError::NothingFound => Failure::new(1616, exit::DAMAGE, "no system data of this zone was found")
+        RecoverError::NothingFound => Failure::new(table::SYSTEM_DATA_UNREADABLE, "no system data of this zone was found")
             .why(why)
             .help("try another target; docs/rescue/README.md reads what sectors there are without it"),
-        RecoverError::Unreadable { .. } | RecoverError::State(_) => Failure::new(
-            1616,
-            exit::DAMAGE,
+        RecoverError::Unreadable { .. } | RecoverError::State(_) => Failure::new(table::SYSTEM_DATA_UNREADABLE,
             "the newest system data cannot be read",
         )
         .why(why)
@@ -105,7 +102,7 @@ pub(super) fn failed(e: RecoverError) -> Failure {
             "make another target of the zone reachable, or name it with --target; --only-this-target leaves others out",
         ),
         RecoverError::Unvouched { .. } => {
-            Failure::new(1666, exit::REFUSED, "a target shows a newer head that the zone's voters did not sign")
+            Failure::new(table::NEWER_HEAD_UNSIGNED, "a target shows a newer head that the zone's voters did not sign")
                 .why(why)
                 .help(
                     "it may be forged by a node that was stolen, or the voters changed while most of them were lost. Compare \
@@ -113,7 +110,7 @@ pub(super) fn failed(e: RecoverError) -> Failure {
                 )
         }
         RecoverError::Forked { .. } => {
-            Failure::new(1617, exit::REFUSED, "the zone has two histories, and which one counts is for you to say")
+            Failure::new(table::HISTORIES_DIFFER, "the zone has two histories, and which one counts is for you to say")
                 .why(why)
                 .help("name the target that you trust with --target, and add --only-this-target")
         }
@@ -123,14 +120,14 @@ pub(super) fn failed(e: RecoverError) -> Failure {
 /// Brings the zone's state here: from then on this is the home of its only node. Answers whether it may not be the newest.
 fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(OwnerKeys, Option<Doubt>), Failure> {
     let Some(url) = &a.target else {
-        return Err(Failure::new(1611, exit::USAGE, "there is no recovery to go on with in this home")
+        return Err(Failure::new(table::NO_RECOVERY_TO_RESUME, "there is no recovery to go on with in this home")
             .help("name a target of the lost zone: zoneward recover --target URL"));
     };
     if dir.join("zone.redb").exists() {
         return Err(ZoneError::from(HomeError::Exists(dir.to_owned())).into());
     }
     let known = a.head.as_deref().map(HeadCode::parse).transpose().map_err(|e| {
-        Failure::new(1619, exit::USAGE, e.to_string())
+        Failure::new(table::BAD_HEAD_CODE, e.to_string())
             .help("leave --head out if the code is lost: then the newest state that any target shows is taken")
     })?;
     let place = existing(out, place(parse_url(url)?, a.credentials_file.as_deref())?)?;
@@ -188,8 +185,7 @@ fn compare(known: &HeadCode, found: &Found) -> Result<(), Failure> {
     let help = "nothing was brought back. Name another target, or leave --head out to take this state all the same";
     let Some(code) = found.head_code() else {
         return Err(Failure::new(
-            1620,
-            exit::REFUSED,
+            table::TARGETS_BEHIND,
             "no target shows a head that can be compared with the one you know",
         )
         .why(format!("you know of head {}", known.n))
@@ -197,12 +193,11 @@ fn compare(known: &HeadCode, found: &Found) -> Result<(), Failure> {
     };
     if code.n < known.n {
         let text = format!("the targets show head {}, and you know of a newer one: {}", code.n, known.n);
-        return Err(Failure::new(1620, exit::REFUSED, text).why("they are behind, or were set back").help(help));
+        return Err(Failure::new(table::TARGETS_BEHIND, text).why("they are behind, or were set back").help(help));
     }
     if code.n == known.n && code != *known {
         return Err(Failure::new(
-            1617,
-            exit::REFUSED,
+            table::HISTORIES_DIFFER,
             format!("the targets show another head {} than the one you know", code.n),
         )
         .why("the code was mistyped, or somebody wrote another history of this zone")
@@ -294,14 +289,12 @@ fn bring_files(
     }
     let to = a.to.as_deref().map(absolute).transpose()?;
     if to.is_none() && !a.in_place {
-        return Err(Failure::new(1618, exit::USAGE, "where shall the files go?")
+        return Err(Failure::new(table::DESTINATION_NEEDED, "where shall the files go?")
             .help("--to DIR, --in-place, or --state-only to look first"));
     }
     let selection = Selection::of_paths(&a.only)?;
     if let Some(m) = missing(&zone, checkpoint.id, &selection)? {
-        return Err(Failure::new(
-            1602,
-            exit::FAILED,
+        return Err(Failure::new(table::NO_SUCH_PATH,
             format!("checkpoint {} holds no {}", checkpoint.seq, show_path(&m)),
         )
         .help(

@@ -28,14 +28,14 @@ use super::look::each_entry_in;
 use super::named::{name, patterns};
 use super::{PATTERNS, absolute, as_stored, open, threads};
 use crate::cli::{Global, OverwriteWhen, RestoreArgs};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
 use crate::units::{bytes, count, duration, plural, show_path};
 
 fn globs(patterns: &[String]) -> Result<Excludes, Failure> {
     Excludes::new(patterns, false)
-        .map_err(|e| Failure::new(1406, exit::USAGE, "a pattern is wrong").why(e.to_string()).help(PATTERNS))
+        .map_err(|e| Failure::new(table::BAD_PATTERN, "a pattern is wrong").why(e.to_string()).help(PATTERNS))
 }
 
 /// What is wanted, by absolute path.
@@ -94,8 +94,7 @@ pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
     let selection = Selection::new(&zone, checkpoint, a)?;
     if let Some(gone) = missing(&zone, checkpoint, &selection)? {
         return Err(Failure::new(
-            1602,
-            exit::FAILED,
+            table::NO_SUCH_PATH,
             format!("checkpoint {} holds no {}", a.checkpoint, show_path(&gone)),
         )
         .help("zoneward ls CP PATH and zoneward find PATTERN show what there is"));
@@ -125,7 +124,7 @@ pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
     let total = run(g, &zone, &request)?;
     if !a.include.is_empty() && total.files + total.dirs + total.others + total.failed_count == 0 {
         let text = format!("nothing in checkpoint {} fits what was asked for", a.checkpoint);
-        return Err(Failure::new(1602, exit::FAILED, text).help(PATTERNS));
+        return Err(Failure::new(table::NO_SUCH_PATH, text).help(PATTERNS));
     }
     let code = tell(out, &total, to.as_deref(), started.elapsed().as_secs_f64());
     if total.no_room && a.overwrite != Some(OverwriteWhen::Always) {
@@ -172,7 +171,7 @@ pub(super) fn apart_file(zone: &Zone, to: &Path) -> Result<(), Failure> {
 }
 
 fn not_to(to: &Path, why: impl Into<String>) -> Failure {
-    Failure::new(1605, exit::REFUSED, format!("nothing is restored to {}", to.display()))
+    Failure::new(table::RESTORE_INTO_TARGET_OR_HOME, format!("nothing is restored to {}", to.display()))
         .why(why)
         .help("give another place")
 }
@@ -216,7 +215,7 @@ pub(crate) fn run(g: &Global, zone: &Zone, request: &RestoreRequest<'_>) -> Resu
 /// An error of a restore: of a disk that is not there it is said what can be done here.
 fn not_restored(e: ZoneError) -> Failure {
     match e {
-        ZoneError::SourceMoved { .. } => Failure::new(1402, exit::REFUSED, e.to_string())
+        ZoneError::SourceMoved { .. } => Failure::new(table::SOURCE_MOVED, e.to_string())
             .help("mount it, or say that this is right: --allow-other-disk; nothing was changed"),
         e => e.into(),
     }

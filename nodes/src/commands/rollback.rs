@@ -12,7 +12,7 @@ use zoneward_sectors::restore::Progress;
 
 use super::{open, threads};
 use crate::cli::{Global, RollbackArgs};
-use crate::errors::{Failure, chain, exit};
+use crate::errors::{Failure, chain, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
 use crate::units::{bytes, count, show_path};
@@ -56,7 +56,7 @@ pub fn rollback(g: &Global, out: Out, a: &RollbackArgs) -> Result<i32, Failure> 
 }
 
 fn nothing(what: &str) -> Failure {
-    Failure::new(1652, exit::FAILED, what)
+    Failure::new(table::NO_ROLLBACK, what)
 }
 
 /// One rollback at a time: what the last one replaced is not mixed with what the next one does.
@@ -65,7 +65,7 @@ fn refuse_second(j: &Journal) -> Failure {
         true => format!("a rollback to checkpoint {} is under way", j.seq),
         false => format!("what a rollback to checkpoint {} left is still kept", j.seq),
     };
-    Failure::new(1651, exit::REFUSED, what).help(how_on(j.phase))
+    Failure::new(table::ROLLBACK_EXISTS, what).help(how_on(j.phase))
 }
 
 /// What can be done from here.
@@ -98,9 +98,12 @@ fn to_checkpoint(
     }
     if seen.planned.is_empty() {
         told::left(out, zone, seen.seq, &seen.left);
-        return Err(Failure::new(1653, exit::REFUSED, format!("no source goes back to checkpoint {} here", seen.seq))
-            .why("the lines above say why for each; nothing was changed")
-            .help("zoneward rollback CP shows it again; zoneward restore CP --to DIR brings files back beside"));
+        return Err(Failure::new(
+            table::NOTHING_TO_ROLL_BACK,
+            format!("no source goes back to checkpoint {} here", seen.seq),
+        )
+        .why("the lines above say why for each; nothing was changed")
+        .help("zoneward rollback CP shows it again; zoneward restore CP --to DIR brings files back beside"));
     }
     refuse_short(&seen)?;
     let partly = seen.left.iter().any(|l| matches!(l.why, LeftWhy::Here(_)));
@@ -117,7 +120,7 @@ fn refuse_short(seen: &Outlook) -> Result<(), Failure> {
         false => format!("{} files are needed and {} are free", count(s.needs.entries), count(s.free.entries)),
     };
     let what = format!("there is not enough room where {} lies", s.place.display());
-    Err(Failure::new(1654, exit::REFUSED, what)
+    Err(Failure::new(table::ROLLBACK_NO_ROOM, what)
         .why(format!("{why}: what is there stays until you release it"))
         .help("make room, or bring back what you need: zoneward restore CP PATH --in-place. Nothing was changed"))
 }
@@ -214,12 +217,12 @@ fn explained(out: Out, zone: &Zone, e: RollbackError) -> Failure {
 
 fn failure(e: RollbackError) -> Failure {
     if e.is_interrupt() {
-        return Failure::new(1900, exit::INTERRUPTED, "interrupted").help(GO_ON);
+        return Failure::new(table::INTERRUPTED, "interrupted").help(GO_ON);
     }
     let text = chain(&e);
     match e {
         RollbackError::Zone(e) => e.into(),
-        RollbackError::Journal { .. } | RollbackError::Turn => Failure::new(1659, exit::DAMAGE, text).help(
+        RollbackError::Journal { .. } | RollbackError::Turn => Failure::new(table::ROLLBACK_JOURNAL_DAMAGED, text).help(
             "nothing was touched now. The folders .zoneward-rollback-… beside or in the sources hold all that was replaced: \
              docs/cli.md says how to put it back by hand",
         ),
@@ -230,12 +233,12 @@ fn failure(e: RollbackError) -> Failure {
                 _ => exit::DAMAGE,
             };
             let why = r.failed.first().map(|(p, why)| format!("{}: {why}", show_path(p)));
-            Failure::new(1655, code, text).why(why.unwrap_or_default())
+            Failure::new(table::ROLLBACK_INCOMPLETE.with_exit(code), text).why(why.unwrap_or_default())
         }
-        RollbackError::NoCheckpoint(_) => Failure::new(1655, exit::FAILED, text),
-        RollbackError::Running(_) => Failure::new(1658, exit::REFUSED, text)
+        RollbackError::NoCheckpoint(_) => Failure::new(table::ROLLBACK_INCOMPLETE.with_exit(exit::FAILED), text),
+        RollbackError::Running(_) => Failure::new(table::CHECKPOINT_RUNNING, text)
             .why("its sources are being read")
             .help("wait until zoneward status says that it is done. Nothing was changed"),
-        RollbackError::Move { .. } | RollbackError::Gone { .. } => Failure::new(1657, exit::FAILED, text),
+        RollbackError::Move { .. } | RollbackError::Gone { .. } => Failure::new(table::ROLLBACK_MOVE_FAILED, text),
     }
 }

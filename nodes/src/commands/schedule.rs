@@ -17,7 +17,7 @@ use zoneward_sectors::ids::{NodeId, SourceId};
 use super::{open, serving, source};
 use crate::cli::{AuditArgs, ConditionArgs, Global, Kind, LimitArgs, Permit, ScheduleArgs, ScheduleCommand};
 use crate::daemon::local::Status;
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::units::{bytes, duration, local_time, show_path, utc_time};
 
@@ -70,7 +70,7 @@ pub fn schedule(g: &Global, out: Out, command: ScheduleCommand) -> Result<i32, F
 
 fn known<'a>(state: &'a State, name: &str) -> Result<&'a Schedule, Failure> {
     state.policy.schedules.get(name).ok_or_else(|| {
-        Failure::new(1811, exit::FAILED, format!("no schedule is called {name:?}"))
+        Failure::new(table::NO_SUCH_SCHEDULE, format!("no schedule is called {name:?}"))
             .help("zoneward schedule ls lists them")
     })
 }
@@ -104,15 +104,14 @@ fn set(zone: &mut Zone, a: &ScheduleArgs) -> Result<String, Failure> {
     schedule.paused = (schedule.paused || a.pause) && !a.resume;
     calendar::parse(&schedule.cron, schedule.time_zone.as_deref()).map_err(|why| {
         let line = schedule.time_zone.as_ref().map_or_else(String::new, |z| format!(" in {z}"));
-        Failure::new(1812, exit::USAGE, format!("the cron line {:?}{line} cannot be used", schedule.cron))
+        Failure::new(table::BAD_CRON, format!("the cron line {:?}{line} cannot be used", schedule.cron))
             .why(why)
             .help("minute hour day month weekday, for example '30 2 * * *' for half past two each night")
     })?;
     if !calendar::meets_window(&schedule, now_ms()) {
         let window = schedule.window.map_or_else(String::new, show_window);
         return Err(Failure::new(
-            2048,
-            exit::USAGE,
+            table::SCHEDULE_OUTSIDE_WINDOW,
             format!("the cron line {:?} never falls into {window}", schedule.cron),
         )
         .why("between these hours the schedule may begin, and its time never lies there")
@@ -161,7 +160,7 @@ pub(crate) fn parse_window(text: &str) -> Result<Window, Failure> {
     let bounds = text.split_once('-').and_then(|(a, b)| Some((parse_minute(a.trim())?, parse_minute(b.trim())?)));
     let window = bounds.map(|(from_min, to_min)| Window { from_min, to_min }).filter(|w| w.is_valid());
     window.ok_or_else(|| {
-        Failure::new(1813, exit::USAGE, format!("{text:?} is no window of the day"))
+        Failure::new(table::BAD_WINDOW, format!("{text:?} is no window of the day"))
             .help("write it as 22:00-06:00; 00:00-24:00 is the whole day")
     })
 }
@@ -189,7 +188,7 @@ fn audits(old: Audits, a: &AuditArgs) -> Result<Audits, Failure> {
         silence_s: a.silence.unwrap_or(old.silence_s),
     };
     if !audits.is_valid() {
-        return Err(Failure::new(1815, exit::USAGE, "copies cannot be looked at so")
+        return Err(Failure::new(table::BAD_AUDIT_TIMES, "copies cannot be looked at so")
             .why("a time is longer than ten years, or everything would be read more often than a part of it")
             .help("give --read-all and --read-all-s3 a time no shorter than --every, or never"));
     }

@@ -13,7 +13,7 @@ use zoneward_sectors::sector_reader::SectorReader;
 
 use super::open;
 use crate::cli::{Global, SectorCommand};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::units::{bytes, local_time, show_path, utc_time};
 
@@ -22,9 +22,9 @@ fn find<'a>(zone: &'a Zone, text: &str) -> Result<&'a RawSector, Failure> {
         zone.state().sectors.values().filter(|s| s.is_sealed() && s.id.to_string().starts_with(text)).collect();
     match fits[..] {
         [one] => Ok(one),
-        [] => Err(Failure::new(1604, exit::FAILED, format!("no sector is called {text:?}"))
+        [] => Err(Failure::new(table::NO_SUCH_SECTOR, format!("no sector is called {text:?}"))
             .help("zoneward sector ls lists them")),
-        _ => Err(Failure::new(1604, exit::FAILED, format!("{text:?} fits several sectors: give more of its id"))),
+        _ => Err(Failure::new(table::NO_SUCH_SECTOR, format!("{text:?} fits several sectors: give more of its id"))),
     }
 }
 
@@ -111,7 +111,7 @@ impl Read for TarStream {
 fn members(zone: &Zone, out: Out, id: &str) -> Result<i32, Failure> {
     let s = find(zone, id)?;
     let damaged = |e: &dyn std::error::Error| {
-        Failure::new(1501, exit::DAMAGE, format!("sector {} cannot be read", s.id)).why(crate::errors::chain(e))
+        Failure::new(table::DATA_DAMAGED, format!("sector {} cannot be read", s.id)).why(crate::errors::chain(e))
     };
     let frames = FrameReader::new().map_err(|e| damaged(&e))?;
     let stream = TarStream { reader: reader(zone, s)?, frames, next: 0, current: Vec::new(), at: 0 };
@@ -136,7 +136,7 @@ fn cat(zone: &Zone, id: &str) -> Result<i32, Failure> {
     for i in 0..reader.layout().segments() {
         plain.resize(reader.layout().segment_len(i), 0);
         reader.read_segment(i, &mut scratch, &mut plain).map_err(|e| {
-            Failure::new(1501, exit::DAMAGE, format!("sector {} cannot be read", s.id)).why(crate::errors::chain(&e))
+            Failure::new(table::DATA_DAMAGED, format!("sector {} cannot be read", s.id)).why(crate::errors::chain(&e))
         })?;
         if out.write_all(&plain).is_err() {
             return Ok(0); // Whoever read has enough.

@@ -26,7 +26,7 @@ use zoneward_targets::Url;
 
 use super::{PATTERNS, as_stored, open};
 use crate::cli::{Global, ReadingArgs, RuleArgs, SourceArgs, SourceCommand};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::patterns::Refused;
 use crate::units::show_path;
@@ -114,15 +114,13 @@ pub(super) fn find_source(state: &State, text: &OsStr) -> Result<SourceId, Failu
     let mut fits = state.sources.keys().filter(id_fits);
     match (fits.next(), fits.next()) {
         (Some(id), None) => Ok(*id),
-        _ => {
-            Err(Failure::new(1408, exit::FAILED, format!("{shown} is not a source"))
-                .help("zoneward source ls lists them"))
-        }
+        _ => Err(Failure::new(table::NO_SUCH_SOURCE, format!("{shown} is not a source"))
+            .help("zoneward source ls lists them")),
     }
 }
 
 /// Numbers of the errors for a path that is not there or cannot be read, and for one that does not answer.
-pub(super) const UNREADABLE: [u16; 2] = [1403, 1420];
+pub(super) const UNREADABLE: [u16; 2] = [table::SOURCE_UNREADABLE.number, table::SOURCE_SILENT.number];
 
 /// What a command line changed of a source, so that it can be put back.
 #[derive(Debug)]
@@ -164,8 +162,7 @@ pub(crate) fn remember(zone: &mut Zone, a: &SourceArgs) -> Result<Remembered, Fa
         let raw = names::one_form(a.path.as_os_str().as_bytes());
         if !names::is_source_path(&raw) || !zone.state().policy.names.contains_key(&name) {
             return Err(Failure::new(
-                1414,
-                exit::USAGE,
+                table::BAD_DFS_NAME,
                 format!("{} is no dfs name that the zone knows", a.path.display()),
             )
             .help("zoneward dfs map NAME PATH says where one lies; zoneward dfs ls lists them"));
@@ -234,7 +231,7 @@ fn refuse_anothers(zone: &Zone, a: &SourceArgs, s: &Source, path: &Path) -> Resu
     let ask = first.map_or_else(String::new, |n| {
         format!("to have it backed up there: zoneward backup {shown} --node {}; ", n.name)
     });
-    Err(Failure::new(1422, exit::REFUSED, format!("{shown} is a source of {theirs}"))
+    Err(Failure::new(table::SOURCE_OF_OTHER_DEVICE, format!("{shown} is a source of {theirs}"))
         .why("a path can be a source of one device only, and this device's folder would be stored as the other's")
         .help(format!(
             "{ask}if both see the same folder: --shared; to read it here from now on, and no longer there: \
@@ -259,7 +256,7 @@ fn given(patterns: &[String]) -> Vec<String> {
 }
 
 fn slip(e: PatternError) -> Failure {
-    Failure::new(1406, exit::USAGE, "a pattern is wrong").why(e.to_string()).help(PATTERNS)
+    Failure::new(table::BAD_PATTERN, "a pattern is wrong").why(e.to_string()).help(PATTERNS)
 }
 
 /// The patterns of a source, with what was typed done to them.
@@ -280,7 +277,7 @@ fn excludes(before: &[String], a: &RuleArgs, mut typed: Meant) -> Result<(Vec<St
         let count = all.len();
         all.retain(|p| p != gone && *p != led && Some(p) != here.as_ref());
         if all.len() == count {
-            return Err(Failure::new(1406, exit::USAGE, format!("{gone:?} is none of its patterns"))
+            return Err(Failure::new(table::BAD_PATTERN, format!("{gone:?} is none of its patterns"))
                 .help("zoneward source ls shows them; nothing was changed"));
         }
     }
@@ -398,9 +395,9 @@ fn reading_of(mut r: Reading, a: &ReadingArgs) -> Result<Reading, Failure> {
     match r.fault() {
         None => Ok(r),
         Some("the snapshot's command") => {
-            Err(Failure::new(1413, exit::USAGE, "--snapshot command and --snapshot-command CMD go together"))
+            Err(Failure::new(table::BAD_HOOK, "--snapshot command and --snapshot-command CMD go together"))
         }
-        Some(what) => Err(Failure::new(1413, exit::USAGE, format!("{what} cannot be used"))
+        Some(what) => Err(Failure::new(table::BAD_HOOK, format!("{what} cannot be used"))
             .why(format!("it may have {} bytes", zoneward_consensus::limits::HOOK_LEN_MAX))),
     }
 }
@@ -440,7 +437,7 @@ fn tell_write_only(zone: &Zone, out: Out, id: SourceId, was: bool) {
 fn forget_older(zone: &mut Zone, text: &OsStr) -> Result<String, Failure> {
     let id = find_source(zone.state(), text)?;
     if !zone.state().sources.get(&id).is_some_and(|s| s.write_only) {
-        return Err(Failure::new(1692, exit::REFUSED, format!("{} is not write-only", show_path(text.as_bytes())))
+        return Err(Failure::new(table::NOT_WRITE_ONLY, format!("{} is not write-only", show_path(text.as_bytes())))
             .why("the zone would go on storing what it can read")
             .help("first: zoneward source set PATH --write-only"));
     }
@@ -505,6 +502,9 @@ mod tests {
             rewrite: None,
         };
         assert!(has_taken(&refused(RefusedSource::AWAY), id) && has_taken(&refused(RefusedSource::NEXT), id));
-        assert!(!has_taken(&refused(1403), id) && !has_taken(&refused(RefusedSource::AWAY), SourceId([2; 16])));
+        assert!(
+            !has_taken(&refused(table::SOURCE_UNREADABLE.number), id)
+                && !has_taken(&refused(RefusedSource::AWAY), SourceId([2; 16]))
+        );
     }
 }

@@ -12,7 +12,7 @@ use zoneward_targets::limits::CODE_TEXT_MAX;
 
 use super::make::{parse_url, place, read_credentials};
 use super::things::find_target;
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::qr;
 
@@ -29,7 +29,7 @@ pub fn show(zone: &Zone, out: Out, name: &str, with_credentials: bool) -> Result
         (_, false) => TargetCode::plain(&url, credentials.as_ref()),
         (Some(c), true) => TargetCode::with_credentials(&url, c),
         (None, true) => {
-            return Err(Failure::new(1664, exit::USAGE, format!("target {name} has no credentials"))
+            return Err(Failure::new(table::TARGET_HAS_NO_CREDENTIALS, format!("target {name} has no credentials"))
                 .help("zoneward target qr without --with-credentials"));
         }
     };
@@ -84,8 +84,7 @@ pub fn given(text: &str, file: Option<&Path>) -> Result<Given, Failure> {
     let code = TargetCode::parse(text).map_err(|e| refused(&e))?;
     if code.secret && read.is_none() {
         return Err(Failure::new(
-            1662,
-            exit::USAGE,
+            table::CREDENTIALS_IN_ARGUMENT,
             "this text carries credentials, and arguments can be seen by others",
         )
         .why("other users of this machine may have read it by now, and the shell may have kept it")
@@ -101,7 +100,7 @@ pub fn given(text: &str, file: Option<&Path>) -> Result<Given, Failure> {
 
 fn read_stdin() -> Result<Zeroizing<String>, Failure> {
     let fail = |why: &str| {
-        Failure::new(1663, exit::USAGE, "no target can be read from standard input")
+        Failure::new(table::NO_TARGET_ON_STDIN, "no target can be read from standard input")
             .why(why)
             .help("zoneward target add - < FILE, or paste the text and end with Ctrl-D")
     };
@@ -117,7 +116,7 @@ fn read_stdin() -> Result<Zeroizing<String>, Failure> {
 }
 
 fn refused(e: &CodeError) -> Failure {
-    Failure::new(1661, exit::USAGE, "this is not the code of a target")
+    Failure::new(table::BAD_TARGET_CODE, "this is not the code of a target")
         .why(e.to_string())
         .help("copy all that zoneward target qr shows on the other device")
 }
@@ -136,13 +135,17 @@ mod tests {
     #[test]
     fn what_lets_somebody_in_is_not_taken_from_the_arguments() {
         let e = given(&code(true), None).unwrap_err();
-        assert_eq!((e.code, e.exit), (1662, exit::USAGE));
+        assert_eq!((e.code, e.exit), (table::CREDENTIALS_IN_ARGUMENT.number, crate::errors::exit::USAGE));
         assert!(!format!("{e:?}").contains("hunter2") && !format!("{e:?}").contains(&code(true)[..]));
-        assert_eq!(given(&code(false), None).unwrap_err().code, 1320, "it still needs credentials");
+        assert_eq!(
+            given(&code(false), None).unwrap_err().code,
+            table::CREDENTIALS_NEEDED.number,
+            "it still needs credentials"
+        );
         let mut bent = code(false).to_string();
         let last = bent.pop().unwrap();
         bent.push(if last == 'a' { 'b' } else { 'a' });
-        assert_eq!(given(&bent, None).unwrap_err().code, 1661);
+        assert_eq!(given(&bent, None).unwrap_err().code, table::BAD_TARGET_CODE.number);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use zoneward_targets::{ServerUrl, Url};
 
 use super::make::host_name;
 use crate::cli::ServeArgs;
-use crate::errors::{Failure, chain, exit};
+use crate::errors::{Failure, chain, exit, table};
 use crate::output::Out;
 
 /// How often it looks whether it is to stop.
@@ -22,13 +22,13 @@ const LOOK: Duration = Duration::from_millis(200);
 impl From<ServeError> for Failure {
     fn from(e: ServeError) -> Self {
         match &e {
-            ServeError::Busy(_) => Failure::new(1331, exit::BUSY, chain(&e))
+            ServeError::Busy(_) => Failure::new(table::TARGET_SERVER_FAILED.with_exit(exit::BUSY), chain(&e))
                 .help("it serves these zones already; to start it anew, end that one first"),
             ServeError::Io { source, .. } if source.kind() == std::io::ErrorKind::PermissionDenied => {
-                Failure::new(1331, exit::FAILED, chain(&e))
+                Failure::new(table::TARGET_SERVER_FAILED, chain(&e))
                     .help("run it as the user whose file this is, or give the folder to this one with chown -R")
             }
-            _ => Failure::new(1331, exit::FAILED, chain(&e)),
+            _ => Failure::new(table::TARGET_SERVER_FAILED, chain(&e)),
         }
     }
 }
@@ -69,7 +69,8 @@ fn tell(event: &Event) {
 }
 
 pub fn serve(out: Out, a: &ServeArgs) -> Result<i32, Failure> {
-    let failed = |what: String, e: &dyn std::fmt::Display| Failure::new(1331, exit::FAILED, what).why(e.to_string());
+    let failed =
+        |what: String, e: &dyn std::fmt::Display| Failure::new(table::TARGET_SERVER_FAILED, what).why(e.to_string());
     let certificate = match (&a.certificate, &a.key) {
         (Some(certificate), Some(key)) => Some(GivenCertificate { certificate: certificate.clone(), key: key.clone() }),
         _ => None,

@@ -9,7 +9,7 @@ use zoneward_sectors::ids::CopyId;
 use zoneward_targets::{Target, TargetError};
 
 use super::things::find_target;
-use crate::errors::{Failure, chain, exit};
+use crate::errors::{Failure, chain, exit, table};
 use crate::output::Out;
 use crate::units::bytes;
 
@@ -27,7 +27,7 @@ pub fn test(zone: &Zone, out: Out, name: &str, size: u64) -> Result<i32, Failure
     let alias = zone.keys().alias(id);
     let Some(target) = zone.target(id) else {
         let why = zone.unreachable().iter().find(|u| u.target == id).map(|u| chain(&u.error));
-        return Err(Failure::new(1302, exit::TARGET, format!("target {name} cannot be reached"))
+        return Err(Failure::new(table::NO_USABLE_TARGET, format!("target {name} cannot be reached"))
             .why(why.unwrap_or_default())
             .help("zoneward target ls says more"));
     };

@@ -3,18 +3,19 @@
 use zoneward_targets::server::{NewToken, TokenError, TokenFile, TokenRecord, Tokens};
 
 use crate::cli::TargetTokenCommand;
-use crate::errors::{Failure, chain, exit};
+use crate::errors::{Failure, chain, exit, table};
 use crate::output::Out;
 use crate::units::{bytes, utc_time};
 
 impl From<TokenError> for Failure {
     fn from(e: TokenError) -> Self {
         match &e {
-            TokenError::BadName => Failure::new(1332, exit::USAGE, e.to_string()).help("as in --account ann"),
+            TokenError::BadName => Failure::new(table::TARGET_TOKENS_UNUSABLE.with_exit(exit::USAGE), e.to_string())
+                .help("as in --account ann"),
             TokenError::NoSuchToken(_) => {
-                Failure::new(1332, exit::FAILED, e.to_string()).help("zoneward target token ls lists them")
+                Failure::new(table::TARGET_TOKENS_UNUSABLE, e.to_string()).help("zoneward target token ls lists them")
             }
-            _ => Failure::new(1332, exit::FAILED, chain(&e))
+            _ => Failure::new(table::TARGET_TOKENS_UNUSABLE, chain(&e))
                 .help("run it as the user who serves this folder, or as root; --data names the folder of the server"),
         }
     }

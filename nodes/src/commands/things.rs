@@ -13,7 +13,7 @@ use super::make::{parse_url, read_credentials};
 use super::open;
 use super::target_code::{Given, given};
 use crate::cli::{Global, SetTargetArgs, TargetCommand};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::terms::Said;
 use crate::units::plural;
@@ -21,7 +21,8 @@ use crate::units::plural;
 pub(super) fn find_target(state: &State, name: &str) -> Result<TargetId, Failure> {
     let found = state.targets.values().find(|t| t.name == name).map(|t| t.id);
     found.ok_or_else(|| {
-        Failure::new(1304, exit::FAILED, format!("no target is called {name:?}")).help("zoneward target ls lists them")
+        Failure::new(table::NO_SUCH_TARGET, format!("no target is called {name:?}"))
+            .help("zoneward target ls lists them")
     })
 }
 
@@ -31,7 +32,7 @@ fn name_fits(name: &str) -> Result<(), Failure> {
     if name.chars().all(plain) && name.starts_with(char::is_alphanumeric) && name.len() <= 64 {
         return Ok(());
     }
-    Err(Failure::new(1325, exit::USAGE, format!("{name:?} is no name for a target"))
+    Err(Failure::new(table::BAD_TARGET_NAME, format!("{name:?} is no name for a target"))
         .help("take letters, digits, and -, _ or . after the first; at most 64 bytes"))
 }
 
@@ -45,7 +46,7 @@ fn set(zone: &mut Zone, a: SetTargetArgs) -> Result<String, Failure> {
     let moves = a.name.is_some() || a.url.is_some() || a.domain.is_some();
     let terms = a.price.is_some() || a.paid_until.is_some() || a.quota.is_some();
     if !moves && !terms {
-        return Err(Failure::new(1703, exit::USAGE, "there is nothing to set")
+        return Err(Failure::new(table::BAD_COMMAND_LINE, "there is nothing to set")
             .help("--name, --url, --domain, --price, --paid-until or --quota"));
     }
     a.name.as_deref().map_or(Ok(()), name_fits)?;
@@ -108,9 +109,7 @@ fn remove(zone: &mut Zone, target: &str, lose: bool) -> Result<String, Failure> 
     let id = find_target(zone.state(), target)?;
     let only = zone.state().only_on(id).len() as u64;
     if only > 0 && !lose {
-        return Err(Failure::new(
-            1326,
-            exit::REFUSED,
+        return Err(Failure::new(table::TARGET_HAS_ONLY_COPY,
             format!("target {target} holds the only copy of {}", plural(only, "sector", "sectors")),
         )
         .help(format!(
@@ -118,7 +117,7 @@ fn remove(zone: &mut Zone, target: &str, lose: bool) -> Result<String, Failure> 
         )));
     }
     if zone.state().targets.len() == 1 {
-        return Err(Failure::new(1327, exit::REFUSED, format!("target {target} is the zone's only one"))
+        return Err(Failure::new(table::LAST_TARGET, format!("target {target} is the zone's only one"))
             .help("add another one first: zoneward target add URL"));
     }
     zone.propose(Command::RemoveTarget { target: id, lose })?;

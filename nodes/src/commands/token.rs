@@ -9,7 +9,7 @@ use zoneward_sectors::ids::TokenId;
 use super::open;
 use crate::api::token::Secret;
 use crate::cli::{Global, TokenCommand};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::units::utc_time;
 
@@ -57,9 +57,9 @@ fn find(zone: &Zone, text: &str) -> Result<TokenId, Failure> {
     let mut fits = zone.state().tokens.values().filter(|t| t.label == text || begins(t));
     match (fits.next(), fits.next()) {
         (Some(t), None) => Ok(t.id),
-        (None, _) => Err(Failure::new(3101, exit::FAILED, format!("no token is called {text:?}"))
+        (None, _) => Err(Failure::new(table::NO_SUCH_TOKEN, format!("no token is called {text:?}"))
             .help("zoneward token ls lists them")),
-        _ => Err(Failure::new(3101, exit::FAILED, format!("several tokens are called {text:?}"))
+        _ => Err(Failure::new(table::NO_SUCH_TOKEN, format!("several tokens are called {text:?}"))
             .help("give the id: zoneward token ls")),
     }
 }

@@ -17,12 +17,12 @@ use zoneward_targets::Url;
 use super::make::{host_name, write_kit};
 use super::threads;
 use crate::cli::{Global, SourceArgs, TryArgs};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::units::{bytes, duration, plural, show_path};
 
 fn failed(what: &str, e: impl std::fmt::Display) -> Failure {
-    Failure::new(1801, exit::FAILED, what.to_owned()).why(e.to_string())
+    Failure::new(table::TRIAL_FAILED, what.to_owned()).why(e.to_string())
 }
 
 /// A new folder to work in, outside of what is backed up.
@@ -35,11 +35,14 @@ fn work_folder(a: &TryArgs, source: &Path) -> Result<PathBuf, Failure> {
         }
     };
     if real(&dir).starts_with(source) {
-        return Err(Failure::new(1803, exit::USAGE, format!("{} lies inside what is backed up", dir.display()))
-            .help("give another --work DIR"));
+        return Err(Failure::new(
+            table::TRIAL_FOLDER_IN_SOURCE,
+            format!("{} lies inside what is backed up", dir.display()),
+        )
+        .help("give another --work DIR"));
     }
     if dir.read_dir().is_ok_and(|mut d| d.next().is_some()) {
-        return Err(Failure::new(1802, exit::REFUSED, format!("{} is not empty", dir.display()))
+        return Err(Failure::new(table::TRIAL_FOLDER_NOT_EMPTY, format!("{} is not empty", dir.display()))
             .help("give another --work DIR"));
     }
     zoneward_sectors::fsx::create_dir_all(&dir, 0o700)

@@ -16,7 +16,7 @@ use crate::api;
 use crate::cli::{Global, JoinArgs, UpArgs};
 use crate::daemon::client::Client;
 use crate::daemon::{Daemon, Settings};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::full;
 use crate::output::Out;
 
@@ -29,7 +29,7 @@ const LOOK_MS: u64 = 100;
 
 fn settings(a: &UpArgs) -> Result<Settings, Failure> {
     let listen: SocketAddr = a.listen.parse().map_err(|_| {
-        Failure::new(2004, exit::USAGE, format!("{:?} is no address to listen on", a.listen))
+        Failure::new(table::BAD_ADDRESS, format!("{:?} is no address to listen on", a.listen))
             .help("an IP address and a port, as in 0.0.0.0:7441 or [::]:7441")
     })?;
     Ok(Settings { listen, address: a.address.clone(), threads: a.threads.map_or_else(threads, usize::from) })
@@ -45,7 +45,7 @@ fn refuse_second(dir: &Path) -> Result<(), Failure> {
     };
     let by = if pid.is_empty() { String::new() } else { format!(", by process {pid}") };
     let end = if pid.is_empty() { "Ctrl-C where it runs".to_owned() } else { format!("kill {pid}") };
-    Err(Failure::new(1003, exit::BUSY, format!("the zone in {} is served already{by}", dir.display())).help(format!(
+    Err(Failure::new(table::HOME_BUSY, format!("the zone in {} is served already{by}", dir.display())).help(format!(
         "nothing more is to be done: zoneward status shows how it does. To start it anew, end it first: {end}, or systemctl \
          stop zoneward"
     )))
@@ -121,7 +121,7 @@ fn run(
     refuse_second(dir)?;
     let (api, no_api) = api::bind(place)?;
     let daemon = match Daemon::start(dir, settings, stop) {
-        Err(f) if f.code == 1001 => {
+        Err(f) if f.is(table::NO_ZONE) => {
             return Err(f.help(
                 "make a zone: zoneward init --target URL; join one: zoneward join CODE (a member prints the code: zoneward \
                  node invite); or bring a lost one back: zoneward recover --target URL",
@@ -160,7 +160,7 @@ fn run(
             if full::is_full(dir) {
                 return Ok(Ended::Full { api: api.map(|a| a.address), why });
             }
-            return Err(Failure::new(2005, exit::FAILED, "this node can no longer take part").why(why));
+            return Err(Failure::new(table::NODE_CANNOT_TAKE_PART, "this node can no longer take part").why(why));
         }
         if daemon.is_to_be_wiped() {
             drop(api);
@@ -191,14 +191,14 @@ fn join_failed(e: JoinFailed) -> Failure {
     match e {
         JoinFailed::Zone(e) => e.into(),
         JoinFailed::Join(JoinError::Refused { .. }) => {
-            Failure::new(2011, exit::NOT_PERMITTED, "the zone did not let this node in")
+            Failure::new(table::JOIN_REFUSED, "the zone did not let this node in")
                 .why(why)
                 .help("get a new code: zoneward node invite on a member, which has to run until this node is in")
         }
-        JoinFailed::Join(_) => Failure::new(2012, exit::TARGET, "no member of the zone let this node in")
+        JoinFailed::Join(_) => Failure::new(table::NO_MEMBER_REACHED, "no member of the zone let this node in")
             .why(why)
             .help("does zoneward up run on the member, and does a firewall let UDP port 7441 through? Then join again"),
-        _ => Failure::new(2013, exit::FAILED, "this node could not join")
+        _ => Failure::new(table::JOIN_DATA_UNUSABLE, "this node could not join")
             .why(why)
             .help("use the same release on both devices, then join with a new code: zoneward node invite"),
     }
@@ -208,16 +208,16 @@ pub fn join(g: &Global, out: Out, a: &JoinArgs) -> Result<i32, Failure> {
     let code = match (&a.code, &a.code_file) {
         (Some(code), _) => code.clone(),
         (None, Some(path)) => std::fs::read_to_string(path).map_err(|e| {
-            Failure::new(2014, exit::USAGE, format!("{} cannot be read", path.display()))
+            Failure::new(table::BAD_INVITE, format!("{} cannot be read", path.display()))
                 .why(e.to_string())
                 .help(NO_INVITE)
         })?,
         (None, None) => std::io::read_to_string(std::io::stdin()).map_err(|e| {
-            Failure::new(2014, exit::USAGE, "the code cannot be read").why(e.to_string()).help(NO_INVITE)
+            Failure::new(table::BAD_INVITE, "the code cannot be read").why(e.to_string()).help(NO_INVITE)
         })?,
     };
     let invite = Invite::parse(code.trim())
-        .map_err(|e| Failure::new(2014, exit::USAGE, "this is no invite").why(e.to_string()).help(NO_INVITE))?;
+        .map_err(|e| Failure::new(table::BAD_INVITE, "this is no invite").why(e.to_string()).help(NO_INVITE))?;
     let dir = home(g)?;
     let joined = join_zone(&dir, &invite).map_err(join_failed)?;
     out.json(&serde_json::json!({

@@ -22,7 +22,7 @@ use super::make::{kit_is_apart, printed_keys, rsa_size};
 use super::open;
 use super::source::find_source;
 use crate::cli::{Global, RightsArgs, SetUserArgs, UserArgs, UserCommand, UserKeyArgs};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, exit, table};
 use crate::kit::file::refuse_foreign;
 use crate::kit::{KitInput, render_html};
 use crate::output::Out;
@@ -58,7 +58,7 @@ pub(super) fn find_user<'s>(state: &'s State, text: &str) -> Result<&'s User, Fa
     let mut fits = state.users.values().filter(|u| text.len() >= 4 && u.id.to_string().starts_with(text));
     match (fits.next(), fits.next()) {
         (Some(u), None) => Ok(u),
-        _ => Err(Failure::new(1671, exit::FAILED, format!("no user is called {text:?}"))
+        _ => Err(Failure::new(table::NO_SUCH_USER, format!("no user is called {text:?}"))
             .help("zoneward user ls lists them; zoneward user add NAME makes one")),
     }
 }
@@ -69,7 +69,7 @@ pub(super) fn name_fits(name: &str) -> Result<(), Failure> {
     if name.chars().all(plain) && name.starts_with(char::is_alphanumeric) && name.len() <= 64 {
         return Ok(());
     }
-    Err(Failure::new(1672, exit::USAGE, format!("{name:?} is no name for a user"))
+    Err(Failure::new(table::USER_NAME_UNUSABLE.with_exit(exit::USAGE), format!("{name:?} is no name for a user"))
         .help("take letters, digits, and -, _, . or @ after the first; at most 64 bytes"))
 }
 
@@ -88,23 +88,26 @@ fn rights_with(old: Rights, a: &RightsArgs) -> Rights {
 /// Says beforehand what the zone would refuse, in the words of who typed it.
 fn allowed(state: &State, user: &User) -> Result<(), Failure> {
     if state.users.values().any(|u| u.name == user.name && u.id != user.id) {
-        return Err(Failure::new(1672, exit::REFUSED, format!("there is a user {} already", user.name))
+        return Err(Failure::new(table::USER_NAME_UNUSABLE, format!("there is a user {} already", user.name))
             .help("zoneward user set changes one"));
     }
     for s in user.sources.iter().filter_map(|id| state.sources.get(id)) {
         let path = show_path(&s.path);
         if let Some(other) = state.user_of(s.id).filter(|u| u.id != user.id) {
-            return Err(Failure::new(1673, exit::REFUSED, format!("{path} is a source of {}", other.name))
+            return Err(Failure::new(table::SOURCE_OF_OTHER_USER, format!("{path} is a source of {}", other.name))
                 .help(format!("zoneward user set {} --drop-source {path} first", other.name)));
         }
         if user.rights.exceeded(state, s).is_some() {
             let copies = state.copies_wanted(s);
-            return Err(Failure::new(1674, exit::REFUSED, format!("{path} has more than {} may ask for", user.name))
-                .why(format!(
-                    "it has priority {} and {copies} copies; the rights are up to {} and {}",
-                    s.priority, user.rights.priority_max, user.rights.copies_max
-                ))
-                .help("lower it with zoneward source set, or give the right: --max-priority N, --max-copies N"));
+            return Err(Failure::new(
+                table::USER_LACKS_RIGHTS,
+                format!("{path} has more than {} may ask for", user.name),
+            )
+            .why(format!(
+                "it has priority {} and {copies} copies; the rights are up to {} and {}",
+                s.priority, user.rights.priority_max, user.rights.copies_max
+            ))
+            .help("lower it with zoneward source set, or give the right: --max-priority N, --max-copies N"));
         }
     }
     Ok(())
@@ -148,7 +151,7 @@ fn set(zone: &mut Zone, a: &SetUserArgs) -> Result<String, Failure> {
     let name = a.name.clone().unwrap_or_else(|| old.name.clone());
     let rights = rights_with(old.rights, &a.rights);
     if (&name, &sources, rights) == (&old.name, &old.sources, old.rights) {
-        return Err(Failure::new(1703, exit::USAGE, "there is nothing to set")
+        return Err(Failure::new(table::BAD_COMMAND_LINE, "there is nothing to set")
             .help("--name, --source, --drop-source, --max-priority, --max-copies or --quota"));
     }
     put(zone, User { name: name.clone(), sources, rights, ..old })?;
@@ -169,7 +172,7 @@ fn lock(zone: &mut Zone, name: &str, locked: bool) -> Result<String, Failure> {
 pub(super) fn refuse_locked(u: &User) -> Result<(), Failure> {
     match u.locked {
         false => Ok(()),
-        true => Err(Failure::new(1675, exit::REFUSED, format!("the user {} is locked", u.name))
+        true => Err(Failure::new(table::USER_LOCKED, format!("the user {} is locked", u.name))
             .help(format!("zoneward user lock {} --undo", u.name))),
     }
 }
@@ -186,7 +189,7 @@ fn make_key(zone: &mut Zone, out: Out, a: &UserKeyArgs) -> Result<i32, Failure> 
     let user = find_user(zone.state(), &a.user)?.clone();
     refuse_locked(&user)?;
     if user.key.is_some() && !a.new {
-        return Err(Failure::new(1676, exit::REFUSED, format!("the user {} has a key already", user.name)).help(
+        return Err(Failure::new(table::USER_HAS_KEY, format!("the user {} has a key already", user.name)).help(
             "if the user's words are lost: --new makes another one; what was exported before opens with the one before",
         ));
     }
@@ -197,8 +200,7 @@ fn make_key(zone: &mut Zone, out: Out, a: &UserKeyArgs) -> Result<i32, Failure> 
     let kit = super::absolute(&a.kit)?;
     if let Some(source) = zone.state().sources.values().find(|s| kit.starts_with(path_of(&s.path))) {
         return Err(Failure::new(
-            1113,
-            exit::REFUSED,
+            table::KIT_WOULD_OVERWRITE,
             format!("the recovery kit is not written to {}", a.kit.display()),
         )
         .why(format!("it would be in the next backup of {}", show_path(&source.path)))
@@ -221,7 +223,7 @@ fn make_key(zone: &mut Zone, out: Out, a: &UserKeyArgs) -> Result<i32, Failure> 
     let file = STANDARD.decode(&key.file).map_err(|e| e.to_string());
     let file = file.and_then(|bytes| OwnerKeyFile::from_bytes(&bytes).map_err(|e| e.to_string()));
     let keys = file.and_then(|file| printed_keys(&file, &words));
-    let keys = keys.map_err(|why| Failure::new(1108, exit::FAILED, "the user's key cannot be used").why(why))?;
+    let keys = keys.map_err(|why| Failure::new(table::KEY_FILE_UNUSABLE, "the user's key cannot be used").why(why))?;
     let html = render_html(&KitInput {
         zone_name: &user.name,
         zone: kit_id,
@@ -253,7 +255,7 @@ pub(super) fn path_of(stored: &[u8]) -> &Path {
 
 fn write_kit(path: &Path, html: &[u8]) -> Result<(), Failure> {
     fsx::write_durably(path, html, 0o600).map_err(|e| {
-        Failure::new(1106, exit::FAILED, format!("the recovery kit {} cannot be written", path.display()))
+        Failure::new(table::KIT_UNWRITABLE, format!("the recovery kit {} cannot be written", path.display()))
             .why(e.to_string())
             .help("name another file with --kit; nothing was changed")
     })

@@ -19,7 +19,7 @@ use super::make::{apart, parse_url, place, separate};
 use super::user::{find_user, path_of, refuse_locked};
 use super::{open, threads};
 use crate::cli::{Global, UserExportArgs};
-use crate::errors::{Failure, chain, exit};
+use crate::errors::{Failure, chain, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
 use crate::translate::{OWNER_KEY, is_owners};
@@ -40,7 +40,7 @@ pub fn export(g: &Global, out: Out, a: &UserExportArgs) -> Result<i32, Failure> 
     if let Url::File(folder) = &place.url
         && let Some(source) = zone.state().sources.values().find(|s| folder.starts_with(path_of(&s.path)))
     {
-        return Err(Failure::new(1668, exit::REFUSED, format!("nothing is exported to {}", folder.display()))
+        return Err(Failure::new(table::EXPORT_INTO_SOURCE, format!("nothing is exported to {}", folder.display()))
             .why(format!("the next backup of {} would hold the export too", show_path(&source.path)))
             .help("give another place; nothing was changed"));
     }
@@ -59,10 +59,11 @@ fn checkpoint_of<'z>(zone: &'z Zone, user: &User, asked: Option<&str>) -> Result
     match found {
         Some(c) if !held(zone, user, c.id).is_empty() => Ok(c),
         Some(c) => Err(failed(UserError::Nothing { name: user.name.clone(), seq: c.seq })),
-        None => {
-            Err(Failure::new(1678, exit::FAILED, format!("no checkpoint holds anything of the user {}", user.name))
-                .help("zoneward user ls shows their sources; zoneward backup stores them"))
-        }
+        None => Err(Failure::new(
+            table::NOTHING_TO_EXPORT,
+            format!("no checkpoint holds anything of the user {}", user.name),
+        )
+        .help("zoneward user ls shows their sources; zoneward backup stores them")),
     }
 }
 
@@ -133,47 +134,48 @@ fn tell(out: Out, zone: &Zone, wish: &Wish<'_>, checkpoint: &Checkpoint, done: &
 /// What went wrong, as a person sees it.
 pub(super) fn failed(e: UserError) -> Failure {
     if e.is_interrupt() {
-        return Failure::new(1900, exit::INTERRUPTED, "interrupted").help("run it again: it goes on where it was cut");
+        return Failure::new(table::INTERRUPTED, "interrupted").help("run it again: it goes on where it was cut");
     }
     let text = chain(&e);
     match e {
         UserError::Zone(ZoneError::Pack(PackError::Content { .. })) if is_owners(&text) => {
-            Failure::new(1691, exit::REFUSED, text).help(OWNER_KEY)
+            Failure::new(table::OWNER_KEY_NEEDED, text).help(OWNER_KEY)
         }
         UserError::Zone(ZoneError::Pack(PackError::Content { source, .. })) => {
             let code = if source.damage { exit::DAMAGE } else { exit::TARGET };
-            Failure::new(1679, code, text).help(
+            Failure::new(table::EXPORT_CONTENT_UNREADABLE.with_exit(code), text).help(
                 "an export holds all or it is none: bring the target back, or take another checkpoint: --checkpoint CP",
             )
         }
         UserError::Zone(e) => e.into(),
         UserError::Recover(e) => super::recover::failed(e),
-        UserError::NoKey(name) => Failure::new(1677, exit::REFUSED, text)
+        UserError::NoKey(name) => Failure::new(table::USER_HAS_NO_KEY, text)
             .help(format!("zoneward user key {name} --kit FILE makes one, and a kit for them to keep")),
         UserError::Locked(name) => {
-            Failure::new(1675, exit::REFUSED, text).help(format!("zoneward user lock {name} --undo"))
+            Failure::new(table::USER_LOCKED, text).help(format!("zoneward user lock {name} --undo"))
         }
         UserError::Nothing { .. } => {
-            Failure::new(1678, exit::FAILED, text).help("zoneward checkpoints --source PATH lists those that do")
+            Failure::new(table::NOTHING_TO_EXPORT, text).help("zoneward checkpoints --source PATH lists those that do")
         }
-        UserError::OtherExport(_) => Failure::new(1680, exit::REFUSED, text)
+        UserError::OtherExport(_) => Failure::new(table::OTHER_EXPORT_BEGUN, text)
             .help("say the same --checkpoint as then, or take another place; what was cut there is no export"),
-        UserError::Unpublished(_) => {
-            Failure::new(1681, exit::TARGET, text).help("run it again when the place takes it: only the end is missing")
-        }
+        UserError::Unpublished(_) => Failure::new(table::EXPORT_END_MISSING, text)
+            .help("run it again when the place takes it: only the end is missing"),
         UserError::NotAnExport(_) => {
-            Failure::new(1682, exit::REFUSED, text).help("give the place that zoneward user export named")
+            Failure::new(table::NOT_AN_EXPORT, text).help("give the place that zoneward user export named")
         }
-        UserError::Note(_) => Failure::new(1687, exit::DAMAGE, text)
+        UserError::Note(_) => Failure::new(table::IMPORT_NOTE_UNUSABLE, text)
             .help("nothing was changed now; what is not in its place yet begins with .zoneward-import- beside it"),
         UserError::Incomplete(r) => incomplete(&r),
-        UserError::Taken(_) => Failure::new(1688, exit::REFUSED, text).help(
+        UserError::Taken(_) => Failure::new(table::IMPORT_PATH_TAKEN, text).help(
             "nothing is written over: move it away and run this again; or --give-up, then import with --at SOURCE=PATH",
         ),
         UserError::Room { .. } => {
-            Failure::new(1689, exit::REFUSED, text).help("make room and run this again; nothing was put in its place")
+            Failure::new(table::IMPORT_NO_ROOM, text).help("make room and run this again; nothing was put in its place")
         }
-        UserError::Place { .. } => Failure::new(1686, exit::FAILED, text).help("mend what it says, then run it again"),
+        UserError::Place { .. } => {
+            Failure::new(table::IMPORT_MOVE_FAILED, text).help("mend what it says, then run it again")
+        }
     }
 }
 
@@ -185,7 +187,7 @@ fn incomplete(r: &RestoreReport) -> Failure {
     };
     let why = r.failed.first().map(|(p, why)| format!("{}: {why}", show_path(p)));
     let what = format!("{} of the export cannot be brought back", plural(r.failed_count, "entry", "entries"));
-    Failure::new(1685, code, what).why(why.unwrap_or_default()).help(
+    Failure::new(table::IMPORT_INCOMPLETE.with_exit(code), what).why(why.unwrap_or_default()).help(
         "run it again when the export can be read; --give-up ends it; zoneward recover --target brings what is still whole",
     )
 }

@@ -27,7 +27,7 @@ use super::user::name_fits;
 use super::user_export::failed;
 use super::{absolute, as_stored, home, open, threads};
 use crate::cli::{Global, UserImportArgs};
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, exit, table};
 use crate::output::{Out, one_line};
 use crate::passphrase;
 use crate::progress::{Display, Meter};
@@ -62,7 +62,7 @@ pub fn import(g: &Global, out: Out, a: &UserImportArgs) -> Result<i32, Failure> 
     let started = Instant::now();
     let report = match with_progress(g, &mut zone, &dir, &mut plan) {
         // A refusal changes nothing, so nothing is left to go on with.
-        Err(e) if fresh && e.code == 1689 => {
+        Err(e) if fresh && e.is(table::IMPORT_NO_ROOM) => {
             give_up(&dir, &plan).map_err(failed)?;
             return Err(e);
         }
@@ -81,7 +81,7 @@ fn as_begun(a: &UserImportArgs, plan: &Plan) -> Result<(), Failure> {
     }
     let begun: Vec<String> =
         plan.sources.iter().map(|s| format!("{} to {}", show_path(&s.was), shown(&s.place()))).collect();
-    Err(Failure::new(1667, exit::REFUSED, "an import from there was begun with other places or another name")
+    Err(Failure::new(table::OTHER_IMPORT_BEGUN, "an import from there was begun with other places or another name")
         .why(format!("as {}: {}", one_line(&plan.name), begun.join(", ")))
         .help("without --at and --name it goes on as it was begun; --give-up ends it. Nothing was changed"))
 }
@@ -110,7 +110,7 @@ fn look(out: Out, zone: &Zone, a: &UserImportArgs, from: &Place, dir: &Path) -> 
     if let Some(note) =
         found.notes.iter().find(|n| matches!(n, Note::NoHead { .. } | Note::HeadAway { .. } | Note::Unreadable { .. }))
     {
-        return Err(Failure::new(1683, exit::DAMAGE, "the export is damaged, or was cut before it was whole")
+        return Err(Failure::new(table::EXPORT_DAMAGED, "the export is damaged, or was cut before it was whole")
             .why(super::recover::note(note))
             .help("write it anew: zoneward user export; what is left of it: zoneward recover --target"));
     }
@@ -143,7 +143,7 @@ fn look(out: Out, zone: &Zone, a: &UserImportArgs, from: &Place, dir: &Path) -> 
 fn at(text: &OsStr) -> Result<(Vec<u8>, PathBuf), Failure> {
     let raw = text.as_bytes();
     let wrong = || {
-        Failure::new(1703, exit::USAGE, format!("{} is not SOURCE=PATH", show_path(raw)))
+        Failure::new(table::BAD_COMMAND_LINE, format!("{} is not SOURCE=PATH", show_path(raw)))
             .help("SOURCE is the path that zoneward user import -n shows, PATH where it goes here")
     };
     let cut = raw.windows(2).rposition(|w| w == b"=/").or_else(|| raw.iter().rposition(|b| *b == b'='));
@@ -162,7 +162,7 @@ fn refusal(plan: &Plan, said: &Said, fewer: bool) -> Option<Failure> {
         let more = said.clashes.len() - 1;
         let and = if more > 0 { format!(" (and {more} more, above)") } else { String::new() };
         return Some(
-            Failure::new(1684, exit::REFUSED, format!("{}'s data cannot be brought in so", plan.name))
+            Failure::new(table::IMPORT_BLOCKED, format!("{}'s data cannot be brought in so", plan.name))
                 .why(format!("{first}{and}"))
                 .help("mend what is named, or choose other places with --at SOURCE=PATH. Nothing was changed"),
         );
@@ -175,7 +175,7 @@ fn refusal(plan: &Plan, said: &Said, fewer: bool) -> Option<Failure> {
             plan.name
         );
         let what = format!("{} would have fewer rights here than they had", plan.name);
-        return Some(Failure::new(1674, exit::REFUSED, what).why(said.fewer.join("; ")).help(help));
+        return Some(Failure::new(table::USER_LACKS_RIGHTS, what).why(said.fewer.join("; ")).help(help));
     }
     None
 }
@@ -272,8 +272,11 @@ fn tell(out: Out, plan: &Plan, r: &RestoreReport, seconds: f64) -> i32 {
 /// Ends an import that was cut.
 fn end(out: Out, dir: &Path, before: Option<Plan>) -> Result<i32, Failure> {
     let Some(plan) = before else {
-        return Err(Failure::new(1687, exit::REFUSED, "no import from there was begun and cut")
-            .help("there is nothing to give up; zoneward user import URL -n shows what an import would do"));
+        return Err(Failure::new(
+            table::IMPORT_NOTE_UNUSABLE.with_exit(exit::REFUSED),
+            "no import from there was begun and cut",
+        )
+        .help("there is nothing to give up; zoneward user import URL -n shows what an import would do"));
     };
     let stay = give_up(dir, &plan).map_err(failed)?;
     let stay: Vec<String> = stay.iter().map(|p| shown(p)).collect();

@@ -12,7 +12,7 @@ use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, ZoneId};
 
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 
 /// Bytes of a kit at most.
 const KIT_LEN_MAX: u64 = 4 << 20;
@@ -31,7 +31,7 @@ pub fn refuse_foreign(path: &Path, zone: Option<ZoneId>) -> Result<(), Failure> 
         Ok(_) if zone.is_some_and(is_own) => return Ok(()),
         Ok(_) => "it is there already, and is no recovery kit of this zone".to_owned(),
     };
-    Err(Failure::new(1113, exit::REFUSED, format!("the recovery kit is not written over {}", path.display()))
+    Err(Failure::new(table::KIT_WOULD_OVERWRITE, format!("the recovery kit is not written over {}", path.display()))
         .why(why)
         .help("name another file with --kit; nothing was changed"))
 }
@@ -67,7 +67,7 @@ fn record(home: &Home) -> PathBuf {
 
 fn failed(path: &Path) -> impl FnOnce(std::io::Error) -> Failure {
     let what = format!("the recovery kit {} cannot be written", path.display());
-    move |e| Failure::new(1106, exit::FAILED, what).why(e.to_string()).help("name another file with --kit")
+    move |e| Failure::new(table::KIT_UNWRITABLE, what).why(e.to_string()).help("name another file with --kit")
 }
 
 /// Writes a kit beside the place that it is to have. [`settle`] puts it there, once the key file is the new one.

@@ -1,43 +1,32 @@
-//! Every number that the program can show has its row in `docs/errors.md`, and no row speaks of a number that is gone.
+//! `docs/errors.md` and the table of errors list the same numbers with the same exit codes.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::{Path, PathBuf};
 
-fn sources(dir: &Path, out: &mut Vec<PathBuf>) {
-    for e in fs::read_dir(dir).unwrap() {
-        let path = e.unwrap().path();
-        match path.is_dir() {
-            true => sources(&path, out),
-            false => out.push(path),
-        }
-    }
-}
+use zoneward::errors::table;
 
-/// Numbers that follow `marker` in a text.
-fn numbers(text: &str, marker: &str) -> BTreeSet<u16> {
-    let four = |s: &str| s.get(..4).and_then(|d| d.parse().ok());
-    text.split(marker).skip(1).filter_map(|rest| four(rest.trim_start())).collect()
+/// The number and the exit codes of each row. A row begins like `| ZW-1655 (5, 7 or 1) |`.
+fn documented() -> Vec<(u16, Vec<i32>)> {
+    let rows = include_str!("../../../docs/errors.md").lines().filter_map(|line| line.strip_prefix("| ZW-"));
+    rows.map(|row| {
+        let (cell, _) = row.split_once('|').unwrap();
+        let (number, exits) = cell.split_once(' ').unwrap();
+        let exits = exits.split(|c: char| !c.is_ascii_digit()).filter_map(|digits| digits.parse().ok());
+        (number.parse().unwrap(), exits.collect())
+    })
+    .collect()
 }
 
 #[test]
 fn every_error_has_a_page_and_every_page_an_error() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut files = Vec::new();
-    sources(&root.join("src"), &mut files);
-    let mut shown = BTreeSet::new();
-    for f in files {
-        let text = fs::read_to_string(&f).unwrap();
-        shown.extend(numbers(&text, "Failure::new("));
-        // A target's trouble takes its number from a match.
-        if f.ends_with("translate.rs") {
-            shown.extend(numbers(&text, "=> ").into_iter().filter(|n| *n > 1000));
-        }
-    }
-    // What a checkpoint says of a source that comes later.
-    let model = fs::read_to_string(root.join("../consensus/src/state/model.rs")).unwrap();
-    shown.extend(numbers(&model, "u16 = "));
-    let explained = numbers(&fs::read_to_string(root.join("../docs/errors.md")).unwrap(), "| ZW-");
-    assert!(shown.len() > 40, "the search finds no numbers any more: {shown:?}");
-    assert_eq!(shown, explained);
+    let in_docs: BTreeSet<_> = documented().into_iter().collect();
+    let in_table: BTreeSet<_> = table::ALL.iter().map(|kind| (kind.number, kind.exits.to_vec())).collect();
+    let (only_docs, only_table) = (&in_docs - &in_table, &in_table - &in_docs);
+    assert!(in_docs == in_table, "only in docs/errors.md: {only_docs:?}; only in the table: {only_table:?}");
+}
+
+#[test]
+fn no_error_number_has_two_rows() {
+    let numbers: BTreeSet<_> = table::ALL.iter().map(|kind| kind.number).collect();
+    assert_eq!(table::ALL.len(), numbers.len(), "rows in the table");
+    assert_eq!(documented().len(), numbers.len(), "rows in docs/errors.md");
 }

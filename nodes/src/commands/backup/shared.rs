@@ -19,7 +19,7 @@ use super::Made;
 use super::stay::{PATIENCE, Stay, left};
 use crate::cli::Global;
 use crate::daemon::local::Status;
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::summary::{Summary, Waiting};
 use crate::units::show_path;
@@ -34,7 +34,7 @@ pub fn backup(
     missing: Vec<Failure>,
 ) -> Result<Made, Failure> {
     if request.allow_older_home {
-        return Err(Failure::new(1206, exit::REFUSED, "a daemon serves this home")
+        return Err(Failure::new(table::OLDER_HOME, "a daemon serves this home")
             .help("stop it, run this command, then start it again: zoneward up"));
     }
     let (started, mut stay) = (Instant::now(), Stay::begin(g)?);
@@ -64,7 +64,7 @@ pub fn need_majority(g: &Global, zone: &mut Zone) -> Result<(), Failure> {
 }
 
 pub fn stopped() -> Failure {
-    Failure::new(2007, exit::FAILED, "the daemon has just stopped")
+    Failure::new(table::NO_DAEMON, "the daemon has just stopped")
 }
 
 /// Stays with a checkpoint that the daemons make, and tells what came of it.
@@ -80,7 +80,7 @@ pub fn stay(
     let state = zone.state();
     waits.extend(lost_sectors(state));
     match state.checkpoints.get(&checkpoint).map(|c| c.state) {
-        None => return Err(Failure::new(1409, exit::FAILED, "the checkpoint is gone")),
+        None => return Err(Failure::new(table::CHECKPOINT_GIVEN_UP, "the checkpoint is gone")),
         Some(CheckpointState::Abandoned) => return Err(given_up()),
         Some(_) => {}
     }
@@ -112,7 +112,7 @@ pub fn make_way(g: &Global, zone: &mut Zone) -> Result<(), Failure> {
 }
 
 fn given_up() -> Failure {
-    Failure::new(1409, exit::FAILED, "the checkpoint was given up meanwhile")
+    Failure::new(table::CHECKPOINT_GIVEN_UP, "the checkpoint was given up meanwhile")
 }
 
 fn seen(state: &State, status: &Status, off_ms: u64) -> impl Fn(NodeId) -> Fit {
@@ -182,7 +182,7 @@ fn begin(out: Out, stay: &mut Stay, zone: &mut Zone, request: &BackupRequest) ->
                 Holds::Devices(commands) => drop(say_all(zone, commands)?),
                 Holds::Other(left) => {
                     let what = format!("checkpoint {seq} comes first, and waits");
-                    return Err(Failure::new(1632, exit::INCOMPLETE, what)
+                    return Err(Failure::new(table::CHECKPOINT_STUCK, what)
                         .why(left.join("; "))
                         .help("this backup has not begun: see to what that one waits for, then type it again"));
                 }
@@ -193,7 +193,7 @@ fn begin(out: Out, stay: &mut Stay, zone: &mut Zone, request: &BackupRequest) ->
         let sources: Vec<SourceId> =
             request.sources.iter().copied().filter(|id| state.sources.contains_key(id)).collect();
         if sources.is_empty() {
-            return Err(Failure::new(1409, exit::FAILED, "the sources were removed meanwhile"));
+            return Err(Failure::new(table::CHECKPOINT_GIVEN_UP, "the sources were removed meanwhile"));
         }
         let opening = turns::opening(state, &sources, zone.node(), &seen(state, &status, OFF_MS));
         let checkpoint = CheckpointId::random();

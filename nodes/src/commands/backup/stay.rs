@@ -19,7 +19,7 @@ use crate::commands::node::{SILENT_MS, client_failed};
 use crate::commands::serving;
 use crate::daemon::client::Client;
 use crate::daemon::local::Status;
-use crate::errors::{Failure, exit};
+use crate::errors::{Failure, table};
 use crate::progress::{Display, Meter};
 use crate::units::show_path;
 
@@ -90,7 +90,7 @@ impl Stay {
             if begun.elapsed() > PATIENCE {
                 let name = |id: &&NodeId| state.nodes.get(id).map_or_else(|| id.to_string(), |n| n.name.clone());
                 let names: Vec<String> = off.iter().map(name).collect();
-                return Err(Failure::new(2031, exit::FAILED, "the zone can begin no backup now")
+                return Err(Failure::new(table::NO_LEADER, "the zone can begin no backup now")
                     .why(format!("most of its voting devices must be heard, and {} is not", names.join(" or ")))
                     .help("start one, then type it again; if they are lost for good: zoneward zone recover-quorum"));
             }
@@ -150,7 +150,7 @@ impl Stay {
     fn interrupted(&self) -> Result<(), Failure> {
         match self.stop.load(Ordering::Relaxed) {
             false => Ok(()),
-            true => Err(Failure::new(1901, exit::INTERRUPTED, "no longer waiting")
+            true => Err(Failure::new(table::WAIT_INTERRUPTED, "no longer waiting")
                 .help("what has begun goes on by itself: zoneward status shows it")),
         }
     }

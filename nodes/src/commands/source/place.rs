@@ -9,7 +9,7 @@ use zoneward_actors::backup::mount_probe::refuse_silent;
 use zoneward_actors::backup::survey::link::follow;
 use zoneward_consensus::model::{Source, State};
 
-use crate::errors::{Failure, chain, exit};
+use crate::errors::{Failure, chain, table};
 
 fn source_at<'s>(state: &'s State, path: &Path) -> Option<&'s Source> {
     state.source_at(path.as_os_str().as_bytes())
@@ -21,7 +21,7 @@ pub(crate) fn kept(state: &State, path: &Path) -> Result<(PathBuf, Option<String
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     refuse_silent(&absolute, &|_| true, true, &crate::interrupt::stop())?;
     let real = std::fs::canonicalize(path).map_err(|e| {
-        Failure::new(1403, exit::FAILED, format!("the source {} cannot be read", path.display()))
+        Failure::new(table::SOURCE_UNREADABLE, format!("the source {} cannot be read", path.display()))
             .why(e.to_string())
             .help("name a path that is there; zoneward source ls lists the known ones")
     })?;
@@ -126,7 +126,7 @@ mod tests {
         ] {
             assert_eq!(kept(path).unwrap(), top.join(want), "{path}");
         }
-        assert_eq!(kept("lost").unwrap_err().code, 1403);
+        assert_eq!(kept("lost").unwrap_err().code, table::SOURCE_UNREADABLE.number);
         fs::set_permissions(top.join("open"), fs::Permissions::from_mode(0o777)).unwrap();
         assert_eq!(kept("open/docs").unwrap(), top.join("real/docs"), "others may change the link");
     }
