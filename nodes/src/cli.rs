@@ -14,6 +14,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
+use crate::log::{Format, Level};
+use crate::output::Out;
+
 pub use keep::*;
 pub use node::*;
 pub use rollback::*;
@@ -45,6 +48,15 @@ pub struct Cli {
     pub command: Command,
 }
 
+impl Cli {
+    /// The level of the command's log, if it has one.
+    pub(crate) fn log_level(&self) -> Option<Level> {
+        let serves = matches!(self.command, Command::Up(_) | Command::Target(TargetCommand::Serve(_)));
+        let usual = if self.global.quiet { Level::Warn } else { Level::Info };
+        self.global.log.or(serves.then_some(usual)).filter(|level| *level != Level::Off)
+    }
+}
+
 /// Options that every command takes.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
@@ -72,10 +84,17 @@ pub struct Global {
     pub lang: Option<crate::words::Lang>,
     /// Write a log of this level to standard error [default: info for `up` and `target serve`, else off]
     #[arg(long, env = "ZONEWARD_LOG", global = true, value_name = "LEVEL")]
-    pub log: Option<crate::log::Level>,
+    pub log: Option<Level>,
     /// Form of the log: text for people, or one JSON object a line
     #[arg(long, global = true, value_name = "FORMAT", default_value = "text")]
-    pub log_format: crate::log::Format,
+    pub log_format: Format,
+}
+
+impl Global {
+    /// The output that these options ask for.
+    pub(crate) fn out(&self) -> Out {
+        Out { json: self.json, quiet: self.quiet }
+    }
 }
 
 #[derive(Debug, Subcommand)]

@@ -17,9 +17,9 @@ mod quorum;
 mod recover;
 mod restore;
 mod rollback;
-pub(crate) mod schedule;
+mod schedule;
 mod sector;
-pub(crate) mod source;
+mod source;
 mod status;
 mod target_code;
 mod target_ls;
@@ -51,18 +51,10 @@ use crate::cli::{Cli, Command, Global, TargetCommand};
 use crate::daemon::client::Client;
 use crate::errors::{Failure, exit, table};
 use crate::kit::file::Settled;
-use crate::output::Out;
-
-pub(crate) use forget::hold_text;
-pub(crate) use node::SILENT_MS;
+use crate::machine::threads;
 
 /// What to do about a pattern that cannot be used.
 const PATTERNS: &str = "docs/cli.md shows what patterns may hold; nothing was changed";
-
-/// Threads for heavy work: as many as the machine has, bounded.
-pub(crate) fn threads() -> usize {
-    std::thread::available_parallelism().map_or(2, |n| n.get()).min(16)
-}
 
 /// The home: flag, environment, `~/.zoneward`.
 pub(crate) fn home(g: &Global) -> Result<PathBuf, Failure> {
@@ -125,7 +117,7 @@ fn open_home(g: &Global) -> Result<Zone, Failure> {
                 }
                 Err(e) => Some(format!("{}, and a change of keys waits for it: {}", e.what, e.why.unwrap_or_default())),
             };
-            said.into_iter().for_each(|s| Out::new(g).warn(s));
+            said.into_iter().for_each(|s| g.out().warn(s));
             Ok(zone)
         }
     }
@@ -160,7 +152,7 @@ pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure>
 
 /// Runs a command; answers the exit code.
 pub fn run(cli: Cli) -> Result<i32, Failure> {
-    let (g, out) = (&cli.global, Out::new(&cli.global));
+    let (g, out) = (&cli.global, cli.global.out());
     READS.store(only_reads(&cli.command), Ordering::Relaxed);
     match cli.command {
         Command::Init(a) => make::init(g, out, &a),

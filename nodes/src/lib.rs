@@ -12,16 +12,18 @@ mod full;
 mod interrupt;
 pub mod kit;
 mod log;
+mod machine;
 mod output;
 mod passphrase;
-mod patterns;
 mod progress;
 mod qr;
 mod seen;
+mod sources;
 mod summary;
 mod terms;
 mod translate;
 pub mod units;
+mod window;
 pub mod words;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -44,7 +46,9 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
         Err(e) => return commands::usage_error(&e, &args),
     };
     let json = cli.global.json;
-    log::start(&cli.global, &cli.command);
+    if let Some(level) = cli.log_level() {
+        log::start(level, cli.global.log_format);
+    }
     let done = guarded(|| commands::run(cli));
     log::finish();
     let code = match done {

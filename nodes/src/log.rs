@@ -24,7 +24,6 @@ use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::ids::hex;
 use zoneward_sectors::repeats::Repeats;
 
-use crate::cli::{Command, Global, TargetCommand};
 use crate::output::{one_line, tell};
 
 /// The header with the id of a request.
@@ -76,25 +75,17 @@ enum Waiting {
 
 static QUEUE: OnceLock<SyncSender<Waiting>> = OnceLock::new();
 
-/// The level of a command's log, if it has one.
-fn level(g: &Global, command: &Command) -> Option<Level> {
-    let serves = matches!(command, Command::Up(_) | Command::Target(TargetCommand::Serve(_)));
-    let usual = if g.quiet { Level::Warn } else { Level::Info };
-    g.log.or(serves.then_some(usual)).filter(|level| *level != Level::Off)
-}
-
-/// Begins the log of this process, if its command has one.
-pub fn start(g: &Global, command: &Command) {
-    let Some(level) = level(g, command) else { return };
+/// Begins the log of this process.
+pub fn start(level: Level, format: Format) {
     let (send, waiting) = sync_channel(WAITING_MAX);
-    let writer = Writer { send: send.clone(), lost: Arc::default(), format: g.log_format };
+    let writer = Writer { send: send.clone(), lost: Arc::default(), format };
     let lost = writer.lost.clone();
     let thread = std::thread::Builder::new().name("log".into()).spawn(move || write_all(&waiting, &lost));
     if let Err(e) = thread {
         return tell(&format!("warning: there is no log: {e}"));
     }
     let all = tracing_subscriber::registry().with(levels(level)).with(Others::default());
-    let begun = match g.log_format {
+    let begun = match format {
         Format::Text => all.with(lines().with_target(false).with_writer(move || writer.clone())).try_init(),
         Format::Json => {
             let lines = lines().json().flatten_event(true).with_target(false).with_span_list(false);
@@ -232,10 +223,8 @@ impl<S: Subscriber> Layer<S> for Others {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
 
     use super::*;
-    use crate::cli::Cli;
 
     #[test]
     fn urls_in_a_line_have_no_user_password_or_query() {
@@ -248,18 +237,5 @@ mod tests {
         ] {
             assert_eq!(without_secrets(line), plain);
         }
-    }
-
-    #[test]
-    fn daemons_log_by_themselves_and_other_commands_when_asked() {
-        let of = |line: &str| {
-            let cli = Cli::try_parse_from(line.split(' ')).unwrap();
-            level(&cli.global, &cli.command)
-        };
-        assert_eq!(of("zoneward up"), Some(Level::Info));
-        assert_eq!(of("zoneward --quiet up"), Some(Level::Warn));
-        assert_eq!(of("zoneward --log off up"), None);
-        assert_eq!(of("zoneward target serve --data served"), Some(Level::Info));
-        assert_eq!((of("zoneward status"), of("zoneward status --log debug")), (None, Some(Level::Debug)));
     }
 }

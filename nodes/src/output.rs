@@ -3,8 +3,6 @@
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::cli::Global;
-
 /// How this run speaks.
 #[derive(Clone, Copy, Debug)]
 pub struct Out {
@@ -13,10 +11,6 @@ pub struct Out {
 }
 
 impl Out {
-    pub fn new(g: &Global) -> Self {
-        Self { json: g.json, quiet: g.quiet }
-    }
-
     /// A line for a person, unless quiet or JSON was asked for.
     pub fn say(&self, line: impl AsRef<str>) {
         if !self.quiet && !self.json {

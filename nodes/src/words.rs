@@ -1,6 +1,7 @@
 //! Words in the languages that people are spoken to in. JSON and errors stay English: programs and searches rely on them.
 
 mod en;
+pub(crate) mod holds;
 pub mod next;
 mod zh;
 

@@ -21,8 +21,8 @@ use super::reads::find_checkpoint;
 use super::things::change;
 use super::views::CheckpointView;
 use super::{Answer, Problem, Shared, reply};
-use crate::commands::hold_text;
 use crate::units::utc_time;
+use crate::words::holds::hold_text;
 
 type Zone = web::Data<Shared>;
 

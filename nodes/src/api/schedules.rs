@@ -21,8 +21,8 @@ use zoneward_consensus::turns::{Fit, OFF_MS};
 use super::page::{List, Look, Page};
 use super::things::{Kind, change};
 use super::{Answer, Problem, Reports, Shared, reply};
-use crate::commands::schedule::{parse_window, show_window};
 use crate::units::utc_time;
+use crate::window::{parse_window, show_window};
 
 type Zone = web::Data<Shared>;
 

@@ -23,9 +23,9 @@ use super::changes::{Before, Once, commit};
 use super::reads::id;
 use super::views::{CheckpointView, NodeView, SourceView, TargetView, newest_of_sources};
 use super::{Answer, Problem, Shared, reply};
-use crate::commands::source::meant::Meant;
-use crate::commands::source::place::kept;
-use crate::patterns::Refused;
+use crate::sources::meant::Meant;
+use crate::sources::paths::kept;
+use crate::sources::patterns::Refused;
 
 type Zone = web::Data<Shared>;
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::running_steps::StepReport;
+use zoneward_consensus::levels::SILENT_MS;
 use zoneward_consensus::model::{
     Checkpoint, Copy, Node, RawSector, RefusedSource, Source, State, Target, Task, TaskState,
 };
@@ -133,7 +134,7 @@ impl NodeView {
 /// Whether a node was heard just now.
 pub fn is_up(reports: &super::Reports, id: NodeId) -> bool {
     let now = zoneward_actors::home::clock::now_ms();
-    reports.get(&id).is_some_and(|r| now.saturating_sub(r.at_ms) < crate::commands::SILENT_MS)
+    reports.get(&id).is_some_and(|r| now.saturating_sub(r.at_ms) < SILENT_MS)
 }
 
 /// A source.
@@ -550,6 +551,7 @@ fn copy(c: &Copy) -> CopyView {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use zoneward_consensus::levels::SILENT_MS;
     use zoneward_consensus::model::{CheckpointKind, CheckpointState, CopyState, SectorState, Standing};
 
     #[test]

@@ -1,10 +1,10 @@
-//! The help, as people and programs read it.
+//! The help, as people and programs read it, and the meaning of global options.
 
 use std::collections::BTreeSet;
 
 use clap::{CommandFactory, Parser};
 
-use super::Cli;
+use super::{Cli, Level};
 
 /// A command with the words that call it, as `source set`.
 type Named = (Vec<String>, clap::Command);
@@ -77,4 +77,14 @@ fn scripts_find_every_command_and_option_in_the_help() {
         let shown = options(after.split("First steps:").next().unwrap());
         assert_eq!(shown, longs.collect(), "{text}");
     }
+}
+
+#[test]
+fn daemons_log_by_themselves_and_other_commands_when_asked() {
+    let of = |line: &str| Cli::try_parse_from(line.split(' ')).unwrap().log_level();
+    assert_eq!(of("zoneward up"), Some(Level::Info));
+    assert_eq!(of("zoneward --quiet up"), Some(Level::Warn));
+    assert_eq!(of("zoneward --log off up"), None);
+    assert_eq!(of("zoneward target serve --data served"), Some(Level::Info));
+    assert_eq!((of("zoneward status"), of("zoneward status --log debug")), (None, Some(Level::Debug)));
 }

@@ -11,7 +11,7 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::owner::{Act, OwnerWord, message};
-use zoneward_consensus::retention_rules::{Hold, Rules, Sudden, grace_is_over, held_back};
+use zoneward_consensus::retention_rules::{Rules, grace_is_over, held_back};
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::CheckpointId;
 
@@ -20,7 +20,8 @@ use super::open;
 use crate::cli::{ForgetArgs, Global, KeepArgs, RetentionCommand, TagArgs, UndeleteArgs};
 use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::units::{bytes, local_time, plural, show_path, span};
+use crate::units::{local_time, plural, span};
+use crate::words::holds::hold_text;
 
 /// For so long a word of the owner counts, ms: as long as a command takes.
 const WORD_MS: u64 = 600_000;
@@ -83,27 +84,6 @@ fn line(c: &Checkpoint) -> String {
     let tags: Vec<&str> = c.tags.iter().map(String::as_str).collect();
     let tags = if tags.is_empty() { String::new() } else { format!("  [{}]", tags.join(", ")) };
     format!("{:>5}  {:.8}  {}{tags}", c.seq, c.id.to_string(), local_time(c.started_ms))
-}
-
-/// Why forgetting waits for the owner.
-/// A sudden change in words.
-pub(crate) fn sudden_text(state: &State, change: &Sudden) -> String {
-    let path = state.source_ever(change.source).map_or_else(|| change.source.to_string(), |s| show_path(&s.path));
-    let Sudden { seq, files, of, .. } = change;
-    format!("in checkpoint {seq}, {files} of {of} files of {path} had changed or gone at once")
-}
-
-pub(crate) fn hold_text(state: &State, hold: &Hold) -> String {
-    match hold {
-        Hold::LastVerified(source) => {
-            let path = state.source_ever(*source).map_or_else(|| source.to_string(), |s| show_path(&s.path));
-            format!("of {path} no other checkpoint is left that was looked at and found whole")
-        }
-        Hold::Pinned(change) => {
-            format!("it holds what was there before a sudden change: {}", sudden_text(state, change))
-        }
-        Hold::Much { gone, of } => format!("{} of {} would be needed no more", bytes(*gone), bytes(*of)),
-    }
 }
 
 pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {

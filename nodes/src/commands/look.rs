@@ -19,11 +19,11 @@ use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::sector_reader::SectorReadError;
 
 use super::named::{name, other_name, patterns};
-use super::source::place;
 use super::{PATTERNS, as_stored, open};
 use crate::cli::{CatArgs, CheckpointsArgs, DiffArgs, FindArgs, Global, LsArgs};
 use crate::errors::{Failure, exit, table};
 use crate::output::Out;
+use crate::sources::paths;
 use crate::units::{bytes, local_time, show_path, utc_time};
 
 fn kind_name(kind: Kind) -> &'static str {
@@ -94,7 +94,7 @@ pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Fai
     all.retain(|c| c.forgotten.is_some() == a.forgotten && a.tag.as_ref().is_none_or(|t| c.tags.contains(t)));
     if let Some(path) = &a.source {
         let path = as_stored(path)?;
-        let id = place::find(zone.state(), &path).map(|s| s.id);
+        let id = paths::find(zone.state(), &path).map(|s| s.id);
         let id = id.ok_or_else(|| {
             Failure::new(table::NO_SUCH_SOURCE, format!("{} is not a source", path.display()))
                 .help("zoneward source ls lists them; zoneward find PATTERN looks for files")

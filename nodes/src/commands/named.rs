@@ -10,9 +10,9 @@ use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::CheckpointId;
 
 use super::restore::{Selection, missing};
-use super::source::meant::Meant;
-use super::source::place::other_names;
 use crate::errors::Failure;
+use crate::sources::meant::Meant;
+use crate::sources::paths::other_names;
 
 /// Whether one of these checkpoints holds a path.
 fn hold(zone: &Zone, checkpoints: &[CheckpointId], path: &Path) -> Result<bool, Failure> {

@@ -198,7 +198,7 @@ pub(crate) fn run(g: &Global, zone: &Zone, request: &RestoreRequest<'_>) -> Resu
         Ok(()) => Ok(total),
         Err(e) => {
             // What was moved by then is named all the same.
-            let out = Out::new(g);
+            let out = g.out();
             tell_aside(out, &total);
             for m in &total.put_aside {
                 let (path, kept) = (show_path(&m.from), show_path(&m.to));

@@ -1,8 +1,5 @@
 //! `source`: what the zone backs up, and how it is read.
 
-pub(crate) mod meant;
-pub(crate) mod place;
-
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -28,10 +25,11 @@ use super::{PATTERNS, as_stored, open};
 use crate::cli::{Global, ReadingArgs, RuleArgs, SourceArgs, SourceCommand};
 use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::patterns::Refused;
+use crate::sources::patterns::Refused;
 use crate::units::show_path;
 
-use meant::{Meant, Notes};
+use crate::sources::meant::{Meant, Notes};
+use crate::sources::paths;
 
 pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failure> {
     let mut zone = open(g)?;
@@ -106,7 +104,7 @@ fn list(out: Out, state: &State) {
 
 /// A source by its path, its id, or the beginning of its id.
 pub(super) fn find_source(state: &State, text: &OsStr) -> Result<SourceId, Failure> {
-    if let Some(s) = place::find(state, &as_stored(Path::new(text))?) {
+    if let Some(s) = paths::find(state, &as_stored(Path::new(text))?) {
         return Ok(s.id);
     }
     let shown = show_path(text.as_bytes());
@@ -175,7 +173,7 @@ pub(crate) fn remember(zone: &mut Zone, a: &SourceArgs) -> Result<Remembered, Fa
     let path = match elsewhere {
         true => as_stored(&a.path)?,
         false => {
-            let (path, note) = place::kept(zone.state(), &a.path)?;
+            let (path, note) = paths::kept(zone.state(), &a.path)?;
             note.iter().for_each(|n| crate::output::tell(&format!("warning: {n}")));
             path
         }

@@ -113,7 +113,7 @@ fn concerns(zone: &Zone, status: Option<&Status>) -> Vec<String> {
     for change in sudden(state) {
         all.push(format!(
             "{}: was that you? What was there before is kept for 30 days, and forgotten only with the owner's word",
-            super::forget::sudden_text(state, &change)
+            crate::words::holds::sudden_text(state, &change)
         ));
     }
     let unsteady: u64 = newest.into_iter().flat_map(|c| &c.tasks).map(|t| t.stats.unsteady).sum();

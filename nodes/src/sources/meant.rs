@@ -13,7 +13,7 @@ use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::NodeId;
 
 use crate::output::one_line;
-use crate::patterns::{Refused, Typed};
+use crate::sources::patterns::{Refused, Typed};
 
 /// Characters that mean more than themselves.
 const SPECIAL: [char; 4] = ['*', '?', '[', '\\'];
@@ -102,7 +102,7 @@ impl Meant {
         });
         let led: Vec<String> = taken.iter().map(|(_, led)| led.clone()).collect();
         let stop = crate::interrupt::stop();
-        let unfit = unfit(top.as_os_str().as_bytes(), &place, &led, crate::commands::threads(), &stop);
+        let unfit = unfit(top.as_os_str().as_bytes(), &place, &led, crate::machine::threads(), &stop);
         for (typed, led) in taken.into_iter().filter(|(_, led)| unfit.contains(led)) {
             let shown = one_line(&typed);
             if let Some(here) = self.from_here(&typed) {
