@@ -40,25 +40,26 @@ use zoneward_sectors::ids::NodeId;
 
 pub use document::document;
 pub use problem::{PROBLEM, Problem, ProblemBody};
-pub use serve::{LISTEN, Listener, Server, bind};
+pub use serve::{Listener, Server, bind};
 
 /// Bytes of a body.
 pub const BODY_LEN_MAX: usize = 1 << 20;
 /// Bytes of all headers of a request; the server below reads at most 128 KiB.
 pub const HEADERS_LEN_MAX: usize = 16 << 10;
-/// Items of one page, and where nothing is said.
+/// Most items on one page.
 pub const PAGE_MAX: usize = 1000;
+/// Items on a page if the request gives no limit.
 pub const PAGE: usize = 100;
 /// How long a read waits for `min_revision`.
 const BEHIND_WAIT: Duration = Duration::from_secs(5);
-/// What the nodes say of themselves is asked for again after so long.
+/// How long the nodes' reports are cached.
 const REPORTS_AGE: Duration = Duration::from_secs(1);
 
-/// What the handlers share.
-pub struct Shared {
+/// The context of every handler: the node, and the API's own counters and caches.
+pub struct Api {
     pub node: Arc<Node>,
     pub health: HealthBoard,
-    /// Nobody outside is told where it lies.
+    /// The path of the home. No response shows it.
     home: PathBuf,
     reports: Mutex<Option<(Instant, Reports)>>,
     rates: rate::Rates,
@@ -68,12 +69,13 @@ pub struct Shared {
     noticed: noticed::Noticed,
 }
 
-/// How the nodes do, by their own words.
+/// Each node's own report.
 pub type Reports = Arc<BTreeMap<NodeId, NodeReport>>;
 
-type Answer = Result<actix_web::HttpResponse, Problem>;
+/// A handler's response, or the reason why the request was not served.
+type HttpResult = Result<actix_web::HttpResponse, Problem>;
 
-impl Shared {
+impl Api {
     fn new(node: Arc<Node>, health: HealthBoard, home: PathBuf) -> Self {
         Self {
             node,
@@ -104,13 +106,13 @@ impl Shared {
 
     /// How all nodes do: asked at most once a second, however many want to know.
     async fn reports(self: &Arc<Self>) -> Result<Reports, Problem> {
-        let shared = self.clone();
+        let api = self.clone();
         let asked = actix_web::web::block(move || {
-            let mut kept = shared.reports.lock().unwrap_or_else(|e| e.into_inner());
+            let mut kept = api.reports.lock().unwrap_or_else(|e| e.into_inner());
             if let Some((_, reports)) = kept.as_ref().filter(|(at, _)| at.elapsed() < REPORTS_AGE) {
                 return reports.clone();
             }
-            let reports = Arc::new(shared.node.reports());
+            let reports = Arc::new(api.node.reports());
             *kept = Some((Instant::now(), reports.clone()));
             reports
         });

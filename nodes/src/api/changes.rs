@@ -13,14 +13,14 @@ use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
 
 use super::front::Login;
-use super::{Problem, Shared};
+use super::{Api, Problem};
 
 /// Characters of an `Idempotency-Key`.
 const KEY_LEN_MAX: usize = 128;
 
 /// Brings a command through, once; answers the state with it.
-pub async fn commit(shared: &web::Data<Shared>, command: Command) -> Result<Arc<State>, Problem> {
-    let (node, span) = (shared.node.clone(), Span::current());
+pub async fn commit(api: &web::Data<Api>, command: Command) -> Result<Arc<State>, Problem> {
+    let (node, span) = (api.node.clone(), Span::current());
     let done = web::block(move || span.in_scope(|| propose(&node.cluster, &command))).await;
     done.map_err(|_| Problem::internal("the node stops"))?.map_err(|e| Problem::of_command(&e))
 }

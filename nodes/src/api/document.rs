@@ -85,12 +85,12 @@ endpoints!(
 mod own {
     use actix_web::get;
 
-    use crate::api::{Answer, document, reply};
+    use crate::api::{HttpResult, document, reply};
 
     /// This description.
     #[utoipa::path(tag = "health", security(("token" = [])), responses((status = 200, description = "OpenAPI 3.1", body = serde_json::Value)))]
     #[get("/api/v1/openapi.json")]
-    pub async fn openapi() -> Answer {
+    pub async fn openapi() -> HttpResult {
         reply::of_now(document())
     }
 }

@@ -168,7 +168,7 @@ impl Events {
     }
 
     /// Takes a place for a stream that begins with the state as it is now.
-    pub fn enter(self: &Arc<Self>, token: TokenId, view: &Arc<State>) -> Result<Place, Problem> {
+    pub fn enter(self: &Arc<Self>, token: TokenId, view: &Arc<State>) -> Result<StreamSlot, Problem> {
         let mut streams = lock(&self.streams);
         if streams.of.values().sum::<usize>() >= STREAMS_MAX {
             return Err(Problem::too_many("this node has 64 streams open", 15));
@@ -185,17 +185,17 @@ impl Events {
             let revision = view.revision;
             *ring = Ring { base: Some(view.clone()), start: revision, end: revision, events: VecDeque::new() };
         }
-        Ok(Place { events: self.clone(), token })
+        Ok(StreamSlot { events: self.clone(), token })
     }
 }
 
-/// The place of one stream.
-pub struct Place {
+/// Counts one open stream against the limits, until it is dropped.
+pub struct StreamSlot {
     events: Arc<Events>,
     token: TokenId,
 }
 
-impl Drop for Place {
+impl Drop for StreamSlot {
     fn drop(&mut self) {
         let mut streams = lock(&self.events.streams);
         let left = streams.of.get(&self.token).map_or(0, |n| n.saturating_sub(1));
@@ -307,7 +307,7 @@ mod tests {
     fn a_stream_goes_on_where_it_was_unless_that_is_forgotten() {
         let events = Arc::new(Events::default());
         let view = |revision, leases| Arc::new(with_leases(revision, leases));
-        let _place = events.enter(TokenId([1; 16]), &view(10, 0..0)).unwrap();
+        let _slot = events.enter(TokenId([1; 16]), &view(10, 0..0)).unwrap();
         let add = |old: State, new: State| events.add(diff(&old, &new), Arc::new(new));
         assert!(matches!(events.after(10), Next::Wait));
         assert!(matches!(events.after(9), Next::Resync(10)));
@@ -334,7 +334,7 @@ mod tests {
         let events = Arc::new(Events::default());
         let view = Arc::new(State::default());
         let enter = |n: usize| events.enter(TokenId([n as u8; 16]), &view);
-        let mut places: Vec<Place> = (0..STREAMS_OF_TOKEN_MAX).map(|_| enter(0).unwrap()).collect();
+        let mut places: Vec<StreamSlot> = (0..STREAMS_OF_TOKEN_MAX).map(|_| enter(0).unwrap()).collect();
         assert_eq!(enter(0).err().map(|p| p.status.as_u16()), Some(429));
         places.pop();
         places.push(enter(0).unwrap());
@@ -358,7 +358,7 @@ mod tests {
         assert!(events.base(Instant::now() + LINGER).is_none());
         assert_eq!(Arc::strong_count(&view), 1, "no old state is held");
         // It begins anew where the state is then; what was before is not known any more.
-        let _place = events.enter(TokenId([1; 16]), &Arc::new(with_leases(9, 0..0))).unwrap();
+        let _slot = events.enter(TokenId([1; 16]), &Arc::new(with_leases(9, 0..0))).unwrap();
         assert!(matches!((events.after(7), events.after(9)), (Next::Resync(9), Next::Wait)));
     }
 }

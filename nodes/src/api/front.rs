@@ -19,7 +19,7 @@ use zoneward_sectors::repeats::count;
 use super::document::{self, Need};
 use super::rate::{BURST, PER_SECOND, Rate};
 use super::token::{self, Secret};
-use super::{HEADERS_LEN_MAX, Problem, Shared};
+use super::{Api, HEADERS_LEN_MAX, Problem};
 use crate::log::{REQUEST_ID, request_id};
 
 /// Milliseconds since this node last knew that it was up to date with a leader.
@@ -56,7 +56,7 @@ fn bearer(req: &ServiceRequest) -> Result<Option<&str>, Problem> {
 }
 
 /// Who asks: needed where a scope is.
-async fn login(req: &ServiceRequest, shared: &Shared, need: Need) -> Result<Option<Login>, Problem> {
+async fn login(req: &ServiceRequest, api: &Api, need: Need) -> Result<Option<Login>, Problem> {
     // What is open to all is open to whoever holds a token that has ended.
     let open = matches!(need, Need::Nothing);
     let text = match bearer(req) {
@@ -67,15 +67,15 @@ async fn login(req: &ServiceRequest, shared: &Shared, need: Need) -> Result<Opti
         let free = open || (need == Need::Scope(Scope::MetricsRead) && from_here(req));
         return if free { Ok(None) } else { Err(Problem::unauthorized("there is none")) };
     };
-    let state = shared.node.cluster.view();
+    let state = api.node.cluster.view();
     let found = Secret::parse(text).and_then(|s| token::find(&state, &s, now_ms()));
     let Some(found) = found else {
         if open {
             return Ok(None);
         }
-        return Err(shared.failures.slow(Problem::unauthorized("it is unknown, revoked or expired")).await);
+        return Err(api.failures.slow(Problem::unauthorized("it is unknown, revoked or expired")).await);
     };
-    let rate = shared.rates.take(found.id, Instant::now())?;
+    let rate = api.rates.take(found.id, Instant::now())?;
     match need {
         Need::Scope(scope) if !found.scopes.contains(&scope) && !found.scopes.contains(&Scope::Admin) => {
             Err(Problem::forbidden(scope.name()))
@@ -99,8 +99,8 @@ async fn check(req: &ServiceRequest) -> Result<Option<Login>, Problem> {
     }
     // What the table does not know never reaches the router: the two cannot differ over how a path is written.
     let need = document::need(req.method(), req.path())?;
-    let shared = req.app_data::<Data<Shared>>().ok_or_else(|| Problem::internal("the node stops"))?.clone();
-    login(req, &shared, need).await
+    let api = req.app_data::<Data<Api>>().ok_or_else(|| Problem::internal("the node stops"))?.clone();
+    login(req, &api, need).await
 }
 
 /// The first and the last of every request. Its id is there before anything is done: all that is logged meanwhile has it.
@@ -125,7 +125,7 @@ async fn answer(
         req.head_mut().method = Method::GET;
     }
     let (method, route) = (req.method().clone(), document::route(req.path()));
-    let shared = req.app_data::<Data<Shared>>().cloned();
+    let api = req.app_data::<Data<Api>>().cloned();
     let (res, rate) = match check(&req).await {
         Ok(login) => {
             let rate = login.as_ref().map(|l| l.rate);
@@ -143,13 +143,13 @@ async fn answer(
     // The path may hold names: the route has none.
     let (status, ms) = (res.status().as_u16(), millis(begun.elapsed()));
     debug!(method = method.as_str(), route, status, ms, "answered");
-    if let Some(shared) = shared {
+    if let Some(api) = api {
         // An answer made from the state tells how old that may be.
-        let heard = shared.node.cluster.heard().filter(|_| res.headers().contains_key(super::reply::REVISION));
+        let heard = api.node.cluster.heard().filter(|_| res.headers().contains_key(super::reply::REVISION));
         if let Some(value) = heard.and_then(|age| HeaderValue::from_str(&age.as_millis().to_string()).ok()) {
             res.headers_mut().insert(HeaderName::from_static(HEARD), value);
         }
-        shared.times.count(route, &method, res.status().as_u16(), begun.elapsed());
+        api.times.count(route, &method, res.status().as_u16(), begun.elapsed());
     }
     Ok(res)
 }

@@ -20,11 +20,9 @@ use super::page::Look;
 use super::reads::find_checkpoint;
 use super::things::change;
 use super::views::CheckpointView;
-use super::{Answer, Problem, Shared, reply};
+use super::{Api, HttpResult, Problem, reply};
 use crate::units::utc_time;
 use crate::words::holds::hold_text;
-
-type Zone = web::Data<Shared>;
 
 /// Tags of a checkpoint, all of them.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -95,9 +93,9 @@ fn said<'de, D: Deserializer<'de>>(d: D) -> Result<Option<RulesView>, D::Error> 
     Option::deserialize(d)
 }
 
-fn show(shared: &Shared, req: &HttpRequest, state: &State, id: CheckpointId) -> Answer {
+fn show(api: &Api, req: &HttpRequest, state: &State, id: CheckpointId) -> HttpResult {
     let c = state.checkpoints.get(&id).ok_or_else(|| Problem::conflict("the checkpoint has left meanwhile"))?;
-    let view = CheckpointView::of(shared, state, c, true);
+    let view = CheckpointView::of(api, state, c, true);
     reply::seen(req, state.revision, Some(&edit_check::of_checkpoint(c)), &view)
 }
 
@@ -107,16 +105,16 @@ fn show(shared: &Shared, req: &HttpRequest, state: &State, id: CheckpointId) -> 
     params(("id" = String, Path, description = "Id, number or `latest`"), ("If-Match" = String, Header, description = "ETag of the checkpoint as it was read")),
     responses((status = 200, body = CheckpointView), (status = 403, description = "Only the owner may say this: `detail` has the command")))]
 #[post("/api/v1/checkpoints/{id}/forget")]
-pub async fn forget(shared: Zone, req: HttpRequest, path: web::Path<String>) -> Answer {
-    let state = shared.view(None).await?;
+pub async fn forget(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
+    let state = api.view(None).await?;
     let c = find_checkpoint(&state, &path)?;
     let digest = edit_check::of_checkpoint(c);
     reply::if_match(&req, &digest)?;
     may_go(&state, c)?;
     let command = Command::Forget { checkpoints: vec![c.id], now: false, owner: None };
     let id = c.id;
-    let state = change(&shared, digest, command).await?;
-    show(&shared, &req, &state, id)
+    let state = change(&api, digest, command).await?;
+    show(&api, &req, &state, id)
 }
 
 /// What the zone would refuse, with what can be done about it.
@@ -141,8 +139,8 @@ fn may_go(state: &State, c: &Checkpoint) -> Result<(), Problem> {
     params(("id" = String, Path, description = "Id or number"), ("If-Match" = String, Header, description = "ETag of the checkpoint as it was read")),
     responses((status = 200, body = CheckpointView)))]
 #[post("/api/v1/checkpoints/{id}/undelete")]
-pub async fn undelete(shared: Zone, req: HttpRequest, path: web::Path<String>) -> Answer {
-    let state = shared.view(None).await?;
+pub async fn undelete(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
+    let state = api.view(None).await?;
     let c = find_checkpoint(&state, &path)?;
     let digest = edit_check::of_checkpoint(c);
     reply::if_match(&req, &digest)?;
@@ -150,8 +148,8 @@ pub async fn undelete(shared: Zone, req: HttpRequest, path: web::Path<String>) -
         return Err(Problem::conflict("the checkpoint is not forgotten"));
     }
     let id = c.id;
-    let state = change(&shared, digest, Command::Remember { checkpoints: vec![id] }).await?;
-    show(&shared, &req, &state, id)
+    let state = change(&api, digest, Command::Remember { checkpoints: vec![id] }).await?;
+    show(&api, &req, &state, id)
 }
 
 /// Sets all tags of a checkpoint.
@@ -159,16 +157,21 @@ pub async fn undelete(shared: Zone, req: HttpRequest, path: web::Path<String>) -
     params(("id" = String, Path, description = "Id, number or `latest`"), ("If-Match" = String, Header, description = "ETag of the checkpoint as it was read")),
     responses((status = 200, body = CheckpointView)))]
 #[put("/api/v1/checkpoints/{id}/tags")]
-pub async fn set_tags(shared: Zone, req: HttpRequest, path: web::Path<String>, body: web::Json<TagsView>) -> Answer {
-    let state = shared.view(None).await?;
+pub async fn set_tags(
+    api: web::Data<Api>,
+    req: HttpRequest,
+    path: web::Path<String>,
+    body: web::Json<TagsView>,
+) -> HttpResult {
+    let state = api.view(None).await?;
     let c = find_checkpoint(&state, &path)?;
     let digest = edit_check::of_checkpoint(c);
     reply::if_match(&req, &digest)?;
     let tags = body.into_inner().tags;
     tags_fit(&tags, "/tags")?;
     let id = c.id;
-    let state = change(&shared, digest, Command::SetTags { checkpoint: id, tags }).await?;
-    show(&shared, &req, &state, id)
+    let state = change(&api, digest, Command::SetTags { checkpoint: id, tags }).await?;
+    show(&api, &req, &state, id)
 }
 
 fn tags_fit(tags: &BTreeSet<String>, at: &str) -> Result<(), Problem> {
@@ -186,12 +189,12 @@ fn tags_fit(tags: &BTreeSet<String>, at: &str) -> Result<(), Problem> {
 /// Which checkpoints the zone keeps by itself.
 #[utoipa::path(tag = "checkpoints", security(("token" = ["status:read"])), params(Look), responses((status = 200, body = RetentionView)))]
 #[get("/api/v1/retention")]
-pub async fn retention(shared: Zone, req: HttpRequest, q: web::Query<Look>) -> Answer {
-    let state = shared.view(q.min_revision).await?;
+pub async fn retention(api: web::Data<Api>, req: HttpRequest, q: web::Query<Look>) -> HttpResult {
+    let state = api.view(q.min_revision).await?;
     show_retention(&req, &state)
 }
 
-fn show_retention(req: &HttpRequest, state: &State) -> Answer {
+fn show_retention(req: &HttpRequest, state: &State) -> HttpResult {
     let rules = state.policy.retention.as_ref();
     let judged = rules.map(|r| judge(state, r, &TimeZone::system())).unwrap_or_default();
     let due: Vec<CheckpointId> = judged.iter().filter(|j| j.reasons.is_empty()).map(|j| j.id).collect();
@@ -229,8 +232,8 @@ fn rules_of(v: RulesView) -> Rules {
     params(("If-Match" = String, Header, description = "ETag of the retention as it was read")),
     responses((status = 200, body = RetentionView), (status = 403, description = "Only the owner may say this: `detail` has the command")))]
 #[put("/api/v1/retention")]
-pub async fn set_retention(shared: Zone, req: HttpRequest, body: web::Json<NewRetention>) -> Answer {
-    let mut state = shared.view(None).await?;
+pub async fn set_retention(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewRetention>) -> HttpResult {
+    let mut state = api.view(None).await?;
     let mut digest = edit_check::of_retention(&state.policy);
     reply::if_match(&req, &digest)?;
     let NewRetention { rules, grace_seconds: grace_s } = body.into_inner();
@@ -250,14 +253,14 @@ pub async fn set_retention(shared: Zone, req: HttpRequest, body: web::Json<NewRe
     }
     // Two commands, the harmless one first: each says what it was made from.
     if grace_s != state.policy.grace_s {
-        state = change(&shared, digest, Command::SetGrace { grace_s, owner: None }).await?;
+        state = change(&api, digest, Command::SetGrace { grace_s, owner: None }).await?;
         digest = edit_check::of_retention(&state.policy);
         if state.policy.grace_s != grace_s {
             return Err(Problem::stale());
         }
     }
     if rules != state.policy.retention {
-        state = change(&shared, digest, Command::SetRetention { rules }).await?;
+        state = change(&api, digest, Command::SetRetention { rules }).await?;
     }
     show_retention(&req, &state)
 }

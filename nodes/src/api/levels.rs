@@ -8,7 +8,7 @@ use zoneward_consensus::levels::{self as rules, Cause, Level, Levels};
 use zoneward_consensus::model::State;
 
 use super::page::Look;
-use super::{Answer, Reports, Shared, reply};
+use super::{Api, HttpResult, Reports, reply};
 use crate::words::{self, Ladder, Lang};
 
 /// Both levels of the zone.
@@ -48,18 +48,18 @@ pub struct FindingView {
 }
 
 /// The levels as this node computes them now.
-pub fn of_now(shared: &Shared, state: &State, reports: &Reports) -> Levels {
+pub fn of_now(api: &Api, state: &State, reports: &Reports) -> Levels {
     let now = now_ms();
-    rules::levels(state, &crate::seen::of_node(&shared.node, state, reports, now), now)
+    rules::levels(state, &crate::seen::of_node(&api.node, state, reports, now), now)
 }
 
-fn view(shared: &Shared, ladder: Ladder, level: &Level) -> LevelView {
+fn view(api: &Api, ladder: Ladder, level: &Level) -> LevelView {
     let rung = words::rung(Lang::En, ladder, level.number);
     let of = |number, cause: &Cause| FindingView {
         number,
-        reason: shared.outside(&words::cause(Lang::En, cause)),
+        reason: api.outside(&words::cause(Lang::En, cause)),
         next_action: words::next(Lang::En, &cause.next()).into(),
-        commands: words::next::commands(&cause.next()).iter().map(|c| shared.outside(c)).collect(),
+        commands: words::next::commands(&cause.next()).iter().map(|c| api.outside(c)).collect(),
     };
     let FindingView { number, reason, next_action, commands } = of(level.number, &level.reason);
     LevelView {
@@ -76,12 +76,12 @@ fn view(shared: &Shared, ladder: Ladder, level: &Level) -> LevelView {
 /// Reliability and availability, why they are as they are, and what to do.
 #[utoipa::path(tag = "zone", security(("token" = ["status:read"])), params(Look), responses((status = 200, body = LevelsView)))]
 #[get("/api/v1/zone/levels")]
-pub async fn levels(shared: web::Data<Shared>, req: HttpRequest, q: web::Query<Look>) -> Answer {
-    let (state, reports) = (shared.view(q.min_revision).await?, shared.reports().await?);
-    let levels = of_now(&shared, &state, &reports);
+pub async fn levels(api: web::Data<Api>, req: HttpRequest, q: web::Query<Look>) -> HttpResult {
+    let (state, reports) = (api.view(q.min_revision).await?, api.reports().await?);
+    let levels = of_now(&api, &state, &reports);
     let view = LevelsView {
-        reliability: view(&shared, Ladder::Reliability, &levels.reliability),
-        availability: view(&shared, Ladder::Availability, &levels.availability),
+        reliability: view(&api, Ladder::Reliability, &levels.reliability),
+        availability: view(&api, Ladder::Availability, &levels.availability),
     };
     reply::seen(&req, state.revision, None, &view)
 }

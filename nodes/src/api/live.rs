@@ -7,7 +7,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::{Node, role_name};
 
-use super::{Answer, Shared, reply};
+use super::{Api, HttpResult, reply};
 
 /// Which release answers.
 #[derive(Debug, Serialize, ToSchema)]
@@ -63,8 +63,8 @@ pub async fn livez() -> HttpResponse {
     (status = 503, description = "It cannot: `starting`, `quorum`, `refused` or `stopped`", content_type = "text/plain", body = String),
 ))]
 #[get("/readyz")]
-pub async fn readyz(shared: web::Data<Shared>) -> HttpResponse {
-    match unready(&shared.node) {
+pub async fn readyz(api: web::Data<Api>) -> HttpResponse {
+    match unready(&api.node) {
         None => plain(StatusCode::OK, "ok"),
         Some(why) => plain(StatusCode::SERVICE_UNAVAILABLE, why),
     }
@@ -73,15 +73,15 @@ pub async fn readyz(shared: web::Data<Shared>) -> HttpResponse {
 /// Which release answers.
 #[utoipa::path(tag = "health", responses((status = 200, body = Version)))]
 #[get("/api/v1/version")]
-pub async fn version(shared: web::Data<Shared>) -> Answer {
-    reply::of_now(&Version { name: "zoneward", version: shared.node.version, api: ["v1"] })
+pub async fn version(api: web::Data<Api>) -> HttpResult {
+    reply::of_now(&Version { name: "zoneward", version: api.node.version, api: ["v1"] })
 }
 
 /// How this node is, in a few words.
 #[utoipa::path(tag = "health", responses((status = 200, body = Health)))]
 #[get("/api/v1/health")]
-pub async fn health(shared: web::Data<Shared>) -> Answer {
-    let reason = unready(&shared.node);
-    let role = role_name(shared.node.cluster.metrics().role);
-    reply::of_now(&Health { ready: reason.is_none(), reason, role, revision: shared.node.cluster.view().revision })
+pub async fn health(api: web::Data<Api>) -> HttpResult {
+    let reason = unready(&api.node);
+    let role = role_name(api.node.cluster.metrics().role);
+    reply::of_now(&Health { ready: reason.is_none(), reason, role, revision: api.node.cluster.view().revision })
 }

@@ -14,7 +14,7 @@ use zoneward_consensus::raft::{Metrics, Role};
 use zoneward_consensus::terms::Outlook;
 use zoneward_sectors::ids::{NodeId, SectorId, SourceId, TargetId};
 
-use super::{Answer, Shared, views};
+use super::{Api, HttpResult, views};
 use crate::units::show_path;
 
 /// Every metric: name, type, meaning.
@@ -96,24 +96,24 @@ struct Figures<'a> {
 #[utoipa::path(tag = "health", security(("token" = ["metrics:read"])),
     responses((status = 200, description = "Prometheus text", content_type = "text/plain", body = String)))]
 #[get("/metrics")]
-pub async fn metrics(shared: web::Data<Shared>) -> Answer {
-    let (state, reports) = (shared.node.cluster.view(), shared.reports().await?);
+pub async fn metrics(api: web::Data<Api>) -> HttpResult {
+    let (state, reports) = (api.node.cluster.view(), api.reports().await?);
     let now_ms = zoneward_actors::home::clock::now_ms();
-    let up = |id: &NodeId| (*id, *id == shared.node.id() || views::is_up(&reports, *id));
+    let up = |id: &NodeId| (*id, *id == api.node.id() || views::is_up(&reports, *id));
     let figures = Figures {
-        version: shared.node.version,
+        version: api.node.version,
         state: &state,
-        raft: &shared.node.cluster.metrics(),
+        raft: &api.node.cluster.metrics(),
         up: state.nodes.keys().map(up).collect(),
-        steps: shared.node.board.report(),
-        levels: super::levels::of_now(&shared, &state, &reports),
+        steps: api.node.board.report(),
+        levels: super::levels::of_now(&api, &state, &reports),
         stands: super::schedules::stands(&state, &reports),
         outlooks: crate::terms::of_reports(&state, &reports, now_ms),
         now_ms,
     };
     let mut out = figures.text();
     let _ = writeln!(out, "# HELP {REQUESTS} Time that requests took\n# TYPE {REQUESTS} histogram");
-    shared.times.write(REQUESTS, &mut out);
+    api.times.write(REQUESTS, &mut out);
     let mut answer = HttpResponse::Ok();
     answer.insert_header((CACHE_CONTROL, "no-store")).content_type("text/plain; version=0.0.4; charset=utf-8");
     Ok(answer.body(out))

@@ -7,11 +7,9 @@ use super::page::{List, Look, Page};
 use super::views::{
     CheckpointView, NodeView, SectorView, SourceView, StepView, TargetView, ZoneView, newest_of_sources,
 };
-use super::{Answer, Problem, Shared, reply};
+use super::{Api, HttpResult, Problem, reply};
 use zoneward_consensus::edit_check as settings;
-use zoneward_consensus::model::{Checkpoint, State as Model};
-
-type State = web::Data<Shared>;
+use zoneward_consensus::model::{Checkpoint, State};
 
 pub fn id<K: std::str::FromStr>(text: &str) -> Result<K, Problem> {
     text.parse().map_err(|_| Problem::not_found("this is no id"))
@@ -20,9 +18,9 @@ pub fn id<K: std::str::FromStr>(text: &str) -> Result<K, Problem> {
 /// The zone and its figures.
 #[utoipa::path(tag = "zone", security(("token" = ["status:read"])), params(Look), responses((status = 200, body = ZoneView)))]
 #[get("/api/v1/zone")]
-pub async fn zone(shared: State, req: HttpRequest, q: web::Query<Look>) -> Answer {
-    let state = shared.view(q.min_revision).await?;
-    let leader = shared.node.cluster.metrics().leader;
+pub async fn zone(api: web::Data<Api>, req: HttpRequest, q: web::Query<Look>) -> HttpResult {
+    let state = api.view(q.min_revision).await?;
+    let leader = api.node.cluster.metrics().leader;
     let view = ZoneView::of(&state, leader).ok_or_else(|| Problem::internal("there is no zone"))?;
     reply::seen(&req, state.revision, None, &view)
 }
@@ -30,48 +28,48 @@ pub async fn zone(shared: State, req: HttpRequest, q: web::Query<Look>) -> Answe
 /// The nodes.
 #[utoipa::path(tag = "nodes", security(("token" = ["status:read"])), params(Page), responses((status = 200, body = List<NodeView>)))]
 #[get("/api/v1/nodes")]
-pub async fn nodes(shared: State, req: HttpRequest, q: web::Query<Page>) -> Answer {
-    let (state, reports) = (shared.view(q.min_revision).await?, shared.reports().await?);
+pub async fn nodes(api: web::Data<Api>, req: HttpRequest, q: web::Query<Page>) -> HttpResult {
+    let (state, reports) = (api.view(q.min_revision).await?, api.reports().await?);
     let (items, next) = q.of_map(&state.nodes)?;
-    let items = items.into_iter().map(|n| NodeView::of(&shared, n, &reports)).collect();
+    let items = items.into_iter().map(|n| NodeView::of(&api, n, &reports)).collect();
     reply::seen(&req, state.revision, None, &List { items, next })
 }
 
 /// One node.
 #[utoipa::path(tag = "nodes", security(("token" = ["status:read"])), params(("id" = String, Path, description = "The node's id"), Look), responses((status = 200, body = NodeView)))]
 #[get("/api/v1/nodes/{id}")]
-pub async fn node(shared: State, req: HttpRequest, path: web::Path<String>, q: web::Query<Look>) -> Answer {
-    let (state, reports) = (shared.view(q.min_revision).await?, shared.reports().await?);
+pub async fn node(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>, q: web::Query<Look>) -> HttpResult {
+    let (state, reports) = (api.view(q.min_revision).await?, api.reports().await?);
     let n = state.nodes.get(&id(&path)?).ok_or_else(|| Problem::not_found("no node has this id"))?;
-    reply::seen(&req, state.revision, Some(&settings::of_node(n)), &NodeView::of(&shared, n, &reports))
+    reply::seen(&req, state.revision, Some(&settings::of_node(n)), &NodeView::of(&api, n, &reports))
 }
 
 /// The sources.
 #[utoipa::path(tag = "sources", security(("token" = ["status:read"])), params(Page), responses((status = 200, body = List<SourceView>)))]
 #[get("/api/v1/sources")]
-pub async fn sources(shared: State, req: HttpRequest, q: web::Query<Page>) -> Answer {
-    let state = shared.view(q.min_revision).await?;
+pub async fn sources(api: web::Data<Api>, req: HttpRequest, q: web::Query<Page>) -> HttpResult {
+    let state = api.view(q.min_revision).await?;
     let (items, next) = q.of_map(&state.sources)?;
     let newest = newest_of_sources(&state);
-    let items = items.into_iter().map(|s| SourceView::of(&shared, &state, s, &newest)).collect();
+    let items = items.into_iter().map(|s| SourceView::of(&api, &state, s, &newest)).collect();
     reply::seen(&req, state.revision, None, &List { items, next })
 }
 
 /// One source.
 #[utoipa::path(tag = "sources", security(("token" = ["status:read"])), params(("id" = String, Path, description = "The source's id"), Look), responses((status = 200, body = SourceView)))]
 #[get("/api/v1/sources/{id}")]
-pub async fn source(shared: State, req: HttpRequest, path: web::Path<String>, q: web::Query<Look>) -> Answer {
-    let state = shared.view(q.min_revision).await?;
+pub async fn source(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>, q: web::Query<Look>) -> HttpResult {
+    let state = api.view(q.min_revision).await?;
     let s = state.sources.get(&id(&path)?).ok_or_else(|| Problem::not_found("no source has this id"))?;
-    let view = SourceView::of(&shared, &state, s, &newest_of_sources(&state));
+    let view = SourceView::of(&api, &state, s, &newest_of_sources(&state));
     reply::seen(&req, state.revision, Some(&settings::of_source(s)), &view)
 }
 
 /// The Backup Targets.
 #[utoipa::path(tag = "targets", security(("token" = ["status:read"])), params(Page), responses((status = 200, body = List<TargetView>)))]
 #[get("/api/v1/targets")]
-pub async fn targets(shared: State, req: HttpRequest, q: web::Query<Page>) -> Answer {
-    let (state, reports) = (shared.view(q.min_revision).await?, shared.reports().await?);
+pub async fn targets(api: web::Data<Api>, req: HttpRequest, q: web::Query<Page>) -> HttpResult {
+    let (state, reports) = (api.view(q.min_revision).await?, api.reports().await?);
     let (items, next) = q.of_map(&state.targets)?;
     let items = items.into_iter().map(|t| TargetView::of(&state, t, &reports)).collect();
     reply::seen(&req, state.revision, None, &List { items, next })
@@ -80,8 +78,8 @@ pub async fn targets(shared: State, req: HttpRequest, q: web::Query<Page>) -> An
 /// One Backup Target.
 #[utoipa::path(tag = "targets", security(("token" = ["status:read"])), params(("id" = String, Path, description = "The target's id"), Look), responses((status = 200, body = TargetView)))]
 #[get("/api/v1/targets/{id}")]
-pub async fn target(shared: State, req: HttpRequest, path: web::Path<String>, q: web::Query<Look>) -> Answer {
-    let (state, reports) = (shared.view(q.min_revision).await?, shared.reports().await?);
+pub async fn target(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>, q: web::Query<Look>) -> HttpResult {
+    let (state, reports) = (api.view(q.min_revision).await?, api.reports().await?);
     let t = state.targets.get(&id(&path)?).ok_or_else(|| Problem::not_found("no target has this id"))?;
     reply::seen(&req, state.revision, Some(&settings::of_target(t)), &TargetView::of(&state, t, &reports))
 }
@@ -89,28 +87,33 @@ pub async fn target(shared: State, req: HttpRequest, path: web::Path<String>, q:
 /// The checkpoints, newest first.
 #[utoipa::path(tag = "checkpoints", security(("token" = ["status:read"])), params(Page), responses((status = 200, body = List<CheckpointView>)))]
 #[get("/api/v1/checkpoints")]
-pub async fn checkpoints(shared: State, req: HttpRequest, q: web::Query<Page>) -> Answer {
-    let state = shared.view(q.min_revision).await?;
+pub async fn checkpoints(api: web::Data<Api>, req: HttpRequest, q: web::Query<Page>) -> HttpResult {
+    let state = api.view(q.min_revision).await?;
     let mut all: Vec<_> = state.checkpoints.values().map(|c| (c.seq, c)).collect();
     all.sort_by_key(|(seq, _)| std::cmp::Reverse(*seq));
     let older = |before: Option<u64>| all.into_iter().filter(move |(seq, _)| before.is_none_or(|b| *seq < b));
     let (items, next) = q.of(older)?;
-    let items = items.into_iter().map(|c| CheckpointView::of(&shared, &state, c, false)).collect();
+    let items = items.into_iter().map(|c| CheckpointView::of(&api, &state, c, false)).collect();
     reply::seen(&req, state.revision, None, &List { items, next })
 }
 
 /// One checkpoint, with what was found wrong: by its id, its number, or `latest` for the newest that can be restored.
 #[utoipa::path(tag = "checkpoints", security(("token" = ["status:read"])), params(("id" = String, Path, description = "Id, number or `latest`"), Look), responses((status = 200, body = CheckpointView)))]
 #[get("/api/v1/checkpoints/{id}")]
-pub async fn checkpoint(shared: State, req: HttpRequest, path: web::Path<String>, q: web::Query<Look>) -> Answer {
-    let state = shared.view(q.min_revision).await?;
+pub async fn checkpoint(
+    api: web::Data<Api>,
+    req: HttpRequest,
+    path: web::Path<String>,
+    q: web::Query<Look>,
+) -> HttpResult {
+    let state = api.view(q.min_revision).await?;
     let c = find_checkpoint(&state, &path)?;
     let digest = settings::of_checkpoint(c);
-    reply::seen(&req, state.revision, Some(&digest), &CheckpointView::of(&shared, &state, c, true))
+    reply::seen(&req, state.revision, Some(&digest), &CheckpointView::of(&api, &state, c, true))
 }
 
 /// A checkpoint by its id, its number, or `latest`.
-pub fn find_checkpoint<'a>(state: &'a Model, text: &str) -> Result<&'a Checkpoint, Problem> {
+pub fn find_checkpoint<'a>(state: &'a State, text: &str) -> Result<&'a Checkpoint, Problem> {
     let found = match (text.parse::<u64>(), text.parse()) {
         _ if text == "latest" => state.complete().last().copied(),
         (_, Ok(id)) => state.checkpoints.get(&id),
@@ -123,10 +126,10 @@ pub fn find_checkpoint<'a>(state: &'a Model, text: &str) -> Result<&'a Checkpoin
 /// What the nodes work on now.
 #[utoipa::path(tag = "steps", security(("token" = ["status:read"])), params(Page), responses((status = 200, body = List<StepView>)))]
 #[get("/api/v1/steps")]
-pub async fn steps(shared: State, q: web::Query<Page>) -> Answer {
-    let (_, reports) = (shared.view(q.min_revision).await?, shared.reports().await?);
+pub async fn steps(api: web::Data<Api>, q: web::Query<Page>) -> HttpResult {
+    let (_, reports) = (api.view(q.min_revision).await?, api.reports().await?);
     let of = |r: &zoneward_actors::node::NodeReport| {
-        let steps: Vec<_> = r.steps.iter().map(|s| (s.epoch, StepView::of(&shared, r.node, s))).collect();
+        let steps: Vec<_> = r.steps.iter().map(|s| (s.epoch, StepView::of(&api, r.node, s))).collect();
         steps
     };
     let mut all: Vec<_> = reports.values().filter(|r| super::views::is_up(&reports, r.node)).flat_map(of).collect();
@@ -139,11 +142,11 @@ pub async fn steps(shared: State, q: web::Query<Page>) -> Answer {
 /// One step; gone as soon as it has ended.
 #[utoipa::path(tag = "steps", security(("token" = ["status:read"])), params(("id" = u64, Path, description = "The step's number"), Look), responses((status = 200, body = StepView)))]
 #[get("/api/v1/steps/{id}")]
-pub async fn step(shared: State, path: web::Path<String>, q: web::Query<Look>) -> Answer {
-    let (_, reports) = (shared.view(q.min_revision).await?, shared.reports().await?);
+pub async fn step(api: web::Data<Api>, path: web::Path<String>, q: web::Query<Look>) -> HttpResult {
+    let (_, reports) = (api.view(q.min_revision).await?, api.reports().await?);
     let epoch: u64 = id(&path)?;
     let find = |r: &zoneward_actors::node::NodeReport| {
-        r.steps.iter().find(|s| s.epoch == epoch).map(|s| StepView::of(&shared, r.node, s))
+        r.steps.iter().find(|s| s.epoch == epoch).map(|s| StepView::of(&api, r.node, s))
     };
     let found = reports.values().find_map(find).ok_or_else(|| Problem::not_found("no step of this number runs"))?;
     reply::of_now(&found)
@@ -167,9 +170,9 @@ pub struct Sectors {
 /// The raw sectors and their copies.
 #[utoipa::path(tag = "sectors", security(("token" = ["status:read"])), params(Sectors), responses((status = 200, body = List<SectorView>)))]
 #[get("/api/v1/sectors")]
-pub async fn sectors(shared: State, req: HttpRequest, q: web::Query<Sectors>) -> Answer {
+pub async fn sectors(api: web::Data<Api>, req: HttpRequest, q: web::Query<Sectors>) -> HttpResult {
     let q = q.into_inner();
-    let state = shared.view(q.min_revision).await?;
+    let state = api.view(q.min_revision).await?;
     let of = q.checkpoint.as_deref().map(id).transpose()?;
     let page = Page { limit: q.limit, cursor: q.cursor, min_revision: None };
     let (items, next) = page.of(|after| {
@@ -184,8 +187,8 @@ pub async fn sectors(shared: State, req: HttpRequest, q: web::Query<Sectors>) ->
 /// One raw sector.
 #[utoipa::path(tag = "sectors", security(("token" = ["status:read"])), params(("id" = String, Path, description = "The sector's id"), Look), responses((status = 200, body = SectorView)))]
 #[get("/api/v1/sectors/{id}")]
-pub async fn sector(shared: State, req: HttpRequest, path: web::Path<String>, q: web::Query<Look>) -> Answer {
-    let state = shared.view(q.min_revision).await?;
+pub async fn sector(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>, q: web::Query<Look>) -> HttpResult {
+    let state = api.view(q.min_revision).await?;
     let s = state.sectors.get(&id(&path)?).ok_or_else(|| Problem::not_found("no sector has this id"))?;
     match SectorView::of_all(&state, &[s]).pop() {
         Some(view) => reply::seen(&req, state.revision, None, &view),

@@ -7,7 +7,7 @@ use serde::Serialize;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::{Digest, hex};
 
-use super::{Answer, Problem};
+use super::{HttpResult, Problem};
 
 /// The revision of the state that an answer was made from.
 pub const REVISION: &str = "x-zoneward-revision";
@@ -50,7 +50,7 @@ pub fn if_match(req: &HttpRequest, settings: &Digest) -> Result<(), Problem> {
 }
 
 /// A resource as it is in the state of this revision.
-pub fn seen(req: &HttpRequest, revision: u64, settings: Option<&Digest>, body: &impl Serialize) -> Answer {
+pub fn seen(req: &HttpRequest, revision: u64, settings: Option<&Digest>, body: &impl Serialize) -> HttpResult {
     with_status(req, StatusCode::OK, revision, settings, body, None)
 }
 
@@ -62,7 +62,7 @@ pub fn with_status(
     settings: Option<&Digest>,
     body: &impl Serialize,
     location: Option<String>,
-) -> Answer {
+) -> HttpResult {
     let bytes = serde_json::to_vec(body).map_err(|e| Problem::internal(e.to_string()))?;
     let tag = etag(revision, settings, &bytes);
     let known = status == StatusCode::OK
@@ -78,7 +78,7 @@ pub fn with_status(
 }
 
 /// An answer that is of this moment only.
-pub fn of_now(body: &impl Serialize) -> Answer {
+pub fn of_now(body: &impl Serialize) -> HttpResult {
     Ok(HttpResponse::Ok().insert_header((CACHE_CONTROL, "no-store")).insert_header((VARY, "Accept")).json(body))
 }
 

@@ -14,10 +14,8 @@ use zoneward_sectors::place::Overwrite;
 use super::changes::{Before, Once};
 use super::page::{List, Page};
 use super::reads::id;
-use super::{Answer, Problem, Shared, reply};
+use super::{Api, HttpResult, Problem, reply};
 use crate::units::{show_path, utc_time};
-
-type Zone = web::Data<Shared>;
 
 /// Paths of one restore.
 const PATHS_MAX: usize = 1000;
@@ -156,7 +154,7 @@ fn refused(why: Refused) -> Problem {
     params(("Idempotency-Key" = Option<String>, Header, description = "The same request sent again with the same key makes nothing new")),
     responses((status = 202, body = RestoreView, description = "It waits for its turn; Location names it", headers(("Location" = String)))))]
 #[post("/api/v1/restores")]
-pub async fn make_restore(shared: Zone, req: HttpRequest, body: web::Json<NewRestore>) -> Answer {
+pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewRestore>) -> HttpResult {
     let once = Once::of(&req, &*body)?;
     if body.paths.len() > PATHS_MAX {
         return Err(Problem::value("/paths", format!("at most {PATHS_MAX}")));
@@ -165,7 +163,7 @@ pub async fn make_restore(shared: Zone, req: HttpRequest, body: web::Json<NewRes
     if let Some(i) = body.paths.iter().position(bad) {
         return Err(Problem::value(&format!("/paths/{i}"), "an absolute path without . and .."));
     }
-    let state = shared.view(None).await?;
+    let state = api.view(None).await?;
     let found = state.find_checkpoint(&body.checkpoint).map_err(|e| Problem::value("/checkpoint", e.to_string()))?;
     let path = |p: &String| {
         let plain = p.trim_end_matches('/');
@@ -188,10 +186,10 @@ pub async fn make_restore(shared: Zone, req: HttpRequest, body: web::Json<NewRes
         verify: body.verify,
     };
     let made = RestoreId(once.id(|| RestoreId::random().0));
-    if let Before::Other = once.before(&shared.node.restores.all(), RestoreId) {
+    if let Before::Other = once.before(&api.node.restores.all(), RestoreId) {
         return Err(Problem::key_reused());
     }
-    let job = shared.node.restores.ask(&shared.node, made, ask).map_err(refused)?;
+    let job = api.node.restores.ask(&api.node, made, ask).map_err(refused)?;
     let location = Some(format!("/api/v1/restores/{made}"));
     reply::with_status(&req, StatusCode::ACCEPTED, state.revision, None, &RestoreView::from(&job), location)
 }
@@ -199,8 +197,8 @@ pub async fn make_restore(shared: Zone, req: HttpRequest, body: web::Json<NewRes
 /// The restores of the answering node since its daemon started; of those that ended the last 64.
 #[utoipa::path(tag = "restores", security(("token" = ["status:read"])), params(Page), responses((status = 200, body = List<RestoreView>)))]
 #[get("/api/v1/restores")]
-pub async fn restores(shared: Zone, q: web::Query<Page>) -> Answer {
-    let all = shared.node.restores.all();
+pub async fn restores(api: web::Data<Api>, q: web::Query<Page>) -> HttpResult {
+    let all = api.node.restores.all();
     let later = |after: Option<RestoreId>| {
         all.iter().filter(move |(id, _)| after.is_none_or(|a| **id > a)).map(|(id, j)| (*id, RestoreView::from(j)))
     };
@@ -208,26 +206,26 @@ pub async fn restores(shared: Zone, q: web::Query<Page>) -> Answer {
     reply::of_now(&List { items, next })
 }
 
-fn find(shared: &Zone, text: &str) -> Result<Job, Problem> {
-    let found = shared.node.restores.get(id(text)?);
+fn find(api: &web::Data<Api>, text: &str) -> Result<Job, Problem> {
+    let found = api.node.restores.get(id(text)?);
     found.ok_or_else(|| Problem::not_found("this node has no such restore"))
 }
 
 /// One restore.
 #[utoipa::path(tag = "restores", security(("token" = ["status:read"])), params(("id" = String, Path)), responses((status = 200, body = RestoreView)))]
 #[get("/api/v1/restores/{id}")]
-pub async fn restore(shared: Zone, path: web::Path<String>) -> Answer {
-    reply::of_now(&RestoreView::from(&find(&shared, &path)?))
+pub async fn restore(api: web::Data<Api>, path: web::Path<String>) -> HttpResult {
+    reply::of_now(&RestoreView::from(&find(&api, &path)?))
 }
 
 /// Stops a restore, waiting or running. What it wrote stays.
 #[utoipa::path(tag = "restores", security(("token" = ["admin"])), params(("id" = String, Path)), responses((status = 202, body = RestoreView, description = "It stops where nothing is lost")))]
 #[delete("/api/v1/restores/{id}")]
-pub async fn stop_restore(shared: Zone, req: HttpRequest, path: web::Path<String>) -> Answer {
-    let job = find(&shared, &path)?;
-    if !shared.node.restores.stop(job.id) {
+pub async fn stop_restore(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
+    let job = find(&api, &path)?;
+    if !api.node.restores.stop(job.id) {
         return Err(Problem::conflict("this restore has ended"));
     }
-    let revision = shared.view(None).await?.revision;
-    reply::with_status(&req, StatusCode::ACCEPTED, revision, None, &RestoreView::from(&find(&shared, &path)?), None)
+    let revision = api.view(None).await?.revision;
+    reply::with_status(&req, StatusCode::ACCEPTED, revision, None, &RestoreView::from(&find(&api, &path)?), None)
 }

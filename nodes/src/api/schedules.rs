@@ -20,11 +20,9 @@ use zoneward_consensus::turns::{Fit, OFF_MS};
 
 use super::page::{List, Look, Page};
 use super::things::{Kind, change};
-use super::{Answer, Problem, Reports, Shared, reply};
+use super::{Api, HttpResult, Problem, Reports, reply};
 use crate::units::utc_time;
 use crate::window::{parse_window, show_window};
-
-type Zone = web::Data<Shared>;
 
 /// Minutes that a schedule waits for idle nodes at most: a week.
 const IDLE_WAIT_MAX: u32 = 7 * 24 * 60;
@@ -168,8 +166,8 @@ fn view(name: &str, s: &Schedule, stands: Option<&Stands>) -> ScheduleView {
 /// The schedules, by name.
 #[utoipa::path(tag = "schedules", security(("token" = ["status:read"])), params(Page), responses((status = 200, body = List<ScheduleView>)))]
 #[get("/api/v1/schedules")]
-pub async fn schedules(shared: Zone, req: HttpRequest, q: web::Query<Page>) -> Answer {
-    let (state, reports) = (shared.view(q.min_revision).await?, shared.reports().await?);
+pub async fn schedules(api: web::Data<Api>, req: HttpRequest, q: web::Query<Page>) -> HttpResult {
+    let (state, reports) = (api.view(q.min_revision).await?, api.reports().await?);
     let stands = stands(&state, &reports);
     let all = &state.policy.schedules;
     let (names, next) = q.of(|after: Option<String>| {
@@ -182,12 +180,17 @@ pub async fn schedules(shared: Zone, req: HttpRequest, q: web::Query<Page>) -> A
 /// One schedule.
 #[utoipa::path(tag = "schedules", security(("token" = ["status:read"])), params(("name" = String, Path, description = "What it is called"), Look), responses((status = 200, body = ScheduleView)))]
 #[get("/api/v1/schedules/{name}")]
-pub async fn schedule(shared: Zone, req: HttpRequest, path: web::Path<String>, q: web::Query<Look>) -> Answer {
-    let (state, reports) = (shared.view(q.min_revision).await?, shared.reports().await?);
+pub async fn schedule(
+    api: web::Data<Api>,
+    req: HttpRequest,
+    path: web::Path<String>,
+    q: web::Query<Look>,
+) -> HttpResult {
+    let (state, reports) = (api.view(q.min_revision).await?, api.reports().await?);
     show(&req, &state, &reports, &path, StatusCode::OK)
 }
 
-fn show(req: &HttpRequest, state: &State, reports: &Reports, name: &str, status: StatusCode) -> Answer {
+fn show(req: &HttpRequest, state: &State, reports: &Reports, name: &str, status: StatusCode) -> HttpResult {
     let s = known(state, name)?;
     let view = view(name, s, stands(state, reports).get(name));
     let location = (status == StatusCode::CREATED).then(|| format!("/api/v1/schedules/{name}"));
@@ -204,12 +207,12 @@ fn known<'a>(state: &'a State, name: &str) -> Result<&'a Schedule, Problem> {
     responses((status = 200, body = ScheduleView), (status = 201, body = ScheduleView, headers(("Location" = String)))))]
 #[put("/api/v1/schedules/{name}")]
 pub async fn put_schedule(
-    shared: Zone,
+    api: web::Data<Api>,
     req: HttpRequest,
     path: web::Path<String>,
     body: web::Json<NewSchedule>,
-) -> Answer {
-    let state = shared.view(None).await?;
+) -> HttpResult {
+    let state = api.view(None).await?;
     let name = path.into_inner();
     let plain = |c: char| c.is_ascii_alphanumeric() || "-._~".contains(c);
     if name.len() > NAME_LEN_MAX || !name.chars().all(plain) {
@@ -227,8 +230,8 @@ pub async fn put_schedule(
         None => StatusCode::CREATED,
     };
     let wanted = wanted(&state, body.into_inner())?;
-    let state = change(&shared, digest, Command::PutSchedule { name: name.clone(), schedule: wanted }).await?;
-    show(&req, &state, &shared.reports().await?, &name, status)
+    let state = change(&api, digest, Command::PutSchedule { name: name.clone(), schedule: wanted }).await?;
+    show(&req, &state, &api.reports().await?, &name, status)
 }
 
 fn wanted(state: &State, new: NewSchedule) -> Result<Schedule, Problem> {
@@ -269,24 +272,24 @@ fn window(text: &str, pointer: &str) -> Result<Window, Problem> {
     params(("name" = String, Path, description = "What it is called"), ("If-Match" = String, Header, description = "ETag of the schedule as it was read")),
     responses((status = 204, description = "It is forgotten")))]
 #[delete("/api/v1/schedules/{name}")]
-pub async fn remove_schedule(shared: Zone, req: HttpRequest, path: web::Path<String>) -> Answer {
-    let state = shared.view(None).await?;
+pub async fn remove_schedule(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
+    let state = api.view(None).await?;
     let name = path.into_inner();
     let digest = edit_check::of_schedule(&name, Some(known(&state, &name)?));
     reply::if_match(&req, &digest)?;
-    let state = change(&shared, digest, Command::RemoveSchedule { name }).await?;
+    let state = change(&api, digest, Command::RemoveSchedule { name }).await?;
     Ok(reply::gone(state.revision))
 }
 
 /// When scheduled work is left alone, and what counts as idle.
 #[utoipa::path(tag = "schedules", security(("token" = ["status:read"])), params(Look), responses((status = 200, body = ConditionsView)))]
 #[get("/api/v1/conditions")]
-pub async fn conditions(shared: Zone, req: HttpRequest, q: web::Query<Look>) -> Answer {
-    let state = shared.view(q.min_revision).await?;
+pub async fn conditions(api: web::Data<Api>, req: HttpRequest, q: web::Query<Look>) -> HttpResult {
+    let state = api.view(q.min_revision).await?;
     show_conditions(&req, &state)
 }
 
-fn show_conditions(req: &HttpRequest, state: &State) -> Answer {
+fn show_conditions(req: &HttpRequest, state: &State) -> HttpResult {
     let c = &state.policy.conditions;
     let Conditions { on_battery, on_metered, idle_load_percent, idle_io_percent } = *c;
     let view = ConditionsView { on_battery, on_metered, idle_load_percent, idle_io_percent };
@@ -298,8 +301,8 @@ fn show_conditions(req: &HttpRequest, state: &State) -> Answer {
     params(("If-Match" = String, Header, description = "ETag of the conditions as they were read")),
     responses((status = 200, body = ConditionsView)))]
 #[put("/api/v1/conditions")]
-pub async fn set_conditions(shared: Zone, req: HttpRequest, body: web::Json<ConditionsView>) -> Answer {
-    let state = shared.view(None).await?;
+pub async fn set_conditions(api: web::Data<Api>, req: HttpRequest, body: web::Json<ConditionsView>) -> HttpResult {
+    let state = api.view(None).await?;
     let digest = edit_check::of_conditions(&state.policy.conditions);
     reply::if_match(&req, &digest)?;
     let ConditionsView { on_battery, on_metered, idle_load_percent, idle_io_percent } = body.into_inner();
@@ -309,19 +312,19 @@ pub async fn set_conditions(shared: Zone, req: HttpRequest, body: web::Json<Cond
         }
     }
     let wanted = Conditions { on_battery, on_metered, idle_load_percent, idle_io_percent };
-    let state = change(&shared, digest, Command::SetConditions { conditions: wanted }).await?;
+    let state = change(&api, digest, Command::SetConditions { conditions: wanted }).await?;
     show_conditions(&req, &state)
 }
 
 /// How stored copies are looked after.
 #[utoipa::path(tag = "schedules", security(("token" = ["status:read"])), params(Look), responses((status = 200, body = AuditsView)))]
 #[get("/api/v1/audits")]
-pub async fn audits(shared: Zone, req: HttpRequest, q: web::Query<Look>) -> Answer {
-    let state = shared.view(q.min_revision).await?;
+pub async fn audits(api: web::Data<Api>, req: HttpRequest, q: web::Query<Look>) -> HttpResult {
+    let state = api.view(q.min_revision).await?;
     show_audits(&req, &state)
 }
 
-fn show_audits(req: &HttpRequest, state: &State) -> Answer {
+fn show_audits(req: &HttpRequest, state: &State) -> HttpResult {
     let a = &state.policy.audits;
     let view = AuditsView {
         every_seconds: a.every_s,
@@ -337,8 +340,8 @@ fn show_audits(req: &HttpRequest, state: &State) -> Answer {
     params(("If-Match" = String, Header, description = "ETag of the audits as they were read")),
     responses((status = 200, body = AuditsView)))]
 #[put("/api/v1/audits")]
-pub async fn set_audits(shared: Zone, req: HttpRequest, body: web::Json<AuditsView>) -> Answer {
-    let state = shared.view(None).await?;
+pub async fn set_audits(api: web::Data<Api>, req: HttpRequest, body: web::Json<AuditsView>) -> HttpResult {
+    let state = api.view(None).await?;
     let digest = edit_check::of_audits(&state.policy.audits);
     reply::if_match(&req, &digest)?;
     let v = body.into_inner();
@@ -354,19 +357,19 @@ pub async fn set_audits(shared: Zone, req: HttpRequest, body: web::Json<AuditsVi
             "above 0, no longer than the other two that are not 0, and none above ten years",
         ));
     }
-    let state = change(&shared, digest, Command::SetAudits { audits: wanted }).await?;
+    let state = change(&api, digest, Command::SetAudits { audits: wanted }).await?;
     show_audits(&req, &state)
 }
 
 /// What work may use in some hours of the day.
 #[utoipa::path(tag = "schedules", security(("token" = ["status:read"])), params(Look), responses((status = 200, body = LimitsView)))]
 #[get("/api/v1/limits")]
-pub async fn limits(shared: Zone, req: HttpRequest, q: web::Query<Look>) -> Answer {
-    let state = shared.view(q.min_revision).await?;
+pub async fn limits(api: web::Data<Api>, req: HttpRequest, q: web::Query<Look>) -> HttpResult {
+    let state = api.view(q.min_revision).await?;
     show_limits(&req, &state)
 }
 
-fn show_limits(req: &HttpRequest, state: &State) -> Answer {
+fn show_limits(req: &HttpRequest, state: &State) -> HttpResult {
     let all = &state.policy.limits;
     let view = |l: &Limit| LimitView {
         window: show_window(l.window),
@@ -382,8 +385,8 @@ fn show_limits(req: &HttpRequest, state: &State) -> Answer {
     params(("If-Match" = String, Header, description = "ETag of the limits as they were read")),
     responses((status = 200, body = LimitsView)))]
 #[put("/api/v1/limits")]
-pub async fn set_limits(shared: Zone, req: HttpRequest, body: web::Json<LimitsView>) -> Answer {
-    let state = shared.view(None).await?;
+pub async fn set_limits(api: web::Data<Api>, req: HttpRequest, body: web::Json<LimitsView>) -> HttpResult {
+    let state = api.view(None).await?;
     let digest = edit_check::of_limits(&state.policy.limits);
     reply::if_match(&req, &digest)?;
     if body.limits.len() > LIMITS_MAX {
@@ -400,6 +403,6 @@ pub async fn set_limits(shared: Zone, req: HttpRequest, body: web::Json<LimitsVi
         let window = window(&l.window, &format!("/limits/{i}/window"))?;
         all.push(Limit { window, upload_bytes_s: l.upload_bytes_per_second, cpu_percent: l.cpu_percent });
     }
-    let state = change(&shared, digest, Command::SetLimits { limits: all }).await?;
+    let state = change(&api, digest, Command::SetLimits { limits: all }).await?;
     show_limits(&req, &state)
 }

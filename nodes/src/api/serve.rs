@@ -12,11 +12,11 @@ use actix_web::{App, HttpServer, web};
 use zoneward_actors::node::Node;
 use zoneward_actors::node::engine::HealthBoard;
 
-use super::{BODY_LEN_MAX, Problem, Shared, document, envelope, front};
+use super::{Api, BODY_LEN_MAX, Problem, document, envelope, front};
 use crate::errors::{Failure, table};
 
 /// Where the API listens unless something else is said.
-pub const LISTEN: &str = "127.0.0.1:7440";
+const LISTEN: &str = "127.0.0.1:7440";
 /// Threads that answer.
 const WORKERS: usize = 2;
 /// Requests of one thread that wait for other nodes at once; more queue.
@@ -72,7 +72,7 @@ pub fn bind(choice: Option<&str>) -> Result<(Option<Listener>, Option<String>), 
 /// A running API. Dropping it stops it.
 pub struct Server {
     pub address: SocketAddr,
-    shared: web::Data<Shared>,
+    api: web::Data<Api>,
     running: Option<(ServerHandle, JoinHandle<std::io::Result<()>>)>,
     follower: Option<JoinHandle<()>>,
 }
@@ -81,16 +81,16 @@ impl Server {
     /// Serves a node's API.
     pub fn start(listener: Listener, node: &Arc<Node>, health: HealthBoard, home: &Path) -> Result<Self, Failure> {
         let failed = |why: String| Failure::new(table::API_NOT_STARTED, "the API cannot be started").why(why);
-        let shared = web::Data::new(Shared::new(node.clone(), health, home.to_owned()));
+        let api = web::Data::new(Api::new(node.clone(), health, home.to_owned()));
         let Listener { socket, address } = listener;
-        let mut server = Self { address, shared: shared.clone(), running: None, follower: None };
-        server.follower = Some(follow(&shared).map_err(|e| failed(e.to_string()))?);
+        let mut server = Self { address, api: api.clone(), running: None, follower: None };
+        server.follower = Some(follow(&api).map_err(|e| failed(e.to_string()))?);
         let (ready, is_ready) = std::sync::mpsc::channel();
         let thread = std::thread::Builder::new().name("api".into()).spawn(move || {
             actix_web::rt::System::new().block_on(async move {
                 let server = HttpServer::new(move || {
                     App::new()
-                        .app_data(shared.clone())
+                        .app_data(api.clone())
                         .app_data(json())
                         .app_data(query())
                         .app_data(web::PayloadConfig::new(BODY_LEN_MAX))
@@ -128,7 +128,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.shared.events.stop();
+        self.api.events.stop();
         if let Some((handle, thread)) = self.running.take() {
             // Graceful: requests under way are answered.
             drop(handle.stop(true));
@@ -141,8 +141,8 @@ impl Drop for Server {
 }
 
 /// Follows the state for the events.
-fn follow(shared: &web::Data<Shared>) -> std::io::Result<JoinHandle<()>> {
-    let (node, events) = (shared.node.clone(), shared.events.clone());
+fn follow(api: &web::Data<Api>) -> std::io::Result<JoinHandle<()>> {
+    let (node, events) = (api.node.clone(), api.events.clone());
     std::thread::Builder::new().name("events".into()).spawn(move || events.follow(&node))
 }
 

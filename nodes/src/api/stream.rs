@@ -15,9 +15,9 @@ use utoipa::IntoParams;
 use zoneward_actors::home::clock::now_ms;
 use zoneward_sectors::ids::TokenId;
 
-use super::events::{Next, Place, TOPICS};
+use super::events::{Next, StreamSlot, TOPICS};
 use super::front::Login;
-use super::{Answer, Problem, Shared};
+use super::{Api, HttpResult, Problem};
 
 /// Something is sent at least so often: proxies close what is silent, and who is gone is noticed.
 const BEAT: Duration = Duration::from_secs(15);
@@ -55,9 +55,9 @@ fn topics(text: Option<&str>) -> Result<BTreeSet<&'static str>, Problem> {
     params(Listen, ("Last-Event-ID" = Option<u64>, Header, description = "The last event that was seen")),
     responses((status = 200, description = "A stream", content_type = "text/event-stream", body = String)))]
 #[get("/api/v1/events")]
-pub async fn events(shared: web::Data<Shared>, req: HttpRequest, q: web::Query<Listen>) -> Answer {
+pub async fn events(api: web::Data<Api>, req: HttpRequest, q: web::Query<Listen>) -> HttpResult {
     let topics = topics(q.topics.as_deref())?;
-    let view = shared.node.cluster.view();
+    let view = api.node.cluster.view();
     let now = view.revision;
     let last = req.headers().get("Last-Event-ID").map(|v| v.to_str().unwrap_or_default().trim().parse::<u64>());
     let from = match last {
@@ -67,21 +67,21 @@ pub async fn events(shared: web::Data<Shared>, req: HttpRequest, q: web::Query<L
     };
     let token =
         req.extensions().get::<Login>().map(|l| l.token).ok_or_else(|| Problem::unauthorized("there is none"))?;
-    let place = shared.events.enter(token, &view)?;
+    let place = api.events.enter(token, &view)?;
     let (to, pieces) = mpsc::channel(WAITING_MAX);
-    let feed = Feed { shared: shared.clone(), topics, token, to };
+    let feed = Feed { api: api.clone(), topics, token, to };
     // It ends when the client goes, the token ends, or the node stops.
     actix_web::rt::spawn(async move { feed.run(from).await });
     let mut answer = HttpResponse::Ok();
     answer.insert_header((CONTENT_TYPE, "text/event-stream")).insert_header((CACHE_CONTROL, "no-store"));
     answer.insert_header(("X-Accel-Buffering", "no"));
-    Ok(answer.body(BoxBody::new(Stream { pieces, _place: place })))
+    Ok(answer.body(BoxBody::new(Stream { pieces, _slot: place })))
 }
 
 /// The body: pieces as they come.
 struct Stream {
     pieces: mpsc::Receiver<Bytes>,
-    _place: Place,
+    _slot: StreamSlot,
 }
 
 impl MessageBody for Stream {
@@ -97,7 +97,7 @@ impl MessageBody for Stream {
 }
 
 struct Feed {
-    shared: web::Data<Shared>,
+    api: web::Data<Api>,
     topics: BTreeSet<&'static str>,
     token: TokenId,
     to: mpsc::Sender<Bytes>,
@@ -115,14 +115,14 @@ impl Feed {
 
     /// Whether the token still lets its bearer listen.
     fn permitted(&self) -> bool {
-        let state = self.shared.node.cluster.view();
+        let state = self.api.node.cluster.view();
         state.tokens.get(&self.token).is_some_and(|t| t.expires_ms > now_ms().max(state.last_time_ms))
     }
 
     async fn run(self, from: Option<u64>) -> Option<()> {
-        let all = self.shared.events.clone();
+        let all = self.api.events.clone();
         let mut newest = all.subscribe();
-        let mut at = from.unwrap_or_else(|| self.shared.node.cluster.view().revision);
+        let mut at = from.unwrap_or_else(|| self.api.node.cluster.view().revision);
         self.send(format!("retry: {RETRY_MS}\nid: {at}\n: revision {at}\n\n")).await?;
         if from.is_none() {
             // What it saw last is of a future that did not come about.

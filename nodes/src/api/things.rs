@@ -22,12 +22,10 @@ use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use super::changes::{Before, Once, commit};
 use super::reads::id;
 use super::views::{CheckpointView, NodeView, SourceView, TargetView, newest_of_sources};
-use super::{Answer, Problem, Shared, reply};
+use super::{Api, HttpResult, Problem, reply};
 use crate::sources::meant::Meant;
 use crate::sources::paths::kept;
 use crate::sources::patterns::Refused;
-
-type Zone = web::Data<Shared>;
 
 /// Patterns of one source.
 const EXCLUDES_MAX: usize = 1000;
@@ -145,11 +143,11 @@ pub enum Drain {
 
 /// The change of a record that must be what `If-Match` names.
 pub(super) async fn change(
-    shared: &Zone,
+    api: &web::Data<Api>,
     seen: zoneward_sectors::ids::Digest,
     command: Command,
 ) -> Result<std::sync::Arc<State>, Problem> {
-    commit(shared, Command::IfSeen { seen, command: Box::new(command) }).await
+    commit(api, Command::IfSeen { seen, command: Box::new(command) }).await
 }
 
 /// Makes a backup now. The answer comes at once; the checkpoint shows how far it is.
@@ -157,29 +155,29 @@ pub(super) async fn change(
     params(("Idempotency-Key" = Option<String>, Header, description = "The same request sent again with the same key makes nothing new")),
     responses((status = 202, body = CheckpointView, description = "Begun; Location names it", headers(("Location" = String)))))]
 #[post("/api/v1/checkpoints")]
-pub async fn make_checkpoint(shared: Zone, req: HttpRequest, body: web::Json<NewCheckpoint>) -> Answer {
+pub async fn make_checkpoint(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewCheckpoint>) -> HttpResult {
     let once = Once::of(&req, &*body)?;
-    let mut state = shared.view(None).await?;
+    let mut state = api.view(None).await?;
     let made = CheckpointId(once.id(|| CheckpointId::random().0));
     match once.before(&state.checkpoints, CheckpointId) {
         Before::Other => return Err(Problem::key_reused()),
         Before::Same => {}
         Before::Nothing => {
             let sources = chosen(&state, &body.sources)?;
-            state = free(&shared, state).await?;
-            let reports = shared.reports().await?;
+            state = free(&api, state).await?;
+            let reports = api.reports().await?;
             let seen = |id| fit_of(&state, &reports, id, OFF_MS);
-            let opening = turns::opening(&state, &sources, shared.node.id(), &seen);
+            let opening = turns::opening(&state, &sources, api.node.id(), &seen);
             let (checkpoint_kind, allow_empty) = (body.kind.into(), body.allow_empty);
             let open = Command::OpenCheckpoint { checkpoint: made, checkpoint_kind, sources, allow_empty };
-            state = commit(&shared, open).await?;
+            state = commit(&api, open).await?;
             if !opening.put_off.is_empty() {
-                state = say(&shared, opening.commands(made)).await?;
+                state = say(&api, opening.commands(made)).await?;
             }
         }
     }
     let c = state.checkpoints.get(&made).ok_or_else(|| Problem::internal("the checkpoint is gone"))?;
-    let view = CheckpointView::of(&shared, &state, c, true);
+    let view = CheckpointView::of(&api, &state, c, true);
     let location = Some(format!("/api/v1/checkpoints/{made}"));
     let digest = edit_check::of_checkpoint(c);
     reply::with_status(&req, StatusCode::ACCEPTED, state.revision, Some(&digest), &view, location)
@@ -198,23 +196,23 @@ fn is_let_go(patience_ms: u64, waited: Duration) -> bool {
 }
 
 /// Refuses while a checkpoint is being made, unless all that is left of it waits for devices that are away.
-async fn free(shared: &Zone, mut state: Arc<State>) -> Result<Arc<State>, Problem> {
+async fn free(api: &web::Data<Api>, mut state: Arc<State>) -> Result<Arc<State>, Problem> {
     let Some((id, seq)) = state.running().map(|c| (c.id, c.seq)) else { return Ok(state) };
     let busy = || Problem::conflict(format!("checkpoint {seq} is being made"));
     let begun = Instant::now();
     while let Some(c) = state.running() {
-        let reports = shared.reports().await?;
+        let reports = api.reports().await?;
         let patience = turns::patience_ms(&state, c);
         let commands = turns::let_go(&state, c, &|id| fit_of(&state, &reports, id, patience));
         if c.id != id || commands.is_empty() {
             return Err(busy());
         }
         if is_let_go(patience, begun.elapsed()) {
-            state = say(shared, commands).await?;
+            state = say(api, commands).await?;
             break;
         }
         actix_web::rt::time::sleep(Duration::from_millis(ASK_MS)).await;
-        state = shared.view(None).await?;
+        state = api.view(None).await?;
     }
     let until = Instant::now() + Duration::from_millis(CLOSE_MS);
     while state.running().is_some_and(|r| r.id == id) {
@@ -222,17 +220,17 @@ async fn free(shared: &Zone, mut state: Arc<State>) -> Result<Arc<State>, Proble
             return Err(busy());
         }
         actix_web::rt::time::sleep(Duration::from_millis(50)).await;
-        state = shared.view(None).await?;
+        state = api.view(None).await?;
     }
     Ok(state)
 }
 
 /// Says what the zone may have moved past.
-async fn say(shared: &Zone, commands: Vec<Command>) -> Result<Arc<State>, Problem> {
-    let node = shared.node.clone();
+async fn say(api: &web::Data<Api>, commands: Vec<Command>) -> Result<Arc<State>, Problem> {
+    let node = api.node.clone();
     let done = web::block(move || say_all(&node, commands)).await;
     done.map_err(|_| Problem::internal("the node stops"))?.map_err(|e| Problem::internal(e.to_string()))?;
-    shared.view(None).await
+    api.view(None).await
 }
 
 fn chosen(state: &State, asked: &[String]) -> Result<Vec<SourceId>, Problem> {
@@ -256,26 +254,26 @@ fn chosen(state: &State, asked: &[String]) -> Result<Vec<SourceId>, Problem> {
     params(("Idempotency-Key" = Option<String>, Header, description = "The same request sent again with the same key makes nothing new")),
     responses((status = 201, body = SourceView, headers(("Location" = String)))))]
 #[post("/api/v1/sources")]
-pub async fn add_source(shared: Zone, req: HttpRequest, body: web::Json<NewSource>) -> Answer {
+pub async fn add_source(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewSource>) -> HttpResult {
     let once = Once::of(&req, &*body)?;
-    let mut state = shared.view(None).await?;
+    let mut state = api.view(None).await?;
     let made = SourceId(once.id(|| SourceId::random().0));
     match once.before(&state.sources, SourceId) {
         Before::Other => return Err(Problem::key_reused()),
         Before::Same => {}
         Before::Nothing => {
-            let (source, warnings) = new_source(&shared, &state, made, body.into_inner()).await?;
-            state = commit(&shared, Command::PutSource { source }).await?;
-            shared.noticed.put(&state, made, warnings);
+            let (source, warnings) = new_source(&api, &state, made, body.into_inner()).await?;
+            state = commit(&api, Command::PutSource { source }).await?;
+            api.noticed.put(&state, made, warnings);
         }
     }
     let location = Some(format!("/api/v1/sources/{made}"));
-    show_source(&shared, &req, &state, made, StatusCode::CREATED, location)
+    show_source(&api, &req, &state, made, StatusCode::CREATED, location)
 }
 
 /// A source as it is to be kept, and what there is to say of it.
 async fn new_source(
-    shared: &Zone,
+    api: &web::Data<Api>,
     state: &Arc<State>,
     id: SourceId,
     new: NewSource,
@@ -285,13 +283,13 @@ async fn new_source(
         Some(asked) => readers(state, asked)?,
         // Any node on which the name lies.
         None if named => Vec::new(),
-        None => vec![shared.node.id()],
+        None => vec![api.node.id()],
     };
     let (path, note) = if named {
         (dfs_path(state, &new.path)?, None)
     } else {
         let path = path_of(&new.path)?;
-        let is_mine = nodes == [shared.node.id()];
+        let is_mine = nodes == [api.node.id()];
         let (path, note) = if is_mine { kept_path(state.clone(), path).await? } else { (path, None) };
         (path.as_os_str().as_bytes().to_vec(), note)
     };
@@ -316,7 +314,7 @@ async fn new_source(
         let note = note.map_or_else(String::new, |note| format!("; {note}"));
         return Err(Problem::conflict(format!("there is a source of this path{of}{note}")));
     }
-    let (excludes, notes) = excludes_of(shared, source.excludes.clone(), &source, &[]).await?;
+    let (excludes, notes) = excludes_of(api, source.excludes.clone(), &source, &[]).await?;
     Ok((Source { excludes, ..source }, note.into_iter().chain(notes).collect()))
 }
 
@@ -374,12 +372,12 @@ fn check(s: &Source) -> Result<(), Problem> {
 /// Patterns that were given for a source, as the command line takes them, and what there is to say of those that it had not
 /// before.
 async fn excludes_of(
-    shared: &Zone,
+    api: &web::Data<Api>,
     given: Vec<String>,
     source: &Source,
     before: &[String],
 ) -> Result<(Vec<String>, Vec<String>), Problem> {
-    let (path, nodes, before, me) = (source.path.clone(), source.nodes.clone(), before.to_vec(), shared.node.id());
+    let (path, nodes, before, me) = (source.path.clone(), source.nodes.clone(), before.to_vec(), api.node.id());
     let take = move || -> Result<_, Refused> {
         let mut typed = Meant::of(&path, &nodes, me).elsewhere();
         let mut all = typed.take(&given)?;
@@ -394,15 +392,15 @@ async fn excludes_of(
 }
 
 fn show_source(
-    shared: &Zone,
+    api: &web::Data<Api>,
     req: &HttpRequest,
     state: &State,
     id: SourceId,
     status: StatusCode,
     location: Option<String>,
-) -> Answer {
+) -> HttpResult {
     let s = state.sources.get(&id).ok_or_else(|| Problem::conflict("the source was removed meanwhile"))?;
-    let view = SourceView::of(shared, state, s, &newest_of_sources(state));
+    let view = SourceView::of(api, state, s, &newest_of_sources(state));
     reply::with_status(req, status, state.revision, Some(&edit_check::of_source(s)), &view, location)
 }
 
@@ -412,12 +410,12 @@ fn show_source(
     responses((status = 200, body = SourceView)))]
 #[patch("/api/v1/sources/{id}")]
 pub async fn change_source(
-    shared: Zone,
+    api: web::Data<Api>,
     req: HttpRequest,
     path: web::Path<String>,
     body: web::Json<SourcePatch>,
-) -> Answer {
-    let state = shared.view(None).await?;
+) -> HttpResult {
+    let state = api.view(None).await?;
     let old = state.sources.get(&id(&path)?).ok_or_else(|| Problem::not_found("no source has this id"))?;
     let digest = edit_check::of_source(old);
     reply::if_match(&req, &digest)?;
@@ -436,14 +434,14 @@ pub async fn change_source(
     check(&source)?;
     let (id, mut noticed) = (source.id, None);
     if let Some(given) = body.excludes {
-        let (excludes, warnings) = excludes_of(&shared, given, &source, &old.excludes).await?;
+        let (excludes, warnings) = excludes_of(&api, given, &source, &old.excludes).await?;
         (source.excludes, noticed) = (excludes, Some(warnings));
     }
-    let state = change(&shared, digest, Command::PutSource { source }).await?;
+    let state = change(&api, digest, Command::PutSource { source }).await?;
     if let Some(warnings) = noticed {
-        shared.noticed.put(&state, id, warnings);
+        api.noticed.put(&state, id, warnings);
     }
-    show_source(&shared, &req, &state, id, StatusCode::OK, None)
+    show_source(&api, &req, &state, id, StatusCode::OK, None)
 }
 
 /// Stops backing a source up; what is stored stays.
@@ -451,12 +449,12 @@ pub async fn change_source(
     params(("id" = String, Path, description = "The source's id"), ("If-Match" = String, Header, description = "ETag of the source as it was read")),
     responses((status = 204, description = "It is no longer backed up")))]
 #[delete("/api/v1/sources/{id}")]
-pub async fn remove_source(shared: Zone, req: HttpRequest, path: web::Path<String>) -> Answer {
-    let state = shared.view(None).await?;
+pub async fn remove_source(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
+    let state = api.view(None).await?;
     let old = state.sources.get(&id(&path)?).ok_or_else(|| Problem::not_found("no source has this id"))?;
     let digest = edit_check::of_source(old);
     reply::if_match(&req, &digest)?;
-    let state = change(&shared, digest, Command::RemoveSource { source: old.id }).await?;
+    let state = change(&api, digest, Command::RemoveSource { source: old.id }).await?;
     Ok(reply::gone(state.revision))
 }
 
@@ -466,19 +464,19 @@ pub async fn remove_source(shared: Zone, req: HttpRequest, path: web::Path<Strin
     responses((status = 200, body = TargetView)))]
 #[patch("/api/v1/targets/{id}")]
 pub async fn change_target(
-    shared: Zone,
+    api: web::Data<Api>,
     req: HttpRequest,
     path: web::Path<String>,
     body: web::Json<TargetPatch>,
-) -> Answer {
-    let state = shared.view(None).await?;
+) -> HttpResult {
+    let state = api.view(None).await?;
     let old = state.targets.get(&id(&path)?).ok_or_else(|| Problem::not_found("no target has this id"))?;
     let digest = edit_check::of_target(old);
     reply::if_match(&req, &digest)?;
     let command = Command::SetTarget { target: old.id, paused: Some(body.paused), owner_key_hash: None };
-    let state = change(&shared, digest, command).await?;
+    let state = change(&api, digest, command).await?;
     let t = state.targets.get(&old.id).ok_or_else(|| Problem::conflict("the target was removed meanwhile"))?;
-    let reports = shared.reports().await?;
+    let reports = api.reports().await?;
     reply::seen(&req, state.revision, Some(&edit_check::of_target(t)), &TargetView::of(&state, t, &reports))
 }
 
@@ -488,12 +486,12 @@ pub async fn change_target(
     responses((status = 200, body = NodeView)))]
 #[patch("/api/v1/nodes/{id}")]
 pub async fn change_node(
-    shared: Zone,
+    api: web::Data<Api>,
     req: HttpRequest,
     path: web::Path<String>,
     body: web::Json<NodePatch>,
-) -> Answer {
-    let state = shared.view(None).await?;
+) -> HttpResult {
+    let state = api.view(None).await?;
     let old = state.nodes.get(&id(&path)?).ok_or_else(|| Problem::not_found("no node has this id"))?;
     let digest = edit_check::of_node(old);
     reply::if_match(&req, &digest)?;
@@ -506,10 +504,10 @@ pub async fn change_node(
         Drain::Draining => Standing::Draining,
         Drain::Standby => Standing::Standby,
     });
-    let state = change(&shared, digest, Command::SetNode { node: old.id, name: body.name, standing }).await?;
+    let state = change(&api, digest, Command::SetNode { node: old.id, name: body.name, standing }).await?;
     let n = state.nodes.get(&old.id).ok_or_else(|| Problem::conflict("the node was removed meanwhile"))?;
-    let reports = shared.reports().await?;
-    reply::seen(&req, state.revision, Some(&edit_check::of_node(n)), &NodeView::of(&shared, n, &reports))
+    let reports = api.reports().await?;
+    reply::seen(&req, state.revision, Some(&edit_check::of_node(n)), &NodeView::of(&api, n, &reports))
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use zoneward_consensus::model::{
 use zoneward_consensus::terms::{Price, outlook};
 use zoneward_sectors::ids::{NodeId, SectorId, SourceId};
 
-use super::Shared;
+use super::Api;
 use crate::terms;
 use crate::units::{show_path, utc_time};
 
@@ -112,9 +112,9 @@ pub struct NodeView {
 }
 
 impl NodeView {
-    pub fn of(shared: &Shared, n: &Node, reports: &super::Reports) -> Self {
-        let m = shared.node.cluster.metrics();
-        let this = n.id == shared.node.id();
+    pub fn of(api: &Api, n: &Node, reports: &super::Reports) -> Self {
+        let m = api.node.cluster.metrics();
+        let this = n.id == api.node.id();
         Self {
             id: n.id.to_string(),
             name: n.name.clone(),
@@ -122,7 +122,7 @@ impl NodeView {
             wipe: n.wipe.map(word),
             joined: utc_time(n.joined_ms),
             version: n.version.clone(),
-            address: shared.node.cluster.members().get(&n.id).map(|p| p.address.clone()).filter(|a| !a.is_empty()),
+            address: api.node.cluster.members().get(&n.id).map(|p| p.address.clone()).filter(|a| !a.is_empty()),
             voter: m.voters.contains(&n.id),
             leader: m.leader == Some(n.id),
             this,
@@ -173,7 +173,7 @@ pub struct SourceView {
 
 impl SourceView {
     /// `newest`: by [`newest_of_sources`].
-    pub fn of(shared: &Shared, state: &State, s: &Source, newest: &BTreeMap<SourceId, u64>) -> Self {
+    pub fn of(api: &Api, state: &State, s: &Source, newest: &BTreeMap<SourceId, u64>) -> Self {
         Self {
             id: s.id.to_string(),
             path: show_path(&s.path),
@@ -190,7 +190,7 @@ impl SourceView {
             added: utc_time(s.added_ms),
             entries: s.last_entries,
             last_checkpoint: newest.get(&s.id).copied(),
-            warnings: shared.noticed.of(s),
+            warnings: api.noticed.of(s),
         }
     }
 }
@@ -378,7 +378,7 @@ pub struct CheckpointView {
 }
 
 impl CheckpointView {
-    pub fn of(shared: &Shared, state: &State, c: &Checkpoint, warnings: bool) -> Self {
+    pub fn of(api: &Api, state: &State, c: &Checkpoint, warnings: bool) -> Self {
         let task = |t: &Task| TaskView {
             source: t.source.to_string(),
             path: state.source_ever(t.source).map(|s| show_path(&s.path)),
@@ -393,11 +393,11 @@ impl CheckpointView {
             new_bytes: t.stats.new_bytes,
             unread: t.stats.unread,
             unsteady: t.stats.unsteady,
-            warnings: warnings.then(|| t.warnings.iter().map(|w| shared.outside(w)).collect()),
+            warnings: warnings.then(|| t.warnings.iter().map(|w| api.outside(w)).collect()),
         };
         let refused = |waits: bool| {
             let of = c.refused.iter().filter(move |r| r.was_away() == waits);
-            let view = |r: &RefusedSource| (r.source.to_string(), r.code, shared.outside(&r.why));
+            let view = |r: &RefusedSource| (r.source.to_string(), r.code, api.outside(&r.why));
             of.map(view).map(|(source, result_code, why)| RefusedView { source, result_code, why }).collect()
         };
         Self {
@@ -445,12 +445,12 @@ pub struct StepView {
 }
 
 impl StepView {
-    pub fn of(shared: &Shared, node: NodeId, s: &StepReport) -> Self {
+    pub fn of(api: &Api, node: NodeId, s: &StepReport) -> Self {
         Self {
             id: s.epoch,
             node: node.to_string(),
             kind: s.kind.clone(),
-            label: shared.outside(&s.label),
+            label: api.outside(&s.label),
             done_bytes: s.done_bytes,
             total_bytes: s.total_bytes,
             bytes_per_second: s.bytes_per_second,
