@@ -1,7 +1,7 @@
 //! The recovery kit: what the owner prints and keeps outside the zone. 24 words and one target URL bring all back.
 //!
-//! [`render_html`] makes one self-contained page, three A4 sheets in English and Chinese; [`render_text`] the same for a
-//! terminal. Both hold the words in the clear: the caller writes them with mode 0600 and wipes what they need not keep.
+//! [`render_html`] makes one self-contained page, three A4 sheets in English and Chinese.
+//! It holds the words in the clear, so the caller writes it with mode 0600.
 //! The third sheet holds the owner's key itself, for the day on which no target has a key file any more.
 //! Names and URLs may come from strangers; nothing in them becomes markup or moves a terminal's cursor.
 
@@ -63,70 +63,6 @@ pub fn render_html(kit: &KitInput<'_>) -> Zeroizing<String> {
             _ => return None,
         })
     })
-}
-
-/// The kit for a terminal, at most 80 columns but for long URLs. Wiped when dropped.
-pub fn render_text(kit: &KitInput<'_>) -> Zeroizing<String> {
-    let mut out = Zeroizing::new(String::with_capacity(8_192));
-    let mut line = |text: &str| {
-        out.push_str(text);
-        out.push('\n');
-    };
-    line(&format!("Recovery kit \u{6062}\u{590d}\u{5957}\u{4ef6}: {}", shown(kit.zone_name, NAME_CHARS_MAX)));
-    line(&format!("zone         {}", kit.zone));
-    line(&format!("made on      {}", shown(kit.date, NAME_CHARS_MAX)));
-    line("");
-    line("Whoever sees these words can read every backup of this zone.");
-    line("谁看到这些单词，谁就能读取该区域的全部备份。");
-    line("");
-    let words: Vec<&str> = kit.words.iter().collect();
-    for (row, four) in words.chunks(4).enumerate() {
-        let mut cells = Zeroizing::new(String::with_capacity(80));
-        for (column, word) in four.iter().enumerate() {
-            let cell = Zeroizing::new(format!("  {:>2} {word:<12}", row * 4 + column + 1));
-            cells.push_str(&cell);
-        }
-        line(cells.trim_end());
-    }
-    line("");
-    line("owner key fingerprint 所有者密钥指纹");
-    let groups = grouped(&kit.fingerprint);
-    let (upper, lower) = groups.split_at(groups.len() / 2);
-    line(&format!("  {}", upper.trim()));
-    line(&format!("  {}", lower.trim()));
-    line("");
-    line("backup targets 备份目标");
-    let (listed, more) = listed(kit);
-    for url in listed {
-        line(&format!("  {url}"));
-    }
-    match (more, kit.targets.is_empty()) {
-        (_, true) => line("  none yet: zoneward target add <URL>"),
-        (0, false) => {}
-        (n, false) => line(&format!("  and {n} more: zoneward target ls")),
-    }
-    for (i, text) in kit.keys.iter().enumerate() {
-        line("");
-        line(key_title(i));
-        printed::lines(text).iter().for_each(|l| line(l));
-    }
-    line("");
-    line("Write the words on paper and keep them outside the zone, in two places.");
-    line("Prove that they can be read:");
-    line("把单词写在纸上，存放在区域之外的两个地方。确认单词可用：");
-    line("  python3 rescue.py --target FOLDER --words --list");
-    line("");
-    line("Where a device of the zone still works 区域中仍有设备可用时:");
-    for command in WITH_ZONEWARD {
-        line(&format!("  {command}"));
-    }
-    line("On a new machine with Zoneward 在装有 Zoneward 的新机器上:");
-    line(&format!("  {RECOVER}"));
-    line("From one target and the words alone (docs/rescue) 只有一个目标和单词时:");
-    for command in WITHOUT_ZONEWARD {
-        line(&format!("  {command}"));
-    }
-    out
 }
 
 /// Where everything is lost, and Zoneward can be installed anew.

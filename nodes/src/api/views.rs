@@ -457,6 +457,7 @@ impl StepView {
             seconds_left: s.seconds_left,
             running_seconds: s.running_seconds,
             still_seconds: s.still_seconds,
+            // No step measures this, so it is 0. The field stays because clients may require it.
             temporary_bytes: s.temporary_bytes,
             work: s.work.iter().filter_map(|w| serde_json::to_value(w).ok()).collect(),
         }

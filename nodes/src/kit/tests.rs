@@ -65,11 +65,11 @@ fn the_third_sheet_holds_each_key_as_a_code_and_for_typing() {
         ["ZWK1-".to_owned() + &"ABCDEFGH".repeat(9), "ZWK1-".to_owned() + &"ZYXWVUTS".repeat(9)].map(Zeroizing::new);
     let mut kit = kit("home", &words, &targets);
     kit.keys = &keys;
-    let (page, text) = (render_html(&kit), render_text(&kit));
+    let page = render_html(&kit);
     for key in &keys {
         assert!(page.contains(&qr_svg(key)[..]));
         for line in printed::lines(key) {
-            assert!(page.contains(&line[..]) && text.lines().any(|l| l == *line));
+            assert!(page.contains(&line[..]));
         }
     }
     assert_eq!((page.matches("<svg").count(), page.matches("retired owner key").count()), (4, 1));
@@ -108,14 +108,12 @@ fn hostile_names_and_urls_stay_text() {
     let evil = "</title><script>alert(1)</script>{{words}}\"' onload=x \u{1b}[2J\u{202e}";
     let targets = urls(&["file:///x\"><script>evil()</script>\n\u{1b}[31m", "file:///a'; rm -rf ~ #{{words_qr}}"]);
     let kit = kit(evil, &words, &targets);
-    let (page, text) = (render_html(&kit), render_text(&kit));
+    let page = render_html(&kit);
     assert!(!page.contains("<script") && page.contains("&lt;script&gt;"));
     assert!(page.contains("{{words}}"), "a name that looks like a place is left as it is");
     assert_eq!(page.matches("<svg").count(), 2);
     assert_eq!(page.matches("hamster</li>").count(), 1);
-    for made in [&page, &text] {
-        assert!(!made.chars().any(|c| (c.is_control() && c != '\n') || c == '\u{202e}'));
-    }
+    assert!(!page.chars().any(|c| (c.is_control() && c != '\n') || c == '\u{202e}'));
     // A URL with a line break could forge lines of the code.
     assert!(!address_text(&kit).contains("evil"));
     // No command on the kit carries a name or a URL: nothing of a stranger's can be pasted into a shell.
@@ -125,7 +123,7 @@ fn hostile_names_and_urls_stay_text() {
     let commands = |t: &str| {
         t.lines().filter(|l| l.contains("rescue.py") || l.contains("zoneward ")).any(|l| l.contains("rm -rf"))
     };
-    assert!(!commands(&render_text(&one)));
+    assert!(!commands(&render_html(&one)));
 }
 
 #[test]
@@ -145,41 +143,23 @@ fn what_does_not_fit_is_counted_not_cut() {
     assert!(page.contains("python3 rescue.py --target FOLDER --words --list"));
     assert!(!page.contains(&"n".repeat(NAME_CHARS_MAX + 1)));
     assert!(address_text(&kit).len() < 700 && !address_text(&kit).contains("xxx"));
-    assert!(render_text(&kit).contains(&format!("and {more} more: zoneward target ls")));
+    assert!(page.contains("<code>zoneward target ls</code>"));
 }
 
 #[test]
 fn a_kit_without_targets_says_so() {
     let words = words();
     let kit = kit("home", &words, &[]);
-    assert!(render_html(&kit).contains("none yet"));
-    let text = render_text(&kit);
-    assert!(text.contains("none yet") && text.contains("python3 rescue.py --target FOLDER --words --list"));
+    let page = render_html(&kit);
+    assert!(page.contains("none yet") && page.contains("python3 rescue.py --target FOLDER --words --list"));
 }
 
 #[test]
-fn the_text_holds_the_same_in_80_columns() {
-    let (words, targets) = (words(), urls(&["file:///srv/two"]));
-    let text = render_text(&kit("home", &words, &targets));
-    let numbers: Vec<(usize, &str)> = text
-        .lines()
-        .skip_while(|l| !l.starts_with("   1 "))
-        .take(6)
-        .flat_map(|l| {
-            l.split_whitespace()
-                .collect::<Vec<_>>()
-                .chunks(2)
-                .map(|c| (c[0].parse().unwrap(), c[1]))
-                .collect::<Vec<_>>()
-        })
-        .collect();
-    assert_eq!(numbers, (1..).zip(HAMSTER.split(' ')).collect::<Vec<_>>());
-    let copied: String = text.lines().skip_while(|l| !l.starts_with("   1 ")).take(6).collect::<Vec<_>>().join("\n");
-    assert_eq!(Words::parse(&copied).unwrap(), words, "the grid can be pasted back");
-    for line in text.lines() {
-        let columns: usize = line.chars().map(|c| if u32::from(c) >= 0x2e80 { 2 } else { 1 }).sum();
-        assert!(columns <= 80, "{line}");
-    }
-    assert!(text.contains("zoneward recover --target URL"));
-    assert!(text.contains("ab".repeat(16).as_str()) && text.contains(&["1f1f"; 8].join(" ")));
+fn numbered_words_of_the_page_can_be_pasted_back() {
+    let words = words();
+    let page = render_html(&kit("home", &words, &[]));
+    let items = page.split("<li><span>").skip(1).map(|rest| rest.split_once("</li>").unwrap().0);
+    let cells: Vec<String> = items.map(|item| item.replace("</span>", " ")).collect();
+    let rows: Vec<String> = cells.chunks(4).map(|row| row.join("  ")).collect();
+    assert_eq!(Words::parse(&rows.join("\n")).unwrap(), words);
 }

@@ -2,16 +2,8 @@
 
 use zoneward_consensus::levels::Next;
 
+use crate::errors::typed;
 use crate::units::show_path;
-
-/// A word as a shell takes it.
-fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_alphanumeric() || "/._-+:@%,=".contains(c);
-    if !word.is_empty() && !word.starts_with('-') && word.chars().all(plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
-}
 
 fn path(bytes: &[u8]) -> String {
     // Control characters cannot be typed and must not reach the terminal; all else is as it is.
@@ -19,13 +11,13 @@ fn path(bytes: &[u8]) -> String {
         Ok(t) if show_path(bytes).replace("\\\\", "\\") == t => t.to_owned(),
         _ => show_path(bytes),
     };
-    quoted(&text)
+    typed(&text)
 }
 
 /// What to type, in order. Words in capitals are for the reader to fill in.
 pub fn commands(next: &Next) -> Vec<String> {
     let one = |c: &str| vec![c.to_owned()];
-    let on = |what: &str, name: &str, rest: &str| format!("zoneward {what} {}{rest}", quoted(name));
+    let on = |what: &str, name: &str, rest: &str| format!("zoneward {what} {}{rest}", typed(name));
     match next {
         Next::Prove => one("zoneward check --read-data"),
         Next::Wait => one("zoneward status"),
