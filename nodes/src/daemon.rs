@@ -25,6 +25,7 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::store::Store;
 
 use crate::errors::{Failure, table};
+use crate::shutdown;
 
 /// Where nodes talk to each other unless something else is said.
 pub const LISTEN: &str = "0.0.0.0:7441";
@@ -142,8 +143,7 @@ impl Daemon {
         // From here on nobody works here who could put something back.
         self.engine.stop();
         if let Some((handle, thread)) = self.server.take() {
-            drop(handle.stop(true));
-            let _ = thread.join();
+            shutdown::stop_server(&handle, thread);
         }
         wipe::secrets(dir)?;
         let told = self.node.cluster.say_last(&Command::Wiped {}, LAST_WORD).is_ok();
@@ -161,9 +161,7 @@ impl Drop for Daemon {
     fn drop(&mut self) {
         self.engine.stop();
         if let Some((handle, thread)) = self.server.take() {
-            // Graceful: requests under way are answered.
-            drop(handle.stop(true));
-            let _ = thread.join();
+            shutdown::stop_server(&handle, thread);
         }
     }
 }

@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use tracing::warn;
+
 /// Free bytes below which a disk counts as full.
 const FULL: u64 = 4 << 20;
 /// Free bytes from which on a node starts again: its log and state can grow for a while.
@@ -32,7 +34,11 @@ pub fn is_full(dir: &Path) -> bool {
 
 /// Waits until there is room again, and meanwhile tells programs that ask at this address. False: it was stopped.
 pub fn wait(dir: &Path, address: Option<SocketAddr>, stop: &AtomicBool) -> bool {
-    let _notice = address.and_then(Notice::start);
+    let _notice = address.and_then(|address| {
+        Notice::start(address)
+            .inspect_err(|e| warn!(error = %e, "the API's address gives no answer while the disk is full"))
+            .ok()
+    });
     loop {
         if stop.load(Ordering::Relaxed) {
             return false;
@@ -51,22 +57,22 @@ struct Notice {
 }
 
 impl Notice {
-    /// `None` if somebody else took the place.
-    fn start(address: SocketAddr) -> Option<Self> {
-        let socket = TcpListener::bind(address).ok()?;
-        socket.set_nonblocking(true).ok()?;
+    /// Fails if another program has taken the address.
+    fn start(address: SocketAddr) -> std::io::Result<Self> {
+        let socket = TcpListener::bind(address)?;
+        socket.set_nonblocking(true)?;
         let end = Arc::new(AtomicBool::new(false));
         let over = end.clone();
         let thread = std::thread::Builder::new().name("full".into()).spawn(move || {
             while !over.load(Ordering::Relaxed) {
                 match socket.accept() {
-                    // One at a time: nobody is kept waiting for long.
+                    // One at a time: nobody is kept waiting for long. A failed answer concerns only that client.
                     Ok((client, _)) => drop(answer(client)),
                     Err(_) => std::thread::sleep(Duration::from_millis(50)),
                 }
             }
         });
-        Some(Self { end, thread: Some(thread.ok()?) })
+        Ok(Self { end, thread: Some(thread?) })
     }
 }
 
@@ -74,7 +80,7 @@ impl Drop for Notice {
     fn drop(&mut self) {
         self.end.store(true, Ordering::Relaxed);
         if let Some(t) = self.thread.take() {
-            let _ = t.join();
+            crate::shutdown::join(t);
         }
     }
 }

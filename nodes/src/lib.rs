@@ -18,6 +18,7 @@ mod passphrase;
 mod progress;
 mod qr;
 mod seen;
+mod shutdown;
 mod sources;
 mod summary;
 mod terms;

@@ -204,6 +204,7 @@ struct Origin(String);
 impl Visit for Origin {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         if field.name().starts_with("log.") {
+            // Writing to a `String` cannot fail.
             let _ = write!(self.0, "{value:?} ");
         }
     }

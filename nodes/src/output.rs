@@ -92,6 +92,7 @@ pub fn tell(line: &str) {
 /// Text on standard error, as it is, for what a person sees change in its place.
 pub fn show(text: &str) {
     let mut err = std::io::stderr().lock();
+    // A failure of standard error cannot be reported anywhere.
     let _ = err.write_all(text.as_bytes()).and_then(|()| err.flush());
 }
 

@@ -59,6 +59,7 @@ impl Silent {
 
 impl Drop for Silent {
     fn drop(&mut self) {
+        // If this fails the terminal is gone, and there is nothing to put back.
         let _ = tcsetattr(&self.stdin, OptionalActions::Now, &self.before);
     }
 }

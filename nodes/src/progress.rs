@@ -82,6 +82,7 @@ impl Drop for Display {
         *self.stop.0.lock().unwrap_or_else(|e| e.into_inner()) = true;
         self.stop.1.notify_all();
         if let Some(t) = self.thread.take() {
+            // A panic there was printed already, and costs only the progress line.
             let _ = t.join();
         }
     }

@@ -112,6 +112,7 @@ pub async fn metrics(api: web::Data<Api>) -> HttpResult {
         now_ms,
     };
     let mut out = figures.text();
+    // Writing to a `String` cannot fail.
     let _ = writeln!(out, "# HELP {REQUESTS} Time that requests took\n# TYPE {REQUESTS} histogram");
     api.times.write(REQUESTS, &mut out);
     let mut answer = HttpResponse::Ok();
@@ -163,6 +164,7 @@ impl Figures<'_> {
         all.extend(self.of_node());
         let mut out = String::new();
         for (name, kind, help) in METRICS {
+            // Writing to a `String` cannot fail.
             let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
             for (labels, value) in all.remove(name).unwrap_or_default() {
                 let labels = if labels.is_empty() { labels } else { format!("{{{labels}}}") };

@@ -14,6 +14,7 @@ use zoneward_actors::node::engine::HealthBoard;
 
 use super::{Api, BODY_LEN_MAX, Problem, document, envelope, front};
 use crate::errors::{Failure, table};
+use crate::shutdown;
 
 /// Where the API listens unless something else is said.
 const LISTEN: &str = "127.0.0.1:7440";
@@ -130,12 +131,10 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.api.events.stop();
         if let Some((handle, thread)) = self.running.take() {
-            // Graceful: requests under way are answered.
-            drop(handle.stop(true));
-            let _ = thread.join();
+            shutdown::stop_server(&handle, thread);
         }
         if let Some(thread) = self.follower.take() {
-            let _ = thread.join();
+            shutdown::join(thread);
         }
     }
 }

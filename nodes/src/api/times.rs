@@ -51,6 +51,7 @@ impl Times {
         let all = self.0.lock().unwrap_or_else(|e| e.into_inner()).clone();
         for ((route, method, code), h) in all {
             let labels = format!("route=\"{route}\",method=\"{method}\",code=\"{code}\"");
+            // Writing to a `String` cannot fail.
             for (n, bound) in h.buckets.iter().zip(BOUNDS) {
                 let _ = writeln!(out, "{name}_bucket{{{labels},le=\"{bound}\"}} {n}");
             }
