@@ -1,6 +1,22 @@
-//! The `zoneward` program: command line and composition of everything below. The only place that reads configuration.
+//! The `zoneward` program: the command line, the daemon and the REST API. This crate puts the other crates together,
+//! reads the options, sets up the log, and turns results into text, JSON and exit codes.
 //!
-//! Start at [`run`], then [`cli`] for what can be typed and `commands` for what it does.
+//! **It never edits the zone's state itself, and never packs or copies a sector itself.** It proposes commands to
+//! `zoneward_consensus` and hands work to `zoneward_actors`.
+//!
+//! Start at [`run`]. A folder uses only those below it in this table:
+//!
+//! | folder | holds |
+//! | --- | --- |
+//! | `commands` | the code of each command |
+//! | [`cli`] | commands, options and help texts |
+//! | [`api`] | the REST API |
+//! | [`daemon`] | a running node, and its socket for the command line |
+//! | `translate` | a number and advice for each error of the other crates |
+//! | [`kit`] | the recovery kit |
+//! | [`words`] | the levels of `status`, in English and Chinese |
+//! | `sources` | paths and patterns as a person gives them |
+//! | [`errors`] | [`Failure`], and the table of error numbers |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 pub mod api;
@@ -33,7 +49,7 @@ use clap::{CommandFactory, Parser};
 
 use crate::errors::{Failure, table};
 
-/// Runs a command line and answers the exit code.
+/// Runs a command line and returns the exit code.
 pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     let args: Vec<_> = args.into_iter().collect();
     if let Some(code) = zoneward_actors::backup::mount_probe::as_child(&args) {
@@ -69,7 +85,7 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     code
 }
 
-/// Runs a command. The state's database asserts on some damaged pages: that is damage, and is told as such.
+/// Runs a command. The state's database asserts on some damaged pages: that is damage, and is reported as such.
 fn guarded(command: impl FnOnce() -> Result<i32, Failure>) -> Result<i32, Failure> {
     static DAMAGED: AtomicBool = AtomicBool::new(false);
     let usual = std::panic::take_hook();
