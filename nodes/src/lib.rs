@@ -78,7 +78,7 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     zoneward_sectors::fsx::report();
     if output::is_lost() && code == 0 {
         let failure = Failure::new(table::STDOUT_UNWRITABLE, "the answer cannot be written")
-            .help("is the disk full? what the command did is done: zoneward status");
+            .help("is the disk full? The command itself took effect: see zoneward status");
         failure.show(false);
         return failure.exit;
     }

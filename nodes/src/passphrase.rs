@@ -93,7 +93,7 @@ fn prompt(question: &str, variable: &str) -> Result<Zeroizing<String>, Failure> 
     if !stdin.is_terminal() {
         return Err(Failure::new(table::PASSPHRASE_NEEDED, "a passphrase is needed")
             .why("there is no terminal to ask on")
-            .help(format!("set {variable}, or give a file whose first line it is: {option} FILE")));
+            .help(format!("set {variable}, or give a file with the passphrase in its first line: {option} FILE")));
     }
     let fail = |e: std::io::Error| {
         Failure::new(table::PASSPHRASE_NEEDED.with_exit(exit::FAILED), "the passphrase cannot be read")
@@ -165,7 +165,7 @@ pub fn get(file: Option<&Path>, variable: &str, question: &str) -> Result<Zeroiz
     }
     let mut typed = not_empty(prompt(question, variable)?, variable)?;
     while let Some(slip) = slip(&typed) {
-        show(&format!("{slip}. Type all of them again; or the same once more, if it is a passphrase\n"));
+        show(&format!("{slip}. Type all of them again. If it is a passphrase, type the same once more\n"));
         let again = not_empty(prompt(question, variable)?, variable)?;
         if *again == *typed {
             break;
@@ -190,9 +190,9 @@ pub fn named(f: Failure, file: Option<&Path>, variable: &str) -> Failure {
     }
     let option = option_of(variable);
     let from = match file {
-        Some(path) => format!("it came from {} ({option}, which counts before {variable})", path.display()),
+        Some(path) => format!("it came from {} ({option}, which overrides {variable})", path.display()),
         None if std::env::var_os(variable).is_some() => {
-            format!("it came from {variable}: set it anew, or unset it to be asked")
+            format!("it came from {variable}: correct it, or unset it to be asked")
         }
         None => format!("it was typed; {variable} and {option} FILE can hold it too"),
     };

@@ -26,7 +26,7 @@ pub fn parse_price(text: &str) -> Result<Said<Price>, String> {
     if text.is_empty() {
         return Ok(Said(None));
     }
-    let wrong = || "an amount, a currency and for what it is, as in 4.99EUR/month or 5.49EUR/TiB/month".to_owned();
+    let wrong = || "an amount, a currency and a unit, as in 4.99EUR/month or 5.49EUR/TiB/month".to_owned();
     let (money, per) = text.split_once('/').ok_or_else(wrong)?;
     let per = match per.to_ascii_lowercase().as_str() {
         "month" => Per::Month,
@@ -57,7 +57,7 @@ pub fn parse_quota(text: &str) -> Result<Said<u64>, String> {
     match text {
         "" => Ok(Said(None)),
         _ => match parse_size(text)? {
-            0 => Err("a quota is above 0; target pause gives a target nothing new".into()),
+            0 => Err("a quota must be above 0; to store nothing new there, use target pause".into()),
             n => Ok(Said(Some(n))),
         },
     }
@@ -169,7 +169,7 @@ pub fn concerns(name: &str, o: &Outlook) -> Vec<String> {
         });
     }
     if o.is_full_soon() {
-        let more = "give it more room, zoneward prune what is not needed, or add another one";
+        let more = "give it more room, free space with zoneward prune, or add another target";
         all.push(match (o.free_bytes, o.full_in_days) {
             (Some(0) | None, _) | (_, None) => format!("target {name} is full: {more}"),
             (Some(free), Some(days)) => format!(

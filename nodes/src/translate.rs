@@ -54,10 +54,12 @@ impl From<&HomeError> for Failure {
 
 /// Where a zone is to be found, or made.
 fn no_zone() -> String {
-    let help = "was it lost with its home? zoneward recover --target URL brings it back. Is there none yet? zoneward init \
-                --target URL makes one. Does it lie elsewhere? Name its folder: --home DIR";
+    let help = "was its home lost? zoneward recover --target URL brings it back. Is there none yet? zoneward init \
+                --target URL makes one. Is it elsewhere? Name its folder: --home DIR";
     match std::env::var_os("SUDO_USER").filter(|_| rustix::process::geteuid().is_root()) {
-        Some(_) => format!("sudo looks in root's own home; for yours: sudo zoneward --home ~/.zoneward. Else: {help}"),
+        Some(_) => {
+            format!("sudo looks in root's own home; for yours: sudo zoneward --home ~/.zoneward. Otherwise: {help}")
+        }
         None => help.to_owned(),
     }
 }
@@ -82,7 +84,7 @@ impl From<&ZoneError> for Failure {
                 Failure::new(table::HOME_BUSY, text).help("wait until the other process is done")
             }
             ZoneError::Store(StoreError::Clustered(_)) => Failure::new(table::DAEMON_NEEDED, text)
-                .help("its nodes decide together: zoneward up, then this command again"),
+                .help("its nodes decide together: start zoneward up, then run this command again"),
             ZoneError::Store(StoreError::Refused(Refusal::Maintenance)) => in_maintenance(text),
             ZoneError::Store(StoreError::Refused(_)) => refused(text),
             ZoneError::Store(StoreError::Damaged(_)) => Failure::new(table::STATE_DAMAGED, text).help(ANEW),
@@ -101,13 +103,13 @@ impl From<&ZoneError> for Failure {
             ZoneError::SecretAway { .. } => Failure::new(table::NEWEST_SECRET_MISSING, text)
                 .help("start another node of the zone: zoneward node ls shows who answers. Nothing was changed"),
             ZoneError::Unsigned { .. } => Failure::new(table::HEAD_UNSIGNED, text)
-                .help("start the zone's daemons: zoneward node ls shows who answers. It is published then"),
+                .help("start the zone's daemons: zoneward node ls shows who answers. They then publish the head"),
             ZoneError::LeaseEnded => {
-                Failure::new(table::LEASE_ENDED, text).help("nothing to do here: zoneward status shows how it goes on")
+                Failure::new(table::LEASE_ENDED, text).help("nothing to do here: zoneward status shows the progress")
             }
             ZoneError::Target(t) => from_target(t),
             ZoneError::NoTarget(_) => Failure::new(table::NO_USABLE_TARGET, text)
-                .help("mounted, switched on? zoneward target ls says why; zoneward target resume ends a pause"),
+                .help("is the target mounted and switched on? zoneward target ls says why; zoneward target resume ends a pause"),
             ZoneError::TargetUrl(_) => {
                 Failure::new(table::BAD_TARGET_URL, text).help("zoneward target set NAME --url URL gives it another one")
             }
@@ -129,7 +131,7 @@ impl From<&ZoneError> for Failure {
             ),
             ZoneError::KeysWithoutState(_) => Failure::new(table::KEYS_WITHOUT_STATE, text).help(ANEW),
             ZoneError::Unfinished => Failure::new(table::ZONE_UNFINISHED, text)
-                .help("else the zone comes back from a target: zoneward --home DIR recover --target URL"),
+                .help("otherwise recover the zone from a target: zoneward --home DIR recover --target URL"),
             ZoneError::Identity(IdentityError::Io { path, source, .. }) => {
                 Failure::new(table::HOME_IO, text).help(mend(path, source))
             }
@@ -138,10 +140,10 @@ impl From<&ZoneError> for Failure {
                 Failure::new(table::SECRET_DAMAGED, text).help(ANEW)
             }
             ZoneError::Interrupted => Failure::new(table::INTERRUPTED, "interrupted")
-                .help("run it again: it goes on where sealed work ended"),
+                .help("run it again: it continues after the last sealed sector"),
             ZoneError::Restore(RestoreError::Interrupted) => ZoneError::Interrupted.into(),
             e if e.is_damage() => Failure::new(table::DATA_DAMAGED, text)
-                .help("zoneward check --read-data names the files that it concerns; all others can be restored"),
+                .help("zoneward check --read-data names the affected files; all others can be restored"),
             // It stands among what is said of each copy.
             ZoneError::Catalogs(_) | ZoneError::Read(_) | ZoneError::NoCopy(_)
                 if is_owners(&text) =>
@@ -155,7 +157,7 @@ impl From<&ZoneError> for Failure {
             e => match of_target(e) {
                 Some(t) => from_target(t),
                 None => Failure::new(table::WORK_FAILED, text)
-                    .help("nothing that was acknowledged is lost; mend the cause and run it again"),
+                    .help("nothing that was acknowledged is lost; fix the cause and run it again"),
             },
         }
     }
@@ -174,12 +176,12 @@ pub(crate) fn is_owners(text: &str) -> bool {
 pub fn in_maintenance(why: String) -> Failure {
     Failure::new(table::IN_MAINTENANCE, "nothing is backed up now")
         .why(why)
-        .help("zoneward rollback on that node shows how it stands, and how it ends")
+        .help("zoneward rollback on that node shows the state of the rollback and how to end it")
 }
 
 /// What the zone's state speaks against.
 fn refused(text: String) -> Failure {
-    Failure::new(table::CHANGE_REFUSED, text).help("nothing was changed; zoneward status shows how the zone stands")
+    Failure::new(table::CHANGE_REFUSED, text).help("nothing was changed; zoneward status shows the zone's state")
 }
 
 /// A command that did not come through.
@@ -190,9 +192,11 @@ fn of_command(e: &CommandError) -> Failure {
         CommandError::Refused { .. } => refused(text),
         CommandError::NoLeader => Failure::new(table::NO_LEADER, text)
             .help("start zoneward up on the others. If more than half of them are lost: zoneward zone recover-quorum"),
-        CommandError::Unknown => Failure::new(table::OUTCOME_UNKNOWN, text).help("zoneward status shows how it stands"),
+        CommandError::Unknown => {
+            Failure::new(table::OUTCOME_UNKNOWN, text).help("zoneward status shows whether the command took effect")
+        }
         CommandError::Busy | CommandError::Decode(_) | CommandError::Stopped(_) => {
-            Failure::new(table::COMMAND_NOT_DELIVERED, text).help("zoneward status shows how this node does")
+            Failure::new(table::COMMAND_NOT_DELIVERED, text).help("zoneward status shows this node's state")
         }
     }
 }
@@ -202,30 +206,30 @@ pub fn of_source(e: &ZoneError) -> Failure {
     let text = chain(e);
     match e {
         ZoneError::SourceEmpty { .. } => Failure::new(table::SOURCE_EMPTY, text)
-            .help("is its disk mounted? If it is to be empty: zoneward backup --allow-empty. What is stored stays"),
+            .help("is its disk mounted? If it should be empty: zoneward backup --allow-empty. Stored data stays"),
         ZoneError::SourceMoved { .. } => Failure::new(table::SOURCE_MOVED, text)
-            .help("mount the right disk; if this one is right: zoneward backup --allow-empty. What is stored stays"),
+            .help("mount the right disk; if this one is right: zoneward backup --allow-empty. Stored data stays"),
         ZoneError::Hook { .. } => Failure::new(table::HOOK_FAILED, text)
-            .help("mend the command, or set another one: zoneward source set PATH --before CMD. What is stored stays"),
+            .help("fix the command, or set another one: zoneward source set PATH --before CMD. Stored data stays"),
         ZoneError::Snapshot { .. } => Failure::new(table::SNAPSHOT_FAILED, text)
-            .help("to back it up without one where there can be none: zoneward source set PATH --snapshot auto"),
+            .help("to read the live files when no snapshot can be made: zoneward source set PATH --snapshot auto"),
         ZoneError::SourceSilent { .. } => Failure::new(table::SOURCE_SILENT, text)
-            .help("is its server on? umount -l ends the wait, --exclude leaves it out. What is stored stays"),
+            .help("is its server on? umount -l ends the wait, --exclude leaves it out. Stored data stays"),
         ZoneError::Unmapped { .. } => {
-            Failure::new(table::DFS_UNMAPPED, text).help("say where it lies: zoneward dfs map NAME PATH --node NODE")
+            Failure::new(table::DFS_UNMAPPED, text).help("set its path: zoneward dfs map NAME PATH --node NODE")
         }
         ZoneError::OwnSource { path, .. } => Failure::new(table::SOURCE_IS_HOME_OR_KIT, text).help(format!(
-            "what is needed of it is in every backup anyway; stop asking for it: zoneward source remove {}",
+            "every backup already holds what is needed from it; remove the source: zoneward source remove {}",
             named(path)
         )),
         ZoneError::Pattern { path, .. } => Failure::new(table::SOURCE_PATTERN_UNUSABLE, text)
-            .help(format!("take the pattern away: zoneward source set {} --no-exclude PATTERN", named(path))),
+            .help(format!("remove the pattern: zoneward source set {} --no-exclude PATTERN", named(path))),
         ZoneError::Elsewhere { .. } => Failure::new(table::SOURCE_NEEDS_DAEMON, text)
             .help("its own device backs it up; zoneward up lets the devices speak with each other"),
         ZoneError::NotAllowed { path, .. } => Failure::new(table::HOOK_NOT_ALLOWED, text)
-            .help(format!("look at it and allow it, on that node: zoneward source allow {}", named(path))),
+            .help(format!("check the command, then allow it on that node: zoneward source allow {}", named(path))),
         ZoneError::Source { path, .. } => Failure::new(table::SOURCE_UNREADABLE, text).help(format!(
-            "is its disk mounted, may this user read it? To back it up no more: zoneward source remove {}",
+            "is its disk mounted, and may this user read it? To stop backing it up: zoneward source remove {}",
             named(path)
         )),
         _ => Failure::new(table::SOURCE_UNREADABLE, text).help("zoneward source ls shows what is backed up, and how"),
@@ -280,23 +284,23 @@ pub fn from_target(e: &TargetError) -> Failure {
     let f = Failure::new(kind, chain(e));
     match (e, e.retry()) {
         (TargetError::Auth { .. }, _) => f.help(
-            "mend the file of credentials; a target that the zone has takes it with: zoneward target credentials NAME \
+            "fix the file of credentials; if the zone already has this target, run: zoneward target credentials NAME \
              --credentials-file FILE",
         ),
         (TargetError::FilesEnd { .. }, _) => f.help("run the command again"),
         (TargetError::OtherTarget { op: Op::CreateTarget, what, .. }, _) => f.help(taken(what)),
         (TargetError::Full { .. }, _) => f.help(
-            "what is no longer needed frees room: zoneward forget --keep-last 7 --apply, then zoneward prune --apply. Or add \
+            "delete old backups to free space: zoneward forget --keep-last 7 --apply, then zoneward prune --apply. Or add \
              another target: zoneward target add URL",
         ),
         (TargetError::Denied { source, .. }, _) if source.raw_os_error() == Some(Errno::ROFS.raw_os_error()) => {
-            f.help("its disk can only be read, as after a fault of it (dmesg says more): mount it for writing")
+            f.help("its disk is read-only, perhaps after a disk error (dmesg says more): mount it for writing")
         }
         (TargetError::Denied { .. }, _) => {
             f.help("if the folder is yours: sudo chown -R \"$(id -u):$(id -g)\" FOLDER; then run the command again")
         }
         (_, Retry::Later) => f.help("try again when it can be reached"),
-        (_, Retry::Operator) => f.help("mend what it says, then run the command again"),
+        (_, Retry::Operator) => f.help("fix the cause, then run the command again"),
         (_, Retry::Never) => f,
     }
 }
@@ -304,7 +308,9 @@ pub fn from_target(e: &TargetError) -> Failure {
 /// A place that was to become a target holds somebody's backups: perhaps those of a zone whose home burnt.
 fn taken(place: &str) -> String {
     let place = typed(place);
-    format!("are they yours, and their zone's home is lost? zoneward recover --target {place}. Else name another place")
+    format!(
+        "if these backups are yours and their zone's home is lost: zoneward recover --target {place}. Otherwise name another place"
+    )
 }
 
 impl From<NoSuchCheckpoint> for Failure {

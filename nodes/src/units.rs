@@ -95,7 +95,7 @@ pub fn shown(path: &std::path::Path) -> String {
 /// Reads a rate in bytes a second: `5MiB`, `5MiB/s`.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
     match parse_size(text.trim().trim_end_matches("/s"))? {
-        0 => Err("a rate is above 0".into()),
+        0 => Err("a rate must be above 0".into()),
         n => Ok(n),
     }
 }
@@ -153,21 +153,21 @@ pub fn parse_class(text: &str) -> Result<u8, String> {
 pub fn parse_percent(text: &str) -> Result<f64, String> {
     let n: f64 =
         text.trim().trim_end_matches('%').trim().parse().map_err(|_| format!("{text:?} is not a percentage"))?;
-    if n > 0.0 && n <= 100.0 { Ok(n) } else { Err("a percentage is above 0 and at most 100".into()) }
+    if n > 0.0 && n <= 100.0 { Ok(n) } else { Err("a percentage must be above 0 and at most 100".into()) }
 }
 
 /// What a token permits.
 pub fn parse_scope(text: &str) -> Result<zoneward_consensus::model::Scope, String> {
     use zoneward_consensus::model::Scope;
     let names = || Scope::ALL.map(Scope::name).join(", ");
-    Scope::ALL.into_iter().find(|s| s.name() == text).ok_or_else(|| format!("it is one of {}", names()))
+    Scope::ALL.into_iter().find(|s| s.name() == text).ok_or_else(|| format!("it must be one of {}", names()))
 }
 
 /// From what a source is read, by name.
 pub fn parse_snapshot(text: &str) -> Result<zoneward_consensus::reading::SnapshotKind, String> {
     use zoneward_consensus::reading::SnapshotKind;
     let names = || SnapshotKind::ALL.map(SnapshotKind::name).join(", ");
-    SnapshotKind::ALL.into_iter().find(|k| k.name() == text).ok_or_else(|| format!("it is one of {}", names()))
+    SnapshotKind::ALL.into_iter().find(|k| k.name() == text).ok_or_else(|| format!("it must be one of {}", names()))
 }
 
 #[cfg(test)]

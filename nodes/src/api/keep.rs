@@ -94,7 +94,7 @@ fn said<'de, D: Deserializer<'de>>(d: D) -> Result<Option<RulesView>, D::Error> 
 }
 
 fn show(api: &Api, req: &HttpRequest, state: &State, id: CheckpointId) -> HttpResult {
-    let c = state.checkpoints.get(&id).ok_or_else(|| Problem::conflict("the checkpoint has left meanwhile"))?;
+    let c = state.checkpoints.get(&id).ok_or_else(|| Problem::conflict("the checkpoint was deleted meanwhile"))?;
     let view = CheckpointView::of(api, state, c, true);
     reply::seen(req, state.revision, Some(&edit_check::of_checkpoint(c)), &view)
 }
@@ -248,7 +248,7 @@ pub async fn set_retention(api: web::Data<Api>, req: HttpRequest, body: web::Jso
         return Err(Problem::value("/grace_seconds", format!("0 … {GRACE_S_MAX}")));
     }
     if grace_s < state.policy.grace_s {
-        let why = "whoever holds a token could then remove what was backed up, at once";
+        let why = "whoever holds a token could then delete backups at once";
         return Err(Problem::owner(why, &format!("zoneward retention set --grace {grace_s}s --owner")));
     }
     // Two commands, the harmless one first: each says what it was made from.

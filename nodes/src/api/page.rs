@@ -50,7 +50,10 @@ impl Page {
             return Err(Problem::malformed("limit is out of range").at("limit", format!("1 … {PAGE_MAX}")));
         }
         let parse = |c: &String| {
-            c.parse::<K>().map_err(|_| Problem::malformed("cursor is none of ours").at("cursor", "take it from next"))
+            c.parse::<K>().map_err(|_| {
+                Problem::malformed("cursor is not valid")
+                    .at("cursor", "take it from the field next of the previous page")
+            })
         };
         let after = self.cursor.as_ref().map(parse).transpose()?;
         let (mut items, mut last) = (Vec::new(), None);

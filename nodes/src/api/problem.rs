@@ -88,22 +88,25 @@ impl Problem {
         Self::new(
             StatusCode::FORBIDDEN,
             Failure::new(table::SCOPE_MISSING, "the token does not permit this")
-                .why(format!("it has not the scope {scope}")),
+                .why(format!("it lacks the scope {scope}")),
         )
     }
 
     pub fn not_found(what: &str) -> Self {
-        Self::new(StatusCode::NOT_FOUND, Failure::new(table::NO_SUCH_RESOURCE, "there is no such thing").why(what))
+        Self::new(StatusCode::NOT_FOUND, Failure::new(table::NO_SUCH_RESOURCE, "there is no such resource").why(what))
     }
 
     pub fn method(allow: String) -> Self {
         let failure =
-            Failure::new(table::METHOD_NOT_ALLOWED, "this cannot be done here").why(format!("allowed: {allow}"));
+            Failure::new(table::METHOD_NOT_ALLOWED, "the method is not allowed here").why(format!("allowed: {allow}"));
         Self { allow: Some(allow), ..Self::new(StatusCode::METHOD_NOT_ALLOWED, failure) }
     }
 
     pub fn conflict(why: impl Into<String>) -> Self {
-        Self::new(StatusCode::CONFLICT, Failure::new(table::CONFLICT, "it does not fit what the zone holds").why(why))
+        Self::new(
+            StatusCode::CONFLICT,
+            Failure::new(table::CONFLICT, "the request conflicts with the zone's state").why(why),
+        )
     }
 
     pub fn stale() -> Self {
@@ -117,14 +120,15 @@ impl Problem {
     pub fn too_large(max: usize) -> Self {
         Self::new(
             StatusCode::PAYLOAD_TOO_LARGE,
-            Failure::new(table::BODY_TOO_LONG, "the body is too long").why(format!("at most {max} bytes are taken")),
+            Failure::new(table::BODY_TOO_LONG, "the body is too long").why(format!("at most {max} bytes are accepted")),
         )
     }
 
     pub fn media_type() -> Self {
         Self::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            Failure::new(table::BAD_MEDIA_TYPE, "the body's media type is not taken").why("application/json is"),
+            Failure::new(table::BAD_MEDIA_TYPE, "the body's media type is not supported")
+                .why("only application/json is accepted"),
         )
     }
 
@@ -138,7 +142,7 @@ impl Problem {
         Self::new(
             StatusCode::PRECONDITION_REQUIRED,
             Failure::new(table::IF_MATCH_NEEDED, "If-Match is needed")
-                .why("a change says what it was made from, so that it undoes nobody's")
+                .why("a change must name the version that it is based on, so that it cannot undo another change")
                 .help("read the resource and send its ETag"),
         )
     }
@@ -157,7 +161,7 @@ impl Problem {
         Self::new(
             StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             Failure::new(table::HEADERS_TOO_LONG, "the headers are too long")
-                .why(format!("at most {max} bytes are taken")),
+                .why(format!("at most {max} bytes are accepted")),
         )
     }
 
@@ -173,7 +177,7 @@ impl Problem {
     pub fn behind(min: u64) -> Self {
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
-            Failure::new(table::NODE_BEHIND, "this node is not as far yet")
+            Failure::new(table::NODE_BEHIND, "this node does not have that revision yet")
                 .why(format!("revision {min} was asked for")),
         )
         .retry_after(1)
@@ -189,7 +193,7 @@ impl Problem {
 
     /// Only the owner may say this, and not here.
     pub fn owner(why: &str, command: &str) -> Self {
-        let failure = Failure::new(table::OWNER_NEEDED, "only the owner may say this")
+        let failure = Failure::new(table::OWNER_NEEDED, "only the owner may do this")
             .why(why)
             .help(format!("on a node: {command}; the owner's key never goes over HTTP"));
         Self::new(StatusCode::FORBIDDEN, failure)
@@ -222,7 +226,7 @@ impl Problem {
                 Self::unavailable(Failure::new(table::OUTCOME_UNKNOWN, "the zone's majority gave no answer").why(text))
             }
             CommandError::Busy | CommandError::Decode(_) | CommandError::Stopped(_) => Self::unavailable(
-                Failure::new(table::COMMAND_NOT_DELIVERED, "the command could not be brought to the zone").why(text),
+                Failure::new(table::COMMAND_NOT_DELIVERED, "the command could not be delivered to the zone").why(text),
             ),
         }
     }

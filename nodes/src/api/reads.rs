@@ -12,7 +12,7 @@ use zoneward_consensus::edit_check as settings;
 use zoneward_consensus::model::{Checkpoint, State};
 
 pub fn id<K: std::str::FromStr>(text: &str) -> Result<K, Problem> {
-    text.parse().map_err(|_| Problem::not_found("this is no id"))
+    text.parse().map_err(|_| Problem::not_found("this is not an id"))
 }
 
 /// The zone and its figures.
@@ -120,7 +120,7 @@ pub fn find_checkpoint<'a>(state: &'a State, text: &str) -> Result<&'a Checkpoin
         (Ok(seq), _) => state.checkpoints.values().find(|c| c.seq == seq),
         _ => None,
     };
-    found.ok_or_else(|| Problem::not_found("no checkpoint is called this"))
+    found.ok_or_else(|| Problem::not_found("no checkpoint has this name"))
 }
 
 /// What the nodes work on now.

@@ -170,7 +170,7 @@ pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json
         if plain.is_empty() { b"/".to_vec() } else { plain.as_bytes().to_vec() }
     };
     if body.to.contains('\0') {
-        return Err(Problem::value("/to", "a path has no zero byte"));
+        return Err(Problem::value("/to", "a path must not contain a zero byte"));
     }
     let ask = Ask {
         checkpoint: found.id,

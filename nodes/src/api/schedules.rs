@@ -198,7 +198,7 @@ fn show(req: &HttpRequest, state: &State, reports: &Reports, name: &str, status:
 }
 
 fn known<'a>(state: &'a State, name: &str) -> Result<&'a Schedule, Problem> {
-    state.policy.schedules.get(name).ok_or_else(|| Problem::not_found("no schedule is called this"))
+    state.policy.schedules.get(name).ok_or_else(|| Problem::not_found("no schedule has this name"))
 }
 
 /// Adds a schedule, or puts another in its place: then `If-Match` says what it was made from.
@@ -258,7 +258,7 @@ fn wanted(state: &State, new: NewSchedule) -> Result<Schedule, Problem> {
         begun_ms: 0,
     };
     if !calendar::meets_window(&wanted, now_ms()) {
-        return Err(Problem::value("/window", "the time of /cron never lies in it"));
+        return Err(Problem::value("/window", "the time of /cron never falls in this window"));
     }
     Ok(wanted)
 }
@@ -354,7 +354,7 @@ pub async fn set_audits(api: web::Data<Api>, req: HttpRequest, body: web::Json<A
     if !wanted.is_valid() {
         return Err(Problem::value(
             "/every_seconds",
-            "above 0, no longer than the other two that are not 0, and none above ten years",
+            "must be above 0, and no longer than the times for full reads unless those are 0; no time may exceed ten years",
         ));
     }
     let state = change(&api, digest, Command::SetAudits { audits: wanted }).await?;

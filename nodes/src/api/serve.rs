@@ -46,12 +46,12 @@ pub fn bind(choice: Option<&str>) -> Result<(Option<Listener>, Option<String>), 
     }
     let text = choice.unwrap_or(LISTEN);
     let address: SocketAddr = text.parse().map_err(|_| {
-        Failure::new(table::BAD_API_ADDRESS, format!("{text:?} is no address for the API"))
+        Failure::new(table::BAD_API_ADDRESS, format!("{text:?} is not an address for the API"))
             .help("an IP address and a port, as in 127.0.0.1:7440, or off")
     })?;
     if !address.ip().is_loopback() {
         return Err(Failure::new(table::API_NOT_LOCAL, format!("the API does not listen on {address}"))
-            .why("without TLS, tokens would pass the network as they are")
+            .why("without TLS, tokens would cross the network unencrypted")
             .help("use 127.0.0.1 or [::1]; from elsewhere reach it through SSH (ssh -L 7440:127.0.0.1:7440) or a TLS proxy on this device"));
     }
     let bound = TcpListener::bind(address).and_then(|socket| {
@@ -62,7 +62,7 @@ pub fn bind(choice: Option<&str>) -> Result<(Option<Listener>, Option<String>), 
         Ok(l) => Ok((Some(l), None)),
         Err(e) if choice.is_none() => Ok((
             None,
-            Some(format!("no API: {address} cannot be used ({e}); zoneward up --api ADDR takes another place")),
+            Some(format!("no API: {address} cannot be used ({e}); zoneward up --api ADDR sets another address")),
         )),
         Err(e) => Err(Failure::new(table::API_CANNOT_LISTEN, format!("the API cannot listen on {address}"))
             .why(e.to_string())

@@ -44,7 +44,7 @@ fn topics(text: Option<&str>) -> Result<BTreeSet<&'static str>, Problem> {
     let Some(text) = text else { return Ok(TOPICS.into()) };
     let find = |word: &str| TOPICS.into_iter().find(|t| *t == word);
     let unknown = |w: &str| {
-        Problem::malformed("a topic is unknown").at("topics", format!("{w:?} is none of {}", TOPICS.join(", ")))
+        Problem::malformed("a topic is unknown").at("topics", format!("{w:?} is not one of {}", TOPICS.join(", ")))
     };
     text.split(',').map(|w| find(w).ok_or_else(|| unknown(w))).collect()
 }
@@ -63,7 +63,9 @@ pub async fn events(api: web::Data<Api>, req: HttpRequest, q: web::Query<Listen>
     let from = match last {
         None => Some(now),
         Some(Ok(id)) => Some(id).filter(|id| *id <= now),
-        Some(Err(_)) => return Err(Problem::malformed("Last-Event-ID is no revision").at("Last-Event-ID", "a number")),
+        Some(Err(_)) => {
+            return Err(Problem::malformed("Last-Event-ID is not a revision").at("Last-Event-ID", "a number"));
+        }
     };
     let token =
         req.extensions().get::<Login>().map(|l| l.token).ok_or_else(|| Problem::unauthorized("there is none"))?;

@@ -324,7 +324,7 @@ fn dfs_path(state: &State, text: &str) -> Result<Vec<u8>, Problem> {
     let known = names::name_of(&path).is_some_and(|name| state.policy.names.contains_key(name));
     match known && names::is_source_path(&path) {
         true => Ok(path),
-        false => Err(Problem::value("/path", "it is no dfs name that the zone knows")),
+        false => Err(Problem::value("/path", "the zone does not know this dfs name")),
     }
 }
 

@@ -27,9 +27,9 @@ pub fn refuse_foreign(path: &Path, zone: Option<ZoneId>) -> Result<(), Failure> 
     let why = match std::fs::symlink_metadata(path) {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         Err(e) => e.to_string(),
-        Ok(m) if !m.is_file() => "it is no file".to_owned(),
+        Ok(m) if !m.is_file() => "it is not a file".to_owned(),
         Ok(_) if zone.is_some_and(is_own) => return Ok(()),
-        Ok(_) => "it is there already, and is no recovery kit of this zone".to_owned(),
+        Ok(_) => "the file exists and is not a recovery kit of this zone".to_owned(),
     };
     Err(Failure::new(table::KIT_WOULD_OVERWRITE, format!("the recovery kit is not written over {}", path.display()))
         .why(why)

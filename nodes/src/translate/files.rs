@@ -10,7 +10,7 @@ use rustix::process::geteuid;
 use crate::errors::typed;
 
 /// How a zone comes back whose home cannot be used any more.
-pub const ANEW: &str = "keep this home as it is. The zone comes back from a target and the recovery kit, into another home: \
+pub const ANEW: &str = "keep this home as it is. Recover the zone into another home, from a target and the recovery kit: \
                         zoneward --home DIR recover --target URL";
 
 /// The folder to be given back: the home that a path lies in, or the folder around it.
@@ -34,12 +34,12 @@ pub fn mend(path: &Path, e: &io::Error) -> String {
             format!("make room on the disk of {shown}, then run it again; df -h shows how full it is")
         }
         Some(Errno::ROFS) => {
-            "its disk can only be read, as after a fault of it (dmesg says more). zoneward ls and zoneward \
-                              restore still work; for all else mount it for writing"
+            "its disk is read-only, perhaps after a disk error (dmesg says more). zoneward ls and zoneward \
+                              restore still work; for other commands, mount it for writing"
                 .to_owned()
         }
         Some(Errno::IO) => format!("its disk may be failing (dmesg says more): {ANEW}"),
-        _ => "mend what it says, then run it again".to_owned(),
+        _ => "fix the cause, then run it again".to_owned(),
     }
 }
 

@@ -60,7 +60,7 @@ pub fn cause(c: &Cause) -> String {
         Cause::NoTargets => "there is no target for backups".into(),
         Cause::NeverStored { source: s } => format!("{} {} in no checkpoint yet", source(s), is(s)),
         Cause::StoredInPart { source: s } => {
-            format!("what is stored of {} is not whole: copies are damaged or lost", source(s))
+            format!("the backup of {} is not whole: copies are damaged or lost", source(s))
         }
         Cause::Stale { source: s, age_ms } => {
             format!("the newest whole checkpoint of {} is {} old", source(s), age(*age_ms))
@@ -69,17 +69,20 @@ pub fn cause(c: &Cause) -> String {
             format!("{} cannot be read, and all copies lie on target {target}", source(s))
         }
         Cause::OneDevice { source: s, device } => {
-            format!("{} and all copies of what it held within a day lie in one device: {device}", source(s))
+            format!("{} and all its copies from the last day are in one device: {device}", source(s))
         }
         Cause::OneSite { source: s } => format!("no target outside the site has all of {}", source(s)),
         Cause::Unread { source: s, paths, first } => {
             let paths = plural(*paths, "path", "paths");
-            format!("{paths} of {} could not be read and so cannot be restored as now: {first}", source(s))
+            format!(
+                "{paths} of {} could not be read and so cannot be restored in the current state: {first}",
+                source(s)
+            )
         }
         Cause::Lost { source: s } => {
-            format!("{} {} gone with its node, and what is stored is not whole", source(s), is(s))
+            format!("{} {} gone with its node, and the backup is not whole", source(s), is(s))
         }
-        Cause::AllLost => "all sources are gone, and of none a whole checkpoint is left".into(),
+        Cause::AllLost => "all sources are gone, and none has a whole checkpoint left".into(),
         Cause::CopiesMissing { copies, short: false } => {
             format!("{} still to be made", plural(*copies, "copy is", "copies are"))
         }
@@ -87,12 +90,12 @@ pub fn cause(c: &Cause) -> String {
             format!("{} missing, and there are too few targets for them", plural(*copies, "copy is", "copies are"))
         }
         Cause::CopiesDamaged { copies, targets } => format!(
-            "{} damaged or lost and not made anew yet; on {}",
+            "{} damaged or lost and not replaced yet; on {}",
             plural(*copies, "copy is", "copies are"),
             targets.join(", ")
         ),
         Cause::Unaudited { copies, target } => format!(
-            "{} not been looked at for long, on {target} for longest",
+            "{} not been checked for a long time; the oldest check is on {target}",
             plural(*copies, "copy has", "copies have")
         ),
         Cause::OlderDamaged { sectors } => format!(
@@ -100,13 +103,13 @@ pub fn cause(c: &Cause) -> String {
             plural(*sectors, "sector", "sectors")
         ),
         Cause::OriginalGone { source: s, node } => {
-            format!("node {node} is gone, and with it {}: what is stored is all there is", source(s))
+            format!("node {node} is gone, and with it {}: only the backup is left", source(s))
         }
         Cause::Refused { source: s, code, why } => {
             format!("{} {} left as stored by the last backup (ZW-{code}): {why}", source(s), is(s))
         }
         Cause::WrongTarget { target } => {
-            format!("something else lies where target {target} was: its copies do not count")
+            format!("something else is where target {target} was: its copies do not count")
         }
         Cause::AllWorks => "all that is needed answers, and one node more than that".into(),
         Cause::OneNode => "one node does it all".into(),
@@ -122,7 +125,9 @@ pub fn cause(c: &Cause) -> String {
             _ => format!("{} waits: no node that may read it is left ({node})", source(s)),
         },
         Cause::Electing => "the nodes are choosing a leader".into(),
-        Cause::NoDaemon => "the zone has several nodes, and no daemon runs on this one: this may be old".into(),
+        Cause::NoDaemon => {
+            "the zone has several nodes, and no daemon runs on this one: this status may be out of date".into()
+        }
         Cause::NobodyWorks { node } => format!("no node takes work: {node} was told not to"),
         Cause::NoMajority { heard, voters, node, standing } => {
             format!(
@@ -132,8 +137,8 @@ pub fn cause(c: &Cause) -> String {
                 down(node, *standing)
             )
         }
-        Cause::AllPaused { target } => format!("all targets are paused, {target} too"),
-        Cause::TargetAway { target, all: true } => format!("no target that takes backups answers, {target} neither"),
+        Cause::AllPaused { target } => format!("all targets are paused, including {target}"),
+        Cause::TargetAway { target, all: true } => format!("no target that takes backups answers, including {target}"),
         Cause::TargetAway { target, all: false } => format!("target {target} does not answer"),
         Cause::Unreadable { source: s, target: Some(t), .. } => {
             format!("{} cannot be restored in full while target {t} does not answer", source(s))

@@ -17,11 +17,11 @@ pub(crate) fn hold_text(state: &State, hold: &Hold) -> String {
     match hold {
         Hold::LastVerified(source) => {
             let path = state.source_ever(*source).map_or_else(|| source.to_string(), |s| show_path(&s.path));
-            format!("of {path} no other checkpoint is left that was looked at and found whole")
+            format!("{path} has no other checkpoint that was checked and found whole")
         }
         Hold::Pinned(change) => {
             format!("it holds what was there before a sudden change: {}", sudden_text(state, change))
         }
-        Hold::Much { gone, of } => format!("{} of {} would be needed no more", bytes(*gone), bytes(*of)),
+        Hold::Much { gone, of } => format!("{} of {} would no longer be needed", bytes(*gone), bytes(*of)),
     }
 }
