@@ -52,7 +52,7 @@ impl From<&HomeError> for Failure {
     }
 }
 
-/// Where a zone is to be found, or made.
+/// Advice for a home without a zone.
 fn no_zone() -> String {
     let help = "was its home lost? zoneward recover --target URL brings it back. Is there none yet? zoneward init \
                 --target URL makes one. Is it elsewhere? Name its folder: --home DIR";
@@ -163,7 +163,7 @@ impl From<&ZoneError> for Failure {
     }
 }
 
-/// What opens what the zone cannot.
+/// Advice for data that only the owner's key opens.
 pub(crate) const OWNER_KEY: &str =
     "add --with-owner-key: it asks for the passphrase, or the 24 words of the recovery kit";
 
@@ -179,7 +179,7 @@ pub fn in_maintenance(why: String) -> Failure {
         .help("zoneward rollback on that node shows the state of the rollback and how to end it")
 }
 
-/// What the zone's state speaks against.
+/// A change that the zone's state refuses.
 fn refused(text: String) -> Failure {
     Failure::new(table::CHANGE_REFUSED, text).help("nothing was changed; zoneward status shows the zone's state")
 }
@@ -209,8 +209,11 @@ pub fn of_source(e: &ZoneError) -> Failure {
             .help("is its disk mounted? If it should be empty: zoneward backup --allow-empty. Stored data stays"),
         ZoneError::SourceMoved { .. } => Failure::new(table::SOURCE_MOVED, text)
             .help("mount the right disk; if this one is right: zoneward backup --allow-empty. Stored data stays"),
-        ZoneError::Hook { .. } => Failure::new(table::HOOK_FAILED, text)
+        ZoneError::Hook { what: "before", .. } => Failure::new(table::HOOK_FAILED, text)
             .help("fix the command, or set another one: zoneward source set PATH --before CMD. Stored data stays"),
+        ZoneError::Hook { .. } => Failure::new(table::HOOK_FAILED, text).help(
+            "fix the command, or set another one: zoneward source set PATH --snapshot-command CMD. Stored data stays",
+        ),
         ZoneError::Snapshot { .. } => Failure::new(table::SNAPSHOT_FAILED, text)
             .help("to read the live files when no snapshot can be made: zoneward source set PATH --snapshot auto"),
         ZoneError::SourceSilent { .. } => Failure::new(table::SOURCE_SILENT, text)
@@ -316,5 +319,17 @@ fn taken(place: &str) -> String {
 impl From<NoSuchCheckpoint> for Failure {
     fn from(e: NoSuchCheckpoint) -> Self {
         Failure::new(table::NO_SUCH_CHECKPOINT, e.to_string()).help("zoneward checkpoints lists them")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn help_for_a_failed_command_names_the_option_that_sets_it() {
+        let help = |what| of_source(&ZoneError::Hook { path: "/a".into(), what, why: String::new() }).help.unwrap();
+        assert!(help("before").contains("--before CMD"));
+        assert!(help("that makes a snapshot of").contains("--snapshot-command CMD"));
     }
 }
