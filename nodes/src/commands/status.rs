@@ -192,9 +192,7 @@ pub(crate) fn step_line(s: &StepReport, node: &str) -> String {
         Some(left) => format!("{}/s  {} left", bytes(s.bytes_per_second), duration(left as f64)),
         None => format!("{}/s", bytes(s.bytes_per_second)),
     };
-    let room =
-        if s.temporary_bytes > 0 { format!("  {} of room here", bytes(s.temporary_bytes)) } else { String::new() };
-    format!("{:<8} {node:<12} {}  {part}  {pace}{room}", s.kind, s.label)
+    format!("{:<8} {node:<12} {}  {part}  {pace}", s.kind, s.label)
 }
 
 fn cluster_lines(out: &mut Vec<String>, zone: &Zone, status: &Status) {
