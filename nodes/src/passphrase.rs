@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn slips_in_24_words_are_told_from_passphrases() {
+    fn mistyped_recovery_words_are_not_taken_for_a_passphrase() {
         let words = Words::generate().text();
         assert_eq!(slip(&words), None);
         let cut = words.rsplit_once(' ').unwrap().0;
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_opened_nothing_is_told_with_where_it_came_from() {
+    fn wrong_passphrase_error_names_where_it_came_from() {
         let wrong = || Failure::new(table::WRONG_PASSPHRASE, "wrong").help("try again");
         let help = |f: Failure| f.help.unwrap();
         assert!(help(named(wrong(), None, "ZONEWARD_PASSPHRASE")).contains("ZONEWARD_PASSPHRASE"));

@@ -14,7 +14,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_too_long_is_no_code() {
+    fn overlong_text_gives_no_qr_code() {
         // In capitals and digits a code holds nearly twice as much.
         assert!(terminal(&"A2".repeat(2_000)).is_some() && terminal(&"a2".repeat(2_000)).is_none());
         assert!(terminal(&"A2".repeat(3_000)).is_none());

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_is_told_and_what_is_not_is_left_out() {
+    fn terms_show_known_figures_and_omit_unknown_ones() {
         let o = outlook();
         assert_eq!(
             line(&o).unwrap(),

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_sent_twice_meets_what_it_made() {
+    fn repeated_request_with_the_same_key_finds_its_first_result() {
         let first = once("k", 1, "body");
         let id = first.id(|| panic!("not random"));
         let all: BTreeMap<SourceId, ()> = [(SourceId(id), ())].into();
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_cannot_be_one_is_refused() {
+    fn malformed_idempotency_key_is_refused() {
         let long = "x".repeat(KEY_LEN_MAX + 1);
         for key in ["", &long, "\u{e9}"] {
             let req = TestRequest::default().insert_header(("Idempotency-Key", key)).to_http_request();

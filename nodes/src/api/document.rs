@@ -207,14 +207,14 @@ mod tests {
     }
 
     #[test]
-    fn only_what_tells_nothing_is_open() {
+    fn only_routes_without_zone_data_need_no_token() {
         let open = |r: &Route| r.methods.iter().any(|(_, n)| *n == Need::Nothing);
         let open: Vec<_> = ROUTES.iter().filter(|r| open(r)).map(|r| r.path).collect();
         assert_eq!(open, ["/api/v1/health", "/api/v1/version", "/livez", "/readyz"]);
     }
 
     #[test]
-    fn the_description_that_is_checked_in_is_this_one() {
+    fn checked_in_openapi_matches_the_code() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.json");
         let now = serde_json::to_string_pretty(document()).unwrap() + "\n";
         if std::env::var_os("ZONEWARD_WRITE").is_some() {

@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_and_what_went_is_named() {
+    fn event_names_added_and_removed_records() {
         let event = diff(&with_leases(1, 1..3), &with_leases(2, 2..4));
         let change = |id: &str, change| Change { topic: "steps", id: id.into(), change };
         assert_eq!(event.changes, [change("3", "put"), change("1", "gone")]);
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_goes_on_where_it_was_unless_that_is_forgotten() {
+    fn stream_resumes_at_its_revision_while_the_events_are_kept() {
         let events = Arc::new(Events::default());
         let view = |revision, leases| Arc::new(with_leases(revision, leases));
         let _slot = events.enter(TokenId([1; 16]), &view(10, 0..0)).unwrap();
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_are_bounded_by_token_and_node_and_places_come_back() {
+    fn streams_are_limited_per_token_and_node_and_closing_frees_a_slot() {
         let events = Arc::new(Events::default());
         let view = Arc::new(State::default());
         let enter = |n: usize| events.enter(TokenId([n as u8; 16]), &view);

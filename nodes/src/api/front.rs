@@ -200,7 +200,7 @@ mod tests {
     use actix_web::test::TestRequest;
 
     #[test]
-    fn names_that_others_own_lead_nowhere() {
+    fn host_must_be_localhost_or_an_address() {
         let ok = |host: &'static str| host_ok(&TestRequest::default().insert_header((HOST, host)).to_srv_request());
         for good in ["localhost", "LOCALHOST:7440", "127.0.0.1:7440", "127.0.0.1", "[::1]:7440", "[::1]"] {
             assert!(ok(good), "{good}");

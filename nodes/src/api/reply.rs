@@ -93,7 +93,7 @@ mod tests {
     use actix_web::test::TestRequest;
 
     #[test]
-    fn a_change_needs_what_was_seen_and_the_zones_own_work_is_not_in_its_way() {
+    fn if_match_is_required_and_ignores_the_zones_own_changes() {
         let (a, b) = (Digest([1; 32]), Digest([2; 32]));
         let req = |tag: &str| TestRequest::default().insert_header((IF_MATCH, tag)).to_http_request();
         let seen = etag(5, Some(&a), b"body");
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_is_not_sent_again() {
+    fn matching_etag_gets_not_modified() {
         let req = TestRequest::default().to_http_request();
         let first = seen(&req, 3, None, &"text").unwrap();
         assert_eq!(first.status(), 200);

@@ -515,7 +515,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_device_has_stored_is_not_given_up_at_once() {
+    fn checkpoint_with_stored_work_is_not_given_up_at_once() {
         let seconds = Duration::from_secs;
         assert!(is_let_go(OFF_MS, seconds(0)), "nothing is lost");
         assert!(!is_let_go(20_000, seconds(0)) && !is_let_go(20_000, seconds(19)));

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buckets_add_up() {
+    fn histogram_buckets_are_cumulative() {
         let times = Times::default();
         for ms in [1, 10, 3_000, 60_000] {
             times.count(Some("/livez"), &Method::GET, 200, Duration::from_millis(ms));

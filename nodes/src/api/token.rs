@@ -55,7 +55,7 @@ mod tests {
     use zoneward_sectors::ids::NodeId;
 
     #[test]
-    fn a_token_is_known_by_its_secret_and_for_its_time_only() {
+    fn token_is_valid_only_with_its_secret_and_until_it_expires() {
         let secret = Secret::random();
         let read = Secret::parse(&secret.text()).unwrap();
         assert_eq!((read.id, read.hash()), (secret.id, secret.hash()));
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_token_is_not_taken_for_one() {
+    fn malformed_tokens_are_rejected() {
         let good = Secret::random().text();
         let changed = good.replace("zwt_", "zwx_");
         let bad = ["", "zwt", "zwt__", &good[..good.len() - 1], &format!("{good}0"), &format!("{good}_"), &changed];

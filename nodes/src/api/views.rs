@@ -556,7 +556,7 @@ mod tests {
     use zoneward_consensus::model::{CheckpointKind, CheckpointState, CopyState, SectorState, Standing};
 
     #[test]
-    fn a_url_loses_what_lets_somebody_in() {
+    fn urls_are_shown_without_credentials() {
         assert_eq!(plain_url("file:///mnt/a@b?#"), "file:///mnt/a@b?#");
         assert_eq!(plain_url("sftp://ann:secret@nas.lan:22/x"), "sftp://nas.lan:22/x");
         assert_eq!(plain_url("https://k:s@h?token=1"), "https://h");
@@ -564,7 +564,7 @@ mod tests {
     }
 
     #[test]
-    fn enumerations_are_told_as_the_state_tells_them() {
+    fn enum_values_have_the_same_names_as_in_the_state() {
         assert_eq!(word(Standing::Faulty), "faulty");
         assert_eq!(word(CheckpointKind::Differential), "differential");
         assert_eq!(word(CheckpointState::Published), "published");

@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_kit_takes_its_place_with_its_keys_and_not_before() {
+    fn new_kit_replaces_the_old_only_once_its_keys_are_in_use() {
         let dir = tempfile::tempdir().unwrap();
         let home = Home::guest(dir.path());
         let kit = dir.path().join("kit.html");

@@ -127,7 +127,7 @@ fn hostile_names_and_urls_stay_text() {
 }
 
 #[test]
-fn what_does_not_fit_is_counted_not_cut() {
+fn urls_that_do_not_fit_the_kit_are_counted_not_cut() {
     let words = words();
     let long = format!("file:///{}", "x".repeat(880));
     let mut targets = vec![long.clone()];
