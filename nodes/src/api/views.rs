@@ -552,7 +552,6 @@ fn copy(c: &Copy) -> CopyView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zoneward_consensus::levels::SILENT_MS;
     use zoneward_consensus::model::{CheckpointKind, CheckpointState, CopyState, SectorState, Standing};
 
     #[test]
