@@ -27,6 +27,7 @@ mod watch;
 
 pub use raft::quorum;
 pub use state::apply::{Outcome, Refusal};
+pub use state::refusal_code::RefusalCode;
 #[cfg(test)]
 pub(crate) use state::samples;
 // Other crates name these modules without their folder, so a file can move without a change elsewhere.

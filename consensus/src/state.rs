@@ -19,6 +19,7 @@ pub mod owner;
 pub mod plan;
 pub mod policy;
 pub mod reading;
+pub mod refusal_code;
 pub mod retention_rules;
 #[cfg(test)]
 pub mod samples;

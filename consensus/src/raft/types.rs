@@ -60,7 +60,7 @@ pub struct Refused {
 
 impl From<&Refusal> for Refused {
     fn from(r: &Refusal) -> Self {
-        Self { code: r.code().to_owned(), text: r.to_string() }
+        Self { code: r.code().into(), text: r.to_string() }
     }
 }
 

@@ -11,6 +11,7 @@ use super::net::{Net, n};
 use super::voice::Voice;
 use super::world::World;
 use super::zone;
+use crate::RefusalCode;
 use crate::command::Command;
 use crate::model::CheckpointKind;
 use crate::planted::{Bug, planted};
@@ -145,7 +146,7 @@ async fn let_in(net: Arc<Net>, others: Vec<u64>, id: u64) {
         sleep(Duration::from_millis(300)).await;
         let Some(leader) = leader(&net, others.iter().copied()) else { continue };
         let known = leader.propose(1000, &zone::add_node(id)).await;
-        if known.is_ok_and(|r| r.refused.is_none_or(|r| r.code == "exists"))
+        if known.is_ok_and(|r| r.refused.is_none_or(|r| r.code == RefusalCode::Exists))
             && leader.add_learner(n(id), Peer::default()).await.is_ok()
         {
             return;
@@ -163,7 +164,7 @@ async fn put_out(net: Arc<Net>, others: Vec<u64>, id: u64) {
             continue;
         }
         let gone = leader.propose(1000, &Command::RemoveNode { node: n(id) }).await;
-        if gone.is_ok_and(|r| r.refused.is_none_or(|r| r.code == "unknown")) {
+        if gone.is_ok_and(|r| r.refused.is_none_or(|r| r.code == RefusalCode::Unknown)) {
             return;
         }
     }

@@ -9,6 +9,7 @@ use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, LayerId, SectorId, Sou
 use super::eyes;
 use super::segments::SEGMENTS;
 use super::voice::{Lost, Voice};
+use crate::RefusalCode;
 use crate::audits::{Audited, Found, reads_all};
 use crate::command::Command;
 use crate::model::{CheckpointKind, Copy, CopyState, Part, Rebased, State, TaskStats};
@@ -53,7 +54,7 @@ impl Step<'_> {
         let done = self.voice.insist(&under).await;
         // In a zone of one node, sectors and layers are opened without a lease. So opening is no report.
         let report = !matches!(command, Command::OpenSector { .. } | Command::OpenLayer { .. });
-        if report && matches!(&done, Err(Lost::Refused(code)) if code == "lease") && self.voice.net.roll(2) == 0 {
+        if report && matches!(&done, Err(Lost::Refused(RefusalCode::Lease))) && self.voice.net.roll(2) == 0 {
             let other = self.voice.state().leases.keys().next_back().copied();
             let stray = match other {
                 Some(epoch) if self.voice.net.roll(2) == 0 => Command::Under { epoch, command: Box::new(command) },

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use zoneward_sectors::ids::NodeId;
 
 use super::net::Net;
+use crate::RefusalCode;
 use crate::already_done::took_effect;
 use crate::command::{Command, Entry};
 use crate::model::State;
@@ -25,8 +26,8 @@ pub enum Said {
 /// Why a step cannot continue.
 #[derive(Debug)]
 pub enum Lost {
-    /// The zone refused a command. The text is the refusal's code.
-    Refused(String),
+    /// The zone refused a command.
+    Refused(RefusalCode),
     /// Something that the step needs no longer exists.
     Gone,
 }
@@ -98,7 +99,7 @@ impl Voice {
                     if maybe && took_effect(&*self.linearizable().await, self.me(), command) {
                         return Ok(());
                     }
-                    return Err(Lost::Refused(refused.code));
+                    return Err(Lost::Refused(refused.code.into()));
                 }
                 Said::Not => {}
                 Said::Unknown => maybe = true,

@@ -19,6 +19,7 @@ use zoneward_sectors::ids::{
     CheckpointId, CopyId, Digest, LayerId, NodeId, SectorId, SourceId, TargetId, TokenId, UserId,
 };
 
+use crate::RefusalCode;
 use crate::command::Command;
 use crate::limits::{COPIES_MAX, NAME_LEN_MAX};
 use crate::model::{Pointer, State, Zone};
@@ -62,22 +63,22 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// One word for each kind of refusal. Programs compare it, and it travels between nodes.
-    pub fn code(&self) -> &'static str {
+    /// The kind of this refusal. Programs compare it, and it travels between nodes.
+    pub fn code(&self) -> RefusalCode {
         match self {
-            Self::NoZone => "no_zone",
-            Self::ZoneExists => "zone_exists",
-            Self::Unknown(_) => "unknown",
-            Self::Exists(_) => "exists",
-            Self::State(_) => "state",
-            Self::Range(_) => "range",
-            Self::Differs(_) => "differs",
-            Self::SameTarget => "same_target",
-            Self::Held => "held",
-            Self::Lease => "lease",
-            Self::Signature => "signature",
-            Self::Owner => "owner",
-            Self::Maintenance => "maintenance",
+            Self::NoZone => RefusalCode::NoZone,
+            Self::ZoneExists => RefusalCode::ZoneExists,
+            Self::Unknown(_) => RefusalCode::Unknown,
+            Self::Exists(_) => RefusalCode::Exists,
+            Self::State(_) => RefusalCode::State,
+            Self::Range(_) => RefusalCode::Range,
+            Self::Differs(_) => RefusalCode::Differs,
+            Self::SameTarget => RefusalCode::SameTarget,
+            Self::Held => RefusalCode::Held,
+            Self::Lease => RefusalCode::Lease,
+            Self::Signature => RefusalCode::Signature,
+            Self::Owner => RefusalCode::Owner,
+            Self::Maintenance => RefusalCode::Maintenance,
         }
     }
 }

@@ -418,16 +418,37 @@ pub struct Rebased {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusedSource {
     pub source: SourceId,
-    /// Number of the error that people see.
+    /// Number of the error in `docs/errors.md`: one of the constants of this type.
     pub code: u16,
     pub why: String,
 }
 
 impl RefusedSource {
-    /// The code of a source that nobody looked at, because all devices that have it were away.
+    /// The source held files and is empty now.
+    pub const EMPTY: u16 = 1401;
+    /// The source is on another file system than before.
+    pub const MOVED: u16 = 1402;
+    /// The source cannot be read, or no longer exists.
+    pub const GONE: u16 = 1403;
+    /// A command of the source failed or took too long.
+    pub const HOOK: u16 = 1410;
+    /// A snapshot of the source could not be made.
+    pub const SNAPSHOT: u16 = 1411;
+    /// A command of the source is not allowed on the node.
+    pub const NOT_ALLOWED: u16 = 1412;
+    /// The source's dfs name has no path on the node.
+    pub const UNMAPPED: u16 = 1415;
+    /// A pattern of the source is invalid, or excludes every stored file.
+    pub const PATTERN: u16 = 1416;
+    /// The source is the home of a zone, is inside one, or is a recovery kit.
+    pub const OWN: u16 = 1417;
+    /// The source, or a share mounted inside it, does not answer.
+    pub const SILENT: u16 = 1420;
+    /// Another device reads the source, and no daemon runs that could ask it.
+    pub const ELSEWHERE: u16 = 1423;
+    /// No node looked at the source: all devices that have it were away.
     pub const AWAY: u16 = 1630;
-    /// The code of a source that nobody looked at yet: the device that has it comes after the one that this checkpoint
-    /// reads.
+    /// No node looked at the source yet: its device comes after the one that this checkpoint reads.
     pub const NEXT: u16 = 1631;
 
     /// True if nobody looked at the source, so that it is still due.

@@ -70,6 +70,7 @@ pub(crate) fn tell(state: &State, a: &Applied<'_>) {
         Outcome::Done => None,
         Outcome::Refused(why) => Some(why.code()),
     };
+    let refused = refused.as_ref().map(crate::RefusalCode::as_str);
     let claimed = matches!(a.command, Command::Claim { .. }) && refused.is_none();
     let lease = a.command.lease().or(claimed.then_some(revision));
     debug!(revision, kind = a.command.kind(), node = node_name(state, a.by), lease, refused, "applied");

@@ -65,7 +65,7 @@ async fn three_nodes_continue_after_their_leader_is_lost() {
     assert_eq!(done.refused, None);
     assert_eq!(leader.view().revision, done.revision);
     let refused = leader.propose(2000, &s::add_target(1, None)).await.unwrap();
-    assert_eq!(refused.refused.unwrap().code, "exists");
+    assert_eq!(refused.refused.unwrap().code.as_str(), "exists");
     let other = cluster.node(2);
     let e = other.propose(2000, &s::add_target(2, None)).await.unwrap_err();
     assert!(matches!(e, ProposeError::NotLeader { leader: Some(id) } if id == n(1)), "{e}");
