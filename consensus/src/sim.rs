@@ -36,7 +36,7 @@ mod zone;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use crate::planted::Planted;
 use crate::raft::Role;

@@ -36,8 +36,8 @@ pub mod work;
 mod tests {
     use std::any::type_name_of_val;
 
-    use zoneward_sectors::crypto::{Secret32, fill_random};
-    use zoneward_sectors::ids;
+    use zoneward_base::crypto::{Secret32, fill_random};
+    use zoneward_base::ids;
 
     /// Clippy forbids functions by their paths. If one of them moves, its line in `clippy.toml` guards nothing.
     #[test]

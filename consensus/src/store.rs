@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use openraft::{CommittedLeaderId, EntryPayload};
 use redb::{Database, Durability, StorageBackend};
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use crate::apply::{Outcome, Refusal, Row, apply};
 use crate::command::{Command, DecodeError, Entry, LEVEL};

@@ -5,7 +5,7 @@ pub(crate) use crate::sim::eyes::{applied, installed};
 
 #[cfg(not(any(test, feature = "sim")))]
 mod nobody {
-    use zoneward_sectors::ids::NodeId;
+    use zoneward_base::ids::NodeId;
 
     use crate::model::State;
     use crate::raft::{LogEntry, Reply};

@@ -8,25 +8,18 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 pub mod attrs;
-pub mod base32;
-pub mod beneath;
 pub mod catalog;
-pub mod cert;
-pub mod child;
 pub mod chunk;
 pub mod clone;
-pub mod crypto;
 pub mod current;
 pub mod database;
 pub mod diff;
 pub mod entry;
 pub mod frames;
-pub mod fsx;
 pub mod glob;
 pub mod headcode;
 pub mod header;
 pub mod homes;
-pub mod ids;
 pub mod index;
 pub mod keyfile;
 pub mod limits;
@@ -34,12 +27,12 @@ pub mod owner;
 pub mod pack;
 pub mod pax;
 pub mod place;
-pub mod repeats;
 pub mod restore;
 pub mod sector_reader;
 pub mod sector_writer;
-pub mod shown;
 pub mod stream;
 pub mod stripes;
 pub mod walk;
 pub mod zonekeys;
+
+pub use zoneward_base::{base32, beneath, cert, child, crypto, fsx, ids, repeats, shown};

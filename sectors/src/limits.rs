@@ -1,9 +1,7 @@
 //! Limits of the formats and of the data plane: value, unit, reason. `docs/format.md` §9 repeats the format's.
 
-/// Bytes of plaintext in a segment: small enough for cheap audits, large enough that a tag costs nothing.
-pub const SEGMENT_LEN: usize = 1 << 20;
-/// Segments of one sector: 64 GiB.
-pub const SEGMENTS_MAX: u64 = 1 << 16;
+pub use zoneward_base::limits::{CLASS_LOG2_MAX, CLASS_LOG2_MIN, SEGMENT_LEN, SEGMENTS_MAX};
+
 /// Fixed room of the header and of the trailer, bytes.
 pub const HEADER_LEN: usize = 4096;
 /// Bytes of tar in one zstd frame at most: what a reader must be ready to hold.
@@ -35,11 +33,6 @@ pub const CHUNK_AVG: usize = 1 << 20;
 /// Largest chunk, bytes.
 pub const CHUNK_MAX: usize = 4 << 20;
 
-/// Smallest and largest class of a raw sector, as log2 of bytes (4 KiB is for tests, 64 GiB the largest).
-pub const CLASS_LOG2_MIN: u8 = 12;
-pub const CLASS_LOG2_MAX: u8 = 36;
-
-const _: () = assert!(SEGMENT_LEN as u64 * SEGMENTS_MAX == 1 << CLASS_LOG2_MAX);
 const _: () = assert!(CHUNK_MIN < CHUNK_AVG && CHUNK_AVG < CHUNK_MAX);
 const _: () = assert!(CHUNK_MAX <= FRAME_TAR_MAX);
 

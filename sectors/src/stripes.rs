@@ -7,45 +7,18 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use crate::crypto::{Secret32, hkdf32, keyed_fingerprint};
+pub use zoneward_base::stripes::{
+    ANSWER_LEN, Answer, BLOCK_LEN, PART_WINDOWS, Part, ROUNDS, Span, answer_of, block_of, tag_of,
+};
+
+use crate::crypto::{Secret32, hkdf32};
 use crate::header::Header;
 use crate::ids::{CopyId, Digest};
 use crate::limits::{HEADER_LEN, SEGMENT_LEN};
 use crate::stream::Layout;
 
-/// Answers of one set.
-pub const ROUNDS: u32 = 64;
-/// Bytes of an answer.
-pub const ANSWER_LEN: usize = 16;
-/// Bytes read of each window.
-pub const BLOCK_LEN: usize = 4096;
-/// Windows that one question covers at most.
-pub const PART_WINDOWS: u64 = 4096;
 /// Windows that wait for those before them at most: writers are never further apart.
 const WAITING_MAX: usize = 256;
-
-/// The answer to one key.
-pub type Answer = [u8; ANSWER_LEN];
-
-/// A stretch of a stored sector that is cut into windows of `stride` bytes, the last one maybe shorter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Span {
-    pub offset: u64,
-    pub len: u64,
-    pub stride: u64,
-}
-
-impl Span {
-    /// Windows in it.
-    pub fn windows(&self) -> u64 {
-        self.len.div_ceil(self.stride.max(1))
-    }
-
-    /// Offset and length of its window `w`, which must be in it.
-    pub fn window(&self, w: u64) -> (u64, u64) {
-        (self.offset + w * self.stride, self.stride.min(self.len - w * self.stride))
-    }
-}
 
 /// The spans of a sector, in order and without a gap: header, segments, leaf table, trailer. Each record is a window.
 pub fn spans(layout: &Layout) -> [Span; 4] {
@@ -67,52 +40,6 @@ pub fn audit_root(dek: &Secret32, header: &Header) -> Secret32 {
 /// Key number `j`.
 pub fn stripe_key(root: &Secret32, j: u32) -> Secret32 {
     hkdf32(&root.0, &[], &[b"zoneward/1 stripe", &j.to_be_bytes()])
-}
-
-/// Where in the window that begins at `offset` the block lies that this key asks for, and how long it is.
-pub fn block_of(key: &Secret32, offset: u64, len: u64) -> (u64, usize) {
-    let room = len.saturating_sub(BLOCK_LEN as u64);
-    let drawn = keyed_fingerprint(&key.0, &offset.to_be_bytes());
-    let [a, b, c, d, e, f, g, h, ..] = drawn;
-    (u64::from_le_bytes([a, b, c, d, e, f, g, h]) % (room + 1), len.min(BLOCK_LEN as u64) as usize)
-}
-
-/// The tag of a block.
-pub fn tag_of(key: &Secret32, block: &[u8]) -> [u8; 32] {
-    keyed_fingerprint(&key.0, block)
-}
-
-/// The digest of consecutive windows, at most [`PART_WINDOWS`], from their tags: what a target answers.
-#[derive(Debug)]
-pub struct Part(Box<blake3::Hasher>);
-
-impl Part {
-    /// Begins with window number `first` of the sector.
-    pub fn new(key: &Secret32, copy: CopyId, first: u64) -> Self {
-        let mut hash = Box::new(blake3::Hasher::new_keyed(&key.0));
-        hash.update(&copy.0).update(&first.to_be_bytes());
-        Self(hash)
-    }
-
-    pub fn add(&mut self, tag: &[u8; 32]) {
-        self.0.update(tag);
-    }
-
-    pub fn digest(&self) -> Digest {
-        Digest(*self.0.finalize().as_bytes())
-    }
-}
-
-/// The answer, from the number of windows and the digests of all parts in order.
-pub fn answer_of(key: &Secret32, copy: CopyId, windows: u64, parts: &[Digest]) -> Answer {
-    let mut hash = blake3::Hasher::new_keyed(&key.0);
-    hash.update(&copy.0).update(&windows.to_be_bytes());
-    for p in parts {
-        hash.update(&p.0);
-    }
-    let mut out = [0; ANSWER_LEN];
-    out.copy_from_slice(&hash.finalize().as_bytes()[..ANSWER_LEN]);
-    out
 }
 
 /// Computes a set of answers while a sector passes, in any order and on any number of threads.

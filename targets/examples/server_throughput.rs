@@ -9,8 +9,8 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::Instant;
 
-use zoneward_sectors::crypto::fill_random;
-use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_base::crypto::fill_random;
+use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 use zoneward_targets::server::{NewToken, Running, Server, Settings, TokenFile};
 use zoneward_targets::{Credentials, DirectoryTarget, Existing, ServerTarget, ServerUrl, Target};
 

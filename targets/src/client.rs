@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
-use zoneward_sectors::crypto::fill_random;
-use zoneward_sectors::ids::{CopyId, Digest, TargetId, ZoneAlias, hex};
+use zoneward_base::crypto::fill_random;
+use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias, hex};
 
 use self::incoming::ServerIncoming;
 use self::link::{Ask, Got, Link, run};
@@ -288,7 +288,7 @@ impl Target for ServerTarget {
         let free = known.answered.then_some(d.free_bytes);
         Capabilities {
             fixed_sectors: d.fixed_sectors,
-            max_class_log2: d.max_class_log2.clamp(12, zoneward_sectors::limits::CLASS_LOG2_MAX),
+            max_class_log2: d.max_class_log2.clamp(12, zoneward_base::limits::CLASS_LOG2_MAX),
             resume: d.resume,
             direct_write: false,
             ordered_write: true,

@@ -16,7 +16,7 @@ mod writing;
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use zoneward_sectors::ids::{CopyId, ZoneAlias};
+use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use crate::errors::TargetError;
 use crate::target::{Incoming, Target};

@@ -25,9 +25,9 @@ use std::str::FromStr;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias};
-use zoneward_sectors::limits::CLASS_LOG2_MAX;
+use zoneward_base::fsx;
+use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_base::limits::CLASS_LOG2_MAX;
 
 use self::dir::{DIRECTORY, Dir, Found, LINK, Taken, file_stat};
 use self::incoming::DirectoryIncoming;

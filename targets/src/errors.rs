@@ -4,7 +4,7 @@ use std::fmt;
 use std::io;
 
 use rustix::io::Errno;
-use zoneward_sectors::ids::TargetId;
+use zoneward_base::ids::TargetId;
 
 /// Why a target in a bucket may not be there.
 pub(crate) const NO_BUCKET: &str = "there is no such bucket";

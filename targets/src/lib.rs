@@ -37,7 +37,7 @@ pub use url::{S3Url, Server, ServerUrl, SftpUrl, Url, UrlError, WebDavUrl};
 pub use webdav::WebDavTarget;
 
 use named::named;
-use zoneward_sectors::ids::TargetId;
+use zoneward_base::ids::TargetId;
 
 /// Opens the target that a URL names. `id` is the id that the zone knows it by; a restore that has only the URL gives
 /// `None` and asks the target for its [`Target::id`]. A target over the network needs credentials.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zoneward_sectors::limits::{CLASS_LOG2_MAX, SEGMENT_LEN, SEGMENTS_MAX};
+use zoneward_base::limits::{CLASS_LOG2_MAX, SEGMENT_LEN, SEGMENTS_MAX};
 
 /// Bytes of the largest backup sector: the largest raw sector with its tags, leaves, header and trailer
 /// (`docs/format.md` section 3.2).

@@ -1,7 +1,7 @@
 //! The marker's content: what makes a place a target, and tells which (`docs/format.md` section 1).
 
 use serde::Deserialize;
-use zoneward_sectors::ids::TargetId;
+use zoneward_base::ids::TargetId;
 
 use crate::directory::Existing;
 use crate::errors::{Op, TargetError};

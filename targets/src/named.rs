@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_sectors::ids::{CopyId, Digest, TargetId, ZoneAlias};
+use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 
 use crate::errors::TargetError;
 use crate::protocol::Challenge;

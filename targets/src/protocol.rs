@@ -2,9 +2,9 @@
 //! page from which others write either side.
 
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::crypto::Secret32;
-use zoneward_sectors::ids::{CopyId, Digest, TargetId, ZoneAlias};
-use zoneward_sectors::stripes::{BLOCK_LEN, PART_WINDOWS, Part, Span, block_of, tag_of};
+use zoneward_base::crypto::Secret32;
+use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
+use zoneward_base::stripes::{BLOCK_LEN, PART_WINDOWS, Part, Span, block_of, tag_of};
 
 use crate::errors::TargetError;
 use crate::limits::PROOF_SPANS_MAX;

@@ -17,8 +17,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias};
-use zoneward_sectors::limits::CLASS_LOG2_MAX;
+use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_base::limits::CLASS_LOG2_MAX;
 
 use self::client::{Client, Page};
 use self::lock::Keep;

@@ -35,9 +35,9 @@ use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
-use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{CopyId, Digest, TargetId, ZoneAlias};
-use zoneward_sectors::limits::CLASS_LOG2_MAX;
+use zoneward_base::fsx;
+use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
+use zoneward_base::limits::CLASS_LOG2_MAX;
 
 use self::chores::{Chores, Scrubbed};
 use self::credit::Clock;

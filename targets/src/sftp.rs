@@ -13,9 +13,9 @@ mod wire;
 
 use std::sync::{Arc, Mutex};
 
-use zoneward_sectors::crypto::fill_random;
-use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias, hex};
-use zoneward_sectors::limits::CLASS_LOG2_MAX;
+use zoneward_base::crypto::fill_random;
+use zoneward_base::ids::{CopyId, TargetId, ZoneAlias, hex};
+use zoneward_base::limits::CLASS_LOG2_MAX;
 
 use self::incoming::SftpIncoming;
 use self::line::Line;

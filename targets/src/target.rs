@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_sectors::ids::{CopyId, Digest, TargetId, ZoneAlias};
+use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 
 use crate::errors::{Op, TargetError};
 use crate::limits::OBJECT_LEN_MAX;

@@ -20,8 +20,8 @@ pub(crate) mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias};
-use zoneward_sectors::limits::CLASS_LOG2_MAX;
+use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_base::limits::CLASS_LOG2_MAX;
 
 use self::client::Client;
 use self::store::Sealed;

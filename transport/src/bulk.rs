@@ -14,7 +14,7 @@ use quinn::{RecvStream, SendStream};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, timeout};
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use crate::error::{Broken, CallError, Refusal};
 use crate::limits::{BULK_ANSWER_MAX, BULK_IDLE_MS_MAX, BULK_LEN_MAX, BULK_STALL_MS_MAX, HEADER_MS_MAX};

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use crate::endpoint::{Core, Side, transport, widen};
 use crate::error::{Broken, CallError, DialError};

@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use quinn::congestion::CubicConfig;
 use quinn::{MtuDiscoveryConfig, TransportConfig, VarInt};
 use tokio::time::{Instant, timeout_at};
-use zoneward_sectors::crypto::fill_random;
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::crypto::fill_random;
+use zoneward_base::ids::NodeId;
 
 use crate::bulk::{self, BulkSender};
 use crate::dial::{Dialer, PeerInfo};

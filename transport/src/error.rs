@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use crate::limits::TEXT_LEN_MAX;
 use crate::members::close;

@@ -15,10 +15,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
-use zoneward_sectors::cert::{CERT_LEN, CertError, NodeCertificate};
-use zoneward_sectors::crypto::{Secret32, Signer, SigningKey};
-use zoneward_sectors::fsx;
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::cert::{CERT_LEN, CertError, NodeCertificate};
+use zoneward_base::crypto::{Secret32, Signer, SigningKey};
+use zoneward_base::fsx;
+use zoneward_base::ids::NodeId;
 
 /// Name of the file in the directory for secrets.
 pub const FILE_NAME: &str = "node-identity";
@@ -256,7 +256,7 @@ mod tests {
     use super::*;
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
-    use zoneward_sectors::crypto::verify_ed25519;
+    use zoneward_base::crypto::verify_ed25519;
 
     const NODE: NodeId = NodeId([7; 16]);
 

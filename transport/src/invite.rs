@@ -4,9 +4,9 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use zeroize::Zeroizing;
-use zoneward_sectors::base32::{self, Base32Error};
-use zoneward_sectors::crypto::{fill_random, sha256};
-use zoneward_sectors::ids::{Digest, ZoneId};
+use zoneward_base::base32::{self, Base32Error};
+use zoneward_base::crypto::{fill_random, sha256};
+use zoneward_base::ids::{Digest, ZoneId};
 
 use crate::limits::{INVITE_ADDRESSES_MAX, INVITE_TEXT_MAX};
 
@@ -265,7 +265,7 @@ mod tests {
     fn debug_output_of_an_invite_hides_the_secret() {
         let i = invite();
         let shown = format!("{i:?}");
-        assert!(!shown.contains(&zoneward_sectors::ids::hex(&*i.secret)) && shown.len() < 120);
+        assert!(!shown.contains(&zoneward_base::ids::hex(&*i.secret)) && shown.len() < 120);
     }
 
     proptest! {

@@ -15,9 +15,9 @@ use quinn::{RecvStream, SendStream};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
-use zoneward_sectors::cert::{CERT_LEN, CertError, NodeCertificate};
-use zoneward_sectors::crypto::Signer;
-use zoneward_sectors::ids::{Digest, NodeId, ZoneId};
+use zoneward_base::cert::{CERT_LEN, CertError, NodeCertificate};
+use zoneward_base::crypto::Signer;
+use zoneward_base::ids::{Digest, NodeId, ZoneId};
 
 use crate::endpoint::{BindError, Core, Side, open_socket, transport};
 use crate::error::{Broken, Refusal};

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use zoneward_sectors::ids::{NodeId, ZoneId};
+use zoneward_base::ids::{NodeId, ZoneId};
 
 use crate::limits::MEMBERS_MAX;
 

@@ -7,8 +7,8 @@ use quinn::{RecvStream, SendStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{debug, warn};
-use zoneward_sectors::ids::NodeId;
-use zoneward_sectors::repeats::{Repeats, count};
+use zoneward_base::ids::NodeId;
+use zoneward_base::repeats::{Repeats, count};
 
 use crate::bulk;
 use crate::endpoint::{Core, Side, transport, widen};

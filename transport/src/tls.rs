@@ -18,7 +18,7 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerIncompatible, SignatureAlgorithm,
     SignatureScheme,
 };
-use zoneward_sectors::crypto::Signer;
+use zoneward_base::crypto::Signer;
 
 use crate::members::MemberView;
 

@@ -2,7 +2,7 @@
 //!
 //! All numbers are little-endian. Every frame begins with four bytes that name its kind. Reserved bytes are zero.
 
-use zoneward_sectors::ids::{NodeId, ZoneId};
+use zoneward_base::ids::{NodeId, ZoneId};
 
 use crate::limits::{BULK_LEN_MAX, DEADLINE_MS_MAX, RPC_BODY_MAX, TEXT_LEN_MAX};
 
@@ -365,7 +365,7 @@ mod tests {
         let question = Request { kind: 1, deadline_ms: 250, body_len: 2 }.to_bytes();
         let answer = Response { status: Status::Ok, retry: Retry::Never, body_len: 2 }.to_bytes();
         for bytes in [[&question[..], b"hi"].concat(), [&answer[..], b"ok"].concat()] {
-            let hex = zoneward_sectors::ids::hex(&bytes);
+            let hex = zoneward_base::ids::hex(&bytes);
             assert!(page.lines().any(|l| l.replace(' ', "") == hex), "the page does not show {hex}");
         }
     }

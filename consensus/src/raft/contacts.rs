@@ -15,7 +15,7 @@ use std::time::Duration;
 use openraft::{Membership, Raft};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::network::{Peers, ask};
 use super::node::has_vote;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::error::RaftError;
 use openraft::{ChangeMembers, Membership};
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::node::{Consensus, ProposeError, refused};
 use super::types::Peer;

@@ -14,7 +14,7 @@ use openraft::raft::{
 };
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::contacts::Contacts;
 use super::types::{LogId, Peer, Types, Vote};

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::{CommittedLeaderId, EntryPayload};
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use crate::Outcome;
 use crate::command::Command;

@@ -12,7 +12,7 @@ use openraft::{
     AnyError, LogState, OptionalSend, RaftLogReader, RaftSnapshotBuilder, Snapshot, StorageError, StorageIOError,
 };
 use redb::{Database, Durability, ReadableDatabase};
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use self::progress::Board;
 use super::snapshot_file::SnapshotFile;

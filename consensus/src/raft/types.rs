@@ -1,7 +1,7 @@
 //! The types that openraft is used with.
 
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::runtime::Runtime;
 use super::snapshot_file::SnapshotFile;

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use openraft::error::SnapshotMismatch;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, VoteRequest, VoteResponse};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned, de::Error as _};
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::types::{LogId, Peer, SnapshotMeta, Types, Vote};
 use crate::limits::FRAME_LEN_MAX;

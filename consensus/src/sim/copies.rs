@@ -1,7 +1,7 @@
 //! D3: a copy counts only after its target has sealed all of it. Two copies of one sector never share a target or a
 //! failure domain.
 
-use zoneward_sectors::ids::CopyId;
+use zoneward_base::ids::CopyId;
 
 use super::eyes::{First, Found, inner};
 use super::segments::Segments;

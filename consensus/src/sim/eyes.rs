@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use openraft::EntryPayload;
 use tokio::time::Instant;
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::acknowledged::Acknowledged;
 use super::copies::Copies;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_sectors::ids::{CopyId, NodeId, SectorId, TargetId};
+use zoneward_base::ids::{CopyId, NodeId, SectorId, TargetId};
 
 use super::eyes::{First, Found, inner};
 use crate::command::Command;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::Seen;
 use super::eyes::Found;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::eyes::Found;
 use crate::raft::LogId;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use crate::command::Entry;
 use crate::raft::{Answer, Consensus, Peer, Peers, ProposeError, Reply, SendError, Settings, StartError};

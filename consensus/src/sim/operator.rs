@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
-use zoneward_sectors::ids::{CheckpointId, SourceId};
+use zoneward_base::ids::{CheckpointId, SourceId};
 
 use super::net::{Net, n};
 use super::voice::Voice;
@@ -79,7 +79,7 @@ impl World {
             return;
         }
         let first = 1 + net.roll(3);
-        let sources = (first..=3).map(|i| SourceId(zoneward_sectors::ids::NodeId::from(i).0)).collect();
+        let sources = (first..=3).map(|i| SourceId(zoneward_base::ids::NodeId::from(i).0)).collect();
         let open = Command::OpenCheckpoint {
             checkpoint: CheckpointId(voice.fresh()),
             checkpoint_kind: kind,

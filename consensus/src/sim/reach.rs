@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_sectors::ids::{CopyId, SectorId};
+use zoneward_base::ids::{CopyId, SectorId};
 
 use super::eyes::{First, Found, inner};
 use crate::command::Command;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_sectors::ids::Digest;
+use zoneward_base::ids::Digest;
 
 use super::eyes::Broken;
 

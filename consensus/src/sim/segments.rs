@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_sectors::ids::{CopyId, Digest};
+use zoneward_base::ids::{CopyId, Digest};
 
 use super::eyes::Found;
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_sectors::ids::{CheckpointId, Digest, LayerId, SourceId};
+use zoneward_base::ids::{CheckpointId, Digest, LayerId, SourceId};
 
 use super::eyes::{First, Found, inner};
 use crate::command::Command;

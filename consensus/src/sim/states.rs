@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_base::crypto::sha256;
+use zoneward_base::ids::{Digest, NodeId};
 
 use super::Seen;
 use super::eyes::Found;

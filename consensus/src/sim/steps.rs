@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::ids::{CheckpointId, CopyId, Digest, LayerId, SectorId, SourceId, TargetId, ZoneAlias};
+use zoneward_base::crypto::sha256;
+use zoneward_base::ids::{CheckpointId, CopyId, Digest, LayerId, SectorId, SourceId, TargetId, ZoneAlias};
 
 use super::eyes;
 use super::segments::SEGMENTS;

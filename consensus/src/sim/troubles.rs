@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::eyes;
 use super::net::{FAIR, Weather, n};

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::net::{Cluster, FAIR, Net, n, until};
 use super::operator::Change;

@@ -1,6 +1,6 @@
 //! The simulated zone: its nodes, targets and sources.
 
-use zoneward_sectors::ids::{Digest, NodeId, SourceId, TargetId, ZoneAlias, ZoneId};
+use zoneward_base::ids::{Digest, NodeId, SourceId, TargetId, ZoneAlias, ZoneId};
 
 use super::net::n;
 use crate::audits::Audits;

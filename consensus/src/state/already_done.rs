@@ -1,7 +1,7 @@
 //! Checks whether a command has already taken effect, for a proposer that never heard its outcome. Proposers choose ids
 //! at random. So a record under such an id is the one that this proposer asked for.
 
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use crate::audits::Found;
 use crate::command::Command;

@@ -15,7 +15,7 @@ mod users;
 
 use std::collections::BTreeSet;
 
-use zoneward_sectors::ids::{
+use zoneward_base::ids::{
     CheckpointId, CopyId, Digest, LayerId, NodeId, SectorId, SourceId, TargetId, TokenId, UserId,
 };
 
@@ -173,7 +173,7 @@ fn dispatch(c: &mut Change<'_>, command: &Command) -> Applied {
             }
             // Another change came first. It does not count if the same node made it and was cut, or if its node is
             // gone.
-            let open = |by: zoneward_sectors::ids::NodeId| by != node && nodes.contains_key(&by);
+            let open = |by: zoneward_base::ids::NodeId| by != node && nodes.contains_key(&by);
             if newest.is_some_and(|n| n != before) && zone.owner_file_by.is_some_and(open) {
                 return Err(Refusal::Differs("the file of the owner's keys that this one is to replace"));
             }

@@ -6,7 +6,7 @@
 //! lost only after its third silence, [`Audits::silence_s`] after the first.
 
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::ids::CopyId;
+use zoneward_base::ids::CopyId;
 
 use crate::limits::{CLAIM_AUDITS_MAX, PLAN_AUDIT_MAX};
 use crate::model::{Copy, State, Target};
@@ -305,7 +305,7 @@ mod tests {
     fn nodes_audit_only_targets_that_they_reach_and_the_leader_reports_silent_servers() {
         let mut state = zone();
         let at = 7 * DAY;
-        let ask = |state: &State, leads, reaches: &dyn Fn(zoneward_sectors::ids::TargetId) -> bool| {
+        let ask = |state: &State, leads, reaches: &dyn Fn(zoneward_base::ids::TargetId) -> bool| {
             choose(Kind::Audit, state, &Me { id: s::node(), reaches, rests: &|_| false, leads }, at)
         };
         assert_eq!(ask(&state, true, &|t| t == s::target(2)), vec![audit(2, 11)]);
@@ -313,7 +313,7 @@ mod tests {
         state.targets.get_mut(&s::target(1)).unwrap().url = "https://server".into();
         assert_eq!(ask(&state, false, &|_| false), vec![]);
         assert_eq!(ask(&state, true, &|_| false), vec![audit(1, 1)]);
-        state.targets.get_mut(&s::target(1)).unwrap().reached_by.insert(zoneward_sectors::ids::NodeId([7; 16]));
+        state.targets.get_mut(&s::target(1)).unwrap().reached_by.insert(zoneward_base::ids::NodeId([7; 16]));
         assert_eq!(ask(&state, true, &|_| false), vec![], "another node can look");
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_base::ids::{NodeId, TargetId};
 
 use crate::audits::{due, may_be_away, together};
 use crate::limits::{CLAIM_MAX, STAGED_MAX};

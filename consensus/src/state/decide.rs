@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use zoneward_sectors::ids::{CheckpointId, NodeId};
+use zoneward_base::ids::{CheckpointId, NodeId};
 
 use crate::command::Command;
 use crate::limits::LEASE_MS;

@@ -3,7 +3,7 @@
 //! Fields that the zone sets itself are not in the hash, so its work never gets in a person's way.
 
 use serde::Serialize;
-use zoneward_sectors::crypto::sha256;
+use zoneward_base::crypto::sha256;
 
 use crate::audits::Audits;
 use crate::command::Command;

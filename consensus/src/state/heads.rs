@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::crypto::verify_ed25519;
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::crypto::verify_ed25519;
+use zoneward_base::ids::NodeId;
 
 use crate::apply::{Applied, Change, Refusal, Row};
 use crate::limits::HANDOVERS_MAX;
@@ -146,7 +146,7 @@ pub(crate) fn hand_over(c: &mut Change<'_>, n: u64, signatures: &[(NodeId, Strin
 
 #[cfg(test)]
 mod tests {
-    use zoneward_sectors::crypto::{Secret32, Signer, SigningKey};
+    use zoneward_base::crypto::{Secret32, Signer, SigningKey};
 
     use super::*;
     use crate::apply::{Outcome, apply};

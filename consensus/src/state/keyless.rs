@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_sectors::ids::{LayerId, SectorId, SourceId};
+use zoneward_base::ids::{LayerId, SectorId, SourceId};
 
 use crate::limits::FORGET_KEYS_MAX;
 use crate::model::{CheckpointState, Copy, CopyState, RawSector, State};

@@ -9,7 +9,7 @@ mod reliability;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
+use zoneward_base::ids::{NodeId, SourceId, TargetId};
 
 use crate::model::{Source, Standing, State};
 

@@ -15,7 +15,7 @@ use crate::users::User;
 use crate::work::Work;
 pub use queries::{NoSuchCheckpoint, default_copies};
 pub use stored::{Copy, CopyState, Misshown, RawSector, Relayed, SectorState, Silent};
-pub(crate) use zoneward_sectors::ids::{
+pub(crate) use zoneward_base::ids::{
     CheckpointId, CopyId, Digest, LayerId, NodeId, SectorId, SourceId, TargetId, TokenId, UserId, ZoneAlias, ZoneId,
 };
 

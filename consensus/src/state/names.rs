@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use crate::limits::{NAME_LEN_MAX, PATH_LEN_MAX};
 use crate::model::{Source, State};

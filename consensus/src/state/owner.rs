@@ -6,8 +6,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::crypto::verify_ed25519;
-use zoneward_sectors::ids::{CheckpointId, NodeId, ZoneId};
+use zoneward_base::crypto::verify_ed25519;
+use zoneward_base::ids::{CheckpointId, NodeId, ZoneId};
 
 use crate::model::Zone;
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, SourceId, TargetId};
+use zoneward_base::ids::{CheckpointId, NodeId, SectorId, SourceId, TargetId};
 
 use self::placed::Placed;
 use crate::limits::{PLAN_COPY_MAX, PLAN_MAX, PLAN_REMOVE_MAX, PLAN_STAGE_MAX};

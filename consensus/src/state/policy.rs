@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_base::ids::{NodeId, SourceId};
 
 use crate::audits::Audits;
 use crate::model::CheckpointKind;

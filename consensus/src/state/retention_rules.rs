@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::ids::{CheckpointId, LayerId, SectorId, SourceId};
+use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId};
 
 use crate::model::{Checkpoint, CheckpointState, Copy, RawSector, State, Task, TaskState};
 

@@ -1,8 +1,8 @@
 //! Commands and states for tests. Ids are small, so that random commands often refer to the same records.
 
 use proptest::prelude::*;
-use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::ids::{
+use zoneward_base::crypto::sha256;
+use zoneward_base::ids::{
     CheckpointId, CopyId, Digest, LayerId, NodeId, SectorId, SourceId, TargetId, TokenId, UserId, ZoneAlias, ZoneId,
 };
 

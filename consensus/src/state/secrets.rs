@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_base::ids::{Digest, NodeId};
 
 use crate::model::{NextSecret, Standing, State};
 

@@ -6,8 +6,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::ids::CopyId;
-use zoneward_sectors::stripes::{ANSWER_LEN, Answer, ROUNDS};
+use zoneward_base::ids::CopyId;
+use zoneward_base::stripes::{ANSWER_LEN, Answer, ROUNDS};
 
 use crate::apply::{Applied, Change, Refusal, Row, leases};
 use crate::limits::CLAIM_AUDITS_MAX;

@@ -2,7 +2,7 @@
 //! the present cost, the growth, and when the target will be full. Pure, in whole numbers.
 
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::ids::TargetId;
+use zoneward_base::ids::TargetId;
 
 use crate::levels::DAY_MS;
 use crate::limits::PRICE_MICROS_MAX;

@@ -13,7 +13,7 @@ mod clocks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_sectors::ids::{CheckpointId, SourceId};
+use zoneward_base::ids::{CheckpointId, SourceId};
 
 use crate::apply::{Applied, Change, Refusal, Row};
 use crate::limits::{INVITE_MS_MAX, TOKEN_MS_MAX};

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
+use zoneward_base::ids::{CheckpointId, NodeId, SourceId};
 
 use crate::command::Command;
 use crate::model::{

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::ids::{Digest, SourceId, UserId};
+use zoneward_base::ids::{Digest, SourceId, UserId};
 
 use crate::limits::{COPIES_MAX, USER_FILE_LEN_MAX, USER_PUBLIC_LEN_MAX, USER_SIGNER_LEN_MAX};
 use crate::model::{Source, State, default_copies};

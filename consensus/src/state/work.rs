@@ -1,7 +1,7 @@
 //! Pieces of work: the planner asks for them, and a node claims one before it begins.
 
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::ids::{CheckpointId, CopyId, SectorId, SourceId, TargetId};
+use zoneward_base::ids::{CheckpointId, CopyId, SectorId, SourceId, TargetId};
 
 /// A piece of work. Doing it twice has the same result as doing it once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

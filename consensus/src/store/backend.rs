@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use redb::StorageBackend;
-use zoneward_sectors::fsx::{self, Call};
+use zoneward_base::fsx::{self, Call};
 
 use super::StoreError;
 

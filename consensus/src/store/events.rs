@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tracing::{Level, debug, enabled, error, info, warn};
-use zoneward_sectors::ids::{CheckpointId, CopyId, NodeId, TargetId};
-use zoneward_sectors::repeats::{Repeats, count};
+use zoneward_base::ids::{CheckpointId, CopyId, NodeId, TargetId};
+use zoneward_base::repeats::{Repeats, count};
 
 use crate::apply::{Outcome, Row};
 use crate::audits::Found;

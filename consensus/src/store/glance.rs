@@ -4,7 +4,7 @@ use std::path::Path;
 
 use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
-use zoneward_sectors::fsx;
+use zoneward_base::fsx;
 
 use super::{Store, StoreError};
 use crate::model::State;
@@ -47,7 +47,7 @@ impl Store {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_sectors::ids::{Digest, NodeId, ZoneId};
+    use zoneward_base::ids::{Digest, NodeId, ZoneId};
 
     use super::*;
     use crate::command::Command;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use openraft::EntryPayload;
 use redb::{Database, Durability, ReadableDatabase};
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::events::{self, Applied};
 use super::tables::{self, Batch, Head, Loaded};

@@ -2,7 +2,7 @@
 //! checksum. The checksums here include a row's place, and the tally shows if a row is missing or outdated.
 
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::crypto::sha256;
+use zoneward_base::crypto::sha256;
 
 /// Bytes of a checksum. That is enough against accidents, but no defence against a person who changes the file.
 pub const SUM_LEN: usize = 16;

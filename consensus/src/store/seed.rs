@@ -5,7 +5,7 @@ use std::path::Path;
 
 use openraft::{CommittedLeaderId, EntryPayload};
 use redb::Durability;
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::{Store, StoreError, rows, write_error};
 use crate::apply::Row;

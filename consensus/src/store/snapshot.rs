@@ -8,8 +8,8 @@ use redb::{Database, Durability, ReadableDatabase};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};
-use zoneward_sectors::fsx;
-use zoneward_sectors::ids::hex;
+use zoneward_base::fsx;
+use zoneward_base::ids::hex;
 
 use super::ledger::Ledger;
 use super::{StoreError, rows, tables, unreadable};

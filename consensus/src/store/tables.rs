@@ -8,7 +8,7 @@ use redb::{
 };
 use serde::{Deserialize, Serialize};
 
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::seal::{Sum, Tally, seal, unseal};
 use super::{StoreError, rows, unreadable, write_error};

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
-use zoneward_sectors::ids::Digest;
+use zoneward_base::ids::Digest;
 
 use super::seal::seal;
 use super::tables::{Batch, LOG, META, ROWS};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use hyper::Method;
 use tokio::task::AbortHandle;
-use zoneward_sectors::ids::{CopyId, ZoneAlias};
+use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::link::{Ask, Got, Link, LinkError, start};
 use super::{SYSTEM, Shared, TURN, WRITER, writer_id};

@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsConnector;
-use zoneward_sectors::ids::Digest;
+use zoneward_base::ids::Digest;
 
 use super::Timing;
 use crate::errors::{Op, TargetError};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hyper::{Method, StatusCode};
-use zoneward_sectors::ids::{CopyId, ZoneAlias};
+use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::link::{Ask, Got};
 use super::{Shared, sector};

@@ -7,7 +7,7 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use zoneward_sectors::ids::{CopyId, Digest, SectorId, ZoneAlias, unhex};
+use zoneward_base::ids::{CopyId, Digest, SectorId, ZoneAlias, unhex};
 use zoneward_sectors::keyfile::{OwnerKeyFile, Words};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::sector_reader::{Expected, SectorIn, SectorReadError, read_header};
@@ -348,7 +348,7 @@ fn open_sector(
     let public = owner.public();
     let reader =
         zoneward_sectors::sector_reader::SectorReader::open(input, &header, public.sign_public(), &dek, &expected)?;
-    let (mut scratch, mut out) = (Vec::new(), vec![0u8; zoneward_sectors::limits::SEGMENT_LEN]);
+    let (mut scratch, mut out) = (Vec::new(), vec![0u8; zoneward_base::limits::SEGMENT_LEN]);
     (0..reader.layout().segments()).try_for_each(|i| {
         let len = reader.layout().segment_len(i);
         reader.read_segment(i, &mut scratch, &mut out[..len])

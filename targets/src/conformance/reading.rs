@@ -1,6 +1,6 @@
 //! Checks of reading, listing and removing.
 
-use zoneward_sectors::ids::CopyId;
+use zoneward_base::ids::CopyId;
 
 use super::{Checks, Done, Store, bytes, join, refused, same, want};
 use crate::errors::TargetError;

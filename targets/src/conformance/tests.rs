@@ -1,7 +1,7 @@
 //! The suite is proven by planted bugs: each must be found, by the check that is there for it.
 
 use tempfile::TempDir;
-use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 
 use super::{Outcome, report, run};
 use crate::directory::{DirectoryTarget, Existing};

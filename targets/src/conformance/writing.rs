@@ -174,7 +174,7 @@ fn two_writers(s: &Store) -> Done {
     refused("a second writer through another handle", s.again().open(s.alias, copy), busy)?;
     // Another sector, and the same copy id in another zone, are free.
     drop(s.begin(s.copy())?);
-    let other = zoneward_sectors::ids::ZoneAlias::random();
+    let other = zoneward_base::ids::ZoneAlias::random();
     s.target.open(other, copy)?.abandon()?;
     first.seal(5)?;
     s.holds(copy, b"first")?;

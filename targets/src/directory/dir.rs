@@ -11,8 +11,8 @@ use std::path::Path;
 
 use rustix::fs::{self, AtFlags, FileType, FlockOperation, Mode, OFlags, RenameFlags, Stat};
 use rustix::io::Errno;
-use zoneward_sectors::fsx::heir::Heir;
-use zoneward_sectors::fsx::{self, Call};
+use zoneward_base::fsx::heir::Heir;
+use zoneward_base::fsx::{self, Call};
 
 use crate::limits::{LOCK_TRIES, NAMES_MAX};
 

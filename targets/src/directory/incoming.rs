@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rustix::io::Errno;
-use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{CopyId, ZoneAlias};
+use zoneward_base::fsx;
+use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::dir::{Dir, Taken, file_stat};
 use super::{INCOMING, Place, SECTORS, Shared, ZONES, sector_file, shard};

@@ -4,8 +4,8 @@ use std::fmt::Display;
 use std::io;
 
 use rustix::io::Errno;
-use zoneward_sectors::fsx;
-use zoneward_sectors::ids::TargetId;
+use zoneward_base::fsx;
+use zoneward_base::ids::TargetId;
 
 use super::dir::{Dir, Found, Taken};
 use crate::errors::{Op, TargetError};

@@ -3,7 +3,7 @@
 //! Only a target server sets sectors aside; a plain directory removes them at once. The mark, 16 hex digits, is the
 //! server's credited time at the removal in milliseconds, so that no other record is needed and none can be lost.
 
-use zoneward_sectors::ids::{CopyId, ZoneAlias};
+use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::dir::Dir;
 use super::{DirectoryTarget, INCOMING, Place, REMOVED, SECTORS, ZONES, exact, names, sector_file, shard};

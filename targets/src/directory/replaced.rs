@@ -4,7 +4,7 @@
 
 use std::sync::PoisonError;
 
-use zoneward_sectors::ids::ZoneAlias;
+use zoneward_base::ids::ZoneAlias;
 
 use super::dir::{Dir, Taken};
 use super::{DirectoryTarget, INCOMING, Place, REMOVED, names};
@@ -159,7 +159,7 @@ fn into_place(from: &Dir, name: &str, removed: &Dir, mut new: Replaced) -> std::
 mod tests {
     use super::*;
     use crate::directory::Existing;
-    use zoneward_sectors::ids::TargetId;
+    use zoneward_base::ids::TargetId;
 
     const DAY: u64 = 86_400_000;
 

@@ -9,8 +9,8 @@ use std::fs::File;
 use std::sync::atomic::Ordering;
 
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::fsx;
-use zoneward_sectors::limits::{CLASS_LOG2_MAX, CLASS_LOG2_MIN, SEGMENT_LEN};
+use zoneward_base::fsx;
+use zoneward_base::limits::{CLASS_LOG2_MAX, CLASS_LOG2_MIN, SEGMENT_LEN};
 
 use super::dir::{Dir, Found, Taken};
 use super::marker::replace_content;
@@ -155,7 +155,7 @@ fn fill(file: &File, have: u64, len: u64) -> std::io::Result<()> {
     }
     let mut piece = vec![0; RESERVE_LEN_MIN as usize];
     for at in (have..len).step_by(piece.len()) {
-        zoneward_sectors::crypto::fill_random(&mut piece);
+        zoneward_base::crypto::fill_random(&mut piece);
         fsx::write_all_at(file, &piece, at)?;
     }
     Ok(())

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::io;
 
-use zoneward_sectors::ids::ZoneAlias;
+use zoneward_base::ids::ZoneAlias;
 
 use super::{DirectoryTarget, INCOMING, Place, ZONES, marker, room};
 use crate::errors::{Op, TargetError};

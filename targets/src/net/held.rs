@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard};
 
-use zoneward_sectors::ids::{CopyId, ZoneAlias};
+use zoneward_base::ids::{CopyId, ZoneAlias};
 
 type Key = (String, ZoneAlias, CopyId);
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::ids::{CopyId, Digest, ZoneAlias};
+use zoneward_base::crypto::sha256;
+use zoneward_base::ids::{CopyId, Digest, ZoneAlias};
 
 use crate::errors::{Op, TargetError};
 use crate::limits::PART_LEN;

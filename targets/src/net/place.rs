@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use zoneward_sectors::ids::{CopyId, ZoneAlias};
+use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use crate::target::ObjectName;
 

@@ -8,7 +8,7 @@ mod ways;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 
 use self::server::{BUCKET, Break, KEY_ID, SECRET, Server};
 use super::S3Target;

@@ -7,8 +7,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::fsx;
-use zoneward_sectors::ids::ZoneAlias;
+use zoneward_base::fsx;
+use zoneward_base::ids::ZoneAlias;
 
 use super::hashes::{Health, check, path as hashes_path};
 use super::tokens::TokenFile;

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::fsx;
+use zoneward_base::fsx;
 
 use crate::limits::{CLOCK_FILE_LEN_MAX, CLOCK_SLACK};
 

@@ -5,8 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
-use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{CopyId, ZoneAlias};
+use zoneward_base::fsx;
+use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use crate::errors::TargetError;
 use crate::limits::{HASHES_LEN_MAX, LEAF_LEN};

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::fsx;
-use zoneward_sectors::ids::Digest;
+use zoneward_base::crypto::sha256;
+use zoneward_base::fsx;
+use zoneward_base::ids::Digest;
 
 use super::ServeError;
 use crate::limits::PEM_LEN_MAX;

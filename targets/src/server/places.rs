@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::fsx;
-use zoneward_sectors::ids::ZoneAlias;
+use zoneward_base::fsx;
+use zoneward_base::ids::ZoneAlias;
 
 use super::refusal::Refusal;
 use super::tokens::Who;

@@ -5,7 +5,7 @@ use std::fmt;
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, HttpResponseBuilder, ResponseError};
 use tracing::{debug, error};
-use zoneward_sectors::repeats::{Repeats, count};
+use zoneward_base::repeats::{Repeats, count};
 
 use super::credit::wall_ms;
 use crate::errors::TargetError;

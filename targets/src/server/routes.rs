@@ -11,8 +11,8 @@ use actix_web::middleware::{Next, from_fn};
 use actix_web::web::{self, Data, Payload};
 use actix_web::{App, HttpRequest, HttpResponse};
 use tracing::{Instrument, debug, debug_span};
-use zoneward_sectors::crypto::fill_random;
-use zoneward_sectors::ids::{CopyId, ZoneAlias, hex};
+use zoneward_base::crypto::fill_random;
+use zoneward_base::ids::{CopyId, ZoneAlias, hex};
 
 use super::append::{Announced, next};
 use super::credit::wall_ms;

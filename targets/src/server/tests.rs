@@ -7,8 +7,8 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use tempfile::TempDir;
-use zoneward_sectors::crypto::Secret32;
-use zoneward_sectors::stripes::{Part, Span, block_of, tag_of};
+use zoneward_base::crypto::Secret32;
+use zoneward_base::stripes::{Part, Span, block_of, tag_of};
 
 use super::*;
 use crate::conformance::{self, Outcome};

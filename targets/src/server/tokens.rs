@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
-use zoneward_sectors::crypto::{Secret32, fill_random, same_secret, sha256};
-use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{Digest, ZoneAlias, hex, unhex};
+use zoneward_base::crypto::{Secret32, fill_random, same_secret, sha256};
+use zoneward_base::fsx;
+use zoneward_base::ids::{Digest, ZoneAlias, hex, unhex};
 
 use super::credit::wall_ms;
 use crate::limits::{ACCOUNT_NAME_LEN_MAX, TOKEN_FILE_LEN_MAX, TOKENS_MAX, ZONES_PER_ACCOUNT};

@@ -10,8 +10,8 @@ use std::fs::File;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{CopyId, ZoneAlias};
+use zoneward_base::fsx;
+use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::hashes::{self, Leaves};
 use super::refusal::Refusal;

@@ -2,7 +2,7 @@
 
 mod sshd;
 
-use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 
 use self::sshd::Sshd;
 use super::SftpTarget;

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::net::Ipv6Addr;
 
-use zoneward_sectors::ids::Digest;
+use zoneward_base::ids::Digest;
 
 use super::UrlError;
 

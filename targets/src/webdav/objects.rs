@@ -4,8 +4,8 @@
 //! its name, so that one that is half there does not count. The last two are kept.
 
 use bytes::Bytes;
-use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::ids::ZoneAlias;
+use zoneward_base::crypto::sha256;
+use zoneward_base::ids::ZoneAlias;
 
 use super::client::Client;
 use crate::errors::{Op, TargetError};

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use zoneward_sectors::crypto::fill_random;
-use zoneward_sectors::ids::{CopyId, ZoneAlias, hex};
+use zoneward_base::crypto::fill_random;
+use zoneward_base::ids::{CopyId, ZoneAlias, hex};
 
 use super::client::{Client, DavEntry};
 use crate::errors::{Op, TargetError};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 
 use self::apache::{Apache, PASSWORD, USER};
 use self::nginx::Nginx;

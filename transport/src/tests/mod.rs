@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore};
-use zoneward_sectors::crypto::{Secret32, Signer, SigningKey};
-use zoneward_sectors::ids::{NodeId, ZoneId};
+use zoneward_base::crypto::{Secret32, Signer, SigningKey};
+use zoneward_base::ids::{NodeId, ZoneId};
 
 use crate::rpc::Boxed;
 use crate::tls::NodeKey;

@@ -6,7 +6,7 @@ mod crashes;
 use openraft::EntryPayload;
 use openraft::storage::RaftLogStorageExt;
 use openraft::testing::{StoreBuilder, Suite};
-use zoneward_sectors::ids::Digest;
+use zoneward_base::ids::Digest;
 
 use super::*;
 use crate::command::{Command, Entry, LEVEL};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId};
+use zoneward_base::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId};
 
 use super::forget::{owner_says, used_word};
 use super::{Applied, Change, Refusal, Row, leases};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
+use zoneward_base::ids::{CheckpointId, LayerId, SourceId};
 
 use super::{Applied, Change, Refusal, Row, sectors};
 use crate::limits::{FORGET_MAX, GRACE_S_MAX, TAG_LEN_MAX, TAGS_MAX};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_sectors::ids::{Digest, SectorId, SourceId};
+use zoneward_base::ids::{Digest, SectorId, SourceId};
 
 use super::{Applied, Change, Refusal, Row};
 use crate::command::Command;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_sectors::ids::{CheckpointId, SourceId};
+use zoneward_base::ids::{CheckpointId, SourceId};
 
 use super::{Applied, Change, Refusal, Row, checkpoints, dispatch, sectors};
 use crate::command::Command;
@@ -177,7 +177,7 @@ mod tests {
     use crate::apply::{Outcome, apply};
     use crate::model::{CheckpointKind, State};
     use crate::samples as s;
-    use zoneward_sectors::ids::NodeId;
+    use zoneward_base::ids::NodeId;
 
     const OTHER: NodeId = NodeId([2; 16]);
 

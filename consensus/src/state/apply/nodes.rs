@@ -2,8 +2,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_sectors::crypto::verify_ed25519;
-use zoneward_sectors::ids::{Digest, NodeId, TargetId};
+use zoneward_base::crypto::verify_ed25519;
+use zoneward_base::ids::{Digest, NodeId, TargetId};
 
 use super::{Applied, Change, Refusal, Row, leases, name_ok};
 use crate::heads::Vouched;

@@ -1,6 +1,6 @@
 //! Schedules, conditions and limits.
 
-use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_base::ids::{NodeId, SourceId};
 
 use super::{Applied, Change, Refusal, Row, checkpoints, name_ok};
 use crate::audits::Audits;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_sectors::ids::Digest;
+use zoneward_base::ids::Digest;
 
 use super::{Applied, Change, Refusal, Row};
 use crate::model::{NextSecret, Zone};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_sectors::ids::{CopyId, Digest, LayerId, SectorId, TargetId};
+use zoneward_base::ids::{CopyId, Digest, LayerId, SectorId, TargetId};
 
 use super::{Applied, Change, Refusal, Row, leases};
 use crate::audits::{Audited, Found, SILENT_MAX};

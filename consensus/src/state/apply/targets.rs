@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_sectors::ids::{CopyId, Digest, TargetId};
+use zoneward_base::ids::{CopyId, Digest, TargetId};
 
 use super::{Applied, Change, Refusal, Row, credentials_ok, leases, name_ok};
 use crate::command::Command;

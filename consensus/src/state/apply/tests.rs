@@ -1,5 +1,5 @@
 use proptest::prelude::*;
-use zoneward_sectors::ids::{LayerId, SourceId};
+use zoneward_base::ids::{LayerId, SourceId};
 
 use super::*;
 use crate::model::{CheckpointKind, CheckpointState, CopyState, SectorState, TaskState, default_copies};

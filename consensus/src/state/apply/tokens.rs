@@ -1,6 +1,6 @@
 //! Tokens let programs use the REST API. The zone keeps a hash of each; only the bearer has the secret.
 
-use zoneward_sectors::ids::{Digest, TokenId};
+use zoneward_base::ids::{Digest, TokenId};
 
 use super::{Applied, Change, Refusal, Row, name_ok};
 use crate::limits::{TOKEN_MS_MAX, TOKENS_MAX};

@@ -1,6 +1,6 @@
 //! Users: their sources, rights and keys.
 
-use zoneward_sectors::ids::{SourceId, UserId};
+use zoneward_base::ids::{SourceId, UserId};
 
 use super::{Applied, Change, Refusal, Row, name_ok};
 use crate::limits::{USER_SOURCES_MAX, USERS_MAX};

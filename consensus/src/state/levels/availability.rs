@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
+use zoneward_base::ids::{NodeId, SourceId, TargetId};
 
 use super::content::Content;
 use super::{

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_sectors::ids::{LayerId, SectorId, SourceId, TargetId};
+use zoneward_base::ids::{LayerId, SectorId, SourceId, TargetId};
 
 use super::Cause;
 use crate::model::{CopyState, State, TaskState};

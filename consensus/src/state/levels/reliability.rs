@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_base::ids::{NodeId, TargetId};
 
 use super::content::{Content, Held, Version};
 use super::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_sectors::ids::{SectorId, TargetId};
+use zoneward_base::ids::{SectorId, TargetId};
 
 use crate::model::{Copy, CopyState, RawSector, State};
 

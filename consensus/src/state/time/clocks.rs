@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::{Reading, read};
 use crate::command::FIRST_LEVEL;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 
 use super::locking::Locking;
 use super::{bytes, put, read};

@@ -10,7 +10,7 @@ use crate::errors::TargetError;
 use crate::net::served::{Request, Served, answer};
 use crate::target::Target;
 use crate::url::{S3Url, Url};
-use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 
 /// What the bucket wants.
 #[derive(Clone, Copy, Debug)]

@@ -99,7 +99,7 @@ fn the_owners_signature_makes_one_of_three_voters_the_only_one() {
     use crate::quorum;
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
-    use zoneward_sectors::crypto::{Secret32, Signer, SigningKey};
+    use zoneward_base::crypto::{Secret32, Signer, SigningKey};
     let owner = SigningKey::from_seed(&Secret32([7; 32]));
     let mut begin = s::begin();
     for c in &mut begin {

@@ -1,7 +1,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_sectors::crypto::{Secret32, Signer as _, SigningKey};
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::crypto::{Secret32, Signer as _, SigningKey};
+use zoneward_base::ids::NodeId;
 
 use super::*;
 use crate::apply::{Outcome, apply};

@@ -1,4 +1,4 @@
-use zoneward_sectors::ids::NodeId;
+use zoneward_base::ids::NodeId;
 
 use super::*;
 use crate::apply::{Outcome, apply};

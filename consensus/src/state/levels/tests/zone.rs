@@ -1,6 +1,6 @@
 //! Builds a zone with commands, and the observations of it.
 
-use zoneward_sectors::ids::{NodeId, SectorId};
+use zoneward_base::ids::{NodeId, SectorId};
 
 use super::super::*;
 use crate::apply::{Outcome, apply};

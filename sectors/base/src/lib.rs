@@ -1,0 +1,19 @@
+//! The parts that every crate needs: ids, cryptographic primitives, node certificates and durable file calls.
+//!
+//! This crate never depends on another crate of Zoneward, never reads or writes a sector, and never uses the network.
+//! A change here rebuilds everything, so code of the data plane belongs in `zoneward-sectors`.
+//!
+//! Start at [`ids`], then [`crypto`] and [`fsx`].
+#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
+
+pub mod base32;
+pub mod beneath;
+pub mod cert;
+pub mod child;
+pub mod crypto;
+pub mod fsx;
+pub mod ids;
+pub mod limits;
+pub mod repeats;
+pub mod shown;
+pub mod stripes;
