@@ -7,6 +7,7 @@
 //! | folder | content |
 //! | --- | --- |
 //! | `state/` | all records and rules. Pure: the state and the time go in, values come out |
+//! | `raft_types/` | the types and the runtime that openraft is used with |
 //! | `store/` | the file that keeps the log and the state |
 //! | `raft/` | the agreement of several nodes on the log. Only this part waits and uses random numbers |
 //! | `sim/` | the simulation of whole zones; never part of the product |
@@ -18,6 +19,7 @@
 pub mod limits;
 mod planted;
 pub mod raft;
+mod raft_types;
 #[cfg(any(test, feature = "sim"))]
 #[allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 pub mod sim;

@@ -21,7 +21,7 @@ use crate::apply::{Outcome, Refusal, Row, apply};
 use crate::command::{Command, DecodeError, Entry, LEVEL};
 use crate::limits::LOG_KEPT;
 use crate::model::State;
-use crate::raft::{LogEntry, LogId, Membership, Peer, Vote};
+use crate::raft_types::{LogEntry, LogId, Membership, Peer, Vote};
 
 use events::Applied;
 use ledger::Ledger;

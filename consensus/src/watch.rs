@@ -8,7 +8,7 @@ mod nobody {
     use zoneward_base::ids::NodeId;
 
     use crate::model::State;
-    use crate::raft::{LogEntry, Reply};
+    use crate::raft_types::{LogEntry, Reply};
 
     #[inline]
     pub(crate) fn applied(_: Option<NodeId>, _: &[LogEntry], _: &[Reply], _: &State) {}

@@ -13,6 +13,7 @@ pub mod chunk;
 pub mod clone;
 pub mod current;
 pub mod database;
+mod database_files;
 pub mod diff;
 pub mod entry;
 pub mod frames;

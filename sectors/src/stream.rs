@@ -6,7 +6,6 @@ use crate::crypto::{GcmKey, NotAuthentic, Secret32, TAG_LEN, hkdf32, sha256};
 use crate::header::Header;
 use crate::ids::{CheckpointId, Digest, NodeId, SectorId, ZoneId};
 use crate::limits::{HEADER_LEN, SEGMENT_LEN, SEGMENTS_MAX};
-use crate::stripes::audit_root;
 
 /// BLAKE3 of one segment's plaintext.
 pub type Leaf = [u8; 32];
@@ -39,7 +38,7 @@ impl RecordKeys {
             leaves: key(b"zoneward/1 leaves"),
             trailer: key(b"zoneward/1 trailer"),
             aad: h.0,
-            audit_root: audit_root(dek, header),
+            audit_root: hkdf32(&dek.0, &header.hash().0, &[b"zoneward/1 audit root"]),
         }
     }
 

@@ -12,7 +12,6 @@ pub use zoneward_base::stripes::{
 };
 
 use crate::crypto::{Secret32, hkdf32};
-use crate::header::Header;
 use crate::ids::{CopyId, Digest};
 use crate::limits::{HEADER_LEN, SEGMENT_LEN};
 use crate::stream::Layout;
@@ -30,11 +29,6 @@ pub fn spans(layout: &Layout) -> [Span; 4] {
         whole(layout.leaves_at(), layout.leaves_len() as u64),
         whole(layout.trailer_at(), HEADER_LEN as u64),
     ]
-}
-
-/// What the keys of a copy's stripes come from.
-pub fn audit_root(dek: &Secret32, header: &Header) -> Secret32 {
-    hkdf32(&dek.0, &header.hash().0, &[b"zoneward/1 audit root"])
 }
 
 /// Key number `j`.

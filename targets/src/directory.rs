@@ -35,6 +35,7 @@ pub(crate) use self::removed::Aside;
 pub(crate) use self::replaced::Replaced;
 use crate::errors::{Op, TargetError};
 use crate::limits::{FAT_CLASS_LOG2_MAX, REPLACED_MAX};
+use crate::marker::Existing;
 use crate::target::{Capabilities, Incoming, Listing, ObjectName, SectorReader, Target, in_range, object_fits};
 use crate::url::Url;
 
@@ -47,15 +48,6 @@ const SUFFIX: &str = ".zws";
 /// The places at which a test can kill the process (`fsx::point`), in the order of a seal.
 pub const FAIL_POINTS: [&str; 4] =
     ["target-seal:before", "target-seal:synced", "target-seal:renamed", "target-object:before-rename"];
-
-/// What to do with a directory that is a target already, under another id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Existing {
-    /// Refuse: [`TargetError::OtherTarget`].
-    Refuse,
-    /// Keep its marker and use its id: several zones can share a directory, each under its own alias.
-    Adopt,
-}
 
 /// A directory that keeps sectors.
 pub struct DirectoryTarget {

@@ -3,11 +3,19 @@
 use serde::Deserialize;
 use zoneward_base::ids::TargetId;
 
-use crate::directory::Existing;
 use crate::errors::{Op, TargetError};
 
 /// Its name in the target's folder.
 pub(crate) const NAME: &str = "zoneward-target.json";
+
+/// What to do with a store that is a target already, under another id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Existing {
+    /// Refuse: [`TargetError::OtherTarget`].
+    Refuse,
+    /// Keep its marker and use its id: several zones can share a store, each under its own alias.
+    Adopt,
+}
 
 #[derive(Deserialize)]
 struct Format {

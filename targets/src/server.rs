@@ -49,9 +49,10 @@ use self::places::Places;
 use self::refusal::Refusal;
 pub use self::tokens::{Account, NewToken, TokenError, TokenFile, TokenRecord, Tokens};
 use self::uploads::Uploads;
-use crate::directory::{DirectoryTarget, Existing};
+use crate::directory::DirectoryTarget;
 use crate::errors::TargetError;
 use crate::limits::{APPENDS_AT_ONCE, CONNECTIONS_MAX, KEEP_ALIVE, REQUEST_TIME};
+use crate::marker::Existing;
 use crate::protocol::{Code, Price};
 
 /// The server's own folder in its data directory.

@@ -19,8 +19,8 @@ use zoneward_base::ids::NodeId;
 
 use super::network::{Peers, ask};
 use super::node::has_vote;
-use super::types::{Peer, Types};
 use super::wire::{Heard, Request, Response};
+use crate::raft_types::{Peer, Types};
 
 /// The nodes that this one heard, and when.
 #[derive(Debug)]

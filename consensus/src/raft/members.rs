@@ -7,7 +7,7 @@ use openraft::{ChangeMembers, Membership};
 use zoneward_base::ids::NodeId;
 
 use super::node::{Consensus, ProposeError, refused};
-use super::types::Peer;
+use crate::raft_types::Peer;
 
 impl Consensus {
     /// Adds a node that receives the log and has no vote. Adding it twice changes nothing.

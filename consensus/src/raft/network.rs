@@ -17,9 +17,9 @@ use tokio::time::timeout;
 use zoneward_base::ids::NodeId;
 
 use super::contacts::Contacts;
-use super::types::{LogId, Peer, Types, Vote};
 use super::wire::{self, Request, Response, WireError};
 use crate::limits::CHUNK_WAIT_MS;
+use crate::raft_types::{LogId, Peer, Types, Vote};
 
 /// Why a request got no answer. The other node may have acted on it in any case.
 #[derive(Debug, thiserror::Error)]

@@ -17,12 +17,12 @@ use zoneward_base::ids::NodeId;
 use super::contacts::{Contacts, Guard};
 use super::network::{Links, Peers, ask};
 use super::storage::Storage;
-use super::types::{LogId, Membership, Peer, Reply, Types, Vote};
 use super::wire::{self, Heard, Request, Response};
 use crate::command::{Command, DecodeError, Entry};
 use crate::limits;
 use crate::model::State;
 use crate::planted::{Bug, planted};
+use crate::raft_types::{LogId, Membership, Peer, Reply, Types, Vote};
 use crate::store::{Store, StoreError};
 
 /// How a node takes part in the consensus.

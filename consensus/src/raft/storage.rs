@@ -15,10 +15,9 @@ use redb::{Database, Durability, ReadableDatabase};
 use zoneward_base::ids::NodeId;
 
 use self::progress::Board;
-use super::snapshot_file::SnapshotFile;
-use super::types::{LogEntry, LogId, Membership, Peer, Reply, SnapshotMeta, Types, Vote};
 use crate::limits::APPEND_LEN_MAX;
 use crate::model::State;
+use crate::raft_types::{LogEntry, LogId, Membership, Peer, Reply, SnapshotFile, SnapshotMeta, Types, Vote};
 use crate::store::ledger::{self, Ledger};
 use crate::store::snapshot::Snapshots;
 use crate::store::{Store, StoreError, tables, unreadable};

@@ -9,8 +9,8 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, InstallSnapsho
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned, de::Error as _};
 use zoneward_base::ids::NodeId;
 
-use super::types::{LogId, Peer, SnapshotMeta, Types, Vote};
 use crate::limits::FRAME_LEN_MAX;
+use crate::raft_types::{LogId, Peer, SnapshotMeta, Types, Vote};
 
 /// A request to another node.
 #[derive(Debug, Serialize, Deserialize)]

@@ -14,7 +14,7 @@ use crate::apply::{Row, apply};
 use crate::command::Command;
 use crate::model::State;
 use crate::planted::{Bug, planted};
-use crate::raft::{LogEntry, LogId, Membership, Reply, SnapshotMeta, Vote};
+use crate::raft_types::{LogEntry, LogId, Membership, Reply, SnapshotMeta, Vote};
 use crate::watch;
 
 /// The file, and the values of it that are kept in memory.

@@ -10,7 +10,7 @@ use zoneward_base::ids::NodeId;
 use super::{Store, StoreError, rows, write_error};
 use crate::apply::Row;
 use crate::model::{Head, State};
-use crate::raft::{LogEntry, LogId, Membership, Peer, Vote};
+use crate::raft_types::{LogEntry, LogId, Membership, Peer, Vote};
 
 /// The state as a new node takes it over when all earlier nodes are lost. Nobody holds work, invites or tokens. The new
 /// node reads all sources that only certain nodes could read. `head` replaces the state's own head, if given, and no

@@ -16,7 +16,7 @@ use super::{StoreError, rows, tables, unreadable};
 use crate::limits::{SNAPSHOT_LEN_MAX, SNAPSHOT_LINE_LEN_MAX};
 use crate::model::State;
 use crate::planted::{Bug, planted};
-use crate::raft::{LogId, Membership, SnapshotMeta};
+use crate::raft_types::{LogId, Membership, SnapshotMeta};
 
 const FORMAT: u64 = 1;
 

@@ -13,7 +13,7 @@ use zoneward_base::ids::NodeId;
 use super::seal::{Sum, Tally, seal, unseal};
 use super::{StoreError, rows, unreadable, write_error};
 use crate::model::State;
-use crate::raft::{LogEntry, LogId, Membership, SnapshotMeta, Vote};
+use crate::raft_types::{LogEntry, LogId, Membership, SnapshotMeta, Vote};
 
 /// The version of the file. Any other one is refused.
 pub const SCHEMA: u64 = 2;

@@ -14,14 +14,14 @@ use rustix::fs::{AtFlags, CWD, Mode, OFlags, StatxFlags, openat, readlinkat, sta
 use super::{InUse, Seen};
 use crate::attrs;
 use crate::beneath::split;
-use crate::database::{self, JOURNAL, SHARED, WAL};
+use crate::database_files::{self, JOURNAL, SHARED, WAL};
 use crate::entry::{Kind, Meta, Stamp};
 use crate::fsx::{self, Call, gate};
 
 /// The names in a sorted directory that others belong to, if they are databases; sorted.
 pub(super) fn owners(arena: &[u8], names: &[(u32, u32)]) -> Vec<Vec<u8>> {
     let name = |n: &(u32, u32)| &arena[n.0 as usize..n.1 as usize];
-    let of = |n| database::owner(name(n)).map(|(owner, _)| owner);
+    let of = |n| database_files::owner(name(n)).map(|(owner, _)| owner);
     let is_there = |owner: &&[u8]| names.binary_search_by(|n| name(n).cmp(owner)).is_ok();
     let mut all: Vec<_> = names.iter().filter_map(of).filter(is_there).map(<[u8]>::to_vec).collect();
     all.sort_unstable();
@@ -50,7 +50,7 @@ impl Beside {
         let name = split(&seen.path).1.to_vec();
         // Names come sorted, so those that begin alike come together.
         self.databases.retain(|(database, _)| name.starts_with(database));
-        if let Some((owner, end)) = database::owner(&name)
+        if let Some((owner, end)) = database_files::owner(&name)
             && let Some((_, in_use)) = self.databases.iter().find(|(database, _)| database == owner)
             && seen.may_be_log()
         {
@@ -70,7 +70,7 @@ impl Beside {
 
 impl Seen {
     pub(super) fn is_database(&self) -> bool {
-        self.meta.kind == Kind::File && self.open().and_then(|f| database::is_one(&f)).unwrap_or(false)
+        self.meta.kind == Kind::File && self.open().and_then(|f| database_files::is_one(&f)).unwrap_or(false)
     }
 
     /// Whether a file with a log's name may be one. People call files so too, and nothing else holds these.
@@ -78,7 +78,7 @@ impl Seen {
         let mut head = [0; 4];
         let read = self.open().and_then(|file| fsx::read_full_at(&file, &mut head, 0));
         // A log that is done with is empty, or begins with zeros.
-        read.map_or(true, |len| len == 0 || head[0] == 0 || database::begins_log(&head))
+        read.map_or(true, |len| len == 0 || head[0] == 0 || database_files::begins_log(&head))
     }
 
     /// Notes of a database whether there is a log beside it that says something.

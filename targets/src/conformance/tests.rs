@@ -4,8 +4,9 @@ use tempfile::TempDir;
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 
 use super::{Outcome, report, run};
-use crate::directory::{DirectoryTarget, Existing};
+use crate::directory::DirectoryTarget;
 use crate::errors::TargetError;
+use crate::marker::Existing;
 use crate::target::{Capabilities, Incoming, Listing, ObjectName, SectorReader, Target};
 
 #[derive(Clone, Copy, PartialEq, Debug)]

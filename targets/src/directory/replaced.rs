@@ -158,7 +158,7 @@ fn into_place(from: &Dir, name: &str, removed: &Dir, mut new: Replaced) -> std::
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::directory::Existing;
+    use crate::marker::Existing;
     use zoneward_base::ids::TargetId;
 
     const DAY: u64 = 86_400_000;

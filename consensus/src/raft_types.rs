@@ -1,10 +1,13 @@
-//! The types that openraft is used with.
+//! The types that openraft is used with. The store keeps them and `raft` sends them, so they depend on neither.
+
+mod runtime;
+mod snapshot_file;
 
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::NodeId;
 
-use super::runtime::Runtime;
-use super::snapshot_file::SnapshotFile;
+pub use self::runtime::{Dice, Runtime, load_dice};
+pub use self::snapshot_file::SnapshotFile;
 use crate::apply::{Outcome, Refusal};
 use crate::command;
 
