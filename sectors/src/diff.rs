@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::beneath::split;
 use crate::catalog::CatalogError;
-use crate::entry::{Entry, Extent, Kind, Meta, path_cmp};
+use crate::entry::{Entry, Extent, Kind, Meta, is_at_or_below, path_cmp};
 use crate::walk::{Found, InUse, LOOK_AT, Seen, Why};
 
 /// One difference, in path order.
@@ -110,10 +110,6 @@ const TROUBLES_MAX: usize = 1000;
 /// Paths of Zoneward's own that are named; all are counted.
 const OWN_NAMED_MAX: usize = 10;
 
-fn is_below(path: &[u8], top: &[u8]) -> bool {
-    top.is_empty() || path == top || (path.starts_with(top) && path.get(top.len()) == Some(&b'/'))
-}
-
 /// Whether an entry needs no new look: same kind, size, times, mode and owner. Nobody can set the time of the last change back;
 /// file systems that make it up make up inode numbers too, anew with each mount.
 pub(crate) fn unchanged(now: &Meta, then: &Meta, kind: Kind) -> bool {
@@ -157,9 +153,9 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
 
     /// Whether an entry of the base stays though the scan did not bring it.
     fn is_kept(&self, e: &Entry) -> bool {
-        let unseen = self.unseen.as_ref().is_some_and(|top| is_below(&e.path, top));
-        let leads_to = |place: &[u8]| e.meta.kind == Kind::Dir && is_below(place, &e.path);
-        unseen || self.kept.iter().any(|place| is_below(&e.path, place) || leads_to(place))
+        let unseen = self.unseen.as_ref().is_some_and(|top| is_at_or_below(&e.path, top));
+        let leads_to = |place: &[u8]| e.meta.kind == Kind::Dir && is_at_or_below(place, &e.path);
+        unseen || self.kept.iter().any(|place| is_at_or_below(&e.path, place) || leads_to(place))
     }
 
     /// Files of the base that lie in these sectors, by number, are put again.

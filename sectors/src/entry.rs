@@ -107,6 +107,16 @@ pub fn path_cmp(a: &[u8], b: &[u8]) -> Ordering {
     }
 }
 
+/// Whether a relative path is below `dir`. The empty `dir` is the root: every path counts as below it, even the empty one.
+pub fn is_below(path: &[u8], dir: &[u8]) -> bool {
+    dir.is_empty() || (path.starts_with(dir) && path.get(dir.len()) == Some(&b'/'))
+}
+
+/// Whether a relative path is `dir` or is below it.
+pub fn is_at_or_below(path: &[u8], dir: &[u8]) -> bool {
+    path == dir || is_below(path, dir)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -209,16 +209,6 @@ impl OwnerKeyFile {
         Ok(Self { file, public })
     }
 
-    /// Seals changed keys of the same owner (after `rotate`) under the words of this file, so that the recovery kit's
-    /// words stay good. For new words use [`OwnerKeyFile::seal`].
-    pub fn reseal(&self, keys: &OwnerKeys, words: &Words, passphrase: Option<&str>) -> Result<Self, KeyFileError> {
-        self.open_with_words(words)?;
-        if keys.public().sign_public() != self.public.sign_public() {
-            return Err(self.other_keys(keys));
-        }
-        Self::seal(keys, words, passphrase)
-    }
-
     /// Sets or changes the passphrase, without the words: `keys` come from [`OwnerKeyFile::open_with_passphrase`] or
     /// from the session that holds them.
     pub fn set_passphrase(&mut self, keys: &OwnerKeys, passphrase: &str) -> Result<(), KeyFileError> {

@@ -381,7 +381,7 @@ impl<'a, S: Sectors> Packer<'a, S> {
                 .name("feed".into())
                 .spawn_scoped(scope, move || feed(shared, outlet::Outlet::new(shared, &permit_rx, &work_tx)))
                 .map_err(|_| PackError::Threads)?;
-            let placed = self.place.run(task, shared, &done_rx, &permit_tx);
+            let placed = self.place.run(shared, &done_rx, &permit_tx);
             // Whatever happened, the other threads end once their queues are gone.
             drop((done_rx, permit_tx));
             self.place.end_task_threads();

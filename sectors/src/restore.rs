@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex};
 
 use crate::catalog::CatalogError;
 use crate::current::Current;
-use crate::entry::{Entry, Kind, Meta};
+use crate::entry::{Entry, Kind, Meta, is_below};
 use crate::place::{Aside, Entered, Folder, Lack, Moved, Overwrite, Place, PlaceError, Placer, Warning};
 use crate::sector_reader::{SectorReadError, SectorReader};
 
@@ -356,7 +356,7 @@ where
         if window.entries() >= WINDOW_ENTRIES || window.extents() >= WINDOW_EXTENTS {
             window.run(place, sectors, settings, progress, &mut report)?;
             place.forget_stored();
-            finish_dirs(&mut placer, &mut dirs, &mut report, |d| !below(&wish.entry.path, &d.entry.path));
+            finish_dirs(&mut placer, &mut dirs, &mut report, |d| !is_below(&wish.entry.path, &d.entry.path));
         }
         if spare.spares(&mut placer, &wish.entry, settings.fresh) {
             continue;
@@ -403,7 +403,7 @@ const COVERED: &str = "a link is stored here, and a folder with things of anothe
 /// time, and the way to the inner one may lead through a link.
 fn is_covered(entry: &Entry, next: Option<&Result<Wish, CatalogError>>) -> bool {
     let Some(Ok(next)) = next else { return false };
-    entry.meta.kind != Kind::Dir && !entry.path.is_empty() && below(&next.entry.path, &entry.path)
+    entry.meta.kind != Kind::Dir && !entry.path.is_empty() && is_below(&next.entry.path, &entry.path)
 }
 
 /// Makes or enters a directory.
@@ -462,7 +462,7 @@ fn make_parents(placer: &mut Placer<'_>, top: &[u8], settings: &Settings, report
 /// Directories that no entry tells of, between the last one `above` and this entry: where a source lies in another, they may
 /// have come to be after that one was read.
 fn between<'e>(above: &mut Vec<Vec<u8>>, entry: &'e Entry) -> Vec<&'e [u8]> {
-    while above.last().is_some_and(|dir| !below(&entry.path, dir)) {
+    while above.last().is_some_and(|dir| !is_below(&entry.path, dir)) {
         above.pop();
     }
     let known = above.last().map_or(0, Vec::len);
@@ -471,10 +471,6 @@ fn between<'e>(above: &mut Vec<Vec<u8>>, entry: &'e Entry) -> Vec<&'e [u8]> {
     }
     let ends = entry.path.iter().enumerate().filter(|(i, b)| **b == b'/' && *i > known);
     ends.map(|(i, _)| &entry.path[..i]).collect()
-}
-
-fn below(path: &[u8], dir: &[u8]) -> bool {
-    dir.is_empty() || (path.starts_with(dir) && path.get(dir.len()) == Some(&b'/'))
 }
 
 /// Finishes the directories that nothing will be added to, deepest first.

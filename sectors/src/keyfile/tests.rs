@@ -218,10 +218,11 @@ fn rotated_keys_are_sealed_again_under_the_same_words() {
     let mut keys = file.open_with_words(&words).unwrap();
     let old = keys.public().fingerprint();
     keys.rotate(RsaSize::Rsa3072).unwrap();
-    assert!(matches!(file.reseal(&keys, &other, None), Err(KeyFileError::WrongWords(_))));
+    assert!(matches!(file.open_with_words(&other), Err(KeyFileError::WrongWords(_))));
     let stranger = OwnerKeys::from_parts(test_pkcs8(), Secret32([8; 32]), &[]).unwrap();
-    assert!(matches!(file.reseal(&stranger, &words, None), Err(KeyFileError::OtherKeys { .. })));
-    let new = file.reseal(&keys, &words, None).unwrap();
+    let refused = file.clone().set_passphrase_with_cost(&stranger, PASS, KdfCost::FLOOR);
+    assert!(matches!(refused, Err(KeyFileError::OtherKeys { .. })));
+    let new = OwnerKeyFile::seal(&keys, &words, None).unwrap();
     let opened = OwnerKeyFile::from_bytes(&new.to_bytes()).unwrap().open_with_words(&words).unwrap();
     assert_eq!(opened.public(), keys.public());
     assert_eq!(opened.previous().collect::<Vec<_>>(), [old]);

@@ -157,7 +157,6 @@ impl<'a, S: Sectors> Placing<'a, S> {
     /// Takes pieces until the stage before ends.
     pub fn run(
         &mut self,
-        _task: &Task,
         shared: &Shared<'_>,
         done: &Receiver<Done>,
         permits: &Sender<()>,

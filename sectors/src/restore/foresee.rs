@@ -7,7 +7,7 @@ use super::judge::{First, Look, Stands};
 use super::spare::Spare;
 use super::{COVERED, Progress, RestoreError, Settings, Wish, between, is_covered, join};
 use crate::catalog::CatalogError;
-use crate::entry::{Entry, Kind};
+use crate::entry::{Entry, Kind, is_below};
 use crate::place::{Folder, Overwrite, Place, PlaceError, Placer};
 
 /// Why nothing can be made in a directory.
@@ -186,7 +186,7 @@ impl Sight<'_> {
 
     /// A folder on the way to what is wished for, which no wish tells of: the fate of something else that stands there.
     fn way(&mut self, at: &[u8]) -> Option<Fate> {
-        if self.below.as_ref().is_some_and(|b| at == b.dir() || super::below(at, b.dir())) {
+        if self.below.as_ref().is_some_and(|b| at == b.dir() || is_below(at, b.dir())) {
             return None;
         }
         self.below = None;
@@ -194,7 +194,7 @@ impl Sight<'_> {
     }
 
     fn fate(&mut self, wish: &mut Wish, at: &[u8], top: &[u8]) -> Fate {
-        self.below.take_if(|b| !super::below(at, b.dir()));
+        self.below.take_if(|b| !is_below(at, b.dir()));
         if let Some(Below::Closed(_, why)) = &self.below {
             return Fate::Cannot((*why).into());
         }

@@ -1,7 +1,7 @@
 //! Leaves homes of zones alone that lie where something is restored to.
 
-use super::{below, join};
-use crate::entry::{Entry, Kind};
+use super::join;
+use crate::entry::{Entry, Kind, is_below};
 use crate::place::Placer;
 
 pub(super) struct Spare<'t> {
@@ -32,7 +32,7 @@ impl<'t> Spare<'t> {
         if self.all {
             return true;
         }
-        if let Some(home) = self.home.as_ref().filter(|home| below(&entry.path, home)) {
+        if let Some(home) = self.home.as_ref().filter(|home| is_below(&entry.path, home)) {
             let at = join(self.top, home);
             if self.met.last() != Some(&at) {
                 self.met.push(at);

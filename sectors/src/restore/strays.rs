@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use super::join;
 use crate::beneath::split;
 use crate::catalog::CatalogError;
-use crate::entry::{Entry, Kind};
+use crate::entry::{Entry, Kind, is_below};
 use crate::place::{KEPT_PREFIX, NEW_PREFIX, Place, PlaceError, Placer};
 
 /// A directory that is being gone through.
@@ -50,7 +50,7 @@ where
     let mut open: Vec<Open> = Vec::new();
     for entry in entries {
         let entry = entry?;
-        while let Some(dir) = open.pop_if(|d| !super::below(&entry.path, &d.path)) {
+        while let Some(dir) = open.pop_if(|d| !is_below(&entry.path, &d.path)) {
             shut.extend(look(&mut placer, place, top, &dir, meant, each));
         }
         if let Some(dir) = open.last_mut() {
