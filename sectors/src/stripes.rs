@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 pub use zoneward_base::stripes::{
-    ANSWER_LEN, Answer, BLOCK_LEN, PART_WINDOWS, Part, ROUNDS, Span, answer_of, block_of, tag_of,
+    ANSWER_LEN, BLOCK_LEN, PART_WINDOWS, Part, ROUNDS, Span, StripeAnswer, answer_of, block_of, tag_of,
 };
 
 use crate::crypto::{Secret32, hkdf32};
@@ -106,7 +106,7 @@ impl Stripes {
     }
 
     /// The answers in the order of their keys; `None` if not all `len` bytes of the sector passed once.
-    pub fn answers(&self, len: u64) -> Option<Vec<Answer>> {
+    pub fn answers(&self, len: u64) -> Option<Vec<StripeAnswer>> {
         let passed = self.passed.lock().unwrap_or_else(PoisonError::into_inner);
         if passed.broken || passed.next != len || !passed.waiting.is_empty() {
             return None;
@@ -139,7 +139,7 @@ mod tests {
     }
 
     /// The answer as one writes it down from the page, without parts in between.
-    fn by_hand(root: &Secret32, j: u32, sector: &[u8], records: &[(u64, u64)]) -> Answer {
+    fn by_hand(root: &Secret32, j: u32, sector: &[u8], records: &[(u64, u64)]) -> StripeAnswer {
         let key = stripe_key(root, j);
         let tags: Vec<[u8; 32]> = records
             .iter()

@@ -25,8 +25,8 @@ use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
 use crate::limits::{ANSWER_LEN_MAX, PAGE_LEN, PROOF_TIME, REPLACED_MAX, REQUEST_TIME};
 use crate::protocol::{
-    Answer, Begun, Challenge, Code, Document, Page, Problem, ROOT, Removed, RemovedList, ReplacedList, STRIPES, SYSTEM,
-    ScrubReport, TURN, VERSION, WRITER, Zones,
+    Begun, Challenge, Code, Document, Page, Problem, ProofDigest, ROOT, Removed, RemovedList, ReplacedList, STRIPES,
+    SYSTEM, ScrubReport, TURN, VERSION, WRITER, Zones,
 };
 use crate::target::{
     Capabilities, Incoming, Listing, ObjectName, Offer, Protection, SectorReader, Target, object_fits,
@@ -60,10 +60,10 @@ impl Default for Timing {
 
 /// A target server.
 pub struct ServerTarget {
-    shared: Arc<Shared>,
+    shared: Arc<RemoteServer>,
 }
 
-struct Shared {
+struct RemoteServer {
     link: Link,
     url: String,
     id: TargetId,
@@ -140,7 +140,7 @@ impl ServerTarget {
         }
         let id = document.target;
         let known = Mutex::new(Known { at: Instant::now(), document, answered: true });
-        Ok(Self { shared: Arc::new(Shared { link, url: text, id, known }) })
+        Ok(Self { shared: Arc::new(RemoteServer { link, url: text, id, known }) })
     }
 
     /// What the server tells of itself and of this account.
@@ -194,7 +194,7 @@ fn writer_id() -> String {
     hex(&id)
 }
 
-impl Shared {
+impl RemoteServer {
     fn known(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -315,13 +315,18 @@ impl Target for ServerTarget {
         &self,
         alias: ZoneAlias,
         copy: CopyId,
-        turn: Option<u64>,
+        epoch: Option<u64>,
     ) -> Result<Box<dyn Incoming>, TargetError> {
-        Ok(Box::new(ServerIncoming::begin(&self.shared, alias, copy, turn, false)?))
+        Ok(Box::new(ServerIncoming::begin(&self.shared, alias, copy, epoch, false)?))
     }
 
-    fn open_urgent(&self, alias: ZoneAlias, copy: CopyId, turn: Option<u64>) -> Result<Box<dyn Incoming>, TargetError> {
-        Ok(Box::new(ServerIncoming::begin(&self.shared, alias, copy, turn, true)?))
+    fn open_urgent(
+        &self,
+        alias: ZoneAlias,
+        copy: CopyId,
+        epoch: Option<u64>,
+    ) -> Result<Box<dyn Incoming>, TargetError> {
+        Ok(Box::new(ServerIncoming::begin(&self.shared, alias, copy, epoch, true)?))
     }
 
     fn discard_incoming(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
@@ -459,7 +464,7 @@ impl Target for ServerTarget {
             .body(body.into())
             .carries(challenge.bytes())
             .time(PROOF_TIME);
-        Ok(Some(self.shared.ask(op, &what, ask)?.json::<Answer>(op, &what)?.digest))
+        Ok(Some(self.shared.ask(op, &what, ask)?.json::<ProofDigest>(op, &what)?.digest))
     }
 }
 

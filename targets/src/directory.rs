@@ -51,11 +51,11 @@ pub const FAIL_POINTS: [&str; 4] =
 
 /// A directory that keeps sectors.
 pub struct DirectoryTarget {
-    shared: Arc<Shared>,
+    shared: Arc<OpenDirectory>,
 }
 
 /// What the target and its open sectors share.
-struct Shared {
+struct OpenDirectory {
     path: PathBuf,
     url: String,
     id: TargetId,
@@ -69,7 +69,7 @@ struct Shared {
 }
 
 /// What an operation was about, for messages.
-enum Place {
+enum Subject {
     Sector(CopyId),
     Incoming(CopyId),
     Shard(CopyId),
@@ -79,16 +79,16 @@ enum Place {
     Zones,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Sector(copy) => write!(f, "sector {copy}"),
-            Place::Incoming(copy) => write!(f, "incoming sector {copy}"),
-            Place::Shard(copy) => write!(f, "the directory {} of sector {copy}", shard(*copy)),
-            Place::Object(name, alias) => write!(f, "{ZONES}/{alias}/{}", name.file_name()),
-            Place::Dir(name, alias) => write!(f, "{ZONES}/{alias}/{name}"),
-            Place::Zone(alias) => write!(f, "{ZONES}/{alias}"),
-            Place::Zones => f.write_str(ZONES),
+            Subject::Sector(copy) => write!(f, "sector {copy}"),
+            Subject::Incoming(copy) => write!(f, "incoming sector {copy}"),
+            Subject::Shard(copy) => write!(f, "the directory {} of sector {copy}", shard(*copy)),
+            Subject::Object(name, alias) => write!(f, "{ZONES}/{alias}/{}", name.file_name()),
+            Subject::Dir(name, alias) => write!(f, "{ZONES}/{alias}/{name}"),
+            Subject::Zone(alias) => write!(f, "{ZONES}/{alias}"),
+            Subject::Zones => f.write_str(ZONES),
         }
     }
 }
@@ -106,7 +106,7 @@ fn exact<T: FromStr + fmt::Display>(text: &str) -> Option<T> {
     text.parse::<T>().ok().filter(|id| id.to_string() == text)
 }
 
-impl Shared {
+impl OpenDirectory {
     /// Whether this is still the same directory with the same marker.
     fn check(&self, op: Op) -> Result<(), TargetError> {
         let away = |reason: &str| TargetError::Unplugged { op, what: self.url.clone(), reason: reason.to_owned() };
@@ -126,17 +126,17 @@ impl Shared {
     }
 
     /// The folder of a zone, made if missing. The error says which directory it was about.
-    fn make_zone(&self, alias: ZoneAlias) -> Result<Dir, (Place, io::Error)> {
-        let zones = self.root.make(ZONES).map_err(|e| (Place::Zones, e))?;
-        zones.make(&alias.to_string()).map_err(|e| (Place::Zone(alias), e))
+    fn make_zone(&self, alias: ZoneAlias) -> Result<Dir, (Subject, io::Error)> {
+        let zones = self.root.make(ZONES).map_err(|e| (Subject::Zones, e))?;
+        zones.make(&alias.to_string()).map_err(|e| (Subject::Zone(alias), e))
     }
 
     /// The folder of a zone, or one in it, if it is there.
     fn find(&self, op: Op, alias: ZoneAlias, name: Option<&'static str>) -> Result<Option<Dir>, TargetError> {
-        let Some(zones) = opened(op, Place::Zones, self.root.open(ZONES))? else { return Ok(None) };
-        let zone = opened(op, Place::Zone(alias), zones.open(&alias.to_string()))?;
+        let Some(zones) = opened(op, Subject::Zones, self.root.open(ZONES))? else { return Ok(None) };
+        let zone = opened(op, Subject::Zone(alias), zones.open(&alias.to_string()))?;
         match (zone, name) {
-            (Some(zone), Some(name)) => opened(op, Place::Dir(name, alias), zone.open(name)),
+            (Some(zone), Some(name)) => opened(op, Subject::Dir(name, alias), zone.open(name)),
             (zone, _) => Ok(zone),
         }
     }
@@ -144,14 +144,14 @@ impl Shared {
     /// The directory that holds a sealed sector, if it is there.
     fn find_shard(&self, op: Op, alias: ZoneAlias, copy: CopyId) -> Result<Option<Dir>, TargetError> {
         match self.find(op, alias, Some(SECTORS))? {
-            Some(sectors) => opened(op, Place::Shard(copy), sectors.open(&shard(copy))),
+            Some(sectors) => opened(op, Subject::Shard(copy), sectors.open(&shard(copy))),
             None => Ok(None),
         }
     }
 }
 
 /// A directory that is not there is no error.
-fn opened(op: Op, place: Place, dir: io::Result<Dir>) -> Result<Option<Dir>, TargetError> {
+fn opened(op: Op, place: Subject, dir: io::Result<Dir>) -> Result<Option<Dir>, TargetError> {
     match dir {
         Ok(dir) => Ok(Some(dir)),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -160,7 +160,7 @@ fn opened(op: Op, place: Place, dir: io::Result<Dir>) -> Result<Option<Dir>, Tar
 }
 
 /// The names in a directory, as text; what is not UTF-8 is none of ours and comes as `None`.
-fn names(op: Op, place: &Place, dir: &Dir) -> Result<Vec<Option<String>>, TargetError> {
+fn names(op: Op, place: &Subject, dir: &Dir) -> Result<Vec<Option<String>>, TargetError> {
     let names = dir.names().map_err(|e| TargetError::from_io(op, place, e))?;
     let limit = crate::limits::NAMES_MAX as u64;
     let names = names.ok_or_else(|| TargetError::TooLarge { op, what: place.to_string(), len: limit + 1, limit })?;
@@ -205,7 +205,7 @@ impl DirectoryTarget {
         }
         let largest = AtomicU8::new(room::largest(&root));
         let (objects, lent) = (Mutex::new(()), AtomicU64::new(0));
-        let shared = Shared { path, url, id: found, root, objects, largest, lent };
+        let shared = OpenDirectory { path, url, id: found, root, objects, largest, lent };
         Ok(Self { shared: Arc::new(shared) })
     }
 }
@@ -269,7 +269,7 @@ impl Target for DirectoryTarget {
 
     fn discard_incoming(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
         let op = Op::Discard;
-        let what = Place::Incoming(copy);
+        let what = Subject::Incoming(copy);
         let io = |e| TargetError::from_io(op, &what, e);
         self.shared.check(op)?;
         let Some(dir) = self.shared.find(op, alias, Some(INCOMING))? else { return Ok(()) };
@@ -293,7 +293,7 @@ impl Target for DirectoryTarget {
     fn list_incoming(&self, alias: ZoneAlias) -> Result<Vec<CopyId>, TargetError> {
         self.shared.check(Op::List)?;
         let Some(dir) = self.shared.find(Op::List, alias, Some(INCOMING))? else { return Ok(Vec::new()) };
-        let names = names(Op::List, &Place::Dir(INCOMING, alias), &dir)?;
+        let names = names(Op::List, &Subject::Dir(INCOMING, alias), &dir)?;
         let mut out: Vec<CopyId> = names.iter().flatten().filter_map(|n| exact(n)).collect();
         out.sort_unstable();
         Ok(out)
@@ -302,7 +302,7 @@ impl Target for DirectoryTarget {
     fn len(&self, alias: ZoneAlias, copy: CopyId) -> Result<Option<u64>, TargetError> {
         self.shared.check(Op::Read)?;
         let Some(dir) = self.shared.find_shard(Op::Read, alias, copy)? else { return Ok(None) };
-        let what = Place::Sector(copy);
+        let what = Subject::Sector(copy);
         match dir.file_len(&sector_file(copy)).map_err(|e| TargetError::from_io(Op::Read, &what, e))? {
             None => Ok(None),
             Some(Ok(len)) => Ok(Some(len)),
@@ -312,7 +312,7 @@ impl Target for DirectoryTarget {
 
     fn reader(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn SectorReader>, TargetError> {
         let op = Op::Read;
-        let what = Place::Sector(copy).to_string();
+        let what = Subject::Sector(copy).to_string();
         self.shared.check(op)?;
         let Some(dir) = self.shared.find_shard(op, alias, copy)? else {
             return Err(TargetError::NotFound { op, what });
@@ -331,7 +331,7 @@ impl Target for DirectoryTarget {
         self.shared.check(op)?;
         let mut out = Listing::default();
         let Some(sectors) = self.shared.find(op, alias, Some(SECTORS))? else { return Ok(out) };
-        let place = Place::Dir(SECTORS, alias);
+        let place = Subject::Dir(SECTORS, alias);
         for name in names(op, &place, &sectors)? {
             let hex = |b: u8| b.is_ascii_digit() || (b'a'..=b'f').contains(&b);
             let Some(shard) = name.filter(|n| n.len() == 2 && n.bytes().all(hex)) else {
@@ -353,11 +353,11 @@ impl Target for DirectoryTarget {
 
     fn list_zones(&self) -> Result<Vec<ZoneAlias>, TargetError> {
         self.shared.check(Op::List)?;
-        let Some(zones) = opened(Op::List, Place::Zones, self.shared.root.open(ZONES))? else {
+        let Some(zones) = opened(Op::List, Subject::Zones, self.shared.root.open(ZONES))? else {
             return Ok(Vec::new());
         };
         let mut out: Vec<ZoneAlias> = Vec::new();
-        for name in names(Op::List, &Place::Zones, &zones)?.into_iter().flatten() {
+        for name in names(Op::List, &Subject::Zones, &zones)?.into_iter().flatten() {
             if let Some(alias) = exact(&name) {
                 out.push(alias);
             }
@@ -371,7 +371,7 @@ impl Target for DirectoryTarget {
         let Some(dir) = self.shared.find_shard(Op::Remove, alias, copy)? else { return Ok(()) };
         let remove = || dir.remove(&sector_file(copy)).and_then(|()| dir.sync());
         // Some file systems need room to remove something.
-        self.urgently(remove).map_err(|e| TargetError::from_io(Op::Remove, Place::Sector(copy), e))?;
+        self.urgently(remove).map_err(|e| TargetError::from_io(Op::Remove, Subject::Sector(copy), e))?;
         self.shared.keep_reserve();
         Ok(())
     }
@@ -385,7 +385,7 @@ impl Target for DirectoryTarget {
         let op = Op::GetObject;
         self.shared.check(op)?;
         let zone = self.shared.find(op, alias, None)?;
-        content(op, Place::Object(name, alias), zone.as_ref(), name.file_name(), limit)
+        content(op, Subject::Object(name, alias), zone.as_ref(), name.file_name(), limit)
     }
 
     fn replaced_objects(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {
@@ -402,7 +402,7 @@ impl DirectoryTarget {
 
     fn replace_at_once(&self, alias: ZoneAlias, name: ObjectName, bytes: &[u8]) -> Result<(), TargetError> {
         let op = Op::PutObject;
-        let what = Place::Object(name, alias);
+        let what = Subject::Object(name, alias);
         let io = |e| TargetError::from_io(op, &what, e);
         object_fits(&what.to_string(), bytes.len() as u64)?;
         self.shared.check(op)?;
@@ -426,7 +426,7 @@ impl DirectoryTarget {
 }
 
 /// The content of a small file in a directory, if both are there.
-fn content(op: Op, what: Place, dir: Option<&Dir>, file: &str, limit: u64) -> Result<Vec<u8>, TargetError> {
+fn content(op: Op, what: Subject, dir: Option<&Dir>, file: &str, limit: u64) -> Result<Vec<u8>, TargetError> {
     let what = what.to_string();
     let io = |e| TargetError::from_io(op, &what, e);
     let file = match dir.map_or(Ok(Found::Nothing), |dir| dir.read(file)).map_err(io)? {
@@ -445,7 +445,7 @@ fn content(op: Op, what: Place, dir: Option<&Dir>, file: &str, limit: u64) -> Re
 }
 
 /// Adds the sectors of one of the 256 directories to a listing.
-fn list_shard(place: &Place, shard: &str, dir: &Dir, out: &mut Listing) -> Result<(), TargetError> {
+fn list_shard(place: &Subject, shard: &str, dir: &Dir, out: &mut Listing) -> Result<(), TargetError> {
     for name in names(Op::List, place, dir)? {
         let copy = name
             .as_deref()
@@ -456,7 +456,7 @@ fn list_shard(place: &Place, shard: &str, dir: &Dir, out: &mut Listing) -> Resul
             out.foreign += 1;
             continue;
         };
-        match dir.file_len(&sector_file(copy)).map_err(|e| TargetError::from_io(Op::List, Place::Sector(copy), e))? {
+        match dir.file_len(&sector_file(copy)).map_err(|e| TargetError::from_io(Op::List, Subject::Sector(copy), e))? {
             Some(Ok(len)) => out.sectors.push((copy, len)),
             Some(Err(_)) => out.foreign += 1,
             None => {}

@@ -54,13 +54,18 @@ impl Target for Named<dyn Target> {
         &self,
         alias: ZoneAlias,
         copy: CopyId,
-        turn: Option<u64>,
+        epoch: Option<u64>,
     ) -> Result<Box<dyn Incoming>, TargetError> {
-        Ok(self.with(self.say(self.inner.open_in_turn(alias, copy, turn))?))
+        Ok(self.with(self.say(self.inner.open_in_turn(alias, copy, epoch))?))
     }
 
-    fn open_urgent(&self, alias: ZoneAlias, copy: CopyId, turn: Option<u64>) -> Result<Box<dyn Incoming>, TargetError> {
-        Ok(self.with(self.say(self.inner.open_urgent(alias, copy, turn))?))
+    fn open_urgent(
+        &self,
+        alias: ZoneAlias,
+        copy: CopyId,
+        epoch: Option<u64>,
+    ) -> Result<Box<dyn Incoming>, TargetError> {
+        Ok(self.with(self.say(self.inner.open_urgent(alias, copy, epoch))?))
     }
 
     fn discard_incoming(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {

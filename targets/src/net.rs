@@ -22,7 +22,7 @@ use tokio::runtime::{Builder, Runtime};
 
 pub(crate) use held::Held;
 pub(crate) use patience::{Patience, Pauses};
-pub(crate) use wire::{Answer, Ask, Wire, WireError, code_of, request_ms};
+pub(crate) use wire::{Ask, HttpAnswer, Wire, WireError, code_of, request_ms};
 pub(crate) use writer::PartWriter;
 
 use crate::errors::{Op, TargetError};

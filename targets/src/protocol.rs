@@ -177,7 +177,7 @@ impl std::fmt::Debug for Challenge {
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Answer {
+pub(crate) struct ProofDigest {
     pub digest: Digest,
 }
 

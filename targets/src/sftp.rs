@@ -41,17 +41,17 @@ const MADE_MAX: usize = 4096;
 
 /// A directory behind an SSH server that keeps sectors.
 pub struct SftpTarget {
-    place: Arc<Place>,
+    place: Arc<RemoteFolder>,
     id: TargetId,
 }
 
 /// The line and where the target's folder lies.
-struct Place {
+struct RemoteFolder {
     line: Line,
     root: String,
 }
 
-impl Place {
+impl RemoteFolder {
     fn new(url: &SftpUrl, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
         Ok(Self { line: Line::new(url, credentials)?, root: url.path.clone() })
     }
@@ -199,7 +199,7 @@ impl SftpTarget {
         credentials: Option<&Credentials>,
     ) -> Result<Self, TargetError> {
         let op = Op::CreateTarget;
-        let place = Arc::new(Place::new(url, credentials)?);
+        let place = Arc::new(RemoteFolder::new(url, credentials)?);
         let what = place.line.url().to_owned();
         if place.read_marker(op)?.is_none() {
             place.line.with(op, &what, 0, |s, _| {
@@ -220,7 +220,7 @@ impl SftpTarget {
 
     /// Opens a target. With an id, another target's marker is refused; without, the marker tells the id.
     pub fn open(url: &SftpUrl, id: Option<TargetId>, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
-        let place = Arc::new(Place::new(url, credentials)?);
+        let place = Arc::new(RemoteFolder::new(url, credentials)?);
         let id = marker::opened(place.line.url(), place.read_marker(Op::OpenTarget)?, id)?;
         Ok(Self { place, id })
     }
@@ -345,7 +345,7 @@ impl Target for SftpTarget {
 }
 
 struct SftpReader {
-    place: Arc<Place>,
+    place: Arc<RemoteFolder>,
     which: Which,
     len: u64,
     /// The file, open in the session of this number.

@@ -20,7 +20,7 @@ pub struct Capabilities {
     pub max_class_log2: u8,
     /// What was written before an interruption is kept, and [`Incoming::offset`] tells how much.
     pub resume: bool,
-    /// The packer may write straight into incoming, at any offset, from many threads.
+    /// Incoming accepts writes at any offset, from many threads. The conformance suite then checks that.
     pub direct_write: bool,
     /// The packer may write straight into incoming from many threads that each hold one stretch, if together they leave
     /// no gap and each takes the first stretch that is left: a stretch waits for those before it. What can be written
@@ -83,7 +83,7 @@ pub enum ObjectName {
     Pointer,
     /// The owner's sealed private keys.
     OwnerKey,
-    /// The same once more: one wrong bit or one lost file is not to be all that there was.
+    /// A second copy of the owner's sealed keys, in case the first one is damaged or lost.
     SecondOwnerKey,
 }
 
@@ -133,22 +133,27 @@ pub trait Target: Send + Sync {
     /// same length then changes nothing.
     fn open(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn Incoming>, TargetError>;
 
-    /// The same for a writer whose turn it is: the number rises with each, and where a target can tell that an earlier one
-    /// holds the sector, it has lost it.
+    /// Like [`Target::open`], for the holder of a lease. A higher epoch takes the sector over, if the target can tell
+    /// who holds it.
     fn open_in_turn(
         &self,
         alias: ZoneAlias,
         copy: CopyId,
-        turn: Option<u64>,
+        epoch: Option<u64>,
     ) -> Result<Box<dyn Incoming>, TargetError> {
-        let _ = turn;
+        let _ = epoch;
         self.open(alias, copy)
     }
 
-    /// The same for what has to be written before anything can go, as system data has: it may take the room that a full target
-    /// keeps for it.
-    fn open_urgent(&self, alias: ZoneAlias, copy: CopyId, turn: Option<u64>) -> Result<Box<dyn Incoming>, TargetError> {
-        self.open_in_turn(alias, copy, turn)
+    /// Like [`Target::open_in_turn`], for system data, which must be written before anything can be deleted. It may
+    /// use the room that a full target reserves.
+    fn open_urgent(
+        &self,
+        alias: ZoneAlias,
+        copy: CopyId,
+        epoch: Option<u64>,
+    ) -> Result<Box<dyn Incoming>, TargetError> {
+        self.open_in_turn(alias, copy, epoch)
     }
 
     /// Throws away what was begun and not sealed. Nothing there is fine; a live writer is [`TargetError::Busy`].

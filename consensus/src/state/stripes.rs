@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::CopyId;
-use zoneward_base::stripes::{ANSWER_LEN, Answer, ROUNDS};
+use zoneward_base::stripes::{ANSWER_LEN, ROUNDS, StripeAnswer};
 
 use crate::apply::{Applied, Change, Refusal, Row, leases};
 use crate::limits::CLAIM_AUDITS_MAX;
@@ -35,7 +35,7 @@ pub struct StripeSet {
 }
 
 impl StripeSet {
-    pub fn new(copy: CopyId, first: u32, answers: &[Answer]) -> Self {
+    pub fn new(copy: CopyId, first: u32, answers: &[StripeAnswer]) -> Self {
         Self { copy, first, answers: STANDARD.encode(answers.as_flattened()) }
     }
 }
@@ -47,14 +47,14 @@ impl CopyStripes {
     }
 
     /// The answer to key number `j`, if the set has it.
-    pub fn answer(&self, j: u32) -> Option<Answer> {
+    pub fn answer(&self, j: u32) -> Option<StripeAnswer> {
         let bytes = STANDARD.decode(&self.answers).ok()?;
         let at = j.checked_sub(self.first)? as usize * ANSWER_LEN;
         bytes.get(at..at + ANSWER_LEN)?.try_into().ok()
     }
 
     /// The key that was used last, if it belongs to this set.
-    pub fn told(&self) -> Option<(u32, Answer)> {
+    pub fn told(&self) -> Option<(u32, StripeAnswer)> {
         let j = self.next.checked_sub(1)?;
         Some((j, self.answer(j)?))
     }
@@ -113,7 +113,7 @@ mod tests {
     }
 
     fn sets(first: u32) -> Command {
-        let answers: Vec<Answer> = (0..64).map(|i| [first as u8 + i; 16]).collect();
+        let answers: Vec<StripeAnswer> = (0..64).map(|i| [first as u8 + i; 16]).collect();
         Command::SetStripes { sets: vec![StripeSet::new(s::copy(1), first, &answers)] }
     }
 

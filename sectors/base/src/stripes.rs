@@ -14,7 +14,7 @@ pub const BLOCK_LEN: usize = 4096;
 pub const PART_WINDOWS: u64 = 4096;
 
 /// The answer to one key.
-pub type Answer = [u8; ANSWER_LEN];
+pub type StripeAnswer = [u8; ANSWER_LEN];
 
 /// A stretch of a stored sector that is cut into windows of `stride` bytes, the last one maybe shorter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl Part {
 }
 
 /// The answer, from the number of windows and the digests of all parts in order.
-pub fn answer_of(key: &Secret32, copy: CopyId, windows: u64, parts: &[Digest]) -> Answer {
+pub fn answer_of(key: &Secret32, copy: CopyId, windows: u64, parts: &[Digest]) -> StripeAnswer {
     let mut hash = blake3::Hasher::new_keyed(&key.0);
     hash.update(&copy.0).update(&windows.to_be_bytes());
     for p in parts {

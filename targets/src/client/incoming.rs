@@ -14,7 +14,7 @@ use tokio::task::AbortHandle;
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::link::{Ask, Got, Link, LinkError, start};
-use super::{SYSTEM, Shared, TURN, WRITER, writer_id};
+use super::{RemoteServer, SYSTEM, TURN, WRITER, writer_id};
 use crate::errors::{Op, TargetError};
 use crate::limits::{APPEND_LEN_MAX, LINK_TRIES, REQUEST_TIME, SECTOR_LEN_MAX, TRY_PAUSE, TURN_TIME, WRITER_HOLD};
 use crate::protocol::{Document, PARTIAL_UPLOAD, ROOT, UPLOAD_COMPLETE, UPLOAD_OFFSET};
@@ -39,11 +39,11 @@ pub(super) struct ServerIncoming {
 /// How the server is asked about this sector.
 #[derive(Clone)]
 struct Way {
-    shared: Arc<Shared>,
+    shared: Arc<RemoteServer>,
     path: String,
     what: String,
     writer: String,
-    turn: Option<u64>,
+    epoch: Option<u64>,
     system: bool,
 }
 
@@ -75,8 +75,8 @@ impl Way {
     /// writer again.
     async fn begin(&self, op: Op) -> Result<u64, TargetError> {
         let mut ask = self.ask(Method::PUT).field(UPLOAD_COMPLETE, "?0");
-        if let Some(turn) = self.turn {
-            ask = ask.field(TURN, turn.to_string());
+        if let Some(epoch) = self.epoch {
+            ask = ask.field(TURN, epoch.to_string());
         }
         if self.system {
             ask = ask.field(SYSTEM, "?1");
@@ -171,10 +171,10 @@ impl Way {
 
 impl ServerIncoming {
     pub fn begin(
-        shared: &Arc<Shared>,
+        shared: &Arc<RemoteServer>,
         alias: ZoneAlias,
         copy: CopyId,
-        turn: Option<u64>,
+        epoch: Option<u64>,
         system: bool,
     ) -> Result<Self, TargetError> {
         let way = Way {
@@ -182,7 +182,7 @@ impl ServerIncoming {
             path: format!("{ROOT}/zones/{alias}/incoming/{copy}"),
             what: format!("incoming sector {copy}"),
             writer: writer_id(),
-            turn,
+            epoch,
             system,
         };
         let offset = wait(&way, {
@@ -200,7 +200,7 @@ impl ServerIncoming {
     }
 
     /// Waits until all before `offset` is written, by other threads; no longer than [`TURN_TIME`] without any of it.
-    fn turn(&self, offset: u64) -> MutexGuard<'_, State> {
+    fn wait_for_turn(&self, offset: u64) -> MutexGuard<'_, State> {
         let mut state = self.state();
         while offset > state.end && !state.failed {
             let end = state.end;
@@ -296,7 +296,7 @@ impl Incoming for ServerIncoming {
         if end > SECTOR_LEN_MAX {
             return Err(TargetError::TooLarge { op, what: what(), len: end, limit: SECTOR_LEN_MAX });
         }
-        let mut state = self.turn(offset);
+        let mut state = self.wait_for_turn(offset);
         if state.failed {
             return Err(TargetError::Poisoned { op, what: what() });
         }

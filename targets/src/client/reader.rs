@@ -6,21 +6,21 @@ use hyper::{Method, StatusCode};
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::link::{Ask, Got};
-use super::{Shared, sector};
+use super::{RemoteServer, sector};
 use crate::errors::{Op, TargetError};
 use crate::limits::{ANSWER_LEN_MAX, RANGE_LEN_MAX};
 use crate::protocol::ROOT;
 use crate::target::{SectorReader, in_range};
 
 pub(super) struct ServerReader {
-    shared: Arc<Shared>,
+    shared: Arc<RemoteServer>,
     path: String,
     what: String,
     len: u64,
 }
 
 impl ServerReader {
-    pub fn new(shared: &Arc<Shared>, alias: ZoneAlias, copy: CopyId, len: u64) -> Self {
+    pub fn new(shared: &Arc<RemoteServer>, alias: ZoneAlias, copy: CopyId, len: u64) -> Self {
         let path = format!("{ROOT}/zones/{alias}/sectors/{copy}");
         Self { shared: shared.clone(), path, what: sector(copy), len }
     }

@@ -134,8 +134,8 @@ fn a_later_turn_need_not_wait_for_a_writer_that_is_dead() {
     let (alias, copy) = (ZoneAlias::random(), CopyId::random());
     let writer = target.open_in_turn(alias, copy, Some(7)).unwrap();
     writer.write_at(0, b"first").unwrap();
-    for turn in [None, Some(0), Some(6), Some(7)] {
-        assert!(matches!(err(target.open_in_turn(alias, copy, turn)), TargetError::Busy { .. }), "{turn:?}");
+    for epoch in [None, Some(0), Some(6), Some(7)] {
+        assert!(matches!(err(target.open_in_turn(alias, copy, epoch)), TargetError::Busy { .. }), "{epoch:?}");
     }
     // Its process is dead: it neither sends nor lets go.
     std::mem::forget(writer);

@@ -13,13 +13,13 @@ use zoneward_base::fsx;
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::dir::{Dir, Taken, file_stat};
-use super::{INCOMING, Place, SECTORS, Shared, ZONES, sector_file, shard};
+use super::{INCOMING, OpenDirectory, SECTORS, Subject, ZONES, sector_file, shard};
 use crate::errors::{Op, TargetError};
 use crate::limits::SECTOR_LEN_MAX;
 use crate::target::Incoming;
 
 pub(super) struct DirectoryIncoming {
-    shared: Arc<Shared>,
+    shared: Arc<OpenDirectory>,
     alias: ZoneAlias,
     copy: CopyId,
     incoming: Dir,
@@ -51,13 +51,18 @@ impl Chain {
 }
 
 impl DirectoryIncoming {
-    pub fn open(shared: &Arc<Shared>, alias: ZoneAlias, copy: CopyId, urgent: bool) -> Result<Self, TargetError> {
-        let what = Place::Incoming(copy);
+    pub fn open(
+        shared: &Arc<OpenDirectory>,
+        alias: ZoneAlias,
+        copy: CopyId,
+        urgent: bool,
+    ) -> Result<Self, TargetError> {
+        let what = Subject::Incoming(copy);
         let io = |e| TargetError::from_io(Op::Open, &what, e);
         shared.check(Op::Open)?;
         let zone = shared.make_zone(alias).map_err(|(place, e)| TargetError::from_io(Op::Open, place, e))?;
         let incoming =
-            zone.make(INCOMING).map_err(|e| TargetError::from_io(Op::Open, Place::Dir(INCOMING, alias), e))?;
+            zone.make(INCOMING).map_err(|e| TargetError::from_io(Op::Open, Subject::Dir(INCOMING, alias), e))?;
         let name = copy.to_string();
         let (file, st) = match incoming.take(&name).map_err(io)? {
             Taken::Held(file, st) => (file, st),
@@ -80,7 +85,7 @@ impl DirectoryIncoming {
     }
 
     fn io(&self, op: Op) -> impl Fn(io::Error) -> TargetError {
-        let what = Place::Incoming(self.copy);
+        let what = Subject::Incoming(self.copy);
         move |e| TargetError::from_io(op, &what, e)
     }
 
@@ -89,7 +94,7 @@ impl DirectoryIncoming {
         let ends = e.raw_os_error() == Some(Errno::FBIG.raw_os_error());
         match ends.then(|| self.shared.learn_end(end)).flatten() {
             Some(class_log2) => {
-                let what = Place::Incoming(self.copy).to_string();
+                let what = Subject::Incoming(self.copy).to_string();
                 TargetError::FilesEnd { op: Op::Write, what, class_log2 }
             }
             None => self.io(Op::Write)(e),
@@ -98,11 +103,11 @@ impl DirectoryIncoming {
 
     /// Opens the directories that the sealed sector goes to, making those that are missing.
     fn chain(&self, op: Op) -> Result<Chain, TargetError> {
-        let at = |place: Place, r: io::Result<Dir>| r.map_err(|e| TargetError::from_io(op, place, e));
-        let zones = at(Place::Zones, self.shared.root.make(ZONES))?;
-        let zone = at(Place::Zone(self.alias), zones.make(&self.alias.to_string()))?;
-        let sectors = at(Place::Dir(SECTORS, self.alias), zone.make(SECTORS))?;
-        let shard = at(Place::Shard(self.copy), sectors.make(&shard(self.copy)))?;
+        let at = |place: Subject, r: io::Result<Dir>| r.map_err(|e| TargetError::from_io(op, place, e));
+        let zones = at(Subject::Zones, self.shared.root.make(ZONES))?;
+        let zone = at(Subject::Zone(self.alias), zones.make(&self.alias.to_string()))?;
+        let sectors = at(Subject::Dir(SECTORS, self.alias), zone.make(SECTORS))?;
+        let shard = at(Subject::Shard(self.copy), sectors.make(&shard(self.copy)))?;
         Ok(Chain { shard, above: [zones, zone, sectors] })
     }
 
@@ -116,7 +121,7 @@ impl DirectoryIncoming {
 
     /// True if the sector is sealed already with this length.
     fn sealed(&self, chain: &Chain, len: u64) -> Result<bool, TargetError> {
-        let what = Place::Sector(self.copy).to_string();
+        let what = Subject::Sector(self.copy).to_string();
         match chain.shard.file_len(&sector_file(self.copy)).map_err(self.io(Op::Seal))? {
             None => Ok(false),
             Some(Ok(found)) if found == len => Ok(true),
@@ -127,7 +132,7 @@ impl DirectoryIncoming {
 
     /// Our file becomes the sealed sector.
     fn place(&self, chain: &Chain, len: u64) -> Result<(), TargetError> {
-        let what = || Place::Incoming(self.copy).to_string();
+        let what = || Subject::Incoming(self.copy).to_string();
         if self.failed.load(Ordering::SeqCst) {
             return Err(TargetError::Poisoned { op: Op::Seal, what: what() });
         }
@@ -164,7 +169,7 @@ impl Incoming for DirectoryIncoming {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
         let end = offset.saturating_add(bytes.len() as u64);
         if end > SECTOR_LEN_MAX {
-            let what = Place::Incoming(self.copy).to_string();
+            let what = Subject::Incoming(self.copy).to_string();
             return Err(TargetError::TooLarge { op: Op::Write, what, len: end, limit: SECTOR_LEN_MAX });
         }
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);

@@ -6,7 +6,7 @@
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::dir::Dir;
-use super::{DirectoryTarget, INCOMING, Place, REMOVED, SECTORS, ZONES, exact, names, sector_file, shard};
+use super::{DirectoryTarget, INCOMING, REMOVED, SECTORS, Subject, ZONES, exact, names, sector_file, shard};
 use crate::errors::{Op, TargetError};
 
 /// How often a mark is moved by a millisecond because the same copy was removed at the same one.
@@ -33,7 +33,7 @@ impl DirectoryTarget {
 
     fn move_aside(&self, alias: ZoneAlias, copy: CopyId, mark: u64) -> Result<bool, TargetError> {
         let op = Op::Remove;
-        let io = |e| TargetError::from_io(op, Place::Sector(copy), e);
+        let io = |e| TargetError::from_io(op, Subject::Sector(copy), e);
         self.shared.check(op)?;
         let Some(dir) = self.shared.find_shard(op, alias, copy)? else { return Ok(false) };
         if dir.stat(&sector_file(copy)).map_err(io)?.is_none() {
@@ -52,7 +52,7 @@ impl DirectoryTarget {
                 Err(e) => return Err(io(e)),
             }
         }
-        Err(TargetError::Busy { op, what: Place::Sector(copy).to_string() })
+        Err(TargetError::Busy { op, what: Subject::Sector(copy).to_string() })
     }
 
     /// What was set aside, in the order of copies and marks.
@@ -60,7 +60,7 @@ impl DirectoryTarget {
         let op = Op::List;
         self.shared.check(op)?;
         let Some(dir) = self.shared.find(op, alias, Some(REMOVED))? else { return Ok(Vec::new()) };
-        let place = Place::Dir(REMOVED, alias);
+        let place = Subject::Dir(REMOVED, alias);
         let mut out = Vec::new();
         for name in names(op, &place, &dir)?.into_iter().flatten() {
             let Some((copy, mark)) = name.split_once('.') else { continue };
@@ -80,7 +80,7 @@ impl DirectoryTarget {
     /// [`TargetError::Busy`].
     pub(crate) fn take_back(&self, alias: ZoneAlias, aside: Aside) -> Result<(), TargetError> {
         let op = Op::TakeBack;
-        let what = Place::Sector(aside.copy);
+        let what = Subject::Sector(aside.copy);
         let io = |e| TargetError::from_io(op, &what, e);
         self.shared.check(op)?;
         let Some(removed) = self.shared.find(op, alias, Some(REMOVED))? else {
@@ -102,7 +102,7 @@ impl DirectoryTarget {
     /// Removes for good what was set aside.
     pub(crate) fn purge(&self, alias: ZoneAlias, aside: Aside) -> Result<(), TargetError> {
         let op = Op::Remove;
-        let io = |e| TargetError::from_io(op, Place::Sector(aside.copy), e);
+        let io = |e| TargetError::from_io(op, Subject::Sector(aside.copy), e);
         self.shared.check(op)?;
         let Some(removed) = self.shared.find(op, alias, Some(REMOVED))? else { return Ok(()) };
         let remove = || removed.remove(&aside_file(aside.copy, aside.mark)).and_then(|()| removed.sync());
@@ -116,7 +116,7 @@ impl DirectoryTarget {
         let op = Op::Read;
         self.shared.check(op)?;
         let Some(dir) = self.shared.find(op, alias, Some(INCOMING))? else { return Ok(None) };
-        let what = Place::Incoming(copy);
+        let what = Subject::Incoming(copy);
         match dir.file_len(&copy.to_string()).map_err(|e| TargetError::from_io(op, &what, e))? {
             Some(Err(reason)) => Err(TargetError::Foreign { op, what: what.to_string(), reason }),
             Some(Ok(len)) => Ok(Some(len)),

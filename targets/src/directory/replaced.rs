@@ -7,7 +7,7 @@ use std::sync::PoisonError;
 use zoneward_base::ids::ZoneAlias;
 
 use super::dir::{Dir, Taken};
-use super::{DirectoryTarget, INCOMING, Place, REMOVED, names};
+use super::{DirectoryTarget, INCOMING, REMOVED, Subject, names};
 use crate::errors::{Op, TargetError};
 use crate::limits::{OBJECT_LEN_MAX, REPLACED_MAX};
 use crate::target::{ObjectName, Target};
@@ -71,7 +71,7 @@ impl DirectoryTarget {
                 }
                 (None, oldest) => {
                     let left_ms = oldest.map_or(0, |o| (o.mark + lock_ms).saturating_sub(now_ms));
-                    let what = Place::Object(name, alias).to_string();
+                    let what = Subject::Object(name, alias).to_string();
                     return Err(TargetError::Locked { op: Op::PutObject, what, left_s: left_ms.div_ceil(1000) });
                 }
             }
@@ -85,7 +85,7 @@ impl DirectoryTarget {
         let op = Op::List;
         self.shared.check(op)?;
         let Some(dir) = self.shared.find(op, alias, Some(REMOVED))? else { return Ok(Vec::new()) };
-        let place = Place::Dir(REMOVED, alias);
+        let place = Subject::Dir(REMOVED, alias);
         let mut out = Vec::new();
         for file in names(op, &place, &dir)?.into_iter().flatten() {
             let named = |n: &ObjectName| Some((*n, file.strip_prefix(n.file_name())?.strip_prefix('.')?));
@@ -104,13 +104,13 @@ impl DirectoryTarget {
         let op = Op::GetObject;
         self.shared.check(op)?;
         let dir = self.shared.find(op, alias, Some(REMOVED))?;
-        super::content(op, Place::Object(of.name, alias), dir.as_ref(), &of.file(), OBJECT_LEN_MAX)
+        super::content(op, Subject::Object(of.name, alias), dir.as_ref(), &of.file(), OBJECT_LEN_MAX)
     }
 
     /// Removes one for good.
     pub(crate) fn purge_replaced(&self, alias: ZoneAlias, of: Replaced) -> Result<(), TargetError> {
         let op = Op::Remove;
-        let io = |e| TargetError::from_io(op, Place::Object(of.name, alias), e);
+        let io = |e| TargetError::from_io(op, Subject::Object(of.name, alias), e);
         self.shared.check(op)?;
         let Some(removed) = self.shared.find(op, alias, Some(REMOVED))? else { return Ok(()) };
         removed.remove(&of.file()).and_then(|()| removed.sync()).map_err(io)
@@ -118,7 +118,7 @@ impl DirectoryTarget {
 
     fn mark_anew(&self, alias: ZoneAlias, of: Replaced, now_ms: u64) -> Result<(), TargetError> {
         let op = Op::PutObject;
-        let io = |e| TargetError::from_io(op, Place::Object(of.name, alias), e);
+        let io = |e| TargetError::from_io(op, Subject::Object(of.name, alias), e);
         let now = Replaced { mark: now_ms.max(of.mark), ..of };
         match self.shared.find(op, alias, Some(REMOVED))? {
             Some(removed) if now != of => into_place(&removed, &of.file(), &removed, now).map_err(io),
@@ -129,7 +129,7 @@ impl DirectoryTarget {
     /// A copy, so that the object is there at every moment. It is durable before the object changes.
     fn keep(&self, alias: ZoneAlias, new: Replaced, bytes: &[u8]) -> Result<(), TargetError> {
         let op = Op::PutObject;
-        let what = Place::Object(new.name, alias);
+        let what = Subject::Object(new.name, alias);
         let io = |e| TargetError::from_io(op, &what, e);
         let zone = self.shared.make_zone(alias).map_err(|(place, e)| TargetError::from_io(op, place, e))?;
         let (incoming, removed) = (zone.make(INCOMING).map_err(io)?, zone.make(REMOVED).map_err(io)?);

@@ -14,7 +14,7 @@ use zoneward_base::limits::{CLASS_LOG2_MAX, CLASS_LOG2_MIN, SEGMENT_LEN};
 
 use super::dir::{Dir, Found, Taken};
 use super::marker::replace_content;
-use super::{DirectoryTarget, Shared};
+use super::{DirectoryTarget, OpenDirectory};
 use crate::errors::TargetError;
 use crate::limits::{RESERVE_LEN_MAX, RESERVE_LEN_MIN, RESERVE_PART, RESERVE_PIECE};
 
@@ -47,7 +47,7 @@ fn longest(class_log2: u8) -> u64 {
     raw + raw.div_ceil(SEGMENT_LEN as u64) * 48 + 4096 + 4096 + 16
 }
 
-impl Shared {
+impl OpenDirectory {
     /// A file could not grow to `end`: sectors are shorter from now on. Answers their class; `None` if none is small enough.
     pub fn learn_end(&self, end: u64) -> Option<u8> {
         let class = (CLASS_LOG2_MIN..=CLASS_LOG2_MAX).rev().find(|c| longest(*c) < end)?;

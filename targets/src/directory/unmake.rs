@@ -5,7 +5,7 @@ use std::io;
 
 use zoneward_base::ids::ZoneAlias;
 
-use super::{DirectoryTarget, INCOMING, Place, ZONES, marker, room};
+use super::{DirectoryTarget, INCOMING, Subject, ZONES, marker, room};
 use crate::errors::{Op, TargetError};
 use crate::target::ObjectName;
 
@@ -37,7 +37,7 @@ impl DirectoryTarget {
             [room::RESERVE, room::LIMITS, marker::NAME].iter().try_for_each(|name| root.remove(name))?;
             root.sync()
         };
-        clear().map_err(|e| TargetError::from_io(op, Place::Zone(alias), e))
+        clear().map_err(|e| TargetError::from_io(op, Subject::Zone(alias), e))
     }
 }
 

@@ -96,7 +96,7 @@ pub(crate) struct Wire {
 }
 
 /// Looks at a successful answer: some stores say there that they failed.
-pub(crate) type Look = fn(&Ask, Answer) -> Result<Answer, WireError>;
+pub(crate) type Look = fn(&Ask, HttpAnswer) -> Result<HttpAnswer, WireError>;
 
 impl fmt::Debug for Wire {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -114,7 +114,7 @@ pub(crate) struct Ask {
 }
 
 /// A whole answer of status 2xx.
-pub(crate) struct Answer {
+pub(crate) struct HttpAnswer {
     pub status: StatusCode,
     pub headers: HeaderMap,
     pub body: Bytes,
@@ -237,7 +237,7 @@ impl Wire {
     }
 
     /// Sends a request until it is answered, or until its patience ends.
-    pub async fn ask(&self, ask: &Ask) -> Result<Answer, WireError> {
+    pub async fn ask(&self, ask: &Ask) -> Result<HttpAnswer, WireError> {
         let mut trial = self.pauses.begin(Patience::now());
         loop {
             let failed = match self.ask_once(ask).await {
@@ -262,13 +262,13 @@ impl Wire {
         }
     }
 
-    async fn ask_once(&self, ask: &Ask) -> Result<Answer, WireError> {
+    async fn ask_once(&self, ask: &Ask) -> Result<HttpAnswer, WireError> {
         let limit = request_ms(ask.body.len() as u64 + ask.answer_max);
         let answer = tokio::time::timeout(limit, self.exchange(ask)).await;
         answer.unwrap_or(Err(WireError::TimedOut(limit))).and_then(|answer| (self.look)(ask, answer))
     }
 
-    async fn exchange(&self, ask: &Ask) -> Result<Answer, WireError> {
+    async fn exchange(&self, ask: &Ask) -> Result<HttpAnswer, WireError> {
         let mut url: Url = ask.url.parse().map_err(|_| WireError::Nonsense("the URL cannot be used".to_owned()))?;
         let mut headers = ask.headers.clone();
         if ask.method == Method::PUT || ask.method == Method::POST {
@@ -296,7 +296,7 @@ impl Wire {
     }
 
     /// Reads an answer to its end.
-    async fn take(&self, ask: &Ask, response: reqwest::Response) -> Result<Answer, WireError> {
+    async fn take(&self, ask: &Ask, response: reqwest::Response) -> Result<HttpAnswer, WireError> {
         let (status, headers) = (response.status(), response.headers().clone());
         // What a server says about an error is cut, what was asked for is not.
         let max = if status.is_success() { ask.answer_max } else { 4096 };
@@ -324,7 +324,7 @@ impl Wire {
             }
         }
         if status.is_success() {
-            return Ok(Answer { status, headers, body: body.freeze() });
+            return Ok(HttpAnswer { status, headers, body: body.freeze() });
         }
         let region = headers.get(BUCKET_REGION).and_then(|v| v.to_str().ok()).map(str::to_owned);
         let region = region.or_else(|| element(&body, "Region")).filter(|r| is_name(r));

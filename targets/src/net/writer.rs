@@ -76,14 +76,14 @@ struct State {
     done: bool,
 }
 
-struct Shared {
+struct PartUpload {
     store: Arc<dyn PartStore>,
     which: Which,
     state: Mutex<State>,
     moved: Condvar,
 }
 
-impl Shared {
+impl PartUpload {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(|e| e.into_inner())
     }
@@ -107,7 +107,7 @@ impl Shared {
 
 /// The writer of one sector.
 pub(crate) struct PartWriter {
-    shared: Arc<Shared>,
+    shared: Arc<PartUpload>,
     offset: u64,
     /// Let go last.
     _held: Held,
@@ -118,11 +118,11 @@ impl PartWriter {
         let (op, which) = (Op::Open, Which { alias, copy });
         let busy = || TargetError::Busy { op, what: which.incoming() };
         let held = Held::take(store.url(), alias, copy).ok_or_else(busy)?;
-        let shared = Shared { store, which, state: Mutex::default(), moved: Condvar::new() };
+        let shared = PartUpload { store, which, state: Mutex::default(), moved: Condvar::new() };
         let store = shared.store.clone();
         let state = wait(Patience::of(op), async move { find(&*store, which).await }).map_err(shared.io(op))??;
         let offset = state.end;
-        let shared = Arc::new(Shared { state: Mutex::new(state), ..shared });
+        let shared = Arc::new(PartUpload { state: Mutex::new(state), ..shared });
         Ok(Self { shared, offset, _held: held })
     }
 

@@ -21,7 +21,7 @@ use crate::credentials::Credentials;
 use crate::errors::{NO_BUCKET, Op, TargetError};
 use crate::limits::ANSWER_LEN_MAX;
 use crate::net::parts::{Part, Unfinished};
-use crate::net::{Answer, Ask, Wire, WireError, code_of};
+use crate::net::{Ask, HttpAnswer, Wire, WireError, code_of};
 use crate::target::Protection;
 use crate::url::S3Url;
 
@@ -310,7 +310,7 @@ impl Client {
     }
 
     /// Sends a request that the storage library does not know, or not with these headers.
-    pub(super) async fn ask(&self, own: Own<'_>) -> Result<Answer, WireError> {
+    pub(super) async fn ask(&self, own: Own<'_>) -> Result<HttpAnswer, WireError> {
         let path = own.key.map(|key| format!("/{}", encode(self.path(key).as_ref(), true))).unwrap_or_default();
         let query = if own.query.is_empty() { String::new() } else { format!("?{}", own.query) };
         let Own { method, headers, body, answer_max, .. } = own;
@@ -366,7 +366,7 @@ struct PartRow {
 
 /// Whether an answer that is to be XML is what was asked for, and whole. The library would take any other page for an
 /// empty listing, and an empty listing tells of lost sectors.
-fn checked(ask: &Ask, answer: Answer) -> Result<Answer, WireError> {
+fn checked(ask: &Ask, answer: HttpAnswer) -> Result<HttpAnswer, WireError> {
     let query = ask.url.split_once('?').map_or("", |(_, query)| query);
     let ends: &[&[u8]] = match ask.method {
         Method::GET if query.contains("list-type=2") => &[b"</ListBucketResult>"],

@@ -19,7 +19,7 @@ use object_store::client::{
 };
 
 use crate::limits::ANSWER_LEN_MAX;
-use crate::net::{Answer, Ask, Wire, WireError};
+use crate::net::{Ask, HttpAnswer, Wire, WireError};
 use crate::url::S3Url;
 
 const CONTENT_MD5: HeaderName = HeaderName::from_static("content-md5");
@@ -78,7 +78,7 @@ impl Door {
     }
 
     /// Sends a request in the way that the bucket is known to want; where it names another way, in that.
-    pub async fn ask(&self, knock: &Knock) -> Result<Answer, WireError> {
+    pub async fn ask(&self, knock: &Knock) -> Result<HttpAnswer, WireError> {
         let mut left = LESSONS_MAX;
         loop {
             let ways = self.ways().clone();

@@ -100,7 +100,7 @@ impl Client {
 
     /// Sends something with a lock. Credentials that may write and not lock still write: that the lock is missing is found
     /// and said by [`Client::lengthen`].
-    async fn locked(&self, own: Own<'_>, keep: Keep) -> Result<crate::net::Answer, WireError> {
+    async fn locked(&self, own: Own<'_>, keep: Keep) -> Result<crate::net::HttpAnswer, WireError> {
         if let Some(lock) = self.lock_headers(keep) {
             let mut with = own.headers.clone();
             with.extend(lock);

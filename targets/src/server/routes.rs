@@ -25,13 +25,13 @@ use crate::directory::Replaced;
 use crate::errors::TargetError;
 use crate::limits::{APPEND_LEN_MAX, ASK_LEN_MAX, DISK_RESERVE, OBJECT_LEN_MAX, PAGE_LEN, SECTOR_LEN_MAX, WRITER_HOLD};
 use crate::protocol::{
-    Answer, Begun, Challenge, Code, Document, PARTIAL_UPLOAD, Page, ROOT, Removed, RemovedList, ReplacedList,
+    Begun, Challenge, Code, Document, PARTIAL_UPLOAD, Page, ProofDigest, ROOT, Removed, RemovedList, ReplacedList,
     ReplacedObject, Role, STRIPES, SYSTEM, TURN, UPLOAD_COMPLETE, UPLOAD_LIMIT, UPLOAD_OFFSET, VERSION, WRITER, Zones,
 };
 use crate::target::{ObjectName, Target};
 
 type Reply = Result<HttpResponse, Refusal>;
-type Shared = Data<Server>;
+type ServerData = Data<Server>;
 
 /// All routes, over one server.
 pub(super) fn app(
@@ -103,7 +103,7 @@ fn random_id() -> String {
     hex(&bytes)
 }
 
-async fn nothing(server: Shared, req: HttpRequest) -> Reply {
+async fn nothing(server: ServerData, req: HttpRequest) -> Reply {
     server.who(&req, None)?;
     Err(Refusal::new(Code::NotFound, "there is nothing of this name"))
 }
@@ -144,7 +144,7 @@ fn json(value: &impl serde::Serialize) -> Reply {
 
 /// Runs what touches the disk on a blocking thread.
 async fn on_disk<T: Send + 'static>(
-    server: &Shared,
+    server: &ServerData,
     work: impl FnOnce(&Server) -> Result<T, Refusal> + Send + 'static,
 ) -> Result<T, Refusal> {
     let server = server.clone().into_inner();
@@ -202,7 +202,7 @@ impl Server {
     }
 }
 
-async fn document(server: Shared, req: HttpRequest) -> Reply {
+async fn document(server: ServerData, req: HttpRequest) -> Reply {
     let who = server.who(&req, None)?;
     let document = on_disk(&server, move |s| {
         let room = s.target.capabilities();
@@ -230,7 +230,7 @@ async fn document(server: Shared, req: HttpRequest) -> Reply {
     json(&document.await?)
 }
 
-async fn zones(server: Shared, req: HttpRequest) -> Reply {
+async fn zones(server: ServerData, req: HttpRequest) -> Reply {
     let who = server.who(&req, Some(Role::Auditor))?;
     json(&Zones { zones: server.places.zones_of(&who.name) })
 }
@@ -250,7 +250,7 @@ fn page<T: Clone>(req: &HttpRequest, all: &[T], copy: impl Fn(&T) -> CopyId) -> 
     Ok((rest.iter().take(PAGE_LEN).cloned().collect(), rest.len() > PAGE_LEN))
 }
 
-async fn sectors(server: Shared, req: HttpRequest) -> Reply {
+async fn sectors(server: ServerData, req: HttpRequest) -> Reply {
     let (_, alias, mine) = server.at_zone(&req, Role::Auditor)?;
     if !mine {
         return json(&Page::default());
@@ -260,7 +260,7 @@ async fn sectors(server: Shared, req: HttpRequest) -> Reply {
     json(&Page { sectors, foreign: list.foreign, more })
 }
 
-async fn incoming(server: Shared, req: HttpRequest) -> Reply {
+async fn incoming(server: ServerData, req: HttpRequest) -> Reply {
     let (_, alias, mine) = server.at_zone(&req, Role::Auditor)?;
     if !mine {
         return json(&Begun::default());
@@ -270,14 +270,14 @@ async fn incoming(server: Shared, req: HttpRequest) -> Reply {
     json(&Begun { incoming, more })
 }
 
-async fn begin(server: Shared, req: HttpRequest) -> Reply {
+async fn begin(server: ServerData, req: HttpRequest) -> Reply {
     let who = server.who(&req, Some(Role::Writer))?;
     let (key, writer) = (key(&req)?, writer(&req)?);
-    let turn = if req.headers().contains_key(TURN) { Some(number(&req, TURN)?) } else { None };
+    let epoch = if req.headers().contains_key(TURN) { Some(number(&req, TURN)?) } else { None };
     let system = field(&req, SYSTEM) == Some("?1");
     let name = who.name.clone();
     on_disk(&server, move |s| s.places.claim(&s.target, &who, key.0)).await?;
-    let offset = server.clone().into_inner().begin(key, &name, &writer, turn, system).await?;
+    let offset = server.clone().into_inner().begin(key, &name, &writer, epoch, system).await?;
     Ok(HttpResponse::Created()
         .insert_header((UPLOAD_OFFSET, offset.to_string()))
         .insert_header((UPLOAD_COMPLETE, "?0"))
@@ -285,7 +285,7 @@ async fn begin(server: Shared, req: HttpRequest) -> Reply {
         .finish())
 }
 
-async fn offset(server: Shared, req: HttpRequest) -> Reply {
+async fn offset(server: ServerData, req: HttpRequest) -> Reply {
     let (_, key) = server.at_copy(&req, Role::Writer)?;
     if field(&req, WRITER).is_some() {
         // A writer's sign of life.
@@ -301,7 +301,7 @@ async fn offset(server: Shared, req: HttpRequest) -> Reply {
 }
 
 /// Appends; with `Upload-Complete: ?1`, seals at where the append ends.
-async fn append(server: Shared, req: HttpRequest, payload: Payload) -> Reply {
+async fn append(server: ServerData, req: HttpRequest, payload: Payload) -> Reply {
     let (who, key) = server.at_copy(&req, Role::Writer)?;
     if field(&req, "content-type") != Some(PARTIAL_UPLOAD) {
         return Err(bad("the content-type of an append is application/partial-upload"));
@@ -329,7 +329,7 @@ async fn append(server: Shared, req: HttpRequest, payload: Payload) -> Reply {
         .finish())
 }
 
-async fn discard(server: Shared, req: HttpRequest) -> Reply {
+async fn discard(server: ServerData, req: HttpRequest) -> Reply {
     let (who, _, mine) = server.at_zone(&req, Role::Writer)?;
     if mine {
         let writer = if req.headers().contains_key(WRITER) { Some(writer(&req)?) } else { None };
@@ -339,7 +339,7 @@ async fn discard(server: Shared, req: HttpRequest) -> Reply {
 }
 
 /// A writer lets go and leaves what it wrote.
-async fn let_go(server: Shared, req: HttpRequest) -> Reply {
+async fn let_go(server: ServerData, req: HttpRequest) -> Reply {
     let (_, key) = server.at_copy(&req, Role::Writer)?;
     let writer = writer(&req)?;
     if let Ok(slot) = server.uploads.held_by(key, &writer) {
@@ -350,7 +350,7 @@ async fn let_go(server: Shared, req: HttpRequest) -> Reply {
     Ok(HttpResponse::NoContent().finish())
 }
 
-async fn length(server: Shared, req: HttpRequest) -> Reply {
+async fn length(server: ServerData, req: HttpRequest) -> Reply {
     let (_, (alias, copy)) = server.at_copy(&req, Role::Auditor)?;
     let len = on_disk(&server, move |s| Ok(s.target.len(alias, copy)?)).await?;
     let len = len.ok_or_else(|| Refusal::new(Code::NotFound, "it is not here"))?;
@@ -364,7 +364,7 @@ fn asked(req: &HttpRequest) -> Option<(u64, u64)> {
     Some((number(first)?, number(last)?)).filter(|(first, last)| first <= last)
 }
 
-async fn range(server: Shared, req: HttpRequest) -> Reply {
+async fn range(server: ServerData, req: HttpRequest) -> Reply {
     let (_, (alias, copy)) = server.at_copy(&req, Role::Auditor)?;
     let (first, last) = asked(&req).ok_or_else(|| bad("a range bytes=first-last is needed"))?;
     let reader = on_disk(&server, move |s| Ok(s.target.reader(alias, copy)?)).await?;
@@ -381,7 +381,7 @@ async fn range(server: Shared, req: HttpRequest) -> Reply {
 }
 
 /// Marks a sector: it is set aside, and purged when its lock ends.
-async fn remove(server: Shared, req: HttpRequest) -> Reply {
+async fn remove(server: ServerData, req: HttpRequest) -> Reply {
     let (_, alias, mine) = server.at_zone(&req, Role::Marker)?;
     let copy: CopyId = part(&req, "copy")?;
     if mine {
@@ -390,7 +390,7 @@ async fn remove(server: Shared, req: HttpRequest) -> Reply {
     Ok(HttpResponse::NoContent().finish())
 }
 
-async fn removed(server: Shared, req: HttpRequest) -> Reply {
+async fn removed(server: ServerData, req: HttpRequest) -> Reply {
     let (_, alias, mine) = server.at_zone(&req, Role::Auditor)?;
     if !mine {
         return json(&RemovedList::default());
@@ -406,7 +406,7 @@ async fn removed(server: Shared, req: HttpRequest) -> Reply {
 }
 
 /// Takes the newest removed sector of an id back.
-async fn take_back(server: Shared, req: HttpRequest) -> Reply {
+async fn take_back(server: ServerData, req: HttpRequest) -> Reply {
     let (_, (alias, copy)) = server.at_copy(&req, Role::Writer)?;
     let work = move |s: &Server| {
         let all = s.target.list_aside(alias)?;
@@ -419,7 +419,7 @@ async fn take_back(server: Shared, req: HttpRequest) -> Reply {
 }
 
 /// Nobody's token purges: this says how long the lock still lasts.
-async fn purge_early(server: Shared, req: HttpRequest) -> Reply {
+async fn purge_early(server: ServerData, req: HttpRequest) -> Reply {
     let (_, (alias, copy)) = server.at_copy(&req, Role::Marker)?;
     let all = on_disk(&server, move |s| Ok(s.target.list_aside(alias)?)).await?;
     let now = server.now_ms();
@@ -430,7 +430,7 @@ async fn purge_early(server: Shared, req: HttpRequest) -> Reply {
     Err(refusal)
 }
 
-async fn prove(server: Shared, req: HttpRequest, payload: Payload) -> Reply {
+async fn prove(server: ServerData, req: HttpRequest, payload: Payload) -> Reply {
     let (_, (alias, copy)) = server.at_copy(&req, Role::Auditor)?;
     let asked = body(payload, ASK_LEN_MAX).await?;
     let challenge: Challenge = serde_json::from_slice(&asked).map_err(|_| bad("this is no challenge"))?;
@@ -444,7 +444,7 @@ async fn prove(server: Shared, req: HttpRequest, payload: Payload) -> Reply {
             e => e.into(),
         })
     };
-    json(&Answer { digest: on_disk(&server, work).await? })
+    json(&ProofDigest { digest: on_disk(&server, work).await? })
 }
 
 fn object(req: &HttpRequest) -> Result<ObjectName, Refusal> {
@@ -453,7 +453,7 @@ fn object(req: &HttpRequest) -> Result<ObjectName, Refusal> {
     named.ok_or_else(|| Refusal::new(Code::NotFound, "there is no object of this name"))
 }
 
-async fn get_object(server: Shared, req: HttpRequest) -> Reply {
+async fn get_object(server: ServerData, req: HttpRequest) -> Reply {
     let (_, alias, mine) = server.at_zone(&req, Role::Auditor)?;
     let name = object(&req)?;
     if !mine {
@@ -463,7 +463,7 @@ async fn get_object(server: Shared, req: HttpRequest) -> Reply {
     Ok(HttpResponse::Ok().content_type("application/json").insert_header(("cache-control", "no-store")).body(bytes))
 }
 
-async fn put_object(server: Shared, req: HttpRequest, payload: Payload) -> Reply {
+async fn put_object(server: ServerData, req: HttpRequest, payload: Payload) -> Reply {
     let who = server.who(&req, Some(Role::Writer))?;
     let (alias, name): (ZoneAlias, _) = (part(&req, "alias")?, object(&req)?);
     let bytes = body(payload, OBJECT_LEN_MAX as usize).await?;
@@ -480,7 +480,7 @@ async fn put_object(server: Shared, req: HttpRequest, payload: Payload) -> Reply
 }
 
 /// What stood under an object's name before, within its lock.
-async fn replaced(server: Shared, req: HttpRequest) -> Reply {
+async fn replaced(server: ServerData, req: HttpRequest) -> Reply {
     let (_, alias, mine) = server.at_zone(&req, Role::Auditor)?;
     let name = object(&req)?;
     if !mine {
@@ -496,7 +496,7 @@ async fn replaced(server: Shared, req: HttpRequest) -> Reply {
     json(&ReplacedList { replaced: list.iter().filter(|r| r.name == name).map(of).collect() })
 }
 
-async fn get_replaced(server: Shared, req: HttpRequest) -> Reply {
+async fn get_replaced(server: ServerData, req: HttpRequest) -> Reply {
     let (_, alias, mine) = server.at_zone(&req, Role::Auditor)?;
     let name = object(&req)?;
     let mark = req.match_info().get("mark").unwrap_or_default().to_owned();
@@ -510,7 +510,7 @@ async fn get_replaced(server: Shared, req: HttpRequest) -> Reply {
     Ok(HttpResponse::Ok().content_type("application/json").insert_header(("cache-control", "no-store")).body(bytes))
 }
 
-async fn scrub(server: Shared, req: HttpRequest) -> Reply {
+async fn scrub(server: ServerData, req: HttpRequest) -> Reply {
     let (_, alias, mine) = server.at_zone(&req, Role::Auditor)?;
     if mine { json(&server.scrub_report(alias)) } else { json(&crate::protocol::ScrubReport::default()) }
 }

@@ -2,7 +2,7 @@
 //!
 //! A writer holds a sector under an id that it chose, so that it can ask twice. Its hold lasts for
 //! [`WRITER_HOLD`] after its last sign of life; then another writer may take over, at the byte that was acknowledged. One of a
-//! later turn need not wait: the zone gave it the sector because the earlier one is not heard any more. Bytes are
+//! later epoch need not wait: the zone gave it the sector because the earlier one is not heard any more. Bytes are
 //! written in order, so whatever interrupts the server, the length of the file is what it holds.
 
 use std::collections::HashMap;
@@ -80,7 +80,7 @@ pub(crate) type Slot = Arc<tokio::sync::Mutex<Option<Sink>>>;
 
 struct Held {
     writer: String,
-    turn: Option<u64>,
+    epoch: Option<u64>,
     /// It may take the room that is kept for what has to be written before anything can be forgotten.
     system: bool,
     account: String,
@@ -112,8 +112,8 @@ impl Uploads {
         self.map().retain(|_, held| held.seen.elapsed() < WRITER_HOLD || held.slot.try_lock().is_err());
     }
 
-    /// Makes `writer` the holder, if no other one lives whose turn is not over.
-    fn hold(&self, key: Key, account: &str, writer: &str, turn: Option<u64>, system: bool) -> Result<Slot, Refusal> {
+    /// Makes `writer` the holder, unless a live writer holds the sector and `epoch` does not supersede it.
+    fn hold(&self, key: Key, account: &str, writer: &str, epoch: Option<u64>, system: bool) -> Result<Slot, Refusal> {
         let full = {
             let map = self.map();
             !map.contains_key(&key)
@@ -129,7 +129,7 @@ impl Uploads {
                 held.seen = Instant::now();
                 return Ok(held.slot.clone());
             }
-            let over = turn.is_some_and(|now| held.turn.is_some_and(|then| then < now));
+            let over = epoch.is_some_and(|now| held.epoch.is_some_and(|then| then < now));
             // What is being written at this moment is written to its end first.
             if (!over && held.seen.elapsed() < WRITER_HOLD) || held.slot.try_lock().is_err() {
                 return Err(busy());
@@ -143,7 +143,7 @@ impl Uploads {
         }
         let slot = Slot::default();
         let (writer, account) = (writer.to_owned(), account.to_owned());
-        map.insert(key, Held { writer, turn, system, account, seen: Instant::now(), slot: slot.clone() });
+        map.insert(key, Held { writer, epoch, system, account, seen: Instant::now(), slot: slot.clone() });
         Ok(slot)
     }
 
@@ -209,10 +209,10 @@ impl Server {
         key: Key,
         account: &str,
         writer: &str,
-        turn: Option<u64>,
+        epoch: Option<u64>,
         system: bool,
     ) -> Result<u64, Refusal> {
-        let slot = self.uploads.hold(key, account, writer, turn, system)?;
+        let slot = self.uploads.hold(key, account, writer, epoch, system)?;
         let mut sink = slot.lock().await;
         let filled = filled(self, key, &mut sink).await;
         if filled.is_err() {

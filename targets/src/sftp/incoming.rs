@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::wire::Handle;
-use super::{CREATE, Place, READ, WRITE};
+use super::{CREATE, READ, RemoteFolder, WRITE};
 use crate::errors::{Op, TargetError};
 use crate::limits::SECTOR_LEN_MAX;
 use crate::net::Held;
@@ -13,7 +13,7 @@ use crate::net::place;
 use crate::target::Incoming;
 
 pub(super) struct SftpIncoming {
-    place: Arc<Place>,
+    place: Arc<RemoteFolder>,
     which: Which,
     path: String,
     offset: u64,
@@ -25,7 +25,7 @@ pub(super) struct SftpIncoming {
 }
 
 impl SftpIncoming {
-    pub fn open(place: &Arc<Place>, which: Which) -> Result<Self, TargetError> {
+    pub fn open(place: &Arc<RemoteFolder>, which: Which) -> Result<Self, TargetError> {
         let (op, what) = (Op::Open, which.incoming());
         let held = Held::take(place.line.url(), which.alias, which.copy);
         let held = held.ok_or_else(|| TargetError::Busy { op, what: what.clone() })?;

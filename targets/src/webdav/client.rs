@@ -15,7 +15,7 @@ use quick_xml::events::Event;
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
 use crate::limits::{ANSWER_LEN_MAX, NAMES_MAX, PART_LEN};
-use crate::net::{Answer, Ask, Patience, Wire, WireError};
+use crate::net::{Ask, HttpAnswer, Patience, Wire, WireError};
 use crate::url::WebDavUrl;
 
 /// Bytes of a listing: a folder of 8,200 parts has about 3 MiB.
@@ -105,7 +105,7 @@ impl Client {
         headers: &[(header::HeaderName, &str)],
         body: Bytes,
         answer_max: u64,
-    ) -> Result<Answer, WireError> {
+    ) -> Result<HttpAnswer, WireError> {
         let nonsense = || WireError::Nonsense("the request cannot be made".to_owned());
         let mut all = HeaderMap::new();
         if let Some(auth) = &self.auth {
@@ -294,7 +294,7 @@ impl Client {
 }
 
 /// A removal can fail because a file in the folder is locked, and only its answer's text says so.
-fn looked_at(ask: &Ask, answer: Answer) -> Result<Answer, WireError> {
+fn looked_at(ask: &Ask, answer: HttpAnswer) -> Result<HttpAnswer, WireError> {
     let locked = |body: &[u8]| body.windows(5).any(|w| w == b" 423 ");
     if ask.method == Method::DELETE && answer.status == StatusCode::MULTI_STATUS && locked(&answer.body) {
         return Err(WireError::status(StatusCode::LOCKED, String::new()));

@@ -18,7 +18,7 @@ fn ask(
     method: Method,
     url: String,
     body: &'static str,
-) -> Result<Answer, WireError> {
+) -> Result<HttpAnswer, WireError> {
     let headers = HeaderMap::from_iter([
         (header::AUTHORIZATION, "secret".parse().unwrap()),
         (header::RANGE, "bytes=0-3".parse().unwrap()),
@@ -27,7 +27,7 @@ fn ask(
     wait(patience, async move { wire.ask(&ask).await }).unwrap()
 }
 
-fn get(wire: &Arc<Wire>, patience: Patience, served: &Served) -> Result<Answer, WireError> {
+fn get(wire: &Arc<Wire>, patience: Patience, served: &Served) -> Result<HttpAnswer, WireError> {
     ask(wire, patience, Method::GET, format!("http://127.0.0.1:{}/x", served.port), "")
 }
 
