@@ -43,16 +43,15 @@ pub enum StoreError {
     #[error("the zone's state has version {0}, this program knows {SCHEMA}: use a newer zoneward")]
     Newer(u64),
     #[error(
-        "the zone's state has version {0}, which was never released and is not read: make the zone anew, or use the \
-         program that wrote it"
+        "the zone's state has version {0}, which was never released and cannot be read: create the zone again, or use the program that wrote it"
     )]
     Older(u64),
     #[error("the zone's state is damaged: {0}")]
     Damaged(String),
-    #[error("reading the zone's state failed: see that its disk works, then try again")]
+    #[error("reading the zone's state failed: check its disk, then try again")]
     Read(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// A failed sync does not tell whether the change is on the disk. That shows when the store is opened again.
-    #[error("writing the zone's state failed: free room or mend its disk, then run the command again")]
+    #[error("writing the zone's state failed: free some space or repair its disk, then run the command again")]
     Write(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error("the zone's state failed before; open it again")]
     Poisoned,
@@ -64,7 +63,7 @@ pub enum StoreError {
     Clustered(usize),
     #[error("raft asked for {0}, which must never happen: the node has stopped; report this")]
     Disorder(String),
-    #[error("the snapshot {path} cannot be {what}: free room or mend the disk, then start the node again")]
+    #[error("the snapshot {path} cannot be {what}: free some space or repair the disk, then start the node again")]
     Snapshot { what: &'static str, path: PathBuf, source: std::io::Error },
     #[error("the snapshot {path} is damaged: {what}")]
     SnapshotDamaged { path: PathBuf, what: String },

@@ -55,11 +55,11 @@ pub enum PatternProblem {
     Home,
     #[error("has an empty component: two slashes follow each other, or it is nothing but slashes")]
     EmptyComponent,
-    #[error("has a component . or .., which no path that is compared ever has")]
+    #[error("has a component . or .., so it can never match a path")]
     DotComponent,
     #[error("has ** beside other characters: ** must stand alone between slashes")]
     StarStar,
-    #[error("ends in a \\ that has nothing to protect")]
+    #[error("ends in a \\ with no character to escape")]
     DanglingEscape,
     #[error("has a [ without its ]; write \\[ for a name with [")]
     UnclosedClass,

@@ -21,7 +21,7 @@ pub struct HeadCode {
 pub enum HeadCodeError {
     #[error("a head code is a number and six words, as zoneward status shows it: 12-ocean-river-…")]
     Form,
-    #[error("word {position} of the head code is none of the list")]
+    #[error("word {position} of the head code is not in the word list")]
     Unknown { position: usize },
 }
 

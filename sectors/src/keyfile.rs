@@ -89,7 +89,7 @@ pub enum KeyFileError {
     WrongPassphrase(Digest),
     #[error("the owner key file has no passphrase: use the recovery words")]
     NoPassphrase,
-    #[error("too many owner key files ask for work with this passphrase: use the recovery words")]
+    #[error("too many owner key files would have to be tried with this passphrase: use the recovery words")]
     TooMany,
     #[error("the passphrase is empty")]
     EmptyPassphrase,

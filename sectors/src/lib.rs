@@ -1,7 +1,7 @@
 //! Sector formats and the data plane: scan, chunk, pack, seal, open, restore.
 //!
-//! What this crate never does: async, network, a clock of its own, or anything with the zone's state. Everything it
-//! needs to know comes in as plain values; what it did goes out as plain values.
+//! This crate never uses async code, the network, a clock of its own, or the zone's state. Plain values go in and plain
+//! values come out. Ids, cryptographic primitives and file calls are in `zoneward-base`, and are re-exported here.
 //!
 //! Start at `docs/format.md`, then [`header`] and [`stream`] (the encrypted container), [`catalog`] (what it holds),
 //! [`pack`] (writing) and [`restore`] (reading).

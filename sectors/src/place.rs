@@ -58,9 +58,9 @@ pub enum PlaceError {
     Needed(String),
     #[error("it is not moved: restored files lie there, behind the link {0}")]
     LedTo(String),
-    #[error("{0} uses this database, and would go on with the one that was there: stop it first")]
+    #[error("{0} uses this database, and would keep using the old one: stop it first")]
     InUse(String),
-    #[error("another restore writes it too, and it is left to that one: run this one again afterwards")]
+    #[error("another restore writes it too, so this one skips it: run this one again afterwards")]
     Raced,
     #[error("something is there already, and it is to be kept")]
     Exists,

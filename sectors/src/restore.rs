@@ -229,7 +229,7 @@ impl RestoreReport {
         self.tell_aside(place);
         for (path, name) in place.other_names() {
             let name = crate::shown::show_path(&name);
-            self.warn(&path, format!("this disk takes its name for another one's: it is called {name} there"));
+            self.warn(&path, format!("this disk cannot tell its name from another one: it is called {name} there"));
         }
     }
 
@@ -397,7 +397,8 @@ where
     Ok(report)
 }
 
-const COVERED: &str = "a link is stored here, and a folder with things of another source: only the folder can be made";
+const COVERED: &str =
+    "the backup has both a link here and a folder with files of another source: only the folder can be made";
 
 /// Whether more is to be made below something that is no directory. Sources that lie in each other are read each in its own
 /// time, and the way to the inner one may lead through a link.

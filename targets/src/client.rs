@@ -105,7 +105,7 @@ impl ServerTarget {
                 pin.parse().map_err(|_| refused_login(&text, "the pin in the credentials is not 64 hex digits"))?
             }
             (None, None) => {
-                let reason = "no fingerprint says which server is right: zoneward target serve prints it in its URL";
+                let reason = "the server's fingerprint is missing: zoneward target serve prints it in its URL";
                 return Err(TargetError::Untrusted { op: Op::OpenTarget, what: text, reason: reason.to_owned() });
             }
         };
@@ -254,14 +254,14 @@ impl Got {
             Code::NotHeld => TargetError::Poisoned { op, what },
             Code::MismatchingOffset => match (p.provided_offset, p.expected_offset) {
                 (Some(expected), Some(found)) => TargetError::WrongLength { op, what, expected, found },
-                _ => Self::misbehaves(op, &what, "it refuses an offset and tells none"),
+                _ => Self::misbehaves(op, &what, "it refuses the offset and does not name the right one"),
             },
             Code::TooLarge => TargetError::TooLarge { op, what, len: 0, limit: p.limit.unwrap_or(0) },
             Code::Quota | Code::Full => full(title),
             Code::Locked => TargetError::Locked { op, what, left_s: p.locked_s.unwrap_or(0) },
             Code::Foreign => TargetError::Foreign { op, what, reason: "something else" },
             Code::Away => TargetError::Unplugged { op, what, reason: title },
-            Code::BadRequest => Self::misbehaves(op, &what, format!("it refuses what we ask: {title}")),
+            Code::BadRequest => Self::misbehaves(op, &what, format!("it refuses the request: {title}")),
             Code::Store => TargetError::Io { op, what, source: std::io::Error::other(title) },
         }
     }

@@ -41,9 +41,9 @@ pub enum CodeError {
     Unknown,
     #[error("the code is longer than {CODE_TEXT_MAX} characters")]
     TooLong,
-    #[error("character {at} of the code is none of a–z and 2–7: copy it again")]
+    #[error("character {at} of the code is not one of a–z and 2–7: copy it again")]
     Character { at: usize },
-    #[error("the code was copied wrongly or not to its end: copy it again")]
+    #[error("the code was copied wrongly or incompletely: copy it again")]
     Checksum,
     #[error("the code is damaged: {0}; have it shown again")]
     Damaged(&'static str),
@@ -123,7 +123,7 @@ impl TargetCode {
         };
         let len = usize::from(u16::from_le_bytes([*low, *high]));
         let Some((url, credentials)) = rest.split_at_checked(len) else { return Err(short) };
-        let text = std::str::from_utf8(url).map_err(|_| CodeError::Damaged("its URL is no text"))?;
+        let text = std::str::from_utf8(url).map_err(|_| CodeError::Damaged("its URL is not text"))?;
         let url: Url = text.parse()?;
         if url.to_string() != text {
             return Err(CodeError::Damaged("its URL is not written as it should be"));

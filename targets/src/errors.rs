@@ -99,13 +99,13 @@ pub enum TargetError {
     )]
     TakesLess { op: Op, what: String },
     /// Files on the target's disk end before this sector does. It has learnt that, and takes sectors of this class from now on.
-    #[error("cannot {op} {what}: files on this disk end before {} bytes, so it gets shorter ones now", beyond(*.class_log2))]
+    #[error("cannot {op} {what}: files on this disk cannot reach {} bytes, so it gets shorter ones now", beyond(*.class_log2))]
     FilesEnd { op: Op, what: String, class_log2: u8 },
     /// The target refuses: permissions, or it is mounted read-only.
     #[error("cannot {op} {what}: the target refuses ({source}). Let this user read and write it")]
     Denied { op: Op, what: String, source: io::Error },
     /// Something that Zoneward did not make stands where one of its files belongs. It was not touched or followed.
-    #[error("cannot {op} {what}: {reason} stands in its place. Look who put it there, and remove it")]
+    #[error("cannot {op} {what}: {reason} stands in its place. Find out who put it there, and remove it")]
     Foreign { op: Op, what: String, reason: &'static str },
     /// Longer than the limit.
     #[error("cannot {op} {what}: {len} is more than the limit of {limit}")]
@@ -117,17 +117,17 @@ pub enum TargetError {
     #[error("cannot {op} {what}: its credentials are refused ({reason}). Give it the right ones")]
     Auth { op: Op, what: String, reason: String },
     /// What is signed carries the time, and the target's clock shows another one. The credentials may well be right.
-    #[error("cannot {op} {what}: the clock of this device is wrong, as the target says ({reason}). Set the clock")]
+    #[error("cannot {op} {what}: the target reports that the clock of this device is wrong ({reason}). Set the clock")]
     Clock { op: Op, what: String, reason: String },
     /// The target asks to be left alone for a while; it was asked again as often as is fair.
-    #[error("cannot {op} {what}: the target is asked too often{}", wait_text(*.wait_ms))]
+    #[error("cannot {op} {what}: the target gets too many requests{}", wait_text(*.wait_ms))]
     Throttled { op: Op, what: String, wait_ms: Option<u64> },
     /// Nobody answers, or the connection does not hold.
     #[error("cannot {op} {what}: the target does not answer ({reason})")]
     Unreachable { op: Op, what: String, reason: String },
     /// The target answers what makes no sense: it is another kind of server, or it lies.
     #[error(
-        "cannot {op} {what}: the target answers what makes no sense ({reason}). Look at its URL, and at who serves it"
+        "cannot {op} {what}: the target's answer makes no sense ({reason}). Check its URL and the server behind it"
     )]
     Protocol { op: Op, what: String, reason: String },
     /// What answers there does not hold the key that was pinned. Nothing secret was sent to it.
@@ -151,7 +151,7 @@ pub enum TargetError {
 fn to_find(what: &str, reason: &str) -> &'static str {
     match what.contains("://") && !what.contains("file://") {
         true if reason == NO_BUCKET => "Make the bucket",
-        true => "Look at its URL, and whether its server has lost something",
+        true => "Check its URL, and whether its server has lost data",
         false => "Plug in or mount its disk",
     }
 }
@@ -159,7 +159,7 @@ fn to_find(what: &str, reason: &str) -> &'static str {
 /// What to do about a server's account that others use.
 fn to_share(what: &str) -> &'static str {
     match what.contains("zoneward://") {
-        true => ". Ask for an account of this zone's own: zoneward target token add --account NAME, on the server",
+        true => ". Ask for a separate account for this zone: zoneward target token add --account NAME, on the server",
         false => "",
     }
 }

@@ -1,7 +1,7 @@
 //! Backup Targets: stores outside the zone's trust that keep backup sectors.
 //!
-//! What this crate never does: read a key, look inside a sector, decide what is stored where, or wait. A target is a
-//! dumb store with a few durable operations; every call returns with a typed error that says whether to try again.
+//! This crate never reads a sector's key, never looks inside a sector, and never decides what is stored where. A target
+//! is a simple store with a few durable operations. A failed call returns a typed error that says whether to try again.
 //!
 //! Start at [`Target`] (what every store must do), then [`conformance`] (the checks that every adapter passes), then
 //! [`DirectoryTarget`] (the `file://` adapter, laid out as `docs/format.md` section 1 says), then [`server`] (our own

@@ -53,7 +53,11 @@ pub(crate) fn created(
     match found {
         Some(found) if found == id || existing == Existing::Adopt => Ok(found),
         Some(found) => Err(TargetError::OtherTarget { op, what, found }),
-        None => Err(TargetError::Protocol { op, what, reason: "what was put is not there".to_owned() }),
+        None => Err(TargetError::Protocol {
+            op,
+            what,
+            reason: "the marker is missing right after it was written".to_owned(),
+        }),
     }
 }
 

@@ -113,7 +113,7 @@ pub enum ServeError {
     Certificate { path: String, why: String },
     #[error("TLS cannot be set up: {0}")]
     Tls(String),
-    #[error("another server works in {0}")]
+    #[error("another server already uses {0}")]
     Busy(String),
 }
 

@@ -185,7 +185,7 @@ fn make_each(
 pub(crate) fn caveat(url: &SftpUrl, credentials: Option<&Credentials>) -> Option<&'static str> {
     let line = Line::new(url, credentials).ok()?;
     let syncs = line.with(Op::OpenTarget, line.url(), 0, |s, _| Ok(s.can_sync())).ok()?;
-    let lacks = "its server lacks fsync@openssh.com: it does not promise that what it took outlives a loss of power";
+    let lacks = "its server lacks fsync@openssh.com: it does not promise that written data survives a loss of power";
     (!syncs).then_some(lacks)
 }
 

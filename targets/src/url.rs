@@ -56,13 +56,13 @@ pub enum UrlError {
     NotAbsolute,
     #[error("a file URL has no query or fragment; write %3F for ? and %23 for # in a name")]
     QueryOrFragment,
-    #[error("% in a URL is followed by two hex digits; write %25 for a % in a name")]
+    #[error("% in a URL must be followed by two hex digits; write %25 for a % in a name")]
     BadPercent,
     #[error("the path holds a zero byte, an encoded slash or a control character")]
     BadByte,
     #[error("the URL names no server; {SUPPORTED}")]
     NoHost,
-    #[error("the server in the URL is no name, address or port")]
+    #[error("the server in the URL has an invalid name, address or port")]
     BadHost,
     #[error("an s3 URL names the server first: s3://s3.eu-central-1.amazonaws.com/bucket/folder, s3://nas:9000/bucket")]
     S3NeedsServer,
@@ -70,7 +70,7 @@ pub enum UrlError {
     NoBucket,
     #[error("the URL names no folder on the server: sftp://host/folder, or sftp://host/~/folder below the home")]
     NoFolder,
-    #[error("the path of the URL climbs with ..")]
+    #[error("the path of the URL must not contain ..")]
     Climbs,
     #[error("this URL takes no such query; an s3 URL may end with ?region=NAME, and nothing secret belongs in a URL")]
     UnknownQuery,
@@ -78,7 +78,7 @@ pub enum UrlError {
     Fragment,
     #[error("a target server is named zoneward://host:port/#fingerprint; {0}")]
     Server(&'static str),
-    #[error("the current directory is unknown, so a relative path means nothing; {SUPPORTED}")]
+    #[error("the current directory is unknown, so a relative path cannot be used; {SUPPORTED}")]
     NoCurrentDir,
 }
 

@@ -206,7 +206,7 @@ async fn dial(core: &Arc<Core>, socket: &quinn::Endpoint, node: NodeId, addr: So
     let damaged = |what| refuse(DialError::Frame(addr, FrameError::Damaged(what)));
     let us = core.identity.node();
     if (theirs.zone, theirs.node, theirs.peer) != (members.zone(), node, us) {
-        return Err(damaged("the hello is of another zone or node, or for another"));
+        return Err(damaged("the hello comes from another zone or node, or is meant for another node"));
     }
     let Some(version) = theirs.common_version() else {
         return Err(refuse(DialError::Frame(addr, FrameError::Version { got: theirs.version_max })));

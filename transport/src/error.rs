@@ -55,9 +55,9 @@ impl From<FrameError> for Refusal {
 /// Why a link broke.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Broken {
-    #[error("it does not take this node's key: this node is not, or no longer, a member for it")]
+    #[error("it refuses this node's key: it does not, or no longer, know this node as a member")]
     KeyRefused,
-    #[error("it showed another key than the membership has for it: something else answers at this address")]
+    #[error("its key is not the one in the membership: something else answers at this address")]
     OtherKey,
     #[error("it takes no joining nodes now: no invite is open there")]
     NoJoins,
@@ -119,7 +119,7 @@ pub enum DialError {
     Broken(SocketAddr, Broken),
     #[error("{0} refused the connection: {1}")]
     Refused(SocketAddr, Refusal),
-    #[error("{0} sent something else than a hello: {1}")]
+    #[error("{0} sent something other than a hello: {1}")]
     Frame(SocketAddr, FrameError),
     #[error("no address of the node is known")]
     NoAddress,
@@ -142,7 +142,7 @@ pub enum CallError {
     NotMember(NodeId),
     #[error("node {node} cannot be reached: {source}")]
     Unreachable { node: NodeId, source: DialError },
-    #[error("node {node} did not answer within {after:?}; what was asked may still happen")]
+    #[error("node {node} did not answer within {after:?}; the request may still take effect")]
     Deadline { node: NodeId, after: Duration },
     #[error("the deadline of {0:?} is zero or over the limit")]
     BadDeadline(Duration),
@@ -152,13 +152,13 @@ pub enum CallError {
     TooLarge { node: NodeId, what: &'static str, got: u64, max: u64 },
     #[error("node {node} refused: {source}")]
     Refused { node: NodeId, source: Refusal },
-    #[error("the link to node {node} broke: {source}; what was asked may still happen")]
+    #[error("the link to node {node} broke: {source}; the request may still take effect")]
     Broken { node: NodeId, source: Broken },
-    #[error("node {node} sent an answer that is none: {source}")]
+    #[error("node {node} sent an invalid answer: {source}")]
     Frame { node: NodeId, source: FrameError },
     #[error("{got} bytes were given to a bulk stream to node {node} that was opened for {want}")]
     Length { node: NodeId, got: u64, want: u64 },
-    #[error("reading what should go to node {node} failed: {text}")]
+    #[error("reading the data for node {node} failed: {text}")]
     Source { node: NodeId, text: String },
     #[error("this node's links are closed")]
     Closed,

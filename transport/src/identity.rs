@@ -38,8 +38,7 @@ pub enum IdentityError {
     #[error("{what} the node's identity {} failed", path.display())]
     Io { what: &'static str, path: PathBuf, source: io::Error },
     #[error(
-        "others may read the node's secret key (mode {mode:o}); \
-         if nobody has, close it to them: chmod 600 {}",
+        "others can read the node's secret key (mode {mode:o}); if nobody has read it, protect it: chmod 600 {}",
         shell_quote(path)
     )]
     Readable { path: PathBuf, mode: u32 },

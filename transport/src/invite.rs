@@ -58,9 +58,9 @@ pub enum InviteError {
     Prefix,
     #[error("an invite has at most {INVITE_TEXT_MAX} characters, not {0}")]
     TooLong(usize),
-    #[error("character {at} of the invite is none of a–z and 2–7: copy it again")]
+    #[error("character {at} of the invite is not one of a–z and 2–7: copy it again")]
     Character { at: usize },
-    #[error("the invite was copied wrongly or not to its end: copy it again")]
+    #[error("the invite was copied wrongly or incompletely: copy it again")]
     Checksum,
     #[error("the invite is of a kind this program does not know: use a newer zoneward")]
     Unknown,

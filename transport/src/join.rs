@@ -356,13 +356,17 @@ pub enum JoinError {
     TimedOut { addr: SocketAddr },
     #[error("{addr} broke the connection off: {source}")]
     Broken { addr: SocketAddr, source: Broken },
-    #[error("{addr} sent something that is no answer: {source}")]
+    #[error("{addr} sent an invalid answer: {source}")]
     Frame { addr: SocketAddr, source: FrameError },
-    #[error("{addr} does not belong to the zone of the invite: somebody else answers there; nothing was told to it")]
+    #[error(
+        "{addr} does not belong to the zone of the invite: somebody else answers there; nothing was revealed to it"
+    )]
     OtherZone { addr: SocketAddr },
-    #[error("the certificate that {addr} shows is refused; nothing was told to it")]
+    #[error("the certificate that {addr} shows is refused; nothing was revealed to it")]
     Certificate { addr: SocketAddr, source: CertError },
-    #[error("{addr} shows the certificate of another key: somebody sits between; nothing was told to it")]
+    #[error(
+        "{addr} shows the certificate of another key: somebody intercepts the connection; nothing was revealed to it"
+    )]
     OtherKey { addr: SocketAddr },
     #[error("{addr} refused: {source}")]
     Refused { addr: SocketAddr, source: Refusal },

@@ -33,7 +33,7 @@ pub struct Members {
 pub enum MembersError {
     #[error("a zone has at most {MEMBERS_MAX} members, not {0}")]
     TooMany(usize),
-    #[error("nodes {0} and {1} have the same key: one of them is a copy of the other and must be made anew")]
+    #[error("nodes {0} and {1} have the same key: one of them is a copy of the other and must be set up again")]
     SameKey(NodeId, NodeId),
     #[error("the membership is of zone {got}, this node belongs to {want}")]
     OtherZone { got: ZoneId, want: ZoneId },

@@ -178,7 +178,7 @@ impl Link {
     }
 
     fn odd(&self) -> Unreachable {
-        Unreachable::new(&SendError::Refused(self.to, "its answer is to another question".into()))
+        Unreachable::new(&SendError::Refused(self.to, "it answered another request".into()))
     }
 }
 

@@ -85,7 +85,7 @@ impl Settings {
 pub enum StartError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("the settings of the consensus do not fit together: {0}")]
+    #[error("the consensus settings contradict each other: {0}")]
     Settings(String),
     #[error("the node stopped while it started: {0}")]
     Stopped(String),
@@ -106,7 +106,7 @@ pub enum ProposeError {
     #[error(transparent)]
     Decode(#[from] DecodeError),
     /// Nothing was done.
-    #[error("the members cannot be changed so: {0}")]
+    #[error("the members cannot be changed in this way: {0}")]
     Members(String),
     #[error("the node has stopped: {0}: start it again")]
     Stopped(String),
@@ -483,7 +483,7 @@ pub(super) fn refused(e: ClientWriteError<NodeId, Peer>) -> ProposeError {
     match e {
         ClientWriteError::ForwardToLeader(_) => ProposeError::Unknown,
         ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => ProposeError::Members(
-            "another change of members is not through yet: does a majority of the nodes answer?".into(),
+            "another change of members is not finished yet: does a majority of the nodes answer?".into(),
         ),
         ClientWriteError::ChangeMembershipError(e) => ProposeError::Members(e.to_string()),
     }

@@ -88,7 +88,7 @@ pub fn load(db: &Database) -> Result<Option<Loaded>, StoreError> {
         Some(SCHEMA) => {}
         Some(n) if n < SCHEMA => return Err(StoreError::Older(n)),
         Some(n) => return Err(StoreError::Newer(n)),
-        None => return Err(StoreError::Damaged("its version is no number".into())),
+        None => return Err(StoreError::Damaged("its version is not a number".into())),
     }
     let head = head_of(&meta)?;
     let state = load_rows(&read, &head)?;
@@ -161,7 +161,7 @@ fn entry(index: u64, row: &[u8]) -> Result<(LogEntry, Sum), StoreError> {
     let entry: LogEntry =
         serde_json::from_slice(value).map_err(|e| StoreError::Damaged(format!("entry {index} of the log: {e}")))?;
     if entry.log_id.index != index {
-        return Err(StoreError::Damaged(format!("entry {index} of the log is another one")));
+        return Err(StoreError::Damaged(format!("entry {index} of the log holds a different entry")));
     }
     Ok((entry, sum))
 }

@@ -6,10 +6,10 @@ use zeroize::Zeroizing;
 /// Why a text is not base32.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Base32Error {
-    #[error("character {at} is none of a–z and 2–7")]
+    #[error("character {at} is not one of a–z and 2–7")]
     Character { at: usize },
     /// Bits are left over: the text was cut, or its last letter is another.
-    #[error("the text does not end where a byte ends")]
+    #[error("the text ends in the middle of a byte")]
     Rest,
 }
 

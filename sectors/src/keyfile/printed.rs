@@ -35,7 +35,7 @@ pub enum PrintedError {
     #[error("the printed key is of a newer kind: use a newer zoneward")]
     Version,
     #[error(
-        "the recovery words do not open the printed key: they belong to another kit, or the paper shows another one's key"
+        "the recovery words do not open the printed key: they belong to another kit, or the paper shows another kit's key"
     )]
     WrongWords,
     #[error("the printed keys are of several owners")]

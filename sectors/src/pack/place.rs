@@ -21,7 +21,7 @@ use crate::walk::Fallback;
 /// A catalog part is written when it has grown to this: the memory it takes is bounded, and so is reading it.
 const PART_FLUSH_LEN: usize = 2 << 20;
 /// Why a further name could not be stored.
-const NO_HOLDER: &str = "a file is read by the first of its names, which is gone or cannot be read";
+const NO_HOLDER: &str = "a file with hard links is read by its first name, which is gone or cannot be read";
 /// Room kept for the index, the end of the tar and what else closes a sector.
 const CLOSING_ROOM: u64 = 64 << 10;
 

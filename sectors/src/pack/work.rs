@@ -484,7 +484,7 @@ fn content_without_a_size(file: &File) -> io::Result<Vec<u8>> {
     let mut content = vec![0; 8 * crate::limits::SMALL_FILE_MAX as usize + 1];
     let len = fsx::read_full_at(file, &mut content, 0)?;
     if len == content.len() {
-        return Err(io::Error::other("its file system tells no size of it, and it is large"));
+        return Err(io::Error::other("its file system reports no size for it, and it is large"));
     }
     content.truncate(len);
     Ok(content)

@@ -18,11 +18,11 @@ pub enum ReadError {
     Truncated { at: u64, what: &'static str },
     #[error("the tar is damaged at byte {at}: {what}")]
     Damaged { at: u64, what: &'static str },
-    #[error("the tar has, at byte {at}, {what}, longer than {limit} bytes")]
+    #[error("the tar has {what} at byte {at}, longer than {limit} bytes")]
     TooLong { at: u64, what: &'static str, limit: u64 },
-    #[error("the tar has, at byte {at}, {what}, which is not read here")]
+    #[error("the tar has {what} at byte {at}, which is not supported")]
     Unsupported { at: u64, what: &'static str },
-    #[error("the tar is not read on after an error")]
+    #[error("the tar cannot be read further after an error")]
     Stopped,
 }
 
@@ -207,7 +207,7 @@ impl<R: Read> Reader<R> {
         };
         let has_content = matches!(kind, MemberKind::Entry(Kind::File) | MemberKind::Other(_));
         if stored > 0 && !has_content {
-            return Err(damaged("content where there can be none"));
+            return Err(damaged("content in a member that cannot have any"));
         }
         let end = self.at.checked_add(stored).and_then(|n| n.checked_add(BLOCK as u64));
         end.filter(|n| *n <= i64::MAX as u64).ok_or_else(|| damaged("the size of a member"))?;

@@ -277,7 +277,7 @@ impl Sight<'_> {
         };
         let fate = self.of(stands, at);
         self.below = Some(match fate {
-            Fate::Stays => Below::Closed(at.to_vec(), "something that is no directory stays above it"),
+            Fate::Stays => Below::Closed(at.to_vec(), "something that is not a directory stays above it"),
             Fate::Cannot(_) => Below::Closed(at.to_vec(), NOT_MADE),
             _ => Below::New(at.to_vec()),
         });

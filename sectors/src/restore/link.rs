@@ -39,7 +39,7 @@ pub(super) fn name(
     let mut lacks = placer.copy_of(at, holder, &entry.meta, there, stop)?;
     if verify && !is_copy(placer, at, holder) {
         let source = std::io::Error::other("it does not read back as it should: is the disk failing?");
-        return Err(PlaceError::Io { what: "copy what it is a further name of", source });
+        return Err(PlaceError::Io { what: "copy the file that it is a hard link to", source });
     }
     lacks.push(Warning { lack: Lack::Link, what: "link to its other names".into(), source: why });
     Ok(lacks)

@@ -74,7 +74,7 @@ pub(super) fn open_root(path: &Path) -> io::Result<(Root, Meta, u64)> {
     let meta = attrs::meta_from(&s).ok_or_else(|| io::Error::other("it is a socket"))?;
     let (dev, data) = (rustix::fs::makedev(s.stx_dev_major, s.stx_dev_minor), super::data_of(&s, &meta));
     let refuse_made_up = |fd: OwnedFd| match super::kernel::is_made_up(&fd) {
-        Ok(true) => Err(io::Error::other("it lies on a file system that the kernel makes up: nothing is kept there")),
+        Ok(true) => Err(io::Error::other("it is on a virtual file system of the kernel: nothing is kept there")),
         _ => Ok(fd),
     };
     let dir_flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;

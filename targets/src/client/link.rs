@@ -58,11 +58,9 @@ impl LinkError {
             LinkError::Stranger(found) => {
                 TargetError::Untrusted { op, what, reason: format!("its fingerprint is {found}") }
             }
-            LinkError::Endless(limit) => TargetError::Protocol {
-                op,
-                what,
-                reason: format!("it sends more than the {limit} bytes that may come"),
-            },
+            LinkError::Endless(limit) => {
+                TargetError::Protocol { op, what, reason: format!("it sends more than the limit of {limit} bytes") }
+            }
         }
     }
 }
@@ -193,8 +191,8 @@ pub(super) struct Link(Arc<Inner>);
 
 impl Link {
     pub fn new(url: &ServerUrl, pin: Option<Digest>, token: &str, timing: Timing) -> Result<Self, String> {
-        let mut token =
-            HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| "the token is no line of text".to_owned())?;
+        let mut token = HeaderValue::from_str(&format!("Bearer {token}"))
+            .map_err(|_| "the token is not a line of text".to_owned())?;
         token.set_sensitive(true);
         let authority = HeaderValue::from_str(&url.authority()).map_err(|e| e.to_string())?;
         let name = ServerName::try_from(url.host.clone()).map_err(|e| e.to_string());
@@ -418,7 +416,7 @@ impl ServerCertVerifier for Pinned {
         _: &CertificateDer<'_>,
         _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(rustls::Error::General("TLS 1.2 is not spoken".into()))
+        Err(rustls::Error::General("TLS 1.2 is not supported".into()))
     }
 
     fn verify_tls13_signature(

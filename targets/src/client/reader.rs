@@ -38,7 +38,7 @@ impl ServerReader {
         match got.status {
             StatusCode::PARTIAL_CONTENT => {}
             StatusCode::RANGE_NOT_SATISFIABLE => {
-                return Err(wrong(format!("it had {} bytes and now says they are fewer", self.len)));
+                return Err(wrong(format!("it had {} bytes and now reports fewer", self.len)));
             }
             status if status.is_success() => return Err(wrong(format!("status {} for a range", status.as_u16()))),
             _ => return Err(got.refusal(op, &self.what)),

@@ -140,7 +140,7 @@ pub(crate) enum WireError {
         region: Option<String>,
     },
     /// Something that is not only read lies there now.
-    #[error("it sends on to {0}: if it is at home there, give that address")]
+    #[error("it redirects to {0}: if the target is there, give that address")]
     Elsewhere(String),
     #[error("{0}")]
     Nonsense(String),
@@ -218,7 +218,7 @@ impl Wire {
             let bad = |_| TargetError::Auth {
                 op,
                 what: what.to_owned(),
-                reason: "its ca is no certificate in PEM".to_owned(),
+                reason: "its ca is not a certificate in PEM".to_owned(),
             };
             builder = builder.tls_certs_merge(reqwest::Certificate::from_pem_bundle(pem.as_bytes()).map_err(bad)?);
         }
@@ -292,7 +292,7 @@ impl Wire {
             }
             url = next;
         }
-        Err(WireError::Nonsense("it sends on without end".to_owned()))
+        Err(WireError::Nonsense("it redirects without end".to_owned()))
     }
 
     /// Reads an answer to its end.

@@ -101,7 +101,7 @@ impl Client {
         Path::parse(&folder).map_err(|_| TargetError::Protocol {
             op,
             what: what.clone(),
-            reason: "the folder has characters that no bucket should have".to_owned(),
+            reason: "the folder's name has characters that are not safe in a bucket".to_owned(),
         })?;
         Ok(Self { store, door, folder, url: what, protection: tokio::sync::OnceCell::new(), lock_s: AtomicU64::new(0) })
     }

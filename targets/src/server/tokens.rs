@@ -28,7 +28,7 @@ pub enum TokenError {
     Io { path: String, source: std::io::Error },
     #[error("{path} is not a token file of this release: {reason}")]
     Damaged { path: String, reason: String },
-    #[error("an account is called by 1 to {ACCOUNT_NAME_LEN_MAX} letters, digits, -, _ or .")]
+    #[error("an account's name has 1 to {ACCOUNT_NAME_LEN_MAX} letters, digits, -, _ or .")]
     BadName,
     #[error("there are {TOKENS_MAX} tokens already: remove some")]
     TooMany,

@@ -61,7 +61,7 @@ impl Line {
             return Err(TargetError::Auth { op, what, reason: "its user is not in the usual form".to_owned() });
         }
         let Some(known) = hostkey::known(host_key) else {
-            let reason = format!("its host_key is no key: give the lines that ssh-keyscan {} prints", url.host);
+            let reason = format!("its host_key is not a key: give the lines that ssh-keyscan {} prints", url.host);
             return Err(TargetError::Auth { op, what, reason });
         };
         let io = |source| TargetError::Io { op, what: what.clone(), source };
@@ -240,7 +240,7 @@ fn end(mut child: Child) -> String {
     let _ = child.wait();
     let text = String::from_utf8_lossy(&words).replace(['\r', '\n'], " ");
     let text: String = text.chars().filter(|c| !c.is_control()).collect();
-    if text.trim().is_empty() { "the line does not hold".to_owned() } else { text.trim().to_owned() }
+    if text.trim().is_empty() { "the connection broke".to_owned() } else { text.trim().to_owned() }
 }
 
 /// Whether it helps to wait.

@@ -185,7 +185,7 @@ impl Session {
         let packet = self.receive()?;
         let mut p = In(&packet);
         if p.u8()? != 2 || p.u32()? < 3 {
-            return Err(SftpError::Nonsense("it speaks no SFTP of version 3"));
+            return Err(SftpError::Nonsense("it does not speak SFTP version 3"));
         }
         while !p.0.is_empty() {
             self.extensions.push(p.string()?.to_vec());
@@ -401,7 +401,7 @@ impl Session {
 
     /// Whether it can replace a file at once. Without that no head could ever be put whole.
     pub fn can_replace(&self) -> Result<(), SftpError> {
-        let lacks = SftpError::Nonsense("it lacks posix-rename@openssh.com, which replaces a file at once");
+        let lacks = SftpError::Nonsense("it lacks posix-rename@openssh.com, which replaces a file in one step");
         if self.knows(b"posix-rename@openssh.com") { Ok(()) } else { Err(lacks) }
     }
 

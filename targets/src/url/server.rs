@@ -40,11 +40,11 @@ impl ServerUrl {
         let (host, port) = match place.strip_prefix('[') {
             Some(v6) => {
                 let (host, port) = v6.split_once(']').ok_or(bad("a ] is missing"))?;
-                host.parse::<Ipv6Addr>().map_err(|_| bad("between [ and ] is no IPv6 address"))?;
-                (host, port.strip_prefix(':').or(port.is_empty().then_some("")).ok_or(bad("the port is no number"))?)
+                host.parse::<Ipv6Addr>().map_err(|_| bad("the text between [ and ] is not an IPv6 address"))?;
+                (host, port.strip_prefix(':').or(port.is_empty().then_some("")).ok_or(bad("the port is not a number"))?)
             }
             None => match place.split_once(':') {
-                Some((_, "")) => return Err(bad("the port is no number")),
+                Some((_, "")) => return Err(bad("the port is not a number")),
                 Some((host, port)) => (host, port),
                 None => (place, ""),
             },
@@ -52,14 +52,14 @@ impl ServerUrl {
         let named = |b: u8| b.is_ascii_alphanumeric() || b"-._".contains(&b);
         let v6 = place.starts_with('[');
         if host.is_empty() || host.len() > HOST_LEN_MAX || !(v6 || host.bytes().all(named)) {
-            return Err(bad("the host is no name and no address"));
+            return Err(bad("the host is neither a name nor an address"));
         }
         let port = match port {
             "" => DEFAULT_PORT,
             text if text.bytes().all(|b| b.is_ascii_digit()) => {
-                text.parse().ok().filter(|p| *p > 0).ok_or(bad("the port is no number from 1 to 65535"))?
+                text.parse().ok().filter(|p| *p > 0).ok_or(bad("the port is not a number from 1 to 65535"))?
             }
-            _ => return Err(bad("the port is no number from 1 to 65535")),
+            _ => return Err(bad("the port is not a number from 1 to 65535")),
         };
         Ok(Self { host: host.to_ascii_lowercase(), port, pin })
     }

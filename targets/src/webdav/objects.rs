@@ -70,7 +70,7 @@ pub(super) async fn get(client: &Client, alias: ZoneAlias, name: ObjectName, lim
             }
         }
     }
-    let reason = if torn { "no version of it is whole" } else { "its versions come and go" };
+    let reason = if torn { "no version of it is whole" } else { "its versions keep changing" };
     Err(TargetError::Protocol { op, what, reason: reason.to_owned() })
 }
 

@@ -222,7 +222,7 @@ impl PartStore for Client {
         let sum: u64 = held.iter().map(|p| p.len).sum();
         if lens(&held) != lens(&parts) || sum != len || parts.iter().rev().skip(1).any(|p| p.len != PART_LEN) {
             let reason =
-                format!("it holds {} parts of {sum} bytes and said it took {} of {len}", held.len(), parts.len());
+                format!("it holds {} parts of {sum} bytes, but acknowledged {} of {len}", held.len(), parts.len());
             // What it lost can be sent again. What it has too much stays in the way.
             let never = held.iter().any(|p| p.index >= parts.len() as u64);
             return Err(Unfinished { why: TargetError::Protocol { op, what, reason }, never });

@@ -26,7 +26,7 @@ pub enum NoSuchCheckpoint {
     None,
     #[error("no checkpoint is called {0:?}")]
     Unknown(String),
-    #[error("{0:?} fits several checkpoints: give more of its id")]
+    #[error("{0:?} matches several checkpoints: give more of its id")]
     Ambiguous(String),
 }
 

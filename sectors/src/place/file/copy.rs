@@ -18,7 +18,7 @@ use crate::place::over::id_at;
 use crate::place::placer::HOLD;
 use crate::place::{PlaceError, Placed, Placer};
 
-const WHAT: &str = "copy what it is a further name of";
+const WHAT: &str = "copy the file that it is a hard link to";
 /// Bytes that are copied at once.
 const PIECE: u64 = 1 << 20;
 
