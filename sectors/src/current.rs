@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_told_is_kept_only_for_who_asked() {
+    fn the_current_path_is_recorded_only_on_request() {
         let c = Current::default();
         c.tell(b"unseen");
         assert_eq!(c.ask(), b"");

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_further_name_becomes_the_very_thing() {
+    fn a_hard_link_can_become_the_entry_that_it_links_to() {
         let meta = |kind, rdev, size| Meta {
             kind,
             mode: 0o600,

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_in_a_home_is_told_from_one_beside_it() {
+    fn a_path_beside_a_home_is_not_taken_for_one_inside_it() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(dir.path().join("home/secrets")).unwrap();
         std::fs::write(dir.path().join("home/home.lock"), "").unwrap();

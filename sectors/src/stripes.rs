@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_those_of_the_page_in_whatever_order_the_records_come() {
+    fn answers_match_the_format_in_any_order_of_records() {
         let root = Secret32([3; 32]);
         let layout = Layout::of_raw((3 << 20) + 100).unwrap();
         let sector = bytes(layout.file_len() as usize);
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_longer_than_a_part_is_answered_part_by_part() {
+    fn a_sector_longer_than_a_part_is_answered_part_by_part() {
         let root = Secret32([9; 32]);
         // Small windows stand for a sector of four GiB.
         let sector = bytes(16 * 4098);
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_looks_elsewhere_and_inside() {
+    fn keys_select_different_blocks_inside_the_window() {
         let root = Secret32([1; 32]);
         let places: std::collections::BTreeSet<u64> = (0..64)
             .map(|j| {

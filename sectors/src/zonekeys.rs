@@ -576,7 +576,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sealed_before_a_new_secret_still_opens_and_what_comes_after_needs_it() {
+    fn old_seals_open_after_a_new_secret_and_new_seals_need_it() {
         let (k, dek, target) = (keys(1), Secret32::random(), TargetId([0x44; 16]));
         let (before, login) = (k.seal_dek(COPY, &dek), k.seal_credentials(target, b"secret"));
         let (alias, print, gear) = (k.alias(target), *k.fingerprint_key(), *k.gear());

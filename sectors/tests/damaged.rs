@@ -218,7 +218,7 @@ fn one_wrong_byte_in_the_only_copy_costs_what_lies_in_its_segment() {
 }
 
 #[test]
-fn what_surrounds_the_content_can_be_wrong_in_the_only_copy() {
+fn damage_around_the_content_of_the_only_copy_spares_intact_segments() {
     let layout = Layout::of_raw(SECTOR.trailer.raw_len).unwrap();
     let (leaves, end) = (layout.leaves_at() as usize, layout.file_len() as usize - 1);
     assert_eq!(lost(vec![flipped(0, &[0, 700, 4000, leaves, end])]), BTreeSet::new());
@@ -235,7 +235,7 @@ fn what_surrounds_the_content_can_be_wrong_in_the_only_copy() {
 }
 
 #[test]
-fn copies_that_are_all_wrong_are_whole_together() {
+fn copies_damaged_in_different_places_restore_together() {
     let end = SECTOR.copies[0].1.len() - 1;
     let last = begin_of(SECTOR.trailer.segments - 1);
     // Header and a segment, the table's segment and a segment, the trailer and a segment.
@@ -245,7 +245,7 @@ fn copies_that_are_all_wrong_are_whole_together() {
 }
 
 #[test]
-fn other_bytes_under_a_right_tag_are_taken_for_wrong_too() {
+fn wrong_bytes_under_a_valid_tag_count_as_damage() {
     let mut raw = SECTOR.raw.clone();
     raw[SEGMENT_LEN + 70_000] ^= 1;
     let other = SECTOR.copies[0].0.seal(&raw, &SECTOR.trailer);

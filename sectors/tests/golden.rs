@@ -258,7 +258,7 @@ fn every_damaged_file_gives_its_error() {
 }
 
 #[test]
-fn a_layer_says_what_is_gone() {
+fn a_layer_records_deletions() {
     let gone = told("extents")["entries"].as_array().unwrap().last().unwrap().clone();
     assert_eq!(gone, describe::line(&Line::Gone(b"unsteady".to_vec()), &SectorTable::default(), |_| None));
 }

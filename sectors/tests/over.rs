@@ -116,7 +116,7 @@ fn picture(top: &Path) -> Picture {
 }
 
 #[test]
-fn each_choice_does_to_each_thing_that_is_there_what_the_table_says() {
+fn each_overwrite_rule_treats_each_existing_entry_as_the_table_says() {
     // What stands there afterwards (stored, as it was), and whether what was there is kept.
     let (made, made_and_kept, left) = ((true, false), (true, true), (false, false));
     let rules = [Overwrite::IfDifferent, Overwrite::Always, Overwrite::IfChanged, Overwrite::IfNewer, Overwrite::Never];
@@ -198,7 +198,7 @@ impl OpenSectors for Stopped<'_> {
 }
 
 #[test]
-fn a_restore_that_is_stopped_can_tell_what_it_had_put_aside() {
+fn a_stopped_restore_reports_the_files_it_put_aside() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("a"), "work of somebody").unwrap();
     let link = Entry { link: b"to".to_vec(), ..entry("a", Kind::Symlink, THEN) };
@@ -303,7 +303,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn after_restores_each_content_of_the_disk_is_there_or_stored(
+    fn restores_lose_no_content_that_is_not_stored(
         disk in things(true), one in things(false), two in things(false), rules in (rule(), rule()), backed_up: bool,
     ) {
         let dir = tempfile::tempdir().unwrap();
@@ -323,7 +323,7 @@ proptest! {
     }
 
     #[test]
-    fn a_look_foretells_exactly_what_then_happens(
+    fn a_dry_run_predicts_exactly_what_the_restore_does(
         disk in things(true), stored in things(false), rule in prop_oneof![rule(), Just(Overwrite::Always)], backed_up: bool,
     ) {
         let dir = tempfile::tempdir().unwrap();

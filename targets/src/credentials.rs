@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_object_of_texts_is_refused_without_its_words() {
+    fn malformed_credentials_are_refused_without_being_quoted() {
         for bad in ["", "hunter2", "[]", r#"{"password":{"x":"hunter2"}}"#, r#"{"password":2}"#, r#"{"a":"hunter2""#] {
             let e = Credentials::from_json(bad.as_bytes()).unwrap_err();
             assert!(matches!(e, CredentialsError::NotJson), "{bad}");

@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn system_errors_are_sorted_by_what_helps() {
+    fn system_errors_are_classified_by_their_remedy() {
         let of = |e: Errno| TargetError::from_io(Op::Write, "sector x", io::Error::from_raw_os_error(e.raw_os_error()));
         assert!(of(Errno::NOENT).is_not_found());
         assert!(matches!(of(Errno::DQUOT), TargetError::Full { .. }));

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn file_urls_in_their_spellings() {
+    fn every_spelling_of_a_file_url_is_parsed() {
         for (text, path) in [
             ("file:///mnt/backup", "/mnt/backup"),
             ("FILE:///mnt/backup/", "/mnt/backup"),
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_typed_path_is_worked_out_once_and_outlives_what_it_climbed_out_of() {
+    fn a_typed_path_is_resolved_once_and_outlives_the_folder_it_climbed_out_of() {
         let dir = tempfile::TempDir::new().unwrap();
         let real = dir.path().canonicalize().unwrap();
         std::fs::create_dir_all(real.join("deep/sub")).unwrap();

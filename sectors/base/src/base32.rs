@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn the_examples_of_the_standard() {
+    fn encoding_matches_the_examples_of_the_standard() {
         for (bytes, want) in [
             ("", ""),
             ("f", "my"),

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_lie_where_the_format_says() {
+    fn certificate_bytes_match_the_format() {
         let b = cert().to_bytes();
         assert_eq!(b[..8], [1, 0, 0, 0, 1, 2, 3, 4]);
         assert_eq!(b[8..24], [0xaa; 16]);

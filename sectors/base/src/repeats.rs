@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_is_said_again_when_it_changes_or_after_an_hour_with_a_count() {
+    fn a_line_is_logged_again_when_it_changes_or_after_an_hour_with_a_count() {
         let said = Repeats::new();
         assert_eq!(said.say("nas", "away", 0), Some(0));
         assert_eq!([1, 2, 3].map(|t| said.say("nas", "away", t)), [None; 3]);
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_all_the_time_is_bounded_too() {
+    fn lines_about_a_subject_that_keeps_changing_are_limited() {
         let said = Repeats::new();
         let lines = (0..1000).filter(|i| said.say("link", i, *i).is_some()).count();
         assert_eq!(lines, LINES_MAX as usize);

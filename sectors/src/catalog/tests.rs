@@ -135,7 +135,7 @@ fn damaged_and_hostile_lines_are_errors() {
 }
 
 #[test]
-fn holes_side_by_side_are_one_hole() {
+fn adjacent_holes_become_one_hole() {
     let (_, source, layer) = ids();
     let first = format!("{{\"catalog\":1,\"source\":\"{source}\",\"layer\":\"{layer}\",\"part\":0}}\n");
     let common = "\"m\":1,\"u\":0,\"g\":0,\"mt\":[0,0],\"ct\":[0,0],\"i\":1";

@@ -44,7 +44,7 @@ fn gone(differ: &mut Differ<Walk, Base>) -> Vec<String> {
 }
 
 #[test]
-fn a_place_that_is_kept_keeps_its_last_version_and_the_way_to_it() {
+fn a_kept_path_keeps_its_last_version_and_its_parent_folders() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("a"), "a").unwrap();
     fs::create_dir_all(dir.path().join("photos/new")).unwrap();
@@ -59,7 +59,7 @@ fn a_place_that_is_kept_keeps_its_last_version_and_the_way_to_it() {
 }
 
 #[test]
-fn a_stored_file_that_rules_leave_out_from_now_on_is_told_from_one_that_is_gone() {
+fn a_newly_excluded_file_is_not_taken_for_a_deleted_one() {
     let dir = tempfile::tempdir().unwrap();
     for name in ["b", "c"] {
         fs::write(dir.path().join(name), name).unwrap();

@@ -130,7 +130,7 @@ fn bad_patterns_are_refused_with_their_reason() {
 }
 
 #[test]
-fn the_set_is_any_of_its_patterns() {
+fn a_set_matches_if_any_of_its_patterns_does() {
     let e = Excludes::new(&["*.o".to_owned(), "b/".to_owned()], true).unwrap();
     assert!(e.matches(b"x.o", b"/s/x.o", false) && e.matches(b"b", b"/s/b", true));
     assert!(!e.matches(b"b", b"/s/b", false) && !e.matches(b"x.c", b"/s/x.c", false));
@@ -168,7 +168,7 @@ fn messages_hold_no_terminal_escapes_and_little_text() {
 }
 
 #[test]
-fn cache_tags_are_told_by_their_signature() {
+fn cache_tags_are_recognised_by_their_signature() {
     assert!(is_cachedir_tag(b"Signature: 8a477f597d28d172789f06886806bc55"));
     assert!(is_cachedir_tag(b"Signature: 8a477f597d28d172789f06886806bc55\n# made by cargo\n"));
     for no in [&b""[..], b"Signature: 8a477f597d28d172789f06886806bc5", b" Signature: 8a477f597d28d172789f06886806bc55"]

@@ -144,7 +144,7 @@ fn damaged_files_are_refused_with_their_kind() {
 }
 
 #[test]
-fn a_strangers_text_does_not_reach_the_message() {
+fn text_from_a_hostile_key_file_does_not_reach_the_message() {
     let e = OwnerKeyFile::from_bytes(b"{\"format\":1,\"\\u001b[2Jevil\":1}").unwrap_err();
     assert!(!e.to_string().contains("evil"));
 }

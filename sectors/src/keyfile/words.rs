@@ -96,7 +96,7 @@ mod tests {
                            gospel tennis maple dilemma loan word shrug inflict delay length";
 
     #[test]
-    fn known_words_are_read_in_any_dress() {
+    fn recovery_words_are_read_however_they_are_typed() {
         let words = Words::parse(HAMSTER).unwrap();
         assert_eq!(words.text().as_str(), HAMSTER);
         assert_eq!(words.iter().count(), WORD_COUNT);

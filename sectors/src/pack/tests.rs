@@ -266,7 +266,7 @@ fn many_sectors_come_back_and_what_is_right_is_left_alone() {
 }
 
 #[test]
-fn a_second_layer_takes_only_what_is_new_and_says_what_is_gone() {
+fn a_second_layer_stores_only_new_content_and_records_deletions() {
     let (src, out) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     fs::write(src.path().join("stays"), noise(1, 300 << 10)).unwrap();
     fs::write(src.path().join("goes"), "goes").unwrap();
@@ -354,7 +354,7 @@ fn a_whole_catalog_keeps_what_the_one_before_holds_of_files_that_cannot_be_read(
 }
 
 #[test]
-fn names_of_a_file_that_is_gone_everywhere_are_told_when_the_first_one_vanishes() {
+fn all_names_of_a_deleted_file_are_reported_when_the_first_one_vanishes() {
     let src = tempfile::tempdir().unwrap();
     fs::write(src.path().join("first"), noise(1, 1000)).unwrap();
     fs::hard_link(src.path().join("first"), src.path().join("second")).unwrap();
@@ -375,7 +375,7 @@ fn names_of_a_file_that_is_gone_everywhere_are_told_when_the_first_one_vanishes(
 }
 
 #[test]
-fn damage_loses_what_it_hits_and_nothing_else_and_is_told_from_absence() {
+fn damage_loses_only_the_files_it_hits_and_is_not_taken_for_absence() {
     let src = tempfile::tempdir().unwrap();
     for i in 0..8u64 {
         fs::write(src.path().join(format!("{i}")), noise(i, 1 << 20)).unwrap();
@@ -444,7 +444,7 @@ fn files_in_sectors_that_are_gone_count_as_changed_and_no_others() {
 }
 
 #[test]
-fn what_was_stored_within_a_tick_of_its_change_is_read_again_and_does_not_count_as_changed() {
+fn a_file_stored_within_a_tick_of_its_change_is_read_again_and_does_not_count_as_changed() {
     let src = tempfile::tempdir().unwrap();
     fs::write(src.path().join("fresh"), b"fresh").unwrap();
     fs::write(src.path().join("other"), b"other").unwrap();

@@ -495,7 +495,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_tells_no_size_is_read_up_to_a_limit() {
+    fn a_file_that_reports_no_size_is_read_up_to_a_limit() {
         let version = File::open("/proc/version").unwrap();
         assert_eq!(version.metadata().unwrap().len(), 0);
         assert_eq!(content_without_a_size(&version).unwrap(), std::fs::read("/proc/version").unwrap());

@@ -81,7 +81,7 @@ fn a_record_counts_its_own_length() {
 }
 
 #[test]
-fn names_at_the_edge_of_the_plain_field() {
+fn names_at_the_length_limit_of_the_plain_field_round_trip() {
     for len in [99, 100, 101] {
         for kind in [Kind::File, Kind::Dir] {
             let (name, mut out) = (vec![b'n'; len], Vec::new());
@@ -93,7 +93,7 @@ fn names_at_the_edge_of_the_plain_field() {
 }
 
 #[test]
-fn a_map_says_where_a_file_ends_that_ends_in_a_hole() {
+fn a_sparse_map_marks_the_end_of_a_file_that_ends_in_a_hole() {
     for (map, text) in [
         (SparseMap { real_size: 9000, spans: vec![(0, 512), (4096, 9000)] }, "2\n0\n512\n4096\n4904\n"),
         (SparseMap { real_size: 9000, spans: vec![(4096, 4100)] }, "2\n4096\n4\n9000\n0\n"),
@@ -158,7 +158,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_written_is_read(
+    fn written_members_are_read_back_unchanged(
         name in text(300), link in text(300), kind in kinds(), mode in 0u32..0o10000, mtime in times(),
         uid in prop_oneof![any::<u32>(), 2_097_150u32..2_097_154], gid in any::<u32>(),
         rdev in (0u32..4096, 0u32..1 << 20),
@@ -197,7 +197,7 @@ proptest! {
     }
 
     #[test]
-    fn maps_come_back(gaps in prop::collection::vec((1u64..1 << 40, 1u64..100), 0..200), tail in 0u64..1 << 40) {
+    fn sparse_maps_round_trip(gaps in prop::collection::vec((1u64..1 << 40, 1u64..100), 0..200), tail in 0u64..1 << 40) {
         let (mut at, mut spans, mut data) = (0, Vec::new(), 0);
         for (gap, len) in gaps {
             spans.push((at + gap, at + gap + len));

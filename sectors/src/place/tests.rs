@@ -181,7 +181,7 @@ fn many_threads_write_one_file_and_holes_stay() {
 }
 
 #[test]
-fn attributes_are_set_also_on_what_is_read_only_at_the_end() {
+fn attributes_are_set_on_entries_that_end_up_read_only() {
     let y = yard();
     if !takes_attributes(&y) {
         println!("skipped: no attributes here");
@@ -279,7 +279,7 @@ fn no_access_list_is_inherited() {
 }
 
 #[test]
-fn owners_are_set_by_root_and_told_by_others() {
+fn root_sets_owners_and_other_users_get_a_report() {
     let y = yard();
     let place = y.place();
     let mut p = place.worker();
@@ -364,7 +364,7 @@ fn each_disk_that_something_was_made_on_is_synced() {
 }
 
 #[test]
-fn more_directories_than_are_kept_open() {
+fn placing_works_with_more_directories_than_are_kept_open() {
     let y = yard();
     let place = y.place();
     let mut p = place.worker();

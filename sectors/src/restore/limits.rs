@@ -55,7 +55,7 @@ mod tests {
     use rustix::io::Errno;
 
     #[test]
-    fn each_thing_counts_once_for_each_kind_and_three_are_named() {
+    fn each_entry_counts_once_for_each_kind_of_limit_and_three_are_named() {
         let lack = |lack, e: Errno| Warning { lack, what: String::new(), source: e.into() };
         let (mut one, mut two) = (Limits::default(), Limits::default());
         let lacks = [

@@ -81,7 +81,7 @@ fn everything_is_found_once_in_path_order_whatever_the_threads() {
 }
 
 #[test]
-fn sockets_caches_and_excludes_are_said_and_counted() {
+fn sockets_caches_and_excludes_are_reported_and_counted() {
     let dir = tempfile::tempdir().unwrap();
     awkward(dir.path());
     let _socket = UnixListener::bind(dir.path().join("a/socket")).unwrap();
@@ -115,7 +115,7 @@ fn sockets_caches_and_excludes_are_said_and_counted() {
 }
 
 #[test]
-fn what_vanishes_during_the_scan_is_said_so_and_the_rest_goes_on() {
+fn vanished_entries_are_reported_and_the_scan_continues() {
     let dir = tempfile::tempdir().unwrap();
     for d in ["a", "b", "c"] {
         fs::create_dir(dir.path().join(d)).unwrap();
@@ -134,7 +134,7 @@ fn what_vanishes_during_the_scan_is_said_so_and_the_rest_goes_on() {
 }
 
 #[test]
-fn a_single_file_is_a_source_and_what_is_not_there_is_an_error() {
+fn a_single_file_is_a_source_and_a_missing_path_is_an_error() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("one"), "1").unwrap();
     fs::write(dir.path().join("two"), "2").unwrap();
@@ -168,7 +168,7 @@ fn a_link_put_in_a_files_place_is_not_followed() {
 }
 
 #[test]
-fn what_the_kernel_makes_up_is_left_out_and_counted() {
+fn virtual_file_systems_are_left_out_and_counted() {
     let only_proc: Filter = Arc::new(|path, _| path != b"proc");
     let all = walk(Path::new("/"), WalkOptions { excludes: Some(only_proc), ..options(2) });
     let seen = entries(&all);

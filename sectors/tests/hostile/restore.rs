@@ -107,7 +107,7 @@ fn run(y: &Yard, top: &[u8], entries: &[Entry]) -> RestoreReport {
 }
 
 #[test]
-fn what_is_sound_is_restored() {
+fn a_valid_catalog_is_restored() {
     let y = yard();
     let report = run(&y, b"top", &[entry(b"", Kind::Dir, b"", Vec::new()), file(b"a")]);
     assert_eq!((report.failed_count, report.files), (0, 1), "{:?}", report.failed);

@@ -34,7 +34,7 @@ fn write(writer: &dyn Incoming, data: &[u8], from: u64) {
 }
 
 #[test]
-fn a_server_killed_during_an_upload_is_gone_on_with_by_a_new_client() {
+fn a_new_client_resumes_an_upload_after_the_server_was_killed() {
     let mut home = Home::new();
     let token = home.account("ann");
     let (alias, copy, data) = (ZoneAlias::random(), CopyId::random(), bytes(3 * APPEND_LEN_MAX as usize + 5));
@@ -60,7 +60,7 @@ fn a_server_killed_during_an_upload_is_gone_on_with_by_a_new_client() {
 }
 
 #[test]
-fn a_server_that_is_started_anew_costs_a_writer_nothing() {
+fn a_writer_continues_after_the_server_restarts() {
     let mut home = Home::new();
     let token = home.account("ann");
     let (alias, copy, data) = (ZoneAlias::random(), CopyId::random(), bytes(4 * APPEND_LEN_MAX as usize + 5));
@@ -79,7 +79,7 @@ fn a_server_that_is_started_anew_costs_a_writer_nothing() {
 }
 
 #[test]
-fn nobody_at_the_address_is_said_within_the_deadline() {
+fn an_unreachable_server_is_reported_within_the_deadline() {
     let mut home = Home::new();
     let token = home.account("ann");
     let target = home.open(&token).unwrap();
@@ -102,7 +102,7 @@ fn nobody_at_the_address_is_said_within_the_deadline() {
 }
 
 #[test]
-fn a_writer_that_says_nothing_loses_its_hold_only_to_another_one() {
+fn a_silent_writer_loses_its_hold_only_to_another_writer() {
     let home = Home::new();
     let target = home.open(&home.account("ann")).unwrap();
     let (alias, copy) = (ZoneAlias::random(), CopyId::random());
@@ -128,7 +128,7 @@ fn a_writer_that_says_nothing_loses_its_hold_only_to_another_one() {
 }
 
 #[test]
-fn a_later_turn_need_not_wait_for_a_writer_that_is_dead() {
+fn a_higher_epoch_takes_a_sector_over_from_a_dead_writer() {
     let home = Home::new();
     let target = home.open(&home.account("ann")).unwrap();
     let (alias, copy) = (ZoneAlias::random(), CopyId::random());
@@ -172,7 +172,7 @@ type MakePart = fn() -> Part;
 const RIGHT: &str = "content-range: bytes 10-109/1000\r\n";
 
 #[test]
-fn what_a_liar_sends_for_a_range_is_noticed_and_named() {
+fn client_rejects_wrong_ranges_and_names_the_fault() {
     let read = |part: MakePart| read_from(move |_| vec![part()], Timing::default());
     let cases: [(&str, MakePart); 6] = [
         ("99 bytes for 100", || ok("206 Partial Content", RIGHT, &[7; 99])),
@@ -207,7 +207,7 @@ fn an_endless_answer_ends_at_its_limit_and_a_slow_one_at_its_deadline() {
 }
 
 #[test]
-fn false_acknowledgements_and_lists_are_no_truth() {
+fn client_rejects_wrong_offsets_and_lists() {
     let offset = |n: &str| format!("upload-offset: {n}\r\nupload-complete: ?0\r\n");
     let with = |begin: &'static str, patch: &'static str| {
         Liar::start(move |asked| match asked.method.as_str() {
@@ -264,7 +264,7 @@ fn a_body_that_comes_byte_by_byte_is_held_in_few_pieces() {
 }
 
 #[test]
-fn what_a_server_says_is_short_and_plain_and_its_pages_are_no_longer_than_allowed() {
+fn client_shortens_and_cleans_server_texts_and_rejects_oversized_pages() {
     let liar = Liar::start(|asked| {
         let long = "A".repeat(1 << 20);
         if asked.path.contains("sectors") {
@@ -294,7 +294,7 @@ fn what_a_server_says_is_short_and_plain_and_its_pages_are_no_longer_than_allowe
 }
 
 #[test]
-fn a_server_that_does_not_tell_of_itself_is_not_asked_at_each_look() {
+fn a_failed_request_for_capabilities_is_not_repeated_at_each_call() {
     let asked = Arc::new(std::sync::atomic::AtomicUsize::new(0));
     let count = asked.clone();
     let liar = Liar::start(move |_| match count.fetch_add(1, std::sync::atomic::Ordering::SeqCst) {
@@ -396,7 +396,7 @@ fn sectors_that_a_server_swaps_or_replays_do_not_open() {
 }
 
 #[test]
-fn what_a_token_replaces_is_kept_until_its_lock_ends() {
+fn a_replaced_object_is_kept_until_its_lock_ends() {
     let home = Home::new();
     let target = home.open(&home.account("ann")).unwrap();
     let (alias, name) = (ZoneAlias::random(), ObjectName::OwnerKey);

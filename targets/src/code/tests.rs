@@ -23,7 +23,7 @@ fn samples() -> Vec<TargetCode> {
 }
 
 #[test]
-fn golden_texts() {
+fn codes_match_the_golden_texts() {
     let golden = include_str!("golden.txt");
     let now: String = samples().iter().map(|c| format!("{}\n", *c.to_text())).collect();
     assert_eq!(now, golden, "a text that was shown once is taken in for ever");
@@ -33,7 +33,7 @@ fn golden_texts() {
 }
 
 #[test]
-fn a_code_without_credentials_carries_what_the_server_is_known_by_and_no_secret() {
+fn a_code_without_credentials_carries_the_servers_identity_and_no_secret() {
     for code in samples() {
         let text = code.to_text();
         let raw = base32::decode(&text[PREFIX.len()..]).unwrap();
@@ -103,7 +103,7 @@ fn text_of(body: &[u8]) -> String {
 }
 
 #[test]
-fn what_is_inside_is_looked_at_too() {
+fn a_code_with_a_valid_checksum_and_invalid_content_is_refused() {
     let body = |kind: u8, url: &str, more: &str| {
         let mut b = vec![kind];
         b.extend((url.len() as u16).to_le_bytes());
@@ -147,7 +147,7 @@ fn the_largest_code_fits() {
 }
 
 #[test]
-fn any_bytes_give_an_answer() {
+fn no_bytes_make_the_decoder_panic() {
     let mut x = 88_172_645_463_325_252u64;
     let mut next = || {
         x ^= x << 13;

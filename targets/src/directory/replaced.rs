@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_object_replaces_is_kept_once_and_found_newest_first() {
+    fn replaced_objects_are_kept_once_and_listed_newest_first() {
         let (_dir, target, alias) = target();
         let put = |bytes: &[u8], at| target.put_object_keeping(alias, ObjectName::OwnerKey, bytes, (at, DAY)).unwrap();
         assert_eq!(put(b"right", 1), Room::default());
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_pushes_a_key_out_by_putting_many() {
+    fn many_puts_do_not_push_out_a_replaced_key() {
         let (_dir, target, alias) = target();
         let put = |name, i: usize| {
             target.put_object_keeping(alias, name, format!("{i:08}").as_bytes(), (i as u64 * 1000, DAY))

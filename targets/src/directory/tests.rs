@@ -145,7 +145,7 @@ fn a_broken_or_newer_marker_is_told_apart() {
 }
 
 #[test]
-fn create_takes_what_is_free_and_asks_before_sharing() {
+fn create_takes_a_free_directory_and_shares_one_only_on_request() {
     let dir = TempDir::new().unwrap();
     let path = dir.path().join("new/deep");
     let id = TargetId::random();

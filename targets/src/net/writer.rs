@@ -385,7 +385,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_knows_what_of_it_is_filled() {
+    fn a_part_tracks_its_filled_ranges() {
         let mut f = Filling::new(Vec::new());
         assert_eq!(f.whole(), Some(0));
         f.write(10, b"abc");

@@ -216,7 +216,7 @@ mod checks {
     }
 
     #[test]
-    fn an_answer_that_names_another_way_is_heeded_and_others_teach_nothing() {
+    fn only_an_answer_that_names_another_way_changes_how_the_bucket_is_asked() {
         let ways = |host: &str, region: &str, named_host, plain_puts| Ways {
             host: host.to_owned(),
             region: region.to_owned(),

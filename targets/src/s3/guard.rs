@@ -178,7 +178,7 @@ mod checks {
     use super::*;
 
     #[test]
-    fn rounds_once_an_hour_or_once_a_day_come_to_everything() {
+    fn hourly_and_daily_rounds_reach_every_object() {
         for (len, wanted) in
             [(0, 1), (1, 1), (GUARD_MAX, 1), (GUARD_MAX + 1, 5), (6 * GUARD_MAX, 7), (8 * GUARD_MAX, 11)]
         {

@@ -83,13 +83,13 @@ pub(crate) fn conformance_results() -> Vec<conformance::CheckResult> {
 }
 
 #[test]
-fn conformance_over_s3() {
+fn s3_passes_the_conformance_suite() {
     let results = conformance_results();
     assert!(results.iter().all(|r| r.outcome == Outcome::Passed), "{}", conformance::report(&results));
 }
 
 #[test]
-fn a_passing_trouble_changes_nothing_over_s3() {
+fn transient_faults_change_nothing_over_s3() {
     let server = Server::start();
     let relay = Relay::before(server.port);
     let (id, url) = (made(&server).0, relayed_url(&relay));
@@ -237,7 +237,7 @@ fn wrong_credentials_and_missing_ones_say_so() {
 }
 
 #[test]
-fn a_server_that_is_gone_a_bucket_that_is_gone_and_another_target() {
+fn a_missing_server_a_missing_bucket_and_another_target_are_errors() {
     let server = Server::start();
     let (id, target) = made(&server);
     let e = err(S3Target::open(&url(&server), Some(TargetId::random()), Some(&credentials())));

@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_known_until_it_is_removed_or_over_and_stored_only_as_a_hash() {
+    fn a_token_is_valid_until_removed_or_expired_and_stored_only_as_a_hash() {
         let dir = tempfile::TempDir::new().unwrap();
         let file = TokenFile::of(dir.path());
         let new = NewToken { account: "ann".into(), quota_bytes: Some(5), days: Some(1), ..NewToken::default() };

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_taken_in_every_form_that_people_have_them_in() {
+    fn host_keys_are_accepted_in_every_common_form() {
         let (ed, rsa) = (key("ssh-ed25519", &[7; 36]), key("ssh-rsa", &[9; 300]));
         let plain = Some(format!("* {ed}\n"));
         for text in [
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_not_taken_for_one() {
+    fn text_that_is_not_a_host_key_is_refused() {
         let ed = key("ssh-ed25519", &[7; 36]);
         let (cut, other) = (&ed[..ed.len() - 40], ed.replace("ssh-ed25519", "ssh-rsa"));
         for text in ["", "hunter2", "nas", "SHA256:abc", "ssh-ed25519", &other, &format!("#nas {ed}"), "a b c d e f g"]

@@ -49,13 +49,13 @@ pub(crate) fn conformance_results() -> Option<Vec<conformance::CheckResult>> {
 }
 
 #[test]
-fn conformance_over_sftp() {
+fn sftp_passes_the_conformance_suite() {
     let Some(results) = conformance_results() else { return };
     assert!(results.iter().all(|r| r.outcome == Outcome::Passed), "{}", conformance::report(&results));
 }
 
 #[test]
-fn what_sftp_writes_a_directory_target_reads() {
+fn a_directory_target_reads_what_sftp_wrote() {
     let Some(server) = Sshd::start() else { return };
     let target =
         SftpTarget::create(&url(&server), TargetId::random(), Existing::Refuse, Some(&right(&server))).unwrap();
@@ -89,7 +89,7 @@ fn what_sftp_writes_a_directory_target_reads() {
 }
 
 #[test]
-fn other_keys_other_hosts_and_nobody_at_all() {
+fn a_wrong_key_a_wrong_host_key_and_a_missing_server_are_errors() {
     let Some(server) = Sshd::start() else { return };
     let target =
         SftpTarget::create(&url(&server), TargetId::random(), Existing::Refuse, Some(&right(&server))).unwrap();

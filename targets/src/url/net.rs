@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn network_urls_in_their_spellings_come_back_as_one() {
+    fn spellings_of_a_network_url_parse_to_one_form() {
         for (text, shown) in [
             ("s3://S3.eu-central-1.amazonaws.com/b-1/z", "s3://s3.eu-central-1.amazonaws.com/b-1/z"),
             ("S3+HTTP://127.0.0.1:9000/bucket//a%20b/", "s3+http://127.0.0.1:9000/bucket/a%20b"),
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn regions() {
+    fn the_region_comes_from_the_query_or_the_host_name() {
         for (text, region) in [
             ("s3://s3.eu-central-1.amazonaws.com/bucket", "eu-central-1"),
             ("s3://s3.eu-central-1.amazonaws.com:443/bucket", "eu-central-1"),

@@ -87,7 +87,7 @@ mod tests {
     use crate::url::Url;
 
     #[test]
-    fn server_urls_in_their_spellings() {
+    fn every_spelling_of_a_server_url_is_parsed() {
         let pin = Digest([0xab; 32]);
         let url = |host: &str, port, pin| Url::Server(ServerUrl { host: host.into(), port, pin });
         for (text, want) in [

@@ -113,12 +113,12 @@ fn files(folder: &Path) -> Vec<String> {
 }
 
 #[test]
-fn a_passing_trouble_changes_nothing_over_apache() {
+fn transient_faults_change_nothing_over_apache() {
     Dav::apache().iter().for_each(Dav::survives);
 }
 
 #[test]
-fn a_passing_trouble_changes_nothing_over_nginx() {
+fn transient_faults_change_nothing_over_nginx() {
     Dav::nginx().iter().for_each(Dav::survives);
 }
 
@@ -174,7 +174,7 @@ fn whichever_request_of_a_removal_fails_the_next_one_leaves_living_sectors_alone
 }
 
 #[test]
-fn what_a_writer_lost_sight_of_goes_with_the_next_removal() {
+fn parts_that_a_writer_lost_are_deleted_by_the_next_removal() {
     let Some(dav) = Dav::nginx().or_else(Dav::apache) else { return };
     let (target, alias) = (dav.create(dav.port), ZoneAlias::random());
     let (kept, gone) = (CopyId([1; 16]), CopyId([2; 16]));
@@ -191,7 +191,7 @@ fn what_a_writer_lost_sight_of_goes_with_the_next_removal() {
 }
 
 #[test]
-fn what_another_left_and_the_server_keeps_locked_holds_up_no_removal() {
+fn locked_leftovers_of_another_writer_do_not_block_a_removal() {
     let Some(dav) = Dav::nginx().or_else(Dav::apache) else { return };
     let (target, alias, stuck) = (dav.create(dav.port), ZoneAlias::random(), CopyId([2; 16]));
     let others = [CopyId([1; 16]), CopyId([3; 16])];
@@ -229,7 +229,7 @@ fn a_server_that_takes_no_part_is_named_with_its_setting() {
 }
 
 #[test]
-fn conformance_over_webdav() {
+fn webdav_passes_the_conformance_suite() {
     for results in [over_apache(), over_nginx()].into_iter().flatten() {
         assert!(results.iter().all(|r| r.outcome == Outcome::Passed), "{}", conformance::report(&results));
     }
@@ -280,7 +280,7 @@ fn a_long_sector_is_a_run_of_parts_and_another_process_goes_on_with_it() {
 }
 
 #[test]
-fn wrong_credentials_and_a_server_that_is_gone() {
+fn wrong_credentials_and_a_missing_server_are_errors() {
     let Some(server) = Apache::start() else { return };
     let target =
         WebDavTarget::create(&url(&server), TargetId::random(), Existing::Refuse, Some(&credentials())).unwrap();

@@ -66,7 +66,7 @@ fn a_file_with_one_wrong_bit_opens_with_the_passphrase_but_for_its_salt_and_cost
 }
 
 #[test]
-fn a_seal_that_the_words_cannot_tell_right_is_left_out() {
+fn a_seal_that_the_words_cannot_verify_is_left_out() {
     let words = Words::generate();
     let good = sealed(&words, Some(PASS));
     let at = std::str::from_utf8(&good).unwrap().rfind("\"sealed\"").unwrap() + 30;

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn what_changes_between_the_scan_and_the_reading_is_told_and_never_mixed() {
+fn a_change_between_scan_and_read_is_reported_and_versions_are_never_mixed() {
     let (src, out, secret) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let at = |name: &str| src.path().join(name);
     for name in ["gone", "link", "dir", "grows", "shrinks"] {
@@ -75,7 +75,7 @@ fn the_log_of_a_database_is_stored_if_the_last_copy_of_it_failed() {
 }
 
 #[test]
-fn what_only_grew_is_stored_as_it_was_and_what_changed_inside_is_told() {
+fn a_file_that_only_grew_is_stored_as_it_was_and_one_changed_inside_is_reported() {
     let src = tempfile::tempdir().unwrap();
     let content = |len| [&b"SQLite format 3\0"[..], &noise(1, len)].concat();
     let logs = [("small", content(9000)), ("large", content(3 << 20))];
@@ -108,7 +108,7 @@ fn what_only_grew_is_stored_as_it_was_and_what_changed_inside_is_told() {
 }
 
 #[test]
-fn what_changed_within_a_tick_of_the_file_systems_clock_is_read_again() {
+fn a_file_changed_within_a_tick_of_the_file_systems_clock_is_read_again() {
     let settings = Settings::of_live(1, 1, 1_000_000_500);
     let changed = |secs: i64, nanos: u32| {
         let dir = tempfile::tempdir().unwrap();

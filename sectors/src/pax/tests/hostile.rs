@@ -225,7 +225,7 @@ fn bad_values_are_refused() {
 }
 
 #[test]
-fn later_records_win_and_empty_ones_take_back() {
+fn later_records_win_and_empty_ones_unset_the_value() {
     assert_eq!(first(&extended(&records(&[("path", "p"), ("path", "q")]))).unwrap().name, b"q");
     assert_eq!(first(&extended(&records(&[("path", "p"), ("path", "")]))).unwrap().name, b"plain");
     let (a, b) = ("SCHILY.xattr.user.a", "SCHILY.xattr.user.b");

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_or_failing_disk_is_in_nobodys_nature() {
+    fn a_full_or_failing_disk_is_not_taken_for_a_limit_of_the_file_system() {
         let natural = |e: Errno| Warning { lack: Lack::Mode, what: "mode".into(), source: e.into() }.is_natural();
         for e in [Errno::PERM, Errno::ACCESS, Errno::NOTSUP, Errno::NOSYS] {
             assert!(natural(e), "{e:?}");

@@ -162,7 +162,7 @@ fn a_hard_link_to_a_link_is_to_the_link_itself() {
 }
 
 #[test]
-fn what_took_the_place_of_something_just_made_is_left_alone() {
+fn a_new_entry_that_someone_replaced_is_left_alone() {
     use crate::place::dress::{dress_held, dress_made, hold_made};
     let y = yard();
     furnish(&y);

@@ -19,7 +19,7 @@ fn mode(path: &std::path::Path) -> u32 {
 }
 
 #[test]
-fn what_is_put_aside_lies_under_its_own_path_in_folders_as_closed_as_before() {
+fn files_put_aside_keep_their_path_and_the_privacy_of_their_folders() {
     let y = yard();
     fs::create_dir_all(y.dest.join("a/private")).unwrap();
     fs::write(y.dest.join("a/private/app.db-wal"), b"log").unwrap();
@@ -57,7 +57,7 @@ fn a_second_restore_on_the_same_day_has_a_folder_of_its_own() {
 }
 
 #[test]
-fn what_cannot_be_completed_leaves_what_was_there() {
+fn an_incomplete_file_leaves_the_old_one_in_place() {
     let y = yard();
     fs::write(y.dest.join("f"), b"mine").unwrap();
     let place = y.keeping();
@@ -78,7 +78,7 @@ fn what_cannot_be_completed_leaves_what_was_there() {
 }
 
 #[test]
-fn way_is_made_only_for_what_is_complete() {
+fn an_old_entry_is_moved_only_when_its_replacement_is_complete() {
     let y = yard();
     fs::write(y.dest.join("app.db"), b"mine").unwrap();
     let place = y.keeping();
@@ -129,7 +129,7 @@ fn of_two_restores_of_one_file_neither_lands_what_the_other_writes() {
 }
 
 #[test]
-fn what_a_cut_restore_left_half_written_is_nobodys_work() {
+fn half_written_files_of_an_interrupted_restore_are_not_put_aside() {
     let y = yard();
     let place = y.keeping().with_overwrite(Overwrite::Never);
     let mut p = place.worker();
@@ -146,7 +146,7 @@ fn what_a_cut_restore_left_half_written_is_nobodys_work() {
 }
 
 #[test]
-fn what_a_checkpoint_holds_is_replaced_and_what_changed_since_is_kept() {
+fn stored_files_are_replaced_and_files_changed_since_are_kept() {
     let y = yard();
     let place = y.keeping();
     let mut p = place.worker();
@@ -195,7 +195,7 @@ fn a_link_stands_for_its_folder_unless_others_could_have_put_it_there() {
 }
 
 #[test]
-fn what_the_zone_works_with_is_never_moved() {
+fn paths_that_the_zone_uses_are_never_moved() {
     let y = yard();
     let dest = y.dest.canonicalize().unwrap();
     fs::create_dir_all(dest.join("bk/target/zones")).unwrap();
@@ -220,7 +220,7 @@ fn what_the_zone_works_with_is_never_moved() {
 }
 
 #[test]
-fn a_home_behind_a_link_is_one() {
+fn a_home_behind_a_link_is_recognised() {
     let y = yard();
     for mark in crate::homes::MARKS {
         fs::write(y.outside.join(std::ffi::OsStr::from_bytes(mark)), b"").unwrap();

@@ -57,7 +57,7 @@ fn each_kind_replaces_each_other_but_never_a_full_directory() {
 }
 
 #[test]
-fn what_is_to_be_kept_is_kept() {
+fn overwrite_never_keeps_existing_entries() {
     let y = yard();
     let place = y.place().with_overwrite(Overwrite::Never);
     assert_eq!(place.overwrite(), Overwrite::Never);
@@ -119,7 +119,7 @@ fn links_that_are_right_stay() {
 }
 
 #[test]
-fn what_exists_can_be_compared() {
+fn existing_entries_can_be_compared() {
     let y = yard();
     let place = y.place();
     let mut p = place.worker();

@@ -104,7 +104,7 @@ fn no_link_stands_for_a_folder_that_is_stored_itself_or_lies_around_one() {
 }
 
 #[test]
-fn what_is_stored_counts_though_it_is_not_restored_now() {
+fn stored_folders_count_even_if_they_are_not_restored_now() {
     let y = yard();
     fs::create_dir(y.dest.join("a")).unwrap();
     fs::write(y.dest.join("a/f"), "of today").unwrap();
@@ -160,7 +160,7 @@ fn a_link_through_another_one_is_followed_if_that_one_stays() {
 }
 
 #[test]
-fn a_stranger_on_the_way_leads_nowhere() {
+fn a_link_is_not_followed_if_a_stranger_controls_part_of_its_path() {
     let y = yard();
     let open = y.dir.path().join("open");
     fs::create_dir(&open).unwrap();
@@ -172,7 +172,7 @@ fn a_stranger_on_the_way_leads_nowhere() {
 }
 
 #[test]
-fn what_a_link_leads_to_stays_where_it_is() {
+fn the_destination_of_a_followed_link_is_not_moved() {
     let y = yard();
     fs::create_dir_all(y.dest.join("big/a")).unwrap();
     symlink("big", y.dest.join("way")).unwrap();

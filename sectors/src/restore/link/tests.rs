@@ -24,7 +24,7 @@ fn disks() -> Option<[tempfile::TempDir; 2]> {
 }
 
 #[test]
-fn a_name_on_another_disk_gets_the_content_and_all_that_goes_with_it() {
+fn a_hard_link_on_another_disk_gets_a_copy_with_all_metadata() {
     let Some([one, two]) = disks() else { return };
     let [one, two] = [&one, &two].map(|dir| dir.path().canonicalize().unwrap());
     let (holder, at) = (one.join("first"), two.join("second"));

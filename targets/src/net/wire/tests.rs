@@ -64,7 +64,7 @@ fn every_answer_has_one_meaning_whatever_store_gives_it() {
 }
 
 #[test]
-fn a_wait_is_told_in_seconds_or_as_a_moment_of_the_servers_clock() {
+fn retry_after_is_read_as_seconds_or_as_a_date_on_the_servers_clock() {
     let of = |pairs: &[(header::HeaderName, &str)]| {
         let all = pairs.iter().map(|(n, v)| (n.clone(), v.parse().unwrap())).collect();
         wait_of(&all, SystemTime::UNIX_EPOCH).map(|w| w.as_secs())
@@ -79,7 +79,7 @@ fn a_wait_is_told_in_seconds_or_as_a_moment_of_the_servers_clock() {
 }
 
 #[test]
-fn a_transfer_waits_five_minutes_and_who_opens_a_target_a_few_seconds() {
+fn a_transfer_waits_five_minutes_and_opening_a_target_a_few_seconds() {
     let count = Arc::new(AtomicU32::new(0));
     let (counted, heals_after) = (count.clone(), Arc::new(AtomicU32::new(12)));
     let heals = heals_after.clone();
@@ -111,7 +111,7 @@ fn a_transfer_waits_five_minutes_and_who_opens_a_target_a_few_seconds() {
 }
 
 #[test]
-fn every_put_and_post_tells_its_length_also_of_nothing() {
+fn every_put_and_post_sends_its_length_even_if_empty() {
     let lens = Arc::new(Mutex::new(Vec::new()));
     let all = lens.clone();
     let served = Served::start(move |r| {
@@ -132,7 +132,7 @@ fn every_put_and_post_tells_its_length_also_of_nothing() {
 }
 
 #[test]
-fn what_is_read_is_followed_to_another_server_without_credentials_and_what_is_written_is_not() {
+fn reads_follow_a_redirect_to_another_server_without_credentials_and_writes_do_not() {
     let heard = Arc::new(Mutex::new(Vec::new()));
     let note = |who: &'static str, heard: &Arc<Mutex<Vec<String>>>| {
         let heard = heard.clone();

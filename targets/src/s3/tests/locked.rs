@@ -46,7 +46,7 @@ fn guard(target: &S3Target, alias: ZoneAlias, living: &[CopyId]) -> Guarded {
 }
 
 #[test]
-fn conformance_in_a_bucket_that_locks() {
+fn a_bucket_that_locks_passes_the_conformance_suite() {
     let Some(server) = Locking::start() else { return };
     server.bucket("locked-a", true, true);
     let target = made(&server, "locked-a");
@@ -60,7 +60,7 @@ fn conformance_in_a_bucket_that_locks() {
 }
 
 #[test]
-fn what_is_put_is_locked_and_a_thief_with_the_nodes_keys_removes_nothing_for_good() {
+fn objects_are_locked_and_the_nodes_keys_cannot_delete_them_for_good() {
     let Some(server) = Locking::start() else { return };
     server.bucket("locked-a", true, true);
     let target = made(&server, "locked-a");
@@ -176,7 +176,7 @@ fn locks_get_longer_and_never_shorter_and_what_the_zone_removed_goes_when_they_e
 }
 
 #[test]
-fn a_bucket_with_versions_alone_and_one_that_may_not_be_asked() {
+fn protection_is_reported_for_buckets_with_only_versions_or_hidden_settings() {
     let Some(server) = Locking::start() else { return };
     server.bucket("locked-v", false, true);
     let target = made(&server, "locked-v");

@@ -83,7 +83,7 @@ fn url(served: &Served, folder: &str) -> S3Url {
 }
 
 #[test]
-fn a_bucket_of_any_ways_passes_the_suite_with_url_and_keys_alone() {
+fn every_style_of_bucket_passes_the_suite_with_url_and_keys_alone() {
     let server = Arc::new(Server::start());
     // A sample in the ordinary run, in which each switch is on and off.
     let all = std::env::var_os("ZONEWARD_ALL_SERVERS").is_some();

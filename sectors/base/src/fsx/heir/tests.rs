@@ -33,7 +33,7 @@ fn owner(path: &Path) -> u32 {
 }
 
 #[test]
-fn what_root_makes_in_a_followed_folder_is_its_owners() {
+fn files_that_root_makes_in_a_followed_folder_belong_to_its_owner() {
     let Some(dir) = yard() else { return };
     let home = folder(dir.path(), "home", ANN);
     fsx::write_durably(&home.join("before"), b"", 0o600).unwrap();
@@ -68,7 +68,7 @@ fn a_folder_behind_a_link_is_followed_by_both_its_names() {
 }
 
 #[test]
-fn what_was_closed_to_the_owner_stays_closed() {
+fn files_closed_to_the_owner_stay_closed() {
     let Some(dir) = yard() else { return };
     let home = folder(dir.path(), "home", ANN);
     fsx::write_durably(&home.join("secret"), b"root's", 0o600).unwrap();
@@ -104,7 +104,7 @@ fn a_folder_that_somebody_could_have_planted_is_not_followed() {
 }
 
 #[test]
-fn no_link_is_followed_to_give_something_away() {
+fn no_link_is_followed_to_change_an_owner() {
     let Some(dir) = yard() else { return };
     let (home, roots) = (folder(dir.path(), "home", ANN), folder(dir.path(), "roots", 0));
     follow(&home, "mark");
@@ -119,7 +119,7 @@ fn no_link_is_followed_to_give_something_away() {
 }
 
 #[test]
-fn a_new_target_is_theirs_for_whom_root_works() {
+fn a_new_target_belongs_to_the_user_that_root_works_for() {
     let Some(dir) = yard() else { return };
     let (ann, ben) = (folder(dir.path(), "ann", ANN), folder(dir.path(), "ben", BEN));
     follow(&ann, "mark");

@@ -31,7 +31,7 @@ fn no_backup_stores_the_mark() {
 }
 
 #[test]
-fn what_a_cut_restore_had_put_aside_is_told_once() {
+fn files_put_aside_by_an_interrupted_restore_are_reported_once() {
     let dir = tempfile::tempdir().unwrap();
     let folder = killed(dir.path(), "first");
     let name = format!("{KEPT}first").into_bytes();
@@ -52,7 +52,7 @@ fn what_a_cut_restore_had_put_aside_is_told_once() {
 }
 
 #[test]
-fn a_restore_that_is_cut_before_it_tells_leaves_that_to_the_next_one() {
+fn the_next_restore_reports_for_one_that_was_interrupted_before_its_report() {
     let dir = tempfile::tempdir().unwrap();
     killed(dir.path(), "first");
     let second = place(dir.path(), "second");
@@ -63,7 +63,7 @@ fn a_restore_that_is_cut_before_it_tells_leaves_that_to_the_next_one() {
 }
 
 #[test]
-fn what_was_told_and_what_is_under_way_is_nobody_elses_to_tell() {
+fn a_restore_does_not_report_for_finished_or_running_restores() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("note"), "work of somebody").unwrap();
     let (one, two) = (place(dir.path(), "one"), place(dir.path(), "two"));
@@ -78,7 +78,7 @@ fn what_was_told_and_what_is_under_way_is_nobody_elses_to_tell() {
 }
 
 #[test]
-fn a_folder_without_anything_in_it_goes() {
+fn an_empty_kept_folder_is_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path().join(format!("{KEPT}first"));
     fs::create_dir(&folder).unwrap();
