@@ -21,9 +21,11 @@ const RUNS_MAX: usize = 8;
 const RECORD: usize = 56;
 const MAGIC: &[u8; 8] = b"ZWRUN\x01\0\0";
 
+pub use self::ChunkLocation as Place;
+
 /// Where a chunk lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct ChunkLocation {
     /// Number in the process-wide [`SectorTable`].
     pub sector: u32,
     pub offset: u64,
@@ -44,7 +46,7 @@ pub struct ChunkIndex {
     dir: PathBuf,
     table: SectorTable,
     runs: RwLock<Vec<Run>>,
-    memory: RwLock<HashMap<[u8; 32], Place>>,
+    memory: RwLock<HashMap<[u8; 32], ChunkLocation>>,
     old: bool,
 }
 
@@ -60,7 +62,7 @@ fn check(record: &[u8]) -> [u8; 8] {
     out
 }
 
-fn encode(fp: &[u8; 32], sector: u32, place: &Place) -> [u8; RECORD] {
+fn encode(fp: &[u8; 32], sector: u32, place: &ChunkLocation) -> [u8; RECORD] {
     let mut r = [0u8; RECORD];
     r[..32].copy_from_slice(fp);
     r[32..36].copy_from_slice(&sector.to_le_bytes());
@@ -113,7 +115,7 @@ impl Run {
     }
 
     /// Fingerprints are uniform, so the first guess lands near; then the range is halved as usual.
-    fn lookup(&self, fp: &[u8; 32]) -> Option<Place> {
+    fn lookup(&self, fp: &[u8; 32]) -> Option<ChunkLocation> {
         let (mut lo, mut hi) = (0u64, self.records);
         let key = u64::from_be_bytes(*fp.first_chunk::<8>()?);
         let mut guess = ((u128::from(key) * u128::from(self.records)) >> 64) as u64;
@@ -125,7 +127,7 @@ impl Run {
                 std::cmp::Ordering::Equal => {
                     let (_, k, len, offset) = decode(&r)?;
                     let sector = *self.sectors.get(k as usize)?;
-                    return Some(Place { sector, offset, len });
+                    return Some(ChunkLocation { sector, offset, len });
                 }
                 std::cmp::Ordering::Less => {
                     lo = mid + 1;
@@ -178,7 +180,7 @@ impl ChunkIndex {
     }
 
     /// Where a chunk of this fingerprint and length lies, if it is known.
-    pub fn lookup(&self, fp: &[u8; 32], len: u64) -> Option<Place> {
+    pub fn lookup(&self, fp: &[u8; 32], len: u64) -> Option<ChunkLocation> {
         let memory = self.memory.read().unwrap_or_else(|e| e.into_inner());
         let found = memory.get(fp).copied();
         drop(memory);
@@ -190,7 +192,7 @@ impl ChunkIndex {
     }
 
     /// Remembers a chunk that was just placed.
-    pub fn insert(&self, fp: [u8; 32], place: Place) -> io::Result<()> {
+    pub fn insert(&self, fp: [u8; 32], place: ChunkLocation) -> io::Result<()> {
         let mut memory = self.memory.write().unwrap_or_else(|e| e.into_inner());
         memory.insert(fp, place);
         if memory.len() >= MEMORY_MAX && !self.dir.as_os_str().is_empty() {
@@ -201,7 +203,7 @@ impl ChunkIndex {
         Ok(())
     }
 
-    fn write_run(&self, mut all: Vec<([u8; 32], Place)>) -> io::Result<()> {
+    fn write_run(&self, mut all: Vec<([u8; 32], ChunkLocation)>) -> io::Result<()> {
         all.sort_unstable_by_key(|a| a.0);
         let mut numbers = HashMap::new();
         let mut ids = Vec::new();
@@ -255,7 +257,7 @@ impl ChunkIndex {
                     if let Some((fp, k, len, offset)) = decode(&run.record(i)?)
                         && let Some(sector) = run.sectors.get(k as usize)
                     {
-                        all.insert(fp, Place { sector: *sector, offset, len });
+                        all.insert(fp, ChunkLocation { sector: *sector, offset, len });
                     }
                 }
             }
@@ -268,7 +270,7 @@ impl ChunkIndex {
     }
 }
 
-fn encode_key(all: &[([u8; 32], Place)]) -> Vec<u8> {
+fn encode_key(all: &[([u8; 32], ChunkLocation)]) -> Vec<u8> {
     let mut key = (all.len() as u64).to_le_bytes().to_vec();
     for (fp, p) in all.iter().take(64) {
         key.extend_from_slice(fp);
@@ -292,7 +294,7 @@ mod tests {
         let id = SectorId([5; 16]);
         let sector = table.number(id);
         let index = ChunkIndex::open(dir.path(), &table, &|_| true).unwrap();
-        let place = |i: u32| Place { sector, offset: u64::from(i) * 10, len: 10 };
+        let place = |i: u32| ChunkLocation { sector, offset: u64::from(i) * 10, len: 10 };
         for round in 0..12u32 {
             for i in 0..500 {
                 index.insert(fp(round * 500 + i), place(round * 500 + i)).unwrap();
@@ -306,7 +308,7 @@ mod tests {
                 if open == 0 { None } else { Some(ChunkIndex::open(dir.path(), &other, &|s| s == id).unwrap()) };
             let (ix, number) = again.as_ref().map_or((&index, sector), |a| (a, 1));
             for i in 0..6000 {
-                assert_eq!(ix.lookup(&fp(i), 10), Some(Place { sector: number, ..place(i) }), "{i}");
+                assert_eq!(ix.lookup(&fp(i), 10), Some(ChunkLocation { sector: number, ..place(i) }), "{i}");
             }
             assert_eq!(ix.lookup(&fp(7000), 10), None);
             assert_eq!(ix.lookup(&fp(7), 11), None);

@@ -35,14 +35,14 @@ pub enum SendError {
 }
 
 /// A future answer to a request.
-pub type Answer<'a> = Pin<Box<dyn Future<Output = Result<Vec<u8>, SendError>> + Send + 'a>>;
+pub type PendingAnswer<'a> = Pin<Box<dyn Future<Output = Result<Vec<u8>, SendError>> + Send + 'a>>;
 
 /// A way to the other nodes of the zone. It proves to them which node this is, and to this node that the answer comes
 /// from the node with `peer`'s key. Each side limits frames to `limits::FRAME_LEN_MAX`. Dropping the answer ends the
 /// waiting.
 pub trait Peers: Send + Sync + 'static {
     /// Sends a request to a node and waits for its answer.
-    fn send<'a>(&'a self, to: NodeId, peer: &'a Peer, request: Vec<u8>) -> Answer<'a>;
+    fn send<'a>(&'a self, to: NodeId, peer: &'a Peer, request: Vec<u8>) -> PendingAnswer<'a>;
 }
 
 /// Sends one request and decodes the answer.

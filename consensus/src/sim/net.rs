@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use zoneward_base::ids::NodeId;
 
 use crate::command::Entry;
-use crate::raft::{Answer, Consensus, Peer, Peers, ProposeError, Reply, SendError, Settings, StartError};
+use crate::raft::{Consensus, Peer, Peers, PendingAnswer, ProposeError, Reply, SendError, Settings, StartError};
 use crate::store::trial::Trial;
 use crate::store::{Store, StoreError};
 
@@ -225,7 +225,7 @@ impl Port {
 }
 
 impl Peers for Port {
-    fn send<'a>(&'a self, to: NodeId, _: &'a Peer, request: Vec<u8>) -> Answer<'a> {
+    fn send<'a>(&'a self, to: NodeId, _: &'a Peer, request: Vec<u8>) -> PendingAnswer<'a> {
         Box::pin(async move {
             match self.go(to, request).await {
                 Some(answer) => Ok(answer),

@@ -11,7 +11,7 @@ use super::work::{HERE, News, PieceBody, Unit, Worker, member_name};
 use super::{Moving, PackError, Shared};
 use crate::catalog::{CatalogError, Line};
 use crate::entry::{Entry, Extent, Kind};
-use crate::index::Place;
+use crate::index::ChunkLocation;
 use crate::limits::FRAME_TAR_MAX;
 use crate::pax;
 use crate::restore::{NoCopy, open_frames};
@@ -128,7 +128,7 @@ struct Stretch {
 type Contents = HashMap<(u32, u64), Result<Vec<u8>, NoCopy>>;
 
 /// Where a stretch lies by now.
-fn moved_before(shared: &Shared<'_>, fingerprint: &[u8; 32], len: u64) -> Option<Place> {
+fn moved_before(shared: &Shared<'_>, fingerprint: &[u8; 32], len: u64) -> Option<ChunkLocation> {
     // Another zone's fingerprint says nothing here.
     if shared.moving.is_some_and(|m| m.foreign.is_some()) {
         return None;

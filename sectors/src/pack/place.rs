@@ -13,7 +13,7 @@ use crate::catalog::{PartWriter, SectorTable};
 use crate::entry::{Entry, Extent, Kind, Meta};
 use crate::frames::FrameWriter;
 use crate::ids::{LayerId, SectorId, SourceId};
-use crate::index::Place;
+use crate::index::ChunkLocation;
 use crate::pax;
 use crate::sector_writer::{SealJob, SectorWriter};
 use crate::walk::Fallback;
@@ -234,7 +234,7 @@ impl<'a, S: Sectors> Placing<'a, S> {
                 *offset += base;
                 self.report.new_bytes += *len;
                 shared.progress.new_bytes.fetch_add(*len, Ordering::Relaxed);
-                let place = Place { sector: number, offset: *offset, len: *len as u32 };
+                let place = ChunkLocation { sector: number, offset: *offset, len: *len as u32 };
                 shared.index.insert(*fingerprint, place).map_err(PackError::Index)?;
             }
         }
