@@ -35,7 +35,7 @@ mod tests {
         assert!(DirectoryTarget::near(&disk).is_empty() && DirectoryTarget::near(&dir.path().join("none")).is_empty());
         fs::write(target.join(marker::NAME), "{}").unwrap();
         for named in [&disk, &target, &target.join("zones"), &target.join("zones/x")] {
-            assert_eq!(DirectoryTarget::near(named), [target.clone()], "{}", named.display());
+            assert_eq!(DirectoryTarget::near(named), std::slice::from_ref(&target), "{}", named.display());
         }
         assert!(DirectoryTarget::near(dir.path()).is_empty(), "two folders down it may be anybody's");
         fs::create_dir(disk.join("other")).unwrap();

@@ -37,13 +37,13 @@ fn files_put_aside_by_an_interrupted_restore_are_reported_once() {
     let name = format!("{KEPT}first").into_bytes();
     // A mere look takes nothing from the next one.
     for _ in 0..2 {
-        assert_eq!(place(dir.path(), "look").worker().see_left(b""), [name.clone()]);
+        assert_eq!(place(dir.path(), "look").worker().see_left(b""), std::slice::from_ref(&name));
     }
     let next = place(dir.path(), "next");
     next.worker().note_left(b"");
     next.worker().note_left(b"");
     let told = next.told();
-    assert_eq!(told.left, [name.clone()]);
+    assert_eq!(told.left, std::slice::from_ref(&name));
     // As long as nobody was told, it is not forgotten; and no other restore tells it too.
     assert!(folder.join(MARK).exists() && place(dir.path(), "other").worker().see_left(b"").is_empty());
     told.by.unwrap().left_is_told();
