@@ -5,13 +5,13 @@ mod events;
 mod forget;
 mod schedules;
 
-use crate::support::wait;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Output, Stdio};
 
-use crate::support::wait::{LIMIT, Running, first_line, until, zoneward};
 use serde_json::{Value, json};
+
+use crate::support::{LIMIT, Running, first_line, json, start, text, until, zoneward};
 
 struct Daemon {
     /// The first to go: it works in the folder.
@@ -66,10 +66,6 @@ fn command(home: &std::path::Path, args: &[&str]) -> Command {
     c
 }
 
-fn text(o: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&o.stdout), String::from_utf8_lossy(&o.stderr))
-}
-
 impl Daemon {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
@@ -82,7 +78,7 @@ impl Daemon {
 
     fn start(dir: std::sync::Arc<tempfile::TempDir>, home: &'static str) -> Self {
         let args = ["--json", "up", "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"];
-        let (up, told) = wait::start(command(&dir.path().join(home), &args));
+        let (up, told) = start(command(&dir.path().join(home), &args));
         let api = told["api"].as_str().unwrap().parse().unwrap();
         Self { _up: up, dir, home, api }
     }

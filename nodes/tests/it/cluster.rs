@@ -1,18 +1,17 @@
 //! Real daemons, real links: a zone of three nodes made by the commands that a person types.
 
-use crate::support::wait;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::support::fleet::{Zone, fill, same, text, until};
-use crate::support::wait::Running;
+use crate::support::{
+    Running, Zone, assert_same, copy_all, fill_round, noise, sector_files, text, until, until_or_tell,
+};
 
 #[test]
 fn three_nodes_back_up_lose_their_leader_and_go_on() {
     let mut zone = Zone::new();
     let source = zone.path("source");
-    fill(&source, 1);
+    fill_round(&source, 1);
     let used = zone.join(1, "second");
     until("two nodes, one vote", || (zone.nodes(0).len() == 2 && zone.voters(0) == 1).then_some(()));
     zone.join(2, "third");
@@ -25,15 +24,14 @@ fn three_nodes_back_up_lose_their_leader_and_go_on() {
     let made = zone.json(1, &["backup", source.to_str().unwrap(), "--shared", "--copies", "1"]);
     assert_eq!((made["seq"].as_u64(), made["complete"].as_bool()), (Some(1), Some(true)), "{made}");
     assert_eq!(made["sources"][0]["files"], 40);
-    zone.ok(2, &["restore", "latest", "--to", zone.path("out").to_str().unwrap()]);
-    same(&source, &zone.path("out").join(source.strip_prefix("/").unwrap()));
+    zone.restores(2, "latest", "out", &source);
 
     // The leader dies: the other two go on, with backups too.
     let leader = until("a node leads", || zone.nodes(1).into_iter().find(|n| n["role"] == "leader"))["name"].clone();
     let dead = ["", "second", "third"].iter().position(|n| leader == **n).unwrap_or(0);
     let alive = (dead + 1) % 3;
     zone.kill(dead);
-    fill(&source, 2);
+    fill_round(&source, 2);
     let made = zone.json(alive, &["backup"]);
     assert_eq!((made["seq"].as_u64(), made["complete"].as_bool()), (Some(2), Some(true)), "{made}");
     // A new leader may be faster than the silence after which a node is told.
@@ -45,8 +43,7 @@ fn three_nodes_back_up_lose_their_leader_and_go_on() {
         let c = zone.json(dead, &["checkpoints"]);
         (c["checkpoints"].as_array().unwrap().len() == 2).then_some(())
     });
-    zone.ok(dead, &["restore", "latest", "--to", zone.path("out2").to_str().unwrap()]);
-    same(&source, &zone.path("out2").join(source.strip_prefix("/").unwrap()));
+    zone.restores(dead, "latest", "out2", &source);
     let check = zone.run(dead, &["check", "--read-data"]);
     assert!(check.status.success(), "{}", text(&check));
 
@@ -63,8 +60,8 @@ fn three_nodes_back_up_lose_their_leader_and_go_on() {
 fn a_source_of_a_node_that_is_away_waits_and_the_others_go_on() {
     let mut zone = Zone::new();
     let (mine, theirs) = (zone.path("mine"), zone.path("theirs"));
-    fill(&mine, 1);
-    fill(&theirs, 2);
+    fill_round(&mine, 1);
+    fill_round(&theirs, 2);
     zone.join(1, "second");
     zone.ok(0, &["source", "add", mine.to_str().unwrap(), "--copies", "1"]);
     zone.ok(1, &["source", "add", theirs.to_str().unwrap(), "--copies", "1"]);
@@ -83,7 +80,7 @@ fn a_source_of_a_node_that_is_away_waits_and_the_others_go_on() {
     until("the second is backed up", || (stored(&zone) == 2).then_some(()));
     zone.ok(0, &["restore", "latest", "--to", zone.path("out").to_str().unwrap()]);
     for dir in [&mine, &theirs] {
-        same(dir, &zone.path("out").join(dir.strip_prefix("/").unwrap()));
+        assert_same(dir, &zone.path("out").join(dir.strip_prefix("/").unwrap()));
     }
     // Wiped, it is a stranger; joined again, it is a new node.
     zone.kill(1);
@@ -105,11 +102,8 @@ fn an_old_copy_of_a_disk_is_not_taken_for_the_node() {
     until("three votes", || (zone.voters(0) == 3).then_some(()));
     zone.kill(2);
     let kept = zone.path("old-copy");
-    let copy = |from: &Path, to: &Path| {
-        let o = Command::new("cp").arg("-a").arg(from).arg(to).output().unwrap();
-        assert!(o.status.success(), "{}", text(&o));
-    };
-    copy(&zone.home(2), &kept);
+
+    copy_all(&zone.home(2), &kept);
     let heard = |zone: &Zone| {
         let third = zone.nodes(0).into_iter().find(|n| n["name"] == "third").unwrap();
         third["heard_seconds"].as_u64()
@@ -120,14 +114,14 @@ fn an_old_copy_of_a_disk_is_not_taken_for_the_node() {
         until("its end is known", || heard(&zone).is_none_or(|s| s >= 3).then_some(()));
         zone.start(2);
         let known = || heard(&zone).filter(|s| *s < 3).map(drop);
-        wait::until_or_tell("its start is known", known, || {
+        until_or_tell("its start is known", known, || {
             (0..3).map(|i| text(&zone.run(i, &["node", "ls"])) + &text(&zone.run(i, &["status"]))).collect()
         });
         until("it holds a vote", || (zone.voters(2) == 3).then_some(()));
         zone.kill(2);
     }
     std::fs::remove_dir_all(zone.home(2)).unwrap();
-    copy(&kept, &zone.home(2));
+    copy_all(&kept, &zone.home(2));
     let mut old = zone.command(2, &["up", "--listen", "127.0.0.1:0", "--api", "off"]);
     let old = Running(old.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
     // The others do not listen to it, whatever it does; they go on.
@@ -143,7 +137,7 @@ fn an_old_copy_of_a_disk_is_not_taken_for_the_node() {
 fn a_witness_lets_either_of_two_nodes_die() {
     let mut zone = Zone::new();
     let source = zone.path("source");
-    fill(&source, 1);
+    fill_round(&source, 1);
     zone.join(1, "second");
     zone.join_as(2, "witness", &["--witness"]);
     until("three votes", || (zone.voters(0) == 3).then_some(()));
@@ -169,7 +163,7 @@ fn a_witness_lets_either_of_two_nodes_die() {
 fn what_one_disk_holds_another_node_can_bring_on() {
     let mut zone = Zone::new();
     let source = zone.path("source");
-    fill(&source, 1);
+    fill_round(&source, 1);
     zone.join(1, "second");
     zone.join(2, "third");
     until("three votes", || (zone.voters(0) == 3).then_some(()));
@@ -206,9 +200,9 @@ fn what_one_disk_holds_another_node_can_bring_on() {
 fn what_nothing_is_left_of_is_stored_anew_by_itself() {
     let zone = Zone::new();
     let source = zone.path("source");
-    fill(&source, 1);
+    fill_round(&source, 1);
     zone.ok(0, &["backup", source.to_str().unwrap(), "--copies", "1"]);
-    fill(&source, 2);
+    fill_round(&source, 2);
     zone.ok(0, &["backup"]);
     let found = Command::new("find")
         .arg(zone.path("target/zones"))
@@ -230,7 +224,7 @@ fn what_nothing_is_left_of_is_stored_anew_by_itself() {
         let o = zone.run(0, &["restore", "latest", "--to", to.to_str().unwrap(), "--verify"]);
         o.status.success().then_some(())
     });
-    same(&source, &to.join(source.strip_prefix("/").unwrap()));
+    assert_same(&source, &to.join(source.strip_prefix("/").unwrap()));
     // Once is enough.
     zone.ok(0, &["backup"]);
     assert_eq!(zone.json(0, &["checkpoints"])["checkpoints"].as_array().unwrap().len(), 4);
@@ -243,7 +237,7 @@ fn a_limit_counts_at_once() {
     let source = zone.path("source");
     for round in 1..4 {
         zone.ok(0, &["schedule", "limit", "--window", "00:00-24:00", "--upload", "4MiB"]);
-        fill(&source, round);
+        fill_round(&source, round);
         let begun = std::time::Instant::now();
         zone.ok(0, &["backup", source.to_str().unwrap(), "--copies", "1"]);
         // 8 MB, some of which may go before anything is owed.
@@ -258,7 +252,7 @@ fn a_limit_counts_at_once() {
 fn the_owner_goes_on_with_one_node_when_the_majority_is_lost() {
     let mut zone = Zone::new();
     let source = zone.path("source");
-    fill(&source, 1);
+    fill_round(&source, 1);
     zone.join(1, "second");
     zone.join(2, "third");
     until("three votes", || (zone.voters(0) == 3).then_some(()));
@@ -279,7 +273,7 @@ fn the_owner_goes_on_with_one_node_when_the_majority_is_lost() {
     assert_eq!(o.status.code(), Some(12), "{}", text(&o));
     zone.ok(2, &recover);
     zone.start(2);
-    fill(&source, 2);
+    fill_round(&source, 2);
     let made = zone.json(2, &["backup"]);
     assert_eq!((made["seq"].as_u64(), made["complete"].as_bool()), (Some(2), Some(true)), "{made}");
     // The second comes back as it was: it has one vote of three as it knows the zone, and nobody answers it.
@@ -295,19 +289,7 @@ fn the_owner_goes_on_with_one_node_when_the_majority_is_lost() {
     assert_eq!((made["seq"].as_u64(), made["complete"].as_bool()), (Some(3), Some(true)), "{made}");
     let old = zone.json(1, &["checkpoints"]);
     assert_eq!(old["checkpoints"].as_array().unwrap().len(), 1, "what came after does not reach it: {old}");
-    zone.ok(3, &["restore", "latest", "--to", zone.path("out").to_str().unwrap()]);
-    same(&source, &zone.path("out").join(source.strip_prefix("/").unwrap()));
-}
-
-/// Files of sealed sectors on the target.
-fn sealed_files(zone: &Zone) -> usize {
-    let mut n = 0;
-    for z in std::fs::read_dir(zone.path("target/zones")).unwrap() {
-        let Ok(shards) = std::fs::read_dir(z.unwrap().path().join("sectors")) else { continue };
-        // A daemon may be tidying up.
-        n += shards.flatten().map(|s| std::fs::read_dir(s.path()).map_or(0, Iterator::count)).sum::<usize>();
-    }
-    n
+    zone.restores(3, "latest", "out", &source);
 }
 
 #[test]
@@ -317,20 +299,14 @@ fn what_was_forgotten_goes_and_daemons_prune() {
     zone.join(2, "three");
     let src = zone.path("shared");
     std::fs::create_dir(&src).unwrap();
-    let write = |name: &str, seed: u64, len: usize| {
-        let mut x = seed | 1;
-        let bytes = std::iter::repeat_with(|| {
-            x = x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (x >> 33) as u8
-        });
-        std::fs::write(src.join(name), bytes.take(len).collect::<Vec<u8>>()).unwrap();
-    };
+    // Two seeds in a row give the same bytes, so some checkpoints share content.
+    let write = |name: &str, seed: u64, len: usize| std::fs::write(src.join(name), noise(seed | 1, len)).unwrap();
     write("steady", 1, 700_000);
     for n in 1..=6 {
         write("often", 100 + n, 900_000);
         zone.ok(0, &["backup", src.to_str().unwrap(), "--shared", "--copies", "1"]);
     }
-    let before = sealed_files(&zone);
+    let before = sector_files(&zone.path("target")).len();
     zone.ok(1, &["forget", "1", "--apply"]);
     zone.ok(1, &["undelete", "1"]);
     zone.ok(0, &["forget", "1", "2", "3", "4", "--apply", "--now"]);
@@ -339,7 +315,7 @@ fn what_was_forgotten_goes_and_daemons_prune() {
     until("the files of what nobody needs are gone", || {
         let all = zone.json(2, &["sector", "ls"]);
         let copies = all["sectors"].as_array()?.iter().map(|s| s["copies"].as_array().unwrap().len()).sum::<usize>();
-        (sealed_files(&zone) == copies && copies < before).then_some(())
+        (sector_files(&zone.path("target")).len() == copies && copies < before).then_some(())
     });
     let listed = zone.json(2, &["checkpoints"])["checkpoints"].as_array().unwrap().len();
     assert_eq!(listed, 3, "5, 6, and the synthetic one");

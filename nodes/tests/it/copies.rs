@@ -1,9 +1,8 @@
 //! What a source asks for, and what a person's slip must not destroy: copies, kits, checks that agree with each other.
 
 use std::fs;
-use std::path::PathBuf;
 
-use crate::support::bench::{Bench, PASSPHRASE, noise, tree};
+use crate::support::{Bench, PASSPHRASE, copy_all, file_of_copy, largest_sector, noise, tree};
 
 /// A zone with two targets, `target` and `second`.
 fn two() -> Bench {
@@ -17,23 +16,6 @@ fn restores_without(b: &Bench, away: &str, to: &str) {
     fs::rename(b.path(away), b.path("away")).unwrap();
     b.expect(0, &["restore", "latest", "--to", to]);
     fs::rename(b.path("away"), b.path(away)).unwrap();
-}
-
-fn sectors(b: &Bench) -> Vec<serde_json::Value> {
-    let o = b.run(&["--json", "sector", "ls"]);
-    serde_json::from_slice::<serde_json::Value>(&o.stdout).unwrap()["sectors"].as_array().unwrap().clone()
-}
-
-/// Stored sectors, the largest first.
-fn stored(b: &Bench, target: &str) -> Vec<PathBuf> {
-    let mut all = Vec::new();
-    for zone in fs::read_dir(b.path(target).join("zones")).unwrap() {
-        for shard in fs::read_dir(zone.unwrap().path().join("sectors")).unwrap() {
-            all.extend(fs::read_dir(shard.unwrap().path()).unwrap().map(|e| e.unwrap().path()));
-        }
-    }
-    all.sort_by_key(|p| std::cmp::Reverse(fs::metadata(p).unwrap().len()));
-    all
 }
 
 #[test]
@@ -69,13 +51,13 @@ fn a_source_that_asks_for_more_copies_gets_them_of_what_is_stored() {
     fs::write(b.path("src/b"), noise(3, 1_000_000)).unwrap();
     b.expect(0, &["backup"]);
     let few = |b: &Bench| {
-        let content = sectors(b).into_iter().filter(|s| s["system"] == false);
+        let content = b.sectors().into_iter().filter(|s| s["system"] == false);
         content.filter(|s| s["copies"].as_array().unwrap().len() < 2).count()
     };
     assert!(few(&b) > 0);
     b.expect(0, &["source", "set", "src", "--copies", "2"]);
     b.expect(0, &["backup"]);
-    assert_eq!(few(&b), 0, "{:?}", sectors(&b));
+    assert_eq!(few(&b), 0, "{:?}", b.sectors());
     restores_without(&b, "target", "one");
     restores_without(&b, "second", "two");
     for to in ["one", "two"] {
@@ -130,7 +112,7 @@ fn a_check_and_a_backup_agree_on_what_came_back() {
     b.init();
     fs::write(b.path("src/a"), noise(4, 1_000_000)).unwrap();
     b.expect(0, &["backup", "src"]);
-    let largest = stored(&b, "target").remove(0);
+    let largest = largest_sector(&b.path("target"));
     fs::rename(&largest, b.path("taken")).unwrap();
     b.expect(5, &["check"]);
     fs::rename(b.path("taken"), &largest).unwrap();
@@ -145,7 +127,7 @@ fn system_data_that_was_replaced_matters_no_more() {
     b.init();
     fs::write(b.path("src/a"), noise(5, 1_000_000)).unwrap();
     let of_system = |b: &Bench| -> Vec<String> {
-        let all = sectors(b);
+        let all = b.sectors();
         let systems = all.iter().filter(|s| s["system"] == true);
         systems
             .flat_map(|s| s["copies"].as_array().unwrap().clone())
@@ -155,7 +137,7 @@ fn system_data_that_was_replaced_matters_no_more() {
     b.expect(0, &["backup", "src"]);
     let first = of_system(&b);
     assert_eq!(first.len(), 1);
-    let at = stored(&b, "target").into_iter().find(|p| p.to_str().unwrap().contains(&first[0])).unwrap();
+    let at = file_of_copy(&b.path("target"), &first[0]);
     fs::remove_file(at).unwrap();
     b.expect(5, &["check"]);
     b.expect(0, &["backup"]);
@@ -184,11 +166,7 @@ fn a_home_that_was_put_back_does_not_write_over_what_came_after() {
     b.init();
     fs::write(b.path("src/a"), b"a").unwrap();
     b.expect(0, &["backup", "src"]);
-    let copy = |from: &str, to: &str| {
-        let _ = fs::remove_dir_all(b.path(to));
-        let o = std::process::Command::new("cp").arg("-a").arg(b.path(from)).arg(b.path(to)).output().unwrap();
-        assert!(o.status.success());
-    };
+    let copy = |from: &str, to: &str| copy_all(&b.path(from), &b.path(to));
     copy("zone", "old");
     fs::write(b.path("src/precious"), b"precious").unwrap();
     b.expect(0, &["backup"]);

@@ -6,9 +6,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::support::fleet::{Zone, fill, same, text, until};
-use crate::support::wait::Running;
 use serde_json::Value;
+
+use crate::support::{Running, Zone, assert_same, fill_round, sector_files, text, until};
 
 /// The secrets in a home: epoch and text of each.
 fn secrets(zone: &Zone, i: usize) -> Vec<(u64, String)> {
@@ -23,7 +23,7 @@ fn secrets(zone: &Zone, i: usize) -> Vec<(u64, String)> {
 }
 
 /// Whether the zone has nothing to hand round.
-fn settled(zone: &Zone, i: usize) -> Option<()> {
+fn handed_round(zone: &Zone, i: usize) -> Option<()> {
     (!zone.ok(i, &["status"]).contains("a node that knew the zone's secret was removed")).then_some(())
 }
 
@@ -32,16 +32,11 @@ fn backup(zone: &Zone, i: usize, source: &Path) {
     assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
 }
 
-fn restores(zone: &Zone, i: usize, checkpoint: &str, to: &str, source: &Path) {
-    zone.ok(i, &["restore", checkpoint, "--to", zone.path(to).to_str().unwrap()]);
-    same(source, &zone.path(to).join(source.strip_prefix("/").unwrap()));
-}
-
 #[test]
 fn who_is_removed_knows_nothing_of_what_comes_after() {
     let mut zone = Zone::three();
     let source = zone.path("source");
-    fill(&source, 1);
+    fill_round(&source, 1);
     backup(&zone, 0, &source);
     let first = secrets(&zone, 0);
     assert_eq!((first.len(), first[0].0), (1, 1));
@@ -52,7 +47,7 @@ fn who_is_removed_knows_nothing_of_what_comes_after() {
     zone.kill(2);
     let said = zone.run(0, &["node", "remove", "third"]);
     assert!(text(&said).contains("a new secret"), "{}", text(&said));
-    until("the new one is used", || settled(&zone, 0));
+    until("the new one is used", || handed_round(&zone, 0));
     until("both have it", || (secrets(&zone, 0).len() == 2 && secrets(&zone, 1).len() == 2).then_some(()));
     let now = secrets(&zone, 0);
     assert_eq!(now, secrets(&zone, 1), "all know the same");
@@ -65,12 +60,12 @@ fn who_is_removed_knows_nothing_of_what_comes_after() {
     let mut risen = Running(risen.stdout(Stdio::null()).stderr(fs::File::create(&told).unwrap()).spawn().unwrap());
 
     // What is sealed from now on needs it, on every node, also after it starts anew.
-    fill(&source, 2);
+    fill_round(&source, 2);
     backup(&zone, 1, &source);
     zone.kill(1);
     zone.start(1);
     for i in [0, 1] {
-        restores(&zone, i, "latest", &format!("out{i}"), &source);
+        zone.restores(i, "latest", &format!("out{i}"), &source);
     }
     let check = zone.run(1, &["check", "--read-data"]);
     assert!(check.status.success(), "{}", text(&check));
@@ -84,7 +79,7 @@ fn who_is_removed_knows_nothing_of_what_comes_after() {
     fs::remove_dir_all(zone.home(2)).unwrap();
     zone.join(2, "fourth");
     assert_eq!(secrets(&zone, 2), now);
-    restores(&zone, 2, "latest", "out-of-the-fourth", &source);
+    zone.restores(2, "latest", "out-of-the-fourth", &source);
 
     // One that is away while another goes gets the new one when it is back.
     until("three votes", || (zone.voters(0) == 3).then_some(()));
@@ -92,21 +87,21 @@ fn who_is_removed_knows_nothing_of_what_comes_after() {
     zone.kill(1);
     zone.ok(0, &["node", "remove", "fifth"]);
     zone.kill(3);
-    until("two of three have it", || settled(&zone, 0));
+    until("two of three have it", || handed_round(&zone, 0));
     assert_eq!(secrets(&zone, 1).len(), 2);
-    fill(&source, 3);
+    fill_round(&source, 3);
     backup(&zone, 0, &source);
     zone.start(1);
     until("the third has it", || (secrets(&zone, 1) == secrets(&zone, 0)).then_some(()));
     assert_eq!(secrets(&zone, 1).len(), 3);
-    restores(&zone, 1, "latest", "out-of-the-second", &source);
+    zone.restores(1, "latest", "out-of-the-second", &source);
 }
 
 #[test]
 fn commands_around_a_source_run_where_it_is_read_and_only_where_they_are_allowed() {
     let mut zone = Zone::three();
     let (source, log) = (zone.path("source"), zone.path("log"));
-    fill(&source, 1);
+    fill_round(&source, 1);
     let path = source.to_str().unwrap();
     let (before, after) =
         (format!("echo before >> {}", log.display()), format!("echo after $ZONEWARD_OUTCOME >> {}", log.display()));
@@ -122,21 +117,21 @@ fn commands_around_a_source_run_where_it_is_read_and_only_where_they_are_allowed
     let made = zone.json(0, &["backup"]);
     assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
     assert_eq!(fs::read_to_string(&log).unwrap(), "before\nafter read\n");
-    restores(&zone, 2, "latest", "out", &source);
+    zone.restores(2, "latest", "out", &source);
     // A command that fails is told, whoever ran it, and what is stored stays.
     zone.start(1);
     zone.ok(0, &["source", "set", path, "--before", "echo locked >&2; exit 5"]);
     let failed = zone.run(2, &["backup"]);
     assert!(!failed.status.success(), "{}", text(&failed));
     assert!(text(&failed).contains("ZW-1410") || text(&failed).contains("ZW-1412"), "{}", text(&failed));
-    restores(&zone, 2, "2", "out-again", &source);
+    zone.restores(2, "2", "out-again", &source);
 }
 
 #[test]
 fn a_dfs_name_lies_elsewhere_on_each_node_and_any_of_them_goes_on() {
     let mut zone = Zone::three();
     let share = zone.path("share");
-    fill(&share.join("photos"), 1);
+    fill_round(&share.join("photos"), 1);
     // The same share, mounted in another place on each node.
     let mounts: Vec<_> = (0..3).map(|i| zone.path(&format!("mnt{i}"))).collect();
     for (i, at) in mounts.iter().enumerate() {
@@ -169,7 +164,7 @@ fn a_dfs_name_lies_elsewhere_on_each_node_and_any_of_them_goes_on() {
     }
     let to = zone.path("out");
     zone.ok(1, &["restore", "latest", "dfs://media/photos", "--to", to.to_str().unwrap()]);
-    same(&share.join("photos"), &to.join("dfs:/media/photos"));
+    assert_same(&share.join("photos"), &to.join("dfs:/media/photos"));
     // The one that has it dies: the task says for whom it waits.
     zone.kill(2);
     let o = zone.run(0, &["backup"]);
@@ -180,7 +175,7 @@ fn a_dfs_name_lies_elsewhere_on_each_node_and_any_of_them_goes_on() {
 fn nodes_take_turns_with_a_source_that_none_of_them_can_read_back() {
     let zone = Zone::three();
     let share = zone.path("share");
-    fill(&share, 1);
+    fill_round(&share, 1);
     zone.ok(0, &["source", "add", share.to_str().unwrap(), "--shared", "--write-only", "--copies", "1"]);
     // What this node is told to do; the others rest, so that it is this one that reads.
     let mut turns = Vec::new();
@@ -204,7 +199,7 @@ fn nodes_take_turns_with_a_source_that_none_of_them_can_read_back() {
             assert_eq!(o.status.code(), Some(4), "{}", text(&o));
         }
         zone.ok((i + 1) % 3, &[&restore[..], &["--with-owner-key"]].concat());
-        same(&share, &to.join(share.strip_prefix("/").unwrap()));
+        assert_same(&share, &to.join(share.strip_prefix("/").unwrap()));
     }
     let file = share.join("new");
     for (turn, was) in turns.iter().enumerate() {
@@ -217,7 +212,7 @@ fn nodes_take_turns_with_a_source_that_none_of_them_can_read_back() {
 fn keys_that_are_changed_on_one_node_are_the_same_on_all() {
     let mut zone = Zone::three();
     let source = zone.path("source");
-    fill(&source, 1);
+    fill_round(&source, 1);
     backup(&zone, 0, &source);
     let file = |zone: &Zone, i: usize| fs::read(zone.home(i).join("owner-key.json")).unwrap();
     let first = file(&zone, 0);
@@ -247,15 +242,15 @@ fn keys_that_are_changed_on_one_node_are_the_same_on_all() {
     until("so has the one that was away", || (file(&zone, 2) == file(&zone, 0)).then_some(()));
     until("all know the new key", || (0..3).all(|i| fingerprint(&zone, i) != before).then_some(()));
     // What any of them packs from now on is for the new key: each has a source that only it reads.
-    let known = sectors(&zone.path("target"));
+    let known = sector_files(&zone.path("target"));
     for i in 0..3 {
         let own = zone.path(&format!("only{i}"));
-        fill(&own, 10 + i as u8);
+        fill_round(&own, 10 + i as u8);
         zone.ok(i, &["source", "add", own.to_str().unwrap(), "--copies", "1"]);
     }
     let made = zone.json(0, &["backup"]);
     assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
-    let new: Vec<_> = sectors(&zone.path("target")).into_iter().filter(|p| !known.contains(p)).collect();
+    let new: Vec<_> = sector_files(&zone.path("target")).into_iter().filter(|p| !known.contains(p)).collect();
     assert!(new.len() >= 4, "{new:?}");
     let owner: Vec<u8> = {
         let hex = fingerprint(&zone, 2);
@@ -265,19 +260,4 @@ fn keys_that_are_changed_on_one_node_are_the_same_on_all() {
         let header = fs::read(&sector).unwrap();
         assert!(header[56..88] == owner, "{} was sealed for the key before", sector.display());
     }
-}
-
-/// Sealed sectors on a target.
-fn sectors(target: &Path) -> Vec<std::path::PathBuf> {
-    let mut all = Vec::new();
-    // Daemons may be tidying up.
-    for e in fs::read_dir(target).into_iter().flatten().flatten() {
-        let path = e.path();
-        if path.is_dir() {
-            all.extend(sectors(&path));
-        } else if path.extension().is_some_and(|x| x == "zws") {
-            all.push(path);
-        }
-    }
-    all
 }

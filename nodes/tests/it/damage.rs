@@ -8,8 +8,9 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::support::bench::{Bench, noise, start, tree, until};
 use serde_json::Value;
+
+use crate::support::{Bench, daemon, file_of_copy, flip_at, noise, until};
 
 const SMALL: u64 = 200;
 /// Bytes before the first segment, and of a segment as it is stored (`docs/format.md` section 3).
@@ -39,30 +40,14 @@ fn zone(copies: usize) -> Bench {
 
 /// Ids and states of the copies of what holds the content.
 fn copies(b: &Bench) -> Vec<(String, String)> {
-    let o = b.run(&["--json", "sector", "ls"]);
-    let all: Value = serde_json::from_slice(&o.stdout).unwrap();
-    let data = all["sectors"].as_array().unwrap().iter().filter(|s| s["system"] == false);
-    let first = data.max_by_key(|s| s["raw_bytes"].as_u64()).unwrap();
+    let first = b.data_sectors().into_iter().max_by_key(|s| s["raw_bytes"].as_u64()).unwrap();
     let text = |v: &Value| v.as_str().unwrap().to_owned();
     first["copies"].as_array().unwrap().iter().map(|c| (text(&c["id"]), text(&c["state"]))).collect()
 }
 
-fn find(dir: &Path, file: &str) -> Option<PathBuf> {
-    fs::read_dir(dir).unwrap().map(|e| e.unwrap().path()).find_map(|p| match p.is_dir() {
-        true => find(&p, file),
-        false => p.ends_with(file).then_some(p),
-    })
-}
-
 /// The files of these copies.
 fn files(b: &Bench) -> Vec<PathBuf> {
-    copies(b).iter().map(|(id, _)| find(b.dir.path(), &format!("{id}.zws")).unwrap()).collect()
-}
-
-fn flip(file: &Path, at: u64) {
-    let (f, mut byte) = (fs::File::options().read(true).write(true).open(file).unwrap(), [0]);
-    f.read_exact_at(&mut byte, at).unwrap();
-    f.write_all_at(&[byte[0] ^ 0x10], at).unwrap();
+    copies(b).iter().map(|(id, _)| file_of_copy(b.dir.path(), id)).collect()
 }
 
 /// Which files of a directory are missing or cannot be read. The others are right.
@@ -138,8 +123,8 @@ fn a_restore_loses_what_no_copy_has_and_every_command_says_the_same() {
         let body = fs::metadata(&files[0]).unwrap().len() - 2 * HEADER;
         let everywhere = 1 + draw(&mut seed, body / SEGMENT - 2);
         for file in &files {
-            flip(file, HEADER + everywhere * SEGMENT + draw(&mut seed, SEGMENT));
-            (0..n - 1).for_each(|_| flip(file, HEADER + draw(&mut seed, body)));
+            flip_at(file, HEADER + everywhere * SEGMENT + draw(&mut seed, SEGMENT));
+            (0..n - 1).for_each(|_| flip_at(file, HEADER + draw(&mut seed, body)));
         }
         let (lost, bad) = restore(&b, "one");
         assert!(!lost.is_empty() && lost.len() < 150, "{n} copies: {lost:?}");
@@ -166,12 +151,12 @@ fn what_surrounds_the_content_costs_none_of_it() {
     let file = files(&b).remove(0);
     let len = fs::metadata(&file).unwrap().len();
     for at in [0, 500, HEADER - 1, len - HEADER - 20, len - 1] {
-        flip(&file, at);
+        flip_at(&file, at);
     }
     assert_eq!(restore(&b, "one").0, Names::new());
     assert_eq!(check(&b), Default::default());
     // The seek table lies in the last segment.
-    flip(&file, len - HEADER - 1000);
+    flip_at(&file, len - HEADER - 1000);
     let lost = restore(&b, "two").0;
     assert!(lost.len() < 100, "{lost:?}");
     assert_eq!(check(&b).0, lost);
@@ -181,10 +166,10 @@ fn what_surrounds_the_content_costs_none_of_it() {
 fn two_halves() -> Bench {
     let b = zone(2);
     let files = files(&b);
-    flip(&files[0], HEADER + 2 * SEGMENT + 77);
-    flip(&files[0], HEADER + 3 * SEGMENT + 77);
-    flip(&files[1], HEADER + 5 * SEGMENT + 77);
-    flip(&files[1], 300);
+    flip_at(&files[0], HEADER + 2 * SEGMENT + 77);
+    flip_at(&files[0], HEADER + 3 * SEGMENT + 77);
+    flip_at(&files[1], HEADER + 5 * SEGMENT + 77);
+    flip_at(&files[1], 300);
     b
 }
 
@@ -192,9 +177,8 @@ fn two_halves() -> Bench {
 fn is_whole_twice(b: &Bench) {
     for (away, to) in [("target-0", "from-1"), ("target-1", "from-0")] {
         fs::rename(b.path(away), b.path("away")).unwrap();
-        b.expect(0, &["restore", "latest", "--to", to, "--verify"]);
+        b.restores(to, &[]);
         fs::rename(b.path("away"), b.path(away)).unwrap();
-        assert!(tree(&b.path("src")) == tree(&b.restored(to)));
     }
 }
 
@@ -213,7 +197,7 @@ fn a_backup_makes_whole_copies_of_two_that_are_wrong_at_different_places() {
 fn a_zone_heals_copies_that_are_wrong_at_different_places() {
     let b = two_halves();
     let before: BTreeSet<String> = copies(&b).into_iter().map(|(id, _)| id).collect();
-    let (up, _) = start(b.command(&["--json", "up", "--listen", "127.0.0.1:0", "--api", "off"]));
+    let up = daemon(&b);
     b.expect(0, &["schedule", "audits", "--every", "2s", "--read-all", "2s"]);
     until("both copies are made anew", || {
         let stored = copies(&b).into_iter().filter(|(id, state)| state == "stored" && !before.contains(id));

@@ -1,14 +1,13 @@
 //! SQLite databases that programs use while they are backed up, and what lies beside them when they are restored.
 
-use crate::support::bench;
-use crate::support::wait;
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use crate::support::bench::{Bench, noise, tree};
 use rusqlite::Connection;
+
+use crate::support::{Bench, Seen, kept_folders, names, noise, settled, tree};
 
 /// A database whose table `n` counts what was committed, and whose table `t` holds so many rows of the same count.
 fn make(path: &Path, mode: &str, rows: u64) -> Connection {
@@ -50,11 +49,9 @@ fn count(path: &Path) -> i64 {
     n
 }
 
-fn names(dir: &Path) -> Vec<String> {
-    let mut all: Vec<_> =
-        fs::read_dir(dir).into_iter().flatten().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
-    all.sort();
-    all
+fn no_copy_is_left(b: &Bench) -> bool {
+    let copies = b.path("zone/databases");
+    !copies.exists() || names(&copies).is_empty()
 }
 
 /// Files as a program leaves them that is killed: after three commits, in the middle of a fourth.
@@ -107,7 +104,7 @@ fn a_database_that_is_always_written_to_is_whole_in_each_backup_and_never_goes_b
             backups.unwrap();
         });
         assert!(last > 0, "{mode}: nothing was written meanwhile");
-        assert!(names(&b.path("zone/databases")).is_empty(), "{mode}: a copy is left");
+        assert!(no_copy_is_left(&b), "{mode}: a copy is left");
     }
 }
 
@@ -125,10 +122,10 @@ fn one_commit_and_nothing_else_is_in_the_next_backup_which_stores_little() {
         assert_eq!(source["files"], 1, "{said}");
         source["new_bytes"].as_u64().unwrap()
     };
-    wait::settled(&b.path("src/app.db"));
+    settled(&b.path("src/app.db"));
     let (first, before) = (new_bytes(), tree(&b.path("src")));
     db.execute("UPDATE n SET commits = 7", []).unwrap();
-    let main = |all: &[bench::Seen]| all.iter().find(|f| f.0 == Path::new("app.db")).cloned().unwrap();
+    let main = |all: &[Seen]| all.iter().find(|f| f.0 == Path::new("app.db")).cloned().unwrap();
     assert_eq!(main(&before), main(&tree(&b.path("src"))), "the commit is in the log only");
     let second = new_bytes();
     assert!(second * 4 < first, "{second} bytes of {first} are new");
@@ -155,7 +152,7 @@ fn what_a_killed_program_left_is_stored_whole_and_stays_as_it_is() {
             assert_eq!(names(&b.restored(to)), ["app.db"], "{mode}");
             assert_eq!(count(&b.restored(to).join("app.db")), 3, "{mode}");
         }
-        assert!(names(&b.path("zone/databases")).is_empty(), "{mode}: a copy is left");
+        assert!(no_copy_is_left(&b), "{mode}: a copy is left");
     }
 }
 
@@ -263,14 +260,6 @@ fn newer_than_its_backup(b: &Bench, mode: &str) {
     }
 }
 
-/// The folder in which a restore put aside what was there.
-fn kept(b: &Bench) -> std::path::PathBuf {
-    let all = names(&b.path("src"));
-    let mut kept = all.iter().filter(|n| n.starts_with(".zoneward-kept-"));
-    let first = kept.next().unwrap_or_else(|| panic!("nothing was kept: {all:?}"));
-    b.path("src").join(first)
-}
-
 #[test]
 fn a_restored_database_is_the_stored_one_and_what_was_there_is_kept_whole() {
     for mode in ["wal", "delete"] {
@@ -286,7 +275,7 @@ fn a_restored_database_is_the_stored_one_and_what_was_there_is_kept_whole() {
         assert!(said.contains(log), "{mode}: the log is not named: {said}");
         assert_eq!(names(&b.path("src")).iter().filter(|n| n.starts_with("app.db")).count(), 1, "{mode}");
         assert_eq!(count(&b.path("src/app.db")), 0, "{mode}");
-        assert_eq!(count(&kept(&b).join("app.db")), 5, "{mode}: what only the disk had is lost");
+        assert_eq!(count(&kept_folders(&b.path("src"))[0].join("app.db")), 5, "{mode}: what only the disk had is lost");
     }
 }
 

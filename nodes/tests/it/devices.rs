@@ -6,9 +6,9 @@ use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use crate::support::fleet::{Zone, text, until};
-use crate::support::wait::Running;
 use serde_json::Value;
+
+use crate::support::{Running, Zone, text, until};
 
 /// A folder with one file, which is a source of this node alone.
 fn own(zone: &Zone, i: usize, more: &[&str]) -> PathBuf {

@@ -1,12 +1,11 @@
 //! The program as a person uses it: a real binary, real directories, exit codes and what is left on disk.
 
-use crate::support::wait;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
-use crate::support::bench::{Bench, Running, fill, noise, tree};
+use crate::support::{Bench, Running, fill, noise, stop_when, tree};
 
 #[test]
 fn what_was_backed_up_comes_back_at_both_checkpoints() {
@@ -156,7 +155,7 @@ fn a_second_process_is_refused_and_told_who_works() {
 /// Lets a child run until `ready`, then holds it, sends the signal and lets it go on: it meets the signal in its work.
 fn interrupt(mut child: Running, signal: rustix::process::Signal, ready: impl Fn() -> bool) -> Output {
     use rustix::process::{Pid, Signal, kill_process};
-    wait::stop_when(&mut child, ready);
+    stop_when(&mut child, ready);
     for s in [signal, Signal::CONT] {
         kill_process(Pid::from_child(&child), s).unwrap();
     }

@@ -1,63 +1,31 @@
 //! The first ten minutes, and the hour after a fire: what goes wrong then leads to the next command that helps.
 
-use crate::support::wait;
 use std::fs;
 use std::io::Read;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::os::unix::fs::{MetadataExt, chown};
+use std::process::{Command, Stdio};
 
-use crate::support::bench::{Bench, PASSPHRASE, Running, noise, start, until};
-
-/// A user that is not root.
-const ANN: u32 = 65_534;
-
-fn text(o: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&o.stdout), String::from_utf8_lossy(&o.stderr))
-}
-
-fn all_below(dir: &Path) -> Vec<PathBuf> {
-    let (mut all, mut todo) = (Vec::new(), vec![dir.to_owned()]);
-    while let Some(at) = todo.pop() {
-        if at.symlink_metadata().unwrap().is_dir() {
-            todo.extend(fs::read_dir(&at).unwrap().map(|e| e.unwrap().path()));
-        }
-        all.push(at);
-    }
-    all.sort();
-    all
-}
+use crate::support::{ANN, Bench, Disk, Running, admit_ann, all_below, as_ann, give, noise, start, text, until};
 
 /// A workplace that belongs to a user who is not root, with the program where they can run it. None where this is not root.
-fn anns() -> Option<(Bench, PathBuf)> {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: only root can be two users");
-        return None;
-    }
+fn anns() -> Option<Bench> {
     let b = Bench::new();
-    fs::set_permissions(b.dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    admit_ann(&b)?;
     fs::create_dir(b.path("disk")).unwrap();
-    let program = b.path("zoneward");
-    fs::copy(env!("CARGO_BIN_EXE_zoneward"), &program).unwrap();
-    for path in all_below(b.dir.path()) {
-        chown(path, Some(ANN), Some(ANN)).unwrap();
-    }
-    Some((b, program))
+    give(b.dir.path(), ANN);
+    Some(b)
 }
 
-fn by_ann(b: &Bench, program: &Path, code: i32, args: &[&str]) -> String {
-    let mut c = wait::zoneward_at(program);
-    c.env_remove("HOME").args(args).env("ZONEWARD_HOME", b.path("zone")).env("ZONEWARD_PASSPHRASE", PASSPHRASE);
-    let o = c.uid(ANN).gid(ANN).stdin(Stdio::null()).current_dir(b.dir.path()).output().unwrap();
+fn by_ann(b: &Bench, code: i32, args: &[&str]) -> String {
+    let o = as_ann(b, args).output().unwrap();
     assert_eq!(o.status.code(), Some(code), "{args:?}: {}", text(&o));
     text(&o)
 }
 
 #[test]
 fn a_zone_that_was_used_with_sudo_is_still_its_users() {
-    let Some((b, program)) = anns() else { return };
-    let ann = |args: &[&str]| by_ann(&b, &program, 0, args);
+    let Some(b) = anns() else { return };
+    let ann = |args: &[&str]| by_ann(&b, 0, args);
     fs::write(b.path("src/a"), "1").unwrap();
     ann(&["init", "--target", "target", "--sector-min", "1MiB"]);
     ann(&["backup", "src"]);
@@ -87,7 +55,7 @@ fn a_zone_that_was_used_with_sudo_is_still_its_users() {
 
 #[test]
 fn the_keys_of_a_zone_that_root_makes_in_somebodys_folder_stay_roots() {
-    let Some((b, program)) = anns() else { return };
+    let Some(b) = anns() else { return };
     fs::create_dir(b.path("zone")).unwrap();
     chown(b.path("zone"), Some(ANN), Some(ANN)).unwrap();
     b.init();
@@ -95,7 +63,7 @@ fn the_keys_of_a_zone_that_root_makes_in_somebodys_folder_stay_roots() {
     for name in ["secrets/zone-secret", "secrets/node-identity", "recovery-kit.html", "owner-key.json"] {
         assert_eq!(b.path("zone").join(name).metadata().unwrap().uid(), 0, "{name}");
     }
-    let said = by_ann(&b, &program, 1, &["status"]);
+    let said = by_ann(&b, 1, &["status"]);
     assert!(said.contains("ZW-1004") && said.contains("sudo chown -R"), "{said}");
 }
 
@@ -211,21 +179,14 @@ fn files_come_back_from_a_home_that_can_only_be_read() {
     fs::write(b.path("src/a"), "a").unwrap();
     b.expect(0, &["backup", "src"]);
     let home = b.path("zone");
-    let mount = |args: &[&str]| Command::new("mount").args(args).arg(&home).stderr(Stdio::null()).status().unwrap();
-    if !mount(&["--bind", home.to_str().unwrap()]).success() {
-        return println!("skipped: this user cannot mount a file system");
-    }
-    let done = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-        assert!(mount(&["-o", "remount,bind,ro"]).success());
-        b.expect(0, &["checkpoints"]);
-        assert!(b.expect(0, &["ls"]).contains("src/a"));
-        b.expect(0, &["restore", "latest", "--to", "out"]);
-        assert_eq!(fs::read(b.restored("out").join("a")).unwrap(), b"a");
-        let said = b.expect(1, &["backup"]);
-        assert!(said.contains("ZW-1004") && said.contains("zoneward restore"), "{said}");
-    }));
-    assert!(Command::new("umount").arg("-l").arg(&home).status().unwrap().success());
-    done.unwrap();
+    let Some(_again) = Disk::bind(&home, &home) else { return };
+    assert!(Command::new("mount").args(["-o", "remount,bind,ro"]).arg(&home).status().unwrap().success());
+    b.expect(0, &["checkpoints"]);
+    assert!(b.expect(0, &["ls"]).contains("src/a"));
+    b.expect(0, &["restore", "latest", "--to", "out"]);
+    assert_eq!(fs::read(b.restored("out").join("a")).unwrap(), b"a");
+    let said = b.expect(1, &["backup"]);
+    assert!(said.contains("ZW-1004") && said.contains("zoneward restore"), "{said}");
 }
 
 #[test]

@@ -1,43 +1,24 @@
 //! Forgetting and pruning with the real program: what stays restores to the last bit, and room comes back.
 
-use crate::support::bench;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use crate::support::bench::{Bench, noise, tree};
 use serde_json::Value;
 
-type Tree = Vec<(std::path::PathBuf, u32, u64, i64, i64, Vec<u8>)>;
-
-fn json(b: &Bench, args: &[&str]) -> Value {
-    let o = b.run(&[&["--json"][..], args].concat());
-    let text = String::from_utf8_lossy(&o.stdout);
-    let last = text.lines().last().unwrap_or_else(|| panic!("{args:?}: {}", String::from_utf8_lossy(&o.stderr)));
-    serde_json::from_str(last).unwrap()
-}
+use crate::support::{Bench, Tree, file_of_copy, fill, noise, sector_files, tree};
 
 /// Numbers of the checkpoints that are listed.
 fn listed(b: &Bench, more: &[&str]) -> Vec<u64> {
-    let all = json(b, &[&["checkpoints"][..], more].concat());
+    let all = b.json(&[&["checkpoints"][..], more].concat());
     all["checkpoints"].as_array().unwrap().iter().map(|c| c["seq"].as_u64().unwrap()).collect()
 }
 
 /// Bytes of all sectors on a target, system data left out, and how many.
 fn stored(b: &Bench) -> (u64, usize) {
-    let all = json(b, &["sector", "ls"]);
+    let all = b.json(&["sector", "ls"]);
     let data: Vec<&Value> = all["sectors"].as_array().unwrap().iter().filter(|s| s["system"] == false).collect();
     (data.iter().map(|s| s["raw_bytes"].as_u64().unwrap()).sum(), data.len())
-}
-
-fn files_on(target: &Path) -> usize {
-    let mut n = 0;
-    for zone in fs::read_dir(target.join("zones")).unwrap() {
-        for shard in fs::read_dir(zone.unwrap().path().join("sectors")).unwrap() {
-            n += fs::read_dir(shard.unwrap().path()).unwrap().count();
-        }
-    }
-    n
 }
 
 fn assert_restores(b: &Bench, was: &BTreeMap<u64, Tree>, seqs: &[u64]) {
@@ -65,7 +46,7 @@ fn change(b: &Bench, n: u64) {
 }
 
 fn many(b: &Bench, n: u64) -> BTreeMap<u64, Tree> {
-    bench::fill(&b.path("src"));
+    fill(&b.path("src"));
     b.init();
     let mut was = BTreeMap::new();
     for i in 1..=n {
@@ -98,23 +79,23 @@ fn what_is_kept_restores_and_the_room_of_the_rest_comes_back() {
     let goes: Vec<String> = listed(&b, &["--forgotten"]).iter().map(u64::to_string).collect();
     let goes: Vec<&str> = goes.iter().map(String::as_str).collect();
     b.expect(0, &[&["forget", "--apply", "--now"], goes.as_slice()].concat());
-    let told = json(&b, &["prune"]);
+    let told = b.json(&["prune"]);
     assert!(told["dead_bytes"].as_u64() > Some(0) && told["applied"] == false, "{told}");
-    let done = json(&b, &["prune", "--apply", "--owner"]);
+    let done = b.json(&["prune", "--apply", "--owner"]);
     assert!(done["applied"] == true && done["unmoved_bytes"] == 0, "{done}");
     assert_restores(&b, &was, &kept);
     let newest = *listed(&b, &[]).last().unwrap();
     b.expect(0, &["restore", &newest.to_string(), "--to", "newest"]);
     assert!(tree(&b.restored("newest")) == was[&24], "the synthetic checkpoint holds what the newest held");
     let after = stored(&b);
-    let alive = json(&b, &["prune"]);
+    let alive = b.json(&["prune"]);
     let (bytes, dead) = (alive["bytes"].as_u64().unwrap(), alive["dead_bytes"].as_u64().unwrap());
     assert!(bytes * 10 < (bytes - dead) * 12, "{bytes} are stored and {dead} of them are dead");
     assert!(after.0 < before.0, "{before:?} {after:?}");
     // What the zone knows is what lies there.
-    let all = json(&b, &["sector", "ls"]);
+    let all = b.json(&["sector", "ls"]);
     let copies: usize = all["sectors"].as_array().unwrap().iter().map(|s| s["copies"].as_array().unwrap().len()).sum();
-    assert_eq!(files_on(&b.path("target")), copies);
+    assert_eq!(sector_files(&b.path("target")).len(), copies);
     b.expect(0, &["check", "--read-data"]);
     // And the zone goes on.
     change(&b, 30);
@@ -154,7 +135,7 @@ fn a_synthetic_checkpoint_reads_no_source() {
     let last = b.status()["last_checkpoint"].clone();
     let at = |key: &str| last[key].as_str().unwrap().parse::<jiff::Timestamp>().unwrap();
     assert!(at("content") < at("started"), "{last}");
-    let all = json(&b, &["checkpoints"]);
+    let all = b.json(&["checkpoints"]);
     assert_eq!(all["checkpoints"][5]["sources"][0]["carried"], true);
     b.expect(0, &["restore", "6", "--to", "six"]);
     assert!(tree(&b.restored("six")) == was[&5]);
@@ -168,7 +149,7 @@ fn a_synthetic_checkpoint_reads_no_source() {
 #[test]
 fn the_owner_is_asked_where_much_would_go_and_the_newest_stays() {
     let b = Bench::new();
-    bench::fill(&b.path("src"));
+    fill(&b.path("src"));
     b.init();
     for _ in 0..3 {
         b.expect(0, &["backup", "src", "--full"]);
@@ -193,7 +174,7 @@ fn the_owner_is_asked_where_much_would_go_and_the_newest_stays() {
 #[test]
 fn the_zones_own_rules_are_applied_after_each_backup() {
     let b = Bench::new();
-    bench::fill(&b.path("src"));
+    fill(&b.path("src"));
     b.init();
     b.expect(0, &["backup", "src", "--tag", "first"]);
     b.expect(0, &["retention", "set", "--keep-last", "2", "--keep-tag", "first"]);
@@ -216,8 +197,7 @@ fn the_zones_own_rules_are_applied_after_each_backup() {
 /// Changes a byte in each segment of a sector's only copy.
 fn spoil(b: &Bench, sector: &Value) {
     let copy = sector["copies"][0]["id"].as_str().unwrap();
-    let zone = fs::read_dir(b.path("target/zones")).unwrap().next().unwrap().unwrap().path();
-    let path = zone.join(format!("sectors/{}/{copy}.zws", &copy[..2]));
+    let path = file_of_copy(&b.path("target"), copy);
     let mut bytes = fs::read(&path).unwrap();
     // The header, and behind the segments the leaf table and the trailer, stay as they are.
     let end = bytes.len() - 32_768;
@@ -237,7 +217,7 @@ fn content_that_no_copy_has_any_more_stays_where_it_is_and_is_named() {
     b.expect(0, &["backup", "src"]);
     let was = tree(&b.path("src"));
     b.expect(0, &["forget", "1", "2", "3", "4", "--apply", "--now"]);
-    let sectors = || json(&b, &["sector", "ls"])["sectors"].as_array().unwrap().clone();
+    let sectors = || b.json(&["sector", "ls"])["sectors"].as_array().unwrap().clone();
     let first = sectors()[0].clone();
     spoil(&b, &first);
     let said = b.expect(3, &["prune", "--apply", "--owner", "--max-waste", "0"]);
@@ -262,7 +242,7 @@ fn changed_content_is_still_found_after_pruning() {
     let mut large = fs::read(b.path("src/a/b/large")).unwrap();
     large[5_000_000..5_000_010].copy_from_slice(b"0123456789");
     fs::write(b.path("src/a/b/large"), large).unwrap();
-    let told = json(&b, &["backup", "src"]);
+    let told = b.json(&["backup", "src"]);
     let new = told["sources"][0]["new_bytes"].as_u64().unwrap();
     assert!(new > 0 && new < 5_000_000, "{new} of 9,000,000 bytes were stored anew");
 }

@@ -3,33 +3,12 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
-use crate::support::wait::{start, until, zoneward};
 use serde_json::Value;
 
-/// A small file system in memory, as long as this lives.
-struct Small(PathBuf);
-
-impl Small {
-    fn mount(dir: &Path) -> Option<Self> {
-        fs::create_dir_all(dir).unwrap();
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=96m,mode=700", "none"]).arg(dir).status();
-        if !mounted.is_ok_and(|s| s.success()) {
-            println!("skipped: this user cannot mount a file system");
-            return None;
-        }
-        Some(Self(dir.to_owned()))
-    }
-}
-
-impl Drop for Small {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
-    }
-}
+use crate::support::{Disk, start, until, zoneward};
 
 fn get(address: SocketAddr, path: &str) -> Option<(u16, String)> {
     let mut s = TcpStream::connect(address).ok()?;
@@ -45,7 +24,7 @@ fn get(address: SocketAddr, path: &str) -> Option<(u16, String)> {
 fn a_full_disk_is_said_and_waited_for() {
     let dir = tempfile::tempdir().unwrap();
     let home = dir.path().join("home");
-    let Some(_small) = Small::mount(&home) else { return };
+    let Some(_small) = Disk::small(&home, "96m") else { return };
     let run = |args: &[&str]| -> Output {
         let mut c = zoneward();
         c.arg("--home").arg(&home).args(args).env("ZONEWARD_PASSPHRASE", "pass phrase").stdin(Stdio::null());

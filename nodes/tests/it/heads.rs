@@ -1,9 +1,8 @@
 //! Heads are signed by most of the zone's voters, and what a stolen node signs alone is not believed.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use crate::support::fleet::{Zone, fill, same, text, until};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -11,10 +10,7 @@ use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::Signer as _;
 use zoneward_transport::identity::NodeIdentity;
 
-fn pointer(target: &Path) -> PathBuf {
-    let zone = fs::read_dir(target.join("zones")).unwrap().next().unwrap().unwrap().path();
-    zone.join("pointer.json")
-}
+use crate::support::{Zone, assert_same, fill_round, pointer, text, until, words_in};
 
 fn shown(target: &Path) -> Value {
     serde_json::from_slice(&fs::read(pointer(target)).unwrap()).unwrap()
@@ -26,14 +22,6 @@ fn payload(pointer: &Value) -> Value {
 
 fn len(v: &Value) -> usize {
     v.as_array().unwrap().len()
-}
-
-/// The 24 words, from the kit in the first home.
-fn words(zone: &Zone) -> String {
-    let page = fs::read_to_string(zone.home(0).join("recovery-kit.html")).unwrap();
-    let word = |w: &str| w.split_once("</span>").unwrap().1.split_once("</li>").unwrap().0.to_owned();
-    let words: Vec<String> = page.split("<li><span>").skip(1).take(24).map(word).collect();
-    words.join(" ")
 }
 
 /// What a thief of a node can do: sign with its key.
@@ -69,7 +57,7 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
     zone.join(2, "third");
     until("three votes", || (zone.voters(0) == 3).then_some(()));
     let source = zone.path("source");
-    fill(&source, 1);
+    fill_round(&source, 1);
     let backup = |zone: &Zone| {
         let made = zone.json(0, &["backup", source.to_str().unwrap(), "--shared", "--copies", "2"]);
         assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
@@ -104,7 +92,7 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
     until("the other target shows it", || without(&other));
     zone.kill(0);
     zone.kill(1);
-    let (words, good) = (words(&zone), fs::read(pointer(&other)).unwrap());
+    let (words, good) = (words_in(&zone.home(0).join("recovery-kit.html")), fs::read(pointer(&other)).unwrap());
 
     let forged = |voters: Value, vouched: Value, by: &[&Stolen]| {
         let mut said = payload(&now);
@@ -148,7 +136,7 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
     );
     let out = zone.path("out");
     zone.ok(20, &["recover", "--to", out.to_str().unwrap()]);
-    same(&source, &out.join(source.strip_prefix("/").unwrap()));
+    assert_same(&source, &out.join(source.strip_prefix("/").unwrap()));
     // The new home's first head is in the name of a new generation, for which the owner's key has vouched.
     zone.ok(20, &["recover", "--finish"]);
     let made = zone.run(20, &["backup"]);
@@ -164,7 +152,7 @@ fn a_target_that_was_set_back_is_named_and_gets_the_newest_head_anew() {
     let source = zone.path("source");
     let mut heads = Vec::new();
     for round in 1..=2 {
-        fill(&source, round);
+        fill_round(&source, round);
         zone.ok(0, &["backup", source.to_str().unwrap(), "--copies", "1"]);
         heads.push(fs::read(pointer(&target)).unwrap());
     }

@@ -1,17 +1,15 @@
 //! Restoring over what is there, with the real program: nothing is lost, and only what was asked for is touched.
 
-use crate::support::bench;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use crate::support::bench::{Bench, tree};
 use serde_json::Value;
 
+use crate::support::{Bench, Disk, Seen, furnish, json_lines, kept_folders, noise, replace_by_link, text, tree};
+
 fn lines(b: &Bench, args: &[&str]) -> Vec<Value> {
-    let o = b.run(&[&["--json"][..], args].concat());
-    String::from_utf8(o.stdout).unwrap().lines().map(|l| serde_json::from_str(l).unwrap()).collect()
+    json_lines(&b.run(&[&["--json"], args].concat()))
 }
 
 fn mode(path: &Path) -> u32 {
@@ -20,15 +18,6 @@ fn mode(path: &Path) -> u32 {
 
 fn close(path: &Path, mode: u32) {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
-}
-
-/// The folders in a directory that restores have put things into.
-fn kept(dir: &Path) -> Vec<PathBuf> {
-    let all = fs::read_dir(dir).unwrap().map(|e| e.unwrap().path());
-    let mut kept: Vec<_> =
-        all.filter(|p| p.file_name().unwrap().to_string_lossy().starts_with(".zoneward-kept-")).collect();
-    kept.sort();
-    kept
 }
 
 #[test]
@@ -46,7 +35,7 @@ fn work_of_today_is_kept_and_named_and_what_is_stored_is_not() {
     let said = lines(&b, &["restore", "1", note_text, "--in-place", "-n"]);
     assert_eq!((&said[0]["action"], &said[0]["kept"]), (&"replaces".into(), &Value::Null), "{said:?}");
     b.expect(0, &["restore", "1", note_text, "--in-place"]);
-    assert_eq!((fs::read(&note).unwrap(), kept(&src).len()), (b"first".to_vec(), 0));
+    assert_eq!((fs::read(&note).unwrap(), kept_folders(&src).len()), (b"first".to_vec(), 0));
     fs::write(&note, "work of today").unwrap();
     let said = b.expect(0, &["restore", "latest", note_text, "--in-place", "-n"]);
     assert!(said.contains("replaces, newer here: will be kept in"), "{said}");
@@ -56,7 +45,7 @@ fn work_of_today_is_kept_and_named_and_what_is_stored_is_not() {
     assert_eq!(summary["put_aside"][0]["path"], note_text);
     assert_eq!(
         (to.parent().unwrap().parent().unwrap(), fs::read(&to).unwrap()),
-        (&*kept(&src)[0], b"work of today".to_vec())
+        (&*kept_folders(&src)[0], b"work of today".to_vec())
     );
     assert_eq!(fs::read(&note).unwrap(), b"the second");
     // It is an ordinary folder: the next backup stores it.
@@ -116,26 +105,12 @@ fn a_link_to_a_folder_stands_for_it_unless_a_stranger_may_have_made_it() {
         assert_eq!(fs::read(at.join("2")).unwrap(), b"2");
         assert_eq!((at.is_symlink(), disk.join("2").exists()), (d == "mine", d == "mine"), "{d}");
     }
-    assert!(kept(&src)[0].join("shared/photos/1").exists(), "the link itself was kept");
-}
-
-/// Folders with one file each, which holds the folder's name.
-fn furnish(dir: &Path, names: &[&str]) {
-    for name in names {
-        fs::create_dir_all(dir.join(name)).unwrap();
-        fs::write(dir.join(name).join("f"), name).unwrap();
-    }
+    assert!(kept_folders(&src)[0].join("shared/photos/1").exists(), "the link itself was kept");
 }
 
 /// What the files of these folders say.
 fn said<const N: usize>(dir: &Path, names: [&str; N]) -> [String; N] {
     names.map(|name| fs::read_to_string(dir.join(name).join("f")).unwrap())
-}
-
-/// Puts a link where a folder was.
-fn replace(folder: &Path, to: &Path) {
-    fs::remove_dir_all(folder).unwrap();
-    symlink(to, folder).unwrap();
 }
 
 #[test]
@@ -152,22 +127,22 @@ fn a_link_does_not_lead_one_stored_folder_into_another() {
         for (top, place) in [(&src, &["--in-place"][..]), (&out, &["--to", "out"][..])] {
             // All of it, and this folder alone.
             for path in [&src, &src.join("b")] {
-                replace(&top.join("b"), Path::new(to));
+                replace_by_link(&top.join("b"), to);
                 let args = [&["restore", "latest", path.to_str().unwrap()], place].concat();
                 let told = lines(&b, &[&args[..], &["-n"]].concat());
                 let told = told.iter().find(|l| l["path"] == src.join("b").to_str().unwrap()).unwrap();
                 assert_eq!((&told["action"], told["kept"].is_string()), (&"replaces".into(), true), "{to}: {told}");
                 b.expect(0, &args);
-                assert_eq!(said(top, ["a", "b"]), ["a", "b"], "{to}: {args:?}");
+                assert_eq!(furnished(top, ["a", "b"]), ["a", "b"], "{to}: {args:?}");
                 assert!(!top.join("b").is_symlink());
             }
         }
     }
     // Nor from elsewhere into the source itself.
     fs::write(src.join("b/f"), "of today").unwrap();
-    replace(&out.join("b"), &src.join("b"));
+    replace_by_link(&out.join("b"), src.join("b"));
     b.expect(0, &["restore", "latest", "--to", "out"]);
-    assert_eq!((said(&src, ["b"]), said(&out, ["b"])), (["of today".into()], ["b".into()]));
+    assert_eq!((furnished(&src, ["b"]), furnished(&out, ["b"])), (["of today".into()], ["b".into()]));
 }
 
 #[test]
@@ -177,8 +152,8 @@ fn sources_that_lay_apart_do_not_become_one() {
     furnish(&m, &["a", "b", "x/s", "y/s"]);
     b.init();
     b.expect(0, &["backup", "m/a", "m/b", "m/x/s", "m/y/s"]);
-    replace(&m.join("b"), Path::new("a"));
-    replace(&m.join("y"), Path::new("x"));
+    replace_by_link(&m.join("b"), "a");
+    replace_by_link(&m.join("y"), "x");
     for name in ["a", "x/s"] {
         fs::write(m.join(name).join("f"), "of today").unwrap();
     }
@@ -192,15 +167,15 @@ fn sources_that_lay_apart_do_not_become_one() {
             assert!(told.contains(path.to_str().unwrap()), "{told}");
         }
     }
-    assert_eq!(said(&m, ["a", "b", "x/s"]), ["of today", "b", "of today"]);
+    assert_eq!(furnished(&m, ["a", "b", "x/s"]), ["of today", "b", "of today"]);
     // The others go back all the same.
-    replace(&m.join("b"), Path::new("a"));
+    replace_by_link(&m.join("b"), "a");
     b.expect(3, &["restore", "latest", "--in-place", "--delete"]);
-    assert_eq!(said(&m, ["a", "b", "x/s"]), ["a", "b", "x/s"]);
+    assert_eq!(furnished(&m, ["a", "b", "x/s"]), ["a", "b", "x/s"]);
     // With a folder in the link's place there is room for all.
     fs::remove_file(&link).unwrap();
     b.expect(0, &["restore", "latest", "--in-place"]);
-    assert_eq!(said(&m, ["a", "b", "x/s", "y/s"]), ["a", "b", "x/s", "y/s"]);
+    assert_eq!(furnished(&m, ["a", "b", "x/s", "y/s"]), ["a", "b", "x/s", "y/s"]);
 }
 
 #[test]
@@ -224,7 +199,7 @@ fn delete_leaves_what_links_lead_to() {
     let goes: Vec<&Value> = told.iter().filter(|l| l["action"] == "goes").map(|l| &l["path"]).collect();
     assert_eq!(goes, [src.join("stray").to_str().unwrap()]);
     b.expect(0, &args);
-    assert_eq!((said(&src, ["photos"]), said(&tail, ["films"])), (["photos".into()], ["films".into()]));
+    assert_eq!((furnished(&src, ["photos"]), furnished(&tail, ["films"])), (["photos".into()], ["films".into()]));
     assert!(src.join("photos").is_symlink() && tail.join("films").is_symlink() && !src.join("stray").exists());
 }
 
@@ -240,7 +215,7 @@ fn what_the_checkpoint_does_not_hold_stays_until_delete_puts_it_aside() {
     fs::write(src.join("d/x.tmp"), "never stored").unwrap();
     fs::write(src.join("top"), "later too").unwrap();
     b.expect(0, &["restore", "latest", "--in-place"]);
-    assert!(src.join("d/later").exists() && src.join("top").exists() && kept(&src).is_empty());
+    assert!(src.join("d/later").exists() && src.join("top").exists() && kept_folders(&src).is_empty());
     let d = src.join("d");
     let args = ["restore", "latest", d.to_str().unwrap(), "--in-place", "--delete"];
     let goes: Vec<Value> =
@@ -251,7 +226,7 @@ fn what_the_checkpoint_does_not_hold_stays_until_delete_puts_it_aside() {
     assert_eq!(fs::read(goes[0]["kept"].as_str().unwrap()).unwrap(), b"later");
     // Again: what was put aside is no stray.
     b.expect(0, &["restore", "latest", "--in-place", "--delete"]);
-    assert_eq!(kept(&src).iter().filter(|k| k.join("d/later").exists()).count(), 1);
+    assert_eq!(kept_folders(&src).iter().filter(|k| k.join("d/later").exists()).count(), 1);
 }
 
 #[test]
@@ -279,7 +254,7 @@ fn delete_leaves_what_no_backup_would_have_read() {
     assert_eq!(goes, [src.join("new").to_str().unwrap()]);
     b.expect(0, &args);
     let after: Vec<_> = tree(&src).into_iter().filter(|e| !e.0.to_string_lossy().contains(".zoneward-kept-")).collect();
-    let names = |all: &[bench::Seen]| all.iter().map(|e| e.0.clone()).collect::<Vec<_>>();
+    let names = |all: &[Seen]| all.iter().map(|e| e.0.clone()).collect::<Vec<_>>();
     let rest: Vec<PathBuf> = names(&before).into_iter().filter(|p| !p.ends_with("new")).collect();
     assert_eq!(names(&after), rest);
 }
@@ -291,8 +266,8 @@ fn delete_leaves_all_that_lies_in_a_source_that_does_not_go_back() {
     b.init();
     let (src, docs) = (b.path("src"), b.path("src/docs"));
     fs::create_dir(&docs).unwrap();
-    fs::write(src.join("secret"), bench::noise(1, 5000)).unwrap();
-    fs::write(docs.join("open"), bench::noise(2, 5000)).unwrap();
+    fs::write(src.join("secret"), noise(1, 5000)).unwrap();
+    fs::write(docs.join("open"), noise(2, 5000)).unwrap();
     let to_source = ["source", "add", src.to_str().unwrap(), "--write-only", "--copies", "1", "--exclude", "docs/"];
     b.expect(0, &to_source);
     b.expect(0, &["source", "add", docs.to_str().unwrap()]);
@@ -304,7 +279,7 @@ fn delete_leaves_all_that_lies_in_a_source_that_does_not_go_back() {
     assert!(all.iter().all(|l| l["action"] != "goes"), "{all:?}");
     b.expect(3, &args);
     assert!(src.join("secret").exists() && src.join("later").exists() && docs.join("open").exists());
-    assert!(kept(&src).is_empty());
+    assert!(kept_folders(&src).is_empty());
 }
 
 /// What the zone works with is not moved, whatever stood in its place once.
@@ -321,13 +296,13 @@ fn a_folder_that_holds_the_home_is_not_put_aside_for_a_link() {
     let run = |more: &[&str]| {
         let args = [&["restore", "latest", "--in-place"], more].concat();
         let o = b.command(&args).env("ZONEWARD_HOME", bk.join("zone")).output().unwrap();
-        (o.status.code(), format!("{}{}", String::from_utf8_lossy(&o.stdout), String::from_utf8_lossy(&o.stderr)))
+        (o.status.code(), text(&o))
     };
     let (code, said) = run(&["-n"]);
     assert!(code == Some(0) && said.contains("src/bk: cannot: it is not moved"), "{said}");
     let (code, said) = run(&[]);
     assert!(code == Some(3) && said.contains("src/bk: it is not moved"), "{said}");
-    assert!(bk.join("zone/zone.redb").exists() && kept(&b.path("src")).is_empty());
+    assert!(bk.join("zone/zone.redb").exists() && kept_folders(&b.path("src")).is_empty());
 }
 
 #[test]
@@ -336,8 +311,8 @@ fn one_file_comes_back_though_the_catalog_of_another_source_cannot_be_read() {
     b.init();
     let (closed, secret, file) = (b.path("closed"), b.path("closed/secret"), b.path("src/a"));
     fs::create_dir(&closed).unwrap();
-    fs::write(&secret, bench::noise(1, 5000)).unwrap();
-    fs::write(&file, bench::noise(2, 5000)).unwrap();
+    fs::write(&secret, noise(1, 5000)).unwrap();
+    fs::write(&file, noise(2, 5000)).unwrap();
     b.expect(0, &["source", "add", closed.to_str().unwrap(), "--write-only", "--copies", "1"]);
     b.expect(0, &["backup"]);
     b.expect(0, &["backup", "src"]);
@@ -349,36 +324,10 @@ fn one_file_comes_back_though_the_catalog_of_another_source_cannot_be_read() {
     fs::create_dir(b.path("zone/catalogs")).unwrap();
     fs::remove_file(&file).unwrap();
     b.expect(0, &["restore", "latest", file.to_str().unwrap(), "--in-place"]);
-    assert_eq!(fs::read(&file).unwrap(), bench::noise(2, 5000));
+    assert_eq!(fs::read(&file).unwrap(), noise(2, 5000));
     b.expect(0, &["cat", "latest", file.to_str().unwrap()]);
     assert!(b.expect(4, &args).contains("ZW-1691"));
     assert!(!b.path("out").exists(), "nothing was restored, and nothing made");
-}
-
-/// A file system in memory, as long as this lives. With such a name it counts as one that lasts.
-struct Disk(PathBuf);
-
-impl Disk {
-    fn mount(name: &str, at: &Path) -> Option<Self> {
-        fs::create_dir_all(at).unwrap();
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=16m", name]).arg(at).output();
-        if !mounted.is_ok_and(|o| o.status.success()) {
-            println!("skipped: this user cannot mount a file system");
-            return None;
-        }
-        Some(Self(at.to_owned()))
-    }
-}
-
-/// Shows a folder in a second place.
-fn mount_again(folder: &Path, at: &Path) -> Option<Disk> {
-    fs::create_dir_all(at).unwrap();
-    let mounted = Command::new("mount").arg("--bind").args([folder, at]).output();
-    if !mounted.is_ok_and(|o| o.status.success()) {
-        println!("skipped: this user cannot mount a folder");
-        return None;
-    }
-    Some(Disk(at.to_owned()))
 }
 
 #[test]
@@ -388,24 +337,18 @@ fn a_stored_folder_is_known_where_it_is_mounted_too() {
     furnish(&src, &["a", "b"]);
     b.init();
     b.expect(0, &["backup", "src"]);
-    let Some(_mounted) = mount_again(&src.join("a"), &again) else { return };
-    replace(&src.join("b"), &again);
+    let Some(_mounted) = Disk::bind(&src.join("a"), &again) else { return };
+    replace_by_link(&src.join("b"), &again);
     b.expect(0, &["restore", "latest", "--in-place"]);
-    assert_eq!(said(&src, ["a", "b"]), ["a", "b"]);
-}
-
-impl Drop for Disk {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
-    }
+    assert_eq!(furnished(&src, ["a", "b"]), ["a", "b"]);
 }
 
 #[test]
 fn what_lay_on_a_disk_that_is_not_mounted_does_not_go_to_the_systems() {
     let b = Bench::new();
     let (disk, photos, stick) = (b.path("disk"), b.path("disk/photos"), b.path("src/stick"));
-    let Some(first) = Disk::mount("/one", &disk) else { return };
-    let inner = Disk::mount("/stick", &stick).unwrap();
+    let Some(first) = Disk::named("/one", &disk) else { return };
+    let inner = Disk::named("/stick", &stick).unwrap();
     b.init();
     fs::create_dir(&photos).unwrap();
     for path in [photos.join("a"), stick.join("b"), b.path("src/c")] {
@@ -427,7 +370,7 @@ fn what_lay_on_a_disk_that_is_not_mounted_does_not_go_to_the_systems() {
     fs::remove_file(b.path("src/c")).unwrap();
     restore(0, &b.path("src/c"), &[]);
     // A new disk in the old place is as good.
-    let second = Disk::mount("/two", &disk).unwrap();
+    let second = Disk::named("/two", &disk).unwrap();
     restore(0, &photos, &[]);
     assert!(photos.join("a").exists());
     drop(second);
@@ -440,7 +383,7 @@ fn what_lay_on_a_disk_that_is_not_mounted_does_not_go_to_the_systems() {
 fn a_restore_that_cannot_read_what_is_stored_leaves_what_is_there() {
     let b = Bench::new();
     let (large, small) = (b.path("src/large"), b.path("src/small"));
-    fs::write(&large, bench::noise(1, 3_000_000)).unwrap();
+    fs::write(&large, noise(1, 3_000_000)).unwrap();
     fs::write(&small, "small").unwrap();
     b.init();
     b.expect(0, &["backup", "src"]);

@@ -1,14 +1,13 @@
 //! How nodes leave a zone of real daemons: replaced and kept beside, wiped, killed while they wipe, taken out while others are dead.
 
-use crate::support::wait;
 use std::fs;
 use std::io::Read;
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::support::fleet::{Zone, fill, same, text, until};
-use crate::support::wait::Running;
 use serde_json::Value;
+
+use crate::support::{Running, Zone, fill_round, names, start, text, until};
 
 fn node(zone: &Zone, i: usize, name: &str) -> Option<Value> {
     zone.nodes(i).into_iter().find(|n| n["name"] == name)
@@ -30,24 +29,11 @@ fn backup(zone: &Zone) {
     assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
 }
 
-fn restores(zone: &Zone, i: usize, to: &str, source: &Path) {
-    zone.ok(i, &["restore", "latest", "--to", zone.path(to).to_str().unwrap()]);
-    same(source, &zone.path(to).join(source.strip_prefix("/").unwrap()));
-}
-
 /// Waits for the end of a daemon, and answers its exit code.
 fn ends(zone: &mut Zone, i: usize) -> Option<i32> {
     let mut child = zone.up[i].take().unwrap();
     let status = until("the daemon ends", || child.try_wait().unwrap());
     status.code()
-}
-
-/// What lies in a home, by name.
-fn left(home: &Path) -> Vec<String> {
-    let mut all: Vec<String> =
-        fs::read_dir(home).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
-    all.sort();
-    all
 }
 
 /// A file that nobody has wiped before a test ends.
@@ -64,7 +50,7 @@ fn epochs(zone: &Zone, i: usize) -> usize {
 fn a_node_is_replaced_stays_beside_its_successor_and_is_wiped_on_request() {
     let mut zone = Zone::three();
     let source = zone.path("source");
-    fill(&source, 1);
+    fill_round(&source, 1);
     zone.ok(1, &["source", "add", source.to_str().unwrap()]);
     backup(&zone);
 
@@ -75,9 +61,9 @@ fn a_node_is_replaced_stays_beside_its_successor_and_is_wiped_on_request() {
     let sources = zone.json(0, &["source", "ls"]);
     assert_eq!(sources["sources"][0]["nodes"], serde_json::json!([third]), "{sources}");
     assert_eq!(standing(&zone, "second"), "standby");
-    fill(&source, 2);
+    fill_round(&source, 2);
     backup(&zone);
-    restores(&zone, 1, "from-the-old", &source);
+    zone.restores(1, "latest", "from-the-old", &source);
     // Twice is as good as once, and it can be taken back.
     expect(&zone, 0, &["node", "replace", "second", "third", "--keep"]);
     expect(&zone, 0, &["node", "standby", "second", "--undo"]);
@@ -100,26 +86,26 @@ fn a_node_is_replaced_stays_beside_its_successor_and_is_wiped_on_request() {
         "{said}"
     );
     assert_eq!(ends(&mut zone, 1), Some(0));
-    assert_eq!(left(&home), ["letter"], "only what is not ours is left");
+    assert_eq!(names(&home), ["letter"], "only what is not ours is left");
     assert_eq!(node(&zone, 0, "second"), None);
     until("the zone has a new secret", || (epochs(&zone, 0) == 2 && epochs(&zone, 2) == 2).then_some(()));
 
     // Nothing else was touched.
-    fill(&source, 3);
+    fill_round(&source, 3);
     backup(&zone);
-    restores(&zone, 0, "after", &source);
+    zone.restores(0, "latest", "after", &source);
     expect(&zone, 0, &["check", "--read-data"]);
     // The folder is good for a new node.
     fs::remove_file(home.join("letter")).unwrap();
     zone.join(1, "fourth");
-    restores(&zone, 1, "from-the-new", &source);
+    zone.restores(1, "latest", "from-the-new", &source);
 }
 
 #[test]
 fn a_node_that_is_killed_while_it_wipes_goes_on_with_that_and_nothing_else() {
     let mut zone = Zone::three();
     let source = zone.path("source");
-    fill(&source, 1);
+    fill_round(&source, 1);
     zone.ok(0, &["source", "add", source.to_str().unwrap(), "--shared"]);
     backup(&zone);
     let home = zone.home(1);
@@ -132,7 +118,7 @@ fn a_node_that_is_killed_while_it_wipes_goes_on_with_that_and_nothing_else() {
     let secret = home.join("secrets/zone-secret");
     until("the secret goes first", || (!secret.exists()).then_some(()));
     zone.kill(1);
-    let names = left(&home);
+    let names = names(&home);
     assert!(names.contains(&"wipe-begun".to_owned()) && names.contains(&"zone.redb".to_owned()), "{names:?}");
     // Whoever asked is told the truth.
     let said = text(&wipe.wait_with_output());
@@ -161,16 +147,16 @@ fn a_node_that_is_killed_while_it_wipes_goes_on_with_that_and_nothing_else() {
     fs::write(&long, "short").unwrap();
     let o = zone.run(1, &["up", "--listen", "127.0.0.1:0", "--api", "off"]);
     assert!(o.status.success() && text(&o).contains("this home was wiped"), "{}", text(&o));
-    assert_eq!(left(&home), Vec::<String>::new());
+    assert_eq!(names(&home), Vec::<String>::new());
     until("the zone has a new secret", || (epochs(&zone, 0) == 2).then_some(()));
-    restores(&zone, 0, "after", &source);
+    zone.restores(0, "latest", "after", &source);
 }
 
 #[test]
 fn a_node_is_taken_out_while_another_voter_is_dead() {
     let mut zone = Zone::three();
     let source = zone.path("source");
-    fill(&source, 1);
+    fill_round(&source, 1);
     zone.ok(0, &["source", "add", source.to_str().unwrap(), "--shared"]);
     zone.kill(2);
     until("the third is missed", || {
@@ -211,7 +197,7 @@ fn who_is_silent_and_who_was_never_heard_are_told_apart_and_the_fingerprint_is_s
     let fingerprint = listed["fingerprint"].as_str().unwrap().to_owned();
     assert!(fingerprint.len() >= 32, "{listed}");
     assert!(zone.ok(0, &["node", "ls"]).contains(&fingerprint) && zone.ok(1, &["status"]).contains(&fingerprint));
-    let (_, invite) = wait::start(zone.command(0, &["--json", "node", "invite", "--name", "x"]));
+    let (_, invite) = start(zone.command(0, &["--json", "node", "invite", "--name", "x"]));
     assert_eq!(invite["fingerprint"].as_str(), Some(&*fingerprint), "who joins compares it with this");
     zone.kill(1);
     until("its silence is timed", || zone.ok(0, &["node", "ls"]).contains("SILENT for").then_some(()));

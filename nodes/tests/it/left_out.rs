@@ -3,18 +3,10 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use crate::support::bench::{Bench, tree};
-use serde_json::Value;
-
-fn json(b: &Bench, args: &[&str]) -> Value {
-    let o = b.run(&[&["--json"][..], args].concat());
-    let text = String::from_utf8_lossy(&o.stdout);
-    let last = text.lines().last().unwrap_or_else(|| panic!("{args:?}: {}", String::from_utf8_lossy(&o.stderr)));
-    serde_json::from_str(last).unwrap()
-}
+use crate::support::{Bench, text, tree};
 
 fn excludes(b: &Bench, i: usize) -> Vec<String> {
-    let all = json(b, &["source", "ls"])["sources"][i]["excludes"].clone();
+    let all = b.json(&["source", "ls"])["sources"][i]["excludes"].clone();
     serde_json::from_value(all).unwrap()
 }
 
@@ -53,7 +45,7 @@ fn patterns_are_added_taken_back_and_shown() {
     b.expect(0, &["source", "set", "src", "--also-exclude", "c", "--no-exclude", "a"]);
     assert_eq!(excludes(&b, 0), ["b", "c"]);
     b.expect(0, &["source", "set", "src", "--priority", "3", "--exclude-caches=no", "--one-file-system=no"]);
-    let source = json(&b, &["source", "ls"])["sources"][0].clone();
+    let source = b.json(&["source", "ls"])["sources"][0].clone();
     assert_eq!((&source["exclude_caches"], &source["one_file_system"]), (&false.into(), &false.into()));
     assert_eq!(excludes(&b, 0), ["b", "c"], "what is not named stays");
     let told = b.expect(0, &["source", "set", "src", "--exclude", "c"]);
@@ -75,7 +67,7 @@ fn a_try_names_what_each_pattern_leaves_out() {
     for part in ["cache leaves out 3 entries, 4.88 KiB", "*.tmp leaves out 1 entry, 3 B: a.tmp", "*.old fits nothing"] {
         assert!(told.contains(part), "{part}: {told}");
     }
-    assert!(json(&b, &["source", "ls"])["sources"].as_array().unwrap().is_empty(), "a try changes nothing");
+    assert!(b.json(&["source", "ls"])["sources"].as_array().unwrap().is_empty(), "a try changes nothing");
 }
 
 #[test]
@@ -106,7 +98,7 @@ fn homes_and_kits_are_not_stored_and_a_living_home_stays_as_it_is() {
     let run = |home: &str, code: i32, args: &[&str]| {
         let mut c = b.command(args);
         let o = c.env("ZONEWARD_HOME", b.path(home)).output().unwrap();
-        let all = format!("{}{}", String::from_utf8_lossy(&o.stdout), String::from_utf8_lossy(&o.stderr));
+        let all = text(&o);
         assert_eq!(o.status.code(), Some(code), "{args:?}: {all}");
         all
     };

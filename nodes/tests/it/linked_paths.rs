@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use crate::support::bench::Bench;
+use crate::support::Bench;
 
 /// `src/current` leads to `src/17`, and `way` to `src`.
 fn linked() -> Bench {

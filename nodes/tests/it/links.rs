@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use crate::support::bench::Bench;
+use crate::support::Bench;
 
 /// Leads a link elsewhere.
 fn lead(link: &Path, to: &str) {
@@ -25,7 +25,7 @@ fn days(b: &Bench) -> PathBuf {
     current
 }
 
-fn text(path: &Path) -> &str {
+fn arg(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
@@ -33,7 +33,7 @@ fn text(path: &Path) -> &str {
 fn a_source_that_is_a_link_is_followed_at_each_backup() {
     let b = Bench::new();
     let current = days(&b);
-    let stored = |name: &str| String::from_utf8(b.run(&["cat", "latest", text(&current.join(name))]).stdout).unwrap();
+    let stored = |name: &str| String::from_utf8(b.run(&["cat", "latest", arg(&current.join(name))]).stdout).unwrap();
     b.expect(0, &["backup", "src/current"]);
     assert_eq!((stored("f"), stored("only-17")), ("17".into(), "17".into()));
     lead(&current, "18");
@@ -43,7 +43,7 @@ fn a_source_that_is_a_link_is_followed_at_each_backup() {
     b.expect(0, &["source", "set", "src/18", "--priority", "3"]);
     b.expect(0, &["backup", "src/current/"]);
     let told = b.expect(0, &["source", "ls"]);
-    assert!(told.contains(text(&current)) && told.lines().count() == 1, "{told}");
+    assert!(told.contains(arg(&current)) && told.lines().count() == 1, "{told}");
     // A link to nothing is a source that is not there.
     lead(&current, "19");
     assert!(b.expect(1, &["backup"]).contains("ZW-1403"));
@@ -61,7 +61,7 @@ fn what_a_link_leads_to_comes_back_and_the_link_stays() {
     assert!(is_back());
     fs::write(b.path("src/17/f"), "of today").unwrap();
     let told = b.expect(0, &["rollback", "latest"]);
-    assert!(told.contains("it is a link") && told.contains(text(&b.path("src/17"))), "{told}");
+    assert!(told.contains("it is a link") && told.contains(arg(&b.path("src/17"))), "{told}");
     b.expect(0, &["rollback", "latest", "--apply"]);
     assert!(is_back());
     b.expect(0, &["restore", "latest", "--to", "out"]);
@@ -79,7 +79,7 @@ fn a_link_to_a_file_is_followed_too() {
     for day in ["1", "2"] {
         lead(&latest, &format!("dump-{day}.sql"));
         b.expect(0, &["backup", "src/latest.sql"]);
-        assert_eq!(b.expect(0, &["cat", "latest", text(&latest)]), day);
+        assert_eq!(b.expect(0, &["cat", "latest", arg(&latest)]), day);
     }
 }
 
@@ -91,7 +91,7 @@ fn a_folder_that_is_a_source_already_stays_that_source() {
     let told = b.expect(0, &["backup", "src/current"]);
     assert!(told.contains("source remove"), "{told}");
     let told = b.expect(0, &["source", "ls"]);
-    assert!(told.contains(text(&b.path("src/17"))) && !told.contains(text(&current)), "{told}");
+    assert!(told.contains(arg(&b.path("src/17"))) && !told.contains(arg(&current)), "{told}");
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn nobody_else_leads_a_backup_elsewhere() {
     lead(&open.join("other"), "../src/18");
     let told = b.expect(0, &["backup", "open/other"]);
     assert!(told.contains("others may change the link"), "{told}");
-    assert!(b.expect(0, &["source", "ls"]).contains(text(&b.path("src/18"))));
+    assert!(b.expect(0, &["source", "ls"]).contains(arg(&b.path("src/18"))));
 }
 
 /// A source through a link and one in the folder that it leads to hold the same files, each by its own name.
@@ -122,6 +122,6 @@ fn a_source_inside_what_a_link_leads_to_is_one_by_itself() {
     fs::write(b.path("src/17/docs/t"), "t").unwrap();
     b.expect(0, &["backup", "src/current", "src/17/docs"]);
     for path in [current.join("docs/t"), b.path("src/17/docs/t")] {
-        assert_eq!(b.expect(0, &["cat", "latest", text(&path)]), "t");
+        assert_eq!(b.expect(0, &["cat", "latest", arg(&path)]), "t");
     }
 }

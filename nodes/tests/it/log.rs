@@ -3,14 +3,14 @@
 use std::fs::{self, OpenOptions};
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use crate::support::wait::{Running, first_line, start, until, zoneward};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use serde_json::Value;
+
+use crate::support::{Running, command, first_line, json, path, start, until, words_in, write_credentials, zoneward};
 
 const PASSPHRASE: &str = "plum orbit 4711 velvet";
 const PASSWORD: &str = "planted-password-9136";
@@ -60,13 +60,6 @@ impl Site {
     fn log(&self, home: &str) -> String {
         // A line may be half written.
         String::from_utf8_lossy(&fs::read(self.path(&format!("{home}.log"))).unwrap()).into_owned()
-    }
-
-    /// The 24 words, from the recovery kit.
-    fn words(&self, home: &str) -> Vec<String> {
-        let page = fs::read_to_string(self.path(home).join("recovery-kit.html")).unwrap();
-        let word = |item: &str| item.split_once("</span>").unwrap().1.split_once("</li>").unwrap().0.to_owned();
-        page.split("<li><span>").skip(1).take(24).map(word).collect()
     }
 }
 
@@ -132,8 +125,7 @@ fn a_whole_log_holds_no_secret_and_leads_one_request_through_the_nodes() {
     let listen = ["--json", "target", "serve", "--listen", "127.0.0.1:0", "--host", "127.0.0.1"];
     let (_server, serves) = start(site.command("server", &[&listen, &data[..]].concat()));
     let credentials = site.path("credentials");
-    fs::write(&credentials, serde_json::json!({"token": served}).to_string()).unwrap();
-    fs::set_permissions(&credentials, fs::Permissions::from_mode(0o600)).unwrap();
+    write_credentials(&credentials, &serde_json::json!({"token": served}));
 
     let (_first, up) = site.up("first", &["--api", "127.0.0.1:0"]);
     let url = serves["url"].as_str().unwrap();
@@ -170,7 +162,7 @@ fn a_whole_log_holds_no_secret_and_leads_one_request_through_the_nodes() {
     for token in [token, &served] {
         holds_no(&log, "a token", token.rsplit('_').next().unwrap().as_bytes());
     }
-    for words in site.words("first").windows(3) {
+    for words in words_in(&site.path("first/recovery-kit.html")).split(' ').collect::<Vec<_>>().windows(3) {
         holds_no(&log, "the recovery words", words.join(" ").as_bytes());
     }
     let secret: Value = serde_json::from_slice(&fs::read(site.path("first/secrets/zone-secret")).unwrap()).unwrap();

@@ -1,8 +1,6 @@
 //! A mount shows what was backed up, to the byte and to the attribute, and nothing else. Needs root, and then /dev/fuse,
 //! the right to make devices, and a folder for temporary files that takes attributes.
 
-use crate::support::bench;
-use crate::support::wait;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -12,10 +10,11 @@ use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::support::bench::{Bench, Running, daemon, noise};
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+
+use crate::support::{Bench, Running, daemon, fill, first_line, noise, text, until_or_tell, xattrs};
 
 /// A workplace for who may mount and make devices. Anybody else is told that nothing was tried.
 fn bench() -> Option<Bench> {
@@ -43,7 +42,7 @@ fn mount(b: &Bench, name: &str, more: &[&str]) -> Mounted {
     fs::create_dir_all(&at).unwrap();
     let mut command = b.command(&[&["--json", "mount", name][..], more].concat());
     command.stderr(File::create(&errors).unwrap());
-    let (child, line) = wait::first_line(&mut command);
+    let (child, line) = first_line(&mut command);
     let told: Value = serde_json::from_str(&line).unwrap_or_default();
     let m = Mounted { child, at, errors, told };
     assert_eq!(m.told["schema"], "zoneward.mount/1", "{line}{}", m.errors());
@@ -75,7 +74,7 @@ impl Mounted {
     /// Its exit code, when it ends by itself.
     fn code(&mut self) -> Option<i32> {
         let errors = || fs::read_to_string(&self.errors).unwrap();
-        wait::until_or_tell("its end", || self.child.try_wait().unwrap(), errors).code()
+        until_or_tell("its end", || self.child.try_wait().unwrap(), errors).code()
     }
 
     fn is_mounted(&self) -> bool {
@@ -93,23 +92,11 @@ impl Drop for Mounted {
 
 fn run(program: &str, args: &[&OsStr]) {
     let o = Command::new(program).args(args).output().unwrap();
-    let said = String::from_utf8_lossy(&[o.stdout, o.stderr].concat()).into_owned();
+    let said = text(&o);
     assert!(o.status.success() && said.is_empty(), "{program} {args:?}: {said}");
 }
 
-fn xattrs(path: &Path) -> BTreeMap<Vec<u8>, Vec<u8>> {
-    let mut names = vec![0u8; 1 << 16];
-    let n = rustix::fs::llistxattr(path, &mut names[..]).unwrap();
-    let names = names[..n].split(|b| *b == 0).filter(|n| !n.is_empty());
-    let get = |name: &[u8]| {
-        let mut value = vec![0u8; 1 << 16];
-        let n = rustix::fs::lgetxattr(path, OsStr::from_bytes(name), &mut value[..]).unwrap();
-        value[..n].to_vec()
-    };
-    names.map(|n| (n.to_vec(), get(n))).collect()
-}
-
-fn names(dir: &Path) -> Vec<std::ffi::OsString> {
+fn raw_names(dir: &Path) -> Vec<std::ffi::OsString> {
     let mut all: Vec<_> = fs::read_dir(dir).unwrap().map(|e| e.unwrap().file_name()).collect();
     all.sort();
     all
@@ -134,8 +121,8 @@ fn same(a: &Path, b: &Path, inodes: &mut BTreeMap<u64, u64>) -> usize {
     if !m.is_dir() {
         return 1;
     }
-    assert_eq!(names(a), names(b), "{}", a.display());
-    names(a).iter().map(|name| same(&a.join(name), &b.join(name), inodes)).sum::<usize>() + 1
+    assert_eq!(raw_names(a), raw_names(b), "{}", a.display());
+    raw_names(a).iter().map(|name| same(&a.join(name), &b.join(name), inodes)).sum::<usize>() + 1
 }
 
 fn set_time(path: &Path, secs: i64, nanos: i64) {
@@ -146,7 +133,7 @@ fn set_time(path: &Path, secs: i64, nanos: i64) {
 
 /// A tree with what is hard to get right.
 fn awkward(src: &Path) {
-    bench::fill(src);
+    fill(src);
     let long = "n".repeat(255);
     for name in [&b"not\xffutf8\xfe"[..], b"two\nlines", b" blank ", b"a\x01", b"a.txt", b"\\back", long.as_bytes()] {
         fs::write(src.join(OsStr::from_bytes(name)), name).unwrap();
@@ -230,7 +217,7 @@ fn everything_is_shown_as_it_was() {
 #[test]
 fn nothing_can_be_written() {
     let Some(b) = bench() else { return };
-    bench::fill(&b.path("src"));
+    fill(&b.path("src"));
     b.expect(0, &["backup", "src"]);
     let m = mount(&b, "mnt", &[]);
     let shown = m.latest(&b.path("src"));
@@ -316,13 +303,13 @@ fn older_checkpoints_show_what_was_then_and_backups_go_on() {
     b.expect(0, &["backup"]);
     // The mount lies in the source that is backed up while it is there.
     let m = mount(&b, "src/mnt", &[]);
-    let count = |m: &Mounted| (m.told["checkpoints"].as_u64(), names(&m.at).len());
+    let count = |m: &Mounted| (m.told["checkpoints"].as_u64(), raw_names(&m.at).len());
     assert_eq!(count(&m), (Some(2), 3));
     let (old, new) = (m.of(1, &src), m.latest(&src));
     assert_eq!(fs::read(old.join("d/changes")).unwrap(), b"before");
     assert_eq!(fs::read(new.join("d/changes")).unwrap(), b"after, and longer");
-    assert_eq!(names(&old), ["d", "goes", "stays"]);
-    assert_eq!(names(&new), ["comes", "d", "stays"]);
+    assert_eq!(raw_names(&old), ["d", "goes", "stays"]);
+    assert_eq!(raw_names(&new), ["comes", "d", "stays"]);
     assert_eq!(fs::metadata(old.join("goes")).unwrap().ino(), fs::metadata(old.join("stays")).unwrap().ino());
     assert_eq!(fs::read(new.join("stays")).unwrap(), b"gone soon");
     b.expect(0, &["backup"]);
@@ -331,7 +318,7 @@ fn older_checkpoints_show_what_was_then_and_backups_go_on() {
     assert_eq!(count(&m), (Some(2), 3), "what was made later is shown by the next mount");
     let again = mount(&b, "mnt2", &[]);
     assert_eq!(count(&again), (Some(3), 4));
-    assert_eq!(names(&again.latest(&src)), ["comes", "d", "mnt", "stays"]);
+    assert_eq!(raw_names(&again.latest(&src)), ["comes", "d", "mnt", "stays"]);
 }
 
 #[test]
@@ -369,7 +356,7 @@ fn damaged_bytes_are_never_shown() {
 fn another_copy_is_read_when_a_target_is_away() {
     let Some(b) = bench() else { return };
     b.expect(0, &["target", "add", "second"]);
-    bench::fill(&b.path("src"));
+    fill(&b.path("src"));
     b.expect(0, &["backup", "src", "--copies", "2"]);
     fs::rename(b.path("target"), b.path("away")).unwrap();
     // Local catalogs are a cache: without them they come from the target that is there.
@@ -381,15 +368,15 @@ fn another_copy_is_read_when_a_target_is_away() {
     drop(m);
     let m = mount(&b, "mnt2", &[]);
     let shown = m.latest(&b.path("src"));
-    let _ = names(&shown.join("a"));
+    let _ = raw_names(&shown.join("a"));
     fs::rename(b.path("second/zones"), b.path("second/gone")).unwrap();
     assert_eq!(fs::read(shown.join("a/b/large")).unwrap_err().raw_os_error(), Some(5));
     let errors = m.errors();
     assert!(errors.contains("on target first:") && errors.contains("on target target-2:"), "{errors}");
-    assert_eq!(names(&shown), names(&b.path("src")), "names need no target");
+    assert_eq!(raw_names(&shown), raw_names(&b.path("src")), "names need no target");
     // A target that comes back is used.
     fs::rename(b.path("away"), b.path("target")).unwrap();
-    wait::until_or_tell("it is read again", || fs::read(shown.join("a/b/large")).ok().map(drop), || m.errors());
+    until_or_tell("it is read again", || fs::read(shown.join("a/b/large")).ok().map(drop), || m.errors());
     same(&b.path("src"), &shown, &mut BTreeMap::new());
 }
 
@@ -444,7 +431,7 @@ fn a_place_that_cannot_be_is_refused() {
 #[test]
 fn it_works_beside_a_daemon_and_after_a_fire() {
     let Some(b) = bench() else { return };
-    bench::fill(&b.path("src"));
+    fill(&b.path("src"));
     b.expect(0, &["backup", "src"]);
     let up = daemon(&b);
     let m = mount(&b, "mnt", &[]);
@@ -473,7 +460,7 @@ fn what_only_the_owner_reads_is_listed_and_said_and_read_with_the_owners_key() {
     let m = mount(&b, "mnt", &[]);
     assert!(m.errors().contains("write-only") && m.errors().contains("--with-owner-key"), "{}", m.errors());
     let shown = m.latest(&b.path("src"));
-    assert_eq!(names(&shown), names(&b.path("src")));
+    assert_eq!(raw_names(&shown), raw_names(&b.path("src")));
     assert_eq!(fs::read(shown.join("secret")).unwrap_err().raw_os_error(), Some(5));
     // That says nothing of its target: what others may read is read.
     assert!(fs::read(m.latest(&b.path("open/file"))).unwrap() == noise(2, 300_000));

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use crate::support::bench::{Bench, noise};
 use zoneward_sectors::glob::Excludes;
+
+use crate::support::{Bench, kept_folders, noise, words_in};
 
 /// Files by their path below the source around all others.
 type Files = BTreeMap<String, String>;
@@ -149,12 +149,6 @@ impl World {
     }
 }
 
-/// A Python with what the rescue script needs, where the one who runs the tests has one.
-fn python() -> Option<PathBuf> {
-    let p = PathBuf::from(std::env::var_os("ZONEWARD_TEST_PYTHON")?);
-    p.exists().then_some(p)
-}
-
 #[test]
 fn every_command_shows_the_disk_as_each_path_was_last_read() {
     for seed in 1..=6 {
@@ -167,13 +161,7 @@ fn every_command_shows_the_disk_as_each_path_was_last_read() {
         assert_eq!(w.listed(), want, "seed {seed}: ls and cat");
         w.b.expect(0, &["restore", "latest", "--to", "out"]);
         assert_eq!(files(&w.b.restored("out")), want, "seed {seed}: restore --to");
-        if let Some(python) = python() {
-            fs::write(w.b.path("words"), w.b.words()).unwrap();
-            let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/rescue/rescue.py");
-            let mut c = Command::new(python);
-            c.arg(script).arg("--target").arg(w.b.path("target")).arg("--words-file").arg(w.b.path("words"));
-            let done = c.arg("--to").arg(w.b.path("rescued")).output().unwrap();
-            assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+        if w.b.rescue("target", "rescued") {
             assert_eq!(files(&w.b.restored("rescued")), want, "seed {seed}: rescue.py");
         }
         // Nothing differs from itself, however it is divided among sources.
@@ -213,11 +201,7 @@ fn what_lies_in_an_inner_source_stays_and_is_kept_there() {
     fs::write(src.join("stray"), "later").unwrap();
     b.expect(0, &["restore", "latest", "--in-place", "--delete"]);
     assert_eq!((fs::read(inner.join("g")).unwrap(), src.join("stray").exists()), (b"g".to_vec(), false));
-    let kept = |dir: &Path, name: &str| {
-        let all = fs::read_dir(dir).unwrap().map(|e| e.unwrap().path());
-        let mut kept = all.filter(|p| p.file_name().unwrap().to_string_lossy().starts_with(".zoneward-kept-"));
-        fs::read_to_string(kept.next().unwrap().join(name)).unwrap()
-    };
+    let kept = |dir: &Path, name: &str| fs::read_to_string(kept_folders(dir)[0].join(name)).unwrap();
     assert_eq!((kept(&inner, "g"), kept(&src, "stray")), ("of today".into(), "later".into()));
 }
 
@@ -297,11 +281,9 @@ fn an_export_holds_the_newest_state_of_a_users_source() {
     b.expect(0, &["user", "add", "ann", "--source", ann]);
     b.expect(0, &["user", "key", "ann", "--kit", "ann.html"]);
     b.expect(0, &["user", "export", "ann", "--to", "taken"]);
-    let page = fs::read_to_string(b.path("ann.html")).unwrap();
-    let words = page.split("<li><span>").skip(1).take(24);
-    let words = words.map(|w| w.split_once("</span>").unwrap().1.split_once("</li>").unwrap().0);
+
     let mut c = b.command(&["--home", "hers", "recover", "--target", "taken", "--to", "out"]);
-    c.env("ZONEWARD_PASSPHRASE", words.collect::<Vec<_>>().join(" "));
+    c.env("ZONEWARD_PASSPHRASE", words_in(&b.path("ann.html")));
     let o = c.output().unwrap();
     assert_eq!(o.status.code(), Some(0), "{}", String::from_utf8_lossy(&o.stderr));
     let out = b.restored("out").join("ann");

@@ -1,22 +1,12 @@
 //! One wrong bit, one lost file or one stolen token does not make the 24 words worthless.
 
-use crate::support::bench;
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::support::bench::{Bench, start};
-use serde_json::json;
+use crate::support::{Bench, PASSPHRASE, target_server, text, zone_of};
 
 const FILES: [&str; 2] = ["owner-key.json", "owner-key.2.json"];
-
-/// The zone's folder on a target.
-fn zone_of(target: &Path) -> PathBuf {
-    let zones: Vec<_> = fs::read_dir(target.join("zones")).unwrap().map(|e| e.unwrap().path()).collect();
-    assert_eq!(zones.len(), 1);
-    zones[0].clone()
-}
 
 fn zone() -> (Bench, String, PathBuf) {
     let b = Bench::new();
@@ -41,7 +31,7 @@ fn sheet(kit: &Path) -> String {
 fn recover(b: &Bench, words: &str, home: &str, more: &[&str]) -> (i32, String) {
     let mut c = b.command(&[&["recover", "--state-only"], more].concat());
     let o = c.env("ZONEWARD_HOME", b.path(home)).env("ZONEWARD_PASSPHRASE", words).output().unwrap();
-    let all = format!("{}{}", String::from_utf8_lossy(&o.stdout), String::from_utf8_lossy(&o.stderr));
+    let all = text(&o);
     assert!(!all.contains(words), "the words are in the output");
     (o.status.code().unwrap(), all)
 }
@@ -93,7 +83,7 @@ fn without_any_key_file_the_third_sheet_and_the_words_bring_the_zone_back() {
     FILES.iter().for_each(|file| fs::remove_file(folder.join(file)).unwrap());
     let (code, all) = recover(&b, &words, "no", &["--target", "target"]);
     assert!(code == 1 && all.contains("ZW-1615"), "{all}");
-    let (code, all) = recover(&b, bench::PASSPHRASE, "no", &["--target", "target", "--key", "sheet"]);
+    let (code, all) = recover(&b, PASSPHRASE, "no", &["--target", "target", "--key", "sheet"]);
     assert!(code == 12 && all.contains("24 words"), "{all}");
     let (code, all) = recover(&b, &words, "new", &["--target", "target", "--key", "sheet"]);
     assert_eq!(code, 0, "{all}");
@@ -129,7 +119,7 @@ fn the_kit_is_printed_again_with_the_same_words() {
         let args = ["key", "show-recovery", "--same-words", "--kit", "kit.html"];
         b.command(&args).env("ZONEWARD_PASSPHRASE", secret).output().unwrap()
     };
-    assert_eq!(again(bench::PASSPHRASE).status.code(), Some(12));
+    assert_eq!(again(PASSPHRASE).status.code(), Some(12));
     assert_eq!(again("zoo ".repeat(23).as_str()).status.code(), Some(12));
     assert!(!b.path("kit.html").exists());
     let o = again(&words);
@@ -145,28 +135,21 @@ fn the_kit_is_printed_again_with_the_same_words() {
 fn keys_that_a_token_replaced_on_a_target_server_are_found_there() {
     let b = Bench::new();
     fs::write(b.path("src/a"), b"a").unwrap();
-    let data = b.path("data");
-    let data = data.to_str().unwrap();
-    let serve = ["--json", "target", "serve", "--data", data, "--listen", "127.0.0.1:0", "--host", "127.0.0.1"];
-    let token = b.run(&["--json", "target", "token", "add", "--data", data, "--account", "ann"]);
-    let token: serde_json::Value = serde_json::from_slice(&token.stdout).unwrap();
-    fs::write(b.path("key"), json!({"token": token["token"]}).to_string()).unwrap();
-    fs::set_permissions(b.path("key"), fs::Permissions::from_mode(0o600)).unwrap();
-    let (_server, told) = start(b.command(&serve));
-    let url = told["url"].as_str().unwrap();
-    b.expect(0, &["init", "--target", url, "--credentials-file", "key", "--sector-min", "1MiB"]);
+    let (_server, url, token) = target_server(&b);
+    let url = url.as_str();
+    b.expect(0, &["init", "--target", url, "--credentials-file", "credentials", "--sector-min", "1MiB"]);
     b.expect(0, &["backup", "src"]);
-    let (words, folder) = (b.words(), zone_of(Path::new(data)));
+    let (words, folder) = (b.words(), zone_of(&b.path("server")));
     assert!(!b.expect(0, &["status"]).contains("older zoneward"));
     // Somebody who has the token puts a key of their own in place of both files.
     let parsed: zoneward_targets::Url = url.parse().unwrap();
-    let credentials = zoneward_targets::Credentials::of([("token", token["token"].as_str().unwrap())]);
+    let credentials = zoneward_targets::Credentials::of([("token", token.as_str())]);
     let target = zoneward_targets::open(&parsed, None, Some(&credentials)).unwrap();
     let alias = folder.file_name().unwrap().to_str().unwrap().parse().unwrap();
     for name in zoneward_targets::ObjectName::KEYS {
         target.put_object(alias, name, b"{\"format\":1}").unwrap();
     }
-    let (code, all) = recover(&b, &words, "new", &["--target", url, "--credentials-file", "key"]);
+    let (code, all) = recover(&b, &words, "new", &["--target", url, "--credentials-file", "credentials"]);
     assert!(code == 0 && all.contains("was replaced"), "{all}");
 }
 

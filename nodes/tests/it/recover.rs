@@ -1,10 +1,11 @@
 //! A zone that is lost comes back: from one target and the 24 words, on what counts as a new machine.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use crate::support::bench::{Bench, PASSPHRASE, tree};
 use serde_json::Value;
+
+use crate::support::{Bench, PASSPHRASE, copy_all, file_of_copy, pointer, text, tree};
 
 /// A lost zone's owner: a workplace, and the words.
 struct Owner {
@@ -33,7 +34,7 @@ impl Owner {
 
     fn run_with(&self, secret: &str, args: &[&str]) -> (i32, String) {
         let o = self.b.command(args).env("ZONEWARD_PASSPHRASE", secret).output().unwrap();
-        let all = format!("{}{}", String::from_utf8_lossy(&o.stdout), String::from_utf8_lossy(&o.stderr));
+        let all = text(&o);
         assert!(!all.contains(&self.words), "the words are in the output of {args:?}");
         (o.status.code().unwrap(), all)
     }
@@ -63,23 +64,12 @@ impl Owner {
     }
 }
 
-fn copy(from: &Path, to: &Path) {
-    let _ = fs::remove_dir_all(to);
-    assert!(std::process::Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap().success());
-}
-
-fn pointer(target: &Path) -> PathBuf {
-    let zones: Vec<_> = fs::read_dir(target.join("zones")).unwrap().map(|e| e.unwrap().path()).collect();
-    assert_eq!(zones.len(), 1);
-    zones[0].join("pointer.json")
-}
-
 #[test]
 fn one_target_and_the_words_bring_all_of_it_back() {
     let o = Owner::new();
     fs::write(o.b.path("src/b"), b"second").unwrap();
     o.b.expect(0, &["backup"]);
-    copy(&o.b.path("zone"), &o.b.path("burnt"));
+    copy_all(&o.b.path("zone"), &o.b.path("burnt"));
     o.lose();
     // Wrong words open nothing and leave nothing.
     let (code, all) = o.run_with(PASSPHRASE, &["recover", "--target", "one", "--to", "out"]);
@@ -110,11 +100,11 @@ fn one_target_and_the_words_bring_all_of_it_back() {
     o.b.expect(0, &["check", "--read-data"]);
     assert_eq!(o.checkpoints(), 3);
     // What is left of the old machine must not write as if nothing had happened.
-    copy(&o.b.path("zone"), &o.b.path("new"));
-    copy(&o.b.path("burnt"), &o.b.path("zone"));
+    copy_all(&o.b.path("zone"), &o.b.path("new"));
+    copy_all(&o.b.path("burnt"), &o.b.path("zone"));
     assert!(o.b.expect(4, &["backup"]).contains("ZW-1206"));
     // The words still open it, and set a passphrase for this home.
-    copy(&o.b.path("new"), &o.b.path("zone"));
+    copy_all(&o.b.path("new"), &o.b.path("zone"));
     let mut c = o.b.command(&["key", "passphrase"]);
     let set = c.env("ZONEWARD_PASSPHRASE", &o.words).env("ZONEWARD_NEW_PASSPHRASE", "another one").output().unwrap();
     assert_eq!(set.status.code(), Some(0), "{}", String::from_utf8_lossy(&set.stderr));
@@ -130,7 +120,7 @@ fn a_head_that_was_written_down_tells_an_older_state_and_another_history() {
     let first = head();
     assert!(o.b.expect(0, &["status"]).contains(&first));
     for target in ["one", "two"] {
-        copy(&o.b.path(target), &o.b.path(&format!("{target}-then")));
+        copy_all(&o.b.path(target), &o.b.path(&format!("{target}-then")));
     }
     fs::write(o.b.path("src/b"), b"second").unwrap();
     o.b.expect(0, &["backup"]);
@@ -139,8 +129,8 @@ fn a_head_that_was_written_down_tells_an_older_state_and_another_history() {
     o.lose();
     // Both targets are set back.
     for target in ["one", "two"] {
-        copy(&o.b.path(target), &o.b.path(&format!("{target}-now")));
-        copy(&o.b.path(&format!("{target}-then")), &o.b.path(target));
+        copy_all(&o.b.path(target), &o.b.path(&format!("{target}-now")));
+        copy_all(&o.b.path(&format!("{target}-then")), &o.b.path(target));
     }
     let recover = |code: i32, head: &str| o.recover(code, &["--target", "one", "--state-only", "--head", head]);
     let said = recover(4, &second);
@@ -155,7 +145,7 @@ fn a_head_that_was_written_down_tells_an_older_state_and_another_history() {
     recover(0, &first.to_uppercase().replace('-', " "));
     o.lose();
     for target in ["one", "two"] {
-        copy(&o.b.path(&format!("{target}-now")), &o.b.path(target));
+        copy_all(&o.b.path(&format!("{target}-now")), &o.b.path(target));
     }
     recover(0, &first);
     o.lose();
@@ -275,7 +265,7 @@ fn a_target_that_was_set_back_is_named_before_it_gets_the_newest_head() {
 #[test]
 fn of_two_histories_the_owner_chooses() {
     let o = Owner::new();
-    copy(&o.b.path("zone"), &o.b.path("twin"));
+    copy_all(&o.b.path("zone"), &o.b.path("twin"));
     for (target, home, text) in [("two", "zone", "in one"), ("one", "twin", "in two")] {
         o.away(target);
         fs::write(o.b.path("src/which"), text).unwrap();
@@ -303,9 +293,7 @@ fn system_data_that_is_damaged_here_is_taken_from_elsewhere_or_an_older_one_is_a
     let newest = all["sectors"].as_array().unwrap().iter().rfind(|s| s["system"] == true).unwrap().clone();
     let mut copies = newest["copies"].as_array().unwrap().iter();
     let copy = copies.find(|c| c["target"] == "first").unwrap()["id"].as_str().unwrap().to_owned();
-    let mut shards =
-        fs::read_dir(pointer(&o.b.path("one")).with_file_name("sectors")).unwrap().map(|e| e.unwrap().path());
-    let file = shards.find_map(|s| Some(s.join(format!("{copy}.zws"))).filter(|p| p.exists())).unwrap();
+    let file = file_of_copy(&o.b.path("one"), &copy);
     fs::write(&file, b"cut").unwrap();
     o.lose();
     let all = o.recover(0, &["--target", "one", "--state-only"]);

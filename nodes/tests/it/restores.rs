@@ -1,65 +1,35 @@
 //! What a restore tells: before it begins, of what was cut, and of what a disk or a user cannot keep.
 
-use crate::support::bench;
-use crate::support::wait;
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::path::PathBuf;
+use std::process::{Output, Stdio};
 
-use crate::support::bench::{Bench, Running, noise, tree};
 use serde_json::Value;
 
-/// A user that is not root.
-const ANN: u32 = 65_534;
+use crate::support::{
+    ANN, Bench, Disk, Running, admit_ann, as_ann, give, json_lines, kept_folders, noise, stop_when, text, tree,
+};
+
 const KEPT: &str = ".zoneward-kept-";
-
-fn text(o: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&o.stdout), String::from_utf8_lossy(&o.stderr))
-}
-
-fn json(o: &Output) -> Vec<Value> {
-    String::from_utf8_lossy(&o.stdout).lines().map(|l| serde_json::from_str(l).unwrap()).collect()
-}
-
-fn own(top: &Path, uid: u32) {
-    let mut todo = vec![top.to_owned()];
-    while let Some(at) = todo.pop() {
-        if at.symlink_metadata().unwrap().is_dir() {
-            todo.extend(fs::read_dir(&at).unwrap().map(|e| e.unwrap().path()));
-        }
-        std::os::unix::fs::lchown(at, Some(uid), Some(uid)).unwrap();
-    }
-}
 
 /// An ordinary user in a workplace that root made.
 struct Ann {
     b: Bench,
-    program: PathBuf,
 }
 
 impl Ann {
     /// Gives them the zone. `None` where this is not root, who alone can be two users.
     fn takes_over(b: Bench) -> Option<Self> {
-        if !rustix::process::geteuid().is_root() {
-            println!("skipped: only root can be two users");
-            return None;
-        }
-        fs::set_permissions(b.dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
-        let program = b.path("zoneward");
-        fs::copy(env!("CARGO_BIN_EXE_zoneward"), &program).unwrap();
+        admit_ann(&b)?;
         fs::create_dir(b.path("out")).unwrap();
-        ["zone", "target", "out"].iter().for_each(|name| own(&b.path(name), ANN));
-        Some(Self { b, program })
+        ["zone", "target", "out"].iter().for_each(|name| give(&b.path(name), ANN));
+        Some(Self { b })
     }
 
     fn runs(&self, args: &[&str]) -> Output {
-        let mut c = wait::zoneward_at(&self.program);
-        c.args(args).env("ZONEWARD_HOME", self.b.path("zone")).env("ZONEWARD_PASSPHRASE", bench::PASSPHRASE);
-        c.env("HOME", self.b.path("out")).uid(ANN).gid(ANN).stdin(Stdio::null()).current_dir(self.b.path("out"));
-        c.output().unwrap()
+        as_ann(&self.b, args).env("HOME", self.b.path("out")).current_dir(self.b.path("out")).output().unwrap()
     }
 
     fn expects(&self, code: i32, args: &[&str]) -> String {
@@ -109,14 +79,14 @@ fn a_look_names_what_stands_where_a_folder_must_be() {
                 let before = tree(&src);
                 let look = b.run(&[&args[..], &["-n"]].concat());
                 assert_eq!((look.status.code(), tree(&src)), (Some(0), before), "{}", text(&look));
-                let said = foretold(&json(&look));
+                let said = foretold(&json_lines(&look));
                 assert!(said.len() == 1 && said.first().unwrap().0 == way.to_str().unwrap(), "{}", text(&look));
                 if *asked == docs {
                     continue;
                 }
                 let done = b.run(&args);
                 assert_eq!(done.status.code(), Some(0), "{}", text(&done));
-                assert_eq!(put_aside(json(&done).last().unwrap()), said);
+                assert_eq!(put_aside(json_lines(&done).last().unwrap()), said);
                 assert_eq!(fs::read(&note).unwrap(), b"stored");
             }
         }
@@ -141,7 +111,7 @@ fn a_look_knows_that_a_file_cannot_be_compared() {
     b.init();
     b.expect(0, &["backup", "src"]);
     let Some(ann) = Ann::takes_over(b) else { return };
-    own(&ann.b.path("src"), ANN);
+    give(&ann.b.path("src"), ANN);
     // Of the same size and time, and nobody but root can read it.
     fs::write(&file, "others").unwrap();
     fs::File::open(&file).unwrap().set_modified(time).unwrap();
@@ -149,14 +119,14 @@ fn a_look_knows_that_a_file_cannot_be_compared() {
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
     let args = ["--json", "restore", "latest", file.to_str().unwrap(), "--in-place"];
     let rule = [&args[..], &["--overwrite", "if-changed"]].concat();
-    let look = json(&ann.runs(&[&rule[..], &["-n"]].concat()));
+    let look = json_lines(&ann.runs(&[&rule[..], &["-n"]].concat()));
     assert_eq!(look[0]["action"], "stays", "{look:?}");
     ann.expects(0, &rule);
     assert_eq!(fs::read(&file).unwrap(), b"others");
-    let said = foretold(&json(&ann.runs(&[&args[..], &["-n"]].concat())));
+    let said = foretold(&json_lines(&ann.runs(&[&args[..], &["-n"]].concat())));
     assert_eq!(said.len(), 1);
     let done = ann.runs(&args);
-    assert_eq!(put_aside(json(&done).last().unwrap()), said, "{}", text(&done));
+    assert_eq!(put_aside(json_lines(&done).last().unwrap()), said, "{}", text(&done));
     assert_eq!(fs::read(&file).unwrap(), b"stored");
 }
 
@@ -171,8 +141,8 @@ fn a_folder_that_cannot_be_listed_is_named_and_the_rest_is_done() {
     b.init();
     b.expect(0, &["backup", "src"]);
     let Some(ann) = Ann::takes_over(b) else { return };
-    own(&src, ANN);
-    own(&src.join("shut"), 0);
+    give(&src, ANN);
+    give(&src.join("shut"), 0);
     for name in ["open/later", "shut/later", "after/later", "later"] {
         fs::write(src.join(name), "of today").unwrap();
     }
@@ -180,13 +150,13 @@ fn a_folder_that_cannot_be_listed_is_named_and_the_rest_is_done() {
     fs::set_permissions(&shut, fs::Permissions::from_mode(0o711)).unwrap();
     let args = ["--json", "restore", "latest", "--in-place", "--delete"];
     let look = ann.runs(&[&args[..], &["-n"]].concat());
-    let cannot: Vec<Value> = json(&look).into_iter().filter(|l| l["action"] == "cannot").collect();
+    let cannot: Vec<Value> = json_lines(&look).into_iter().filter(|l| l["action"] == "cannot").collect();
     assert_eq!((cannot.len(), cannot[0]["path"].as_str()), (1, shut.to_str()), "{}", text(&look));
     let done = ann.runs(&args);
-    let summary = json(&done).pop().unwrap();
+    let summary = json_lines(&done).pop().unwrap();
     assert_eq!((done.status.code(), &summary["failed"]), (Some(3), &1.into()), "{}", text(&done));
     assert_eq!(summary["failures"][0]["path"].as_str(), shut.to_str());
-    assert_eq!(put_aside(&summary), foretold(&json(&look)));
+    assert_eq!(put_aside(&summary), foretold(&json_lines(&look)));
     let stays = |name: &str| src.join(name).exists();
     assert!(stays("shut/later") && !stays("open/later") && !stays("after/later") && !stays("later"));
 }
@@ -204,13 +174,10 @@ fn what_a_killed_restore_put_aside_is_named_by_the_next_one() {
     }
     let args = ["restore", "latest", "--in-place"];
     let mut cut = Running(b.command(&args).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
-    let kept = || {
-        let all = fs::read_dir(b.path("src")).unwrap().map(|e| e.unwrap().path());
-        all.filter(|p| p.file_name().unwrap().to_string_lossy().starts_with(KEPT)).collect::<Vec<_>>()
-    };
+    let kept = || kept_folders(&b.path("src"));
     let is_file = |e: std::io::Result<fs::DirEntry>| !e.unwrap().file_name().to_string_lossy().starts_with('.');
     let holds = |dir: &PathBuf| fs::read_dir(dir).unwrap().any(is_file);
-    wait::stop_when(&mut cut, || kept().iter().any(holds));
+    stop_when(&mut cut, || kept().iter().any(holds));
     cut.kill().unwrap();
     assert_eq!(cut.wait().unwrap().code(), None, "it ended by itself");
     let folder = kept().pop().unwrap();
@@ -222,7 +189,7 @@ fn what_a_killed_restore_put_aside_is_named_by_the_next_one() {
     }
     let o = b.run(&["--json", "restore", "latest", "--in-place"]);
     assert_eq!(o.status.code(), Some(0), "{}", text(&o));
-    assert_eq!(json(&o).last().unwrap()["left_by_cut"][0].as_str(), folder.to_str());
+    assert_eq!(json_lines(&o).last().unwrap()["left_by_cut"][0].as_str(), folder.to_str());
     let said = b.expect(0, &args);
     assert_eq!(told(&said), 0, "{said}");
     // It is an ordinary folder, and all that was there is in one of them.
@@ -245,7 +212,7 @@ fn paths_in_place_begin_at_the_top() {
     let said = b.expect(5, &["restore", "latest", "--in-place"]);
     assert!(said.contains(&format!("warning: {}: ", large.display())), "{said}");
     let o = b.run(&["--json", "restore", "latest", "--in-place"]);
-    assert_eq!(json(&o).last().unwrap()["failures"][0]["path"].as_str(), large.to_str(), "{}", text(&o));
+    assert_eq!(json_lines(&o).last().unwrap()["failures"][0]["path"].as_str(), large.to_str(), "{}", text(&o));
 }
 
 #[test]
@@ -266,33 +233,12 @@ fn an_ordinary_user_hears_once_that_the_files_are_theirs_now() {
     assert_eq!(tree(&back), before);
     assert_eq!(back.join("file-1").metadata().unwrap().uid(), ANN);
     let o = ann.runs(&["--json", "restore", "latest", "--to", "second"]);
-    let summary = json(&o).pop().unwrap();
+    let summary = json_lines(&o).pop().unwrap();
     assert_eq!((o.status.code(), &summary["failed"]), (Some(0), &0.into()), "{}", text(&o));
     assert!(summary["warnings"].as_u64() >= Some(50), "{summary}");
     let limits = summary["limits"].as_array().unwrap();
     assert_eq!((limits.len(), &limits[0]["kind"]), (1, &"owner".into()), "{summary}");
     assert_eq!(limits[0]["examples"].as_array().unwrap().len(), 3);
-}
-
-/// A file system in memory, as long as this lives.
-struct Disk(PathBuf);
-
-impl Disk {
-    fn mount(at: &Path) -> Option<Self> {
-        fs::create_dir_all(at).unwrap();
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=16m", "memory"]).arg(at).output();
-        if !mounted.is_ok_and(|o| o.status.success()) {
-            println!("skipped: this user cannot mount a file system");
-            return None;
-        }
-        Some(Self(at.to_owned()))
-    }
-}
-
-impl Drop for Disk {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
-    }
 }
 
 #[test]
@@ -307,7 +253,7 @@ fn a_second_name_on_another_disk_gets_a_copy() {
     b.init();
     b.expect(0, &["backup", "src"]);
     let at = b.restored("out").join("b");
-    let Some(_disk) = Disk::mount(&at) else { return };
+    let Some(_disk) = Disk::named("memory", &at) else { return };
     let said = b.expect(0, &["restore", "latest", "--to", "out", "--verify"]);
     assert!(said.lines().filter(|l| l.starts_with("warning: ")).count() == 1 && said.contains("b/two"), "{said}");
     assert_eq!(fs::read(at.join("two")).unwrap(), noise(1, 300_000));

@@ -1,45 +1,35 @@
 //! Rolling back with the real program: to a checkpoint and back without a difference, cut, undone, released.
 
-use crate::support::bench;
-use crate::support::fleet;
-use crate::support::wait;
 use std::fs;
-use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, lchown, symlink};
-use std::os::unix::process::CommandExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use crate::support::bench::{Bench, Running, noise};
-use crate::support::wait::stop_when;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+use crate::support::{
+    ANN, Bench, Running, Tree, Zone, admit_ann, as_ann, fill, fill_round, furnish, give, noise, replace_by_link,
+    stop_when, text, tree, until,
+};
+
 const FOLDER: &str = ".zoneward-rollback-1";
 
-type Tree = Vec<(PathBuf, u32, u64, i64, i64, Vec<u8>)>;
-
 /// A tree without what a rollback keeps in it.
-fn tree(dir: &Path) -> Tree {
+fn live_tree(dir: &Path) -> Tree {
     let kept = |p: &Path| p.components().any(|c| c.as_os_str().to_string_lossy().starts_with(".zoneward-rollback-"));
-    bench::tree(dir).into_iter().filter(|e| !kept(&e.0)).collect()
-}
-
-fn json(b: &Bench, args: &[&str]) -> Value {
-    let o = b.run(&[&["--json"][..], args].concat());
-    let text = String::from_utf8_lossy(&o.stdout);
-    let last = text.lines().last().unwrap_or_else(|| panic!("{args:?}: {}", String::from_utf8_lossy(&o.stderr)));
-    serde_json::from_str(last).unwrap()
+    tree(dir).into_iter().filter(|e| !kept(&e.0)).collect()
 }
 
 fn phase(b: &Bench) -> Option<String> {
-    json(b, &["rollback"])["phase"].as_str().map(str::to_owned)
+    b.json(&["rollback"])["phase"].as_str().map(str::to_owned)
 }
 
 /// A source with links, a hole, and times that a rollback has to bring back; its first state.
 fn first(b: &Bench) -> Tree {
     let src = b.path("src");
-    bench::fill(&src);
+    fill(&src);
     let sparse = fs::File::create(src.join("sparse")).unwrap();
     sparse.set_len(50 << 20).unwrap();
     sparse.write_all_at(b"in the middle", 20 << 20).unwrap();
@@ -47,7 +37,7 @@ fn first(b: &Bench) -> Tree {
     fs::write(src.join("closed-dir/in"), "in").unwrap();
     fs::set_permissions(src.join("closed-dir"), fs::Permissions::from_mode(0o555)).unwrap();
     fs::set_permissions(&src, fs::Permissions::from_mode(0o751)).unwrap();
-    tree(&src)
+    live_tree(&src)
 }
 
 /// What went wrong with it since.
@@ -62,7 +52,7 @@ fn second(b: &Bench) -> Tree {
     fs::write(src.join("READ ME"), "pay").unwrap();
     fs::remove_file(src.join("sparse")).unwrap();
     fs::set_permissions(&src, fs::Permissions::from_mode(0o700)).unwrap();
-    tree(&src)
+    live_tree(&src)
 }
 
 #[test]
@@ -78,15 +68,15 @@ fn to_a_checkpoint_and_back_without_a_difference() {
     // Only shown at first.
     let told = b.expect(0, &["rollback", "1"]);
     assert!(told.contains("goes back to") && told.contains("--apply does it"), "{told}");
-    let told = json(&b, &["rollback", "1"]);
+    let told = b.json(&["rollback", "1"]);
     assert_eq!((told["applied"].as_bool(), told["room"].as_bool()), (Some(false), Some(true)), "{told}");
     assert_eq!(told["sources"][0]["files"], 307);
-    assert!(tree(&src) == now && !src.join(FOLDER).exists());
+    assert!(live_tree(&src) == now && !src.join(FOLDER).exists());
     assert_eq!(phase(&b), None);
 
     let told = b.expect(0, &["rollback", "1", "--apply"]);
     assert!(told.contains("1 source put back") && told.contains("backups go on"), "{told}");
-    assert!(tree(&src) == was, "what the checkpoint holds");
+    assert!(live_tree(&src) == was, "what the checkpoint holds");
     let ino = |p: &str| fs::metadata(src.join(p)).unwrap().ino();
     assert_eq!(ino("a/one"), ino("hard"));
     assert!(fs::metadata(src.join("sparse")).unwrap().blocks() < 1000, "a hole stays a hole");
@@ -103,19 +93,19 @@ fn to_a_checkpoint_and_back_without_a_difference() {
     assert!(b.expect(1, &["rollback", "--apply"]).contains("ZW-1652"));
 
     b.expect(0, &["rollback", "--undo"]);
-    assert!(tree(&src) == now, "what was there before");
+    assert!(live_tree(&src) == now, "what was there before");
     assert_eq!(phase(&b).as_deref(), Some("undone"));
     assert!(b.expect(1, &["rollback", "--undo"]).contains("ZW-1652"));
     let told = b.expect(0, &["rollback", "--release"]);
     assert!(told.contains("would be deleted") && src.join(FOLDER).exists(), "{told}");
     b.expect(0, &["rollback", "--release", "--apply"]);
-    assert!(bench::tree(&src) == now, "not even a trace");
+    assert!(tree(&src) == now, "not even a trace");
     assert!(b.expect(1, &["rollback", "--release", "--apply"]).contains("ZW-1652"));
 
     // And once more, for good.
     b.expect(0, &["rollback", "1", "--apply"]);
     b.expect(0, &["rollback", "--release", "--apply"]);
-    assert!(bench::tree(&src) == was);
+    assert!(tree(&src) == was);
     assert_eq!(phase(&b), None);
     let status = b.expect(0, &["status"]);
     assert!(!status.contains("rollback"), "{status}");
@@ -132,7 +122,7 @@ fn what_cannot_be_had_whole_is_refused_before_anything_is_touched() {
     b.damage_largest_sector();
     let told = b.expect(5, &["rollback", "1", "--apply"]);
     assert!(told.contains("ZW-1655") && told.contains("a/b/large") && told.contains("nothing was changed"), "{told}");
-    assert!(bench::tree(&src) == now, "not even a trace");
+    assert!(tree(&src) == now, "not even a trace");
     assert_eq!(phase(&b), None);
     assert_eq!(b.status()["maintenance"], serde_json::json!([]));
     b.expect(0, &["backup"]);
@@ -158,7 +148,7 @@ fn while_it_is_under_way_nothing_is_backed_up() {
     fs::rename(src.join(FOLDER), b.path("away")).unwrap();
     let told = b.expect(1, &["rollback", "--undo"]);
     assert!(told.contains("ZW-1657") && told.contains("is the right disk mounted"), "{told}");
-    assert!(tree(&src)[1..] == was[1..], "nothing was moved");
+    assert!(live_tree(&src)[1..] == was[1..], "nothing was moved");
     for args in [&["backup"][..], &["backup", "--synthetic"]] {
         let said = b.expect(4, args);
         assert!(said.contains("ZW-1656") && said.contains("a rollback to checkpoint 1"), "{said}");
@@ -166,12 +156,12 @@ fn while_it_is_under_way_nothing_is_backed_up() {
     let status = b.expect(0, &["status"]);
     assert!(status.contains("is under way, nothing is backed up"), "{status}");
     assert_eq!(b.status()["maintenance"][0]["reason"], "a rollback to checkpoint 1");
-    assert_eq!(json(&b, &["checkpoints"])["checkpoints"].as_array().unwrap().len(), 1);
+    assert_eq!(b.json(&["checkpoints"])["checkpoints"].as_array().unwrap().len(), 1);
     assert!(b.expect(4, &["rollback", "1", "--apply"]).contains("ZW-1651"));
     assert!(b.expect(4, &["rollback", "--release", "--apply"]).contains("ZW-1651"));
     fs::rename(b.path("away"), src.join(FOLDER)).unwrap();
     b.expect(0, &["rollback", "--undo"]);
-    assert!(tree(&src) == now);
+    assert!(live_tree(&src) == now);
     b.expect(0, &["backup"]);
 }
 
@@ -205,43 +195,43 @@ fn killed_at_any_moment_it_is_gone_on_with_or_undone() {
             assert!(text.contains("ZW-1656") || !src.join(FOLDER).exists(), "{i}: {text}");
         }
         if cut.as_deref() == Some("staging") {
-            assert!(tree(&src)[1..] == now[1..], "{i}: nothing is touched before all is there");
+            assert!(live_tree(&src)[1..] == now[1..], "{i}: nothing is touched before all is there");
         }
         match (cut.as_deref(), i % 2) {
             (None, _) => {
-                assert!(bench::tree(&src) == now, "{i}: it had not begun");
+                assert!(tree(&src) == now, "{i}: it had not begun");
                 continue;
             }
-            (Some("swapped"), _) => assert!(tree(&src) == was),
+            (Some("swapped"), _) => assert!(live_tree(&src) == was),
             (_, 0) => {
                 b.expect(0, &["rollback", "--apply"]);
-                assert!(tree(&src) == was, "{i}: gone on with");
+                assert!(live_tree(&src) == was, "{i}: gone on with");
                 assert_eq!(phase(&b).as_deref(), Some("swapped"));
             }
             _ => {}
         }
         b.expect(0, &["rollback", "--undo"]);
-        assert!(tree(&src) == now, "{i}: undone");
+        assert!(live_tree(&src) == now, "{i}: undone");
         if phase(&b).is_some() {
             b.expect(0, &["rollback", "--release", "--apply"]);
         }
-        assert!(bench::tree(&src) == now, "{i}: not even a trace");
+        assert!(tree(&src) == now, "{i}: not even a trace");
         assert_eq!(b.status()["maintenance"], serde_json::json!([]));
     }
     assert!(under_way > 0, "no kill met it under way");
     b.expect(0, &["rollback", "1", "--apply"]);
-    assert!(tree(&src) == was);
+    assert!(live_tree(&src) == was);
 }
 
 #[test]
 fn files_and_folders_that_are_gone_come_back_too() {
     let b = Bench::new();
-    bench::fill(&b.path("src"));
+    fill(&b.path("src"));
     fs::create_dir(b.path("etc")).unwrap();
     fs::write(b.path("etc/one"), "as it was").unwrap();
     fs::write(b.path("etc/neighbour"), "nobody's").unwrap();
     fs::set_permissions(b.path("etc/one"), fs::Permissions::from_mode(0o640)).unwrap();
-    let was = (tree(&b.path("src")), tree(&b.path("etc"))[1..].to_vec());
+    let was = (live_tree(&b.path("src")), live_tree(&b.path("etc"))[1..].to_vec());
     b.init();
     b.expect(0, &["backup", "src", "etc/one"]);
     // A source of which the checkpoint knows nothing stays.
@@ -254,7 +244,7 @@ fn files_and_folders_that_are_gone_come_back_too() {
     fs::write(b.path("etc/one/odd"), "a folder where a file was").unwrap();
     let told = b.expect(0, &["rollback", "1", "--apply"]);
     assert!(told.contains("later stays as it is: checkpoint 1 does not hold it"), "{told}");
-    assert!((tree(&b.path("src")), tree(&b.path("etc"))[1..].to_vec()) == was);
+    assert!((live_tree(&b.path("src")), live_tree(&b.path("etc"))[1..].to_vec()) == was);
     assert_eq!(fs::read(b.path("later/file")).unwrap(), b"later");
     b.expect(0, &["rollback", "--undo"]);
     assert!(!b.path("src").exists());
@@ -266,13 +256,13 @@ fn files_and_folders_that_are_gone_come_back_too() {
 #[test]
 fn what_is_not_backed_up_stays_and_the_zones_own_files_are_not_moved() {
     let b = Bench::new();
-    bench::fill(&b.path("src/data"));
+    fill(&b.path("src/data"));
     fs::create_dir_all(b.path("src/cache")).unwrap();
     fs::create_dir_all(b.path("deep/er")).unwrap();
     fs::write(b.path("deep/er/file"), "1").unwrap();
     let own = |args: &[&str]| {
         let o = b.command(args).env("ZONEWARD_HOME", b.path("deep/er/zone")).output().unwrap();
-        (o.status.code(), String::from_utf8_lossy(&[o.stdout, o.stderr].concat()).into_owned())
+        (o.status.code(), text(&o))
     };
     // The home lies at the top of one source, and deeper inside of another.
     let target = b.path("target");
@@ -280,11 +270,11 @@ fn what_is_not_backed_up_stays_and_the_zones_own_files_are_not_moved() {
     fs::rename(b.path("deep/er/zone"), b.path("src/zone")).unwrap();
     let run = |args: &[&str]| {
         let o = b.command(args).env("ZONEWARD_HOME", b.path("src/zone")).output().unwrap();
-        (o.status.code(), String::from_utf8_lossy(&[o.stdout, o.stderr].concat()).into_owned())
+        (o.status.code(), text(&o))
     };
     let (code, said) = run(&["backup", "src", "--exclude", "cache", "--exclude", "zone"]);
     assert_eq!(code, Some(0), "{said}");
-    let was = tree(&b.path("src/data"));
+    let was = live_tree(&b.path("src/data"));
     fs::write(b.path("src/cache/made"), "since").unwrap();
     fs::remove_dir_all(b.path("src/data/a")).unwrap();
     // A source inside of another goes with it.
@@ -297,7 +287,7 @@ fn what_is_not_backed_up_stays_and_the_zones_own_files_are_not_moved() {
     assert!(said.contains("not backed up, so these stay as they are: cache, zone"), "{said}");
     let (code, said) = run(&["rollback", "1", "--apply"]);
     assert_eq!(code, Some(0), "{said}");
-    assert!(tree(&b.path("src/data")) == was);
+    assert!(live_tree(&b.path("src/data")) == was);
     assert_eq!(fs::read(b.path("src/cache/made")).unwrap(), b"since");
     assert!(run(&["rollback", "--release", "--apply"]).0 == Some(0));
 
@@ -317,11 +307,11 @@ fn what_is_not_backed_up_stays_and_the_zones_own_files_are_not_moved() {
 
 #[test]
 fn each_node_puts_its_own_sources_back_and_all_wait() {
-    let mut zone = fleet::Zone::new();
+    let mut zone = Zone::new();
     zone.join(1, "second");
     let (shared, mine, theirs) = (zone.path("shared"), zone.path("mine"), zone.path("theirs"));
     for (dir, round) in [(&shared, 1), (&mine, 2), (&theirs, 3)] {
-        fleet::fill(dir, round);
+        fill_round(dir, round);
     }
     let p = |d: &PathBuf| d.to_str().unwrap().to_owned();
     zone.ok(0, &["source", "add", &p(&shared), "--shared", "--copies", "1"]);
@@ -330,7 +320,7 @@ fn each_node_puts_its_own_sources_back_and_all_wait() {
     // Each node's sources are in a checkpoint of their own, and the newest one holds all.
     let made = zone.json(0, &["backup"]);
     assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
-    let was: Vec<Tree> = [&shared, &mine, &theirs].map(|d| tree(d)).into();
+    let was: Vec<Tree> = [&shared, &mine, &theirs].map(|d| live_tree(d)).into();
     for d in [&shared, &mine, &theirs] {
         fs::write(d.join("locked"), "pay").unwrap();
         fs::remove_file(fs::read_dir(d).unwrap().map(|e| e.unwrap().path()).min().unwrap()).unwrap();
@@ -338,44 +328,25 @@ fn each_node_puts_its_own_sources_back_and_all_wait() {
     let told = zone.ok(0, &["rollback", "latest"]);
     assert!(told.contains("theirs stays as it is: on second run zoneward rollback 2 there"), "{told}");
     zone.ok(0, &["rollback", "latest", "--apply"]);
-    assert!(tree(&shared) == was[0] && tree(&mine) == was[1] && tree(&theirs) != was[2]);
+    assert!(live_tree(&shared) == was[0] && live_tree(&mine) == was[1] && live_tree(&theirs) != was[2]);
     // The other node does its own, and leaves what is shared to the one that did it.
     let o = zone.run(1, &["rollback", "2", "--apply"]);
-    let said = fleet::text(&o);
+    let said = text(&o);
     assert!(o.status.code() == Some(3) && said.contains("is of another rollback"), "{said}");
-    assert!(tree(&theirs) == was[2]);
+    assert!(live_tree(&theirs) == was[2]);
     // While one of them is under way, nobody backs anything up.
     fs::rename(mine.join(".zoneward-rollback-2"), zone.path("away")).unwrap();
     let o = zone.run(0, &["rollback", "--undo"]);
-    assert!(fleet::text(&o).contains("ZW-1657"), "{}", fleet::text(&o));
-    let refused = fleet::until("the word of it", || {
+    assert!(text(&o).contains("ZW-1657"), "{}", text(&o));
+    let refused = until("the word of it", || {
         let o = zone.run(1, &["status"]);
-        fleet::text(&o).contains("nothing is backed up since").then(|| zone.run(1, &["backup"]))
+        text(&o).contains("nothing is backed up since").then(|| zone.run(1, &["backup"]))
     });
-    assert!(refused.status.code() == Some(4) && fleet::text(&refused).contains("ZW-1656"), "{}", fleet::text(&refused));
+    assert!(refused.status.code() == Some(4) && text(&refused).contains("ZW-1656"), "{}", text(&refused));
     fs::rename(zone.path("away"), mine.join(".zoneward-rollback-2")).unwrap();
     zone.ok(0, &["rollback", "--undo"]);
     assert!(mine.join("locked").exists() && shared.join("locked").exists());
-    fleet::until("backups again", || zone.run(1, &["backup"]).status.success().then_some(()));
-}
-
-/// Folders with one file each, which holds the folder's name.
-fn furnish(dir: &Path, names: &[&str]) {
-    for name in names {
-        fs::create_dir_all(dir.join(name)).unwrap();
-        fs::write(dir.join(name).join("f"), name).unwrap();
-    }
-}
-
-/// What the files of these folders say.
-fn said<const N: usize>(dir: &Path, names: [&str; N]) -> [String; N] {
-    names.map(|name| fs::read_to_string(dir.join(name).join("f")).unwrap())
-}
-
-/// Puts a link where a folder was.
-fn replace(folder: &Path, to: &str) {
-    fs::remove_dir_all(folder).unwrap();
-    symlink(to, folder).unwrap();
+    until("backups again", || zone.run(1, &["backup"]).status.success().then_some(()));
 }
 
 /// Whether it is said that a source stays, because this link leads to where the other one lies.
@@ -391,19 +362,19 @@ fn sources_that_lay_apart_do_not_become_one() {
     furnish(&m, &["a", "b", "x/s", "y/s"]);
     b.init();
     b.expect(0, &["backup", "m/a", "m/b", "m/x/s", "m/y/s"]);
-    replace(&m.join("b"), "a");
-    replace(&m.join("y"), "x");
+    replace_by_link(&m.join("b"), "a");
+    replace_by_link(&m.join("y"), "x");
     for name in ["a", "x/s"] {
         fs::write(m.join(name).join("f"), "of today").unwrap();
     }
-    let before = bench::tree(&m);
+    let before = tree(&m);
     let told = b.expect(0, &["rollback", "latest"]);
     assert!(names_all(&told, &m, ["b", "b", "a"]) && names_all(&told, &m, ["y/s", "y", "x/s"]), "{told}");
-    assert!(bench::tree(&m) == before);
+    assert!(tree(&m) == before);
     // The others go back all the same.
     let told = b.expect(3, &["rollback", "latest", "--apply"]);
     assert!(names_all(&told, &m, ["b", "b", "a"]) && names_all(&told, &m, ["y/s", "y", "x/s"]), "{told}");
-    assert_eq!(said(&m, ["a", "x/s"]), ["a", "x/s"]);
+    assert_eq!(furnished(&m, ["a", "x/s"]), ["a", "x/s"]);
     assert!(m.join("b").is_symlink() && m.join("y").is_symlink());
     b.expect(0, &["rollback", "--release", "--apply"]);
     // With a folder in the link's place there is room for all.
@@ -412,7 +383,7 @@ fn sources_that_lay_apart_do_not_become_one() {
         fs::create_dir(m.join(link)).unwrap();
     }
     b.expect(0, &["rollback", "latest", "--apply"]);
-    assert_eq!(said(&m, ["a", "b", "x/s", "y/s"]), ["a", "b", "x/s", "y/s"]);
+    assert_eq!(furnished(&m, ["a", "b", "x/s", "y/s"]), ["a", "b", "x/s", "y/s"]);
 }
 
 #[test]
@@ -423,11 +394,11 @@ fn a_source_does_not_go_to_one_that_the_checkpoint_does_not_hold() {
     b.init();
     b.expect(0, &["backup", "m/b"]);
     b.expect(0, &["source", "add", "m/a"]);
-    replace(&m.join("b"), "a");
-    let before = bench::tree(&m);
+    replace_by_link(&m.join("b"), "a");
+    let before = tree(&m);
     let told = b.expect(4, &["rollback", "1", "--apply"]);
     assert!(told.contains("ZW-1653") && names_all(&told, &m, ["b", "b", "a"]), "{told}");
-    assert!(bench::tree(&m) == before);
+    assert!(tree(&m) == before);
 }
 
 /// One was read through a link, and a newer link leads the other to the same place.
@@ -438,15 +409,15 @@ fn who_was_led_to_a_place_before_has_the_older_right_to_it() {
     furnish(&m, &["a/s", "b/s", "c/s"]);
     b.init();
     b.expect(0, &["backup", "m/b/s", "m/c/s"]);
-    replace(&m.join("c"), "a");
+    replace_by_link(&m.join("c"), "a");
     b.expect(0, &["backup"]);
-    replace(&m.join("b"), "a");
+    replace_by_link(&m.join("b"), "a");
     for args in [&["restore", "latest", "--in-place"][..], &["rollback", "latest", "--apply"]] {
         fs::write(m.join("a/s/f"), "of today").unwrap();
         let told = b.expect(3, args);
         let [link, other] = ["b", "c/s"].map(|name| m.join(name).display().to_string());
         assert!(told.contains(&format!("the link {link} leads to where {other} lies")), "{told}");
-        assert_eq!(said(&m, ["a/s"]), ["a/s"], "{args:?}");
+        assert_eq!(furnished(&m, ["a/s"]), ["a/s"], "{args:?}");
     }
 }
 
@@ -459,8 +430,8 @@ fn a_link_in_a_source_leads_nothing_into_another_folder() {
     b.init();
     b.expect(0, &["backup", "m", "m/b/s", "other"]);
     for to in ["a", "../other"] {
-        replace(&m.join("b"), to);
-        replace(&m.join("c"), to);
+        replace_by_link(&m.join("b"), to);
+        replace_by_link(&m.join("c"), to);
         for file in [m.join("a/s/f"), b.path("other/s/f")] {
             fs::write(file, "of today").unwrap();
         }
@@ -475,8 +446,8 @@ fn a_link_in_a_source_leads_nothing_into_another_folder() {
         let told = b.expect(0, &["rollback", "latest", "--apply"]);
         let along = format!("{} stays as it is: it lies in {}, which", m.join("b/s").display(), m.display());
         assert!(told.contains(&along), "{told}");
-        assert_eq!(said(&m, ["a/s", "b/s", "c"]), ["a/s", "b/s", "c"], "{to}");
-        assert_eq!(said(&b.path("other"), ["s"]), ["s"], "{to}");
+        assert_eq!(furnished(&m, ["a/s", "b/s", "c"]), ["a/s", "b/s", "c"], "{to}");
+        assert_eq!(furnished(&b.path("other"), ["s"]), ["s"], "{to}");
         b.expect(0, &["rollback", "--release", "--apply"]);
     }
 }
@@ -497,7 +468,7 @@ fn a_link_that_is_a_source_comes_back_as_a_link_with_the_source_around_it() {
         }
         b.expect(0, &["rollback", "latest", "--apply"]);
         assert_eq!(fs::read_link(src.join("current")).unwrap(), Path::new("17"), "{to}");
-        assert_eq!(said(&src, ["17", "18"]), ["17", "18"], "{to}");
+        assert_eq!(furnished(&src, ["17", "18"]), ["17", "18"], "{to}");
         b.expect(0, &["rollback", "--release", "--apply"]);
     }
 }
@@ -515,43 +486,32 @@ fn what_is_kept_for_two_sources_is_not_mixed_through_a_link() {
     b.expect(0, &["rollback", "1", "--apply"]);
     fs::rename(m.join("y"), b.path("away")).unwrap();
     symlink("x", m.join("y")).unwrap();
-    let before = bench::tree(&m);
+    let before = tree(&m);
     let told = b.expect(1, &["rollback", "--undo"]);
     let [x, y] = ["x/s", "y/s"].map(|name| m.join(name).display().to_string());
     assert!(told.contains("ZW-1657") && told.contains(&x) && told.contains(&y), "{told}");
-    assert!(bench::tree(&m) == before);
+    assert!(tree(&m) == before);
     assert_eq!(b.status()["maintenance"], serde_json::json!([]));
     fs::remove_file(m.join("y")).unwrap();
     fs::rename(b.path("away"), m.join("y")).unwrap();
     b.expect(0, &["rollback", "--undo"]);
-    assert_eq!(said(&m, ["x/s", "y/s"]), ["x/s of today", "y/s of today"]);
+    assert_eq!(furnished(&m, ["x/s", "y/s"]), ["x/s of today", "y/s of today"]);
 }
 
 /// Only root can give files to somebody else.
 #[test]
 fn what_a_user_cannot_keep_is_no_failure() {
-    const ANN: u32 = 65_534;
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: only root can be two users");
-        return;
-    }
     let b = Bench::new();
+    let Some(()) = admit_ann(&b) else { return };
     for i in 0..50 {
         fs::write(b.path("src").join(format!("file-{i}")), format!("{i}")).unwrap();
     }
     b.init();
     b.expect(0, &["backup", "src"]);
     fs::write(b.path("src/file-1"), "of today").unwrap();
-    fs::set_permissions(b.dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
-    let program = b.path("zoneward");
-    fs::copy(env!("CARGO_BIN_EXE_zoneward"), &program).unwrap();
-    for top in ["zone", "target", "src"].map(|name| b.path(name)) {
-        bench::tree(&top).iter().for_each(|e| lchown(top.join(&e.0), Some(ANN), Some(ANN)).unwrap());
-    }
-    let mut c = wait::zoneward_at(&program);
-    c.args(["--json", "rollback", "1", "--apply"]).env("ZONEWARD_HOME", b.path("zone"));
-    c.env("ZONEWARD_PASSPHRASE", bench::PASSPHRASE).env("HOME", b.path("src")).current_dir(b.path("src"));
-    let o = c.uid(ANN).gid(ANN).stdin(Stdio::null()).output().unwrap();
+    ["zone", "target", "src"].iter().for_each(|name| give(&b.path(name), ANN));
+    let mut c = as_ann(&b, &["--json", "rollback", "1", "--apply"]);
+    let o = c.env("HOME", b.path("src")).current_dir(b.path("src")).output().unwrap();
     let told = String::from_utf8_lossy(&o.stderr);
     assert_eq!(o.status.code(), Some(0), "{told}");
     assert!(told.matches("file-").count() == 3 && told.contains("50 files belong to you now"), "{told}");

@@ -1,16 +1,15 @@
 //! What the program takes care of beside its main job: settings, secrets, terminals, other people's files.
 
-use crate::support::bench;
-use crate::support::wait;
 use std::fs;
 use std::io::{Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::process::Stdio;
 
-use crate::support::bench::{Bench, PASSPHRASE};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, tcgetattr};
+
+use crate::support::{Bench, PASSPHRASE, noise, sector_files, settled, tree};
 
 fn sources(b: &Bench) -> serde_json::Value {
     let o = b.run(&["--json", "source", "ls"]);
@@ -322,20 +321,10 @@ fn one_damaged_copy_holds_up_no_other() {
     for known in [false, true] {
         let b = Bench::new();
         b.expect(0, &["init", "--target", "target", "--target", "second", "--sector-min", "1MiB"]);
-        fs::write(b.path("src/a"), bench::noise(1, 600_000)).unwrap();
+        fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
         b.expect(0, &["backup", "--copies", "2", "src"]);
         for target in ["target", "second"] {
-            let mut sectors = Vec::new();
-            let mut todo = vec![b.path(target)];
-            while let Some(dir) = todo.pop() {
-                for e in fs::read_dir(dir).unwrap().map(|e| e.unwrap().path()) {
-                    if e.is_dir() {
-                        todo.push(e);
-                    } else if e.extension().is_some_and(|x| x == "zws") && fs::metadata(&e).unwrap().len() > 500_000 {
-                        sectors.push(e);
-                    }
-                }
-            }
+            let sectors = data_sectors(&b.path(target));
             let [sector] = &sectors[..] else { panic!("{sectors:?}") };
             let mut bytes = fs::read(sector).unwrap();
             bytes[50_000] ^= 1;
@@ -349,7 +338,7 @@ fn one_damaged_copy_holds_up_no_other() {
             b.expect(0, &["backup", "--copies", "3", "src"]);
             let out = format!("out-{target}");
             b.expect(0, &["restore", "latest", "--to", &out]);
-            assert!(fs::read(b.restored(&out).join("a")).unwrap() == bench::noise(1, 600_000));
+            assert!(fs::read(b.restored(&out).join("a")).unwrap() == noise(1, 600_000));
             // Only one is damaged at a time.
             fs::write(sector, &whole).unwrap();
         }
@@ -358,25 +347,15 @@ fn one_damaged_copy_holds_up_no_other() {
 
 /// The sectors of a target that hold files, not system data.
 fn data_sectors(target: &std::path::Path) -> Vec<std::path::PathBuf> {
-    let (mut out, mut todo) = (Vec::new(), vec![target.to_owned()]);
-    while let Some(dir) = todo.pop() {
-        for e in fs::read_dir(dir).unwrap().map(|e| e.unwrap().path()) {
-            if e.is_dir() {
-                todo.push(e);
-            } else if e.extension().is_some_and(|x| x == "zws") && fs::metadata(&e).unwrap().len() > 500_000 {
-                out.push(e);
-            }
-        }
-    }
-    out
+    sector_files(target).into_iter().filter(|p| fs::metadata(p).unwrap().len() > 500_000).collect()
 }
 
 #[test]
 fn what_nothing_is_left_of_is_stored_anew_by_the_next_backup() {
     let b = Bench::new();
     b.init();
-    fs::write(b.path("src/a"), bench::noise(1, 600_000)).unwrap();
-    wait::settled(&b.path("src/a"));
+    fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
+    settled(&b.path("src/a"));
     b.expect(0, &["backup", "src"]);
     for sector in data_sectors(&b.path("target")) {
         fs::write(sector, b"").unwrap();
@@ -388,7 +367,7 @@ fn what_nothing_is_left_of_is_stored_anew_by_the_next_backup() {
     assert!(said.contains("0 new, 0 changed, 0 gone"), "the files themselves are as they were: {said}");
     assert!(b.expect(5, &["check"]).contains("the newest checkpoint is not concerned"));
     b.expect(0, &["restore", "latest", "--to", "out", "--verify"]);
-    assert_eq!(bench::tree(&b.path("src")), bench::tree(&b.restored("out")));
+    assert_eq!(tree(&b.path("src")), tree(&b.restored("out")));
     assert!(!b.expect(0, &["backup"]).contains("no whole copy"));
     b.expect(5, &["restore", "1", "--to", "then"]);
 }
@@ -397,7 +376,7 @@ fn what_nothing_is_left_of_is_stored_anew_by_the_next_backup() {
 fn a_copy_that_its_target_has_anew_is_no_longer_looked_for() {
     let b = Bench::new();
     b.expect(0, &["init", "--target", "target", "--target", "second", "--sector-min", "1MiB"]);
-    fs::write(b.path("src/a"), bench::noise(1, 600_000)).unwrap();
+    fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
     b.expect(0, &["backup", "--copies", "2", "src"]);
     let sectors = data_sectors(&b.path("second"));
     fs::remove_file(&sectors[0]).unwrap();
@@ -412,7 +391,7 @@ fn a_copy_that_its_target_has_anew_is_no_longer_looked_for() {
 fn a_target_that_takes_nothing_gives_way_to_another() {
     let b = Bench::new();
     b.expect(0, &["init", "--target", "target", "--target", "second", "--sector-min", "1MiB"]);
-    fs::write(b.path("src/a"), bench::noise(1, 600_000)).unwrap();
+    fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
     b.expect(0, &["backup", "src"]);
     // A file in the place of the folder: whoever runs this, nothing can be begun there.
     for (n, target) in ["target", "second"].into_iter().enumerate() {
@@ -422,11 +401,11 @@ fn a_target_that_takes_nothing_gives_way_to_another() {
             fs::rename(&incoming, &aside).unwrap();
         }
         fs::write(&incoming, b"").unwrap();
-        fs::write(b.path(&format!("src/{n}")), bench::noise(n as u64 + 7, 600_000)).unwrap();
+        fs::write(b.path(&format!("src/{n}")), noise(n as u64 + 7, 600_000)).unwrap();
         let said = b.expect(3, &["backup"]);
         assert!(said.contains("still to be made") || said.contains("incoming"), "{said}");
         let o = b.run(&["cat", "latest", b.path(&format!("src/{n}")).to_str().unwrap()]);
-        assert!(o.status.success() && o.stdout == bench::noise(n as u64 + 7, 600_000));
+        assert!(o.status.success() && o.stdout == noise(n as u64 + 7, 600_000));
         fs::remove_file(&incoming).unwrap();
         if aside.exists() {
             fs::rename(&aside, &incoming).unwrap();
@@ -498,7 +477,7 @@ fn one_wrong_byte_in_the_only_copy_takes_its_neighbours_and_nothing_more() {
     for d in 0..60 {
         fs::create_dir(b.path(&format!("src/{d:02}"))).unwrap();
         for f in 0..n / 60 {
-            fs::write(b.path(&format!("src/{d:02}/{f:04}")), bench::noise(d * 1000 + f, 1000)).unwrap();
+            fs::write(b.path(&format!("src/{d:02}/{f:04}")), noise(d * 1000 + f, 1000)).unwrap();
         }
     }
     b.expect(0, &["init", "--target", "target", "--sector-min", "256MiB"]);

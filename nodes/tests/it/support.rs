@@ -1,5 +1,30 @@
 //! Zones, devices and programs that tests start, and how they wait for them.
+//!
+//! All tests run side by side in one process. So each has its own folder and gets its ports from the system. None changes
+//! the environment, the working directory or the signals of this process.
+//!
+//! A child of any test holds all open files of this process until it executes its program. Closing a file therefore does
+//! not free its lock or port at once, and a program that this process wrote may still be busy.
 
-pub mod bench;
-pub mod fleet;
-pub mod wait;
+mod bench;
+mod disk;
+mod files;
+mod fleet;
+mod process;
+mod program;
+mod stored;
+mod user;
+mod wait;
+
+pub use bench::{Bench, command, daemon, json, status, target_server};
+pub use disk::{Disk, path};
+pub use files::{
+    Seen, Tree, all_below, assert_same, copy_all, files_below, fill, fill_round, furnish, install, kept_folders, names,
+    noise, replace_by_link, tree, xattrs,
+};
+pub use fleet::Zone;
+pub use process::{Running, first_line, start, stop_when};
+pub use program::{PASSPHRASE, json_lines, last_json, text, words_in, write_credentials, zoneward, zoneward_at};
+pub use stored::{file_of_copy, flip, flip_at, largest_sector, pointer, sector_files, zone_of};
+pub use user::{ANN, admit_ann, as_ann, give};
+pub use wait::{LIMIT, settled, until, until_or_tell};

@@ -1,28 +1,27 @@
 //! `zoneward target serve` as a real process: killed, started again, ended; and a zone's disk that is served.
 
-use crate::support::wait;
 use std::fs;
 use std::net::Ipv4Addr;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::support::wait::Running;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::TcpSocket;
 use zoneward_sectors::ids::{CopyId, ZoneAlias};
-use zoneward_targets::{Credentials, DirectoryTarget, ServerTarget, Target, Url};
+use zoneward_targets::{Credentials, DirectoryTarget, ServerTarget, Url};
+
+use crate::support::{Disk, Running, noise, start, text, write_credentials, zoneward};
 
 const APPEND: usize = zoneward_targets::limits::APPEND_LEN_MAX as usize;
 
-fn zoneward(args: &[&str]) -> Command {
-    let mut c = wait::zoneward();
+fn command(args: &[&str]) -> Command {
+    let mut c = zoneward();
     c.args(args).stdin(Stdio::null());
     c
 }
 
 fn said(args: &[&str]) -> String {
-    let o = zoneward(args).output().unwrap();
+    let o = command(args).output().unwrap();
     assert!(o.status.success(), "{args:?}: {}", String::from_utf8_lossy(&o.stderr));
     String::from_utf8(o.stdout).unwrap()
 }
@@ -50,7 +49,7 @@ impl Serving {
     fn start_with(data: &Path, listen: &str, more: &[&str]) -> Serving {
         let data = data.to_str().unwrap();
         let args = ["--json", "target", "serve", "--data", data, "--listen", listen, "--host", "127.0.0.1"];
-        let (running, told) = wait::start(zoneward(&[&args, more].concat()));
+        let (running, told) = start(command(&[&args, more].concat()));
         Serving { running, url: told["url"].as_str().unwrap().parse().unwrap() }
     }
 
@@ -73,27 +72,6 @@ fn token(data: &Path, more: &[&str]) -> String {
 
 fn data_of(root: &tempfile::TempDir) -> PathBuf {
     root.path().canonicalize().unwrap().join("data")
-}
-
-/// A small file system in memory, as long as this lives.
-struct Small(PathBuf);
-
-impl Small {
-    fn mount(at: &Path) -> Option<Self> {
-        fs::create_dir(at).unwrap();
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=128m,mode=700", "none"]).arg(at).status();
-        if !mounted.is_ok_and(|s| s.success()) {
-            println!("skipped: this user cannot mount a file system");
-            return None;
-        }
-        Some(Self(at.to_owned()))
-    }
-}
-
-impl Drop for Small {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
-    }
 }
 
 #[test]
@@ -136,8 +114,7 @@ fn what_a_zone_wrote_to_a_disk_is_served_from_it_to_the_account_it_was_given_to(
     fs::create_dir(&source).unwrap();
     fs::write(source.join("a"), vec![7u8; 300_000]).unwrap();
     let run = |args: &[&str]| {
-        let o =
-            zoneward(args).env("ZONEWARD_HOME", &home).env("ZONEWARD_PASSPHRASE", "correct horse").output().unwrap();
+        let o = command(args).env("ZONEWARD_HOME", &home).env("ZONEWARD_PASSPHRASE", "correct horse").output().unwrap();
         assert!(o.status.success(), "{args:?}: {}", String::from_utf8_lossy(&o.stderr));
     };
     run(&["init", "--target", data.to_str().unwrap(), "--sector-min", "1MiB"]);
@@ -180,8 +157,7 @@ fn a_zone_lives_on_a_target_server() {
     fs::write(source.join("large"), &content).unwrap();
     let credentials = |name: &str, token: &str| {
         let path = dir.join(name);
-        fs::write(&path, serde_json::json!({"token": token}).to_string()).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
+        write_credentials(&path, &serde_json::json!({"token": token}));
         path.to_str().unwrap().to_owned()
     };
     let good = token(&data, &[]);
@@ -191,9 +167,8 @@ fn a_zone_lives_on_a_target_server() {
     let url = serving.url.to_string();
     let run = |code: i32, args: &[&str]| {
         let home = dir.join("zone");
-        let o =
-            zoneward(args).env("ZONEWARD_HOME", &home).env("ZONEWARD_PASSPHRASE", "correct horse").output().unwrap();
-        let all = format!("{}{}", String::from_utf8_lossy(&o.stdout), String::from_utf8_lossy(&o.stderr));
+        let o = command(args).env("ZONEWARD_HOME", &home).env("ZONEWARD_PASSPHRASE", "correct horse").output().unwrap();
+        let all = text(&o);
         assert_eq!(o.status.code(), Some(code), "{args:?}: {all}");
         assert!(!all.contains(good.rsplit('_').next().unwrap()), "the token is in the output of {args:?}");
         all
@@ -226,14 +201,13 @@ fn a_zone_lives_on_a_target_server() {
 fn a_zone_can_forget_when_the_disk_of_its_server_is_full_to_the_last_byte() {
     let root = tempfile::tempdir().unwrap();
     let (dir, data) = (root.path().canonicalize().unwrap(), data_of(&root));
-    let Some(_small) = Small::mount(&data) else { return };
+    let Some(_small) = Disk::small(&data, "128m") else { return };
     let (key, source) = (dir.join("key"), dir.join("source"));
-    fs::write(&key, serde_json::json!({"token": token(&data, &[])}).to_string()).unwrap();
-    fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).unwrap();
+    write_credentials(&key, &serde_json::json!({"token": token(&data, &[])}));
     fs::create_dir(&source).unwrap();
     let serving = Serving::start_with(&data, "127.0.0.1:0", &["--lock-days", "0"]);
     let run = |args: &[&str]| {
-        let mut command = zoneward(args);
+        let mut command = command(args);
         command.env("ZONEWARD_HOME", dir.join("zone")).env("ZONEWARD_PASSPHRASE", "correct horse");
         let o = command.output().unwrap();
         assert!(o.status.success(), "{args:?}: {}", String::from_utf8_lossy(&o.stderr));
@@ -241,16 +215,8 @@ fn a_zone_can_forget_when_the_disk_of_its_server_is_full_to_the_last_byte() {
     };
     let url = serving.url.to_string();
     run(&["init", "--target", &url, "--credentials-file", key.to_str().unwrap(), "--sector-min", "1MiB"]);
-    let mut x = 1u64;
-    for _ in 0..3 {
-        // Nothing that packs.
-        let noise = std::iter::repeat_with(|| {
-            x ^= x << 13;
-            x ^= x >> 7;
-            x ^= x << 17;
-            x.to_le_bytes()
-        });
-        fs::write(source.join("file"), noise.take(500_000).flatten().collect::<Vec<u8>>()).unwrap();
+    for seed in 1..=3 {
+        fs::write(source.join("file"), noise(seed, 4_000_000)).unwrap();
         run(&["backup", source.to_str().unwrap()]);
     }
     let photos = std::io::copy(&mut std::io::repeat(1), &mut fs::File::create(data.join("photos")).unwrap());
@@ -270,11 +236,10 @@ fn a_server_tells_its_price_its_quota_and_when_its_token_ends_until_a_person_say
     fs::write(source.join("a"), b"a").unwrap();
     let key = dir.join("key");
     let token = token(&data, &["--days", "10", "--quota", "3GiB"]);
-    fs::write(&key, serde_json::json!({"token": token}).to_string()).unwrap();
-    fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).unwrap();
+    write_credentials(&key, &serde_json::json!({"token": token}));
     let serving = Serving::start_with(&data, "127.0.0.1:0", &["--price", "EUR 0.004"]);
     let run = |args: &[&str]| {
-        let mut command = zoneward(args);
+        let mut command = command(args);
         let o = command
             .env("ZONEWARD_HOME", dir.join("zone"))
             .env("ZONEWARD_PASSPHRASE", "correct horse")
@@ -322,14 +287,13 @@ fn another_zone_takes_a_target_from_its_code() {
     let token = self::token(&data, &[]);
     let secret = token.rsplit('_').next().unwrap().to_owned();
     let write_key = |token: &str| {
-        fs::write(&key, serde_json::json!({"token": token}).to_string()).unwrap();
-        fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).unwrap();
+        write_credentials(&key, &serde_json::json!({"token": token}));
     };
     write_key(&token);
     let serving = Serving::start(&data, "127.0.0.1:0");
     let url = serving.url.to_string();
     let run = |home: &str, code: i32, args: &[&str], input: &str| {
-        let mut command = zoneward(args);
+        let mut command = command(args);
         command.env("ZONEWARD_HOME", dir.join(home)).env("ZONEWARD_PASSPHRASE", "correct horse");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();

@@ -1,13 +1,13 @@
 //! Targets that move, are tried, are left.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
-use crate::support::bench::{Bench, noise, tree};
 use serde_json::Value;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::{Existing, Url};
+
+use crate::support::{Bench, Disk, largest_sector, noise, tree};
 
 fn targets(b: &Bench) -> Vec<Value> {
     let o = b.run(&["--json", "target", "ls"]);
@@ -22,33 +22,9 @@ fn in_order(b: &Bench, names: [&str; 2]) {
     }
 }
 
-/// A small disk, as long as this lives.
-struct Disk(PathBuf);
-
-impl Disk {
-    fn mount(at: PathBuf, size: &str) -> Option<Self> {
-        fs::create_dir(&at).unwrap();
-        let options = format!("size={size},mode=700");
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &options, "none"]).arg(&at).status();
-        if !mounted.is_ok_and(|s| s.success()) {
-            println!("skipped: this user cannot mount a file system");
-            return None;
-        }
-        Some(Self(at))
-    }
-}
-
-impl Drop for Disk {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
-    }
-}
-
 /// Bytes of the longest sector on a target.
 fn longest(target: &Path) -> u64 {
-    let below = |dir: &Path| fs::read_dir(dir).unwrap().map(|e| e.unwrap().path()).collect::<Vec<_>>();
-    let shards = below(&target.join("zones")).into_iter().flat_map(|zone| below(&zone.join("sectors")));
-    shards.flat_map(|shard| below(&shard)).map(|file| fs::metadata(file).unwrap().len()).max().unwrap()
+    fs::metadata(largest_sector(target)).unwrap().len()
 }
 
 /// Whether all targets show the same head.
@@ -260,7 +236,7 @@ fn a_target_whose_files_end_before_older_sectors_gets_all_that_is_short_and_is_n
 #[test]
 fn a_full_target_gets_the_newest_head_and_is_freed_by_what_is_forgotten() {
     let b = Bench::new();
-    let Some(_disk) = Disk::mount(b.path("two"), "16m") else { return };
+    let Some(_disk) = Disk::small(&b.path("two"), "16m") else { return };
     in_order(&b, ["one", "two"]);
     b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "1MiB"]);
     let night = |n, code| {
@@ -282,14 +258,16 @@ fn a_full_target_gets_the_newest_head_and_is_freed_by_what_is_forgotten() {
 #[test]
 fn a_disk_that_is_full_to_the_last_byte_can_be_pruned() {
     let b = Bench::new();
-    let Some(disk) = Disk::mount(b.path("target"), "24m") else { return };
+    let Some(disk) = Disk::small(&b.path("target"), "24m") else { return };
     b.init();
     for n in 1..=4 {
         fs::write(b.path("src/a"), noise(n, 5_000_000)).unwrap();
         b.expect(0, &["backup", "src"]);
     }
     b.expect(0, &["forget", "--keep-last", "1", "--apply", "--now"]);
-    assert!(std::io::copy(&mut std::io::repeat(1), &mut fs::File::create(disk.0.join("photos")).unwrap()).is_err());
+    assert!(
+        std::io::copy(&mut std::io::repeat(1), &mut fs::File::create(disk.path().join("photos")).unwrap()).is_err()
+    );
     b.expect(0, &["prune", "--apply", "--owner"]);
     let free = targets(&b)[0]["free_bytes"].as_u64().unwrap();
     assert!(free > 10_000_000, "{free}");

@@ -1,23 +1,25 @@
 //! One user's data and settings, from one zone to another, with the real program.
 
-use crate::support::bench;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::ffi::OsStringExt;
-use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::support::bench::{Bench, PASSPHRASE, Running, noise};
-use crate::support::wait::stop_when;
-use rustix::fs::{CWD, FileType, Mode, XattrFlags, lgetxattr, llistxattr, mknodat, setxattr};
+use rustix::fs::{CWD, FileType, Mode, XattrFlags, mknodat, setxattr};
 use serde_json::Value;
 use zoneward_actors::restore::recover::{find, zones_on};
 use zoneward_consensus::export::export_state;
 use zoneward_sectors::keyfile::Words;
 use zoneward_targets::{Target, Url};
+
+use crate::support::{
+    Bench, PASSPHRASE, Running, command, fill, flip, json, largest_sector, noise, start, stop_when, text, tree,
+    words_in, xattrs,
+};
 
 /// All of an entry that has to come back.
 #[derive(Debug, PartialEq, Eq)]
@@ -29,17 +31,6 @@ struct Node {
     xattrs: BTreeMap<Vec<u8>, Vec<u8>>,
     same_as: Option<PathBuf>,
     holes: bool,
-}
-
-fn xattrs(path: &Path) -> BTreeMap<Vec<u8>, Vec<u8>> {
-    let mut names = vec![0u8; 4096];
-    let n = llistxattr(path, &mut names[..]).unwrap();
-    let one = |name: &[u8]| {
-        let mut value = vec![0u8; 4096];
-        let len = lgetxattr(path, name, &mut value[..]).unwrap();
-        (name.to_vec(), value[..len].to_vec())
-    };
-    names[..n].split(|b| *b == 0).filter(|n| !n.is_empty()).map(one).collect()
 }
 
 fn deep(dir: &Path) -> BTreeMap<PathBuf, Node> {
@@ -78,7 +69,7 @@ fn deep(dir: &Path) -> BTreeMap<PathBuf, Node> {
 
 /// A tree with all that is hard to bring back.
 fn awkward(src: &Path) {
-    bench::fill(src);
+    fill(src);
     for sub in ["deep/er", "empty", "closed-dir"] {
         fs::create_dir_all(src.join(sub)).unwrap();
     }
@@ -127,12 +118,6 @@ struct Two {
     words: String,
 }
 
-fn words_in(kit: &Path) -> String {
-    let page = fs::read_to_string(kit).unwrap();
-    let word = |w: &str| w.split_once("</span>").unwrap().1.split_once("</li>").unwrap().0.to_owned();
-    page.split("<li><span>").skip(1).take(24).map(word).collect::<Vec<_>>().join(" ")
-}
-
 impl Two {
     /// The first zone, with ann's source and bob's; her key; the second zone, empty.
     fn new(fill: impl Fn(&Path)) -> Self {
@@ -166,7 +151,7 @@ impl Two {
     /// In the second zone, with ann's words.
     fn there(&self, code: i32, args: &[&str]) -> String {
         let o = self.command(args).output().unwrap();
-        let all = format!("{}{}", String::from_utf8_lossy(&o.stdout), String::from_utf8_lossy(&o.stderr));
+        let all = text(&o);
         assert_eq!(o.status.code(), Some(code), "{args:?}: {all}");
         assert!(!all.contains(&self.words) && !all.contains(PASSPHRASE), "a secret is in the output of {args:?}");
         all
@@ -251,7 +236,7 @@ fn a_users_data_and_settings_come_from_one_zone_to_another_without_a_difference(
 
 #[test]
 fn an_export_holds_nothing_of_the_zone_that_wrote_it() {
-    let two = Two::new(bench::fill);
+    let two = Two::new(fill);
     let b = &two.b;
     b.expect(0, &["token", "create", "--label", "dashboard-label"]);
     b.expect(0, &["target", "set", "first", "--name", "cellar-shelf"]);
@@ -312,7 +297,7 @@ fn an_export_holds_nothing_of_the_zone_that_wrote_it() {
     // Its sectors are new ones: no copy has a name or bytes that the zone's target has.
     let files = |dir: &str| {
         let zws = |e: &(PathBuf, u32, u64, i64, i64, Vec<u8>)| e.0.extension().is_some_and(|x| x == "zws");
-        bench::tree(&b.path(dir)).into_iter().filter(zws).map(|e| e.5[..4096].to_vec()).collect::<Vec<_>>()
+        tree(&b.path(dir)).into_iter().filter(zws).map(|e| e.5[..4096].to_vec()).collect::<Vec<_>>()
     };
     let (ours, theirs) = (files("target"), files("export"));
     assert!(!theirs.is_empty() && theirs.iter().all(|t| !ours.contains(t)));
@@ -353,26 +338,13 @@ fn what_opens_a_zone_opens_an_export() {
     }
 }
 
-/// The largest sector of a target.
-fn largest(target: &Path) -> PathBuf {
-    let all = bench::tree(target).into_iter().filter(|e| e.0.extension().is_some_and(|x| x == "zws"));
-    target.join(all.max_by_key(|e| e.2).unwrap().0)
-}
-
-fn flip(path: &Path) {
-    let mut bytes = fs::read(path).unwrap();
-    let at = bytes.len() / 2;
-    bytes[at] ^= 1;
-    fs::write(path, bytes).unwrap();
-}
-
 #[test]
 fn what_is_damaged_is_named_and_nothing_of_it_is_put_in_its_place() {
-    let two = Two::new(bench::fill);
+    let two = Two::new(fill);
     let b = &two.b;
-    let was = bench::tree(&b.path("src"));
+    let was = tree(&b.path("src"));
     two.export();
-    let sector = largest(&b.path("export"));
+    let sector = largest_sector(&b.path("export"));
     flip(&sector);
     let import = ["user", "import", "export", "--grant", "--at", &two.at("new")];
     let said = two.there(5, &import);
@@ -389,7 +361,7 @@ fn what_is_damaged_is_named_and_nothing_of_it_is_put_in_its_place() {
     let mut c = two.command(&import);
     let o = c.env_remove("ZONEWARD_USER_PASSPHRASE").output().unwrap();
     assert_eq!(o.status.code(), Some(0), "{}", String::from_utf8_lossy(&o.stderr));
-    assert!(bench::tree(&b.path("new")) == was);
+    assert!(tree(&b.path("new")) == was);
 
     // A head that is cut, forged, or speaks of what is not there: it is no whole export.
     let zone = fs::read_dir(b.path("export/zones")).unwrap().next().unwrap().unwrap().path();
@@ -508,7 +480,7 @@ fn an_import_that_was_begun_goes_on_as_it_was_begun_and_not_otherwise() {
     two.export();
     let at = two.at("new");
     // A part of the export cannot be read for now, so the import ends in the middle.
-    let sector = largest(&b.path("export"));
+    let sector = largest_sector(&b.path("export"));
     flip(&sector);
     two.there(5, &["user", "import", "export", "--grant", "--at", &at]);
     for more in [&["--at", &two.at("other")][..], &["--name", "anna"]] {

@@ -4,10 +4,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::support::bench::{Bench, daemon, fill, flip, noise, tree, until};
 use serde_json::Value;
 use zoneward_consensus::model::{Copy, CopyState, State};
 use zoneward_consensus::store::Store;
+
+use crate::support::{Bench, daemon, files_below, fill, flip, noise, text, tree, until};
 
 /// A zone with two targets, `one` and `two`, and a write-only source.
 fn zone() -> Bench {
@@ -33,11 +34,6 @@ fn file_of(b: &Bench, state: &State, c: &Copy) -> PathBuf {
     let dir = b.path(state.targets[&c.target].url.rsplit('/').next().unwrap());
     let id = c.id.to_string();
     dir.join(format!("zones/{}/sectors/{}/{id}.zws", c.alias, &id[..2]))
-}
-
-fn restores(b: &Bench, to: &str) {
-    b.expect(0, &["restore", "latest", "--to", to, "--verify", "--with-owner-key"]);
-    assert!(tree(&b.restored(to)) == tree(&b.path("src")));
 }
 
 /// What the newest system sector on a target holds, as its owner sees it.
@@ -105,7 +101,7 @@ fn keys_are_forgotten_with_the_last_copy_and_backups_go_on() {
     let wrong =
         b.command(&["restore", "latest", "--to", "no", "--with-owner-key"]).env("ZONEWARD_PASSPHRASE", "x").output();
     assert_eq!(wrong.unwrap().status.code(), Some(12));
-    restores(&b, "all");
+    b.restores("all", &["--with-owner-key"]);
     let words = b.words();
     let by_words = b
         .command(&["restore", "latest", "--to", "words", "--with-owner-key"])
@@ -127,7 +123,7 @@ fn keys_are_forgotten_with_the_last_copy_and_backups_go_on() {
     let said = String::from_utf8(said.stdout).unwrap();
     let summary: Value = serde_json::from_str(said.lines().last().unwrap()).unwrap();
     assert!(summary["sources"][0]["new_bytes"].as_u64().unwrap() <= 1_500_000, "{summary}");
-    restores(&b, "next");
+    b.restores("next", &["--with-owner-key"]);
     // A node without the catalogs stores all anew and says so.
     fs::remove_dir_all(b.path("zone/catalogs")).unwrap();
     fs::create_dir(b.path("zone/catalogs")).unwrap();
@@ -135,9 +131,9 @@ fn keys_are_forgotten_with_the_last_copy_and_backups_go_on() {
     fs::create_dir(b.path("zone/index")).unwrap();
     fs::write(b.path("src/newer"), b"newer").unwrap();
     let said = b.run(&["backup", "src"]);
-    let said = format!("{}{}", String::from_utf8_lossy(&said.stdout), String::from_utf8_lossy(&said.stderr));
+    let said = text(&said);
     assert!(said.contains("stored anew"), "{said}");
-    restores(&b, "anew");
+    b.restores("anew", &["--with-owner-key"]);
     // Older checkpoints are there as well.
     b.expect(0, &["restore", "1", "--to", "first", "--with-owner-key"]);
     assert!(b.restored("first").join("closed").exists());
@@ -179,7 +175,7 @@ fn what_was_stored_before_is_forgotten_on_demand_and_not_taken_back() {
     }
     assert_eq!(with_keys(&state(&b)), 0);
     assert!(b.expect(0, &["prune"]).contains("only the owner can read"));
-    restores(&b, "all");
+    b.restores("all", &["--with-owner-key"]);
     // Nothing of it goes back in place without the owner's key, and that is said before anything is touched.
     let here = tree(&b.path("src"));
     let said = b.expect(0, &["rollback", "1"]);
@@ -203,17 +199,8 @@ fn what_was_stored_before_is_forgotten_on_demand_and_not_taken_back() {
 
 /// The longest file that is being written on a target.
 fn incoming(dir: &Path) -> Option<(PathBuf, u64)> {
-    let (mut out, mut todo) = (Vec::new(), vec![dir.to_owned()]);
-    while let Some(d) = todo.pop() {
-        for e in fs::read_dir(d).into_iter().flatten().flatten() {
-            match e.metadata() {
-                Ok(m) if m.is_dir() => todo.push(e.path()),
-                Ok(m) if e.path().to_string_lossy().contains("incoming") => out.push((e.path(), m.len())),
-                _ => {}
-            }
-        }
-    }
-    out.into_iter().max_by_key(|(_, n)| *n)
+    let open = files_below(dir).into_iter().filter(|p| p.to_string_lossy().contains("incoming"));
+    open.filter_map(|p| fs::metadata(&p).ok().map(|m| (p, m.len()))).max_by_key(|(_, n)| *n)
 }
 
 #[test]
@@ -262,16 +249,10 @@ fn a_lost_copy_is_relayed_goes_on_after_a_kill_and_is_enough() {
     assert!(fs::read(file_of(&b, &after, &made)).unwrap() == fs::read(file_of(&b, &after, &origin)).unwrap());
     // Now the other original goes.
     fs::remove_file(file_of(&b, &after, &origin)).unwrap();
-    restores(&b, "from-two");
+    b.restores("from-two", &["--with-owner-key"]);
     b.expect(5, &["check"]);
     // The script that knows nothing of us.
-    fs::write(b.path("words"), b.words()).unwrap();
-    if let Some(python) = python() {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/rescue/rescue.py");
-        let mut c = std::process::Command::new(python);
-        c.arg(script).arg("--target").arg(b.path("two")).arg("--words-file").arg(b.path("words"));
-        let done = c.arg("--to").arg(b.path("rescued")).output().unwrap();
-        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    if b.rescue("two", "rescued") {
         assert_eq!(fs::read(b.restored("rescued").join("large")).unwrap(), noise(3, 12_000_000));
     }
     // After a fire: the newest system data does not know of the relayed copy yet.
@@ -289,12 +270,6 @@ fn a_lost_copy_is_relayed_goes_on_after_a_kill_and_is_enough() {
     b.expect(0, &["schedule", "limit", "--clear"]);
     b.expect(0, &["backup"]);
     b.expect(0, &["check", "--read-data"]);
-}
-
-/// A Python with what the rescue script needs, where the one who runs the tests has one.
-fn python() -> Option<PathBuf> {
-    let p = PathBuf::from(std::env::var_os("ZONEWARD_TEST_PYTHON")?);
-    p.exists().then_some(p)
 }
 
 #[test]
@@ -367,5 +342,5 @@ fn daemons_audit_without_a_key_and_heal_by_relaying() {
     });
     drop(up);
     b.expect(0, &["check", "--read-data"]);
-    restores(&b, "all");
+    b.restores("all", &["--with-owner-key"]);
 }

@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::{Daemon, bearer, until};
+use super::{Daemon, bearer};
+
+use crate::support::{text, until};
 
 #[test]
 fn of_two_operators_who_saw_the_same_one_wins() {
@@ -76,7 +78,7 @@ fn what_a_target_costs_is_told_to_programs_too() {
     let seen = d.etag(&t, &at);
     let set = ["target", "set", "first", "--price", "4.99EUR/month", "--paid-until", "2100-01-01", "--quota", "1MiB"];
     let set = d.run(&set);
-    assert!(set.status.success(), "{}", super::text(&set));
+    assert!(set.status.success(), "{}", text(&set));
     let after = d.get(&t, &at).ok(200);
     assert_eq!(after["price"], json!({"amount": "4.99", "currency": "EUR", "per": "month"}));
     assert_eq!(after["cost_per_month"], json!({"amount": "4.99", "currency": "EUR"}));

@@ -5,7 +5,9 @@ use std::net::TcpStream;
 
 use serde_json::{Value, json};
 
-use super::{Daemon, LIMIT, bearer, until};
+use super::{Daemon, bearer};
+
+use crate::support::{LIMIT, status, until};
 
 struct Events(BufReader<TcpStream>);
 

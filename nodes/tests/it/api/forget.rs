@@ -2,19 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::{Daemon, bearer, text, until};
+use super::{Daemon, bearer};
 
-/// Bytes that cannot be made smaller.
-fn noise(seed: u32, len: usize) -> Vec<u8> {
-    let mut x = seed | 1;
-    let mut next = || {
-        x ^= x << 13;
-        x ^= x >> 17;
-        x ^= x << 5;
-        x as u8
-    };
-    (0..len).map(|_| next()).collect()
-}
+use crate::support::{noise, text, until};
 
 /// Makes a checkpoint and waits until it is published; its path.
 fn backup(d: &Daemon, t: &str, kind: &str) -> String {
@@ -28,7 +18,7 @@ fn backup(d: &Daemon, t: &str, kind: &str) -> String {
 /// Checkpoints: the first two hold a little, the third much that the fourth no longer has.
 fn four(d: &Daemon, t: &str) -> Vec<String> {
     let dir = d.source("kept");
-    let file = |name: &str, seed: u32, len: usize| std::fs::write(format!("{dir}/{name}"), noise(seed, len)).unwrap();
+    let file = |name: &str, seed: u64, len: usize| std::fs::write(format!("{dir}/{name}"), noise(seed, len)).unwrap();
     file("large", 7, 2_000_000);
     d.post(t, "/api/v1/sources", &json!({"path": dir})).ok(201);
     let mut all = vec![backup(d, t, "full")];

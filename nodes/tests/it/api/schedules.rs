@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::{Daemon, until, wait};
+use super::Daemon;
+
+use crate::support::{until, until_or_tell};
 
 #[test]
 fn schedules_are_made_changed_and_forgotten() {
@@ -130,7 +132,7 @@ fn levels_are_those_of_status_and_come_as_metrics() {
     };
     // Each sees the leader and the target in its own time.
     let same = || (said(&levels(&d)) == said(&status(&d))).then_some(());
-    wait::until_or_tell("both say the same", same, || format!("{}\n{}", levels(&d), status(&d)));
+    until_or_tell("both say the same", same, || format!("{}\n{}", levels(&d), status(&d)));
     for ladder in ladders {
         let number = || metric(&d, &format!("zoneward_{ladder}_level"));
         until("so does the metric", || (number()? == levels(&d)[ladder]["number"].as_f64()?).then_some(()));

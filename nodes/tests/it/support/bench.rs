@@ -1,19 +1,23 @@
 //! A person's workplace: a zone, a source, a target, and the program.
 
 use std::fs;
-use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use crate::support::wait::zoneward;
-#[allow(unused_imports)] // As above.
-pub use crate::support::wait::{Running, start, until};
+use serde_json::{Value, json};
+
+use crate::support::{
+    PASSPHRASE, Running, flip, largest_sector, last_json, path, start, text, tree, words_in, write_credentials,
+    zoneward,
+};
 
 pub struct Bench {
     pub dir: tempfile::TempDir,
+    /// Texts that [`Bench::expect`] must not find in any output.
+    pub secrets: Vec<&'static str>,
+    /// A directory of tools that come before the machine's own.
+    pub tools: Option<PathBuf>,
 }
-
-pub const PASSPHRASE: &str = "correct horse battery staple";
 
 impl Bench {
     pub fn new() -> Self {
@@ -29,7 +33,7 @@ impl Bench {
     }
 
     fn at(dir: std::io::Result<tempfile::TempDir>) -> Self {
-        let b = Self { dir: dir.unwrap() };
+        let b = Self { dir: dir.unwrap(), secrets: vec![PASSPHRASE], tools: None };
         fs::create_dir(b.path("src")).unwrap();
         b
     }
@@ -38,10 +42,18 @@ impl Bench {
         fs::canonicalize(self.dir.path()).unwrap().join(name)
     }
 
+    /// Like [`Bench::path`], as text for a command line.
+    pub fn arg(&self, name: &str) -> String {
+        self.path(name).to_str().unwrap().to_owned()
+    }
+
     pub fn command(&self, args: &[&str]) -> Command {
         let mut c = zoneward();
         c.args(args).env("ZONEWARD_HOME", self.path("zone")).env("ZONEWARD_PASSPHRASE", PASSPHRASE);
         c.stdin(Stdio::null()).current_dir(self.dir.path());
+        if let Some(tools) = &self.tools {
+            c.env("PATH", format!("{}:{}", tools.display(), std::env::var("PATH").unwrap()));
+        }
         c
     }
 
@@ -50,11 +62,12 @@ impl Bench {
     }
 
     /// Runs and expects this exit code; answers what was printed.
+    #[track_caller]
     pub fn expect(&self, code: i32, args: &[&str]) -> String {
         let o = self.run(args);
-        let all = format!("{}{}", String::from_utf8_lossy(&o.stdout), String::from_utf8_lossy(&o.stderr));
+        let all = text(&o);
         assert_eq!(o.status.code(), Some(code), "{args:?}: {all}");
-        assert!(!all.contains(PASSPHRASE), "the passphrase is in the output of {args:?}");
+        assert!(!self.secrets.iter().any(|s| all.contains(s)), "a secret is in the output of {args:?}");
         all
     }
 
@@ -64,28 +77,55 @@ impl Bench {
 
     /// Changes one byte in the middle of the largest stored sector.
     pub fn damage_largest_sector(&self) {
-        let mut sectors: Vec<PathBuf> = Vec::new();
-        for zone in fs::read_dir(self.path("target/zones")).unwrap() {
-            for shard in fs::read_dir(zone.unwrap().path().join("sectors")).unwrap() {
-                sectors.extend(fs::read_dir(shard.unwrap().path()).unwrap().map(|e| e.unwrap().path()));
-            }
-        }
-        flip(&sectors.into_iter().max_by_key(|p| fs::metadata(p).unwrap().len()).unwrap());
+        flip(&largest_sector(&self.path("target")));
     }
 
-    pub fn status(&self) -> serde_json::Value {
+    /// Runs with `--json`; answers the last line, whatever the exit code.
+    #[track_caller]
+    pub fn json(&self, args: &[&str]) -> Value {
+        last_json(&self.run(&[&["--json"], args].concat()))
+    }
+
+    /// The zone's sectors with their copies.
+    pub fn sectors(&self) -> Vec<Value> {
+        let o = self.run(&["--json", "sector", "ls"]);
+        serde_json::from_slice::<Value>(&o.stdout).unwrap()["sectors"].as_array().unwrap().clone()
+    }
+
+    /// The sectors that hold files, not system data.
+    pub fn data_sectors(&self) -> Vec<Value> {
+        self.sectors().into_iter().filter(|s| s["system"] == false).collect()
+    }
+
+    /// Restores and verifies the newest checkpoint, and compares the source with the result.
+    #[track_caller]
+    pub fn restores(&self, to: &str, more: &[&str]) {
+        self.expect(0, &[&["restore", "latest", "--to", to, "--verify"], more].concat());
+        assert!(tree(&self.restored(to)) == tree(&self.path("src")), "{to} differs from the source");
+    }
+
+    /// Restores with the rescue script. Answers `false` if `ZONEWARD_TEST_PYTHON` names no Python to run it.
+    pub fn rescue(&self, target: &str, to: &str) -> bool {
+        let Some(python) = std::env::var_os("ZONEWARD_TEST_PYTHON").filter(|p| Path::new(p).exists()) else {
+            return false;
+        };
+        fs::write(self.path("words"), self.words()).unwrap();
+        let mut c = Command::new(python);
+        c.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/rescue/rescue.py"));
+        c.arg("--target").arg(self.path(target)).arg("--words-file").arg(self.path("words"));
+        let done = c.arg("--to").arg(self.path(to)).output().unwrap();
+        assert!(done.status.success(), "{}", text(&done));
+        true
+    }
+
+    pub fn status(&self) -> Value {
         let o = self.run(&["--json", "status"]);
         serde_json::from_slice(&o.stdout).unwrap()
     }
 
     /// The 24 words, from the recovery kit in the home.
     pub fn words(&self) -> String {
-        let page = fs::read_to_string(self.path("zone/recovery-kit.html")).unwrap();
-        let words = page.split("<li><span>").skip(1).take(24).map(|w| {
-            let (_, rest) = w.split_once("</span>").unwrap();
-            rest.split_once("</li>").unwrap().0.to_owned()
-        });
-        words.collect::<Vec<_>>().join(" ")
+        words_in(&self.path("zone/recovery-kit.html"))
     }
 
     pub fn restored(&self, to: &str) -> PathBuf {
@@ -100,61 +140,12 @@ pub fn daemon(b: &Bench) -> Running {
     start(b.command(&["--json", "up", "--listen", "127.0.0.1:0", "--api", "off"])).0
 }
 
-/// Turns a bit in the middle of a file. All else stays in its place: somebody may be reading it.
-pub fn flip(path: &Path) {
-    let file = fs::File::options().read(true).write(true).open(path).unwrap();
-    let (mut byte, middle) = ([0], file.metadata().unwrap().len() / 2);
-    file.read_exact_at(&mut byte, middle).unwrap();
-    file.write_all_at(&[byte[0] ^ 1], middle).unwrap();
-}
-
-/// Path, mode, size, time, and content or target.
-pub type Seen = (PathBuf, u32, u64, i64, i64, Vec<u8>);
-
-/// Everything below a directory.
-pub fn tree(dir: &Path) -> Vec<Seen> {
-    let (mut out, mut todo) = (Vec::new(), vec![dir.to_owned()]);
-    while let Some(p) = todo.pop() {
-        let m = fs::symlink_metadata(&p).unwrap();
-        let content = match m.file_type() {
-            t if t.is_file() => fs::read(&p).unwrap(),
-            t if t.is_symlink() => fs::read_link(&p).unwrap().into_os_string().into_encoded_bytes(),
-            _ => Vec::new(),
-        };
-        if m.is_dir() {
-            todo.extend(fs::read_dir(&p).unwrap().map(|e| e.unwrap().path()));
-        }
-        let size = if m.is_dir() { 0 } else { m.len() };
-        out.push((p.strip_prefix(dir).unwrap().to_owned(), m.mode(), size, m.mtime(), m.mtime_nsec(), content));
-    }
-    out.sort();
-    out
-}
-
-/// Bytes that do not compress, the same for the same seed.
-pub fn noise(seed: u64, len: usize) -> Vec<u8> {
-    let mut x = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-    let mut out = Vec::with_capacity(len + 8);
-    while out.len() < len {
-        (x, _) = (x ^ (x << 13), ());
-        x ^= x >> 7;
-        x ^= x << 17;
-        out.extend_from_slice(&x.to_le_bytes());
-    }
-    out.truncate(len);
-    out
-}
-
-pub fn fill(src: &Path) {
-    fs::create_dir_all(src.join("a/b")).unwrap();
-    fs::write(src.join("a/one"), b"one").unwrap();
-    fs::write(src.join("a/b/large"), noise(1, 9_000_000)).unwrap();
-    fs::write(src.join("a/b/text"), b"a line that comes again\n".repeat(100_000)).unwrap();
-    fs::hard_link(src.join("a/one"), src.join("hard")).unwrap();
-    symlink("a/one", src.join("link")).unwrap();
-    fs::write(src.join("closed"), b"secret").unwrap();
-    fs::set_permissions(src.join("closed"), fs::Permissions::from_mode(0o400)).unwrap();
-    for i in 0..300 {
-        fs::write(src.join(format!("a/small-{i}")), noise(i, (i * 37 % 5000) as usize)).unwrap();
-    }
+/// Serves the folder `server` to one account. Answers the URL and the token, which is also in the file `credentials`.
+pub fn target_server(b: &Bench) -> (Running, String, String) {
+    let data = b.arg("server");
+    let token = b.json(&["target", "token", "add", "--data", &data, "--account", "ann"])["token"].clone();
+    write_credentials(&b.path("credentials"), &json!({"token": token}));
+    let serve = ["--json", "target", "serve", "--data", &data, "--listen", "127.0.0.1:0", "--host", "127.0.0.1"];
+    let (server, told) = start(b.command(&serve));
+    (server, told["url"].as_str().unwrap().to_owned(), token.as_str().unwrap().to_owned())
 }

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-pub use crate::support::wait::until;
-use crate::support::wait::{Running, first_line, zoneward};
 use serde_json::Value;
+
+use crate::support::{Running, assert_same, command, first_line, json, path, start, text, until, zoneward};
 
 pub struct Zone {
     pub dir: tempfile::TempDir,
@@ -17,10 +17,6 @@ impl Drop for Zone {
         // Before their folder goes.
         self.up.clear();
     }
-}
-
-pub fn text(o: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&o.stdout), String::from_utf8_lossy(&o.stderr))
 }
 
 impl Zone {
@@ -84,7 +80,7 @@ impl Zone {
         self.start_at(i, "127.0.0.1:0");
     }
 
-    /// The same where the others know it, as a device that keeps its address.
+    /// Starts the daemon where the others know it, like a device that keeps its address.
     pub fn start_at(&mut self, i: usize, address: &str) {
         let (up, line) = first_line(&mut self.command(i, &["--json", "up", "--listen", address, "--api", "off"]));
         assert!(line.contains("zoneward.up/1"), "node {i}: {line}");
@@ -117,6 +113,12 @@ impl Zone {
         code
     }
 
+    /// Restores a checkpoint on node `i`, and compares a source with the result.
+    pub fn restores(&self, i: usize, checkpoint: &str, to: &str, source: &Path) {
+        self.ok(i, &["restore", checkpoint, "--to", self.path(to).to_str().unwrap()]);
+        assert_same(source, &self.path(to).join(source.strip_prefix("/").unwrap()));
+    }
+
     pub fn nodes(&self, i: usize) -> Vec<Value> {
         self.json(i, &["node", "ls"])["nodes"].as_array().unwrap().clone()
     }
@@ -124,26 +126,4 @@ impl Zone {
     pub fn voters(&self, i: usize) -> usize {
         self.nodes(i).iter().filter(|n| n["role"] == "voter" || n["role"] == "leader").count()
     }
-}
-
-pub fn fill(dir: &Path, round: u8) {
-    std::fs::create_dir_all(dir).unwrap();
-    for f in 0..40u32 {
-        let seed = u64::from(f) * 251 + u64::from(round);
-        let mut x = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-        let bytes: Vec<u8> = std::iter::repeat_with(|| {
-            x ^= x << 13;
-            x ^= x >> 7;
-            x ^= x << 17;
-            x as u8
-        })
-        .take(200_000)
-        .collect();
-        std::fs::write(dir.join(format!("{round}-{f}")), bytes).unwrap();
-    }
-}
-
-pub fn same(a: &Path, b: &Path) {
-    let o = Command::new("diff").arg("-r").arg(a).arg(b).output().unwrap();
-    assert!(o.status.success(), "{}", text(&o));
 }

@@ -1,0 +1,57 @@
+//! File systems that a test mounts in its own folder.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// A mount that lasts as long as this value. Its constructors answer `None` where this user or machine cannot mount.
+pub struct Disk(PathBuf);
+
+impl Disk {
+    /// A file system in memory that only its owner can enter.
+    pub fn small(at: &Path, size: &str) -> Option<Self> {
+        Self::mount(&["-t", "tmpfs", "-o", &format!("size={size},mode=700"), "none"], at)
+    }
+
+    /// A file system in memory. With a name that begins with a slash it counts as one that lasts.
+    pub fn named(name: &str, at: &Path) -> Option<Self> {
+        Self::mount(&["-t", "tmpfs", "-o", "size=16m", name], at)
+    }
+
+    /// Shows a folder in a second place.
+    pub fn bind(folder: &Path, at: &Path) -> Option<Self> {
+        Self::mount(&["--bind", folder.to_str().unwrap()], at)
+    }
+
+    /// A new file system of this kind, in a file beside `at`.
+    pub fn image(kind: &str, at: &Path) -> Option<Self> {
+        let image = at.with_extension("image");
+        fs::File::create(&image).unwrap().set_len(512 << 20).unwrap();
+        run_or_skip(Command::new(format!("mkfs.{kind}")).arg("-q").arg(&image))?;
+        Self::mount(&["-t", kind, "-o", "loop", image.to_str().unwrap()], at)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    fn mount(args: &[&str], at: &Path) -> Option<Self> {
+        fs::create_dir_all(at).unwrap();
+        run_or_skip(Command::new("mount").args(args).arg(at))?;
+        Some(Self(at.to_owned()))
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
+    }
+}
+
+fn run_or_skip(command: &mut Command) -> Option<()> {
+    let works = command.output().is_ok_and(|o| o.status.success());
+    if !works {
+        println!("skipped: this user or machine cannot run {command:?}");
+    }
+    works.then_some(())
+}

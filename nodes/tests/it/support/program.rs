@@ -1,0 +1,65 @@
+//! The program as tests call it, and its output.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{Command, Output};
+use std::sync::OnceLock;
+use std::time::SystemTime;
+
+use serde_json::Value;
+
+pub const PASSPHRASE: &str = "correct horse battery staple";
+
+/// The program, with no setting and no language of whoever runs the tests, in a time zone where it is noon: no day ends
+/// meanwhile, and what is due at night does not begin by itself.
+pub fn zoneward() -> Command {
+    zoneward_at(Path::new(env!("CARGO_BIN_EXE_zoneward")))
+}
+
+/// Like [`zoneward`], for a copy of the program.
+pub fn zoneward_at(program: &Path) -> Command {
+    static NOON: OnceLock<String> = OnceLock::new();
+    let noon = NOON.get_or_init(|| {
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
+        let hour = now.as_secs() / 3600 % 24;
+        // POSIX counts the hours from there to Greenwich.
+        format!("NOON{:+}", hour as i64 - 12)
+    });
+    let mut c = Command::new(program);
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ZONEWARD_")) {
+        c.env_remove(name);
+    }
+    c.env("TZ", noon).env("LC_ALL", "C");
+    c
+}
+
+/// Standard output, then standard error.
+pub fn text(o: &Output) -> String {
+    format!("{}{}", String::from_utf8_lossy(&o.stdout), String::from_utf8_lossy(&o.stderr))
+}
+
+/// Each line of standard output as JSON.
+pub fn json_lines(o: &Output) -> Vec<Value> {
+    String::from_utf8_lossy(&o.stdout).lines().map(|l| serde_json::from_str(l).unwrap()).collect()
+}
+
+/// The last line of standard output as JSON.
+#[track_caller]
+pub fn last_json(o: &Output) -> Value {
+    let all = String::from_utf8_lossy(&o.stdout);
+    serde_json::from_str(all.lines().last().unwrap_or_default()).unwrap_or_else(|e| panic!("{e}: {}", text(o)))
+}
+
+/// The 24 words of a recovery kit.
+pub fn words_in(kit: &Path) -> String {
+    let page = fs::read_to_string(kit).unwrap();
+    let word = |w: &str| w.split_once("</span>").unwrap().1.split_once("</li>").unwrap().0.to_owned();
+    page.split("<li><span>").skip(1).take(24).map(word).collect::<Vec<_>>().join(" ")
+}
+
+/// Writes a file for `--credentials-file`.
+pub fn write_credentials(path: &Path, credentials: &Value) {
+    fs::write(path, credentials.to_string()).unwrap();
+    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
+}
