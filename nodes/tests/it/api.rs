@@ -11,7 +11,7 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::support::{LIMIT, Running, first_line, json, start, text, until, zoneward};
+use crate::support::{LIMIT, Running, first_line, start, text, until, until_or_tell, zoneward};
 
 struct Daemon {
     /// The first to go: it works in the folder.
@@ -214,8 +214,8 @@ fn from_a_source_to_a_finished_checkpoint() {
     assert_eq!(one["raw_id"], sector["raw_id"]);
     assert_eq!(d.get(&t, "/api/v1/steps").ok(200)["next"], Value::Null);
 
-    let metrics = d.send("GET", "/metrics", &[], None);
-    let metrics = String::from_utf8(metrics.body).unwrap();
+    // Some are counted a moment after the state shows them.
+    let metrics = || String::from_utf8(d.send("GET", "/metrics", &[], None).body).unwrap();
     for line in [
         "zoneward_last_checkpoint_success{source=\"documents\"} 1",
         "zoneward_checkpoints_total{result=\"complete\"} 1",
@@ -224,7 +224,7 @@ fn from_a_source_to_a_finished_checkpoint() {
         "zoneward_raft_is_leader 1",
         "zoneward_http_request_duration_seconds_count{route=\"/api/v1/checkpoints\",method=\"POST\",code=\"202\"} 2",
     ] {
-        assert!(metrics.contains(line), "{line} in\n{metrics}");
+        until_or_tell(line, || metrics().contains(line).then_some(()), metrics);
     }
     leaks_nothing(&d, &t);
 }
@@ -411,6 +411,9 @@ fn any_node_serves_and_one_alone_says_that_it_cannot() {
     };
     until("three votes", || (voters() == 3).then_some(()));
     // A token counts on every node, and so does what was changed by way of any: the leader finds itself.
+    for d in [&second, &third] {
+        until("the token is known", || (d.get(&t, "/api/v1/zone").status == 200).then_some(()));
+    }
     let made = second.post(&t, "/api/v1/sources", &json!({"path": second.source("theirs")}));
     made.ok(201);
     let (at, revision) = (made.header("location").unwrap(), made.header("x-zoneward-revision").unwrap());

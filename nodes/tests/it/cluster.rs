@@ -24,6 +24,7 @@ fn three_nodes_back_up_lose_their_leader_and_go_on() {
     let made = zone.json(1, &["backup", source.to_str().unwrap(), "--shared", "--copies", "1"]);
     assert_eq!((made["seq"].as_u64(), made["complete"].as_bool()), (Some(1), Some(true)), "{made}");
     assert_eq!(made["sources"][0]["files"], 40);
+    zone.catch_up(2, 1);
     zone.restores(2, "latest", "out", &source);
 
     // The leader dies: the other two go on, with backups too.
@@ -258,6 +259,8 @@ fn the_owner_goes_on_with_one_node_when_the_majority_is_lost() {
     until("three votes", || (zone.voters(0) == 3).then_some(()));
     let made = zone.json(0, &["backup", source.to_str().unwrap(), "--shared", "--copies", "1"]);
     assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
+    zone.catch_up(2, 0);
+    zone.catch_up(1, 0);
     let recover = ["zone", "recover-quorum", "--confirm", "home"];
     let o = zone.run(2, &recover);
     assert_eq!(o.status.code(), Some(4), "a daemon runs: {}", text(&o));
@@ -285,6 +288,7 @@ fn the_owner_goes_on_with_one_node_when_the_majority_is_lost() {
     zone.ok(2, &["node", "replace", "second", "fourth"]);
     let names: Vec<_> = zone.nodes(2).iter().map(|n| n["name"].as_str().unwrap().to_owned()).collect();
     assert_eq!(names.len(), 3, "{names:?}");
+    zone.catch_up(3, 2);
     let made = zone.json(3, &["backup"]);
     assert_eq!((made["seq"].as_u64(), made["complete"].as_bool()), (Some(3), Some(true)), "{made}");
     let old = zone.json(1, &["checkpoints"]);
@@ -307,8 +311,10 @@ fn what_was_forgotten_goes_and_daemons_prune() {
         zone.ok(0, &["backup", src.to_str().unwrap(), "--shared", "--copies", "1"]);
     }
     let before = sector_files(&zone.path("target")).len();
+    zone.catch_up(1, 0);
     zone.ok(1, &["forget", "1", "--apply"]);
     zone.ok(1, &["undelete", "1"]);
+    zone.catch_up(0, 1);
     zone.ok(0, &["forget", "1", "2", "3", "4", "--apply", "--now"]);
     // Any node may do the work; who asks needs the owner's key only because so much goes.
     zone.ok(0, &["prune", "--apply", "--owner", "--max-waste", "0"]);
@@ -317,6 +323,7 @@ fn what_was_forgotten_goes_and_daemons_prune() {
         let copies = all["sectors"].as_array()?.iter().map(|s| s["copies"].as_array().unwrap().len()).sum::<usize>();
         (sector_files(&zone.path("target")).len() == copies && copies < before).then_some(())
     });
+    zone.catch_up(2, 0);
     let listed = zone.json(2, &["checkpoints"])["checkpoints"].as_array().unwrap().len();
     assert_eq!(listed, 3, "5, 6, and the synthetic one");
     for checkpoint in ["6", "latest"] {
@@ -327,6 +334,7 @@ fn what_was_forgotten_goes_and_daemons_prune() {
             assert!(std::fs::read(there.join(name)).unwrap() == std::fs::read(src.join(name)).unwrap(), "{name}");
         }
     }
+    zone.catch_up(1, 0);
     zone.ok(1, &["check", "--read-data"]);
     write("often", 300, 900_000);
     zone.ok(1, &["backup", src.to_str().unwrap(), "--shared", "--copies", "1"]);

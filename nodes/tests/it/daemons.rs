@@ -65,6 +65,7 @@ fn who_is_removed_knows_nothing_of_what_comes_after() {
     zone.kill(1);
     zone.start(1);
     for i in [0, 1] {
+        zone.catch_up(i, 1 - i);
         zone.restores(i, "latest", &format!("out{i}"), &source);
     }
     let check = zone.run(1, &["check", "--read-data"]);
@@ -79,6 +80,7 @@ fn who_is_removed_knows_nothing_of_what_comes_after() {
     fs::remove_dir_all(zone.home(2)).unwrap();
     zone.join(2, "fourth");
     assert_eq!(secrets(&zone, 2), now);
+    zone.catch_up(2, 0);
     zone.restores(2, "latest", "out-of-the-fourth", &source);
 
     // One that is away while another goes gets the new one when it is back.
@@ -94,6 +96,7 @@ fn who_is_removed_knows_nothing_of_what_comes_after() {
     zone.start(1);
     until("the third has it", || (secrets(&zone, 1) == secrets(&zone, 0)).then_some(()));
     assert_eq!(secrets(&zone, 1).len(), 3);
+    zone.catch_up(1, 0);
     zone.restores(1, "latest", "out-of-the-second", &source);
 }
 
@@ -117,10 +120,12 @@ fn commands_around_a_source_run_where_it_is_read_and_only_where_they_are_allowed
     let made = zone.json(0, &["backup"]);
     assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
     assert_eq!(fs::read_to_string(&log).unwrap(), "before\nafter read\n");
+    zone.catch_up(2, 0);
     zone.restores(2, "latest", "out", &source);
     // A command that fails is told, whoever ran it, and what is stored stays.
     zone.start(1);
     zone.ok(0, &["source", "set", path, "--before", "echo locked >&2; exit 5"]);
+    zone.catch_up(2, 0);
     let failed = zone.run(2, &["backup"]);
     assert!(!failed.status.success(), "{}", text(&failed));
     assert!(text(&failed).contains("ZW-1410") || text(&failed).contains("ZW-1412"), "{}", text(&failed));
@@ -163,6 +168,7 @@ fn a_dfs_name_lies_elsewhere_on_each_node_and_any_of_them_goes_on() {
         });
     }
     let to = zone.path("out");
+    zone.catch_up(1, 2);
     zone.ok(1, &["restore", "latest", "dfs://media/photos", "--to", to.to_str().unwrap()]);
     assert_same(&share.join("photos"), &to.join("dfs:/media/photos"));
     // The one that has it dies: the task says for whom it waits.
@@ -188,6 +194,7 @@ fn nodes_take_turns_with_a_source_that_none_of_them_can_read_back() {
             zone.ok(0, &command);
         }
         fs::write(share.join("new"), format!("turn {turn}").repeat(30_000)).unwrap();
+        zone.catch_up(i, 0);
         let made = zone.json(i, &["backup"]);
         assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
         turns.push(fs::read(share.join("new")).unwrap());
@@ -195,6 +202,7 @@ fn nodes_take_turns_with_a_source_that_none_of_them_can_read_back() {
         let restore = ["restore", "latest", "--to", to.to_str().unwrap(), "--verify"];
         // The key is the owner's on whatever node they sit; without it none of them gives anything back.
         for node in 0..3 {
+            zone.catch_up(node, i);
             let o = zone.run(node, &restore);
             assert_eq!(o.status.code(), Some(4), "{}", text(&o));
         }
@@ -222,7 +230,7 @@ fn keys_that_are_changed_on_one_node_are_the_same_on_all() {
     held.lock().unwrap();
     let o = zone.command(0, &["key", "passphrase"]).env("ZONEWARD_NEW_PASSPHRASE", "another one").output().unwrap();
     assert_eq!(o.status.code(), Some(11), "{}", text(&o));
-    drop(held);
+    held.unlock().unwrap();
     assert_eq!(file(&zone, 0), first);
     // One is away meanwhile.
     zone.kill(2);

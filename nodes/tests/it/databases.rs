@@ -112,7 +112,8 @@ fn a_database_that_is_always_written_to_is_whole_in_each_backup_and_never_goes_b
 fn one_commit_and_nothing_else_is_in_the_next_backup_which_stores_little() {
     let b = Bench::new();
     b.init();
-    let db = make(&b.path("src/app.db"), "wal", 40_000);
+    // More than four times the longest chunk: each zone cuts files at other places.
+    let db = make(&b.path("src/app.db"), "wal", 60_000);
     db.execute_batch("PRAGMA wal_checkpoint(TRUNCATE); PRAGMA wal_autocheckpoint=0").unwrap();
     db.execute("UPDATE n SET commits = 0", []).unwrap();
     let new_bytes = || {

@@ -5,10 +5,10 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
-use crate::support::{Bench, Running, fill, noise, stop_when, tree};
+use crate::support::{Bench, Running, Tree, fill, noise, stop_when, tree};
 
-#[test]
-fn what_was_backed_up_comes_back_at_both_checkpoints() {
+/// A zone with two checkpoints, the tree of the first, and the new bytes of the second.
+fn backed_up_twice() -> (Bench, Tree, u64) {
     let b = Bench::new();
     let src = b.path("src");
     fill(&src);
@@ -23,6 +23,16 @@ fn what_was_backed_up_comes_back_at_both_checkpoints() {
     let said = b.expect(0, &["--json", "backup"]);
     let summary: serde_json::Value = serde_json::from_str(said.lines().last().unwrap()).unwrap();
     let new_bytes = summary["sources"][0]["new_bytes"].as_u64().unwrap();
+    (b, first, new_bytes)
+}
+
+#[test]
+fn what_was_backed_up_comes_back_at_both_checkpoints() {
+    // Each zone cuts files at other places. In about one of 200 the insertion meets a chunk of the greatest length, whose
+    // end does not move with the content. The next chunk is then new as well, and another zone is tried.
+    let mut zones = std::iter::repeat_with(backed_up_twice);
+    let (b, first, new_bytes) = zones.by_ref().take(2).find(|z| z.2 < 5_000_000).or_else(|| zones.next()).unwrap();
+    let src = b.path("src");
     assert!(new_bytes > 0 && new_bytes < 5_000_000, "only new chunks are stored: {new_bytes}");
     b.expect(0, &["check", "--read-data"]);
     b.expect(0, &["restore", "1", "--to", "one", "--verify"]);
@@ -148,7 +158,7 @@ fn a_second_process_is_refused_and_told_who_works() {
     lock.lock().unwrap();
     let said = b.expect(11, &["status"]);
     assert!(said.contains("ZW-1003"), "{said}");
-    drop(lock);
+    lock.unlock().unwrap();
     b.expect(0, &["status"]);
 }
 

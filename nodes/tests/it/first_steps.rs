@@ -114,7 +114,9 @@ fn a_home_that_is_gone_leads_to_recover() {
     b.expect(0, &["backup", "src"]);
     let words = b.words();
     fs::remove_dir_all(b.path("zone")).unwrap();
-    for args in [&["restore", "latest", "--to", "out"][..], &["status"], &["up"]] {
+    for args in
+        [&["restore", "latest", "--to", "out"][..], &["status"], &["up", "--listen", "127.0.0.1:0", "--api", "off"]]
+    {
         let said = b.expect(10, args);
         assert!(said.contains("zoneward recover --target"), "{said}");
     }
@@ -157,7 +159,8 @@ fn files_come_back_while_a_backup_runs() {
     b.expect(0, &["backup", "src"]);
     // The backup waits until it is let go on.
     let gate = b.path("gate");
-    let before = format!("touch {0}.there; while [ ! -e {0} ]; do sleep 0.05; done", gate.display());
+    let before =
+        format!("touch {0}.there; while [ ! -e {0} ] && [ -e {0}.there ]; do sleep 0.05; done", gate.display());
     b.expect(0, &["source", "set", "src", "--before", &before]);
     fs::write(b.path("src/b"), "b").unwrap();
     let mut running = Running(b.command(&["-q", "backup"]).stdout(Stdio::null()).spawn().unwrap());

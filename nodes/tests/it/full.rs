@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{Disk, start, until, zoneward};
+use crate::support::{Disk, start, until, until_or_tell, zoneward};
 
 fn get(address: SocketAddr, path: &str) -> Option<(u16, String)> {
     let mut s = TcpStream::connect(address).ok()?;
@@ -61,8 +61,10 @@ fn a_full_disk_is_said_and_waited_for() {
     assert_eq!(get(api, "/livez"), Some((200, "ok".into())));
     assert_eq!(get(api, "/api/v1/zone").map(|a| a.0), Some(503));
     assert!(up.0.try_wait().unwrap().is_none(), "it stays");
-    let said = fs::read_to_string(&told).unwrap();
-    assert!(said.contains("is full") && said.contains("when there is room"), "{said}");
+    let said = || fs::read_to_string(&told).unwrap();
+    for part in ["is full", "when there is room"] {
+        until_or_tell(part, || said().contains(part).then_some(()), said);
+    }
 
     // Room is made: it goes on by itself, with all that was acknowledged.
     fs::remove_file(home.join("filler")).unwrap();

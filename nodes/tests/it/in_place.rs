@@ -223,7 +223,10 @@ fn what_the_checkpoint_does_not_hold_stays_until_delete_puts_it_aside() {
     assert_eq!((goes.len(), &goes[0]["path"]), (1, &src.join("d/later").to_str().unwrap().into()), "{goes:?}");
     b.expect(0, &args);
     assert!(!src.join("d/later").exists() && src.join("d/x.tmp").exists() && src.join("top").exists());
-    assert_eq!(fs::read(goes[0]["kept"].as_str().unwrap()).unwrap(), b"later");
+    // The folder is named after the minute, and that may have ended since the dry run.
+    let (above, rest) = goes[0]["kept"].as_str().unwrap().split_once(".zoneward-kept-").unwrap();
+    let kept = kept_folders(Path::new(above))[0].join(rest.split_once('/').unwrap().1);
+    assert_eq!(fs::read(kept).unwrap(), b"later");
     // Again: what was put aside is no stray.
     b.expect(0, &["restore", "latest", "--in-place", "--delete"]);
     assert_eq!(kept_folders(&src).iter().filter(|k| k.join("d/later").exists()).count(), 1);

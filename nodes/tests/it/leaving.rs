@@ -63,6 +63,7 @@ fn a_node_is_replaced_stays_beside_its_successor_and_is_wiped_on_request() {
     assert_eq!(standing(&zone, "second"), "standby");
     fill_round(&source, 2);
     backup(&zone);
+    zone.catch_up(1, 0);
     zone.restores(1, "latest", "from-the-old", &source);
     // Twice is as good as once, and it can be taken back.
     expect(&zone, 0, &["node", "replace", "second", "third", "--keep"]);
@@ -98,6 +99,7 @@ fn a_node_is_replaced_stays_beside_its_successor_and_is_wiped_on_request() {
     // The folder is good for a new node.
     fs::remove_file(home.join("letter")).unwrap();
     zone.join(1, "fourth");
+    zone.catch_up(1, 0);
     zone.restores(1, "latest", "from-the-new", &source);
 }
 

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use serde_json::Value;
 
-use crate::support::{Running, command, first_line, json, path, start, until, words_in, write_credentials, zoneward};
+use crate::support::{Running, first_line, start, until, words_in, write_credentials, zoneward};
 
 const PASSPHRASE: &str = "plum orbit 4711 velvet";
 const PASSWORD: &str = "planted-password-9136";

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 
 use server::{KEY_ID, SECRET, Server};
 
-use crate::support::{Bench, noise, write_credentials};
+use crate::support::{Bench, noise, until, write_credentials};
 
 const WRONG: &str = "a secret of somebody else";
 
@@ -91,7 +91,7 @@ fn credentials_are_asked_for_tried_and_never_shown() {
     // Nobody else answers there.
     let held = tokio::net::TcpSocket::new_v4().unwrap();
     held.set_reuseaddr(true).unwrap();
-    held.bind((std::net::Ipv4Addr::LOCALHOST, port).into()).unwrap();
+    until("the port is free", || held.bind((std::net::Ipv4Addr::LOCALHOST, port).into()).ok());
     assert!(b.expect(0, &["target", "ls"]).contains("NOT REACHABLE"));
     b.expect(0, &["restore", "latest", "--to", "back"]);
 }

@@ -82,7 +82,7 @@ fn one_target_and_the_words_bring_all_of_it_back() {
         assert_eq!(tree(&o.below("out", name)), tree(&o.b.path(name)));
     }
     // Until its owner says that the files are back, nothing is backed up over them.
-    for refused in [&["backup"][..], &["up"]] {
+    for refused in [&["backup"][..], &["up", "--listen", "127.0.0.1:0", "--api", "off"]] {
         assert!(o.b.expect(4, refused).contains("ZW-1612"));
     }
     assert!(o.b.expect(0, &["ls", "latest"]).contains("src/b"));

@@ -50,6 +50,10 @@ fn put_aside(summary: &Value) -> BTreeSet<(String, String)> {
     all.map(|m| (m["path"].as_str().unwrap().to_owned(), inside(&m["kept"]))).collect()
 }
 
+fn minute() -> i64 {
+    jiff::Timestamp::now().as_second() / 60
+}
+
 fn inside(kept: &Value) -> String {
     let (above, rest) = kept.as_str().unwrap().split_once(KEPT).unwrap();
     format!("{above}{}", rest.split_once('/').unwrap().1)
@@ -76,7 +80,7 @@ fn a_look_names_what_stands_where_a_folder_must_be() {
             }
             for asked in [&docs, &note] {
                 let args = ["--json", "restore", "latest", asked.to_str().unwrap(), "--in-place"];
-                let before = tree(&src);
+                let (before, begun) = (tree(&src), minute());
                 let look = b.run(&[&args[..], &["-n"]].concat());
                 assert_eq!((look.status.code(), tree(&src)), (Some(0), before), "{}", text(&look));
                 let said = foretold(&json_lines(&look));
@@ -86,7 +90,10 @@ fn a_look_names_what_stands_where_a_folder_must_be() {
                 }
                 let done = b.run(&args);
                 assert_eq!(done.status.code(), Some(0), "{}", text(&done));
-                assert_eq!(put_aside(json_lines(&done).last().unwrap()), said);
+                let moved = put_aside(json_lines(&done).last().unwrap());
+                assert!(moved.iter().map(|m| &m.0).eq(said.iter().map(|s| &s.0)), "{moved:?} {said:?}");
+                // A name that is taken gets a number, but the next minute has a new folder.
+                assert!(moved == said || minute() != begun, "{moved:?} {said:?}");
                 assert_eq!(fs::read(&note).unwrap(), b"stored");
             }
         }

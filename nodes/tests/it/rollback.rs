@@ -330,6 +330,7 @@ fn each_node_puts_its_own_sources_back_and_all_wait() {
     zone.ok(0, &["rollback", "latest", "--apply"]);
     assert!(live_tree(&shared) == was[0] && live_tree(&mine) == was[1] && live_tree(&theirs) != was[2]);
     // The other node does its own, and leaves what is shared to the one that did it.
+    zone.catch_up(1, 0);
     let o = zone.run(1, &["rollback", "2", "--apply"]);
     let said = text(&o);
     assert!(o.status.code() == Some(3) && said.contains("is of another rollback"), "{said}");

@@ -184,7 +184,7 @@ fn typed(b: &Bench, args: &[&str], keys: &[u8]) -> (Option<i32>, String) {
 
 /// The same at several questions: each is answered once the terminal has shown a text.
 fn typed_in_turn(b: &Bench, args: &[&str], answers: &[(&str, &[u8])]) -> (Option<i32>, String) {
-    let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
+    let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
     grantpt(&terminal).unwrap();
     unlockpt(&terminal).unwrap();
     let name = ptsname(&terminal, Vec::new()).unwrap();

@@ -241,6 +241,9 @@ fn files_of_an_xfs_source_are_read_through_clones() {
     b.expect(0, &["source", "add", data.to_str().unwrap(), "--snapshot", "reflink"]);
     // At every moment its first and last eight bytes are the same number, or one apart.
     let file = fs::OpenOptions::new().write(true).open(&large).unwrap();
+    for at in [0, len - 8] {
+        file.write_all_at(&[0; 8], at).unwrap();
+    }
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {

@@ -16,8 +16,8 @@ mod stored;
 mod user;
 mod wait;
 
-pub use bench::{Bench, command, daemon, json, status, target_server};
-pub use disk::{Disk, path};
+pub use bench::{Bench, daemon, target_server};
+pub use disk::Disk;
 pub use files::{
     Seen, Tree, all_below, assert_same, copy_all, files_below, fill, fill_round, furnish, install, kept_folders, names,
     noise, replace_by_link, tree, xattrs,

@@ -17,8 +17,7 @@ use zoneward_sectors::keyfile::Words;
 use zoneward_targets::{Target, Url};
 
 use crate::support::{
-    Bench, PASSPHRASE, Running, command, fill, flip, json, largest_sector, noise, start, stop_when, text, tree,
-    words_in, xattrs,
+    Bench, PASSPHRASE, Running, fill, flip, largest_sector, noise, start, stop_when, text, tree, words_in, xattrs,
 };
 
 /// All of an entry that has to come back.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{Daemon, bearer};
 
-use crate::support::{LIMIT, status, until};
+use crate::support::{LIMIT, until};
 
 struct Events(BufReader<TcpStream>);
 

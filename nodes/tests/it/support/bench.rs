@@ -7,8 +7,7 @@ use std::process::{Command, Output, Stdio};
 use serde_json::{Value, json};
 
 use crate::support::{
-    PASSPHRASE, Running, flip, largest_sector, last_json, path, start, text, tree, words_in, write_credentials,
-    zoneward,
+    PASSPHRASE, Running, flip, largest_sector, last_json, start, text, tree, words_in, write_credentials, zoneward,
 };
 
 pub struct Bench {

@@ -5,7 +5,7 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 
-use crate::support::{Running, assert_same, command, first_line, json, path, start, text, until, zoneward};
+use crate::support::{Running, assert_same, first_line, start, text, until, zoneward};
 
 pub struct Zone {
     pub dir: tempfile::TempDir,
@@ -117,6 +117,22 @@ impl Zone {
     pub fn restores(&self, i: usize, checkpoint: &str, to: &str, source: &Path) {
         self.ok(i, &["restore", checkpoint, "--to", self.path(to).to_str().unwrap()]);
         assert_same(source, &self.path(to).join(source.strip_prefix("/").unwrap()));
+    }
+
+    /// Waits until node `i` knows the checkpoints, sources and nodes that node `with` knows. Commands read the state of
+    /// their own node, which may lag behind a change made on another.
+    #[track_caller]
+    pub fn catch_up(&self, i: usize, with: usize) {
+        for (args, list, field) in [
+            (&["checkpoints"][..], "checkpoints", "seq"),
+            (&["source", "ls"], "sources", "before"),
+            (&["node", "ls"], "nodes", "standing"),
+        ] {
+            let known = |node| -> Vec<Value> {
+                self.json(node, args)[list].as_array().unwrap().iter().map(|item| item[field].clone()).collect()
+            };
+            until(&format!("node {i} knows the {list} of node {with}"), || (known(i) == known(with)).then_some(()));
+        }
     }
 
     pub fn nodes(&self, i: usize) -> Vec<Value> {
