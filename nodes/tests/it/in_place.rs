@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::support::{Bench, Disk, Seen, furnish, json_lines, kept_folders, noise, replace_by_link, text, tree};
+use crate::support::{
+    Bench, Disk, Seen, furnish, furnished, json_lines, kept_folders, noise, replace_by_link, text, tree,
+};
 
 fn lines(b: &Bench, args: &[&str]) -> Vec<Value> {
     json_lines(&b.run(&[&["--json"], args].concat()))
@@ -106,11 +108,6 @@ fn a_link_to_a_folder_stands_for_it_unless_a_stranger_may_have_made_it() {
         assert_eq!((at.is_symlink(), disk.join("2").exists()), (d == "mine", d == "mine"), "{d}");
     }
     assert!(kept_folders(&src)[0].join("shared/photos/1").exists(), "the link itself was kept");
-}
-
-/// What the files of these folders say.
-fn said<const N: usize>(dir: &Path, names: [&str; N]) -> [String; N] {
-    names.map(|name| fs::read_to_string(dir.join(name).join("f")).unwrap())
 }
 
 #[test]

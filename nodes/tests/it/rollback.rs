@@ -10,8 +10,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::support::{
-    ANN, Bench, Running, Tree, Zone, admit_ann, as_ann, fill, fill_round, furnish, give, noise, replace_by_link,
-    stop_when, text, tree, until,
+    ANN, Bench, Running, Tree, Zone, admit_ann, as_ann, fill, fill_round, furnish, furnished, give, noise,
+    replace_by_link, stop_when, text, tree, until,
 };
 
 const FOLDER: &str = ".zoneward-rollback-1";

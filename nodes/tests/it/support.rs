@@ -19,8 +19,8 @@ mod wait;
 pub use bench::{Bench, daemon, target_server};
 pub use disk::Disk;
 pub use files::{
-    Seen, Tree, all_below, assert_same, copy_all, files_below, fill, fill_round, furnish, install, kept_folders, names,
-    noise, replace_by_link, tree, xattrs,
+    Seen, Tree, all_below, assert_same, copy_all, files_below, fill, fill_round, furnish, furnished, install,
+    kept_folders, names, noise, replace_by_link, tree, xattrs,
 };
 pub use fleet::Zone;
 pub use process::{Running, first_line, start, stop_when};

@@ -148,3 +148,8 @@ pub fn kept_folders(dir: &Path) -> Vec<PathBuf> {
 pub fn install(from: &Path, to: &Path) {
     assert!(Command::new("install").args([from, to]).status().unwrap().success());
 }
+
+/// The content of the files that [`furnish`] made.
+pub fn furnished<const N: usize>(dir: &Path, names: [&str; N]) -> [String; N] {
+    names.map(|name| fs::read_to_string(dir.join(name).join("f")).unwrap())
+}
