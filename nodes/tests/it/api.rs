@@ -175,7 +175,7 @@ fn parse(all: &[u8]) -> Answer {
 }
 
 #[test]
-fn from_a_source_to_a_finished_checkpoint() {
+fn a_source_added_over_the_api_gets_a_published_checkpoint_and_metrics() {
     let d = Daemon::new();
     let t = d.token(&["status:read", "config:write", "backup:run", "target:write", "node:write"]);
     let path = d.source("documents");
@@ -254,7 +254,7 @@ fn leaks_nothing(d: &Daemon, t: &str) {
 }
 
 #[test]
-fn pages_validators_and_the_envelope() {
+fn lists_come_in_pages_and_reads_honour_etags_and_the_envelope() {
     let d = Daemon::new();
     let t = d.token(&["status:read", "config:write"]);
     for i in 0..5 {
@@ -293,7 +293,7 @@ fn pages_validators_and_the_envelope() {
 }
 
 #[test]
-fn who_may_do_what() {
+fn a_request_needs_a_valid_token_with_the_right_scope() {
     let d = Daemon::new();
     let reader = d.token(&["status:read"]);
     assert_eq!(d.send("GET", "/livez", &[], None).body, b"ok");
@@ -342,7 +342,7 @@ fn flipped(token: &str) -> String {
 }
 
 #[test]
-fn what_is_not_right_is_said() {
+fn a_malformed_request_gets_a_problem_with_its_own_code() {
     let d = Daemon::new();
     let t = d.token(&["admin"]);
     let auth = bearer(&t);
@@ -397,7 +397,7 @@ fn what_is_not_right_is_said() {
 }
 
 #[test]
-fn any_node_serves_and_one_alone_says_that_it_cannot() {
+fn any_node_serves_changes_until_the_majority_is_lost() {
     let first = Daemon::new();
     let (second, third) = (first.join("second"), first.join("third"));
     let t = first.token(&["admin"]);
@@ -473,7 +473,7 @@ fn a_token_that_asks_too_fast_waits_and_others_do_not() {
 }
 
 #[test]
-fn where_the_api_listens() {
+fn up_refuses_an_api_address_that_is_public_malformed_or_taken() {
     let d = Daemon::new();
     let up = |args: &[&str]| {
         let mut all = vec!["up", "--listen", "127.0.0.1:0"];
@@ -492,7 +492,7 @@ fn where_the_api_listens() {
 }
 
 #[test]
-fn the_description_is_served_and_covers_what_is_served() {
+fn each_route_in_openapi_is_served_and_needs_a_token_as_described() {
     let d = Daemon::new();
     let t = d.token(&["metrics:read"]);
     d.send("GET", "/api/v1/openapi.json", &[], None).problem(401, 3002);
@@ -510,7 +510,7 @@ fn the_description_is_served_and_covers_what_is_served() {
 }
 
 #[test]
-fn a_restore_is_asked_for_followed_and_stopped() {
+fn a_restore_over_the_api_reports_its_result_and_refuses_unsafe_places() {
     let d = Daemon::new();
     let (t, reader) = (d.token(&["admin"]), d.token(&["status:read"]));
     let path = d.source("documents");

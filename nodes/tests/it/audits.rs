@@ -37,7 +37,7 @@ fn fill_sectors(b: &Bench) {
 }
 
 #[test]
-fn damage_is_found_named_and_healed_by_nobody_but_the_zone() {
+fn audits_find_damaged_and_lost_copies_and_the_daemon_replaces_them() {
     let b = Bench::new();
     fill_sectors(&b);
     b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "1MiB"]);
@@ -119,7 +119,7 @@ fn a_server_answers_for_all_of_a_large_copy_and_cannot_for_one_that_lacks_a_segm
 }
 
 #[test]
-fn what_a_silent_server_held_is_made_anew_elsewhere() {
+fn copies_on_a_silent_server_are_made_again_on_another_target() {
     let b = Bench::new();
     fill_sectors(&b);
     let (server, url, _) = target_server(&b);
@@ -143,7 +143,7 @@ fn what_a_silent_server_held_is_made_anew_elsewhere() {
 }
 
 #[test]
-fn what_is_lost_everywhere_during_an_upload_is_made_anew() {
+fn sectors_lost_on_all_targets_during_an_upload_are_stored_again() {
     let b = Bench::new();
     for i in 0..5 {
         fill_sectors(&b);

@@ -161,7 +161,7 @@ fn a_witness_lets_either_of_two_nodes_die() {
 /// A sector that lies on one node's own disk is held by the other node too before it counts, so that the other can bring
 /// the second copy out when the first node dies.
 #[test]
-fn what_one_disk_holds_another_node_can_bring_on() {
+fn another_node_makes_the_second_copy_when_the_node_with_the_only_disk_dies() {
     let mut zone = Zone::new();
     let source = zone.path("source");
     fill_round(&source, 1);
@@ -198,7 +198,7 @@ fn what_one_disk_holds_another_node_can_bring_on() {
 
 /// What nothing is left of is stored anew from its source, by daemons that nobody tells to.
 #[test]
-fn what_nothing_is_left_of_is_stored_anew_by_itself() {
+fn a_daemon_stores_content_again_when_its_last_copy_is_lost() {
     let zone = Zone::new();
     let source = zone.path("source");
     fill_round(&source, 1);
@@ -233,7 +233,7 @@ fn what_nothing_is_left_of_is_stored_anew_by_itself() {
 
 /// A limit binds the node that is at work from the moment it is set.
 #[test]
-fn a_limit_counts_at_once() {
+fn an_upload_limit_slows_a_running_daemon_at_once() {
     let zone = Zone::new();
     let source = zone.path("source");
     for round in 1..4 {
@@ -297,7 +297,7 @@ fn the_owner_goes_on_with_one_node_when_the_majority_is_lost() {
 }
 
 #[test]
-fn what_was_forgotten_goes_and_daemons_prune() {
+fn daemons_delete_the_sectors_of_forgotten_checkpoints_and_keep_the_rest() {
     let mut zone = Zone::new();
     zone.join(1, "two");
     zone.join(2, "three");

@@ -1,15 +1,11 @@
-//! What the program takes care of beside its main job: settings, secrets, terminals, other people's files.
+//! The command line: wrong arguments, spellings of paths, settings, help and output.
 
 use std::fs;
-use std::io::{Read, Write};
 use std::os::fd::AsFd;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
-use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
-use rustix::termios::{LocalModes, tcgetattr};
-
-use crate::support::{Bench, PASSPHRASE, noise, sector_files, settled, tree};
+use crate::support::{Bench, PASSPHRASE};
 
 fn sources(b: &Bench) -> serde_json::Value {
     let o = b.run(&["--json", "source", "ls"]);
@@ -17,7 +13,7 @@ fn sources(b: &Bench) -> serde_json::Value {
 }
 
 #[test]
-fn what_was_only_tried_or_refused_changes_no_setting() {
+fn a_dry_run_or_refused_backup_changes_no_setting() {
     let b = Bench::new();
     fs::write(b.path("src/a"), b"a").unwrap();
     b.init();
@@ -46,7 +42,7 @@ fn what_was_only_tried_or_refused_changes_no_setting() {
 }
 
 #[test]
-fn settings_without_a_path_are_a_slip() {
+fn backup_refuses_source_settings_without_a_path() {
     let b = Bench::new();
     b.init();
     fs::write(b.path("src/a"), b"a").unwrap();
@@ -58,7 +54,7 @@ fn settings_without_a_path_are_a_slip() {
 }
 
 #[test]
-fn a_slip_of_the_hand_is_said_in_json_too() {
+fn a_usage_error_is_printed_as_json_when_asked() {
     let b = Bench::new();
     let o = b.run(&["--json", "restore"]);
     assert_eq!(o.status.code(), Some(2));
@@ -88,7 +84,7 @@ fn one_path_that_is_not_there_keeps_no_other_from_its_backup() {
 }
 
 #[test]
-fn slips_are_numbered_and_say_what_helps() {
+fn usage_errors_have_a_number_and_say_what_helps() {
     let b = Bench::new();
     b.init();
     let all = b.expect(2, &["restore", "latest", "--tp", "out"]);
@@ -112,39 +108,6 @@ fn slips_are_numbered_and_say_what_helps() {
 }
 
 #[test]
-fn keys_are_kept_away_from_targets() {
-    let b = Bench::new();
-    let home = b.path("zone");
-    let all = b.expect(4, &["init", "--target", home.parent().unwrap().to_str().unwrap()]);
-    assert!(all.contains("ZW-1007"), "{all}");
-    let all = b.expect(4, &["init", "--target", "target", "--kit", "target/kit.html"]);
-    assert!(all.contains("ZW-1112"), "{all}");
-    assert!(!home.exists() && !b.path("target").exists(), "a refused init left something");
-    b.init();
-    let kit = b.path("target/kit.html");
-    let all = b.expect(4, &["key", "show-recovery", "--kit", kit.to_str().unwrap()]);
-    assert!(all.contains("ZW-1112") && !kit.exists(), "{all}");
-    let all = b.expect(4, &["target", "add", home.to_str().unwrap()]);
-    assert!(all.contains("ZW-1007"), "{all}");
-}
-
-#[test]
-fn a_check_looks_at_the_owners_files_at_home() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), b"a").unwrap();
-    b.expect(0, &["backup", "src"]);
-    b.expect(0, &["check"]);
-    let kit = b.path("zone/recovery-kit.html");
-    fs::set_permissions(&kit, fs::Permissions::from_mode(0o644)).unwrap();
-    assert!(b.expect(5, &["check"]).contains("chmod 600"));
-    fs::remove_file(&kit).unwrap();
-    b.expect(0, &["check"]);
-    fs::remove_file(b.path("zone/owner-key.json")).unwrap();
-    assert!(b.expect(5, &["check"]).contains("owner-key.json"));
-}
-
-#[test]
 fn names_are_found_however_they_are_spelled() {
     let b = Bench::new();
     b.init();
@@ -161,91 +124,7 @@ fn names_are_found_however_they_are_spelled() {
 }
 
 #[test]
-fn further_names_of_a_file_outside_keep_their_mode() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), b"content").unwrap();
-    fs::set_permissions(b.path("src/a"), fs::Permissions::from_mode(0o600)).unwrap();
-    b.expect(0, &["backup", "src"]);
-    b.expect(0, &["restore", "latest", "--to", "out"]);
-    let (inside, outside) = (b.restored("out").join("a"), b.path("elsewhere"));
-    fs::hard_link(&inside, &outside).unwrap();
-    fs::set_permissions(&outside, fs::Permissions::from_mode(0o644)).unwrap();
-    b.expect(0, &["restore", "latest", "--to", "out"]);
-    let (i, o) = (fs::metadata(&inside).unwrap(), fs::metadata(&outside).unwrap());
-    assert_eq!((i.mode() & 0o777, o.mode() & 0o777), (0o600, 0o644));
-    assert_ne!(i.ino(), o.ino());
-}
-
-/// Types at a question on a terminal; answers the exit code and what the terminal showed.
-fn typed(b: &Bench, args: &[&str], keys: &[u8]) -> (Option<i32>, String) {
-    typed_in_turn(b, args, &[("", keys)])
-}
-
-/// The same at several questions: each is answered once the terminal has shown a text.
-fn typed_in_turn(b: &Bench, args: &[&str], answers: &[(&str, &[u8])]) -> (Option<i32>, String) {
-    let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
-    grantpt(&terminal).unwrap();
-    unlockpt(&terminal).unwrap();
-    let name = ptsname(&terminal, Vec::new()).unwrap();
-    let open = || fs::File::options().read(true).write(true).open(name.to_str().unwrap()).unwrap();
-    let side = open();
-    let mut child = b.command(args);
-    child.env_remove("ZONEWARD_PASSPHRASE").stdin(open()).stdout(Stdio::null()).stderr(open());
-    let mut child = child.spawn().unwrap();
-    let mut terminal = fs::File::from(terminal);
-    // Once it asks it has made the terminal silent, or is about to: keys that come before count for nothing.
-    let (mut shown, mut buf) = (Vec::new(), [0u8; 1024]);
-    let silent = || !tcgetattr(side.as_fd()).unwrap().local_modes.contains(LocalModes::ECHO);
-    for (text, keys) in answers {
-        while !String::from_utf8_lossy(&shown).contains(text) {
-            let n = terminal.read(&mut buf).unwrap();
-            shown.extend_from_slice(&buf[..n]);
-        }
-        while !silent() {
-            assert!(child.try_wait().unwrap().is_none(), "it ended without a question");
-            std::thread::yield_now();
-        }
-        terminal.write_all(keys).unwrap();
-    }
-    let code = child.wait().unwrap().code();
-    assert!(!silent(), "the terminal no longer shows what is typed");
-    while !shown.ends_with(b"\n") || shown.is_empty() {
-        let n = terminal.read(&mut buf).unwrap();
-        shown.extend_from_slice(&buf[..n]);
-    }
-    (code, String::from_utf8_lossy(&shown).into_owned())
-}
-
-#[test]
-fn a_question_leaves_the_terminal_as_it_was() {
-    let b = Bench::new();
-    b.init();
-    let kit = b.path("kit.html");
-    let args = ["key", "show-recovery", "--kit", kit.to_str().unwrap()];
-    let (code, shown) = typed(&b, &args, b"half a secr\x03");
-    assert_eq!(code, Some(130), "{shown}");
-    assert!(!shown.contains("secr") && !kit.exists());
-    let (code, shown) = typed(&b, &args, format!("wrong\x15{PASSPHRASE}\r").as_bytes());
-    assert_eq!(code, Some(0), "{shown}");
-    assert!(!shown.contains(PASSPHRASE) && kit.exists());
-}
-
-#[test]
-fn a_slip_in_the_24_words_is_named_and_they_are_asked_for_again() {
-    let b = Bench::new();
-    b.init();
-    let words = b.words();
-    let slip = format!("{} xyzzy\r", words.rsplit_once(' ').unwrap().0);
-    let right = format!("{words}\r");
-    let answers = [("", slip.as_bytes()), ("again", right.as_bytes())];
-    let (code, shown) = typed_in_turn(&b, &["key", "show-recovery", "--same-words"], &answers);
-    assert_eq!(code, Some(0), "{shown}");
-    assert!(shown.contains("word 24 is not") && !shown.contains("xyzzy"), "{shown}");
-}
-
-#[test]
-fn nobody_to_tell_is_no_reason_to_break_off() {
+fn unwritable_output_causes_no_crash() {
     let b = Bench::new();
     b.init();
     let full = || fs::File::options().write(true).open("/dev/full").unwrap();
@@ -289,160 +168,6 @@ fn a_source_that_is_no_longer_backed_up_stays_in_its_checkpoints() {
 }
 
 #[test]
-fn a_kit_may_have_a_bare_name_and_a_passphrase_may_come_through_a_pipe() {
-    let b = Bench::new();
-    b.expect(0, &["init", "--target", "target", "--sector-min", "1MiB", "--kit", "kit.html"]);
-    assert!(b.path("kit.html").exists());
-    let mut c = b.command(&["--passphrase-file", "/dev/stdin", "key", "show-recovery", "--kit", "kit2.html"]);
-    let mut child = c.env_remove("ZONEWARD_PASSPHRASE").stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
-    child.stdin.take().unwrap().write_all(format!("{PASSPHRASE}\n").as_bytes()).unwrap();
-    assert!(child.wait().unwrap().success());
-    assert!(b.path("kit2.html").exists());
-}
-
-#[test]
-fn keys_of_a_zone_are_never_made_over() {
-    let b = Bench::new();
-    b.init();
-    let (state, key) = (b.path("zone/zone.redb"), b.path("zone/owner-key.json"));
-    fs::write(b.path("src/a"), b"a").unwrap();
-    b.expect(0, &["backup", "src"]);
-    fs::rename(&state, b.path("moved")).unwrap();
-    let before = fs::read(&key).unwrap();
-    assert!(b.expect(4, &["init", "--target", "other"]).contains("ZW-1008"));
-    assert_eq!(fs::read(&key).unwrap(), before);
-    fs::rename(b.path("moved"), &state).unwrap();
-    b.expect(0, &["check"]);
-}
-
-/// The copy that is read first is damaged, known to be so or not: the others serve, for further copies too.
-#[test]
-fn one_damaged_copy_holds_up_no_other() {
-    for known in [false, true] {
-        let b = Bench::new();
-        b.expect(0, &["init", "--target", "target", "--target", "second", "--sector-min", "1MiB"]);
-        fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
-        b.expect(0, &["backup", "--copies", "2", "src"]);
-        for target in ["target", "second"] {
-            let sectors = data_sectors(&b.path(target));
-            let [sector] = &sectors[..] else { panic!("{sectors:?}") };
-            let mut bytes = fs::read(sector).unwrap();
-            bytes[50_000] ^= 1;
-            let whole = fs::read(sector).unwrap();
-            fs::write(sector, &bytes).unwrap();
-            if known {
-                b.expect(5, &["check", "--read-data"]);
-            }
-            let name = format!("third-{target}");
-            b.expect(0, &["target", "add", &name, "--name", &name]);
-            b.expect(0, &["backup", "--copies", "3", "src"]);
-            let out = format!("out-{target}");
-            b.expect(0, &["restore", "latest", "--to", &out]);
-            assert!(fs::read(b.restored(&out).join("a")).unwrap() == noise(1, 600_000));
-            // Only one is damaged at a time.
-            fs::write(sector, &whole).unwrap();
-        }
-    }
-}
-
-/// The sectors of a target that hold files, not system data.
-fn data_sectors(target: &std::path::Path) -> Vec<std::path::PathBuf> {
-    sector_files(target).into_iter().filter(|p| fs::metadata(p).unwrap().len() > 500_000).collect()
-}
-
-#[test]
-fn what_nothing_is_left_of_is_stored_anew_by_the_next_backup() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
-    settled(&b.path("src/a"));
-    b.expect(0, &["backup", "src"]);
-    for sector in data_sectors(&b.path("target")) {
-        fs::write(sector, b"").unwrap();
-    }
-    assert!(b.expect(5, &["check"]).contains("stores anew what is still in its source"));
-    // The source has it still: it is read again, and that is said.
-    let said = b.expect(0, &["backup"]);
-    assert!(said.contains("no whole copy is left") && said.contains("stored again"), "{said}");
-    assert!(said.contains("0 new, 0 changed, 0 gone"), "the files themselves are as they were: {said}");
-    assert!(b.expect(5, &["check"]).contains("the newest checkpoint is not concerned"));
-    b.expect(0, &["restore", "latest", "--to", "out", "--verify"]);
-    assert_eq!(tree(&b.path("src")), tree(&b.restored("out")));
-    assert!(!b.expect(0, &["backup"]).contains("no whole copy"));
-    b.expect(5, &["restore", "1", "--to", "then"]);
-}
-
-#[test]
-fn a_copy_that_its_target_has_anew_is_no_longer_looked_for() {
-    let b = Bench::new();
-    b.expect(0, &["init", "--target", "target", "--target", "second", "--sector-min", "1MiB"]);
-    fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
-    b.expect(0, &["backup", "--copies", "2", "src"]);
-    let sectors = data_sectors(&b.path("second"));
-    fs::remove_file(&sectors[0]).unwrap();
-    b.expect(5, &["check"]);
-    b.expect(0, &["backup"]);
-    assert_eq!(data_sectors(&b.path("second")).len(), 1);
-    b.expect(0, &["check", "--read-data"]);
-    b.expect(0, &["check", "--read-data-subset", "0.0001%"]);
-}
-
-#[test]
-fn a_target_that_takes_nothing_gives_way_to_another() {
-    let b = Bench::new();
-    b.expect(0, &["init", "--target", "target", "--target", "second", "--sector-min", "1MiB"]);
-    fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
-    b.expect(0, &["backup", "src"]);
-    // A file in the place of the folder: whoever runs this, nothing can be begun there.
-    for (n, target) in ["target", "second"].into_iter().enumerate() {
-        let zone = fs::read_dir(b.path(target).join("zones")).unwrap().next().unwrap().unwrap().path();
-        let (incoming, aside) = (zone.join("incoming"), zone.join("aside"));
-        if incoming.exists() {
-            fs::rename(&incoming, &aside).unwrap();
-        }
-        fs::write(&incoming, b"").unwrap();
-        fs::write(b.path(&format!("src/{n}")), noise(n as u64 + 7, 600_000)).unwrap();
-        let said = b.expect(3, &["backup"]);
-        assert!(said.contains("still to be made") || said.contains("incoming"), "{said}");
-        let o = b.run(&["cat", "latest", b.path(&format!("src/{n}")).to_str().unwrap()]);
-        assert!(o.status.success() && o.stdout == noise(n as u64 + 7, 600_000));
-        fs::remove_file(&incoming).unwrap();
-        if aside.exists() {
-            fs::rename(&aside, &incoming).unwrap();
-        }
-        b.expect(0, &["backup"]);
-    }
-}
-
-#[test]
-fn what_the_only_target_refuses_is_told_of_the_target() {
-    let b = Bench::new();
-    b.init();
-    fs::write(b.path("src/a"), b"a").unwrap();
-    b.expect(0, &["backup", "src"]);
-    let zone = fs::read_dir(b.path("target/zones")).unwrap().next().unwrap().unwrap().path();
-    let _ = fs::remove_dir(zone.join("incoming"));
-    fs::write(zone.join("incoming"), b"").unwrap();
-    fs::write(b.path("src/b"), b"b").unwrap();
-    assert!(b.expect(4, &["backup"]).contains("ZW-1315"));
-}
-
-#[test]
-fn an_init_that_was_cut_can_be_run_again_on_its_target() {
-    let b = Bench::new();
-    b.init();
-    // As if it had been cut before the state got its name, with the owner's key on the target already.
-    fs::rename(b.path("zone/zone.redb"), b.path("zone/zone.redb.new")).unwrap();
-    let unfinished: Vec<_> = fs::read_dir(b.path("zone")).unwrap().map(|e| e.unwrap().file_name()).collect();
-    fs::remove_file(b.path("zone/recovery-kit.html")).unwrap();
-    b.expect(0, &["init", "--target", "target", "--sector-min", "1MiB"]);
-    fs::write(b.path("src/a"), b"a").unwrap();
-    b.expect(0, &["backup", "src"]);
-    // A target that holds backups is never taken for one that was not used.
-    assert!(b.expect(4, &["--home", "other", "init", "--target", "target"]).contains("ZW-1315"), "{unfinished:?}");
-}
-
-#[test]
 fn a_path_that_neither_checkpoint_holds_is_an_error_of_diff_too() {
     let b = Bench::new();
     b.init();
@@ -469,28 +194,47 @@ fn pages_of_the_manual_show_what_is_typed() {
     assert!(page.contains("zoneward restore"), "{page}");
 }
 
-/// A restore works in windows of 49,152 entries.
 #[test]
-fn one_wrong_byte_in_the_only_copy_takes_its_neighbours_and_nothing_more() {
-    let b = Bench::of_many_files();
-    let n = 60_000;
-    for d in 0..60 {
-        fs::create_dir(b.path(&format!("src/{d:02}"))).unwrap();
-        for f in 0..n / 60 {
-            fs::write(b.path(&format!("src/{d:02}/{f:04}")), noise(d * 1000 + f, 1000)).unwrap();
+fn every_command_answers_help_and_the_pages_are_made() {
+    fn walk(c: &clap::Command, path: &[String], all: &mut Vec<Vec<String>>) {
+        all.push(path.to_vec());
+        for s in c.get_subcommands() {
+            walk(s, &[path, &[s.get_name().to_owned()]].concat(), all);
         }
     }
-    b.expect(0, &["init", "--target", "target", "--sector-min", "256MiB"]);
-    b.expect(0, &["backup", "src"]);
-    b.damage_largest_sector();
-    let o = b.run(&["--json", "restore", "latest", "--to", "out"]);
-    assert_eq!(o.status.code(), Some(5), "{}", String::from_utf8_lossy(&o.stderr));
-    let text = String::from_utf8_lossy(&o.stdout).into_owned();
-    let summary: serde_json::Value = serde_json::from_str(text.lines().last().unwrap()).unwrap();
-    let damaged = summary["damaged"].as_u64().unwrap();
-    // A segment holds 1 MiB of frames, and a frame some hundred of such files.
-    assert!(damaged > 0 && damaged < n / 10, "{damaged} of {n} are called damaged");
-    let there =
-        (0..60).map(|d| fs::read_dir(b.restored("out").join(format!("{d:02}"))).unwrap().count() as u64).sum::<u64>();
-    assert_eq!(there, n - damaged);
+    let b = Bench::new();
+    let mut all = Vec::new();
+    walk(&zoneward::command_tree(), &[], &mut all);
+    assert!(all.len() > 20);
+    for path in &all {
+        let mut args: Vec<&str> = path.iter().map(String::as_str).collect();
+        args.push("--help");
+        let said = b.expect(0, &args);
+        assert!(said.contains("Usage:"), "{args:?}");
+    }
+    b.expect(0, &["man", "--dir", "man"]);
+    assert!(fs::read_dir(b.path("man")).unwrap().count() >= all.len());
+    assert!(b.expect(0, &["completions", "bash"]).contains("zoneward"));
+    assert!(b.expect(2, &[]).lines().count() <= 25);
+}
+
+#[test]
+fn paths_that_are_not_utf8_work_and_give_valid_json() {
+    use std::os::unix::ffi::OsStringExt;
+    let b = Bench::new();
+    fs::write(b.path("src/a"), b"a").unwrap();
+    let odd = |name: &[u8]| b.dir.path().join(std::ffi::OsString::from_vec(name.to_vec()));
+    let run = |args: &[&std::ffi::OsStr]| {
+        let o = b.command(&["--json", "--home"]).arg(odd(b"h\xff")).args(args).output().unwrap();
+        assert_eq!(o.status.code(), Some(0), "{args:?}: {}", String::from_utf8_lossy(&o.stderr));
+        for line in String::from_utf8(o.stdout).unwrap().lines() {
+            serde_json::from_str::<serde_json::Value>(line).unwrap();
+        }
+    };
+    let (kit, to) = (odd(b"kit\xff.html"), odd(b"to\xff"));
+    run(&["init".as_ref(), "--target".as_ref(), "target".as_ref(), "--kit".as_ref(), kit.as_os_str()]);
+    run(&["backup".as_ref(), "src".as_ref(), "--copies".as_ref(), "1".as_ref()]);
+    run(&["status".as_ref()]);
+    run(&["restore".as_ref(), "latest".as_ref(), "--to".as_ref(), to.as_os_str()]);
+    run(&["key".as_ref(), "rotate".as_ref()]);
 }

@@ -1,8 +1,8 @@
-//! What a source asks for, and what a person's slip must not destroy: copies, kits, checks that agree with each other.
+//! Copies on several targets: how many a source gets, and how a backup replaces lost ones.
 
 use std::fs;
 
-use crate::support::{Bench, PASSPHRASE, copy_all, file_of_copy, largest_sector, noise, tree};
+use crate::support::{Bench, file_of_copy, fill, largest_sector, noise, sector_files, settled, tree};
 
 /// A zone with two targets, `target` and `second`.
 fn two() -> Bench {
@@ -19,7 +19,7 @@ fn restores_without(b: &Bench, away: &str, to: &str) {
 }
 
 #[test]
-fn what_asks_for_more_copies_does_not_rely_on_what_has_fewer() {
+fn a_source_does_not_share_content_that_has_fewer_copies_than_it_needs() {
     let b = two();
     for dir in ["low", "high"] {
         fs::create_dir(b.path(dir)).unwrap();
@@ -66,48 +66,7 @@ fn a_source_that_asks_for_more_copies_gets_them_of_what_is_stored() {
 }
 
 #[test]
-fn a_kit_is_written_over_nothing_but_a_kit_of_its_zone() {
-    let b = Bench::new();
-    let thesis = b.path("thesis.txt");
-    fs::write(&thesis, "my thesis").unwrap();
-    let over = thesis.to_str().unwrap();
-    assert!(b.expect(4, &["init", "--target", "target", "--kit", over]).contains("ZW-1113"));
-    b.init();
-    std::os::unix::fs::symlink(&thesis, b.path("link")).unwrap();
-    for (path, command) in [(over, "show-recovery"), ("link", "show-recovery"), ("/dev/full", "rotate")] {
-        assert!(b.expect(4, &["key", command, "--kit", path]).contains("ZW-1113"));
-    }
-    assert_eq!(fs::read_to_string(&thesis).unwrap(), "my thesis");
-    assert!(fs::symlink_metadata(b.path("link")).unwrap().is_symlink());
-    b.expect(0, &["key", "show-recovery", "--kit", "kit.html"]);
-    b.expect(0, &["key", "show-recovery", "--kit", "kit.html"]);
-    assert!(!b.path("kit.html.new").exists() && !b.path("kit.html.old").exists());
-}
-
-#[test]
-fn who_forgot_the_passphrase_sets_a_new_one_with_the_words() {
-    let b = Bench::new();
-    b.init();
-    let words = b.words();
-    let with_words = |args: &[&str]| {
-        let mut c = b.command(args);
-        c.env("ZONEWARD_PASSPHRASE", &words)
-            .env("ZONEWARD_NEW_PASSPHRASE", "another one")
-            .output()
-            .unwrap()
-            .status
-            .code()
-    };
-    assert_eq!(with_words(&["key", "show-recovery"]), Some(12), "a kit needs the passphrase that it is sealed beside");
-    assert_eq!(with_words(&["key", "passphrase"]), Some(0));
-    b.expect(12, &["key", "show-recovery"]);
-    fs::write(b.path("new"), "another one\n").unwrap();
-    b.expect(0, &["--passphrase-file", "new", "key", "show-recovery"]);
-    assert_ne!(PASSPHRASE, "another one");
-}
-
-#[test]
-fn a_check_and_a_backup_agree_on_what_came_back() {
+fn a_missing_copy_that_is_put_back_counts_again() {
     let b = Bench::new();
     b.init();
     fs::write(b.path("src/a"), noise(4, 1_000_000)).unwrap();
@@ -122,7 +81,7 @@ fn a_check_and_a_backup_agree_on_what_came_back() {
 }
 
 #[test]
-fn system_data_that_was_replaced_matters_no_more() {
+fn a_lost_system_sector_fails_no_check_once_it_is_replaced() {
     let b = Bench::new();
     b.init();
     fs::write(b.path("src/a"), noise(5, 1_000_000)).unwrap();
@@ -145,59 +104,133 @@ fn system_data_that_was_replaced_matters_no_more() {
     b.expect(0, &["check"]);
 }
 
+/// The sectors of a target that hold files, not system data.
+fn data_sectors(target: &std::path::Path) -> Vec<std::path::PathBuf> {
+    sector_files(target).into_iter().filter(|p| fs::metadata(p).unwrap().len() > 500_000).collect()
+}
+
+/// The copy that is read first is damaged, known to be so or not: the others serve, for further copies too.
 #[test]
-fn nothing_is_restored_where_a_target_shows_it() {
+fn one_damaged_copy_holds_up_no_other() {
+    for known in [false, true] {
+        let b = Bench::new();
+        b.expect(0, &["init", "--target", "target", "--target", "second", "--sector-min", "1MiB"]);
+        fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
+        b.expect(0, &["backup", "--copies", "2", "src"]);
+        for target in ["target", "second"] {
+            let sectors = data_sectors(&b.path(target));
+            let [sector] = &sectors[..] else { panic!("{sectors:?}") };
+            let mut bytes = fs::read(sector).unwrap();
+            bytes[50_000] ^= 1;
+            let whole = fs::read(sector).unwrap();
+            fs::write(sector, &bytes).unwrap();
+            if known {
+                b.expect(5, &["check", "--read-data"]);
+            }
+            let name = format!("third-{target}");
+            b.expect(0, &["target", "add", &name, "--name", &name]);
+            b.expect(0, &["backup", "--copies", "3", "src"]);
+            let out = format!("out-{target}");
+            b.expect(0, &["restore", "latest", "--to", &out]);
+            assert!(fs::read(b.restored(&out).join("a")).unwrap() == noise(1, 600_000));
+            // Only one is damaged at a time.
+            fs::write(sector, &whole).unwrap();
+        }
+    }
+}
+
+#[test]
+fn the_next_backup_stores_content_again_when_its_last_copy_is_lost() {
+    let b = Bench::new();
+    b.init();
+    fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
+    settled(&b.path("src/a"));
+    b.expect(0, &["backup", "src"]);
+    for sector in data_sectors(&b.path("target")) {
+        fs::write(sector, b"").unwrap();
+    }
+    assert!(b.expect(5, &["check"]).contains("stores anew what is still in its source"));
+    // The source has it still: it is read again, and that is said.
+    let said = b.expect(0, &["backup"]);
+    assert!(said.contains("no whole copy is left") && said.contains("stored again"), "{said}");
+    assert!(said.contains("0 new, 0 changed, 0 gone"), "the files themselves are as they were: {said}");
+    assert!(b.expect(5, &["check"]).contains("the newest checkpoint is not concerned"));
+    b.expect(0, &["restore", "latest", "--to", "out", "--verify"]);
+    assert_eq!(tree(&b.path("src")), tree(&b.restored("out")));
+    assert!(!b.expect(0, &["backup"]).contains("no whole copy"));
+    b.expect(5, &["restore", "1", "--to", "then"]);
+}
+
+#[test]
+fn check_ignores_a_lost_copy_once_it_is_replaced() {
+    let b = Bench::new();
+    b.expect(0, &["init", "--target", "target", "--target", "second", "--sector-min", "1MiB"]);
+    fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
+    b.expect(0, &["backup", "--copies", "2", "src"]);
+    let sectors = data_sectors(&b.path("second"));
+    fs::remove_file(&sectors[0]).unwrap();
+    b.expect(5, &["check"]);
+    b.expect(0, &["backup"]);
+    assert_eq!(data_sectors(&b.path("second")).len(), 1);
+    b.expect(0, &["check", "--read-data"]);
+    b.expect(0, &["check", "--read-data-subset", "0.0001%"]);
+}
+
+#[test]
+fn a_target_that_takes_nothing_gives_way_to_another() {
+    let b = Bench::new();
+    b.expect(0, &["init", "--target", "target", "--target", "second", "--sector-min", "1MiB"]);
+    fs::write(b.path("src/a"), noise(1, 600_000)).unwrap();
+    b.expect(0, &["backup", "src"]);
+    // A file in the place of the folder: whoever runs this, nothing can be begun there.
+    for (n, target) in ["target", "second"].into_iter().enumerate() {
+        let zone = fs::read_dir(b.path(target).join("zones")).unwrap().next().unwrap().unwrap().path();
+        let (incoming, aside) = (zone.join("incoming"), zone.join("aside"));
+        if incoming.exists() {
+            fs::rename(&incoming, &aside).unwrap();
+        }
+        fs::write(&incoming, b"").unwrap();
+        fs::write(b.path(&format!("src/{n}")), noise(n as u64 + 7, 600_000)).unwrap();
+        let said = b.expect(3, &["backup"]);
+        assert!(said.contains("still to be made") || said.contains("incoming"), "{said}");
+        let o = b.run(&["cat", "latest", b.path(&format!("src/{n}")).to_str().unwrap()]);
+        assert!(o.status.success() && o.stdout == noise(n as u64 + 7, 600_000));
+        fs::remove_file(&incoming).unwrap();
+        if aside.exists() {
+            fs::rename(&aside, &incoming).unwrap();
+        }
+        b.expect(0, &["backup"]);
+    }
+}
+
+#[test]
+fn a_write_that_the_only_target_refuses_is_reported_as_its_error() {
     let b = Bench::new();
     b.init();
     fs::write(b.path("src/a"), b"a").unwrap();
     b.expect(0, &["backup", "src"]);
-    for to in ["target/out", "target", "zone/out"] {
-        assert!(b.expect(4, &["restore", "latest", "--to", to]).contains("ZW-1605"));
-    }
-    assert!(!b.path("target/out").exists() && !b.path("zone/out").exists());
-    assert!(
-        b.expect(1, &["restore", "latest", "--to", "out", "--include", "nothing-is-called-so"]).contains("ZW-1602")
-    );
+    let zone = fs::read_dir(b.path("target/zones")).unwrap().next().unwrap().unwrap().path();
+    let _ = fs::remove_dir(zone.join("incoming"));
+    fs::write(zone.join("incoming"), b"").unwrap();
+    fs::write(b.path("src/b"), b"b").unwrap();
+    assert!(b.expect(4, &["backup"]).contains("ZW-1315"));
 }
 
 #[test]
-fn a_home_that_was_put_back_does_not_write_over_what_came_after() {
+fn copies_lie_on_different_targets_and_stand_in_for_each_other() {
     let b = Bench::new();
+    fill(&b.path("src"));
     b.init();
-    fs::write(b.path("src/a"), b"a").unwrap();
-    b.expect(0, &["backup", "src"]);
-    let copy = |from: &str, to: &str| copy_all(&b.path(from), &b.path(to));
-    copy("zone", "old");
-    fs::write(b.path("src/precious"), b"precious").unwrap();
-    b.expect(0, &["backup"]);
-    copy("zone", "new");
-    copy("old", "zone");
-    assert!(b.expect(4, &["backup"]).contains("ZW-1206"));
-    assert!(b.expect(4, &["backup", "--dry-run"]).contains("ZW-1206"));
-    // The newer home is untouched by that.
-    copy("new", "zone");
-    b.expect(0, &["check", "--read-data"]);
-    b.expect(0, &["backup"]);
-    assert!(b.expect(0, &["find", "precious"]).contains("precious"));
-    // The owner may go on with the older one; then the newer one is the one that is refused.
-    copy("old", "zone");
-    b.expect(0, &["backup", "--allow-older-home"]);
-    b.expect(0, &["check", "--read-data"]);
-    b.expect(0, &["backup"]);
-    copy("new", "zone");
-    assert!(b.expect(4, &["backup"]).contains("ZW-1206"));
-}
-
-#[test]
-fn targets_and_the_home_lie_apart() {
-    let b = Bench::new();
-    assert!(b.expect(4, &["init", "--target", "zone/target"]).contains("ZW-1007"));
-    assert!(b.expect(4, &["init", "--target", "t", "--target", "t/inner"]).contains("ZW-1324"));
-    assert!(!b.path("t").exists());
-    b.init();
-    for url in ["target/zones", "."] {
-        let said = b.expect(4, &["target", "add", url]);
-        assert!(said.contains("ZW-1324") || said.contains("ZW-1007"), "{said}");
-    }
     b.expect(0, &["target", "add", "second"]);
+    b.expect(0, &["backup", "--copies", "2", "src"]);
+    b.expect(0, &["check", "--read-data"]);
+    fs::remove_dir_all(b.path("target")).unwrap();
+    b.expect(7, &["check", "--read-data"]);
+    b.expect(0, &["restore", "latest", "--to", "out"]);
+    assert_eq!(tree(&b.restored("out")), tree(&b.path("src")));
+    // The lost target is named, and the rest goes on.
+    fs::write(b.path("src/more"), b"more").unwrap();
+    b.expect(3, &["backup"]);
+    b.expect(0, &["restore", "latest", "--to", "out2"]);
+    assert_eq!(tree(&b.restored("out2")), tree(&b.path("src")));
 }

@@ -136,7 +136,7 @@ fn one_commit_and_nothing_else_is_in_the_next_backup_which_stores_little() {
 }
 
 #[test]
-fn what_a_killed_program_left_is_stored_whole_and_stays_as_it_is() {
+fn the_database_of_a_killed_program_is_stored_whole_and_not_changed() {
     for (mode, lost) in [("wal", None), ("wal", Some("app.db-shm")), ("delete", None), ("persist", None)] {
         let b = Bench::new();
         b.init();
@@ -314,7 +314,7 @@ fn a_program_that_has_the_database_open_is_named_and_nothing_is_touched() {
 }
 
 #[test]
-fn files_of_a_snapshot_come_back_together_but_for_the_index() {
+fn a_database_from_a_snapshot_is_restored_with_its_log_and_without_its_index() {
     let b = Bench::new();
     b.init();
     fs::create_dir(b.path("shot")).unwrap();

@@ -82,7 +82,7 @@ fn devices_that_are_off_hold_up_nobody_and_are_backed_up_when_they_are_back() {
 }
 
 #[test]
-fn one_that_dies_at_work_is_let_go_of_and_who_has_no_source_can_ask() {
+fn a_backup_stops_waiting_for_a_device_that_dies_at_work() {
     let mut zone = Zone::new();
     zone.join(1, "laptop");
     zone.join(2, "desktop");
@@ -106,7 +106,7 @@ fn one_that_dies_at_work_is_let_go_of_and_who_has_no_source_can_ask() {
 }
 
 #[test]
-fn what_was_there_when_backup_was_typed_is_in_it() {
+fn a_backup_begun_during_another_holds_the_files_written_before_it() {
     let mut zone = Zone::new();
     zone.join(1, "laptop");
     let (before, runs, may) = held(&zone, "hook");

@@ -27,7 +27,7 @@ fn backed_up_twice() -> (Bench, Tree, u64) {
 }
 
 #[test]
-fn what_was_backed_up_comes_back_at_both_checkpoints() {
+fn two_checkpoints_share_chunks_and_each_restores_its_own_tree() {
     // Each zone cuts files at other places. In about one of 200 the insertion meets a chunk of the greatest length, whose
     // end does not move with the content. The next chunk is then new as well, and another zone is tried.
     let mut zones = std::iter::repeat_with(backed_up_twice);
@@ -105,61 +105,6 @@ fn safety_rules_refuse_with_their_own_codes() {
         let mode = fs::metadata(b.path("zone").join(name)).unwrap().mode();
         assert_eq!(mode & 0o077, 0, "{name} can be read by others");
     }
-}
-
-#[test]
-fn the_passphrase_changes_and_keys_rotate_without_touching_sectors() {
-    let b = Bench::new();
-    fill(&b.path("src"));
-    b.init();
-    b.expect(0, &["backup", "src"]);
-    let sectors = tree(&b.path("target")).into_iter().filter(|e| e.0.to_string_lossy().ends_with(".zws")).count();
-    let o = b.command(&["key", "passphrase"]).env("ZONEWARD_NEW_PASSPHRASE", "another one").output().unwrap();
-    assert!(o.status.success());
-    b.expect(12, &["key", "rotate"]);
-    let o = b.command(&["key", "rotate"]).env("ZONEWARD_PASSPHRASE", "another one").output().unwrap();
-    assert!(o.status.success(), "{}", String::from_utf8_lossy(&o.stderr));
-    assert_eq!(
-        tree(&b.path("target")).into_iter().filter(|e| e.0.to_string_lossy().ends_with(".zws")).count(),
-        sectors
-    );
-    fs::write(b.path("src/new"), b"under the new key").unwrap();
-    b.expect(0, &["backup"]);
-    b.expect(0, &["check", "--read-data"]);
-    b.expect(0, &["restore", "1", "--to", "old"]);
-    b.expect(0, &["restore", "latest", "--to", "new"]);
-    assert_eq!(tree(&b.restored("new")), tree(&b.path("src")));
-}
-
-#[test]
-fn copies_lie_on_different_targets_and_stand_in_for_each_other() {
-    let b = Bench::new();
-    fill(&b.path("src"));
-    b.init();
-    b.expect(0, &["target", "add", "second"]);
-    b.expect(0, &["backup", "--copies", "2", "src"]);
-    b.expect(0, &["check", "--read-data"]);
-    fs::remove_dir_all(b.path("target")).unwrap();
-    b.expect(7, &["check", "--read-data"]);
-    b.expect(0, &["restore", "latest", "--to", "out"]);
-    assert_eq!(tree(&b.restored("out")), tree(&b.path("src")));
-    // The lost target is named, and the rest goes on.
-    fs::write(b.path("src/more"), b"more").unwrap();
-    b.expect(3, &["backup"]);
-    b.expect(0, &["restore", "latest", "--to", "out2"]);
-    assert_eq!(tree(&b.restored("out2")), tree(&b.path("src")));
-}
-
-#[test]
-fn a_second_process_is_refused_and_told_who_works() {
-    let b = Bench::new();
-    b.init();
-    let lock = fs::OpenOptions::new().read(true).write(true).open(b.path("zone/home.lock")).unwrap();
-    lock.lock().unwrap();
-    let said = b.expect(11, &["status"]);
-    assert!(said.contains("ZW-1003"), "{said}");
-    lock.unlock().unwrap();
-    b.expect(0, &["status"]);
 }
 
 /// Lets a child run until `ready`, then holds it, sends the signal and lets it go on: it meets the signal in its work.
@@ -256,33 +201,9 @@ fn a_target_out_of_reach_is_told_from_damage() {
     assert_eq!(tree(&b.path("src")), tree(&b.restored("out")));
 }
 
-#[test]
-fn every_command_answers_help_and_the_pages_are_made() {
-    fn walk(c: &clap::Command, path: &[String], all: &mut Vec<Vec<String>>) {
-        all.push(path.to_vec());
-        for s in c.get_subcommands() {
-            walk(s, &[path, &[s.get_name().to_owned()]].concat(), all);
-        }
-    }
-    let b = Bench::new();
-    let mut all = Vec::new();
-    walk(&zoneward::command_tree(), &[], &mut all);
-    assert!(all.len() > 20);
-    for path in &all {
-        let mut args: Vec<&str> = path.iter().map(String::as_str).collect();
-        args.push("--help");
-        let said = b.expect(0, &args);
-        assert!(said.contains("Usage:"), "{args:?}");
-    }
-    b.expect(0, &["man", "--dir", "man"]);
-    assert!(fs::read_dir(b.path("man")).unwrap().count() >= all.len());
-    assert!(b.expect(0, &["completions", "bash"]).contains("zoneward"));
-    assert!(b.expect(2, &[]).lines().count() <= 25);
-}
-
 /// A full disk under standard output hides nothing: the command goes on, and its exit code counts.
 #[test]
-fn an_answer_that_nobody_can_read_is_no_success() {
+fn a_command_whose_output_cannot_be_written_finishes_and_exits_with_an_error() {
     let b = Bench::new();
     fs::write(b.path("src/a"), vec![7; 300_000]).unwrap();
     b.expect(0, &["init", "--target", "target", "--sector-min", "1MiB"]);
@@ -308,27 +229,6 @@ fn an_answer_that_nobody_can_read_is_no_success() {
         fs::write(path, bytes).unwrap();
     }
     assert_eq!(full(&["check", "--read-data"]).status.code(), Some(5));
-}
-
-#[test]
-fn a_path_that_is_no_text_is_a_path() {
-    use std::os::unix::ffi::OsStringExt;
-    let b = Bench::new();
-    fs::write(b.path("src/a"), b"a").unwrap();
-    let odd = |name: &[u8]| b.dir.path().join(std::ffi::OsString::from_vec(name.to_vec()));
-    let run = |args: &[&std::ffi::OsStr]| {
-        let o = b.command(&["--json", "--home"]).arg(odd(b"h\xff")).args(args).output().unwrap();
-        assert_eq!(o.status.code(), Some(0), "{args:?}: {}", String::from_utf8_lossy(&o.stderr));
-        for line in String::from_utf8(o.stdout).unwrap().lines() {
-            serde_json::from_str::<serde_json::Value>(line).unwrap();
-        }
-    };
-    let (kit, to) = (odd(b"kit\xff.html"), odd(b"to\xff"));
-    run(&["init".as_ref(), "--target".as_ref(), "target".as_ref(), "--kit".as_ref(), kit.as_os_str()]);
-    run(&["backup".as_ref(), "src".as_ref(), "--copies".as_ref(), "1".as_ref()]);
-    run(&["status".as_ref()]);
-    run(&["restore".as_ref(), "latest".as_ref(), "--to".as_ref(), to.as_os_str()]);
-    run(&["key".as_ref(), "rotate".as_ref()]);
 }
 
 /// Directories alone are what is left of a mount, or of a deletion.
@@ -368,7 +268,7 @@ fn an_owner_key_that_is_gone_from_a_target_comes_back() {
 }
 
 #[test]
-fn names_of_one_thing_stay_names_of_one_thing() {
+fn hard_links_are_restored_as_hard_links() {
     let b = Bench::new();
     let src = b.path("src");
     for dir in ["a", "b", "c"] {
@@ -426,7 +326,7 @@ fn names_of_one_thing_stay_names_of_one_thing() {
 }
 
 #[test]
-fn holes_ask_for_no_room() {
+fn holes_of_a_sparse_file_take_no_room_in_sectors_or_after_a_restore() {
     let b = Bench::new();
     let sparse = b.path("src/sparse");
     fs::write(&sparse, noise(3, 300_000)).unwrap();
@@ -444,7 +344,7 @@ fn holes_ask_for_no_room() {
 }
 
 #[test]
-fn a_link_to_what_is_damaged_says_so() {
+fn a_hard_link_to_a_damaged_file_is_reported_as_damaged() {
     let b = Bench::new();
     let src = b.path("src");
     fs::write(src.join("a"), noise(2, 3_000_000)).unwrap();

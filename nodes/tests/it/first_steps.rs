@@ -83,7 +83,7 @@ fn a_second_daemon_is_told_who_serves_the_zone() {
 }
 
 #[test]
-fn what_a_failed_init_made_is_gone_and_the_next_one_works() {
+fn a_failed_init_leaves_nothing_and_the_next_one_works() {
     let b = Bench::new();
     b.init();
     fs::write(b.path("src/a"), "a").unwrap();
@@ -140,7 +140,7 @@ fn a_home_that_is_gone_leads_to_recover() {
 }
 
 #[test]
-fn who_gives_no_passphrase_or_a_wrong_one_hears_where_it_is_looked_for() {
+fn the_error_for_a_missing_or_wrong_passphrase_names_its_variable() {
     let b = Bench::new();
     let o = b.command(&["init", "--target", "target"]).env_remove("ZONEWARD_PASSPHRASE").output().unwrap();
     assert_eq!(o.status.code(), Some(2));
@@ -193,7 +193,7 @@ fn files_come_back_from_a_home_that_can_only_be_read() {
 }
 
 #[test]
-fn old_files_have_a_date_and_a_reader_may_leave() {
+fn ls_shows_dates_before_1970_and_a_closed_pipe_is_no_error() {
     let b = Bench::new();
     b.init();
     let old = fs::File::create(b.path("src/old")).unwrap();

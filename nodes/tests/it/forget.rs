@@ -60,7 +60,7 @@ fn many(b: &Bench, n: u64) -> BTreeMap<u64, Tree> {
 }
 
 #[test]
-fn what_is_kept_restores_and_the_room_of_the_rest_comes_back() {
+fn prune_frees_the_room_of_forgotten_checkpoints_and_kept_ones_restore() {
     let b = Bench::new();
     let was = many(&b, 24);
     let before = stored(&b);
@@ -234,7 +234,7 @@ fn content_that_no_copy_has_any_more_stays_where_it_is_and_is_named() {
 }
 
 #[test]
-fn changed_content_is_still_found_after_pruning() {
+fn a_backup_after_prune_stores_only_changed_chunks() {
     let b = Bench::new();
     many(&b, 4);
     b.expect(0, &["forget", "1", "2", "3", "--apply", "--now"]);

@@ -21,7 +21,7 @@ fn get(address: SocketAddr, path: &str) -> Option<(u16, String)> {
 }
 
 #[test]
-fn a_full_disk_is_said_and_waited_for() {
+fn a_daemon_reports_its_full_disk_and_goes_on_when_there_is_room() {
     let dir = tempfile::tempdir().unwrap();
     let home = dir.path().join("home");
     let Some(_small) = Disk::small(&home, "96m") else { return };

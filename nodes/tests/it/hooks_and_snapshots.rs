@@ -104,7 +104,7 @@ fn a_node_runs_only_what_was_allowed_on_it() {
 }
 
 #[test]
-fn a_command_prints_what_is_read_and_the_sources_own_path_is_kept() {
+fn a_snapshot_command_names_the_folder_to_read_and_the_sources_path_is_stored() {
     let b = zone();
     let shot = b.arg("shot");
     let make = format!("cp -a \"$ZONEWARD_SOURCE\" {shot} && echo later > \"$ZONEWARD_SOURCE/file\" && echo {shot}");
@@ -269,7 +269,7 @@ fn files_of_an_xfs_source_are_read_through_clones() {
 }
 
 #[test]
-fn zfs_is_asked_for_a_snapshot_and_for_its_end() {
+fn a_zfs_snapshot_is_made_read_and_destroyed() {
     let mut b = zone();
     let top = b.arg("");
     let top = top.trim_end_matches('/');
@@ -303,7 +303,7 @@ fn zfs_is_asked_for_a_snapshot_and_for_its_end() {
 }
 
 #[test]
-fn lvm_is_asked_for_a_snapshot_and_for_its_end() {
+fn an_lvm_snapshot_is_made_read_and_removed() {
     let mut b = zone();
     let src = b.arg("src");
     tool(&mut b, "lvs", "case \"$*\" in *vg_name*) echo '  vg|data|';; esac");

@@ -23,7 +23,7 @@ fn close(path: &Path, mode: u32) {
 }
 
 #[test]
-fn work_of_today_is_kept_and_named_and_what_is_stored_is_not() {
+fn a_restore_puts_a_file_aside_only_if_its_content_is_not_stored() {
     let b = Bench::new();
     let (src, note) = (b.path("src"), b.path("src/d/note"));
     fs::create_dir(src.join("d")).unwrap();
@@ -201,7 +201,7 @@ fn delete_leaves_what_links_lead_to() {
 }
 
 #[test]
-fn what_the_checkpoint_does_not_hold_stays_until_delete_puts_it_aside() {
+fn files_outside_the_checkpoint_stay_until_delete_puts_them_aside() {
     let b = Bench::new();
     let src = b.path("src");
     fs::create_dir_all(src.join("d")).unwrap();
@@ -344,7 +344,7 @@ fn a_stored_folder_is_known_where_it_is_mounted_too() {
 }
 
 #[test]
-fn what_lay_on_a_disk_that_is_not_mounted_does_not_go_to_the_systems() {
+fn a_restore_in_place_is_refused_while_the_sources_disk_is_not_mounted() {
     let b = Bench::new();
     let (disk, photos, stick) = (b.path("disk"), b.path("disk/photos"), b.path("src/stick"));
     let Some(first) = Disk::named("/one", &disk) else { return };
@@ -393,4 +393,21 @@ fn a_restore_that_cannot_read_what_is_stored_leaves_what_is_there() {
     assert_eq!(fs::read(&large).unwrap(), b"another large one");
     let names: Vec<_> = fs::read_dir(b.path("src")).unwrap().map(|e| e.unwrap().file_name()).collect();
     assert_eq!(names.len(), 2, "{names:?}");
+}
+
+#[test]
+fn further_names_of_a_file_outside_keep_their_mode() {
+    let b = Bench::new();
+    b.init();
+    fs::write(b.path("src/a"), b"content").unwrap();
+    fs::set_permissions(b.path("src/a"), fs::Permissions::from_mode(0o600)).unwrap();
+    b.expect(0, &["backup", "src"]);
+    b.expect(0, &["restore", "latest", "--to", "out"]);
+    let (inside, outside) = (b.restored("out").join("a"), b.path("elsewhere"));
+    fs::hard_link(&inside, &outside).unwrap();
+    fs::set_permissions(&outside, fs::Permissions::from_mode(0o644)).unwrap();
+    b.expect(0, &["restore", "latest", "--to", "out"]);
+    let (i, o) = (fs::metadata(&inside).unwrap(), fs::metadata(&outside).unwrap());
+    assert_eq!((i.mode() & 0o777, o.mode() & 0o777), (0o600, 0o644));
+    assert_ne!(i.ino(), o.ino());
 }

@@ -188,7 +188,7 @@ fn a_node_is_taken_out_while_another_voter_is_dead() {
 }
 
 #[test]
-fn who_is_silent_and_who_was_never_heard_are_told_apart_and_the_fingerprint_is_shown() {
+fn node_ls_tells_silent_from_never_heard_nodes_and_shows_the_fingerprint() {
     let mut zone = Zone::new();
     let (code, mut stays) = zone.invite(0, "second", &[]);
     zone.ok(1, &["join", &code]);

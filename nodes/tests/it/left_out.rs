@@ -1,4 +1,4 @@
-//! What is not stored: what a person's patterns say, and what opens a zone. With the real program.
+//! Files that are not stored: those that patterns exclude, and those that open a zone.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -11,7 +11,7 @@ fn excludes(b: &Bench, i: usize) -> Vec<String> {
 }
 
 #[test]
-fn a_slip_is_refused_when_it_is_typed_and_nothing_changes() {
+fn a_malformed_pattern_is_refused_and_changes_no_setting() {
     let b = Bench::new();
     b.init();
     fs::write(b.path("src/f"), "f").unwrap();
@@ -55,7 +55,7 @@ fn patterns_are_added_taken_back_and_shown() {
 }
 
 #[test]
-fn a_try_names_what_each_pattern_leaves_out() {
+fn a_dry_run_names_the_entries_that_each_pattern_excludes() {
     let b = Bench::new();
     b.init();
     fs::create_dir_all(b.path("src/cache/in")).unwrap();
@@ -189,7 +189,7 @@ fn a_pattern_that_leaves_out_everything_is_named_and_changes_nothing() {
 }
 
 #[test]
-fn what_no_longer_counts_is_told_once_it_does_not() {
+fn a_dropped_pattern_is_reported_by_a_backup_and_not_by_a_dry_run() {
     let b = Bench::new();
     b.init();
     fs::write(b.path("src/f"), "f").unwrap();

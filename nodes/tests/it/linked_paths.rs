@@ -37,7 +37,7 @@ fn every_way_to_a_source_finds_what_is_stored() {
 }
 
 #[test]
-fn files_that_are_gone_are_found_too() {
+fn deleted_files_are_found_by_the_path_behind_a_sources_link() {
     let b = linked();
     fs::remove_file(b.path("src/17/f")).unwrap();
     b.expect(0, &["backup"]);

@@ -51,7 +51,7 @@ fn a_source_that_is_a_link_is_followed_at_each_backup() {
 }
 
 #[test]
-fn what_a_link_leads_to_comes_back_and_the_link_stays() {
+fn restore_and_rollback_write_behind_a_sources_link_and_keep_the_link() {
     let b = Bench::new();
     let current = days(&b);
     b.expect(0, &["backup", "src/current"]);
@@ -95,7 +95,7 @@ fn a_folder_that_is_a_source_already_stays_that_source() {
 }
 
 #[test]
-fn nobody_else_leads_a_backup_elsewhere() {
+fn a_link_that_other_users_can_change_is_not_followed() {
     let b = Bench::new();
     days(&b);
     let open = b.path("open");

@@ -26,7 +26,7 @@ fn with_bucket(server: &Locking) -> Bench {
 }
 
 #[test]
-fn whoever_has_the_nodes_key_cannot_make_the_zone_lose_anything() {
+fn a_nodes_key_cannot_destroy_backups_in_a_locked_bucket() {
     let Some(server) = Locking::start() else { return };
     let b = with_bucket(&server);
     let url = server.url(BUCKET);

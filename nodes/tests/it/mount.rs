@@ -181,7 +181,7 @@ fn awkward(src: &Path) {
 }
 
 #[test]
-fn everything_is_shown_as_it_was() {
+fn a_mount_shows_content_and_attributes_as_they_were_stored() {
     let Some(b) = bench() else { return };
     awkward(&b.path("src"));
     // One source in another, and one that is a single file.
@@ -215,7 +215,7 @@ fn everything_is_shown_as_it_was() {
 }
 
 #[test]
-fn nothing_can_be_written() {
+fn a_mount_refuses_every_write() {
     let Some(b) = bench() else { return };
     fill(&b.path("src"));
     b.expect(0, &["backup", "src"]);
@@ -381,7 +381,7 @@ fn another_copy_is_read_when_a_target_is_away() {
 }
 
 #[test]
-fn it_ends_when_it_is_told_to() {
+fn a_mount_ends_on_an_interrupt_or_umount() {
     let Some(b) = bench() else { return };
     fs::write(b.path("src/a"), b"a").unwrap();
     b.expect(0, &["backup", "src"]);
@@ -403,7 +403,7 @@ fn it_ends_when_it_is_told_to() {
 }
 
 #[test]
-fn a_place_that_cannot_be_is_refused() {
+fn a_missing_used_or_protected_mount_point_is_refused() {
     let Some(b) = bench() else { return };
     fs::write(b.path("src/a"), b"a").unwrap();
     fs::create_dir(b.path("mnt")).unwrap();
@@ -429,7 +429,7 @@ fn a_place_that_cannot_be_is_refused() {
 }
 
 #[test]
-fn it_works_beside_a_daemon_and_after_a_fire() {
+fn a_mount_works_beside_a_daemon_and_in_a_recovered_home() {
     let Some(b) = bench() else { return };
     fill(&b.path("src"));
     b.expect(0, &["backup", "src"]);
@@ -449,7 +449,7 @@ fn it_works_beside_a_daemon_and_after_a_fire() {
 }
 
 #[test]
-fn what_only_the_owner_reads_is_listed_and_said_and_read_with_the_owners_key() {
+fn a_mount_lists_write_only_files_and_reads_them_only_with_the_owners_key() {
     let Some(b) = bench() else { return };
     fs::write(b.path("src/secret"), noise(1, 300_000)).unwrap();
     fs::create_dir(b.path("open")).unwrap();

@@ -188,7 +188,7 @@ fn every_command_shows_the_disk_as_each_path_was_last_read() {
 
 /// The folder that leads to the inner source came to be after the outer one was read: nothing that is stored tells of it.
 #[test]
-fn what_lies_in_an_inner_source_stays_and_is_kept_there() {
+fn delete_spares_an_inner_source_and_puts_its_changed_files_aside_in_it() {
     let b = Bench::new();
     b.init();
     let (src, inner) = (b.path("src"), b.path("src/later/inner"));
@@ -264,7 +264,7 @@ fn an_inner_source_goes_through_the_link_that_its_folder_is_now() {
     }
 }
 
-/// What a user takes along is what everybody sees, though his own source was read before another one.
+/// What a user takes along is what everybody sees, though their own source was read before another one.
 #[test]
 fn an_export_holds_the_newest_state_of_a_users_source() {
     let b = Bench::new();

@@ -154,7 +154,7 @@ fn a_head_that_was_written_down_tells_an_older_state_and_another_history() {
 }
 
 #[test]
-fn files_come_back_to_their_places_a_part_first() {
+fn recover_in_place_blocks_backups_until_all_files_are_back() {
     let o = Owner::new();
     let (src, photos) = (tree(&o.b.path("src")), tree(&o.b.path("photos")));
     o.lose();
@@ -263,7 +263,7 @@ fn a_target_that_was_set_back_is_named_before_it_gets_the_newest_head() {
 }
 
 #[test]
-fn of_two_histories_the_owner_chooses() {
+fn recover_refuses_two_histories_until_the_owner_chooses_a_target() {
     let o = Owner::new();
     copy_all(&o.b.path("zone"), &o.b.path("twin"));
     for (target, home, text) in [("two", "zone", "in one"), ("one", "twin", "in two")] {

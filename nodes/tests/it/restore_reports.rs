@@ -1,4 +1,4 @@
-//! What a restore tells: before it begins, of what was cut, and of what a disk or a user cannot keep.
+//! Reports of a restore: its dry run, an earlier one that was cut, and attributes that a disk or a user cannot keep.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -60,7 +60,7 @@ fn inside(kept: &Value) -> String {
 }
 
 #[test]
-fn a_look_names_what_stands_where_a_folder_must_be() {
+fn a_dry_run_names_a_file_or_link_that_stands_where_a_folder_must_be() {
     let b = Bench::new();
     let docs = b.path("src/work/docs");
     fs::create_dir_all(docs.join("inner")).unwrap();
@@ -110,7 +110,7 @@ fn a_look_names_what_stands_where_a_folder_must_be() {
 }
 
 #[test]
-fn a_look_knows_that_a_file_cannot_be_compared() {
+fn a_dry_run_and_a_restore_agree_on_a_file_that_cannot_be_read() {
     let b = Bench::new();
     let file = b.path("src/file");
     fs::write(&file, "stored").unwrap();
@@ -169,7 +169,7 @@ fn a_folder_that_cannot_be_listed_is_named_and_the_rest_is_done() {
 }
 
 #[test]
-fn what_a_killed_restore_put_aside_is_named_by_the_next_one() {
+fn the_next_restore_names_the_files_that_a_killed_one_put_aside() {
     let b = Bench::new();
     for i in 0..24 {
         fs::write(b.path("src").join(format!("{i}")), noise(i, 8 << 20)).unwrap();
@@ -208,7 +208,7 @@ fn what_a_killed_restore_put_aside_is_named_by_the_next_one() {
 }
 
 #[test]
-fn paths_in_place_begin_at_the_top() {
+fn failures_of_a_restore_in_place_have_absolute_paths() {
     let b = Bench::new();
     let large = b.path("src/large");
     fs::write(&large, noise(1, 3_000_000)).unwrap();

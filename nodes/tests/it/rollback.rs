@@ -56,7 +56,7 @@ fn second(b: &Bench) -> Tree {
 }
 
 #[test]
-fn to_a_checkpoint_and_back_without_a_difference() {
+fn a_rollback_and_its_undo_each_give_the_exact_tree() {
     let b = Bench::new();
     let src = b.path("src");
     let was = first(&b);
@@ -112,7 +112,7 @@ fn to_a_checkpoint_and_back_without_a_difference() {
 }
 
 #[test]
-fn what_cannot_be_had_whole_is_refused_before_anything_is_touched() {
+fn a_rollback_to_a_damaged_checkpoint_is_refused_and_changes_nothing() {
     let b = Bench::new();
     let src = b.path("src");
     first(&b);
@@ -136,7 +136,7 @@ fn what_cannot_be_had_whole_is_refused_before_anything_is_touched() {
 }
 
 #[test]
-fn while_it_is_under_way_nothing_is_backed_up() {
+fn backups_are_refused_while_a_rollback_is_under_way() {
     let b = Bench::new();
     let src = b.path("src");
     let was = first(&b);
@@ -166,7 +166,7 @@ fn while_it_is_under_way_nothing_is_backed_up() {
 }
 
 #[test]
-fn killed_at_any_moment_it_is_gone_on_with_or_undone() {
+fn a_rollback_killed_at_any_moment_can_be_resumed_or_undone() {
     let b = Bench::new();
     let src = b.path("src");
     let was = first(&b);
@@ -254,7 +254,7 @@ fn files_and_folders_that_are_gone_come_back_too() {
 }
 
 #[test]
-fn what_is_not_backed_up_stays_and_the_zones_own_files_are_not_moved() {
+fn a_rollback_leaves_excluded_files_and_the_home_in_place() {
     let b = Bench::new();
     fill(&b.path("src/data"));
     fs::create_dir_all(b.path("src/cache")).unwrap();
@@ -404,7 +404,7 @@ fn a_source_does_not_go_to_one_that_the_checkpoint_does_not_hold() {
 
 /// One was read through a link, and a newer link leads the other to the same place.
 #[test]
-fn who_was_led_to_a_place_before_has_the_older_right_to_it() {
+fn of_two_sources_linked_to_one_place_the_one_read_there_is_restored() {
     let b = Bench::new();
     let m = b.path("m");
     furnish(&m, &["a/s", "b/s", "c/s"]);
@@ -475,7 +475,7 @@ fn a_link_that_is_a_source_comes_back_as_a_link_with_the_source_around_it() {
 }
 
 #[test]
-fn what_is_kept_for_two_sources_is_not_mixed_through_a_link() {
+fn undo_is_refused_when_a_link_joins_two_sources() {
     let b = Bench::new();
     let m = b.path("m");
     furnish(&m, &["x/s", "y/s"]);
@@ -501,7 +501,7 @@ fn what_is_kept_for_two_sources_is_not_mixed_through_a_link() {
 
 /// Only root can give files to somebody else.
 #[test]
-fn what_a_user_cannot_keep_is_no_failure() {
+fn a_rollback_by_an_ordinary_user_warns_of_lost_owners_and_succeeds() {
     let b = Bench::new();
     let Some(()) = admit_ann(&b) else { return };
     for i in 0..50 {

@@ -108,7 +108,7 @@ fn a_server_that_is_killed_keeps_what_it_acknowledged() {
 }
 
 #[test]
-fn what_a_zone_wrote_to_a_disk_is_served_from_it_to_the_account_it_was_given_to() {
+fn a_zone_on_a_served_disk_is_visible_only_once_an_account_is_given_it() {
     let root = tempfile::tempdir().unwrap();
     let (data, home, source) = (data_of(&root), root.path().join("zone"), root.path().join("source"));
     fs::create_dir(&source).unwrap();
@@ -148,7 +148,7 @@ fn what_a_zone_wrote_to_a_disk_is_served_from_it_to_the_account_it_was_given_to(
 }
 
 #[test]
-fn a_zone_lives_on_a_target_server() {
+fn a_target_server_takes_backups_with_the_right_token_and_after_a_restart() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().canonicalize().unwrap();
     let (data, source) = (data_of(&root), dir.join("source"));

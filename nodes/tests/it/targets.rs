@@ -67,7 +67,7 @@ fn a_disk_that_is_mounted_elsewhere_is_found_again_and_no_other_is_taken_for_it(
 }
 
 #[test]
-fn a_target_is_left_without_losing_anything() {
+fn an_evacuated_target_is_removed_without_loss() {
     let b = Bench::new();
     for i in 0..3u8 {
         fs::write(b.path(&format!("src/{i}")), vec![i; 400_000]).unwrap();
@@ -101,7 +101,7 @@ fn a_target_is_left_without_losing_anything() {
 }
 
 #[test]
-fn the_only_copy_of_something_is_not_given_up_by_a_slip() {
+fn a_target_with_the_only_copy_cannot_be_removed() {
     let b = Bench::new();
     fs::write(b.path("src/a"), b"a").unwrap();
     b.init();

@@ -305,7 +305,7 @@ fn an_export_holds_nothing_of_the_zone_that_wrote_it() {
 }
 
 #[test]
-fn what_opens_a_zone_opens_an_export() {
+fn recover_opens_an_export_with_the_users_words_only() {
     let two = Two::new(awkward);
     two.export();
     let b = &two.b;
@@ -338,7 +338,7 @@ fn what_opens_a_zone_opens_an_export() {
 }
 
 #[test]
-fn what_is_damaged_is_named_and_nothing_of_it_is_put_in_its_place() {
+fn import_and_export_name_damage_and_put_nothing_in_place() {
     let two = Two::new(fill);
     let b = &two.b;
     let was = tree(&b.path("src"));
@@ -493,7 +493,7 @@ fn an_import_that_was_begun_goes_on_as_it_was_begun_and_not_otherwise() {
 }
 
 #[test]
-fn rights_hold_for_a_users_sources_and_a_lock_holds_all_of_his() {
+fn rights_limit_a_users_sources_and_a_lock_refuses_all_changes() {
     let two = Two::new(|src| fs::write(src.join("file"), "content").unwrap());
     let b = &two.b;
     assert!(b.expect(4, &["source", "set", "src", "--priority", "8"]).contains("for the source's user"));

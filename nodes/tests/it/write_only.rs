@@ -143,7 +143,7 @@ fn keys_are_forgotten_with_the_last_copy_and_backups_go_on() {
 }
 
 #[test]
-fn what_was_stored_before_is_forgotten_on_demand_and_not_taken_back() {
+fn forget_keys_makes_older_sectors_write_only_for_good() {
     let b = Bench::new();
     fill(&b.path("src"));
     b.expect(0, &["init", "--target", "one", "--sector-min", "1MiB"]);
@@ -273,7 +273,7 @@ fn a_lost_copy_is_relayed_goes_on_after_a_kill_and_is_enough() {
 }
 
 #[test]
-fn a_damaged_source_is_named_and_never_spread() {
+fn a_damaged_copy_is_marked_and_never_relayed() {
     for with_tables in [true, false] {
         let b = zone();
         b.expect(0, &["target", "add", "three", "--name", "three"]);

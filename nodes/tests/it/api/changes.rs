@@ -7,7 +7,7 @@ use super::{Daemon, bearer};
 use crate::support::{text, until};
 
 #[test]
-fn of_two_operators_who_saw_the_same_one_wins() {
+fn of_concurrent_changes_with_one_etag_exactly_one_succeeds() {
     let d = Daemon::new();
     let t = d.token(&["admin"]);
     let made = d.post(&t, "/api/v1/sources", &json!({"path": d.source("shared")}));
@@ -61,7 +61,7 @@ fn of_two_operators_who_saw_the_same_one_wins() {
 }
 
 #[test]
-fn what_a_target_costs_is_told_to_programs_too() {
+fn price_and_quota_of_a_target_appear_in_the_api_and_in_metrics() {
     let d = Daemon::new();
     let t = d.token(&["status:read", "metrics:read"]);
     let target = || d.get(&t, "/api/v1/targets").ok(200)["items"][0].clone();

@@ -48,7 +48,7 @@ impl Events {
 }
 
 #[test]
-fn events_come_go_on_where_they_were_and_end_with_the_token() {
+fn an_event_stream_resumes_at_its_last_id_and_ends_with_its_token() {
     let d = Daemon::new();
     let admin = d.token(&["admin"]);
     let reader = d.token(&["status:read"]);

@@ -33,7 +33,7 @@ fn four(d: &Daemon, t: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_checkpoint_is_forgotten_and_taken_back_and_what_is_the_owners_stays_the_owners() {
+fn a_token_can_forget_and_undelete_but_large_deletions_need_the_owner() {
     let d = Daemon::new();
     let t = d.token(&["admin"]);
     let all = four(&d, &t);

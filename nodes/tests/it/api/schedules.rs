@@ -60,7 +60,7 @@ fn schedules_are_made_changed_and_forgotten() {
 }
 
 #[test]
-fn of_two_who_make_the_same_schedule_one_wins() {
+fn of_concurrent_creations_of_one_schedule_exactly_one_succeeds() {
     let d = Daemon::new();
     let t = d.token(&["status:read", "config:write"]);
     let start = std::sync::Barrier::new(6);

@@ -1,0 +1,105 @@
+//! A zone's home: where it may lie, who may use it, and what is never written over.
+
+use std::fs;
+use std::os::fd::AsFd;
+
+use crate::support::{Bench, copy_all};
+
+#[test]
+fn init_refuses_a_home_that_still_has_keys() {
+    let b = Bench::new();
+    b.init();
+    let (state, key) = (b.path("zone/zone.redb"), b.path("zone/owner-key.json"));
+    fs::write(b.path("src/a"), b"a").unwrap();
+    b.expect(0, &["backup", "src"]);
+    fs::rename(&state, b.path("moved")).unwrap();
+    let before = fs::read(&key).unwrap();
+    assert!(b.expect(4, &["init", "--target", "other"]).contains("ZW-1008"));
+    assert_eq!(fs::read(&key).unwrap(), before);
+    fs::rename(b.path("moved"), &state).unwrap();
+    b.expect(0, &["check"]);
+}
+
+#[test]
+fn an_init_that_was_cut_can_be_run_again_on_its_target() {
+    let b = Bench::new();
+    b.init();
+    // As if it had been cut before the state got its name, with the owner's key on the target already.
+    fs::rename(b.path("zone/zone.redb"), b.path("zone/zone.redb.new")).unwrap();
+    let unfinished: Vec<_> = fs::read_dir(b.path("zone")).unwrap().map(|e| e.unwrap().file_name()).collect();
+    fs::remove_file(b.path("zone/recovery-kit.html")).unwrap();
+    b.expect(0, &["init", "--target", "target", "--sector-min", "1MiB"]);
+    fs::write(b.path("src/a"), b"a").unwrap();
+    b.expect(0, &["backup", "src"]);
+    // A target that holds backups is never taken for one that was not used.
+    assert!(b.expect(4, &["--home", "other", "init", "--target", "target"]).contains("ZW-1315"), "{unfinished:?}");
+}
+
+#[test]
+fn a_restore_into_a_target_or_the_home_is_refused() {
+    let b = Bench::new();
+    b.init();
+    fs::write(b.path("src/a"), b"a").unwrap();
+    b.expect(0, &["backup", "src"]);
+    for to in ["target/out", "target", "zone/out"] {
+        assert!(b.expect(4, &["restore", "latest", "--to", to]).contains("ZW-1605"));
+    }
+    assert!(!b.path("target/out").exists() && !b.path("zone/out").exists());
+    assert!(
+        b.expect(1, &["restore", "latest", "--to", "out", "--include", "nothing-is-called-so"]).contains("ZW-1602")
+    );
+}
+
+#[test]
+fn a_home_that_was_put_back_does_not_write_over_what_came_after() {
+    let b = Bench::new();
+    b.init();
+    fs::write(b.path("src/a"), b"a").unwrap();
+    b.expect(0, &["backup", "src"]);
+    let copy = |from: &str, to: &str| copy_all(&b.path(from), &b.path(to));
+    copy("zone", "old");
+    fs::write(b.path("src/precious"), b"precious").unwrap();
+    b.expect(0, &["backup"]);
+    copy("zone", "new");
+    copy("old", "zone");
+    assert!(b.expect(4, &["backup"]).contains("ZW-1206"));
+    assert!(b.expect(4, &["backup", "--dry-run"]).contains("ZW-1206"));
+    // The newer home is untouched by that.
+    copy("new", "zone");
+    b.expect(0, &["check", "--read-data"]);
+    b.expect(0, &["backup"]);
+    assert!(b.expect(0, &["find", "precious"]).contains("precious"));
+    // The owner may go on with the older one; then the newer one is the one that is refused.
+    copy("old", "zone");
+    b.expect(0, &["backup", "--allow-older-home"]);
+    b.expect(0, &["check", "--read-data"]);
+    b.expect(0, &["backup"]);
+    copy("new", "zone");
+    assert!(b.expect(4, &["backup"]).contains("ZW-1206"));
+}
+
+#[test]
+fn a_target_that_overlaps_the_home_or_another_target_is_refused() {
+    let b = Bench::new();
+    assert!(b.expect(4, &["init", "--target", "zone/target"]).contains("ZW-1007"));
+    assert!(b.expect(4, &["init", "--target", "t", "--target", "t/inner"]).contains("ZW-1324"));
+    assert!(!b.path("t").exists());
+    b.init();
+    for url in ["target/zones", "."] {
+        let said = b.expect(4, &["target", "add", url]);
+        assert!(said.contains("ZW-1324") || said.contains("ZW-1007"), "{said}");
+    }
+    b.expect(0, &["target", "add", "second"]);
+}
+
+#[test]
+fn a_second_process_is_refused_and_told_who_works() {
+    let b = Bench::new();
+    b.init();
+    let lock = fs::OpenOptions::new().read(true).write(true).open(b.path("zone/home.lock")).unwrap();
+    lock.lock().unwrap();
+    let said = b.expect(11, &["status"]);
+    assert!(said.contains("ZW-1003"), "{said}");
+    lock.unlock().unwrap();
+    b.expect(0, &["status"]);
+}
