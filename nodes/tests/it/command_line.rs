@@ -1,7 +1,6 @@
 //! The command line: wrong arguments, spellings of paths, settings, help and output.
 
 use std::fs;
-use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 

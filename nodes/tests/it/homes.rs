@@ -1,7 +1,6 @@
 //! A zone's home: where it may lie, who may use it, and what is never written over.
 
 use std::fs;
-use std::os::fd::AsFd;
 
 use crate::support::{Bench, copy_all};
 

@@ -120,8 +120,8 @@ fn a_node_that_is_killed_while_it_wipes_goes_on_with_that_and_nothing_else() {
     let secret = home.join("secrets/zone-secret");
     until("the secret goes first", || (!secret.exists()).then_some(()));
     zone.kill(1);
-    let names = names(&home);
-    assert!(names.contains(&"wipe-begun".to_owned()) && names.contains(&"zone.redb".to_owned()), "{names:?}");
+    let left = names(&home);
+    assert!(left.contains(&"wipe-begun".to_owned()) && left.contains(&"zone.redb".to_owned()), "{left:?}");
     // Whoever asked is told the truth.
     let said = text(&wipe.wait_with_output());
     assert!(

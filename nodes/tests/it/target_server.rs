@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::TcpSocket;
 use zoneward_sectors::ids::{CopyId, ZoneAlias};
-use zoneward_targets::{Credentials, DirectoryTarget, ServerTarget, Url};
+use zoneward_targets::{Credentials, DirectoryTarget, ServerTarget, Target, Url};
 
 use crate::support::{Disk, Running, noise, start, text, write_credentials, zoneward};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::ffi::OsStringExt;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use zoneward_sectors::keyfile::Words;
 use zoneward_targets::{Target, Url};
 
 use crate::support::{
-    Bench, PASSPHRASE, Running, fill, flip, largest_sector, noise, start, stop_when, text, tree, words_in, xattrs,
+    Bench, PASSPHRASE, Running, fill, flip, largest_sector, noise, stop_when, text, tree, words_in, xattrs,
 };
 
 /// All of an entry that has to come back.

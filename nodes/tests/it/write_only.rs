@@ -81,8 +81,8 @@ fn keys_are_forgotten_with_the_last_copy_and_backups_go_on() {
         assert_eq!(c.is_keyless(), write_only, "{c:?}");
         assert!(write_only || contains(&told, c.sealed_dek.as_bytes()));
     }
-    let text = serde_json::to_string(&now.copies).unwrap();
-    assert!(keys.iter().all(|k| !text.contains(k.as_str()) && !contains(&told, k.as_bytes())));
+    let copies = serde_json::to_string(&now.copies).unwrap();
+    assert!(keys.iter().all(|k| !copies.contains(k.as_str()) && !contains(&told, k.as_bytes())));
     // No sector is needed by both, though both hold the same file.
     for l in now.layers.values() {
         let mine = now.sources[&l.source].write_only;

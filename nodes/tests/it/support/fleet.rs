@@ -5,7 +5,7 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 
-use crate::support::{Running, assert_same, first_line, start, text, until, zoneward};
+use crate::support::{Running, assert_same, first_line, text, until, zoneward};
 
 pub struct Zone {
     pub dir: tempfile::TempDir,

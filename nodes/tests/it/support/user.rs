@@ -1,7 +1,7 @@
 //! A second user, for tests that run as root.
 
 use std::fs;
-use std::os::unix::fs::{FileExt, PermissionsExt, lchown};
+use std::os::unix::fs::{PermissionsExt, lchown};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
