@@ -1,4 +1,4 @@
-//! What each command does: open the zone, call the steps, say what came of it.
+//! The commands. Each opens the zone, calls the steps and prints the result.
 
 mod backup;
 mod check;
@@ -53,8 +53,8 @@ use crate::errors::{Failure, exit, table};
 use crate::kit::file::Settled;
 use crate::machine::threads;
 
-/// What to do about a pattern that cannot be used.
-const PATTERNS: &str = "docs/cli.md shows what patterns may hold; nothing was changed";
+/// Help for a pattern that cannot be used.
+const PATTERNS: &str = "docs/cli.md explains patterns; nothing was changed";
 
 /// The home: flag, environment, `~/.zoneward`.
 pub(crate) fn home(g: &Global) -> Result<PathBuf, Failure> {
@@ -67,7 +67,7 @@ pub(crate) fn home(g: &Global) -> Result<PathBuf, Failure> {
     }
 }
 
-/// Opens the zone: by way of the daemon that serves the home, if one does, else itself.
+/// Opens the zone: through the home's daemon if one runs, otherwise directly.
 pub(crate) fn open(g: &Global) -> Result<Zone, Failure> {
     with_owner(g, open_home(g)?)
 }
@@ -80,7 +80,7 @@ fn only_reads(command: &Command) -> bool {
     matches!(command, Checkpoints(_) | Ls(_) | Find(_) | Diff(_) | Cat(_) | Restore(_) | Mount(_))
 }
 
-/// Whether a home is there and cannot be taken, which is no reason not to read it.
+/// Whether the home exists but cannot be locked or written. Reading it is still possible.
 fn is_in_the_way(e: &ZoneError) -> bool {
     match e {
         ZoneError::Home(e) => matches!(e, HomeError::Busy { .. } | HomeError::Io { .. }),
@@ -98,23 +98,23 @@ fn open_home(g: &Global) -> Result<Zone, Failure> {
             Ok(Zone::shared(home, authority)?)
         }
         Err(ZoneError::Unfinished) if dir.join("introduction.json").exists() => {
-            Err(Failure::new(table::ZONE_UNFINISHED, "this home joined a zone and has not met it yet")
+            Err(Failure::new(table::ZONE_UNFINISHED, "this home joined a zone, but does not have its state yet")
                 .help("start it, so that it gets the zone's state: zoneward up"))
         }
         Err(e) if READS.load(Ordering::Relaxed) && is_in_the_way(&e) => Ok(Zone::glance(&dir).map_err(|_| e)?),
         opened => {
             let zone = opened?;
-            // A change of keys may have been cut. What a kit lies on must not keep the zone from its work.
+            // A change of keys may have been interrupted. Trouble with the kit's disk must not stop the zone's work.
             let said = match crate::kit::file::settle(&zone.home, true) {
                 Ok(None) => None,
                 Ok(Some(Settled::InPlace)) => Some(
-                    "a change of keys was cut after it took effect: the new recovery kit is in its place, the one before \
-                     lies beside it, with .old at its end"
+                    "a change of keys was cut after it took effect: the new recovery kit is in its place. The old kit \
+                     lies beside it, and its name ends in .old"
                         .to_owned(),
                 ),
-                Ok(Some(Settled::Dropped)) => {
-                    Some("a change of keys was cut before it took effect: the keys and the kit are as before".to_owned())
-                }
+                Ok(Some(Settled::Dropped)) => Some(
+                    "a change of keys was cut before it took effect: the keys and the kit are as before".to_owned(),
+                ),
                 Err(e) => Some(format!("{}, and a change of keys waits for it: {}", e.what, e.why.unwrap_or_default())),
             };
             said.into_iter().for_each(|s| g.out().warn(s));
@@ -123,7 +123,7 @@ fn open_home(g: &Global) -> Result<Zone, Failure> {
     }
 }
 
-/// With the owner's keys, if they are asked for.
+/// Gives the zone the owner's keys if `--with-owner-key` is set.
 fn with_owner(g: &Global, mut zone: Zone) -> Result<Zone, Failure> {
     if g.with_owner_key {
         let unlocked = keys::unlock(g, &zone)?;
@@ -203,7 +203,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
     }
 }
 
-/// `zoneward` alone: the first steps, not the alphabet.
+/// Prints the first steps, for `zoneward` without arguments.
 pub fn first_steps() -> i32 {
     crate::output::tell(
         "Zoneward: encrypted backups of your own devices, on places you need not trust
@@ -226,14 +226,14 @@ zoneward COMMAND --help says more.",
     exit::USAGE
 }
 
-/// Words that hands know from other tools.
+/// Commands of other backup tools, each with a hint.
 const HINTS: [(&str, &str); 6] = [
     ("list", "zoneward checkpoints"),
     ("repo-list", "zoneward checkpoints"),
     ("create", "zoneward backup"),
     ("extract", "zoneward restore"),
     ("verify", "zoneward check"),
-    ("unlock", "there are no locks: a command that is in the way is named when another one finds it"),
+    ("unlock", "there are no locks to remove: if another command is in the way, the error names it"),
 ];
 
 pub fn usage_error(e: &clap::Error, args: &[std::ffi::OsString]) -> i32 {
@@ -247,7 +247,9 @@ pub fn usage_error(e: &clap::Error, args: &[std::ffi::OsString]) -> i32 {
         let text = e.to_string();
         let what = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
         let what = what.split_whitespace().collect::<Vec<_>>().join(" ");
-        Failure::new(table::BAD_COMMAND_LINE, what).help("zoneward COMMAND --help lists what there is").put();
+        Failure::new(table::BAD_COMMAND_LINE, what)
+            .help("zoneward COMMAND --help lists the commands and options")
+            .put();
     }
     crate::output::tell(numbered(&e.render().to_string()).trim_end());
     if let Some((_, hint)) = args.get(1).and_then(|w| HINTS.iter().find(|(k, _)| w == k)) {
@@ -256,16 +258,16 @@ pub fn usage_error(e: &clap::Error, args: &[std::ffi::OsString]) -> i32 {
     code
 }
 
-/// What clap says of a command line, with the number under which it is explained.
+/// Adds the error number to clap's message.
 fn numbered(text: &str) -> String {
     match text.strip_prefix("error: ") {
         Some(rest) => format!("error[ZW-{}] {rest}", table::BAD_COMMAND_LINE.number),
-        // A command without what it needs shows its help, which is no error's text.
+        // A command that lacks its arguments shows its help, which gets no number.
         None => text.to_owned(),
     }
 }
 
-/// A path from the root, without looking at links; a dfs name as it is.
+/// Makes a path absolute without following links. A dfs path stays as it is.
 pub(crate) fn absolute(path: &std::path::Path) -> Result<PathBuf, Failure> {
     if path.as_os_str().as_encoded_bytes().starts_with(zoneward_consensus::names::SCHEME.as_bytes()) {
         return Ok(path.to_owned());

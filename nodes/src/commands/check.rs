@@ -41,13 +41,13 @@ pub fn check(g: &Global, out: Out, a: &CheckArgs) -> Result<i32, Failure> {
     Ok(code)
 }
 
-/// Makes what was found the zone's own: damage is shown until it is healed, and copies are made anew elsewhere. A copy that
-/// was given up and is whole after all counts again, as does one that is needed to make whole ones.
+/// Records the findings in the state, so that damage is shown and bad copies are rebuilt. A bad copy counts again if it
+/// is whole after all, or is needed to make whole ones.
 fn note(zone: &mut Zone, report: &CheckReport, depth: Depth) -> Result<(), Failure> {
     let state = |id: &CopyId| zone.state().copies.get(id).map(|c| c.state);
     let bad = report.findings.iter().filter(|f| f.damage).filter_map(|f| f.copy.map(|c| (c, f.missing)));
     let bad = bad.filter(|(c, _)| state(c) == Some(CopyState::Stored) && !report.standing.contains(c));
-    // What a target does not have may come back, and is known by its metadata then; wrong bytes have to be read.
+    // A lost copy counts again as soon as its metadata is found. A damaged one must be read whole first.
     let bad = bad.map(|(c, missing)| (c, if missing { CopyState::Lost } else { CopyState::Damaged }));
     let healed = |c: &&CopyId| match state(c) {
         Some(CopyState::Lost) => true,
@@ -83,7 +83,7 @@ pub(crate) fn run(g: &Global, zone: &Zone, depth: Depth) -> Result<CheckReport, 
     Ok(report)
 }
 
-/// Says what was found; answers the exit code.
+/// Prints the findings and returns the exit code.
 pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 {
     let name = |id: &zoneward_sectors::ids::TargetId| {
         zone.state().targets.get(id).map_or_else(|| id.to_string(), |t| t.name.clone())
@@ -126,10 +126,12 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
     }
     for (path, seqs) in &r.secrets {
         let seqs = seqs.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
-        out.answer(format!("KEYS  {} lies in checkpoints {seqs}: it opens a zone", show_path(path)));
+        out.answer(format!("KEYS  {} lies in checkpoints {seqs}: it holds the keys of a zone", show_path(path)));
     }
     if !r.secrets.is_empty() {
-        out.say("      newer backups and exports leave such things out; zoneward forget CP lets go of those");
+        out.say(
+            "      newer backups and exports leave such files out; to delete these checkpoints: zoneward forget CP",
+        );
     }
     if r.unknown > 0 {
         let on: Vec<String> = r.unknown_on.iter().map(name).collect();
@@ -141,10 +143,10 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
     }
     if r.replaced > 0 {
         let old = plural(r.replaced, "older system sector", "older system sectors");
-        out.say(format!("left out: {old}, which newer ones replaced and nothing needs"));
+        out.say(format!("left out: {old}, replaced by newer ones and no longer needed"));
     }
     if r.keyless > 0 {
-        let by = "only the owner can read: judged by their stored bytes (--with-owner-key opens them)";
+        let by = "only the owner can read: checked by hashes of their stored bytes (--with-owner-key opens them)";
         out.say(format!("{} {by}", plural(r.keyless, "copy", "copies")));
     }
     if r.closed_catalogs > 0 {
@@ -168,13 +170,14 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
     let data = |s: &SectorId| state.sectors.get(s).is_some_and(|s| !s.system);
     if !concerned.is_empty() && known && concerned.iter().all(|s| data(s) && !needed.contains(s)) {
         out.say(
-            "next: the newest checkpoint is not concerned; zoneward backup makes copies anew of what another target has whole. What\n      \
-             older checkpoints lost stays lost: zoneward forget CP lets go of those",
+            "next: the newest checkpoint is not concerned. zoneward backup rebuilds copies that are whole on another \
+             target.\n      \
+             Data that older checkpoints lost stays lost; to delete them: zoneward forget CP",
         );
     } else if !concerned.is_empty() {
         out.say(
-            "next: zoneward backup makes copies anew of what another target has whole; of what no target has whole\n      \
-             it stores anew what is still in its source",
+            "next: zoneward backup rebuilds copies that are whole on another target.\n      \
+             If no target has a whole one, it stores anew what is still in its source",
         );
     }
     code

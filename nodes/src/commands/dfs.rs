@@ -29,7 +29,7 @@ pub fn dfs(g: &Global, out: Out, command: DfsCommand) -> Result<i32, Failure> {
             zone.propose(Command::MapName { name: name.clone(), node, path: None })?;
             Some(format!(
                 "{SCHEME}{name} is forgotten {}",
-                if node.is_some() { "there" } else { "where no node is named" }
+                if node.is_some() { "there" } else { "on nodes that have no path of their own for it" }
             ))
         }
     };
@@ -66,15 +66,16 @@ fn plain(text: &str) -> Result<String, Failure> {
     if is_name(name) {
         return Ok(name.to_owned());
     }
-    Err(Failure::new(table::BAD_DFS_NAME, format!("{text:?} is no dfs name")).why("letters, digits and -_. make one"))
+    Err(Failure::new(table::BAD_DFS_NAME, format!("{text:?} is not a valid dfs name"))
+        .why("a name consists of letters, digits and -_."))
 }
 
-/// A place as it is kept. It need not be there now, nor on this node.
+/// A dfs name's path as the state keeps it. The path need not exist now, or on this node.
 fn place(path: &Path) -> Result<String, Failure> {
     let path = absolute(path)?;
     let text = path.components().collect::<std::path::PathBuf>().to_str().map(str::to_owned);
     text.filter(|t| is_place(t)).ok_or_else(|| {
-        Failure::new(table::BAD_PATH, format!("{} is no place for a dfs name", path.display()))
-            .why("an absolute path of UTF-8, without .., is one")
+        Failure::new(table::BAD_PATH, format!("{} cannot be the path of a dfs name", path.display()))
+            .why("the path must be absolute, in UTF-8, and without ..")
     })
 }

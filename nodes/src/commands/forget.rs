@@ -23,7 +23,7 @@ use crate::output::Out;
 use crate::units::{local_time, plural, span};
 use crate::words::holds::hold_text;
 
-/// For so long a word of the owner counts, ms: as long as a command takes.
+/// How long a word of the owner is valid, ms: long enough for one command.
 const WORD_MS: u64 = 600_000;
 
 /// The owner's word for an act: asks for the passphrase.
@@ -79,7 +79,7 @@ fn find(state: &State, names: &[String]) -> Result<Vec<CheckpointId>, Failure> {
     Ok(out)
 }
 
-/// What a person is told of a checkpoint.
+/// A checkpoint as one line.
 fn line(c: &Checkpoint) -> String {
     let tags: Vec<&str> = c.tags.iter().map(String::as_str).collect();
     let tags = if tags.is_empty() { String::new() } else { format!("  [{}]", tags.join(", ")) };
@@ -96,7 +96,7 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
         let own = state.policy.retention.clone();
         let rules = if rules.keep_something() { Some(rules) } else { own };
         let rules = rules.ok_or_else(|| {
-            Failure::new(table::BAD_FORGET_RULES, "nothing says what to forget")
+            Failure::new(table::BAD_FORGET_RULES, "neither checkpoints nor rules were given")
                 .why("rules that keep nothing would forget everything")
                 .help("name checkpoints, or give rules: zoneward forget --keep-daily 7 --keep-weekly 5")
         })?;
@@ -120,25 +120,25 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
     };
     if ids.is_empty() {
         document(a.apply, state);
-        out.say("nothing is to be forgotten");
+        out.say("there is nothing to forget");
         return Ok(0);
     }
     if let (Some(h), true, false) = (&hold, a.apply, said) {
-        return Err(Failure::new(table::FORGET_NEEDS_OWNER, "this waits for the owner")
+        return Err(Failure::new(table::FORGET_NEEDS_OWNER, "the owner must confirm this")
             .why(hold_text(state, h))
-            .help("say so with the owner's passphrase: add --owner"));
+            .help("confirm with the owner's passphrase: add --owner"));
     }
     if !a.apply {
         ids.iter()
             .filter_map(|id| state.checkpoints.get(id))
             .for_each(|c| out.say(format!("would forget {}", line(c))));
         if let Some(h) = &hold {
-            out.say(format!("the owner has to say so (--owner): {}", hold_text(state, h)));
+            out.say(format!("the owner must confirm this (--owner): {}", hold_text(state, h)));
         }
         document(false, state);
         let n = plural(ids.len() as u64, "checkpoint", "checkpoints");
         out.say(format!(
-            "{n} would be forgotten; --apply does it, and for {grace} it can be taken back (zoneward undelete)"
+            "{n} would be forgotten; --apply does it. You can then undo it for {grace} (zoneward undelete)"
         ));
         return Ok(0);
     }
@@ -152,10 +152,10 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
     document(true, state);
     ids.iter().filter_map(|id| state.checkpoints.get(id)).for_each(|c| out.say(format!("forgotten {}", line(c))));
     if a.now {
-        out.say("they leave with the next backup; zoneward prune --apply frees what only they needed");
+        out.say("the next backup deletes them; zoneward prune --apply frees the room that only they needed");
     } else {
         out.say(format!(
-            "for {grace} they can be taken back: zoneward undelete; after that zoneward prune frees their room"
+            "you can undo this for {grace}: zoneward undelete. After that zoneward prune frees their room"
         ));
     }
     Ok(0)
@@ -186,7 +186,7 @@ pub fn undelete(g: &Global, out: Out, a: &UndeleteArgs) -> Result<i32, Failure> 
     for id in &ids {
         if let Some(c) = zone.state().checkpoints.get(id).filter(|c| c.forgotten.is_none()) {
             return Err(Failure::new(table::NOT_FORGOTTEN, format!("checkpoint {} is not forgotten", c.seq))
-                .help("zoneward checkpoints --forgotten lists those that are"));
+                .help("zoneward checkpoints --forgotten lists the forgotten ones"));
         }
     }
     zone.propose(Command::Remember { checkpoints: ids.clone() })?;
@@ -196,7 +196,7 @@ pub fn undelete(g: &Global, out: Out, a: &UndeleteArgs) -> Result<i32, Failure> 
     Ok(0)
 }
 
-/// Tags as they may be; a comma is left for lists.
+/// Refuses invalid tags. Commas are reserved for lists.
 pub(super) fn tags_ok(tags: &[String]) -> Result<(), Failure> {
     let bad = |t: &&String| t.is_empty() || t.len() > 100 || t.contains(',') || t.chars().any(char::is_control);
     match tags.iter().find(bad) {
@@ -245,8 +245,8 @@ pub fn retention(g: &Global, out: Out, command: RetentionCommand) -> Result<i32,
                 let shorter = grace_s < zone.state().policy.grace_s;
                 if shorter && !owner {
                     return Err(Failure::new(table::GRACE_NEEDS_OWNER, "only the owner can make the grace shorter")
-                        .why("whoever holds a node could then remove what was backed up, at once")
-                        .help("say so with the owner's passphrase: add --owner"));
+                        .why("otherwise anyone who controls a node could delete backups at once")
+                        .help("confirm with the owner's passphrase: add --owner"));
                 }
                 let word = if shorter { Some(owner_word(g, &zone, Act::Grace { grace_s })?) } else { None };
                 zone.propose(Command::SetGrace { grace_s, owner: word })?;

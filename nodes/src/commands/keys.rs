@@ -32,7 +32,7 @@ fn wrong(e: &KeyFileError) -> Failure {
     let unusable = || Failure::new(table::KEY_FILE_UNUSABLE, "the owner's key file cannot be used").why(e.to_string());
     match e {
         KeyFileError::WrongPassphrase(_) => Failure::new(table::WRONG_PASSPHRASE, "this is not the passphrase")
-            .help("the 24 words of the recovery kit open it as well. Nothing was changed"),
+            .help("the 24 words of the recovery kit work too. Nothing was changed"),
         KeyFileError::NoPassphrase => unusable()
             .help("give the 24 words of the recovery kit; with them zoneward key passphrase sets a passphrase"),
         _ => unusable().help(OTHER_KEY_FILE),
@@ -41,12 +41,12 @@ fn wrong(e: &KeyFileError) -> Failure {
 
 /// Where else the owner's sealed keys lie.
 pub(super) const OTHER_KEY_FILE: &str =
-    "a target holds one too, as owner-key.json: copied here, it opens at least with the 24 words";
+    "each target has a copy, owner-key.json. Copy it here: at least the 24 words open it";
 
 pub(crate) struct Unlocked {
     file: OwnerKeyFile,
     pub keys: OwnerKeys,
-    /// What it was opened with, unless that was the 24 words.
+    /// The passphrase that opened the keys; `None` if the 24 words did.
     passphrase: Option<Zeroizing<String>>,
 }
 
@@ -55,7 +55,7 @@ impl Unlocked {
     fn passphrase(&self) -> Result<&str, Failure> {
         self.passphrase.as_ref().map(|p| p.as_str()).ok_or_else(|| {
             Failure::new(table::WRONG_PASSPHRASE, "this needs the passphrase, not the 24 words")
-                .help("if it is forgotten, set a new one with the words: zoneward key passphrase")
+                .help("if you forgot it, set a new one with the words: zoneward key passphrase")
         })
     }
 }
@@ -82,13 +82,12 @@ pub(crate) fn unlock(g: &Global, zone: &Zone) -> Result<Unlocked, Failure> {
     };
     let Opened { file, keys, mended, words_in_doubt } = opened;
     if mended && !words_in_doubt && file.has_passphrase() {
-        // The right bytes again. If they cannot be written, the next one who opens it mends it once more.
+        // Saves the repaired file. If that fails, the next reader repairs it again.
         let _ = fsx::write_durably(&path, &file.to_bytes(), 0o600);
     }
     if keys.public().sign_public() != zone.owner().sign_public() {
-        return Err(
-            Failure::new(table::KEY_FILE_OF_OTHER_ZONE, "the owner's key file is another zone's").help(OTHER_KEY_FILE)
-        );
+        return Err(Failure::new(table::KEY_FILE_OF_OTHER_ZONE, "the owner's key file belongs to another zone")
+            .help(OTHER_KEY_FILE));
     }
     Ok(Unlocked { file, keys, passphrase })
 }
@@ -107,13 +106,16 @@ fn passphrase_on_targets(zone: &Zone) -> bool {
 fn replace(zone: &mut Zone, file: &OwnerKeyFile) -> Result<(), Failure> {
     let with_passphrase = passphrase_on_targets(zone);
     let path = zone.home.owner_key();
-    // First the zone hears that the old one is old: whatever happens, no node puts it back.
+    // The zone records the change first, so that no node ever puts the old file back.
     let before = fsx::read_limited(&path, 1 << 16).unwrap_or_default();
     zone.propose(zoneward_actors::home::keyfile::replaced(&before, &file.to_bytes())).map_err(|e| {
         if e.is_refusal() {
             return Failure::new(table::KEYS_JUST_CHANGED, "the owner's keys were changed on another node just now")
-                .why("what that one made counts, and this node may not have it yet")
-                .help("nothing was changed, and no new kit is of use: wait some seconds, look at the other node, then run it again");
+                .why("that change counts, and this node may not have it yet")
+                .help(
+                    "nothing was changed, and a kit from this run is useless. Wait some seconds, check the other \
+                     node, then run it again",
+                );
         }
         Failure::from(e)
     })?;
@@ -123,12 +125,12 @@ fn replace(zone: &mut Zone, file: &OwnerKeyFile) -> Result<(), Failure> {
             format!("{} cannot be written; the old one is still there", path.display()),
         )
         .why(e.to_string())
-        .help("the old passphrase and kit still count; make room or mend the rights, then run it again")
+        .help("the old passphrase and kit still work; make room or fix the permissions, then run it again")
     })?;
     put_owner_key(zone, file, with_passphrase).map_err(|e| {
         Failure::from(e).help(
-            "the keys are changed here, and a target still holds the old ones: keep the old kit and passphrase until the \
-             next backup has put the new ones there (zoneward check names the target)",
+            "the keys are changed here, but a target still holds the old ones. Keep the old kit and passphrase until \
+             the next backup has put the new ones there (zoneward check names the target)",
         )
     })
 }
@@ -146,7 +148,7 @@ fn tell_kit(out: Out, zone: &Zone, kit: &Path) {
     );
     if let Some(until) = kept_until(zone) {
         out.say(format!(
-            "Until {} the old words still open the old key, which targets keep for that long after it was replaced",
+            "Until {} the old words still open the old key, because targets keep replaced files that long",
             day(until)
         ));
     }
@@ -162,7 +164,7 @@ fn kept_until(zone: &Zone) -> Option<u64> {
     days.max().map(|days| now_ms().saturating_add((u64::from(days) + 1) * u64::from(DAY_S) * 1000))
 }
 
-/// Prints the kit once more, with today's targets. That the words open the key shows that the paper can be read.
+/// Writes the kit again, with today's targets. Asking for the words also proves that the paper can be read.
 fn same_words(g: &Global, out: Out, kit: Option<&Path>) -> Result<i32, Failure> {
     let zone = open(g)?;
     let _one = zone.home.lock_keys()?;
@@ -178,15 +180,13 @@ fn same_words(g: &Global, out: Out, kit: Option<&Path>) -> Result<i32, Failure> 
     let words = Words::parse(&typed).map_err(|e| {
         let f = Failure::new(table::WRONG_PASSPHRASE, "this needs the 24 words of the recovery kit")
             .why(e.to_string())
-            .help("without them: zoneward key show-recovery makes new ones");
+            .help("if you lost them: zoneward key show-recovery makes new ones");
         passphrase::named(f, file, VARIABLE)
     })?;
     let opened = Opener::new(Secret::Words(&words)).open(&bytes).map_err(|e| match e.is_wrong_secret() {
-        true => Failure::new(table::WRONG_PASSPHRASE, "these words are of another recovery kit, or an older one")
+        true => Failure::new(table::WRONG_PASSPHRASE, "these words belong to another recovery kit, or an older one")
             .why(e.to_string())
-            .help(
-                "take the newest kit; if it is lost: zoneward key show-recovery makes new words. Nothing was changed",
-            ),
+            .help("use the newest kit; if it is lost: zoneward key show-recovery makes new words. Nothing was changed"),
         false => unusable(e.to_string()),
     })?;
     stage(&zone.home, kit_for(&zone, &words, &opened.file, &kit)?.as_bytes(), &kit, &bytes)?;
@@ -223,7 +223,8 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
     }
     let mut u = unlock(g, &zone)?;
     try_owner_key(&zone).map_err(|e| {
-        Failure::from(e).help("nothing was changed: keys are changed on all targets at once; mend it and try again")
+        Failure::from(e)
+            .help("nothing was changed: keys are changed on all targets at once; fix the target and try again")
     })?;
     match command {
         KeyCommand::ShowRecovery { .. } => {
@@ -250,7 +251,7 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
             write_rotated_kit(&mut zone, &u.keys, &words, &kit, &file)?;
             tell_kit(out, &zone, &kit);
             let old = zone.state().copies.values().filter(|c| !c.is_open()).count();
-            out.say(format!("{old} stored copies still open with the key before; the new kit holds both"));
+            out.say(format!("{old} stored copies still open with the old key; the new kit holds both"));
         }
     }
     Ok(0)

@@ -48,7 +48,7 @@ pub(super) fn each_entry(
     each_entry_in(zone, &zone.opener(), tree_of(zone.state(), checkpoint), &mut f)
 }
 
-/// The same for some of its branches.
+/// Like `each_entry`, for the given branches only.
 pub(super) fn each_entry_in(
     zone: &Zone,
     opener: &Opener,
@@ -112,7 +112,7 @@ pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Fai
         let note = match (c.state, unread) {
             (CheckpointState::Stored, _) => "  not published yet".to_owned(),
             (_, 0) => String::new(),
-            (_, n) => format!("  {n} could not be read well"),
+            (_, n) => format!("  {n} could not be read, or changed while being read"),
         };
         let kind = if c.kind == CheckpointKind::Synthetic { "  synthetic" } else { "" };
         let tags: Vec<&str> = c.tags.iter().map(String::as_str).collect();
@@ -253,11 +253,12 @@ pub fn find(g: &Global, out: Out, a: &FindArgs) -> Result<i32, Failure> {
     Ok(if n == 0 { exit::FAILED } else { 0 })
 }
 
-/// What differs between two entries of one path, in words.
+/// The difference between two entries of one path, as a word.
 fn difference(a: &Entry, b: &Entry) -> Option<&'static str> {
     let names = |e: &Entry| matches!(e.meta.kind, Kind::File | Kind::HardLink);
     if a.meta.kind != b.meta.kind && names(a) && names(b) {
-        // One name of a file is stored with its content, the others point to it: which one that is, is no change of the file.
+        // One name of a file is stored with the content, and the others link to it. A change of that choice is no
+        // change of the file.
         return Some(if (a.meta.size, a.meta.mtime) == (b.meta.size, b.meta.mtime) { "metadata" } else { "content" });
     }
     if a.meta.kind != b.meta.kind {
@@ -277,14 +278,14 @@ fn difference(a: &Entry, b: &Entry) -> Option<&'static str> {
     (meta(a) != meta(b) || a.xattrs != b.xattrs).then_some("metadata")
 }
 
-/// An entry, and where it lies in the tree, by which two checkpoints are compared.
+/// An entry with its position in the tree. Two checkpoints are compared by position.
 struct Line {
     at: Vec<u8>,
     path: Vec<u8>,
     entry: Entry,
 }
 
-/// What a checkpoint holds in the order of paths.
+/// A checkpoint's entries in path order.
 fn in_order<'a>(
     zone: &'a Zone,
     opener: &'a Opener,
@@ -301,7 +302,7 @@ fn in_order<'a>(
         let line = move |told: Result<Told, CatalogError>| {
             let Told { by, mut entry } = told?;
             if entry.meta.kind == Kind::HardLink {
-                // The same file is one, though another source tells of it.
+                // Links are compared by absolute path, because another source may hold the same file.
                 entry.link = branch.shown(by, &entry.link);
             }
             let path = branch.shown(by, &entry.path);
@@ -374,18 +375,18 @@ pub fn cat(g: &Global, a: &CatArgs) -> Result<i32, Failure> {
             .help("zoneward find PATTERN looks in all checkpoints"));
     };
     if e.meta.kind != Kind::File {
-        return Err(Failure::new(table::NOT_A_FILE, format!("{shown} is no file but a {}", kind_name(e.meta.kind)))
-            .help("cat shows files; zoneward ls shows what a directory holds"));
+        return Err(Failure::new(table::NOT_A_FILE, format!("{shown} is a {}, not a file", kind_name(e.meta.kind)))
+            .help("cat shows files; zoneward ls lists directories"));
     }
     let opener = zone.opener();
     let mut stdout = std::io::stdout().lock();
-    // `false`: whoever read it has enough, as `head` does.
+    // `false`: the reader closed the pipe, as `head` does.
     let told = |written: std::io::Result<()>| match written {
         Ok(()) => Ok(true),
         Err(e) if e.kind() == std::io::ErrorKind::BrokenPipe => Ok(false),
         Err(e) => Err(Failure::new(table::STDOUT_UNWRITABLE, "standard output cannot be written")
             .why(e.to_string())
-            .help("is the disk full? zoneward restore brings the file to another one: --to DIR")),
+            .help("is the disk full? zoneward restore --to DIR writes the file to another disk")),
     };
     for x in &e.extents {
         match x {
@@ -426,7 +427,7 @@ fn blake3_of(zone: &Zone, data: &[u8]) -> [u8; 32] {
     zoneward_sectors::crypto::keyed_fingerprint(zone.keys().fingerprint_key(), data)
 }
 
-/// What lies at a path; a further name of a file has its content.
+/// The entry at a path. A hard link gets its file's content.
 fn find_entry(zone: &Zone, checkpoint: CheckpointId, wanted: &[u8]) -> Result<Option<Entry>, Failure> {
     let (opener, at) = (zone.opener(), names::inside(wanted));
     let (near, closed) = tree_around(zone, &opener, checkpoint, &[wanted.to_vec()]);

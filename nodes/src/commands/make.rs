@@ -23,9 +23,9 @@ use crate::{passphrase, units};
 
 pub(crate) fn parse_url(text: &str) -> Result<Url, Failure> {
     if zoneward_targets::code::is_code(text) {
-        // It is not repeated: it may carry credentials.
+        // The message does not quote the code, which may carry credentials.
         return Err(Failure::new(table::TARGET_CODE_MISPLACED, "the code of a target cannot be used here")
-            .help("zoneward target add - takes it; here give the target's URL"));
+            .help("give the target's URL here. A code is for zoneward target add -"));
     }
     Url::parse_or_path(text).map(Url::worked_out).map_err(|e| {
         // A URL that is refused may hold a password: standard error often ends in a log.
@@ -33,11 +33,11 @@ pub(crate) fn parse_url(text: &str) -> Result<Url, Failure> {
         let what = if secret { "this is not a target".to_owned() } else { format!("{text:?} is not a target") };
         Failure::new(table::BAD_TARGET_URL, what)
             .why(e.to_string())
-            .help("a folder is named as /mnt/backup or file:///mnt/backup; docs/cli.md has the URLs of servers")
+            .help("name a folder as /mnt/backup or file:///mnt/backup; docs/cli.md has the URLs of servers")
     })
 }
 
-/// Reads what opens a target. Where a file is given, a target over the network takes it, and a directory does not need it.
+/// Pairs a URL with its credentials. A network target needs the file; a directory ignores it.
 pub(crate) fn place(url: Url, credentials: Option<&Path>) -> Result<Place, Failure> {
     let needed = !matches!(url, Url::File(_));
     let credentials = match credentials.filter(|_| needed) {
@@ -52,7 +52,7 @@ pub(crate) fn place(url: Url, credentials: Option<&Path>) -> Result<Place, Failu
     Ok(Place { url, credentials })
 }
 
-/// The place of a target that is there already. Who names the disk that its folder lies on, or a folder in it, means the target.
+/// Finds an existing target. The user may also name the disk that it lies on, or a folder inside it.
 pub(super) fn existing(out: Out, place: Place) -> Result<Place, Failure> {
     let Url::File(folder) = &place.url else { return Ok(place) };
     let near = DirectoryTarget::near(folder);
@@ -65,13 +65,13 @@ pub(super) fn existing(out: Out, place: Place) -> Result<Place, Failure> {
         [] => {
             let folder = folder.display();
             Err(Failure::new(table::TARGET_UNPLUGGED, format!("no target of Zoneward lies in {folder}"))
-                .why("neither it nor a folder in it holds a zoneward-target.json")
+                .why("there is no zoneward-target.json in this folder or in its subfolders")
                 .help("is the right disk mounted? Name the folder that holds zoneward-target.json and zones/"))
         }
         several => {
             let all: Vec<String> = several.iter().map(|t| t.display().to_string()).collect();
             Err(Failure::new(table::BAD_TARGET_URL, format!("{} targets lie in {}", all.len(), folder.display()))
-                .help(format!("name the one that is meant: {}", all.join(", "))))
+                .help(format!("name the one you mean: {}", all.join(", "))))
         }
     }
 }
@@ -79,9 +79,9 @@ pub(super) fn existing(out: Out, place: Place) -> Result<Place, Failure> {
 /// Reads a file of credentials.
 pub(crate) fn read_credentials(path: &Path) -> Result<Credentials, Failure> {
     Credentials::read(path).map_err(|e| {
-        Failure::new(table::CREDENTIALS_UNUSABLE, "the credentials cannot be used")
-            .why(e.to_string())
-            .help("the file is JSON that only you can read (chmod 600); docs/cli.md shows one for each kind of target")
+        Failure::new(table::CREDENTIALS_UNUSABLE, "the credentials cannot be used").why(e.to_string()).help(
+            "the file must be JSON that only you can read (chmod 600); docs/cli.md shows one for each kind of target",
+        )
     })
 }
 
@@ -89,8 +89,8 @@ pub(crate) fn rsa_size(bits: &str) -> RsaSize {
     if bits == "4096" { RsaSize::Rsa4096 } else { RsaSize::Rsa3072 }
 }
 
-/// A home keeps keys in the clear: whoever holds a target must not hold them too. And what takes the home must not take its
-/// backups.
+/// Refuses a home in a target, because a home keeps keys in the clear. Refuses a target in a home, because both would
+/// be lost together.
 pub(super) fn apart(home: &Path, targets: &[Url]) -> Result<(), Failure> {
     for url in targets {
         if let Url::File(folder) = url
@@ -100,7 +100,7 @@ pub(super) fn apart(home: &Path, targets: &[Url]) -> Result<(), Failure> {
                 table::HOME_OVERLAPS_TARGET,
                 format!("the target {} lies in the home", folder.display()),
             )
-            .why("who loses the home would lose its backups too")
+            .why("if the home is lost, its backups would be lost too")
             .help("choose another folder for one of them"));
         }
     }
@@ -114,7 +114,7 @@ pub(super) fn apart(home: &Path, targets: &[Url]) -> Result<(), Failure> {
     }
 }
 
-/// Two targets are two places.
+/// Refuses targets that lie in each other.
 pub(super) fn separate(new: &Url, others: &[Url]) -> Result<(), Failure> {
     let folder = |url: &Url| match url {
         Url::File(folder) => Some(real(folder)),
@@ -125,7 +125,7 @@ pub(super) fn separate(new: &Url, others: &[Url]) -> Result<(), Failure> {
     match others.iter().filter_map(folder).find(nested) {
         None => Ok(()),
         Some(other) => {
-            let text = format!("of the targets {} and {} one lies in the other", at.display(), other.display());
+            let text = format!("the targets {} and {} overlap: one lies in the other", at.display(), other.display());
             Err(Failure::new(table::TARGETS_NESTED, text)
                 .why("copies on both would be lost together")
                 .help("choose another folder for one of them"))
@@ -166,7 +166,7 @@ fn no_key(path: &Path, why: String) -> Failure {
         .help(super::keys::OTHER_KEY_FILE)
 }
 
-/// The page of a kit that may lie at `path`: these words open this key file.
+/// The HTML of a kit for these words and this key file. Refuses a `path` that lies in a target.
 pub(crate) fn kit_for(
     zone: &Zone,
     words: &Words,
@@ -247,7 +247,10 @@ fn report(out: Out, zone: &Zone, kit: &Path) {
     out.say("");
     out.say(format!("The recovery kit is in {}", kit.display()));
     out.say("Print it, store it OUTSIDE this zone (two places are better), then delete the file.");
-    out.say("Its 24 words and one target bring everything back. Without them and the passphrase, nobody can.");
+    out.say(
+        "Its 24 words and one target bring everything back. If you lose the words and the passphrase, nobody can do \
+         that.",
+    );
     out.say("");
     out.say("next: zoneward backup ~/Documents");
 }
@@ -295,7 +298,7 @@ fn pages(command: clap::Command, words: &[&str]) -> Vec<(String, clap::Command)>
     for sub in command.get_subcommands() {
         all.extend(pages(sub.clone(), &[words, &[sub.get_name()]].concat()));
     }
-    // The page is called as its file is; what is typed has spaces.
+    // The page has its file's name, with hyphens. The command itself has spaces.
     let name = words.join("-");
     all.insert(0, (name.clone(), command.display_name(name).bin_name(words.join(" "))));
     all

@@ -29,10 +29,10 @@ use crate::units::{local_stamp, plural, shown};
 
 use fs::{Fs, Teller};
 
-/// How often it looks whether it is to stop.
+/// How often the stop flag is checked.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// What the mount is called in lists of mounts. A backup passes over what is called so.
+/// The name in lists of mounts. A backup skips mounts of this name.
 const CALLED: &str = zoneward_sectors::walk::OWN_MOUNTS;
 
 /// An empty directory that is neither in a target nor among the zone's own files.
@@ -41,15 +41,15 @@ fn check_place(zone: &Zone, dir: &Path) -> Result<(), Failure> {
     let wrong = |what: String| Failure::new(table::NO_MOUNT_POINT, what);
     match std::fs::metadata(dir) {
         Ok(m) if m.is_dir() => {}
-        Ok(_) => return Err(wrong(format!("{shown} is no directory")).help("name an empty directory")),
+        Ok(_) => return Err(wrong(format!("{shown} is not a directory")).help("name an empty directory")),
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
             return Err(wrong(format!("{shown} is not there")).help(format!("make it: mkdir {shown}")));
         }
-        // What the kernel says of a mount whose program was killed.
+        // The kernel returns this for a mount whose program was killed.
         Err(e) if e.kind() == io::ErrorKind::NotConnected => {
             return Err(wrong(format!("the mount at {shown} is dead"))
                 .why("the program that served it was killed")
-                .help(format!("take it away: fusermount3 -u {shown}, or as root umount {shown}")));
+                .help(format!("unmount it: fusermount3 -u {shown}, or as root umount {shown}")));
         }
         Err(e) => return Err(wrong(format!("{shown} cannot be used")).why(e.to_string())),
     }
@@ -61,7 +61,7 @@ fn check_place(zone: &Zone, dir: &Path) -> Result<(), Failure> {
     let mut inside = std::fs::read_dir(dir)
         .map_err(|e| Failure::new(table::NO_MOUNT_POINT, format!("{shown} cannot be read")).why(e.to_string()))?;
     if inside.next().is_some() {
-        return Err(refused("it is not empty: what it holds would be hidden".into()));
+        return Err(refused("it is not empty: the mount would hide its files".into()));
     }
     let urls: Vec<Url> = zone.state().targets.values().filter_map(|t| t.url.parse().ok()).collect();
     if let Some(target) = target_around(dir, &urls) {
@@ -73,7 +73,7 @@ fn check_place(zone: &Zone, dir: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What a checkpoint's folder is called: by number first, so that names are in order.
+/// A checkpoint's folder. Its name begins with the number, so that names sort in order.
 fn folder(c: &Checkpoint, newest: u64) -> Shown {
     let digits = newest.to_string().len().max(4);
     let name = format!("{:0digits$}_{}", c.seq, local_stamp(c.started_ms)).into_bytes();
@@ -82,7 +82,7 @@ fn folder(c: &Checkpoint, newest: u64) -> Shown {
 }
 
 fn cannot(e: &io::Error) -> Failure {
-    let failed = Failure::new(table::MOUNT_DENIED, "the kernel does not let this be mounted").why(chain(e));
+    let failed = Failure::new(table::MOUNT_DENIED, "the kernel refused the mount").why(chain(e));
     match (Path::new("/dev/fuse").exists(), rustix::process::geteuid().is_root()) {
         (false, _) => failed.help("there is no /dev/fuse: load the kernel's module with modprobe fuse"),
         (true, true) => failed.help("zoneward restore brings files back without a mount"),
@@ -100,7 +100,7 @@ pub fn mount(g: &Global, out: Out, a: &MountArgs) -> Result<i32, Failure> {
     check_place(&zone, &dir)?;
     let (shown_all, bytes) = what_is_shown(&zone, a.checkpoint.as_deref())?;
     for t in zone.unreachable() {
-        out.warn(format!("target {} cannot be reached: what lies there alone cannot be read", t.name));
+        out.warn(format!("target {} cannot be reached: data that only this target has cannot be read", t.name));
     }
     let layers: Vec<_> =
         shown_all.iter().flat_map(|s| sources_of(&zone, s.checkpoint)).flat_map(|h| h.layers).collect();
@@ -136,7 +136,7 @@ fn what_is_shown(zone: &Zone, one: Option<&str>) -> Result<(Vec<Shown>, u64), Fa
         None => zone.state().complete(),
     };
     let Some(newest) = chosen.last() else {
-        // Says that there is none, as everywhere.
+        // Fails with the usual error for a zone without checkpoints.
         zone.state().find_checkpoint("latest")?;
         return Ok((Vec::new(), 0));
     };
@@ -144,7 +144,7 @@ fn what_is_shown(zone: &Zone, one: Option<&str>) -> Result<(Vec<Shown>, u64), Fa
     Ok((chosen.iter().map(|c| folder(c, newest.seq)).collect(), bytes))
 }
 
-/// Stays until the mount is taken away, or Ctrl-C.
+/// Serves the mount until it is unmounted, or Ctrl-C.
 fn serve(out: Out, mut session: Session<Fs>, dir: &Path, all: &[Shown], stop: &AtomicBool) -> Result<i32, Failure> {
     let ended = |e: &io::Error| Failure::new(table::MOUNT_FAILED, "the mount has ended").why(chain(e));
     let mut away = session.unmount_callable();
@@ -168,9 +168,10 @@ fn serve(out: Out, mut session: Session<Fs>, dir: &Path, all: &[Shown], stop: &A
             Err(RecvTimeoutError::Timeout) if !stop.load(Ordering::Relaxed) => {}
             Err(RecvTimeoutError::Timeout) => {
                 if let Err(e) = away.unmount() {
-                    // Somebody is still in there. The place is free at once, and they get errors when this ends.
+                    // A program still uses the mount. Detaching frees the folder at once; the program gets errors when
+                    // this process ends.
                     unmount(dir, UnmountFlags::DETACH).map_err(|_| ended(&e))?;
-                    out.warn("programs were still in the mount: what they read there fails from now on");
+                    out.warn("programs were still in the mount: their reads fail from now on");
                 }
                 break;
             }

@@ -1,5 +1,5 @@
-//! Paths and patterns by the names that checkpoints have for them: what a person types may lead there through links, or lie where
-//! a source leads that is a link.
+//! Finds the stored names of typed paths and patterns. A typed path may go through links, or lie behind a source that
+//! is a link.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -25,7 +25,7 @@ fn hold(zone: &Zone, checkpoints: &[CheckpointId], path: &Path) -> Result<bool, 
     Ok(false)
 }
 
-/// The name that one of these checkpoints has for a path which none of them holds as it was typed.
+/// Another name of `path` that one of these checkpoints holds.
 pub(super) fn other_name(zone: &Zone, checkpoints: &[CheckpointId], path: &[u8]) -> Result<Option<Vec<u8>>, Failure> {
     for name in other_names(zone.state(), Path::new(OsStr::from_bytes(path))) {
         if hold(zone, checkpoints, &name)? {
@@ -42,14 +42,14 @@ pub(super) fn name(zone: &Zone, checkpoints: &[CheckpointId], path: Vec<u8>) -> 
     Ok(other.unwrap_or(path))
 }
 
-/// Patterns as they were typed, and as the sources have them into which they lead.
+/// The typed patterns, and their forms under each source that they lead into.
 pub(super) fn patterns(zone: &Zone, given: &[String]) -> Vec<String> {
     let mut all = given.to_vec();
     let absolute: Vec<&String> = given.iter().filter(|p| p.starts_with('/')).collect();
     for s in zone.state().sources.values().filter(|_| !absolute.is_empty()) {
         let mut meant = Meant::of(&s.path, &s.nodes, zone.node());
         for led in absolute.iter().filter_map(|p| meant.led(p).ok()) {
-            // Names of folders came in, which may be anything.
+            // The pattern now has folder names in it, which may make it invalid.
             if !all.contains(&led) && Excludes::new(std::slice::from_ref(&led), false).is_ok() {
                 all.push(led);
             }

@@ -24,9 +24,9 @@ use crate::errors::{Failure, chain, table};
 use crate::output::Out;
 use crate::units::duration;
 
-/// How often it is looked whether somebody has come, ms.
+/// How often a waiting command asks the daemon again, ms.
 pub(super) const LOOK_MS: u64 = 200;
-/// A node that has not been heard for so long is told as silent, ms.
+/// A node that was not heard for this long is shown as silent, ms.
 pub(crate) const SILENT_MS: u64 = zoneward_consensus::levels::SILENT_MS;
 
 pub fn node(g: &Global, out: Out, command: NodeCommand) -> Result<i32, Failure> {
@@ -40,7 +40,7 @@ pub fn node(g: &Global, out: Out, command: NodeCommand) -> Result<i32, Failure> 
             let (standing, said) = if undo {
                 (Standing::Member, "it takes work again")
             } else {
-                (Standing::Draining, "it ends what it holds and takes nothing new")
+                (Standing::Draining, "it finishes its work and takes nothing new")
             };
             set(g, out, &node, None, Some(standing), said)
         }
@@ -48,7 +48,7 @@ pub fn node(g: &Global, out: Out, command: NodeCommand) -> Result<i32, Failure> 
             let (standing, said) = if undo {
                 (Standing::Member, "it takes work again")
             } else {
-                (Standing::Faulty, "nobody waits for it any more; zoneward node replace or remove is next")
+                (Standing::Faulty, "nobody waits for it any more; next: zoneward node replace or remove")
             };
             set(g, out, &node, None, Some(standing), said)
         }
@@ -56,7 +56,7 @@ pub fn node(g: &Global, out: Out, command: NodeCommand) -> Result<i32, Failure> 
             let (standing, said) = if undo {
                 (Standing::Member, "it takes work again")
             } else {
-                (Standing::Standby, "it ends what it holds, takes nothing new, and keeps what it has")
+                (Standing::Standby, "it finishes its work, takes nothing new, and keeps its data")
             };
             set(g, out, &node, None, Some(standing), said)
         }
@@ -77,7 +77,7 @@ fn set(
     let mut zone = open(g)?;
     let id = node_by_name(zone.state(), node)?;
     if zone.state().nodes.get(&id).is_some_and(|n| n.standing == Standing::Witness) && standing.is_some() {
-        return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, "a witness holds no work")
+        return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, "a witness takes no work")
             .help("zoneward node remove takes it out"));
     }
     zone.propose(Command::SetNode { node: id, name, standing })?;
@@ -94,20 +94,20 @@ fn ls(g: &Global, out: Out) -> Result<i32, Failure> {
 }
 
 pub(crate) fn client_failed(e: ClientError) -> Failure {
-    Failure::new(table::DAEMON_FAILED, "the daemon did not do it").why(chain(&e))
+    Failure::new(table::DAEMON_FAILED, "the request to the daemon failed").why(chain(&e))
 }
 
-/// What is known of one node.
+/// One node, as `node ls` shows it.
 pub(crate) struct Known {
     pub name: String,
     pub standing: &'static str,
-    /// Its home is to be wiped, or is.
+    /// Whether a wipe of its home was asked for, or is done.
     pub wipe: Option<Wipe>,
     pub role: String,
     pub version: String,
     /// Seconds since it was last heard; `None`: never, or no daemon runs here.
     pub heard_s: Option<u64>,
-    /// Seconds since the daemon that did not hear it started.
+    /// Seconds since this node's daemon started.
     pub started_s: Option<u64>,
     pub address: String,
 }
@@ -160,7 +160,7 @@ pub(super) fn show(out: Out, zone: &Zone, status: Option<&Status>) {
     for (id, n) in &all {
         out.answer(line(*id, n, zone.node()));
     }
-    out.answer(format!("zone fingerprint: {fingerprint} (who joins is shown the same)"));
+    out.answer(format!("zone fingerprint: {fingerprint} (a device that joins shows the same)"));
     if status.is_none() && all.len() > 1 {
         out.answer("no daemon runs here: zoneward up");
     }
@@ -172,7 +172,7 @@ pub(crate) fn line(id: NodeId, n: &Known, me: NodeId) -> String {
         _ if id == me => "this node".to_owned(),
         Some(s) if s * 1000 < SILENT_MS => "heard just now".to_owned(),
         Some(s) => format!("SILENT for {}", duration(s as f64)),
-        // What was before, no node remembers across its start.
+        // A node does not remember whom it heard before its start.
         None => match n.started_s {
             Some(s) => format!("NOT HEARD since this node started {} ago", duration(s as f64)),
             None => "no daemon runs here to hear it".to_owned(),
@@ -190,7 +190,7 @@ pub(crate) fn line(id: NodeId, n: &Known, me: NodeId) -> String {
 pub(super) fn need_daemon(g: &Global) -> Result<Client, Failure> {
     serving(g).ok_or_else(|| {
         Failure::new(table::NO_DAEMON, "no daemon runs in this home")
-            .why("nodes talk to each other by their daemons")
+            .why("nodes talk to each other through their daemons")
             .help("start it: zoneward up")
     })
 }
@@ -213,10 +213,9 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
     let id = zone.state().zone.as_ref().map(|z| z.id).unwrap_or_default();
     let mut to = addresses(&status);
     if let Some(address) = &a.address {
-        to = address
-            .to_socket_addrs()
-            .map(Iterator::collect)
-            .map_err(|e| Failure::new(table::BAD_ADDRESS, format!("{address:?} is no address")).why(e.to_string()))?;
+        to = address.to_socket_addrs().map(Iterator::collect).map_err(|e| {
+            Failure::new(table::BAD_ADDRESS, format!("{address:?} is not an address")).why(e.to_string())
+        })?;
         to.truncate(INVITE_ADDRESSES_MAX);
     }
     let invite = Invite::new(id, zone_fingerprint(zone.owner().sign_public()), to, expires, role)
@@ -238,7 +237,8 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
     }
     out.say(format!("on the new device: zoneward join {:.16}…", *text));
     out.say(format!(
-        "It lets one node in, within {} min. Stay here: the owner's key signs the node when it comes (Ctrl-C takes the invite back).",
+        "It lets one node in, within {} min. Keep this command running: it signs the new node with the owner's key. \
+         Ctrl-C cancels the invite.",
         a.ttl_minutes
     ));
     let result = attend(&client, &token, expires, |node, public_key| {
@@ -265,7 +265,7 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
     }
 }
 
-/// Stays with an invite until somebody has joined: signs when asked.
+/// Waits until a node has joined, and signs its key when asked.
 fn attend(
     client: &Client,
     token: &Digest,
@@ -279,21 +279,21 @@ fn attend(
             Some(Waiting::Joined { node }) => return Ok(node),
             Some(Waiting::Signature { node, public_key, .. }) => {
                 let certificate = sign(node, &public_key).map_err(client_failed)?;
-                // Signed twice, the second is refused and the first counts.
+                // A second signature is refused; the first one counts.
                 let _ = client.send(Method::PUT, &format!("{path}/certificate"), &Signed { certificate });
             }
             Some(Waiting::Failed { why }) if now_ms() / 1000 >= expires => {
                 return Err(Failure::new(table::NOBODY_JOINED, "nobody joined").why(why));
             }
             Some(Waiting::Joiner | Waiting::Admission { .. } | Waiting::Failed { .. }) => {}
-            None => return Err(Failure::new(table::NOBODY_JOINED, "the invite was taken back")),
+            None => return Err(Failure::new(table::NOBODY_JOINED, "the invite was cancelled")),
         }
         if now_ms() / 1000 >= expires {
             return Err(Failure::new(table::NOBODY_JOINED, "nobody joined in time")
                 .help("zoneward node invite makes a new code"));
         }
         if stop.load(std::sync::atomic::Ordering::Relaxed) {
-            return Err(Failure::new(table::INTERRUPTED, "interrupted").why("the invite was taken back"));
+            return Err(Failure::new(table::INTERRUPTED, "interrupted").why("the invite was cancelled"));
         }
         std::thread::sleep(Duration::from_millis(LOOK_MS));
     }

@@ -20,7 +20,7 @@ use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::units::{plural, show_path};
 
-/// How long a node that is to go may take to end what it holds.
+/// How long a leaving node may take to finish its work.
 const DRAIN: Duration = Duration::from_secs(3600);
 /// How long a node that is heard may take to wipe its home.
 const WIPE: Duration = Duration::from_secs(900);
@@ -34,7 +34,7 @@ fn is_heard(status: &Status, node: NodeId) -> bool {
     status.node == node || status.reports.get(&node).is_some_and(|r| now_ms().saturating_sub(r.at_ms) < SILENT_MS)
 }
 
-/// What the membership has to go through for a node to leave it.
+/// The zone's votes, for planning how a node leaves.
 struct Votes {
     voters: BTreeSet<NodeId>,
     /// Nodes that are heard.
@@ -73,8 +73,8 @@ impl Votes {
             })
     }
 
-    /// The way out for a node; `None`: the votes that would be left could not decide anything, not even to take it back. Two
-    /// votes are worse than one: with one node fewer they stay odd.
+    /// The membership changes that take a node out. `None` if the remaining voters would have no majority, not even to
+    /// undo it. The number of voters stays odd, because two votes are worse than one.
     fn way_out(&self, node: NodeId, last: MemberChange) -> Option<Vec<MemberChange>> {
         if !self.voters.contains(&node) {
             return Some(match last {
@@ -89,7 +89,7 @@ impl Votes {
             ways.push(vec![MemberChange::Promote { node: *next }, last.clone()]);
         }
         if rest.len().is_multiple_of(2) && !rest.is_empty() {
-            // One that is not heard is no help to keep.
+            // A silent voter loses its vote first.
             let spare = rest.iter().find(|v| !self.heard.contains(v));
             let spare = spare.or_else(|| rest.iter().find(|v| Some(**v) != self.leader));
             if let Some(spare) = spare {
@@ -104,18 +104,18 @@ impl Votes {
     }
 }
 
-/// How each change is carried out while the node that asks may itself be away from the leader for a moment.
+/// Sends the changes to the daemon, in order.
 fn walk(client: &Client, steps: &[MemberChange]) -> Result<(), Failure> {
     steps.iter().try_for_each(|s| change(client, s))
 }
 
 fn stuck(node: &str) -> Failure {
     Failure::new(table::TOO_FEW_VOTERS, format!("without {node}, too few of the nodes that vote are heard"))
-        .why("what would be left could decide nothing any more; nothing was changed")
-        .help("start the other nodes first (zoneward node ls), or take those out that will not come back")
+        .why("the remaining nodes would have no majority; nothing was changed")
+        .help("start the other nodes first (zoneward node ls), or remove those that will not come back")
 }
 
-/// Takes a node out: it ends what it holds if it still runs, then nobody listens to it any more.
+/// Removes a node. A running node finishes its work first.
 pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32, Failure> {
     let client = need_daemon(g)?;
     let mut zone = open(g)?;
@@ -126,9 +126,7 @@ pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32,
     if !only.is_empty() && !yes {
         return Err(Failure::new(table::NODE_IS_ONLY_READER, "only this node can read some sources")
             .why(only.join(", "))
-            .help(
-                "give them another node (zoneward source set PATH --node NAME), or say --yes: what is stored stays",
-            ));
+            .help("give them another node (zoneward source set PATH --node NAME), or add --yes: their backups stay"));
     }
     let status = client.status().map_err(client_failed)?;
     let member = status.members.contains_key(&id);
@@ -142,7 +140,7 @@ pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32,
             return Err(if begun { taken_back(&mut zone, id, node, before, failed) } else { failed });
         }
     } else if member {
-        // Cut before, it may be out of the membership and still known.
+        // After an interrupted removal, the node may be in the state but no longer a member.
         walk(&client, &way)?;
     }
     zone.propose(Command::RemoveNode { node: id })?;
@@ -153,7 +151,7 @@ pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32,
         let known: Vec<String> = known.collect();
         if !known.is_empty() {
             out.say(format!(
-                "it knew the credentials of {}: if it is in other hands, change them there and",
+                "it knew the credentials of {}: if somebody else has the device, change them on the target and",
                 known.join(", ")
             ));
             out.say("tell the zone: zoneward target credentials NAME --credentials-file FILE");
@@ -166,12 +164,12 @@ pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32,
 fn not_this(zone: &Zone, id: NodeId) -> Result<(), Failure> {
     if id == zone.node() {
         return Err(Failure::new(table::NODE_IS_THIS_ONE, "this is the node that you are on")
-            .help("take it out from another node"));
+            .help("run the command on another node"));
     }
     Ok(())
 }
 
-/// A removal that failed leaves the node as it was; if that cannot be brought through either, it is said how.
+/// Restores the node's standing after a failed removal. If that fails too, the help names the command for it.
 fn taken_back(zone: &mut Zone, id: NodeId, node: &str, before: Standing, failed: Failure) -> Failure {
     let back = zone.propose(Command::SetNode { node: id, name: None, standing: Some(before) });
     match back {
@@ -196,12 +194,12 @@ fn ended(zone: &mut Zone, out: Out, holds: impl Fn(&State) -> bool) -> Result<()
     let mut said = false;
     while holds(zone.state()) {
         if !said {
-            out.say("it ends what it holds …");
+            out.say("waiting for the node to finish its work …");
             said = true;
         }
         if Instant::now() > until || stop.load(std::sync::atomic::Ordering::Relaxed) {
             return Err(Failure::new(table::NODE_HOLDS_WORK, "the node still holds work")
-                .help("wait for it, or give it up for broken: zoneward node mark-faulty NAME"));
+                .help("wait for it, or mark it as broken: zoneward node mark-faulty NAME"));
         }
         std::thread::sleep(Duration::from_millis(LOOK_MS));
         zone.refresh();
@@ -209,8 +207,8 @@ fn ended(zone: &mut Zone, out: Out, holds: impl Fn(&State) -> bool) -> Result<()
     Ok(())
 }
 
-/// A new node takes the place of an old one: what only the old one could read, the new one reads from now on. The old one
-/// is taken out, or stays on standby. Cut anywhere, it is said again.
+/// Gives an old node's sources to a new one. The old node is removed, or stays on standby. The command can be run again
+/// after any interruption.
 pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) -> Result<i32, Failure> {
     let mut zone = open(g)?;
     let (old_id, new_id) = (node_by_name(zone.state(), old)?, node_by_name(zone.state(), new)?);
@@ -220,10 +218,10 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
     let standing = |id| zone.state().nodes.get(&id).map(|n| n.standing);
     if standing(new_id) != Some(Standing::Member) {
         return Err(Failure::new(table::SUCCESSOR_TAKES_NO_WORK, format!("{new} takes no work"))
-            .help(format!("let it: zoneward node drain {new} --undo")));
+            .help(format!("let it take work: zoneward node drain {new} --undo")));
     }
     if keep && standing(old_id) == Some(Standing::Witness) {
-        return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, "a witness holds no work")
+        return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, "a witness takes no work")
             .help("zoneward node remove takes it out"));
     }
     let sources: Vec<_> = zone.state().sources.values().filter(|s| s.nodes.contains(&old_id)).cloned().collect();
@@ -237,13 +235,13 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
     let unmapped =
         zone.state().policy.names.iter().filter(|(_, m)| m.nodes.contains_key(&old_id) && m.at(new_id).is_none());
     for (name, _) in unmapped {
-        out.say(format!("dfs://{name} lies nowhere on {new} yet: zoneward dfs map {name} PATH --node {new}"));
+        out.say(format!("dfs://{name} has no path on {new} yet: zoneward dfs map {name} PATH --node {new}"));
     }
     if keep {
         zone.propose(Command::SetNode { node: old_id, name: None, standing: Some(Standing::Standby) })?;
         out.say(format!(
-            "{old} is on standby: it takes no work and keeps what it has; zoneward node standby {old} --undo takes that back, \
-             zoneward node wipe {old} ends it"
+            "{old} is on standby: it takes no work and keeps its data. To undo that: zoneward node standby {old} \
+             --undo. To wipe it: zoneward node wipe {old}"
         ));
         let status = need_daemon(g)?.status().map_err(client_failed)?;
         show(out, &zone, Some(&status));
@@ -271,8 +269,8 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
         let sources = plural(only as u64, "source", "sources");
         return Err(Failure::new(table::WIPE_NOT_CONFIRMED, "nothing was wiped")
             .why(format!(
-                "{node} would delete its keys and all it keeps of the zone, and belong to it no more; {sources} that it alone reads \
-                 would be backed up no more. The files of sources and targets stay"
+                "{node} would delete its keys and all its data of the zone, and leave the zone. {sources} that only \
+                 this node reads would no longer be backed up. The files of sources and targets stay"
             ))
             .help(format!("zoneward node wipe {node} --confirm {}", known.name)));
     }
@@ -292,17 +290,17 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
         done = wait_for_wipe(&client, &mut zone, id)?;
     }
     out.say(match (done, asked) {
-        (true, _) => format!("{node} deleted the zone's secret and what it kept"),
+        (true, _) => format!("{node} deleted the zone's secret and its data of the zone"),
         (false, true) => format!(
-            "{node} was asked to wipe its home and is not heard any more: look there what it said; zoneward up in that home \
-             finishes a wiping that was cut. What it still has opens nothing that comes after"
+            "{node} was asked to wipe its home and is not heard any more: check its output. If the wipe was \
+             interrupted, zoneward up in that home finishes it. The keys that it still has open no later backup"
         ),
-        (false, false) => format!("{node} is not heard: what it has stays on it, and opens nothing that comes after"),
+        (false, false) => format!("{node} is not heard: what it has stays on it, but its keys open no later backup"),
     });
     remove(g, out, node, true)
 }
 
-/// Answers whether the node said that it did; without a word from it for a while, that it did not.
+/// Returns `true` when the node reports the wipe, and `false` when it falls silent.
 fn wait_for_wipe(client: &Client, zone: &mut Zone, id: NodeId) -> Result<bool, Failure> {
     let (until, stop) = (Instant::now() + WIPE, crate::interrupt::stop());
     loop {
@@ -312,8 +310,8 @@ fn wait_for_wipe(client: &Client, zone: &mut Zone, id: NodeId) -> Result<bool, F
             Some(_) => {}
         }
         if stop.load(std::sync::atomic::Ordering::Relaxed) || Instant::now() > until {
-            return Err(Failure::new(table::WIPE_PENDING, "the node has not said yet that it is wiped")
-                .help("it goes on by itself; the same command again waits for it and takes it out"));
+            return Err(Failure::new(table::WIPE_PENDING, "the node has not yet reported that it is wiped")
+                .help("the wipe goes on by itself; run the same command again to wait for it and remove the node"));
         }
         if !is_heard(&client.status().map_err(client_failed)?, id) {
             return Ok(false);
@@ -358,7 +356,7 @@ mod tests {
         // Another that can vote takes over.
         let way = out(&votes(&[1, 2, 3], &[1, 2, 3, 4], &[4]), 3);
         assert_eq!(way, Some(vec![MemberChange::Promote { node: n(4) }, remove(3)]));
-        // Who has no vote is free to go.
+        // A node without a vote can always leave.
         assert_eq!(out(&votes(&[1, 2, 3], &[1, 2], &[]), 4), Some(vec![remove(4)]));
         assert_eq!(votes(&[1], &[1, 2], &[]).way_out(n(2), demote(2)), Some(vec![]));
     }

@@ -1,5 +1,5 @@
-//! Which zone of a target the owner's words, passphrase or key file open: every sealed key that the target still has is
-//! tried, for one of them may be damaged, or replaced by a stranger.
+//! Finds the zone on a target that the owner's words, passphrase or key file open. Every sealed key there is tried,
+//! because one may be damaged, or replaced by a stranger.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -39,7 +39,7 @@ pub(super) struct Chosen {
     pub fresh: bool,
 }
 
-/// A key for which stored copies are sealed, and that is not among the owner's: a retired one was left out.
+/// A key that stored copies need and `keys` lacks, because a retired key was left out.
 pub(super) fn lacking(state: &State, keys: &OwnerKeys) -> Option<Digest> {
     let known: BTreeSet<Digest> = keys.previous().chain([keys.public().fingerprint()]).collect();
     let sealed_for = |c: &BackupCopy| {
@@ -92,7 +92,7 @@ pub(super) fn choose(
         let alias = whose(target, &zones, &opened.keys)?;
         return Ok(Chosen { alias, file: opened.file, keys: opened.keys, fresh });
     }
-    // Each costs what its file asks for: up to 1 GiB of memory, and a target can show as many as it likes.
+    // Each try may take up to 1 GiB of memory, and a target can show any number of files.
     let costly = |z: &&ZoneOn| z.keyfile().is_some_and(|f| f.has_passphrase());
     if words.is_err() && zones.iter().filter(costly).count() > TRIED_MAX {
         let text = format!("the target holds more than {TRIED_MAX} zones that a passphrase might open");
@@ -108,13 +108,14 @@ pub(super) fn choose(
     }
     if opened.is_empty() && zones.len() <= ASKED_MAX {
         for z in &zones {
-            // A target that does not answer now has told what it has.
+            // If the target does not answer now, the keys that it showed before are all there is to try.
             let older = replaced_keys(target.as_ref(), z.alias).unwrap_or_default();
             let found = [false, true].into_iter().find_map(|mend| tried.open(&mut opener, &older, mend));
             if let Some(found) = found {
                 out.warn(
-                    "the owner's sealed key on the target was replaced by another one; the one before it, which the target still \
-                     keeps, opened. If that was not you, somebody has a token of this target: give the zone a new one",
+                    "the owner's sealed key on the target was replaced by another one. The target still keeps the \
+                     earlier key, and that one opened. If you did not replace it, somebody has a token of this \
+                     target: give the zone a new token",
                 );
                 opened.push((z.alias, found));
             }
@@ -136,16 +137,14 @@ pub(super) fn choose(
 
 fn tell(out: Out, opened: &Opened) {
     if opened.mended {
-        out.warn(
-            "one bit of the owner's sealed key was wrong and is turned back: the disk that it lies on may be failing",
-        );
+        out.warn("one bit of the owner's sealed key was wrong and was corrected: its disk may be failing");
     }
     if opened.words_in_doubt {
         out.warn("the 24 words may not open this home's key file: zoneward key show-recovery makes new ones");
     }
 }
 
-/// Why nothing opened. Right words are never called wrong: it may be the files that are.
+/// The error when no key opens. It never calls the words wrong, because the files may be damaged.
 fn none_opened(on: &str, tried: &Tried, no_words: Option<WordsError>) -> Failure {
     let files = plural(tried.files.len() as u64, "sealed key", "sealed keys");
     if tried.names.is_empty() {
@@ -164,7 +163,7 @@ fn none_opened(on: &str, tried: &Tried, no_words: Option<WordsError>) -> Failure
     let names: Vec<String> = tried.names.iter().take(SHOWN_MAX).map(grouped).collect();
     let mut why = format!("owner key fingerprints there: {}", names.join("; "));
     match no_words {
-        // Somebody typed words, and one of them is no such word.
+        // The input looks like words, but one of them is wrong.
         Some(e @ (WordsError::Unknown { .. } | WordsError::Checksum)) => why = format!("{e}; {why}"),
         Some(_) if tried.without_passphrase => {
             why = format!("the key on the target is sealed under the 24 words only; {why}");
@@ -172,9 +171,9 @@ fn none_opened(on: &str, tried: &Tried, no_words: Option<WordsError>) -> Failure
         _ => {}
     }
     Failure::new(table::WRONG_PASSPHRASE, format!("{what} no sealed key on the target {on}: {files} tried")).why(why).help(
-        "compare with the fingerprint on the recovery kit. Another one there: it is another zone's target. The same one: look \
-         for a typing mistake in the 24 words; or the file is damaged, and another target or the kit's third sheet (--key FILE) \
-         opens the zone",
+        "compare with the fingerprint on the recovery kit. If it differs, this is another zone's target. If it is the \
+         same, look for a typing mistake in the 24 words. If there is none, the file is damaged: use another target, \
+         or the kit's third sheet (--key FILE)",
     )
 }
 
@@ -188,27 +187,30 @@ fn by_file(path: &Path, opener: &mut Opener<'_>, words: Option<&Words>) -> Resul
     let bytes = fsx::read_limited(path, FILE_LEN_MAX as u64).map(Zeroizing::new).map_err(|e| fail(e.to_string()))?;
     if !printed::is_printed(&bytes) {
         return opener.open(&bytes).map(|opened| (opened, false)).map_err(|e| match e.is_wrong_secret() {
-            true => Failure::new(table::WRONG_PASSPHRASE, format!("{} does not open with this", path.display()))
-                .why(e.to_string())
-                .help("compare the fingerprint with that on the recovery kit, and look for a typing mistake"),
+            true => Failure::new(
+                table::WRONG_PASSPHRASE,
+                format!("{} does not open with this passphrase or these words", path.display()),
+            )
+            .why(e.to_string())
+            .help("compare the fingerprint with that on the recovery kit, and look for a typing mistake"),
             false => fail(e.to_string()),
         });
     }
     let words = words.ok_or_else(|| {
-        Failure::new(table::WRONG_PASSPHRASE, "a printed key is opened by the 24 words")
+        Failure::new(table::WRONG_PASSPHRASE, "a printed key needs the 24 words")
             .help("type the 24 words of the same recovery kit, in order")
     })?;
-    let text = std::str::from_utf8(&bytes).map_err(|_| fail("it is no text".into()))?;
+    let text = std::str::from_utf8(&bytes).map_err(|_| fail("it is not text".into()))?;
     let keys = printed::read(text, words).map_err(|e| match e {
         printed::PrintedError::WrongWords => Failure::new(table::WRONG_PASSPHRASE, e.to_string())
-            .help("words and third sheet must be of the same kit, made on the same day"),
+            .help("words and third sheet must come from the same kit, made on the same day"),
         e => fail(e.to_string()),
     })?;
     let file = OwnerKeyFile::seal(&keys, words, None).map_err(|e| fail(e.to_string()))?;
     Ok((Opened { file, keys, mended: false, words_in_doubt: false }, true))
 }
 
-/// The only zone on the target, or that whose sectors are sealed for these keys.
+/// The only zone on the target, or the one whose sectors are sealed for these keys.
 fn whose(target: &Arc<dyn Target>, zones: &[ZoneOn], keys: &OwnerKeys) -> Result<ZoneAlias, Failure> {
     if let [only] = zones {
         return Ok(only.alias);

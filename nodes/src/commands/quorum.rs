@@ -24,7 +24,7 @@ fn recover_quorum(g: &Global, out: Out, confirm: Option<&str>) -> Result<i32, Fa
             table::DAEMON_RUNNING,
             "a daemon runs on this home, and it may still find the others",
         )
-        .help("stop it first; then this command again"));
+        .help("stop it first, then run this command again"));
     }
     let mut zone = open(g)?;
     let me = zone.node();
@@ -37,7 +37,7 @@ fn recover_quorum(g: &Global, out: Out, confirm: Option<&str>) -> Result<i32, Fa
     }
     if confirm != Some(record.name.as_str()) {
         return Err(Failure::new(table::LOSS_NOT_CONFIRMED,
-            format!("this takes {} for lost for good and goes on with this node alone", others.join(", ")),
+            format!("this gives up {} as lost for good, and goes on with this node alone", others.join(", ")),
         )
         .why(
             "if they still run somewhere, they go on as a zone of their own, and neither side knows what the other does"

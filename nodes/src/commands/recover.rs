@@ -32,17 +32,17 @@ use crate::output::Out;
 use crate::passphrase;
 use crate::units::{bytes, local_time, plural, show_path, utc_time};
 
-/// Refuses what would write over a zone that is still being brought back.
+/// Refuses a command that writes while the zone is still being recovered.
 pub(crate) fn refuse_while_pending(dir: &Path) -> Result<(), Failure> {
     let Some(p) = pending(dir)? else { return Ok(()) };
     let what = p.checkpoint.map_or_else(String::new, |seq| format!(" from checkpoint {seq}"));
     Err(Failure::new(
         table::ZONE_RECOVERING,
-        format!("this zone is being brought back{what}, and is read-only until then"),
+        format!("this zone is being recovered{what}, and is read-only until that is done"),
     )
-    .why("a backup now would take files that are not back yet for deleted ones")
+    .why("a backup now would count the missing files as deleted")
     .help(
-        "go on with zoneward recover --to DIR or --in-place; or say that the files are back: zoneward recover --finish",
+        "go on with zoneward recover --to DIR or --in-place. If the files are back already: zoneward recover --finish",
     ))
 }
 
@@ -64,7 +64,7 @@ pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
     };
     if a.state_only {
         out.say(
-            "next: zoneward recover --to DIR or --in-place brings the files; zoneward checkpoints shows what there is",
+            "next: zoneward recover --to DIR or --in-place restores the files; zoneward checkpoints lists the backups",
         );
         return Ok(if doubt == Some(Doubt::Older) { exit::INCOMPLETE } else { 0 });
     }
@@ -73,7 +73,7 @@ pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
 
 fn end(out: Out, dir: &Path, before: Option<Pending>) -> Result<i32, Failure> {
     if before.is_none() {
-        return Err(Failure::new(table::NOT_RECOVERING, "no zone is being brought back in this home"));
+        return Err(Failure::new(table::NOT_RECOVERING, "no zone is being recovered in this home"));
     }
     finish(dir)?;
     out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.recover/1", "finished": true}));
@@ -91,10 +91,13 @@ pub(super) fn failed(e: RecoverError) -> Failure {
     match e {
         RecoverError::Zone(e) => e.into(),
         RecoverError::Target(e) => ZoneError::Target(e).into(),
-        RecoverError::NothingFound => Failure::new(table::SYSTEM_DATA_UNREADABLE, "no system data of this zone was found")
-            .why(why)
-            .help("try another target; docs/rescue/README.md reads what sectors there are without it"),
-        RecoverError::Unreadable { .. } | RecoverError::State(_) => Failure::new(table::SYSTEM_DATA_UNREADABLE,
+        RecoverError::NothingFound => {
+            Failure::new(table::SYSTEM_DATA_UNREADABLE, "no system data of this zone was found")
+                .why(why)
+                .help("try another target; docs/rescue/README.md shows how to read the remaining sectors")
+        }
+        RecoverError::Unreadable { .. } | RecoverError::State(_) => Failure::new(
+            table::SYSTEM_DATA_UNREADABLE,
             "the newest system data cannot be read",
         )
         .why(why)
@@ -105,19 +108,21 @@ pub(super) fn failed(e: RecoverError) -> Failure {
             Failure::new(table::NEWER_HEAD_UNSIGNED, "a target shows a newer head that the zone's voters did not sign")
                 .why(why)
                 .help(
-                    "it may be forged by a node that was stolen, or the voters changed while most of them were lost. Compare \
-                     the head code that you kept; name the target that you trust with --target, and add --only-this-target",
+                    "a stolen node may have forged it, or the voters changed while most of them were lost. Compare \
+                     the head code that you kept; name the target that you trust with --target, and add \
+                     --only-this-target",
                 )
         }
         RecoverError::Forked { .. } => {
-            Failure::new(table::HISTORIES_DIFFER, "the zone has two histories, and which one counts is for you to say")
+            Failure::new(table::HISTORIES_DIFFER, "the zone has two histories: you must choose which one counts")
                 .why(why)
                 .help("name the target that you trust with --target, and add --only-this-target")
         }
     }
 }
 
-/// Brings the zone's state here: from then on this is the home of its only node. Answers whether it may not be the newest.
+/// Recovers the zone's state and makes this the home of its only node. Returns the owner's keys, and any doubt that the
+/// state is the newest.
 fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(OwnerKeys, Option<Doubt>), Failure> {
     let Some(url) = &a.target else {
         return Err(Failure::new(table::NO_RECOVERY_TO_RESUME, "there is no recovery to go on with in this home")
@@ -180,9 +185,9 @@ fn put_fresh(g: &Global, out: Out, file: &OwnerKeyFile) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether what was found is what a person knows of, or newer.
+/// Refuses a head that is older than the one the user knows, or of another history.
 fn compare(known: &HeadCode, found: &Found) -> Result<(), Failure> {
-    let help = "nothing was brought back. Name another target, or leave --head out to take this state all the same";
+    let help = "nothing was recovered. Name another target, or leave --head out to use this state anyway";
     let Some(code) = found.head_code() else {
         return Err(Failure::new(
             table::TARGETS_BEHIND,
@@ -232,16 +237,16 @@ fn tell_found(out: Out, found: &Found) {
 pub(super) fn note(n: &Note) -> String {
     match n {
         Note::NoHead { target } => format!(
-            "target {target} shows no head that can be believed; this is the newest system data among its sectors, and \
-             newer data may lie elsewhere"
+            "target {target} shows no head that can be believed. This is the newest system data among its sectors, \
+             and newer data may lie elsewhere"
         ),
         Note::HeadAway { target, why } => format!(
-            "target {target} does not let its head be read ({why}); this is the newest system data among its sectors, and newer \
-             data may lie elsewhere"
+            "target {target} does not let its head be read ({why}). This is the newest system data among its sectors, \
+             and newer data may lie elsewhere"
         ),
         Note::Unreadable { target, n, time_ms } => format!(
-            "the newest system data that target {target} speaks of ({n}, of {}) cannot be read there; another target's is \
-             taken if there is one, else what is older (then the next backup needs --allow-older-home)",
+            "the newest system data that target {target} names ({n}, of {}) cannot be read there. Another target's \
+             copy is used if there is one. Otherwise older data is used, and the next backup needs --allow-older-home",
             local_time(*time_ms)
         ),
         Note::Older { target, n, time_ms } => {
@@ -251,24 +256,25 @@ pub(super) fn note(n: &Note) -> String {
             )
         }
         Note::Overruled { target, n, time_ms } => format!(
-            "target {target} shows a state ({n}, of {}) in the name of nodes that no longer speak for the zone: it is left out",
+            "target {target} shows a state ({n}, of {}) signed by nodes that no longer speak for the zone: it is \
+             ignored",
             local_time(*time_ms)
         ),
         Note::Unvouched { n } => format!(
-            "head {n} is signed by a node of the zone, and nothing shows that most of its voters agreed: compare it with the head \
-             code that you kept"
+            "head {n} is signed by a node of the zone, but nothing shows that most of its voters agreed: compare it \
+             with the head code that you kept"
         ),
         Note::Away { target, why } => format!("target {target} cannot be asked, and may know of newer data: {why}"),
         Note::Wasteful { target } => format!(
-            "target {target} lists sectors that cannot be read, and was not looked through to its end: copies there may be \
-             taken for lost"
+            "target {target} lists sectors that cannot be read, and was not looked through to its end: copies there \
+             may wrongly count as lost"
         ),
         Note::Silent { target } => format!("target {target} shows nothing of this zone that can be believed"),
     }
 }
 
-/// Brings files back, source by source, the most important first. What only the owner can read needs the owner's keys again
-/// if this goes on with what was cut.
+/// Restores the files, the most important source first. A resumed run asks for the owner's keys again if write-only
+/// sources need them.
 fn bring_files(
     g: &Global,
     out: Out,
@@ -289,17 +295,18 @@ fn bring_files(
     }
     let to = a.to.as_deref().map(absolute).transpose()?;
     if to.is_none() && !a.in_place {
-        return Err(Failure::new(table::DESTINATION_NEEDED, "where shall the files go?")
+        return Err(Failure::new(table::DESTINATION_NEEDED, "no place for the files was given")
             .help("--to DIR, --in-place, or --state-only to look first"));
     }
     let selection = Selection::of_paths(&a.only)?;
     if let Some(m) = missing(&zone, checkpoint.id, &selection)? {
-        return Err(Failure::new(table::NO_SUCH_PATH,
+        return Err(Failure::new(
+            table::NO_SUCH_PATH,
             format!("checkpoint {} holds no {}", checkpoint.seq, show_path(&m)),
         )
         .help(
-            "zoneward ls CP PATH and zoneward find PATTERN show what there is. The zone's state is here and stays: zoneward \
-             recover again, without --target, goes on",
+            "zoneward ls CP PATH and zoneward find PATTERN list the stored paths. The zone's state is here and stays: \
+             to go on, run zoneward recover again without --target",
         ));
     }
     if let Some(to) = &to {
@@ -320,10 +327,10 @@ fn bring_files(
     let total = run(g, &zone, &request)?;
     let code = tell(out, &total, to.as_deref(), started.elapsed().as_secs_f64());
     match doubt {
-        Some(Doubt::Older) => out.warn("all of this is of an older state: the newest one could not be read"),
+        Some(Doubt::Older) => out.warn("these files are of an older state: the newest one could not be read"),
         Some(Doubt::NoHead) => out.warn(
-            "nothing shows that all of this is of the newest state: no head that can be believed spoke of it, and newer data \
-             may lie elsewhere",
+            "nothing shows that all of this is of the newest state. No head that can be believed names it, and newer \
+             data may lie elsewhere",
         ),
         None => {}
     }
@@ -332,7 +339,7 @@ fn bring_files(
     Ok(code)
 }
 
-/// Everything is back, or what is left to do.
+/// Finishes the recovery if all files are in place. Otherwise prints the next step.
 fn tell_rest(out: Out, zone: &Zone, dir: &Path, a: &RecoverArgs, code: i32) -> Result<(), Failure> {
     let newest = zone.state().complete().last().map(|c| c.seq);
     let all = a.only.is_empty() && zone.state().find_checkpoint(&a.checkpoint).is_ok_and(|c| Some(c.seq) == newest);
@@ -345,8 +352,11 @@ fn tell_rest(out: Out, zone: &Zone, dir: &Path, a: &RecoverArgs, code: i32) -> R
             out.say("all files are back, below the folder you named; the zone stays read-only until they are in their places");
             out.say("next: move them there, then zoneward recover --finish");
         }
-        (0, false, _) => out.say("a part is back; the rest: zoneward recover again, without --only"),
-        _ => out.say("not everything came back: run it again when more can be reached; or, if that is all there is, zoneward recover --finish"),
+        (0, false, _) => out.say("a part is back; for the rest, run zoneward recover again, without --only"),
+        _ => out.say(
+            "not everything came back: run it again when more targets can be reached. If there are no more: zoneward \
+             recover --finish",
+        ),
     }
     Ok(())
 }

@@ -38,7 +38,7 @@ fn globs(patterns: &[String]) -> Result<Excludes, Failure> {
         .map_err(|e| Failure::new(table::BAD_PATTERN, "a pattern is wrong").why(e.to_string()).help(PATTERNS))
 }
 
-/// What is wanted, by absolute path.
+/// The files to restore, by absolute path.
 pub(crate) struct Selection {
     paths: Vec<Vec<u8>>,
     include: Excludes,
@@ -60,14 +60,14 @@ impl Selection {
         Ok(Self { paths, include: Excludes::default(), exclude: Excludes::default() })
     }
 
-    /// A pattern that fits a directory speaks for all below it.
+    /// Whether a pattern matches the path, or a directory above it.
     fn fits(rules: &Excludes, path: &[u8], is_dir: bool) -> bool {
         let above = path.iter().enumerate().filter(|(i, b)| **b == b'/' && *i > 0).map(|(i, _)| &path[..i]);
         above.into_iter().any(|p| rules.matches(&p[1..], p, true))
             || rules.matches(path.get(1..).unwrap_or_default(), path, is_dir)
     }
 
-    /// What was asked for by name; everything if there are none.
+    /// The paths that were named. None means everything.
     pub(crate) fn paths(&self) -> &[Vec<u8>] {
         &self.paths
     }
@@ -97,7 +97,7 @@ pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
             table::NO_SUCH_PATH,
             format!("checkpoint {} holds no {}", a.checkpoint, show_path(&gone)),
         )
-        .help("zoneward ls CP PATH and zoneward find PATTERN show what there is"));
+        .help("zoneward ls CP PATH and zoneward find PATTERN list the stored paths"));
     }
     let to = a.to.as_deref().map(absolute).transpose()?;
     if let Some(to) = &to {
@@ -123,7 +123,7 @@ pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
     }
     let total = run(g, &zone, &request)?;
     if !a.include.is_empty() && total.files + total.dirs + total.others + total.failed_count == 0 {
-        let text = format!("nothing in checkpoint {} fits what was asked for", a.checkpoint);
+        let text = format!("nothing in checkpoint {} matches these patterns", a.checkpoint);
         return Err(Failure::new(table::NO_SUCH_PATH, text).help(PATTERNS));
     }
     let code = tell(out, &total, to.as_deref(), started.elapsed().as_secs_f64());
@@ -131,12 +131,12 @@ pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
         out.say("next: make room, and run it again; --overwrite always removes a file before the new one is written");
     }
     if total.damage_count > 0 {
-        out.say("next: zoneward check notes what is damaged; after it zoneward backup makes it anew where it can");
+        out.say("next: zoneward check records the damage; then zoneward backup repairs it where it can");
     }
     Ok(code)
 }
 
-/// Refuses a folder that a restore could not make, as that would.
+/// Fails as a real restore would if it could not make the folder.
 fn can_be_made(to: &Path) -> Result<(), Failure> {
     let Some(above) = to.ancestors().find(|p| p.exists()).filter(|above| *above != to) else { return Ok(()) };
     let what = "make the directory to restore to";
@@ -151,15 +151,15 @@ fn can_be_made(to: &Path) -> Result<(), Failure> {
     why.map_or(Ok(()), |e| Err(ZoneError::from(RestoreError::from(e)).into()))
 }
 
-/// What is restored lies in the clear: not where whoever holds a target sees it, nor among the zone's own files.
+/// Refuses a folder in a target or in a home, because restored files are not encrypted.
 pub(super) fn apart(zone: &Zone, to: &Path) -> Result<(), Failure> {
     if to.exists() && !to.is_dir() {
-        return Err(not_to(to, "something that is no directory is there"));
+        return Err(not_to(to, "it exists and is not a directory"));
     }
     apart_file(zone, to)
 }
 
-/// The same, where a file may go.
+/// Like `apart`, but the destination may be a file.
 pub(super) fn apart_file(zone: &Zone, to: &Path) -> Result<(), Failure> {
     let urls: Vec<Url> = zone.state().targets.values().filter_map(|t| t.url.parse().ok()).collect();
     match target_around(to, &urls) {
@@ -197,7 +197,7 @@ pub(crate) fn run(g: &Global, zone: &Zone, request: &RestoreRequest<'_>) -> Resu
     match done {
         Ok(()) => Ok(total),
         Err(e) => {
-            // What was moved by then is named all the same.
+            // Files that were already put aside are still named.
             let out = g.out();
             tell_aside(out, &total);
             for m in &total.put_aside {
@@ -212,16 +212,16 @@ pub(crate) fn run(g: &Global, zone: &Zone, request: &RestoreRequest<'_>) -> Resu
     }
 }
 
-/// An error of a restore: of a disk that is not there it is said what can be done here.
+/// Translates a restore's error. A disk that is not mounted gets help that fits a restore.
 fn not_restored(e: ZoneError) -> Failure {
     match e {
         ZoneError::SourceMoved { .. } => Failure::new(table::SOURCE_MOVED, e.to_string())
-            .help("mount it, or say that this is right: --allow-other-disk; nothing was changed"),
+            .help("mount it, or confirm that this is right: --allow-other-disk; nothing was changed"),
         e => e.into(),
     }
 }
 
-/// A path of a report. In place they begin at the top.
+/// Shows a path of a report. Paths of a restore in place begin with `/`.
 fn shown(path: &[u8], in_place: bool) -> String {
     if in_place && !path.starts_with(b"/") { show_path(&[b"/", path].concat()) } else { show_path(path) }
 }
@@ -233,10 +233,10 @@ fn tell_aside(out: Out, r: &RestoreReport) {
     r.is_told();
 }
 
-/// A folder with what a restore had put aside that ended before it could tell it.
+/// Names a kept folder that an interrupted restore left.
 fn tell_left(out: Out, folder: &[u8]) {
     out.warn(format!(
-        "an earlier restore was cut before it could say what it had put aside: that is kept in {}",
+        "an earlier restore was cut before it could name the files that it had put aside: they are kept in {}",
         show_path(folder)
     ));
 }
@@ -247,7 +247,7 @@ pub(super) fn missing(zone: &Zone, checkpoint: CheckpointId, s: &Selection) -> R
         return Ok(None);
     }
     let mut missing = s.paths.clone();
-    // What lies above a source is there for it.
+    // A folder above a source counts as present.
     let held = sources_of(zone, checkpoint);
     missing.retain(|p| !held.iter().any(|h| within(&h.path, p)));
     let opener = zone.opener();
@@ -256,7 +256,7 @@ pub(super) fn missing(zone: &Zone, checkpoint: CheckpointId, s: &Selection) -> R
         missing.retain(|p| *p != path);
         Ok(!missing.is_empty())
     })?;
-    // Of these nobody can tell without the owner's key, and the restore says so.
+    // Paths in write-only sources cannot be checked without the owner's key. The restore reports that.
     missing.retain(|p| !closed.iter().any(|h| within(p, &h.path)));
     Ok(missing.into_iter().next())
 }
@@ -306,7 +306,7 @@ fn dry_run(zone: &Zone, out: Out, request: &RestoreRequest<'_>) -> Result<i32, F
     Ok(0)
 }
 
-/// Says what came of it; answers the exit code.
+/// Prints the result and returns the exit code.
 pub(crate) fn tell(out: Out, r: &RestoreReport, to: Option<&std::path::Path>, seconds: f64) -> i32 {
     let in_place = to.is_none();
     out.warn_some(r.failed.iter().map(|(p, why)| format!("{}: {why}", shown(p, in_place))), r.failed_count);

@@ -1,4 +1,4 @@
-//! `rollback`: this node's sources back to a checkpoint, and what becomes of what that replaced.
+//! `rollback`: puts this node's sources back to a checkpoint, undoes that, or releases the replaced files.
 
 mod told;
 
@@ -19,11 +19,12 @@ use crate::units::{bytes, count, show_path};
 
 pub(super) use told::{concerns, maintenance};
 
-/// How to go on with what was cut.
-pub(super) const GO_ON: &str = "zoneward rollback --apply goes on, zoneward rollback --undo brings back what was there";
+/// Help after an interrupted rollback.
+pub(super) const GO_ON: &str =
+    "zoneward rollback --apply goes on, zoneward rollback --undo brings the replaced files back";
 const RELEASE: &str =
-    "zoneward rollback --release --apply deletes what is kept, zoneward rollback --undo brings it back";
-const RELEASE_UNDONE: &str = "zoneward rollback --release --apply deletes what is kept";
+    "zoneward rollback --release --apply deletes the kept files, zoneward rollback --undo brings them back";
+const RELEASE_UNDONE: &str = "zoneward rollback --release --apply deletes the kept files";
 
 pub fn rollback(g: &Global, out: Out, a: &RollbackArgs) -> Result<i32, Failure> {
     super::recover::refuse_while_pending(&super::home(g)?)?;
@@ -59,16 +60,16 @@ fn nothing(what: &str) -> Failure {
     Failure::new(table::NO_ROLLBACK, what)
 }
 
-/// One rollback at a time: what the last one replaced is not mixed with what the next one does.
+/// Refuses a second rollback, so that the replaced files of two are never mixed.
 fn refuse_second(j: &Journal) -> Failure {
     let what = match j.phase.is_under_way() {
         true => format!("a rollback to checkpoint {} is under way", j.seq),
-        false => format!("what a rollback to checkpoint {} left is still kept", j.seq),
+        false => format!("files from a rollback to checkpoint {} are still kept", j.seq),
     };
     Failure::new(table::ROLLBACK_EXISTS, what).help(how_on(j.phase))
 }
 
-/// What can be done from here.
+/// The commands that are possible in this phase.
 fn how_on(phase: Phase) -> &'static str {
     match phase {
         Phase::Staging | Phase::Swapping => GO_ON,
@@ -103,7 +104,7 @@ fn to_checkpoint(
             format!("no source goes back to checkpoint {} here", seen.seq),
         )
         .why("the lines above say why for each; nothing was changed")
-        .help("zoneward rollback CP shows it again; zoneward restore CP --to DIR brings files back beside"));
+        .help("zoneward rollback CP shows it again; zoneward restore CP --to DIR restores into another folder"));
     }
     refuse_short(&seen)?;
     let partly = seen.left.iter().any(|l| matches!(l.why, LeftWhy::Here(_)));
@@ -121,8 +122,10 @@ fn refuse_short(seen: &Outlook) -> Result<(), Failure> {
     };
     let what = format!("there is not enough room where {} lies", s.place.display());
     Err(Failure::new(table::ROLLBACK_NO_ROOM, what)
-        .why(format!("{why}: what is there stays until you release it"))
-        .help("make room, or bring back what you need: zoneward restore CP PATH --in-place. Nothing was changed"))
+        .why(format!("{why}: the present files stay until you release them"))
+        .help(
+            "make room, or restore only the files you need: zoneward restore CP PATH --in-place. Nothing was changed",
+        ))
 }
 
 fn go_on(g: &Global, out: Out, zone: &mut Zone, journal: &mut Journal, partly: bool) -> Result<i32, Failure> {
@@ -133,7 +136,7 @@ fn go_on(g: &Global, out: Out, zone: &mut Zone, journal: &mut Journal, partly: b
     Ok(code_of(&done, partly))
 }
 
-/// What a person should look at makes it incomplete.
+/// The exit code: incomplete if the user should look at something.
 fn code_of(done: &Done, partly: bool) -> i32 {
     if done.is_fine() && !partly { 0 } else { exit::INCOMPLETE }
 }
@@ -147,7 +150,7 @@ fn with_progress(
     let meter = Arc::new(Meter::default());
     meter.bytes.store(true, Ordering::Relaxed);
     meter.total.store(journal.bytes(), Ordering::Relaxed);
-    meter.label("beside what is there".to_owned());
+    meter.label("beside the present files".to_owned());
     let _shown = {
         let progress = progress.clone();
         Display::start(g, meter, move |m| {
@@ -180,7 +183,8 @@ fn release(out: Out, zone: &mut Zone, journal: &mut Journal, apply: bool) -> Res
     Ok(0)
 }
 
-/// A run may have been cut after it was done and before it said so. If another one works on it, that one will.
+/// Finishes a run that was interrupted just before it reported its end. If another process holds the lock, that one
+/// does it.
 fn settle(zone: &mut Zone) -> Result<(), Failure> {
     match rollback::lock(&zone.home) {
         Ok(_lock) => rollback::settle(zone).map_err(failure),
@@ -188,7 +192,7 @@ fn settle(zone: &mut Zone) -> Result<(), Failure> {
     }
 }
 
-/// Refuses what would read sources that are half of one state and half of another.
+/// Refuses to read sources while a rollback has changed only a part of them.
 pub(super) fn refuse_in_maintenance(zone: &mut Zone) -> Result<(), Failure> {
     settle(zone)?;
     let state = zone.state();
@@ -197,7 +201,7 @@ pub(super) fn refuse_in_maintenance(zone: &mut Zone) -> Result<(), Failure> {
     Err(crate::translate::in_maintenance(format!("{name}: {} is under way", m.reason)))
 }
 
-/// An error of a step, with what can be done from where it ended.
+/// A step's error, with help for the phase in which it ended.
 fn explained(out: Out, zone: &Zone, e: RollbackError) -> Failure {
     if let RollbackError::Incomplete(r) = &e {
         out.warn_some(r.failed.iter().map(|(p, why)| format!("{}: {why}", show_path(p))), r.failed_count);
@@ -222,10 +226,11 @@ fn failure(e: RollbackError) -> Failure {
     let text = chain(&e);
     match e {
         RollbackError::Zone(e) => e.into(),
-        RollbackError::Journal { .. } | RollbackError::Turn => Failure::new(table::ROLLBACK_JOURNAL_DAMAGED, text).help(
-            "nothing was touched now. The folders .zoneward-rollback-… beside or in the sources hold all that was replaced: \
-             docs/cli.md says how to put it back by hand",
-        ),
+        RollbackError::Journal { .. } | RollbackError::Turn => Failure::new(table::ROLLBACK_JOURNAL_DAMAGED, text)
+            .help(
+                "nothing was touched now. The folders .zoneward-rollback-… beside or in the sources hold all replaced \
+                 files: docs/cli.md says how to put them back by hand",
+            ),
         RollbackError::Incomplete(r) => {
             let code = match (r.damage_count, r.unreachable_count) {
                 (0, 0) => exit::FAILED,

@@ -33,7 +33,7 @@ pub fn schedule(g: &Global, out: Out, command: ScheduleCommand) -> Result<i32, F
         ScheduleCommand::Remove { name } => {
             known(zone.state(), &name)?;
             zone.propose(Command::RemoveSchedule { name: name.clone() })?;
-            Some(format!("schedule {name} is gone; what it made stays"))
+            Some(format!("schedule {name} is removed; its checkpoints stay"))
         }
         ScheduleCommand::Conditions(a) => {
             let conditions = conditions(zone.state().policy.conditions, &a);
@@ -48,7 +48,7 @@ pub fn schedule(g: &Global, out: Out, command: ScheduleCommand) -> Result<i32, F
         ScheduleCommand::Limit(a) => {
             let limits = limits(&zone.state().policy.limits, &a)?;
             zone.propose(Command::SetLimits { limits })?;
-            Some("limits are set; every node takes them over within seconds".into())
+            Some("limits are set; every node applies them within seconds".into())
         }
     };
     if let Some(said) = said {
@@ -64,7 +64,7 @@ pub fn schedule(g: &Global, out: Out, command: ScheduleCommand) -> Result<i32, F
         out.answer(line);
     }
     if served.is_none() {
-        out.say("no daemon runs here, and schedules are its work: zoneward up");
+        out.say("no daemon runs here, and schedules need one: zoneward up");
     }
     Ok(0)
 }
@@ -115,8 +115,8 @@ fn set(zone: &mut Zone, a: &ScheduleArgs) -> Result<String, Failure> {
             table::SCHEDULE_OUTSIDE_WINDOW,
             format!("the cron line {:?} never falls into {window}", schedule.cron),
         )
-        .why("between these hours the schedule may begin, and its time never lies there")
-        .help("change --cron or --window; --window any takes the window away"));
+        .why("the schedule may begin only between these hours")
+        .help("change --cron or --window; --window any removes the window"));
     }
     let (name, paused) = (a.name.clone(), schedule.paused);
     zone.propose(Command::PutSchedule { name, schedule })?;
@@ -127,7 +127,7 @@ fn set(zone: &mut Zone, a: &ScheduleArgs) -> Result<String, Failure> {
     })
 }
 
-/// What a new schedule is where nothing else is said: each night at one, busy or not.
+/// The defaults of a new schedule: each night at one, busy or not.
 fn at_one() -> Schedule {
     Schedule {
         cron: "0 1 * * *".into(),
@@ -168,8 +168,8 @@ fn audits(old: Audits, a: &AuditArgs) -> Result<Audits, Failure> {
         silence_s: a.silence.unwrap_or(old.silence_s),
     };
     if !audits.is_valid() {
-        return Err(Failure::new(table::BAD_AUDIT_TIMES, "copies cannot be looked at so")
-            .why("a time is longer than ten years, or everything would be read more often than a part of it")
+        return Err(Failure::new(table::BAD_AUDIT_TIMES, "these audit times cannot be used")
+            .why("a time is longer than ten years, or copies would be read whole more often than they are sampled")
             .help("give --read-all and --read-all-s3 a time no shorter than --every, or never"));
     }
     Ok(audits)
@@ -206,7 +206,7 @@ fn limits(old: &[Limit], a: &LimitArgs) -> Result<Vec<Limit>, Failure> {
     let window = parse_window(window)?;
     let mut all: Vec<Limit> = old.iter().copied().filter(|l| l.window != window).collect();
     if a.upload.is_some() || a.cpu.is_some() {
-        // The first that fits counts: what was said last goes before.
+        // The first matching limit counts, so the newest one goes first.
         all.insert(0, Limit { window, upload_bytes_s: a.upload, cpu_percent: a.cpu });
     }
     Ok(all)

@@ -38,7 +38,7 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
         SourceCommand::Add(a) => {
             let r = remember(&mut zone, &a)?;
             tell_changed(&zone, &r);
-            Some(format!("source {} added; zoneward backup takes it from now on", r.id))
+            Some(format!("source {} added; zoneward backup includes it from now on", r.id))
         }
         SourceCommand::Set(a) => {
             let old = zone.state().sources.get(&find_source(zone.state(), a.path.as_os_str())?).cloned();
@@ -49,14 +49,14 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
             tell_changed(&zone, &r);
             tell_write_only(&zone, out, id, was);
             tell_others(&zone, out, id, &a.reading);
-            Some(format!("source {id} is set; the next backup reads it so"))
+            Some(format!("source {id} is set; the next backup uses the new settings"))
         }
         SourceCommand::Allow { source } => Some(allow(&zone, out, &source)?),
         SourceCommand::ForgetKeys { source } => Some(forget_older(&mut zone, &source)?),
         SourceCommand::Remove { source } => {
             let id = find_source(zone.state(), &source)?;
             zone.propose(Command::RemoveSource { source: id })?;
-            Some("it is no longer backed up; what is stored stays".into())
+            Some("it is no longer backed up; its backups stay".into())
         }
     };
     if let Some(said) = said {
@@ -88,7 +88,7 @@ fn list(out: Out, state: &State) {
             out.answer(format!("      leaves out: {}{slip}", crate::output::one_line(pattern)));
         }
         if s.exclude_caches {
-            out.answer("      leaves out what caches hold (--exclude-caches)");
+            out.answer("      leaves out the content of caches (--exclude-caches)");
         }
         if s.one_file_system {
             out.answer("      stays on its file system (--one-file-system)");
@@ -120,7 +120,7 @@ pub(super) fn find_source(state: &State, text: &OsStr) -> Result<SourceId, Failu
 /// Numbers of the errors for a path that is not there or cannot be read, and for one that does not answer.
 pub(super) const UNREADABLE: [u16; 2] = [table::SOURCE_UNREADABLE.number, table::SOURCE_SILENT.number];
 
-/// What a command line changed of a source, so that it can be put back.
+/// A command's change to a source, kept so that it can be undone.
 #[derive(Debug)]
 pub(crate) struct Remembered {
     pub id: SourceId,
@@ -130,8 +130,8 @@ pub(crate) struct Remembered {
     notes: Notes,
 }
 
-/// Puts sources back as they were that no backup took: a try, or a backup that was refused, changes no setting. Of the others it
-/// says what changed.
+/// Undoes the changes to sources that no backup took: a dry run or a refused backup changes no setting. Reports the
+/// changes to the other sources.
 pub(super) fn put_back(zone: &mut Zone, remembered: Vec<Remembered>, last_seq: u64) -> Result<(), Failure> {
     zone.refresh();
     for r in remembered.into_iter().filter(|r| r.changed) {
@@ -161,14 +161,14 @@ pub(crate) fn remember(zone: &mut Zone, a: &SourceArgs) -> Result<Remembered, Fa
         if !names::is_source_path(&raw) || !zone.state().policy.names.contains_key(&name) {
             return Err(Failure::new(
                 table::BAD_DFS_NAME,
-                format!("{} is no dfs name that the zone knows", a.path.display()),
+                format!("{} is not a dfs name that the zone knows", a.path.display()),
             )
-            .help("zoneward dfs map NAME PATH says where one lies; zoneward dfs ls lists them"));
+            .help("zoneward dfs map NAME PATH defines one; zoneward dfs ls lists them"));
         }
         let old = zone.state().source_at(&raw).cloned();
         return put(zone, old, raw, a);
     }
-    // What another device reads is not looked up on this one's disk.
+    // Another device's path is not looked up on this disk.
     let elsewhere = !a.node.is_empty() && !readers(zone, a, None)?.contains(&zone.node());
     let path = match elsewhere {
         true => as_stored(&a.path)?,
@@ -189,13 +189,14 @@ pub(crate) fn remember(zone: &mut Zone, a: &SourceArgs) -> Result<Remembered, Fa
     if let Some(why) = own_place(zone.home.dir(), &path)? {
         return Err(ZoneError::OwnSource { path, why }.into());
     }
-    // One that is away may lie on a share that never answers.
+    // An unreachable target may lie on a share that never answers.
     let here = |t: &&Target| !zone.unreachable().iter().any(|u| u.target == t.id);
     for t in zone.state().targets.values().filter(here) {
         let Ok(Url::File(dir)) = Url::parse_or_path(&t.url) else { continue };
         if dir.canonicalize().is_ok_and(|d| d.starts_with(real(&path))) {
             crate::output::tell(&format!(
-                "note: {} holds the target {}: each backup stores the backups before it again; leave it out with --exclude",
+                "note: {} holds the target {}: each backup stores the earlier backups again; leave it out with \
+                 --exclude",
                 path.display(),
                 t.name
             ));
@@ -205,7 +206,7 @@ pub(crate) fn remember(zone: &mut Zone, a: &SourceArgs) -> Result<Remembered, Fa
     put(zone, old, raw, a)
 }
 
-/// A path is a source of one device: the folder that another one has there is not taken for it.
+/// Refuses a path that is another device's source. The two folders may differ.
 fn refuse_anothers(zone: &Zone, a: &SourceArgs, s: &Source, path: &Path) -> Result<(), Failure> {
     let (state, me) = (zone.state(), zone.node());
     let works = |n: &NodeId| state.nodes.get(n).is_some_and(|n| n.standing == Standing::Member);
@@ -214,7 +215,7 @@ fn refuse_anothers(zone: &Zone, a: &SourceArgs, s: &Source, path: &Path) -> Resu
             let same = share_of(path).is_some_and(|here| s.grounds.values().any(|g| g.mount == here));
             a.shared || state.can_read(me, s) || same
         }
-        // Who is named reads it already, or comes to those who do, or in the place of devices that are gone.
+        // The named nodes must include all present readers, unless none of those takes work.
         false => {
             let asked = readers(zone, a, None)?;
             s.nodes.iter().all(|n| asked.contains(n)) || !s.nodes.iter().any(works)
@@ -242,7 +243,7 @@ fn dfs_name(path: &Path) -> Option<String> {
     names::name_of(path.as_os_str().as_bytes()).map(str::to_owned)
 }
 
-/// Refuses patterns with a slip in them.
+/// Refuses invalid patterns.
 pub(super) fn check(a: &RuleArgs) -> Result<(), Failure> {
     let all = [given(&a.exclude), given(&a.also_exclude)].concat();
     Excludes::new(&all, false).map(|_| ()).map_err(slip)
@@ -257,7 +258,7 @@ fn slip(e: PatternError) -> Failure {
     Failure::new(table::BAD_PATTERN, "a pattern is wrong").why(e.to_string()).help(PATTERNS)
 }
 
-/// The patterns of a source, with what was typed done to them.
+/// A source's patterns with the typed changes applied.
 fn excludes(before: &[String], a: &RuleArgs, mut typed: Meant) -> Result<(Vec<String>, Notes), Failure> {
     let mut all = before.to_vec();
     let mut take = |patterns: &[String]| match typed.take(&given(patterns)) {
@@ -270,12 +271,12 @@ fn excludes(before: &[String], a: &RuleArgs, mut typed: Meant) -> Result<(Vec<St
     }
     all.extend(take(&a.also_exclude)?);
     for gone in &a.no_exclude {
-        // One with a slip can be taken away too.
+        // An invalid pattern can be removed too.
         let (led, here) = (typed.led(gone)?, typed.from_here(gone));
         let count = all.len();
         all.retain(|p| p != gone && *p != led && Some(p) != here.as_ref());
         if all.len() == count {
-            return Err(Failure::new(table::BAD_PATTERN, format!("{gone:?} is none of its patterns"))
+            return Err(Failure::new(table::BAD_PATTERN, format!("{gone:?} is not a pattern of this source"))
                 .help("zoneward source ls shows them; nothing was changed"));
         }
     }
@@ -285,13 +286,13 @@ fn excludes(before: &[String], a: &RuleArgs, mut typed: Meant) -> Result<(Vec<St
     Ok((all, notes))
 }
 
-/// Says what a person should know of the patterns that they typed, and which no longer count.
+/// Prints notes on the typed patterns, and names the removed ones.
 fn tell_changed(zone: &Zone, r: &Remembered) {
     tell_patterns(zone, r, false);
     tell_dropped(zone, r);
 }
 
-/// Says of patterns that were just typed how they are understood, and which fit nothing.
+/// Prints how the typed patterns are understood, and which match nothing.
 pub(super) fn tell_patterns(zone: &Zone, r: &Remembered, is_try: bool) {
     if let Some(source) = zone.state().sources.get(&r.id) {
         let path = show_path(&source.path);
@@ -299,7 +300,7 @@ pub(super) fn tell_patterns(zone: &Zone, r: &Remembered, is_try: bool) {
     }
 }
 
-/// Says which patterns no longer count, so that nobody stores by mistake what was left out.
+/// Names the removed patterns, so that nobody stores excluded files by mistake.
 fn tell_dropped(zone: &Zone, r: &Remembered) {
     let (Some(old), Some(new)) = (&r.before, zone.state().sources.get(&r.id)) else { return };
     let gone: Vec<&str> = old.excludes.iter().filter(|p| !new.excludes.contains(p)).map(String::as_str).collect();
@@ -330,7 +331,8 @@ fn put(zone: &mut Zone, old: Option<Source>, path: Vec<u8>, a: &SourceArgs) -> R
         reading,
         write_only: !a.zone_readable && (a.write_only || old.as_ref().is_some_and(|s| s.write_only)),
     };
-    // What was typed here, this node may run; before the zone knows of it, for a backup may begin at once.
+    // Commands typed on this node may run here. They are allowed before the zone learns of them, because a backup may
+    // begin at once.
     allowed::allow(zone.home.dir(), source.id, &typed(&a.reading))?;
     let (id, reading, write_only) = (source.id, source.reading.clone(), source.write_only);
     let same = old.as_ref().is_some_and(|o| {
@@ -356,7 +358,7 @@ fn put(zone: &mut Zone, old: Option<Source>, path: Vec<u8>, a: &SourceArgs) -> R
     Ok(Remembered { id, before: old, changed: !same, notes })
 }
 
-/// The nodes that can read a source: this one, unless something else is said or was said before.
+/// The nodes that read a source: those named now, else those named before, else this one.
 fn readers(zone: &Zone, a: &SourceArgs, old: Option<&Source>) -> Result<Vec<NodeId>, Failure> {
     if a.shared {
         return Ok(Vec::new());
@@ -364,7 +366,7 @@ fn readers(zone: &Zone, a: &SourceArgs, old: Option<&Source>) -> Result<Vec<Node
     if a.node.is_empty() {
         return Ok(match old {
             Some(s) => s.nodes.clone(),
-            // Where a dfs name lies, it can be read.
+            // Every node on which a dfs name is mapped can read it.
             None if dfs_name(&a.path).is_some() => Vec::new(),
             None => vec![zone.node()],
         });
@@ -375,7 +377,7 @@ fn readers(zone: &Zone, a: &SourceArgs, old: Option<&Source>) -> Result<Vec<Node
     Ok(all)
 }
 
-/// How a source is read, with what was typed put into it.
+/// A source's commands and snapshot, with the typed changes applied.
 fn reading_of(mut r: Reading, a: &ReadingArgs) -> Result<Reading, Failure> {
     let put = |old: &mut Option<String>, new: &Option<String>| {
         if let Some(text) = new {
@@ -396,7 +398,7 @@ fn reading_of(mut r: Reading, a: &ReadingArgs) -> Result<Reading, Failure> {
             Err(Failure::new(table::BAD_HOOK, "--snapshot command and --snapshot-command CMD go together"))
         }
         Some(what) => Err(Failure::new(table::BAD_HOOK, format!("{what} cannot be used"))
-            .why(format!("it may have {} bytes", zoneward_consensus::limits::HOOK_LEN_MAX))),
+            .why(format!("it may have at most {} bytes", zoneward_consensus::limits::HOOK_LEN_MAX))),
     }
 }
 
@@ -417,16 +419,16 @@ fn tell_others(zone: &Zone, out: Out, id: SourceId, typed_here: &ReadingArgs) {
     }
 }
 
-/// What a change between readable and write-only leaves as it was.
+/// Explains that a switch to or from write-only does not change earlier backups.
 fn tell_write_only(zone: &Zone, out: Out, id: SourceId, was: bool) {
     let Some(s) = zone.state().sources.get(&id).filter(|s| s.write_only != was) else { return };
     let stored = zone.state().layers.values().any(|l| l.source == id);
     match (s.write_only, stored) {
         (true, true) => out.say(format!(
-            "what was stored of it before can still be read by the zone, until: zoneward source forget-keys {}",
+            "the zone can still read its earlier backups. To end that: zoneward source forget-keys {}",
             show_path(&s.path)
         )),
-        (false, true) => out.say("what was stored of it before stays as it is: only the owner's key opens it"),
+        (false, true) => out.say("its earlier data stays as it is: only the owner's key opens it"),
         (_, false) => {}
     }
 }
@@ -436,24 +438,24 @@ fn forget_older(zone: &mut Zone, text: &OsStr) -> Result<String, Failure> {
     let id = find_source(zone.state(), text)?;
     if !zone.state().sources.get(&id).is_some_and(|s| s.write_only) {
         return Err(Failure::new(table::NOT_WRITE_ONLY, format!("{} is not write-only", show_path(text.as_bytes())))
-            .why("the zone would go on storing what it can read")
+            .why("the zone could still read its later backups")
             .help("first: zoneward source set PATH --write-only"));
     }
     zone.propose(Command::SetWriteOnly { source: id, write_only: true, older: true })?;
     forget_keys(zone)?;
     let (left, shared) = older_left(zone.state(), id);
-    let mut said = "its keys are forgotten: only the owner's key opens what is stored of it".to_owned();
+    let mut said = "its keys are forgotten: only the owner's key opens its backups".to_owned();
     if left > 0 {
         said =
             format!("{left} sectors keep their keys until their copies are made; then only the owner's key opens them");
     }
     if shared > 0 {
-        said += &format!("; {shared} sectors that a source needs which the zone may read stay readable");
+        said += &format!("; {shared} sectors stay readable, because a zone-readable source needs them");
     }
     Ok(said)
 }
 
-/// Sectors of a source that still have keys, and of them those that keep them.
+/// Counts a source's sectors that still have keys: those that will lose them, and those that keep them.
 fn older_left(state: &State, id: SourceId) -> (usize, usize) {
     let mine = state.layers.values().filter(|l| l.source == id).map(|l| &l.id);
     let open: Vec<_> = state.needed_by(mine).0.difference(&state.keyless()).copied().collect();

@@ -26,13 +26,13 @@ use crate::seen::seen;
 use crate::units::{bytes, count, duration, local_time, plural, show_path, utc_time};
 use crate::words::{self, Ladder, Lang};
 
-/// A target that showed another head than it was given is told of for so long, ms.
+/// How long a target is named after it showed a wrong head, ms.
 const MISSHOWN_MS: u64 = 7 * 24 * 3_600_000;
 
-/// A clock that is off by more is told of, ms. S3 refuses what is signed a quarter of an hour off.
+/// A clock that is off by more is named, ms. S3 refuses signatures that are 15 minutes off.
 const CLOCK_OFF_MS: u64 = 600_000;
 
-/// What is to be looked at beside what the levels say, in words, with what to do.
+/// Problems that the levels do not cover, each with what to do.
 fn concerns(zone: &Zone, status: Option<&Status>) -> Vec<String> {
     let state = zone.state();
     let mut all = Vec::new();
@@ -40,7 +40,7 @@ fn concerns(zone: &Zone, status: Option<&Status>) -> Vec<String> {
         all.push(format!("target {} cannot be used from here: {}", u.name, crate::errors::chain(&u.error)));
     }
     if status.is_none() && state.running().is_some() {
-        all.push("a backup was cut: zoneward backup carries it on".into());
+        all.push("a backup was cut: zoneward backup resumes it".into());
     }
     if let Some(status) = status {
         of_node(status, &mut all);
@@ -49,8 +49,8 @@ fn concerns(zone: &Zone, status: Option<&Status>) -> Vec<String> {
     }
     if let Some(ms) = zone.ahead_ms() {
         all.push(format!(
-            "the zone's dates were {} ahead of this device's clock: the next change puts them right. If it is the clock \
-             that is wrong, set it first",
+            "the zone's dates were {} ahead of this device's clock: the next change corrects them. If the clock is \
+             wrong, set it first",
             duration(ms as f64 / 1000.0)
         ));
     }
@@ -112,7 +112,7 @@ fn concerns(zone: &Zone, status: Option<&Status>) -> Vec<String> {
     }
     for change in sudden(state) {
         all.push(format!(
-            "{}: was that you? What was there before is kept for 30 days, and forgotten only with the owner's word",
+            "{}: was that you? The earlier files are kept for 30 days, unless the owner forgets them",
             crate::words::holds::sudden_text(state, &change)
         ));
     }
@@ -125,7 +125,7 @@ fn concerns(zone: &Zone, status: Option<&Status>) -> Vec<String> {
 
 fn of_node(status: &Status, all: &mut Vec<String>) {
     if let Some(repaired) = &status.repaired {
-        all.push(format!("this node's disk needs a look: {repaired}"));
+        all.push(format!("check this node's disk: {repaired}"));
     }
     for a in status.actors.iter().filter(|(_, h)| h.state == "waiting") {
         if let (name, Some(why)) = (a.0, a.1.last_error.as_ref()) {
@@ -239,7 +239,7 @@ fn lines(zone: &Zone, served: Option<&Status>, lang: Lang) -> Vec<String> {
         None => out.push("last checkpoint: none".into()),
     }
     if let Some(code) = head_code(state) {
-        out.push(format!("head {code}  (kept elsewhere, it tells an older state from this one: recover --head)"));
+        out.push(format!("head {code}  (write it down: with it, recover --head refuses an older state)"));
     }
     for (name, stands) in schedule::stands(state, served).into_iter().filter(|_| served.is_some()) {
         out.push(format!("schedule {name}: {}", schedule::text(&stands)));
@@ -294,7 +294,7 @@ fn stored(state: &State) -> (u64, u64) {
     state.copies.values().filter(|c| c.is_stored()).fold((0, 0), |(n, b), c| (n + 1, b + c.stored_len))
 }
 
-/// When the copy was read that was read longest ago; `None` if one never was.
+/// The oldest time of a copy's last full read; `None` if some copy was never read.
 fn all_read(state: &State) -> Option<u64> {
     let read = state.copies.values().filter(|c| c.is_stored()).map(|c| c.read_ms.unwrap_or(0)).min();
     read.filter(|t| *t > 0)
@@ -335,7 +335,7 @@ pub fn status(g: &Global, out: Out) -> Result<i32, Failure> {
     Ok(0)
 }
 
-/// The same, live: drawn again each second until Ctrl-C. Where there is no terminal it is drawn once.
+/// Shows the status live, each second until Ctrl-C. Without a terminal it is printed once.
 pub fn top(g: &Global, out: Out) -> Result<i32, Failure> {
     use std::io::{IsTerminal, Write};
     let mut screen = std::io::stdout();
@@ -348,7 +348,7 @@ pub fn top(g: &Global, out: Out) -> Result<i32, Failure> {
     while !stop.load(std::sync::atomic::Ordering::Relaxed) {
         zone.refresh();
         let served = client.as_ref().map(|c| c.status()).transpose().map_err(node::client_failed)?;
-        // Home, each line to its end, the rest cleared: nothing flickers.
+        // Overwrites the screen line by line and clears the rest, so that nothing flickers.
         let mut text = String::from("\x1b[H");
         for line in lines(&zone, served.as_ref(), Lang::chosen(g.lang)) {
             text.push_str(&line);

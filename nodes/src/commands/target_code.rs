@@ -16,7 +16,7 @@ use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::qr;
 
-/// What stands for standard input.
+/// The argument that means standard input.
 const STDIN: &str = "-";
 
 /// Shows a target's code.
@@ -50,13 +50,16 @@ pub fn show(zone: &Zone, out: Out, name: &str, with_credentials: bool) -> Result
     }
     if code.secret {
         out.warn(format!(
-            "whoever has this text can do on target {name} what this zone can, but read its backups: show it to nobody \
-             else; zoneward target credentials takes what is in it back, once its server no longer lets it in"
+            "whoever has this text can use target {name} as this zone does, but cannot read its backups. Show it to \
+             nobody else. To revoke it, change the credentials on the server, then run zoneward target credentials"
         ));
         out.say("on the other device: zoneward target add -   (then paste the text, and end with Ctrl-D)");
     } else {
         if matches!(code.url, Url::File(_)) {
-            out.warn(format!("{} is a folder of this machine: elsewhere it may be another, or none", code.url));
+            out.warn(format!(
+                "{} is a folder of this machine: on another device this path may be a different folder, or missing",
+                code.url
+            ));
         }
         out.say(match credentials {
             Some(_) => format!("on the other device: zoneward target add {:.12}… --credentials-file FILE", *text),
@@ -66,7 +69,7 @@ pub fn show(zone: &Zone, out: Out, name: &str, with_credentials: bool) -> Result
     Ok(0)
 }
 
-/// What `target add` was given.
+/// The parsed argument of `target add`.
 #[derive(Debug)]
 pub struct Given {
     pub place: Place,
@@ -110,7 +113,7 @@ fn read_stdin() -> Result<Zeroizing<String>, Failure> {
     match input {
         Err(e) => Err(fail(&e.to_string())),
         Ok(n) if n > CODE_TEXT_MAX => Err(fail("it is too long")),
-        Ok(_) if text.trim().is_empty() => Err(fail("there is none")),
+        Ok(_) if text.trim().is_empty() => Err(fail("the input is empty")),
         Ok(_) => Ok(text),
     }
 }
@@ -118,7 +121,7 @@ fn read_stdin() -> Result<Zeroizing<String>, Failure> {
 fn refused(e: &CodeError) -> Failure {
     Failure::new(table::BAD_TARGET_CODE, "this is not the code of a target")
         .why(e.to_string())
-        .help("copy all that zoneward target qr shows on the other device")
+        .help("copy the whole text that zoneward target qr shows on the other device")
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::terms;
 use crate::units::{bytes, local_time, plural, utc_time};
 
 pub fn list(g: &Global, out: Out, zone: &Zone) {
-    // What a daemon cannot say is looked at from here.
+    // Without a daemon's report, the targets are asked directly.
     let status = serving(g).and_then(|c| c.status().ok());
     let known = terms::of_zone(zone, status.as_ref());
     let mut rows = Vec::new();
@@ -51,7 +51,7 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
     for t in zone.state().targets.values() {
         if let Some(m) = &t.misshown {
             out.answer(format!(
-                "{}: on {} it showed {}; it got the newest one anew",
+                "{}: on {} it showed {}; it was given the newest one again",
                 t.name,
                 local_time(m.at_ms),
                 m.what
@@ -61,7 +61,7 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
     out.json(&serde_json::json!({"schema": "zoneward.targets/1", "targets": rows}));
 }
 
-/// How a target keeps what is removed: as the node found it that looked last, or asked from here; `None`: it does not answer.
+/// How a target protects deleted data, from the newest report or by asking it. `None` if it does not answer.
 fn guard_of(zone: &Zone, status: Option<&Status>, id: TargetId) -> Option<Guard> {
     let told = status.into_iter().flat_map(|s| s.reports.values());
     let newest = told.filter_map(|r| Some((r.at_ms, r.guards.get(&id)?))).max_by_key(|(at, _)| *at);
@@ -70,7 +70,7 @@ fn guard_of(zone: &Zone, status: Option<&Status>, id: TargetId) -> Option<Guard>
         .or_else(|| zoneward_actors::copies::bucket_locks::known(&**zone.target(id)?).ok())
 }
 
-/// The same in lines; none of a target that just removes.
+/// A target's protection as lines. A target that simply deletes has none.
 fn guard_lines(g: &Guard) -> Vec<String> {
     let mut lines = Vec::new();
     if !g.is_plain() {
@@ -83,13 +83,13 @@ fn guard_lines(g: &Guard) -> Vec<String> {
 pub(crate) fn guard_text(g: &Guard) -> String {
     if let Some(days) = g.kept_days {
         let days = plural(u64::from(days), "day", "days");
-        return format!("keeps what is removed for {days} of its own clock; no token shortens that");
+        return format!("keeps deleted data for {days} by its own clock; no token shortens that");
     }
     let text = match (g.locks, g.versions) {
         (Some(true), _) => "locks what it holds against removal",
         (_, Some(true)) => "keeps removed versions, and cannot lock them",
         (None, _) | (_, None) => "does not tell whether it locks: these credentials may not ask",
-        _ => "removes at once whatever its credentials remove",
+        _ => "deletes at once, for anyone who has its credentials",
     };
     match g.kept {
         0 => text.to_owned(),

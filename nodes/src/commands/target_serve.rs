@@ -16,24 +16,24 @@ use crate::cli::ServeArgs;
 use crate::errors::{Failure, chain, exit, table};
 use crate::output::Out;
 
-/// How often it looks whether it is to stop.
+/// How often the stop flag is checked.
 const LOOK: Duration = Duration::from_millis(200);
 
 impl From<ServeError> for Failure {
     fn from(e: ServeError) -> Self {
         match &e {
             ServeError::Busy(_) => Failure::new(table::TARGET_SERVER_FAILED.with_exit(exit::BUSY), chain(&e))
-                .help("it serves these zones already; to start it anew, end that one first"),
+                .help("a server runs for these zones already; to restart it, stop it first"),
             ServeError::Io { source, .. } if source.kind() == std::io::ErrorKind::PermissionDenied => {
                 Failure::new(table::TARGET_SERVER_FAILED, chain(&e))
-                    .help("run it as the user whose file this is, or give the folder to this one with chown -R")
+                    .help("run it as the owner of this file, or give the folder to the current user with chown -R")
             }
             _ => Failure::new(table::TARGET_SERVER_FAILED, chain(&e)),
         }
     }
 }
 
-/// What an operator reads of an event.
+/// An event as text for the operator.
 fn told(event: &Event) -> String {
     match event {
         Event::ClockJumped(jump) => {
@@ -85,7 +85,7 @@ pub fn serve(out: Out, a: &ServeArgs) -> Result<i32, Failure> {
     };
     let listener = TcpListener::bind(a.listen.as_str());
     let in_use = listener.as_ref().is_err_and(|e| e.kind() == std::io::ErrorKind::AddrInUse);
-    // A second server of the same folder hears of the first one, not of its address.
+    // A second server for the same folder reports the first server, not "address in use".
     if in_use && a.data.join("server").is_dir() {
         Server::open(&a.data, settings.clone(), Box::new(|_| {}))?;
     }
@@ -110,7 +110,7 @@ pub fn serve(out: Out, a: &ServeArgs) -> Result<i32, Failure> {
         std::thread::sleep(LOOK);
     }
     info!("stopping");
-    out.say("stopping; what was acknowledged is kept");
+    out.say("stopping; acknowledged data is kept");
     running.stop();
     Ok(0)
 }

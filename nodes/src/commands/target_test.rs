@@ -44,7 +44,7 @@ pub fn test(zone: &Zone, out: Out, name: &str, size: u64) -> Result<i32, Failure
     all.push(tried("writes", || write(target, alias, size)));
     all.push(tried("reads", || match stored.iter().max_by_key(|c| c.stored_len) {
         Some(c) => read(target, alias, c.id, size),
-        None => Ok("there is no sector on it yet to be read".into()),
+        None => Ok("it has no sector to read yet".into()),
     }));
     let bad = all.iter().filter(|t| t.result.is_err()).count();
     for t in &all {
@@ -69,8 +69,8 @@ fn tried(what: &'static str, look: impl FnOnce() -> Result<String, TargetError>)
 fn can(target: &Arc<dyn Target>) -> Tried {
     let c = target.capabilities();
     let mut text = vec![format!("sectors up to {}", bytes(1 << c.max_class_log2))];
-    text.push(if c.fixed_sectors { "each takes its whole class" } else { "each takes what it holds" }.into());
-    text.push(if c.resume { "goes on with cut uploads" } else { "begins cut uploads anew" }.into());
+    text.push(if c.fixed_sectors { "each takes its whole class" } else { "each takes only its own size" }.into());
+    text.push(if c.resume { "resumes interrupted uploads" } else { "restarts interrupted uploads" }.into());
     text.extend(c.free_bytes.map(|n| format!("{} free", bytes(n))));
     Tried { what: "can", result: Ok(text.join(", ")) }
 }
@@ -93,7 +93,7 @@ fn write(target: &Arc<dyn Target>, alias: zoneward_sectors::ids::ZoneAlias, size
             sector.write_at(at, &piece[..n as usize])?;
             at += n;
             if at >= size / 2 && !cut {
-                // As after a cut, once: what was written is held, or some of it is written again.
+                // Reopens once, as after an interruption. Bytes that the target did not keep are written again.
                 cut = true;
                 drop(sector);
                 sector = target.open(alias, copy)?;

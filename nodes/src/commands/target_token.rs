@@ -31,13 +31,13 @@ pub fn token(out: Out, command: TargetTokenCommand) -> Result<i32, Failure> {
             let about = json(&record, &file.load()?);
             out.json(&serde_json::json!({"schema": "zoneward.target-token/1", "token": *text, "about": about}));
             out.answer(text.as_str());
-            out.say(format!("It is shown this once. zoneward target token remove {} ends it.", record.id));
+            out.say(format!("It is shown only once. zoneward target token remove {} revokes it.", record.id));
         }
         TargetTokenCommand::Ls { data } => show(out, &TokenFile::of(&data).load()?),
         TargetTokenCommand::Remove { data, token } => {
             let file = TokenFile::of(&data);
             let gone = file.remove(&token)?;
-            out.say(format!("token {} of {} lets nobody in any more; what is kept stays", gone.id, gone.account));
+            out.say(format!("token {} of {} is revoked; stored data stays", gone.id, gone.account));
             if out.json {
                 show(out, &file.load()?);
             }

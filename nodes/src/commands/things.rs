@@ -1,4 +1,4 @@
-//! What the zone keeps: `target`.
+//! `target`: adds, changes and removes the zone's targets.
 
 use zoneward_actors::home::init::{Edit, add_target, edit_target, set_credentials};
 use zoneward_actors::zone::Zone;
@@ -32,8 +32,8 @@ fn name_fits(name: &str) -> Result<(), Failure> {
     if name.chars().all(plain) && name.starts_with(char::is_alphanumeric) && name.len() <= 64 {
         return Ok(());
     }
-    Err(Failure::new(table::BAD_TARGET_NAME, format!("{name:?} is no name for a target"))
-        .help("take letters, digits, and -, _ or . after the first; at most 64 bytes"))
+    Err(Failure::new(table::BAD_TARGET_NAME, format!("{name:?} is not a valid name for a target"))
+        .help("begin with a letter or digit, then use letters, digits, -, _ or .; at most 64 bytes"))
 }
 
 fn pause(zone: &mut Zone, name: &str, paused: bool) -> Result<(), Failure> {
@@ -68,7 +68,7 @@ fn set(zone: &mut Zone, a: SetTargetArgs) -> Result<String, Failure> {
     Ok(format!("target {} is changed", a.target))
 }
 
-/// Sets what was said and leaves the rest; if somebody else is faster, it is refused and can be said again.
+/// Sets the given terms and keeps the rest. Refused if somebody else changed them meanwhile.
 fn set_terms(
     zone: &mut Zone,
     target: TargetId,
@@ -97,11 +97,11 @@ fn evacuate(zone: &mut Zone, target: &str, leaving: bool) -> Result<String, Fail
         return Ok(format!("target {target} stays, and takes sectors again"));
     }
     if zone.state().usable_targets().next().is_none() {
-        return Ok(format!("target {target} is to be left, and there is no other: zoneward target add URL"));
+        return Ok(format!("target {target} is to be evacuated, but there is no other: zoneward target add URL"));
     }
     Ok(format!(
-        "target {target} gets nothing new; a running daemon copies what it holds to others, without one a backup does; \
-         zoneward target ls shows how far it is, then: zoneward target remove {target}"
+        "target {target} gets nothing new. A running daemon copies its data to other targets; without a daemon, a \
+         backup does. zoneward target ls shows the progress. Afterwards: zoneward target remove {target}"
     ))
 }
 
@@ -109,11 +109,12 @@ fn remove(zone: &mut Zone, target: &str, lose: bool) -> Result<String, Failure> 
     let id = find_target(zone.state(), target)?;
     let only = zone.state().only_on(id).len() as u64;
     if only > 0 && !lose {
-        return Err(Failure::new(table::TARGET_HAS_ONLY_COPY,
+        return Err(Failure::new(
+            table::TARGET_HAS_ONLY_COPY,
             format!("target {target} holds the only copy of {}", plural(only, "sector", "sectors")),
         )
         .help(format!(
-            "zoneward target evacuate {target} makes copies elsewhere first; --lose-copies gives up what lies there alone"
+            "zoneward target evacuate {target} makes copies elsewhere first; --lose-copies gives this data up"
         )));
     }
     if zone.state().targets.len() == 1 {
@@ -121,7 +122,7 @@ fn remove(zone: &mut Zone, target: &str, lose: bool) -> Result<String, Failure> 
             .help("add another one first: zoneward target add URL"));
     }
     zone.propose(Command::RemoveTarget { target: id, lose })?;
-    Ok(format!("target {target} is forgotten; what it holds is still there, and still encrypted"))
+    Ok(format!("target {target} is forgotten; its files are still there, and still encrypted"))
 }
 
 pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failure> {
@@ -129,7 +130,7 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
     let places = |zone: &Zone| zone.state().targets.values().map(|t| t.url.clone()).collect::<Vec<_>>();
     let before = places(&zone);
     let said = match command {
-        // Those two are asked of a target server, not of the zone (`commands::run`).
+        // `commands::run` handles `serve` and `token`, which need no zone.
         TargetCommand::Ls | TargetCommand::Serve(_) | TargetCommand::Token(_) => None,
         TargetCommand::Add { url, credentials_file, name, domain } => {
             let Given { place, shared } = given(&url, credentials_file.as_deref())?;
@@ -143,11 +144,11 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
             if let Some(caveat) = zoneward_targets::caveat(url, place.credentials.as_ref()) {
                 out.warn(format!("target {name}: {caveat}"));
             }
-            Some(format!("target {name} added: {url}; the next backup brings it the copies that are missing"))
+            Some(format!("target {name} added: {url}; the next backup makes the missing copies there"))
         }
         TargetCommand::Pause { target } => {
             pause(&mut zone, &target, true)?;
-            Some(format!("target {target} gets nothing new; what it has stays"))
+            Some(format!("target {target} gets nothing new; its data stays"))
         }
         TargetCommand::Resume { target } => {
             pause(&mut zone, &target, false)?;
@@ -170,8 +171,8 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
         out.say(said);
         if places(&zone) != before {
             out.say(
-                "the recovery kit stays valid; its list of targets is an old one now. zoneward key show-recovery --same-words \
-                 prints it anew",
+                "the recovery kit stays valid, but its list of targets is outdated. zoneward key show-recovery \
+                 --same-words prints it again",
             );
         }
         if !out.json {

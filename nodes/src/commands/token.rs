@@ -1,4 +1,4 @@
-//! `token`: what lets programs use the REST API.
+//! `token`: tokens for the REST API.
 
 use zoneward_actors::home::clock::now_ms;
 use zoneward_actors::zone::Zone;
@@ -26,7 +26,7 @@ pub fn token(g: &Global, out: Out, command: TokenCommand) -> Result<i32, Failure
         TokenCommand::Revoke { token } => {
             let id = find(&zone, &token)?;
             zone.propose(Command::RemoveToken { token: id })?;
-            out.say("it lets nobody in any more");
+            out.say("the token is revoked");
             if out.json {
                 show(&zone, out);
             }
@@ -45,7 +45,7 @@ fn create(zone: &mut Zone, out: Out, label: String, scope: Vec<Scope>, days: u16
     out.json(&serde_json::json!({"schema": "zoneward.token/1", "token": secret.text(), "about": made}));
     out.answer(secret.text());
     out.say(format!(
-        "It is shown this once. It expires on {}; zoneward token revoke {:.8} ends it at once.",
+        "It is shown only once. It expires on {}; zoneward token revoke {:.8} ends it at once.",
         utc_time(expires_ms),
         token.to_string()
     ));

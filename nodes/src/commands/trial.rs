@@ -1,4 +1,4 @@
-//! `try`: the whole tale on a person's own directory, in a folder of its own.
+//! `try`: backs up, checks, restores and compares a directory, all in a work folder.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -37,7 +37,7 @@ fn work_folder(a: &TryArgs, source: &Path) -> Result<PathBuf, Failure> {
     if real(&dir).starts_with(source) {
         return Err(Failure::new(
             table::TRIAL_FOLDER_IN_SOURCE,
-            format!("{} lies inside what is backed up", dir.display()),
+            format!("{} lies inside the folder to back up", dir.display()),
         )
         .help("give another --work DIR"));
     }
@@ -45,9 +45,8 @@ fn work_folder(a: &TryArgs, source: &Path) -> Result<PathBuf, Failure> {
         return Err(Failure::new(table::TRIAL_FOLDER_NOT_EMPTY, format!("{} is not empty", dir.display()))
             .help("give another --work DIR"));
     }
-    zoneward_sectors::fsx::create_dir_all(&dir, 0o700)
-        .map_err(|e| failed("the folder to work in cannot be made", e))?;
-    std::fs::canonicalize(&dir).map_err(|e| failed("the folder to work in cannot be used", e))
+    zoneward_sectors::fsx::create_dir_all(&dir, 0o700).map_err(|e| failed("the work folder cannot be made", e))?;
+    std::fs::canonicalize(&dir).map_err(|e| failed("the work folder cannot be used", e))
 }
 
 pub fn trial(g: &Global, out: Out, a: &TryArgs) -> Result<i32, Failure> {
@@ -71,7 +70,7 @@ pub fn trial(g: &Global, out: Out, a: &TryArgs) -> Result<i32, Failure> {
     let mut zone = init(&home, &new, &passphrase, |zone, words| write_kit(zone, words, &zone.home.recovery_kit()))?;
     let pass_file = work.join("passphrase");
     zoneward_sectors::fsx::write_durably(&pass_file, format!("{}\n", *passphrase).as_bytes(), 0o600)
-        .map_err(|e| failed("the passphrase cannot be kept", e))?;
+        .map_err(|e| failed("the passphrase cannot be saved", e))?;
     out.say("1. a one-node zone with its own keys, and a local target");
     let code = run(g, out, &mut zone, &source, &restored)?;
     out.say("");
@@ -151,7 +150,7 @@ fn run(g: &Global, out: Out, zone: &mut Zone, source: &Path, restored: &Path) ->
     compare(out, zone, checkpoint, restored, incomplete)
 }
 
-/// Compares what was restored with the source, by scanning it against the very catalog, then byte for byte.
+/// Compares each restored entry of the catalog with its original, byte for byte.
 fn compare(
     out: Out,
     zone: &Zone,

@@ -22,31 +22,31 @@ use crate::output::Out;
 
 /// How long a node that ended may hold on to its home and address.
 const LET_GO: Duration = Duration::from_secs(20);
-/// What to do about a code that is none.
+/// Help for an invalid invite.
 const NO_INVITE: &str = "copy the whole code that zoneward node invite shows on a member, or scan its QR code";
 /// How often a running daemon looks whether it should end, ms.
 const LOOK_MS: u64 = 100;
 
 fn settings(a: &UpArgs) -> Result<Settings, Failure> {
     let listen: SocketAddr = a.listen.parse().map_err(|_| {
-        Failure::new(table::BAD_ADDRESS, format!("{:?} is no address to listen on", a.listen))
+        Failure::new(table::BAD_ADDRESS, format!("{:?} is not an address to listen on", a.listen))
             .help("an IP address and a port, as in 0.0.0.0:7441 or [::]:7441")
     })?;
     Ok(Settings { listen, address: a.address.clone(), threads: a.threads.map_or_else(threads, usize::from) })
 }
 
-/// Refuses a second daemon for one home before anything listens: else it hears only that an address is in use.
+/// Refuses a second daemon for one home before anything listens. Otherwise the error would be "address in use".
 fn refuse_second(dir: &Path) -> Result<(), Failure> {
     let pid = match Home::open(dir) {
         Err(HomeError::Busy { pid, .. }) if Client::connect(dir).is_ok() => pid,
         Err(busy @ HomeError::Busy { .. }) => return Err(busy.into()),
-        // What else is wrong is said when it starts.
+        // The start reports any other error.
         _ => return Ok(()),
     };
     let by = if pid.is_empty() { String::new() } else { format!(", by process {pid}") };
     let end = if pid.is_empty() { "Ctrl-C where it runs".to_owned() } else { format!("kill {pid}") };
     Err(Failure::new(table::HOME_BUSY, format!("the zone in {} is served already{by}", dir.display())).help(format!(
-        "nothing more is to be done: zoneward status shows how it does. To start it anew, end it first: {end}, or systemctl \
+        "you need not do anything: zoneward status shows its state. To restart it, stop it first: {end}, or systemctl \
          stop zoneward"
     )))
 }
@@ -58,7 +58,7 @@ enum Ended {
         told: bool,
         left: Vec<PathBuf>,
     },
-    /// Its disk is full; where programs find it.
+    /// The home's disk is full. `api` is the address of the REST API.
     Full {
         api: Option<SocketAddr>,
         why: String,
@@ -69,12 +69,12 @@ pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
     let dir = home(g)?;
     let settings = settings(a)?;
     if wipe::has_begun(&dir) {
-        // It was cut. The zone goes by whether this node is heard.
+        // The wipe was interrupted. The zone is not told: it notices that this node is silent.
         return wiped(out, false, &wipe::finish(&dir)?);
     }
     super::recover::refuse_while_pending(&dir)?;
     let stop = crate::interrupt::stop();
-    // Where it was found once, it is found again.
+    // After a restart, the API listens on the same address.
     let mut place = a.api.clone();
     let mut again = None::<Instant>;
     loop {
@@ -83,7 +83,7 @@ pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
             Err(f) if again.is_some() && full::is_full(&dir) => {
                 Ended::Full { api: place.as_deref().and_then(|p| p.parse().ok()), why: f.to_string() }
             }
-            // What ran before may take a moment to let go of the home and of its address.
+            // The previous run may take a moment to release the home and its address.
             Err(_) if again.is_some_and(|since| since.elapsed() < LET_GO) && !stop.load(Ordering::Relaxed) => {
                 std::thread::sleep(Duration::from_millis(LOOK_MS));
                 continue;
@@ -101,7 +101,7 @@ pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
                 if !full::wait(&dir, api, &stop) {
                     return Ok(0);
                 }
-                out.warn("there is room again: this node starts anew");
+                out.warn("there is room again: this node starts again");
                 place = api.map(|a| a.to_string()).or(place);
                 again = Some(Instant::now());
             }
@@ -143,7 +143,7 @@ fn run(
     let (incarnation, repaired) = (node.incarnation, node.cluster.metrics().repaired);
     info!(node = name, id = %node.id(), zone, version = node.version, incarnation, "up");
     if let Some(what) = repaired {
-        error!(error = what, "damage in this node's state was found and mended: look at its disk");
+        error!(error = what, "damage in this node's state was found and repaired: check its disk");
     }
     out.say(format!("node {name} of zone {zone} is up; other nodes reach it at {} (UDP)", node.cluster.address()));
     no_api.iter().for_each(|why| out.warn(why));
@@ -170,18 +170,18 @@ fn run(
         std::thread::sleep(Duration::from_millis(LOOK_MS));
     }
     info!("stopping");
-    out.say("stopping; what is under way goes on with the next start, or on another node");
+    out.say("stopping; unfinished work goes on with the next start, or on another node");
     drop(api);
     drop(daemon);
     Ok(Ended::Stopped)
 }
 
-/// The end of a node whose home was wiped, as somebody wanted it.
+/// Reports that this home was wiped on request.
 fn wiped(out: Out, told: bool, left: &[PathBuf]) -> Result<i32, Failure> {
     out.json(&serde_json::json!({"schema": "zoneward.wiped/1", "told": told, "left": left}));
     out.say("this home was wiped, as the zone's owner asked: it belongs to no zone any more");
     for path in left {
-        out.say(format!("not made by zoneward, and left: {}", path.display()));
+        out.say(format!("not made by zoneward, so not deleted: {}", path.display()));
     }
     Ok(0)
 }
@@ -191,9 +191,10 @@ fn join_failed(e: JoinFailed) -> Failure {
     match e {
         JoinFailed::Zone(e) => e.into(),
         JoinFailed::Join(JoinError::Refused { .. }) => {
-            Failure::new(table::JOIN_REFUSED, "the zone did not let this node in")
-                .why(why)
-                .help("get a new code: zoneward node invite on a member, which has to run until this node is in")
+            Failure::new(table::JOIN_REFUSED, "the zone did not let this node in").why(why).help(
+                "get a new code: zoneward node invite on a member. Keep that command running until this node has \
+                 joined",
+            )
         }
         JoinFailed::Join(_) => Failure::new(table::NO_MEMBER_REACHED, "no member of the zone let this node in")
             .why(why)
@@ -217,7 +218,7 @@ pub fn join(g: &Global, out: Out, a: &JoinArgs) -> Result<i32, Failure> {
         })?,
     };
     let invite = Invite::parse(code.trim())
-        .map_err(|e| Failure::new(table::BAD_INVITE, "this is no invite").why(e.to_string()).help(NO_INVITE))?;
+        .map_err(|e| Failure::new(table::BAD_INVITE, "this is not an invite").why(e.to_string()).help(NO_INVITE))?;
     let dir = home(g)?;
     let joined = join_zone(&dir, &invite).map_err(join_failed)?;
     out.json(&serde_json::json!({

@@ -69,8 +69,11 @@ pub(super) fn name_fits(name: &str) -> Result<(), Failure> {
     if name.chars().all(plain) && name.starts_with(char::is_alphanumeric) && name.len() <= 64 {
         return Ok(());
     }
-    Err(Failure::new(table::USER_NAME_UNUSABLE.with_exit(exit::USAGE), format!("{name:?} is no name for a user"))
-        .help("take letters, digits, and -, _, . or @ after the first; at most 64 bytes"))
+    Err(Failure::new(
+        table::USER_NAME_UNUSABLE.with_exit(exit::USAGE),
+        format!("{name:?} is not a valid name for a user"),
+    )
+    .help("begin with a letter or digit, then use letters, digits, -, _, . or @; at most 64 bytes"))
 }
 
 fn sources_of(state: &State, names: &[OsString]) -> Result<Vec<SourceId>, Failure> {
@@ -85,7 +88,7 @@ fn rights_with(old: Rights, a: &RightsArgs) -> Rights {
     }
 }
 
-/// Says beforehand what the zone would refuse, in the words of who typed it.
+/// Refuses early what the zone would refuse, with names and paths in the message.
 fn allowed(state: &State, user: &User) -> Result<(), Failure> {
     if state.users.values().any(|u| u.name == user.name && u.id != user.id) {
         return Err(Failure::new(table::USER_NAME_UNUSABLE, format!("there is a user {} already", user.name))
@@ -101,19 +104,19 @@ fn allowed(state: &State, user: &User) -> Result<(), Failure> {
             let copies = state.copies_wanted(s);
             return Err(Failure::new(
                 table::USER_LACKS_RIGHTS,
-                format!("{path} has more than {} may ask for", user.name),
+                format!("the settings of {path} exceed the rights of {}", user.name),
             )
             .why(format!(
-                "it has priority {} and {copies} copies; the rights are up to {} and {}",
+                "it has priority {} and {copies} copies; the limits are priority {} and {} copies",
                 s.priority, user.rights.priority_max, user.rights.copies_max
             ))
-            .help("lower it with zoneward source set, or give the right: --max-priority N, --max-copies N"));
+            .help("lower it with zoneward source set, or raise the limits: --max-priority N, --max-copies N"));
         }
     }
     Ok(())
 }
 
-/// Brings a change through, if the user is still as it was seen.
+/// Proposes a change, unless somebody else changed the user meanwhile.
 fn put(zone: &mut Zone, user: User) -> Result<(), Failure> {
     allowed(zone.state(), &user)?;
     let command = Command::PutUser { user };
@@ -181,7 +184,7 @@ fn remove(zone: &mut Zone, name: &str) -> Result<String, Failure> {
     let user = find_user(zone.state(), name)?.id;
     zone.propose(Command::RemoveUser { user })?;
     Ok(format!(
-        "user {name} is forgotten; their sources are still backed up. Exports that were written open with their key"
+        "user {name} is forgotten; their sources are still backed up. Existing exports still open with their key"
     ))
 }
 
@@ -189,13 +192,12 @@ fn make_key(zone: &mut Zone, out: Out, a: &UserKeyArgs) -> Result<i32, Failure> 
     let user = find_user(zone.state(), &a.user)?.clone();
     refuse_locked(&user)?;
     if user.key.is_some() && !a.new {
-        return Err(Failure::new(table::USER_HAS_KEY, format!("the user {} has a key already", user.name)).help(
-            "if the user's words are lost: --new makes another one; what was exported before opens with the one before",
-        ));
+        return Err(Failure::new(table::USER_HAS_KEY, format!("the user {} has a key already", user.name))
+            .help("if the user's words are lost: --new makes another key; earlier exports still need the old key"));
     }
     // A user's kit has the user's id where that of the owner has the zone's.
     let kit_id = ZoneId(user.id.0);
-    // The kit of a key that they have may be the only place of words that open their earlier exports.
+    // An existing kit may hold the only words that open the user's earlier exports.
     refuse_foreign(&a.kit, user.key.is_none().then_some(kit_id))?;
     let kit = super::absolute(&a.kit)?;
     if let Some(source) = zone.state().sources.values().find(|s| kit.starts_with(path_of(&s.path))) {

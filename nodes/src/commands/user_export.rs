@@ -98,7 +98,7 @@ fn tell(out: Out, zone: &Zone, wish: &Wish<'_>, checkpoint: &Checkpoint, done: &
         not.filter_map(|id| zone.state().source_ever(*id)).map(|s| show_path(&s.path)).collect()
     };
     for path in &missing {
-        out.warn(format!("{path} is not in it: checkpoint {} holds nothing of it", checkpoint.seq));
+        out.warn(format!("{path} is not in the export: checkpoint {} does not hold it", checkpoint.seq));
     }
     if unread > 0 {
         let n = plural(unread, "path", "paths");
@@ -127,11 +127,11 @@ fn tell(out: Out, zone: &Zone, wish: &Wish<'_>, checkpoint: &Checkpoint, done: &
         duration(seconds)
     ));
     out.say(format!("It lies in {}; their 24 words open it, and no key of this zone does", wish.place.url));
-    out.say(format!("there: zoneward user import {} -n", wish.place.url));
+    out.say(format!("in the other zone: zoneward user import {} -n", wish.place.url));
     if complete { 0 } else { exit::INCOMPLETE }
 }
 
-/// What went wrong, as a person sees it.
+/// Translates an error of an export or import.
 pub(super) fn failed(e: UserError) -> Failure {
     if e.is_interrupt() {
         return Failure::new(table::INTERRUPTED, "interrupted").help("run it again: it goes on where it was cut");
@@ -143,9 +143,8 @@ pub(super) fn failed(e: UserError) -> Failure {
         }
         UserError::Zone(ZoneError::Pack(PackError::Content { source, .. })) => {
             let code = if source.damage { exit::DAMAGE } else { exit::TARGET };
-            Failure::new(table::EXPORT_CONTENT_UNREADABLE.with_exit(code), text).help(
-                "an export holds all or it is none: bring the target back, or take another checkpoint: --checkpoint CP",
-            )
+            Failure::new(table::EXPORT_CONTENT_UNREADABLE.with_exit(code), text)
+                .help("an export must be complete: bring the target back, or take another checkpoint: --checkpoint CP")
         }
         UserError::Zone(e) => e.into(),
         UserError::Recover(e) => super::recover::failed(e),
@@ -154,27 +153,28 @@ pub(super) fn failed(e: UserError) -> Failure {
         UserError::Locked(name) => {
             Failure::new(table::USER_LOCKED, text).help(format!("zoneward user lock {name} --undo"))
         }
-        UserError::Nothing { .. } => {
-            Failure::new(table::NOTHING_TO_EXPORT, text).help("zoneward checkpoints --source PATH lists those that do")
-        }
+        UserError::Nothing { .. } => Failure::new(table::NOTHING_TO_EXPORT, text)
+            .help("zoneward checkpoints --source PATH lists the checkpoints of a source"),
         UserError::OtherExport(_) => Failure::new(table::OTHER_EXPORT_BEGUN, text)
-            .help("say the same --checkpoint as then, or take another place; what was cut there is no export"),
+            .help("give the same --checkpoint as before, or another place; the unfinished export there cannot be used"),
         UserError::Unpublished(_) => Failure::new(table::EXPORT_END_MISSING, text)
-            .help("run it again when the place takes it: only the end is missing"),
+            .help("run it again when the place accepts data: only the end is missing"),
         UserError::NotAnExport(_) => {
             Failure::new(table::NOT_AN_EXPORT, text).help("give the place that zoneward user export named")
         }
-        UserError::Note(_) => Failure::new(table::IMPORT_NOTE_UNUSABLE, text)
-            .help("nothing was changed now; what is not in its place yet begins with .zoneward-import- beside it"),
+        UserError::Note(_) => Failure::new(table::IMPORT_NOTE_UNUSABLE, text).help(
+            "nothing was changed now; unfinished sources lie beside their places, under names that begin with \
+             .zoneward-import-",
+        ),
         UserError::Incomplete(r) => incomplete(&r),
         UserError::Taken(_) => Failure::new(table::IMPORT_PATH_TAKEN, text).help(
-            "nothing is written over: move it away and run this again; or --give-up, then import with --at SOURCE=PATH",
+            "nothing is overwritten: move it away and run this again; or --give-up, then import with --at SOURCE=PATH",
         ),
         UserError::Room { .. } => {
             Failure::new(table::IMPORT_NO_ROOM, text).help("make room and run this again; nothing was put in its place")
         }
         UserError::Place { .. } => {
-            Failure::new(table::IMPORT_MOVE_FAILED, text).help("mend what it says, then run it again")
+            Failure::new(table::IMPORT_MOVE_FAILED, text).help("fix the cause, then run it again")
         }
     }
 }
@@ -186,8 +186,9 @@ fn incomplete(r: &RestoreReport) -> Failure {
         _ => exit::DAMAGE,
     };
     let why = r.failed.first().map(|(p, why)| format!("{}: {why}", show_path(p)));
-    let what = format!("{} of the export cannot be brought back", plural(r.failed_count, "entry", "entries"));
+    let what = format!("{} of the export cannot be restored", plural(r.failed_count, "entry", "entries"));
     Failure::new(table::IMPORT_INCOMPLETE.with_exit(code), what).why(why.unwrap_or_default()).help(
-        "run it again when the export can be read; --give-up ends it; zoneward recover --target brings what is still whole",
+        "run it again when the export can be read; --give-up cancels the import; zoneward recover --target restores \
+         the files that are still whole",
     )
 }

@@ -1,5 +1,4 @@
-//! `user import`: what `user export` wrote, into this zone. What the user had and what they get here is shown before anything is
-//! done.
+//! `user import`: brings an export into this zone. Old and new rights are shown before anything changes.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -51,7 +50,7 @@ pub fn import(g: &Global, out: Out, a: &UserImportArgs) -> Result<i32, Failure> 
         }
         Some(plan) => {
             as_begun(a, &plan)?;
-            out.say("this import was begun already; going on as it was begun");
+            out.say("this import was begun already; going on with its original settings");
             plan
         }
         None => match look(out, &zone, a, &from, &dir)? {
@@ -71,7 +70,7 @@ pub fn import(g: &Global, out: Out, a: &UserImportArgs) -> Result<i32, Failure> 
     Ok(tell(out, &plan, &report, started.elapsed().as_secs_f64()))
 }
 
-/// Goes on only as it was begun: other wishes would be passed over.
+/// Refuses other places or another name for a resumed import, which would ignore them.
 fn as_begun(a: &UserImportArgs, plan: &Plan) -> Result<(), Failure> {
     let places: Vec<_> = a.at.iter().map(|t| at(t)).collect::<Result<_, _>>()?;
     let same = |(was, to): &(Vec<u8>, PathBuf)| plan.sources.iter().any(|s| s.was == *was && s.place() == *to);
@@ -83,16 +82,18 @@ fn as_begun(a: &UserImportArgs, plan: &Plan) -> Result<(), Failure> {
         plan.sources.iter().map(|s| format!("{} to {}", show_path(&s.was), shown(&s.place()))).collect();
     Err(Failure::new(table::OTHER_IMPORT_BEGUN, "an import from there was begun with other places or another name")
         .why(format!("as {}: {}", one_line(&plan.name), begun.join(", ")))
-        .help("without --at and --name it goes on as it was begun; --give-up ends it. Nothing was changed"))
+        .help(
+            "without --at and --name it goes on with its original settings; --give-up cancels it. Nothing was changed",
+        ))
 }
 
 enum Looked {
-    /// Nothing was done, and nothing is to be.
+    /// A dry run, with its exit code.
     Only(i32),
     Begun(Box<Plan>),
 }
 
-/// Opens the export, shows what would be, and begins if that is wanted and nothing stands in the way.
+/// Opens the export and shows the plan. Begins the import unless it is a dry run or is refused.
 fn look(out: Out, zone: &Zone, a: &UserImportArgs, from: &Place, dir: &Path) -> Result<Looked, Failure> {
     a.name.as_deref().map_or(Ok(()), name_fits)?;
     let from = &existing(out, from.clone())?;
@@ -112,7 +113,7 @@ fn look(out: Out, zone: &Zone, a: &UserImportArgs, from: &Place, dir: &Path) -> 
     {
         return Err(Failure::new(table::EXPORT_DAMAGED, "the export is damaged, or was cut before it was whole")
             .why(super::recover::note(note))
-            .help("write it anew: zoneward user export; what is left of it: zoneward recover --target"));
+            .help("write it again: zoneward user export. To save the remaining files: zoneward recover --target"));
     }
     let offer = offer(&found.state).map_err(failed)?;
     let (plan, mut said) = plan_import(zone.state(), zone.node(), &offer, &asked);
@@ -156,21 +157,21 @@ fn at(text: &OsStr) -> Result<(Vec<u8>, PathBuf), Failure> {
     Ok((was.into_os_string().into_vec(), as_stored(&absolute(&to)?)?))
 }
 
-/// Why it does not go on, if so.
+/// The reason to refuse the import, if there is one.
 fn refusal(plan: &Plan, said: &Said, fewer: bool) -> Option<Failure> {
     if let Some(first) = said.clashes.first() {
         let more = said.clashes.len() - 1;
         let and = if more > 0 { format!(" (and {more} more, above)") } else { String::new() };
         return Some(
-            Failure::new(table::IMPORT_BLOCKED, format!("{}'s data cannot be brought in so", plan.name))
+            Failure::new(table::IMPORT_BLOCKED, format!("{}'s data cannot be imported this way", plan.name))
                 .why(format!("{first}{and}"))
-                .help("mend what is named, or choose other places with --at SOURCE=PATH. Nothing was changed"),
+                .help("fix these conflicts, or choose other places with --at SOURCE=PATH. Nothing was changed"),
         );
     }
     if !said.fewer.is_empty() && !fewer {
         let help = format!(
-            "--grant gives them the rights that they had, --fewer-rights goes on with those that they get here; or first \
-             zoneward user {} {} --max-priority N --max-copies N. Nothing was changed",
+            "--grant gives them their old rights; --fewer-rights accepts the lower ones. Or first run zoneward user \
+             {} {} --max-priority N --max-copies N. Nothing was changed",
             if plan.new { "add" } else { "set" },
             plan.name
         );
@@ -237,7 +238,7 @@ fn with_progress(g: &Global, zone: &mut Zone, dir: &Path, plan: &mut Plan) -> Re
     done.map_err(failed)
 }
 
-/// A path of a report. Until a source was whole it lay beside its place, under a name that ends with its number.
+/// The final path for a path of a report. A source is restored beside its place, under a name that ends with its id.
 fn placed(plan: &Plan, path: &[u8]) -> String {
     let mut parts = path.splitn(2, |b| *b == b'/');
     let (top, inside) = (parts.next().unwrap_or_default(), parts.next());
@@ -274,7 +275,7 @@ fn end(out: Out, dir: &Path, before: Option<Plan>) -> Result<i32, Failure> {
     let Some(plan) = before else {
         return Err(Failure::new(
             table::IMPORT_NOTE_UNUSABLE.with_exit(exit::REFUSED),
-            "no import from there was begun and cut",
+            "there is no unfinished import from there",
         )
         .help("there is nothing to give up; zoneward user import URL -n shows what an import would do"));
     };
@@ -284,6 +285,6 @@ fn end(out: Out, dir: &Path, before: Option<Plan>) -> Result<i32, Failure> {
         &serde_json::json!({"type": "summary", "schema": "zoneward.user-import/1", "given_up": true, "stay": stay}),
     );
     stay.iter().for_each(|p| out.say(format!("{p} was in its place already, and stays")));
-    out.say("the import is given up; what was not in its place yet is gone");
+    out.say("the import is given up; files that were not in their place yet are deleted");
     Ok(0)
 }

@@ -1,6 +1,5 @@
-//! What the kernel asks of a mount, and the answers. Names and attributes are answered by the thread that hears the question,
-//! unless a catalog has to be read first; that, and all content, is left to other threads, so that a slow target holds up
-//! nobody else.
+//! Answers the kernel's FUSE requests. The receiving thread answers names and attributes itself. Other threads read
+//! catalogs and content, so that a slow target holds up no other request.
 
 use std::collections::HashMap;
 use std::ffi::OsStr;
@@ -20,15 +19,15 @@ use fuser::{
 use zoneward_actors::restore::mount::{Name, Node, Trouble, View};
 use zoneward_sectors::entry::{Kind, Stamp};
 
-/// How long the kernel may keep what it was told: nothing of it ever changes.
+/// How long the kernel may cache an answer. Nothing in a mount ever changes.
 const FOR_LONG: Duration = Duration::from_secs(24 * 3600);
 /// Threads that read content, and as many that read catalogs.
 const THREADS: usize = 8;
-/// How long the same trouble is told once.
+/// An error is printed at most once in this time.
 const TOLD_ONCE: Duration = Duration::from_secs(60);
-/// Troubles that are remembered as told.
+/// Most errors that are remembered as printed.
 const TOLD_MAX: usize = 1000;
-/// What `statfs` calls a block.
+/// The block size for `statfs`.
 const BLOCK: u64 = 4096;
 
 /// Work for another thread.
@@ -57,14 +56,14 @@ impl Pool {
         Ok(Self(Mutex::new(sender)))
     }
 
-    /// The kernel bounds what it asks at a time, so what waits is bounded too.
+    /// Queues a job. The kernel limits its open requests, so the queue is bounded too.
     fn run(&self, job: Job) {
         // Jobs are only refused when all threads are gone; a reply that is dropped answers EIO.
         let _ = self.0.lock().unwrap_or_else(|e| e.into_inner()).send(job);
     }
 }
 
-/// Says on standard error what programs only hear as an error number, and each thing once a minute.
+/// Prints the reason for an error number to standard error, each reason once a minute.
 #[derive(Default)]
 pub struct Teller(Mutex<HashMap<String, Instant>>);
 
@@ -91,7 +90,7 @@ pub struct Fs {
     content: Pool,
     /// Bytes that the newest checkpoint holds.
     bytes: u64,
-    /// Others than the one who mounts may look: the kernel then checks modes and ACLs.
+    /// Other users may look. The kernel then checks modes and ACLs.
     others: bool,
 }
 
@@ -100,7 +99,7 @@ impl Fs {
         Ok(Self { view, teller, names: Pool::new("names")?, content: Pool::new("content")?, bytes, others })
     }
 
-    /// Does what may have to wait for a catalog: here if it need not.
+    /// Runs a job on this thread, or in the pool if it must wait for a catalog.
     fn names(&self, ino: INodeNo, name: Option<&OsStr>, job: impl FnOnce(&View, &Teller) + Send + 'static) {
         if self.view.is_quick(ino.0, name.map(OsStr::as_bytes)) {
             return job(&self.view, &self.teller);
@@ -161,12 +160,12 @@ fn attr(n: &Node) -> FileAttr {
     }
 }
 
-/// How long the kernel keeps what it is told: what is not all that is known, or could not be read, is asked for again.
+/// How long the kernel caches an answer. Incomplete answers and failed reads are not cached.
 fn keep(sure: bool) -> Duration {
     if sure { FOR_LONG } else { Duration::ZERO }
 }
 
-/// Names before the first that a directory holds: `.` and `..`.
+/// Entries that come first in each directory: `.` and `..`.
 const DOTS: u64 = 2;
 
 /// Lists a directory: `put` answers true when it takes no more, as the kernel's buffers do.
@@ -180,7 +179,7 @@ fn list(view: &View, ino: u64, offset: u64, put: &mut dyn FnMut(u64, &Name) -> b
     view.list(ino, offset.saturating_sub(DOTS), &mut |n, name| !put(n + DOTS + 1, name))
 }
 
-/// An answer of unknown length to someone who brings room for `size` bytes, or asks for the length with 0.
+/// Answers a caller who has room for `size` bytes. A size of 0 asks for the length.
 fn sized(reply: ReplyXattr, size: u32, data: &[u8]) {
     match size {
         0 => reply.size(data.len() as u32),

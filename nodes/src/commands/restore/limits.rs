@@ -1,4 +1,4 @@
-//! What a disk or a user could by nature not keep of restored files, in words.
+//! Messages about metadata of restored files that this disk or user cannot keep.
 
 use serde_json::{Value, json};
 use zoneward_sectors::place::Lack;
@@ -14,8 +14,8 @@ fn words(lack: Lack, is_root: bool) -> (&'static str, [&'static str; 2]) {
         Lack::Owner if is_root => (
             "owner",
             [
-                "has another owner than before: this disk or system does not know the old one",
-                "have other owners than before: this disk or system does not know the old ones",
+                "has a different owner now: this disk or system does not know the old one",
+                "have different owners now: this disk or system does not know the old ones",
             ],
         ),
         Lack::Owner => (
@@ -32,29 +32,29 @@ fn words(lack: Lack, is_root: bool) -> (&'static str, [&'static str; 2]) {
         Lack::Mode => (
             "mode",
             [
-                "has another mode than before: this disk does not know it, or only root can set it",
-                "have other modes than before: this disk does not know them, or only root can set them",
+                "has a different mode now: this disk does not support the old one, or only root can set it",
+                "have different modes now: this disk does not support the old ones, or only root can set them",
             ],
         ),
         Lack::Time => (
             "time",
             [
-                "has another time than before: this disk cannot keep it",
-                "have other times than before: this disk cannot keep them",
+                "has a different time now: this disk cannot keep the old one",
+                "have different times now: this disk cannot keep the old ones",
             ],
         ),
         Lack::AccessList => (
             "access_list",
             [
-                "has no access list any more: this disk does not know it",
-                "have no access lists any more: this disk does not know them",
+                "has no access list any more: this disk does not support it",
+                "have no access lists any more: this disk does not support them",
             ],
         ),
         Lack::Attribute => (
             "attributes",
             [
-                "lacks attributes: this disk does not know them, or only root can set them",
-                "lack attributes: this disk does not know them, or only root can set them",
+                "lacks attributes: this disk does not support them, or only root can set them",
+                "lack attributes: this disk does not support them, or only root can set them",
             ],
         ),
         Lack::Link => (
@@ -86,7 +86,7 @@ pub(super) fn tell(out: Out, r: &RestoreReport, in_place: bool) {
     tell_by(out, r, &|path| shown(path, in_place));
 }
 
-/// The same, with paths in these words.
+/// Like `tell`, with a function that shows the paths.
 pub(in crate::commands) fn tell_by(out: Out, r: &RestoreReport, path: &dyn Fn(&[u8]) -> String) {
     let is_root = rustix::process::geteuid().is_root();
     r.limits.all().iter().for_each(|limit| out.warn(line(limit, is_root, path)));
