@@ -1,17 +1,15 @@
 //! The commands. Each opens the zone, calls the steps and prints the result.
 
 mod backup;
+mod browse;
 mod check;
 mod dfs;
+mod find_zone;
 mod forget;
+mod init;
 mod keys;
-mod look;
-mod make;
 mod mount;
-mod named;
 mod node;
-mod node_out;
-mod owner;
 mod prune;
 mod quorum;
 mod recover;
@@ -21,18 +19,12 @@ mod schedule;
 mod sector;
 mod source;
 mod status;
-mod target_code;
-mod target_ls;
-mod target_serve;
-mod target_test;
-mod target_token;
-mod things;
+mod stored_names;
+mod target;
 mod token;
 mod trial;
 mod up;
 mod user;
-mod user_export;
-mod user_import;
 
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -155,13 +147,13 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
     let (g, out) = (&cli.global, cli.global.out());
     READS.store(only_reads(&cli.command), Ordering::Relaxed);
     match cli.command {
-        Command::Init(a) => make::init(g, out, &a),
+        Command::Init(a) => init::init(g, out, &a),
         Command::Backup(a) => backup::backup(g, out, &a),
-        Command::Checkpoints(a) => look::checkpoints(g, out, &a),
-        Command::Ls(a) => look::ls(g, out, &a),
-        Command::Find(a) => look::find(g, out, &a),
-        Command::Diff(a) => look::diff(g, out, &a),
-        Command::Cat(a) => look::cat(g, &a),
+        Command::Checkpoints(a) => browse::checkpoints(g, out, &a),
+        Command::Ls(a) => browse::ls(g, out, &a),
+        Command::Find(a) => browse::find(g, out, &a),
+        Command::Diff(a) => browse::diff(g, out, &a),
+        Command::Cat(a) => browse::cat(g, &a),
         Command::Restore(a) => restore::restore(g, out, &a),
         Command::Rollback(a) => rollback::rollback(g, out, &a),
         Command::Mount(a) => mount::mount(g, out, &a),
@@ -181,9 +173,9 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Sector(c) => sector::sector(g, out, c),
         Command::Source(c) => source::source(g, out, c),
         Command::Dfs(c) => dfs::dfs(g, out, c),
-        Command::Target(TargetCommand::Serve(a)) => target_serve::serve(out, &a),
-        Command::Target(TargetCommand::Token(c)) => target_token::token(out, c),
-        Command::Target(c) => things::target(g, out, c),
+        Command::Target(TargetCommand::Serve(a)) => target::serve::serve(out, &a),
+        Command::Target(TargetCommand::Token(c)) => target::token::token(out, c),
+        Command::Target(c) => target::target(g, out, c),
         Command::Schedule(c) => schedule::schedule(g, out, c),
         Command::Key(c) => keys::key(g, out, c),
         Command::User(c) => user::user(g, out, c),
@@ -199,7 +191,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
             out.answer(script.trim_end());
             Ok(0)
         }
-        Command::Man { dir } => make::man(out, dir.as_deref()),
+        Command::Man { dir } => init::man(out, dir.as_deref()),
     }
 }
 

@@ -14,7 +14,7 @@ use zoneward_sectors::keyfile::{KeyFileError, Opened, Opener, OwnerKeyFile, Secr
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::ObjectName;
 
-use super::make::{kit_for, rsa_size};
+use super::init::{kit_for, rsa_size};
 use super::open;
 use crate::cli::{Global, KeyCommand};
 use crate::errors::{Failure, table};

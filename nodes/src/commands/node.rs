@@ -1,5 +1,7 @@
 //! `node`: who belongs to the zone.
 
+mod leave;
+
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
@@ -16,7 +18,7 @@ use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::limits::INVITE_ADDRESSES_MAX;
 use zoneward_transport::{Invite, Role, zone_fingerprint};
 
-use super::{keys, node_by_name, node_out, open, serving};
+use super::{keys, node_by_name, open, serving};
 use crate::cli::{Global, InviteArgs, NodeCommand};
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::local::{NewInvite, Signed, Status};
@@ -60,9 +62,9 @@ pub fn node(g: &Global, out: Out, command: NodeCommand) -> Result<i32, Failure> 
             };
             set(g, out, &node, None, Some(standing), said)
         }
-        NodeCommand::Remove { node, yes } => node_out::remove(g, out, &node, yes),
-        NodeCommand::Replace { old, new, keep } => node_out::replace(g, out, &old, &new, keep),
-        NodeCommand::Wipe { node, confirm } => node_out::wipe(g, out, &node, confirm.as_deref()),
+        NodeCommand::Remove { node, yes } => leave::remove(g, out, &node, yes),
+        NodeCommand::Replace { old, new, keep } => leave::replace(g, out, &old, &new, keep),
+        NodeCommand::Wipe { node, confirm } => leave::wipe(g, out, &node, confirm.as_deref()),
     }
 }
 

@@ -20,9 +20,9 @@ use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::place::Overwrite;
 use zoneward_targets::Target;
 
+use super::find_zone::{Chosen, choose, lacking};
+use super::init::{apart as home_apart, existing, host_name, parse_url, place};
 use super::keys::unlock;
-use super::make::{apart as home_apart, existing, host_name, parse_url, place};
-use super::owner::{Chosen, choose, lacking};
 use super::restore::{Selection, missing, run, tell};
 use super::{absolute, home, open, threads};
 use crate::cli::{Global, RecoverArgs};

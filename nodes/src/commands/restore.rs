@@ -24,8 +24,8 @@ use zoneward_sectors::place::{Moved, Overwrite, PlaceError};
 use zoneward_sectors::restore::{Fate, Progress, RestoreError, RestoreReport};
 use zoneward_targets::Url;
 
-use super::look::each_entry_in;
-use super::named::{name, patterns};
+use super::browse::each_entry_in;
+use super::stored_names::{name, patterns};
 use super::{PATTERNS, absolute, as_stored, open, threads};
 use crate::cli::{Global, OverwriteWhen, RestoreArgs};
 use crate::errors::{Failure, exit, table};

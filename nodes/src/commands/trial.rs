@@ -14,7 +14,7 @@ use zoneward_sectors::owner::RsaSize;
 use zoneward_sectors::place::Overwrite;
 use zoneward_targets::Url;
 
-use super::make::{host_name, write_kit};
+use super::init::{host_name, write_kit};
 use super::threads;
 use crate::cli::{Global, SourceArgs, TryArgs};
 use crate::errors::{Failure, exit, table};
@@ -161,7 +161,7 @@ fn compare(
     use std::os::unix::ffi::OsStrExt;
     let t = Instant::now();
     let (mut same, mut differ) = (0u64, Vec::new());
-    super::look::each_entry(zone, checkpoint, |original, _| {
+    super::browse::each_entry(zone, checkpoint, |original, _| {
         let inside = original.strip_prefix(b"/").unwrap_or(&original);
         let copy = restored.join(std::ffi::OsStr::from_bytes(inside));
         match is_same(Path::new(std::ffi::OsStr::from_bytes(&original)), &copy) {

@@ -1,5 +1,8 @@
 //! `user`: whose sources are whose, and what each may ask for.
 
+mod export;
+mod import;
+
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -18,7 +21,7 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{SourceId, UserId, ZoneId};
 use zoneward_sectors::keyfile::OwnerKeyFile;
 
-use super::make::{kit_is_apart, printed_keys, rsa_size};
+use super::init::{kit_is_apart, printed_keys, rsa_size};
 use super::open;
 use super::source::find_source;
 use crate::cli::{Global, RightsArgs, SetUserArgs, UserArgs, UserCommand, UserKeyArgs};
@@ -37,8 +40,8 @@ pub fn user(g: &Global, out: Out, command: UserCommand) -> Result<i32, Failure> 
         UserCommand::Lock { user, undo } => Some(lock(&mut open(g)?, &user, !undo)?),
         UserCommand::Rm { user } => Some(remove(&mut open(g)?, &user)?),
         UserCommand::Key(a) => return make_key(&mut open(g)?, out, &a),
-        UserCommand::Export(a) => return super::user_export::export(g, out, &a),
-        UserCommand::Import(a) => return super::user_import::import(g, out, &a),
+        UserCommand::Export(a) => return export::export(g, out, &a),
+        UserCommand::Import(a) => return import::import(g, out, &a),
     };
     if let Some(said) = said {
         out.say(said);

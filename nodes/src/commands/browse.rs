@@ -18,7 +18,7 @@ use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::sector_reader::SectorReadError;
 
-use super::named::{name, other_name, patterns};
+use super::stored_names::{name, other_name, patterns};
 use super::{PATTERNS, as_stored, open};
 use crate::cli::{CatArgs, CheckpointsArgs, DiffArgs, FindArgs, Global, LsArgs};
 use crate::errors::{Failure, exit, table};

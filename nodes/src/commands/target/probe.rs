@@ -8,7 +8,7 @@ use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::ids::CopyId;
 use zoneward_targets::{Target, TargetError};
 
-use super::things::find_target;
+use super::find_target;
 use crate::errors::{Failure, chain, exit, table};
 use crate::output::Out;
 use crate::units::bytes;
@@ -39,7 +39,7 @@ pub fn test(zone: &Zone, out: Out, name: &str, size: u64) -> Result<i32, Failure
         Ok(format!("lists {n} sectors of this zone in {} ms", begun.elapsed().as_millis()))
     }));
     all.push(tried("keeps", || {
-        zoneward_actors::copies::bucket_locks::known(&**target).map(|g| super::target_ls::guard_text(&g))
+        zoneward_actors::copies::bucket_locks::known(&**target).map(|g| super::ls::guard_text(&g))
     }));
     all.push(tried("writes", || write(target, alias, size)));
     all.push(tried("reads", || match stored.iter().max_by_key(|c| c.stored_len) {

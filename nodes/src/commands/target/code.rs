@@ -10,8 +10,8 @@ use zoneward_targets::Url;
 use zoneward_targets::code::{CodeError, TargetCode, is_code};
 use zoneward_targets::limits::CODE_TEXT_MAX;
 
-use super::make::{parse_url, place, read_credentials};
-use super::things::find_target;
+use super::find_target;
+use crate::commands::init::{parse_url, place, read_credentials};
 use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::qr;

@@ -11,9 +11,9 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Standing, State, Wipe};
 use zoneward_sectors::ids::NodeId;
 
-use super::node::{LOOK_MS, SILENT_MS, client_failed, need_daemon, show};
-use super::{node_by_name, open};
+use super::{LOOK_MS, SILENT_MS, client_failed, need_daemon, show};
 use crate::cli::Global;
+use crate::commands::{node_by_name, open};
 use crate::daemon::client::Client;
 use crate::daemon::local::Status;
 use crate::errors::{Failure, exit, table};

@@ -15,10 +15,10 @@ use zoneward_sectors::pack::{PackError, Progress};
 use zoneward_sectors::restore::RestoreReport;
 use zoneward_targets::Url;
 
-use super::make::{apart, parse_url, place, separate};
-use super::user::{find_user, path_of, refuse_locked};
-use super::{open, threads};
+use super::{find_user, path_of, refuse_locked};
 use crate::cli::{Global, UserExportArgs};
+use crate::commands::init::{apart, parse_url, place, separate};
+use crate::commands::{open, threads};
 use crate::errors::{Failure, chain, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
@@ -147,7 +147,7 @@ pub(super) fn failed(e: UserError) -> Failure {
                 .help("an export must be complete: bring the target back, or take another checkpoint: --checkpoint CP")
         }
         UserError::Zone(e) => e.into(),
-        UserError::Recover(e) => super::recover::failed(e),
+        UserError::Recover(e) => crate::commands::recover::failed(e),
         UserError::NoKey(name) => Failure::new(table::USER_HAS_NO_KEY, text)
             .help(format!("zoneward user key {name} --kit FILE makes one, and a kit for them to keep")),
         UserError::Locked(name) => {

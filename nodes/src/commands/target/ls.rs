@@ -4,8 +4,8 @@ use zoneward_actors::copies::bucket_locks::Guard;
 use zoneward_actors::zone::Zone;
 use zoneward_sectors::ids::TargetId;
 
-use super::serving;
 use crate::cli::Global;
+use crate::commands::serving;
 use crate::daemon::local::Status;
 use crate::output::Out;
 use crate::terms;

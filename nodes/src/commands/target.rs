@@ -1,5 +1,11 @@
 //! `target`: adds, changes and removes the zone's targets.
 
+mod code;
+mod ls;
+mod probe;
+pub(super) mod serve;
+pub(super) mod token;
+
 use zoneward_actors::home::init::{Edit, add_target, edit_target, set_credentials};
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
@@ -9,14 +15,14 @@ use zoneward_consensus::terms::{Price, Terms};
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::Url;
 
-use super::make::{parse_url, read_credentials};
+use super::init::{parse_url, read_credentials};
 use super::open;
-use super::target_code::{Given, given};
 use crate::cli::{Global, SetTargetArgs, TargetCommand};
 use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::terms::Said;
 use crate::units::plural;
+use code::{Given, given};
 
 pub(super) fn find_target(state: &State, name: &str) -> Result<TargetId, Failure> {
     let found = state.targets.values().find(|t| t.name == name).map(|t| t.id);
@@ -52,10 +58,10 @@ fn set(zone: &mut Zone, a: SetTargetArgs) -> Result<String, Failure> {
     a.name.as_deref().map_or(Ok(()), name_fits)?;
     let url = a.url.as_deref().map(parse_url).transpose()?;
     if let Some(url) = &url {
-        super::make::apart(zone.home.dir(), std::slice::from_ref(url))?;
+        super::init::apart(zone.home.dir(), std::slice::from_ref(url))?;
         let others: Vec<Url> =
             zone.state().targets.values().filter(|t| t.id != id).filter_map(|t| t.url.parse().ok()).collect();
-        super::make::separate(url, &others)?;
+        super::init::separate(url, &others)?;
     }
     let credentials = a.credentials_file.as_deref().map(read_credentials).transpose()?;
     let domain = a.domain.map(|d| if d == "none" { String::new() } else { d });
@@ -135,9 +141,9 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
         TargetCommand::Add { url, credentials_file, name, domain } => {
             let Given { place, shared } = given(&url, credentials_file.as_deref())?;
             let url = &place.url;
-            super::make::apart(zone.home.dir(), std::slice::from_ref(url))?;
+            super::init::apart(zone.home.dir(), std::slice::from_ref(url))?;
             let others: Vec<_> = zone.state().targets.values().filter_map(|t| t.url.parse().ok()).collect();
-            super::make::separate(url, &others)?;
+            super::init::separate(url, &others)?;
             name.as_deref().map_or(Ok(()), name_fits)?;
             let name = name.unwrap_or_else(|| format!("target-{}", zone.state().targets.len() + 1));
             add_target(&mut zone, &place, &name, domain, shared)?;
@@ -155,9 +161,9 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
             Some(format!("target {target} takes sectors again"))
         }
         TargetCommand::Set(a) => Some(set(&mut zone, a)?),
-        TargetCommand::Test { target, size } => return super::target_test::test(&zone, out, &target, size),
+        TargetCommand::Test { target, size } => return probe::test(&zone, out, &target, size),
         TargetCommand::Qr { target, with_credentials } => {
-            return super::target_code::show(&zone, out, &target, with_credentials);
+            return code::show(&zone, out, &target, with_credentials);
         }
         TargetCommand::Evacuate { target, undo } => Some(evacuate(&mut zone, &target, !undo)?),
         TargetCommand::Remove { target, lose_copies } => Some(remove(&mut zone, &target, lose_copies)?),
@@ -179,6 +185,6 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
             return Ok(0);
         }
     }
-    super::target_ls::list(g, out, &zone);
+    ls::list(g, out, &zone);
     Ok(0)
 }

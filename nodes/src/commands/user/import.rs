@@ -18,14 +18,14 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::restore::{Progress, RestoreReport};
 use zoneward_targets::Target;
 
-use super::make::{existing, parse_url, place};
-use super::owner::{Chosen, choose};
-use super::recover::refuse_while_pending;
-use super::restore::limits;
-use super::user::name_fits;
-use super::user_export::failed;
-use super::{absolute, as_stored, home, open, threads};
+use super::export::failed;
+use super::name_fits;
 use crate::cli::{Global, UserImportArgs};
+use crate::commands::find_zone::{Chosen, choose};
+use crate::commands::init::{existing, parse_url, place};
+use crate::commands::recover::refuse_while_pending;
+use crate::commands::restore::limits;
+use crate::commands::{absolute, as_stored, home, open, threads};
 use crate::errors::{Failure, exit, table};
 use crate::output::{Out, one_line};
 use crate::passphrase;
@@ -107,18 +107,18 @@ fn look(out: Out, zone: &Zone, a: &UserImportArgs, from: &Place, dir: &Path) -> 
     let secret: Zeroizing<String> = passphrase::get(by_file, variable, question)?;
     let chosen = choose(out, &target, zones, a.key.as_deref(), &secret);
     let Chosen { alias, file, keys: owner, .. } = chosen.map_err(|f| passphrase::named(f, by_file, variable))?;
-    let found = find(&target, alias, &owner, true).map_err(super::recover::failed)?;
+    let found = find(&target, alias, &owner, true).map_err(crate::commands::recover::failed)?;
     if let Some(note) =
         found.notes.iter().find(|n| matches!(n, Note::NoHead { .. } | Note::HeadAway { .. } | Note::Unreadable { .. }))
     {
         return Err(Failure::new(table::EXPORT_DAMAGED, "the export is damaged, or was cut before it was whole")
-            .why(super::recover::note(note))
+            .why(crate::commands::recover::note(note))
             .help("write it again: zoneward user export. To save the remaining files: zoneward recover --target"));
     }
     let offer = offer(&found.state).map_err(failed)?;
     let (plan, mut said) = plan_import(zone.state(), zone.node(), &offer, &asked);
     for coming in &plan.sources {
-        super::restore::apart_file(zone, &coming.place())?;
+        crate::commands::restore::apart_file(zone, &coming.place())?;
         if target_around(&coming.place(), std::slice::from_ref(&from.url)).is_some() {
             said.clashes.push(format!("{} lies in the export itself", shown(&coming.place())));
         }

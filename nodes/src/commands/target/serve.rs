@@ -11,8 +11,8 @@ use zoneward_sectors::repeats::{Repeats, count};
 use zoneward_targets::server::{Event, GivenCertificate, ServeError, Server, Settings};
 use zoneward_targets::{ServerUrl, Url};
 
-use super::make::host_name;
 use crate::cli::ServeArgs;
+use crate::commands::init::host_name;
 use crate::errors::{Failure, chain, exit, table};
 use crate::output::Out;
 
