@@ -86,8 +86,9 @@ pub(crate) fn unlock(g: &Global, zone: &Zone) -> Result<Unlocked, Failure> {
         let _ = fsx::write_durably(&path, &file.to_bytes(), 0o600);
     }
     if keys.public().sign_public() != zone.owner().sign_public() {
-        return Err(Failure::new(table::KEY_FILE_OF_OTHER_ZONE, "the owner's key file belongs to another zone")
-            .help(OTHER_KEY_FILE));
+        return Err(
+            Failure::new(table::KEY_FILE_OF_OTHER_ZONE, "the owner's key file is another zone's").help(OTHER_KEY_FILE)
+        );
     }
     Ok(Unlocked { file, keys, passphrase })
 }

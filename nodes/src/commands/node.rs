@@ -79,7 +79,7 @@ fn set(
     let mut zone = open(g)?;
     let id = node_by_name(zone.state(), node)?;
     if zone.state().nodes.get(&id).is_some_and(|n| n.standing == Standing::Witness) && standing.is_some() {
-        return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, "a witness takes no work")
+        return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, "a witness holds no work")
             .help("zoneward node remove takes it out"));
     }
     zone.propose(Command::SetNode { node: id, name, standing })?;

@@ -221,7 +221,7 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
             .help(format!("let it take work: zoneward node drain {new} --undo")));
     }
     if keep && standing(old_id) == Some(Standing::Witness) {
-        return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, "a witness takes no work")
+        return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, "a witness holds no work")
             .help("zoneward node remove takes it out"));
     }
     let sources: Vec<_> = zone.state().sources.values().filter(|s| s.nodes.contains(&old_id)).cloned().collect();
