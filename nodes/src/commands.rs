@@ -8,6 +8,7 @@ mod find_zone;
 mod forget;
 mod init;
 mod keys;
+mod man;
 mod mount;
 mod node;
 mod prune;
@@ -21,6 +22,7 @@ mod source;
 mod status;
 mod stored_names;
 mod target;
+mod target_place;
 mod token;
 mod trial;
 mod up;
@@ -191,7 +193,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
             out.answer(script.trim_end());
             Ok(0)
         }
-        Command::Man { dir } => init::man(out, dir.as_deref()),
+        Command::Man { dir } => man::man(out, dir.as_deref()),
     }
 }
 

@@ -21,9 +21,10 @@ use zoneward_sectors::place::Overwrite;
 use zoneward_targets::Target;
 
 use super::find_zone::{Chosen, choose, lacking};
-use super::init::{apart as home_apart, existing, host_name, parse_url, place};
+use super::init::host_name;
 use super::keys::unlock;
 use super::restore::{Selection, missing, run, tell};
+use super::target_place::{apart as home_apart, existing, parse_url, place};
 use super::{absolute, home, open, threads};
 use crate::cli::{Global, RecoverArgs};
 use crate::errors::{Failure, chain, exit, table};

@@ -15,8 +15,8 @@ use zoneward_consensus::terms::{Price, Terms};
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::Url;
 
-use super::init::{parse_url, read_credentials};
 use super::open;
+use super::target_place::{parse_url, read_credentials};
 use crate::cli::{Global, SetTargetArgs, TargetCommand};
 use crate::errors::{Failure, table};
 use crate::output::Out;
@@ -58,10 +58,10 @@ fn set(zone: &mut Zone, a: SetTargetArgs) -> Result<String, Failure> {
     a.name.as_deref().map_or(Ok(()), name_fits)?;
     let url = a.url.as_deref().map(parse_url).transpose()?;
     if let Some(url) = &url {
-        super::init::apart(zone.home.dir(), std::slice::from_ref(url))?;
+        super::target_place::apart(zone.home.dir(), std::slice::from_ref(url))?;
         let others: Vec<Url> =
             zone.state().targets.values().filter(|t| t.id != id).filter_map(|t| t.url.parse().ok()).collect();
-        super::init::separate(url, &others)?;
+        super::target_place::separate(url, &others)?;
     }
     let credentials = a.credentials_file.as_deref().map(read_credentials).transpose()?;
     let domain = a.domain.map(|d| if d == "none" { String::new() } else { d });
@@ -141,9 +141,9 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
         TargetCommand::Add { url, credentials_file, name, domain } => {
             let Given { place, shared } = given(&url, credentials_file.as_deref())?;
             let url = &place.url;
-            super::init::apart(zone.home.dir(), std::slice::from_ref(url))?;
+            super::target_place::apart(zone.home.dir(), std::slice::from_ref(url))?;
             let others: Vec<_> = zone.state().targets.values().filter_map(|t| t.url.parse().ok()).collect();
-            super::init::separate(url, &others)?;
+            super::target_place::separate(url, &others)?;
             name.as_deref().map_or(Ok(()), name_fits)?;
             let name = name.unwrap_or_else(|| format!("target-{}", zone.state().targets.len() + 1));
             add_target(&mut zone, &place, &name, domain, shared)?;

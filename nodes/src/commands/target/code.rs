@@ -11,7 +11,7 @@ use zoneward_targets::code::{CodeError, TargetCode, is_code};
 use zoneward_targets::limits::CODE_TEXT_MAX;
 
 use super::find_target;
-use crate::commands::init::{parse_url, place, read_credentials};
+use crate::commands::target_place::{parse_url, place, read_credentials};
 use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::qr;

@@ -17,7 +17,7 @@ use zoneward_targets::Url;
 
 use super::{find_user, path_of, refuse_locked};
 use crate::cli::{Global, UserExportArgs};
-use crate::commands::init::{apart, parse_url, place, separate};
+use crate::commands::target_place::{apart, parse_url, place, separate};
 use crate::commands::{open, threads};
 use crate::errors::{Failure, chain, exit, table};
 use crate::output::Out;
