@@ -1,5 +1,5 @@
-//! What was noticed of a source when it was set on this node. It is told with the source as long as its patterns stay as they
-//! are, so a request that is sent twice has the same answer.
+//! Warnings from the moment when a source was set on this node. They are sent with the source until its patterns change,
+//! so a repeated request gets the same answer.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -7,23 +7,29 @@ use std::sync::{Mutex, PoisonError};
 use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::SourceId;
 
-/// By source: its patterns, and what there is to say.
+/// Warnings, and the patterns that they are about.
+struct Note {
+    excludes: Vec<String>,
+    warnings: Vec<String>,
+}
+
+/// The warnings of each source.
 #[derive(Default)]
-pub struct Noticed(Mutex<BTreeMap<SourceId, (Vec<String>, Vec<String>)>>);
+pub struct Noticed(Mutex<BTreeMap<SourceId, Note>>);
 
 impl Noticed {
-    /// Notes it of a source as it is in the state now. What was said of it before no longer counts.
+    /// Replaces the warnings of a source. They hold for its current patterns.
     pub fn put(&self, state: &State, id: SourceId, warnings: Vec<String>) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|known, _| *known != id && state.sources.contains_key(known));
         if let Some(s) = state.sources.get(&id).filter(|_| !warnings.is_empty()) {
-            all.insert(id, (s.excludes.clone(), warnings));
+            all.insert(id, Note { excludes: s.excludes.clone(), warnings });
         }
     }
 
     pub fn of(&self, source: &Source) -> Vec<String> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let said = all.get(&source.id).filter(|(excludes, _)| *excludes == source.excludes);
-        said.map(|(_, warnings)| warnings.clone()).unwrap_or_default()
+        let said = all.get(&source.id).filter(|note| note.excludes == source.excludes);
+        said.map(|note| note.warnings.clone()).unwrap_or_default()
     }
 }

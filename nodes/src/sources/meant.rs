@@ -78,6 +78,7 @@ impl Meant {
     }
 
     /// A relative pattern that leads into the source through a link, from the folder that the person is in.
+    #[allow(clippy::wrong_self_convention, reason = "no conversion: the pattern is read from the current folder")]
     pub fn from_here(&mut self, pattern: &str) -> Option<String> {
         if pattern.starts_with('/') || !pattern.trim_end_matches('/').contains('/') {
             return None;
