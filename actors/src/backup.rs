@@ -2,7 +2,6 @@
 //! so that a run that was cut is carried on by the next one.
 
 pub(crate) mod chunk_index;
-pub mod mount_probe;
 mod odd;
 pub(crate) mod path_warnings;
 pub mod prepare_source;
@@ -33,7 +32,6 @@ use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::pack::{PackReport, Packer, Progress, Settings, Task};
 use zoneward_targets::TargetError;
 
-use crate::backup::mount_probe::refuse_silent;
 use crate::backup::path_warnings::{shorten, told};
 use crate::backup::prepare_source::sqlite::Copies;
 use crate::backup::prepare_source::{Here, Outcome, Ready, make_ready};
@@ -43,11 +41,12 @@ use crate::backup::survey::{
     Base, Compare, LeftOut, Rules, Survey, left_out, located, lost_in, scan, source_path, survey, telling,
 };
 use crate::backup::unread::{Lacking, Unread};
+use crate::clock::now_ms;
 use crate::heads::freshness::refuse_older_home;
-use crate::home::clock::now_ms;
-use crate::node::planned_work;
+use crate::log::chain;
+use crate::mounts::probe::refuse_silent;
+use crate::work::planned_work;
 use crate::zone::Zone;
-use crate::zone::copy_reader::chain;
 use crate::zone::errors::{SOURCE_GONE, ZoneError};
 
 use odd::Before;
@@ -198,8 +197,8 @@ fn backup_once(
     refuse_older_home(zone, request.allow_older_home)?;
     if !request.dry_run {
         planned_work::tidy(zone)?;
-        crate::home::credited_time::tell(zone)?;
-        crate::home::secrets::renew(zone)?;
+        crate::zone::credited_time::tell(zone)?;
+        crate::zone::secrets::renew(zone)?;
     }
     let resumed = if request.dry_run { None } else { resumable(zone, request)? };
     let (mut planned, mut refused) = (Vec::new(), Vec::new());

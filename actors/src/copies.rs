@@ -1,12 +1,13 @@
-//! Copies of sectors on targets: made, read again, compared, mended, removed.
+//! Copies of sectors on targets: where they go, and how they are made and kept.
 
-pub mod audit;
 pub mod bucket_locks;
-pub mod check;
 pub mod copy_sector;
+pub(crate) mod first_target;
 pub mod keyless;
 pub(crate) mod new_copy;
 pub(crate) mod relay;
-pub mod speed_limits;
 pub(crate) mod target_capacity;
-pub(crate) mod verify_copy;
+
+/// Random segments read of a copy that is not read whole. With its tables, some 20 MiB a week for each copy; the rest is
+/// left to the reading of everything now and then.
+pub const SAMPLES: u64 = 16;

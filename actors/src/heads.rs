@@ -1,6 +1,5 @@
 //! Heads and the system sector: how a lost zone finds its newest state on a target.
 
-pub mod cosign;
 pub mod freshness;
 pub mod headchain;
 pub mod system;

@@ -26,15 +26,8 @@
 //! wipe-begun         while all of this is being deleted for good
 //! ```
 
-pub mod clock;
-pub mod credited_time;
 pub(crate) mod fresh;
-pub mod init;
-pub mod keyfile;
 pub mod kits;
-pub(crate) mod sealed_key;
-pub mod secrets;
-pub mod wipe;
 
 use std::fs::File;
 use std::io;
@@ -48,6 +41,8 @@ use self::fresh::{Fresh, missing, remove_empty};
 
 /// The zone's state in a home.
 const STATE: &str = "zone.redb";
+/// Lies in a home from the beginning of its wiping to the end.
+pub(crate) const WIPE_NOTE: &str = "wipe-begun";
 
 /// Why a home cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -186,7 +181,7 @@ impl Home {
     }
 
     fn lock(dir: &Path) -> Result<Self, HomeError> {
-        if crate::home::wipe::has_begun(dir) {
+        if is_being_wiped(dir) {
             return Err(HomeError::Wiping(dir.to_owned()));
         }
         Self::lock_for_wiping(dir)
@@ -325,6 +320,11 @@ pub fn next_incarnation(dir: &Path) -> Result<u64, HomeError> {
     let next = last.saturating_add(1);
     fsx::write_durably(&path, format!("{next}\n").as_bytes(), 0o600).map_err(io_at("write", &path))?;
     Ok(next)
+}
+
+/// Whether the wiping of this home has begun.
+pub fn is_being_wiped(dir: &Path) -> bool {
+    std::fs::symlink_metadata(dir.join(WIPE_NOTE)).is_ok()
 }
 
 #[cfg(test)]

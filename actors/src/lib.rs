@@ -7,10 +7,16 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 pub mod backup;
+pub mod clock;
 pub mod copies;
 pub mod heads;
+pub mod health;
 pub mod home;
 pub mod log;
+pub mod mounts;
 pub mod node;
+pub mod paths;
 pub mod restore;
+mod sync;
+pub mod work;
 pub mod zone;

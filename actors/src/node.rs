@@ -1,17 +1,22 @@
 //! A node at work: its place in the cluster, the targets it reaches, and what it works on. The actors share it.
 
 pub mod cluster;
+pub mod cosign;
 pub mod engine;
 pub mod join;
+pub mod keyfile;
 pub mod machine_load;
 pub mod peer_calls;
-pub mod planned_work;
+pub mod restore_queue;
 pub mod running_steps;
+mod secret_calls;
 pub mod terms;
+mod watch_log;
+pub mod wipe;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
@@ -28,18 +33,22 @@ use zoneward_sectors::ids::{CopyId, NodeId, SectorId, SourceId, TargetId};
 use zoneward_sectors::sector_reader::SectorIn;
 use zoneward_transport::kind;
 
+use crate::clock::now_ms;
 use crate::copies::bucket_locks::Guard;
-use crate::home::clock::now_ms;
 use crate::home::io_at;
 use crate::log;
-use crate::node::cluster::{Cluster, CommandError};
+use crate::log::chain;
+use crate::node::cluster::Cluster;
 use crate::node::engine::backlog::Backlog;
 use crate::node::engine::memory::Memory;
 use crate::node::machine_load::{Ambient, Watch};
 use crate::node::peer_calls::ReadCopy;
 use crate::node::running_steps::{Board, StepReport};
-use crate::zone::copy_reader::{Targets, chain};
+use crate::sync::lock;
+use crate::zone::copy_reader::Targets;
+use crate::zone::errors::CommandError;
 use crate::zone::errors::ZoneError;
+use crate::zone::failure_log;
 use crate::zone::{Authority, Zone, ZoneParts, open_target};
 
 /// Wait before a command is tried again, ms: doubled up to [`RETRY_MS_MAX`].
@@ -69,10 +78,10 @@ pub struct Node {
     /// The invites that were let out here.
     pub desk: crate::node::join::Desk,
     /// The restores that this node was asked for.
-    pub restores: crate::restore::restore_queue::Restores,
+    pub restores: crate::node::restore_queue::Restores,
     reach: Mutex<Reach>,
     heard: Mutex<BTreeMap<NodeId, NodeReport>>,
-    silences: log::Silences,
+    silences: watch_log::Silences,
     /// When the others were last asked.
     asked: Mutex<Option<Instant>>,
     leading: Mutex<Leading>,
@@ -163,10 +172,6 @@ pub fn role_name(role: Role) -> &'static str {
     }
 }
 
-pub(crate) fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
-    m.lock().unwrap_or_else(|e| e.into_inner())
-}
-
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Node({})", self.id())
@@ -191,10 +196,10 @@ impl Node {
             stop: Arc::default(),
             started_ms: now_ms(),
             desk: crate::node::join::Desk::default(),
-            restores: crate::restore::restore_queue::Restores::default(),
+            restores: crate::node::restore_queue::Restores::default(),
             reach: Mutex::default(),
             heard: Mutex::default(),
-            silences: log::Silences::default(),
+            silences: watch_log::Silences::default(),
             asked: Mutex::default(),
             leading: Mutex::default(),
             refused: Mutex::default(),
@@ -264,13 +269,13 @@ impl Node {
             match kept.cloned().map_or_else(|| open_target(t, &parts.keys), Ok) {
                 Ok(target) => {
                     if away.contains_key(&t.id) {
-                        log::target_back(t.id, &t.name);
+                        failure_log::target_back(t.id, &t.name);
                     }
                     next.told.insert(t.id, crate::node::terms::told(&*target));
                     next.open.insert(t.id, target);
                 }
                 Err(e) => {
-                    log::target_away(t.id, &t.name, &e);
+                    failure_log::target_away(t.id, &t.name, &e);
                     next.away.insert(t.id, chain(&e));
                 }
             }
@@ -304,9 +309,9 @@ impl Node {
         }
         *lock(&self.credited) = Some(Instant::now());
         let Some(parts) = &self.parts else { return };
-        let passed = match crate::home::credited_time::step(&parts.home) {
+        let passed = match crate::zone::credited_time::step(&parts.home) {
             Ok(passed) => passed,
-            Err(e) => return log::failed("count the time that passes", &e),
+            Err(e) => return failure_log::failed("count the time that passes", &e),
         };
         let known = self.cluster.view().nodes.get(&self.id()).map(|n| n.credit_ms);
         if let (Some(known), true) = (known, passed > 0) {
@@ -558,7 +563,7 @@ impl Authority for Node {
     }
 
     fn cosigned(&self, nodes: &[NodeId], head: &Head) -> Vec<(NodeId, String)> {
-        crate::heads::cosign::ask(self, nodes, head)
+        crate::node::cosign::ask(self, nodes, head)
     }
 
     fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError> {

@@ -7,7 +7,6 @@ mod newest;
 mod places;
 mod plan;
 pub mod recover;
-pub mod restore_queue;
 pub mod rollback;
 mod strays;
 pub mod tree;
@@ -29,8 +28,9 @@ use zoneward_sectors::restore::{Fate, Progress, RestoreError, RestoreReport, Set
 use zoneward_sectors::sector_reader::SectorReadError;
 
 use crate::backup::survey::link::follow;
-use crate::home::clock::now_ms;
+use crate::clock::now_ms;
 use crate::home::real;
+use crate::paths::absolute;
 use crate::restore::tree::{Branch, Links};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
@@ -78,11 +78,6 @@ pub struct Held {
     pub priority: i32,
 }
 
-/// Whether `path` is `top` or lies below it.
-pub fn is_within(path: &[u8], top: &[u8]) -> bool {
-    path == top || top == b"/" || (path.starts_with(top) && path.get(top.len()) == Some(&b'/'))
-}
-
 /// The sources a checkpoint holds, most important first.
 pub fn sources_of(zone: &Zone, checkpoint: CheckpointId) -> Vec<Held> {
     held_by(zone.state(), checkpoint)
@@ -102,15 +97,6 @@ pub(crate) fn held_by(state: &State, checkpoint: CheckpointId) -> Vec<Held> {
         .collect();
     all.sort_by(|a, b| b.priority.cmp(&a.priority).then_with(|| a.path.cmp(&b.path)));
     all
-}
-
-/// An entry's absolute path.
-pub fn absolute(top: &[u8], path: &[u8]) -> Vec<u8> {
-    match (top, path.is_empty()) {
-        (_, true) => top.to_vec(),
-        (b"/", false) => [b"/", path].concat(),
-        (_, false) => [top, b"/", path].concat(),
-    }
 }
 
 /// Restores what is wanted of a checkpoint. `each` is told of the figures of every source, or group of sources that lie in

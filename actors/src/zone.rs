@@ -5,9 +5,15 @@
 
 pub mod catalogs;
 pub mod copy_reader;
+pub mod credited_time;
 pub mod errors;
+pub mod failure_log;
 pub mod frozen_zone;
 pub(crate) mod glance;
+pub mod init;
+pub(crate) mod sealed_key;
+pub mod secrets;
+pub mod speed_limits;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -22,19 +28,19 @@ use zoneward_consensus::time;
 use zoneward_sectors::catalog::SectorTable;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::fsx;
+use zoneward_sectors::ids::Digest;
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_sectors::owner::{OwnerKeys, OwnerPublic};
 use zoneward_sectors::zonekeys::{FILE_LEN_MAX, ZoneKeys, ZoneSecrets};
 use zoneward_targets::{Credentials, Op, Target, TargetError, Url};
 use zoneward_transport::identity::NodeIdentity;
 
-use crate::copies::speed_limits::Pace;
-use crate::heads::freshness::Published;
-use crate::home::clock::now_ms;
+use crate::clock::now_ms;
 use crate::home::{Home, io_at};
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::{Opener, Targets};
 use crate::zone::errors::ZoneError;
+use crate::zone::speed_limits::Pace;
 
 /// A target that could not be opened, and why.
 #[derive(Debug)]
@@ -360,7 +366,7 @@ pub(crate) fn open_target(
 ) -> Result<Arc<dyn Target>, ZoneError> {
     let url = Url::parse_or_path(&t.url).map_err(|e| ZoneError::TargetUrl(e.to_string()))?;
     if let Url::File(dir) = &url
-        && crate::backup::mount_probe::is_silent(dir)
+        && crate::mounts::probe::is_silent(dir)
     {
         let (what, reason) = (t.url.clone(), "nothing comes from the file system that it lies on".to_owned());
         return Err(TargetError::Unreachable { op: Op::OpenTarget, what, reason }.into());
@@ -463,6 +469,14 @@ impl ZoneParts {
 /// The store of a new zone: it gets its name when the zone is complete.
 pub(crate) fn create_store(home: &Home) -> Result<Store, ZoneError> {
     Ok(Store::create(&home.unfinished_state())?)
+}
+
+/// A head that this zone published.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Published {
+    pub n: u64,
+    pub payload_hash: Digest,
+    pub time_ms: u64,
 }
 
 #[cfg(test)]

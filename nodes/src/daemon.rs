@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_actors::home::wipe;
 use zoneward_actors::home::{Home, next_incarnation};
 use zoneward_actors::node::Node;
 use zoneward_actors::node::cluster::{Cluster, ClusterSettings};
 use zoneward_actors::node::engine::Engine;
 use zoneward_actors::node::join::{Introduction, identity};
+use zoneward_actors::node::wipe;
 use zoneward_actors::zone::ZoneParts;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;

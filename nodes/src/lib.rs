@@ -52,7 +52,7 @@ use crate::errors::{Failure, table};
 /// Runs a command line and returns the exit code.
 pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     let args: Vec<_> = args.into_iter().collect();
-    if let Some(code) = zoneward_actors::backup::mount_probe::as_child(&args) {
+    if let Some(code) = zoneward_actors::mounts::probe::as_child(&args) {
         return code;
     }
     if args.len() <= 1 {

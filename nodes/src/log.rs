@@ -19,7 +19,7 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::layer as lines;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
-use zoneward_actors::home::clock::now_ms;
+use zoneward_actors::clock::now_ms;
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::ids::hex;
 use zoneward_sectors::repeats::Repeats;
@@ -94,7 +94,7 @@ pub fn start(level: Level, format: Format) {
     };
     if begun.is_ok() {
         QUEUE.get_or_init(|| send);
-        zoneward_actors::log::number_by(crate::translate::number);
+        zoneward_actors::zone::failure_log::number_by(crate::translate::number);
         zoneward_consensus::store::events::tell_since(now_ms().saturating_sub(OLD_MS));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_actors::home::clock::now_ms;
+use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::NodeReport;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;

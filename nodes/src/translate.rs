@@ -6,7 +6,7 @@ use std::path::Path;
 
 use rustix::io::Errno;
 use zoneward_actors::home::HomeError;
-use zoneward_actors::node::cluster::CommandError;
+use zoneward_actors::zone::errors::CommandError;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::apply::Refusal;
 use zoneward_consensus::model::NoSuchCheckpoint;

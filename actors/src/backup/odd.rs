@@ -8,9 +8,9 @@ use zoneward_sectors::diff::Counts;
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::walk::Filter;
 
-use crate::backup::mount_probe::is_read;
 use crate::backup::source_mount::{away, emptied, files_of};
 use crate::backup::survey::source_path;
+use crate::mounts::probe::is_read;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 

@@ -5,7 +5,6 @@
 //! source's own path.
 
 pub mod allowed;
-pub(crate) mod mounts;
 pub mod run;
 pub mod snapshot;
 pub mod sqlite;
@@ -21,7 +20,7 @@ use zoneward_consensus::reading::{Reading, SnapshotKind};
 
 use self::run::{RunError, run};
 use self::snapshot::{SnapshotError, Taken};
-use crate::zone::copy_reader::chain;
+use crate::log::chain;
 use crate::zone::errors::ZoneError;
 
 /// What the command after a source is told of how it went.

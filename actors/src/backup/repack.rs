@@ -24,7 +24,7 @@ use zoneward_sectors::pack::{Moving, PackError, Packer, Progress, Settings, Task
 use crate::backup::sector_provider::{Group, Provider};
 use crate::heads::freshness::refuse_older_home;
 use crate::home::Home;
-use crate::node::planned_work;
+use crate::work::planned_work;
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::Opener;
@@ -380,7 +380,7 @@ pub fn synthesize(
         zone.propose(Command::AbandonCheckpoint { checkpoint })?;
         planned_work::tidy(zone)?;
     }
-    crate::home::credited_time::tell(zone)?;
+    crate::zone::credited_time::tell(zone)?;
     fsx::point("open-rewrite:before");
     zone.propose(Command::OpenRewrite { checkpoint, max_waste, owner })?;
     fsx::point("open-rewrite:after");

@@ -7,15 +7,17 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Part, RawSector};
 use zoneward_consensus::sizes::plan_sectors;
 use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId, TargetId, ZoneAlias};
+use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId, TargetId};
 use zoneward_sectors::limits::CLASS_LOG2_MAX;
 use zoneward_sectors::pack::{OpenedSector, PackError, PlacedPart, Sectors};
 use zoneward_sectors::sector_writer::{Finished, SectorFacts};
 use zoneward_sectors::stream::stored_id;
-use zoneward_targets::{Incoming, Target, TargetError};
+use zoneward_targets::{Incoming, Target};
 
+use crate::clock::now_ms;
+use crate::copies::first_target::first_target;
+use crate::copies::first_target::first_target_but;
 use crate::copies::new_copy::{TargetOut, mint_copy, record_stripes};
-use crate::home::clock::now_ms;
 use crate::zone::Zone;
 use crate::zone::catalogs::local_form;
 use crate::zone::errors::ZoneError;
@@ -57,37 +59,6 @@ fn failed(what: &str, e: impl Into<ZoneError>) -> PackError {
     PackError::Provider(what.to_owned(), Some(Box::new(e.into())))
 }
 
-/// The target for a first copy: one that the packer can write to while it packs; a directory before one behind a
-/// network, because further copies are made from it; then the one with the most room.
-pub(crate) fn first_target(zone: &Zone) -> Result<TargetId, ZoneError> {
-    first_target_but(zone, &BTreeSet::new(), 0)
-}
-
-/// The same, without those that refused one, for a sector of this class.
-fn first_target_but(zone: &Zone, refused: &BTreeSet<TargetId>, class_log2: u8) -> Result<TargetId, ZoneError> {
-    let usable = zone.targets().iter().filter(|(id, t)| {
-        let known = zone.state().targets.get(id);
-        let can = t.capabilities();
-        let fits = can.ordered_write && can.max_class_log2 >= class_log2;
-        known.is_some_and(|k| !k.paused) && !refused.contains(id) && fits
-    });
-    let near = |id: &TargetId| zone.state().targets.get(id).is_some_and(|k| k.url.starts_with("file:"));
-    usable
-        .max_by_key(|(id, t)| {
-            let room = t.capabilities().free_bytes.unwrap_or(u64::MAX) >> 34;
-            (near(id), room, std::cmp::Reverse(**id))
-        })
-        .map(|(id, _)| *id)
-        .ok_or_else(|| {
-            let why: Vec<String> = zone
-                .unreachable()
-                .iter()
-                .map(|u| format!("{}: {}", u.name, crate::zone::copy_reader::chain(&u.error)))
-                .collect();
-            ZoneError::NoTarget(if why.is_empty() { "all are paused".into() } else { why.join("; ") })
-        })
-}
-
 /// The largest classes of targets that take no long sectors, on whose disks files end early. What was seen of one that is away
 /// now counts too: it gets its copies later.
 fn short_targets(zone: &Zone) -> BTreeMap<TargetId, u8> {
@@ -104,23 +75,6 @@ fn short_targets(zone: &Zone) -> BTreeMap<TargetId, u8> {
         crate::log::dropped("note targets that take no long sectors", fsx::write_durably(&path, &text, 0o600));
     }
     all
-}
-
-/// Begins a copy on its target, or goes on with it. System data, and what a synthetic checkpoint writes, may take the room that
-/// a full target keeps for it: nothing goes before they are there.
-pub(crate) fn begin_copy(
-    zone: &Zone,
-    target: &dyn Target,
-    sector: SectorId,
-    (alias, copy): (ZoneAlias, CopyId),
-) -> Result<Box<dyn Incoming>, TargetError> {
-    let state = zone.state();
-    let rewrites = |s: &RawSector| state.checkpoints.get(&s.checkpoint).is_some_and(|c| c.rewrite.is_some());
-    let urgent = state.sectors.get(&sector).is_some_and(|s| s.system || (!s.is_sealed() && rewrites(s)));
-    match urgent {
-        true => target.open_urgent(alias, copy, zone.turn()),
-        false => target.open_in_turn(alias, copy, zone.turn()),
-    }
 }
 
 impl<'a> Provider<'a> {

@@ -18,8 +18,8 @@ use zoneward_sectors::entry::Kind;
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::walk::{Found, OWN_MOUNTS, Walk, WalkOptions};
 
-use crate::backup::mount_probe::silent_in;
-use crate::backup::prepare_source::mounts::{Mount, mounts};
+use crate::mounts::probe::silent_in;
+use crate::mounts::{Mount, mounts};
 use crate::zone::errors::ZoneError;
 
 /// Names of block devices by the UUID of the file system on them.

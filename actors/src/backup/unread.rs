@@ -20,9 +20,9 @@ use zoneward_sectors::pack::{Moving, PackError, PackReport, Packer, Progress, Se
 
 use crate::backup::SourceReport;
 use crate::backup::sector_provider::{Group, Provider};
+use crate::log::chain;
 use crate::zone::Zone;
 use crate::zone::catalogs::{Catalogs, Entries};
-use crate::zone::copy_reader::chain;
 use crate::zone::errors::ZoneError;
 
 /// What is told if the last version cannot be had.

@@ -5,20 +5,21 @@ use std::sync::{Arc, RwLock};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::command::Command;
+use zoneward_consensus::model::RawSector;
 use zoneward_consensus::stripes::StripeSet;
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::fsx;
 use zoneward_sectors::header::{Core, Header};
-use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
+use zoneward_sectors::ids::{CopyId, SectorId, TargetId, ZoneAlias};
 use zoneward_sectors::sector_writer::SectorOut;
 use zoneward_sectors::stream::{Layout, RecordKeys};
 use zoneward_sectors::stripes::Stripes;
 use zoneward_targets::{Incoming, Target, TargetError};
 
-use crate::copies::audit::SAMPLES;
-use crate::copies::speed_limits::Pace;
+use crate::copies::SAMPLES;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
+use crate::zone::speed_limits::Pace;
 
 /// A sector on its way into a target.
 pub(crate) struct TargetOut {
@@ -99,7 +100,7 @@ pub(crate) fn resume_copy(zone: &Zone, known: &zoneward_consensus::model::Copy) 
     let keys = RecordKeys::derive(&dek, &header);
     let t = zone.target(known.target).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
     t.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
-    let incoming = crate::backup::sector_provider::begin_copy(zone, t.as_ref(), known.sector, (known.alias, known.id))?;
+    let incoming = begin_copy(zone, t.as_ref(), known.sector, (known.alias, known.id))?;
     // What a target cannot hold across an interruption is sent again: the same bytes.
     let held = if t.capabilities().resume { incoming.offset() } else { 0 };
     // Of what was sent before, nothing is learned: the next reading of all of it does that.
@@ -151,9 +152,26 @@ pub(crate) fn mint_copy(
     let t = zone.target(target).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
     let stripes = stripes(t.as_ref(), &keys, copy);
     t.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
-    let incoming = crate::backup::sector_provider::begin_copy(zone, t.as_ref(), sector, (alias, copy))?;
+    let incoming = begin_copy(zone, t.as_ref(), sector, (alias, copy))?;
     let out = TargetOut::new(incoming, zone.pace().clone(), stripes);
     Ok(Minted { copy, header, keys, out })
+}
+
+/// Begins a copy on its target, or goes on with it. System data, and what a synthetic checkpoint writes, may take the room that
+/// a full target keeps for it: nothing goes before they are there.
+fn begin_copy(
+    zone: &Zone,
+    target: &dyn Target,
+    sector: SectorId,
+    (alias, copy): (ZoneAlias, CopyId),
+) -> Result<Box<dyn Incoming>, TargetError> {
+    let state = zone.state();
+    let rewrites = |s: &RawSector| state.checkpoints.get(&s.checkpoint).is_some_and(|c| c.rewrite.is_some());
+    let urgent = state.sectors.get(&sector).is_some_and(|s| s.system || (!s.is_sealed() && rewrites(s)));
+    match urgent {
+        true => target.open_urgent(alias, copy, zone.turn()),
+        false => target.open_in_turn(alias, copy, zone.turn()),
+    }
 }
 
 #[cfg(test)]

@@ -19,8 +19,8 @@ use zoneward_sectors::sector_writer::SectorOut;
 use crate::copies::copy_sector::CopyProgress;
 use crate::copies::keyless::{Reading, Sealed};
 use crate::copies::new_copy::TargetOut;
+use crate::log::chain;
 use crate::zone::Zone;
-use crate::zone::copy_reader::chain;
 use crate::zone::errors::ZoneError;
 
 /// Makes one more copy of a sector on `target`, of the same bytes as another, or goes on with one that was begun. Answers the

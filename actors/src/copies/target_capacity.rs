@@ -11,7 +11,7 @@ use zoneward_sectors::ids::{SectorId, TargetId};
 use zoneward_sectors::limits::CLASS_LOG2_MAX;
 use zoneward_targets::{Op, Target, TargetError};
 
-use crate::node::lock;
+use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 

@@ -6,23 +6,16 @@ use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::ids::{Digest, TargetId};
+use zoneward_sectors::ids::TargetId;
 use zoneward_targets::{ObjectName, Target, TargetError};
 
 use crate::heads::headchain::signed_head;
+use crate::zone::Published;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
 /// Bytes of a pointer at most.
 pub(crate) const POINTER_LEN_MAX: u64 = 1 << 20;
-
-/// A head that this zone published.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Published {
-    pub n: u64,
-    pub payload_hash: Digest,
-    pub time_ms: u64,
-}
 
 /// The head that a target shows, if a node of this zone signed it. What cannot be read tells nothing.
 fn shown(zone: &Zone, id: TargetId, target: &dyn Target) -> Option<(Published, String)> {

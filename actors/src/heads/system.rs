@@ -19,11 +19,11 @@ use zoneward_sectors::sector_writer::{Finished, SectorFacts, SectorWriter};
 use zoneward_sectors::stream::stored_id;
 use zoneward_targets::{ObjectName, TargetError};
 
-use crate::backup::sector_provider::first_target;
+use crate::clock::now_ms;
+use crate::copies::first_target::first_target;
 use crate::copies::new_copy::{mint_copy, record_stripes};
 use crate::heads::freshness::{older_home, unknown_head};
 use crate::heads::headchain::{Chain, HeadCopy, HeadPayload, Pointer};
-use crate::home::clock::now_ms;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -32,7 +32,7 @@ const SYSTEM_PRIORITY: i32 = 50;
 
 /// Packs the zone's state into a system sector on the first target.
 pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<(), ZoneError> {
-    crate::home::secrets::demand_newest(zone)?;
+    crate::zone::secrets::demand_newest(zone)?;
     let mut state = Vec::new();
     export_state(zone.state(), &mut state).map_err(crate::home::io_at("export", &zone.home.state()))?;
     let secret = zone.keys().secrets().to_json();
@@ -139,7 +139,7 @@ pub(crate) fn publish(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError
         return Err(older_home(zone, target, theirs));
     }
     t.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
-    crate::home::sealed_key::put_back(zone, target, t.as_ref())?;
+    crate::zone::sealed_key::put_back(zone, target, t.as_ref())?;
     fsx::point("publish:before");
     t.put_object(alias, ObjectName::Pointer, &bytes)?;
     fsx::point("publish:after");

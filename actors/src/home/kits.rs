@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use zoneward_sectors::fsx;
 
-use crate::backup::mount_probe::Shares;
 use crate::home::{HomeError, io_at, real};
+use crate::mounts::probe::Shares;
 
 /// The list's name in a home.
 pub(crate) const LIST: &str = "kits";

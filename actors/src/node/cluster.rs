@@ -17,17 +17,19 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
-use zoneward_consensus::command::{Command, DecodeError, Entry};
+use zoneward_consensus::command::{Command, Entry};
 use zoneward_consensus::model::{Standing, State};
-use zoneward_consensus::raft::{Consensus, Metrics, Peer, ProposeError, Reply, Settings, StartError};
+use zoneward_consensus::raft::{Consensus, Metrics, Peer, ProposeError, Reply, Settings};
 use zoneward_consensus::store::Store;
 use zoneward_consensus::time::{Clocks, Reading, Said};
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::{NodeId, ZoneId};
-use zoneward_transport::{BindError, CallError, Config, Endpoint, MemberView, MembersError, NodeIdentity, Services};
+use zoneward_transport::{CallError, Config, Endpoint, MemberView, NodeIdentity, Services};
 
-use crate::home::clock::here;
+use crate::clock::here;
 use crate::node::peer_calls::MemberChange;
+use crate::zone::errors::ClusterError;
+use crate::zone::errors::CommandError;
 
 /// Threads of the runtime: consensus and links, never data.
 const THREADS: usize = 2;
@@ -50,43 +52,6 @@ pub struct ClusterSettings {
     pub incarnation: u64,
     /// The members that a node knows before its log does: those that the one that let it join told it.
     pub introduced: BTreeMap<NodeId, Peer>,
-}
-
-/// Why a node cannot take part.
-#[derive(Debug, thiserror::Error)]
-pub enum ClusterError {
-    #[error("the threads of the consensus could not be started")]
-    Threads(#[source] std::io::Error),
-    #[error(transparent)]
-    Bind(#[from] BindError),
-    #[error(transparent)]
-    Start(#[from] StartError),
-    #[error("the zone's membership cannot be used")]
-    Members(#[from] MembersError),
-}
-
-/// Why a command did not come through.
-#[derive(Debug, thiserror::Error)]
-pub enum CommandError {
-    #[error("the zone refuses: {text}")]
-    Refused {
-        /// Which kind: that of the control plane, or `members` or `failed`.
-        code: String,
-        text: String,
-    },
-    /// Nothing was done.
-    #[error("no leader was found: does a majority of the zone's nodes run? `zoneward node ls` shows them")]
-    NoLeader,
-    /// It may take effect now, later, or never.
-    #[error("the zone's majority gave no answer: look whether it took effect before trying again")]
-    Unknown,
-    /// Nothing was done.
-    #[error("too many commands are under way: try again in a moment")]
-    Busy,
-    #[error(transparent)]
-    Decode(#[from] DecodeError),
-    #[error("{0}")]
-    Stopped(String),
 }
 
 /// A running node. Dropping it stops it.

@@ -29,6 +29,7 @@ use tracing::{debug, error, info};
 use crate::log;
 use crate::node::Node;
 use crate::zone::errors::ZoneError;
+use crate::zone::failure_log;
 use roles::Role;
 use worker::{Wake, Worker};
 
@@ -136,7 +137,7 @@ async fn supervise(node: Arc<Node>, health: HealthBoard) {
     let looker = look_at_targets(node.clone());
     let starting = node.clone();
     let start = std::thread::spawn(move || starting.announce_start());
-    let (mut applied, mut watch_out) = (None, log::Watch::new());
+    let (mut applied, mut watch_out) = (None, super::watch_log::Watch::new());
     while !node.stopping() {
         let wait = Duration::from_millis(if watches(&node) { LEADER_TICK_MS } else { TICK_MS });
         if let Ok(next) = tokio::time::timeout(wait, node.cluster.applied_beyond(applied)).await {
@@ -203,7 +204,7 @@ fn watch(w: &mut Watched, node: &Arc<Node>, health: &HealthBoard) {
 /// Something small that is done again and again.
 fn chore(work: &'static str, done: Result<(), ZoneError>) {
     if let Err(e) = done {
-        log::failed(work, &e);
+        failure_log::failed(work, &e);
     }
 }
 
@@ -229,8 +230,8 @@ fn look_at_targets(node: Arc<Node>) -> JoinHandle<()> {
             node.tell_reach();
             node.tell_credit();
             // Who does not answer now does later; the zone waits with its new secret as long as that.
-            chore("keep the zone's secrets", crate::home::secrets::step(&node));
-            chore("keep the owner's key file", crate::home::keyfile::step(&node));
+            chore("keep the zone's secrets", crate::node::secret_calls::step(&node));
+            chore("keep the owner's key file", crate::node::keyfile::step(&node));
             node.look_for_removal();
             // A file that cannot be removed now is looked at again.
             chore("tidy the spool", node.tidy_spool());

@@ -26,9 +26,9 @@ use zoneward_transport::{Boxed, Invite, JoinError, JoinHost, Joiner, Refusal, To
 
 use crate::home::{Home, io_at};
 use crate::node::Node;
-use crate::node::cluster::CommandError;
 use crate::node::peer_calls::{MemberChange, alive, change_members};
 use crate::zone::Authority;
+use crate::zone::errors::CommandError;
 use crate::zone::errors::ZoneError;
 
 /// How long a joiner waits for the owner's signature, ms: less than it waits for an answer.
@@ -211,7 +211,7 @@ impl Host {
             change_members(&work, &MemberChange::Add { node: id, public_key: key })
         });
         let done = done.await.map_err(|e| operator(e.to_string()))?;
-        done.map_err(|e| operator(crate::zone::copy_reader::chain(&e)))?;
+        done.map_err(|e| operator(crate::log::chain(&e)))?;
         node.desk.set(&token, Waiting::Joined { node: joiner.node });
         Ok(())
     }

@@ -11,7 +11,7 @@ use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Handler, Refusal, kind};
 
 use crate::node::Node;
-use crate::node::cluster::CommandError;
+use crate::zone::errors::CommandError;
 use crate::zone::errors::ZoneError;
 
 /// A change of who belongs to the zone.
@@ -45,9 +45,9 @@ pub fn serve(node: &Arc<Node>) {
     services.serve(kind::REPORT, Arc::new(Report(Arc::downgrade(node))));
     services.serve(kind::MEMBERS, Arc::new(Members(Arc::downgrade(node))));
     services.serve(kind::READ, Arc::new(Read(Arc::downgrade(node))));
-    services.serve(kind::OWNER_KEY, Arc::new(crate::home::keyfile::Hand(Arc::downgrade(node))));
-    services.serve(kind::HEAD, Arc::new(crate::heads::cosign::Hand(Arc::downgrade(node))));
-    services.serve(kind::SECRET, Arc::new(crate::home::secrets::Hand(Arc::downgrade(node))));
+    services.serve(kind::OWNER_KEY, Arc::new(crate::node::keyfile::Hand(Arc::downgrade(node))));
+    services.serve(kind::HEAD, Arc::new(crate::node::cosign::Hand(Arc::downgrade(node))));
+    services.serve(kind::SECRET, Arc::new(crate::node::secret_calls::Hand(Arc::downgrade(node))));
 }
 
 /// A range of a copy's stored bytes, as it lies on its target.
@@ -75,7 +75,7 @@ impl Handler for Read {
             // A disk may take its time: consensus and links do not wait for it.
             let read = tokio::task::spawn_blocking(move || node.read_copy(range));
             let read = read.await.map_err(|e| Refusal::new(Retry::Later, e.to_string()))?;
-            read.map_err(|e| Refusal::new(Retry::Later, crate::zone::copy_reader::chain(&e)))
+            read.map_err(|e| Refusal::new(Retry::Later, crate::log::chain(&e)))
         })
     }
 }
@@ -130,9 +130,7 @@ pub fn change_members(node: &Arc<Node>, change: &MemberChange) -> Result<(), Zon
             },
             Some(leader) => match node.cluster.ask(leader, kind::MEMBERS, &body, Duration::from_millis(CHANGE_MS)) {
                 Ok(_) => return Ok(()),
-                Err(e) => {
-                    CommandError::Refused { code: "members".into(), text: crate::zone::copy_reader::chain(&e) }.into()
-                }
+                Err(e) => CommandError::Refused { code: "members".into(), text: crate::log::chain(&e) }.into(),
             },
             None => CommandError::NoLeader.into(),
         };

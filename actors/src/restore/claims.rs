@@ -17,9 +17,9 @@ use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::place;
 
 use super::Held;
-use crate::backup::prepare_source::mounts::{Mount, inside, mount_of, mounts};
 use crate::home::{Home, real};
 use crate::log::dropped;
+use crate::mounts::{Mount, inside, mount_of, mounts};
 use crate::restore::tree::{Branch, Placed, branches};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;

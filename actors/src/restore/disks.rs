@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use zoneward_consensus::model::{Ground, Source};
 use zoneward_sectors::ids::SourceId;
 
-use crate::backup::prepare_source::mounts::mounts;
 use crate::backup::source_mount::{away, files_of, ground_of, in_words, is_mounted, memory_at, on_other, point};
 use crate::backup::survey::located;
 use crate::home::real;
+use crate::mounts::mounts;
 use crate::zone::Zone;
 
 /// Where systems keep what is not meant to last, if that is a file system of its own: no person's disk either.

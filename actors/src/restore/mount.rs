@@ -19,8 +19,8 @@ use zoneward_sectors::entry::{Extent, Kind, Stamp, Xattrs};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::shown::show_path;
 
+use crate::log::chain;
 use crate::restore::tree::tree_of;
-use crate::zone::copy_reader::chain;
 use crate::zone::frozen_zone::Still;
 
 use content::Content;

@@ -15,10 +15,10 @@ use zoneward_sectors::shown::show_path;
 
 use super::{Held, RestoreRequest, held_by, place_here, place_of};
 use crate::backup::survey::link::follow;
+use crate::log::chain;
 use crate::restore::tree::{below, inside, join};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
-use crate::zone::copy_reader::chain;
 use crate::zone::errors::ZoneError;
 
 /// A source, and where it goes.

@@ -14,9 +14,10 @@ use zoneward_sectors::shown::show_path;
 
 use super::claims::{Claims, Layout};
 use super::places::{Near, places};
-use super::{Held, RestoreRequest, Wanted, absolute, disks, is_below, is_within};
+use super::{Held, RestoreRequest, Wanted, disks, is_below};
 use crate::copies::keyless::closed;
 use crate::home::real;
+use crate::paths::{absolute, is_within};
 use crate::restore::tree::{Branch, Placed, below, branches, inside, join};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;

@@ -36,14 +36,15 @@ use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecrets};
 use zoneward_targets::{ObjectName, Op, Target, TargetError};
 use zoneward_transport::identity::NodeIdentity;
 
+use crate::clock::now_ms;
 use crate::heads::freshness::POINTER_LEN_MAX;
 use crate::heads::headchain::{Against, HeadPayload, SignedHead, signed_head};
-use crate::home::clock::now_ms;
-use crate::home::init::{Place, clear_unfinished};
-use crate::home::sealed_key::KEY_LEN_MAX;
 use crate::home::{Home, io_at};
-use crate::zone::copy_reader::{OnTarget, chain, to_io};
+use crate::log::chain;
+use crate::zone::copy_reader::{OnTarget, to_io};
 use crate::zone::errors::ZoneError;
+use crate::zone::init::{Place, clear_unfinished};
+use crate::zone::sealed_key::KEY_LEN_MAX;
 use crate::zone::{open_target, seal_credentials};
 
 /// Bytes of a zone secret at most.

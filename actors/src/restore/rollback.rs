@@ -26,7 +26,7 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::restore::{Progress, RestoreReport};
 
-use crate::home::clock::now_ms;
+use crate::clock::now_ms;
 use crate::home::{Home, HomeError, real};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
@@ -34,9 +34,6 @@ use crate::zone::errors::ZoneError;
 pub use journal::{Journal, Phase, Step, Swap};
 pub use plan::{Left, LeftWhy, Outlook, Planned, outlook};
 pub use room::{Needs, Short};
-
-/// What the folders begin with in which a rollback keeps things. They are in no backup.
-pub const FOLDER_PREFIX: &str = ".zoneward-rollback-";
 
 /// Why a rollback stopped.
 #[derive(Debug, thiserror::Error)]

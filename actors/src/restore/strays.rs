@@ -14,7 +14,7 @@ use zoneward_targets::Url;
 use super::{RestoreRequest, below, by_name, entries_of};
 use crate::home::kits;
 use crate::home::real;
-use crate::restore::absolute;
+use crate::paths::absolute;
 use crate::restore::tree::{Branch, inside, join};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;

@@ -21,7 +21,9 @@ use zoneward_sectors::shown::show_path;
 use zoneward_sectors::walk::Filter;
 
 use crate::copies::keyless::closed;
-use crate::restore::{Held, absolute, held_by, is_within};
+use crate::paths::absolute;
+use crate::paths::is_within;
+use crate::restore::{Held, held_by};
 use crate::zone::Zone;
 use crate::zone::copy_reader::Opener;
 use crate::zone::errors::ZoneError;

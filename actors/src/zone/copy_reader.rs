@@ -16,6 +16,7 @@ use zoneward_sectors::zonekeys::ZoneKeys;
 use zoneward_targets::{Target, TargetError};
 
 use crate::home::Home;
+use crate::log::chain;
 
 mod copies;
 mod patience;
@@ -212,16 +213,4 @@ impl OpenSectors for Opener {
     ) -> Result<Arc<SectorReader>, NoCopy> {
         self.next_copy(sector, failed, why)
     }
-}
-
-/// An error and its causes in one line.
-pub(crate) fn chain(e: &dyn std::error::Error) -> String {
-    let mut out = e.to_string();
-    let mut source = e.source();
-    while let Some(s) = source {
-        out.push_str(": ");
-        out.push_str(&s.to_string());
-        source = s.source();
-    }
-    out
 }

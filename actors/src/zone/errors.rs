@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use zoneward_consensus::command::DecodeError;
+use zoneward_consensus::raft::StartError;
 use zoneward_consensus::store::StoreError;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::pack::PackError;
@@ -11,9 +13,11 @@ use zoneward_sectors::sector_writer::SectorWriteError;
 use zoneward_sectors::zonekeys::ZoneSecretError;
 use zoneward_targets::TargetError;
 use zoneward_transport::identity::IdentityError;
+use zoneward_transport::{BindError, MembersError};
 
 use crate::home::HomeError;
-use crate::node::cluster::{ClusterError, CommandError};
+use crate::mounts::probe::ProbeError;
+
 use crate::zone::catalogs::CatalogsError;
 
 /// Why a step on the zone failed.
@@ -144,10 +148,7 @@ impl ZoneError {
 
     /// Whether the zone said no to a command; nothing was changed.
     pub fn is_refusal(&self) -> bool {
-        matches!(
-            self,
-            Self::Store(StoreError::Refused(_)) | Self::Command(crate::node::cluster::CommandError::Refused { .. })
-        )
+        matches!(self, Self::Store(StoreError::Refused(_)) | Self::Command(CommandError::Refused { .. }))
     }
 }
 
@@ -169,5 +170,51 @@ impl ZoneError {
 impl From<CatalogError> for ZoneError {
     fn from(e: CatalogError) -> Self {
         Self::Catalogs(e.into())
+    }
+}
+
+/// Why a node cannot take part.
+#[derive(Debug, thiserror::Error)]
+pub enum ClusterError {
+    #[error("the threads of the consensus could not be started")]
+    Threads(#[source] std::io::Error),
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    #[error(transparent)]
+    Start(#[from] StartError),
+    #[error("the zone's membership cannot be used")]
+    Members(#[from] MembersError),
+}
+
+/// Why a command did not come through.
+#[derive(Debug, thiserror::Error)]
+pub enum CommandError {
+    #[error("the zone refuses: {text}")]
+    Refused {
+        /// Which kind: that of the control plane, or `members` or `failed`.
+        code: String,
+        text: String,
+    },
+    /// Nothing was done.
+    #[error("no leader was found: does a majority of the zone's nodes run? `zoneward node ls` shows them")]
+    NoLeader,
+    /// It may take effect now, later, or never.
+    #[error("the zone's majority gave no answer: look whether it took effect before trying again")]
+    Unknown,
+    /// Nothing was done.
+    #[error("too many commands are under way: try again in a moment")]
+    Busy,
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    #[error("{0}")]
+    Stopped(String),
+}
+
+impl From<ProbeError> for ZoneError {
+    fn from(e: ProbeError) -> Self {
+        match e {
+            ProbeError::Silent { path, what } => Self::SourceSilent { path, what },
+            ProbeError::Interrupted => Self::Interrupted,
+        }
     }
 }

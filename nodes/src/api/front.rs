@@ -10,7 +10,7 @@ use actix_web::middleware::Next;
 use actix_web::web::Data;
 use actix_web::{Error, HttpMessage};
 use tracing::{Instrument, debug, error_span, warn};
-use zoneward_actors::home::clock::now_ms;
+use zoneward_actors::clock::now_ms;
 use zoneward_actors::log::{again, millis};
 use zoneward_consensus::model::Scope;
 use zoneward_sectors::ids::TokenId;

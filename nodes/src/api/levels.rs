@@ -3,7 +3,7 @@
 use actix_web::{HttpRequest, get, web};
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::home::clock::now_ms;
+use zoneward_actors::clock::now_ms;
 use zoneward_consensus::levels::{self as rules, Cause, Level, Levels};
 use zoneward_consensus::model::State;
 

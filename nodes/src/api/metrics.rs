@@ -98,7 +98,7 @@ struct Figures<'a> {
 #[get("/metrics")]
 pub async fn metrics(api: web::Data<Api>) -> HttpResult {
     let (state, reports) = (api.node.cluster.view(), api.reports().await?);
-    let now_ms = zoneward_actors::home::clock::now_ms();
+    let now_ms = zoneward_actors::clock::now_ms();
     let up = |id: &NodeId| (*id, *id == api.node.id() || views::is_up(&reports, *id));
     let figures = Figures {
         version: api.node.version,

@@ -5,7 +5,7 @@ use actix_web::http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER};
 use actix_web::{HttpResponse, ResponseError};
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::node::cluster::CommandError;
+use zoneward_actors::zone::errors::CommandError;
 
 use crate::errors::{Failure, chain, table};
 

@@ -7,7 +7,7 @@ use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, delete, get, post, web};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-use zoneward_actors::restore::restore_queue::{Ask, Job, Refused, Stage};
+use zoneward_actors::node::restore_queue::{Ask, Job, Refused, Stage};
 use zoneward_sectors::ids::RestoreId;
 use zoneward_sectors::place::Overwrite;
 

@@ -7,7 +7,7 @@ use actix_web::http::header::IF_MATCH;
 use actix_web::{HttpRequest, delete, get, put, web};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-use zoneward_actors::home::clock::now_ms;
+use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::engine::calendar::{self, Stands};
 use zoneward_actors::node::engine::turns::fit_of;
 use zoneward_consensus::audits::Audits;

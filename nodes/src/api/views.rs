@@ -133,7 +133,7 @@ impl NodeView {
 
 /// Whether a node was heard just now.
 pub fn is_up(reports: &super::Reports, id: NodeId) -> bool {
-    let now = zoneward_actors::home::clock::now_ms();
+    let now = zoneward_actors::clock::now_ms();
     reports.get(&id).is_some_and(|r| now.saturating_sub(r.at_ms) < SILENT_MS)
 }
 
@@ -271,7 +271,7 @@ pub struct MoneyView {
 
 impl TargetView {
     pub fn of(state: &State, t: &Target, reports: &super::Reports) -> Self {
-        let now = zoneward_actors::home::clock::now_ms();
+        let now = zoneward_actors::clock::now_ms();
         let o = outlook(state, t, terms::heard(reports, t.id), now);
         let price = |p: &Price| PriceView {
             amount: terms::amount(p.micros),

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 
-use zoneward_actors::restore::is_within as within;
+use zoneward_actors::paths::is_within as within;
 use zoneward_actors::restore::tree::{Branch, Told, tree_around, tree_of};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::copy_reader::Opener;

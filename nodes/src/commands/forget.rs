@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::tz::TimeZone;
 use zoneward_actors::backup::retention::{Judged, judge};
-use zoneward_actors::home::clock::now_ms;
+use zoneward_actors::clock::now_ms;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, State};
@@ -146,7 +146,7 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
         true => Some(owner_word(g, &zone, Act::Forget { checkpoints: &ids, now: a.now })?),
         false => None,
     };
-    zoneward_actors::home::credited_time::tell(&mut zone)?;
+    zoneward_actors::zone::credited_time::tell(&mut zone)?;
     zone.propose(Command::Forget { checkpoints: ids.clone(), now: a.now, owner })?;
     let state = zone.state();
     document(true, state);

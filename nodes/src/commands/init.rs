@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use zoneward_actors::home::clock::now_ms;
-use zoneward_actors::home::init::{NewZone, init as make_zone};
+use zoneward_actors::clock::now_ms;
+use zoneward_actors::zone::init::{NewZone, init as make_zone};
 use zoneward_actors::home::kits;
 use zoneward_actors::home::target_around;
 use zoneward_actors::zone::Zone;

@@ -5,9 +5,9 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
-use zoneward_actors::home::clock::now_ms;
-use zoneward_actors::home::init::{put_owner_key, try_owner_key};
+use zoneward_actors::clock::now_ms;
 use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::init::{put_owner_key, try_owner_key};
 use zoneward_consensus::command::Command;
 use zoneward_sectors::fsx;
 use zoneward_sectors::keyfile::{KeyFileError, Opened, Opener, OwnerKeyFile, Secret, Words};
@@ -109,7 +109,7 @@ fn replace(zone: &mut Zone, file: &OwnerKeyFile) -> Result<(), Failure> {
     let path = zone.home.owner_key();
     // The zone records the change first, so that no node ever puts the old file back.
     let before = fsx::read_limited(&path, 1 << 16).unwrap_or_default();
-    zone.propose(zoneward_actors::home::keyfile::replaced(&before, &file.to_bytes())).map_err(|e| {
+    zone.propose(zoneward_actors::node::keyfile::replaced(&before, &file.to_bytes())).map_err(|e| {
         if e.is_refusal() {
             return Failure::new(table::KEYS_JUST_CHANGED, "the owner's keys were changed on another node just now")
                 .why("that change counts, and this node may not have it yet")

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use zoneward_actors::backup::repack::{Outlook, Synthetic, outlook, synthesize};
-use zoneward_actors::node::planned_work;
+use zoneward_actors::work::planned_work;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::owner::Act;

@@ -7,13 +7,13 @@ use std::time::Instant;
 use zeroize::Zeroizing;
 use zoneward_actors::copies::keyless::closed;
 use zoneward_actors::home::HomeError;
-use zoneward_actors::home::init::put_owner_key;
 use zoneward_actors::restore::RestoreRequest;
 use zoneward_actors::restore::recover::{
     Doubt, Found, Note, Pending, RecoverError, find, finish, pending, take_over, zones_on,
 };
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
+use zoneward_actors::zone::init::put_owner_key;
 use zoneward_sectors::headcode::HeadCode;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::owner::OwnerKeys;

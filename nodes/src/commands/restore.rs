@@ -10,10 +10,9 @@ use std::time::Instant;
 
 use rustix::fs::Access;
 use zoneward_actors::home::{real, target_around};
+use zoneward_actors::paths::is_within as within;
 use zoneward_actors::restore::tree::tree_around;
-use zoneward_actors::restore::{
-    RestoreRequest, foresee_checkpoint, is_within as within, restore_checkpoint, sources_of,
-};
+use zoneward_actors::restore::{RestoreRequest, foresee_checkpoint, restore_checkpoint, sources_of};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::entry::Kind;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zoneward_actors::home::clock::now_ms;
+use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::engine::calendar::{self, Stands, Wait};
 use zoneward_actors::node::engine::turns::fit_of;
 use zoneward_actors::node::machine_load::Ambient;

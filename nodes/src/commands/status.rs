@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_actors::home::clock::now_ms;
+use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::engine::backlog::{MUCH_LEN, OVERDUE_MS, backed_up_ms};
 use zoneward_actors::node::running_steps::{STALLED_S, StepReport};
 use zoneward_actors::zone::Zone;

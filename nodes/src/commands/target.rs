@@ -6,8 +6,8 @@ mod probe;
 pub(super) mod serve;
 pub(super) mod token;
 
-use zoneward_actors::home::init::{Edit, add_target, edit_target, set_credentials};
 use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::init::{Edit, add_target, edit_target, set_credentials};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::State;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::home::init::Place;
+use zoneward_actors::zone::init::Place;
 use zoneward_actors::home::{real, target_around};
 use zoneward_targets::{Credentials, DirectoryTarget, Url};
 

@@ -1,6 +1,6 @@
 //! `token`: tokens for the REST API.
 
-use zoneward_actors::home::clock::now_ms;
+use zoneward_actors::clock::now_ms;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Scope, Token};

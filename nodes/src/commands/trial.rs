@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use zoneward_actors::backup::BackupRequest;
-use zoneward_actors::copies::check::Depth;
-use zoneward_actors::home::init::{NewZone, Place, init};
+use zoneward_actors::health::check::Depth;
 use zoneward_actors::home::real;
 use zoneward_actors::restore::RestoreRequest;
 use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::init::{NewZone, Place, init};
 use zoneward_consensus::model::CheckpointKind;
 use zoneward_sectors::owner::RsaSize;
 use zoneward_sectors::place::Overwrite;

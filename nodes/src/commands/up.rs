@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use tracing::{error, info};
-use zoneward_actors::home::wipe;
+use zoneward_actors::node::wipe;
 use zoneward_actors::home::{Home, HomeError};
 use zoneward_actors::node::join::{JoinFailed, join as join_zone};
 use zoneward_transport::{Invite, JoinError};
@@ -68,7 +68,7 @@ enum Ended {
 pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
     let dir = home(g)?;
     let settings = settings(a)?;
-    if wipe::has_begun(&dir) {
+    if zoneward_actors::home::is_being_wiped(&dir) {
         // The wipe was interrupted. The zone is not told: it notices that this node is silent.
         return wiped(out, false, &wipe::finish(&dir)?);
     }

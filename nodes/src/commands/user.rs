@@ -9,7 +9,7 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use zoneward_actors::home::clock::now_ms;
+use zoneward_actors::clock::now_ms;
 use zoneward_actors::home::kits;
 use zoneward_actors::restore::users::key;
 use zoneward_actors::zone::Zone;

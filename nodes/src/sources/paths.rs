@@ -5,8 +5,9 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::backup::mount_probe::refuse_silent;
 use zoneward_actors::backup::survey::link::follow;
+use zoneward_actors::mounts::probe::refuse_silent;
+use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::{Source, State};
 
 use crate::errors::{Failure, chain, table};
@@ -19,7 +20,7 @@ fn source_at<'s>(state: &'s State, path: &Path) -> Option<&'s Source> {
 /// each backup, unless others could change it.
 pub(crate) fn kept(state: &State, path: &Path) -> Result<(PathBuf, Option<String>), Failure> {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    refuse_silent(&absolute, &|_| true, true, &crate::interrupt::stop())?;
+    refuse_silent(&absolute, &|_| true, true, &crate::interrupt::stop()).map_err(ZoneError::from)?;
     let real = std::fs::canonicalize(path).map_err(|e| {
         Failure::new(table::SOURCE_UNREADABLE, format!("the source {} cannot be read", path.display()))
             .why(e.to_string())

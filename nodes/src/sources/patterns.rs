@@ -4,7 +4,7 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
-use zoneward_actors::backup::mount_probe::Shares;
+use zoneward_actors::mounts::probe::Shares;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::glob::PatternError;
 use zoneward_sectors::ids::NodeId;

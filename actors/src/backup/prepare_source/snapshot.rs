@@ -17,8 +17,8 @@ use zoneward_consensus::reading::SnapshotKind;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SourceId;
 
-use super::mounts::{first_below, mounts};
 use super::run::{RunError, run};
+use crate::mounts::{first_below, mounts};
 
 /// What one call of a file system's tool may take.
 const TOOL: Duration = Duration::from_secs(120);
@@ -171,8 +171,7 @@ pub fn sweep(home: &Path) -> Vec<String> {
         let made = fsx::read_limited(&record, RECORD_LEN_MAX).and_then(|b| Ok(serde_json::from_slice::<Made>(&b)?));
         let done = made.map_err(io_at("cannot read", &record)).and_then(|m| m.remove()).and_then(|()| forget(&record));
         if let Err(e) = done {
-            failed
-                .push(format!("a snapshot of an earlier run is still there: {}", crate::zone::copy_reader::chain(&e)));
+            failed.push(format!("a snapshot of an earlier run is still there: {}", crate::log::chain(&e)));
         }
     }
     failed

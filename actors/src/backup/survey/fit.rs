@@ -8,7 +8,7 @@ use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::walk::{Found, Walk, WalkOptions, Why};
 
-use crate::backup::mount_probe::silent_in;
+use crate::mounts::probe::silent_in;
 
 /// Names that are looked at. Of a larger source `backup -n` tells.
 const LOOKED_MAX: usize = 200_000;

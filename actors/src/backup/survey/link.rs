@@ -17,8 +17,8 @@ use zoneward_consensus::model::{Checkpoint, Source, State, TaskState};
 use zoneward_sectors::ids::NodeId;
 use zoneward_sectors::place::{Aside, Folder, Place};
 
-use crate::backup::mount_probe::Shares;
-use crate::backup::prepare_source::mounts::{mount_of, mounts};
+use crate::mounts::probe::Shares;
+use crate::mounts::{mount_of, mounts};
 use crate::zone::errors::ZoneError;
 
 /// Links on one way; the kernel follows as many.

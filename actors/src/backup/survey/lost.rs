@@ -10,8 +10,8 @@ use zoneward_sectors::walk::Filter;
 
 use super::link::{as_led, follow_on};
 use super::{place_of, source_path};
-use crate::backup::mount_probe::{Shares, is_read};
 use crate::backup::source_mount::{away, files_of, ground_of, holds, is_mounted, point};
+use crate::mounts::probe::{Shares, is_read};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 

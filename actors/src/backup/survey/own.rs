@@ -6,8 +6,8 @@ use zoneward_sectors::place::NEW_PREFIX;
 use zoneward_sectors::shown::show_path;
 
 use crate::backup::prepare_source::snapshot::BTRFS_PREFIX;
-use crate::restore::rollback::FOLDER_PREFIX;
-use crate::restore::users::import::STAGED_PREFIX;
+use crate::paths::FOLDER_PREFIX;
+use crate::paths::STAGED_PREFIX;
 
 /// How the line begins that names them.
 pub const OWN: &str = "left out as Zoneward's own: ";

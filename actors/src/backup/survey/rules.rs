@@ -16,9 +16,9 @@ use super::lost::Lost;
 use super::own::{self, is_own, only_looks_so};
 use super::source_path;
 use super::weigh::{LeftOut, Scales};
-use crate::backup::mount_probe::{is_read, silent_in};
 use crate::home::kits;
 use crate::home::real;
+use crate::mounts::probe::{is_read, silent_in};
 use crate::zone::errors::ZoneError;
 
 /// The rules by which one source is read.

@@ -10,7 +10,7 @@ use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::walk::{Found, Walk, WalkOptions};
 
-use crate::backup::mount_probe::silent_in;
+use crate::mounts::probe::silent_in;
 
 /// Paths that are named for each pattern.
 const NAMED_MAX: usize = 3;

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, Source, State, TaskState};
 use zoneward_sectors::ids::{NodeId, SourceId};
 
-use crate::backup::mount_probe::refuse_silent;
 use crate::backup::survey::{Base, Compare, Rules, left_out, located, survey};
-use crate::home::clock::now_ms;
+use crate::clock::now_ms;
+use crate::mounts::probe::refuse_silent;
 use crate::node::Node;
 use crate::zone::errors::ZoneError;
 use crate::zone::{Authority, Zone};

@@ -7,13 +7,12 @@ mod moments;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
 use zoneward_consensus::model::{Checkpoint, CheckpointState, Source, Standing, State, Task, TaskState};
-use zoneward_consensus::policy::{Conditions, DAY_MIN, Schedule};
+use zoneward_consensus::policy::{Conditions, Schedule};
 use zoneward_consensus::time::{SLACK_MS, begun_ms};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, SourceId};
 
+use crate::clock::minute_of_day;
 use crate::node::machine_load::Ambient;
 pub use moments::{Moments, parse};
 
@@ -72,15 +71,6 @@ pub fn meets_window(s: &Schedule, now_ms: u64) -> bool {
         at = next;
     }
     false
-}
-
-/// The minute of the day in a time zone; the system's own if it is not named or not known.
-pub fn minute_of_day(now_ms: u64, time_zone: Option<&str>) -> u16 {
-    let zone = time_zone.and_then(|z| TimeZone::get(z).ok()).unwrap_or_else(TimeZone::system);
-    let at = i64::try_from(now_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
-    let local = Zoned::new(at, zone);
-    let minute = i32::from(local.hour()) * 60 + i32::from(local.minute());
-    u16::try_from(minute).unwrap_or(0).min(DAY_MIN - 1)
 }
 
 /// When checkpoints were first seen by a node whose zone is dated ahead of all clocks: then their own dates tell nothing, and

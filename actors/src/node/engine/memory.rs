@@ -9,7 +9,7 @@ use zoneward_consensus::plan::Work;
 use zoneward_sectors::ids::{CheckpointId, SectorId, TargetId};
 
 use super::calendar::Seen;
-use crate::node::lock;
+use crate::sync::lock;
 
 /// Failed work comes after everything else for so long.
 const RESTS: Duration = Duration::from_secs(600);

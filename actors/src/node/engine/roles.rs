@@ -9,7 +9,7 @@ use zoneward_consensus::raft;
 
 use super::steps;
 use crate::node::Node;
-use crate::restore::restore_queue;
+use crate::node::restore_queue;
 use crate::zone::errors::ZoneError;
 
 /// The actors of a node, one for each kind of step.

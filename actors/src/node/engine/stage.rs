@@ -16,11 +16,11 @@ use zoneward_transport::kind;
 
 use crate::copies::keyless::{Reading, Sealed};
 use crate::home::io_at;
+use crate::log::chain;
 use crate::node::Node;
 use crate::node::peer_calls::{READ_LEN_MAX, ReadCopy};
 use crate::node::running_steps::Running;
 use crate::zone::Zone;
-use crate::zone::copy_reader::chain;
 use crate::zone::errors::ZoneError;
 
 /// How long one range may take, ms: slow lines at home.

@@ -22,15 +22,17 @@ use super::roles::Role;
 use super::{backlog, calendar, turns};
 use crate::backup::retention;
 use crate::backup::{Event, pack_sources};
+use crate::clock::now_ms;
 use crate::copies::copy_sector::{CopyProgress, copy_sector};
-use crate::home::clock::now_ms;
-use crate::log::{self, millis, whole};
+use crate::log::{self, millis};
 use crate::node::Node;
-use crate::node::cluster::CommandError;
 use crate::node::machine_load::Ambient;
 use crate::node::running_steps::Running;
 use crate::zone::copy_reader::Targets;
+use crate::zone::errors::CommandError;
 use crate::zone::errors::ZoneError;
+use crate::zone::failure_log;
+use crate::zone::failure_log::whole;
 use crate::zone::{Authority, Zone};
 
 /// How often figures are taken from a step under way, ms.
@@ -152,7 +154,9 @@ fn step(zone: &mut Zone, node: &Arc<Node>, work: &[Work], p: &Progress) -> Resul
         }
         Some(Work::Stage { sector }) => super::stage::stage(zone, node, *sector, &p.running),
         Some(Work::WriteSystem { checkpoint }) => crate::heads::system::write_system(zone, *checkpoint),
-        Some(Work::Audit { .. }) => crate::copies::audit::audit(zone, work, &p.running, &p.copy, &|t| node.doubt(t)),
+        Some(Work::Audit { .. }) => {
+            crate::health::audit::audit(zone, work, &|label| p.running.say(label), &p.copy, &|t| node.doubt(t))
+        }
         Some(Work::Publish { target }) => crate::heads::system::publish(zone, *target),
         Some(Work::RemoveCopy { .. }) => {
             for w in work {
@@ -403,7 +407,7 @@ pub fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
         match crate::copies::bucket_locks::guard(&state, id, &*target, true, node.guard(id)) {
             Ok((guard, found)) => {
                 hidden = found;
-                log::alarms(id, &state, guard.alarms());
+                failure_log::alarms(id, &state, guard.alarms());
                 if !guard.is_plain() {
                     node.guarded(id, guard);
                 }
@@ -433,7 +437,7 @@ pub fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
         }
         let home = node.parts.as_ref().map(|p| &*p.home);
         let now = || node.view().targets.get(&id).and_then(|t| t.owner_key_hash);
-        if let Some(command) = crate::home::sealed_key::look(&state, id, target.as_ref(), home, now) {
+        if let Some(command) = crate::zone::sealed_key::look(&state, id, target.as_ref(), home, now) {
             tell(node, command)?;
         }
     }

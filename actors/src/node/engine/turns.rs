@@ -12,11 +12,11 @@ use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
 use super::calendar;
 use super::steps::{began, heard, leads};
-use crate::home::clock::now_ms;
-use crate::node::cluster::CommandError;
+use crate::clock::now_ms;
 use crate::node::machine_load::Ambient;
 use crate::node::{Node, NodeReport};
 use crate::zone::Authority;
+use crate::zone::errors::CommandError;
 use crate::zone::errors::ZoneError;
 
 /// A device that is back is asked so often what it runs on.

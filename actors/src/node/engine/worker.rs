@@ -12,10 +12,10 @@ use tracing::{debug, error, warn};
 
 use super::roles::{Chosen, Role};
 use super::{Health, HealthBoard};
-use crate::log;
+use crate::log::chain;
 use crate::node::Node;
-use crate::zone::copy_reader::chain;
 use crate::zone::errors::ZoneError;
+use crate::zone::failure_log;
 
 /// Something may have changed.
 #[derive(Message)]
@@ -113,7 +113,7 @@ impl Worker {
             // The lease went elsewhere, or the node stops: no fault of the step.
             Ended::Failed(ZoneError::LeaseEnded | ZoneError::Interrupted) => true,
             Ended::Failed(e) => {
-                log::failed(self.role.name(), &e);
+                failure_log::failed(self.role.name(), &e);
                 self.failed(chain(&e), 0)
             }
             Ended::Panicked(text) => {

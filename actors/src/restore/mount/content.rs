@@ -14,7 +14,7 @@ use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
 
 use super::table::{Record, Table};
-use crate::zone::copy_reader::chain;
+use crate::log::chain;
 use crate::zone::frozen_zone::Still;
 
 /// Bytes of opened frames that are kept.

@@ -8,8 +8,8 @@ use zoneward_sectors::shown::show_path;
 use super::build::build;
 use super::table::Table;
 use super::{Node, Tell, Trouble};
+use crate::log::chain;
 use crate::restore::tree::Branch;
-use crate::zone::copy_reader::chain;
 use crate::zone::frozen_zone::Still;
 
 /// Bytes that indexes may take on the disk of the home, all together. One is always kept.

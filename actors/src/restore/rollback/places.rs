@@ -14,11 +14,12 @@ use zoneward_sectors::entry::{Entry, Kind, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
 use crate::backup::survey::link::{Led, follow};
+use crate::log::chain;
 use crate::restore::tree::{Region, inside, region};
 use crate::restore::{Held, sources_of};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
-use crate::zone::copy_reader::{Opener, chain};
+use crate::zone::copy_reader::Opener;
 use crate::zone::errors::ZoneError;
 
 /// A source, and its place here.

@@ -32,14 +32,14 @@ use zoneward_transport::identity::NodeIdentity;
 
 use super::{UserError, key, of_url, remove_all};
 use crate::backup::sector_provider::{Group, Provider};
-use crate::home::clock::now_ms;
-use crate::home::init::{Place, clear_unfinished, create_target, put_owner_key};
+use crate::clock::now_ms;
 use crate::home::kits;
 use crate::home::{Home, io_at};
-use crate::node::planned_work;
 use crate::restore::tree::region_of;
 use crate::restore::{Held, sources_of};
+use crate::work::planned_work;
 use crate::zone::errors::ZoneError;
+use crate::zone::init::{Place, clear_unfinished, create_target, put_owner_key};
 use crate::zone::{Zone, create_store};
 
 /// What the one node and the one target of an export are called: names of the zone that wrote it do not come along.

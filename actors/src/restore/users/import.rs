@@ -23,16 +23,15 @@ use zoneward_targets::Url;
 
 use super::plan::{Coming, Plan};
 use super::{UserError, key, of_url, remove_all, remove_slowly};
-use crate::home::init::Place;
 use crate::home::io_at;
+use crate::paths::STAGED_PREFIX;
 use crate::restore::recover::{Found, take_over};
 use crate::restore::rollback::Needs;
 use crate::restore::{Held, sources_of};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
+use crate::zone::init::Place;
 
-/// What the names begin with under which an import keeps what is not in its place yet. They are in no backup.
-pub const STAGED_PREFIX: &str = ".zoneward-import-";
 /// Bytes of the note on an import.
 const NOTE_LEN_MAX: u64 = 16 << 20;
 

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use zoneward_actors::backup::BackupRequest;
-use zoneward_actors::node::cluster::CommandError;
 use zoneward_actors::node::engine::turns::fit_of;
-use zoneward_actors::node::planned_work::lost_sectors;
+use zoneward_actors::work::planned_work::lost_sectors;
 use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::errors::CommandError;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, CheckpointState, RefusedSource, State, TaskState};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use zoneward_actors::home::clock::now_ms;
+use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::engine::turns::fit_of;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{CheckpointState, Node, Source, Standing, State, Task, TaskState};

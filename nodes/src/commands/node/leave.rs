@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use hyper::Method;
-use zoneward_actors::home::clock::now_ms;
+use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::peer_calls::MemberChange;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;

@@ -4,8 +4,8 @@ use std::io::Read;
 use std::path::Path;
 
 use zeroize::Zeroizing;
-use zoneward_actors::home::init::{Place, credentials_of};
 use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::init::{Place, credentials_of};
 use zoneward_targets::Url;
 use zoneward_targets::code::{CodeError, TargetCode, is_code};
 use zoneward_targets::limits::CODE_TEXT_MAX;

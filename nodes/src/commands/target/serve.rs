@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tracing::{Level, debug, enabled, error, info, warn};
-use zoneward_actors::home::clock::now_ms;
+use zoneward_actors::clock::now_ms;
 use zoneward_sectors::ids::hex;
 use zoneward_sectors::repeats::{Repeats, count};
 use zoneward_targets::server::{Event, GivenCertificate, ServeError, Server, Settings};

@@ -8,13 +8,13 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use zeroize::Zeroizing;
-use zoneward_actors::home::init::Place;
 use zoneward_actors::home::target_around;
 use zoneward_actors::restore::recover::{Note, find, zones_on};
 use zoneward_actors::restore::users::import::{begin, begun, dir_of, give_up, go_on};
 use zoneward_actors::restore::users::plan::{Asked, Plan, Said, offer, plan as plan_import};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
+use zoneward_actors::zone::init::Place;
 use zoneward_sectors::restore::{Progress, RestoreReport};
 use zoneward_targets::Target;
 

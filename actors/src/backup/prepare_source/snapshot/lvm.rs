@@ -6,7 +6,7 @@ use std::process::Command;
 use zoneward_sectors::fsx;
 
 use super::{Made, Planned, SnapshotError, io_at, tool};
-use crate::backup::prepare_source::mounts::{inside, mount_of, mounts};
+use crate::mounts::{inside, mount_of, mounts};
 
 const NAME: &str = "zoneward-";
 /// Room for what changes while the snapshot is there, where the volume is not a thin one.

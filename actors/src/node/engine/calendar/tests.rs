@@ -1,5 +1,6 @@
 use super::super::turns;
 use super::*;
+use crate::clock::minute_of_day;
 use zoneward_consensus::apply::apply;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{CheckpointKind, CopyState, Part, RefusedSource};

@@ -22,14 +22,17 @@ use zoneward_sectors::shown::show_path;
 use zoneward_targets::Url;
 
 use crate::backup::survey::located;
-use crate::home::clock::now_ms;
+use crate::clock::now_ms;
 use crate::home::{real, target_around};
-use crate::log::{Shown, millis, whole};
+use crate::log::chain;
+use crate::log::millis;
 use crate::node::Node;
 use crate::node::running_steps::Running;
-use crate::restore::{RestoreRequest, is_within, restore_checkpoint};
-use crate::zone::copy_reader::chain;
+use crate::paths::is_within;
+use crate::restore::{RestoreRequest, restore_checkpoint};
 use crate::zone::errors::ZoneError;
+use crate::zone::failure_log::Shown;
+use crate::zone::failure_log::whole;
 
 /// Restores that wait at most.
 pub const WAITING_MAX: usize = 16;

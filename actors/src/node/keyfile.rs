@@ -6,11 +6,10 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use zoneward_consensus::model::Zone as Record;
 use zoneward_consensus::secrets::keepers;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_sectors::ids::NodeId;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Handler, Refusal, kind};
@@ -19,6 +18,7 @@ use crate::home::{Home, io_at};
 use crate::node::Node;
 use crate::node::peer_calls::alive;
 use crate::zone::errors::ZoneError;
+use crate::zone::sealed_key::newer;
 
 /// Bytes of such a file at most.
 const FILE_LEN_MAX: u64 = 1 << 16;
@@ -33,17 +33,6 @@ fn read(home: &Home) -> Result<Vec<u8>, ZoneError> {
 /// What the zone is to know: this home's file took the place of another one.
 pub fn replaced(before: &[u8], now: &[u8]) -> zoneward_consensus::command::Command {
     zoneward_consensus::command::Command::SetOwnerFile { before: sha256(&[before]), now: sha256(&[now]) }
-}
-
-/// The file that a node should get in place of its own: it knows that its own is an older one.
-fn newer(zone: &Record, own: Digest) -> Option<Digest> {
-    let (newest, older) = zone.owner_files.split_last()?;
-    (own != *newest && older.contains(&own)).then_some(*newest)
-}
-
-/// Whether the zone knows that another file took the place of this one.
-pub(crate) fn is_outdated(zone: &Record, file: Digest) -> bool {
-    newer(zone, file).is_some()
 }
 
 /// Hands the sealed keys to the nodes that keep the zone's data.
@@ -87,6 +76,8 @@ pub(crate) fn step(node: &Arc<Node>) -> Result<(), ZoneError> {
 
 #[cfg(test)]
 mod tests {
+    use zoneward_sectors::ids::Digest;
+
     use super::*;
 
     #[test]

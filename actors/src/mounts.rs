@@ -1,5 +1,7 @@
 //! What is mounted where, as the kernel says (`proc_pid_mountinfo(5)`).
 
+pub mod probe;
+
 use std::ffi::OsString;
 use std::io::{self, Read};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use zoneward_consensus::policy::{Limit, Policy};
 
-use crate::home::clock::now_ms;
-use crate::node::engine::calendar::minute_of_day;
+use crate::clock::minute_of_day;
+use crate::clock::now_ms;
 
 /// A rate is worked out anew so often: the hour changes, and so may the settings.
 const RATE_EVERY: Duration = Duration::from_secs(1);

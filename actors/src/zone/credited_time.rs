@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use zoneward_consensus::command::Command;
 use zoneward_sectors::fsx;
 
-use crate::home::clock::now_ms;
+use crate::clock::now_ms;
 use crate::home::{Home, io_at};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;

@@ -16,10 +16,9 @@ use std::path::{Path, PathBuf};
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::fsx;
 
+use crate::home::WIPE_NOTE;
 use crate::home::{Home, HomeError, io_at};
 
-/// Lies in a home from the beginning of its wiping to the end.
-const NOTE: &str = "wipe-begun";
 /// What opens the zone, or its owner's keys.
 const FIRST: [&str; 10] = [
     "recovery-kit.html",
@@ -63,14 +62,9 @@ const LAST: [&str; 10] = [
 const DEPTH_MAX: usize = 8;
 const PIECE: usize = 64 << 10;
 
-/// Whether the wiping of this home has begun.
-pub fn has_begun(dir: &Path) -> bool {
-    fs::symlink_metadata(dir.join(NOTE)).is_ok()
-}
-
 /// From here on it is never a node's home again.
 pub fn begin(home: &Home) -> Result<(), HomeError> {
-    let note = home.dir().join(NOTE);
+    let note = home.dir().join(WIPE_NOTE);
     fsx::write_durably(&note, b"this home is being wiped: zoneward up finishes it\n", 0o600)
         .map_err(io_at("write", &note))?;
     fsx::point("wipe-begun");
@@ -93,7 +87,7 @@ pub fn finish(dir: &Path) -> Result<Vec<PathBuf>, HomeError> {
     secrets(dir)?;
     fsx::point("wipe-rest");
     erase_all(dir, &LAST)?;
-    for last in [NOTE, "home.lock"] {
+    for last in [WIPE_NOTE, "home.lock"] {
         let path = dir.join(last);
         fsx::remove_file(&path).and_then(|()| fsx::sync_dir(dir)).map_err(io_at("remove", &path))?;
     }
@@ -193,11 +187,11 @@ mod tests {
             fs::hard_link(outside.path().join("twice"), dir.path().join("index/name")).unwrap();
             begin(&Home::guest(dir.path())).unwrap();
             erase_all(dir.path(), &all[..cut]).unwrap();
-            assert!(has_begun(dir.path()));
+            assert!(crate::home::is_being_wiped(dir.path()));
             assert!(matches!(Home::open(dir.path()), Err(HomeError::Wiping(_) | HomeError::NoZone(_))), "{cut}");
             assert!(matches!(Home::create(dir.path()), Err(HomeError::Wiping(_))), "{cut}");
             assert_eq!(finish(dir.path()).unwrap(), [dir.path().join("mine")], "{cut}");
-            assert!(!has_begun(dir.path()));
+            assert!(!crate::home::is_being_wiped(dir.path()));
             assert_eq!(fs::read(dir.path().join("mine/letter")).unwrap(), b"stays");
         }
         for name in ["source", "twice"] {

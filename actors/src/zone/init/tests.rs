@@ -3,8 +3,8 @@
 use std::fs;
 
 use super::*;
-use crate::copies::check::{CheckProgress, Depth, check};
-use crate::home::sealed_key::{look, put_back};
+use crate::health::check::{CheckProgress, Depth, check};
+use crate::zone::sealed_key::{look, put_back};
 
 const PASSPHRASE: &str = "correct horse battery staple";
 

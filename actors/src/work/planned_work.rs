@@ -12,8 +12,8 @@ use zoneward_sectors::ids::{CopyId, LayerId, SectorId, TargetId};
 
 use crate::copies::copy_sector::{CopyProgress, copy_sector};
 use crate::copies::target_capacity::Room;
+use crate::log::chain;
 use crate::zone::Zone;
-use crate::zone::copy_reader::chain;
 use crate::zone::errors::ZoneError;
 
 /// What was settled, and what could not be.

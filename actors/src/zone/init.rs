@@ -20,10 +20,10 @@ use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecret, ZoneSecrets};
 use zoneward_targets::{Credentials, Existing, ObjectName, Target, TargetError, Url};
 use zoneward_transport::identity::NodeIdentity;
 
-use crate::home::clock::now_ms;
-use crate::home::init::made::Made;
+use crate::clock::now_ms;
 use crate::home::{Home, io_at};
 use crate::zone::errors::ZoneError;
+use crate::zone::init::made::Made;
 use crate::zone::{Zone, create_store, open_credentials, seal_credentials};
 
 /// Where a target is, and what opens it.
@@ -70,7 +70,8 @@ pub fn init<E: From<ZoneError>>(
 fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Words, Vec<Made>), ZoneError> {
     let home = Home::create(home_dir)?;
     clear_unfinished(&home)?;
-    let (mut targets, mut made): (Vec<(&Place, Arc<dyn Target>)>, Vec<Made>) = Default::default();
+    let mut targets: Vec<(&Place, Arc<dyn Target>)> = Vec::new();
+    let mut made: Vec<Made> = Vec::new();
     for place in &new.targets {
         let (target, new) = make_target(place, false)?;
         targets.push((place, target));
@@ -213,7 +214,7 @@ pub fn add_target(
     record_target(zone, &keys, name, place, domain, target.clone())?;
     // The zone knows it from here on.
     made.into_iter().for_each(Made::keep);
-    crate::home::sealed_key::put_first(zone, id, target.as_ref())?;
+    crate::zone::sealed_key::put_first(zone, id, target.as_ref())?;
     Ok(id)
 }
 
@@ -281,7 +282,7 @@ pub fn put_owner_key(zone: &mut Zone, keyfile: &OwnerKeyFile, with_passphrase: b
         // What it should hold comes first: whoever looks meanwhile must not put the old one back. If it does not hold it
         // in the end, a check names it, and the next backup puts it there.
         zone.propose(Command::SetTarget { target: id, paused: None, owner_key_hash: Some(hash) })?;
-        refused = refused.or(crate::home::sealed_key::put(target.as_ref(), zone.keys().alias(id), &bytes).err());
+        refused = refused.or(crate::zone::sealed_key::put(target.as_ref(), zone.keys().alias(id), &bytes).err());
     }
     refused.map_or(Ok(()), |e| Err(e.into()))
 }

@@ -14,8 +14,7 @@ use std::time::{Duration, Instant};
 
 use zoneward_sectors::walk::OWN_MOUNTS;
 
-use crate::backup::prepare_source::mounts::{Mount, mount_of, mounts};
-use crate::zone::errors::ZoneError;
+use crate::mounts::{Mount, mount_of, mounts};
 
 /// The first argument of a child that looks at the path after it.
 const LOOK_AT: &str = "--look-at";
@@ -43,6 +42,17 @@ pub fn as_child(args: &[OsString]) -> Option<i32> {
     Some(0)
 }
 
+/// Why a path must not be touched.
+#[derive(Debug)]
+pub enum ProbeError {
+    /// Its file system, `what`, does not answer.
+    Silent {
+        path: PathBuf,
+        what: String,
+    },
+    Interrupted,
+}
+
 /// Refuses a source if it, or a mount inside that belongs to it, does not answer. `left_out` tells what is not read of it, by
 /// the path inside.
 pub fn refuse_silent(
@@ -50,7 +60,7 @@ pub fn refuse_silent(
     left_out: &dyn Fn(&[u8]) -> bool,
     one_file_system: bool,
     stop: &AtomicBool,
-) -> Result<(), ZoneError> {
+) -> Result<(), ProbeError> {
     // Without a list of mounts there is nothing to ask for.
     let mounts = mounts().unwrap_or_default();
     if !any_may_hang(&mounts) {
@@ -63,7 +73,7 @@ pub fn refuse_silent(
     for some in paths.chunks(AT_ONCE) {
         if let Some(path) = first_silent(some, LIMIT, stop)? {
             let what = mount_of(&mounts, &path).map(|m| format!("{} {}", m.fs_type, m.device.display()));
-            return Err(ZoneError::SourceSilent { path, what: what.unwrap_or_default() });
+            return Err(ProbeError::Silent { path, what: what.unwrap_or_default() });
         }
     }
     Ok(())
@@ -122,7 +132,7 @@ impl Shares {
     }
 
     /// Whether a path may be looked at. No folder above it may be a link.
-    pub fn answer_at(&mut self, path: &Path) -> Result<bool, ZoneError> {
+    pub fn answer_at(&mut self, path: &Path) -> Result<bool, ProbeError> {
         let Some(mount) = mount_of(&self.mounts, path).filter(Mount::may_hang) else { return Ok(true) };
         // An automount answers by itself, and mounts what is asked for.
         let asked = if mount.fs_type == AUTOMOUNT { path.to_owned() } else { mount.point };
@@ -135,7 +145,7 @@ impl Shares {
     }
 
     /// The target of the link at a path, if there is one that can be read. No folder above it may be a link.
-    pub fn read_link(&mut self, path: &Path) -> Result<Option<PathBuf>, ZoneError> {
+    pub fn read_link(&mut self, path: &Path) -> Result<Option<PathBuf>, ProbeError> {
         // Where something is mounted lies a folder, and so does at each name in an automount.
         let mount = mount_of(&self.mounts, path);
         if mount.is_some_and(|m| m.point == path || m.fs_type == AUTOMOUNT) || !self.answer_at(path)? {
@@ -146,7 +156,7 @@ impl Shares {
 }
 
 /// The first of these paths that does not answer in time.
-fn first_silent(paths: &[PathBuf], limit: Duration, stop: &AtomicBool) -> Result<Option<PathBuf>, ZoneError> {
+fn first_silent(paths: &[PathBuf], limit: Duration, stop: &AtomicBool) -> Result<Option<PathBuf>, ProbeError> {
     let mut hanging = HANGING.lock().unwrap_or_else(PoisonError::into_inner);
     hanging.retain_mut(|(_, child)| matches!(child.try_wait(), Ok(None)));
     if let Some((path, _)) = hanging.iter().find(|(path, _)| paths.contains(path)) {
@@ -180,7 +190,7 @@ fn first_silent(paths: &[PathBuf], limit: Duration, stop: &AtomicBool) -> Result
         let _ = child.kill();
     }
     HANGING.lock().unwrap_or_else(PoisonError::into_inner).append(&mut asked);
-    if stop.load(Ordering::Relaxed) { Err(ZoneError::Interrupted) } else { Ok(silent) }
+    if stop.load(Ordering::Relaxed) { Err(ProbeError::Interrupted) } else { Ok(silent) }
 }
 
 #[cfg(test)]

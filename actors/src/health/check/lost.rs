@@ -115,7 +115,7 @@ fn ranges_of(table: &SeekTable, segments: &BTreeSet<u64>) -> Vec<Range<u64>> {
     let frames = (0..table.frames()).filter_map(|i| table.frame(i));
     let touched = frames.filter(|(raw, _)| segments.range(segment(raw.start)..=segment(raw.end - 1)).next().is_some());
     let mut out: Vec<Range<u64>> = Vec::new();
-    for tar in touched.map(|(_, tar)| tar).chain([table.end().1..u64::MAX]) {
+    for tar in touched.map(|(_, tar)| tar).chain(std::iter::once(table.end().1..u64::MAX)) {
         match out.last_mut() {
             Some(last) if last.end == tar.start => last.end = tar.end,
             _ => out.push(tar),

@@ -23,19 +23,17 @@ use zoneward_sectors::stripes::{PART_WINDOWS, Stripes, answer_of, spans, stripe_
 use zoneward_targets::protocol::Challenge;
 use zoneward_targets::{ObjectName, Target};
 
+use crate::clock::now_ms;
+use crate::copies::SAMPLES;
 use crate::copies::copy_sector::CopyProgress;
-use crate::copies::verify_copy::{Examined, Room, any_of, are_whole_together};
 use crate::heads::freshness::POINTER_LEN_MAX;
-use crate::home::clock::now_ms;
-use crate::node::running_steps::Running;
+use crate::health::verify_copy::{Examined, Room, any_of, are_whole_together};
+use crate::log::chain;
 use crate::zone::Zone;
-use crate::zone::copy_reader::{Opener, chain};
+use crate::zone::copy_reader::Opener;
 use crate::zone::errors::ZoneError;
 
-/// Random segments read of a copy that is not read whole. With its tables, some 20 MiB a week for each copy; the rest is
-/// left to the reading of everything now and then.
-pub const SAMPLES: u64 = 16;
-/// The same, where the target has answered for all of it: what it has it must also hand out.
+/// Segments that are read where the target has proved the whole copy: it must also hand out what it has.
 const SAMPLES_PROVED: u64 = 2;
 
 /// What is told of a target that has a copy whole and cannot answer for it.
@@ -46,7 +44,7 @@ const MISPROVED: &str =
 pub(crate) fn audit(
     zone: &mut Zone,
     work: &[Work],
-    running: &Running,
+    say: &dyn Fn(String),
     progress: &CopyProgress,
     doubt: &dyn Fn(TargetId),
 ) -> Result<(), ZoneError> {
@@ -59,7 +57,7 @@ pub(crate) fn audit(
         let Work::Audit { copy, .. } = *w else { continue };
         let Some(c) = zone.state().copies.get(&copy).filter(|c| c.is_stored()).cloned() else { continue };
         let target = zone.state().targets.get(&c.target).map_or("", |t| &t.name);
-        running.say(format!("sector {:.8} on {target}", c.sector.to_string()));
+        say(format!("sector {:.8} on {target}", c.sector.to_string()));
         let mut set = None;
         match look(zone, &opener, &c, asked.contains(&copy), &mut mute, progress, &mut set) {
             Ok(Some(found)) => {
@@ -93,7 +91,7 @@ pub(crate) fn audit(
     for target in lost {
         // What cannot be put back now is looked at again with the next copy that is missing there.
         if let Err(e) = beside(zone, target) {
-            crate::log::failed("put back what lies beside the sectors", &e);
+            crate::zone::failure_log::failed("put back what lies beside the sectors", &e);
         }
     }
     if stopped { Err(ZoneError::Interrupted) } else { Ok(()) }

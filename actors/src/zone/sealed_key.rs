@@ -12,7 +12,6 @@ use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_targets::{ObjectName, Target, TargetError};
 
 use crate::home::Home;
-use crate::home::keyfile::is_outdated;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -169,4 +168,15 @@ pub(crate) fn put_back(zone: &mut Zone, id: TargetId, target: &dyn Target) -> Re
         None => {}
     }
     Ok(())
+}
+
+/// The file that a node should get in place of its own: it knows that its own is an older one.
+pub(crate) fn newer(zone: &zoneward_consensus::model::Zone, own: Digest) -> Option<Digest> {
+    let (newest, older) = zone.owner_files.split_last()?;
+    (own != *newest && older.contains(&own)).then_some(*newest)
+}
+
+/// Whether the zone knows that another file took the place of this one.
+fn is_outdated(zone: &zoneward_consensus::model::Zone, file: Digest) -> bool {
+    newer(zone, file).is_some()
 }

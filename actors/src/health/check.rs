@@ -22,10 +22,11 @@ use zoneward_sectors::sector_reader::SectorReadError;
 use zoneward_sectors::shown::show_path;
 use zoneward_targets::{ObjectName, Target, TargetError};
 
-use crate::copies::verify_copy::{Examined, Room, any_of};
-use crate::restore::absolute;
+use crate::health::verify_copy::{Examined, Room, any_of};
+use crate::log::chain;
+use crate::paths::absolute;
 use crate::zone::Zone;
-use crate::zone::copy_reader::{Opener, chain};
+use crate::zone::copy_reader::Opener;
 use crate::zone::errors::ZoneError;
 
 mod lost;

@@ -1,0 +1,40 @@
+//! Chooses the target that gets the first copy of a sector.
+
+use std::collections::BTreeSet;
+
+use zoneward_sectors::ids::TargetId;
+
+use crate::zone::Zone;
+use crate::zone::errors::ZoneError;
+
+/// The target for a first copy: one that the packer can write to while it packs; a directory before one behind a
+/// network, because further copies are made from it; then the one with the most room.
+pub(crate) fn first_target(zone: &Zone) -> Result<TargetId, ZoneError> {
+    first_target_but(zone, &BTreeSet::new(), 0)
+}
+
+/// Like [`first_target`], for a sector of this class, without the targets that refused one.
+pub(crate) fn first_target_but(
+    zone: &Zone,
+    refused: &BTreeSet<TargetId>,
+    class_log2: u8,
+) -> Result<TargetId, ZoneError> {
+    let usable = zone.targets().iter().filter(|(id, t)| {
+        let known = zone.state().targets.get(id);
+        let can = t.capabilities();
+        let fits = can.ordered_write && can.max_class_log2 >= class_log2;
+        known.is_some_and(|k| !k.paused) && !refused.contains(id) && fits
+    });
+    let near = |id: &TargetId| zone.state().targets.get(id).is_some_and(|k| k.url.starts_with("file:"));
+    usable
+        .max_by_key(|(id, t)| {
+            let room = t.capabilities().free_bytes.unwrap_or(u64::MAX) >> 34;
+            (near(id), room, std::cmp::Reverse(**id))
+        })
+        .map(|(id, _)| *id)
+        .ok_or_else(|| {
+            let why: Vec<String> =
+                zone.unreachable().iter().map(|u| format!("{}: {}", u.name, crate::log::chain(&u.error))).collect();
+            ZoneError::NoTarget(if why.is_empty() { "all are paused".into() } else { why.join("; ") })
+        })
+}

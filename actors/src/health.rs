@@ -1,0 +1,5 @@
+//! Reading stored copies again to find damage: audits of the daemons, and `check`.
+
+pub mod audit;
+pub mod check;
+pub(crate) mod verify_copy;

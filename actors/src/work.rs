@@ -1,0 +1,3 @@
+//! Planned work.
+
+pub mod planned_work;
