@@ -1,312 +1,90 @@
-//! A backup run: survey, pack, seal, copy, system sector, head. Each effect is recorded by a command before or after it,
-//! so that a run that was cut is carried on by the next one.
+//! The packing step of a backup: sources are surveyed, packed and sealed. A command records each effect, so the next
+//! holder of the work continues where sealed work ended.
 
 pub(crate) mod chunk_index;
 mod odd;
 pub(crate) mod path_warnings;
+pub(crate) mod plan_source;
 pub mod prepare_source;
 pub mod repack;
 pub mod retention;
 pub(crate) mod sector_provider;
 pub mod source_mount;
+pub(crate) mod source_report;
 pub mod survey;
 pub(crate) mod unread;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits;
-use zoneward_consensus::model::{
-    CheckpointKind, CheckpointState, Ground, RefusedSource, Source, State, TaskState, TaskStats,
-};
+use zoneward_consensus::model::{CheckpointKind, RefusedSource, Source, State};
 use zoneward_consensus::names;
-use zoneward_consensus::turns::{self, Fit};
 use zoneward_sectors::database::Databases;
-use zoneward_sectors::diff::{Counts, Trouble};
+use zoneward_sectors::diff::Counts;
 use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId};
+use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId};
 use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::pack::{PackReport, Packer, Progress, Settings, Task};
-use zoneward_targets::TargetError;
 
-use crate::backup::path_warnings::{shorten, told};
+use crate::backup::path_warnings::shorten;
+use crate::backup::prepare_source::Outcome;
 use crate::backup::prepare_source::sqlite::Copies;
-use crate::backup::prepare_source::{Here, Outcome, Ready, make_ready};
 use crate::backup::sector_provider::{Group, Provider};
-use crate::backup::survey::link::as_led;
-use crate::backup::survey::{
-    Base, Compare, LeftOut, Rules, Survey, left_out, located, lost_in, scan, source_path, survey, telling,
-};
+use crate::backup::survey::{Compare, Survey, scan, source_path, telling};
 use crate::backup::unread::{Lacking, Unread};
 use crate::clock::now_ms;
-use crate::heads::freshness::refuse_older_home;
 use crate::log::chain;
-use crate::mounts::probe::refuse_silent;
-use crate::work::planned_work;
 use crate::zone::Zone;
 use crate::zone::errors::{SOURCE_GONE, ZoneError};
 
-use odd::Before;
+use plan_source::{Manner, Planned, Surveyed, plan_source};
+pub use source_report::SourceReport;
+use source_report::report_of;
 
-/// Layers in a chain before a catalog is written whole again: reading a chain costs a little for each.
-const CHAIN_MAX: usize = 16;
-/// What is told of a source that could not be compared with what is stored of it.
-const NO_BASE: &str =
-    "all of it was stored anew: what is stored of it only the owner can read, and this node has no list of it";
-/// What is told of a source parts of which were stored anew.
-const READ_AGAIN: &str =
-    "of a part of what was stored no whole copy is left: the files in it are stored again as far as they can be read";
-/// What is told of a file that only the folder of a database server has.
-const OF_A_SERVER: &str = "a database server keeps its data here, in files that fit together only if all are of one moment: \
-     the source needs --before or a snapshot";
-
-/// What to back up, and how.
-#[derive(Clone, Debug)]
-pub struct BackupRequest {
-    /// The sources, which the zone knows already.
-    pub sources: Vec<SourceId>,
-    pub kind: CheckpointKind,
-    pub dry_run: bool,
-    pub allow_empty: bool,
-    /// This home is the right one, though a target shows that the zone went on without it.
-    pub allow_older_home: bool,
-    pub threads: usize,
-}
-
-/// What one source came to.
-#[derive(Debug)]
-pub struct SourceReport {
-    pub source: SourceId,
-    pub path: PathBuf,
-    /// What it lay on when it was scanned.
-    pub ground: Ground,
-    /// Where it lies on this node.
-    pub live: PathBuf,
-    pub counts: Counts,
-    pub troubles: Vec<Trouble>,
-    /// What each pattern leaves out, for a dry run.
-    pub left_out: Vec<LeftOut>,
-    pub packed: PackReport,
-    /// Databases in use that were read as any file, by their path in it, and why.
-    pub doubtful: BTreeMap<Vec<u8>, String>,
-    /// What its commands and its snapshot gave reason to say.
-    pub notes: Vec<String>,
-    /// How many of the notes are of what failed.
-    pub hooks_failed: u64,
-}
-
-impl SourceReport {
-    /// Paths that could not be read, by the scan or by the packing.
-    pub fn unread(&self) -> u64 {
-        self.counts.unread + self.packed.unread_count
-    }
-
-    /// Its figures, as the zone keeps them.
-    pub fn stats(&self) -> TaskStats {
-        stats_of(self)
-    }
-
-    /// What went wrong with single paths, in words.
-    pub fn warnings(&self) -> Vec<String> {
-        warnings_of(self)
-    }
-}
-
-/// What a backup came to.
-#[derive(Debug)]
-pub struct BackupReport {
-    /// `None` for a dry run.
-    pub checkpoint: Option<CheckpointId>,
-    pub seq: u64,
-    pub resumed: bool,
+/// The result of packing.
+#[derive(Debug, Default)]
+pub struct Packed {
     pub sources: Vec<SourceReport>,
-    /// Sources that were not backed up, and why: they keep what the last checkpoint holds of them.
+    /// Why sources were not backed up. They keep what the last checkpoint holds of them.
     pub refused: Vec<ZoneError>,
     pub sectors: u64,
     pub stored_bytes: u64,
-    pub settled: planned_work::Settled,
-    /// What the zone's own rules no longer keep.
-    pub retention: retention::Applied,
 }
 
-/// What a watcher is told.
+/// News for a display of progress.
 #[derive(Debug)]
 pub enum Event<'a> {
     Scanning(&'a std::path::Path),
     Scanned(&'a std::path::Path, &'a Counts),
-    Packing { path: &'a std::path::Path, bytes: u64 },
+    Packing {
+        path: &'a std::path::Path,
+        bytes: u64,
+    },
     Finishing,
+    /// Other work than packing, in words.
+    Doing(String),
 }
 
-struct Planned {
-    source: Source,
-    live: PathBuf,
-    ready: Ready,
-    rules: Rules,
-    survey: Survey,
-    base: Vec<LayerId>,
-    /// Numbers of sectors that nothing is left of.
-    gone: Arc<BTreeSet<u32>>,
-    compare: Compare,
-    group: Group,
-}
-
-/// Runs a backup.
-pub fn backup(
-    zone: &mut Zone,
-    request: &BackupRequest,
-    progress: &Arc<Progress>,
-    tell: &mut dyn FnMut(Event<'_>),
-) -> Result<BackupReport, ZoneError> {
-    until_it_fits(|| backup_once(zone, request, progress, tell))
-}
-
-/// Does it again while a target learns how long a file on its disk may be: what is sealed stays, the rest goes into shorter
-/// sectors.
-fn until_it_fits<T>(mut work: impl FnMut() -> Result<T, ZoneError>) -> Result<T, ZoneError> {
-    let mut least = u8::MAX;
-    loop {
-        match work() {
-            Err(e) => match learnt(&e).filter(|class| *class < least) {
-                Some(class) => least = class,
-                None => return Err(e),
-            },
-            done => return done,
-        }
-    }
-}
-
-/// The class of sectors that a target has just learnt to be its largest, if that is why something failed.
-fn learnt(e: &ZoneError) -> Option<u8> {
-    match crate::copies::target_capacity::target_error(e)? {
-        TargetError::FilesEnd { class_log2, .. } => Some(*class_log2),
-        _ => None,
-    }
-}
-
-fn backup_once(
-    zone: &mut Zone,
-    request: &BackupRequest,
-    progress: &Arc<Progress>,
-    tell: &mut dyn FnMut(Event<'_>),
-) -> Result<BackupReport, ZoneError> {
-    let started = now_ms();
-    refuse_older_home(zone, request.allow_older_home)?;
-    if !request.dry_run {
-        planned_work::tidy(zone)?;
-        crate::zone::credited_time::tell(zone)?;
-        crate::zone::secrets::renew(zone)?;
-    }
-    let resumed = if request.dry_run { None } else { resumable(zone, request)? };
-    let (mut planned, mut refused) = (Vec::new(), Vec::new());
-    for id in &request.sources {
-        let Some(source) = zone.state().sources.get(id).cloned() else { continue };
-        match plan_source(zone, source, request, resumed, &progress.stop, tell) {
-            Ok(p) => planned.push(p),
-            // One source in trouble must not keep the others from being backed up.
-            Err(e) if e.is_about_the_source() => refused.push(e),
-            Err(e) => return Err(e),
-        }
-    }
-    if planned.is_empty()
-        && let Some(e) = refused.pop()
-    {
-        return Err(e);
-    }
-    let request = &BackupRequest { sources: planned.iter().map(|p| p.source.id).collect(), ..request.clone() };
-    planned.sort_by_key(|p| std::cmp::Reverse(p.source.priority));
-    if request.dry_run {
-        let sources = planned.into_iter().map(|p| report_of(p, PackReport::default())).collect();
-        let settled = planned_work::Settled::default();
-        return Ok(BackupReport {
-            checkpoint: None,
-            seq: 0,
-            resumed: false,
-            sources,
-            refused,
-            sectors: 0,
-            stored_bytes: 0,
-            settled,
-            retention: retention::Applied::default(),
-        });
-    }
-    let checkpoint = match resumed {
-        Some(id) => id,
-        None => {
-            let id = CheckpointId::random();
-            fsx::point("open-checkpoint:before");
-            let sources = request.sources.clone();
-            let (checkpoint_kind, allow_empty) = (request.kind, request.allow_empty);
-            zone.propose(Command::OpenCheckpoint { checkpoint: id, checkpoint_kind, sources, allow_empty })?;
-            fsx::point("open-checkpoint:after");
-            id
-        }
-    };
-    let (sources, sectors, stored_bytes) = pack_all(zone, checkpoint, planned, request, started, progress, tell)?;
-    tell(Event::Finishing);
-    fsx::point("store-checkpoint:before");
-    zone.propose(Command::StoreCheckpoint { checkpoint })?;
-    fsx::point("store-checkpoint:after");
-    let settled = planned_work::settle(zone, request.threads, &progress.stop)?;
-    let retention = retention::apply(zone)?;
-    let seq = zone.state().checkpoints.get(&checkpoint).map_or(0, |c| c.seq);
-    let resumed = resumed.is_some();
-    Ok(BackupReport {
-        checkpoint: Some(checkpoint),
-        seq,
-        resumed,
-        sources,
-        refused,
-        sectors,
-        stored_bytes,
-        settled,
-        retention,
-    })
-}
-
-/// Packs sources of a checkpoint under the lease that this handle works with: from where sealed work of them ended. A
-/// source in trouble is left to another node if `others` says that one of those answers, else it is refused; the other
-/// sources go on.
-pub fn pack_sources(
+/// Packs sources of a checkpoint, from where their sealed work ended. Those that are not in `surveyed` are surveyed
+/// first. A source in trouble is left to another node if `others` says that one answers, and else it is refused. The
+/// other sources go on.
+#[allow(clippy::too_many_arguments)] // The executor's context, taken apart: this folder does not know the executor.
+pub(crate) fn pack_sources(
     zone: &mut Zone,
     checkpoint: CheckpointId,
     sources: &[SourceId],
+    mut surveyed: Surveyed,
     threads: usize,
     progress: &Arc<Progress>,
     others: &dyn Fn(&[NodeId]) -> bool,
     tell: &mut dyn FnMut(Event<'_>),
-) -> Result<(), ZoneError> {
-    until_it_fits(|| pack_sources_once(zone, checkpoint, sources, threads, progress, others, tell))
-}
-
-fn pack_sources_once(
-    zone: &mut Zone,
-    checkpoint: CheckpointId,
-    sources: &[SourceId],
-    threads: usize,
-    progress: &Arc<Progress>,
-    others: &dyn Fn(&[NodeId]) -> bool,
-    tell: &mut dyn FnMut(Event<'_>),
-) -> Result<(), ZoneError> {
-    let started = now_ms();
+) -> Result<Packed, ZoneError> {
     let known = zone.state().checkpoints.get(&checkpoint);
     let known = known.ok_or(ZoneError::State { what: "a checkpoint that is being made" })?;
-    if known.rewrite.is_some() {
-        return crate::backup::repack::or_give_up(zone, checkpoint, sources, threads, progress);
-    }
-    let (kind, allow_empty) = (known.kind, known.allow_empty);
-    let request = BackupRequest {
-        sources: sources.to_vec(),
-        kind,
-        dry_run: false,
-        allow_empty,
-        allow_older_home: false,
-        threads,
-    };
-    let mut planned = Vec::new();
+    let request = Manner { kind: known.kind, dry_run: false, allow_empty: known.allow_empty, threads };
+    let (mut planned, mut refused) = (Vec::new(), Vec::new());
     for id in sources {
         let Some(source) = zone.state().sources.get(id).cloned() else {
             let gone = RefusedSource { source: *id, code: SOURCE_GONE, why: "the source was removed".into() };
@@ -315,19 +93,17 @@ fn pack_sources_once(
         };
         let mut left: Vec<NodeId> = zone.state().left_to(checkpoint, &source, now_ms()).into_iter().collect();
         left.retain(|id| *id != zone.node());
-        match plan_source(zone, source, &request, Some(checkpoint), &progress.stop, tell) {
+        let survey = || plan_source(zone, source, &request, Some(checkpoint), &progress.stop, tell);
+        match surveyed.remove(id).unwrap_or_else(survey) {
             Ok(p) => planned.push(p),
             Err(e) if e.is_about_the_source() => {
                 zone.propose(in_trouble(zone, checkpoint, *id, &e, &left, others))?;
+                refused.push(e);
             }
             Err(e) => return Err(e),
         }
     }
-    if planned.is_empty() {
-        return Ok(());
-    }
-    planned.sort_by_key(|p| std::cmp::Reverse(p.source.priority));
-    pack_all(zone, checkpoint, planned, &request, started, progress, tell).map(|_| ())
+    Ok(Packed { refused, ..pack_all(zone, checkpoint, planned, &request, progress, tell)? })
 }
 
 /// What becomes of a source that this node cannot read: another node may try if one answers, but each leaves it to the others
@@ -357,226 +133,55 @@ fn in_trouble(
     }
 }
 
-fn report_of(mut p: Planned, packed: PackReport) -> SourceReport {
-    p.ready.notes.extend(p.rules.own_line(&p.survey.scanned.counts));
-    p.ready.notes.extend(packed.untold.iter().map(|u| {
-        let more = if u.count > 1 { format!(", like {} more", u.count - 1) } else { String::new() };
-        let first = if u.first.is_empty() { &p.source.path } else { &u.first };
-        told(first, &format!("stored without extended attributes that cannot be read{more}: {}", u.why))
-    }));
-    SourceReport {
-        source: p.source.id,
-        path: source_path(&p.source),
-        ground: p.survey.ground,
-        live: p.live,
-        counts: p.survey.scanned.counts,
-        troubles: p.survey.scanned.troubles,
-        left_out: p.survey.left_out,
-        packed,
-        doubtful: BTreeMap::new(),
-        notes: std::mem::take(&mut p.ready.notes),
-        hooks_failed: p.ready.failed,
-    }
-}
-
-/// A checkpoint that was cut and is the one asked for now; any other that was cut is given up.
-fn resumable(zone: &mut Zone, request: &BackupRequest) -> Result<Option<CheckpointId>, ZoneError> {
-    put_off_others(zone)?;
-    let cut: Vec<_> = zone
-        .state()
-        .checkpoints
-        .values()
-        .filter(|c| c.state == CheckpointState::Running)
-        .map(|c| {
-            let mut mine: Vec<_> = c.tasks.iter().filter(|t| t.state != TaskState::Carried).map(|t| t.source).collect();
-            let mut asked = request.sources.clone();
-            mine.sort();
-            asked.sort();
-            (c.id, c.kind == request.kind && c.rewrite.is_none() && mine == asked)
-        })
-        .collect();
-    let mut found = None;
-    for (checkpoint, same) in cut {
-        if same && found.is_none() {
-            zone.propose(Command::ResumeCheckpoint { checkpoint })?;
-            found = Some(checkpoint);
-        } else {
-            zone.propose(Command::AbandonCheckpoint { checkpoint })?;
-        }
-        planned_work::tidy(zone)?;
-    }
-    Ok(found)
-}
-
-/// What other devices were to read of a checkpoint that was cut, they read when daemons run again.
-fn put_off_others(zone: &mut Zone) -> Result<(), ZoneError> {
-    let (state, me) = (zone.state(), zone.node());
-    let alone = |id: NodeId| if id == me { Fit::Able } else { Fit::Unasked };
-    let Some(c) = state.running().filter(|c| c.rewrite.is_none()) else { return Ok(()) };
-    for command in turns::let_go_of_others(state, c, me, &alone) {
-        zone.propose(command)?;
-    }
-    Ok(())
-}
-
-/// The layers a source is compared with.
-fn base_of(zone: &Zone, source: SourceId, request: &BackupRequest, resumed: Option<CheckpointId>) -> Vec<LayerId> {
-    if let Some(c) = resumed.and_then(|id| zone.state().checkpoints.get(&id)) {
-        return c.tasks.iter().find(|t| t.source == source).map(|t| t.layers.clone()).unwrap_or_default();
-    }
-    zone.state().base_chain(source, request.kind)
-}
-
-fn plan_source(
-    zone: &Zone,
-    source: Source,
-    request: &BackupRequest,
-    resumed: Option<CheckpointId>,
-    stop: &Arc<AtomicBool>,
-    tell: &mut dyn FnMut(Event<'_>),
-) -> Result<Planned, ZoneError> {
-    let path = source_path(&source);
-    let live = located(zone.state(), zone.node(), &source)?;
-    if !zone.state().can_read(zone.node(), &source) {
-        // What lies under this path here is another folder.
-        return Err(ZoneError::Elsewhere { path, devices: devices_of(zone.state(), &source) });
-    }
-    tell(Event::Scanning(&path));
-    let left_out = left_out(&source)?;
-    refuse_silent(&live, &|inside| left_out(inside, true), source.one_file_system, stop)?;
-    let rules = Rules::new(&source, zone.home.dir(), &live)?;
-    let rules = if request.dry_run { rules.weighed(&source, &live) } else { rules };
-    let lost = if request.allow_empty { Vec::new() } else { lost_in(zone, &source, &live, &left_out)? };
-    let rules = rules.keeping(lost);
-    let mut base = base_of(zone, source.id, request, resumed);
-    let mut compare = match request.kind {
-        CheckpointKind::Full if resumed.is_none() => Compare::All,
-        _ => Compare::Changes,
-    };
-    let opener = zone.opener();
-    // What only the owner can read cannot be built upon where its catalog is not kept: this begins anew.
-    let closed = !zone.catalogs(&opener).are_open(&base);
-    if closed {
-        (base, compare) = (Vec::new(), Compare::All);
-    }
-    // What nothing is left of is read again, and nothing that comes after builds on it.
-    let under = zone.state().gone_under(&base);
-    let gone = Arc::new(under.iter().map(|s| zone.table().number(*s)).collect());
-    if compare == Compare::Changes && !under.is_empty() {
-        compare = Compare::WholeCatalog;
-        if !zone.catalogs(&opener).are_readable(&base, &under) {
-            (base, compare) = (Vec::new(), Compare::All);
-        }
-    }
-    let entries = zone.catalogs(&opener).entries(&base)?;
-    let mut ready = match request.dry_run {
-        true => Ready::live(live.clone()),
-        false => {
-            let name = zone.state().nodes.get(&zone.node()).map_or("", |n| n.name.as_str());
-            let here = Here { home: zone.home.dir(), node: name };
-            make_ready(here, &source, live.clone(), stop)?
-        }
-    };
-    ready.notes.extend(closed.then(|| NO_BASE.to_owned()));
-    ready.notes.extend((!under.is_empty()).then(|| READ_AGAIN.to_owned()));
-    let against = Base { entries, gone: Arc::clone(&gone) };
-    let survey = survey(&rules, &live, &ready.root, against, compare, request.threads, stop)?;
-    if let Some(path) = survey.server.as_ref().filter(|_| ready.root == live && source.reading.before.is_none()) {
-        ready.notes.push(told(path, OF_A_SERVER));
-    }
-    if !request.allow_empty {
-        survey.refuse_all_left_out(zone.state(), &rules, &source)?;
-        let known = as_led(zone.state(), zone.node(), &source);
-        let before = Before::of(zone, &known, &live, &survey.ground, &left_out);
-        before.refuse_odd(&live, &survey.ground, &survey.scanned.counts)?;
-    }
-    if compare == Compare::Changes && base.len() >= CHAIN_MAX && survey.any_change {
-        compare = Compare::WholeCatalog;
-    }
-    tell(Event::Scanned(&path, &survey.scanned.counts));
-    let group = Group { copies: zone.state().copies_wanted(&source), write_only: source.write_only };
-    Ok(Planned { source, live, ready, rules, survey, base, gone, compare, group })
-}
-
 /// The names of the devices that read a source.
 pub fn devices_of(state: &State, source: &Source) -> String {
     let name = |id: &NodeId| state.nodes.get(id).map_or("a device that has left the zone", |n| n.name.as_str());
     source.nodes.iter().map(name).collect::<Vec<_>>().join(" and ")
 }
 
-fn stats_of(r: &SourceReport) -> TaskStats {
-    let (counts, packed) = (&r.counts, &r.packed);
-    TaskStats {
-        files: counts.files.saturating_sub(packed.absent),
-        dirs: counts.dirs,
-        others: counts.others,
-        bytes: counts.bytes.saturating_sub(packed.absent_bytes),
-        new_files: counts.new.saturating_sub(packed.absent),
-        changed_files: counts.changed,
-        removed: counts.gone,
-        new_bytes: packed.new_bytes,
-        unread: counts.unread + packed.unread_count,
-        sockets: counts.sockets,
-        excluded: counts.excluded + counts.caches + counts.other_file_systems + counts.kernel,
-        unsteady: packed.unsteady_count,
-        vanished: counts.vanished + packed.vanished,
-        hooks_failed: r.hooks_failed,
-    }
-}
-
-fn warnings_of(r: &SourceReport) -> Vec<String> {
-    let seen = r.troubles.iter().filter(|t| !t.vanished);
-    let scan = seen.map(|t| told(&t.path, &format!("cannot {}: {}", t.what, t.error)));
-    let unread = r.packed.unread.iter().map(|(p, why)| told(p, why));
-    let unsteady = r.packed.unsteady.iter().map(|p| match r.doubtful.get(p) {
-        Some(why) => told(p, &format!("this database is in use, and its copy may not open: {why}")),
-        None => told(p, "changed while it was read"),
-    });
-    let mut room = limits::WARNINGS_LEN_MAX;
-    // What concerns one path comes first: the first of it is shown as such.
-    let paths = scan.chain(unread).chain(unsteady).take(limits::WARNINGS_MAX.saturating_sub(r.notes.len()));
-    paths
-        .chain(r.notes.iter().cloned())
-        .map(|w| shorten(w, limits::WARNING_LEN_MAX))
-        .take(limits::WARNINGS_MAX)
-        .take_while(|w| {
-            let len = serde_json::to_string(w).map_or(usize::MAX, |json| json.len());
-            let fits = room >= len;
-            room = room.saturating_sub(len);
-            fits
-        })
-        .collect()
-}
-
 fn pack_all(
     zone: &mut Zone,
     checkpoint: CheckpointId,
-    planned: Vec<Planned>,
-    request: &BackupRequest,
-    started: u64,
+    mut planned: Vec<Planned>,
+    request: &Manner,
     progress: &Arc<Progress>,
     tell: &mut dyn FnMut(Event<'_>),
-) -> Result<(Vec<SourceReport>, u64, u64), ZoneError> {
+) -> Result<Packed, ZoneError> {
+    planned.sort_by_key(|p| std::cmp::Reverse(p.source.priority));
     for p in &planned {
-        planned_work::raise_copies(zone, &p.base, &p.survey.relies_on, p.group.copies)?;
+        raise_copies(zone, &p.base, &p.survey.relies_on, p.group.copies)?;
     }
-    let mut reports = Vec::new();
-    // One retention group after another: what lies in one sector has the same number of copies and expires together.
+    // One group after another: the content of one sector has the same number of copies and expires together.
     let mut groups: BTreeMap<std::cmp::Reverse<Group>, Vec<Planned>> = BTreeMap::new();
     for p in planned {
         groups.entry(std::cmp::Reverse(p.group)).or_default().push(p);
     }
-    let (mut sectors, mut stored) = (0, 0);
+    let mut packed = Packed::default();
     for (of, group) in groups {
-        let (mut done, n, bytes) = pack_group(zone, checkpoint, of.0, group, request, started, progress, tell)?;
-        reports.append(&mut done);
-        sectors += n;
-        stored += bytes;
+        let (mut done, sectors, bytes) = pack_group(zone, checkpoint, of.0, group, request, progress, tell)?;
+        packed.sources.append(&mut done);
+        packed.sectors += sectors;
+        packed.stored_bytes += bytes;
     }
-    for r in &reports {
+    for r in &packed.sources {
         finish_task(zone, checkpoint, r)?;
     }
-    Ok((reports, sectors, stored))
+    Ok(packed)
+}
+
+/// What a source relies on has as many copies as the source asks for, also if it asked for fewer when that was stored:
+/// the sectors of its catalog's layers, and those that hold content which they name.
+fn raise_copies(zone: &mut Zone, layers: &[LayerId], content: &BTreeSet<u32>, copies: u8) -> Result<(), ZoneError> {
+    let state = zone.state();
+    let parts = layers.iter().filter_map(|l| state.layers.get(l)).flat_map(|l| &l.parts).map(|part| part.sector);
+    let content = content.iter().filter_map(|n| zone.table().id(*n));
+    let few = |s: &SectorId| state.sectors.get(s).is_some_and(|s| s.is_sealed() && s.copies_wanted < copies);
+    let few: BTreeSet<SectorId> = parts.chain(content).filter(few).collect();
+    let few: Vec<SectorId> = few.into_iter().collect();
+    for some in few.chunks(limits::VERIFIED_MAX) {
+        zone.propose(Command::RaiseCopies { sectors: some.to_vec(), copies })?;
+    }
+    Ok(())
 }
 
 fn finish_task(zone: &mut Zone, checkpoint: CheckpointId, r: &SourceReport) -> Result<(), ZoneError> {
@@ -584,8 +189,8 @@ fn finish_task(zone: &mut Zone, checkpoint: CheckpointId, r: &SourceReport) -> R
     zone.propose(Command::FinishTask {
         checkpoint,
         source: r.source,
-        stats: stats_of(r),
-        warnings: warnings_of(r),
+        stats: r.stats(),
+        warnings: r.warnings(),
         ground: Some(r.ground.clone()),
         entries: r.counts.files + r.counts.dirs + r.counts.others,
     })?;
@@ -593,17 +198,16 @@ fn finish_task(zone: &mut Zone, checkpoint: CheckpointId, r: &SourceReport) -> R
     Ok(())
 }
 
-#[allow(clippy::too_many_arguments)] // One private step of a backup, with all of the backup's context.
 fn pack_group(
     zone: &mut Zone,
     checkpoint: CheckpointId,
     of: Group,
     group: Vec<Planned>,
-    request: &BackupRequest,
-    started: u64,
+    request: &Manner,
     progress: &Arc<Progress>,
     tell: &mut dyn FnMut(Event<'_>),
 ) -> Result<(Vec<SourceReport>, u64, u64), ZoneError> {
+    let started = group.iter().map(|p| p.begun_ms).min().unwrap_or_else(now_ms);
     let zstd_level = zone.state().zone.as_ref().map_or(3, |z| z.zstd_level);
     let settings = Settings { meagre: of.apart(zone), ..Settings::of_live(request.threads, zstd_level, started) };
     let index = if request.kind == CheckpointKind::Full {

@@ -1,9 +1,25 @@
-//! The steps of a backup and a restore: survey, pack, copy, publish, check, restore; and the zone they work on.
+//! The steps of all work on a zone, and the node that does them.
 //!
-//! What this crate never does: decide what the zone should hold (that is `consensus`), know formats (`sectors`) or talk
-//! to a person (`nodes`). Every effect stands between two commands, so that a cut run is carried on by the next.
+//! This crate never decides what the zone should hold (`consensus` does), knows no formats (`sectors`), and never talks
+//! to a person (`nodes`). Every effect stands between two commands, so the next run continues a run that was cut.
 //!
-//! Start at [`zone::Zone`], then [`backup::backup`] and [`node::planned_work::settle`].
+//! A module uses only those above it in this table. A test reads the table and checks that.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | `sync`, `paths`, `clock`, `log` | small helpers |
+//! | `mounts` | this machine's file systems, and whether they answer |
+//! | `home` | the folder of one node |
+//! | `zone` | an opened zone: state, keys, targets, catalogs |
+//! | `copies` | making copies of sectors |
+//! | `heads` | system data and heads |
+//! | `backup` | surveying and packing sources; retention; repacking |
+//! | `health` | audits and `check` |
+//! | `work` | the one executor of planned work |
+//! | `restore` | restore, mount, rollback, recovery, export and import |
+//! | `node` | the daemon: cluster, actors, calls between nodes |
+//!
+//! Start at [`zone::Zone`], then [`work`] and [`work::checkpoint::backup`].
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 pub mod backup;
@@ -20,3 +36,33 @@ pub mod restore;
 mod sync;
 pub mod work;
 pub mod zone;
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    /// The sources of a module, without files of tests.
+    fn sources(path: &Path) -> String {
+        let mut text = std::fs::read_to_string(path.with_extension("rs")).unwrap();
+        let files = std::fs::read_dir(path).into_iter().flatten().map(|entry| entry.unwrap().path());
+        for file in files.filter(|f| f.extension().is_some_and(|e| e == "rs") && !f.ends_with("tests.rs")) {
+            text += &sources(&file.with_extension(""));
+        }
+        text
+    }
+
+    #[test]
+    fn a_module_uses_only_those_above_it_in_the_table() {
+        let lines = || include_str!("lib.rs").lines();
+        let cells = lines().filter_map(|line| line.strip_prefix("//! | ")?.split('|').next());
+        let order: Vec<&str> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+        for module in lines().filter_map(|l| l.trim_start_matches("pub ").strip_prefix("mod ")?.strip_suffix(';')) {
+            let at = order.iter().position(|m| *m == module).unwrap_or_else(|| panic!("{module} is not in the table"));
+            let text = sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(module));
+            for line in text.lines().filter(|line| !line.trim_start().starts_with("//")) {
+                let later = order[at + 1..].iter().find(|later| line.contains(&format!("crate::{later}")));
+                assert_eq!(later, None, "{module}: {line}");
+            }
+        }
+    }
+}

@@ -29,8 +29,9 @@ use zoneward_consensus::raft::Role;
 use zoneward_consensus::terms::Told;
 use zoneward_consensus::time::Said;
 use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{CopyId, NodeId, SectorId, SourceId, TargetId};
+use zoneward_sectors::ids::{CopyId, Digest, NodeId, SectorId, SourceId, TargetId};
 use zoneward_sectors::sector_reader::SectorIn;
+use zoneward_sectors::zonekeys::ZoneSecret;
 use zoneward_transport::kind;
 
 use crate::clock::now_ms;
@@ -309,14 +310,8 @@ impl Node {
         }
         *lock(&self.credited) = Some(Instant::now());
         let Some(parts) = &self.parts else { return };
-        let passed = match crate::zone::credited_time::step(&parts.home) {
-            Ok(passed) => passed,
-            Err(e) => return failure_log::failed("count the time that passes", &e),
-        };
-        let known = self.cluster.view().nodes.get(&self.id()).map(|n| n.credit_ms);
-        if let (Some(known), true) = (known, passed > 0) {
-            let credit = Command::Credit { credit_ms: known.saturating_add(passed) };
-            log::dropped("tell how much time passed", self.cluster.propose(&credit));
+        if let Err(e) = crate::zone::credited_time::report(self, &parts.home, self.id()) {
+            failure_log::failed("count the time that passes", &e);
         }
     }
 
@@ -556,6 +551,22 @@ impl Node {
 impl Authority for Node {
     fn view(&self) -> Arc<State> {
         self.cluster.view()
+    }
+
+    fn offer(&self, command: Command) -> Result<bool, ZoneError> {
+        match self.cluster.propose(&command).and_then(|reply| self.cluster.applied(reply.revision)) {
+            Ok(_) => Ok(true),
+            Err(CommandError::Refused { .. }) => Ok(false),
+            Err(e) => Err(e.into()),
+        }
+    }
+
+    fn confirmed_view(&self) -> Result<Arc<State>, ZoneError> {
+        Ok(self.cluster.linearizable()?)
+    }
+
+    fn fetch_secret(&self, epoch: u32, check: Digest) -> Result<Option<ZoneSecret>, ZoneError> {
+        secret_calls::fetch(self, epoch, check).map(Some)
     }
 
     fn voters(&self) -> Option<BTreeSet<NodeId>> {

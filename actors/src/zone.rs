@@ -1,8 +1,9 @@
 //! An opened zone: home, state, keys and targets. Everything that changes the zone goes through [`Zone::propose`].
 //!
-//! The state is either this process's own store, when no daemon serves the home, or that of an [`Authority`]: the cluster
-//! that this process is a node of, or the daemon that serves the home. What works on the zone does not see the difference.
+//! An [`Authority`] keeps the state: the home's own store, the cluster of this node, or the daemon that serves the home.
+//! Work on the zone is the same with each of them.
 
+mod authority;
 pub mod catalogs;
 pub mod copy_reader;
 pub mod credited_time;
@@ -11,6 +12,7 @@ pub mod failure_log;
 pub mod frozen_zone;
 pub(crate) mod glance;
 pub mod init;
+mod own_store;
 pub(crate) mod sealed_key;
 pub mod secrets;
 pub mod speed_limits;
@@ -22,9 +24,8 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Head, Standing, State};
+use zoneward_consensus::model::{Checkpoint, Head, State};
 use zoneward_consensus::store::Store;
-use zoneward_consensus::time;
 use zoneward_sectors::catalog::SectorTable;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::fsx;
@@ -35,12 +36,14 @@ use zoneward_sectors::zonekeys::{FILE_LEN_MAX, ZoneKeys, ZoneSecrets};
 use zoneward_targets::{Credentials, Op, Target, TargetError, Url};
 use zoneward_transport::identity::NodeIdentity;
 
-use crate::clock::now_ms;
+use self::own_store::OwnStore;
 use crate::home::{Home, io_at};
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::{Opener, Targets};
 use crate::zone::errors::ZoneError;
 use crate::zone::speed_limits::Pace;
+
+pub use self::authority::Authority;
 
 /// A target that could not be opened, and why.
 #[derive(Debug)]
@@ -50,70 +53,13 @@ pub struct Unreachable {
     pub error: TargetError,
 }
 
-/// Who keeps the state, when it is not this process alone.
-pub trait Authority: Send + Sync {
-    /// The state as it was last heard of.
-    fn view(&self) -> Arc<State>;
-
-    /// Brings a command through. What comes back has the command in it. Waits as long as there is no majority: what was
-    /// done under a lease counts when it returns, unless the lease has ended.
-    fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError>;
-
-    /// Who votes in the zone; none: this is not the one to know.
-    fn voters(&self) -> Option<BTreeSet<NodeId>> {
-        None
-    }
-
-    /// Signatures of the newest head by those of these nodes who answer and know it; base64.
-    fn cosigned(&self, _: &[NodeId], _: &Head) -> Vec<(NodeId, String)> {
-        Vec::new()
-    }
-}
-
-enum Truth {
-    Alone {
-        store: Box<Store>,
-        /// What is seen of a state that was ahead of this clock: the first change puts it right.
-        back: Option<Box<Back>>,
-    },
-    Shared {
-        authority: Arc<dyn Authority>,
-        state: Arc<State>,
-        /// The lease under which this handle works.
-        epoch: Option<u64>,
-    },
-}
-
-impl Truth {
-    fn state(&self) -> &State {
-        match self {
-            Truth::Alone { back: Some(back), .. } => &back.state,
-            Truth::Alone { store, .. } => store.state(),
-            Truth::Shared { state, .. } => state,
-        }
-    }
-}
-
-/// A zone whose time is to go back.
-struct Back {
-    to_ms: u64,
-    state: State,
-}
-
-impl Back {
-    /// Looks whether a zone that nobody serves was ahead. Others could not follow a program that sets its time back if theirs
-    /// is older, and nobody can ask them: then the daemon does it.
-    fn of(state: &State, node: NodeId) -> Option<Box<Self>> {
-        let others = state.nodes.values().any(|n| n.id != node && n.standing != Standing::Faulty);
-        let reading = time::read(state.last_time_ms, [now_ms()]).filter(|r| r.back && !others)?;
-        Some(Box::new(Self { to_ms: reading.now_ms, state: time::redated(state, reading.now_ms) }))
-    }
-}
-
 /// A zone, opened by this process.
 pub struct Zone {
     pub home: Arc<Home>,
-    truth: Truth,
+    authority: Arc<dyn Authority>,
+    state: Arc<State>,
+    /// The lease under which this handle works.
+    epoch: Option<u64>,
     keys: Arc<ZoneKeys>,
     identity: Arc<NodeIdentity>,
     owner: Arc<OwnerPublic>,
@@ -151,81 +97,81 @@ impl Zone {
     }
 
     pub(crate) fn with(home: Home, store: Store) -> Result<Self, ZoneError> {
-        let back = store.node().and_then(|node| Back::of(store.state(), node));
-        Self::build(Arc::new(home), Truth::Alone { store: Box::new(store), back })
+        let parts = ZoneParts::of(Arc::new(home), store.state())?;
+        let authority = Arc::new(OwnStore::new(store, parts.identity.node()));
+        Self::build(&parts, authority)
     }
 
     /// The zone of a home whose state somebody else keeps.
     pub fn shared(home: Arc<Home>, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
-        let state = authority.view();
-        Self::build(home, Truth::Shared { authority, state, epoch: None })
+        Self::build(&ZoneParts::of(home, &authority.view())?, authority)
     }
 
-    fn build(home: Arc<Home>, truth: Truth) -> Result<Self, ZoneError> {
-        let state = truth.state();
-        let ZoneParts { home, keys, identity, owner, pace, table } = ZoneParts::of(home, state)?;
-        let (targets, unreachable) = open_targets(state, &keys)?;
-        let unreachable = Arc::new(unreachable);
-        let left_behind = None;
-        let owner_keys = None;
-        Ok(Self { home, truth, keys, identity, owner, pace, targets, unreachable, table, left_behind, owner_keys })
+    fn build(parts: &ZoneParts, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
+        let zone = parts.handle(authority, None, Targets::new())?;
+        let (targets, unreachable) = open_targets(zone.state(), zone.keys())?;
+        Ok(Self { targets, unreachable: Arc::new(unreachable), ..zone })
     }
 
     pub fn state(&self) -> &State {
-        self.truth.state()
+        &self.state
     }
 
-    /// How far the zone's dates were ahead of this device's clock: what is seen is already put right.
+    /// How far the zone's dates were ahead of this device's clock. The state shows them corrected.
     pub fn ahead_ms(&self) -> Option<u64> {
-        match &self.truth {
-            Truth::Alone { store, back: Some(back) } => Some(store.state().last_time_ms.saturating_sub(back.to_ms)),
-            _ => None,
-        }
+        self.authority.ahead_ms()
     }
 
-    /// Looks at the state as it is now: another node may have changed it.
+    /// Takes the newest state: another node may have changed it.
     pub fn refresh(&mut self) {
-        if let Truth::Shared { authority, state, .. } = &mut self.truth {
-            *state = authority.view();
-        }
+        self.state = self.authority.view();
     }
 
-    /// The state of this moment, where others change it too.
+    /// The newest state, if others may be changing it.
     pub(crate) fn others_state(&self) -> Option<Arc<State>> {
-        match &self.truth {
-            Truth::Alone { .. } => None,
-            Truth::Shared { authority, .. } => Some(authority.view()),
-        }
+        self.has_workers().then(|| self.authority.view())
     }
 
-    /// True if others work on the zone too.
-    pub fn is_shared(&self) -> bool {
-        matches!(self.truth, Truth::Shared { .. })
+    /// Whether a command can leave planned work to a daemon's actors. If not, it runs [`crate::work::foreground`].
+    pub fn has_workers(&self) -> bool {
+        self.authority.has_workers()
     }
 
-    /// Who votes: this node alone, if nobody else keeps the state.
+    /// The checkpoint that was begun and that nobody is working on.
+    pub fn cut_checkpoint(&self) -> Option<&Checkpoint> {
+        self.state.running().filter(|_| !self.has_workers())
+    }
+
+    /// Does a chore that needs the authority only, and takes the state that it leaves.
+    pub(crate) fn chore<T>(&mut self, chore: impl FnOnce(&dyn Authority) -> T) -> T {
+        // A store copies a state that somebody still holds.
+        self.state = Arc::default();
+        let done = chore(&*self.authority);
+        self.refresh();
+        done
+    }
+
+    /// The zone's voters; this node alone if the authority knows no others.
     pub(crate) fn voters(&self) -> BTreeSet<NodeId> {
-        let known = match &self.truth {
-            Truth::Alone { .. } => None,
-            Truth::Shared { authority, .. } => authority.voters(),
-        };
-        known.unwrap_or_else(|| BTreeSet::from([self.node()]))
+        self.authority.voters().unwrap_or_else(|| BTreeSet::from([self.node()]))
     }
 
     /// Signatures of the newest head by other nodes.
     pub(crate) fn cosigned(&self, nodes: &[NodeId], head: &Head) -> Vec<(NodeId, String)> {
-        match &self.truth {
-            Truth::Shared { authority, .. } if !nodes.is_empty() => authority.cosigned(nodes, head),
-            _ => Vec::new(),
-        }
+        if nodes.is_empty() { Vec::new() } else { self.authority.cosigned(nodes, head) }
     }
 
-    /// The lease under which this handle works: its number rises with each holder.
-    pub(crate) fn turn(&self) -> Option<u64> {
-        match &self.truth {
-            Truth::Alone { .. } => None,
-            Truth::Shared { epoch, .. } => *epoch,
-        }
+    /// The number of the lease under which this handle works. It rises with each holder.
+    pub(crate) fn epoch(&self) -> Option<u64> {
+        self.epoch
+    }
+
+    /// Runs a step whose commands count only while this lease lasts.
+    pub(crate) fn under<T>(&mut self, epoch: u64, step: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = self.epoch.replace(epoch);
+        let done = step(self);
+        self.epoch = outer;
+        done
     }
 
     pub fn keys(&self) -> &Arc<ZoneKeys> {
@@ -308,37 +254,19 @@ impl Zone {
         Catalogs { home: &self.home, state: self.state(), opener }
     }
 
-    /// Makes this node the zone's only one, as the owner signed. Nobody else may serve the home.
+    /// Makes this node the zone's only one, as the owner signed. No daemon may serve the home.
     pub fn recover_quorum(&mut self, command: Command) -> Result<(), ZoneError> {
-        match &mut self.truth {
-            Truth::Alone { store, back } => {
-                *back = None;
-                zoneward_consensus::quorum::recover(store, now_ms(), self.identity.node(), command)?;
-                Ok(())
-            }
-            Truth::Shared { .. } => Err(ZoneError::Served),
-        }
+        self.state = self.authority.recover_quorum(command)?;
+        Ok(())
     }
 
-    /// Changes the zone: durable when this returns. A refusal is an error that says why.
+    /// Changes the zone, durably. A refusal is an error that says why.
     pub fn propose(&mut self, command: Command) -> Result<(), ZoneError> {
-        match &mut self.truth {
-            Truth::Alone { store, back } => {
-                let node = self.identity.node();
-                if let Some(to) = back.take() {
-                    store.propose(now_ms(), node, Command::Redate { to_ms: to.to_ms })?;
-                }
-                store.propose(now_ms(), node, command)?;
-            }
-            Truth::Shared { authority, state, epoch } => {
-                let command = match *epoch {
-                    Some(epoch) => Command::Under { epoch, command: Box::new(command) },
-                    None => command,
-                };
-                *state = authority.propose(command)?;
-            }
-        }
-        Ok(())
+        let command = match self.epoch {
+            Some(epoch) => Command::Under { epoch, command: Box::new(command) },
+            None => command,
+        };
+        self.authority.propose_over(&mut self.state, command)
     }
 }
 
@@ -447,7 +375,9 @@ impl ZoneParts {
         };
         Ok(Zone {
             home: self.home.clone(),
-            truth: Truth::Shared { authority, state, epoch },
+            authority,
+            state,
+            epoch,
             left_behind: None,
             owner_keys: None,
             keys: self.keys.clone(),
@@ -477,43 +407,4 @@ pub struct Published {
     pub n: u64,
     pub payload_hash: Digest,
     pub time_ms: u64,
-}
-
-#[cfg(test)]
-mod tests {
-    use zoneward_consensus::model::Node;
-
-    use super::*;
-
-    fn node(i: u8, standing: Standing) -> Node {
-        Node {
-            id: NodeId([i; 16]),
-            name: format!("n{i}"),
-            public_key: String::new(),
-            certificate: String::new(),
-            joined_ms: 0,
-            incarnation: 1,
-            standing,
-            version: String::new(),
-            credit_ms: 0,
-            wipe: None,
-        }
-    }
-
-    #[test]
-    fn without_a_daemon_only_a_zone_of_one_node_goes_back() {
-        let me = NodeId([1; 16]);
-        let of = |ahead_ms: u64, others: &[Standing]| {
-            let all = std::iter::once(node(1, Standing::Member));
-            let more = others.iter().zip(2..).map(|(s, i)| node(i, *s));
-            let nodes = all.chain(more).map(|n| (n.id, n)).collect();
-            let state = State { nodes, last_time_ms: now_ms() + ahead_ms, ..State::default() };
-            Back::of(&state, me).map(|b| b.state.last_time_ms == b.to_ms && b.to_ms <= now_ms())
-        };
-        let year = 365 * 24 * 3_600_000;
-        assert_eq!(of(year, &[]), Some(true));
-        assert_eq!(of(60_000, &[]), None, "a minute is nothing");
-        assert_eq!(of(year, &[Standing::Member]), None, "another device may run an older release");
-        assert_eq!(of(year, &[Standing::Faulty]), Some(true), "for one that is given up nobody waits");
-    }
 }

@@ -12,6 +12,7 @@ pub(crate) mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use openraft::{CommittedLeaderId, EntryPayload};
 use redb::{Database, Durability, StorageBackend};
@@ -78,7 +79,7 @@ pub enum StoreError {
 /// The store of one zone on one node.
 pub struct Store {
     pub(crate) ledger: Ledger,
-    pub(crate) state: State,
+    pub(crate) state: Arc<State>,
 }
 
 impl std::fmt::Debug for Store {
@@ -128,13 +129,18 @@ impl Store {
             Some(level) if level > LEVEL => return Err(StoreError::Newer(level.into())),
             _ => {}
         }
-        Ok(Self { ledger, state })
+        Ok(Self { ledger, state: Arc::new(state) })
     }
 
     /// The state. With several voters, it is the one that this node applied last. After a failed
     /// [`propose`](Self::propose) it may be ahead of the disk: open the store again.
     pub fn state(&self) -> &State {
         &self.state
+    }
+
+    /// The state of this moment. While a view is held, the next command copies the state.
+    pub fn view(&self) -> Arc<State> {
+        self.state.clone()
     }
 
     /// The node to which this store belongs; `None` before the first command.
@@ -152,6 +158,21 @@ impl Store {
     ///
     /// The store writes the same bytes as raft would: the first command makes this node the only voter and the leader.
     pub fn propose(&mut self, time_ms: u64, node: NodeId, command: Command) -> Result<Outcome, StoreError> {
+        self.propose_with(Durability::Immediate, time_ms, node, command)
+    }
+
+    /// Like [`propose`](Self::propose), but the command becomes durable only with the next one that is synced.
+    pub fn propose_unsynced(&mut self, time_ms: u64, node: NodeId, command: Command) -> Result<Outcome, StoreError> {
+        self.propose_with(Durability::None, time_ms, node, command)
+    }
+
+    fn propose_with(
+        &mut self,
+        durability: Durability,
+        time_ms: u64,
+        node: NodeId,
+        command: Command,
+    ) -> Result<Outcome, StoreError> {
         if self.ledger.poisoned {
             return Err(StoreError::Poisoned);
         }
@@ -162,15 +183,16 @@ impl Store {
         // Applies the command as any other node would decode it.
         let command = entry.command()?;
         let name = events::name_before(&self.state, node, &command);
-        let (outcome, rows) = apply(&mut self.state, index, time_ms, node, &command);
+        let state = Arc::make_mut(&mut self.state);
+        let (outcome, rows) = apply(state, index, time_ms, node, &command);
         if let Outcome::Refused(refusal) = outcome {
-            (self.state.revision, self.state.last_time_ms) = before;
+            (state.revision, state.last_time_ms) = before;
             return Err(StoreError::Refused(refusal));
         }
         let id = LogId::new(CommittedLeaderId::new(lead.vote.leader_id().term, node), index);
         lead.entries.push(LogEntry { log_id: id, payload: EntryPayload::Normal(entry) });
         // Until this succeeds, the state in memory is ahead of the disk. If it fails, the state is not used any more.
-        self.commit(lead, id, &rows)?;
+        self.commit(durability, lead, id, &rows)?;
         let (revision, by) = (index, node);
         let applied = Applied { revision, time_ms, by, command: &command, outcome: &outcome, rows: &rows, name };
         events::tell(&self.state, &applied);
@@ -180,7 +202,7 @@ impl Store {
     /// Applies all logged entries, even those that may not be committed.
     pub(crate) fn apply_all(&mut self) -> Result<(), StoreError> {
         let last = self.ledger.head.last;
-        self.ledger.replay(&mut self.state, last)
+        self.ledger.replay(Arc::make_mut(&mut self.state), last)
     }
 
     /// Logs and applies a membership that was decided without the other nodes.
@@ -194,7 +216,7 @@ impl Store {
             head.membership = membership;
             Ok(())
         })?;
-        self.state.revision = id.index;
+        Arc::make_mut(&mut self.state).revision = id.index;
         Ok(())
     }
 
@@ -223,14 +245,20 @@ impl Store {
         Ok(Lead { vote, last: head.last, membership: None, entries: Vec::new() })
     }
 
-    fn commit(&mut self, lead: Lead, id: LogId, rows: &BTreeSet<Row>) -> Result<(), StoreError> {
+    fn commit(
+        &mut self,
+        durability: Durability,
+        lead: Lead,
+        id: LogId,
+        rows: &BTreeSet<Row>,
+    ) -> Result<(), StoreError> {
         let rows = rows::changed(&self.state, rows).map_err(write_error)?;
         let purged = match id.index.checked_sub(LOG_KEPT) {
             Some(index) => self.ledger.id_at(index)?,
             None => None,
         };
         let state = &self.state;
-        self.ledger.write(Durability::Immediate, |batch| {
+        self.ledger.write(durability, |batch| {
             batch.append(&lead.entries)?;
             batch.put_rows(rows)?;
             let head = &mut batch.head;

@@ -1,8 +1,8 @@
 //! What a backup came to, as it is told: the same whether this process did it or the zone's daemons.
 
-use zoneward_actors::backup::BackupReport;
 use zoneward_actors::backup::retention::Applied;
 use zoneward_actors::backup::survey::{LeftOut, own};
+use zoneward_actors::work::checkpoint::BackupReport;
 use zoneward_consensus::model::{Checkpoint, RawSector, Source, State, TaskState, TaskStats};
 use zoneward_consensus::turns::How;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};

@@ -12,19 +12,15 @@ use std::sync::Arc;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, Layer, Rebased, Rewrite, State, TaskStats};
 use zoneward_consensus::names;
-use zoneward_consensus::owner::OwnerWord;
 use zoneward_consensus::retention_rules;
 use zoneward_sectors::catalog::{CatalogError, Line};
 use zoneward_sectors::entry::Extent;
-use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, LayerId, SectorId, SourceId};
 use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::pack::{Moving, PackError, Packer, Progress, Settings, Task};
 
 use crate::backup::sector_provider::{Group, Provider};
-use crate::heads::freshness::refuse_older_home;
 use crate::home::Home;
-use crate::work::planned_work;
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::Opener;
@@ -335,73 +331,24 @@ pub struct Rewritten {
     pub unmoved_why: Option<String>,
 }
 
-/// The same for a daemon. What cannot be done is given up at once: nothing else could be backed up meanwhile.
+/// Does the work of a synthetic checkpoint, and gives it up if that fails: while it runs, nothing can be backed up.
 pub(crate) fn or_give_up(
     zone: &mut Zone,
     checkpoint: CheckpointId,
     sources: &[SourceId],
     threads: usize,
     progress: &Arc<Progress>,
-) -> Result<(), ZoneError> {
+) -> Result<Rewritten, ZoneError> {
     match rewrite(zone, checkpoint, sources, threads, progress) {
-        Ok(_) => Ok(()),
+        Ok(done) => Ok(done),
         // Another node goes on, or this one when there is a majority again.
         Err(e @ (ZoneError::Interrupted | ZoneError::Command(_))) => Err(e),
         Err(e) => {
-            zone.propose(Command::AbandonCheckpoint { checkpoint })?;
+            // The first failure says more than this one would.
+            crate::log::dropped("give up a checkpoint", zone.propose(Command::AbandonCheckpoint { checkpoint }));
             Err(e)
         }
     }
-}
-
-/// What a synthetic checkpoint came to.
-#[derive(Debug)]
-pub struct Synthetic {
-    pub checkpoint: CheckpointId,
-    pub seq: u64,
-    pub rewritten: Rewritten,
-    pub settled: planned_work::Settled,
-}
-
-/// Makes a synthetic checkpoint in a zone that no daemon serves.
-pub fn synthesize(
-    zone: &mut Zone,
-    checkpoint: CheckpointId,
-    max_waste: Option<u8>,
-    owner: Option<OwnerWord>,
-    threads: usize,
-    progress: &Arc<Progress>,
-) -> Result<Synthetic, ZoneError> {
-    refuse_older_home(zone, false)?;
-    planned_work::tidy(zone)?;
-    // What was cut is no longer wanted: whoever prunes wants that first.
-    let cut: Vec<CheckpointId> = zone.state().running().into_iter().map(|c| c.id).collect();
-    for checkpoint in cut {
-        zone.propose(Command::AbandonCheckpoint { checkpoint })?;
-        planned_work::tidy(zone)?;
-    }
-    crate::zone::credited_time::tell(zone)?;
-    fsx::point("open-rewrite:before");
-    zone.propose(Command::OpenRewrite { checkpoint, max_waste, owner })?;
-    fsx::point("open-rewrite:after");
-    let tasks = zone.state().checkpoints.get(&checkpoint).map(|c| c.tasks.iter().map(|t| t.source).collect::<Vec<_>>());
-    let rewritten = match rewrite(zone, checkpoint, &tasks.unwrap_or_default(), threads, progress) {
-        Ok(r) => r,
-        Err(e) => {
-            // If even this cannot be recorded, the next run gives it up.
-            crate::log::dropped("give up a checkpoint", zone.propose(Command::AbandonCheckpoint { checkpoint }));
-            crate::log::dropped("tidy up after it", planned_work::tidy(zone));
-            return Err(e);
-        }
-    };
-    fsx::point("store-rewrite:before");
-    zone.propose(Command::StoreCheckpoint { checkpoint })?;
-    fsx::point("store-rewrite:after");
-    let settled = planned_work::settle(zone, threads, &progress.stop)?;
-    zone.home.forget_catalogs(|l| zone.state().layers.contains_key(l));
-    crate::copies::keyless::forget_pieces(&zone.home, zone.state());
-    let seq = zone.state().checkpoints.get(&checkpoint).map_or(0, |c| c.seq);
-    Ok(Synthetic { checkpoint, seq, rewritten, settled })
 }
 
 /// One run to be written, and as which layer.
@@ -413,7 +360,7 @@ struct Todo {
 }
 
 /// Does the work of these sources of a synthetic checkpoint.
-pub fn rewrite(
+fn rewrite(
     zone: &mut Zone,
     checkpoint: CheckpointId,
     sources: &[SourceId],

@@ -13,7 +13,7 @@ use zoneward_consensus::model::{Checkpoint, CheckpointKind, State, Task, TaskSta
 use zoneward_consensus::retention_rules::{Rules, held_back, pinned};
 use zoneward_sectors::ids::CheckpointId;
 
-use crate::zone::Zone;
+use crate::zone::Authority;
 use crate::zone::errors::ZoneError;
 
 /// A checkpoint, and what keeps it; nothing: it goes.
@@ -147,21 +147,22 @@ pub struct Applied {
     pub waits: usize,
 }
 
-/// Marks what the zone's own rules no longer keep.
-pub(crate) fn apply(zone: &mut Zone) -> Result<Applied, ZoneError> {
-    let due = due(zone.state());
-    if due.is_empty() {
-        return Ok(Applied::default());
+/// Checkpoints that the zone's rules no longer keep, and whether they wait for the owner's word.
+pub(crate) fn unkept(state: &State) -> Option<(Vec<CheckpointId>, bool)> {
+    let due = Some(due(state)).filter(|due| !due.is_empty())?;
+    let waits = held_back(state, &due).is_some();
+    Some((due, waits))
+}
+
+/// Forgets the checkpoints that the zone's rules no longer keep.
+pub(crate) fn apply(authority: &dyn Authority) -> Result<Applied, ZoneError> {
+    let Some((checkpoints, waits)) = unkept(&authority.view()) else { return Ok(Applied::default()) };
+    let count = checkpoints.len();
+    if waits {
+        return Ok(Applied { forgotten: 0, waits: count });
     }
-    if held_back(zone.state(), &due).is_some() {
-        return Ok(Applied { forgotten: 0, waits: due.len() });
-    }
-    match zone.propose(Command::Forget { checkpoints: due.clone(), now: false, owner: None }) {
-        Ok(()) => Ok(Applied { forgotten: due.len(), waits: 0 }),
-        // Another node was faster, or the state moved on: the next look sees.
-        Err(e) if e.is_refusal() => Ok(Applied::default()),
-        Err(e) => Err(e),
-    }
+    let done = authority.offer(Command::Forget { checkpoints, now: false, owner: None })?;
+    Ok(Applied { forgotten: if done { count } else { 0 }, waits: 0 })
 }
 
 #[cfg(test)]

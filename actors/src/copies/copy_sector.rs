@@ -2,18 +2,18 @@
 //! copy's own key while it is sent; nothing is kept on the way.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Copy as BackupCopy, CopyState};
 use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{SectorId, TargetId};
+use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
 use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
 use zoneward_sectors::sector_writer::{SectorOut, last_piece};
 use zoneward_sectors::stream::{Layout, Leaf, Piece, stored_id};
 
-use crate::copies::new_copy::{Minted, mint_copy, record_stripes, resume_copy};
+use crate::copies::new_copy::{Minted, TargetOut, mint_copy, record_stripes, resume_copy};
 use crate::copies::relay::relay_sector;
 use crate::zone::Zone;
 use crate::zone::copy_reader::Opener;
@@ -24,9 +24,25 @@ use crate::zone::errors::ZoneError;
 pub struct CopyProgress {
     pub done: AtomicU64,
     pub total: AtomicU64,
-    /// Bytes that an earlier attempt had sent already.
-    pub resumed_at: AtomicU64,
-    pub stop: AtomicBool,
+    pub stop: Arc<AtomicBool>,
+}
+
+/// The fate of a copy whose sending fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unfinished {
+    /// It stays as far as it is, and the next holder of the work sends the rest.
+    Keep,
+    Delete,
+}
+
+impl Unfinished {
+    pub(crate) fn apply(self, zone: &mut Zone, copy: CopyId, out: &TargetOut) -> Result<(), ZoneError> {
+        if self == Self::Delete {
+            out.abandon();
+            zone.propose(Command::AbandonCopy { copy })?;
+        }
+        Ok(())
+    }
 }
 
 /// Makes one more copy of a sector on `target`, or goes on with one that was begun. Answers the bytes sent.
@@ -43,15 +59,16 @@ pub(crate) fn copy_sector(
     target: TargetId,
     threads: usize,
     progress: &CopyProgress,
+    unfinished: Unfinished,
 ) -> Result<u64, ZoneError> {
     if let Some(t) = zone.target(target) {
         crate::copies::target_capacity::refuse_long(zone.state(), t.as_ref(), sector)?;
     }
     if zone.state().is_keyless(sector) {
-        return relay_sector(zone, sector, target, progress);
+        return relay_sector(zone, sector, target, progress, unfinished);
     }
     let opener = zone.opener();
-    let done = copy_from(zone, &opener, sector, target, threads, progress);
+    let done = copy_from(zone, &opener, sector, target, threads, progress, unfinished);
     for copy in opener.wrong(sector) {
         if zone.state().copies.get(&copy).is_some_and(BackupCopy::is_stored) {
             zone.propose(Command::MarkCopy { copy, state: CopyState::Damaged })?;
@@ -68,6 +85,7 @@ fn copy_from(
     target: TargetId,
     threads: usize,
     progress: &CopyProgress,
+    unfinished: Unfinished,
 ) -> Result<u64, ZoneError> {
     // A second plaintext under one key and nonce would break the cipher: what does not match its leaf is never sealed.
     let reader = opener.sector(zone.table().number(sector))?.comparing()?;
@@ -90,11 +108,7 @@ fn copy_from(
     let (sent, pieces) = match send(&reader, &leaves, &minted, held, write_only, threads, progress) {
         Ok(sent) => sent,
         Err(e) => {
-            // Alone, nobody would go on with it but the next run, which begins with a clean table.
-            if !zone.is_shared() {
-                minted.out.abandon();
-                zone.propose(Command::AbandonCopy { copy: minted.copy })?;
-            }
+            unfinished.apply(zone, minted.copy, &minted.out)?;
             return Err(e);
         }
     };
@@ -171,7 +185,6 @@ fn send(
     let first = (0..layout.segments()).find(|i| Layout::segment_at(i + 1).min(layout.leaves_at()) > held);
     let first = first.unwrap_or(layout.segments());
     let from = if held < Layout::segment_at(0) { 0 } else { Layout::segment_at(first).min(layout.leaves_at()) };
-    progress.resumed_at.store(from, Ordering::Relaxed);
     progress.done.store(from, Ordering::Relaxed);
     if from == 0 {
         minted.out.write_at(0, minted.header.bytes()).map_err(write_error)?;

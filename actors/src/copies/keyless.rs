@@ -8,8 +8,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::keyless::due;
 use zoneward_consensus::model::{Copy as BackupCopy, State};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, LayerId, SectorId};
@@ -21,7 +19,6 @@ use crate::home::Home;
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::Opener;
-use crate::zone::errors::ZoneError;
 
 /// The hashes of a copy's pieces, if this home has them.
 pub(crate) fn kept(home: &Home, id: Digest) -> Option<Vec<Piece>> {
@@ -129,19 +126,6 @@ impl Sealed {
             self.table = Some(pieces);
         }
         Ok(true)
-    }
-}
-
-/// Has the zone forget the keys that it needs no more. A daemon's leader does it by itself.
-pub fn forget_keys(zone: &mut Zone) -> Result<(), ZoneError> {
-    loop {
-        let sectors = due(zone.state());
-        if sectors.is_empty() || zone.is_shared() {
-            return Ok(());
-        }
-        fsx::point("forget-keys:before");
-        zone.propose(Command::ForgetKeys { sectors })?;
-        fsx::point("forget-keys:after");
     }
 }
 

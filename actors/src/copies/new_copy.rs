@@ -169,8 +169,8 @@ fn begin_copy(
     let rewrites = |s: &RawSector| state.checkpoints.get(&s.checkpoint).is_some_and(|c| c.rewrite.is_some());
     let urgent = state.sectors.get(&sector).is_some_and(|s| s.system || (!s.is_sealed() && rewrites(s)));
     match urgent {
-        true => target.open_urgent(alias, copy, zone.turn()),
-        false => target.open_in_turn(alias, copy, zone.turn()),
+        true => target.open_urgent(alias, copy, zone.epoch()),
+        false => target.open_in_turn(alias, copy, zone.epoch()),
     }
 }
 

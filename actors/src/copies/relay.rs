@@ -16,7 +16,7 @@ use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
 use zoneward_sectors::restore::NoCopy;
 use zoneward_sectors::sector_writer::SectorOut;
 
-use crate::copies::copy_sector::CopyProgress;
+use crate::copies::copy_sector::{CopyProgress, Unfinished};
 use crate::copies::keyless::{Reading, Sealed};
 use crate::copies::new_copy::TargetOut;
 use crate::log::chain;
@@ -30,11 +30,12 @@ pub(crate) fn relay_sector(
     sector: SectorId,
     target: TargetId,
     progress: &CopyProgress,
+    unfinished: Unfinished,
 ) -> Result<u64, ZoneError> {
     let (mut tried, mut why, mut damage) = (BTreeSet::new(), Vec::new(), false);
     while let Some(from) = next_source(zone, sector, target, &tried) {
         tried.insert(from.id);
-        match relay_from(zone, &from, target, progress) {
+        match relay_from(zone, &from, target, progress, unfinished) {
             Err(ZoneError::Read(e)) => {
                 let name = zone.state().targets.get(&from.target).map_or("", |t| &t.name);
                 why.push(format!("copy {} on target {name}: {}", from.id, chain(&e)));
@@ -68,7 +69,13 @@ fn next_source(zone: &Zone, sector: SectorId, target: TargetId, tried: &BTreeSet
     all.filter(|c| !tried.contains(&c.id)).min_by_key(|c| (begun != Some(c.header_hash), far(c), c.id)).cloned()
 }
 
-fn relay_from(zone: &mut Zone, from: &BackupCopy, target: TargetId, progress: &CopyProgress) -> Result<u64, ZoneError> {
+fn relay_from(
+    zone: &mut Zone,
+    from: &BackupCopy,
+    target: TargetId,
+    progress: &CopyProgress,
+    unfinished: Unfinished,
+) -> Result<u64, ZoneError> {
     let opener = zone.opener();
     let mut sealed = Sealed::of(&opener, from)?;
     let len = sealed.layout().file_len();
@@ -82,11 +89,7 @@ fn relay_from(zone: &mut Zone, from: &BackupCopy, target: TargetId, progress: &C
     let sent = match send(&sealed, &out, held, progress) {
         Ok(sent) => sent,
         Err(e) => {
-            // Alone, nobody would go on with it but the next run, which begins with a clean table.
-            if !zone.is_shared() {
-                out.abandon();
-                zone.propose(Command::AbandonCopy { copy })?;
-            }
+            unfinished.apply(zone, copy, &out)?;
             return Err(e);
         }
     };
@@ -134,7 +137,7 @@ fn open_on(
         }
     };
     let t = zone.target(target).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
-    let incoming = t.open_in_turn(alias, copy, zone.turn())?;
+    let incoming = t.open_in_turn(alias, copy, zone.epoch())?;
     // What a target cannot hold across an interruption is sent again: the same bytes.
     let held = if known.is_some() && t.capabilities().resume { incoming.offset() } else { 0 };
     Ok((copy, TargetOut::new(incoming, zone.pace().clone(), None), held))
@@ -146,7 +149,6 @@ fn send(sealed: &Sealed, out: &TargetOut, held: u64, progress: &CopyProgress) ->
     // Whole pieces only: a part of one is sent again.
     let first = (0..layout.pieces()).find(|k| layout.piece(*k).end > held).unwrap_or(layout.pieces());
     let from = layout.piece(first).start;
-    progress.resumed_at.store(from, Ordering::Relaxed);
     progress.done.store(from, Ordering::Relaxed);
     let mut buf = Vec::new();
     for k in first..layout.pieces() {

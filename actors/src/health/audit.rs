@@ -44,7 +44,7 @@ const MISPROVED: &str =
 pub(crate) fn audit(
     zone: &mut Zone,
     work: &[Work],
-    say: &dyn Fn(String),
+    say: &mut dyn FnMut(String),
     progress: &CopyProgress,
     doubt: &dyn Fn(TargetId),
 ) -> Result<(), ZoneError> {

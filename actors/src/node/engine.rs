@@ -10,6 +10,7 @@
 
 pub mod backlog;
 pub mod calendar;
+pub(crate) mod claimed;
 pub(crate) mod memory;
 pub mod roles;
 mod stage;

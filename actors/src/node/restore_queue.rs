@@ -327,7 +327,7 @@ fn restore(node: &Arc<Node>, job: &Job, running: &Arc<Running>, total: &mut Rest
     let (end, ended) = crossbeam_channel::bounded::<()>(0);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            let wait = std::time::Duration::from_millis(crate::node::engine::steps::METER_MS);
+            let wait = std::time::Duration::from_millis(crate::node::engine::claimed::METER_MS);
             while ended.recv_timeout(wait) == Err(crossbeam_channel::RecvTimeoutError::Timeout) {
                 running.done.store(progress.bytes.load(Ordering::Relaxed), Ordering::Relaxed);
             }

@@ -1,14 +1,12 @@
 //! Hands the zone's secrets from node to node over their links.
 
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::State;
 use zoneward_consensus::raft::Role;
-use zoneward_consensus::secrets::{Want, holders, keepers, want};
+use zoneward_consensus::secrets::{holders, keepers};
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::zonekeys::{ZoneSecret, ZoneSecrets};
 use zoneward_transport::wire::Retry;
@@ -16,8 +14,8 @@ use zoneward_transport::{Boxed, Handler, Refusal, kind};
 
 use crate::node::Node;
 use crate::node::peer_calls::{alive, question};
-use crate::zone::errors::{CommandError, ZoneError};
-use crate::zone::secrets::{held, keep, make, use_newest};
+use crate::zone::errors::ZoneError;
+use crate::zone::secrets::{held, renew};
 
 /// How long another node may take to hand a secret over.
 const ASK_MS: u64 = 2_000;
@@ -47,44 +45,18 @@ impl Handler for Hand {
     }
 }
 
-/// Uses the zone's secret of now, and does what this node has to do for the next one.
-pub(crate) fn step(node: &Arc<Node>) -> Result<(), ZoneError> {
+/// Does this node's part for the zone's next secret.
+pub(crate) fn step(node: &Node) -> Result<(), ZoneError> {
     let Some(parts) = &node.parts else { return Ok(()) };
-    let (state, me) = (node.cluster.view(), node.id());
-    let leads = node.cluster.metrics().role == Role::Leader;
-    let wanted = want(&state, me, leads, &|epoch, check| held(&parts.keys, epoch, check).is_some());
-    let command = match wanted {
-        Want::Nothing => None,
-        Want::Tell { epoch, check } => Some(Command::HoldSecret { epoch, check }),
-        Want::Fetch { epoch, check } => {
-            let secret = fetch(node, &state, Which { epoch, check })?;
-            keep(&parts.home, &parts.keys, secret)?;
-            None
-        }
-        Want::Make => {
-            // What was offered before is known by now, so that the zone is not offered two.
-            let now = node.cluster.linearizable().map_err(ZoneError::from)?;
-            match want(&now, me, leads, &|epoch, check| held(&parts.keys, epoch, check).is_some()) {
-                Want::Make => Some(make(&parts.home, &parts.keys, &now)?),
-                _ => None,
-            }
-        }
-    };
-    if let Some(command) = command {
-        match node.cluster.propose(&command) {
-            // The zone moved on meanwhile.
-            Ok(_) | Err(CommandError::Refused { .. }) => {}
-            Err(e) => return Err(e.into()),
-        }
-    }
-    use_newest(&parts.keys, &node.cluster.view());
-    Ok(())
+    renew(node, &parts.home, &parts.keys, node.id(), node.cluster.metrics().role == Role::Leader)
 }
 
-fn fetch(node: &Arc<Node>, state: &State, which: Which) -> Result<ZoneSecret, ZoneError> {
+/// Gets a secret from the nodes that hold it.
+pub(super) fn fetch(node: &Node, epoch: u32, check: Digest) -> Result<ZoneSecret, ZoneError> {
+    let which = Which { epoch, check };
     let parts = node.parts.as_ref().ok_or(ZoneError::Witness)?;
     let body = serde_json::to_vec(&which).map_err(|_| ZoneError::State { what: "the question for a secret" })?;
-    let from = holders(state, node.id(), which.epoch);
+    let from = holders(&node.cluster.view(), node.id(), which.epoch);
     let answers = node.cluster.ask_all(&from, kind::SECRET, &body, Duration::from_millis(ASK_MS));
     for (_, answer) in answers {
         let Ok(answer) = answer.map(Zeroizing::new) else { continue };

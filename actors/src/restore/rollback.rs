@@ -130,7 +130,7 @@ pub fn begin(zone: &mut Zone, outlook: Outlook) -> Result<Journal, RollbackError
     let running: Vec<(CheckpointId, u64)> =
         zone.state().checkpoints.values().filter(|c| running(c)).map(|c| (c.id, c.seq)).collect();
     for (checkpoint, seq) in running {
-        if zone.is_shared() {
+        if zone.cut_checkpoint().is_none() {
             return Err(RollbackError::Running(seq));
         }
         zone.propose(Command::AbandonCheckpoint { checkpoint })?;

@@ -9,10 +9,11 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::command::Command;
 use zoneward_sectors::fsx;
+use zoneward_sectors::ids::NodeId;
 
 use crate::clock::now_ms;
 use crate::home::{Home, io_at};
-use crate::zone::Zone;
+use crate::zone::Authority;
 use crate::zone::errors::ZoneError;
 
 /// What counts at most over a restart, ms.
@@ -54,7 +55,7 @@ fn path(home: &Home) -> PathBuf {
 }
 
 /// Time since the last look of this home, which is remembered before it is told: it never counts twice.
-pub(crate) fn step(home: &Home) -> Result<u64, ZoneError> {
+fn step(home: &Home) -> Result<u64, ZoneError> {
     let path = path(home);
     let now = Look::now().map_err(io_at("read the clocks of", home.dir()))?;
     // A home without a look begins to count now; so does one whose look cannot be read.
@@ -64,21 +65,14 @@ pub(crate) fn step(home: &Home) -> Result<u64, ZoneError> {
     Ok(before.map_or(0, |b| now.since(&b)))
 }
 
-/// Tells the zone how much time this node saw pass. Where a daemon serves the home, it does that: no moment counts twice.
-pub fn tell(zone: &mut Zone) -> Result<(), ZoneError> {
-    if zone.is_shared() {
-        return Ok(());
+/// Reports how much time this node saw pass. Time whose report fails is lost, which only makes a grace longer.
+pub(crate) fn report(authority: &dyn Authority, home: &Home, node: NodeId) -> Result<(), ZoneError> {
+    let passed = step(home)?;
+    let known = authority.view().nodes.get(&node).map(|n| n.credit_ms);
+    if let Some(known) = known.filter(|_| passed > 0) {
+        authority.offer(Command::Credit { credit_ms: known.saturating_add(passed) })?;
     }
-    let passed = step(&zone.home)?;
-    let Some(known) = zone.state().nodes.get(&zone.node()).map(|n| n.credit_ms) else { return Ok(()) };
-    if passed == 0 {
-        return Ok(());
-    }
-    match zone.propose(Command::Credit { credit_ms: known.saturating_add(passed) }) {
-        // Somebody else on this node told more meanwhile.
-        Err(e) if e.is_refusal() => Ok(()),
-        done => done,
-    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::DecodeError;
 use zoneward_consensus::raft::StartError;
 use zoneward_consensus::store::StoreError;
@@ -146,9 +147,18 @@ impl ZoneError {
         )
     }
 
-    /// Whether the zone said no to a command; nothing was changed.
+    /// Whether the zone refused a command. Nothing was changed then.
     pub fn is_refusal(&self) -> bool {
-        matches!(self, Self::Store(StoreError::Refused(_)) | Self::Command(CommandError::Refused { .. }))
+        self.refusal().is_some()
+    }
+
+    /// The kind of refusal, whichever authority gave it.
+    pub fn refusal(&self) -> Option<RefusalCode> {
+        match self {
+            Self::Store(StoreError::Refused(refusal)) => Some(refusal.code()),
+            Self::Command(CommandError::Refused { code, .. }) => Some(code.as_str().into()),
+            _ => None,
+        }
     }
 }
 

@@ -7,12 +7,12 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_consensus::secrets::{Want, want};
 use zoneward_sectors::fsx;
-use zoneward_sectors::ids::Digest;
+use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecret};
 
 use crate::home::{Home, io_at};
-use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
+use crate::zone::{Authority, Zone};
 
 /// The secret of an epoch, if it is the one that is meant.
 pub(crate) fn held(keys: &ZoneKeys, epoch: u32, check: Digest) -> Option<ZoneSecret> {
@@ -20,7 +20,7 @@ pub(crate) fn held(keys: &ZoneKeys, epoch: u32, check: Digest) -> Option<ZoneSec
 }
 
 /// Keeps a secret: it is on disk when this returns.
-pub(crate) fn keep(home: &Home, keys: &ZoneKeys, secret: ZoneSecret) -> Result<(), ZoneError> {
+fn keep(home: &Home, keys: &ZoneKeys, secret: ZoneSecret) -> Result<(), ZoneError> {
     let mut all = keys.secrets();
     all.put(secret)?;
     let path = home.zone_secret();
@@ -30,7 +30,7 @@ pub(crate) fn keep(home: &Home, keys: &ZoneKeys, secret: ZoneSecret) -> Result<(
 }
 
 /// A secret of an epoch that this zone never had, kept.
-pub(crate) fn make(home: &Home, keys: &ZoneKeys, state: &State) -> Result<Command, ZoneError> {
+fn make(home: &Home, keys: &ZoneKeys, state: &State) -> Result<Command, ZoneError> {
     let newest = keys.secrets().newest().max(state.zone.as_ref().map_or(0, |z| z.secret_epoch));
     let secret = ZoneSecret::generate(newest.saturating_add(1));
     let (epoch, check) = (secret.epoch, secret.check(keys.zone()));
@@ -38,31 +38,36 @@ pub(crate) fn make(home: &Home, keys: &ZoneKeys, state: &State) -> Result<Comman
     Ok(Command::OfferSecret { epoch, check })
 }
 
-/// Seals under the secret that the zone uses.
-pub(crate) fn use_newest(keys: &ZoneKeys, state: &State) {
-    if let Some(zone) = &state.zone {
+/// Does this node's part for the next secret, and seals under the zone's current one from now on.
+pub(crate) fn renew(
+    authority: &dyn Authority,
+    home: &Home,
+    keys: &ZoneKeys,
+    me: NodeId,
+    leads: bool,
+) -> Result<(), ZoneError> {
+    let wanted = |state: &State| want(state, me, leads, &|epoch, check| held(keys, epoch, check).is_some());
+    let command = match wanted(&authority.view()) {
+        Want::Nothing => None,
+        Want::Tell { epoch, check } => Some(Command::HoldSecret { epoch, check }),
+        Want::Fetch { epoch, check } => {
+            if let Some(secret) = authority.fetch_secret(epoch, check)? {
+                keep(home, keys, secret)?;
+            }
+            None
+        }
+        Want::Make => {
+            // An earlier offer must be known first, or the zone is offered two secrets.
+            let now = authority.confirmed_view()?;
+            matches!(wanted(&now), Want::Make).then(|| make(home, keys, &now)).transpose()?
+        }
+    };
+    if let Some(command) = command {
+        authority.offer(command)?;
+    }
+    if let Some(zone) = &authority.view().zone {
         keys.activate(zone.secret_epoch);
     }
-}
-
-/// The same for a zone that no daemon serves: its one node makes a new secret and uses it.
-pub fn renew(zone: &mut Zone) -> Result<(), ZoneError> {
-    // Of several nodes none decides alone: their daemons do it.
-    if zone.is_shared() || zone.state().nodes.len() > 1 {
-        return Ok(());
-    }
-    let (home, keys) = (zone.home.clone(), zone.keys().clone());
-    let wanted = want(zone.state(), zone.node(), true, &|epoch, check| held(&keys, epoch, check).is_some());
-    match wanted {
-        Want::Make => {
-            let command = make(&home, &keys, zone.state())?;
-            zone.propose(command)?;
-        }
-        Want::Tell { epoch, check } => zone.propose(Command::HoldSecret { epoch, check })?,
-        // What others hold they hand over when daemons run.
-        Want::Fetch { .. } | Want::Nothing => {}
-    }
-    use_newest(&keys, zone.state());
     Ok(())
 }
 

@@ -29,7 +29,7 @@ pub fn recover(store: &mut Store, time_ms: u64, node: NodeId, command: Command) 
         return Err(StoreError::Foreign { owner, node });
     }
     store.apply_all()?;
-    let mut trial = store.state.clone();
+    let mut trial = store.state().clone();
     let next = trial.revision + 2;
     if let (Outcome::Refused(refusal), _) = crate::apply::apply(&mut trial, next, time_ms, node, &command) {
         return Err(StoreError::Refused(refusal));

@@ -91,7 +91,7 @@ impl Storage {
         let repaired = snapshots.repair(&mut ledger)?;
         let db = Arc::clone(&ledger.db);
         let members = Mutex::new(Arc::new(ledger.head.membership.clone()));
-        let state = Mutex::new(Arc::new(state));
+        let state = Mutex::new(state);
         let applied = ledger.head.applied.map(|id| id.index);
         let progress = Board::new(applied);
         let inner = Inner { ledger: Mutex::new(ledger), state, members, db, snapshots, progress, repaired, inline };

@@ -41,7 +41,8 @@ impl Store {
         let filled = memory.set_len(bytes.len() as u64).and_then(|()| StorageBackend::write(&memory, 0, &bytes));
         filled.map_err(|e| StoreError::Read(Box::new(e)))?;
         drop(bytes);
-        Ok(Self::open_on(memory)?.state)
+        let Self { state, .. } = Self::open_on(memory)?;
+        Ok(std::sync::Arc::unwrap_or_clone(state))
     }
 }
 

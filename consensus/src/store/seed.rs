@@ -65,7 +65,7 @@ impl Store {
             (head.next_seq, head.last_time_ms) = (state.next_seq, state.last_time_ms);
             Ok(())
         })?;
-        store.state = State { revision: id.index, ..state };
+        store.state = State { revision: id.index, ..state }.into();
         Ok(store)
     }
 }

@@ -7,7 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use zoneward_actors::backup::{BackupReport, BackupRequest, Event, backup as run_backup};
+use zoneward_actors::backup::Event;
+use zoneward_actors::work::checkpoint::BackupReport;
+use zoneward_actors::work::checkpoint::BackupRequest;
+use zoneward_actors::work::checkpoint::backup as run_backup;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::CheckpointKind;
@@ -98,7 +101,7 @@ fn chosen_sources(zone: &mut Zone, a: &BackupArgs, remembered: &mut Vec<Remember
         let state = zone.state();
         ids = state.sources.keys().copied().collect();
         // Without its daemon, or for a try, this device reads what is its own, and nothing else.
-        if !zone.is_shared() || a.dry_run {
+        if !zone.has_workers() || a.dry_run {
             let mine = |id: &SourceId| state.sources.get(id).is_some_and(|s| state.can_read(zone.node(), s));
             for s in ids.iter().filter(|id| !mine(id)).filter_map(|id| state.sources.get(id)) {
                 let (device, how) = hindrance(state, s, &|_| Fit::Unasked).unwrap_or((None, How::Unasked));
@@ -157,7 +160,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
             allow_older_home: a.allow_older_home,
             threads: threads(),
         };
-        if zone.is_shared() && !a.dry_run {
+        if zone.has_workers() && !a.dry_run {
             return shared::backup(g, out, &mut zone, &request, !a.paths.is_empty(), missing);
         }
         let started = Instant::now();
@@ -221,6 +224,7 @@ pub(crate) fn with_progress(g: &Global, zone: &mut Zone, request: &BackupRequest
             meter.total.fetch_add(c.changed_bytes, Ordering::Relaxed);
         }
         Event::Packing { path, .. } => label(format!("{}", path.display()), true),
+        Event::Doing(text) => label(text, false),
         Event::Finishing => label("copies and system data".into(), false),
     })?;
     drop(shown);

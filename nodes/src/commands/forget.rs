@@ -146,7 +146,7 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
         true => Some(owner_word(g, &zone, Act::Forget { checkpoints: &ids, now: a.now })?),
         false => None,
     };
-    zoneward_actors::zone::credited_time::tell(&mut zone)?;
+    zoneward_actors::work::foreground::credit_time(&mut zone)?;
     zone.propose(Command::Forget { checkpoints: ids.clone(), now: a.now, owner })?;
     let state = zone.state();
     document(true, state);

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use zoneward_actors::backup::repack::{Outlook, Synthetic, outlook, synthesize};
-use zoneward_actors::work::planned_work;
+use zoneward_actors::backup::repack::{Outlook, outlook};
+use zoneward_actors::work::checkpoint::Synthetic;
+use zoneward_actors::work::checkpoint::synthesize;
+use zoneward_actors::work::foreground;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::owner::Act;
@@ -28,11 +30,11 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     tell(out, &seen, a.max_waste);
     if seen.is_empty() {
         // What an earlier run was cut in still ends: files that nobody needs, copies, heads.
-        let left = match a.apply && !zone.is_shared() {
+        let left = match a.apply && !zone.has_workers() {
             true => with_progress(g, &mut zone, |zone, p| {
-                planned_work::tidy(zone).and_then(|()| planned_work::settle(zone, threads(), &p.stop))
+                foreground::tidy(zone).and_then(|()| foreground::settle(zone, threads(), p))
             })?,
-            false => planned_work::Settled::default(),
+            false => foreground::Settled::default(),
         };
         out.json(&document(&seen, None));
         out.say("there is nothing to free");
@@ -57,7 +59,7 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         true => Some(owner_word(g, &zone, Act::Prune { checkpoint })?),
         false => None,
     };
-    if zone.is_shared() {
+    if zone.has_workers() {
         shared::make_way(g, &mut zone)?;
         zone.propose(Command::OpenRewrite { checkpoint, max_waste: Some(a.max_waste), owner })?;
         let code = shared::stay(g, out, &mut zone, checkpoint, Vec::new())?;
@@ -81,7 +83,7 @@ pub fn synthetic(g: &Global, out: Out, zone: &mut Zone) -> Result<i32, Failure> 
             Failure::new(table::NO_SUCH_CHECKPOINT, "there is no finished checkpoint yet").help("zoneward backup PATH")
         );
     }
-    if zone.is_shared() {
+    if zone.has_workers() {
         shared::make_way(g, zone)?;
         zone.propose(Command::OpenRewrite { checkpoint, max_waste: None, owner: None })?;
         return shared::stay(g, out, zone, checkpoint, Vec::new());

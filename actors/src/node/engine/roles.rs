@@ -77,7 +77,7 @@ impl Role {
     /// Does what was chosen, on a thread of its own. `false`: others were faster.
     pub fn run(self, node: &Arc<Node>, chosen: Chosen) -> Result<bool, ZoneError> {
         match (chosen, self) {
-            (Chosen::Claim(work), _) => steps::claim_and_do(self, node, work),
+            (Chosen::Claim(work), _) => super::claimed::claim_and_do(self, node, work),
             (Chosen::Look, Self::HealthChecker) => steps::check(node),
             (Chosen::Look, Self::Restorer) => restore_queue::run(node),
             (Chosen::Look, _) => steps::schedule(node),

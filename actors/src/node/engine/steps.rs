@@ -1,182 +1,37 @@
-//! What the actors' threads do: claim, do, report, let go.
+//! Looks that need no lease: the leader's decisions, and the lists of targets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tracing::debug;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::decide::{self, Facts};
 use zoneward_consensus::limits;
 use zoneward_consensus::model::{CheckpointKind, CopyState, State};
-use zoneward_consensus::plan::Work;
 use zoneward_consensus::raft;
-use zoneward_consensus::retention_rules;
 use zoneward_consensus::time::SLACK_MS;
 use zoneward_consensus::turns::OFF_MS;
-use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
-use zoneward_sectors::pack;
+use zoneward_sectors::ids::{NodeId, SourceId};
 
-use super::roles::Role;
 use super::{backlog, calendar, turns};
 use crate::backup::retention;
-use crate::backup::{Event, pack_sources};
 use crate::clock::now_ms;
-use crate::copies::copy_sector::{CopyProgress, copy_sector};
-use crate::log::{self, millis};
+use crate::log::{self};
 use crate::node::Node;
 use crate::node::machine_load::Ambient;
-use crate::node::running_steps::Running;
+use crate::zone::Authority;
 use crate::zone::copy_reader::Targets;
 use crate::zone::errors::CommandError;
 use crate::zone::errors::ZoneError;
 use crate::zone::failure_log;
 use crate::zone::failure_log::whole;
-use crate::zone::{Authority, Zone};
-
-/// How often figures are taken from a step under way, ms.
-pub const METER_MS: u64 = 100;
-
-/// Claims work and does it under the lease. `false`: somebody else was faster.
-pub fn claim_and_do(role: Role, node: &Arc<Node>, work: Vec<Work>) -> Result<bool, ZoneError> {
-    let claim = Command::Claim { incarnation: node.incarnation, work: work.clone() };
-    let state = match node.propose(claim) {
-        Ok(state) => state,
-        // Another node has it, or it is done by now.
-        Err(ZoneError::Command(CommandError::Refused { code, .. })) if code == "held" || code == "state" => {
-            return Ok(false);
-        }
-        Err(e) => return Err(e),
-    };
-    let lease = state.leases.values().find(|l| l.node == node.id() && l.work == work);
-    let Some(epoch) = lease.map(|l| l.epoch) else { return Ok(false) };
-    let (kind, begun) = (kind(role, &work), Instant::now());
-    debug!(lease = epoch, work = kind, things = work.len(), "step begun");
-    let shown = node.board.show(Running::new(epoch, kind, work.clone()));
-    let done = node.zone(Some(epoch)).and_then(|mut zone| {
-        // A step begins with the state in which it was claimed.
-        meter(&shown.running, |progress| step(&mut zone, node, &work, progress))
-    });
-    drop(shown);
-    let (ms, error) = (millis(begun.elapsed()), done.as_ref().err());
-    debug!(lease = epoch, work = kind, ms, error = error.map(whole), "step ended");
-    if let Err(e) = &done {
-        work.first().and_then(Work::target).into_iter().for_each(|t| node.doubt(t));
-        // Who was told to stop did not fail; a full target still gets what is short.
-        if !matches!(e, ZoneError::LeaseEnded | ZoneError::Interrupted)
-            && !node.memory.refused.note(&node.view(), &work, e)
-        {
-            node.memory.failed(&work, e.is_damage());
-        }
-    }
-    // Whatever came of it: what is not done is free for the next to claim.
-    match node.propose(Command::EndLease { epoch }) {
-        Ok(_) | Err(ZoneError::Command(CommandError::Refused { .. })) => {}
-        Err(e) => return Err(done.err().unwrap_or(e)),
-    }
-    done.map(|()| true)
-}
-
-fn kind(role: Role, work: &[Work]) -> &'static str {
-    match role {
-        Role::Rebuilder => "rebuild",
-        _ => work.first().map_or("nothing", Work::kind),
-    }
-}
-
-/// What a step counts while it runs.
-struct Progress {
-    running: Arc<Running>,
-    pack: Arc<pack::Progress>,
-    copy: Arc<CopyProgress>,
-}
-
-/// Runs a step while its figures are carried to the board, and its stop flag to where it works.
-fn meter(running: &Arc<Running>, step: impl FnOnce(&Progress) -> Result<(), ZoneError>) -> Result<(), ZoneError> {
-    let pack = Arc::new(pack::Progress { stop: running.stop.clone(), ..pack::Progress::default() });
-    let progress = Progress { running: running.clone(), pack, copy: Arc::default() };
-    let (end, ended) = crossbeam_channel::bounded::<()>(0);
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            let wait = Duration::from_millis(METER_MS);
-            while ended.recv_timeout(wait) == Err(crossbeam_channel::RecvTimeoutError::Timeout) {
-                take(&progress);
-            }
-        });
-        let done = step(&progress);
-        drop(end);
-        done
-    })
-}
-
-fn take(p: &Progress) {
-    let (r, c) = (&p.running, &p.copy);
-    c.stop.store(r.stop.load(Ordering::Relaxed), Ordering::Relaxed);
-    let total = c.total.load(Ordering::Relaxed);
-    if total > 0 {
-        r.total.store(total, Ordering::Relaxed);
-        r.done.store(c.done.load(Ordering::Relaxed), Ordering::Relaxed);
-    } else {
-        r.done.store(p.pack.read.load(Ordering::Relaxed), Ordering::Relaxed);
-    }
-}
-
-fn step(zone: &mut Zone, node: &Arc<Node>, work: &[Work], p: &Progress) -> Result<(), ZoneError> {
-    match work.first() {
-        Some(Work::Pack { checkpoint, .. }) => {
-            let sources = work.iter().filter_map(|w| match w {
-                Work::Pack { source, .. } => Some(*source),
-                _ => None,
-            });
-            let sources: Vec<_> = sources.collect();
-            pack_sources(
-                zone,
-                *checkpoint,
-                &sources,
-                node.threads_now(),
-                &p.pack,
-                &|of| node.answers(of),
-                &mut |event| match event {
-                    Event::Scanning(path) => p.running.say(format!("scanning {}", path.display())),
-                    Event::Scanned(_, counts) => {
-                        p.running.total.fetch_add(counts.changed_bytes, Ordering::Relaxed);
-                    }
-                    Event::Packing { path, .. } => p.running.say(format!("packing {}", path.display())),
-                    Event::Finishing => p.running.say("finishing".into()),
-                },
-            )
-        }
-        Some(Work::Copy { sector, target }) => {
-            let name = zone.state().targets.get(target).map_or_else(String::new, |t| t.name.clone());
-            p.running.say(format!("sector {:.8} to {name}", sector.to_string()));
-            copy_sector(zone, *sector, *target, node.threads_now(), &p.copy).map(|_| ())
-        }
-        Some(Work::Stage { sector }) => super::stage::stage(zone, node, *sector, &p.running),
-        Some(Work::WriteSystem { checkpoint }) => crate::heads::system::write_system(zone, *checkpoint),
-        Some(Work::Audit { .. }) => {
-            crate::health::audit::audit(zone, work, &|label| p.running.say(label), &p.copy, &|t| node.doubt(t))
-        }
-        Some(Work::Publish { target }) => crate::heads::system::publish(zone, *target),
-        Some(Work::RemoveCopy { .. }) => {
-            for w in work {
-                if let Work::RemoveCopy { target, copy } = *w {
-                    crate::heads::system::remove_abandoned(zone, target, copy)?;
-                }
-            }
-            Ok(())
-        }
-        Some(Work::ResumeCheckpoint { .. } | Work::StoreCheckpoint { .. } | Work::FinishCheckpoint { .. }) | None => {
-            Ok(())
-        }
-    }
-}
 
 /// Whether this node leads and finds something to decide.
 pub fn schedule_is_due(node: &Arc<Node>) -> bool {
     !decide(node).is_empty()
         || handover(node).is_some()
-        || !unkept(node).is_empty()
+        || retention_is_due(node)
         || redate(node).is_some()
         || turns::is_due(node)
         || (calendar_waits(node) && node.memory.schedules_due(SCHEDULES_EVERY))
@@ -309,24 +164,20 @@ pub fn schedule(node: &Arc<Node>) -> Result<bool, ZoneError> {
     for command in [handover(node), redate(node)].into_iter().flatten() {
         did |= tell(node, command)?;
     }
-    did |= retain(node)?;
+    did |= retention_is_due(node) && retention::apply(&**node)?.forgotten > 0;
     // Last: nodes are asked how busy they are, and one that is dead takes its time.
     Ok(turns::step(node)? || begin_scheduled(node)? || begin_repair(node)? || did)
 }
 
-/// On the leader: checkpoints that the zone's own rules no longer keep, if they may go without the owner's word.
-fn unkept(node: &Arc<Node>) -> Vec<CheckpointId> {
+/// On the leader: whether checkpoints are to be forgotten now, without the owner's word.
+fn retention_is_due(node: &Arc<Node>) -> bool {
     let state = node.view();
-    let leads = node.cluster.metrics().role == raft::Role::Leader;
-    if !leads || state.policy.retention.is_none() || state.running().is_some() {
-        return Vec::new();
-    }
     // Days that a wrong clock dated are no days to judge by.
-    if node.cluster.time().now_ms.saturating_add(SLACK_MS) < state.last_time_ms {
-        return Vec::new();
-    }
-    let due = retention::due(&state);
-    if due.is_empty() || retention_rules::held_back(&state, &due).is_some() { Vec::new() } else { due }
+    let dated_right = || node.cluster.time().now_ms.saturating_add(SLACK_MS) >= state.last_time_ms;
+    leads(node)
+        && state.running().is_none()
+        && dated_right()
+        && retention::unkept(&state).is_some_and(|(_, waits)| !waits)
 }
 
 /// On the leader: sets the zone's time back where it was ahead of all clocks, once every node can follow.
@@ -341,14 +192,6 @@ fn handover(node: &Arc<Node>) -> Option<Command> {
     let leads = node.cluster.metrics().role == raft::Role::Leader;
     let (voters, settled) = node.cluster.electorate();
     if leads && settled { crate::heads::system::handover(&node.view(), &voters) } else { None }
-}
-
-fn retain(node: &Arc<Node>) -> Result<bool, ZoneError> {
-    let checkpoints = unkept(node);
-    if checkpoints.is_empty() {
-        return Ok(false);
-    }
-    tell(node, Command::Forget { checkpoints, now: false, owner: None })
 }
 
 /// Says something that the zone may have moved past. Answers whether it counts.

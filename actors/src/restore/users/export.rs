@@ -37,7 +37,7 @@ use crate::home::kits;
 use crate::home::{Home, io_at};
 use crate::restore::tree::region_of;
 use crate::restore::{Held, sources_of};
-use crate::work::planned_work;
+use crate::work::foreground;
 use crate::zone::errors::ZoneError;
 use crate::zone::init::{Place, clear_unfinished, create_target, put_owner_key};
 use crate::zone::{Zone, create_store};
@@ -269,12 +269,12 @@ fn reopen(wish: &Wish<'_>, dir: &Path, note: &Note) -> Result<Zone, UserError> {
         let opened = zoneward_targets::open(&wish.place.url, Some(id), wish.place.credentials.as_ref());
         work.add_target(Arc::from(opened.map_err(ZoneError::from)?));
     }
-    planned_work::tidy(&mut work)?;
+    foreground::tidy(&mut work)?;
     let cut: Vec<CheckpointId> = work.state().running().into_iter().map(|c| c.id).collect();
     for checkpoint in cut {
         work.propose(Command::ResumeCheckpoint { checkpoint })?;
     }
-    planned_work::tidy(&mut work)?;
+    foreground::tidy(&mut work)?;
     Ok(work)
 }
 
@@ -308,7 +308,7 @@ fn fill(
         crate::log::dropped("tag an export", work.propose(Command::SetTags { checkpoint, tags }));
         fsx::point("export-store:after");
     }
-    let settled = planned_work::settle(work, wish.threads, &progress.stop)?;
+    let settled = foreground::settle(work, wish.threads, progress)?;
     let state = work.state();
     let published = state.complete().last().is_some_and(|c| c.state == CheckpointState::Published)
         && state.targets.values().all(|t| t.pointer.is_some_and(|p| state.head.as_ref().is_some_and(|h| h.n == p.n)));

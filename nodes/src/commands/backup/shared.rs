@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use zoneward_actors::backup::BackupRequest;
 use zoneward_actors::node::engine::turns::fit_of;
-use zoneward_actors::work::planned_work::lost_sectors;
+use zoneward_actors::work::checkpoint::BackupRequest;
+use zoneward_actors::work::foreground::lost_sectors;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::CommandError;
 use zoneward_actors::zone::errors::ZoneError;
@@ -60,7 +60,7 @@ pub fn backup(
 
 /// Refuses a backup that could not begin, before anything is asked of the zone.
 pub fn need_majority(g: &Global, zone: &mut Zone) -> Result<(), Failure> {
-    if zone.is_shared() { Stay::begin(g)?.need_majority(zone) } else { Ok(()) }
+    if zone.has_workers() { Stay::begin(g)?.need_majority(zone) } else { Ok(()) }
 }
 
 pub fn stopped() -> Failure {
@@ -92,7 +92,7 @@ pub fn stay(
 /// A checkpoint that only waits for devices that are away keeps nobody from what needs the zone for itself. Others are left
 /// alone.
 pub fn make_way(g: &Global, zone: &mut Zone) -> Result<(), Failure> {
-    if !zone.is_shared() || zone.state().running().is_none() {
+    if !zone.has_workers() || zone.state().running().is_none() {
         return Ok(());
     }
     let mut stay = Stay::begin(g)?;

@@ -190,6 +190,7 @@ fn drain(zone: &mut Zone, out: Out, id: NodeId) -> Result<(), Failure> {
 
 /// Waits until a node holds no work.
 fn ended(zone: &mut Zone, out: Out, holds: impl Fn(&State) -> bool) -> Result<(), Failure> {
+    zoneward_actors::work::foreground::end_stale_leases(zone)?;
     let (until, stop) = (Instant::now() + DRAIN, crate::interrupt::stop());
     let mut said = false;
     while holds(zone.state()) {

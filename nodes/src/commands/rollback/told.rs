@@ -92,7 +92,7 @@ pub fn outlook(out: Out, zone: &Zone, seen: &Outlook) {
         out.say("nothing would be put back here");
         return;
     }
-    if let Some(c) = zone.state().running().filter(|_| !zone.is_shared()) {
+    if let Some(c) = zone.cut_checkpoint() {
         out.say(format!("the backup that was cut, checkpoint {}, is given up", c.seq));
     }
     out.say("what is there now is kept beside until you release it; until all is in its place nothing is backed up");

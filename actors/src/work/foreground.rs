@@ -1,20 +1,27 @@
-//! What the planner asks for, done: leftovers removed, missing copies made, system data written, heads published.
+//! A command's work where no daemon runs: it takes the place of the actors and the leader until nothing is left to do.
+//! This file only chooses the order. The steps and chores are those of a daemon.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use zoneward_consensus::command::Command;
-use zoneward_consensus::limits;
-use zoneward_consensus::model::{CopyState, State};
+use zoneward_consensus::model::{CopyState, Standing, State};
 use zoneward_consensus::plan::{Takes, Work, plan, plan_for};
-use zoneward_sectors::ids::{CopyId, LayerId, SectorId, TargetId};
+use zoneward_consensus::{keyless, limits};
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
+use zoneward_sectors::pack::Progress;
 
-use crate::copies::copy_sector::{CopyProgress, copy_sector};
+use super::{Context, Done, run_one, under_lease};
+use crate::backup::Event;
+use crate::backup::plan_source::Surveyed;
+use crate::copies::copy_sector::{CopyProgress, Unfinished};
 use crate::copies::target_capacity::Room;
 use crate::log::chain;
-use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
+use crate::zone::{Zone, credited_time, secrets};
 
 /// What was settled, and what could not be.
 #[derive(Debug, Default)]
@@ -48,17 +55,81 @@ pub fn tidy(zone: &mut Zone) -> Result<(), ZoneError> {
         }
     }
     give_up_cut_work(zone)?;
-    let work: Vec<Work> = plan(zone.state());
-    for w in work {
-        if let Work::RemoveCopy { target, copy } = w {
-            match crate::heads::system::remove_abandoned(zone, target, copy) {
-                // Planned again by every run until its target can be reached.
-                Ok(()) | Err(ZoneError::Target(_) | ZoneError::NoTarget(_)) => {}
-                Err(e) => return Err(e),
-            }
+    let removals = plan(zone.state()).into_iter().filter(|w| matches!(w, Work::RemoveCopy { .. })).collect();
+    for work in batches(removals) {
+        match run(zone, &work, Surveyed::new(), 1, &Arc::default(), &mut |_| {}) {
+            // Every run plans it again until its target can be reached.
+            done @ Err(ZoneError::Target(_) | ZoneError::NoTarget(_)) => crate::log::dropped("delete leftovers", done),
+            done => drop(done?),
         }
     }
     Ok(())
+}
+
+/// Has the executor do work under a lease of this command. `None`: the work is not open any more.
+pub(super) fn run(
+    zone: &mut Zone,
+    work: &[Work],
+    surveyed: Surveyed,
+    threads: usize,
+    pack: &Arc<Progress>,
+    tell: &mut dyn FnMut(Event<'_>),
+) -> Result<Option<Done>, ZoneError> {
+    let copy = &CopyProgress { stop: pack.stop.clone(), ..CopyProgress::default() };
+    // Nobody would continue a copy: the next run begins by deleting unfinished files.
+    let cx = Context { threads, pack, copy, tell, surveyed, unfinished: Unfinished::Delete, daemon: None };
+    let member = zone.state().nodes.get(&zone.node()).filter(|n| n.standing == Standing::Member);
+    match member.map(|n| n.incarnation).filter(|_| (1..=limits::CLAIM_MAX).contains(&work.len())) {
+        Some(incarnation) => under_lease(zone, incarnation, work, |zone, _| run_one(zone, work, cx)),
+        // The zone grants no lease to a node that drains, nor for so many sources at once. A typed command is done
+        // all the same: the home's lock keeps others out.
+        None => run_one(zone, work, cx).map(Some),
+    }
+}
+
+/// Splits a plan into claims. Removals that follow each other are claimed together for each target.
+fn batches(mut plan: Vec<Work>) -> Vec<Vec<Work>> {
+    let removals = |a: &Work, b: &Work| matches!((a, b), (Work::RemoveCopy { .. }, Work::RemoveCopy { .. }));
+    plan.chunk_by_mut(removals).for_each(|run| run.sort_by_key(Work::target));
+    plan.chunk_by(|a, b| removals(a, b) && a.target() == b.target()).map(<[Work]>::to_vec).collect()
+}
+
+/// Reports the time that passed, unless a daemon does: no moment may count twice.
+pub fn credit_time(zone: &mut Zone) -> Result<(), ZoneError> {
+    if zone.has_workers() {
+        return Ok(());
+    }
+    let (home, node) = (zone.home.clone(), zone.node());
+    zone.chore(|authority| credited_time::report(authority, &home, node))
+}
+
+/// Replaces a stale secret in a zone of one node. Several nodes need their daemons to hand it round.
+pub(super) fn renew_secret(zone: &mut Zone) -> Result<(), ZoneError> {
+    if zone.state().nodes.len() > 1 {
+        return Ok(());
+    }
+    let (home, keys, node) = (zone.home.clone(), zone.keys().clone(), zone.node());
+    zone.chore(|authority| secrets::renew(authority, &home, &keys, node, true))
+}
+
+/// Has the zone forget the keys of write-only sectors that are complete, unless a leader does.
+pub fn forget_keys(zone: &mut Zone) -> Result<(), ZoneError> {
+    end_stale_leases(zone)?;
+    loop {
+        let sectors = keyless::due(zone.state());
+        if sectors.is_empty() || zone.has_workers() {
+            return Ok(());
+        }
+        fsx::point("forget-keys:before");
+        zone.propose(Command::ForgetKeys { sectors })?;
+        fsx::point("forget-keys:after");
+    }
+}
+
+/// Ends the leases of a daemon or a command that was killed, unless a leader does.
+pub fn end_stale_leases(zone: &mut Zone) -> Result<(), ZoneError> {
+    let stale: Vec<u64> = zone.state().leases.keys().copied().filter(|_| !zone.has_workers()).collect();
+    stale.into_iter().try_for_each(|epoch| zone.propose(Command::EndLease { epoch }))
 }
 
 /// Nobody else works in this home, so a copy that is still open was cut; so was a system sector.
@@ -68,11 +139,7 @@ fn give_up_cut_work(zone: &mut Zone) -> Result<(), ZoneError> {
     let sealed = |s: &SectorId| state.sectors.get(s).is_some_and(|s| s.is_sealed());
     let copies: Vec<CopyId> =
         state.copies.values().filter(|c| c.state == CopyState::Open && sealed(&c.sector)).map(|c| c.id).collect();
-    let leases: Vec<u64> = state.leases.keys().copied().collect();
-    // A daemon that served this home held them, and is gone.
-    for epoch in leases {
-        zone.propose(Command::EndLease { epoch })?;
-    }
+    end_stale_leases(zone)?;
     for sector in systems.into_iter().filter(|s| zone.state().sectors.contains_key(s)).collect::<Vec<_>>() {
         zone.propose(Command::AbandonSector { sector })?;
     }
@@ -83,7 +150,7 @@ fn give_up_cut_work(zone: &mut Zone) -> Result<(), ZoneError> {
 }
 
 /// Does all the planner asks for until it asks for nothing that can be done now.
-pub fn settle(zone: &mut Zone, threads: usize, stop: &AtomicBool) -> Result<Settled, ZoneError> {
+pub fn settle(zone: &mut Zone, threads: usize, progress: &Arc<Progress>) -> Result<Settled, ZoneError> {
     let mut settled = Settled::default();
     look_at_heads(zone, &mut settled)?;
     let mut given_up: Vec<Work> = Vec::new();
@@ -97,24 +164,25 @@ pub fn settle(zone: &mut Zone, threads: usize, stop: &AtomicBool) -> Result<Sett
         }
         work.retain(|w| !given_up.contains(w));
         let mut did = false;
-        for w in work {
-            if stop.load(Ordering::Relaxed) {
+        for batch in batches(work) {
+            let Some(&w) = batch.first() else { continue };
+            if progress.stop.load(Ordering::Relaxed) {
                 return Err(ZoneError::Interrupted);
             }
             if w.target().is_some_and(|t| away.contains(&t)) || !room.may_take(zone.state(), &w) {
                 continue;
             }
-            let freed = room.frees(zone.state(), &w);
-            match do_work(zone, &w, threads, &mut settled) {
+            let freed = batch.iter().find_map(|w| room.frees(zone.state(), w));
+            match take_up(zone, &batch, threads, progress, &mut settled) {
                 Ok(true) => {
                     did = true;
                     room.freed(freed);
                 }
-                Ok(false) => given_up.push(w),
+                Ok(false) => given_up.extend(batch),
                 // No whole copy is left to read: no fault of the target that was to get one more.
                 Err(e) if e.is_damage() && matches!(w, Work::Copy { .. }) => {
                     settled.failed.push(format!("{}: {}", describe(zone, &w), chain(&e)));
-                    given_up.push(w);
+                    given_up.extend(batch);
                 }
                 // It gets what is short all the same, and others may take this.
                 Err(e) if room.lacked(zone.state(), &w, &e, || format!("{}: {}", describe(zone, &w), chain(&e))) => {
@@ -124,7 +192,7 @@ pub fn settle(zone: &mut Zone, threads: usize, stop: &AtomicBool) -> Result<Sett
                     settled.failed.push(format!("{}: {}", describe(zone, &w), chain(&e)));
                     // Another round may find another target for it.
                     did |= w.target().is_some_and(|t| away.insert(t));
-                    given_up.push(w);
+                    given_up.extend(batch);
                 }
                 Err(e) => return Err(e),
             }
@@ -140,19 +208,14 @@ pub fn settle(zone: &mut Zone, threads: usize, stop: &AtomicBool) -> Result<Sett
             settled.failed.push(format!("target {} cannot be reached and waits for its copies", u.name));
         }
     }
-    crate::copies::keyless::forget_keys(zone)?;
+    forget_keys(zone)?;
     guard_all(zone, &mut settled);
     settled.failed.extend(lost_sectors(zone.state()));
     Ok(settled)
 }
 
-/// Makes locks longer and brings back what was hidden. Where a daemon runs, its leader does.
-/// A target that was set back is named before it gets the newest head: afterwards nothing would tell of it. With daemons
-/// the leader looks.
+/// Names targets that were set back, before they get the newest head: afterwards nothing would show it.
 fn look_at_heads(zone: &mut Zone, settled: &mut Settled) -> Result<(), ZoneError> {
-    if zone.is_shared() {
-        return Ok(());
-    }
     let targets: Vec<_> = zone.targets().iter().map(|(id, t)| (*id, t.clone())).collect();
     for (id, target) in targets {
         let Some(command) = crate::heads::freshness::misshown(zone.state(), id, &*target) else { continue };
@@ -165,10 +228,8 @@ fn look_at_heads(zone: &mut Zone, settled: &mut Settled) -> Result<(), ZoneError
     Ok(())
 }
 
+/// Extends the locks in buckets, and brings back hidden files.
 fn guard_all(zone: &Zone, settled: &mut Settled) {
-    if zone.is_shared() {
-        return;
-    }
     for (id, target) in zone.targets() {
         let name = zone.state().targets.get(id).map_or("", |t| &t.name);
         match crate::copies::bucket_locks::guard(zone.state(), *id, &**target, true, None) {
@@ -176,26 +237,6 @@ fn guard_all(zone: &Zone, settled: &mut Settled) {
             Err(e) => settled.failed.push(format!("target {name}: {}", chain(&e))),
         }
     }
-}
-
-/// What a source relies on has as many copies as the source asks for, also if it asked for fewer when that was stored:
-/// the sectors of its catalog's layers, and those that hold content which they name.
-pub(crate) fn raise_copies(
-    zone: &mut Zone,
-    layers: &[LayerId],
-    content: &BTreeSet<u32>,
-    copies: u8,
-) -> Result<(), ZoneError> {
-    let state = zone.state();
-    let parts = layers.iter().filter_map(|l| state.layers.get(l)).flat_map(|l| &l.parts).map(|part| part.sector);
-    let content = content.iter().filter_map(|n| zone.table().id(*n));
-    let few = |s: &SectorId| state.sectors.get(s).is_some_and(|s| s.is_sealed() && s.copies_wanted < copies);
-    let few: BTreeSet<SectorId> = parts.chain(content).filter(few).collect();
-    let few: Vec<SectorId> = few.into_iter().collect();
-    for some in few.chunks(limits::VERIFIED_MAX) {
-        zone.propose(Command::RaiseCopies { sectors: some.to_vec(), copies })?;
-    }
-    Ok(())
 }
 
 /// What a person is told of sectors that the newest checkpoint builds on and that are lost.
@@ -234,36 +275,28 @@ fn plan_without(zone: &Zone, away: &BTreeSet<TargetId>, takes: &Takes) -> Vec<Wo
     plan_for(&view, takes)
 }
 
-fn do_work(zone: &mut Zone, work: &Work, threads: usize, settled: &mut Settled) -> Result<bool, ZoneError> {
-    match *work {
-        Work::RemoveCopy { target, copy } => crate::heads::system::remove_abandoned(zone, target, copy).map(|()| true),
-        Work::Copy { sector, target } => {
-            let progress = CopyProgress::default();
-            settled.copied_bytes += copy_sector(zone, sector, target, threads, &progress)?;
-            settled.copies_made += 1;
-            Ok(true)
+/// Takes up planned work if it follows the packing, and counts it. `false`: it is left.
+fn take_up(
+    zone: &mut Zone,
+    work: &[Work],
+    threads: usize,
+    progress: &Arc<Progress>,
+    settled: &mut Settled,
+) -> Result<bool, ZoneError> {
+    match work.first() {
+        Some(&Work::FinishCheckpoint { checkpoint }) => zone.propose(Command::FinishCheckpoint { checkpoint })?,
+        Some(w @ (Work::Copy { .. } | Work::WriteSystem { .. } | Work::Publish { .. } | Work::RemoveCopy { .. })) => {
+            let Some(done) = run(zone, work, Surveyed::new(), threads, progress, &mut |_| {})? else {
+                return Ok(false);
+            };
+            settled.copied_bytes += done.copied_bytes;
+            settled.copies_made += u64::from(matches!(w, Work::Copy { .. }));
+            settled.heads_published += u64::from(matches!(w, Work::Publish { .. }));
         }
-        Work::WriteSystem { checkpoint } => crate::heads::system::write_system(zone, checkpoint).map(|()| true),
-        Work::Publish { target } => {
-            match crate::heads::system::publish(zone, target) {
-                // The daemons of the voters do it.
-                Err(ZoneError::Unsigned { .. }) if zone.is_shared() => return Ok(false),
-                done => done?,
-            }
-            settled.heads_published += 1;
-            Ok(true)
-        }
-        Work::FinishCheckpoint { checkpoint } => {
-            zone.propose(Command::FinishCheckpoint { checkpoint })?;
-            Ok(true)
-        }
-        // A cut checkpoint is carried on by the next backup, which knows what was asked for.
-        Work::ResumeCheckpoint { .. }
-        | Work::Pack { .. }
-        | Work::StoreCheckpoint { .. }
-        | Work::Stage { .. }
-        | Work::Audit { .. } => Ok(false),
+        // A cut checkpoint is left to the next backup, which knows what was asked for. Only daemons stage and audit.
+        _ => return Ok(false),
     }
+    Ok(true)
 }
 
 fn name(zone: &Zone, target: TargetId) -> String {

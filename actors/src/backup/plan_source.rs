@@ -1,0 +1,143 @@
+//! Plans the packing of one source: its base, its changes, and the reasons to refuse it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use zoneward_consensus::model::{CheckpointKind, Source};
+use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
+
+use super::{Event, devices_of};
+use crate::backup::path_warnings::told;
+use crate::backup::prepare_source::{Here, Ready, make_ready};
+use crate::backup::sector_provider::Group;
+use crate::backup::survey::link::as_led;
+use crate::backup::survey::{Base, Compare, Rules, Survey, left_out, located, lost_in, source_path, survey};
+use crate::clock::now_ms;
+use crate::mounts::probe::refuse_silent;
+use crate::zone::Zone;
+use crate::zone::errors::ZoneError;
+
+use super::odd::Before;
+
+/// Layers in a chain before a catalog is written whole again: reading a chain costs a little for each.
+const CHAIN_MAX: usize = 16;
+/// What is told of a source that could not be compared with what is stored of it.
+const NO_BASE: &str =
+    "all of it was stored anew: what is stored of it only the owner can read, and this node has no list of it";
+/// What is told of a source parts of which were stored anew.
+const READ_AGAIN: &str =
+    "of a part of what was stored no whole copy is left: the files in it are stored again as far as they can be read";
+/// What is told of a file that only the folder of a database server has.
+const OF_A_SERVER: &str = "a database server keeps its data here, in files that fit together only if all are of one moment: \
+     the source needs --before or a snapshot";
+
+/// How sources are surveyed and packed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Manner {
+    pub kind: CheckpointKind,
+    pub dry_run: bool,
+    pub allow_empty: bool,
+    pub threads: usize,
+}
+
+/// Sources that were surveyed before their work was claimed.
+pub(crate) type Surveyed = BTreeMap<SourceId, Result<Planned, ZoneError>>;
+
+/// A source that is ready to be packed.
+pub(crate) struct Planned {
+    /// When its survey began.
+    pub(super) begun_ms: u64,
+    pub(super) source: Source,
+    pub(super) live: PathBuf,
+    pub(super) ready: Ready,
+    pub(super) rules: Rules,
+    pub(super) survey: Survey,
+    pub(super) base: Vec<LayerId>,
+    /// Numbers of sectors that nothing is left of.
+    pub(super) gone: Arc<BTreeSet<u32>>,
+    pub(super) compare: Compare,
+    pub(super) group: Group,
+}
+
+/// The layers a source is compared with.
+fn base_of(zone: &Zone, source: SourceId, request: &Manner, resumed: Option<CheckpointId>) -> Vec<LayerId> {
+    if let Some(c) = resumed.and_then(|id| zone.state().checkpoints.get(&id)) {
+        return c.tasks.iter().find(|t| t.source == source).map(|t| t.layers.clone()).unwrap_or_default();
+    }
+    zone.state().base_chain(source, request.kind)
+}
+
+/// Makes a source ready and compares it with what is stored. Changes nothing in the zone.
+pub(crate) fn plan_source(
+    zone: &Zone,
+    source: Source,
+    request: &Manner,
+    resumed: Option<CheckpointId>,
+    stop: &Arc<AtomicBool>,
+    tell: &mut dyn FnMut(Event<'_>),
+) -> Result<Planned, ZoneError> {
+    let begun_ms = now_ms();
+    let path = source_path(&source);
+    let live = located(zone.state(), zone.node(), &source)?;
+    if !zone.state().can_read(zone.node(), &source) {
+        // What lies under this path here is another folder.
+        return Err(ZoneError::Elsewhere { path, devices: devices_of(zone.state(), &source) });
+    }
+    tell(Event::Scanning(&path));
+    let left_out = left_out(&source)?;
+    refuse_silent(&live, &|inside| left_out(inside, true), source.one_file_system, stop)?;
+    let rules = Rules::new(&source, zone.home.dir(), &live)?;
+    let rules = if request.dry_run { rules.weighed(&source, &live) } else { rules };
+    let lost = if request.allow_empty { Vec::new() } else { lost_in(zone, &source, &live, &left_out)? };
+    let rules = rules.keeping(lost);
+    let mut base = base_of(zone, source.id, request, resumed);
+    let mut compare = match request.kind {
+        CheckpointKind::Full if resumed.is_none() => Compare::All,
+        _ => Compare::Changes,
+    };
+    let opener = zone.opener();
+    // What only the owner can read cannot be built upon where its catalog is not kept: this begins anew.
+    let closed = !zone.catalogs(&opener).are_open(&base);
+    if closed {
+        (base, compare) = (Vec::new(), Compare::All);
+    }
+    // What nothing is left of is read again, and nothing that comes after builds on it.
+    let under = zone.state().gone_under(&base);
+    let gone = Arc::new(under.iter().map(|s| zone.table().number(*s)).collect());
+    if compare == Compare::Changes && !under.is_empty() {
+        compare = Compare::WholeCatalog;
+        if !zone.catalogs(&opener).are_readable(&base, &under) {
+            (base, compare) = (Vec::new(), Compare::All);
+        }
+    }
+    let entries = zone.catalogs(&opener).entries(&base)?;
+    let mut ready = match request.dry_run {
+        true => Ready::live(live.clone()),
+        false => {
+            let name = zone.state().nodes.get(&zone.node()).map_or("", |n| n.name.as_str());
+            let here = Here { home: zone.home.dir(), node: name };
+            make_ready(here, &source, live.clone(), stop)?
+        }
+    };
+    ready.notes.extend(closed.then(|| NO_BASE.to_owned()));
+    ready.notes.extend((!under.is_empty()).then(|| READ_AGAIN.to_owned()));
+    let against = Base { entries, gone: Arc::clone(&gone) };
+    let survey = survey(&rules, &live, &ready.root, against, compare, request.threads, stop)?;
+    if let Some(path) = survey.server.as_ref().filter(|_| ready.root == live && source.reading.before.is_none()) {
+        ready.notes.push(told(path, OF_A_SERVER));
+    }
+    if !request.allow_empty {
+        survey.refuse_all_left_out(zone.state(), &rules, &source)?;
+        let known = as_led(zone.state(), zone.node(), &source);
+        let before = Before::of(zone, &known, &live, &survey.ground, &left_out);
+        before.refuse_odd(&live, &survey.ground, &survey.scanned.counts)?;
+    }
+    if compare == Compare::Changes && base.len() >= CHAIN_MAX && survey.any_change {
+        compare = Compare::WholeCatalog;
+    }
+    tell(Event::Scanned(&path, &survey.scanned.counts));
+    let group = Group { copies: zone.state().copies_wanted(&source), write_only: source.write_only };
+    Ok(Planned { begun_ms, source, live, ready, rules, survey, base, gone, compare, group })
+}

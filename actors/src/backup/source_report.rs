@@ -1,0 +1,125 @@
+//! The figures and warnings of one source in a backup.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use zoneward_consensus::limits;
+use zoneward_consensus::model::{Ground, TaskStats};
+use zoneward_sectors::diff::{Counts, Trouble};
+use zoneward_sectors::ids::SourceId;
+use zoneward_sectors::pack::PackReport;
+
+use super::plan_source::Planned;
+use crate::backup::path_warnings::{shorten, told};
+use crate::backup::survey::{LeftOut, source_path};
+
+/// What one source came to.
+#[derive(Debug)]
+pub struct SourceReport {
+    pub source: SourceId,
+    pub path: PathBuf,
+    /// What it lay on when it was scanned.
+    pub ground: Ground,
+    /// Where it lies on this node.
+    pub live: PathBuf,
+    pub counts: Counts,
+    pub troubles: Vec<Trouble>,
+    /// What each pattern leaves out, for a dry run.
+    pub left_out: Vec<LeftOut>,
+    pub packed: PackReport,
+    /// Databases in use that were read as any file, by their path in it, and why.
+    pub doubtful: BTreeMap<Vec<u8>, String>,
+    /// What its commands and its snapshot gave reason to say.
+    pub notes: Vec<String>,
+    /// How many of the notes are of what failed.
+    pub hooks_failed: u64,
+}
+
+impl SourceReport {
+    /// Paths that could not be read, by the scan or by the packing.
+    pub fn unread(&self) -> u64 {
+        self.counts.unread + self.packed.unread_count
+    }
+
+    /// Its figures, as the zone keeps them.
+    pub fn stats(&self) -> TaskStats {
+        stats_of(self)
+    }
+
+    /// What went wrong with single paths, in words.
+    pub fn warnings(&self) -> Vec<String> {
+        warnings_of(self)
+    }
+}
+
+/// The reports of a dry run, the most important source first.
+pub(crate) fn unpacked(mut planned: Vec<Planned>) -> Vec<SourceReport> {
+    planned.sort_by_key(|p| std::cmp::Reverse(p.source.priority));
+    planned.into_iter().map(|p| report_of(p, PackReport::default())).collect()
+}
+
+pub(super) fn report_of(mut p: Planned, packed: PackReport) -> SourceReport {
+    p.ready.notes.extend(p.rules.own_line(&p.survey.scanned.counts));
+    p.ready.notes.extend(packed.untold.iter().map(|u| {
+        let more = if u.count > 1 { format!(", like {} more", u.count - 1) } else { String::new() };
+        let first = if u.first.is_empty() { &p.source.path } else { &u.first };
+        told(first, &format!("stored without extended attributes that cannot be read{more}: {}", u.why))
+    }));
+    SourceReport {
+        source: p.source.id,
+        path: source_path(&p.source),
+        ground: p.survey.ground,
+        live: p.live,
+        counts: p.survey.scanned.counts,
+        troubles: p.survey.scanned.troubles,
+        left_out: p.survey.left_out,
+        packed,
+        doubtful: BTreeMap::new(),
+        notes: std::mem::take(&mut p.ready.notes),
+        hooks_failed: p.ready.failed,
+    }
+}
+
+fn stats_of(r: &SourceReport) -> TaskStats {
+    let (counts, packed) = (&r.counts, &r.packed);
+    TaskStats {
+        files: counts.files.saturating_sub(packed.absent),
+        dirs: counts.dirs,
+        others: counts.others,
+        bytes: counts.bytes.saturating_sub(packed.absent_bytes),
+        new_files: counts.new.saturating_sub(packed.absent),
+        changed_files: counts.changed,
+        removed: counts.gone,
+        new_bytes: packed.new_bytes,
+        unread: counts.unread + packed.unread_count,
+        sockets: counts.sockets,
+        excluded: counts.excluded + counts.caches + counts.other_file_systems + counts.kernel,
+        unsteady: packed.unsteady_count,
+        vanished: counts.vanished + packed.vanished,
+        hooks_failed: r.hooks_failed,
+    }
+}
+
+fn warnings_of(r: &SourceReport) -> Vec<String> {
+    let seen = r.troubles.iter().filter(|t| !t.vanished);
+    let scan = seen.map(|t| told(&t.path, &format!("cannot {}: {}", t.what, t.error)));
+    let unread = r.packed.unread.iter().map(|(p, why)| told(p, why));
+    let unsteady = r.packed.unsteady.iter().map(|p| match r.doubtful.get(p) {
+        Some(why) => told(p, &format!("this database is in use, and its copy may not open: {why}")),
+        None => told(p, "changed while it was read"),
+    });
+    let mut room = limits::WARNINGS_LEN_MAX;
+    // What concerns one path comes first: the first of it is shown as such.
+    let paths = scan.chain(unread).chain(unsteady).take(limits::WARNINGS_MAX.saturating_sub(r.notes.len()));
+    paths
+        .chain(r.notes.iter().cloned())
+        .map(|w| shorten(w, limits::WARNING_LEN_MAX))
+        .take(limits::WARNINGS_MAX)
+        .take_while(|w| {
+            let len = serde_json::to_string(w).map_or(usize::MAX, |json| json.len());
+            let fits = room >= len;
+            room = room.saturating_sub(len);
+            fits
+        })
+        .collect()
+}

@@ -1,0 +1,112 @@
+//! An actor's thread has the executor do claimed work, shows its progress, and remembers its failure.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use zoneward_consensus::plan::Work;
+use zoneward_sectors::ids::{NodeId, SectorId, TargetId};
+use zoneward_sectors::pack::Progress;
+
+use super::roles::Role;
+use crate::backup::Event;
+use crate::backup::plan_source::Surveyed;
+use crate::copies::copy_sector::{CopyProgress, Unfinished};
+use crate::node::Node;
+use crate::node::running_steps::Running;
+use crate::work::{Context, Daemon, run_one, under_lease, until_it_fits};
+use crate::zone::errors::ZoneError;
+use crate::zone::{Authority, Zone};
+
+/// How often figures are taken from a step under way, ms.
+pub const METER_MS: u64 = 100;
+
+/// Claims work and does it. `false`: another node was faster.
+pub fn claim_and_do(role: Role, node: &Arc<Node>, work: Vec<Work>) -> Result<bool, ZoneError> {
+    let kind = if role == Role::Rebuilder { "rebuild" } else { work.first().map_or("nothing", Work::kind) };
+    let once = || {
+        under_lease(&mut node.zone(None)?, node.incarnation, &work, |zone, epoch| {
+            // The claim may have waited long for a majority. The step gets the targets and keys of this moment.
+            *zone = node.zone(Some(epoch))?;
+            let shown = node.board.show(Running::new(epoch, kind, work.clone()));
+            Step { node, running: &shown.running }.run(zone).inspect_err(|e| remember(node, &work, e))
+        })
+    };
+    let done = if role == Role::Packer { until_it_fits(once) } else { once() };
+    Ok(done?.is_some())
+}
+
+/// Notes a failure, so that other work comes first for a while.
+fn remember(node: &Node, work: &[Work], e: &ZoneError) {
+    work.first().and_then(Work::target).into_iter().for_each(|t| node.doubt(t));
+    // A step that was told to stop did not fail. A full target still gets short sectors.
+    let stopped = matches!(e, ZoneError::LeaseEnded | ZoneError::Interrupted);
+    if !stopped && !node.memory.refused.note(&node.view(), work, e) {
+        node.memory.failed(work, e.is_damage());
+    }
+}
+
+/// A step on this node.
+struct Step<'a> {
+    node: &'a Arc<Node>,
+    running: &'a Running,
+}
+
+impl Step<'_> {
+    /// Runs the step, while a second thread carries its figures to the board.
+    fn run(&self, zone: &mut Zone) -> Result<(), ZoneError> {
+        let pack = &Arc::new(Progress { stop: self.running.stop.clone(), ..Progress::default() });
+        let copy = &CopyProgress { stop: self.running.stop.clone(), ..CopyProgress::default() };
+        let (end, ended) = crossbeam_channel::bounded::<()>(0);
+        std::thread::scope(|scope| {
+            // Dropped on a panic too, or the scope would wait for ever.
+            let _end = end;
+            scope.spawn(|| {
+                while ended.recv_timeout(Duration::from_millis(METER_MS)).is_err_and(|e| e.is_timeout()) {
+                    self.count(pack, copy);
+                }
+            });
+            let (threads, tell) = (self.node.threads_now(), &mut |event: Event<'_>| self.show(event));
+            let (surveyed, unfinished) = (Surveyed::new(), Unfinished::Keep);
+            let cx = Context { threads, pack, copy, tell, surveyed, unfinished, daemon: Some(self) };
+            run_one(zone, &self.running.work, cx).map(drop)
+        })
+    }
+
+    fn count(&self, pack: &Progress, copy: &CopyProgress) {
+        let total = copy.total.load(Relaxed);
+        if total > 0 {
+            self.running.total.store(total, Relaxed);
+            self.running.done.store(copy.done.load(Relaxed), Relaxed);
+        } else {
+            // Staging counts on the board itself.
+            self.running.done.fetch_max(pack.read.load(Relaxed), Relaxed);
+        }
+    }
+
+    fn show(&self, event: Event<'_>) {
+        match event {
+            Event::Scanning(path) => self.running.say(format!("scanning {}", path.display())),
+            Event::Scanned(_, counts) => {
+                self.running.total.fetch_add(counts.changed_bytes, Relaxed);
+            }
+            Event::Packing { path, .. } => self.running.say(format!("packing {}", path.display())),
+            Event::Finishing => self.running.say("finishing".into()),
+            Event::Doing(label) => self.running.say(label),
+        }
+    }
+}
+
+impl Daemon for Step<'_> {
+    fn answers(&self, nodes: &[NodeId]) -> bool {
+        self.node.answers(nodes)
+    }
+
+    fn doubt(&self, target: TargetId) {
+        self.node.doubt(target);
+    }
+
+    fn stage(&self, zone: &mut Zone, sector: SectorId) -> Result<(), ZoneError> {
+        super::stage::stage(zone, self.node, sector, self.running)
+    }
+}

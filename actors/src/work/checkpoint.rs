@@ -1,0 +1,225 @@
+//! A checkpoint that a command makes without a daemon: it opens one, has the executor pack it, and closes it.
+
+use std::sync::Arc;
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{CheckpointKind, CheckpointState, TaskState};
+use zoneward_consensus::owner::OwnerWord;
+use zoneward_consensus::plan::Work;
+use zoneward_consensus::turns::{self, Fit};
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
+use zoneward_sectors::pack::Progress;
+
+use super::foreground::{self, Settled};
+use super::until_it_fits;
+use crate::backup::plan_source::{Manner, Surveyed, plan_source};
+use crate::backup::repack::Rewritten;
+use crate::backup::source_report::unpacked;
+use crate::backup::{Event, Packed, SourceReport, retention};
+use crate::heads::freshness::refuse_older_home;
+use crate::log::dropped;
+use crate::zone::Zone;
+use crate::zone::errors::ZoneError;
+
+/// What to back up, and how.
+#[derive(Clone, Debug)]
+pub struct BackupRequest {
+    /// The sources, which the zone knows already.
+    pub sources: Vec<SourceId>,
+    pub kind: CheckpointKind,
+    pub dry_run: bool,
+    pub allow_empty: bool,
+    /// This home is the right one, though a target shows that the zone went on without it.
+    pub allow_older_home: bool,
+    pub threads: usize,
+}
+
+/// What a backup came to.
+#[derive(Debug, Default)]
+pub struct BackupReport {
+    /// `None` for a dry run.
+    pub checkpoint: Option<CheckpointId>,
+    pub seq: u64,
+    pub resumed: bool,
+    pub sources: Vec<SourceReport>,
+    /// Sources that were not backed up, and why: they keep what the last checkpoint holds of them.
+    pub refused: Vec<ZoneError>,
+    pub sectors: u64,
+    pub stored_bytes: u64,
+    pub settled: Settled,
+    /// What the zone's own rules no longer keep.
+    pub retention: retention::Applied,
+}
+
+/// Runs a backup, or continues the same one if it was cut.
+pub fn backup(
+    zone: &mut Zone,
+    request: &BackupRequest,
+    progress: &Arc<Progress>,
+    tell: &mut dyn FnMut(Event<'_>),
+) -> Result<BackupReport, ZoneError> {
+    until_it_fits(|| backup_once(zone, request, progress, tell))
+}
+
+fn backup_once(
+    zone: &mut Zone,
+    request: &BackupRequest,
+    progress: &Arc<Progress>,
+    tell: &mut dyn FnMut(Event<'_>),
+) -> Result<BackupReport, ZoneError> {
+    refuse_older_home(zone, request.allow_older_home)?;
+    let mut resumed = None;
+    if !request.dry_run {
+        foreground::tidy(zone)?;
+        foreground::credit_time(zone)?;
+        foreground::renew_secret(zone)?;
+        resumed = resumable(zone, request)?;
+    }
+    let (mut surveyed, mut refused) = survey_all(zone, request, resumed, progress, tell)?;
+    let sources: Vec<SourceId> = request.sources.iter().copied().filter(|id| surveyed.contains_key(id)).collect();
+    if request.dry_run {
+        let sources = unpacked(sources.iter().filter_map(|id| surveyed.remove(id)?.ok()).collect());
+        return Ok(BackupReport { sources, refused, ..BackupReport::default() });
+    }
+    let checkpoint = resumed.unwrap_or_else(CheckpointId::random);
+    let work: Vec<Work> = sources.iter().map(|source| Work::Pack { checkpoint, source: *source }).collect();
+    if resumed.is_none() {
+        let (checkpoint_kind, allow_empty) = (request.kind, request.allow_empty);
+        fsx::point("open-checkpoint:before");
+        zone.propose(Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty })?;
+        fsx::point("open-checkpoint:after");
+    }
+    let done = foreground::run(zone, &work, surveyed, request.threads, progress, tell)?;
+    // Work that could not be claimed is still open, so the zone refuses to store the checkpoint.
+    let Packed { sources, refused: more, sectors, stored_bytes } = done.unwrap_or_default().packed;
+    refused.extend(more);
+    tell(Event::Finishing);
+    fsx::point("store-checkpoint:before");
+    zone.propose(Command::StoreCheckpoint { checkpoint })?;
+    fsx::point("store-checkpoint:after");
+    let settled = foreground::settle(zone, request.threads, progress)?;
+    let retention = zone.chore(retention::apply)?;
+    let (seq, checkpoint, resumed) = (seq_of(zone, checkpoint), Some(checkpoint), resumed.is_some());
+    Ok(BackupReport { checkpoint, seq, resumed, sources, refused, sectors, stored_bytes, settled, retention })
+}
+
+/// Surveys the sources before a checkpoint is opened: a backup of which all are refused changes nothing. Returns the
+/// sources of the checkpoint, and the reasons of those that stay out of it.
+fn survey_all(
+    zone: &Zone,
+    request: &BackupRequest,
+    resumed: Option<CheckpointId>,
+    progress: &Progress,
+    tell: &mut dyn FnMut(Event<'_>),
+) -> Result<(Surveyed, Vec<ZoneError>), ZoneError> {
+    let BackupRequest { kind, dry_run, allow_empty, threads, .. } = *request;
+    let manner = Manner { kind, dry_run, allow_empty, threads };
+    let (mut surveyed, mut refused) = (Surveyed::new(), Vec::new());
+    for source in request.sources.iter().filter_map(|id| zone.state().sources.get(id)) {
+        match plan_source(zone, source.clone(), &manner, resumed, &progress.stop, tell) {
+            // One source in trouble must not stop the others.
+            Err(e) if e.is_about_the_source() => refused.push((source.id, e)),
+            planned => drop(surveyed.insert(source.id, Ok(planned?))),
+        }
+    }
+    if surveyed.is_empty()
+        && let Some((_, e)) = refused.pop()
+    {
+        return Err(e);
+    }
+    if resumed.is_some() {
+        // The checkpoint has a task for each of them already, which the packing step must close.
+        surveyed.extend(refused.drain(..).map(|(id, e)| (id, Err(e))));
+    }
+    Ok((surveyed, refused.into_iter().map(|(_, e)| e).collect()))
+}
+
+/// A checkpoint that was cut and is the one asked for now; any other that was cut is given up.
+fn resumable(zone: &mut Zone, request: &BackupRequest) -> Result<Option<CheckpointId>, ZoneError> {
+    put_off_others(zone)?;
+    let cut: Vec<_> = zone
+        .state()
+        .checkpoints
+        .values()
+        .filter(|c| c.state == CheckpointState::Running)
+        .map(|c| {
+            let mut mine: Vec<_> = c.tasks.iter().filter(|t| t.state != TaskState::Carried).map(|t| t.source).collect();
+            let mut asked = request.sources.clone();
+            mine.sort();
+            asked.sort();
+            (c.id, c.kind == request.kind && c.rewrite.is_none() && mine == asked)
+        })
+        .collect();
+    let mut found = None;
+    for (checkpoint, same) in cut {
+        if same && found.is_none() {
+            zone.propose(Command::ResumeCheckpoint { checkpoint })?;
+            found = Some(checkpoint);
+        } else {
+            zone.propose(Command::AbandonCheckpoint { checkpoint })?;
+        }
+        foreground::tidy(zone)?;
+    }
+    Ok(found)
+}
+
+/// What other devices were to read of a checkpoint that was cut, they read when daemons run again.
+fn put_off_others(zone: &mut Zone) -> Result<(), ZoneError> {
+    let (state, me) = (zone.state(), zone.node());
+    let alone = |id: NodeId| if id == me { Fit::Able } else { Fit::Unasked };
+    let Some(c) = state.running().filter(|c| c.rewrite.is_none()) else { return Ok(()) };
+    for command in turns::let_go_of_others(state, c, me, &alone) {
+        zone.propose(command)?;
+    }
+    Ok(())
+}
+
+/// What a synthetic checkpoint came to.
+#[derive(Debug)]
+pub struct Synthetic {
+    pub checkpoint: CheckpointId,
+    pub seq: u64,
+    pub rewritten: Rewritten,
+    pub settled: Settled,
+}
+
+/// Makes a synthetic checkpoint. A checkpoint that was cut is given up for it.
+pub fn synthesize(
+    zone: &mut Zone,
+    checkpoint: CheckpointId,
+    max_waste: Option<u8>,
+    owner: Option<OwnerWord>,
+    threads: usize,
+    progress: &Arc<Progress>,
+) -> Result<Synthetic, ZoneError> {
+    refuse_older_home(zone, false)?;
+    give_up_cut(zone)?;
+    foreground::credit_time(zone)?;
+    fsx::point("open-rewrite:before");
+    zone.propose(Command::OpenRewrite { checkpoint, max_waste, owner })?;
+    fsx::point("open-rewrite:after");
+    let tasks = zone.state().checkpoints.get(&checkpoint).into_iter().flat_map(|c| &c.tasks);
+    let work: Vec<Work> = tasks.map(|t| Work::Pack { checkpoint, source: t.source }).collect();
+    let done = foreground::run(zone, &work, Surveyed::new(), threads, progress, &mut |_| {});
+    // If even this cannot be recorded, the next run gives the checkpoint up.
+    let done = done.inspect_err(|_| dropped("give up a checkpoint", give_up_cut(zone)))?;
+    fsx::point("store-rewrite:before");
+    zone.propose(Command::StoreCheckpoint { checkpoint })?;
+    fsx::point("store-rewrite:after");
+    let settled = foreground::settle(zone, threads, progress)?;
+    zone.home.forget_catalogs(|l| zone.state().layers.contains_key(l));
+    crate::copies::keyless::forget_pieces(&zone.home, zone.state());
+    Ok(Synthetic { checkpoint, seq: seq_of(zone, checkpoint), rewritten: done.unwrap_or_default().rewritten, settled })
+}
+
+fn give_up_cut(zone: &mut Zone) -> Result<(), ZoneError> {
+    if let Some(checkpoint) = zone.cut_checkpoint().map(|c| c.id) {
+        zone.propose(Command::AbandonCheckpoint { checkpoint })?;
+    }
+    foreground::tidy(zone)
+}
+
+fn seq_of(zone: &Zone, checkpoint: CheckpointId) -> u64 {
+    zone.state().checkpoints.get(&checkpoint).map_or(0, |c| c.seq)
+}
