@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use zoneward_actors::clock::now_ms;
-use zoneward_actors::zone::init::{NewZone, init as make_zone};
 use zoneward_actors::home::kits;
 use zoneward_actors::home::target_around;
 use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::init::{NewZone, init as make_zone};
 use zoneward_sectors::fsx;
 use zoneward_sectors::keyfile::{FILE_LEN_MAX, OwnerKeyFile, Words, printed};
 use zoneward_sectors::owner::RsaSize;

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::zone::init::Place;
 use zoneward_actors::home::{real, target_around};
+use zoneward_actors::zone::init::Place;
 use zoneward_targets::{Credentials, DirectoryTarget, Url};
 
 use crate::errors::{Failure, table};

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use tracing::{error, info};
-use zoneward_actors::node::wipe;
 use zoneward_actors::home::{Home, HomeError};
 use zoneward_actors::node::join::{JoinFailed, join as join_zone};
+use zoneward_actors::node::wipe;
 use zoneward_transport::{Invite, JoinError};
 
 use super::{home, threads};

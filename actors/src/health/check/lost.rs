@@ -225,8 +225,8 @@ mod tests {
         [half, half - 10, 20, half].into_iter().for_each(|raw| table.push(raw, 100));
         let reach = |all: &[u64]| ranges_of(&table, &all.iter().copied().collect());
         assert_eq!(reach(&[0]), [0..300, 400..u64::MAX]);
-        assert_eq!(reach(&[1]), [200..u64::MAX]);
-        assert_eq!(reach(&[7]), [400..u64::MAX]);
+        assert_eq!(reach(&[1]), [std::ops::Range { start: 200, end: u64::MAX }]);
+        assert_eq!(reach(&[7]), [std::ops::Range { start: 400, end: u64::MAX }]);
         let of = HashMap::from([(1, Together::of(&[segments(&[0]), segments(&[0, 1])], false).reach(Some(&table)))]);
         let file = |offset, len| [Extent::Data { sector: 1, offset, len, fingerprint: [0; 32] }];
         assert_eq!(reached(&file(299, 2), &of), Some(false));
