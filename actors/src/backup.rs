@@ -37,7 +37,7 @@ use crate::backup::unread::{Lacking, Unread};
 use crate::clock::now_ms;
 use crate::log::chain;
 use crate::zone::Zone;
-use crate::zone::errors::{SOURCE_GONE, ZoneError};
+use crate::zone::errors::ZoneError;
 
 use plan_source::{Manner, Planned, Surveyed, plan_source};
 pub use source_report::SourceReport;
@@ -87,7 +87,7 @@ pub(crate) fn pack_sources(
     let (mut planned, mut refused) = (Vec::new(), Vec::new());
     for id in sources {
         let Some(source) = zone.state().sources.get(id).cloned() else {
-            let gone = RefusedSource { source: *id, code: SOURCE_GONE, why: "the source was removed".into() };
+            let gone = RefusedSource { source: *id, code: RefusedSource::GONE, why: "the source was removed".into() };
             zone.propose(Command::RefuseTask { checkpoint, refused: gone })?;
             continue;
         };

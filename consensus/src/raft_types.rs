@@ -8,6 +8,7 @@ use zoneward_base::ids::NodeId;
 
 pub use self::runtime::{Dice, Runtime, load_dice};
 pub use self::snapshot_file::SnapshotFile;
+use crate::RefusalCode;
 use crate::apply::{Outcome, Refusal};
 use crate::command;
 
@@ -57,13 +58,13 @@ pub struct Reply {
 #[error("the zone refuses: {text}")]
 pub struct Refused {
     /// The kind of refusal: [`Refusal::code`].
-    pub code: String,
+    pub code: RefusalCode,
     pub text: String,
 }
 
 impl From<&Refusal> for Refused {
     fn from(r: &Refusal) -> Self {
-        Self { code: r.code().into(), text: r.to_string() }
+        Self { code: r.code(), text: r.to_string() }
     }
 }
 

@@ -8,6 +8,7 @@ use rustix::io::Errno;
 use zoneward_actors::home::HomeError;
 use zoneward_actors::zone::errors::CommandError;
 use zoneward_actors::zone::errors::ZoneError;
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::apply::Refusal;
 use zoneward_consensus::model::NoSuchCheckpoint;
 use zoneward_consensus::store::StoreError;
@@ -188,7 +189,7 @@ fn refused(text: String) -> Failure {
 fn of_command(e: &CommandError) -> Failure {
     let text = chain(e);
     match e {
-        CommandError::Refused { code, .. } if code == Refusal::Maintenance.code() => in_maintenance(text),
+        CommandError::Refused { code: RefusalCode::Maintenance, .. } => in_maintenance(text),
         CommandError::Refused { .. } => refused(text),
         CommandError::NoLeader => Failure::new(table::NO_LEADER, text)
             .help("start zoneward up on the others. If more than half of them are lost: zoneward zone recover-quorum"),

@@ -17,6 +17,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::{Command, Entry};
 use zoneward_consensus::model::{Standing, State};
 use zoneward_consensus::raft::{Consensus, Metrics, Peer, ProposeError, Reply, Settings};
@@ -229,7 +230,7 @@ impl Cluster {
     pub fn propose(&self, command: &Command) -> Result<Reply, CommandError> {
         let entry = Entry::new(self.time().now_ms, self.parts.me, command)?;
         let reply = self.unless_stopping(forward::propose(&self.parts, entry))?;
-        let refused = reply.refused.as_ref().map(|why| &why.code[..]);
+        let refused = reply.refused.as_ref().map(|why| why.code.as_str());
         // Whoever asked is told with it by the span: from here on the revision leads through all nodes.
         tracing::debug!(revision = reply.revision, kind = command.kind(), lease = command.lease(), refused, "proposed");
         match reply.refused {
@@ -422,7 +423,7 @@ impl From<ProposeError> for CommandError {
             ProposeError::Unknown => Self::Unknown,
             ProposeError::Busy => Self::Busy,
             ProposeError::Decode(e) => Self::Decode(e),
-            ProposeError::Members(text) => Self::Refused { code: "members".into(), text },
+            ProposeError::Members(text) => Self::Refused { code: RefusalCode::Members, text },
             ProposeError::Stopped(text) => Self::Stopped(text),
         }
     }

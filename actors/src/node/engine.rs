@@ -10,11 +10,13 @@
 
 pub mod backlog;
 pub mod calendar;
+pub mod chores;
 pub(crate) mod claimed;
 pub(crate) mod memory;
 pub mod roles;
+mod scheduler;
 mod stage;
-pub(crate) mod steps;
+mod target_check;
 pub mod turns;
 mod worker;
 
@@ -25,12 +27,10 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use actix::prelude::*;
-use tracing::{debug, error, info};
+use tracing::{error, info};
 
 use crate::log;
 use crate::node::Node;
-use crate::zone::errors::ZoneError;
-use crate::zone::failure_log;
 use roles::Role;
 use worker::{Wake, Worker};
 
@@ -38,8 +38,6 @@ use worker::{Wake, Worker};
 const TICK_MS: u64 = 500;
 /// A leader looks so often whether others still hold what they claimed, ms.
 const LEADER_TICK_MS: u64 = 100;
-/// Targets are looked at so often, ms.
-const TARGETS_MS: u64 = 3_000;
 /// Waits before an actor is made again after it ended unexpectedly, ms: doubled up to the second.
 const AGAIN_MS: (u64, u64) = (500, 30_000);
 
@@ -135,7 +133,7 @@ async fn supervise(node: Arc<Node>, health: HealthBoard) {
     let now = tokio::time::Instant::now();
     let watched = |role| Watched { role, address: None, again_ms: AGAIN_MS.0, not_before: now };
     let mut all: Vec<Watched> = Role::ALL.into_iter().map(watched).collect();
-    let looker = look_at_targets(node.clone());
+    let chores = chores::start(node.clone());
     let starting = node.clone();
     let start = std::thread::spawn(move || starting.announce_start());
     let (mut applied, mut watch_out) = (None, super::watch_log::Watch::new());
@@ -158,7 +156,7 @@ async fn supervise(node: Arc<Node>, health: HealthBoard) {
         // An actor answers this when its thread has ended.
         log::dropped("stop an actor", address.send(worker::Stop).await);
     }
-    ended("targets", looker);
+    ended("chores", chores);
     ended("start", start);
 }
 
@@ -200,48 +198,4 @@ fn watch(w: &mut Watched, node: &Arc<Node>, health: &HealthBoard) {
         }
         None => {}
     }
-}
-
-/// Something small that is done again and again.
-fn chore(work: &'static str, done: Result<(), ZoneError>) {
-    if let Err(e) = done {
-        failure_log::failed(work, &e);
-    }
-}
-
-/// Looks at the targets now and then, on a thread of its own: a dead mount may hold a call for minutes.
-fn look_at_targets(node: Arc<Node>) -> JoinHandle<()> {
-    std::thread::spawn(move || {
-        // Leftovers take room and nothing else.
-        chore("clean the spool", node.clean_spool());
-        if let Some(parts) = &node.parts {
-            let view = node.cluster.view();
-            parts.home.forget_catalogs(|l| view.layers.contains_key(l));
-            crate::copies::keyless::forget_pieces(&parts.home, &view);
-            // What cannot be removed, the next backup tells.
-            for why in crate::backup::prepare_source::snapshot::sweep(parts.home.dir()) {
-                debug!(error = why, "an old snapshot of a source stays");
-            }
-        }
-        while !node.stopping() {
-            // First the others: until they are heard, nobody here knows what time it is. A target may take long.
-            node.hear_others();
-            node.look_around();
-            node.look_at_targets();
-            node.tell_reach();
-            node.tell_credit();
-            // Who does not answer now does later; the zone waits with its new secret as long as that.
-            chore("keep the zone's secrets", crate::node::secret_calls::step(&node));
-            chore("keep the owner's key file", crate::node::keyfile::step(&node));
-            node.look_for_removal();
-            // A file that cannot be removed now is looked at again.
-            chore("tidy the spool", node.tidy_spool());
-            let known = node.cluster.view().targets.len();
-            let until = std::time::Instant::now() + Duration::from_millis(TARGETS_MS);
-            // A target that was just added is looked at at once.
-            while !node.stopping() && std::time::Instant::now() < until && node.cluster.view().targets.len() == known {
-                std::thread::sleep(Duration::from_millis(50));
-            }
-        }
-    })
 }

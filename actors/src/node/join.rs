@@ -12,6 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::raft::Peer;
 use zoneward_consensus::store::Store;
@@ -170,7 +171,7 @@ pub fn close_invite(node: &Arc<Node>, token: &TokenHash) -> Result<(), ZoneError
     node.desk.close(token);
     match node.propose(Command::CloseInvite { token: *token }) {
         Ok(_) => Ok(()),
-        Err(ZoneError::Command(CommandError::Refused { code, .. })) if code == "unknown" => Ok(()),
+        Err(ZoneError::Command(CommandError::Refused { code, .. })) if code == RefusalCode::Unknown => Ok(()),
         Err(e) => Err(e),
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::raft::Peer;
 use zoneward_sectors::ids::{CopyId, NodeId};
 use zoneward_transport::wire::Retry;
@@ -130,7 +131,7 @@ pub fn change_members(node: &Arc<Node>, change: &MemberChange) -> Result<(), Zon
             },
             Some(leader) => match node.cluster.ask(leader, kind::MEMBERS, &body, Duration::from_millis(CHANGE_MS)) {
                 Ok(_) => return Ok(()),
-                Err(e) => CommandError::Refused { code: "members".into(), text: crate::log::chain(&e) }.into(),
+                Err(e) => CommandError::Refused { code: RefusalCode::Members, text: crate::log::chain(&e) }.into(),
             },
             None => CommandError::NoLeader.into(),
         };

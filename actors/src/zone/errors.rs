@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::DecodeError;
+use zoneward_consensus::model::RefusedSource;
 use zoneward_consensus::raft::StartError;
 use zoneward_consensus::store::StoreError;
 use zoneward_sectors::catalog::CatalogError;
@@ -108,24 +109,21 @@ pub enum ZoneError {
     Interrupted,
 }
 
-/// Number of the error for a source that is no longer there.
-pub const SOURCE_GONE: u16 = 1403;
-
 impl ZoneError {
     /// Number under which people find a source's trouble explained (`docs/errors.md`).
     pub fn source_code(&self) -> u16 {
         match self {
-            Self::SourceEmpty { .. } => 1401,
-            Self::SourceMoved { .. } => 1402,
-            Self::Hook { .. } => 1410,
-            Self::Snapshot { .. } => 1411,
-            Self::NotAllowed { .. } => 1412,
-            Self::Unmapped { .. } => 1415,
-            Self::SourceSilent { .. } => 1420,
-            Self::Pattern { .. } => 1416,
-            Self::OwnSource { .. } => 1417,
-            Self::Elsewhere { .. } => 1423,
-            _ => SOURCE_GONE,
+            Self::SourceEmpty { .. } => RefusedSource::EMPTY,
+            Self::SourceMoved { .. } => RefusedSource::MOVED,
+            Self::Hook { .. } => RefusedSource::HOOK,
+            Self::Snapshot { .. } => RefusedSource::SNAPSHOT,
+            Self::NotAllowed { .. } => RefusedSource::NOT_ALLOWED,
+            Self::Unmapped { .. } => RefusedSource::UNMAPPED,
+            Self::SourceSilent { .. } => RefusedSource::SILENT,
+            Self::Pattern { .. } => RefusedSource::PATTERN,
+            Self::OwnSource { .. } => RefusedSource::OWN,
+            Self::Elsewhere { .. } => RefusedSource::ELSEWHERE,
+            _ => RefusedSource::GONE,
         }
     }
 
@@ -156,7 +154,7 @@ impl ZoneError {
     pub fn refusal(&self) -> Option<RefusalCode> {
         match self {
             Self::Store(StoreError::Refused(refusal)) => Some(refusal.code()),
-            Self::Command(CommandError::Refused { code, .. }) => Some(code.as_str().into()),
+            Self::Command(CommandError::Refused { code, .. }) => Some(code.clone()),
             _ => None,
         }
     }
@@ -200,11 +198,7 @@ pub enum ClusterError {
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {
     #[error("the zone refuses: {text}")]
-    Refused {
-        /// Which kind: that of the control plane, or `members` or `failed`.
-        code: String,
-        text: String,
-    },
+    Refused { code: RefusalCode, text: String },
     /// Nothing was done.
     #[error("no leader was found: does a majority of the zone's nodes run? `zoneward node ls` shows them")]
     NoLeader,

@@ -49,7 +49,7 @@ fn names_files(e: &ZoneError) -> bool {
 }
 
 /// Something that is tried again by itself, or that others do meanwhile.
-fn passes(e: &ZoneError) -> bool {
+pub(crate) fn passes(e: &ZoneError) -> bool {
     use CommandError::{Busy, NoLeader, Unknown};
     matches!(
         e,

@@ -99,7 +99,7 @@ impl Voice {
                     if maybe && took_effect(&*self.linearizable().await, self.me(), command) {
                         return Ok(());
                     }
-                    return Err(Lost::Refused(refused.code.into()));
+                    return Err(Lost::Refused(refused.code));
                 }
                 Said::Not => {}
                 Said::Unknown => maybe = true,

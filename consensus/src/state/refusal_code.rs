@@ -96,18 +96,6 @@ impl fmt::Display for RefusalCode {
     }
 }
 
-impl PartialEq<RefusalCode> for String {
-    fn eq(&self, code: &RefusalCode) -> bool {
-        self == code.as_str()
-    }
-}
-
-impl PartialEq<RefusalCode> for &String {
-    fn eq(&self, code: &RefusalCode) -> bool {
-        *self == code.as_str()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

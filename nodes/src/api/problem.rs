@@ -6,6 +6,7 @@ use actix_web::{HttpResponse, ResponseError};
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::zone::errors::CommandError;
+use zoneward_consensus::RefusalCode;
 
 use crate::errors::{Failure, chain, table};
 
@@ -211,12 +212,12 @@ impl Problem {
     pub fn of_command(e: &CommandError) -> Self {
         let text = chain(e);
         match e {
-            CommandError::Refused { code, .. } => match code.as_str() {
-                "differs" => Self::stale(),
-                "owner" => Self::owner(&text, "the command of the same name, with --owner"),
-                "unknown" => Self { status: StatusCode::NOT_FOUND, ..Self::refused(text) },
-                "range" => Self { status: StatusCode::UNPROCESSABLE_ENTITY, ..Self::refused(text) },
-                "maintenance" => Self::new(StatusCode::CONFLICT, crate::translate::in_maintenance(text)),
+            CommandError::Refused { code, .. } => match code {
+                RefusalCode::Differs => Self::stale(),
+                RefusalCode::Owner => Self::owner(&text, "the command of the same name, with --owner"),
+                RefusalCode::Unknown => Self { status: StatusCode::NOT_FOUND, ..Self::refused(text) },
+                RefusalCode::Range => Self { status: StatusCode::UNPROCESSABLE_ENTITY, ..Self::refused(text) },
+                RefusalCode::Maintenance => Self::new(StatusCode::CONFLICT, crate::translate::in_maintenance(text)),
                 _ => Self::refused(text),
             },
             CommandError::NoLeader => {

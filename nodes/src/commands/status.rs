@@ -132,6 +132,9 @@ fn of_node(status: &Status, all: &mut Vec<String>) {
             all.push(format!("the {name} of this node tries again soon: {why}"));
         }
     }
+    for chore in status.chores.iter().filter(|c| c.failing) {
+        all.extend(chore.last_error.iter().map(|why| format!("this node could not {}: {why}", chore.name)));
+    }
 }
 
 /// Devices whose clock is wrong, and those that keep the zone from putting its dates right.

@@ -17,6 +17,7 @@ use zoneward_actors::node::running_steps::StepReport;
 use zoneward_actors::zone::Authority;
 use zoneward_actors::zone::errors::CommandError;
 use zoneward_actors::zone::errors::ZoneError;
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits::EXPORT_LEN_MAX;
 use zoneward_consensus::model::State;
@@ -47,10 +48,10 @@ pub enum ClientError {
 impl From<ClientError> for ZoneError {
     fn from(e: ClientError) -> Self {
         match e {
-            ClientError::Refused(r) if r.code == "lease" => ZoneError::LeaseEnded,
-            ClientError::Refused(r) if r.code == "no_leader" => CommandError::NoLeader.into(),
+            ClientError::Refused(r) if r.code == RefusalCode::Lease => ZoneError::LeaseEnded,
+            ClientError::Refused(r) if r.code == RefusalCode::NoLeader => CommandError::NoLeader.into(),
             // The daemon could not, which is no refusal by the zone.
-            ClientError::Refused(r) if r.code == "failed" => CommandError::Stopped(r.text).into(),
+            ClientError::Refused(r) if r.code == RefusalCode::Failed => CommandError::Stopped(r.text).into(),
             ClientError::Refused(r) => {
                 CommandError::Refused { code: r.code, text: r.text.trim_start_matches("the zone refuses: ").to_owned() }
                     .into()

@@ -15,6 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use tracing::{Instrument, Span, debug, error_span};
 use zoneward_actors::log::millis;
+use zoneward_actors::node::engine::chores::ChoreReport;
 use zoneward_actors::node::engine::{Health, HealthBoard};
 use zoneward_actors::node::join::{close_invite, open_invite};
 use zoneward_actors::node::peer_calls::{MemberChange, change_members};
@@ -22,6 +23,7 @@ use zoneward_actors::node::{Node, NodeReport, role_name};
 use zoneward_actors::zone::Authority;
 use zoneward_actors::zone::errors::CommandError;
 use zoneward_actors::zone::errors::ZoneError;
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::raft::Peer;
 use zoneward_sectors::ids::{Digest, NodeId};
@@ -53,12 +55,15 @@ pub struct Status {
     /// Damage that was found and mended when the node started.
     pub repaired: Option<String>,
     pub actors: BTreeMap<String, Health>,
+    /// The last run of each chore. Daemons of older releases send none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub chores: Vec<ChoreReport>,
 }
 
 /// Why something was not done, as it travels to the command line.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Refused {
-    pub code: String,
+    pub code: RefusalCode,
     pub text: String,
 }
 
@@ -117,10 +122,10 @@ pub async fn known(
 fn refused(e: &ZoneError) -> HttpResponse {
     let code = match e {
         ZoneError::Command(CommandError::Refused { code, .. }) => code.clone(),
-        ZoneError::Command(CommandError::NoLeader) => "no_leader".into(),
-        ZoneError::LeaseEnded => "lease".into(),
-        ZoneError::Interrupted => "stopping".into(),
-        _ => "failed".into(),
+        ZoneError::Command(CommandError::NoLeader) => RefusalCode::NoLeader,
+        ZoneError::LeaseEnded => RefusalCode::Lease,
+        ZoneError::Interrupted => RefusalCode::Stopping,
+        _ => RefusalCode::Failed,
     };
     HttpResponse::Conflict().json(Refused { code, text: crate::errors::chain(e) })
 }
@@ -172,6 +177,7 @@ async fn status(shared: web::Data<Shared>) -> HttpResponse {
         reports,
         repaired: m.repaired,
         actors: actors(&shared.health),
+        chores: node.chores.report(),
     })
 }
 
@@ -206,7 +212,7 @@ async fn stop(shared: web::Data<Shared>) -> HttpResponse {
 }
 
 fn bad(text: &str) -> HttpResponse {
-    HttpResponse::BadRequest().json(Refused { code: "bad_request".into(), text: text.to_owned() })
+    HttpResponse::BadRequest().json(Refused { code: RefusalCode::BadRequest, text: text.to_owned() })
 }
 
 async fn invite(shared: web::Data<Shared>, new: web::Json<NewInvite>) -> HttpResponse {
@@ -242,6 +248,6 @@ async fn sign(shared: web::Data<Shared>, path: web::Path<String>, signed: web::J
     if shared.node.desk.sign(&token, signed.into_inner().certificate) {
         HttpResponse::NoContent().finish()
     } else {
-        HttpResponse::Conflict().json(Refused { code: "nobody".into(), text: "nobody waits for it".into() })
+        HttpResponse::Conflict().json(Refused { code: RefusalCode::Nobody, text: "nobody waits for it".into() })
     }
 }

@@ -29,7 +29,11 @@ fn causes() -> Vec<Cause> {
         Cause::Unaudited { copies: 1, target: target() },
         Cause::OlderDamaged { sectors: 1 },
         Cause::OriginalGone { source: source(), node: node() },
-        Cause::Refused { source: source(), code: 1402, why: "not mounted".into() },
+        Cause::Refused {
+            source: source(),
+            code: zoneward_consensus::model::RefusedSource::MOVED,
+            why: "not mounted".into(),
+        },
         Cause::WrongTarget { target: target() },
         Cause::AllWorks,
         Cause::OneNode,

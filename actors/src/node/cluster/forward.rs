@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Entry;
 use zoneward_consensus::raft::{Peer, ProposeError, Reply};
 use zoneward_sectors::ids::NodeId;
@@ -100,7 +101,7 @@ pub(super) async fn propose(parts: &Parts, entry: Entry) -> Result<Reply, Comman
                     Ok(Answer::Done(reply)) => return Ok(reply),
                     Ok(Answer::NotLeader(_)) => {}
                     Ok(Answer::Busy) => return Err(CommandError::Busy),
-                    Ok(Answer::Failed(text)) => return Err(CommandError::Refused { code: "failed".into(), text }),
+                    Ok(Answer::Failed(text)) => return Err(CommandError::Refused { code: RefusalCode::Failed, text }),
                     // An answer that this release cannot read says nothing of what was done.
                     Ok(Answer::Unknown) | Err(_) => return Err(CommandError::Unknown),
                 },

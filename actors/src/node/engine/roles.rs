@@ -7,7 +7,7 @@ use zoneward_consensus::model::State;
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::raft;
 
-use super::steps;
+use super::{scheduler, target_check};
 use crate::node::Node;
 use crate::node::restore_queue;
 use crate::zone::errors::ZoneError;
@@ -61,8 +61,8 @@ impl Role {
     /// What this node should do next in this role.
     pub fn choose(self, state: &State, node: &Arc<Node>) -> Chosen {
         let due = match self {
-            Self::Scheduler => steps::schedule_is_due(node),
-            Self::HealthChecker if !steps::check_is_due(state, node) => return claim(Kind::Audit, state, node),
+            Self::Scheduler => scheduler::schedule_is_due(node),
+            Self::HealthChecker if !target_check::check_is_due(state, node) => return claim(Kind::Audit, state, node),
             Self::HealthChecker => true,
             Self::Restorer => node.restores.waits(),
             Self::Packer => return claim(Kind::Pack, state, node),
@@ -78,9 +78,9 @@ impl Role {
     pub fn run(self, node: &Arc<Node>, chosen: Chosen) -> Result<bool, ZoneError> {
         match (chosen, self) {
             (Chosen::Claim(work), _) => super::claimed::claim_and_do(self, node, work),
-            (Chosen::Look, Self::HealthChecker) => steps::check(node),
+            (Chosen::Look, Self::HealthChecker) => target_check::check(node),
             (Chosen::Look, Self::Restorer) => restore_queue::run(node),
-            (Chosen::Look, _) => steps::schedule(node),
+            (Chosen::Look, _) => scheduler::schedule(node),
             (Chosen::Nothing, _) => Ok(false),
         }
     }

@@ -11,7 +11,7 @@ use zoneward_consensus::turns::{self, Fit, Following, OFF_MS};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
 use super::calendar;
-use super::steps::{began, heard, leads};
+use super::scheduler::{began, heard, leads};
 use crate::clock::now_ms;
 use crate::node::machine_load::Ambient;
 use crate::node::{Node, NodeReport};

@@ -321,7 +321,11 @@ mod tests {
     #[test]
     fn a_source_that_one_node_cannot_read_is_left_to_the_others() {
         let mut state = begun();
-        let refused = crate::model::RefusedSource { source: s::source(1), code: 1412, why: "not allowed here".into() };
+        let refused = crate::model::RefusedSource {
+            source: s::source(1),
+            code: crate::model::RefusedSource::NOT_ALLOWED,
+            why: "not allowed here".into(),
+        };
         let pass = Command::PassTask { checkpoint: s::checkpoint(1), refused };
         let source = state.sources[&s::source(1)].clone();
         let should = |state: &State, node, now| state.should_read(node, s::checkpoint(1), &source, now);
@@ -350,7 +354,11 @@ mod tests {
         s::all_done(&mut state, &[s::open_checkpoint(2, CheckpointKind::Incremental, &[1, 2])]);
         let refuse = |n| Command::RefuseTask {
             checkpoint: s::checkpoint(2),
-            refused: crate::model::RefusedSource { source: s::source(n), code: 1401, why: "it is empty now".into() },
+            refused: crate::model::RefusedSource {
+                source: s::source(n),
+                code: crate::model::RefusedSource::EMPTY,
+                why: "it is empty now".into(),
+            },
         };
         s::all_done(&mut state, &[refuse(1), refuse(2), s::store(2)]);
         let c = &state.checkpoints[&s::checkpoint(2)];

@@ -10,6 +10,7 @@ use zoneward_actors::work::foreground::lost_sectors;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::CommandError;
 use zoneward_actors::zone::errors::ZoneError;
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, CheckpointState, RefusedSource, State, TaskState};
 use zoneward_consensus::turns::{self, Fit, How, OFF_MS, hindrance};
@@ -123,7 +124,7 @@ fn seen(state: &State, status: &Status, off_ms: u64) -> impl Fn(NodeId) -> Fit {
 /// said the same of it. A source that was never stored leaves its checkpoint without a trace, and is unknown there then.
 fn came_late(e: &ZoneError) -> bool {
     let ZoneError::Command(CommandError::Refused { code, .. }) = e else { return false };
-    matches!(code.as_str(), "state" | "lease" | "unknown")
+    matches!(code, RefusalCode::State | RefusalCode::Lease | RefusalCode::Unknown)
 }
 
 /// Says one after another; `false`: the zone has moved past one of them.

@@ -325,7 +325,7 @@ fn a_long_backup_gives_way_only_to_what_is_due_itself_and_can_be_read() {
 
 #[test]
 fn a_source_that_could_not_be_read_has_had_its_turn_and_one_that_was_away_has_not() {
-    for (code, next) in [(1403, None), (RefusedSource::AWAY, Some(1))] {
+    for (code, next) in [(RefusedSource::GONE, None), (RefusedSource::AWAY, Some(1))] {
         let mut state = zone();
         let now = DAY + HOUR;
         let Stands::Begins(due) = daily(&state, now, &idle()) else { panic!() };

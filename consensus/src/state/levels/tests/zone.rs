@@ -197,7 +197,8 @@ impl Z {
             self.finish(c, *source);
         }
         for source in refused {
-            let refused = RefusedSource { source: s::source(*source), code: 1402, why: "not mounted".into() };
+            let refused =
+                RefusedSource { source: s::source(*source), code: RefusedSource::MOVED, why: "not mounted".into() };
             self.send(Command::RefuseTask { checkpoint: s::checkpoint(c), refused });
         }
         self.send(s::store(c));

@@ -1,31 +1,25 @@
-//! Looks that need no lease: the leader's decisions, and the lists of targets.
+//! The leader's decisions, which need no lease: schedules, repairs, retention, leases and members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::debug;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::decide::{self, Facts};
-use zoneward_consensus::limits;
-use zoneward_consensus::model::{CheckpointKind, CopyState, State};
+use zoneward_consensus::model::{CheckpointKind, State};
 use zoneward_consensus::raft;
 use zoneward_consensus::time::SLACK_MS;
 use zoneward_consensus::turns::OFF_MS;
-use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_sectors::ids::NodeId;
 
-use super::{backlog, calendar, turns};
+use super::{calendar, turns};
 use crate::backup::retention;
 use crate::clock::now_ms;
-use crate::log::{self};
 use crate::node::Node;
 use crate::node::machine_load::Ambient;
 use crate::zone::Authority;
-use crate::zone::copy_reader::Targets;
 use crate::zone::errors::CommandError;
 use crate::zone::errors::ZoneError;
-use crate::zone::failure_log;
-use crate::zone::failure_log::whole;
 
 /// Whether this node leads and finds something to decide.
 pub fn schedule_is_due(node: &Arc<Node>) -> bool {
@@ -195,108 +189,10 @@ fn handover(node: &Arc<Node>) -> Option<Command> {
 }
 
 /// Says something that the zone may have moved past. Answers whether it counts.
-fn tell(node: &Arc<Node>, command: Command) -> Result<bool, ZoneError> {
+pub(super) fn tell(node: &Arc<Node>, command: Command) -> Result<bool, ZoneError> {
     match node.propose(command) {
         Ok(_) => Ok(true),
         Err(ZoneError::Command(CommandError::Refused { .. })) => Ok(false),
-        Err(e) => Err(e),
-    }
-}
-
-/// How often a node looks whether its targets still list what the state says they hold, ms.
-const CHECK_EVERY_MS: u64 = 3_600_000;
-
-/// Whether this node should look after something now.
-pub fn check_is_due(state: &State, node: &Arc<Node>) -> bool {
-    !copies_are_due(state, node).is_empty() || waiting_source(state, node).is_some()
-}
-
-/// Targets whose copies are to be looked after: the leader does it, each hour.
-fn copies_are_due(state: &State, node: &Arc<Node>) -> Targets {
-    let leads = node.cluster.metrics().role == raft::Role::Leader;
-    if !leads || state.copies.is_empty() {
-        return Targets::new();
-    }
-    node.check_due(Duration::from_millis(CHECK_EVERY_MS))
-}
-
-/// A source whose backup is old and that this node should look at.
-fn waiting_source(state: &State, node: &Arc<Node>) -> Option<SourceId> {
-    let leads = node.cluster.metrics().role == raft::Role::Leader;
-    node.parts.as_ref()?;
-    backlog::next(state, node.id(), leads, &node.backlog(), node.cluster.time().now_ms)
-}
-
-/// Compares what reachable targets list with what they should hold: a copy that is gone, or has another length, is marked,
-/// and one that was given up for lost and is there again counts again.
-pub fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
-    let state = node.view();
-    if let Some(source) = waiting_source(&state, node) {
-        let unknown = backlog::Backlog { source, bytes: None, files: 0, at_ms: now_ms() };
-        // One that cannot be read says so in its backup; it is looked at again when its time comes.
-        let found = backlog::look(node, source).unwrap_or_else(|e| {
-            debug!(%source, error = whole(&e), "a source whose backup is old cannot be looked at");
-            Some(unknown)
-        });
-        node.found(source, found);
-    }
-    let (mut whole, mut failed) = (Vec::new(), None);
-    for (id, target) in copies_are_due(&state, node) {
-        // One that fails now is asked again when its time comes.
-        node.checked(id);
-        let Some(alias) = state.targets.get(&id).map(|t| t.alias) else { continue };
-        // What fails here is tried with the next look; what the target lists counts all the same.
-        let mut hidden = Vec::new();
-        match crate::copies::bucket_locks::guard(&state, id, &*target, true, node.guard(id)) {
-            Ok((guard, found)) => {
-                hidden = found;
-                failure_log::alarms(id, &state, guard.alarms());
-                if !guard.is_plain() {
-                    node.guarded(id, guard);
-                }
-            }
-            Err(e) => log::dropped("look how a target keeps what is removed", Err::<(), _>(e)),
-        }
-        let listed: std::collections::BTreeMap<_, _> = match target.list(alias) {
-            Ok(listing) => listing.sectors.into_iter().collect(),
-            Err(e) => {
-                failed.get_or_insert(e);
-                continue;
-            }
-        };
-        for c in state.copies.values().filter(|c| c.target == id && !c.is_open()) {
-            let right = listed.get(&c.id) == Some(&c.stored_len);
-            match (c.state, right) {
-                (CopyState::Stored, true) => whole.push(c.id),
-                // Its bytes are there and can be read.
-                (CopyState::Stored, false) if hidden.contains(&c.id) => {}
-                (CopyState::Stored, false) => mark(node, c.id, CopyState::Lost)?,
-                (CopyState::Lost, true) => mark(node, c.id, CopyState::Stored)?,
-                _ => {}
-            }
-        }
-        if let Some(command) = crate::heads::freshness::misshown(&state, id, target.as_ref()) {
-            tell(node, command)?;
-        }
-        let home = node.parts.as_ref().map(|p| &*p.home);
-        let now = || node.view().targets.get(&id).and_then(|t| t.owner_key_hash);
-        if let Some(command) = crate::zone::sealed_key::look(&state, id, target.as_ref(), home, now) {
-            tell(node, command)?;
-        }
-    }
-    for some in whole.chunks(limits::VERIFIED_MAX) {
-        node.propose(Command::Verified { copies: some.to_vec(), read: false, sampled: false })?;
-    }
-    match failed {
-        Some(e) => Err(e.into()),
-        None => Ok(true),
-    }
-}
-
-fn mark(node: &Arc<Node>, copy: zoneward_sectors::ids::CopyId, state: CopyState) -> Result<(), ZoneError> {
-    match node.propose(Command::MarkCopy { copy, state }) {
-        // Another copy took its place meanwhile.
-        Ok(_) | Err(ZoneError::Command(CommandError::Refused { .. })) => Ok(()),
         Err(e) => Err(e),
     }
 }

@@ -1,0 +1,86 @@
+//! A node as the zone's [`Authority`]: commands go through the cluster and are retried until their outcome is known.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use zoneward_consensus::RefusalCode;
+use zoneward_consensus::already_done::took_effect;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Head, State};
+use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_sectors::zonekeys::ZoneSecret;
+
+use crate::node::{Node, secret_calls};
+use crate::zone::Authority;
+use crate::zone::errors::CommandError;
+use crate::zone::errors::ZoneError;
+
+/// Wait before a command is tried again, ms: doubled up to [`RETRY_MS_MAX`].
+const RETRY_MS: u64 = 50;
+const RETRY_MS_MAX: u64 = 200;
+
+impl Authority for Node {
+    fn view(&self) -> Arc<State> {
+        self.cluster.view()
+    }
+
+    fn offer(&self, command: Command) -> Result<bool, ZoneError> {
+        match self.cluster.propose(&command).and_then(|reply| self.cluster.applied(reply.revision)) {
+            Ok(_) => Ok(true),
+            Err(CommandError::Refused { .. }) => Ok(false),
+            Err(e) => Err(e.into()),
+        }
+    }
+
+    fn confirmed_view(&self) -> Result<Arc<State>, ZoneError> {
+        Ok(self.cluster.linearizable()?)
+    }
+
+    fn fetch_secret(&self, epoch: u32, check: Digest) -> Result<Option<ZoneSecret>, ZoneError> {
+        secret_calls::fetch(self, epoch, check).map(Some)
+    }
+
+    fn voters(&self) -> Option<BTreeSet<NodeId>> {
+        Some(self.cluster.electorate().0)
+    }
+
+    fn cosigned(&self, nodes: &[NodeId], head: &Head) -> Vec<(NodeId, String)> {
+        crate::node::cosign::ask(self, nodes, head)
+    }
+
+    fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError> {
+        let mut wait = RETRY_MS;
+        let mut maybe = false;
+        loop {
+            match self.cluster.propose(&command).and_then(|reply| self.cluster.applied(reply.revision)) {
+                Ok(state) => return Ok(state),
+                Err(CommandError::Unknown) => maybe = true,
+                Err(CommandError::NoLeader | CommandError::Busy) => {}
+                Err(CommandError::Refused { code, text }) => {
+                    // An earlier try may have come through, so that this one came too late. Whether it did must be
+                    // known: work that is held and not known of would be held for ever.
+                    let seen = if maybe { self.cluster.linearizable().map(Some) } else { Ok(None) };
+                    match seen {
+                        Ok(Some(state)) if took_effect(&state, self.id(), &command) => return Ok(state),
+                        Ok(_) if code == RefusalCode::Lease => return Err(ZoneError::LeaseEnded),
+                        Ok(_) => return Err(CommandError::Refused { code, text }.into()),
+                        Err(_) => {}
+                    }
+                }
+                Err(e) => return Err(e.into()),
+            }
+            if self.stopping() {
+                return Err(ZoneError::Interrupted);
+            }
+            if maybe
+                && let Ok(state) = self.cluster.linearizable()
+                && took_effect(&state, self.id(), &command)
+            {
+                return Ok(state);
+            }
+            std::thread::sleep(Duration::from_millis(wait));
+            wait = (wait * 2).min(RETRY_MS_MAX);
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Chores: small jobs that a node repeats every few seconds. A chore that fails runs again in a later round.
+
+use std::borrow::Cow;
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+use tracing::debug;
+
+use crate::clock::now_ms;
+use crate::node::{Node, keyfile, secret_calls};
+use crate::sync::lock;
+use crate::zone::errors::ZoneError;
+use crate::zone::failure_log;
+
+/// The pause between two rounds.
+const PAUSE: Duration = Duration::from_secs(3);
+
+type Run = fn(&Arc<Node>) -> Result<(), ZoneError>;
+
+struct Chore {
+    name: &'static str,
+    is_due: fn(&Node) -> bool,
+    run: Run,
+}
+
+/// One round, in order. The other nodes come first: the zone's time is unknown until they answer, and a target may be slow.
+const ROUND: [Chore; 9] = [
+    each_round("hear the other nodes", |node| infallible(node, Node::hear_others)),
+    each_round("measure the machine's load", |node| infallible(node, Node::look_around)),
+    each_round("look at the targets", |node| infallible(node, Node::look_at_targets)),
+    each_round("report the targets within reach", |node| node.report_reach()),
+    Chore { name: "count the time that passes", is_due: Node::credit_is_due, run: |node| node.report_credit() },
+    each_round("keep the zone's secrets", |node| secret_calls::step(node)),
+    each_round("keep the owner's key file", |node| keyfile::step(node)),
+    each_round("check this node's membership", |node| infallible(node, Node::look_for_removal)),
+    each_round("tidy the spool", |node| node.tidy_spool()),
+];
+
+const fn each_round(name: &'static str, run: Run) -> Chore {
+    Chore { name, is_due: |_| true, run }
+}
+
+fn infallible(node: &Node, run: fn(&Node)) -> Result<(), ZoneError> {
+    run(node);
+    Ok(())
+}
+
+/// The last run of one chore.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ChoreReport {
+    pub name: Cow<'static, str>,
+    /// When the last run ended, by this node's clock.
+    pub last_run_ms: u64,
+    /// The error of the last run; `None` if it succeeded.
+    pub last_error: Option<String>,
+    /// The error is not one that passes by itself, as that of an election does.
+    pub failing: bool,
+}
+
+/// The reports of all chores that have run, in the order of a round.
+#[derive(Debug, Default)]
+pub struct ChoreBoard(Mutex<Vec<ChoreReport>>);
+
+impl ChoreBoard {
+    pub fn report(&self) -> Vec<ChoreReport> {
+        lock(&self.0).clone()
+    }
+
+    fn record(&self, name: &'static str, last_run_ms: u64, error: Option<&ZoneError>) {
+        // A refusal means that the state has moved on. The next round sees the new state.
+        let failing = error.is_some_and(|e| !failure_log::passes(e) && !e.is_refusal());
+        let report = ChoreReport { name: name.into(), last_run_ms, last_error: error.map(failure_log::whole), failing };
+        let mut all = lock(&self.0);
+        match all.iter_mut().find(|r| r.name == name) {
+            Some(known) => *known = report,
+            None => all.push(report),
+        }
+    }
+}
+
+/// Runs the chores until the node stops. They have their own thread, because a dead mount may block a call for minutes.
+pub(super) fn start(node: Arc<Node>) -> JoinHandle<()> {
+    std::thread::spawn(move || {
+        remove_leftovers(&node);
+        while !node.stopping() {
+            for chore in ROUND.iter().filter(|chore| (chore.is_due)(&node)) {
+                let error = (chore.run)(&node).err();
+                if let Some(e) = &error {
+                    failure_log::failed(chore.name, e);
+                }
+                node.chores.record(chore.name, now_ms(), error.as_ref());
+            }
+            pause(&node);
+        }
+    })
+}
+
+/// Deletes the leftovers of an earlier start. They only take room, so a failure stops nothing.
+fn remove_leftovers(node: &Node) {
+    if let Err(e) = node.clean_spool() {
+        failure_log::failed("clean the spool", &e);
+    }
+    let Some(parts) = &node.parts else { return };
+    let view = node.cluster.view();
+    parts.home.forget_catalogs(|l| view.layers.contains_key(l));
+    crate::copies::keyless::forget_pieces(&parts.home, &view);
+    // The next backup reports a snapshot that cannot be removed.
+    for why in crate::backup::prepare_source::snapshot::sweep(parts.home.dir()) {
+        debug!(error = why, "an old snapshot of a source stays");
+    }
+}
+
+/// Waits for the next round. A new target ends the wait, so that it is opened at once.
+fn pause(node: &Node) {
+    let known = node.cluster.view().targets.len();
+    let until = Instant::now() + PAUSE;
+    while !node.stopping() && Instant::now() < until && node.cluster.view().targets.len() == known {
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::zone::errors::CommandError;
+
+    #[test]
+    fn a_chore_is_failing_only_while_its_last_error_is_a_lasting_one() {
+        let board = ChoreBoard::default();
+        let refused = CommandError::Refused { code: zoneward_consensus::RefusalCode::State, text: "late".into() };
+        let runs = [
+            (1, Some(ZoneError::Sector("the disk is full".into())), true),
+            (2, None, false),
+            (3, Some(CommandError::NoLeader.into()), false),
+            (4, Some(refused.into()), false),
+        ];
+        for (last_run_ms, error, failing) in runs {
+            board.record("tidy", last_run_ms, error.as_ref());
+            let last_error = error.map(|e| e.to_string());
+            assert_eq!(board.report(), [ChoreReport { name: "tidy".into(), last_run_ms, last_error, failing }]);
+        }
+    }
+
+    #[test]
+    fn each_chore_has_one_report_in_the_order_of_a_round() {
+        let (board, names) = (ChoreBoard::default(), ROUND.map(|chore| chore.name));
+        for name in names.into_iter().chain(names.into_iter().rev()) {
+            board.record(name, 1, None);
+        }
+        assert_eq!(board.report().into_iter().map(|r| r.name).collect::<Vec<_>>(), names);
+    }
+}

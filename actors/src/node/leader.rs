@@ -1,0 +1,68 @@
+//! Records that only a leader keeps: since when it leads, and its checks of targets.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use zoneward_sectors::ids::TargetId;
+
+use crate::copies::bucket_locks::Guard;
+use crate::node::Node;
+use crate::sync::lock;
+use crate::zone::copy_reader::Targets;
+
+/// A leader's records. Each start begins without them.
+#[derive(Default)]
+pub(super) struct LeaderRecords {
+    leading: Mutex<Leading>,
+    /// When this node last checked the copies on each target.
+    checked: Mutex<BTreeMap<TargetId, Instant>>,
+    /// How each checked target keeps deleted data.
+    guards: Mutex<BTreeMap<TargetId, Guard>>,
+}
+
+/// Since when this node leads, by its own clock.
+#[derive(Debug, Default)]
+pub(crate) struct Leading(Option<Instant>);
+
+impl Leading {
+    /// For how long it has led; `None` if it does not.
+    pub fn look(&mut self, leads: bool) -> Option<Duration> {
+        if !leads {
+            self.0 = None;
+            return None;
+        }
+        Some(self.0.get_or_insert_with(Instant::now).elapsed())
+    }
+}
+
+impl Node {
+    /// Since when this node leads.
+    pub(crate) fn leading<T>(&self, look: impl FnOnce(&mut Leading) -> T) -> T {
+        look(&mut lock(&self.leader.leading))
+    }
+
+    /// The targets within reach on which copies were last looked after longer ago than `period`.
+    pub(crate) fn check_due(&self, period: Duration) -> Targets {
+        let checked = lock(&self.leader.checked).clone();
+        let mut due = self.reached();
+        due.retain(|id, _| checked.get(id).is_none_or(|at| at.elapsed() > period));
+        due
+    }
+
+    pub(crate) fn checked(&self, target: TargetId) {
+        lock(&self.leader.checked).insert(target, Instant::now());
+    }
+
+    pub(crate) fn guard(&self, target: TargetId) -> Option<Guard> {
+        lock(&self.leader.guards).get(&target).cloned()
+    }
+
+    pub(super) fn guards(&self) -> BTreeMap<TargetId, Guard> {
+        lock(&self.leader.guards).clone()
+    }
+
+    pub(crate) fn guarded(&self, target: TargetId, found: Guard) {
+        lock(&self.leader.guards).insert(target, found);
+    }
+}

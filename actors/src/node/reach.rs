@@ -1,0 +1,123 @@
+//! The targets that this node can use, and why it cannot use the others.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::terms::Told;
+use zoneward_sectors::ids::TargetId;
+
+use crate::log;
+use crate::log::chain;
+use crate::node::Node;
+use crate::sync::lock;
+use crate::zone::copy_reader::Targets;
+use crate::zone::errors::CommandError;
+use crate::zone::errors::ZoneError;
+use crate::zone::failure_log;
+use crate::zone::open_target;
+
+/// How often a target behind a network is asked whether it is there, ms: each question may cost money.
+const REMOTE_LOOK_MS: u64 = 60_000;
+
+/// The targets as this node finds them.
+#[derive(Default)]
+pub(super) struct Reach {
+    open: Targets,
+    away: BTreeMap<TargetId, String>,
+    /// When targets behind a network were last asked.
+    asked: BTreeMap<TargetId, Instant>,
+    /// What each told of its room, price and time.
+    told: BTreeMap<TargetId, Told>,
+    /// The URL and the credentials that each was opened with.
+    opened_as: BTreeMap<TargetId, (String, Option<String>)>,
+}
+
+impl Node {
+    /// Whether this node can use a target now.
+    pub fn reaches(&self, target: TargetId) -> bool {
+        lock(&self.reach).open.contains_key(&target)
+    }
+
+    /// The targets that this node can use now.
+    pub fn reached(&self) -> Targets {
+        lock(&self.reach).open.clone()
+    }
+
+    /// The targets that it cannot use, and why.
+    pub fn away(&self) -> BTreeMap<TargetId, String> {
+        lock(&self.reach).away.clone()
+    }
+
+    /// The room, price and paid time that each target reported.
+    pub(super) fn target_terms(&self) -> BTreeMap<TargetId, Told> {
+        lock(&self.reach).told.clone()
+    }
+
+    /// Opens the targets that are new, tries those again that were away, and lets go of those that do not answer.
+    pub fn look_at_targets(&self) {
+        let Some(parts) = &self.parts else { return };
+        let view = self.cluster.view();
+        let (known, away, asked, told, opened_as) = {
+            let reach = lock(&self.reach);
+            (reach.open.clone(), reach.away.clone(), reach.asked.clone(), reach.told.clone(), reach.opened_as.clone())
+        };
+        let mut next = Reach::default();
+        for t in view.targets.values() {
+            let now_as = (t.url.clone(), t.credentials.clone());
+            // What was opened elsewhere, or with other credentials, is opened again.
+            let same = opened_as.get(&t.id) == Some(&now_as);
+            next.opened_as.insert(t.id, now_as);
+            let known = known.get(&t.id).filter(|_| same);
+            if !t.url.starts_with("file:") {
+                let fresh = |at: &&Instant| same && at.elapsed() < Duration::from_millis(REMOTE_LOOK_MS);
+                if let Some(at) = asked.get(&t.id).filter(fresh) {
+                    next.asked.insert(t.id, *at);
+                    known.into_iter().for_each(|x| drop(next.open.insert(t.id, x.clone())));
+                    away.get(&t.id).into_iter().for_each(|why| drop(next.away.insert(t.id, why.clone())));
+                    told.get(&t.id).into_iter().for_each(|x| drop(next.told.insert(t.id, x.clone())));
+                    continue;
+                }
+                next.asked.insert(t.id, Instant::now());
+            }
+            let kept = known.filter(|x| x.mend().and_then(|_| x.list_zones()).is_ok());
+            match kept.cloned().map_or_else(|| open_target(t, &parts.keys), Ok) {
+                Ok(target) => {
+                    if away.contains_key(&t.id) {
+                        failure_log::target_back(t.id, &t.name);
+                    }
+                    next.told.insert(t.id, crate::node::terms::told(&*target));
+                    next.open.insert(t.id, target);
+                }
+                Err(e) => {
+                    failure_log::target_away(t.id, &t.name, &e);
+                    next.away.insert(t.id, chain(&e));
+                }
+            }
+        }
+        *lock(&self.reach) = next;
+    }
+
+    /// A target did not do what it was asked: the next look, within seconds, sees whether it is there at all.
+    pub(crate) fn doubt(&self, target: TargetId) {
+        lock(&self.reach).asked.remove(&target);
+    }
+
+    /// Reports which targets this node can use, if that has changed.
+    pub(crate) fn report_reach(&self) -> Result<(), ZoneError> {
+        let (view, open) = (self.cluster.view(), self.reached());
+        let me = self.id();
+        let differs = view.targets.values().any(|t| t.reached_by.contains(&me) != open.contains_key(&t.id));
+        if self.parts.is_none() || !differs {
+            return Ok(());
+        }
+        match self.cluster.propose(&Command::Reach { targets: open.into_keys().collect() }) {
+            // The state has moved on, or the node is stopping.
+            done @ Err(CommandError::Refused { .. } | CommandError::Stopped(_)) => {
+                log::dropped("tell which targets are within reach", done);
+                Ok(())
+            }
+            done => Ok(done.map(drop)?),
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Reports of nodes: this node's own, and those that it collects from the others.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+use tracing::error;
+use zoneward_consensus::command::{FIRST_LEVEL, LEVEL};
+use zoneward_consensus::raft::Role;
+use zoneward_consensus::terms::Told;
+use zoneward_consensus::time::Said;
+use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_transport::kind;
+
+use crate::clock::now_ms;
+use crate::copies::bucket_locks::Guard;
+use crate::node::engine::backlog::Backlog;
+use crate::node::machine_load::Ambient;
+use crate::node::running_steps::StepReport;
+use crate::node::{Node, watch_log};
+use crate::sync::lock;
+
+/// How long another node may take to say how it does, ms.
+const REPORT_MS: u64 = 1_000;
+/// Without a leader for so long, a node looks whether it still belongs to the zone, ms.
+const REMOVED_MS: u64 = 4_000;
+/// How often a node asks the others at least.
+const HEAR_EVERY: Duration = Duration::from_secs(30);
+
+/// This node's knowledge of the other nodes.
+#[derive(Default)]
+pub(super) struct Others {
+    /// The last report of each node.
+    heard: Mutex<BTreeMap<NodeId, NodeReport>>,
+    silences: watch_log::Silences,
+    /// When they were last asked.
+    asked: Mutex<Option<Instant>>,
+    /// They refused this node's key at the last look.
+    key_refused: AtomicBool,
+}
+
+/// How a node does, as it says itself.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct NodeReport {
+    pub node: NodeId,
+    pub version: String,
+    pub incarnation: u64,
+    pub started_ms: u64,
+    /// When it said so, by the clock of the node that asked.
+    pub at_ms: u64,
+    /// How far its clock is ahead of the zone's time, as the node that asked finds; below zero if it is behind.
+    #[serde(default)]
+    pub clock_ahead_ms: i64,
+    /// The highest feature level that it speaks.
+    #[serde(default = "first_level")]
+    pub level: u32,
+    pub role: String,
+    pub term: u64,
+    pub applied: u64,
+    pub steps: Vec<StepReport>,
+    /// Targets that it cannot use, and why.
+    pub away: BTreeMap<TargetId, String>,
+    /// What its machine does besides.
+    #[serde(default)]
+    pub ambient: Ambient,
+    /// What waits in sources that it looked at.
+    #[serde(default)]
+    pub backlog: Vec<Backlog>,
+    /// What targets told it of their room, price and time.
+    #[serde(default)]
+    pub told: BTreeMap<TargetId, Told>,
+    /// How targets keep what is removed, where it looked at that.
+    #[serde(default)]
+    pub guards: BTreeMap<TargetId, Guard>,
+}
+
+/// That of a release that does not say.
+fn first_level() -> u32 {
+    FIRST_LEVEL
+}
+
+/// Raft's roles as people read them.
+pub fn role_name(role: Role) -> &'static str {
+    match role {
+        Role::Learner => "learner",
+        Role::Follower => "follower",
+        Role::Candidate => "candidate",
+        Role::Leader => "leader",
+        Role::Stopped => "stopped",
+    }
+}
+
+impl Node {
+    /// How this node does.
+    pub fn report(&self) -> NodeReport {
+        let m = self.cluster.metrics();
+        NodeReport {
+            node: self.id(),
+            version: self.version.to_owned(),
+            incarnation: self.incarnation,
+            started_ms: self.started_ms,
+            at_ms: now_ms(),
+            clock_ahead_ms: 0,
+            level: LEVEL,
+            role: role_name(m.role).to_owned(),
+            term: m.term,
+            applied: m.last_applied.unwrap_or(0),
+            steps: self.board.report(),
+            away: self.away(),
+            ambient: lock(&self.ambient).1,
+            backlog: self.backlog(),
+            told: self.target_terms(),
+            guards: self.guards(),
+        }
+    }
+
+    /// What the nodes said last of what their machines do besides. Asks nobody.
+    pub(crate) fn last_heard(&self) -> BTreeMap<NodeId, Ambient> {
+        let mut all: BTreeMap<NodeId, Ambient> =
+            lock(&self.others.heard).iter().map(|(id, r)| (*id, r.ambient)).collect();
+        all.insert(self.id(), lock(&self.ambient).1);
+        all
+    }
+
+    /// Whether one of these nodes answers now.
+    pub(crate) fn answers(&self, nodes: &[NodeId]) -> bool {
+        let answers = self.cluster.ask_all(nodes, kind::REPORT, &[], Duration::from_millis(REPORT_MS));
+        answers.iter().any(|(_, answer)| answer.is_ok())
+    }
+
+    /// Asks all others now and then, so that of one that falls silent it is known since when.
+    pub(crate) fn hear_others(&self) {
+        let due = lock(&self.others.asked).is_none_or(|at| at.elapsed() > HEAR_EVERY);
+        if due {
+            self.reports();
+        }
+    }
+
+    /// Asks all other nodes how they do, all at once. Of one that does not answer, what it said last.
+    pub fn reports(&self) -> BTreeMap<NodeId, NodeReport> {
+        let others: Vec<NodeId> = self.cluster.members().into_keys().filter(|id| *id != self.id()).collect();
+        let wait = Duration::from_millis(REPORT_MS);
+        let answers = self.cluster.ask_all(&others, kind::REPORT, &[], wait);
+        *lock(&self.others.asked) = Some(Instant::now());
+        // An answer that this release cannot read is no answer.
+        let read =
+            |(id, a): (NodeId, Result<Vec<u8>, _>)| Some((id, serde_json::from_slice::<NodeReport>(&a.ok()?).ok()?));
+        let mut answers: BTreeMap<NodeId, NodeReport> = answers.into_iter().filter_map(read).collect();
+        self.others.silences.look(&self.cluster.view(), &others, |id| answers.contains_key(id));
+        self.cluster.hear(&answers.iter().map(|(id, r)| (*id, Said { clock_ms: r.at_ms, level: r.level })).collect());
+        answers.insert(self.id(), self.report());
+        let (time_ms, now) = (self.cluster.time().now_ms, now_ms());
+        for r in answers.values_mut() {
+            // Here its own clock still stands.
+            r.clock_ahead_ms = i64::try_from(i128::from(r.at_ms) - i128::from(time_ms)).unwrap_or(0);
+            r.at_ms = now;
+        }
+        let mut heard = lock(&self.others.heard);
+        heard.extend(answers);
+        heard.retain(|id, _| others.contains(id) || *id == self.id());
+        heard.clone()
+    }
+
+    /// Looks whether the others still take this node for one of theirs, when no leader is heard. Two looks in a row must say
+    /// the same: a member that just came may be unknown to some.
+    pub(crate) fn look_for_removal(&self) {
+        let view = self.cluster.view();
+        let quiet = self.cluster.heard().is_none_or(|age| age > Duration::from_millis(REMOVED_MS));
+        if !quiet || !view.nodes.contains_key(&self.id()) {
+            self.others.key_refused.store(false, Ordering::Relaxed);
+            return;
+        }
+        let others: Vec<NodeId> = self.cluster.members().into_keys().filter(|id| *id != self.id()).collect();
+        let answers = self.cluster.ask_all(&others, kind::REPORT, &[], Duration::from_millis(REPORT_MS));
+        let refusing =
+            answers.iter().filter(|(_, a)| a.as_ref().is_err_and(zoneward_transport::CallError::key_refused));
+        let refusing = refusing.count();
+        let strange = refusing > 0 && refusing * 2 >= others.len() && answers.iter().all(|(_, a)| a.is_err());
+        if self.others.key_refused.swap(strange, Ordering::Relaxed) && strange {
+            let text = "this node was removed from the zone: the other nodes do not take its key any more";
+            error!("{text}");
+            *lock(&self.refused) = Some(text.into());
+        }
+    }
+}
