@@ -116,7 +116,8 @@ pub fn first_below(all: &[Mount], path: &Path) -> Option<PathBuf> {
     all.iter().map(|m| &m.point).find(|p| p.starts_with(path) && *p != path).cloned()
 }
 
-fn parse(line: &[u8]) -> Option<Mount> {
+/// Parses one line of the list.
+pub(crate) fn parse(line: &[u8]) -> Option<Mount> {
     let mut fields = line.split(|b| *b == b' ');
     let mut text = || str::from_utf8(fields.next()?).ok();
     let (id, parent, number) = (text()?.parse().ok()?, text()?.parse().ok()?, text()?.to_owned());
@@ -158,6 +159,11 @@ pub fn inside(mount: &Mount, path: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn malformed_escapes_stay_and_nothing_is_unescaped_twice() {
+        assert_eq!(unescape(br"a\134040\9z\04"), Path::new(r"a\040\9z\04"));
+    }
 
     #[test]
     fn the_kernels_list_is_understood() {

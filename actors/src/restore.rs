@@ -21,6 +21,7 @@ use std::sync::Arc;
 use zoneward_consensus::model::State;
 use zoneward_consensus::names;
 use zoneward_sectors::catalog::CatalogError;
+use zoneward_sectors::entry::is_below;
 use zoneward_sectors::entry::{Entry, Kind};
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::place::{Aside, Overwrite, Place, Placer};
@@ -407,10 +408,6 @@ impl<'a, I> Filter<'a, I> {
         self.ready.extend(self.above.drain(..).map(|e| Wish { above: true, ..e.into() }));
         self.ready.push_back(e.into());
     }
-}
-
-fn is_below(path: &[u8], dir: &[u8]) -> bool {
-    dir.is_empty() || (path.starts_with(dir) && path.get(dir.len()) == Some(&b'/'))
 }
 
 impl<I: Iterator<Item = Result<Entry, CatalogError>>> Iterator for Filter<'_, I> {

@@ -103,7 +103,7 @@ impl Zone {
     }
 
     /// The zone of a home whose state somebody else keeps.
-    pub fn shared(home: Arc<Home>, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
+    pub fn with_authority(home: Arc<Home>, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
         Self::build(&ZoneParts::of(home, &authority.view())?, authority)
     }
 

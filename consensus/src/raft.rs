@@ -12,7 +12,7 @@ pub mod quorum;
 mod storage;
 mod wire;
 
-pub use network::{Peers, PendingAnswer as Answer, PendingAnswer, SendError};
+pub use network::{Peers, PendingAnswer, SendError};
 pub use node::{Consensus, Metrics, ProposeError, Role, Settings, StartError};
 pub use wire::WireError;
 

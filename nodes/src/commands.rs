@@ -89,7 +89,7 @@ fn open_home(g: &Global) -> Result<Zone, Failure> {
         Err(ZoneError::Home(HomeError::Busy { .. })) if serving(g).is_some() => {
             let client = Client::connect(&dir).map_err(node::client_failed)?;
             let (home, authority) = client.authority().map_err(node::client_failed)?;
-            Ok(Zone::shared(home, authority)?)
+            Ok(Zone::with_authority(home, authority)?)
         }
         Err(ZoneError::Unfinished) if dir.join("introduction.json").exists() => {
             Err(Failure::new(table::ZONE_UNFINISHED, "this home joined a zone, but does not have its state yet")

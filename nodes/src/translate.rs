@@ -6,6 +6,7 @@ use std::path::Path;
 
 use rustix::io::Errno;
 use zoneward_actors::home::HomeError;
+use zoneward_actors::log::chain;
 use zoneward_actors::zone::errors::CommandError;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::RefusalCode;
@@ -17,7 +18,7 @@ use zoneward_sectors::sector_reader::SectorReadError;
 use zoneward_targets::{Op, Retry, TargetError};
 use zoneward_transport::identity::IdentityError;
 
-use crate::errors::{Failure, chain, exit, table, typed};
+use crate::errors::{Failure, exit, table, typed};
 use files::{ANEW, mend};
 
 impl From<HomeError> for Failure {

@@ -21,8 +21,6 @@ const RUNS_MAX: usize = 8;
 const RECORD: usize = 56;
 const MAGIC: &[u8; 8] = b"ZWRUN\x01\0\0";
 
-pub use self::ChunkLocation as Place;
-
 /// Where a chunk lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChunkLocation {

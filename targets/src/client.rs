@@ -308,10 +308,10 @@ impl Target for ServerTarget {
     }
 
     fn open(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn Incoming>, TargetError> {
-        self.open_in_turn(alias, copy, None)
+        self.open_with_epoch(alias, copy, None)
     }
 
-    fn open_in_turn(
+    fn open_with_epoch(
         &self,
         alias: ZoneAlias,
         copy: CopyId,

@@ -50,13 +50,13 @@ impl Target for Named<dyn Target> {
         Ok(self.with(self.say(self.inner.open(alias, copy))?))
     }
 
-    fn open_in_turn(
+    fn open_with_epoch(
         &self,
         alias: ZoneAlias,
         copy: CopyId,
         epoch: Option<u64>,
     ) -> Result<Box<dyn Incoming>, TargetError> {
-        Ok(self.with(self.say(self.inner.open_in_turn(alias, copy, epoch))?))
+        Ok(self.with(self.say(self.inner.open_with_epoch(alias, copy, epoch))?))
     }
 
     fn open_urgent(

@@ -135,7 +135,7 @@ pub trait Target: Send + Sync {
 
     /// Like [`Target::open`], for the holder of a lease. A higher epoch takes the sector over, if the target can tell
     /// who holds it.
-    fn open_in_turn(
+    fn open_with_epoch(
         &self,
         alias: ZoneAlias,
         copy: CopyId,
@@ -145,7 +145,7 @@ pub trait Target: Send + Sync {
         self.open(alias, copy)
     }
 
-    /// Like [`Target::open_in_turn`], for system data, which must be written before anything can be deleted. It may
+    /// Like [`Target::open_with_epoch`], for system data, which must be written before anything can be deleted. It may
     /// use the room that a full target reserves.
     fn open_urgent(
         &self,
@@ -153,7 +153,7 @@ pub trait Target: Send + Sync {
         copy: CopyId,
         epoch: Option<u64>,
     ) -> Result<Box<dyn Incoming>, TargetError> {
-        self.open_in_turn(alias, copy, epoch)
+        self.open_with_epoch(alias, copy, epoch)
     }
 
     /// Throws away what was begun and not sealed. Nothing there is fine; a live writer is [`TargetError::Busy`].

@@ -2,7 +2,7 @@
 
 use zoneward_sectors::entry::Extent;
 use zoneward_sectors::ids::SectorId;
-use zoneward_sectors::index::{ChunkIndex, Place};
+use zoneward_sectors::index::{ChunkIndex, ChunkLocation};
 
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
@@ -22,7 +22,7 @@ pub(crate) fn learn(zone: &Zone, index: &ChunkIndex, alive: &dyn Fn(SectorId) ->
                     && let Ok(len) = u32::try_from(*len)
                     && counts(*sector)
                 {
-                    let place = Place { sector: *sector, offset: *offset, len };
+                    let place = ChunkLocation { sector: *sector, offset: *offset, len };
                     index.insert(*fingerprint, place).map_err(crate::home::io_at("write", &zone.home.index()))?;
                 }
             }

@@ -297,6 +297,24 @@ mod tests {
     }
 
     #[test]
+    fn the_list_of_mounts_is_read_with_its_escapes() {
+        let list = br"22 27 0:21 / /proc rw,relatime - proc proc rw
+40 27 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw
+41 40 8:17 / /home/a\040b/disk rw master:3 shared:9 - xfs /dev/sdb1 rw
+42 40 0:50 / /home/a\040b/net rw - nfs4 server:/export rw
+43 40 0:51 / /home/a\040b/tmp rw - tmpfs tmpfs rw
+broken line
+44 40 0:52
+";
+        let mounts: Vec<Mount> = list.split(|b| *b == b'\n').filter_map(crate::mounts::parse).collect();
+        assert_eq!(mounts.iter().map(|m| m.id).collect::<Vec<_>>(), [22, 40, 41, 42, 43]);
+        assert_eq!(mounts[2].point, Path::new("/home/a b/disk"));
+        assert_eq!((&*mounts[3].fs_type, mounts[3].device.to_str()), ("nfs4", Some("server:/export")));
+        assert_eq!(mounts.iter().map(lasts).collect::<Vec<_>>(), [false, true, true, true, false]);
+        assert!(is_remote(&mounts[3]) && !is_remote(&mounts[2]));
+    }
+
+    #[test]
     fn another_file_system_in_the_same_place_is_seen() {
         let at = Path::new("/nowhere");
         let cases = [

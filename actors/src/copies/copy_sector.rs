@@ -124,7 +124,7 @@ fn copy_from(
 }
 
 /// Segments go out in order: who has sealed one waits for its turn.
-struct Turn {
+struct SendOrder {
     next: Mutex<u64>,
     moved: Condvar,
     failed: Mutex<Option<ZoneError>>,
@@ -133,7 +133,7 @@ struct Turn {
 /// Past every segment.
 const NEVER: u64 = u64::MAX;
 
-impl Turn {
+impl SendOrder {
     fn lock(&self) -> MutexGuard<'_, u64> {
         self.next.lock().unwrap_or_else(|e| e.into_inner())
     }
@@ -191,7 +191,7 @@ fn send(
     }
     let begin = if need { 0 } else { first };
     let claimed = AtomicU64::new(begin);
-    let turn = Turn { next: Mutex::new(begin), moved: Condvar::new(), failed: Mutex::default() };
+    let turn = SendOrder { next: Mutex::new(begin), moved: Condvar::new(), failed: Mutex::default() };
     let pieces = Mutex::new(vec![*blake3::hash(minted.header.bytes()).as_bytes()]);
     let work = || {
         let (mut scratch, mut buf) = (Vec::new(), Vec::with_capacity(SEGMENT_LEN + 16));

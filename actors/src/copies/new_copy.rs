@@ -170,7 +170,7 @@ fn begin_copy(
     let urgent = state.sectors.get(&sector).is_some_and(|s| s.system || (!s.is_sealed() && rewrites(s)));
     match urgent {
         true => target.open_urgent(alias, copy, zone.epoch()),
-        false => target.open_in_turn(alias, copy, zone.epoch()),
+        false => target.open_with_epoch(alias, copy, zone.epoch()),
     }
 }
 

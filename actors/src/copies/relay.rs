@@ -137,7 +137,7 @@ fn open_on(
         }
     };
     let t = zone.target(target).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
-    let incoming = t.open_in_turn(alias, copy, zone.epoch())?;
+    let incoming = t.open_with_epoch(alias, copy, zone.epoch())?;
     // What a target cannot hold across an interruption is sent again: the same bytes.
     let held = if known.is_some() && t.capabilities().resume { incoming.offset() } else { 0 };
     Ok((copy, TargetOut::new(incoming, zone.pace().clone(), None), held))

@@ -113,17 +113,16 @@ fn add_member(tar: &mut Vec<u8>, name: &str, content: &[u8]) -> (u64, u64) {
     (at, content.len() as u64)
 }
 
-/// The newest system sector that is sealed.
-fn newest_system(state: &State) -> Option<(SectorId, Digest, CheckpointId)> {
-    let systems = state.sectors.values().filter(|s| s.system && s.is_sealed());
-    let newest = systems.max_by_key(|s| (state.checkpoints.get(&s.checkpoint).map_or(0, |c| c.seq), s.created_ms))?;
+/// The ids by which a head names the newest sealed system sector.
+fn newest_system_ids(state: &State) -> Option<(SectorId, Digest, CheckpointId)> {
+    let newest = zoneward_consensus::plan::newest_system(state)?;
     Some((newest.id, newest.raw_id?, newest.checkpoint))
 }
 
 /// Publishes the newest head on one target, making the head first if it does not exist yet.
 pub(crate) fn publish(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError> {
     let (sector, raw_id, checkpoint) =
-        newest_system(zone.state()).ok_or_else(|| ZoneError::Sector("there is no system sector yet".into()))?;
+        newest_system_ids(zone.state()).ok_or_else(|| ZoneError::Sector("there is no system sector yet".into()))?;
     let voters = zone.voters();
     if is_behind(zone.state(), sector, &voters) {
         let left = zone.left_behind().map(|l| (l.n, l.payload_hash));
@@ -190,7 +189,7 @@ fn next_head(
 pub(crate) fn handover(state: &State, voters: &BTreeSet<NodeId>) -> Option<Command> {
     let head = state.head.as_ref()?;
     let sector = state.sectors.get(&head.sector)?;
-    let newest = newest_system(state)?;
+    let newest = newest_system_ids(state)?;
     // A newer system sector brings a head of its own.
     if newest.0 != head.sector || !is_behind(state, head.sector, voters) {
         return None;

@@ -37,6 +37,7 @@ pub fn as_child(args: &[OsString]) -> Option<i32> {
         return None;
     }
     // A directory is read, for its own entry may be known without asking.
+    // An error is an answer too: only a call that hangs counts.
     let _ = std::fs::metadata(path);
     let _ = std::fs::read_dir(path).map(|mut d| d.next().is_some());
     Some(0)
@@ -186,7 +187,7 @@ fn first_silent(paths: &[PathBuf], limit: Duration, stop: &AtomicBool) -> Result
     }
     let silent = asked.first().map(|(path, _)| path.clone());
     for (_, child) in &mut asked {
-        // It may be past ending.
+        // The child may have ended already, or be stuck in the kernel: nothing more can be done.
         let _ = child.kill();
     }
     HANGING.lock().unwrap_or_else(PoisonError::into_inner).append(&mut asked);

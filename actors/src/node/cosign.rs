@@ -34,9 +34,9 @@ struct Which {
 }
 
 /// Signs the zone's newest head for nodes that keep its data.
-pub struct Hand(pub Weak<Node>);
+pub struct SignHandler(pub Weak<Node>);
 
-impl Handler for Hand {
+impl Handler for SignHandler {
     fn handle(&self, from: NodeId, body: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
         Box::pin(async move {
             let (node, which) = (alive(&self.0)?, question::<Which>(&body, "the question for a signature")?);

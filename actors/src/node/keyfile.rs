@@ -36,9 +36,9 @@ pub fn replaced(before: &[u8], now: &[u8]) -> zoneward_consensus::command::Comma
 }
 
 /// Hands the sealed keys to the nodes that keep the zone's data.
-pub struct Hand(pub Weak<Node>);
+pub struct KeyFileHandler(pub Weak<Node>);
 
-impl Handler for Hand {
+impl Handler for KeyFileHandler {
     fn handle(&self, from: NodeId, _: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
         Box::pin(async move {
             let node = alive(&self.0)?;

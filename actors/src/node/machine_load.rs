@@ -136,7 +136,7 @@ fn metered() -> Option<bool> {
             Ok(Some(_)) => break,
             Ok(None) if Instant::now() < end => std::thread::sleep(Duration::from_millis(20)),
             _ => {
-                // One that hangs is no answer.
+                // A program that hangs gives no answer. It may just have ended, and its status is of no use.
                 let _ = child.kill();
                 let _ = child.wait();
                 return None;

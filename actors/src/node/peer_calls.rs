@@ -46,9 +46,9 @@ pub fn serve(node: &Arc<Node>) {
     services.serve(kind::REPORT, Arc::new(Report(Arc::downgrade(node))));
     services.serve(kind::MEMBERS, Arc::new(Members(Arc::downgrade(node))));
     services.serve(kind::READ, Arc::new(Read(Arc::downgrade(node))));
-    services.serve(kind::OWNER_KEY, Arc::new(crate::node::keyfile::Hand(Arc::downgrade(node))));
-    services.serve(kind::HEAD, Arc::new(crate::node::cosign::Hand(Arc::downgrade(node))));
-    services.serve(kind::SECRET, Arc::new(crate::node::secret_calls::Hand(Arc::downgrade(node))));
+    services.serve(kind::OWNER_KEY, Arc::new(crate::node::keyfile::KeyFileHandler(Arc::downgrade(node))));
+    services.serve(kind::HEAD, Arc::new(crate::node::cosign::SignHandler(Arc::downgrade(node))));
+    services.serve(kind::SECRET, Arc::new(crate::node::secret_calls::SecretHandler(Arc::downgrade(node))));
 }
 
 /// A range of a copy's stored bytes, as it lies on its target.

@@ -40,6 +40,8 @@ pub struct Running {
     pub label: Mutex<String>,
     pub done: AtomicU64,
     pub total: AtomicU64,
+    /// Bytes that the step holds in the spool.
+    pub spooled: AtomicU64,
     /// Set it to stop the step.
     pub stop: Arc<AtomicBool>,
     speed: Mutex<Speed>,
@@ -67,6 +69,7 @@ impl Running {
             label: Mutex::default(),
             done: AtomicU64::new(0),
             total: AtomicU64::new(0),
+            spooled: AtomicU64::new(0),
             stop: Arc::default(),
             speed: Mutex::new(Speed { begun: now, seen: (now, 0), moved: now, per_second: 0.0 }),
         })
@@ -116,7 +119,7 @@ impl Running {
             seconds_left: known.then(|| (left as f64 / s.per_second).ceil() as u64),
             running_seconds: now.duration_since(s.begun).as_secs(),
             still_seconds: still,
-            temporary_bytes: 0,
+            temporary_bytes: self.spooled.load(Ordering::Relaxed),
         }
     }
 }

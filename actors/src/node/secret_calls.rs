@@ -29,9 +29,9 @@ struct Which {
 }
 
 /// Hands secrets to the nodes that keep the zone's data.
-pub struct Hand(pub Weak<Node>);
+pub struct SecretHandler(pub Weak<Node>);
 
-impl Handler for Hand {
+impl Handler for SecretHandler {
     fn handle(&self, from: NodeId, body: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
         Box::pin(async move {
             let (node, which) = (alive(&self.0)?, question::<Which>(&body, "the question for a secret")?);

@@ -99,7 +99,7 @@ struct Made {
 }
 
 /// Where an inode number leads.
-enum Place {
+enum ResolvedInode {
     Made(usize),
     In(usize, Arc<Table>, u64),
 }
@@ -213,10 +213,10 @@ impl View {
         }
     }
 
-    fn place(&self, ino: u64) -> Result<Place, Trouble> {
+    fn place(&self, ino: u64) -> Result<ResolvedInode, Trouble> {
         match self.split(ino) {
-            Spot::Made(i) => Ok(Place::Made(i)),
-            Spot::In(tree, at) => Ok(Place::In(tree, self.trees.table(tree)?, at)),
+            Spot::Made(i) => Ok(ResolvedInode::Made(i)),
+            Spot::In(tree, at) => Ok(ResolvedInode::In(tree, self.trees.table(tree)?, at)),
         }
     }
 
@@ -284,8 +284,8 @@ impl View {
             return self.root_of(tree);
         }
         match self.place(ino)? {
-            Place::Made(i) => Ok((self.made_node(i)?, true)),
-            Place::In(tree, table, at) => {
+            ResolvedInode::Made(i) => Ok((self.made_node(i)?, true)),
+            ResolvedInode::In(tree, table, at) => {
                 let record = table.record(at).and_then(|r| table.holder(at, r));
                 let (at, record) = record.map_err(|e| self.unreadable(tree, &table, at, &e))?;
                 Ok((self.node_of(tree, at, &record), true))
@@ -313,11 +313,11 @@ impl View {
     /// What a name leads to, and whether that is all that is known of it.
     pub fn lookup(&self, parent: u64, name: &[u8]) -> Result<(Node, bool), Trouble> {
         match self.place(parent)? {
-            Place::Made(i) => match self.made.get(i).map(|m| &m.what) {
+            ResolvedInode::Made(i) => match self.made.get(i).map(|m| &m.what) {
                 Some(What::Dir(all)) => self.of_ref(*all.get(name).ok_or(Trouble::Missing)?),
                 _ => Err(Trouble::NotDir),
             },
-            Place::In(tree, table, at) => {
+            ResolvedInode::In(tree, table, at) => {
                 let dir = table.record(at).map_err(|e| self.unreadable(tree, &table, at, &e))?;
                 if dir.meta.kind != Kind::Dir {
                     return Err(Trouble::NotDir);
@@ -333,8 +333,8 @@ impl View {
     /// What a directory holds, from its `from`th name on; `take` answers false when it takes no more.
     pub fn list(&self, ino: u64, from: u64, take: &mut dyn FnMut(u64, &Name) -> bool) -> Result<(), Trouble> {
         let (tree, table, at) = match self.place(ino)? {
-            Place::In(tree, table, at) => (tree, table, at),
-            Place::Made(i) => {
+            ResolvedInode::In(tree, table, at) => (tree, table, at),
+            ResolvedInode::Made(i) => {
                 let Some(What::Dir(all)) = self.made.get(i).map(|m| &m.what) else { return Err(Trouble::NotDir) };
                 for (n, (name, r)) in all.iter().enumerate().skip(from as usize) {
                     if !take(n as u64, &self.made_name(name, *r)?) {
@@ -392,11 +392,11 @@ impl View {
     /// Where a symbolic link leads.
     pub fn link(&self, ino: u64) -> Result<Vec<u8>, Trouble> {
         match self.place(ino)? {
-            Place::Made(i) => match self.made.get(i).map(|m| &m.what) {
+            ResolvedInode::Made(i) => match self.made.get(i).map(|m| &m.what) {
                 Some(What::Link(to)) => Ok(to.clone()),
                 _ => Err(Trouble::Missing),
             },
-            Place::In(tree, table, at) => {
+            ResolvedInode::In(tree, table, at) => {
                 let record = table.record(at).map_err(|e| self.unreadable(tree, &table, at, &e))?;
                 Ok(record.link)
             }
@@ -410,8 +410,8 @@ impl View {
             return Ok(self.trees.root(tree, ino)?.1.clone());
         }
         match self.place(ino)? {
-            Place::Made(_) => Ok(Xattrs::new()),
-            Place::In(tree, table, at) => {
+            ResolvedInode::Made(_) => Ok(Xattrs::new()),
+            ResolvedInode::In(tree, table, at) => {
                 let found = table.record(at).and_then(|r| table.xattrs(&r));
                 found.map_err(|e| self.unreadable(tree, &table, at, &e))
             }
@@ -420,14 +420,14 @@ impl View {
 
     /// Bytes of a file, checked: fewer than asked for only at its end.
     pub fn read(&self, ino: u64, offset: u64, len: u64) -> Result<Vec<u8>, Trouble> {
-        let Place::In(tree, table, at) = self.place(ino)? else { return Err(Trouble::Missing) };
+        let ResolvedInode::In(tree, table, at) = self.place(ino)? else { return Err(Trouble::Missing) };
         let read = table.record(at).and_then(|r| self.content.read(&table, &r, offset, len));
         read.map_err(|e| self.unreadable(tree, &table, at, &e))
     }
 
     /// Where the next data or the next hole begins, from `offset` on; `None` behind the end.
     pub fn seek(&self, ino: u64, offset: u64, data: bool) -> Result<Option<u64>, Trouble> {
-        let Place::In(tree, table, at) = self.place(ino)? else { return Err(Trouble::Missing) };
+        let ResolvedInode::In(tree, table, at) = self.place(ino)? else { return Err(Trouble::Missing) };
         let failed = |e: io::Error| self.unreadable(tree, &table, at, &e);
         let file = table.record(at).map_err(failed)?;
         if offset >= file.meta.size {

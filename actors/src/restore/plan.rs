@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use zoneward_consensus::names;
+use zoneward_sectors::entry::is_below;
 use zoneward_sectors::entry::{Entry, Extent, Kind};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::place::Ways;
@@ -14,7 +15,7 @@ use zoneward_sectors::shown::show_path;
 
 use super::claims::{Claims, Layout};
 use super::places::{Near, places};
-use super::{Held, RestoreRequest, Wanted, disks, is_below};
+use super::{Held, RestoreRequest, Wanted, disks};
 use crate::copies::keyless::closed;
 use crate::home::real;
 use crate::paths::{absolute, is_within};

@@ -43,7 +43,7 @@ use crate::home::{Home, io_at};
 use crate::log::chain;
 use crate::zone::copy_reader::{OnTarget, to_io};
 use crate::zone::errors::ZoneError;
-use crate::zone::init::{Place, clear_unfinished};
+use crate::zone::init::{TargetAccess, clear_unfinished};
 use crate::zone::sealed_key::KEY_LEN_MAX;
 use crate::zone::{open_target, seal_credentials};
 
@@ -606,7 +606,7 @@ pub fn take_over(
     found: Found,
     owner: &OwnerKeys,
     keyfile: &OwnerKeyFile,
-    from: (TargetId, &Place),
+    from: (TargetId, &TargetAccess),
     node_name: &str,
 ) -> Result<(), RecoverError> {
     let home = Home::create(dir).map_err(ZoneError::from)?;

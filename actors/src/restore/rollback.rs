@@ -53,7 +53,7 @@ pub enum RollbackError {
     #[error("the folder {folder} is not there: is the right disk mounted?")]
     Gone { folder: PathBuf },
     #[error("the rollback is at another step than this needs")]
-    Turn,
+    WrongStep,
 }
 
 impl From<HomeError> for RollbackError {
@@ -170,7 +170,7 @@ pub fn go_on(
         }
         fsx::point("rollback-staged");
     }
-    let done = with_hand(zone, |hand| swap::forward(journal, hand))?;
+    let done = with_hand(zone, |hand| swap::forward(journal, effects))?;
     lower(zone)?;
     fsx::point("rollback-lowered");
     Ok(Done { restored, ..done })
@@ -197,7 +197,7 @@ pub fn undo(zone: &mut Zone, journal: &mut Journal) -> Result<Option<Done>, Roll
         give_up(zone, journal)?;
         return Ok(None);
     }
-    let done = with_hand(zone, |hand| swap::back(journal, hand))?;
+    let done = with_hand(zone, |hand| swap::back(journal, effects))?;
     lower(zone)?;
     Ok(Some(done))
 }
@@ -205,7 +205,7 @@ pub fn undo(zone: &mut Zone, journal: &mut Journal) -> Result<Option<Done>, Roll
 /// Deletes what was kept, for good.
 pub fn release(zone: &mut Zone, journal: &mut Journal) -> Result<(), RollbackError> {
     if journal.phase.is_under_way() {
-        return Err(RollbackError::Turn);
+        return Err(RollbackError::WrongStep);
     }
     lower(zone)?;
     journal.phase = Phase::Releasing;
@@ -230,7 +230,7 @@ fn give_up(zone: &mut Zone, journal: &Journal) -> Result<(), RollbackError> {
 /// Runs steps that change places; answers what is to be told.
 fn with_hand(
     zone: &Zone,
-    steps: impl FnOnce(&mut swap::Hand<'_>) -> Result<(), RollbackError>,
+    steps: impl FnOnce(&mut swap::Effects<'_>) -> Result<(), RollbackError>,
 ) -> Result<Done, RollbackError> {
     let home = zone.home.clone();
     let mut save = |j: &Journal| j.write(&home);
@@ -238,9 +238,9 @@ fn with_hand(
         fsx::point(name);
         Ok(())
     };
-    let mut hand = swap::Hand { save: &mut save, pass: &mut pass, told: Vec::new(), natural: 0 };
-    steps(&mut hand)?;
-    Ok(Done { told: hand.told, natural: hand.natural, ..Done::default() })
+    let mut effects = swap::Effects { save: &mut save, pass: &mut pass, told: Vec::new(), natural: 0 };
+    steps(&mut effects)?;
+    Ok(Done { told: effects.told, natural: effects.natural, ..Done::default() })
 }
 
 /// Whether something was moved out of the way of what came: it is kept, and comes back by itself neither way.

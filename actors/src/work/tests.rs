@@ -14,11 +14,11 @@ use zoneward_targets::Url;
 
 use super::checkpoint::{BackupReport, BackupRequest, backup};
 use super::*;
-use crate::zone::init::{NewZone, Place, init};
+use crate::zone::init::{NewZone, TargetAccess, init};
 
 /// A zone with two targets, and so many sources of one file each.
 fn zone(dir: &Path, sources: usize) -> Zone {
-    let place = |name| Place { url: Url::from_path(&dir.join(name)).unwrap(), credentials: None };
+    let place = |name| TargetAccess { url: Url::from_path(&dir.join(name)).unwrap(), credentials: None };
     let new = NewZone {
         name: "home".into(),
         node_name: "node".into(),

@@ -33,6 +33,6 @@ impl Zone {
     pub fn glance(dir: &Path) -> Result<Self, ZoneError> {
         let home = Arc::new(Home::guest(dir));
         let state = Arc::new(Store::glance(&home.state())?);
-        Self::shared(home, Arc::new(Glance { state, home: dir.to_owned() }))
+        Self::with_authority(home, Arc::new(Glance { state, home: dir.to_owned() }))
     }
 }

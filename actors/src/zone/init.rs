@@ -28,7 +28,7 @@ use crate::zone::{Zone, create_store, open_credentials, seal_credentials};
 
 /// Where a target is, and what opens it.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct TargetAccess {
     pub url: Url,
     /// None for a directory.
     pub credentials: Option<Credentials>,
@@ -39,7 +39,7 @@ pub struct Place {
 pub struct NewZone {
     pub name: String,
     pub node_name: String,
-    pub targets: Vec<Place>,
+    pub targets: Vec<TargetAccess>,
     pub sector_min_log2: u8,
     pub zstd_level: i32,
     pub rsa: RsaSize,
@@ -70,7 +70,7 @@ pub fn init<E: From<ZoneError>>(
 fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Words, Vec<Made>), ZoneError> {
     let home = Home::create(home_dir)?;
     clear_unfinished(&home)?;
-    let mut targets: Vec<(&Place, Arc<dyn Target>)> = Vec::new();
+    let mut targets: Vec<(&TargetAccess, Arc<dyn Target>)> = Vec::new();
     let mut made: Vec<Made> = Vec::new();
     for place in &new.targets {
         let (target, new) = make_target(place, false)?;
@@ -130,15 +130,15 @@ fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Wo
 }
 
 /// Makes a target that stays, whatever comes.
-pub(crate) fn create_target(place: &Place, shared: bool) -> Result<Arc<dyn Target>, ZoneError> {
+pub(crate) fn create_target(place: &TargetAccess, shared: bool) -> Result<Arc<dyn Target>, ZoneError> {
     let (target, made) = make_target(place, shared)?;
     made.into_iter().for_each(Made::keep);
     Ok(target)
 }
 
 /// Makes a target. One that was made before and never used, as a cut `init` leaves it, is taken as it is.
-fn make_target(place: &Place, shared: bool) -> Result<(Arc<dyn Target>, Option<Made>), ZoneError> {
-    let Place { url, credentials } = place;
+fn make_target(place: &TargetAccess, shared: bool) -> Result<(Arc<dyn Target>, Option<Made>), ZoneError> {
+    let TargetAccess { url, credentials } = place;
     let made = Made::begin(url);
     match zoneward_targets::create(url, made.id(), Existing::Refuse, credentials.as_ref()) {
         Ok(t) => Ok((Arc::from(t), Some(made))),
@@ -182,7 +182,7 @@ fn record_target(
     zone: &mut Zone,
     keys: &ZoneKeys,
     name: &str,
-    place: &Place,
+    place: &TargetAccess,
     domain: Option<String>,
     target: Arc<dyn Target>,
 ) -> Result<(), ZoneError> {
@@ -203,7 +203,7 @@ fn record_target(
 /// zones use already is taken only if it is to be `shared`: each has a folder of its own there.
 pub fn add_target(
     zone: &mut Zone,
-    place: &Place,
+    place: &TargetAccess,
     name: &str,
     domain: Option<String>,
     shared: bool,

@@ -44,7 +44,11 @@ impl Default for Pace {
 }
 
 fn limit_now(limits: &[Limit]) -> Option<Limit> {
-    let minute = minute_of_day(now_ms(), None);
+    limit_at(limits, minute_of_day(now_ms(), None))
+}
+
+/// The first limit whose window holds this minute of the day.
+fn limit_at(limits: &[Limit], minute: u16) -> Option<Limit> {
     limits.iter().find(|l| l.window.holds(minute)).copied()
 }
 
@@ -127,6 +131,20 @@ mod tests {
     fn policy(upload: Option<u64>, cpu: Option<u8>) -> Policy {
         let window = Window { from_min: 0, to_min: DAY_MIN };
         Policy { limits: vec![Limit { window, upload_bytes_s: upload, cpu_percent: cpu }], ..Policy::default() }
+    }
+
+    #[test]
+    fn the_first_limit_that_fits_counts() {
+        let limit = |from_min, to_min, n| Limit {
+            window: Window { from_min, to_min },
+            upload_bytes_s: Some(n),
+            cpu_percent: None,
+        };
+        let limits = [limit(480, 1080, 1), limit(0, 1440, 2)];
+        assert_eq!(limit_at(&limits, 500).and_then(|l| l.upload_bytes_s), Some(1));
+        assert_eq!(limit_at(&limits, 1080).and_then(|l| l.upload_bytes_s), Some(2));
+        assert_eq!(limit_at(&Policy::default().limits, 500), None);
+        assert_eq!(limit_now(&[limit(0, 1440, 3), limit(0, 1440, 4)]).and_then(|l| l.upload_bytes_s), Some(3));
     }
 
     #[test]

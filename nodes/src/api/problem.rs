@@ -5,10 +5,11 @@ use actix_web::http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER};
 use actix_web::{HttpResponse, ResponseError};
 use serde::Serialize;
 use utoipa::ToSchema;
+use zoneward_actors::log::chain;
 use zoneward_actors::zone::errors::CommandError;
 use zoneward_consensus::RefusalCode;
 
-use crate::errors::{Failure, chain, table};
+use crate::errors::{Failure, table};
 
 /// The media type of every failure.
 pub const PROBLEM: &str = "application/problem+json";

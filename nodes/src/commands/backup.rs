@@ -1,13 +1,14 @@
 //! `backup`.
 
-pub(super) mod shared;
 mod stay;
+pub(super) mod via_daemon;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use zoneward_actors::backup::Event;
+use zoneward_actors::log::chain;
 use zoneward_actors::work::checkpoint::BackupReport;
 use zoneward_actors::work::checkpoint::BackupRequest;
 use zoneward_actors::work::checkpoint::backup as run_backup;
@@ -131,11 +132,11 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     super::recover::refuse_while_pending(&super::home(g)?)?;
     let mut zone = open(g)?;
     for u in zone.unreachable() {
-        out.warn(format!("target {} cannot be used: {}", u.name, crate::errors::chain(&u.error)));
+        out.warn(format!("target {} cannot be used: {}", u.name, chain(&u.error)));
     }
     super::forget::tags_ok(&a.tag)?;
     if !a.dry_run {
-        shared::need_majority(g, &mut zone)?;
+        via_daemon::need_majority(g, &mut zone)?;
         super::rollback::refuse_in_maintenance(&mut zone)?;
     }
     if a.synthetic {
@@ -161,7 +162,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
             threads: threads(),
         };
         if zone.has_workers() && !a.dry_run {
-            return shared::backup(g, out, &mut zone, &request, !a.paths.is_empty(), missing);
+            return via_daemon::backup(g, out, &mut zone, &request, !a.paths.is_empty(), missing);
         }
         let started = Instant::now();
         let report = with_progress(g, &mut zone, &request)?;

@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 use zoneward_actors::clock::now_ms;
+use zoneward_actors::log::chain;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::init::{put_owner_key, try_owner_key};
 use zoneward_consensus::command::Command;
@@ -209,7 +210,7 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
     if let Some(u) = zone.unreachable().first() {
         // A target that keeps the old key file would open with the old words alone: say so before anything changes.
         return Err(Failure::new(table::NO_USABLE_TARGET, format!("target {} cannot be reached", u.name))
-            .why(crate::errors::chain(&u.error))
+            .why(chain(&u.error))
             .help("keys are changed on all targets at once: bring it back and try again"));
     }
     // Of two changes at once, the second would print a kit for keys that the first replaces.

@@ -13,6 +13,7 @@ use fuser::{Config, MountOption, Session, SessionACL};
 use rustix::mount::{UnmountFlags, unmount};
 use zoneward_actors::copies::keyless::closed;
 use zoneward_actors::home::{real, target_around};
+use zoneward_actors::log::chain;
 use zoneward_actors::restore::mount::{Shown, View};
 use zoneward_actors::restore::sources_of;
 use zoneward_actors::zone::Zone;
@@ -22,7 +23,7 @@ use zoneward_targets::Url;
 
 use super::{absolute, open};
 use crate::cli::{Global, MountArgs};
-use crate::errors::{Failure, chain, table};
+use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::translate::OWNER_KEY;
 use crate::units::{local_stamp, plural, shown};

@@ -9,6 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
 use zoneward_actors::clock::now_ms;
+use zoneward_actors::log::chain;
 use zoneward_actors::node::join::Waiting;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
@@ -22,7 +23,7 @@ use super::{keys, node_by_name, open, serving};
 use crate::cli::{Global, InviteArgs, NodeCommand};
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::local::{NewInvite, Signed, Status};
-use crate::errors::{Failure, chain, table};
+use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::units::duration;
 

@@ -14,7 +14,7 @@ use zoneward_consensus::owner::Act;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::pack::Progress;
 
-use super::backup::shared;
+use super::backup::via_daemon;
 use super::forget::owner_word;
 use super::{open, threads};
 use crate::cli::{Global, PruneArgs};
@@ -60,9 +60,9 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         false => None,
     };
     if zone.has_workers() {
-        shared::make_way(g, &mut zone)?;
+        via_daemon::make_way(g, &mut zone)?;
         zone.propose(Command::OpenRewrite { checkpoint, max_waste: Some(a.max_waste), owner })?;
-        let code = shared::stay(g, out, &mut zone, checkpoint, Vec::new())?;
+        let code = via_daemon::stay(g, out, &mut zone, checkpoint, Vec::new())?;
         out.say("the files go when every target shows the new head; zoneward status shows what is left to do");
         return Ok(code);
     }
@@ -84,9 +84,9 @@ pub fn synthetic(g: &Global, out: Out, zone: &mut Zone) -> Result<i32, Failure> 
         );
     }
     if zone.has_workers() {
-        shared::make_way(g, zone)?;
+        via_daemon::make_way(g, zone)?;
         zone.propose(Command::OpenRewrite { checkpoint, max_waste: None, owner: None })?;
-        return shared::stay(g, out, zone, checkpoint, Vec::new());
+        return via_daemon::stay(g, out, zone, checkpoint, Vec::new());
     }
     let started = Instant::now();
     let made = with_progress(g, zone, |zone, progress| synthesize(zone, checkpoint, None, None, threads(), progress))?;

@@ -7,6 +7,7 @@ use std::time::Instant;
 use zeroize::Zeroizing;
 use zoneward_actors::copies::keyless::closed;
 use zoneward_actors::home::HomeError;
+use zoneward_actors::log::chain;
 use zoneward_actors::restore::RestoreRequest;
 use zoneward_actors::restore::recover::{
     Doubt, Found, Note, Pending, RecoverError, find, finish, pending, take_over, zones_on,
@@ -27,7 +28,7 @@ use super::restore::{Selection, missing, run, tell};
 use super::target_place::{apart as home_apart, existing, parse_url, place};
 use super::{absolute, home, open, threads};
 use crate::cli::{Global, RecoverArgs};
-use crate::errors::{Failure, chain, exit, table};
+use crate::errors::{Failure, exit, table};
 use crate::kit::grouped;
 use crate::output::Out;
 use crate::passphrase;

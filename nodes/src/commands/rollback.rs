@@ -1,23 +1,24 @@
 //! `rollback`: puts this node's sources back to a checkpoint, undoes that, or releases the replaced files.
 
-mod told;
+mod report;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use zoneward_actors::log::chain;
 use zoneward_actors::restore::rollback::{self, Done, Journal, LeftWhy, Outlook, Phase, RollbackError};
 use zoneward_actors::zone::Zone;
 use zoneward_sectors::restore::Progress;
 
 use super::{open, threads};
 use crate::cli::{Global, RollbackArgs};
-use crate::errors::{Failure, chain, exit, table};
+use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
 use crate::units::{bytes, count, show_path};
 
-pub(super) use told::{concerns, maintenance};
+pub(super) use report::{concerns, maintenance};
 
 /// Help after an interrupted rollback.
 pub(super) const GO_ON: &str =
@@ -32,7 +33,7 @@ pub fn rollback(g: &Global, out: Out, a: &RollbackArgs) -> Result<i32, Failure> 
     if a.checkpoint.is_none() && !a.apply && !a.undo && !a.release {
         settle(&mut zone)?;
         let journal = Journal::read(&zone.home).map_err(failure)?;
-        told::status(out, &zone, journal.as_ref());
+        report::status(out, &zone, journal.as_ref());
         return Ok(0);
     }
     let _lock = rollback::lock(&zone.home).map_err(failure)?;
@@ -94,11 +95,11 @@ fn to_checkpoint(
     }
     let seen = rollback::outlook(zone, id).map_err(failure)?;
     if !apply {
-        told::outlook(out, zone, &seen);
+        report::outlook(out, zone, &seen);
         return Ok(0);
     }
     if seen.planned.is_empty() {
-        told::left(out, zone, seen.seq, &seen.left);
+        report::left(out, zone, seen.seq, &seen.left);
         return Err(Failure::new(
             table::NOTHING_TO_ROLL_BACK,
             format!("no source goes back to checkpoint {} here", seen.seq),
@@ -108,8 +109,8 @@ fn to_checkpoint(
     }
     refuse_short(&seen)?;
     let partly = seen.left.iter().any(|l| matches!(l.why, LeftWhy::Here(_)));
-    told::left(out, zone, seen.seq, &seen.left);
-    super::backup::shared::make_way(g, zone)?;
+    report::left(out, zone, seen.seq, &seen.left);
+    super::backup::via_daemon::make_way(g, zone)?;
     let mut journal = rollback::begin(zone, seen).map_err(failure)?;
     go_on(g, out, zone, &mut journal, partly)
 }
@@ -132,7 +133,7 @@ fn go_on(g: &Global, out: Out, zone: &mut Zone, journal: &mut Journal, partly: b
     let started = Instant::now();
     let done = with_progress(g, journal, |journal, progress| rollback::go_on(zone, journal, threads(), progress));
     let done = done.map_err(|e| explained(out, zone, e))?;
-    told::done(out, journal, &done, started.elapsed().as_secs_f64());
+    report::done(out, journal, &done, started.elapsed().as_secs_f64());
     Ok(code_of(&done, partly))
 }
 
@@ -166,7 +167,7 @@ fn undo(out: Out, zone: &mut Zone, journal: &mut Journal) -> Result<i32, Failure
         return Err(nothing("there is nothing to bring back any more").help(RELEASE_UNDONE));
     }
     let done = rollback::undo(zone, journal).map_err(|e| explained(out, zone, e))?;
-    told::undone(out, journal, done.as_ref());
+    report::undone(out, journal, done.as_ref());
     Ok(done.map_or(0, |d| code_of(&d, false)))
 }
 
@@ -175,11 +176,11 @@ fn release(out: Out, zone: &mut Zone, journal: &mut Journal, apply: bool) -> Res
         return Err(refuse_second(journal));
     }
     if !apply {
-        told::kept(out, journal);
+        report::kept(out, journal);
         return Ok(0);
     }
     rollback::release(zone, journal).map_err(|e| explained(out, zone, e))?;
-    told::released(out, journal);
+    report::released(out, journal);
     Ok(0)
 }
 
@@ -226,7 +227,7 @@ fn failure(e: RollbackError) -> Failure {
     let text = chain(&e);
     match e {
         RollbackError::Zone(e) => e.into(),
-        RollbackError::Journal { .. } | RollbackError::Turn => Failure::new(table::ROLLBACK_JOURNAL_DAMAGED, text)
+        RollbackError::Journal { .. } | RollbackError::WrongStep => Failure::new(table::ROLLBACK_JOURNAL_DAMAGED, text)
             .help(
                 "nothing was touched now. The folders .zoneward-rollback-… beside or in the sources hold all replaced \
                  files: docs/cli.md says how to put them back by hand",

@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::sync::Arc;
 
+use zoneward_actors::log::chain;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::RawSector;
@@ -111,7 +112,7 @@ impl Read for TarStream {
 fn members(zone: &Zone, out: Out, id: &str) -> Result<i32, Failure> {
     let s = find(zone, id)?;
     let damaged = |e: &dyn std::error::Error| {
-        Failure::new(table::DATA_DAMAGED, format!("sector {} cannot be read", s.id)).why(crate::errors::chain(e))
+        Failure::new(table::DATA_DAMAGED, format!("sector {} cannot be read", s.id)).why(chain(e))
     };
     let frames = FrameReader::new().map_err(|e| damaged(&e))?;
     let stream = TarStream { reader: reader(zone, s)?, frames, next: 0, current: Vec::new(), at: 0 };
@@ -135,9 +136,9 @@ fn cat(zone: &Zone, id: &str) -> Result<i32, Failure> {
     let (mut scratch, mut plain) = (Vec::new(), Vec::with_capacity(SEGMENT_LEN));
     for i in 0..reader.layout().segments() {
         plain.resize(reader.layout().segment_len(i), 0);
-        reader.read_segment(i, &mut scratch, &mut plain).map_err(|e| {
-            Failure::new(table::DATA_DAMAGED, format!("sector {} cannot be read", s.id)).why(crate::errors::chain(&e))
-        })?;
+        reader
+            .read_segment(i, &mut scratch, &mut plain)
+            .map_err(|e| Failure::new(table::DATA_DAMAGED, format!("sector {} cannot be read", s.id)).why(chain(&e)))?;
         if out.write_all(&plain).is_err() {
             return Ok(0); // Whoever read has enough.
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use zoneward_actors::clock::now_ms;
+use zoneward_actors::log::chain;
 use zoneward_actors::node::engine::backlog::{MUCH_LEN, OVERDUE_MS, backed_up_ms};
 use zoneward_actors::node::running_steps::{STALLED_S, StepReport};
 use zoneward_actors::zone::Zone;
@@ -37,7 +38,7 @@ fn concerns(zone: &Zone, status: Option<&Status>) -> Vec<String> {
     let state = zone.state();
     let mut all = Vec::new();
     for u in zone.unreachable() {
-        all.push(format!("target {} cannot be used from here: {}", u.name, crate::errors::chain(&u.error)));
+        all.push(format!("target {} cannot be used from here: {}", u.name, chain(&u.error)));
     }
     if status.is_none() && state.running().is_some() {
         all.push("a backup was cut: zoneward backup resumes it".into());

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use zoneward_actors::home::{real, target_around};
-use zoneward_actors::zone::init::Place;
+use zoneward_actors::zone::init::TargetAccess;
 use zoneward_targets::{Credentials, DirectoryTarget, Url};
 
 use crate::errors::{Failure, table};
@@ -26,7 +26,7 @@ pub(crate) fn parse_url(text: &str) -> Result<Url, Failure> {
 }
 
 /// Pairs a URL with its credentials. A network target needs the file; a directory ignores it.
-pub(crate) fn place(url: Url, credentials: Option<&Path>) -> Result<Place, Failure> {
+pub(crate) fn place(url: Url, credentials: Option<&Path>) -> Result<TargetAccess, Failure> {
     let needed = !matches!(url, Url::File(_));
     let credentials = match credentials.filter(|_| needed) {
         Some(path) => Some(read_credentials(path)?),
@@ -37,18 +37,18 @@ pub(crate) fn place(url: Url, credentials: Option<&Path>) -> Result<Place, Failu
         }
         None => None,
     };
-    Ok(Place { url, credentials })
+    Ok(TargetAccess { url, credentials })
 }
 
 /// Finds an existing target. The user may also name the disk that it lies on, or a folder inside it.
-pub(super) fn existing(out: Out, place: Place) -> Result<Place, Failure> {
+pub(super) fn existing(out: Out, place: TargetAccess) -> Result<TargetAccess, Failure> {
     let Url::File(folder) = &place.url else { return Ok(place) };
     let near = DirectoryTarget::near(folder);
     match near.as_slice() {
         [one] if one == folder => Ok(place),
         [one] => {
             out.say(format!("the target is {}", one.display()));
-            Ok(Place { url: Url::File(one.clone()), ..place })
+            Ok(TargetAccess { url: Url::File(one.clone()), ..place })
         }
         [] => {
             let folder = folder.display();

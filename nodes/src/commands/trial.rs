@@ -8,7 +8,7 @@ use zoneward_actors::home::real;
 use zoneward_actors::restore::RestoreRequest;
 use zoneward_actors::work::checkpoint::BackupRequest;
 use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::init::{NewZone, Place, init};
+use zoneward_actors::zone::init::{NewZone, TargetAccess, init};
 use zoneward_consensus::model::CheckpointKind;
 use zoneward_sectors::owner::RsaSize;
 use zoneward_sectors::place::Overwrite;
@@ -61,7 +61,7 @@ pub fn trial(g: &Global, out: Out, a: &TryArgs) -> Result<i32, Failure> {
     let new = NewZone {
         name: "try".into(),
         node_name: host_name(),
-        targets: vec![Place { url, credentials: None }],
+        targets: vec![TargetAccess { url, credentials: None }],
         sector_min_log2: 31,
         zstd_level: 2,
         rsa: RsaSize::Rsa3072,

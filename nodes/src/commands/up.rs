@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use tracing::{error, info};
 use zoneward_actors::home::{Home, HomeError};
+use zoneward_actors::log::chain;
 use zoneward_actors::node::join::{JoinFailed, join as join_zone};
 use zoneward_actors::node::wipe;
 use zoneward_transport::{Invite, JoinError};
@@ -187,7 +188,7 @@ fn wiped(out: Out, told: bool, left: &[PathBuf]) -> Result<i32, Failure> {
 }
 
 fn join_failed(e: JoinFailed) -> Failure {
-    let why = crate::errors::chain(&e);
+    let why = chain(&e);
     match e {
         JoinFailed::Zone(e) => e.into(),
         JoinFailed::Join(JoinError::Refused { .. }) => {

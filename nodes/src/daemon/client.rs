@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
 use tracing::debug;
 use zoneward_actors::home::Home;
+use zoneward_actors::log::chain;
 use zoneward_actors::node::running_steps::StepReport;
 use zoneward_actors::zone::Authority;
 use zoneward_actors::zone::errors::CommandError;
@@ -57,7 +58,7 @@ impl From<ClientError> for ZoneError {
                     .into()
             }
             ClientError::Late => CommandError::Unknown.into(),
-            e => CommandError::Stopped(crate::errors::chain(&e)).into(),
+            e => CommandError::Stopped(chain(&e)).into(),
         }
     }
 }

@@ -14,6 +14,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use tracing::{Instrument, Span, debug, error_span};
+use zoneward_actors::log::chain;
 use zoneward_actors::log::millis;
 use zoneward_actors::node::engine::chores::ChoreReport;
 use zoneward_actors::node::engine::{Health, HealthBoard};
@@ -127,7 +128,7 @@ fn refused(e: &ZoneError) -> HttpResponse {
         ZoneError::Interrupted => RefusalCode::Stopping,
         _ => RefusalCode::Failed,
     };
-    HttpResponse::Conflict().json(Refused { code, text: crate::errors::chain(e) })
+    HttpResponse::Conflict().json(Refused { code, text: chain(e) })
 }
 
 /// Runs what may wait for other nodes away from the server's own thread.

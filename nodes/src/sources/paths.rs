@@ -6,11 +6,12 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use zoneward_actors::backup::survey::link::follow;
+use zoneward_actors::log::chain;
 use zoneward_actors::mounts::probe::refuse_silent;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::{Source, State};
 
-use crate::errors::{Failure, chain, table};
+use crate::errors::{Failure, table};
 
 fn source_at<'s>(state: &'s State, path: &Path) -> Option<&'s Source> {
     state.source_at(path.as_os_str().as_bytes())

@@ -132,23 +132,23 @@ fn a_higher_epoch_takes_a_sector_over_from_a_dead_writer() {
     let home = Home::new();
     let target = home.open(&home.account("ann")).unwrap();
     let (alias, copy) = (ZoneAlias::random(), CopyId::random());
-    let writer = target.open_in_turn(alias, copy, Some(7)).unwrap();
+    let writer = target.open_with_epoch(alias, copy, Some(7)).unwrap();
     writer.write_at(0, b"first").unwrap();
     for epoch in [None, Some(0), Some(6), Some(7)] {
-        assert!(matches!(err(target.open_in_turn(alias, copy, epoch)), TargetError::Busy { .. }), "{epoch:?}");
+        assert!(matches!(err(target.open_with_epoch(alias, copy, epoch)), TargetError::Busy { .. }), "{epoch:?}");
     }
     // Its process is dead: it neither sends nor lets go.
     std::mem::forget(writer);
-    let other = target.open_in_turn(alias, copy, Some(8)).unwrap();
+    let other = target.open_with_epoch(alias, copy, Some(8)).unwrap();
     let held = other.offset() as usize;
     assert!(held <= 5);
     other.write_at(held as u64, &b"first, second"[held..]).unwrap();
-    assert!(matches!(err(target.open_in_turn(alias, copy, Some(7))), TargetError::Busy { .. }));
+    assert!(matches!(err(target.open_with_epoch(alias, copy, Some(7))), TargetError::Busy { .. }));
     other.seal(13).unwrap();
     // One that has no number is taken over by nobody.
     let copy = CopyId::random();
     let _plain = target.open(alias, copy).unwrap();
-    assert!(matches!(err(target.open_in_turn(alias, copy, Some(9))), TargetError::Busy { .. }));
+    assert!(matches!(err(target.open_with_epoch(alias, copy, Some(9))), TargetError::Busy { .. }));
 }
 
 /// A reader of 1000 bytes at a liar, who answers ranges as `lie` says.

@@ -154,6 +154,7 @@ fn end(child: &mut Child, outputs: &mut [Output]) {
     while begun.elapsed() < GRACE && matches!(child.try_wait(), Ok(None)) {
         hear(outputs, LOOK);
     }
+    // The group may be gone by now, and the status of a killed program says nothing.
     let _ = kill_process_group(pid, Signal::KILL);
     let _ = child.wait();
 }

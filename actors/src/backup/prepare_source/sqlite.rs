@@ -235,6 +235,7 @@ impl<'a> Held<'a> {
 
 impl Drop for Held<'_> {
     fn drop(&mut self) {
+        // If this fails, closing the file releases the lock.
         let _ = fcntl_lock(self.0, FlockOperation::NonBlockingUnlock);
     }
 }

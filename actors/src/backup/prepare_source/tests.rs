@@ -4,12 +4,12 @@ use zoneward_sectors::ids::SourceId;
 
 use super::*;
 
-struct Place {
+struct Fixture {
     dir: tempfile::TempDir,
     source: Source,
 }
 
-impl Place {
+impl Fixture {
     fn new(reading: Reading) -> Self {
         let dir = tempfile::tempdir().unwrap();
         for d in ["home", "data"] {
@@ -65,7 +65,7 @@ const ID: &str = "07070707070707070707070707070707";
 
 #[test]
 fn a_source_is_read_between_its_commands() {
-    let place = Place::new(hooks("true"));
+    let place = Fixture::new(hooks("true"));
     let mut ready = place.ready(false).unwrap();
     assert_eq!((ready.root.clone(), ready.clones), (place.path("data"), false));
     assert_eq!(place.log(), format!("before  attic {ID}\n"));
@@ -77,23 +77,23 @@ fn a_source_is_read_between_its_commands() {
 
 #[test]
 fn the_command_after_runs_whatever_happens() {
-    let place = Place::new(hooks("echo no room >&2; exit 9"));
+    let place = Fixture::new(hooks("echo no room >&2; exit 9"));
     let e = place.ready(false).unwrap_err();
     assert!(matches!(&e, ZoneError::Hook { what: "before", .. }), "{e:?}");
     assert!(e.to_string().ends_with("failed: it ended with exit code 9: no room"), "{e}");
     assert_eq!(place.log(), format!("before  attic {ID}\nafter failed attic {ID}\n"));
     // What reads the source panics or returns early.
-    let place = Place::new(hooks("true"));
+    let place = Fixture::new(hooks("true"));
     drop(place.ready(false).unwrap());
     assert!(place.log().ends_with(&format!("after failed attic {ID}\n")));
-    let place = Place::new(hooks("sleep 60"));
+    let place = Fixture::new(hooks("sleep 60"));
     assert!(matches!(place.ready(true), Err(ZoneError::Interrupted)));
     assert!(place.log().ends_with(&format!("after failed attic {ID}\n")));
-    let limit = Place::new(Reading { limit_s: 5, ..hooks("sleep 60") });
+    let limit = Fixture::new(Reading { limit_s: 5, ..hooks("sleep 60") });
     let e = limit.ready(false).unwrap_err();
     assert!(e.to_string().contains("took longer than 5 s"), "{e}");
     assert!(limit.log().ends_with(&format!("after failed attic {ID}\n")));
-    let after = Place::new(Reading { after: Some("exit 3".into()), ..hooks("true") });
+    let after = Fixture::new(Reading { after: Some("exit 3".into()), ..hooks("true") });
     let mut ready = after.ready(false).unwrap();
     ready.end(Outcome::Read);
     assert_eq!(ready.failed, 1);
@@ -102,7 +102,7 @@ fn the_command_after_runs_whatever_happens() {
 
 #[test]
 fn what_was_not_allowed_here_does_not_run() {
-    let mut place = Place::new(hooks("true"));
+    let mut place = Fixture::new(hooks("true"));
     let never = place.path("never");
     place.source.reading.after = Some(format!("touch {}", never.display()));
     let e = place.ready(false).unwrap_err();
@@ -113,7 +113,7 @@ fn what_was_not_allowed_here_does_not_run() {
 #[test]
 fn a_command_names_what_is_read() {
     let of = |text: &str| {
-        let place = Place::new(Reading {
+        let place = Fixture::new(Reading {
             snapshot: SnapshotKind::Command,
             snapshot_command: Some(text.into()),
             ..hooks("true")
@@ -140,7 +140,7 @@ fn a_command_names_what_is_read() {
 fn a_kind_that_was_asked_for_and_cannot_be_had_fails_the_source_and_auto_does_not() {
     // Where tests run there may be anything; `/proc` is neither of these.
     let here = |kind| {
-        let mut place = Place::new(Reading { snapshot: kind, ..hooks("true") });
+        let mut place = Fixture::new(Reading { snapshot: kind, ..hooks("true") });
         place.source.one_file_system = true;
         let home = place.path("home");
         let here = Here { home: &home, node: "attic" };

@@ -26,7 +26,7 @@ const ANNOUNCE_MS: u64 = 2_000;
 /// What became of a command that was sent on.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Answer {
+enum ForwardReply {
     Done(Reply),
     /// Nothing was done.
     NotLeader(Option<NodeId>),
@@ -67,11 +67,11 @@ impl Handler for Propose {
             // Its clock may be wrong, or its release too old to ask for others.
             entry.time_ms = parts.time().now_ms;
             let answer = match parts.consensus.propose_entry(entry).await {
-                Ok(reply) => Answer::Done(reply),
-                Err(ProposeError::NotLeader { leader }) => Answer::NotLeader(leader),
-                Err(ProposeError::Busy) => Answer::Busy,
-                Err(ProposeError::Unknown) => Answer::Unknown,
-                Err(e) => Answer::Failed(e.to_string()),
+                Ok(reply) => ForwardReply::Done(reply),
+                Err(ProposeError::NotLeader { leader }) => ForwardReply::NotLeader(leader),
+                Err(ProposeError::Busy) => ForwardReply::Busy,
+                Err(ProposeError::Unknown) => ForwardReply::Unknown,
+                Err(e) => ForwardReply::Failed(e.to_string()),
             };
             serde_json::to_vec(&answer).map_err(|e| never(e.to_string()))
         })
@@ -98,12 +98,14 @@ pub(super) async fn propose(parts: &Parts, entry: Entry) -> Result<Reply, Comman
             };
             match answer {
                 Ok(answer) => match serde_json::from_slice(&answer) {
-                    Ok(Answer::Done(reply)) => return Ok(reply),
-                    Ok(Answer::NotLeader(_)) => {}
-                    Ok(Answer::Busy) => return Err(CommandError::Busy),
-                    Ok(Answer::Failed(text)) => return Err(CommandError::Refused { code: RefusalCode::Failed, text }),
+                    Ok(ForwardReply::Done(reply)) => return Ok(reply),
+                    Ok(ForwardReply::NotLeader(_)) => {}
+                    Ok(ForwardReply::Busy) => return Err(CommandError::Busy),
+                    Ok(ForwardReply::Failed(text)) => {
+                        return Err(CommandError::Refused { code: RefusalCode::Failed, text });
+                    }
                     // An answer that this release cannot read says nothing of what was done.
-                    Ok(Answer::Unknown) | Err(_) => return Err(CommandError::Unknown),
+                    Ok(ForwardReply::Unknown) | Err(_) => return Err(CommandError::Unknown),
                 },
                 Err(e) if e.outcome_unknown() => return Err(CommandError::Unknown),
                 Err(_) => {}

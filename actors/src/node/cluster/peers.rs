@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use tokio::time::timeout;
 use zoneward_consensus::limits::{CHUNK_WAIT_MS, FRAME_LEN_MAX};
 use zoneward_consensus::model::State;
-use zoneward_consensus::raft::{Answer, Peer, Peers, SendError};
+use zoneward_consensus::raft::{Peer, Peers, PendingAnswer, SendError};
 use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_transport::limits::{DEADLINE_MS_MAX, RPC_BODY_MAX};
 use zoneward_transport::{CallError, Endpoint, Member, MemberView, Members, MembersError, kind};
@@ -25,7 +25,7 @@ const _: () = assert!(FRAME_LEN_MAX <= RPC_BODY_MAX && CHUNK_WAIT_MS <= DEADLINE
 pub(super) struct Links(pub Endpoint);
 
 impl Peers for Links {
-    fn send<'a>(&'a self, to: NodeId, _: &'a Peer, request: Vec<u8>) -> Answer<'a> {
+    fn send<'a>(&'a self, to: NodeId, _: &'a Peer, request: Vec<u8>) -> PendingAnswer<'a> {
         Box::pin(async move {
             // raft drops the call when its own, shorter time is over.
             let wait = Duration::from_millis(CHUNK_WAIT_MS);

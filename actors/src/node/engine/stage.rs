@@ -42,6 +42,7 @@ pub(super) fn stage(zone: &mut Zone, node: &Arc<Node>, sector: SectorId, running
     fsx::create_dir_all(&zone.home.spool(), 0o700).map_err(io_at("make", &zone.home.spool()))?;
     let file = fsx::open_rw(&part, 0o600).map_err(io_at("open", &part))?;
     let mut at = fsx::size(&part).map_err(io_at("look at", &part))?.unwrap_or(0).min(copy.stored_len);
+    running.spooled.store(at, Ordering::Relaxed);
     while at < copy.stored_len {
         if running.stop.load(Ordering::Relaxed) {
             return Err(ZoneError::Interrupted);
@@ -56,6 +57,7 @@ pub(super) fn stage(zone: &mut Zone, node: &Arc<Node>, sector: SectorId, running
         }
         fsx::write_all_at(&file, &bytes, at).map_err(io_at("write", &part))?;
         at += u64::from(len);
+        running.spooled.store(at, Ordering::Relaxed);
         running.done.store(at, Ordering::Relaxed);
     }
     fsx::sync(&file).map_err(io_at("sync", &part))?;

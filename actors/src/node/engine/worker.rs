@@ -123,6 +123,7 @@ impl Worker {
             }
         };
         for s in self.stopping.drain(..) {
+            // This fails only if the caller no longer waits.
             let _ = s.send(());
         }
         if wait {
@@ -176,6 +177,7 @@ impl Handler<Stop> for Worker {
         let (ended, when) = oneshot::channel();
         self.stopping.push(ended);
         Box::pin(async move {
+            // An error means that the actor is gone, which also ends the wait.
             let _ = when.await;
         })
     }

@@ -44,7 +44,7 @@ type FrameKey = (u32, usize);
 /// A frame, once somebody has opened it. Others wait for the one who does.
 type Slot = Arc<Mutex<Option<Arc<Frame>>>>;
 /// Sector, offset, length, fingerprint.
-type Place = (u32, u64, u64, [u8; 32]);
+type ContentRange = (u32, u64, u64, [u8; 32]);
 
 #[derive(Default)]
 struct Kept {
@@ -96,7 +96,7 @@ pub(super) struct Content {
     kept: Mutex<Kept>,
     readers: Mutex<HashMap<CopyId, Arc<SectorReader>>>,
     /// Stretches that were found right, with the frames in which.
-    right: Mutex<HashMap<Place, Vec<u64>>>,
+    right: Mutex<HashMap<ContentRange, Vec<u64>>>,
     /// When a target failed last, and how.
     away: Mutex<HashMap<TargetId, (Instant, String)>>,
     next_id: AtomicU64,
@@ -141,7 +141,7 @@ impl Content {
     }
 
     /// A part of a stretch, from the first copy of its sector that has it right.
-    fn stretch(&self, place: Place, part: Range<u64>, out: &mut Vec<u8>) -> io::Result<()> {
+    fn stretch(&self, place: ContentRange, part: Range<u64>, out: &mut Vec<u8>) -> io::Result<()> {
         let mut copies: Vec<&BackupCopy> = self.still.copies(place.0).iter().collect();
         let away = |c: &BackupCopy| lock(&self.away).get(&c.target).is_some_and(|(t, _)| t.elapsed() < AWAY);
         copies.sort_by_cached_key(|c| away(c));
@@ -197,7 +197,7 @@ impl Content {
     fn try_copy(
         &self,
         copy: &BackupCopy,
-        place: Place,
+        place: ContentRange,
         part: Range<u64>,
         out: &mut Vec<u8>,
     ) -> Result<(), SectorReadError> {

@@ -80,7 +80,7 @@ fn open_up(dir: BorrowedFd<'_>, name: &CStr, device: u64) -> io::Result<OwnedFd>
         return Err(io::Error::other("another file system is mounted there"));
     }
     if s.st_mode & 0o700 != 0o700 {
-        // Who may not is told so by what cannot be deleted in it.
+        // If this fails, deleting the entries fails too and reports the error.
         let _ = set_mode(&held, 0o700);
     }
     gate(Call::Open)?;

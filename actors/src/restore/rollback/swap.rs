@@ -30,7 +30,7 @@ const LATE_MAX: u32 = 10_000;
 const OWNER_WRITES: u32 = 0o200;
 
 /// What the steps need of the world.
-pub(super) struct Hand<'a> {
+pub(super) struct Effects<'a> {
     /// Makes the journal durable.
     pub save: &'a mut dyn FnMut(&Journal) -> Result<(), RollbackError>,
     /// Called at each moment after which a crash leaves something else than before.
@@ -41,7 +41,7 @@ pub(super) struct Hand<'a> {
     pub natural: usize,
 }
 
-impl Hand<'_> {
+impl Effects<'_> {
     fn save(&mut self, journal: &Journal) -> Result<(), RollbackError> {
         (self.pass)("rollback-journal:before")?;
         (self.save)(journal)?;
@@ -159,53 +159,53 @@ fn close_again(sides: &Sides, ajar: &Ajar) -> io::Result<()> {
 }
 
 fn swap_mut(journal: &mut Journal, i: usize) -> Result<&mut Swap, RollbackError> {
-    journal.swaps.get_mut(i).ok_or(RollbackError::Turn)
+    journal.swaps.get_mut(i).ok_or(RollbackError::WrongStep)
 }
 
 fn step_of(journal: &Journal, i: usize) -> Result<Step, RollbackError> {
-    journal.swaps.get(i).map(|s| s.step).ok_or(RollbackError::Turn)
+    journal.swaps.get(i).map(|s| s.step).ok_or(RollbackError::WrongStep)
 }
 
-fn set_step(journal: &mut Journal, i: usize, step: Step, hand: &mut Hand<'_>) -> Result<(), RollbackError> {
+fn set_step(journal: &mut Journal, i: usize, step: Step, effects: &mut Effects<'_>) -> Result<(), RollbackError> {
     swap_mut(journal, i)?.step = step;
-    hand.save(journal)
+    effects.save(journal)
 }
 
-fn set_phase(journal: &mut Journal, phase: Phase, hand: &mut Hand<'_>) -> Result<(), RollbackError> {
+fn set_phase(journal: &mut Journal, phase: Phase, effects: &mut Effects<'_>) -> Result<(), RollbackError> {
     journal.phase = phase;
-    hand.save(journal)
+    effects.save(journal)
 }
 
 /// Puts what was staged into place, from wherever an earlier run was cut.
-pub(super) fn forward(journal: &mut Journal, hand: &mut Hand<'_>) -> Result<(), RollbackError> {
+pub(super) fn forward(journal: &mut Journal, effects: &mut Effects<'_>) -> Result<(), RollbackError> {
     match journal.phase {
-        Phase::Staging => set_phase(journal, Phase::Swapping, hand)?,
+        Phase::Staging => set_phase(journal, Phase::Swapping, effects)?,
         Phase::Swapping => {}
-        _ => return Err(RollbackError::Turn),
+        _ => return Err(RollbackError::WrongStep),
     }
     for i in 0..journal.swaps.len() {
         loop {
             match step_of(journal, i)? {
-                Step::Waiting => set_step(journal, i, Step::Aside, hand)?,
+                Step::Waiting => set_step(journal, i, Step::Aside, effects)?,
                 Step::Aside => {
-                    carry(journal, i, Side::Place, Side::Old, hand)?;
-                    set_step(journal, i, Step::In, hand)?;
+                    carry(journal, i, Side::Place, Side::Old, effects)?;
+                    set_step(journal, i, Step::In, effects)?;
                 }
                 Step::In => {
-                    carry(journal, i, Side::New, Side::Place, hand)?;
-                    dress(journal, i, |s| s.after.as_ref(), hand)?;
-                    set_step(journal, i, Step::Swapped, hand)?;
+                    carry(journal, i, Side::New, Side::Place, effects)?;
+                    dress(journal, i, |s| s.after.as_ref(), effects)?;
+                    set_step(journal, i, Step::Swapped, effects)?;
                 }
                 Step::Swapped => break,
-                Step::Out | Step::Back | Step::Undone => return Err(RollbackError::Turn),
+                Step::Out | Step::Back | Step::Undone => return Err(RollbackError::WrongStep),
             }
         }
     }
-    set_phase(journal, Phase::Swapped, hand)
+    set_phase(journal, Phase::Swapped, effects)
 }
 
 /// Brings back what was replaced, the last first, from wherever an earlier run was cut.
-pub(super) fn back(journal: &mut Journal, hand: &mut Hand<'_>) -> Result<(), RollbackError> {
+pub(super) fn back(journal: &mut Journal, effects: &mut Effects<'_>) -> Result<(), RollbackError> {
     match journal.phase {
         Phase::Swapping | Phase::Swapped => {
             for s in &mut journal.swaps {
@@ -216,33 +216,39 @@ pub(super) fn back(journal: &mut Journal, hand: &mut Hand<'_>) -> Result<(), Rol
                     step @ (Step::Out | Step::Back | Step::Undone) => step,
                 };
             }
-            set_phase(journal, Phase::Undoing, hand)?;
+            set_phase(journal, Phase::Undoing, effects)?;
         }
         Phase::Undoing => {}
-        _ => return Err(RollbackError::Turn),
+        _ => return Err(RollbackError::WrongStep),
     }
     for i in (0..journal.swaps.len()).rev() {
         loop {
             match step_of(journal, i)? {
                 Step::Out => {
-                    carry(journal, i, Side::Place, Side::New, hand)?;
-                    set_step(journal, i, Step::Back, hand)?;
+                    carry(journal, i, Side::Place, Side::New, effects)?;
+                    set_step(journal, i, Step::Back, effects)?;
                 }
                 Step::Back => {
-                    carry(journal, i, Side::Old, Side::Place, hand)?;
-                    dress(journal, i, |s| s.before.as_ref(), hand)?;
-                    set_step(journal, i, Step::Undone, hand)?;
+                    carry(journal, i, Side::Old, Side::Place, effects)?;
+                    dress(journal, i, |s| s.before.as_ref(), effects)?;
+                    set_step(journal, i, Step::Undone, effects)?;
                 }
                 Step::Undone => break,
-                Step::Waiting | Step::Aside | Step::In | Step::Swapped => return Err(RollbackError::Turn),
+                Step::Waiting | Step::Aside | Step::In | Step::Swapped => return Err(RollbackError::WrongStep),
             }
         }
     }
-    set_phase(journal, Phase::Undone, hand)
+    set_phase(journal, Phase::Undone, effects)
 }
 
 /// Moves all that changes places from one side to the other, durably.
-fn carry(journal: &mut Journal, i: usize, from: Side, to: Side, hand: &mut Hand<'_>) -> Result<(), RollbackError> {
+fn carry(
+    journal: &mut Journal,
+    i: usize,
+    from: Side,
+    to: Side,
+    effects: &mut Effects<'_>,
+) -> Result<(), RollbackError> {
     let swap = swap_mut(journal, i)?;
     let sides = Sides::open(swap)?;
     if let Some(ajar) = &swap.ajar {
@@ -251,9 +257,9 @@ fn carry(journal: &mut Journal, i: usize, from: Side, to: Side, hand: &mut Hand<
     let mut all = names(sides.fd(from)).map_err(failed("list", &sides.dir))?;
     all.retain(|n| from != Side::Place || swap.moves(n.to_bytes()));
     for name in &all {
-        (hand.pass)("rollback-move:before")?;
-        carry_one(journal, i, &sides, name, (from, to), hand)?;
-        (hand.pass)("rollback-move:after")?;
+        (effects.pass)("rollback-move:before")?;
+        carry_one(journal, i, &sides, name, (from, to), effects)?;
+        (effects.pass)("rollback-move:after")?;
     }
     for side in [to, from] {
         gate(Call::Sync)
@@ -269,7 +275,7 @@ fn carry_one(
     sides: &Sides,
     name: &CStr,
     (from, to): (Side, Side),
-    hand: &mut Hand<'_>,
+    effects: &mut Effects<'_>,
 ) -> Result<(), RollbackError> {
     let at = || sides.dir.join(Bytes(name.to_bytes().to_vec()).path());
     let rename = || {
@@ -287,7 +293,7 @@ fn carry_one(
             Some(Errno::NOENT) if from == Side::Place => return Ok(()),
             Some(Errno::EXIST | Errno::NOTEMPTY) => {
                 sides.set_late(name).map_err(failed("move aside", &at()))?;
-                hand.told.push(format!(
+                effects.told.push(format!(
                     "{} was made anew meanwhile: it lies in {}",
                     at().display(),
                     sides.dir.join(&swap_mut(journal, i)?.folder).join(LATE).display()
@@ -297,7 +303,7 @@ fn carry_one(
                 }
             }
             Some(Errno::ACCESS) if is_closed(sides.fd(from), name) => {
-                return carry_closed(journal, i, sides, name, (from, to), hand);
+                return carry_closed(journal, i, sides, name, (from, to), effects);
             }
             _ => return Err(failed("move", &at())(e)),
         }
@@ -318,7 +324,7 @@ fn carry_closed(
     sides: &Sides,
     name: &CStr,
     (from, to): (Side, Side),
-    hand: &mut Hand<'_>,
+    effects: &mut Effects<'_>,
 ) -> Result<(), RollbackError> {
     let at = sides.dir.join(Bytes(name.to_bytes().to_vec()).path());
     let fd = hold_dir(sides.fd(from), name.to_bytes()).map_err(failed("open", &at))?;
@@ -326,9 +332,9 @@ fn carry_closed(
     let mode = s.st_mode & 0o7777;
     let name_bytes = Bytes(name.to_bytes().to_vec());
     swap_mut(journal, i)?.ajar = Some(Ajar { name: name_bytes, ino: s.st_ino, mode, from, to });
-    hand.save(journal)?;
+    effects.save(journal)?;
     set_mode(&fd, mode | OWNER_WRITES).map_err(failed("open for its move", &at))?;
-    (hand.pass)("rollback-ajar")?;
+    (effects.pass)("rollback-ajar")?;
     let moved = rename_to_free(sides.fd(from), name, sides.fd(to));
     set_mode(&fd, mode).map_err(failed("close after its move", &at))?;
     moved.map_err(failed("move", &at))?;
@@ -341,17 +347,17 @@ fn dress(
     journal: &Journal,
     i: usize,
     which: impl Fn(&Swap) -> Option<&Dress>,
-    hand: &mut Hand<'_>,
+    effects: &mut Effects<'_>,
 ) -> Result<(), RollbackError> {
-    let swap = journal.swaps.get(i).ok_or(RollbackError::Turn)?;
+    let swap = journal.swaps.get(i).ok_or(RollbackError::WrongStep)?;
     let Some(dress) = which(swap) else { return Ok(()) };
     let dir = swap.dir.path();
     let place = Place::at(open(&dir, LIST, Mode::empty()).map_err(failed("open", &dir))?);
     let (meta, xattrs) = dress.parts();
     let lacks = place.worker().finish_dir(b"", &meta, &xattrs);
     let lacks = lacks.map_err(|e| failed("set the attributes of", &dir)(io::Error::other(e)))?;
-    hand.natural += lacks.iter().filter(|w| w.is_natural()).count();
-    hand.told.extend(lacks.into_iter().map(|w| format!("{}: {w}", dir.display())));
+    effects.natural += lacks.iter().filter(|w| w.is_natural()).count();
+    effects.told.extend(lacks.into_iter().map(|w| format!("{}: {w}", dir.display())));
     fsx::sync_dir(&dir).map_err(failed("make durable", &dir))
 }
 

@@ -39,7 +39,7 @@ use crate::restore::tree::region_of;
 use crate::restore::{Held, sources_of};
 use crate::work::foreground;
 use crate::zone::errors::ZoneError;
-use crate::zone::init::{Place, clear_unfinished, create_target, put_owner_key};
+use crate::zone::init::{TargetAccess, clear_unfinished, create_target, put_owner_key};
 use crate::zone::{Zone, create_store};
 
 /// What the one node and the one target of an export are called: names of the zone that wrote it do not come along.
@@ -52,7 +52,7 @@ const NOTE_LEN_MAX: u64 = 1 << 20;
 pub struct Wish<'a> {
     pub user: &'a User,
     pub checkpoint: CheckpointId,
-    pub place: &'a Place,
+    pub place: &'a TargetAccess,
     /// What the export's checkpoint is tagged with, beside the tags that the zone's has.
     pub tags: BTreeSet<String>,
     pub threads: usize,

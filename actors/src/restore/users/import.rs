@@ -30,7 +30,7 @@ use crate::restore::rollback::Needs;
 use crate::restore::{Held, sources_of};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
-use crate::zone::init::Place;
+use crate::zone::init::TargetAccess;
 
 /// Bytes of the note on an import.
 const NOTE_LEN_MAX: u64 = 16 << 20;
@@ -75,7 +75,7 @@ pub fn begin(
     found: Found,
     owner: &OwnerKeys,
     keyfile: &OwnerKeyFile,
-    from: (TargetId, &Place),
+    from: (TargetId, &TargetAccess),
     mut plan: Plan,
 ) -> Result<Plan, UserError> {
     // Without a note it never counted.

@@ -8,8 +8,8 @@ use crate::zone::sealed_key::{look, put_back};
 
 const PASSPHRASE: &str = "correct horse battery staple";
 
-fn place(dir: &Path, name: &str) -> Place {
-    Place { url: Url::from_path(&dir.join(name)).unwrap(), credentials: None }
+fn place(dir: &Path, name: &str) -> TargetAccess {
+    TargetAccess { url: Url::from_path(&dir.join(name)).unwrap(), credentials: None }
 }
 
 fn zone(dir: &Path, passphrase_on_targets: bool) -> Zone {

@@ -13,7 +13,7 @@ use zoneward_consensus::plan::{Work, plan};
 use zoneward_consensus::turns::Fit;
 use zoneward_sectors::ids::{CheckpointId, NodeId, TargetId};
 
-use super::shared::stopped;
+use super::via_daemon::stopped;
 use crate::cli::Global;
 use crate::commands::node::{SILENT_MS, client_failed};
 use crate::commands::serving;

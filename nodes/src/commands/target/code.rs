@@ -5,7 +5,7 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::init::{Place, credentials_of};
+use zoneward_actors::zone::init::{TargetAccess, credentials_of};
 use zoneward_targets::Url;
 use zoneward_targets::code::{CodeError, TargetCode, is_code};
 use zoneward_targets::limits::CODE_TEXT_MAX;
@@ -72,7 +72,7 @@ pub fn show(zone: &Zone, out: Out, name: &str, with_credentials: bool) -> Result
 /// The parsed argument of `target add`.
 #[derive(Debug)]
 pub struct Given {
-    pub place: Place,
+    pub place: TargetAccess,
     /// It came as a code: whoever showed it wants the target to be used by others too.
     pub shared: bool,
 }
@@ -98,7 +98,7 @@ pub fn given(text: &str, file: Option<&Path>) -> Result<Given, Failure> {
         return Ok(Given { place: place(url, file)?, shared: true });
     }
     let own = file.map(read_credentials).transpose()?.unwrap_or_default();
-    Ok(Given { place: Place { url, credentials: Some(own.or(&credentials)) }, shared: true })
+    Ok(Given { place: TargetAccess { url, credentials: Some(own.or(&credentials)) }, shared: true })
 }
 
 fn read_stdin() -> Result<Zeroizing<String>, Failure> {

@@ -1,6 +1,7 @@
 //! `target ls`: the targets, what lies on them, what they cost, until when they are paid for.
 
 use zoneward_actors::copies::bucket_locks::Guard;
+use zoneward_actors::log::chain;
 use zoneward_actors::zone::Zone;
 use zoneward_sectors::ids::TargetId;
 
@@ -19,7 +20,7 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
     for t in zone.state().targets.values() {
         let Some(o) = known.get(&t.id) else { continue };
         let guard = guard_of(zone, status.as_ref(), t.id);
-        let why = zone.unreachable().iter().find(|u| u.target == t.id).map(|u| crate::errors::chain(&u.error));
+        let why = zone.unreachable().iter().find(|u| u.target == t.id).map(|u| chain(&u.error));
         let mut row = serde_json::json!({
             "id": t.id, "name": t.name, "url": t.url, "domain": t.domain, "paused": t.paused, "evacuating": t.leaving,
             "left_to_copy": t.leaving.then(|| zone.state().left_on(t.id)), "reachable": why.is_none(), "why": why,

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use zoneward_actors::log::chain;
 use zoneward_actors::zone::Zone;
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::ids::CopyId;
 use zoneward_targets::{Target, TargetError};
 
 use super::find_target;
-use crate::errors::{Failure, chain, exit, table};
+use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::units::bytes;
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tracing::{Level, debug, enabled, error, info, warn};
 use zoneward_actors::clock::now_ms;
+use zoneward_actors::log::chain;
 use zoneward_sectors::ids::hex;
 use zoneward_sectors::repeats::{Repeats, count};
 use zoneward_targets::server::{Event, GivenCertificate, ServeError, Server, Settings};
@@ -13,7 +14,7 @@ use zoneward_targets::{ServerUrl, Url};
 
 use crate::cli::ServeArgs;
 use crate::commands::init::host_name;
-use crate::errors::{Failure, chain, exit, table};
+use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 
 /// How often the stop flag is checked.

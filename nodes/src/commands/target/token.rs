@@ -1,9 +1,10 @@
 //! `target token`: who may use the target server on this machine.
 
+use zoneward_actors::log::chain;
 use zoneward_targets::server::{NewToken, TokenError, TokenFile, TokenRecord, Tokens};
 
 use crate::cli::TargetTokenCommand;
-use crate::errors::{Failure, chain, exit, table};
+use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::units::{bytes, utc_time};
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use zoneward_actors::log::chain;
 use zoneward_actors::restore::users::UserError;
 use zoneward_actors::restore::users::export::{Exported, Wish, export as write_export, held, newest};
 use zoneward_actors::zone::Zone;
@@ -19,7 +20,7 @@ use super::{find_user, path_of, refuse_locked};
 use crate::cli::{Global, UserExportArgs};
 use crate::commands::target_place::{apart, parse_url, place, separate};
 use crate::commands::{open, threads};
-use crate::errors::{Failure, chain, exit, table};
+use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
 use crate::translate::{OWNER_KEY, is_owners};

@@ -14,7 +14,7 @@ use zoneward_actors::restore::users::import::{begin, begun, dir_of, give_up, go_
 use zoneward_actors::restore::users::plan::{Asked, Plan, Said, offer, plan as plan_import};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
-use zoneward_actors::zone::init::Place;
+use zoneward_actors::zone::init::TargetAccess;
 use zoneward_sectors::restore::{Progress, RestoreReport};
 use zoneward_targets::Target;
 
@@ -94,7 +94,7 @@ enum Looked {
 }
 
 /// Opens the export and shows the plan. Begins the import unless it is a dry run or is refused.
-fn look(out: Out, zone: &Zone, a: &UserImportArgs, from: &Place, dir: &Path) -> Result<Looked, Failure> {
+fn look(out: Out, zone: &Zone, a: &UserImportArgs, from: &TargetAccess, dir: &Path) -> Result<Looked, Failure> {
     a.name.as_deref().map_or(Ok(()), name_fits)?;
     let from = &existing(out, from.clone())?;
     let asked =

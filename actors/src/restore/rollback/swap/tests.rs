@@ -125,7 +125,7 @@ impl Bench {
     fn run(
         &self,
         cut: usize,
-        steps: impl Fn(&mut Journal, &mut Hand<'_>) -> Result<(), RollbackError>,
+        steps: impl Fn(&mut Journal, &mut Effects<'_>) -> Result<(), RollbackError>,
     ) -> Result<Vec<String>, &'static str> {
         let mut journal = self.disk.borrow().clone();
         let (mut passed, mut last) = (0, "");
@@ -139,9 +139,9 @@ impl Bench {
             last = name;
             if passed == cut { Err(RollbackError::NoCheckpoint(0)) } else { Ok(()) }
         };
-        let mut hand = Hand { save: &mut save, pass: &mut pass, told: Vec::new(), natural: 0 };
-        let done = steps(&mut journal, &mut hand);
-        let told = std::mem::take(&mut hand.told);
+        let mut effects = Effects { save: &mut save, pass: &mut pass, told: Vec::new(), natural: 0 };
+        let done = steps(&mut journal, &mut effects);
+        let told = std::mem::take(&mut effects.told);
         match done {
             Ok(()) => Ok(told),
             Err(RollbackError::NoCheckpoint(_)) => Err(last),
@@ -149,7 +149,7 @@ impl Bench {
         }
     }
 
-    fn to_the_end(&self, steps: impl Fn(&mut Journal, &mut Hand<'_>) -> Result<(), RollbackError>) {
+    fn to_the_end(&self, steps: impl Fn(&mut Journal, &mut Effects<'_>) -> Result<(), RollbackError>) {
         assert_eq!(self.run(usize::MAX, steps), Ok(Vec::new()));
     }
 }
@@ -269,10 +269,10 @@ fn a_directory_that_is_closed_to_its_owner_is_closed_again_wherever_the_move_was
         b.disk.borrow_mut().swaps[0].step = Step::Aside;
     };
     // Root may move it as it is, so the way that others need is gone by hand.
-    let move_d = |journal: &mut Journal, hand: &mut Hand<'_>| {
+    let move_d = |journal: &mut Journal, effects: &mut Effects<'_>| {
         let sides = Sides::open(&journal.swaps[0])?;
         assert!(is_closed(sides.fd(Side::Place), c"d") && !is_closed(sides.fd(Side::Place), c"a"));
-        carry_closed(journal, 0, &sides, c"d", (Side::Place, Side::Old), hand)
+        carry_closed(journal, 0, &sides, c"d", (Side::Place, Side::Old), effects)
     };
     let mode_of = |p: PathBuf| fs::metadata(p).unwrap().mode() & 0o7777;
     for cut in 1..=4 {
@@ -295,8 +295,8 @@ fn a_disk_that_is_not_there_is_no_empty_folder() {
     let b = Bench::new();
     fs::rename(b.path(&format!("src/{FOLDER}")), b.path("away")).unwrap();
     let mut journal = b.disk.borrow().clone();
-    let mut hand = Hand { save: &mut |_| Ok(()), pass: &mut |_| Ok(()), told: Vec::new(), natural: 0 };
-    assert!(matches!(forward(&mut journal, &mut hand), Err(RollbackError::Gone { .. })));
+    let mut effects = Effects { save: &mut |_| Ok(()), pass: &mut |_| Ok(()), told: Vec::new(), natural: 0 };
+    assert!(matches!(forward(&mut journal, &mut effects), Err(RollbackError::Gone { .. })));
     assert!(b.path("src/a").exists());
 }
 
@@ -304,10 +304,10 @@ fn a_disk_that_is_not_there_is_no_empty_folder() {
 fn steps_that_do_not_follow_each_other_are_refused() {
     let b = Bench::new();
     b.to_the_end(forward);
-    let refused = |steps: fn(&mut Journal, &mut Hand<'_>) -> Result<(), RollbackError>| {
+    let refused = |steps: fn(&mut Journal, &mut Effects<'_>) -> Result<(), RollbackError>| {
         let mut journal = b.disk.borrow().clone();
-        let mut hand = Hand { save: &mut |_| Ok(()), pass: &mut |_| Ok(()), told: Vec::new(), natural: 0 };
-        matches!(steps(&mut journal, &mut hand), Err(RollbackError::Turn))
+        let mut effects = Effects { save: &mut |_| Ok(()), pass: &mut |_| Ok(()), told: Vec::new(), natural: 0 };
+        matches!(steps(&mut journal, &mut effects), Err(RollbackError::WrongStep))
     };
     assert!(refused(forward), "it is done already");
     b.to_the_end(back);

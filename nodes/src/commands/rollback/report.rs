@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use zoneward_actors::log::chain;
 use zoneward_actors::restore::rollback::{Done, Journal, Left, LeftWhy, Outlook, Phase, Swap, has_late};
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
@@ -165,7 +166,7 @@ pub fn concerns(zone: &Zone) -> Vec<String> {
             }
             false => format!("a rollback to checkpoint {} is {}: {}", j.seq, phase(&j), how_on(j.phase)),
         }],
-        Err(e) => vec![crate::errors::chain(&e)],
+        Err(e) => vec![chain(&e)],
     };
     let under_way = matches!(Journal::read(&zone.home), Ok(Some(j)) if j.phase.is_under_way());
     if !under_way && zone.state().in_maintenance().any(|(node, _)| node == zone.node()) {
