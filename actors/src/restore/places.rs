@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use zoneward_consensus::names;
 use zoneward_sectors::beneath::split;
+use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::entry::{Kind, path_cmp};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::shown::show_path;
@@ -16,7 +17,7 @@ use zoneward_sectors::shown::show_path;
 use super::{Held, RestoreRequest, held_by, place_here, place_of};
 use crate::backup::survey::link::follow;
 use crate::log::chain;
-use crate::restore::tree::{below, inside, join};
+use crate::restore::tree::{below, join};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::errors::ZoneError;
@@ -100,7 +101,7 @@ fn one_by_one(all: Vec<Near>, mut settle: impl FnMut(&mut Near, &[Near])) -> Vec
 /// that folder is restored, and both are told as one tree.
 fn way_inside(catalogs: Catalogs<'_>, near: &Near, before: &[Near]) -> Option<Vec<u8>> {
     let around = before.iter().filter(|o| o.at.is_ok() && o.by_name != near.by_name);
-    let around = around.filter(|o| inside(&near.by_name, &o.by_name)).max_by_key(|o| o.by_name.len())?;
+    let around = around.filter(|o| is_at_or_below(&near.by_name, &o.by_name)).max_by_key(|o| o.by_name.len())?;
     let path = below(&near.by_name, &around.by_name);
     let way = join(around.at.as_ref().ok()?, path);
     let is_led = near.at.as_ref().is_ok_and(|at| *at != way);
@@ -116,7 +117,7 @@ fn holds_folder(catalogs: Catalogs<'_>, held: &Held, path: &[u8]) -> bool {
 
 /// Why a source does not go to its place: a link has led it to another one since they were read.
 fn met(zone: &Zone, checkpoint: CheckpointId, near: &Near, other: &Near) -> Option<String> {
-    let meet = |a: &[u8], b: &[u8]| inside(a, b) || inside(b, a);
+    let meet = |a: &[u8], b: &[u8]| is_at_or_below(a, b) || is_at_or_below(b, a);
     let (Ok(at), Ok(there), None) = (&near.at, &other.at, &other.stays) else { return None };
     if !meet(at, there) || meet(&near.by_name, &other.by_name) {
         return None;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use zoneward_consensus::names;
+use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::entry::is_below;
 use zoneward_sectors::entry::{Entry, Extent, Kind};
 use zoneward_sectors::ids::CheckpointId;
@@ -19,7 +20,7 @@ use super::{Held, RestoreRequest, Wanted, disks};
 use crate::copies::keyless::closed;
 use crate::home::real;
 use crate::paths::{absolute, is_within};
-use crate::restore::tree::{Branch, Placed, below, branches, inside, join};
+use crate::restore::tree::{Branch, Placed, below, branches, join};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::Opener;
@@ -174,7 +175,7 @@ fn asked_for(request: &RestoreRequest<'_>, mut all: Vec<Near>) -> Vec<Near> {
     }
     let named = |held: &Held| request.within.iter().any(|p| is_within(p, &held.path) || is_within(&held.path, p));
     all.retain(|near| match &near.at {
-        Ok(at) => asked.iter().any(|p| inside(p, at) || inside(at, p)),
+        Ok(at) => asked.iter().any(|p| is_at_or_below(p, at) || is_at_or_below(at, p)),
         Err(_) => named(&near.held),
     });
     all

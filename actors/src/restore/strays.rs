@@ -5,6 +5,7 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
+use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::glob::is_cachedir_tag;
 use zoneward_sectors::homes;
 use zoneward_sectors::place::{Place, Placer};
@@ -15,7 +16,7 @@ use super::{RestoreRequest, below, by_name, entries_of};
 use crate::home::kits;
 use crate::home::real;
 use crate::paths::absolute;
-use crate::restore::tree::{Branch, inside, join};
+use crate::restore::tree::{Branch, join};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::errors::ZoneError;
@@ -80,7 +81,7 @@ pub(super) fn strays_of(
     let stays = |path: &[u8], is_dir: bool| {
         let (place, here) = (join(&branch.top, path), at.join(OsStr::from_bytes(path)));
         branch.leaves_out(path, is_dir, &|| here.parent().is_some_and(is_cache))
-            || unknown.iter().any(|u| inside(&place, u) || (is_dir && inside(u, &place)))
+            || unknown.iter().any(|u| is_at_or_below(&place, u) || (is_dir && is_at_or_below(u, &place)))
             || own.touches(&here, is_dir)
     };
     let wanted = by_name(branch, request.wanted);

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use zoneward_consensus::model::State;
 use zoneward_consensus::names;
 use zoneward_sectors::catalog::Merge;
+use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::entry::path_cmp;
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::shown::show_path;
@@ -97,11 +98,6 @@ impl std::fmt::Debug for Branch {
     }
 }
 
-/// Whether a relative path is `top` or lies below it.
-pub(crate) fn inside(path: &[u8], top: &[u8]) -> bool {
-    top.is_empty() || path == top || (path.starts_with(top) && path.get(top.len()) == Some(&b'/'))
-}
-
 /// What is left of a path inside `top`.
 pub(crate) fn below<'p>(path: &'p [u8], top: &[u8]) -> &'p [u8] {
     let rest = path.get(top.len()..).unwrap_or_default();
@@ -128,7 +124,7 @@ pub fn branches(state: &State, checkpoint: CheckpointId, sources: Vec<Placed>) -
     all.sort_by(|a, b| path_cmp(&a.at, &b.at));
     let mut groups: Vec<(Vec<u8>, Vec<Speaker>)> = Vec::new();
     for s in all {
-        match groups.last_mut().filter(|(top, _)| inside(&s.at, top)) {
+        match groups.last_mut().filter(|(top, _)| is_at_or_below(&s.at, top)) {
             Some((_, group)) => group.push(s),
             None => groups.push((s.at.clone(), vec![s])),
         }
@@ -185,7 +181,8 @@ pub(crate) fn region(
     let top = place(source).unwrap_or_else(|| names::inside(&source.path));
     let near = |held: Held| {
         let at = if held.source == source.source { top.clone() } else { place(&held)? };
-        let counts = || (inside(&at, &top) || inside(&top, &at)) && closed(zone, &held.layers).is_empty();
+        let counts =
+            || (is_at_or_below(&at, &top) || is_at_or_below(&top, &at)) && closed(zone, &held.layers).is_empty();
         (held.source == source.source || counts()).then_some(Placed { at, held, mute: false })
     };
     let near = held_by(zone.state(), checkpoint).into_iter().filter_map(near).collect();
@@ -210,7 +207,7 @@ impl Branch {
 
     /// Whether a place can lie in it.
     pub fn holds(&self, at: &[u8]) -> bool {
-        inside(at, &self.top)
+        is_at_or_below(at, &self.top)
     }
 
     /// Whether nothing of it can be handed out.
@@ -237,7 +234,7 @@ impl Branch {
 
     /// Whether one of the two lies in the other.
     pub fn meets(&self, other: &Self) -> bool {
-        inside(&self.top, &other.top) || inside(&other.top, &self.top)
+        is_at_or_below(&self.top, &other.top) || is_at_or_below(&other.top, &self.top)
     }
 
     /// Whether none of the sources looks at a path, from the branch's top on: nobody can say that it is gone. The path lies in a
@@ -253,7 +250,7 @@ impl Branch {
             }
             !(s.looked.could_not_read(rest) || s.looked.caches && in_cache())
         };
-        !self.speakers.iter().any(|s| inside(&path, &s.at) && looks(s))
+        !self.speakers.iter().any(|s| is_at_or_below(&path, &s.at) && looks(s))
     }
 
     /// Where its sources lie.
@@ -263,7 +260,7 @@ impl Branch {
 
     /// The names of a place in the tree: where a dfs name is brought back among others, it has two.
     pub fn names<'a>(&'a self, path: &'a [u8]) -> impl Iterator<Item = Vec<u8>> + 'a {
-        let around = self.speakers.iter().filter(|s| inside(path, &s.at));
+        let around = self.speakers.iter().filter(|s| is_at_or_below(path, &s.at));
         around.map(|s| absolute(&s.held.path, below(path, &s.at)))
     }
 }

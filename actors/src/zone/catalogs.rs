@@ -60,7 +60,7 @@ impl<'a> Catalogs<'a> {
     /// Whether the local copy of a part is whole.
     pub(crate) fn is_here(&self, layer: LayerId, part: &Part) -> bool {
         let packed = fsx::read_limited(&self.home.catalog_part(layer, part.part), CATALOG_PART_MAX);
-        packed.is_ok_and(|packed| local_is_whole(&[], &packed))
+        packed.is_ok_and(|packed| local_is_whole(&packed))
     }
 
     /// The lines of one layer: its parts one after another, each opened when the one before ends.
@@ -113,7 +113,7 @@ impl LazyPart {
         let mut plain = Vec::with_capacity(self.part.length.min(CATALOG_PART_MAX) as usize);
         let limit = self.part.length + 1;
         zstd::Decoder::new(&packed[..]).ok()?.take(limit).read_to_end(&mut plain).ok()?;
-        if plain.len() as u64 != self.part.length || !local_is_whole(&plain, &packed) {
+        if plain.len() as u64 != self.part.length || !local_is_whole(&packed) {
             return None;
         }
         Some(Box::new(Cursor::new(plain)))
@@ -143,7 +143,7 @@ impl LazyPart {
 }
 
 /// A local copy ends with the BLAKE3 of its frames, in a skippable frame that zstd passes over.
-fn local_is_whole(_plain: &[u8], packed: &[u8]) -> bool {
+fn local_is_whole(packed: &[u8]) -> bool {
     let Some((frames, mark)) = packed.split_at_checked(packed.len().saturating_sub(MARK_LEN)) else { return false };
     mark.len() == MARK_LEN && mark[..8] == MARK_HEAD && mark[8..] == *blake3::hash(frames).as_bytes()
 }

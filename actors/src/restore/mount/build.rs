@@ -5,6 +5,7 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use zoneward_sectors::catalog::CatalogError;
+use zoneward_sectors::entry::is_below;
 use zoneward_sectors::entry::{Entry, Kind, Meta, Stamp};
 use zoneward_sectors::fsx;
 use zoneward_sectors::limits::PATH_LEN_MAX;
@@ -35,10 +36,6 @@ fn nameless(home: &Home) -> io::Result<File> {
     let file = fsx::create_new(&path, 0o600)?;
     fsx::remove_file(&path)?;
     Ok(file)
-}
-
-fn below(path: &[u8], dir: &[u8]) -> bool {
-    dir.is_empty() || (path.starts_with(dir) && path.get(dir.len()) == Some(&b'/'))
 }
 
 /// A directory that is not complete yet.
@@ -141,7 +138,7 @@ impl Builder {
         if path.len() > PATH_LEN_MAX || e.link.len() > PATH_LEN_MAX {
             return Err(CatalogError::Damaged { line: 0, what: "a path is too long" }.into());
         }
-        while self.open.last().is_some_and(|d| !below(path, &d.path)) {
+        while self.open.last().is_some_and(|d| !is_below(path, &d.path)) {
             self.close()?;
         }
         if self.end() == ROOT {
@@ -184,7 +181,8 @@ pub(super) fn build(
     while let Some(entry) = entries.next() {
         let entry = entry?;
         // The way to an inner source may lead through a link: its files are worth more.
-        let leads = |next: &Result<Entry, CatalogError>| next.as_ref().is_ok_and(|next| below(&next.path, &entry.path));
+        let leads =
+            |next: &Result<Entry, CatalogError>| next.as_ref().is_ok_and(|next| is_below(&next.path, &entry.path));
         if entry.meta.kind == Kind::Symlink && !entry.path.is_empty() && entries.peek().is_some_and(leads) {
             b.skipped += 1;
             continue;

@@ -10,12 +10,13 @@ use std::path::{Path, PathBuf};
 
 use zoneward_consensus::model::Source;
 use zoneward_consensus::names;
+use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::entry::{Entry, Kind, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
 use crate::backup::survey::link::{Led, follow};
 use crate::log::chain;
-use crate::restore::tree::{Region, inside, region};
+use crate::restore::tree::{Region, region};
 use crate::restore::{Held, sources_of};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
@@ -155,7 +156,7 @@ fn on_way(catalogs: Catalogs<'_>, held: &Held, path: &[u8]) -> Result<Option<Vec
         if path_cmp(&entry.path, path).is_gt() {
             break;
         }
-        if inside(path, &entry.path) {
+        if is_at_or_below(path, &entry.path) {
             way.push(entry);
         }
     }

@@ -4,9 +4,10 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use zoneward_sectors::catalog::{CatalogError, Merge};
+use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::entry::{Entry, Kind, path_cmp};
 
-use super::{Speaker, Word, below, inside, join, speaks_for};
+use super::{Speaker, Word, below, join, speaks_for};
 
 /// The file that marks a cache.
 const CACHE_TAG: &[u8] = b"CACHEDIR.TAG";
@@ -82,7 +83,9 @@ impl Side {
         if head == Some(path) {
             return Word::Holds;
         }
-        let Some((last, kind)) = self.last.as_ref().filter(|_| inside(path, &speaker.at)) else { return Word::Silent };
+        let Some((last, kind)) = self.last.as_ref().filter(|_| is_at_or_below(path, &speaker.at)) else {
+            return Word::Silent;
+        };
         // The deepest thing above the path that it holds is above its last entry too, or is that.
         let dir = common(last, path);
         let is_last = dir == &last[..];
@@ -92,7 +95,7 @@ impl Side {
         let rest = below(path, dir);
         let first = rest.split(|b| *b == b'/').next().unwrap_or(rest);
         let looked = &speaker.looked;
-        let is_empty = is_last && !head.is_some_and(|h| inside(h, dir));
+        let is_empty = is_last && !head.is_some_and(|h| is_at_or_below(h, dir));
         let tag = join(dir, CACHE_TAG);
         let is_cache = looked.caches && (*last == tag || (is_last && head == Some(&tag[..])));
         let hidden = || {
@@ -189,15 +192,15 @@ impl Entries {
         }
         let heads = self.sides.iter().filter_map(|s| s.head.as_ref());
         let Some((path, first)) = heads.min_by(|a, b| path_cmp(&a.0, &b.0)) else { return Ok(false) };
-        if path_cmp(path, &self.top).is_gt() && !inside(path, &self.top) {
+        if path_cmp(path, &self.top).is_gt() && !is_at_or_below(path, &self.top) {
             return Ok(false);
         }
         let (path, is_dir) = (path.clone(), first.meta.kind == Kind::Dir);
         let words = self.sides.iter().zip(self.speakers.iter()).map(|(side, s)| side.word(s, &path, is_dir));
         let words: Vec<Word> = words.collect();
-        let speaks = self.speaks(&path, &words).filter(|_| inside(&path, &self.top));
+        let speaks = self.speaks(&path, &words).filter(|_| is_at_or_below(&path, &self.top));
         let speaks = speaks.map(|by| self.widest(by, &words));
-        self.above.retain(|dir| inside(below(&path, &self.top), &dir.entry.path));
+        self.above.retain(|dir| is_at_or_below(below(&path, &self.top), &dir.entry.path));
         for (by, (side, speaker)) in self.sides.iter_mut().zip(self.speakers.iter()).enumerate() {
             if words.get(by) != Some(&Word::Holds) {
                 continue;

@@ -414,7 +414,7 @@ proptest! {
             let rest = |p: &str| p.strip_prefix(top).unwrap().trim_start_matches('/').to_owned();
             let mut found = vec![entry("", Kind::Dir, 0)];
             let mut seen: BTreeMap<String, Option<Option<u64>>> = BTreeMap::from([(top.to_owned(), Some(None))]);
-            for path in all.iter().filter(|p| inside(p.as_bytes(), top.as_bytes()) && *p != top) {
+            for path in all.iter().filter(|p| is_at_or_below(p.as_bytes(), top.as_bytes()) && *p != top) {
                 let way = above(path).chain([&path[..]]).filter(|p| p.len() > top.len());
                 if !looks(&disk, way, |p| out(rest(p).as_bytes(), true)) {
                     continue;
@@ -435,7 +435,7 @@ proptest! {
         let last = |path: &String| readings.iter().find_map(|(_, seen)| seen.get(path)).copied().flatten();
         let known: Disk = all.iter().filter_map(|path| Some((path.clone(), last(path)?))).collect();
         for top in tops {
-            let want: BTreeMap<String, u64> = known.iter().filter(|(p, _)| inside(p.as_bytes(), top.as_bytes()))
+            let want: BTreeMap<String, u64> = known.iter().filter(|(p, _)| is_at_or_below(p.as_bytes(), top.as_bytes()))
                 .map(|(p, what)| (p.clone(), what.unwrap_or(0))).collect();
             let mut told = held.sizes(top);
             told.remove("");
