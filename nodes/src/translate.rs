@@ -14,7 +14,6 @@ use zoneward_consensus::apply::Refusal;
 use zoneward_consensus::model::NoSuchCheckpoint;
 use zoneward_consensus::store::StoreError;
 use zoneward_sectors::restore::RestoreError;
-use zoneward_sectors::sector_reader::SectorReadError;
 use zoneward_targets::{Op, Retry, TargetError};
 use zoneward_transport::identity::IdentityError;
 
@@ -146,9 +145,8 @@ impl From<&ZoneError> for Failure {
             ZoneError::Restore(RestoreError::Interrupted) => ZoneError::Interrupted.into(),
             e if e.is_damage() => Failure::new(table::DATA_DAMAGED, text)
                 .help("zoneward check --read-data names the affected files; all others can be restored"),
-            // It stands among what is said of each copy.
             ZoneError::Catalogs(_) | ZoneError::Read(_) | ZoneError::NoCopy(_)
-                if is_owners(&text) =>
+                if e.needs_owner_key() =>
             {
                 Failure::new(table::OWNER_KEY_NEEDED, text).help(OWNER_KEY)
             }
@@ -168,11 +166,6 @@ impl From<&ZoneError> for Failure {
 /// Advice for data that only the owner's key opens.
 pub(crate) const OWNER_KEY: &str =
     "add --with-owner-key: it asks for the passphrase, or the 24 words of the recovery kit";
-
-/// Whether an error tells, somewhere, that only the owner's key opens what is asked for.
-pub(crate) fn is_owners(text: &str) -> bool {
-    text.contains(&SectorReadError::OwnerOnly.to_string())
-}
 
 /// Sources that are half of one state and half of another are not backed up.
 pub fn in_maintenance(why: String) -> Failure {

@@ -60,6 +60,8 @@ pub struct NoCopy {
     pub why: String,
     /// A copy's bytes are wrong or gone, rather than out of reach for now.
     pub damage: bool,
+    /// Only the owner's key opens one of the copies.
+    pub owner_only: bool,
 }
 
 /// Something that is to be restored.

@@ -66,6 +66,11 @@ pub enum SectorReadError {
 }
 
 impl SectorReadError {
+    /// True if only the owner's key opens the copy.
+    pub fn is_owner_only(&self) -> bool {
+        matches!(self, Self::OwnerOnly)
+    }
+
     /// True if the target's bytes are wrong or gone, not merely out of reach.
     pub fn is_damage(&self) -> bool {
         match self {

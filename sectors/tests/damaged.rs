@@ -106,7 +106,7 @@ impl Shelf {
 }
 
 fn no_copy(e: &SectorReadError) -> NoCopy {
-    NoCopy { why: e.to_string(), damage: e.is_damage() }
+    NoCopy { why: e.to_string(), damage: e.is_damage(), owner_only: e.is_owner_only() }
 }
 
 impl OpenSectors for Shelf {

@@ -38,7 +38,7 @@ impl OpenSectors for One {
     }
 
     fn after_failure(&self, _: u32, _: &Arc<SectorReader>, why: &SectorReadError) -> Result<Arc<SectorReader>, NoCopy> {
-        Err(NoCopy { why: why.to_string(), damage: why.is_damage() })
+        Err(NoCopy { why: why.to_string(), damage: why.is_damage(), owner_only: why.is_owner_only() })
     }
 }
 
@@ -193,7 +193,7 @@ impl OpenSectors for Stopped<'_> {
     }
 
     fn after_failure(&self, _: u32, _: &Arc<SectorReader>, why: &SectorReadError) -> Result<Arc<SectorReader>, NoCopy> {
-        Err(NoCopy { why: why.to_string(), damage: why.is_damage() })
+        Err(NoCopy { why: why.to_string(), damage: why.is_damage(), owner_only: why.is_owner_only() })
     }
 }
 

@@ -33,6 +33,7 @@ pub(crate) fn relay_sector(
     unfinished: Unfinished,
 ) -> Result<u64, ZoneError> {
     let (mut tried, mut why, mut damage) = (BTreeSet::new(), Vec::new(), false);
+    let mut owner_only = false;
     while let Some(from) = next_source(zone, sector, target, &tried) {
         tried.insert(from.id);
         match relay_from(zone, &from, target, progress, unfinished) {
@@ -40,6 +41,7 @@ pub(crate) fn relay_sector(
                 let name = zone.state().targets.get(&from.target).map_or("", |t| &t.name);
                 why.push(format!("copy {} on target {name}: {}", from.id, chain(&e)));
                 damage |= e.is_damage();
+                owner_only |= e.is_owner_only();
                 let stored = zone.state().copies.get(&from.id).is_some_and(BackupCopy::is_stored);
                 if e.is_damage() && stored {
                     zone.propose(Command::MarkCopy { copy: from.id, state: CopyState::Damaged })?;
@@ -52,7 +54,7 @@ pub(crate) fn relay_sector(
         why.push("no copy of it is stored, or none whose stored bytes are known".into());
     }
     let why = format!("sector {sector} cannot be relayed: {}", why.join("; "));
-    Err(NoCopy { why, damage }.into())
+    Err(NoCopy { why, damage, owner_only }.into())
 }
 
 /// The copy that is begun there.

@@ -147,7 +147,7 @@ impl Opener {
     }
 
     fn id(&self, number: u32) -> Result<SectorId, NoCopy> {
-        let unknown = || NoCopy { why: "the catalog names an unknown sector".into(), damage: true };
+        let unknown = || NoCopy { why: "the catalog names an unknown sector".into(), damage: true, owner_only: false };
         self.0.table.id(number).ok_or_else(unknown)
     }
 
@@ -196,7 +196,7 @@ impl Opener {
                 return Ok(closer);
             }
         }
-        Err(NoCopy { why: chain(failure), damage: true })
+        Err(NoCopy { why: chain(failure), damage: true, owner_only: false })
     }
 }
 

@@ -161,6 +161,20 @@ impl ZoneError {
 }
 
 impl ZoneError {
+    /// True if a read failed, and only the owner's key opens one of the copies that were tried.
+    pub fn needs_owner_key(&self) -> bool {
+        match self {
+            Self::OwnerOnly(_) => true,
+            Self::Read(e) => e.is_owner_only(),
+            Self::NoCopy(e) | Self::Pack(PackError::Content { source: e, .. }) => e.owner_only,
+            // A part of a catalog that is fetched from a sector wraps the reason in an I/O error.
+            Self::Catalogs(CatalogsError::Catalog(CatalogError::Io(e))) => {
+                e.get_ref().and_then(|e| e.downcast_ref::<NoCopy>()).is_some_and(|e| e.owner_only)
+            }
+            _ => false,
+        }
+    }
+
     /// True if stored bytes are wrong or gone; false where they are out of reach, or something else failed.
     pub fn is_damage(&self) -> bool {
         match self {
@@ -219,6 +233,26 @@ impl From<ProbeError> for ZoneError {
         match e {
             ProbeError::Silent { path, what } => Self::SourceSilent { path, what },
             ProbeError::Interrupted => Self::Interrupted,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_need_for_the_owners_key_survives_wrapping_and_is_not_read_from_text() {
+        assert!(ZoneError::Read(SectorReadError::OwnerOnly).needs_owner_key());
+        assert!(!ZoneError::Read(SectorReadError::Key).needs_owner_key());
+        for owner_only in [true, false] {
+            let no = || NoCopy { why: SectorReadError::OwnerOnly.to_string(), damage: false, owner_only };
+            let wrapped: [ZoneError; 3] = [
+                no().into(),
+                CatalogError::Io(std::io::Error::other(no())).into(),
+                PackError::Content { path: "a".into(), source: no() }.into(),
+            ];
+            assert_eq!(wrapped.map(|e| e.needs_owner_key()), [owner_only; 3]);
         }
     }
 }

@@ -209,7 +209,7 @@ fn open_any(moving: Moving<'_>, first: &Stretch, end: u64) -> Result<(Vec<u8>, u
 }
 
 fn take(shared: &Shared<'_>, s: &Stretch, tar: &[u8], start: u64) -> Result<Vec<u8>, NoCopy> {
-    let wrong = |why: &str| NoCopy { why: why.to_owned(), damage: true };
+    let wrong = |why: &str| NoCopy { why: why.to_owned(), damage: true, owner_only: false };
     let key = shared.moving.and_then(|m| m.foreign).unwrap_or(&shared.fingerprint_key);
     let range = s.offset.checked_sub(start).map(|from| from as usize..from as usize + s.len as usize);
     let content = range.and_then(|r| tar.get(r)).ok_or_else(|| wrong("the catalog names content beyond its sector"))?;

@@ -147,14 +147,22 @@ impl OpenSectors for Shelf {
     fn open(&self, sector: u32) -> Result<Arc<SectorReader>, NoCopy> {
         let (header, dek, bytes) = &self.sectors[&self.table.id(sector).unwrap()];
         if let Some(kind) = self.away {
-            return Err(NoCopy { why: "away".into(), damage: SectorReadError::Io(kind.into()).is_damage() });
+            return Err(NoCopy {
+                why: "away".into(),
+                damage: SectorReadError::Io(kind.into()).is_damage(),
+                owner_only: false,
+            });
         }
         let open = SectorReader::open(bytes.clone(), header, &owner().public_key(), dek, &Expected::default());
-        open.map(Arc::new).map_err(|e| NoCopy { why: e.to_string(), damage: e.is_damage() })
+        open.map(Arc::new).map_err(|e| NoCopy {
+            why: e.to_string(),
+            damage: e.is_damage(),
+            owner_only: e.is_owner_only(),
+        })
     }
 
     fn after_failure(&self, _: u32, _: &Arc<SectorReader>, why: &SectorReadError) -> Result<Arc<SectorReader>, NoCopy> {
-        Err(NoCopy { why: why.to_string(), damage: why.is_damage() })
+        Err(NoCopy { why: why.to_string(), damage: why.is_damage(), owner_only: why.is_owner_only() })
     }
 }
 

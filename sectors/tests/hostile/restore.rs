@@ -23,12 +23,12 @@ struct One(Arc<SectorReader>);
 
 impl OpenSectors for One {
     fn open(&self, sector: u32) -> Result<Arc<SectorReader>, NoCopy> {
-        let why = || NoCopy { why: "no such sector".to_owned(), damage: false };
+        let why = || NoCopy { why: "no such sector".to_owned(), damage: false, owner_only: false };
         (sector == 0).then(|| self.0.clone()).ok_or_else(why)
     }
 
     fn after_failure(&self, _: u32, _: &Arc<SectorReader>, why: &SectorReadError) -> Result<Arc<SectorReader>, NoCopy> {
-        Err(NoCopy { why: why.to_string(), damage: why.is_damage() })
+        Err(NoCopy { why: why.to_string(), damage: why.is_damage(), owner_only: why.is_owner_only() })
     }
 }
 

@@ -59,6 +59,7 @@ struct Trouble {
     /// The last time, in words.
     why: String,
     damage: bool,
+    owner_only: bool,
     /// Bytes of it were wrong, once at least.
     wrong: bool,
 }
@@ -325,7 +326,8 @@ impl Copies {
         if before.is_none() && troubles.told.len() < TOLD_MAX {
             troubles.told.push(why.clone());
         }
-        troubles.of.insert(k.copy, Trouble { why, damage, wrong: wrong || before == Some(true) });
+        let owner_only = e.is_owner_only();
+        troubles.of.insert(k.copy, Trouble { why, damage, owner_only, wrong: wrong || before == Some(true) });
     }
 
     /// Copies that could not be read since this was asked last, in words.
@@ -346,16 +348,18 @@ impl Copies {
         let known: Vec<&Trouble> = all.iter().filter_map(|k| troubles.of.get(&k.copy)).collect();
         let mut why: Vec<String> = known.iter().map(|t| t.why.clone()).collect();
         let mut damage = all.is_empty() || known.iter().any(|t| t.damage);
+        let mut owner_only = known.iter().any(|t| t.owner_only);
         match failed {
             Some(e) if why.is_empty() => {
                 damage = e.is_damage();
+                owner_only = e.is_owner_only();
                 why.push(chain(e));
             }
             None if all.is_empty() => why.push("no copy of it is stored".into()),
             _ => {}
         }
         let what = if failed.is_some() { "a part of sector" } else { "sector" };
-        NoCopy { why: format!("{what} {sector} cannot be read: {}", why.join("; ")), damage }
+        NoCopy { why: format!("{what} {sector} cannot be read: {}", why.join("; ")), damage, owner_only }
     }
 }
 

@@ -23,7 +23,7 @@ use crate::commands::{open, threads};
 use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
-use crate::translate::{OWNER_KEY, is_owners};
+use crate::translate::OWNER_KEY;
 use crate::units::{bytes, duration, local_time, plural, show_path, utc_time};
 
 pub fn export(g: &Global, out: Out, a: &UserExportArgs) -> Result<i32, Failure> {
@@ -139,7 +139,7 @@ pub(super) fn failed(e: UserError) -> Failure {
     }
     let text = chain(&e);
     match e {
-        UserError::Zone(ZoneError::Pack(PackError::Content { .. })) if is_owners(&text) => {
+        UserError::Zone(ZoneError::Pack(PackError::Content { source, .. })) if source.owner_only => {
             Failure::new(table::OWNER_KEY_NEEDED, text).help(OWNER_KEY)
         }
         UserError::Zone(ZoneError::Pack(PackError::Content { source, .. })) => {
