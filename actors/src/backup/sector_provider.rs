@@ -12,7 +12,6 @@ use zoneward_sectors::limits::CLASS_LOG2_MAX;
 use zoneward_sectors::pack::{OpenedSector, PackError, PlacedPart, Sectors};
 use zoneward_sectors::sector_writer::{Finished, SectorFacts};
 use zoneward_sectors::stream::stored_id;
-use zoneward_targets::{Incoming, Target};
 
 use crate::clock::now_ms;
 use crate::copies::first_target::first_target;

@@ -170,7 +170,7 @@ pub fn go_on(
         }
         fsx::point("rollback-staged");
     }
-    let done = with_hand(zone, |hand| swap::forward(journal, effects))?;
+    let done = with_hand(zone, |effects| swap::forward(journal, effects))?;
     lower(zone)?;
     fsx::point("rollback-lowered");
     Ok(Done { restored, ..done })
@@ -197,7 +197,7 @@ pub fn undo(zone: &mut Zone, journal: &mut Journal) -> Result<Option<Done>, Roll
         give_up(zone, journal)?;
         return Ok(None);
     }
-    let done = with_hand(zone, |hand| swap::back(journal, effects))?;
+    let done = with_hand(zone, |effects| swap::back(journal, effects))?;
     lower(zone)?;
     Ok(Some(done))
 }

@@ -33,7 +33,7 @@ const ROUND: [Chore; 9] = [
     each_round("report the targets within reach", |node| node.report_reach()),
     Chore { name: "count the time that passes", is_due: Node::credit_is_due, run: |node| node.report_credit() },
     each_round("keep the zone's secrets", |node| secret_calls::step(node)),
-    each_round("keep the owner's key file", |node| keyfile::step(node)),
+    each_round("keep the owner's key file", keyfile::step),
     each_round("check this node's membership", |node| infallible(node, Node::look_for_removal)),
     each_round("tidy the spool", |node| node.tidy_spool()),
 ];
