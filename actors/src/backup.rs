@@ -106,8 +106,8 @@ pub(crate) fn pack_sources(
     Ok(Packed { refused, ..pack_all(zone, checkpoint, planned, &request, progress, tell)? })
 }
 
-/// What becomes of a source that this node cannot read: another node may try if one answers, but each leaves it to the others
-/// once only, so that a checkpoint ends.
+/// Handles a source that this node cannot read. Another node may try if one answers. Each node passes a source on
+/// only once, so that the checkpoint ends.
 fn in_trouble(
     zone: &Zone,
     checkpoint: CheckpointId,
@@ -169,7 +169,7 @@ fn pack_all(
     Ok(packed)
 }
 
-/// What a source relies on has as many copies as the source asks for, also if it asked for fewer when that was stored:
+/// Raises the copies of the sectors that a source relies on to the number that it asks for now. These are
 /// the sectors of its catalog's layers, and those that hold content which they name.
 fn raise_copies(zone: &mut Zone, layers: &[LayerId], content: &BTreeSet<u32>, copies: u8) -> Result<(), ZoneError> {
     let state = zone.state();
@@ -213,7 +213,7 @@ fn pack_group(
     let index = if request.kind == CheckpointKind::Full {
         ChunkIndex::in_memory(zone.table())
     } else {
-        // Nothing new may rely on what no copy is left of.
+        // New data must not rely on sectors that have no copy left.
         let stored: BTreeSet<_> = zone.state().copies.values().filter(|c| c.is_stored()).map(|c| c.sector).collect();
         let alive = |s| stored.contains(&s) && zone.state().sectors.get(&s).is_some_and(|r| r.is_sealed());
         let index = ChunkIndex::open(&zone.home.index(), zone.table(), &alive)
@@ -264,7 +264,7 @@ fn pack_group(
             tell(Event::Packing { path: &path, bytes: p.survey.scanned.counts.changed_bytes });
             let prefix = names::inside(&p.source.path);
             let (root, clones, still) = (p.ready.root.clone(), p.ready.clones, p.ready.root != p.live);
-            // What a file system's snapshot holds is of one moment as it is.
+            // A snapshot of a file system is consistent already.
             let copies = (!still).then(|| Arc::new(Copies::new(&home)));
             let databases = copies.clone().map(|c| c as Arc<dyn Databases>);
             let task = Task { source: p.source.id, layer, prefix, root, clones, still, databases, estimate: bytes };
@@ -306,7 +306,7 @@ fn pack_group(
     Ok((reports, sectors + kept.0, bytes + kept.1))
 }
 
-/// Bytes a source will bring, about: content without holes, and headers and catalog lines for each entry.
+/// Estimates a source's bytes: content without holes, plus headers and a catalog line for each entry.
 fn estimate(s: &Survey) -> u64 {
     let c = &s.scanned.counts;
     c.changed_data + 1024 * (c.new + c.changed + c.again)

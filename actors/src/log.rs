@@ -1,7 +1,6 @@
 //! Helpers for the log. `docs/log.md` has the levels and the fields.
 //!
-//! A failure that is tried again by itself comes back as often as it is tried. It is said when it changes, or once an hour
-//! with a count.
+//! A failure repeats with each retry. It is logged when it changes, or once an hour with a count.
 
 use std::error::Error;
 use std::hash::Hash;

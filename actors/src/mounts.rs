@@ -1,4 +1,4 @@
-//! What is mounted where, as the kernel says (`proc_pid_mountinfo(5)`).
+//! The kernel's list of mounts (`proc_pid_mountinfo(5)`).
 
 pub mod probe;
 

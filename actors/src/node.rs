@@ -1,4 +1,4 @@
-//! A node at work: its place in the cluster, the targets it reaches, and what it works on. The actors share it.
+//! A running node, shared by its actors. Its parts are in `reach`, `reports`, `leader`, `spool` and `authority`.
 
 mod authority;
 pub mod cluster;
@@ -181,7 +181,7 @@ impl Node {
         let done = self.propose(Command::StartNode { incarnation, version });
         match done {
             Err(ZoneError::Command(e @ CommandError::Refused { .. })) => {
-                error!(error = %e, "the zone does not take this start");
+                error!(error = %e, "the zone refuses this start of the node");
                 *lock(&self.refused) = Some(e.to_string());
             }
             done => log::dropped("tell of this start", done),

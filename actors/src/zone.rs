@@ -68,7 +68,7 @@ pub struct Zone {
     unreachable: Arc<Vec<Unreachable>>,
     table: SectorTable,
     left_behind: Option<Published>,
-    /// The owner's private keys, where a person gave them for this once.
+    /// The owner's private keys, if a person gave them for this command.
     owner_keys: Option<Arc<OwnerKeys>>,
 }
 
@@ -102,7 +102,7 @@ impl Zone {
         Self::build(&parts, authority)
     }
 
-    /// The zone of a home whose state somebody else keeps.
+    /// Opens the zone of a home whose state the given authority keeps.
     pub fn with_authority(home: Arc<Home>, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
         Self::build(&ZoneParts::of(home, &authority.view())?, authority)
     }
@@ -161,7 +161,7 @@ impl Zone {
         if nodes.is_empty() { Vec::new() } else { self.authority.cosigned(nodes, head) }
     }
 
-    /// The number of the lease under which this handle works. It rises with each holder.
+    /// The epoch of this handle's lease. It rises with each holder.
     pub(crate) fn epoch(&self) -> Option<u64> {
         self.epoch
     }
@@ -194,7 +194,7 @@ impl Zone {
         &self.owner
     }
 
-    /// How fast may be sent.
+    /// The limits on upload speed and cores.
     pub fn pace(&self) -> &Arc<Pace> {
         &self.pace
     }
@@ -237,7 +237,7 @@ impl Zone {
         Opener::new(self.state(), self.targets.clone(), home, keys, sign, owner, self.table.clone())
     }
 
-    /// From now on this handle reads what only the owner can.
+    /// Lets this handle read data that only the owner's key opens.
     pub fn use_owner_keys(&mut self, keys: OwnerKeys) {
         self.owner_keys = Some(Arc::new(keys));
     }
@@ -287,7 +287,7 @@ fn open_targets(state: &State, keys: &ZoneKeys) -> Result<(Targets, Vec<Unreacha
     Ok((targets, unreachable))
 }
 
-/// Opens a target, if what lies there is that target.
+/// Opens a target, and checks that the store at its address is that target.
 pub(crate) fn open_target(
     t: &zoneward_consensus::model::Target,
     keys: &ZoneKeys,
@@ -296,7 +296,7 @@ pub(crate) fn open_target(
     if let Url::File(dir) = &url
         && crate::mounts::probe::is_silent(dir)
     {
-        let (what, reason) = (t.url.clone(), "nothing comes from the file system that it lies on".to_owned());
+        let (what, reason) = (t.url.clone(), "its file system sends no data".to_owned());
         return Err(TargetError::Unreachable { op: Op::OpenTarget, what, reason }.into());
     }
     let credentials = match &t.credentials {
@@ -329,7 +329,7 @@ fn owner_of(zone: &zoneward_consensus::model::Zone) -> Result<OwnerPublic, ZoneE
     OwnerPublic::new(&spki, sign).map_err(|_| bad_key("the owner's public key"))
 }
 
-/// What every handle on a zone shares.
+/// The parts that all handles on a zone share.
 #[derive(Clone)]
 pub struct ZoneParts {
     pub home: Arc<Home>,
@@ -341,7 +341,7 @@ pub struct ZoneParts {
 }
 
 impl ZoneParts {
-    /// Of a home whose zone is in this state.
+    /// Loads the parts from a home whose zone has this state.
     pub fn of(home: Arc<Home>, state: &State) -> Result<Self, ZoneError> {
         let zone = state.zone.as_ref().ok_or(ZoneError::Unfinished)?;
         let owner = owner_of(zone)?;

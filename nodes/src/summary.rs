@@ -151,7 +151,7 @@ impl Summary {
         let refused = made.iter().flat_map(|c| c.refused.iter().filter(move |r| !r.was_away() && took(r.source, c.id)));
         let refused = refused.map(|r| {
             Failure::new(table::of_refused_source(r.code), format!("{}: {}", path(&r.source), r.why))
-                .help("what is stored of it is untouched; docs/errors.md says what to do")
+                .help("its stored backups are untouched; docs/errors.md says what to do")
         });
         Self {
             dry_run: false,
@@ -265,14 +265,14 @@ impl SourceSummary {
                 let what = plural(l.entries, "entry", "entries");
                 out.say(format!("  {pattern} leaves out {what}, {}: {paths}{more}", bytes(l.bytes)));
             } else if l.inside_others {
-                out.say(format!("  {pattern} fits only what others leave out"));
+                out.say(format!("  {pattern} fits only paths that other patterns leave out"));
             } else {
                 out.warn(format!("{}: the pattern {pattern} fits nothing", self.path));
             }
         }
         if s.vanished > 0 {
             out.say(format!(
-                "  gone while the source was read: {} (what was held of such paths may stay until the next backup)",
+                "  gone while the source was read: {} (their stored versions may stay until the next backup)",
                 count(s.vanished)
             ));
         }

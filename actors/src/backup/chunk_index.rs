@@ -1,4 +1,4 @@
-//! The chunk index made anew: it is a cache, and a home that came back, or a node that never packed, has none.
+//! Rebuilds the chunk index. It is a cache, which a recovered home or a node that never packed does not have.
 
 use zoneward_sectors::entry::Extent;
 use zoneward_sectors::ids::SectorId;

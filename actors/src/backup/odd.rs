@@ -1,4 +1,4 @@
-//! A source that is not what it was: whether its files are gone, or only the disk that they lie on, a person decides.
+//! Detects a source that has changed suspiciously. A person decides whether its files are gone or only their disk.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

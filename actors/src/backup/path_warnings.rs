@@ -1,4 +1,4 @@
-//! What is told of single paths, in bounded length.
+//! Warnings about single paths, with a limit on their length.
 
 use zoneward_consensus::limits;
 use zoneward_sectors::shown::show_path;

@@ -23,13 +23,13 @@ use super::odd::Before;
 
 /// Layers in a chain before a catalog is written whole again: reading a chain costs a little for each.
 const CHAIN_MAX: usize = 16;
-/// What is told of a source that could not be compared with what is stored of it.
+/// The note for a source that could not be compared with its last backup.
 const NO_BASE: &str =
-    "all of it was stored anew: what is stored of it only the owner can read, and this node has no list of it";
-/// What is told of a source parts of which were stored anew.
+    "all of it was stored anew: only the owner can read its last backup, and this node has no list of those files";
+/// The note for a source that was partly stored again.
 const READ_AGAIN: &str =
-    "of a part of what was stored no whole copy is left: the files in it are stored again as far as they can be read";
-/// What is told of a file that only the folder of a database server has.
+    "no whole copy is left of some stored data: its files are stored again as far as they can be read";
+/// The note for a file that marks the folder of a database server.
 const OF_A_SERVER: &str = "a database server keeps its data here, in files that fit together only if all are of one moment: \
      the source needs --before or a snapshot";
 
@@ -55,7 +55,7 @@ pub(crate) struct Planned {
     pub(super) rules: Rules,
     pub(super) survey: Survey,
     pub(super) base: Vec<LayerId>,
-    /// Numbers of sectors that nothing is left of.
+    /// Numbers of the sectors that have no copy left.
     pub(super) gone: Arc<BTreeSet<u32>>,
     pub(super) compare: Compare,
     pub(super) group: Group,
@@ -82,7 +82,7 @@ pub(crate) fn plan_source(
     let path = source_path(&source);
     let live = located(zone.state(), zone.node(), &source)?;
     if !zone.state().can_read(zone.node(), &source) {
-        // What lies under this path here is another folder.
+        // On this device the same path is a different folder.
         return Err(ZoneError::Elsewhere { path, devices: devices_of(zone.state(), &source) });
     }
     tell(Event::Scanning(&path));
@@ -98,12 +98,12 @@ pub(crate) fn plan_source(
         _ => Compare::Changes,
     };
     let opener = zone.opener();
-    // What only the owner can read cannot be built upon where its catalog is not kept: this begins anew.
+    // A write-only backup is no base without a local catalog, so this one starts from nothing.
     let closed = !zone.catalogs(&opener).are_open(&base);
     if closed {
         (base, compare) = (Vec::new(), Compare::All);
     }
-    // What nothing is left of is read again, and nothing that comes after builds on it.
+    // Lost content is read again, and no later backup builds on the lost sectors.
     let under = zone.state().gone_under(&base);
     let gone = Arc::new(under.iter().map(|s| zone.table().number(*s)).collect());
     if compare == Compare::Changes && !under.is_empty() {

@@ -1,8 +1,8 @@
-//! Making a source ready to be read, on the node that packs it: the command before, a snapshot, the command after.
+//! Prepares a source on the node that packs it: the command before, a snapshot, the command after.
 //!
-//! `before` fails: the source is left as it was, the others go on. `after` runs whenever `before` was begun, or would have
-//! been: as soon as the live tree is no longer needed. What is read lies at [`Ready::root`]; what is stored keeps the
-//! source's own path.
+//! If `before` fails, the source keeps its last backup and the others continue. `after` runs whenever `before` was
+//! started, or would have been, as soon as the live tree is no longer needed. Files are read at [`Ready::root`] and
+//! stored under the source's own path.
 
 pub mod allowed;
 pub mod run;
@@ -152,7 +152,7 @@ pub fn make_ready(here: Here<'_>, source: &Source, live: PathBuf, stop: &AtomicB
         ready.root = printed_path(said).ok_or_else(|| ZoneError::Hook {
             path: live.clone(),
             what: "that makes a snapshot of",
-            why: "the last line that it prints is no absolute path".into(),
+            why: "the last line that it prints is not an absolute path".into(),
         })?;
         return Ok(ready);
     }

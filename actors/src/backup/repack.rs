@@ -1,10 +1,9 @@
-//! Catalogs written anew from what is stored, and with them what is left of sectors that are mostly dead.
+//! Rewrites catalogs from stored data, and moves live content out of sectors that are mostly dead.
 //!
-//! The chains of one source form a tree of layers. Only some of its nodes are looked at by checkpoints that stay: all layers
-//! between two of these are one *run*, and a run can be written as one layer, because nobody asks for the states in between.
-//! What no run names any more is dead. A run is written anew where it names something in a sector that is to go, and takes
-//! that with it into new sectors. Nothing counts before the checkpoint for which this is done is stored; then all chains
-//! change at once.
+//! The chains of one source form a tree of layers. Kept checkpoints use only some of its nodes. The layers between two
+//! such nodes are a *run*. A run can become one layer, because nobody needs the states in between. Content that no run
+//! names is dead. A run that names content in a sector to be deleted is rewritten, and that content moves to new
+//! sectors. All chains change at once, when the checkpoint of this work is stored.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -540,7 +539,7 @@ mod tests {
     }
 
     #[test]
-    fn layers_that_nobody_looks_at_between_two_that_are_looked_at_are_one_run() {
+    fn unused_layers_between_two_used_ones_form_one_run() {
         let r = runs(&[&[1, 2, 3, 4, 5]]);
         assert_eq!(shown(&r), (vec![(vec![1, 2, 3, 4, 5], true)], vec![vec![0]]));
         let r = runs(&[&[1, 2, 3], &[1, 2, 3, 4, 5]]);
@@ -554,7 +553,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_named_twice_is_alive_once() {
+    fn content_named_twice_counts_as_live_once() {
         let mut a = Alive::default();
         for _ in 0..3 {
             a.add(1, 512, 100);

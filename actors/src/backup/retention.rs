@@ -1,8 +1,8 @@
-//! Which checkpoints some rules keep, and why: pure, but for the time zone that says when a day begins.
+//! Decides which checkpoints the retention rules keep, and why. Pure, except for the time zone that defines a day.
 //!
-//! Order and count come from the zone's log. A day, week or month counts as one of so many only if credited time went on
-//! with it: a clock that was set forward, or whoever stamps checkpoints with days to come, uses up no slot. One whose clock
-//! was ahead, and whose date was put right by a guess, stands beside the others of its day. What is in doubt is kept.
+//! Order and count come from the zone's log. A day, week or month uses up a slot only if credited time passed with it.
+//! So a clock that was set forward, or a forged date, uses none. A checkpoint whose date was corrected by a guess does
+//! not replace the others of its day. In doubt, a checkpoint is kept.
 
 use std::collections::BTreeSet;
 
@@ -227,7 +227,7 @@ mod tests {
 
     /// Three devices, each read by a checkpoint of its own, night after night.
     #[test]
-    fn the_last_ones_are_counted_for_each_device() {
+    fn keep_last_counts_for_each_device() {
         let mut s = steady();
         for i in 1..=3u8 {
             let source = zoneward_consensus::model::Source {
@@ -277,7 +277,7 @@ mod tests {
 
     /// Whoever stamps checkpoints with days to come must not push the good ones out.
     #[test]
-    fn days_that_only_a_clock_saw_use_up_nothing() {
+    fn days_without_credited_time_use_no_retention_slot() {
         let mut all: Vec<Checkpoint> =
             (1..=5).map(|n| checkpoint(n, u64::from(n) * DAY_MS, u64::from(n) * DAY_MS)).collect();
         // Ten more within ten minutes, each stamped a week later than the one before.
@@ -293,7 +293,7 @@ mod tests {
 
     /// One backup with a clock 40 days ahead: its date was guessed since, and its day is nobody's but its own.
     #[test]
-    fn one_whose_date_was_guessed_takes_no_other_ones_place() {
+    fn a_checkpoint_with_a_guessed_date_displaces_no_other() {
         for guess in [2, 3] {
             let mut all: Vec<Checkpoint> =
                 (1..=9).map(|n| checkpoint(n, u64::from(n) * DAY_MS, u64::from(n) * DAY_MS)).collect();
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_synthetic_one_stands_for_no_time_of_its_own() {
+    fn synthetic_checkpoints_do_not_count_for_keep_last() {
         let mut s = steady();
         for n in [40, 38] {
             s.checkpoints.get_mut(&CheckpointId([n; 16])).unwrap().kind = CheckpointKind::Synthetic;

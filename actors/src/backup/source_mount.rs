@@ -1,8 +1,8 @@
-//! What a source lies on: the file system of its root, and those that are mounted inside it.
+//! The file systems of a source: that of its root, and those mounted inside it.
 //!
-//! A disk that is not mounted leaves an empty folder, or an older state of it, where its files were; a backup would then
-//! take them for deleted. So each backup compares what it sees with what the last one saw, and a person decides. A restore
-//! and a rollback ask in the same way: they would write below the mount.
+//! An unmounted disk leaves an empty or outdated folder, and a backup would record its files as deleted. So each backup
+//! compares the mounts with those of the last one, and a person decides. Restores and rollbacks check the same, because
+//! they would write below the mount.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -347,7 +347,7 @@ broken line
     }
 
     #[test]
-    fn words_for_two_grounds_differ() {
+    fn old_and_new_file_system_are_described_differently() {
         let plain = "a plain directory";
         for (was, now, want) in [
             (plain, plain, ("on another file system", "on the one around it")),

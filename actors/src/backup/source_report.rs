@@ -13,25 +13,25 @@ use super::plan_source::Planned;
 use crate::backup::path_warnings::{shorten, told};
 use crate::backup::survey::{LeftOut, source_path};
 
-/// What one source came to.
+/// The result of one source.
 #[derive(Debug)]
 pub struct SourceReport {
     pub source: SourceId,
     pub path: PathBuf,
-    /// What it lay on when it was scanned.
+    /// Its file systems at the time of the scan.
     pub ground: Ground,
-    /// Where it lies on this node.
+    /// Its path on this node.
     pub live: PathBuf,
     pub counts: Counts,
     pub troubles: Vec<Trouble>,
-    /// What each pattern leaves out, for a dry run.
+    /// The amount that each pattern excludes, for a dry run.
     pub left_out: Vec<LeftOut>,
     pub packed: PackReport,
-    /// Databases in use that were read as any file, by their path in it, and why.
+    /// Databases in use that were read as plain files: their path in the source, and the reason.
     pub doubtful: BTreeMap<Vec<u8>, String>,
-    /// What its commands and its snapshot gave reason to say.
+    /// Notes from its commands and its snapshot.
     pub notes: Vec<String>,
-    /// How many of the notes are of what failed.
+    /// The number of notes that report a failure.
     pub hooks_failed: u64,
 }
 
@@ -46,7 +46,7 @@ impl SourceReport {
         stats_of(self)
     }
 
-    /// What went wrong with single paths, in words.
+    /// Warnings about single paths.
     pub fn warnings(&self) -> Vec<String> {
         warnings_of(self)
     }
@@ -109,7 +109,7 @@ fn warnings_of(r: &SourceReport) -> Vec<String> {
         None => told(p, "changed while it was read"),
     });
     let mut room = limits::WARNINGS_LEN_MAX;
-    // What concerns one path comes first: the first of it is shown as such.
+    // Warnings about single paths come first, because the first one is shown as an example.
     let paths = scan.chain(unread).chain(unsteady).take(limits::WARNINGS_MAX.saturating_sub(r.notes.len()));
     paths
         .chain(r.notes.iter().cloned())

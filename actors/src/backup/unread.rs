@@ -1,8 +1,8 @@
-//! What a backup could not read keeps the version that was stored last, whatever the backup is compared with.
+//! Keeps the last stored version of files that a backup could not read, for every kind of backup.
 //!
-//! An incremental backup builds on the newest one, so it holds that version already, but for further names of files that are
-//! gone. A full one builds on nothing, and a differential one on the last full one. What is missing there comes from the newest
-//! checkpoint, in a layer of its own. For a full backup the content is stored anew, so that it needs no older sector.
+//! An incremental backup builds on the newest one and has that version already, except for hard links to deleted files.
+//! A full backup builds on nothing, and a differential one on the last full one. Missing entries come from the newest
+//! checkpoint, in a layer of their own. A full backup stores their content again, so that it needs no older sector.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::iter::Peekable;
@@ -26,8 +26,7 @@ use crate::zone::catalogs::{Catalogs, Entries};
 use crate::zone::errors::ZoneError;
 
 /// What is told if the last version cannot be had.
-const NO_LIST: &str =
-    "the last version of what could not be read may be missing: of what was stored before, no list can be read here";
+const NO_LIST: &str = "the last version of what could not be read may be missing: this node cannot read the file list of the earlier backup";
 
 /// Paths of a source that could not be read.
 #[derive(Debug, Default)]
@@ -383,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn further_names_keep_what_they_were() {
+    fn unread_hard_links_keep_their_stored_version() {
         let (b, c) = (entry("b", "a", 0), entry("c", "a", 0));
         let (same, changed) = (HashMap::new(), HashMap::from([(b"a".to_vec(), entry("a", "", 1))]));
         let by_themselves = [entry("b", "", 1), entry("c", "b", 0)];

@@ -1,7 +1,7 @@
-//! Targets that keep what is removed: locks that are made longer in time, and what somebody hid and is brought back.
+//! Targets that keep deleted data: extends their locks in time, and brings back files that somebody hid.
 //!
-//! Nothing of it is remembered: each round looks at what the target shows. A lock lasts for twice the zone's grace and is
-//! made longer when a third of it is over, so whatever happens to the nodes, what lives now stays for more than the grace.
+//! Nothing is remembered: each round asks the target. A lock lasts twice the zone's grace and is extended after a third
+//! of that time. So live data stays longer than the grace, whatever happens to the nodes.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
-//! Copies that the zone has no key to: they are known by their stored bytes, piece by piece.
+//! Copies that the zone has no key to. They are verified by their stored bytes, piece by piece.
 //!
-//! The state keeps one hash for a copy, its stored id. The hashes of its pieces, 32 bytes for each MiB, are kept beside, in
-//! the home of whoever made the copy or once read all of it (`pieces/`): a cache that proves itself, because the stored id is
-//! the hash over them. With it any piece is judged alone; without it all of the copy has to be read, which makes it.
+//! The state keeps one hash for each copy, its stored id. A node that made or fully read the copy caches the hashes of
+//! its pieces in `pieces/`, 32 bytes for each MiB. The stored id is the hash over them, so the cache can be verified.
+//! With it, a single piece can be checked. Without it, the whole copy is read, which fills the cache.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -58,7 +58,7 @@ impl TargetOut {
     pub fn abandon(&self) {
         if let Some(i) = self.take() {
             // What cannot be removed now is found and removed by the next run.
-            crate::log::dropped("throw away what was written of a copy", i.abandon());
+            crate::log::dropped("delete an unfinished copy", i.abandon());
         }
     }
 }

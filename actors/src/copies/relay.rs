@@ -1,7 +1,7 @@
-//! Further copies of what the zone has no key to: the stored bytes of a whole copy go to another target as they are.
+//! Copies a sector that the zone has no key to: the stored bytes are sent to another target unchanged.
 //!
-//! No piece leaves before it was found to be what was sealed, so a copy that was cut goes on where its target ended, whoever
-//! goes on and from whichever copy of the same bytes. A source that turns out wrong is marked, and the next is read.
+//! Each piece is verified before it is sent. So any node can continue an interrupted copy, from any copy with the same
+//! bytes. A damaged source copy is marked, and the next one is read.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,4 @@
-//! What targets do not take: sectors that are longer than files on their disks may be, and those that they have no room for.
+//! Limits of targets: sectors that exceed their largest file size or their free room.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lack_of_room_is_told_from_other_troubles_however_deep_it_lies() {
+    fn a_full_target_is_recognised_in_a_nested_error() {
         let (op, what) = (Op::Write, String::new);
         let full = || TargetError::Full { op, what: what(), source: std::io::ErrorKind::StorageFull.into() };
         let ends = TargetError::FilesEnd { op, what: what(), class_log2: 20 };

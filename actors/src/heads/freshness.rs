@@ -1,5 +1,4 @@
-//! Whether this home is the zone's newest: a home that was put back from an older copy must not write over what the zone
-//! did since.
+//! Checks that this home is the zone's newest. A home restored from an older copy must not overwrite later work.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

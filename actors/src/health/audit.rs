@@ -1,10 +1,10 @@
-//! Audits: copies that are due are looked at by their bytes, and what was found is reported under the lease of the audit.
+//! Audits: verifies the bytes of copies that are due, and reports the result under the audit's lease.
 //!
-//! In: [`Work::Audit`]. Out: one `Audited` command for what was looked at together. A node that dies meanwhile leaves its
-//! lease to the leader, and the copies to the next. Nothing of a copy is kept.
+//! In: [`Work::Audit`]. Out: one `Audited` command for each batch. If the node dies, the leader ends its lease and
+//! another node audits the copies. Nothing of a copy is kept.
 //!
-//! A target that can compute is asked about all of a copy (`docs/format.md` §3.4); its answer was known before. One that it
-//! gives wrong is looked into at once: all of the copy is read, which finds what is wrong, or clears the bytes.
+//! A target that can compute gets a challenge over the whole copy (`docs/format.md` §3.4), whose answer is known. After
+//! a wrong answer the whole copy is read at once, which finds the damage or clears the copy.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,4 +1,4 @@
-//! Checking: is everything that the state promises there, and whole? Damage is named, with the files it holds.
+//! Checks that all data which the state lists is present and intact. Reports damage with the affected files.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsStr;

@@ -1,4 +1,4 @@
-//! A copy looked at by its bytes: what makes it the copy it should be, and its segments, one by one.
+//! Verifies the bytes of a copy: first its identity, then each segment.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! A home that is being made. If its zone never comes to be, all that was made for it goes again.
+//! A home that is being created. If creating its zone fails, everything made for it is deleted.
 
 use std::fs;
 use std::io;
@@ -68,7 +68,7 @@ impl Drop for Fresh {
         }
         for path in self.free.iter().filter(|path| !is_free(path)) {
             let gone = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
-            crate::log::dropped("remove what was made for a home that came to nothing", gone);
+            crate::log::dropped("remove the files of an unfinished home", gone);
         }
         remove_empty(&self.folders);
     }

@@ -1,7 +1,7 @@
-//! Where recovery kits were written that do not lie in the home: their words open everything, so backups leave them out.
+//! Paths of recovery kits outside the home. Their words open everything, so backups exclude them.
 //!
-//! `kits` in the home has a line for each, its path as JSON: text, or bytes as numbers where they are no text. The path is
-//! there before the kit is.
+//! The file `kits` in the home has one path on each line, as JSON: a string, or an array of bytes if the path is not
+//! text. The path is recorded before the kit is written.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_dead_share_holds_is_not_opened() {
+    fn kits_on_a_dead_share_are_not_opened() {
         let dir = tempfile::tempdir().unwrap();
         let share = dir.path().join("share");
         std::fs::create_dir(&share).unwrap();

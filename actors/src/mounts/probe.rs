@@ -1,4 +1,4 @@
-//! Whether the file systems of a source answer: asked by a child process, before this one touches them.
+//! Checks in a child process that the file systems of a source answer, before this process touches them.
 //!
 //! A call to a network share whose server is gone may never come back, and a thread that waits for it cannot be ended. So a
 //! child looks first and has a limited time. One that hangs is left alone: it ends when the kernel lets it.

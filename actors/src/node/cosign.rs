@@ -1,5 +1,4 @@
-//! Signing heads together: the node that publishes asks the other voters over their links, and each signs what its own copy of
-//! the zone's state says too.
+//! Joint signing of heads. The publishing node asks the other voters. Each signs only if its own state agrees.
 
 use std::collections::BTreeSet;
 use std::sync::Weak;
@@ -47,7 +46,7 @@ impl Handler for SignHandler {
             let head = state.head.as_ref().filter(|h| (h.n, h.payload_hash) == (which.n, which.payload_hash));
             let head = head.ok_or_else(|| Refusal::new(Retry::Later, "this node does not know that head"))?;
             if !is_true(&state, head, &node.cluster.electorate().0) {
-                return Err(Refusal::new(Retry::Later, "that head says something else than this node knows"));
+                return Err(Refusal::new(Retry::Later, "that head differs from the one that this node knows"));
             }
             Ok(node.cluster.identity().sign(&head_message(&head.payload)).to_vec())
         })

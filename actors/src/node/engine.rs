@@ -1,12 +1,11 @@
-//! The actors of a node, and who watches over them.
+//! The actors of a node, and their supervisor.
 //!
-//! Each kind of step has an actor. It holds no truth: woken by a change of the state or by the clock, it asks its role's
-//! pure `choose` what this node should claim, has a thread of its own claim and do it, and waits for that thread alone.
-//! A handler never blocks and never touches data. What a crash at any moment leaves behind is in the state: a lease that
-//! the leader ends, and a step that the next holder does again or goes on with.
+//! Each kind of step has an actor, which keeps no state of the zone. A change of the state or the clock wakes it. It
+//! asks its role's pure `choose` for work, starts a thread that claims and does the work, and waits for that thread. A
+//! handler never blocks and never touches data. After a crash the leader ends the lease, and the next holder repeats or
+//! continues the step.
 //!
-//! Limits: one step at a time for each actor; one wake-up waits at most in a mailbox, a second one is dropped, because it
-//! would say the same.
+//! Limits: each actor runs one step at a time. A mailbox holds one wake-up; a second adds nothing and is dropped.
 
 pub mod backlog;
 pub mod calendar;

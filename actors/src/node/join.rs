@@ -1,7 +1,7 @@
-//! Joining a zone: what the member that lets a node in does, and what the node does.
+//! Joining a zone: the side of the inviting member, and that of the new node.
 //!
-//! The owner's signing key certifies every node, and never enters a daemon: the person who invites stays with it until
-//! the node has come, sees its certificate request on the [`Desk`], and signs.
+//! The owner's signing key certifies every node and never enters a daemon. The person who invites waits for the new
+//! node, sees its certificate request on the [`Desk`], and signs.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -171,7 +171,7 @@ pub fn close_invite(node: &Arc<Node>, token: &TokenHash) -> Result<(), ZoneError
     node.desk.close(token);
     match node.propose(Command::CloseInvite { token: *token }) {
         Ok(_) => Ok(()),
-        Err(ZoneError::Command(CommandError::Refused { code, .. })) if code == RefusalCode::Unknown => Ok(()),
+        Err(ZoneError::Command(CommandError::Refused { code: RefusalCode::Unknown, .. })) => Ok(()),
         Err(e) => Err(e),
     }
 }
@@ -227,7 +227,7 @@ async fn signature(node: &Node, token: &TokenHash, joiner: Joiner, public_key: &
         s.signed.send_replace(None);
         s.signed.subscribe()
     });
-    let gone = || Refusal::new(Retry::Operator, "who invited you is no longer there: ask for a new invite");
+    let gone = || Refusal::new(Retry::Operator, "the person who invited you is no longer there: ask for a new invite");
     let mut signed = slot.ok_or_else(gone)?;
     let wait = Duration::from_millis(SIGN_MS);
     match tokio::time::timeout(wait, signed.wait_for(Option::is_some)).await {
@@ -291,7 +291,7 @@ impl JoinHost for Host {
 pub enum JoinFailed {
     #[error(transparent)]
     Join(#[from] JoinError),
-    #[error("what the member handed over cannot be used: {0}")]
+    #[error("the data from the inviting member cannot be used: {0}")]
     Payload(String),
     #[error(transparent)]
     Zone(#[from] ZoneError),

@@ -1,7 +1,7 @@
-//! The owner's sealed keys on each node: who changed them on one node finds them changed on all. The zone's state has the
-//! hashes of the files that were in use, the newest last; a node whose own is an older one gets the newest over its links.
+//! Spreads a change of the owner's sealed keys to all nodes. The state lists the hashes of all key files, the newest
+//! last. A node with an older file fetches the newest over its links.
 //!
-//! A file that the zone does not know stays: it may be newer, of a change that was cut.
+//! A file that the zone does not know is kept: it may come from an interrupted change.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -43,7 +43,7 @@ impl Handler for KeyFileHandler {
         Box::pin(async move {
             let node = alive(&self.0)?;
             if !keepers(&node.cluster.view()).contains(&from) {
-                return Err(Refusal::new(Retry::Operator, "only a node that keeps the zone's data is told"));
+                return Err(Refusal::new(Retry::Operator, "only a node that keeps the zone's data may ask for this"));
             }
             let home = node.parts.as_ref().map(|p| p.home.clone());
             let home = home.ok_or_else(|| Refusal::new(Retry::Never, "a witness has no keys"))?;
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_file_that_is_known_to_be_older_gives_way() {
+    fn only_a_key_file_known_to_be_older_is_replaced() {
         let d = |n| Digest([n; 32]);
         let mut state = zoneward_consensus::model::State::default();
         let create = zoneward_consensus::command::Command::CreateZone {

@@ -1,4 +1,4 @@
-//! How busy a machine is with other things, and what it runs on: what scheduled work asks before it begins.
+//! The machine's load, battery and network, which scheduled work checks before it starts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_use_is_load_and_what_we_use_is_not() {
+    fn load_counts_other_processes_only() {
         let dir = machine("cpu 100 0 100 800 0 0 0 0 0 0", 50);
         let mut watch = Watch::on(dir.path(), dir.path());
         assert_eq!(watch.load(), None, "one look says nothing");
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_battery_counts_while_it_is_emptied() {
+    fn a_battery_counts_only_while_discharging() {
         let dir = tempfile::tempdir().unwrap();
         let put = |name: &str, files: &[(&str, &str)]| {
             let d = dir.path().join(name);

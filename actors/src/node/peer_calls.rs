@@ -1,4 +1,4 @@
-//! What a node answers other nodes besides raft: how it does, and changes of members on their way to the leader.
+//! Answers calls of other nodes besides raft: reports, and changes of members on their way to the leader.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

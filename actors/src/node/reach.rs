@@ -114,7 +114,7 @@ impl Node {
         match self.cluster.propose(&Command::Reach { targets: open.into_keys().collect() }) {
             // The state has moved on, or the node is stopping.
             done @ Err(CommandError::Refused { .. } | CommandError::Stopped(_)) => {
-                log::dropped("tell which targets are within reach", done);
+                log::dropped("report which targets are within reach", done);
                 Ok(())
             }
             done => Ok(done.map(drop)?),

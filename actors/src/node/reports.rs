@@ -179,7 +179,7 @@ impl Node {
         let refusing = refusing.count();
         let strange = refusing > 0 && refusing * 2 >= others.len() && answers.iter().all(|(_, a)| a.is_err());
         if self.others.key_refused.swap(strange, Ordering::Relaxed) && strange {
-            let text = "this node was removed from the zone: the other nodes do not take its key any more";
+            let text = "this node was removed from the zone: the other nodes no longer accept its key";
             error!("{text}");
             *lock(&self.refused) = Some(text.into());
         }

@@ -1,9 +1,9 @@
-//! Restores that this node was asked for: into a folder of its own, one after another.
+//! The queue of restores on this node. They run one after another, each into a folder on this node.
 //!
-//! A restore changes nothing of the zone, so it needs no lease and is no command. The list lives with the process: after a
-//! restart it is asked for again, and files that are right already are not written again.
+//! A restore does not change the zone, so it needs no lease and no command. The queue is lost in a restart. If the
+//! restore is requested again, files that are already right are not rewritten.
 //!
-//! Limits: [`WAITING_MAX`] wait, the last [`ENDED_MAX`] that ended are remembered.
+//! Limits: [`WAITING_MAX`] may wait, and the last [`ENDED_MAX`] finished ones are remembered.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -127,7 +127,7 @@ pub enum Refused {
     InHome,
     #[error("the folder lies in the target {0}: whoever holds that could read what is restored")]
     InTarget(String),
-    #[error("what is restored there would lie in a source, or over one")]
+    #[error("the restored files would lie in a source, or over one")]
     InSource,
     #[error("no complete checkpoint has this id")]
     NoCheckpoint,

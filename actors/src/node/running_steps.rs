@@ -1,4 +1,4 @@
-//! What this node works on now, and how far it is: read by `status`, by other nodes and by metrics. Nothing decides by it.
+//! The running steps of this node and their progress, for `status`, other nodes and metrics. No decision uses them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

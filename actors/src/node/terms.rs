@@ -1,4 +1,4 @@
-//! What a target tells of its room, price and time, as the zone understands it.
+//! Converts the room, price and time that a target reports into the zone's terms.
 
 use zoneward_consensus::terms::{Per, Price, Told, decimal};
 use zoneward_targets::Target;

@@ -1,12 +1,12 @@
-//! Wiping a home: what a node has of the zone is overwritten and deleted.
+//! Wipes a home: overwrites and deletes the node's data of the zone.
 //!
-//! The note that this has begun is there first and goes last, and every start goes on from the beginning: a home that was
-//! cut in the middle is of no use to anything but the rest of its wiping. What opens the zone goes before what only
-//! describes it; the node's own key goes late, so that the node can still say that it did.
+//! A marker is written first and deleted last. A half-wiped home can only be wiped, and each run starts from the
+//! beginning. Secrets are deleted before other data. The node's own key is deleted late, so that the node can still
+//! report the wipe.
 //!
-//! Only what Zoneward puts into a home is touched, never what lies there besides, on another file system, or behind a link:
-//! sources and targets keep all they have. Overwriting is what a program can do; a disk that writes elsewhere than it is
-//! told (flash, copy-on-write, snapshots) may keep old bytes. The zone takes a new secret for that.
+//! Only Zoneward's own files are touched: no others, none on another file system, none behind a link. Sources and
+//! targets keep everything. Flash, copy-on-write and snapshots may keep old bytes despite overwriting, so the zone also
+//! takes a new secret.
 
 use std::fs::{self, File};
 use std::io;
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_overwritten_before_the_name_goes() {
+    fn a_wiped_file_is_overwritten_before_it_is_deleted() {
         let dir = home();
         let path = dir.path().join("secrets/zone-secret");
         let open = File::open(&path).unwrap();

@@ -1,7 +1,7 @@
-//! Which folders of this machine belong to something that a checkpoint holds: no link may stand for one of them.
+//! Finds the folders of this machine that a checkpoint holds. A link must not replace any of them.
 //!
-//! Nothing is read before a link is met that leads into a source. Then the catalog of that source is gone through once, and 8
-//! bytes are kept of each path.
+//! Nothing is read until a link leads into a source. Then that source's catalog is read once, and 8 bytes are kept for
+//! each path.
 
 use std::collections::hash_map::RandomState;
 use std::ffi::OsStr;

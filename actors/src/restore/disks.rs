@@ -1,7 +1,7 @@
-//! Whether a source would go back to the disk that it lay on, or to a new one in its place, and not to the system's.
+//! Checks that a source is restored to its old disk or to a replacement, and not to the system's disk.
 //!
-//! A disk that is not mounted leaves an empty folder, or nothing at all. What is written there fills the system's disk, and the
-//! next mount hides it.
+//! An unmounted disk leaves an empty folder or nothing. Files written there fill the system's disk, and the next mount
+//! hides them.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

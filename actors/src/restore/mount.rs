@@ -1,8 +1,8 @@
-//! Checkpoints as a tree to look around in: what a mount shows (decision 0031).
+//! Checkpoints as the tree that a mount shows (decision 0031).
 //!
-//! Above the sources are directories that this makes up. Each source is a tree with an index of its own, which is made when
-//! somebody first enters it; sources that lie in each other are one tree ([`crate::restore::tree`]). All calls
-//! answer at once but for the first one into a tree and for [`View::read`]: those may wait for a target.
+//! The directories above the sources are made up. Each source is a tree with its own index, built on first use. Nested
+//! sources are one tree ([`crate::restore::tree`]). Only the first call into a tree and [`View::read`] may wait for a
+//! target.
 
 mod build;
 mod content;

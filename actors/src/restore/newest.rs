@@ -1,4 +1,4 @@
-//! What another checkpoint holds of the paths that are restored: what is there now may be that, and then it is stored.
+//! The versions that another checkpoint holds of restored paths. A file on disk that matches one is already stored.
 
 use std::collections::HashMap;
 

@@ -1,7 +1,7 @@
-//! Where the sources of a checkpoint go.
+//! Chooses the destination of each source of a checkpoint.
 //!
-//! In place, links above a source are followed, as its backup did. But sources that lay apart when they were read do not become
-//! one by a link that was made since: then one of them stays as it is, and is named.
+//! A restore in place follows links above a source, as the backup did. If a newer link would merge two sources that
+//! were separate, one of them is left unchanged and reported.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

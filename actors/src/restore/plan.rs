@@ -1,4 +1,4 @@
-//! Which sources a restore reads, and where they go.
+//! Plans a restore: the sources that it reads, and their destinations.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;

@@ -1,11 +1,11 @@
-//! Putting this node's sources back to a checkpoint, in place, without losing what is there.
+//! Puts this node's sources back to a checkpoint, in place, and keeps the current files.
 //!
-//! What the checkpoint holds is restored completely beside what is there, on the same file system, before anything is
-//! touched. Then names change places: what is there goes to `old`, what was restored takes its place. `old` stays until a
-//! person releases it, and brings all back if asked to. From the beginning until all sources are of one state again the
-//! zone is in maintenance: nothing is backed up.
+//! First the checkpoint is restored completely beside the current files, on the same file system. Then the current
+//! files move to `old`, and the restored ones take their place. `old` allows an undo until a person releases it. The
+//! zone is in maintenance, and backs nothing up, until all sources are consistent again.
 //!
-//! Crash rule: the journal (`rollback/journal.rs`) is durable before each step; a cut run is gone on with, or undone.
+//! Crash rule: the journal (`rollback/journal.rs`) is durable before each step. An interrupted run is continued or
+//! undone.
 
 mod journal;
 mod places;

@@ -1,4 +1,4 @@
-//! What `--delete` puts aside: what lies in what was asked for, and not in the checkpoint.
+//! Finds the files that `--delete` puts aside: those under the requested paths that the checkpoint does not hold.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};

@@ -1,9 +1,9 @@
-//! A checkpoint as one tree of paths: what every command shows, and brings back.
+//! A checkpoint as one tree of paths, which every command shows and restores.
 //!
-//! Sources may lie in each other, and each is read in its own time. Of all that looked at a path, the one that looked last
-//! says what it is, or that it is gone ([`speaks_for`]). A source that leaves a path out did not look at it, and what it could
-//! not read it holds as it saw it before. Nothing notes by which patterns a catalog was read: what it holds it looked at, and
-//! for the rest its rules of today count. Where nobody can tell, the older file is shown (decision 0043).
+//! Sources may be nested, and each is read at its own time. The source that looked at a path last decides its content,
+//! or that it is gone ([`speaks_for`]). A source did not look at a path that it excludes. For an unreadable path it
+//! holds its earlier version. Catalogs do not record their patterns: a path in a catalog was looked at, and today's
+//! rules count for the rest. In doubt, the older file is shown (decision 0043).
 
 mod entries;
 mod looked;

@@ -1,8 +1,8 @@
-//! A user's data and settings, taken from one zone to another.
+//! Moves a user's data and settings from one zone to another.
 //!
-//! An export is a small zone of its own: one target, one checkpoint, an owner key that is the user's. So everything that
-//! opens a zone opens it. [`key`] makes that key; [`export`] writes it, from what is stored, under fresh secrets;
-//! [`plan`] compares what he had with what another zone grants, without a change; [`import`] brings it there.
+//! An export is a small zone: one target, one checkpoint, and the user's key as owner key. So everything that opens a
+//! zone opens an export. [`key`] makes that key. [`export`] writes stored data under fresh secrets. [`plan`] compares
+//! the user's rights with those that another zone grants. [`import`] brings the data there.
 
 pub mod export;
 pub mod import;
@@ -37,7 +37,7 @@ pub enum UserError {
     OtherExport(String),
     #[error("the export is whole but could not be published: {0}")]
     Unpublished(String),
-    #[error("this is no export of a user: {0}")]
+    #[error("this is not an export of a user: {0}")]
     NotAnExport(&'static str),
     #[error("the note on this import, {0}, cannot be used")]
     Note(PathBuf),
@@ -45,7 +45,7 @@ pub enum UserError {
     Incomplete(Box<RestoreReport>),
     #[error("{what} {path}")]
     Place { what: &'static str, path: PathBuf, source: std::io::Error },
-    #[error("something came to be at {0} since the import began")]
+    #[error("something was created at {0} since the import began")]
     Taken(PathBuf),
     #[error("there is not enough room where {place} lies: about {needs} bytes are needed and {free} are free")]
     Room { place: PathBuf, needs: u64, free: u64 },

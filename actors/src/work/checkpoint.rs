@@ -22,7 +22,7 @@ use crate::log::dropped;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
-/// What to back up, and how.
+/// The sources and options of a backup.
 #[derive(Clone, Debug)]
 pub struct BackupRequest {
     /// The sources, which the zone knows already.
@@ -35,7 +35,7 @@ pub struct BackupRequest {
     pub threads: usize,
 }
 
-/// What a backup came to.
+/// The result of a backup.
 #[derive(Debug, Default)]
 pub struct BackupReport {
     /// `None` for a dry run.
@@ -48,7 +48,7 @@ pub struct BackupReport {
     pub sectors: u64,
     pub stored_bytes: u64,
     pub settled: Settled,
-    /// What the zone's own rules no longer keep.
+    /// The result of applying the zone's retention rules.
     pub retention: retention::Applied,
 }
 
@@ -135,7 +135,7 @@ fn survey_all(
     Ok((surveyed, refused.into_iter().map(|(_, e)| e).collect()))
 }
 
-/// A checkpoint that was cut and is the one asked for now; any other that was cut is given up.
+/// Finds an interrupted checkpoint that matches the request. Any other interrupted one is given up.
 fn resumable(zone: &mut Zone, request: &BackupRequest) -> Result<Option<CheckpointId>, ZoneError> {
     put_off_others(zone)?;
     let cut: Vec<_> = zone
@@ -164,7 +164,7 @@ fn resumable(zone: &mut Zone, request: &BackupRequest) -> Result<Option<Checkpoi
     Ok(found)
 }
 
-/// What other devices were to read of a checkpoint that was cut, they read when daemons run again.
+/// Other devices read their part of an interrupted checkpoint when daemons run again.
 fn put_off_others(zone: &mut Zone) -> Result<(), ZoneError> {
     let (state, me) = (zone.state(), zone.node());
     let alone = |id: NodeId| if id == me { Fit::Able } else { Fit::Unasked };
@@ -175,7 +175,7 @@ fn put_off_others(zone: &mut Zone) -> Result<(), ZoneError> {
     Ok(())
 }
 
-/// What a synthetic checkpoint came to.
+/// The result of a synthetic checkpoint.
 #[derive(Debug)]
 pub struct Synthetic {
     pub checkpoint: CheckpointId,

@@ -23,32 +23,32 @@ use crate::log::chain;
 use crate::zone::errors::ZoneError;
 use crate::zone::{Zone, credited_time, secrets};
 
-/// What was settled, and what could not be.
+/// The work that was done, and the work that failed.
 #[derive(Debug, Default)]
 pub struct Settled {
     pub copies_made: u64,
     pub copied_bytes: u64,
     pub heads_published: u64,
-    /// Work that a target did not let us do, in words.
+    /// Messages about work that failed because of a target.
     pub failed: Vec<String>,
 }
 
-/// Rounds of planning before something is wrong: each round does all that the one before asked for.
+/// The most rounds of planning. Each round does all work that the one before planned.
 const ROUNDS_MAX: usize = 64;
 
 /// Time that the leftovers of one target may take; the rest is left to the next run.
 const TIDY_TIME: Duration = Duration::from_secs(60);
 
-/// Removes what a cut run left behind: files of sectors that were given up.
+/// Deletes the leftovers of an interrupted run: files of sectors that were given up.
 pub fn tidy(zone: &mut Zone) -> Result<(), ZoneError> {
     let opened: Vec<(TargetId, _)> = zone.targets().iter().map(|(id, t)| (*id, t.clone())).collect();
     for (id, target) in opened {
         let alias = zone.keys().alias(id);
         // A target that cannot be tidied now keeps its leftovers until it can; the others must not wait for it.
-        // Nor may one that makes up leftovers keep this run from its work.
+        // A target that invents leftovers must not hold up this run either.
         let begun = Instant::now();
         for copy in target.list_incoming(alias).unwrap_or_default() {
-            crate::log::dropped("remove what a cut copy left", target.discard_incoming(alias, copy));
+            crate::log::dropped("remove the leftovers of an interrupted copy", target.discard_incoming(alias, copy));
             if begun.elapsed() > TIDY_TIME {
                 break;
             }
@@ -154,7 +154,7 @@ pub fn settle(zone: &mut Zone, threads: usize, progress: &Arc<Progress>) -> Resu
     let mut settled = Settled::default();
     look_at_heads(zone, &mut settled)?;
     let mut given_up: Vec<Work> = Vec::new();
-    // Targets that failed, or cannot be reached: what they would get goes to others if there are any.
+    // Targets that failed or cannot be reached. Their copies go to other targets, if there are any.
     let mut away: BTreeSet<TargetId> = zone.unreachable().iter().map(|u| u.target).collect();
     let mut room = Room::of(zone);
     for _ in 0..ROUNDS_MAX {
@@ -184,7 +184,7 @@ pub fn settle(zone: &mut Zone, threads: usize, progress: &Arc<Progress>) -> Resu
                     settled.failed.push(format!("{}: {}", describe(zone, &w), chain(&e)));
                     given_up.extend(batch);
                 }
-                // It gets what is short all the same, and others may take this.
+                // The target still gets short sectors. Other targets may take this one.
                 Err(e) if room.lacked(zone.state(), &w, &e, || format!("{}: {}", describe(zone, &w), chain(&e))) => {
                     did = true;
                 }
@@ -239,7 +239,7 @@ fn guard_all(zone: &Zone, settled: &mut Settled) {
     }
 }
 
-/// What a person is told of sectors that the newest checkpoint builds on and that are lost.
+/// The warning about lost sectors that the newest checkpoint builds on.
 pub fn lost_sectors(state: &State) -> Vec<String> {
     let text = |sector| {
         format!(
@@ -265,7 +265,7 @@ fn is_a_targets(e: &ZoneError) -> bool {
         || (matches!(e, Catalogs(_) | NoCopy(_)) && !e.is_damage())
 }
 
-/// The plan as if these targets were paused, for what the others take.
+/// Plans as if these targets were paused, so that the others get their copies.
 fn plan_without(zone: &Zone, away: &BTreeSet<TargetId>, takes: &Takes) -> Vec<Work> {
     if away.is_empty() {
         return plan_for(zone.state(), takes);

@@ -1,4 +1,4 @@
-//! Opening backup sectors of the zone: whatever any copy that can be reached has right, with the zone's key or the owner's.
+//! Opens the zone's sectors from any reachable, intact copy, with the zone's key or the owner's.
 
 use std::collections::HashMap;
 use std::io;

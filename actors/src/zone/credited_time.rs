@@ -1,8 +1,8 @@
-//! Time that this node saw pass, for the grace of what was forgotten.
+//! Time that this node saw pass. It counts towards the grace of forgotten checkpoints.
 //!
-//! Between two looks the wall clock and the steady clock both tell how much time passed, and the smaller one counts. The
-//! steady clock runs on while the machine sleeps, but not while it is off: over a restart the wall clock alone tells, and a
-//! day counts at most. So a clock that is set forward ends no grace; a grace can only last longer than it says.
+//! The wall clock and the steady clock both measure the time between two looks, and the smaller value counts. The
+//! steady clock runs during sleep, but not while the machine is off. Across a restart only the wall clock is used, and
+//! at most one day counts. So setting a clock forward ends no grace; a grace can only last longer.
 
 use std::path::PathBuf;
 
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_both_clocks_saw_counts() {
+    fn only_time_that_both_clocks_saw_is_credited() {
         let before = look("a", 1_000, 50_000);
         for (now, passed) in [
             (look("a", 2_000, 51_000), 1_000),

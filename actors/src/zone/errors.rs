@@ -35,9 +35,9 @@ pub enum ZoneError {
         "target {target} shows state {theirs} of this zone, and this home knows none after {own}: was it put back from an older copy?"
     )]
     OlderHome { target: String, theirs: u64, own: u64 },
-    #[error("there are keys of a zone, and its state is gone: {0}")]
+    #[error("the keys of a zone are here, but its state is gone: {0}")]
     KeysWithoutState(PathBuf),
-    #[error("{0} can be read by others: chmod 600 it, and think of who may have read it")]
+    #[error("{0} can be read by others: chmod 600 it, and consider who may have read it")]
     Exposed(PathBuf),
     #[error("the zone's state is damaged: {what}")]
     State { what: &'static str },
@@ -103,7 +103,7 @@ pub enum ZoneError {
     #[error("a daemon serves this home: stop it first")]
     Served,
     /// What was begun under the lease does not count any more; nothing that was acknowledged is touched.
-    #[error("the lease on this work has ended: another node goes on with it")]
+    #[error("the lease on this work has ended: another node continues it")]
     LeaseEnded,
     #[error("interrupted")]
     Interrupted,
@@ -217,7 +217,7 @@ pub enum CommandError {
     #[error("no leader was found: does a majority of the zone's nodes run? `zoneward node ls` shows them")]
     NoLeader,
     /// It may take effect now, later, or never.
-    #[error("the zone's majority gave no answer: look whether it took effect before trying again")]
+    #[error("the zone's majority gave no answer: check whether it took effect before trying again")]
     Unknown,
     /// Nothing was done.
     #[error("too many commands are under way: try again in a moment")]

@@ -1,5 +1,5 @@
-//! A zone to look at and to restore from, where its home cannot be taken: another command works there, perhaps for days, or its
-//! disk can only be read.
+//! A read-only zone, for a home that cannot be locked: another command works there, perhaps for days, or its disk is
+//! read-only.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

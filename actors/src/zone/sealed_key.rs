@@ -1,5 +1,5 @@
-//! The owner's sealed keys on the targets: two files of the same bytes on each. They are all that the recovery words open,
-//! so they are looked at each hour and with each head, and what is not right is put right.
+//! The owner's sealed keys, as two equal files on each target. The recovery words open nothing else, so the files are
+//! checked and repaired each hour and with each head.
 
 use std::sync::Arc;
 

@@ -42,7 +42,7 @@ fn rules(a: &BackupArgs) -> Result<RuleArgs, Failure> {
         let fail = |why: String| {
             Failure::new(table::PATTERN_FILE_UNUSABLE, format!("{} cannot be used", path.display()))
                 .why(why)
-                .help("a file of patterns has one in each line, as --exclude takes them; nothing was stored")
+                .help("write one pattern on each line, as for --exclude; nothing was stored")
         };
         let text = std::fs::read_to_string(path).map_err(|e| fail(e.to_string()))?;
         all.exclude.extend(parse_patterns_file(&text).map_err(|e| fail(e.to_string()))?);

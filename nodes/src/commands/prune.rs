@@ -44,12 +44,12 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     if seen.is_much() && !a.owner && a.apply {
         return Err(Failure::new(table::FORGET_NEEDS_OWNER, "this waits for the owner")
             .why(format!("{} of {} would go", bytes(seen.freed()), bytes(seen.bytes())))
-            .help("say so with the owner's passphrase: add --owner"));
+            .help("confirm with the owner's passphrase: add --owner"));
     }
     if !a.apply {
         out.json(&document(&seen, None));
         out.say(match seen.is_much() {
-            true => "--apply --owner does it: so much goes only by the owner's word",
+            true => "--apply --owner does it: only the owner may delete so much",
             false => "--apply does it",
         });
         return Ok(0);
@@ -63,7 +63,7 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         via_daemon::make_way(g, &mut zone)?;
         zone.propose(Command::OpenRewrite { checkpoint, max_waste: Some(a.max_waste), owner })?;
         let code = via_daemon::stay(g, out, &mut zone, checkpoint, Vec::new())?;
-        out.say("the files go when every target shows the new head; zoneward status shows what is left to do");
+        out.say("the files are deleted when every target shows the new head; zoneward status shows what is left to do");
         return Ok(code);
     }
     let started = Instant::now();

@@ -1,5 +1,5 @@
-//! Which commands this node may run. The zone's state names them, and whoever may change the state is not by that one who
-//! may run programs here: each node keeps a list of what was allowed on it.
+//! The commands that this node may run. The right to change the zone's state is not the right to run programs here, so
+//! each node keeps its own list.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -47,7 +47,7 @@ pub fn allow(home: &Path, source: SourceId, reading: &Reading) -> Result<(), Hom
     }
     let path = list(home);
     if all.len() > COMMANDS_MAX {
-        let why = io::Error::other(format!("it names {COMMANDS_MAX} commands already: remove it and allow them anew"));
+        let why = io::Error::other(format!("it names {COMMANDS_MAX} commands already: remove it and allow them again"));
         return Err(io_at("write", &path)(why));
     }
     let text: String = all.into_iter().map(|l| l + "\n").collect();
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_very_command_of_the_very_source_is_allowed() {
+    fn a_permission_covers_one_exact_command_of_one_source() {
         let home = tempfile::tempdir().unwrap();
         let home = home.path();
         let (one, two) = (SourceId([1; 16]), SourceId([2; 16]));

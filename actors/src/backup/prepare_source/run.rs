@@ -1,4 +1,4 @@
-//! Runs a program with a limit: on its time, on what is kept of its words, on what it leaves running.
+//! Runs a program with limits on its time, on the output that is kept, and on the processes that it leaves behind.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_says_and_how_it_ends_is_told() {
+    fn a_programs_output_and_exit_status_are_reported() {
         let limit = Duration::from_secs(60);
         assert_eq!(run(&mut sh("echo here; pwd"), limit, None).unwrap(), b"here\n/\n");
         let text = |c: &str| run(&mut sh(c), limit, None).unwrap_err().to_string();
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn its_last_words_are_told_also_if_what_it_left_running_could_say_more() {
+    fn last_output_is_reported_though_a_child_keeps_the_pipe_open() {
         let limit = Duration::from_secs(60);
         let said = run(&mut sh("sleep 600 & echo $! >&2; exit 7"), limit, None).unwrap_err().to_string();
         let left = said.strip_prefix("it ended with exit code 7: ").unwrap_or_else(|| panic!("{said}"));
@@ -190,13 +190,13 @@ mod tests {
     }
 
     #[test]
-    fn much_noise_neither_blocks_it_nor_is_kept() {
+    fn large_output_neither_blocks_a_program_nor_is_kept() {
         let noise = "i=0; while [ $i -lt 3000 ]; do echo 0123456789012345678901234567890123456789; i=$((i+1)); done";
         assert_eq!(run(&mut sh(noise), Duration::from_secs(60), None).unwrap().len(), SAID_LEN_MAX);
     }
 
     #[test]
-    fn its_time_is_limited_and_its_children_end_with_it() {
+    fn a_timeout_ends_a_program_and_its_children() {
         let dir = tempfile::tempdir().unwrap();
         let mark = dir.path().join("mark");
         let begun = Instant::now();

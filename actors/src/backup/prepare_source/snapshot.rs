@@ -1,5 +1,5 @@
-//! Snapshots of sources: made before a source is read, removed after. What is made is first written down in the home, so
-//! that a run that was killed leaves nothing behind: the next start removes it.
+//! Snapshots of sources: made before a source is read, removed after. Each is recorded in the home first, so the next
+//! start can remove the snapshot of a killed run.
 
 mod btrfs;
 mod lvm;
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_mounted_inside_is_not_left_out_without_a_word() {
+    fn a_snapshot_never_omits_inner_mounts_silently() {
         let e = refuse_mounts_below(Path::new("/")).unwrap_err();
         assert!(e.to_string().contains("is mounted inside it"), "{e}");
         let dir = tempfile::tempdir().unwrap();
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_cannot_be_read_is_kept_and_told() {
+    fn an_unreadable_snapshot_record_is_kept_and_reported() {
         let home = tempfile::tempdir().unwrap();
         let dir = records(home.path());
         std::fs::create_dir(&dir).unwrap();
@@ -210,7 +210,7 @@ mod tests {
         std::fs::write(dir.join("b.json"), "{").unwrap();
         let failed = sweep(home.path());
         assert_eq!(failed.len(), 2, "{failed:?}");
-        assert!(failed[0].contains("/etc is no snapshot of Zoneward's"), "{failed:?}");
+        assert!(failed[0].contains("/etc is not a snapshot that Zoneward made"), "{failed:?}");
         assert!(Path::new("/etc").is_dir() && dir.join("a.json").exists() && dir.join("b.json").exists());
     }
 }

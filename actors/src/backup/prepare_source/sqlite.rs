@@ -1,11 +1,11 @@
-//! Whole copies of SQLite databases that programs write to while they are backed up.
+//! Consistent copies of SQLite databases that are in use during a backup.
 //!
-//! SQLite's own backup call reads a database as of one moment. Nothing of it changes: it is opened for reading, its index of
-//! the log (`-shm`) too, and never where opening alone would make files beside it. The copy lies in the home without a name,
-//! so it goes with the process, however that ends.
+//! SQLite's backup call reads a database as of one moment. The database and the index of its log (`-shm`) are opened
+//! read-only, and never if opening would create files beside them. The copy is an unnamed file in the home, so it
+//! disappears however the process ends.
 //!
-//! A program that died leaves a database that only its log puts in order, and some keep theirs locked as long as they run.
-//! Then both files are copied while they stand still, and SQLite puts the copy in order.
+//! A crashed program leaves a database that needs its log, and some programs keep theirs locked while they run. In
+//! these cases both files are copied while they do not change, and SQLite recovers the copy.
 
 mod remains;
 

@@ -101,7 +101,7 @@ fn the_command_after_runs_whatever_happens() {
 }
 
 #[test]
-fn what_was_not_allowed_here_does_not_run() {
+fn a_command_that_this_node_did_not_allow_does_not_run() {
     let mut place = Fixture::new(hooks("true"));
     let never = place.path("never");
     place.source.reading.after = Some(format!("touch {}", never.display()));
@@ -111,7 +111,7 @@ fn what_was_not_allowed_here_does_not_run() {
 }
 
 #[test]
-fn a_command_names_what_is_read() {
+fn a_snapshot_command_names_the_folder_to_read() {
     let of = |text: &str| {
         let place = Fixture::new(Reading {
             snapshot: SnapshotKind::Command,
@@ -137,7 +137,7 @@ fn a_command_names_what_is_read() {
 }
 
 #[test]
-fn a_kind_that_was_asked_for_and_cannot_be_had_fails_the_source_and_auto_does_not() {
+fn an_unavailable_snapshot_fails_the_source_unless_its_kind_is_auto() {
     // Where tests run there may be anything; `/proc` is neither of these.
     let here = |kind| {
         let mut place = Fixture::new(Reading { snapshot: kind, ..hooks("true") });

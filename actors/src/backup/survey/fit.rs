@@ -1,4 +1,4 @@
-//! Whether patterns fit anything in a source: for the person who just typed them.
+//! Checks whether newly typed patterns match anything in a source.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! Links on the way to a source: a backup goes where they lead now.
+//! Links in the path of a source. A backup follows them to their current destination.
 //!
-//! Whoever can change a link decides what is read there, and root reads everything. So a link is followed where a restore
-//! follows it too: if only root, this user and the owner of what it leads to may write beside it. One that leads to
-//! something beside itself is followed anyway: who may write there can give any of these things its name.
+//! Whoever can change a link decides what is read, and root can read everything. So the rule of restores applies: only
+//! root, this user and the destination's owner may be able to write in the link's folder. A link to an entry of the
+//! same folder is always followed, because whoever can write there could also rename that entry.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::Metadata;

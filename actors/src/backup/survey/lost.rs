@@ -1,5 +1,5 @@
-//! Places in a source of which nobody can say what became of them: another source that is refused lies there, or a file system
-//! that was mounted there and is not. The source keeps what it has of them, as it does of a folder that cannot be read.
+//! Paths in a source whose state is unknown: a refused source is there, or a file system is no longer mounted. The
+//! source keeps their stored versions, as it does for an unreadable folder.
 
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;

@@ -1,4 +1,4 @@
-//! Zoneward's own things in a source, which are in no backup: known by their whole names, for people call things alike.
+//! Zoneward's own files, which no backup holds. Whole names are matched, because people use similar ones.
 
 use std::path::Path;
 
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_whole_names_are_own() {
+    fn own_files_are_matched_by_their_whole_name() {
         let id = "0123456789abcdef0123456789abcdef";
         let own = [
             ".zoneward-rollback-12".to_owned(),

@@ -1,4 +1,4 @@
-//! What of a source is not read: what its patterns say, and what is Zoneward's own.
+//! The rules that exclude paths from a source: its patterns, and Zoneward's own files.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;

@@ -1,4 +1,4 @@
-//! How much each pattern of a source leaves out: for a person who tries them.
+//! Measures how much each pattern of a source excludes, so that a person can try patterns out.
 
 use std::collections::HashSet;
 use std::ffi::OsStr;

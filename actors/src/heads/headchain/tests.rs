@@ -64,7 +64,7 @@ fn read(p: &Pointer) -> Option<SignedHead> {
 const LONG: &[(u64, &[u8], &[u8])] = &[(5, &[1, 2, 3], &[1, 2]), (9, &[2, 3, 4], &[2, 3])];
 
 #[test]
-fn a_head_stands_when_most_of_its_voters_signed_it_and_the_owners_word_reaches_them() {
+fn a_head_is_valid_with_a_majority_of_voters_that_lead_back_to_the_owner() {
     let shown = read(&pointer(head(12, 0, &[2, 3, 4], &[3, 4]), Some(chain(0, LONG)))).unwrap();
     assert_eq!((shown.payload.n, shown.standing.as_ref().unwrap().handovers.len()), (12, 2));
     // The handover itself, as it is published first.
@@ -81,7 +81,7 @@ fn a_head_stands_when_most_of_its_voters_signed_it_and_the_owners_word_reaches_t
 }
 
 #[test]
-fn a_chain_with_a_weak_link_is_none() {
+fn a_chain_with_one_invalid_link_is_rejected() {
     let top = || head(12, 0, &[2, 3, 4], &[2, 3, 4]);
     let refused = |c: Chain, what: &str| assert!(read(&pointer(top(), Some(c))).is_none(), "{what}");
     refused(chain(0, &[(5, &[1, 2, 3], &[2, 3]), LONG[1]]), "the first voter did not hand over");

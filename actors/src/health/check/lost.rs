@@ -1,4 +1,4 @@
-//! Which content damage reaches, and which of that no copy has right any more.
+//! Finds the content that damage affects, and the part of it that no copy has intact.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;

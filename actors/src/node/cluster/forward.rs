@@ -131,7 +131,7 @@ impl Handler for Announce {
         Box::pin(async move {
             let parts = alive(&self.0)?;
             let address = String::from_utf8(body).ok().filter(|a| is_address(a));
-            let address = address.ok_or_else(|| Refusal::new(Retry::Never, "this is no address: host:port is one"))?;
+            let address = address.ok_or_else(|| Refusal::new(Retry::Never, "this is not an address: use host:port"))?;
             let known = parts.consensus.known().remove(&from);
             let peer = known.ok_or_else(|| Refusal::new(Retry::Later, "this node does not know you yet"))?;
             if peer.address != address {
@@ -192,7 +192,7 @@ async fn tell(p: &Parts, nodes: &[NodeId]) {
         let wait = Duration::from_millis(ANNOUNCE_MS);
         // Who does not take it is asked again, several times a second.
         if let Err(e) = p.endpoint.call(*id, kind::ANNOUNCE, p.address.as_bytes(), wait).await {
-            tracing::trace!(node = %id, error = %e, "a node was not told where this one is");
+            tracing::trace!(node = %id, error = %e, "a node did not get this node's address");
         }
     }
 }
@@ -202,7 +202,7 @@ mod tests {
     use super::is_address;
 
     #[test]
-    fn addresses_are_told_from_nonsense() {
+    fn malformed_addresses_are_rejected() {
         for good in ["127.0.0.1:7441", "[::1]:1", "nas.home:65535"] {
             assert!(is_address(good), "{good}");
         }

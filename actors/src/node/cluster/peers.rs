@@ -1,4 +1,4 @@
-//! Raft's way to the other nodes over the links, and the links' view of the membership.
+//! Connects raft to the links between nodes, and gives the links the current membership.
 
 use std::collections::BTreeMap;
 use std::io;

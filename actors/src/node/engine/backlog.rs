@@ -1,4 +1,4 @@
-//! How much new data waits where the last backup is old: each node looks at the sources that it reads.
+//! Measures the new data in sources whose last backup is old. Each node measures the sources that it reads.
 
 use std::sync::Arc;
 

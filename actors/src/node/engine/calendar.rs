@@ -1,7 +1,7 @@
-//! Which schedule begins now: pure, from the state, the clock and how the nodes do.
+//! Decides which schedule starts now. Pure: it uses the state, the clock and the load of the nodes.
 //!
-//! Each source is asked for by itself: has a moment of the schedule passed since it was last read? So what was away at night
-//! is backed up when it is back, and no list of what is left has to be kept.
+//! A source is due if a moment of its schedule has passed since it was last read. So a source that was away at night is
+//! backed up when it returns, and no list of missed work is needed.
 
 mod moments;
 

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_failed_rests_alone_or_with_all_that_its_target_was_to_get() {
+    fn failed_work_pauses_alone_or_with_all_work_for_its_target() {
         let (now, mut failed) = (Instant::now(), Failed::default());
         let copy = |s, t| Work::Copy { sector: SectorId([s; 16]), target: TargetId([t; 16]) };
         let system = Work::WriteSystem { checkpoint: CheckpointId([1; 16]) };

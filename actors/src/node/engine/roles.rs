@@ -1,4 +1,4 @@
-//! What each actor looks for.
+//! The role of each actor: the work that it looks for.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! Staging: this node takes the stored bytes of a sector that only one other node can read, so that copying and
-//! rebuilding go on if that node dies.
+//! Staging: this node fetches the stored bytes of a sector that only one other node can read. Copying and rebuilding
+//! can then continue if that node dies.
 //!
-//! The bytes are sealed, so nothing is decrypted on the way. They are written in order; a cut transfer goes on where it
-//! ended, and what is there in the end must open with the copy's key before the zone is told of it.
+//! The bytes stay sealed on the way. They are written in order, so an interrupted transfer can continue. The result is
+//! verified before it is reported to the zone.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -74,7 +74,7 @@ pub fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
                     node.guarded(id, guard);
                 }
             }
-            Err(e) => log::dropped("look how a target keeps what is removed", Err::<(), _>(e)),
+            Err(e) => log::dropped("check how a target keeps deleted data", Err::<(), _>(e)),
         }
         let listed: std::collections::BTreeMap<_, _> = match target.list(alias) {
             Ok(listing) => listing.sectors.into_iter().collect(),

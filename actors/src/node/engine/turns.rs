@@ -1,5 +1,5 @@
-//! On the leader: one device's sources after another's. A checkpoint that only waits for a device that is away is let go of
-//! as soon as something else waits for it, and what was put off is begun when its device can.
+//! The leader backs up one device after another. It releases a checkpoint that only waits for an absent device as soon
+//! as other work needs to start. Postponed sources start when their device is ready.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
-//! One actor: woken, it asks its role what to claim, has a thread do it, and waits for the thread.
+//! One actor. When woken, it asks its role for work, starts a thread for it, and waits for the thread.
 //!
-//! In: [`Wake`] (the supervisor; mailbox of one), [`Stop`]. Out: nothing; what a step comes to, it reports by commands.
+//! In: [`Wake`] (from the supervisor; mailbox of one), [`Stop`]. Out: nothing; a step reports its result by commands.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Makes the index of a tree: one pass over its entries, in path order, with what is open above in memory.
+//! Builds the index of a tree in one pass, in path order. Only the open parent directories are in memory.
 
 use std::fs::File;
 use std::io;

@@ -1,7 +1,7 @@
-//! A tree of a checkpoint as records in a file of its own, so that any entry is found without reading the catalog again.
+//! The index of a tree, in a file, so that any entry is found without reading the catalog again.
 //!
-//! The file has no name and ends with this process, so its form is nobody else's business: a record for each entry, and
-//! for each directory the places of what it holds, by name. An entry's place is its inode number.
+//! The file has no name and ends with this process, so its format is private. It has a record for each entry, and for
+//! each directory the positions of its entries by name. An entry's position is its inode number.
 
 use std::cmp::Ordering;
 use std::fs::File;
@@ -273,7 +273,7 @@ impl Table {
         let holder = self.find(&record.link)?;
         let other = |r: &Record| matches!(r.meta.kind, Kind::HardLink | Kind::Dir);
         holder.filter(|(_, r)| !other(r)).ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidData, "the catalog does not hold what it is a further name of")
+            io::Error::new(io::ErrorKind::InvalidData, "the catalog does not hold the file of this hard link")
         })
     }
 

@@ -102,7 +102,7 @@ fn attributes_links_and_content_come_back() {
 }
 
 #[test]
-fn directories_that_no_entry_tells_of_are_made_up() {
+fn missing_parent_directories_are_made_up() {
     use Kind::{Dir, File};
     let (t, skipped) = made(vec![entry("", Dir), entry("far/away", File), entry("x", File)]);
     assert_eq!((paths(&t), skipped), (["", "far", "far/away", "x"].map(String::from).to_vec(), 0));
@@ -110,7 +110,7 @@ fn directories_that_no_entry_tells_of_are_made_up() {
 }
 
 #[test]
-fn what_has_no_place_is_counted_and_left_out() {
+fn entries_without_a_place_in_the_tree_are_counted_and_skipped() {
     use Kind::{Dir, File};
     let odd = vec![entry("", Dir), entry("f", File), entry("f/below", File), entry("g", File), entry("h/i/j", File)];
     let (t, skipped) = made(odd);

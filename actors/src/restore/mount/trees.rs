@@ -123,7 +123,10 @@ impl Trees {
         let entries = entries.map(|told| told.map(|t| t.entry));
         let (table, skipped) = build(self.still.home(), entries, self.owner).map_err(|e| failed(&e))?;
         if skipped > 0 {
-            (self.tell)(&format!("{}: {skipped} entries lie below what is no directory and are not shown", name()));
+            (self.tell)(&format!(
+                "{}: {skipped} entries have a parent that is not a directory and are not shown",
+                name()
+            ));
         }
         Ok(Arc::new(table))
     }

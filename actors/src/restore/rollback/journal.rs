@@ -1,5 +1,4 @@
-//! What a rollback is doing, so that whoever comes after a crash knows: one file in the home, replaced durably before each
-//! step that it announces.
+//! The journal of a rollback, for the run after a crash. It is one file in the home, replaced durably before each step.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;

@@ -1,8 +1,8 @@
-//! Where the sources of a checkpoint lie on this node.
+//! Locates the sources of a checkpoint on this node.
 //!
-//! What lies in another source goes back with that one, by its name, whatever link stands on the way now: the link goes aside.
-//! Only one that the checkpoint holds too is followed. A source that goes back by itself goes where links lead it, as its
-//! backups do, but not where another one lies: then it stays as it is, and is named.
+//! A nested source is rolled back with the outer one, by name. A link in its path is moved aside, unless the checkpoint
+//! holds the link too. A source that is rolled back alone follows links, as its backups do. If they lead to another
+//! source, it is left unchanged and reported.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};

@@ -1,4 +1,4 @@
-//! What a rollback would do: which sources go back on this node, where, how much, and why others do not.
+//! Plans a rollback: the sources that it covers on this node, their places and sizes, and why others are left out.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -237,7 +237,7 @@ fn look(
     let mut notes = notes(c.source, &swap, task);
     let place = zone.state().place_on(zone.node(), &c.source.path);
     if place.is_some_and(|place| Path::new(OsStr::from_bytes(&place)).is_symlink()) {
-        notes.push(format!("it is a link, and what it leads to now goes back: {}", c.real.display()));
+        notes.push(format!("it is a link, and its current destination goes back: {}", c.real.display()));
     }
     Ok(Ok(Planned { swap, as_of_ms: task.map_or(0, |t| t.as_of_ms), notes, needs: counts.needs }))
 }
@@ -253,7 +253,7 @@ fn notes(source: &Source, swap: &Swap, task: Option<&Task>) -> Vec<String> {
         notes.push(format!("not backed up, so these stay as they are: {}", names.join(", ")));
     }
     if swap.only.is_none() && (!source.excludes.is_empty() || source.exclude_caches) {
-        notes.push("what its patterns leave out deeper inside goes aside with the rest: --undo brings it back".into());
+        notes.push("excluded files in its subfolders are moved aside with the rest: --undo brings them back".into());
     }
     if let Some(unread) = task.map(|t| t.stats.unread).filter(|n| *n > 0) {
         notes.push(format!("the checkpoint lacks {unread} of its paths: they could not be read then"));
@@ -376,7 +376,10 @@ fn stays(c: &Candidate<'_>, ours: &[PathBuf], inner: &[&Candidate<'_>]) -> Looke
         match inside(p).map(|r| (r.components().count(), r)) {
             Some((1, name)) => drop(stay.insert(Bytes(name.into_os_string().into_vec()))),
             Some((_, deeper)) => {
-                return Err(format!("the zone's own files lie in it, at {}: they cannot go aside", deeper.display()));
+                return Err(format!(
+                    "the zone's own files lie in it, at {}: they cannot be moved aside",
+                    deeper.display()
+                ));
             }
             None => {}
         }

@@ -1,4 +1,4 @@
-//! Deleting what a rollback kept or staged: nothing outside its folder, and nothing on another file system.
+//! Deletes the kept or staged files of a rollback, never outside its folder or on another file system.
 
 use std::ffi::{CStr, CString};
 use std::io;

@@ -1,4 +1,4 @@
-//! Whether there is room for what is brought back beside what is there.
+//! Checks that the restored files fit beside the current ones.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn holes_and_further_names_take_no_room() {
+    fn holes_and_hard_links_take_no_room() {
         let data = |len| Extent::Data { sector: 0, offset: 0, len, fingerprint: [0; 32] };
         let file = Needs::of(&entry(Kind::File, vec![data(5000), Extent::Hole(1 << 40), data(1)]));
         assert_eq!(file, Needs { bytes: 8192, entries: 1 });
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_known_before_it_is_begun() {
+    fn lack_of_room_is_found_before_a_rollback_starts() {
         let n = |bytes, entries| Needs { bytes, entries };
         assert!(fits(n(100, 1), n(101, 1)));
         assert!(!fits(n(100, 1), n(100, 1)), "a hundredth is left");

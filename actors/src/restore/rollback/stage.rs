@@ -1,4 +1,4 @@
-//! Restoring what a checkpoint holds beside what is there, whole and read back, while nothing is touched.
+//! Restores a checkpoint beside the current files and reads it back. The current files are not touched.
 
 use std::os::fd::AsFd;
 

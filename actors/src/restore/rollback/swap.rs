@@ -1,8 +1,8 @@
-//! How things change places: names are renamed inside one directory, never copied, never written over.
+//! Swaps current and restored files by renaming inside one directory. Nothing is copied or overwritten.
 //!
-//! Crash rule: the journal says which way things are going before the first of them goes. Whoever comes after a crash moves
-//! what is left in the same direction; what lies in `old` and `new` tells how far it was. A name that a program has made
-//! anew meanwhile stands in the way of one that is to go there: it goes to `late`, and nothing is lost.
+//! Crash rule: the journal records the direction before the first move. The next run moves the rest in that direction;
+//! `old` and `new` show how far the last one came. If a program has meanwhile created a name that is in the way, that
+//! entry moves to `late`.
 
 use std::ffi::{CStr, CString};
 use std::io;
@@ -294,7 +294,7 @@ fn carry_one(
             Some(Errno::EXIST | Errno::NOTEMPTY) => {
                 sides.set_late(name).map_err(failed("move aside", &at()))?;
                 effects.told.push(format!(
-                    "{} was made anew meanwhile: it lies in {}",
+                    "{} was created again meanwhile: it is now in {}",
                     at().display(),
                     sides.dir.join(&swap_mut(journal, i)?.folder).join(LATE).display()
                 ));

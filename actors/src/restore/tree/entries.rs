@@ -1,4 +1,4 @@
-//! The entries of sources that lie in each other, in one pass over their catalogs.
+//! Merges the entries of nested sources in one pass over their catalogs.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

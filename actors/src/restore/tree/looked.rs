@@ -1,4 +1,4 @@
-//! When a source looked at its paths, and of which it says nothing.
+//! The time at which a source looked at each path, and the paths that it did not look at.
 
 use std::collections::HashMap;
 

@@ -108,7 +108,7 @@ fn sizes<const N: usize>(all: [(&str, u64); N]) -> BTreeMap<String, u64> {
 }
 
 #[test]
-fn the_source_that_looked_last_speaks_and_what_it_found_gone_is_gone() {
+fn the_source_that_looked_last_decides_content_and_deletions() {
     use Word::{Gone, Holds, Silent};
     for (words, want) in [
         (&[Holds, Holds][..], Some(0)),
@@ -133,7 +133,7 @@ fn nested(outer: Source, inner: Vec<Entry>) -> (Stored, Source) {
 }
 
 #[test]
-fn what_a_source_leaves_out_it_says_nothing_of() {
+fn a_source_does_not_decide_paths_that_it_excludes() {
     use Kind::{Dir, File};
     let inner =
         vec![entry("a.log", File, 1), entry("both", File, 1), entry("empty", Dir, 1), entry("empty/f", File, 1)];
@@ -164,7 +164,7 @@ fn what_a_source_leaves_out_it_says_nothing_of() {
 
 /// Where a clock was ahead, time stands still until it is reached.
 #[test]
-fn of_two_that_looked_at_one_moment_the_later_checkpoint_speaks() {
+fn the_later_checkpoint_wins_if_two_sources_looked_at_the_same_time() {
     let (mut held, outer) = nested(source("/x", &[]), vec![entry("both", Kind::File, 1)]);
     let id = held.checkpoint.unwrap();
     let second = held.state.checkpoints.get_mut(&id).unwrap();
@@ -194,7 +194,7 @@ fn where_nobody_knows_what_was_left_out_nothing_counts_as_looked_at() {
 }
 
 #[test]
-fn what_could_not_be_read_is_not_gone() {
+fn an_unreadable_path_does_not_count_as_deleted() {
     use Kind::File;
     for (warning, unread, want) in [
         ("in/a: cannot open it: permission denied", 1, true),
@@ -212,7 +212,7 @@ fn what_could_not_be_read_is_not_gone() {
 
 /// `/x/in` was read by its own source at some time. At 3 the outer one could not read it, and kept what it had seen at 1.
 #[test]
-fn what_a_source_could_not_read_counts_as_of_when_it_saw_it() {
+fn an_unreadable_path_keeps_the_time_of_its_last_read() {
     let told = |warning: &str, unread, inner_ms, is_known| {
         let dirs = ["", "in", "sub", "in/sub"];
         let all = |paths: &[&str], size| {
@@ -280,7 +280,7 @@ fn a_cache_says_nothing_of_what_lies_in_it() {
 }
 
 #[test]
-fn a_further_name_keeps_its_own_content() {
+fn a_hard_link_keeps_its_own_content() {
     use Kind::{Dir, File, HardLink};
     let mut file = entry("a", File, 7);
     file.meta.nlink = 3;
@@ -295,7 +295,7 @@ fn a_further_name_keeps_its_own_content() {
 }
 
 #[test]
-fn names_of_one_file_stay_that_where_sources_meet() {
+fn hard_links_stay_linked_where_sources_overlap() {
     use Kind::{Dir, File, HardLink};
     let with = |kind, path: &str, link: &str| {
         let mut e = Entry { link: link.into(), ..entry(path, kind, 7) };
@@ -313,7 +313,7 @@ fn names_of_one_file_stay_that_where_sources_meet() {
 }
 
 #[test]
-fn what_is_mute_speaks_and_is_not_handed_out() {
+fn a_mute_source_decides_paths_but_yields_no_entries() {
     use Kind::File;
     let (held, outer) = nested(source("/x", &["*.log"]), vec![entry("a.log", File, 1), entry("both", File, 1)]);
     let all = held_by(&held.state, held.checkpoint.unwrap()).into_iter();

@@ -1,8 +1,8 @@
-//! Writing an export: what a checkpoint holds of a user's sources, read from the zone's sectors and packed into new ones
-//! of a zone whose owner he is. Nothing is spooled in the clear: content goes from opened frames into sealed segments.
+//! Writes an export. A user's sources are read from a checkpoint and packed into a new zone that they own. No plaintext
+//! is spooled: content goes from opened frames into sealed segments.
 //!
-//! The little zone's home lies in `exports/` of this one until the export is published. A run that was cut is gone on with
-//! by the next: what is sealed stays, and packing goes on behind the last path that is in a sealed catalog.
+//! The new zone's home is in `exports/` until the export is published. After an interruption, sealed sectors stay, and
+//! packing continues after the last path in a sealed catalog.
 
 use std::collections::{BTreeSet, HashSet};
 use std::ffi::OsStr;

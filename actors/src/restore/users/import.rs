@@ -1,9 +1,9 @@
-//! Bringing an export into a zone. First the export becomes a home of its own in `imports/` of this one, as any lost zone
-//! would; then each source is restored beside its place, whole, and gets its name there in one step, if nothing has that
-//! name; then commands tell the zone of user and sources.
+//! Imports an export into a zone. First the export is recovered into its own home in `imports/`. Then each source is
+//! restored beside its place and renamed in one step, if the name is free. Last, commands add the user and the sources
+//! to the zone.
 //!
-//! The note (`import.json`) is durable before each step that it announces, so a run that was cut is gone on with, without
-//! the user's key: what opens the export's sectors lies in the home that was made of it.
+//! The note (`import.json`) is durable before each step. An interrupted run continues without the user's key, because
+//! the recovered home can open the export's sectors.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,5 +1,5 @@
-//! A user's own key. The zone keeps its public half, the sealed file that only he can open, and what signs his exports;
-//! so it can write an export when he is not there, and never read one.
+//! A user's own key. The zone keeps its public half, a sealed file that only the user can open, and the key that signs
+//! their exports. So the zone can write an export without them, but never read one.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -66,7 +66,7 @@ mod tests {
     use zoneward_sectors::zonekeys::ZoneSecret;
 
     #[test]
-    fn the_zone_signs_with_it_and_opens_nothing_and_another_zone_does_not_even_sign() {
+    fn only_its_own_zone_signs_with_a_users_key_and_no_zone_decrypts() {
         let keys = |n: u8| ZoneKeys::derive(ZoneId([n; 16]), ZoneSecret::generate(1), 1);
         let (zone, user) = (keys(1), UserId([7; 16]));
         let (key, words) = make(&zone, user, RsaSize::Rsa3072, Some("a passphrase of his")).unwrap();

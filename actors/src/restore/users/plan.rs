@@ -1,5 +1,4 @@
-//! What an import would come to: what the user had, what this zone grants him, where his data would go, and what stands
-//! in the way. Nothing is changed here.
+//! Plans an import: the user's old and new rights, the places of their data, and all obstacles. Changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -54,7 +53,7 @@ pub fn offer(state: &State) -> Result<Offer, UserError> {
     for t in newest.tasks.iter().filter(|t| !t.layers.is_empty()) {
         let source = state.source_ever(t.source).ok_or(no("it holds data of an unknown source"))?;
         if !user.sources.contains(&t.source) {
-            return Err(no("it holds what is not the user's"));
+            return Err(no("it holds data that is not the user's"));
         }
         sources.push(Offered { source: source.clone(), files: t.stats.files, bytes: t.stats.bytes });
     }
@@ -198,7 +197,7 @@ fn compare_user(state: &State, known: Option<&User>, name: &str, offer: &Offer, 
                 Some(k) if k.fingerprint != offer.fingerprint => said.clashes.push(format!(
                     "the user {name} of this zone has another key than the one of this export: is it somebody else?"
                 )),
-                _ => said.notes.push(format!("{name} is a user here already: what comes is added to what is theirs")),
+                _ => said.notes.push(format!("{name} is a user here already: the import is added to their data")),
             }
             if u.sources.len() + offer.sources.len() > USER_SOURCES_MAX {
                 said.clashes.push(format!("the user {name} would have more sources than one can have"));

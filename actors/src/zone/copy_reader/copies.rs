@@ -1,8 +1,8 @@
-//! The copies of the zone's sectors: each by itself, and each in place of another that is wrong.
+//! Reads the copies of sectors, alone or as replacements for each other.
 //!
-//! All copies of a sector hold the same raw bytes, under keys of their own. So whoever reads from one and meets a wrong
-//! segment gets that segment from another, and goes on with its own. A copy may even lack its header or its end: the
-//! zone's state knows what they say.
+//! All copies of a sector hold the same raw bytes under different keys. A reader that meets a damaged segment gets it
+//! from another copy, then continues with its own. A copy may even lack its header or trailer: the zone's state has
+//! their content.
 
 use std::collections::HashMap;
 use std::io;

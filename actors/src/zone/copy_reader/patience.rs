@@ -1,6 +1,7 @@
-//! Patience with targets. One that kept silent is asked last, and not at all for a while: each question may cost a deadline.
+//! Avoids silent targets, because each request may cost a timeout. Such a target is asked last, and for a while not at
+//! all.
 //!
-//! A disk may fail to read one place and have all others, so a failure that costs no time counts only with many others.
+//! A disk may fail at one place and read all others, so quick failures count only in large numbers.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -163,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_counts_at_once_and_what_a_target_does_not_hold_never() {
+    fn silence_pauses_a_target_at_once_and_a_missing_file_never_does() {
         let p = Patience::default();
         for _ in 0..2 * FAILURES_MAX {
             assert!(fails(&p, Asked::First, io::ErrorKind::NotFound.into()));

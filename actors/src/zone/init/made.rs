@@ -1,4 +1,4 @@
-//! Folders that became targets for a zone that is being made. If it never comes to be, they are what they were.
+//! Folders that became targets of a new zone. If creating the zone fails, they are put back as they were.
 
 use std::path::PathBuf;
 

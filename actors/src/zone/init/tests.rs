@@ -45,7 +45,7 @@ fn cut(zone: &mut Zone, dir: &Path, name: &str) -> (TargetId, Arc<dyn Target>) {
 }
 
 #[test]
-fn a_new_target_gets_what_the_others_hold_and_they_keep_it() {
+fn a_new_target_gets_the_sealed_key_and_the_others_keep_theirs() {
     let dir = tempfile::tempdir().unwrap();
     let mut zone = zone(dir.path(), true);
     let one = *zone.targets().keys().next().unwrap();

@@ -151,7 +151,7 @@ impl Stay {
         match self.stop.load(Ordering::Relaxed) {
             false => Ok(()),
             true => Err(Failure::new(table::WAIT_INTERRUPTED, "no longer waiting")
-                .help("what has begun goes on by itself: zoneward status shows it")),
+                .help("work that has begun goes on by itself: zoneward status shows it")),
         }
     }
 

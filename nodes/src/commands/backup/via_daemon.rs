@@ -185,7 +185,7 @@ fn begin(out: Out, stay: &mut Stay, zone: &mut Zone, request: &BackupRequest) ->
                     let what = format!("checkpoint {seq} comes first, and waits");
                     return Err(Failure::new(table::CHECKPOINT_STUCK, what)
                         .why(left.join("; "))
-                        .help("this backup has not begun: see to what that one waits for, then type it again"));
+                        .help("this backup has not begun: fix the reason why that checkpoint waits, then run the backup again"));
                 }
             }
             continue;

@@ -96,7 +96,7 @@ pub fn outlook(out: Out, zone: &Zone, seen: &Outlook) {
     if let Some(c) = zone.cut_checkpoint() {
         out.say(format!("the backup that was cut, checkpoint {}, is given up", c.seq));
     }
-    out.say("what is there now is kept beside until you release it; until all is in its place nothing is backed up");
+    out.say("the current files are kept until you release them; nothing is backed up until the rollback is done");
     out.say("stop the programs that use these files; --apply does it");
 }
 
@@ -131,8 +131,8 @@ fn phase(j: &Journal) -> &'static str {
         Phase::Swapping => "cut, or being made, while sources were replaced",
         Phase::Swapped => "done; what was replaced is kept",
         Phase::Undoing => "being undone",
-        Phase::Undone => "undone; what it had brought is kept",
-        Phase::Releasing => "what was kept is being deleted",
+        Phase::Undone => "undone; the restored files are kept",
+        Phase::Releasing => "the kept files are being deleted",
     }
 }
 
@@ -186,7 +186,9 @@ fn warn_told(out: Out, journal: &Journal, done: &Done) {
     out.warn_some(r.bad_copies.iter().map(|why| format!("not read: {why}")), r.bad_copies.len() as u64);
     out.warn_some(done.told.iter().cloned(), done.told.len() as u64);
     if has_late(journal) {
-        out.warn("what programs made anew meanwhile lies in the folder late of what is kept: look at it before you release it");
+        out.warn(
+            "files that programs created meanwhile are kept in the folder 'late': look at them before you release them",
+        );
     }
 }
 
@@ -200,7 +202,7 @@ pub fn done(out: Out, journal: &Journal, done: &Done, seconds: f64) {
     out.json(&json);
     for s in &journal.swaps {
         out.say(format!(
-            "{} is as checkpoint {} holds it; what was there is kept in {}",
+            "{} is as checkpoint {} holds it; the replaced files are kept in {}",
             place(s).display(),
             journal.seq,
             s.kept().join("old").display()
@@ -220,13 +222,17 @@ pub fn undone(out: Out, journal: &Journal, done: Option<&Done>) {
     let swaps: Vec<&Swap> = if done.is_some() { journal.swaps.iter().collect() } else { Vec::new() };
     out.json(&document(done.map(|_| journal.phase), Some(journal.seq), true, &swaps));
     let Some(done) = done else {
-        out.say("nothing had been replaced yet; what was brought is deleted again, and backups go on");
+        out.say("nothing had been replaced yet; the restored files are deleted again, and backups go on");
         return;
     };
     warn_told(out, journal, done);
     for s in &journal.swaps {
         let kept = s.kept().join("new");
-        out.say(format!("{} is as it was; what had stood there is kept in {}", place(s).display(), kept.display()));
+        out.say(format!(
+            "{} is as it was; the files of the rollback are kept in {}",
+            place(s).display(),
+            kept.display()
+        ));
     }
     out.say(format!("backups go on; {}", how_on(journal.phase)));
 }

@@ -1,4 +1,4 @@
-//! Read-only snapshots of btrfs subvolumes, made beside what they are of: in the root of the subvolume.
+//! Read-only snapshots of btrfs subvolumes. Each is made in the root of its subvolume.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -64,7 +64,7 @@ fn refuse_subvolumes_below(root: &Path, inside: &Path) -> Result<(), SnapshotErr
 pub fn remove(path: &Path) -> Result<(), SnapshotError> {
     let name = path.file_name().and_then(|n| n.to_str()).unwrap_or_default();
     if !name.starts_with(BTRFS_PREFIX) {
-        return Err(SnapshotError::Unfit(format!("{} is no snapshot of Zoneward's", path.display())));
+        return Err(SnapshotError::Unfit(format!("{} is not a snapshot that Zoneward made", path.display())));
     }
     match std::fs::symlink_metadata(path) {
         // It was written down and never made; or its file system is not mounted now: then it is found when it is.

@@ -1,4 +1,4 @@
-//! LVM snapshots: of the logical volume that a source's file system lies on, mounted read-only in the home.
+//! LVM snapshots of the logical volume that holds a source. They are mounted read-only in the home.
 
 use std::path::Path;
 use std::process::Command;
@@ -49,7 +49,7 @@ fn options(fs_type: &str) -> &'static str {
 
 pub fn remove(volume: &str, at: &Path) -> Result<(), SnapshotError> {
     if !volume.split_once('/').is_some_and(|(_, name)| name.starts_with(NAME)) {
-        return Err(SnapshotError::Unfit(format!("{volume} is no snapshot of Zoneward's")));
+        return Err(SnapshotError::Unfit(format!("{volume} is not a snapshot that Zoneward made")));
     }
     let mounted = mounts().map_err(io_at("cannot read", Path::new("/proc/self/mountinfo")))?;
     if mounted.iter().any(|m| m.point == at) {

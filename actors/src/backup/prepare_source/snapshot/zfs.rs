@@ -24,7 +24,7 @@ pub fn plan(path: &Path, name: &str) -> Result<Planned, SnapshotError> {
 
 pub fn remove(snapshot: &str) -> Result<(), SnapshotError> {
     if !snapshot.split_once('@').is_some_and(|(_, name)| name.starts_with(NAME)) {
-        return Err(SnapshotError::Unfit(format!("{snapshot} is no snapshot of Zoneward's")));
+        return Err(SnapshotError::Unfit(format!("{snapshot} is not a snapshot that Zoneward made")));
     }
     let mut list = Command::new("zfs");
     list.args(["list", "-H", "-t", "snapshot", "-o", "name"]).arg(snapshot);

@@ -1,5 +1,5 @@
-//! Databases that SQLite cannot read where they are: database and log are copied as they lie there, which is whole if nobody
-//! wrote to them meanwhile. It is what a program leaves that dies at that moment, and SQLite puts the copy in order.
+//! Databases that SQLite cannot read in place. Database and log are copied as files. If nobody wrote meanwhile, the
+//! copy equals the remains of a crash, and SQLite recovers it.
 
 use std::fs::File;
 use std::io::{self, Seek};

@@ -48,7 +48,7 @@ fn a_database_of_any_name_is_copied() {
 }
 
 #[test]
-fn a_copy_that_would_fill_the_home_is_not_begun_and_that_is_told() {
+fn a_database_copy_that_would_fill_the_home_is_skipped_and_reported() {
     let (src, home) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     left(src.path(), "db");
     let copies = Copies { spare: u64::MAX, ..Copies::new(home.path()) };
@@ -69,7 +69,7 @@ fn a_copy_ends_when_the_backup_is_stopped() {
 }
 
 #[test]
-fn copies_of_a_killed_run_go() {
+fn database_copies_of_a_killed_run_are_deleted() {
     let home = tempfile::tempdir().unwrap();
     std::fs::create_dir(folder(home.path())).unwrap();
     std::fs::write(folder(home.path()).join("of-a-killed-run"), "x").unwrap();
@@ -78,7 +78,7 @@ fn copies_of_a_killed_run_go() {
 }
 
 #[test]
-fn only_a_log_that_says_something_makes_a_database_one_in_use() {
+fn a_database_is_in_use_only_if_its_log_has_content() {
     let src = tempfile::tempdir().unwrap();
     let paths = |what: &dyn Fn(&Found) -> Option<Vec<u8>>| scan(src.path()).iter().filter_map(what).collect::<Vec<_>>();
     let in_use = |f: &Found| match f {

@@ -53,7 +53,7 @@ pub fn parse(cron: &str, time_zone: Option<&str>) -> Result<Moments, String> {
     let from = Timestamp::from_second(YEAR_2000_S).unwrap_or(Timestamp::UNIX_EPOCH);
     match moments.next_shown(from.to_zoned(TimeZone::UTC).datetime()) {
         Some(_) => Ok(moments),
-        None => Err("it never comes true: no month has such a day".to_owned()),
+        None => Err("it never runs: no month has such a day".to_owned()),
     }
 }
 

@@ -122,7 +122,7 @@ fn run_all(state: &mut State, ms: u64, nodes: &BTreeMap<NodeId, Ambient>, id: u8
 }
 
 #[test]
-fn once_a_day_at_one_and_once_only() {
+fn a_daily_schedule_runs_exactly_once_a_day() {
     let mut state = zone();
     assert_eq!(daily(&state, DAY, &idle()), Stands::Next(DAY + HOUR));
     assert_eq!(daily(&state, DAY + HOUR - 1, &idle()), Stands::Next(DAY + HOUR));
@@ -156,7 +156,7 @@ fn once_a_day_at_one_and_once_only() {
 }
 
 #[test]
-fn what_is_made_of_stored_data_is_no_backup() {
+fn a_checkpoint_made_from_stored_data_does_not_satisfy_a_schedule() {
     let mut state = zone();
     let sources = vec![SourceId([1; 16]), SourceId([2; 16])];
     let (checkpoint, rewrite) = (CheckpointId([1; 16]), CheckpointId([2; 16]));
@@ -178,7 +178,7 @@ fn what_is_made_of_stored_data_is_no_backup() {
 }
 
 #[test]
-fn what_was_begun_by_hand_since_then_counts() {
+fn a_manual_backup_after_the_due_time_satisfies_a_schedule() {
     let mut state = zone();
     let open = Command::OpenCheckpoint {
         checkpoint: CheckpointId([1; 16]),
@@ -195,7 +195,7 @@ fn what_was_begun_by_hand_since_then_counts() {
 }
 
 #[test]
-fn it_waits_for_idle_nodes_but_not_for_ever() {
+fn a_schedule_waits_a_limited_time_for_idle_nodes() {
     let state = zone();
     let mut nodes = idle();
     nodes.get_mut(&n(2)).unwrap().load_percent = Some(90);
@@ -385,7 +385,7 @@ fn a_schedule_goes_on_by_what_its_node_saw_where_neither_dates_nor_credit_tell()
 }
 
 #[test]
-fn windows_time_zones_and_pauses() {
+fn schedules_obey_windows_time_zones_and_pauses() {
     let mut state = zone();
     let put_daily = |state: &mut State, change: &dyn Fn(&mut Schedule)| at(state, DAY, &put("daily", change));
     put_daily(&mut state, &|s| s.window = Some(Window { from_min: 23 * 60, to_min: 5 * 60 }));
@@ -415,7 +415,7 @@ fn a_zone_without_sources_waits_for_them() {
 }
 
 #[test]
-fn a_time_outside_of_its_own_window_is_told() {
+fn a_schedule_outside_its_own_window_is_reported() {
     let mut state = zone();
     let meets = |state: &mut State, cron: &str, window: Option<(u16, u16)>| {
         let change = |s: &mut Schedule| {
@@ -453,7 +453,7 @@ fn cron_lines_are_read_or_said_to_be_wrong() {
     }
     assert!(parse("0 1 * * *", Some("Mars/Olympus")).is_err());
     for never in ["0 0 30 2 *", "0 0 31 4,6 *"] {
-        assert_eq!(parse(never, None).err().unwrap(), "it never comes true: no month has such a day");
+        assert_eq!(parse(never, None).err().unwrap(), "it never runs: no month has such a day");
     }
     assert!(parse("0 0 29 2 *", Some("UTC")).is_ok(), "now and then it does");
     assert_eq!(minute_of_day(25 * HOUR + 120_000, Some("UTC")), 62);
@@ -529,7 +529,7 @@ fn backed_up(state: &mut State) {
 }
 
 #[test]
-fn what_nothing_is_left_of_is_stored_anew_once_where_that_may_be() {
+fn lost_data_is_backed_up_again_once_where_allowed() {
     let mut state = zone();
     backed_up(&mut state);
     let none = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! Every step cut, and gone on with or undone.
+//! Interrupts a rollback at every step, then continues or undoes it.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -164,7 +164,7 @@ fn both() -> (Tree, Tree) {
 }
 
 #[test]
-fn all_changes_places_but_what_stays() {
+fn a_rollback_swaps_all_entries_except_those_that_stay() {
     let (before, after) = both();
     let b = Bench::new();
     b.to_the_end(forward);
@@ -187,7 +187,7 @@ fn all_changes_places_but_what_stays() {
 }
 
 #[test]
-fn a_rollback_cut_anywhere_is_gone_on_with_or_undone() {
+fn a_rollback_interrupted_anywhere_can_be_continued_or_undone() {
     let (before, after) = both();
     let mut names = std::collections::BTreeSet::new();
     for cut in 1.. {
@@ -222,7 +222,7 @@ fn a_rollback_cut_anywhere_is_gone_on_with_or_undone() {
 }
 
 #[test]
-fn an_undoing_cut_anywhere_is_gone_on_with() {
+fn an_undo_interrupted_anywhere_can_be_continued() {
     let (before, _) = both();
     // Of a rollback that was done, and of one that was cut half way.
     for forward_cut in [usize::MAX, 14, 20] {
@@ -242,7 +242,7 @@ fn an_undoing_cut_anywhere_is_gone_on_with() {
 }
 
 #[test]
-fn what_a_program_makes_anew_meanwhile_is_kept_and_told() {
+fn files_created_during_a_rollback_are_kept_and_reported() {
     let (_, after) = both();
     // The third moment of moving: `a` has gone aside.
     let b = Bench::new();

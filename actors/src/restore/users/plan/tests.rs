@@ -65,7 +65,7 @@ fn asked(dir: &Path) -> Asked {
 const NODE: NodeId = NodeId([7; 16]);
 
 #[test]
-fn with_the_same_rights_everything_comes_as_it_was_but_what_belongs_to_the_other_machine() {
+fn an_import_with_equal_rights_keeps_all_but_machine_settings() {
     let dir = tempfile::tempdir().unwrap();
     let here = dir.path().canonicalize().unwrap();
     let asked = Asked { grant: true, ..asked(&here) };
@@ -85,7 +85,7 @@ fn with_the_same_rights_everything_comes_as_it_was_but_what_belongs_to_the_other
 }
 
 #[test]
-fn fewer_rights_are_told_and_settings_lowered_to_them() {
+fn an_import_reports_fewer_rights_and_lowers_settings_to_them() {
     let dir = tempfile::tempdir().unwrap();
     let mut state = State::default();
     let few = Rights { priority_max: 3, copies_max: 1, quota_bytes: Some(1 << 20) };
@@ -113,7 +113,7 @@ fn fewer_rights_are_told_and_settings_lowered_to_them() {
 }
 
 #[test]
-fn all_that_stands_in_the_way_is_named_before_anything_is_done() {
+fn an_import_lists_all_obstacles_before_it_starts() {
     let dir = tempfile::tempdir().unwrap();
     let here = dir.path().canonicalize().unwrap();
     let mut state = State::default();
