@@ -15,7 +15,7 @@ pub(crate) fn parse_window(text: &str) -> Result<Window, Failure> {
     let bounds = text.split_once('-').and_then(|(a, b)| Some((parse_minute(a.trim())?, parse_minute(b.trim())?)));
     let window = bounds.map(|(from_min, to_min)| Window { from_min, to_min }).filter(|w| w.is_valid());
     window.ok_or_else(|| {
-        Failure::new(table::BAD_WINDOW, format!("{text:?} is no window of the day"))
+        Failure::new(table::BAD_WINDOW, format!("{text:?} is not a valid time window"))
             .help("write it as 22:00-06:00; 00:00-24:00 is the whole day")
     })
 }

@@ -114,7 +114,7 @@ impl Problem {
     pub fn stale() -> Self {
         Self::new(
             StatusCode::PRECONDITION_FAILED,
-            Failure::new(table::STALE_ETAG, "it was changed since you looked")
+            Failure::new(table::STALE_ETAG, "the resource has changed since you read it")
                 .help("read it again, and send the new ETag as If-Match"),
         )
     }

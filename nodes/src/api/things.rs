@@ -23,9 +23,9 @@ use super::changes::{Before, Once, commit};
 use super::reads::id;
 use super::views::{CheckpointView, NodeView, SourceView, TargetView, newest_of_sources};
 use super::{Api, HttpResult, Problem, reply};
-use crate::sources::meant::Meant;
 use crate::sources::paths::kept;
 use crate::sources::patterns::Refused;
+use crate::sources::typed_patterns::Meant;
 
 /// Patterns of one source.
 const EXCLUDES_MAX: usize = 1000;

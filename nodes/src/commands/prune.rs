@@ -43,7 +43,7 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     }
     if seen.is_much() && !a.owner && a.apply {
         return Err(Failure::new(table::FORGET_NEEDS_OWNER, "this waits for the owner")
-            .why(format!("{} of {} would go", bytes(seen.freed()), bytes(seen.bytes())))
+            .why(format!("{} of {} would be deleted", bytes(seen.freed()), bytes(seen.bytes())))
             .help("confirm with the owner's passphrase: add --owner"));
     }
     if !a.apply {
@@ -124,25 +124,25 @@ fn tell(out: Out, seen: &Outlook, max_waste: u8) {
     out.say(format!("{all} of data, {}; about {} of that is dead", bytes(seen.bytes()), bytes(seen.dead())));
     if seen.over > 0 {
         out.say(format!(
-            "the grace is over for {}: gone for good with this",
+            "the grace is over for {}: this prune deletes the data for good",
             plural(seen.over as u64, "forgotten checkpoint", "forgotten checkpoints")
         ));
     }
     if !seen.closed.is_empty() {
         out.say(format!(
-            "{} only the owner can read: what is dead of {} stays until a full backup, or --with-owner-key without a daemon",
+            "{} only the owner can read: dead data in {} stays until a full backup, or a prune with --with-owner-key without a daemon",
             plural(seen.closed.len() as u64, "source", "sources"),
             if seen.closed.len() == 1 { "it" } else { "them" }
         ));
     }
     if seen.unneeded > 0 {
         let n = plural(seen.unneeded, "sector", "sectors");
-        out.say(format!("{n} that nothing needs go: {}", bytes(seen.unneeded_bytes)));
+        out.say(format!("{n} that nothing needs can be deleted: {}", bytes(seen.unneeded_bytes)));
     }
     if !seen.leave.is_empty() {
         let n = plural(seen.leave.len() as u64, "sector", "sectors");
         out.say(format!(
-            "{n} with more than {max_waste} % dead in all go: about {} are freed, {} written anew",
+            "{n} to repack, to leave at most {max_waste} % dead: about {} are freed, {} written again",
             bytes(seen.freed() - seen.unneeded_bytes),
             bytes(seen.moved())
         ));

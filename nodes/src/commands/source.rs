@@ -28,8 +28,8 @@ use crate::output::Out;
 use crate::sources::patterns::Refused;
 use crate::units::show_path;
 
-use crate::sources::meant::{Meant, Notes};
 use crate::sources::paths;
+use crate::sources::typed_patterns::{Meant, Notes};
 
 pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failure> {
     let mut zone = open(g)?;

@@ -11,8 +11,8 @@ use zoneward_sectors::ids::CheckpointId;
 
 use super::restore::{Selection, missing};
 use crate::errors::Failure;
-use crate::sources::meant::Meant;
 use crate::sources::paths::other_names;
+use crate::sources::typed_patterns::Meant;
 
 /// Whether one of these checkpoints holds a path.
 fn hold(zone: &Zone, checkpoints: &[CheckpointId], path: &Path) -> Result<bool, Failure> {

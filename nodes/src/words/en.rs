@@ -111,7 +111,7 @@ pub fn cause(c: &Cause) -> String {
         Cause::WrongTarget { target } => {
             format!("something else is where target {target} was: its copies do not count")
         }
-        Cause::AllWorks => "all that is needed answers, and one node more than that".into(),
+        Cause::AllWorks => "all needed nodes and targets answer, with one node to spare".into(),
         Cause::OneNode => "one node does it all".into(),
         Cause::FewNodes { working: 1, .. } => "only one node takes work".into(),
         Cause::FewNodes { voters, .. } => {
@@ -156,32 +156,32 @@ pub fn next(n: &Next) -> &'static str {
     match n {
         Next::Prove => "nothing; now and then prove that all of it can be read",
         Next::Wait => "wait a moment and look again",
-        Next::AddSource => "say what is to be backed up",
+        Next::AddSource => "name a folder to back up",
         Next::AddTarget => "add a target",
         Next::AddTargetElsewhere => "add a target at another place and name the place",
-        Next::AddTargetOnOtherDevice => "add a target that does not hang on this device",
+        Next::AddTargetOnOtherDevice => "add a target that is not attached to this device",
         Next::ResumeTarget { .. } => "let the target take sectors again",
-        Next::AttachTarget { .. } => "attach its disk or bring back its network, and look",
+        Next::AttachTarget { .. } => "attach its disk or bring back its network, then check",
         Next::ReplaceTarget { .. } => "mount the right disk; if it is gone, go on without it",
         Next::Backup => "back up now",
-        Next::MakeCopies => "a running daemon makes them by itself; without one a backup does",
-        Next::StoreAnew => "store anew what its source still holds; a running daemon does that by itself",
+        Next::MakeCopies => "a running daemon makes them by itself; without a daemon, a backup makes them",
+        Next::StoreAnew => "store the data again that its source still holds; a running daemon does that by itself",
         Next::MendPaths { .. } => "let the node read these paths, or exclude them, and back up again",
-        Next::MendSource { .. } => "mend what it says, then back it up",
+        Next::MendSource { .. } => "fix the cause, then back the source up",
         Next::LookAtCopies => "read a part of every copy; a running daemon does that by itself",
-        Next::NameDamage => "see which files of which checkpoints that means; today's data is not concerned",
+        Next::NameDamage => "see which files of which checkpoints are affected; today's data is not",
         Next::Restore { .. } => "bring it back to a healthy disk, and back that up",
         Next::SaveWhatIsLeft { .. } => {
-            "bring the node back if you can; else see what is lost, save what is left, and forget the source"
+            "bring the node back if you can; otherwise see what is lost, save what is left, and forget the source"
         }
         Next::SaveAllThatIsLeft => "see what can still be read, and save it; then ask somebody who recovers disks",
         Next::StartDaemon => "run the daemon",
-        Next::InviteNode => "add a node, or a witness (--witness): three that vote can spare one",
-        Next::StartNode { .. } => "start it there; if it is broken, say so",
+        Next::InviteNode => "add a node, or a witness (--witness): with three voters, one may fail",
+        Next::StartNode { .. } => "start it there; if it is broken, mark it faulty",
         Next::StartVoter { .. } => {
             "start it there; if more than half of the votes are lost for good, the owner goes on without them"
         }
-        Next::StartWitness { .. } => "start it there; if it is broken, take it out and invite another",
+        Next::StartWitness { .. } => "start it there; if it is broken, remove it and invite another",
         Next::ReplaceNode { .. } => "put a new node in its place",
         Next::Undrain { .. } => "let it take work again, or have its sources read by another node",
         Next::ChangeReader { .. } => "name a node that can read it, on that node",

@@ -172,13 +172,13 @@ fn stands(
         return match tab.after(since.max(past(s.begun_ms, now_ms))) {
             Some(at) if at <= now_ms => Stands::Waits(at, Wait::Sources),
             Some(at) => Stands::Next(at),
-            None => Stands::Unreadable("it never comes true".into()),
+            None => Stands::Unreadable("no date ever matches it".into()),
         };
     }
     let missed = |x: &Source| missed(state, s, x, &tab, since, now_ms);
     let due: Vec<(&Source, u64)> = all.into_iter().filter_map(|x| Some((x, missed(x)?))).collect();
     let Some(at) = due.iter().map(|(_, at)| *at).min() else {
-        return tab.after(now_ms).map_or_else(|| Stands::Unreadable("it never comes true".into()), Stands::Next);
+        return tab.after(now_ms).map_or_else(|| Stands::Unreadable("no date ever matches it".into()), Stands::Next);
     };
     if !free {
         return Stands::Waits(at, Wait::Running);
