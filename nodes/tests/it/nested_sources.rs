@@ -221,7 +221,7 @@ fn an_inner_source_behind_a_link_comes_back_with_the_folders_that_lead_to_it() {
     b.expect(0, &["backup"]);
     // There only one of the two can be: nothing is left out unsaid.
     let said = b.expect(3, &["restore", "latest", "--to", "out"]);
-    assert!(said.contains("src/docs: a link is stored here"), "{said}");
+    assert!(said.contains("src/docs: the backup has both a link here"), "{said}");
     let want = [("docs", "a folder"), ("docs/thesis", "a folder"), ("docs/thesis/t", "t"), ("f", "f")];
     assert_eq!(files(&b.restored("out")), want.map(|(p, text)| (p.into(), text.into())).into());
     // In place there is room for both.

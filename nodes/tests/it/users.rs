@@ -471,8 +471,9 @@ fn killed_at_any_moment_export_and_import_go_on_to_the_same_end() {
 #[test]
 fn an_import_that_was_begun_goes_on_as_it_was_begun_and_not_otherwise() {
     let two = Two::new(|src| {
+        // Noise, so that the largest sector is one of content and its middle lies far from the catalog.
         for i in 0..300 {
-            fs::write(src.join(i.to_string()), vec![7; 20_000]).unwrap();
+            fs::write(src.join(i.to_string()), noise(i + 1, 20_000)).unwrap();
         }
     });
     let b = &two.b;
@@ -489,7 +490,7 @@ fn an_import_that_was_begun_goes_on_as_it_was_begun_and_not_otherwise() {
     assert!(!b.path("other").exists() && !b.path("new").exists());
     flip(&sector);
     two.there(0, &["user", "import", "export"]);
-    assert_eq!(fs::read(b.path("new/299")).unwrap(), vec![7; 20_000]);
+    assert_eq!(fs::read(b.path("new/299")).unwrap(), noise(300, 20_000));
 }
 
 #[test]
