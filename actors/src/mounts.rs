@@ -42,6 +42,9 @@ const MADE_UP: [&str; 22] = [
     "tracefs",
 ];
 
+/// File systems that may give a file another inode number with each mount. So may all that run through FUSE.
+const RENUMBERING: [&str; 8] = ["vfat", "msdos", "exfat", "cifs", "smb3", "9p", "vboxsf", "virtiofs"];
+
 /// One mounted file system.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
@@ -63,6 +66,13 @@ impl Mount {
     /// Another machine or another program answers for it, or nobody.
     pub fn may_hang(&self) -> bool {
         !OWN.contains(&&*self.fs_type) && !MADE_UP.contains(&&*self.fs_type)
+    }
+
+    /// Its device, if its inode numbers may change with each mount.
+    pub fn renumbering_device(&self) -> Option<u64> {
+        let renumbers = self.fs_type.starts_with("fuse") || RENUMBERING.contains(&&*self.fs_type);
+        let (major, minor) = self.number.split_once(':').filter(|_| renumbers)?;
+        Some(rustix::fs::makedev(major.parse().ok()?, minor.parse().ok()?))
     }
 
     /// The kernel makes it up.
@@ -208,5 +218,13 @@ mod tests {
         let ids = |f: &dyn Fn(&Mount) -> bool| all.iter().filter(|m| f(m)).map(|m| m.id).collect::<Vec<_>>();
         assert_eq!(ids(&|m| m.repeats(&all)), [2, 3]);
         assert_eq!(ids(&Mount::may_hang), [7]);
+    }
+
+    #[test]
+    fn inode_numbers_last_except_on_fat_and_through_fuse() {
+        let of =
+            |kind| parse(format!("36 35 0:52 / /mnt rw - {kind} disk rw").as_bytes()).unwrap().renumbering_device();
+        let device = Some(rustix::fs::makedev(0, 52));
+        assert_eq!(["ext4", "nfs4", "vfat", "fuse.sshfs"].map(of), [None, None, device, device]);
     }
 }

@@ -91,6 +91,10 @@ pub struct Differ<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, Ca
     pub unseen_paths: Vec<Unseen>,
     /// Places whose last version stays, whatever the scan finds.
     kept: Vec<Vec<u8>>,
+    /// Devices whose file systems make up inode numbers with each mount.
+    renumbering: BTreeSet<u64>,
+    /// The outermost folder on the way of the scan that is another one than in the base.
+    exchanged: Option<Vec<u8>>,
     /// The first path that rules leave out though the base holds it.
     pub newly_out: Option<Vec<u8>>,
     /// The first file that only the folder of a database server has.
@@ -110,8 +114,8 @@ const TROUBLES_MAX: usize = 1000;
 /// Paths of Zoneward's own that are named; all are counted.
 const OWN_NAMED_MAX: usize = 10;
 
-/// Whether an entry needs no new look: same kind, size, times, mode and owner. Nobody can set the time of the last change back;
-/// file systems that make it up make up inode numbers too, anew with each mount.
+/// Whether a file is as it was: same kind, size, times, mode and owner. Nobody can set the time of the last change back.
+/// Another file that was written in the same tick of the clock can look the same: only its inode tells it apart.
 pub(crate) fn unchanged(now: &Meta, then: &Meta, kind: Kind) -> bool {
     now.ctime == then.ctime
         && now.mtime == then.mtime
@@ -136,9 +140,29 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
             troubles: Vec::new(),
             unseen_paths: Vec::new(),
             kept: Vec::new(),
+            renumbering: BTreeSet::new(),
+            exchanged: None,
             newly_out: None,
             server: None,
         }
+    }
+
+    /// Names the devices whose inode numbers say nothing from one scan to the next.
+    pub fn with_renumbering(self, renumbering: BTreeSet<u64>) -> Self {
+        Self { renumbering, ..self }
+    }
+
+    /// Whether another file stands at this path now. Renaming a file moves its time of change. Renaming a folder above
+    /// it does not, and neither does leading the source's link elsewhere.
+    fn is_exchanged(&mut self, seen: &Seen, then: &Meta) -> bool {
+        if seen.meta.ino == then.ino || self.renumbering.contains(&seen.file_key().0) {
+            return false;
+        }
+        let is_inside = self.exchanged.as_ref().is_some_and(|top| is_at_or_below(&seen.path, top));
+        if !is_inside && seen.meta.kind == Kind::Dir {
+            self.exchanged = Some(seen.path.clone());
+        }
+        is_inside || seen.path.is_empty() || seen.meta.kind == Kind::Dir
     }
 
     /// Keeps what the base holds at a place and below it, and on the way there. The scan brings nothing of it.
@@ -224,7 +248,8 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
             let racy = b.meta.ino == 0;
             let named = holder.as_deref().is_none_or(|h| h == b.link);
             let same = !self.all && named && unchanged(&seen.meta, &b.meta, kind);
-            again = same && (racy || seen.in_use.is_some() || self.is_gone(&b));
+            let exchanged = self.is_exchanged(&seen, &b.meta);
+            again = same && (racy || exchanged || seen.in_use.is_some() || self.is_gone(&b));
             if same && !again {
                 return self.whole.then_some(Change::Keep(b));
             }

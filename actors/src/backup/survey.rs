@@ -21,6 +21,7 @@ use zoneward_sectors::entry::{Entry, Extent};
 use zoneward_sectors::ids::NodeId;
 
 use crate::backup::source_mount::{files_of, ground_of};
+use crate::mounts::{Mount, mounts};
 use crate::zone::errors::ZoneError;
 
 pub(crate) use lost::lost_in;
@@ -145,7 +146,9 @@ pub fn scan(
     for l in rules.lost() {
         differ.keep(&l.path, "tell what became of it", &l.why);
     }
-    Ok(differ.without(gone.clone()))
+    // Without the list all inode numbers count, which can only make a backup read more.
+    let renumbering = mounts().unwrap_or_default().iter().filter_map(Mount::renumbering_device).collect();
+    Ok(differ.without(gone.clone()).with_renumbering(renumbering))
 }
 
 /// Scans a source once, at `root`; `live` is where it lies itself.

@@ -72,3 +72,33 @@ fn a_newly_excluded_file_is_not_taken_for_a_deleted_one() {
     assert_eq!(newly_out(&["/", "a", "c"]), Some(b"c".to_vec()));
     assert_eq!(newly_out(&["/", "a", "d"]), None);
 }
+
+#[test]
+fn a_file_with_the_same_times_in_an_exchanged_folder_is_read_again() {
+    use std::os::unix::fs::MetadataExt;
+
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir_all(dir.path().join("d/e")).unwrap();
+    for name in ["d/e/f", "d/g", "z"] {
+        fs::write(dir.path().join(name), name).unwrap();
+    }
+    let put = |change: Result<Change, CatalogError>| match change.unwrap() {
+        Change::Put(seen) => (String::from_utf8(seen.path).unwrap(), seen.meta),
+        _ => panic!("nothing is gone or linked"),
+    };
+    // The paths that are read, if the base has other inodes for these and is the same in all else.
+    let read = |root: &Path, other: &[&str], renumbering: &[u64]| {
+        let held = Differ::new(scan(root, &[]), base(&[]), false, false).map(put).map(|(path, meta)| {
+            let ino = meta.ino + u64::from(other.contains(&path.as_str()));
+            Ok(Entry { meta: Meta { ino, ..meta }, ..entry(&path, meta.kind) })
+        });
+        let differ = Differ::new(scan(root, &[]), held, false, false);
+        differ.with_renumbering(renumbering.iter().copied().collect()).map(|c| put(c).0).collect::<Vec<_>>()
+    };
+    let all = ["d", "d/e", "d/e/f", "d/g", "z"];
+    assert_eq!(read(dir.path(), &all, &[]), ["d", "d/e", "d/e/f", "d/g"]);
+    assert_eq!(read(dir.path(), &["", "z"], &[]), ["", "z"]);
+    assert_eq!(read(&dir.path().join("z"), &[""], &[]), [""], "a source that is one file");
+    assert!(read(dir.path(), &[], &[]).is_empty());
+    assert!(read(dir.path(), &all, &[dir.path().metadata().unwrap().dev()]).is_empty());
+}

@@ -121,8 +121,9 @@ impl Place {
             || shared()
             || stored.get(path).is_some_and(|then| {
                 let kind = if then.kind == Kind::HardLink { Kind::HardLink } else { now.kind };
-                // Without an inode it was stored so soon after a change that another one may hide.
-                then.ino != 0 && now.kind != Kind::Dir && unchanged(now, then, kind)
+                // Without an inode it was stored so soon after a change that another one may hide. With another
+                // inode it may be another file of the same times.
+                then.ino != 0 && then.ino == now.ino && now.kind != Kind::Dir && unchanged(now, then, kind)
             })
     }
 
