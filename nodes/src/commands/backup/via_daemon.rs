@@ -2,7 +2,7 @@
 //! stays until all is done that can be done now, and tells of the devices that are away.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use zoneward_actors::node::engine::turns::fit_of;
 use zoneward_actors::work::checkpoint::BackupRequest;
@@ -159,7 +159,8 @@ fn holds(stay: &mut Stay, state: &State, status: &Status, c: &Checkpoint) -> Hol
     let (still, patience) = (stay.still(state, &left), turns::patience_ms(state, c));
     let commands = turns::let_go(state, c, &seen(state, status, patience));
     match stay.away(c.id, !commands.is_empty()) {
-        None if still > PATIENCE => Holds::Other(left),
+        // A device that has stored something counts as off later. Giving up before that would blame something else.
+        None if still > PATIENCE + Duration::from_millis(patience.saturating_sub(OFF_MS)) => Holds::Other(left),
         // A device is asked now and then only. Where much may be lost, one that was not heard once is waited for.
         Some(since) if patience == OFF_MS || since.as_millis() >= u128::from(patience) => Holds::Devices(commands),
         _ => Holds::Nothing,
