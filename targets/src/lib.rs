@@ -30,7 +30,7 @@ pub use client::{ServerTarget, Timing};
 pub use credentials::{Credentials, CredentialsError};
 pub use directory::{DirectoryTarget, FAIL_POINTS};
 pub use errors::{Op, Retry, TargetError};
-pub use marker::Existing;
+pub use marker::{Existing, render as marker_text};
 pub use s3::S3Target;
 pub use sftp::SftpTarget;
 pub use target::{Capabilities, Guarded, Incoming, Listing, ObjectName, Offer, Protection, SectorReader, Target};

@@ -38,7 +38,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<TargetId, String> {
 }
 
 /// A marker's bytes.
-pub(crate) fn render(id: TargetId) -> String {
+pub fn render(id: TargetId) -> String {
     format!("{{\"format\":1,\"target\":\"{id}\"}}\n")
 }
 

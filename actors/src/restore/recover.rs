@@ -72,6 +72,8 @@ pub enum RecoverError {
     Unreadable { n: u64, why: String },
     #[error("the state in the system data is damaged: {0}")]
     State(String),
+    #[error("zoneward-target.json calls the target {found}, but the backups in it are those of the target {right}")]
+    WrongMarker { found: TargetId, right: TargetId },
     #[error(
         "target {other} shows a head {theirs}, newer than head {n} on {one}, but the zone's voters did not sign it"
     )]
@@ -496,7 +498,7 @@ fn read_system(opened: &Opened, head: &HeadPayload, owner: &OwnerKeys) -> Result
             Expected { sector: Some(head.sector), raw_id: Some(head.raw_id), header_hash: Some(c.header_hash) };
         let opened = open_sector(o, c.copy, owner, &expected, true).map_err(RecoverError::from);
         match opened.and_then(|(_, _, r)| system_in(&r, o, owner)) {
-            Ok(system) => return Ok(system),
+            done @ (Ok(_) | Err(RecoverError::WrongMarker { .. })) => return done,
             Err(e) => why = format!("{}: {}", o.name, chain(&e)),
         }
     }
@@ -507,7 +509,7 @@ fn read_system(opened: &Opened, head: &HeadPayload, owner: &OwnerKeys) -> Result
             let it = reader.trailer();
             if (it.sector, it.raw_id) == (head.sector, head.raw_id) {
                 match system_in(&reader, o, owner) {
-                    Ok(system) => return Ok(system),
+                    done @ (Ok(_) | Err(RecoverError::WrongMarker { .. })) => return done,
                     Err(e) => why = format!("{}: {}", o.name, chain(&e)),
                 }
             }
@@ -522,8 +524,11 @@ fn search(o: &Open, owner: &OwnerKeys) -> Result<System, RecoverError> {
     for (copy, _) in o.target.list(o.alias)?.sectors {
         let Some((_, _, reader)) = any_sector(o, copy, owner, true) else { continue };
         let newer = best.as_ref().is_none_or(|b| reader.trailer().created_ms > b.time_ms);
-        if let Some(system) = newer.then(|| system_in(&reader, o, owner).ok()).flatten() {
-            best = Some(system);
+        match newer.then(|| system_in(&reader, o, owner)) {
+            Some(Ok(system)) => best = Some(system),
+            Some(Err(e @ RecoverError::WrongMarker { .. })) => return Err(e),
+            // Most sectors hold content.
+            Some(Err(_)) | None => {}
         }
     }
     best.ok_or(RecoverError::NothingFound)
@@ -552,8 +557,12 @@ fn contents(
     if STANDARD.decode(&zone.owner_sign_public).ok().as_deref() != Some(&owner.public().sign_public()[..]) {
         return Err(bad("it is another owner's"));
     }
-    if ZoneKeys::derive(zone.id, secret.clone(), zone.secret_epoch).alias(target) != alias {
-        return Err(bad("it belongs to another place"));
+    let keys = ZoneKeys::derive(zone.id, secret.clone(), zone.secret_epoch);
+    if keys.alias(target) != alias {
+        return Err(match state.targets.keys().find(|id| keys.alias(**id) == alias) {
+            Some(right) => RecoverError::WrongMarker { found: target, right: *right },
+            None => bad("it belongs to another place"),
+        });
     }
     Ok(System { state, secret, time_ms: reader.trailer().created_ms })
 }

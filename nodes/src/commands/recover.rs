@@ -25,7 +25,7 @@ use super::find_zone::{Chosen, choose, lacking};
 use super::init::host_name;
 use super::keys::unlock;
 use super::restore::{Selection, missing, run, tell};
-use super::target_place::{apart as home_apart, existing, parse_url, place};
+use super::target_place::{apart as home_apart, existing, parse_url, place, unopened, write_marker};
 use super::{absolute, home, open, threads};
 use crate::cli::{Global, RecoverArgs};
 use crate::errors::{Failure, exit, table};
@@ -106,6 +106,11 @@ pub(super) fn failed(e: RecoverError) -> Failure {
         .help(
             "make another target of the zone reachable, or name it with --target; --only-this-target leaves others out",
         ),
+        RecoverError::WrongMarker { right, .. } => {
+            Failure::new(table::SYSTEM_DATA_UNREADABLE, "the target's marker is wrong")
+                .why(why)
+                .help(write_marker(right))
+        }
         RecoverError::Unvouched { .. } => {
             Failure::new(table::NEWER_HEAD_UNSIGNED, "a target shows a newer head that the zone's voters did not sign")
                 .why(why)
@@ -139,7 +144,7 @@ fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(Own
     })?;
     let place = existing(out, place(parse_url(url)?, a.credentials_file.as_deref())?)?;
     home_apart(dir, std::slice::from_ref(&place.url))?;
-    let target = zoneward_targets::open(&place.url, None, place.credentials.as_ref()).map_err(ZoneError::from)?;
+    let target = zoneward_targets::open(&place.url, None, place.credentials.as_ref()).map_err(unopened)?;
     let target: Arc<dyn Target> = Arc::from(target);
     let beginning = a.zone.as_deref().unwrap_or_default().to_lowercase();
     let zones = zones_on(target.as_ref(), &beginning).map_err(ZoneError::from)?;

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use zoneward_actors::home::{real, target_around};
 use zoneward_actors::zone::init::TargetAccess;
-use zoneward_targets::{Credentials, DirectoryTarget, Url};
+use zoneward_sectors::ids::TargetId;
+use zoneward_targets::{Credentials, DirectoryTarget, TargetError, Url, marker_text};
 
 use crate::errors::{Failure, table};
 use crate::output::Out;
@@ -50,6 +51,8 @@ pub(super) fn existing(out: Out, place: TargetAccess) -> Result<TargetAccess, Fa
             out.say(format!("the target is {}", one.display()));
             Ok(TargetAccess { url: Url::File(one.clone()), ..place })
         }
+        // Only the marker is lost: opening the target says so.
+        [] if folder.join("zones").is_dir() => Ok(place),
         [] => {
             let folder = folder.display();
             Err(Failure::new(table::TARGET_UNPLUGGED, format!("no target of Zoneward lies in {folder}"))
@@ -61,6 +64,26 @@ pub(super) fn existing(out: Out, place: TargetAccess) -> Result<TargetAccess, Fa
             Err(Failure::new(table::BAD_TARGET_URL, format!("{} targets lie in {}", all.len(), folder.display()))
                 .help(format!("name the one you mean: {}", all.join(", "))))
         }
+    }
+}
+
+/// The advice to give a target the marker with this id.
+pub(super) fn write_marker(id: TargetId) -> String {
+    format!(
+        "make this the only line of zoneward-target.json, beside zones/, and run the command again: {}",
+        marker_text(id).trim_end()
+    )
+}
+
+/// A target of a lost zone that does not open. Any marker lets a recovery read the backups, which know the right one.
+pub(super) fn unopened(e: TargetError) -> Failure {
+    let failure = crate::translate::from_target(&e);
+    match e {
+        TargetError::Unplugged { .. } | TargetError::BadMarker { .. } => failure.help(format!(
+            "is this the right place? If it holds zones/ and only its marker is lost or damaged, {}",
+            write_marker(TargetId([0; 16]))
+        )),
+        _ => failure,
     }
 }
 

@@ -169,3 +169,23 @@ fn the_rescue_script_reads_the_third_sheet_too() {
     let o = c.env("ZONEWARD_WORDS", &words).output().unwrap();
     assert!(o.status.success(), "{}", String::from_utf8_lossy(&o.stderr));
 }
+
+#[test]
+fn recovery_dictates_the_marker_of_a_target_that_lost_it() {
+    let (b, words, _) = zone();
+    let marker = b.path("target/zoneward-target.json");
+    let good = fs::read_to_string(&marker).unwrap();
+    let other = format!(r#"{{"format":1,"target":"{}"}}"#, "7".repeat(32));
+    for (i, (now, exits)) in
+        [(None, &[7, 5][..]), (Some(&good[1..]), &[7, 5]), (Some(&other), &[5])].into_iter().enumerate()
+    {
+        now.map_or_else(|| fs::remove_file(&marker), |text| fs::write(&marker, text)).unwrap();
+        let run = || recover(&b, &words, &format!("home-{i}"), &["--target", "target"]);
+        for exit in exits {
+            let (code, all) = run();
+            assert_eq!(code, *exit, "{all}");
+            fs::write(&marker, all.split_once("run the command again: ").unwrap().1.lines().next().unwrap()).unwrap();
+        }
+        assert_eq!((fs::read_to_string(&marker).unwrap().as_str(), run().0), (good.trim_end(), 0));
+    }
+}
