@@ -102,7 +102,9 @@ pub fn start(level: Level, format: Format) {
 /// Our own code as asked for; others only what is wrong: they may log headers and what they are sent.
 fn levels(level: Level) -> Targets {
     let own = LevelFilter::from(level);
-    Targets::new().with_default(own.min(LevelFilter::WARN)).with_target("zoneward", own)
+    // Raft calls each sleeping laptop an error. Our own lines name silent nodes, and a failed store ends the daemon.
+    let raft = if own >= LevelFilter::DEBUG { LevelFilter::WARN } else { LevelFilter::OFF };
+    Targets::new().with_default(own.min(LevelFilter::WARN)).with_target("zoneward", own).with_target("openraft", raft)
 }
 
 /// An id for a request: what it brings about is found by it.
@@ -238,5 +240,11 @@ mod tests {
         ] {
             assert_eq!(without_secrets(line), plain);
         }
+    }
+
+    #[test]
+    fn complaints_of_raft_are_logged_from_debug_on() {
+        let logs = |level| levels(level).would_enable("openraft::replication", &tracing::Level::ERROR);
+        assert_eq!([Level::Info, Level::Debug].map(logs), [false, true]);
     }
 }

@@ -195,7 +195,7 @@ fn left_out(revision: u64, checkpoint: Option<&Checkpoint>, refused: &RefusedSou
 fn of_copies(state: &State, a: &Applied<'_>, command: &Command) -> bool {
     let revision = a.revision;
     match command {
-        Command::StoreCopy { copy, stored_len, .. } => {
+        Command::SealSector { copy, stored_len, .. } | Command::StoreCopy { copy, stored_len, .. } => {
             let Some(c) = state.copies.get(copy) else { return true };
             let (sector, target, bytes) = (c.sector, target_name(state, c.target), *stored_len);
             if state.sectors.get(&sector).is_some_and(|s| s.system) {
@@ -215,7 +215,12 @@ fn of_copies(state: &State, a: &Applied<'_>, command: &Command) -> bool {
         Command::Audited { results } => {
             for r in results {
                 match &r.found {
-                    Found::Whole { .. } => {}
+                    Found::Whole { .. } => {
+                        let target = state.copies.get(&r.copy).map(|c| target_name(state, c.target));
+                        if let Some(more) = SAID.say(("whole", target), (), a.time_ms) {
+                            info!(revision, copy = %r.copy, target, more = count(more), "audit found a copy whole");
+                        }
+                    }
                     Found::Wrong { .. } => bad_copy(state, a, r.copy, "copy damaged"),
                     Found::Gone { .. } => bad_copy(state, a, r.copy, "copy lost"),
                     Found::Misproved { .. } => bad_copy(state, a, r.copy, "wrong answer about a copy"),
