@@ -227,3 +227,23 @@ fn without_most_votes_a_backup_names_the_devices_that_are_off() {
     until("two of three are enough", || zone.run(0, &["backup"]).status.success().then_some(()));
     holds(&zone, 0, &dir.join("first")).unwrap();
 }
+
+#[test]
+fn a_backup_outwaits_a_device_that_dies_after_it_stored_something() {
+    let mut zone = Zone::new();
+    zone.join(1, "laptop");
+    let (before, runs, _) = held(&zone, "hook");
+    own(&zone, 1, &["--before", &before]);
+    // A source that wants more copies is packed first.
+    let early = zone.path("early");
+    fs::write(&early, "stored in time").unwrap();
+    zone.ok(1, &["source", "add", early.to_str().unwrap(), "--copies", "2"]);
+    let _asks = background(&zone, 1, &["backup"]);
+    until("the laptop is at its second source", || runs.exists().then_some(()));
+    zone.kill(1);
+    let mine = own(&zone, 0, &[]);
+    let made = zone.json(0, &["backup"]);
+    assert_eq!(waiting(&made), [("laptop", "off")], "{made}");
+    holds(&zone, 0, &mine.join("first")).unwrap();
+    holds(&zone, 0, &early).unwrap();
+}

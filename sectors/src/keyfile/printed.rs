@@ -246,8 +246,10 @@ mod tests {
         let text = texts(&keys, &words).unwrap().remove(0);
         let good: Vec<String> = lines(&text).iter().map(|l| l.to_string()).collect();
         assert_eq!(good.len(), 16);
+        // Fixed letters: with random ones, one slip in 1,024 passes the check of its line.
+        let fixed = lines(&"THEQUICKBROWNFOXJUMPS234567".repeat(27));
         let wrong = |change: &dyn Fn(&mut Vec<String>)| {
-            let mut all = good.clone();
+            let mut all = fixed.iter().map(|l| l.to_string()).collect();
             change(&mut all);
             read(&all.join("\n"), &words).unwrap_err()
         };
@@ -261,7 +263,7 @@ mod tests {
         );
         assert_eq!(wrong(&|all| all.swap(2, 3)), PrintedError::Line(3));
         assert_eq!(wrong(&|all| drop(all.remove(8))), PrintedError::Line(9));
-        assert_eq!(wrong(&|all| all.truncate(15)), PrintedError::NotOne);
+        assert_eq!(read(&good[..15].join("\n"), &words).unwrap_err(), PrintedError::NotOne);
         assert_eq!(read(&text, &Words::generate()).unwrap_err(), PrintedError::WrongWords);
         for nothing in ["", "ZWK1", "zwk1-AAAA", "{}"] {
             assert!(read(nothing, &words).is_err(), "{nothing}");
