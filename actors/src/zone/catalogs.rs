@@ -97,10 +97,8 @@ struct LazyPart {
     opener: Opener,
 }
 
-type PartBytes = BufReader<Box<dyn Read + Send>>;
-
 impl LazyPart {
-    fn open(&self) -> Result<PartReader<PartBytes>, CatalogError> {
+    fn open(&self) -> Result<PartReader<'static>, CatalogError> {
         match self.local_bytes() {
             Some(bytes) => self.reader(bytes),
             None => self.reader(Box::new(Cursor::new(self.remote()?))),
@@ -136,7 +134,7 @@ impl LazyPart {
         }
     }
 
-    fn reader(&self, bytes: Box<dyn Read + Send>) -> Result<PartReader<PartBytes>, CatalogError> {
+    fn reader(&self, bytes: Box<dyn Read + Send>) -> Result<PartReader<'static>, CatalogError> {
         let input = BufReader::with_capacity(1 << 16, bytes);
         PartReader::new(input, self.opener.table(), self.part.sector, self.source, self.layer, self.part.part)
     }

@@ -132,8 +132,9 @@ struct Raw<'a> {
 }
 
 /// Reads the lines of one part.
-pub struct PartReader<R> {
-    input: io::Take<R>,
+pub struct PartReader<'a> {
+    /// Boxed, so that the parser is compiled in this crate, which is built for speed.
+    input: io::Take<Box<dyn BufRead + Send + 'a>>,
     buf: Vec<u8>,
     line: u64,
     table: SectorTable,
@@ -145,7 +146,7 @@ pub struct PartReader<R> {
     done: bool,
 }
 
-impl<R> fmt::Debug for PartReader<R> {
+impl fmt::Debug for PartReader<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "PartReader(line {})", self.line)
     }
@@ -167,16 +168,17 @@ pub fn path_is_inside(path: &[u8]) -> bool {
         || (!path.contains(&0) && path.split(|b| *b == b'/').all(|c| !c.is_empty() && c != b"." && c != b".."))
 }
 
-impl<R: BufRead> PartReader<R> {
+impl<'a> PartReader<'a> {
     /// Begins to read a part of this source and layer that lies in the sector `own`.
     pub fn new(
-        input: R,
+        input: impl BufRead + Send + 'a,
         table: &SectorTable,
         own: SectorId,
         source: SourceId,
         layer: LayerId,
         part: u32,
     ) -> Result<Self, CatalogError> {
+        let input: Box<dyn BufRead + Send + 'a> = Box::new(input);
         let mut r = Self {
             input: input.take(CATALOG_PART_MAX),
             buf: Vec::new(),
@@ -397,7 +399,7 @@ impl<R: BufRead> PartReader<R> {
     }
 }
 
-impl<R: BufRead> Iterator for PartReader<R> {
+impl Iterator for PartReader<'_> {
     type Item = Result<Line, CatalogError>;
 
     fn next(&mut self) -> Option<Self::Item> {
