@@ -244,6 +244,10 @@ impl Target for DirectoryTarget {
         self.shared.url.clone()
     }
 
+    fn reserve_is_whole(&self) -> Result<bool, TargetError> {
+        room::reserve_is_whole(&self.shared.root).map_err(|e| TargetError::from_io(Op::Read, &self.shared.url, e))
+    }
+
     fn capabilities(&self) -> Capabilities {
         // A disk that is away has no room, and what kind it is will be asked again when it is back.
         let room = self.shared.check(Op::OpenTarget).ok().and_then(|()| self.shared.root.room().ok());

@@ -116,6 +116,10 @@ impl Target for Named<dyn Target> {
         self.say(self.inner.replaced_objects(alias, name, limit))
     }
 
+    fn reserve_is_whole(&self) -> Result<bool, TargetError> {
+        self.say(self.inner.reserve_is_whole())
+    }
+
     fn mend(&self) -> Result<bool, TargetError> {
         self.say(self.inner.mend())
     }

@@ -207,6 +207,11 @@ pub trait Target: Send + Sync {
         Ok(false)
     }
 
+    /// Reads the room that the target keeps in reserve, if it keeps any. `false`: its disk has changed bytes of it.
+    fn reserve_is_whole(&self) -> Result<bool, TargetError> {
+        Ok(true)
+    }
+
     /// How it keeps what somebody removes. The target is asked once for each handle.
     fn protection(&self) -> Result<Protection, TargetError> {
         Ok(Protection::default())

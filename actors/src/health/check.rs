@@ -183,6 +183,9 @@ pub fn check(zone: &Zone, depth: Depth, threads: usize, progress: &CheckProgress
     }
     c.home();
     c.objects();
+    if matches!(depth, Depth::Everything) {
+        c.reserves();
+    }
     c.listings();
     c.copies()?;
     c.catalogs()?;
@@ -272,6 +275,20 @@ impl Checker<'_> {
                 found = odd_objects(target.as_ref(), alias, &t);
             }
             found.into_iter().for_each(|(what, damage)| self.find(Some(t.id), None, None, what, damage));
+        }
+    }
+
+    /// No backup needs the bytes of a reserve, but a disk that changes them will change others too.
+    fn reserves(&mut self) {
+        for (id, target) in self.zone.targets().clone() {
+            let why = match target.reserve_is_whole() {
+                Ok(true) => continue,
+                Ok(false) => "has changed, so the disk may be failing".to_owned(),
+                Err(e) => format!("cannot be read ({})", chain(&e)),
+            };
+            let what =
+                format!("zoneward-reserve {why}. It holds no data: delete it, and the next backup makes it again");
+            self.find(Some(id), None, None, what, false);
         }
     }
 

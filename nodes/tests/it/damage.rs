@@ -232,3 +232,18 @@ fn one_wrong_byte_in_the_only_copy_takes_its_neighbours_and_nothing_more() {
         (0..60).map(|d| fs::read_dir(b.restored("out").join(format!("{d:02}"))).unwrap().count() as u64).sum::<u64>();
     assert_eq!(there, n - damaged);
 }
+
+#[test]
+fn check_names_a_changed_reserve_and_its_advice_helps() {
+    let b = Bench::new();
+    fs::write(b.path("src/a"), "a").unwrap();
+    b.init();
+    b.expect(0, &["backup", "src"]);
+    let reserve = b.path("target/zoneward-reserve");
+    flip_at(&reserve, 77);
+    assert!(b.expect(7, &["check", "--read-data"]).contains("zoneward-reserve has changed"));
+    fs::remove_file(&reserve).unwrap();
+    b.expect(0, &["backup"]);
+    assert!(reserve.exists());
+    b.expect(0, &["check", "--read-data"]);
+}

@@ -155,8 +155,52 @@ fn fill(file: &File, have: u64, len: u64) -> std::io::Result<()> {
     }
     let mut piece = vec![0; RESERVE_LEN_MIN as usize];
     for at in (have..len).step_by(piece.len()) {
-        zoneward_base::crypto::fill_random(&mut piece);
+        filler(at, &mut piece);
         fsx::write_all_at(file, &piece, at)?;
     }
     Ok(())
+}
+
+/// The bytes of a written reserve from `at` on. Each has two bits or more set, so one wrong bit never makes it zero.
+fn filler(at: u64, out: &mut [u8]) {
+    let mut stream = blake3::Hasher::new().update(RESERVE.as_bytes()).finalize_xof();
+    stream.set_position(at);
+    stream.fill(out);
+    out.iter_mut().filter(|b| b.count_ones() < 2).for_each(|b| *b = !*b);
+}
+
+/// Whether each byte of the reserve is zero or filler. Another process may change its length meanwhile.
+pub(super) fn reserve_is_whole(root: &Dir) -> std::io::Result<bool> {
+    let Found::File(file, _) = root.read(RESERVE)? else { return Ok(true) };
+    let [mut piece, mut right, zeros] = [(); 3].map(|()| vec![0; RESERVE_LEN_MIN as usize]);
+    for at in (0..=RESERVE_LEN_MAX).step_by(piece.len()) {
+        let len = fsx::read_full_at(&file, &mut piece, at)?;
+        if piece.get(..len) != zeros.get(..len) {
+            filler(at, &mut right);
+            if piece.iter().zip(&right).take(len).any(|(is, right)| *is != 0 && is != right) {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_wrong_bit_is_found_in_allocated_and_in_written_parts_of_the_reserve() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = Dir::open_path(dir.path()).unwrap();
+        assert!(reserve_is_whole(&root).unwrap(), "there is none");
+        let mut good = vec![0; 600_000];
+        filler(1000, &mut good[1000..]);
+        for wrong in [None, Some(0), Some(1000), Some(599_999)] {
+            let mut bytes = good.clone();
+            wrong.into_iter().for_each(|at: usize| bytes[at] ^= 4);
+            std::fs::write(dir.path().join(RESERVE), bytes).unwrap();
+            assert_eq!(reserve_is_whole(&root).unwrap(), wrong.is_none(), "{wrong:?}");
+        }
+    }
 }
