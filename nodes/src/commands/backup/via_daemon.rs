@@ -8,7 +8,6 @@ use zoneward_actors::node::engine::turns::fit_of;
 use zoneward_actors::work::checkpoint::BackupRequest;
 use zoneward_actors::work::foreground::lost_sectors;
 use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::CommandError;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
@@ -123,8 +122,8 @@ fn seen(state: &State, status: &Status, off_ms: u64) -> impl Fn(NodeId) -> Fit {
 /// Whether the zone only says that something else came first: another checkpoint, who took the source, or the leader, who
 /// said the same of it. A source that was never stored leaves its checkpoint without a trace, and is unknown there then.
 fn came_late(e: &ZoneError) -> bool {
-    let ZoneError::Command(CommandError::Refused { code, .. }) = e else { return false };
-    matches!(code, RefusalCode::State | RefusalCode::Lease | RefusalCode::Unknown)
+    // The refusal "another node holds the lease" arrives as an error of its own.
+    matches!(e, ZoneError::LeaseEnded) || matches!(e.refusal(), Some(RefusalCode::State | RefusalCode::Unknown))
 }
 
 /// Says one after another; `false`: the zone has moved past one of them.
@@ -292,10 +291,15 @@ fn follow(stay: &mut Stay, zone: &mut Zone, request: &BackupRequest, first: Chec
             }
             continue;
         };
+        // A device may have begun before it was put off. Its work counts only once the checkpoint is closed.
+        let mut done =
+            c.tasks.iter().filter(|t| t.state == TaskState::Done).filter_map(|t| state.sources.get(&t.source));
+        let others_wait =
+            any(Stands::Next) || done.any(|s| hindrance(state, s, &seen(state, &status, OFF_MS)).is_none());
         match holds(stay, state, &status, c) {
             Holds::Nothing => stay.pause()?,
             // Nobody else waits for it: back again, its device goes on where it was.
-            Holds::Devices(_) if !any(Stands::Next) => return Ok(followed(state, &status, &all, Vec::new())),
+            Holds::Devices(_) if !others_wait => return Ok(followed(state, &status, &all, Vec::new())),
             Holds::Devices(commands) => drop(say_all(zone, commands)?),
             Holds::Other(left) => return Ok(followed(state, &status, &all, left)),
         }
