@@ -167,7 +167,7 @@ pub fn say_all(node: &Arc<Node>, commands: Vec<Command>) -> Result<bool, ZoneErr
         }
         match node.propose(command) {
             Ok(_) => did = true,
-            Err(ZoneError::Command(CommandError::Refused { .. })) => taken = true,
+            Err(ZoneError::Command(CommandError::Refused { .. }) | ZoneError::LeaseEnded) => taken = true,
             Err(e) => return Err(e),
         }
     }
