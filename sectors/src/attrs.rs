@@ -50,8 +50,13 @@ pub struct Told {
 }
 
 impl Told {
-    fn of(read: io::Result<Self>) -> Self {
-        read.unwrap_or_else(|e| Self { xattrs: Xattrs::new(), missing: Some(e) })
+    /// Asks a second time after an error. One that passes must not cost the attributes: the file is read again only when
+    /// it changes.
+    fn of(read: impl Fn() -> io::Result<Self>) -> Self {
+        match read() {
+            Ok(whole @ Self { missing: None, .. }) => whole,
+            first => read().or(first).unwrap_or_else(|e| Self { xattrs: Xattrs::new(), missing: Some(e) }),
+        }
     }
 
     fn all(self) -> io::Result<Xattrs> {
@@ -115,7 +120,7 @@ pub fn read_xattrs(file: impl AsFd) -> io::Result<Xattrs> {
 
 /// As many of them as can be read.
 pub fn told_xattrs(file: impl AsFd) -> Told {
-    Told::of(list_of_file(file))
+    Told::of(|| list_of_file(&file))
 }
 
 fn list_of_file(file: impl AsFd) -> io::Result<Told> {
@@ -134,7 +139,7 @@ fn list_of_file(file: impl AsFd) -> io::Result<Told> {
 
 /// Extended attributes of something that cannot be opened for reading, through an `O_PATH` descriptor.
 pub fn told_xattrs_of_path(file: impl AsFd) -> Told {
-    Told::of(list_of_path(file))
+    Told::of(|| list_of_path(&file))
 }
 
 fn list_of_path(file: impl AsFd) -> io::Result<Told> {
@@ -177,5 +182,17 @@ mod tests {
         // A file system that knows no attributes has none to tell.
         let told = Told::of(collect(|_| Err(Errno::NOTSUP), value));
         assert!(told.xattrs.is_empty() && told.missing.is_none());
+    }
+
+    #[test]
+    fn an_error_that_passes_costs_no_attribute_and_one_that_stays_is_reported() {
+        for (failures, kept) in [(0, true), (1, true), (2, false)] {
+            let asked = std::cell::Cell::new(0);
+            let told = Told::of(|| match asked.replace(asked.get() + 1) < failures {
+                true => Err(rustix::io::Errno::IO.into()),
+                false => Ok(Told { xattrs: vec![(b"user.a".to_vec(), Vec::new())], missing: None }),
+            });
+            assert_eq!((told.xattrs.len() == 1, told.missing.is_none()), (kept, kept), "{failures}");
+        }
     }
 }
