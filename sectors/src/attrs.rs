@@ -172,15 +172,15 @@ mod tests {
             buf[0] = b'1';
             if name == b"user.a" { Err(Errno::OVERFLOW) } else { Ok(1) }
         };
-        let told = Told::of(collect(names, value));
+        let told = Told::of(|| collect(names, value));
         assert_eq!(told.xattrs, [(b"user.b".to_vec(), b"1".to_vec())]);
         assert_eq!(told.missing.as_ref().and_then(io::Error::raw_os_error), Some(Errno::OVERFLOW.raw_os_error()));
         assert!(told.all().is_err());
         // No list at all.
-        let told = Told::of(collect(|_| Err(Errno::IO), value));
+        let told = Told::of(|| collect(|_| Err(Errno::IO), value));
         assert!(told.xattrs.is_empty() && told.missing.is_some());
         // A file system that knows no attributes has none to tell.
-        let told = Told::of(collect(|_| Err(Errno::NOTSUP), value));
+        let told = Told::of(|| collect(|_| Err(Errno::NOTSUP), value));
         assert!(told.xattrs.is_empty() && told.missing.is_none());
     }
 
