@@ -1,9 +1,9 @@
 //! Stored paths, which are bytes, and the names that restores keep for themselves.
 
-/// What the folders begin with in which a rollback keeps things. They are in no backup.
+/// The prefix of a rollback's folders. They are in no backup.
 pub const FOLDER_PREFIX: &str = ".zoneward-rollback-";
 
-/// What the names begin with under which an import keeps what is not in its place yet. They are in no backup.
+/// The prefix of imported files that are not in their place yet. They are in no backup.
 pub const STAGED_PREFIX: &str = ".zoneward-import-";
 
 /// An entry's absolute path.

@@ -7,11 +7,11 @@ use crate::fsx;
 
 /// Each database begins with this.
 const MAGIC: &[u8; 16] = b"SQLite format 3\0";
-/// What is written in the log only, until it is taken over into the database.
+/// The log of changes that are not in the database yet.
 pub const WAL: &[u8] = b"-wal";
-/// What the database was before the change under way.
+/// The database's content from before the change under way.
 pub const JOURNAL: &[u8] = b"-journal";
-/// What the programs that use a database tell each other. It means nothing once they have ended.
+/// Memory that the programs using a database share. It means nothing once they have ended.
 pub const SHARED: &[u8] = b"-shm";
 
 /// A log begins with one of these: two kinds of write-ahead logs, a journal, and the index of a log in either byte order.

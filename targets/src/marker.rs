@@ -8,7 +8,7 @@ use crate::errors::{Op, TargetError};
 /// Its name in the target's folder.
 pub(crate) const NAME: &str = "zoneward-target.json";
 
-/// What to do with a store that is a target already, under another id.
+/// The way to treat a store that is a target already, under another id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Existing {
     /// Refuse: [`TargetError::OtherTarget`].

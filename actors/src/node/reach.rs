@@ -27,7 +27,7 @@ pub(super) struct Reach {
     away: BTreeMap<TargetId, String>,
     /// When targets behind a network were last asked.
     asked: BTreeMap<TargetId, Instant>,
-    /// What each told of its room, price and time.
+    /// The room, price and paid time that each target reported.
     told: BTreeMap<TargetId, Told>,
     /// The URL and the credentials that each was opened with.
     opened_as: BTreeMap<TargetId, (String, Option<String>)>,
@@ -65,7 +65,7 @@ impl Node {
         let mut next = Reach::default();
         for t in view.targets.values() {
             let now_as = (t.url.clone(), t.credentials.clone());
-            // What was opened elsewhere, or with other credentials, is opened again.
+            // A target whose URL or credentials changed is opened again.
             let same = opened_as.get(&t.id) == Some(&now_as);
             next.opened_as.insert(t.id, now_as);
             let known = known.get(&t.id).filter(|_| same);

@@ -62,13 +62,13 @@ pub struct NodeReport {
     pub steps: Vec<StepReport>,
     /// Targets that it cannot use, and why.
     pub away: BTreeMap<TargetId, String>,
-    /// What its machine does besides.
+    /// The other load on its machine.
     #[serde(default)]
     pub ambient: Ambient,
-    /// What waits in sources that it looked at.
+    /// Changes that wait for a backup, in the sources that it looked at.
     #[serde(default)]
     pub backlog: Vec<Backlog>,
-    /// What targets told it of their room, price and time.
+    /// The room, price and paid time that targets reported to it.
     #[serde(default)]
     pub told: BTreeMap<TargetId, Told>,
     /// How targets keep what is removed, where it looked at that.
@@ -116,7 +116,7 @@ impl Node {
         }
     }
 
-    /// What the nodes said last of what their machines do besides. Asks nobody.
+    /// The load that each node reported last. Asks nobody.
     pub(crate) fn last_heard(&self) -> BTreeMap<NodeId, Ambient> {
         let mut all: BTreeMap<NodeId, Ambient> =
             lock(&self.others.heard).iter().map(|(id, r)| (*id, r.ambient)).collect();

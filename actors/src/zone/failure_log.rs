@@ -86,7 +86,7 @@ pub(crate) fn target_back(id: TargetId, target: &str) {
     }
 }
 
-/// What somebody else did on a target: a person must look.
+/// Logs changes that somebody else made on a target. A person must look.
 pub(crate) fn alarms(id: TargetId, state: &State, alarms: Vec<String>) {
     for alarm in alarms {
         if let Some(more) = again(("alarm", id), &alarm) {

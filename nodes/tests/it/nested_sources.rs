@@ -264,7 +264,7 @@ fn an_inner_source_goes_through_the_link_that_its_folder_is_now() {
     }
 }
 
-/// What a user takes along is what everybody sees, though their own source was read before another one.
+/// An export holds the files that every command shows, though the user's source was read before another one.
 #[test]
 fn an_export_holds_the_newest_state_of_a_users_source() {
     let b = Bench::new();

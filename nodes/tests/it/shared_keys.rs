@@ -58,7 +58,7 @@ fn a_removed_node_never_gets_the_new_zone_secret() {
     let told = zone.path("told-by-the-removed");
     let mut risen = Running(risen.stdout(Stdio::null()).stderr(fs::File::create(&told).unwrap()).spawn().unwrap());
 
-    // What is sealed from now on needs it, on every node, also after it starts anew.
+    // Everything sealed from now on needs it, on every node, also after a restart.
     fill_round(&source, 2);
     backup(&zone, 1, &source);
     zone.kill(1);
@@ -132,7 +132,7 @@ fn keys_that_are_changed_on_one_node_are_the_same_on_all() {
     zone.start(2);
     until("so has the one that was away", || (file(&zone, 2) == file(&zone, 0)).then_some(()));
     until("all know the new key", || (0..3).all(|i| fingerprint(&zone, i) != before).then_some(()));
-    // What any of them packs from now on is for the new key: each has a source that only it reads.
+    // Every node packs for the new key from now on: each has a source that only it reads.
     let known = sector_files(&zone.path("target"));
     for i in 0..3 {
         let own = zone.path(&format!("only{i}"));

@@ -87,7 +87,7 @@ fn nodes_take_turns_with_a_source_that_none_of_them_can_read_back() {
     let share = zone.path("share");
     fill_round(&share, 1);
     zone.ok(0, &["source", "add", share.to_str().unwrap(), "--shared", "--write-only", "--copies", "1"]);
-    // What this node is told to do; the others rest, so that it is this one that reads.
+    // The others rest, so that this node is the one that reads.
     let mut turns = Vec::new();
     for (turn, i) in [0usize, 1, 2, 0].into_iter().enumerate() {
         let names: Vec<String> = zone.nodes(0).iter().map(|n| n["name"].as_str().unwrap().to_owned()).collect();

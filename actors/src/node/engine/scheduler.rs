@@ -96,10 +96,10 @@ pub(super) fn heard(node: &Arc<Node>) -> BTreeMap<NodeId, Ambient> {
     node.reports().into_iter().filter(|(_, r)| fresh(r.at_ms)).map(|(id, r)| (id, r.ambient)).collect()
 }
 
-/// What a node said longer ago says nothing of now, ms.
+/// An older report says nothing about the present, ms.
 const REPORT_FRESH_MS: u64 = 10_000;
 
-/// What is to be stored anew from its source, because nothing else is left of it.
+/// Sources to store again, because a part of them has no copy left.
 fn repair(node: &Arc<Node>, nodes: &BTreeMap<NodeId, Ambient>) -> Option<calendar::Repair> {
     let state = node.view();
     let able = turns::able(nodes, &|id| turns::fit(node, &state, id, OFF_MS));

@@ -64,7 +64,7 @@ pub fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
         // One that fails now is asked again when its time comes.
         node.checked(id);
         let Some(alias) = state.targets.get(&id).map(|t| t.alias) else { continue };
-        // What fails here is tried with the next look; what the target lists counts all the same.
+        // After a failure the next look tries again. The target's list counts all the same.
         let mut hidden = Vec::new();
         match crate::copies::bucket_locks::guard(&state, id, &*target, true, node.guard(id)) {
             Ok((guard, found)) => {
