@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use zoneward_sectors::catalog::{CatalogError, Merge};
 use zoneward_sectors::entry::is_at_or_below;
-use zoneward_sectors::entry::{Entry, Kind, path_cmp};
+use zoneward_sectors::entry::{Entry, Extent, Kind, Meta, path_cmp};
 
 use super::{Speaker, Word, below, join, speaks_for};
 
@@ -109,6 +109,25 @@ impl Side {
     }
 }
 
+/// True if `other` may stand for `seen`, an entry of the same path. `together`: one checkpoint read both.
+fn is_same_file(other: &Entry, seen: &Entry, together: bool) -> bool {
+    let (a, b) = (&other.meta, &seen.meta);
+    if (a.ctime, a.mtime) != (b.ctime, b.mtime) || other.unsteady {
+        return false;
+    }
+    if a.ino != 0 && b.ino != 0 {
+        return a.ino == b.ino;
+    }
+    // A fresh file is stored without its inode, because it may change again and keep its times.
+    let content = |x: &Extent| match *x {
+        Extent::Hole(len) => (len, None),
+        Extent::Data { len, fingerprint, .. } => (len, Some(fingerprint)),
+    };
+    let whole = a.kind != Kind::HardLink && Meta { ino: b.ino, ..*a } == *b;
+    let equal = || other.extents.iter().map(content).eq(seen.extents.iter().map(content));
+    together || (whole && other.link == seen.link && other.xattrs == seen.xattrs && equal())
+}
+
 /// The deepest path that two paths lie in, or are.
 fn common<'p>(a: &[u8], b: &'p [u8]) -> &'p [u8] {
     let same = a.iter().zip(b).take_while(|(x, y)| x == y).count();
@@ -168,17 +187,19 @@ impl Entries {
         speaks_for(&words, is_gone).and_then(|i| all.get(i)).map(|(i, ..)| *i)
     }
 
-    /// Where several sources saw the very same file at the next path, and it has further names, the outermost speaks instead
-    /// of `by`: it knows most of these names.
-    fn widest(&self, by: usize, words: &[Word]) -> usize {
-        let head = |i: usize| self.sides.get(i).and_then(|side| side.head.as_ref()).map(|(_, entry)| &entry.meta);
-        let Some(seen) = head(by).filter(|m| m.ino != 0 && m.kind != Kind::Dir) else { return by };
-        if seen.nlink < 2 && seen.kind != Kind::HardLink {
+    /// The source that speaks instead of `by` for a file with several names: the outermost of those that saw the same
+    /// file. It knows most of the names.
+    fn widest(&self, by: usize, path: &[u8], words: &[Word]) -> usize {
+        let head = |i: usize| self.sides.get(i).and_then(|side| side.head.as_ref()).map(|(_, entry)| entry);
+        let (Some(seen), Some(speaker)) = (head(by), self.speakers.get(by)) else { return by };
+        if seen.meta.kind == Kind::Dir || (seen.meta.nlink < 2 && seen.meta.kind != Kind::HardLink) {
             return by;
         }
-        let same = |i: usize| head(i).is_some_and(|m| (m.ino, m.ctime, m.mtime) == (seen.ino, seen.ctime, seen.mtime));
+        let saw = |s: &Speaker| s.looked.saw(below(path, &s.at));
+        let together = |s: &Speaker| saw(s).is_some() && saw(s) == saw(speaker) && s.looked.with(&speaker.looked);
+        let same = |i: usize, s: &Speaker| i == by || head(i).is_some_and(|e| is_same_file(e, seen, together(s)));
         let all = self.speakers.iter().zip(words).enumerate();
-        let all = all.filter(|(i, (s, word))| **word == Word::Holds && !s.mute && same(*i));
+        let all = all.filter(|(i, (s, word))| **word == Word::Holds && !s.mute && same(*i, s));
         all.min_by_key(|(_, (s, _))| s.at.len()).map_or(by, |(i, _)| i)
     }
 
@@ -199,7 +220,7 @@ impl Entries {
         let words = self.sides.iter().zip(self.speakers.iter()).map(|(side, s)| side.word(s, &path, is_dir));
         let words: Vec<Word> = words.collect();
         let speaks = self.speaks(&path, &words).filter(|_| is_at_or_below(&path, &self.top));
-        let speaks = speaks.map(|by| self.widest(by, &words));
+        let speaks = speaks.map(|by| self.widest(by, &path, &words));
         self.above.retain(|dir| is_at_or_below(below(&path, &self.top), &dir.entry.path));
         for (by, (side, speaker)) in self.sides.iter_mut().zip(self.speakers.iter()).enumerate() {
             if words.get(by) != Some(&Word::Holds) {

@@ -313,6 +313,29 @@ fn hard_links_stay_linked_where_sources_overlap() {
 }
 
 #[test]
+fn fresh_hard_links_stay_linked_unless_a_later_backup_saw_other_content() {
+    use Kind::{Dir, File, HardLink};
+    let data = |byte| zoneward_sectors::entry::Extent::Data { sector: 0, offset: 0, len: 7, fingerprint: [byte; 32] };
+    let file = |path: &str, ino, byte| {
+        let mut e = Entry { extents: vec![data(byte)], ..entry(path, File, 7) };
+        (e.meta.ino, e.meta.nlink) = (ino, 2);
+        e
+    };
+    for (outer_ino, inner_ino) in [(0, 0), (9, 0), (0, 9)] {
+        for (inner_ms, byte, second_name) in [(1, 1, HardLink), (2, 1, HardLink), (2, 2, File)] {
+            let mut held = Stored::default();
+            let link = Entry { link: b"in/a".to_vec(), ..entry("z", HardLink, 7) };
+            let outer = vec![entry("", Dir, 0), entry("in", Dir, 0), file("in/a", outer_ino, 1), link];
+            held.put(&source("/x", &[]), 1, outer);
+            held.put(&source("/x/in", &[]), inner_ms, vec![entry("", Dir, 0), file("a", inner_ino, byte)]);
+            let all: Vec<_> = held.told("x").into_iter().filter(|e| e.meta.kind != Dir).collect();
+            let case = format!("inodes {outer_ino} and {inner_ino}, content {byte} at {inner_ms}");
+            assert_eq!((&all[0].extents[..], all[1].meta.kind), (&[data(byte)][..], second_name), "{case}");
+        }
+    }
+}
+
+#[test]
 fn a_mute_source_decides_paths_but_yields_no_entries() {
     use Kind::File;
     let (held, outer) = nested(source("/x", &["*.log"]), vec![entry("a.log", File, 1), entry("both", File, 1)]);
