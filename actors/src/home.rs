@@ -63,7 +63,7 @@ pub enum HomeError {
     Io { what: &'static str, path: PathBuf, source: io::Error },
 }
 
-/// Who works there, if it is known.
+/// Names the process that holds the home, if it is known.
 fn process(pid: &str) -> String {
     if pid.is_empty() { String::new() } else { format!(" (process {pid})") }
 }
@@ -78,7 +78,7 @@ pub(crate) fn io_at(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -
 #[derive(Debug)]
 pub struct Home {
     dir: PathBuf,
-    /// Of a home that is being made. It goes before the lock does.
+    /// Set while the home is being created. It is dropped before the lock.
     fresh: Option<Fresh>,
     _lock: Option<File>,
 }
@@ -156,7 +156,7 @@ impl Home {
         if fsx::size(&home.state()).map_err(io_at("look at", dir))?.is_some() {
             return Err(HomeError::Exists(dir.to_owned()));
         }
-        // Of a recovery that was cut before there was a state.
+        // A recovery that was interrupted before it had a state leaves this note.
         let note = Self::recovery_in(dir);
         fsx::remove_file(&note).map_err(io_at("remove", &note))?;
         for sub in ["secrets", "catalogs", "index"] {
@@ -187,7 +187,7 @@ impl Home {
         Self::lock_for_wiping(dir)
     }
 
-    /// The same for who wipes it.
+    /// Locks a home in order to wipe it.
     pub(crate) fn lock_for_wiping(dir: &Path) -> Result<Self, HomeError> {
         let file = Self::take(dir, &dir.join("home.lock"))?;
         Ok(Self { dir: dir.to_owned(), fresh: None, _lock: Some(file) })

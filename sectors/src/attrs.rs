@@ -1,4 +1,4 @@
-//! Reading what an entry is made of: metadata, extended attributes, link targets, content.
+//! Reads an entry's metadata, extended attributes, link target and content.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -9,7 +9,7 @@ use crate::entry::{Kind, Meta, Stamp, Xattrs};
 use crate::fsx::{Call, gate};
 use crate::limits::XATTRS_LEN_MAX;
 
-/// What a `statx` says; `None` for a socket or something unknown.
+/// Converts the result of `statx`; `None` for a socket or an unknown type.
 pub fn meta_from(s: &Statx) -> Option<Meta> {
     let kind = match u32::from(s.stx_mode) & 0o170_000 {
         0o100_000 => Kind::File,

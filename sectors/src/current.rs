@@ -1,4 +1,4 @@
-//! What is worked on at this moment, for a display: nothing is copied unless somebody looks.
+//! The name of the item in progress, for a display. It is copied only when the display asks.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};

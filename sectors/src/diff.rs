@@ -1,4 +1,4 @@
-//! What changed: the scan of a source against its catalog, path by path, in one pass over both.
+//! Finds changes: compares the scan of a source with its catalog, in one pass over both.
 
 use std::collections::{BTreeSet, HashMap};
 use std::iter::Peekable;
@@ -22,7 +22,7 @@ pub enum Change {
     Gone(Vec<u8>),
 }
 
-/// What was counted on the way.
+/// The figures of a comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub files: u64,
@@ -39,7 +39,7 @@ pub struct Counts {
     pub gone: u64,
     /// Bytes of new and changed files: what has to be read.
     pub changed_bytes: u64,
-    /// Of these, bytes that are probably no holes: what has to be stored at most.
+    /// Changed bytes without probable holes: the most that has to be stored.
     pub changed_data: u64,
     pub sockets: u64,
     pub excluded: u64,
@@ -81,7 +81,7 @@ pub struct Differ<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, Ca
     unseen: Option<Vec<u8>>,
     /// Everything counts as changed.
     all: bool,
-    /// What did not change is named too, so that the catalog needs no base.
+    /// Unchanged entries are listed too, so that the catalog needs no base.
     whole: bool,
     /// Numbers of sectors that nothing is left of: what lies there counts as changed.
     gone: Arc<BTreeSet<u32>>,

@@ -9,7 +9,7 @@ pub struct Stamp {
     pub nanos: u32,
 }
 
-/// What kind of thing an entry is.
+/// The type of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Kind {
     File,

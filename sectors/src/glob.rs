@@ -30,7 +30,7 @@ pub const PATTERNS_MAX: usize = 10_000;
 /// Bytes of one pattern: as long as any path the kernel takes.
 pub const PATTERN_LEN_MAX: usize = 4096;
 
-/// What the first bytes of a `CACHEDIR.TAG` file must be (<https://bford.info/cachedir/>).
+/// The first bytes of a valid `CACHEDIR.TAG` file (<https://bford.info/cachedir/>).
 const CACHEDIR_SIGNATURE: &[u8] = b"Signature: 8a477f597d28d172789f06886806bc55";
 
 /// Whether the content of a file named `CACHEDIR.TAG` marks its directory as a cache. The first 43 bytes are enough.
@@ -38,7 +38,7 @@ pub fn is_cachedir_tag(content: &[u8]) -> bool {
     content.starts_with(CACHEDIR_SIGNATURE)
 }
 
-/// What is wrong with a pattern.
+/// The reason why a pattern is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternProblem {
     #[error("is empty")]
@@ -269,7 +269,7 @@ impl Component {
 }
 
 impl Token {
-    /// What is left of the text after this token took its part; `None` if it does not fit.
+    /// The rest of the text after this token; `None` if the token does not match.
     fn eat<'a>(&self, text: &'a [u8]) -> Option<&'a [u8]> {
         match self {
             Token::Char(want) => first_char(text).filter(|(c, _)| *c == Some(*want)).map(|(_, rest)| rest),

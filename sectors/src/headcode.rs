@@ -1,5 +1,5 @@
-//! The head code: the number of a head and six words of its hash, to be kept outside the zone (`docs/format.md` §8). Who has one
-//! can tell whether a target shows this state, an older one, or another history.
+//! The head code: the number of a head and six words of its hash (`docs/format.md` §8). A person keeps it outside the
+//! zone. It reveals whether a target shows this state, an older one, or another history.
 
 use bip39::Language;
 
@@ -26,7 +26,7 @@ pub enum HeadCodeError {
 }
 
 impl HeadCode {
-    /// Of a head and the hash of what it says.
+    /// The code of head `n`, whose payload has this hash.
     pub fn of(n: u64, hash: &Digest) -> Self {
         let bit = |i: usize| u16::from(hash.0[i / 8] >> (7 - i % 8) & 1);
         let word = |w: usize| (0..WORD_BITS).fold(0, |acc, i| acc << 1 | bit(w * WORD_BITS + i));

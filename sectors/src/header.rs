@@ -19,7 +19,7 @@ const SIG_AT: usize = 788;
 /// Bytes of a header that may differ from zero.
 pub const USED_LEN: usize = 852;
 
-/// What the header says in the clear.
+/// The unencrypted fields of a header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Core {
     /// log2 of the class's bytes.

@@ -1,5 +1,4 @@
-//! How a Zoneward home is known from outside, whosever it is: keys of a zone lie in it, so nothing in it is stored or handed
-//! out, and nothing is written over it.
+//! Recognises the home of any zone. A home holds keys, so its content is never stored, exported or overwritten.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -32,7 +31,7 @@ pub fn around(path: &Path) -> Option<PathBuf> {
     path.ancestors().find(|dir| is_home(|name| is_there(dir, name))).map(Path::to_owned)
 }
 
-/// The same, of homes with their keys.
+/// The nearest folder at or above `path` that is a home with keys.
 pub fn keys_around(path: &Path) -> Option<PathBuf> {
     path.ancestors().find(|dir| has_keys(|name| is_there(dir, name))).map(Path::to_owned)
 }

@@ -24,7 +24,7 @@ pub use words::{WORD_COUNT, Words, WordsError};
 pub const FILE_LEN_MAX: usize = 65_536;
 const FORMAT: u32 = 1;
 
-/// What deriving a key from a passphrase costs.
+/// The cost of deriving a key from a passphrase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KdfCost {
     /// Memory in KiB, 16,384 … 1,048,576.
@@ -36,7 +36,7 @@ pub struct KdfCost {
 }
 
 impl KdfCost {
-    /// What files are written with: 64 MiB, three passes.
+    /// The cost for new files: 64 MiB, three passes.
     pub const DEFAULT: Self = Self { m_kib: 65_536, t: 3, p: 1 };
     /// The least the format allows. For tests: too little for a real file.
     pub const FLOOR: Self = Self { m_kib: 16_384, t: 1, p: 1 };
@@ -153,7 +153,7 @@ struct PassphraseSeal {
     sealed: Bytes,
 }
 
-/// What both seals hold.
+/// The plaintext of both seals.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Bundle {
@@ -229,7 +229,7 @@ impl OwnerKeyFile {
         Ok(())
     }
 
-    /// The same file with the words' seal only: what targets get unless the owner asks for more.
+    /// This file without the passphrase's seal. Targets get this form by default.
     pub fn without_passphrase(&self) -> Self {
         let mut out = self.clone();
         out.file.passphrase = None;
@@ -278,7 +278,7 @@ impl OwnerKeyFile {
         if bytes.len() > FILE_LEN_MAX {
             return Err(KeyFileError::TooLong { len: bytes.len() });
         }
-        // What serde says could carry a stranger's text to the terminal: only the place is passed on.
+        // Serde's message could carry a stranger's text to the terminal, so only the position is passed on.
         let json = |e: serde_json::Error| KeyFileError::Json { line: e.line(), column: e.column() };
         let version: Version = serde_json::from_slice(bytes).map_err(json)?;
         if version.format != FORMAT {

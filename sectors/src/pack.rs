@@ -106,7 +106,7 @@ pub struct Task {
     pub clones: bool,
     /// Nothing writes to what is read: it is a snapshot.
     pub still: bool,
-    /// Who makes whole copies of databases in use; nobody where all files are of one moment.
+    /// Makes consistent copies of databases in use. `None` if all files show one moment, as in a snapshot.
     pub databases: Option<Arc<dyn Databases>>,
     /// Bytes that the survey expects to read.
     pub estimate: u64,
@@ -119,7 +119,7 @@ pub struct Settings {
     pub zstd_level: i32,
     /// Entries whose ctime is not older than this are read again next time: they may change within one clock tick.
     pub racy_after: Stamp,
-    /// The same for entries of a file system whose clock has whole seconds, or two.
+    /// Like `racy_after`, for file systems whose times have steps of one or two seconds.
     pub racy_after_coarse: Stamp,
     /// Files that changed since then may have pages that are not written out yet.
     pub fresh_after: Stamp,
@@ -174,12 +174,12 @@ pub struct Progress {
     pub stop: Arc<AtomicBool>,
 }
 
-/// What packing one task came to.
+/// The result of packing one task.
 #[derive(Debug, Default)]
 pub struct PackReport {
     pub entries: u64,
     pub new_bytes: u64,
-    /// What file systems did not tell of entries that are stored all the same.
+    /// Attributes that could not be read. Their entries are stored without them.
     pub untold: Vec<Untold>,
     /// Files that changed while they were read.
     pub unsteady: Vec<Vec<u8>>,
@@ -240,7 +240,7 @@ impl Buffers {
     }
 }
 
-/// What every packing thread shares.
+/// State that all packing threads share.
 struct Shared<'a> {
     settings: &'a Settings,
     index: &'a ChunkIndex,

@@ -18,7 +18,7 @@ const BLOCK: usize = 512;
 /// Bytes of one extended header's records at most. It must hold all attributes of an entry (1 MiB, with up to 30 bytes
 /// around each) and two long names.
 const EXTENDED_MAX: u64 = 2 << 20;
-/// What comes before an extended attribute's name in the key of its record.
+/// The prefix of an extended attribute's name in the key of its record.
 const XATTR_KEY: &[u8] = b"SCHILY.xattr.";
 
 const _: () = assert!(EXTENDED_MAX as usize > crate::limits::XATTRS_LEN_MAX + 4 * crate::limits::PATH_LEN_MAX);

@@ -1,16 +1,16 @@
-//! Making restored entries below one directory, and never outside it: whatever the catalog says, and whatever someone
-//! else does to the tree meanwhile.
+//! Creates restored entries below one directory. Neither a hostile catalog nor a concurrent change of the tree can make
+//! it write outside.
 //!
 //! Paths are checked first (no `..`, nothing absolute), then every one is resolved by the kernel beneath the directory,
 //! following no link ([`crate::beneath`]). Owner, mode and times are set on what is open, never on a name that could
 //! mean something else by now. One thing stays: a directory that someone moves away while a worker has it open is
 //! followed, so whoever may rename directories inside the tree may move what is restored with them.
 //!
-//! Nothing that is there is written over in place: it is replaced by something new, so its other names keep their content.
-//! A place with an [`Aside`] loses nothing: it puts aside what is replaced and not known to be stored.
+//! An existing file is never overwritten in place. A new file replaces it, so its hard links keep their content. With
+//! an [`Aside`], a replaced file is kept unless it is known to be stored.
 //!
-//! Crash rule: a file is written under its final name and gets its time of modification last. So a file that was being
-//! written when the power went is known by its time, and a later run compares content before it believes any.
+//! Crash rule: a file is written under its final name and gets its time of modification last. So its time reveals a
+//! file that a power cut interrupted, and a later run compares the content before it trusts a file.
 
 mod aside;
 mod dirs;
@@ -83,11 +83,11 @@ impl PlaceError {
     }
 }
 
-/// What making an entry comes to: what it lacks.
+/// The result of creating an entry, with a warning for each property that could not be set.
 pub type Placed = Result<Vec<Warning>, PlaceError>;
 
-/// What happens to something that stands where an entry is to be made. A directory where a directory belongs is always
-/// used as it is; a directory that holds something is never removed.
+/// The rule for a file that is in the way of an entry. An existing directory is always used where one belongs. A
+/// directory with content is never removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Overwrite {
     /// It stays, and the entry is not made.
@@ -136,7 +136,7 @@ pub struct Place {
     others: names::OtherNames,
     /// Folders above a source that are missing are for everybody to pass.
     plain_parents: bool,
-    /// What the zone works with: neither that nor what is around it is replaced or moved.
+    /// Paths that the zone uses. They and the folders above them are never replaced or moved.
     needed: Vec<PathBuf>,
     /// The disks that were entered, by device, each with a folder on it that can be read.
     disks: Mutex<BTreeMap<u64, Option<OwnedFd>>>,

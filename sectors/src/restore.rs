@@ -56,7 +56,7 @@ pub trait OpenSectors: Sync {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
 pub struct NoCopy {
-    /// What is wrong with each copy.
+    /// The problem of each copy.
     pub why: String,
     /// A copy's bytes are wrong or gone, rather than out of reach for now.
     pub damage: bool,
@@ -73,7 +73,7 @@ pub struct Wish {
     pub held: Held,
 }
 
-/// What the newest checkpoint holds of the same path.
+/// The newest checkpoint's entry for the same path.
 #[derive(Clone, Debug)]
 pub enum Held {
     Nothing,
@@ -126,7 +126,7 @@ pub struct Progress {
 /// Names kept in a report at most; all are counted.
 const REPORT_MAX: usize = 1000;
 
-/// Whose fault a failure is.
+/// The cause of a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cause {
     /// The place that is restored to.
@@ -143,7 +143,7 @@ impl Cause {
     }
 }
 
-/// What a restore came to.
+/// The result of a restore.
 #[derive(Debug, Default)]
 pub struct RestoreReport {
     pub files: u64,
@@ -168,12 +168,12 @@ pub struct RestoreReport {
     /// The others.
     pub flaws: Vec<(Vec<u8>, String)>,
     pub flaws_count: u64,
-    /// What was there and stays, because the rule for it says so.
+    /// Existing entries that the overwrite rule left alone.
     pub stayed: u64,
-    /// What was there, is in no checkpoint, and was put aside; the first ones.
+    /// The first entries that were put aside because no checkpoint holds them.
     pub put_aside: Vec<Moved>,
     pub put_aside_count: u64,
-    /// Who keeps that. It counts as told when the last report of it is dropped.
+    /// The keepers of those entries. An entry counts as reported when the last report is dropped.
     pub kept_by: Vec<Arc<Aside>>,
     /// Folders with what earlier restores had put aside, which were cut before they could tell it.
     pub left_by_cut: Vec<Vec<u8>>,

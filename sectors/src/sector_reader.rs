@@ -81,7 +81,7 @@ impl SectorReadError {
     }
 }
 
-/// What a reader must find, as the state or a request knows it.
+/// The values that a sector must have, from the state or a request.
 #[derive(Clone, Debug, Default)]
 pub struct Expected {
     pub sector: Option<SectorId>,
@@ -188,7 +188,7 @@ impl SectorReader {
         Self { others: Some(others), ..self }
     }
 
-    /// The same sector, read with more care: a segment that differs from its leaf hash is wrong, though its tag is right.
+    /// A reader of this sector that also checks each segment against its leaf hash, not only its tag.
     pub fn comparing(&self) -> Result<Self, SectorReadError> {
         let mut reader = Self::of(self.own.clone(), self.others.clone(), self.trailer.clone());
         reader.leaves = Some(self.leaves()?);
@@ -261,7 +261,7 @@ impl SectorReader {
         done
     }
 
-    /// What the keys of its stripes come from.
+    /// The root from which the keys of its stripes derive.
     pub fn audit_root(&self) -> &Secret32 {
         self.own.keys.audit_root()
     }

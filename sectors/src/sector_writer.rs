@@ -19,7 +19,7 @@ pub trait SectorOut: Send + Sync {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 }
 
-/// What a sector is, decided before its first byte.
+/// The properties of a sector that are fixed before its first byte.
 #[derive(Clone, Copy, Debug)]
 pub struct SectorFacts {
     pub zone: ZoneId,
@@ -75,7 +75,7 @@ impl SealJob {
 /// Segment buffers in flight at most: 1 MiB each.
 const IN_FLIGHT_MAX: usize = 8;
 
-/// What is known of a sector when it is complete.
+/// The properties of a complete sector.
 #[derive(Clone, Debug)]
 pub struct Finished {
     pub raw_id: Digest,
@@ -102,7 +102,7 @@ pub struct SectorWriter {
     current: Vec<u8>,
     next_index: u32,
     leaves: Vec<Leaf>,
-    /// Of the header and the segments so far.
+    /// The pieces of the header and of the segments so far.
     pieces: Vec<Piece>,
     raw_len: u64,
     class_len: u64,

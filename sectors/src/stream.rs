@@ -42,7 +42,7 @@ impl RecordKeys {
         }
     }
 
-    /// What the keys of the sector's stripes come from.
+    /// The root from which the keys of the sector's stripes derive.
     pub fn audit_root(&self) -> &Secret32 {
         &self.audit_root
     }

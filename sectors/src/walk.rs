@@ -48,7 +48,7 @@ impl std::fmt::Debug for WalkOptions {
     }
 }
 
-/// What a scan was doing when it could not even see an entry.
+/// The action named in a warning when a scan cannot even stat an entry.
 pub const LOOK_AT: &str = "look at";
 
 /// Why something was left out.
@@ -66,7 +66,7 @@ pub enum Why {
     Own,
 }
 
-/// What the scan finds, in path order.
+/// One result of a scan. Results come in path order.
 #[derive(Debug)]
 pub enum Found {
     Entry(Seen),
@@ -120,7 +120,7 @@ pub(crate) fn data_of(s: &rustix::fs::Statx, meta: &Meta) -> u64 {
     if allocated < meta.size / 4 { allocated } else { meta.size }
 }
 
-/// What became of one name.
+/// The result of looking up one name.
 pub(crate) enum Stat {
     Known {
         meta: Meta,

@@ -1,8 +1,8 @@
 //! The zone secrets and everything that derives from them (`docs/format.md` §2): chunk fingerprints, the chunker's gear
 //! table, the seal of data keys, and the alias on each target.
 //!
-//! The zone gets a new secret whenever a node is removed. What seals is of the epoch that the zone uses now, what opens is of
-//! any; fingerprints, gear table and aliases stay those of the first, or nothing stored would be found again.
+//! The zone gets a new secret whenever a node is removed. New seals use the active epoch, and seals of any epoch open.
+//! Fingerprints, gear table and aliases always derive from the first secret, or stored data would not be found again.
 
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
@@ -101,7 +101,7 @@ impl ZoneSecret {
         Self { epoch, secret: Secret32::random() }
     }
 
-    /// What tells that a secret is the one that is meant, and nothing else of it.
+    /// A digest that identifies this secret and reveals nothing of it.
     pub fn check(&self, zone: ZoneId) -> Digest {
         Digest(hkdf32(&self.secret.0, &zone.0, &[b"zoneward/1 secret check", &self.epoch.to_be_bytes()]).0)
     }
@@ -132,7 +132,7 @@ impl From<ZoneSecret> for ZoneSecrets {
 }
 
 impl ZoneSecrets {
-    /// The first: what must stay findable derives from it.
+    /// The first secret. Fingerprints, gear table and aliases derive from it.
     #[allow(clippy::indexing_slicing)] // There is always one.
     pub fn first(&self) -> &ZoneSecret {
         &self.0[0]
@@ -185,7 +185,7 @@ impl ZoneSecrets {
         if bytes.len() > FILE_LEN_MAX {
             return Err(ZoneSecretError::TooLong { len: bytes.len() });
         }
-        // What serde says could quote the secret, so its words are not passed on.
+        // Serde's message could quote the secret, so it is dropped.
         let not_json = |_| ZoneSecretError::Damaged("it is not the JSON that is expected");
         let version: Version = serde_json::from_slice(bytes).map_err(not_json)?;
         match version.format {
@@ -254,7 +254,7 @@ impl Ring {
         Self { secrets, seals, active }
     }
 
-    /// What the zone seals with now: of what is known, the newest that it uses already.
+    /// The keys for new seals: those of the newest known epoch that the zone has activated.
     #[allow(clippy::indexing_slicing)] // There is always one.
     fn active(&self) -> &Seals {
         self.seals.iter().rev().find(|s| s.epoch <= self.active).unwrap_or(&self.seals[0])
@@ -280,7 +280,7 @@ impl Drop for ZoneKeys {
     }
 }
 
-/// What something that is sealed belongs to, and under which epoch.
+/// Associated data that binds a seal to its record and its epoch.
 fn aad(id: &[u8; 16], epoch: u32) -> [u8; 20] {
     let mut aad = [0u8; 20];
     aad[..16].copy_from_slice(id);
@@ -358,7 +358,7 @@ impl ZoneKeys {
         &self.gear_shifted
     }
 
-    /// What stands for the zone on a target.
+    /// The zone's name on a target.
     pub fn alias(&self, target: TargetId) -> ZoneAlias {
         let mut alias = [0u8; 16];
         hkdf_into(&self.first.0, &self.zone.0, &[b"zoneward/1 alias", &target.0], &mut alias);

@@ -70,7 +70,7 @@ struct RemoteServer {
     known: Mutex<Known>,
 }
 
-/// What the server told of itself last.
+/// The server's latest description of itself.
 #[derive(Clone)]
 struct Known {
     /// When it was asked.
@@ -90,7 +90,7 @@ impl ServerTarget {
         Self::open_with(url, id, credentials, Timing::default())
     }
 
-    /// The same with other patience.
+    /// Like `open`, with other time limits.
     pub fn open_with(
         url: &ServerUrl,
         id: Option<TargetId>,
@@ -143,7 +143,7 @@ impl ServerTarget {
         Ok(Self { shared: Arc::new(RemoteServer { link, url: text, id, known }) })
     }
 
-    /// What the server tells of itself and of this account.
+    /// Fetches the server's description of itself and of this account.
     pub fn document(&self) -> Result<Document, TargetError> {
         let s = &self.shared;
         let document: Document =
@@ -156,7 +156,7 @@ impl ServerTarget {
         Ok(document)
     }
 
-    /// What was removed and is still kept.
+    /// Lists removed sectors that the server still keeps.
     pub fn list_removed(&self, alias: ZoneAlias) -> Result<Vec<Removed>, TargetError> {
         let what = format!("the removed sectors of zone {alias}");
         let ask = Ask::new(Method::GET, format!("{ROOT}/zones/{alias}/removed"));
@@ -175,7 +175,7 @@ impl ServerTarget {
         self.shared.ask(Op::Remove, &sector(copy), ask).map(drop)
     }
 
-    /// What the server's own scrub found in a zone. A bad server can say anything here: it is a hint, no audit.
+    /// The result of the server's own scrub of a zone. A bad server can lie here, so it does not replace an audit.
     pub fn scrub_report(&self, alias: ZoneAlias) -> Result<ScrubReport, TargetError> {
         let what = format!("the scrub of zone {alias}");
         let ask = Ask::new(Method::GET, format!("{ROOT}/zones/{alias}/scrub"));

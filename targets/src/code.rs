@@ -1,7 +1,6 @@
 //! A target as a text that one device shows, as a QR code too, and another takes in: `zwt1-…`. `docs/cli.md` has its bytes.
 //!
-//! It carries the URL and by what the right server is known; what lets somebody in only if that is asked for. A checksum
-//! tells a slip of the hand from another target.
+//! It carries the URL and the server's identity, and credentials only on request. A checksum detects typing errors.
 
 use zeroize::Zeroizing;
 use zoneward_base::base32;
@@ -22,7 +21,7 @@ const PUBLIC: [&str; 3] = ["ca", "host_key", "pin"];
 const PLAIN: u8 = 0;
 const SECRET: u8 = 1;
 
-/// What a code says.
+/// The content of a code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TargetCode {
     pub url: Url,

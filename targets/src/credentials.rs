@@ -1,4 +1,4 @@
-//! What opens a target: names and secrets, as its owner gave them.
+//! The credentials of a target: names and secrets, as its owner gave them.
 //!
 //! They come from a file that only its owner can read, and are kept in the zone's state sealed under the zone's secret.
 //! They are wiped when dropped and never shown: `Debug` gives names alone, and no error repeats a value.
@@ -53,7 +53,7 @@ impl Credentials {
         if bytes.len() > CREDENTIALS_LEN_MAX {
             return Err(CredentialsError::TooLong);
         }
-        // What serde says could quote a secret, so its words are not passed on.
+        // Serde's message could quote a secret, so it is dropped.
         let texts: BTreeMap<String, String> = serde_json::from_slice(bytes).map_err(|_| CredentialsError::NotJson)?;
         Ok(Self(texts.into_iter().map(|(k, v)| (k, Zeroizing::new(v))).collect()))
     }

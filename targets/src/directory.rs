@@ -54,7 +54,7 @@ pub struct DirectoryTarget {
     shared: Arc<OpenDirectory>,
 }
 
-/// What the target and its open sectors share.
+/// State that the target and its open sectors share.
 struct OpenDirectory {
     path: PathBuf,
     url: String,
@@ -68,7 +68,7 @@ struct OpenDirectory {
     lent: AtomicU64,
 }
 
-/// What an operation was about, for messages.
+/// The subject of an operation, for messages.
 enum Subject {
     Sector(CopyId),
     Incoming(CopyId),

@@ -1,4 +1,4 @@
-//! What can go wrong at a target: what was tried, on what, why, and whether to try again.
+//! Errors of targets. Each names the operation, its subject, the cause, and whether to try again.
 
 use std::fmt;
 use std::io;
@@ -9,7 +9,7 @@ use zoneward_base::ids::TargetId;
 /// Why a target in a bucket may not be there.
 pub(crate) const NO_BUCKET: &str = "there is no such bucket";
 
-/// What was tried.
+/// The operation that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Op {
     CreateTarget,
@@ -116,7 +116,7 @@ pub enum TargetError {
     /// The target does not take the credentials, or needs some that were not given. No secret is in the reason.
     #[error("cannot {op} {what}: its credentials are refused ({reason}). Give it the right ones")]
     Auth { op: Op, what: String, reason: String },
-    /// What is signed carries the time, and the target's clock shows another one. The credentials may well be right.
+    /// The time in the signed request differs from the target's clock. The credentials may be right.
     #[error("cannot {op} {what}: the target reports that the clock of this device is wrong ({reason}). Set the clock")]
     Clock { op: Op, what: String, reason: String },
     /// The target asks to be left alone for a while; it was asked again as often as is fair.
@@ -130,7 +130,7 @@ pub enum TargetError {
         "cannot {op} {what}: the target's answer makes no sense ({reason}). Check its URL and the server behind it"
     )]
     Protocol { op: Op, what: String, reason: String },
-    /// What answers there does not hold the key that was pinned. Nothing secret was sent to it.
+    /// The server does not hold the pinned key. Nothing secret was sent to it.
     #[error(
         "cannot {op} {what}: another server than the pinned one answers ({reason}). Ask its operator before you \
              trust it"
@@ -147,7 +147,7 @@ pub enum TargetError {
     Io { op: Op, what: String, source: io::Error },
 }
 
-/// What to do about a target that is not there.
+/// Advice for a target that is missing.
 fn to_find(what: &str, reason: &str) -> &'static str {
     match what.contains("://") && !what.contains("file://") {
         true if reason == NO_BUCKET => "Make the bucket",
@@ -156,7 +156,7 @@ fn to_find(what: &str, reason: &str) -> &'static str {
     }
 }
 
-/// What to do about a server's account that others use.
+/// Advice for a server's account that others use.
 fn to_share(what: &str) -> &'static str {
     match what.contains("zoneward://") {
         true => ". Ask for a separate account for this zone: zoneward target token add --account NAME, on the server",

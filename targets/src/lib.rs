@@ -79,7 +79,7 @@ pub fn create(
     }
 }
 
-/// What a person should know of a target before they rely on it; `None` if nothing, or if it does not answer.
+/// A warning to show before a person relies on a target. `None` if there is none, or the target does not answer.
 pub fn caveat(url: &Url, credentials: Option<&Credentials>) -> Option<&'static str> {
     match url {
         Url::Sftp(url) => sftp::caveat(url, credentials),

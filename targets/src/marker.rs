@@ -42,7 +42,7 @@ pub fn render(id: TargetId) -> String {
     format!("{{\"format\":1,\"target\":\"{id}\"}}\n")
 }
 
-/// What place `what`, which was to become the target `id`, is now that its marker is read again.
+/// Judges the marker that was read back from the place `what`, which was to become the target `id`.
 pub(crate) fn created(
     what: String,
     found: Option<TargetId>,

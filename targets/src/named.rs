@@ -1,4 +1,4 @@
-//! A target whose errors name it: a zone has several, and a person asks which of them is meant.
+//! A wrapper that adds the target's name to its errors, because a zone has several targets.
 
 use std::collections::BTreeSet;
 

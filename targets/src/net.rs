@@ -1,5 +1,4 @@
-//! What all targets over the network share: a runtime that calls block on, requests with limits on everything, and who
-//! is writing what.
+//! Parts that all network targets share: a runtime, requests with limits, and the list of sectors being written.
 //!
 //! The calls of a [`Target`](crate::Target) block, and may come from any thread, also one that runs futures: they are
 //! carried out on a small runtime of this crate's own.

@@ -29,7 +29,7 @@ pub(crate) const TURN: &str = "zoneward-turn";
 pub(crate) const SYSTEM: &str = "zoneward-system";
 pub(crate) const PROBLEM: &str = "application/problem+json";
 
-/// What a target server tells of itself and of the account that asks.
+/// A target server's description of itself and of the caller's account.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Document {
     pub protocol: u32,
@@ -38,7 +38,7 @@ pub struct Document {
     pub fixed_sectors: bool,
     /// Largest class, as log2 of bytes.
     pub max_class_log2: u8,
-    /// What was acknowledged is kept over interruptions of either side.
+    /// Acknowledged bytes survive interruptions of either side.
     pub resume: bool,
     /// Kinds of proof that it answers: [`STRIPES`].
     pub proofs: Vec<String>,
@@ -55,7 +55,7 @@ pub struct Document {
     pub quota_bytes: Option<u64>,
     /// Bytes that it keeps, removed ones within their lock included.
     pub used_bytes: u64,
-    /// What the operator asks for, in the operator's words.
+    /// The price, in the operator's words.
     #[serde(default)]
     pub price: Option<Price>,
     /// Milliseconds since 1970 at which the token ends.
@@ -78,7 +78,7 @@ pub struct Price {
     pub gib_month: String,
 }
 
-/// What a token lets its bearer do. None can purge.
+/// A right that a token grants. No role can purge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
@@ -181,7 +181,7 @@ pub(crate) struct ProofDigest {
     pub digest: Digest,
 }
 
-/// What the last scrub found in a zone.
+/// The result of the last scrub of a zone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubReport {
     /// Seconds of credited time since it ended; none: none has ended yet.

@@ -1,8 +1,7 @@
 //! Our own target server: keeps the sectors of zones that it knows nothing of, behind tokens, over TLS 1.3.
 //!
-//! What it never does: see a key or a name, change a sealed sector, or remove one before its lock ends. What it keeps
-//! is laid out as a [`DirectoryTarget`] lays it out, so the disk can be read as `file://` and by the rescue script;
-//! its own files lie in `server/` beside the zones:
+//! It never sees a key or a name, changes a sealed sector, or removes one before its lock ends. It uses the layout of a
+//! [`DirectoryTarget`], so `file://` and the rescue script can read the disk. Its own files lie in `server/`:
 //!
 //! ```text
 //! server/certificate.pem, key.pem           what it shows in the handshake
@@ -87,7 +86,7 @@ impl Default for Settings {
     }
 }
 
-/// What an operator should hear of.
+/// An event that the operator should know about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The wall clock jumped; the locks did not move.
@@ -205,7 +204,7 @@ impl Server {
         self.run(listener, Some(tls))
     }
 
-    /// The same without encryption: only to measure what encryption costs.
+    /// Serves without encryption, only to measure the cost of encryption.
     #[doc(hidden)]
     pub fn start_plain_to_measure(self: &Arc<Self>, listener: TcpListener) -> Result<Running, ServeError> {
         self.run(listener, None)

@@ -181,7 +181,7 @@ fn make_each(
     Ok(all)
 }
 
-/// What a person should know of a server that can be used, and does not do all that others do.
+/// A warning about a usable server that lacks a feature.
 pub(crate) fn caveat(url: &SftpUrl, credentials: Option<&Credentials>) -> Option<&'static str> {
     let line = Line::new(url, credentials).ok()?;
     let syncs = line.with(Op::OpenTarget, line.url(), 0, |s, _| Ok(s.can_sync())).ok()?;

@@ -1,4 +1,4 @@
-//! What every Backup Target must do, whatever store lies behind it.
+//! The interface of every Backup Target, whatever store lies behind it.
 //!
 //! A sector is begun in `incoming`, written, and sealed; only then is it listed and read. Sealed sectors never change.
 //! A store needs no more than writing from an offset, sealing, reading ranges, listing and deleting.
@@ -11,14 +11,14 @@ use crate::errors::{Op, TargetError};
 use crate::limits::OBJECT_LEN_MAX;
 use crate::protocol::{Challenge, Price};
 
-/// What a target can do now.
+/// The current capabilities of a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capabilities {
     /// Every sector takes the room of its whole class, however little it holds.
     pub fixed_sectors: bool,
     /// Largest class of raw sectors that it takes, as log2 of bytes.
     pub max_class_log2: u8,
-    /// What was written before an interruption is kept, and [`Incoming::offset`] tells how much.
+    /// Written bytes survive an interruption. [`Incoming::offset`] says how many.
     pub resume: bool,
     /// Incoming accepts writes at any offset, from many threads. The conformance suite then checks that.
     pub direct_write: bool,
@@ -32,7 +32,7 @@ pub struct Capabilities {
     pub proves: bool,
 }
 
-/// What a target's operator tells of this account. Another's words: they are looked at before they are shown.
+/// The operator's terms for this account. They are untrusted text, and are checked before they are shown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Offer {
     /// Bytes that it may keep.
@@ -45,7 +45,7 @@ pub struct Offer {
 /// How a target keeps what somebody removes. `None`: it does not let us ask.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Protection {
-    /// What is removed is only hidden, and stays behind a mark.
+    /// Removing an object only hides it behind a marker.
     pub versions: Option<bool>,
     /// It can be told to refuse every removal until a moment ([`Target::lock_for`]).
     pub locks: Option<bool>,
@@ -59,20 +59,20 @@ impl Default for Protection {
     }
 }
 
-/// What [`Target::guard`] found and did.
+/// The result of [`Target::guard`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Guarded {
     /// Sectors and objects whose lock was made longer.
     pub extended: u64,
-    /// What has no lock, or one that ends soon, because the target refused to make it longer.
+    /// Objects whose lock is missing or ends soon, because the target refused to extend it.
     pub unlocked: u64,
     /// Sectors that somebody had hidden, and that are to be seen again.
     pub brought_back: Vec<CopyId>,
     /// Sectors that somebody has hidden: their bytes are still there and can be read, but the mark could not be taken away.
     pub hidden: Vec<CopyId>,
-    /// What the zone removed and the target still keeps: under a lock, or because it lets others only remove it for good.
+    /// Objects that the zone removed and the target still keeps: they are locked, or only others may purge them.
     pub kept: u64,
-    /// What the zone removed before, and is gone for good now.
+    /// Objects that the zone removed earlier and that are now deleted for good.
     pub purged: u64,
 }
 
@@ -120,10 +120,10 @@ pub trait Target: Send + Sync {
     /// Its URL, without secrets: for people.
     fn describe(&self) -> String;
 
-    /// What it can do now.
+    /// The target's current capabilities.
     fn capabilities(&self) -> Capabilities;
 
-    /// What its operator told last, where there is one who can. The target is not asked for it.
+    /// The operator's latest terms, if there are any. Sends no request.
     fn offer(&self) -> Offer {
         Offer::default()
     }
@@ -159,7 +159,7 @@ pub trait Target: Send + Sync {
     /// Throws away what was begun and not sealed. Nothing there is fine; a live writer is [`TargetError::Busy`].
     fn discard_incoming(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError>;
 
-    /// What was begun and not sealed, sorted. Some of it may be in the hands of a live writer.
+    /// Lists unsealed sectors, sorted. A live writer may hold some of them.
     fn list_incoming(&self, alias: ZoneAlias) -> Result<Vec<CopyId>, TargetError>;
 
     /// Bytes of a sealed sector; `None` if it is not there.
@@ -194,8 +194,8 @@ pub trait Target: Send + Sync {
         true
     }
 
-    /// What stood under an object's name before and is kept for a while, the newest first. What is longer than `limit` is
-    /// left out, and so is all but [`crate::limits::REPLACED_MAX`] of it.
+    /// The kept earlier versions of an object, the newest first: at most [`crate::limits::REPLACED_MAX`], and none
+    /// longer than `limit`.
     fn replaced_objects(&self, _: ZoneAlias, _: ObjectName, _limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {
         Ok(Vec::new())
     }

@@ -99,7 +99,7 @@ impl Url {
         Url::from_path(Path::new(text))
     }
 
-    /// What a person typed, worked out: a folder is named by a path that does not climb, for what it climbs out of may go.
+    /// Resolves `..` in a typed path, because the folder that it climbs out of may be deleted later.
     pub fn worked_out(self) -> Url {
         let Url::File(path) = self else { return self };
         let mut out = PathBuf::new();

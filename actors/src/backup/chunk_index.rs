@@ -14,7 +14,7 @@ pub(crate) fn learn(zone: &Zone, index: &ChunkIndex, alive: &dyn Fn(SectorId) ->
     let counts = |n: u32| zone.table().id(n).is_some_and(alive);
     for task in &newest.tasks {
         let catalogs = zone.catalogs(&opener);
-        // What cannot be read is stored anew where it is still in its source.
+        // Content of an unreadable catalog is stored again if its source still has it.
         let Ok(entries) = catalogs.entries(&task.layers) else { continue };
         for entry in entries.map_while(Result::ok) {
             for x in &entry.extents {

@@ -3,7 +3,7 @@
 use zoneward_consensus::limits;
 use zoneward_sectors::shown::show_path;
 
-/// What is wrong with a path. A long path loses its middle, so that the reason is there.
+/// A warning about a path. A long path loses its middle, so that the reason fits.
 pub(crate) fn told(path: &[u8], why: &str) -> String {
     let path = show_path(path);
     let room = limits::WARNING_LEN_MAX.saturating_sub(why.len() + 8);

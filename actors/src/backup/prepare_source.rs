@@ -23,7 +23,7 @@ use self::snapshot::{SnapshotError, Taken};
 use crate::log::chain;
 use crate::zone::errors::ZoneError;
 
-/// What the command after a source is told of how it went.
+/// The outcome that is passed to the command after a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// A snapshot of it was made and is read from now on.
@@ -50,7 +50,7 @@ pub struct Ready {
     pub root: PathBuf,
     /// Each file is read through a clone that shares its blocks.
     pub clones: bool,
-    /// What a person should know, in words.
+    /// Notes for the summary.
     pub notes: Vec<String>,
     /// How many of the notes are of commands that failed, and of snapshots that are still there.
     pub failed: u64,

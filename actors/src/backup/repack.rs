@@ -58,7 +58,7 @@ struct Node {
 }
 
 impl Runs {
-    /// Of the checkpoints that stay.
+    /// Builds it from the checkpoints that are kept.
     fn of<'a>(checkpoints: impl Iterator<Item = &'a Checkpoint>) -> Self {
         let mut chains: BTreeMap<SourceId, BTreeSet<Vec<LayerId>>> = BTreeMap::new();
         for t in checkpoints.flat_map(|c| &c.tasks).filter(|t| !t.layers.is_empty()) {
@@ -123,7 +123,7 @@ impl Runs {
     }
 }
 
-/// What lies in sectors and is still named, sector by sector.
+/// The content that catalogs still name, by sector.
 #[derive(Debug, Default)]
 struct Alive {
     stretches: Vec<(u32, u64, u32)>,
@@ -165,7 +165,7 @@ pub struct Stand {
     pub dead: u64,
 }
 
-/// What pruning would do.
+/// The preview of a prune.
 #[derive(Clone, Debug, Default)]
 pub struct Outlook {
     /// Data sectors that something needs, the deadest first.
@@ -221,7 +221,7 @@ fn staying(state: &State) -> impl Iterator<Item = &Checkpoint> {
     state.checkpoints.values().filter(|c| c.is_complete() && !retention_rules::grace_is_over(state, c))
 }
 
-/// What reading needs, without a hand on the zone.
+/// Everything needed to read catalogs without borrowing the zone.
 struct Reading {
     home: Arc<Home>,
     state: State,
@@ -289,12 +289,12 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
             continue;
         }
         if fixed.contains(&s.id) || !all_known {
-            // What is dead in it nobody here can tell.
+            // This node cannot know how much of it is dead.
             out.sectors.push(Stand { sector: s.id, bytes: s.raw_len, dead: 0 });
             continue;
         }
         let used = used.get(&reading.opener.table().number(s.id)).copied().unwrap_or(0);
-        // What the end of every sector takes is nobody's waste, unless nothing else is there.
+        // The closing bytes of a sector count as dead only if all its content is.
         let held = if used == 0 { 0 } else { (used + CLOSING).min(s.tar_len) };
         let dead = u128::from(s.raw_len) * u128::from(s.tar_len - held) / u128::from(s.tar_len.max(1));
         out.sectors.push(Stand { sector: s.id, bytes: s.raw_len, dead: u64::try_from(dead).unwrap_or(s.raw_len) });
@@ -318,7 +318,7 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
     Ok(out)
 }
 
-/// What rewriting came to.
+/// The result of rewriting.
 #[derive(Debug, Default)]
 pub struct Rewritten {
     pub sectors: u64,
@@ -399,7 +399,7 @@ fn rewrite(
     let mut groups: BTreeMap<std::cmp::Reverse<Group>, Vec<&Todo>> = BTreeMap::new();
     todo.iter().for_each(|t| groups.entry(std::cmp::Reverse(t.group)).or_default().push(t));
     let mut out = Rewritten::default();
-    // What was moved for those that the zone may read, and for the others.
+    // Moved content: one index for sources that the zone may read, one for write-only sources.
     let moved = [ChunkIndex::in_memory(zone.table()), ChunkIndex::in_memory(zone.table())];
     for (of, group) in groups {
         let moved = &moved[usize::from(of.0.write_only)];

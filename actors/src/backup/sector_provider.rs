@@ -24,7 +24,7 @@ use crate::zone::errors::ZoneError;
 /// Bytes of the note on targets that take no long sectors.
 const SHORT_LEN_MAX: u64 = 1 << 16;
 
-/// What lies in one sector has the same number of copies, expires together, and is read by the same.
+/// All content of one sector has the same number of copies, the same expiry and the same readers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Group {
     pub copies: u8,

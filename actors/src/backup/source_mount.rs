@@ -48,7 +48,7 @@ fn is_remote(m: &Mount) -> bool {
     lasts(m) && !m.device.starts_with("/dev/")
 }
 
-/// What a source that lies at `path` lies on now.
+/// The current file systems of the source at `path`.
 pub fn ground_of(path: &Path, one_file_system: bool) -> Result<Ground, ZoneError> {
     // Without such a list (another system, a jail), file systems have no identity, and only their edges are compared.
     let mounts = mounts().unwrap_or_default();
@@ -57,7 +57,7 @@ pub fn ground_of(path: &Path, one_file_system: bool) -> Result<Ground, ZoneError
     Ok(Ground { mount, below })
 }
 
-/// What a path lies on, if that is a network share: other devices may see the same folder there.
+/// The network share that a path lies on, if any. Other devices may see the same folder there.
 pub fn share_of(path: &Path) -> Option<String> {
     let mounts = mounts().ok()?;
     let here = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID).ok()?.stx_mnt_id;
@@ -204,7 +204,8 @@ pub(crate) fn in_words(was: &Ground, now: &Ground) -> (String, String) {
     }
 }
 
-/// What is not as it was, in words: before, and now. A file system that has no identity is taken for the same.
+/// Finds a file system that changed: its path, and descriptions of before and now. One without an identity counts as
+/// unchanged.
 pub fn moved(path: &Path, was: &Ground, now: &Ground) -> Option<(PathBuf, String, String)> {
     let ((kind, identity), (kind_now, identity_now)) = (parts(was), parts(now));
     let other = match (identity, identity_now) {
@@ -220,8 +221,8 @@ pub fn moved(path: &Path, was: &Ground, now: &Ground) -> Option<(PathBuf, String
     Some((place, "a mounted file system".into(), "an empty directory".into()))
 }
 
-/// The same for what is about to be written there, or was not compared: it also knows a part of the disk that is not mounted,
-/// such as a subvolume of btrfs. `files` were stored of the source.
+/// Like [`moved`], for a place that will be written to or was not compared. Also detects an unmounted part of the disk,
+/// such as a btrfs subvolume. `files` describes the source's last backup.
 pub(crate) fn away(path: &Path, was: &Ground, now: &Ground, files: u64) -> Option<(PathBuf, String, String)> {
     moved(path, was, now).or_else(|| {
         let part = shows_otherwise(was, now) && !holds(path, files.div_ceil(2));

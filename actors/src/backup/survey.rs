@@ -43,7 +43,7 @@ pub enum Compare {
     WholeCatalog,
 }
 
-/// What a scan found, besides changes.
+/// The findings of a scan, besides changes.
 #[derive(Debug, Default)]
 pub struct Scanned {
     pub counts: Counts,
@@ -73,7 +73,7 @@ pub fn telling(mut scan: Scan) -> (impl Iterator<Item = Result<Change, CatalogEr
     (changes, told)
 }
 
-/// What a survey found.
+/// The result of a survey.
 #[derive(Debug)]
 pub struct Survey {
     pub scanned: Scanned,
@@ -82,13 +82,13 @@ pub struct Survey {
     pub any_change: bool,
     /// A file that only the folder of a database server has.
     pub server: Option<Vec<u8>>,
-    /// What it lies on.
+    /// The source's file systems.
     pub ground: Ground,
     /// Numbers of the sectors that hold what its base names.
     pub relies_on: BTreeSet<u32>,
     /// The first path that was stored, and is there, and is left out now.
     pub newly_out: Option<Vec<u8>>,
-    /// What each pattern leaves out, where the rules say that it is weighed.
+    /// The amount that each pattern excludes, if the rules ask for that.
     pub left_out: Vec<LeftOut>,
 }
 
@@ -104,7 +104,7 @@ impl Survey {
     }
 }
 
-/// What a source is compared with.
+/// The earlier backup that a source is compared with.
 pub struct Base {
     pub entries: Merge,
     /// Numbers of sectors that nothing is left of: what lies there is read again.

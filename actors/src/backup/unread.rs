@@ -25,7 +25,7 @@ use crate::zone::Zone;
 use crate::zone::catalogs::{Catalogs, Entries};
 use crate::zone::errors::ZoneError;
 
-/// What is told if the last version cannot be had.
+/// The warning for a last version that is not available.
 const NO_LIST: &str = "the last version of what could not be read may be missing: this node cannot read the file list of the earlier backup";
 
 /// Paths of a source that could not be read.
@@ -73,11 +73,11 @@ impl<'a> Lacking<'a> {
 
 /// The layers that count for one source.
 struct Chains {
-    /// What the newest checkpoint holds.
+    /// The layers of the newest checkpoint.
     newest: Vec<LayerId>,
-    /// What this backup builds on: nothing if its catalog is whole.
+    /// The layers that this backup builds on; none if its catalog is whole.
     base: Vec<LayerId>,
-    /// What it has stored by now.
+    /// The layers that this backup has stored so far.
     own: Vec<LayerId>,
     /// The last version is in the chain already. Only names of files that are no longer what they were may be missing.
     holds_last: bool,
@@ -126,7 +126,8 @@ impl<'a> Lines<'a> {
         Ok(Self { newest, base, own, names_only, holders, first: HashMap::new() })
     }
 
-    /// What this backup has stored there: an earlier run of it could, and a whole catalog names what its base says.
+    /// This backup's entry for a path. An earlier run may have read it, and a whole catalog repeats the entries of its
+    /// base.
     fn stored(&mut self, path: &[u8]) -> Option<&Entry> {
         while self.own.next_if(|e| e.as_ref().is_ok_and(|e| path_cmp(&e.path, path).is_lt())).is_some() {}
         self.own.peek().and_then(|e| e.as_ref().ok()).filter(|e| e.path == path)
@@ -185,7 +186,7 @@ impl Iterator for Lines<'_> {
     }
 }
 
-/// What there is to keep of one source.
+/// The entries to keep for one source.
 struct Todo {
     layer: LayerId,
     chains: Chains,

@@ -16,11 +16,11 @@ use crate::zone::errors::ZoneError;
 /// Bytes of a pointer at most.
 pub(crate) const POINTER_LEN_MAX: u64 = 1 << 20;
 
-/// The head that a target shows, if a node of this zone signed it. What cannot be read tells nothing.
+/// The head that a target shows, if it is readable and a node of this zone signed it.
 fn shown(zone: &Zone, id: TargetId, target: &dyn Target) -> Option<(Published, String)> {
     let bytes = target.get_object(zone.keys().alias(id), ObjectName::Pointer, POINTER_LEN_MAX).ok()?;
     let head = signed_head(&bytes, zone.owner().sign_public())?;
-    // Of a node that this home knows under another key it is not. One that it never heard of may have joined since.
+    // Ignore a head whose node this home knows under another key. An unknown node may have joined since.
     let known = zone.state().nodes.get(&head.certificate.node);
     if known.is_some_and(|n| n.public_key != STANDARD.encode(head.certificate.public_key)) {
         return None;
@@ -29,8 +29,8 @@ fn shown(zone: &Zone, id: TargetId, target: &dyn Target) -> Option<(Published, S
     Some((Published { n: head.payload.n, payload_hash, time_ms: head.payload.time_ms }, head.text))
 }
 
-/// What a target shows in place of the head that the zone last wrote there, if that is older or none at all. A newer one may
-/// be on its way into the state, or tells that this home is old: that is found out elsewhere.
+/// Describes a head that is missing, invalid, or older than the last one written to the target. A newer head is left to
+/// [`unknown_head`]: it may be on its way into the state, or this home is old.
 pub(crate) fn misshown(state: &State, id: TargetId, target: &dyn Target) -> Option<Command> {
     let t = state.targets.get(&id)?;
     let wrote = t.pointer?;
@@ -57,8 +57,8 @@ pub(crate) fn unknown_head(zone: &Zone, id: TargetId, target: &dyn Target) -> Op
     (newer || own.is_some_and(|h| h.n == head.n && h.payload != text)).then_some(head)
 }
 
-/// Refuses to go on where a target shows that the zone went on without this home. `go_on` is the owner's word that the home
-/// is the right one: what it does not know is then left behind.
+/// Refuses to go on if a target shows that the zone went on without this home. With `go_on` the owner confirms that
+/// this home is the right one, and the unknown heads are given up.
 pub(crate) fn refuse_older_home(zone: &mut Zone, go_on: bool) -> Result<(), ZoneError> {
     let targets: Vec<_> = zone.targets().iter().map(|(id, t)| (*id, t.clone())).collect();
     for (id, target) in targets {

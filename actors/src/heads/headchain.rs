@@ -26,7 +26,7 @@ pub struct Pointer {
     pub format: u32,
     pub payload: String,
     pub signatures: Vec<HeadSignature>,
-    /// What the owner said, and how voters handed over since; none: the head has only its signatures.
+    /// The owner's statement and the voters' handovers since. `None`: the head has only its signatures.
     pub vouched: Option<Chain>,
 }
 
@@ -58,7 +58,7 @@ struct Pointer1 {
     signature: String,
 }
 
-/// What a head says.
+/// The signed content of a head.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HeadPayload {
@@ -139,7 +139,7 @@ impl SignedHead {
             (Some(_), None) if by_number == Against::Older => Against::Older,
             (Some(_), None) => Against::Unvouched,
             (None, Some(_)) if by_number == Against::Newer => Against::Newer,
-            // What has the owner's word stands before what has not; who compares the other way round hears of it.
+            // A head that the owner vouched for wins. The comparison in the other direction reports that.
             (None, Some(_)) => Against::Overrules,
             (Some(mine), Some(theirs)) => mine.against(theirs, (self.payload.n, other.payload.n), by_number),
         }
@@ -186,7 +186,7 @@ pub fn signed_head(bytes: &[u8], owner_sign_public: &[u8; 32]) -> Option<SignedH
     let payload: HeadPayload = serde_json::from_str(&pointer.payload).ok()?;
     let signers: BTreeSet<NodeId> = signed.iter().map(|c| c.node).collect();
     let standing = match &pointer.vouched {
-        // What claims the owner's word and does not have it is no head at all.
+        // A head whose chain does not lead to the owner is invalid.
         Some(chain) => Some(standing(chain, &payload, &signers, owner_sign_public)?),
         None => None,
     };

@@ -184,8 +184,8 @@ fn next_head(
     Ok(Command::PublishHead { n, payload_hash: sha256(&[payload.as_bytes()]), payload, sector, checkpoint })
 }
 
-/// What the leader says when the voters have changed since the newest head: the next one, of the same system data, so that
-/// those who spoke for the zone before can hand over while they are there.
+/// The leader's command after the voters have changed: a new head for the same system data. The old voters can then
+/// hand over while they are still there.
 pub(crate) fn handover(state: &State, voters: &BTreeSet<NodeId>) -> Option<Command> {
     let head = state.head.as_ref()?;
     let sector = state.sectors.get(&head.sector)?;
@@ -219,7 +219,7 @@ fn signed(zone: &mut Zone, head: &Head) -> Result<Pointer, ZoneError> {
     // owner vouches anew.
     let handed_over = match &before {
         Some(before) if *before == said.voters => true,
-        // What no pointer has room for is not recorded; backups go on.
+        // A handover that does not fit into the pointer is not recorded. Backups go on.
         Some(before) if is_majority(before, &by) && handovers_of(zone.state()).len() < HANDOVERS_MAX => {
             zone.propose(Command::HandOver { n: head.n, signatures: signatures.clone() })?;
             true

@@ -36,7 +36,7 @@ use crate::zone::errors::ZoneError;
 /// Segments that are read where the target has proved the whole copy: it must also hand out what it has.
 const SAMPLES_PROVED: u64 = 2;
 
-/// What is told of a target that has a copy whole and cannot answer for it.
+/// The message for a target that holds a whole copy but answers its challenge wrongly.
 const MISPROVED: &str =
     "asked about all of it, its target gave a wrong answer, though every byte was right when it was read";
 
@@ -89,7 +89,7 @@ pub(crate) fn audit(
         zone.propose(Command::SetStripes { sets })?;
     }
     for target in lost {
-        // What cannot be put back now is looked at again with the next copy that is missing there.
+        // After a failure, the next copy that is missing there causes another try.
         if let Err(e) = beside(zone, target) {
             crate::zone::failure_log::failed("put back what lies beside the sectors", &e);
         }
@@ -157,9 +157,9 @@ fn beside(zone: &mut Zone, id: TargetId) -> Result<(), ZoneError> {
     if gone && shown.is_some() { crate::heads::system::publish(zone, id) } else { Ok(()) }
 }
 
-/// What one copy shows. `None`: nothing is to be said of it.
+/// Audits one copy. `None`: there is nothing to report.
 ///
-/// Of a copy all of which was read, what its target has to answer from now on is left in `set`.
+/// If the whole copy was read, `set` gets the answers for future challenges.
 fn look(
     zone: &Zone,
     opener: &Opener,
@@ -198,7 +198,7 @@ fn look(
         Ok(Read::All) => Some(Found::Whole { all: true }),
         // That is this zone's own trouble.
         Err(e @ SectorReadError::Key) => return Err(e.into()),
-        // Of one that the zone can neither open nor know by its bytes nothing can be said.
+        // The zone can neither open this copy nor compare its bytes.
         Err(SectorReadError::OwnerOnly) => return Ok(None),
         Err(e) => {
             let why = in_short(&chain(&e));

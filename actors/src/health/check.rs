@@ -57,7 +57,7 @@ pub struct Finding {
     pub missing: bool,
 }
 
-/// What a check found.
+/// The result of a check.
 #[derive(Debug, Default)]
 pub struct CheckReport {
     pub sectors: u64,
@@ -140,8 +140,8 @@ struct Checker<'a> {
     silence: Silence,
 }
 
-/// What targets cost that do not answer in time: after some of it they are not asked for the rest, or a check of many
-/// copies would take as many deadlines.
+/// The time lost on each target that does not answer. Beyond a limit the target is skipped, or a check would wait for
+/// one deadline for each copy.
 #[derive(Default)]
 struct Silence(Mutex<HashMap<TargetId, Duration>>);
 
@@ -196,7 +196,7 @@ pub fn check(zone: &Zone, depth: Depth, threads: usize, progress: &CheckProgress
 const HEAD_WAIT: Duration = Duration::from_secs(3);
 const HEAD_LOOK: Duration = Duration::from_millis(100);
 
-/// What beside its sectors is not what was written on a target, and whether that is damage.
+/// Compares a target's head and key files with those written. Returns each problem, and whether it is damage.
 fn odd_objects(target: &dyn Target, alias: ZoneAlias, t: &TargetRecord) -> Vec<(String, bool)> {
     let wanted = [
         (ObjectName::Pointer, t.pointer.as_ref().map(|p| p.hash), "the head (pointer.json)"),
@@ -241,7 +241,7 @@ impl Checker<'_> {
         self.find(None, None, None, format!("the catalog of checkpoint {seqs:?} cannot be read: {}", chain(e)), true);
     }
 
-    /// What this home keeps of the owner's.
+    /// Checks the owner's key file and the recovery kit in this home.
     fn home(&mut self) {
         let path = self.zone.home.owner_key();
         let kept = fsx::read_limited(&path, 1 << 16).map_err(|e| e.to_string());
@@ -292,7 +292,7 @@ impl Checker<'_> {
         }
     }
 
-    /// What targets list against what they acknowledged.
+    /// Compares each target's list with the copies that it acknowledged.
     fn listings(&mut self) {
         let ids: Vec<TargetId> = self.zone.targets().keys().copied().collect();
         for id in ids {
@@ -357,7 +357,7 @@ impl Checker<'_> {
                 }
                 Err(e) => {
                     let missing = is_missing(&e);
-                    // What else of it is right may stand in for another copy.
+                    // Its intact parts may still fill gaps of another copy.
                     let looks = self.depth != Depth::Metadata && e.is_damage() && !missing;
                     let rest = looks.then(|| Examined::rest(opener, c).ok()).flatten();
                     self.lost.insert(c.id, if rest.is_some() { Lost::of(&e) } else { Lost::All });
@@ -370,7 +370,7 @@ impl Checker<'_> {
         }
         self.read(&opened)?;
         let bad: BTreeSet<CopyId> = self.lost.keys().copied().collect();
-        // Of a target that is away nothing is known.
+        // Copies on a target that is away were not checked.
         let seen = all.iter().filter(|c| self.zone.target(c.target).is_some()).map(|c| c.id);
         self.report.whole = seen.filter(|c| !bad.contains(c)).collect();
         self.weigh(&opened);
@@ -413,7 +413,7 @@ impl Checker<'_> {
         for (i, (_, copy)) in opened.iter().enumerate() {
             let (all, before) = (copy.units(), jobs.len());
             jobs.extend((0..all).filter(|_| percent >= 100.0 || chosen(percent)).map(|s| (i, s)));
-            // Of a small sector too something is read.
+            // Read at least one segment, even of a small sector.
             if jobs.len() == before && percent > 0.0 && all > 0 {
                 jobs.push((i, any_of(all)));
             }
@@ -497,7 +497,7 @@ impl Checker<'_> {
             if self.progress.stop.load(Ordering::Relaxed) {
                 return Err(ZoneError::Interrupted);
             }
-            // What only the owner can read is not damaged; it is looked at when the owner's key is given.
+            // A write-only catalog is checked only with the owner's key.
             if !catalogs.are_open(&layers) {
                 self.report.closed_catalogs += 1;
                 continue;

@@ -84,8 +84,8 @@ impl<'a> Examined<'a> {
         }
     }
 
-    /// What can be judged by itself: its segments, or its pieces; without a key, and without the hashes of its pieces, only
-    /// the whole.
+    /// The number of parts that can be verified alone: segments or pieces. It is 1 without a key and without hashes of
+    /// pieces.
     pub fn units(&self) -> u64 {
         match &self.how {
             How::Open { reader, .. } => reader.layout().segments(),

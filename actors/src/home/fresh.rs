@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// What lies in a home before its state has its name, inner things first.
+/// The files of a home whose state is not in place yet, innermost first.
 const MADE: [&str; 13] = [
     "secrets/zone-secret",
     "secrets/node-identity",
@@ -38,7 +38,7 @@ pub(crate) fn remove_empty(folders: &[PathBuf]) {
     folders.iter().take_while(|folder| fs::remove_dir(folder).is_ok()).for_each(drop);
 }
 
-/// What this process makes in a home that it has locked. Dropped before there is a zone, it takes that away.
+/// Guards a locked home that this process is creating. If dropped before the zone exists, it deletes the new files.
 #[derive(Debug)]
 pub(super) struct Fresh {
     kept: AtomicBool,

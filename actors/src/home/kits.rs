@@ -21,7 +21,7 @@ pub(crate) const LIST: &str = "kits";
 const LIST_LEN_MAX: u64 = 4 << 20;
 /// Bytes of a kit.
 const KIT_LEN_MAX: u64 = 4 << 20;
-/// What every kit holds.
+/// A text that every kit contains.
 const TITLE: &[u8] = b"Recovery kit";
 
 #[derive(Serialize, Deserialize)]

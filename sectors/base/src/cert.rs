@@ -23,7 +23,7 @@ pub enum CertError {
     Signature(NodeId),
 }
 
-/// What the owner certifies about a node. Believe nothing of it before [`NodeCertificate::verify`].
+/// The owner's statement about a node. Trust no field before [`NodeCertificate::verify`].
 #[derive(Clone, PartialEq, Eq)]
 pub struct NodeCertificate {
     /// Signer epoch in which it was issued.

@@ -209,8 +209,8 @@ pub fn sync_dir(path: &Path) -> io::Result<()> {
     sync_names(&File::open(path)?)
 }
 
-/// The same for a directory that is open. Some file systems know no such thing and say so: those of virtual machines' shared
-/// folders, and old servers. What they do for names is all that there is; a file's bytes are never excused so.
+/// Syncs the names in an open directory. Shared folders of virtual machines and old servers do not support that, which
+/// is no error here. A failed sync of a file's content always is one.
 pub fn sync_names(dir: &File) -> io::Result<()> {
     use rustix::io::Errno;
     gate(Call::Sync)?;
@@ -242,7 +242,7 @@ pub fn create_dir_all(path: &Path, mode: u32) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(mode).create(path)
 }
 
-/// The same for a folder that is to be a target: it may lie anywhere.
+/// Creates the folder of a target, which may lie anywhere.
 pub fn create_target_dir(path: &Path, mode: u32) -> io::Result<()> {
     gate(Call::Mkdir)?;
     heir::make_folders(path, mode, true);
@@ -303,13 +303,13 @@ pub fn write_durably(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     replace(path, bytes, mode, |tmp| Making::new(tmp, path))
 }
 
-/// The same for a file that is renamed later, in the place of `replaced` beside it: whoever could not read that one cannot read
-/// this one either.
+/// Durably writes a file that will be renamed over its neighbour `replaced`. Nobody can read it who could not read
+/// `replaced`.
 pub fn write_to_replace(path: &Path, replaced: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     replace(path, bytes, mode, |tmp| Making::new(tmp, replaced))
 }
 
-/// The same for a secret that stays this process's own, whoever the folder belongs to.
+/// Durably writes a secret that belongs to this process's user, whoever owns the folder.
 pub fn write_own(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     replace(path, bytes, mode, |tmp| Making::own(tmp))
 }
@@ -332,7 +332,7 @@ fn replace(path: &Path, bytes: &[u8], mode: u32, making: impl Fn(&Path) -> Makin
     sync_dir(dir)
 }
 
-/// What a cut [`write_durably`] leaves beside a file.
+/// The temporary file that an interrupted [`write_durably`] leaves behind.
 pub fn left_beside(path: &Path) -> PathBuf {
     let mut name = std::ffi::OsString::from(".new-");
     name.push(path.file_name().unwrap_or_default());

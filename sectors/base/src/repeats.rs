@@ -1,10 +1,10 @@
-//! Lines that a log has said already. They are said again when they change, or after an hour, with a count.
+//! Holds back repeated log lines. A line is logged again when it changes, or after an hour with a count.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Mutex, PoisonError};
 
-/// The same is said again after so long, ms.
+/// An unchanged line is logged again after this time, ms.
 const AGAIN_MS: u64 = 3_600_000;
 /// Lines about one subject within that time, however often it changes.
 const LINES_MAX: u32 = 10;

@@ -1,4 +1,4 @@
-//! Reading catalog parts, from anyone: every line is checked before it is believed.
+//! Reads untrusted catalog parts. Every line is checked before it is used.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

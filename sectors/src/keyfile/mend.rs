@@ -1,8 +1,7 @@
-//! Opening key files as they are found: whole, or with one wrong bit.
+//! Opens key files that are whole or have one wrong bit.
 //!
-//! A disk turns a bit now and then, and the file is small and all that the recovery words open. So each of its bits is
-//! turned back in its turn; the seal tells which one was wrong. Files on targets are hostile: what they may cost is
-//! bounded for all of them together.
+//! Disks flip bits, and the recovery words open nothing but this small file. So each bit is flipped in turn until the
+//! seal opens. Files on targets are untrusted: one limit bounds the work for all of them together.
 
 use zeroize::Zeroizing;
 
@@ -18,7 +17,7 @@ const DERIVED_MAX: usize = 32;
 /// Keys that are derived from a passphrase for files that cannot be read as they are.
 const GUESSED_MAX: usize = 8;
 
-/// What the owner typed.
+/// The secret that the owner typed.
 #[derive(Clone, Copy)]
 pub enum Secret<'a> {
     Words(&'a Words),
@@ -41,7 +40,7 @@ pub struct Opened {
 /// Opens key files with one secret.
 pub struct Opener<'a> {
     secret: Secret<'a>,
-    /// What the passphrase came to, under which salt and cost: copies of a file have these in common.
+    /// Keys derived from the passphrase, by cost and salt. Copies of a file share them.
     derived: Vec<(KdfCost, [u8; 16], Secret32)>,
     guessed: usize,
     effort: u64,
@@ -56,7 +55,7 @@ fn is_inside(bytes: &[u8], at: usize) -> bool {
     around.is_some_and(|all| all.iter().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'/')))
 }
 
-/// What a seal held, and the keys in it, if it held any. Parsing them is what costs most.
+/// The plaintext of a seal, and its keys if they parse. Parsing is the most expensive part.
 type Held = Option<(Zeroizing<Vec<u8>>, Option<OwnerKeys>)>;
 
 impl<'a> Opener<'a> {

@@ -11,7 +11,7 @@ use super::Words;
 use crate::crypto::{GcmKey, Secret32, fill_random, hkdf32, sha256};
 use crate::owner::{EXPONENT, OwnerKeyError, OwnerKeys, PREVIOUS_MAX, RsaSize};
 
-/// What each text begins with. No other letter of it is a `1`.
+/// The prefix of each text. No other character of the text is a `1`.
 const MARK: &str = "ZWK1";
 const VERSION: u8 = 1;
 /// Letters of a line for typing, without its two check letters.

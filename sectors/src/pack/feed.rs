@@ -187,7 +187,7 @@ impl Feed<'_> {
     }
 }
 
-/// The same stretches, with a cut where the file ended before: so what was there then is in the same chunks again.
+/// Splits the spans at the file's former end, so that its old content falls into the same chunks again.
 fn split(spans: Vec<(u64, u64)>, at: u64) -> Vec<(u64, u64)> {
     let parts = |(a, b)| if a < at && at < b { vec![(a, at), (at, b)] } else { vec![(a, b)] };
     spans.into_iter().flat_map(parts).collect()
@@ -219,7 +219,7 @@ fn data_spans(file: &File, size: u64) -> io::Result<Vec<(u64, u64)>> {
     Ok(spans)
 }
 
-/// What is read and not yet sent.
+/// Bytes that were read and not yet sent.
 struct Cut {
     buf: Vec<u8>,
     /// Bytes of the buffer in use.

@@ -24,7 +24,7 @@ const MANY: u32 = 8192;
 /// Pages wait no longer than this to be written out, milliseconds, if the kernel's own limit is not higher.
 const WAITS_MS: u64 = 600_000;
 
-/// What is known of the pages that wait to be written out, while one source is read.
+/// Tracks which files of a source may have pages that are not written out yet.
 pub(super) struct Fresh {
     /// Files that did not change since then have none.
     since: Stamp,
@@ -80,7 +80,7 @@ impl Fresh {
     }
 }
 
-/// What fails here fails for the program that wrote, too. The file is read all the same.
+/// Syncs a file's data. A failure hits the writing program too, and the file is read anyway.
 fn write_out(file: &File) -> bool {
     gate(Call::Sync).is_ok() && rustix::fs::fdatasync(file).is_ok()
 }

@@ -1,4 +1,4 @@
-//! Which file is read for a file of the source: itself, or a copy that stands still.
+//! Chooses whether a file is read directly or from a copy that cannot change.
 
 use std::fs::File;
 
@@ -19,7 +19,7 @@ pub(super) struct Image {
 }
 
 impl Task {
-    /// What is read for an opened file. `again`: it changed while it was read.
+    /// Chooses the image to read for an open file. `again`: the file changed during the last reading.
     pub(super) fn image(&self, seen: &Seen, (file, now): (&File, &Meta), again: bool, shared: &Shared<'_>) -> Image {
         let clone = || self.clones.then(|| seen.image(file)).flatten();
         // What changed just now may change while it is read, and have the same times after.

@@ -1,7 +1,7 @@
-//! Catalogs written anew: their lines go in, and what they name in sectors that are to go is moved into new ones.
+//! Rewrites catalogs, and moves their content out of sectors that will be deleted.
 //!
-//! Content is read from the sectors, in the order in which it lies there, and compared with its fingerprint. What cannot be
-//! read stays where it is, and is told of: then its sector stays too. Content of another zone must all come along.
+//! Content is read in the order in which it is stored, and compared with its fingerprint. Unreadable content is
+//! reported and stays in its sector, which is then kept. Content of another zone must be moved completely.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
@@ -27,7 +27,7 @@ const READ_TAR: u64 = 4 << 20;
 /// Bytes between two stretches that are still read together.
 const READ_GAP: u64 = 64 << 10;
 
-/// What stays where it is.
+/// Content that could not be moved.
 #[derive(Debug)]
 pub(super) struct Unmoved {
     pub bytes: u64,
@@ -124,7 +124,7 @@ struct Stretch {
     fingerprint: [u8; 32],
 }
 
-/// What was read, by where it lay; or why not.
+/// The content, or the reason why it is unreadable, by its old position.
 type Contents = HashMap<(u32, u64), Result<Vec<u8>, NoCopy>>;
 
 /// Where a stretch lies by now.
@@ -233,7 +233,7 @@ fn add_member(tar: &mut Vec<u8>, name: &str, content: &[u8]) -> u64 {
 struct Mover<'a> {
     shared: &'a Shared<'a>,
     contents: Contents,
-    /// What this piece has put into its tar, by where it lay.
+    /// Content that is in this piece's tar already, by its old position.
     here: HashMap<(u32, u64), Extent>,
     unmoved: Option<Unmoved>,
 }

@@ -1,4 +1,4 @@
-//! Where the first stage hands its pieces over: numbered, and no more at once than there are permits.
+//! The output of the first stage. It numbers the pieces, and each piece needs a permit.
 
 use std::sync::atomic::Ordering;
 

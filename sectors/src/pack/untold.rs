@@ -1,4 +1,4 @@
-//! Extended attributes that a file system does not tell: said once for each reason, and never worth a file's content.
+//! Extended attributes that cannot be read. Each reason is reported once, and the file's content is still stored.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

@@ -91,7 +91,7 @@ pub(super) struct LargeEnd {
     pub error: Option<io::Error>,
 }
 
-/// What the last stage places, in order of `seq`.
+/// A finished piece. The last stage places pieces in the order of `seq`.
 pub(super) struct Done {
     pub seq: u64,
     pub tar_bound: u64,
@@ -118,9 +118,9 @@ pub(super) enum News {
     Kept(Entry),
     /// As it was, with its content elsewhere; and what of that could not be moved.
     Moved(Entry, Option<Unmoved>),
-    /// What could not be moved of the large file under way.
+    /// Content of the current large file that could not be moved.
     Unmoved(Unmoved),
-    /// The same, after its extents.
+    /// The entry of a large file that was moved. It follows its extents.
     MovedLarge(Entry, Option<Unmoved>),
     /// More extents of the large file under way.
     Extents(Vec<Extent>),
@@ -475,7 +475,7 @@ fn holds(file: &File, content: &[u8]) -> io::Result<bool> {
     Ok(fsx::read_full_at(file, &mut buf, 0)? == content.len() && buf == content)
 }
 
-/// What a file holds whose size is told as 0: some file systems in user space tell none of what they make as it is read.
+/// Reads a file that reports a size of 0. Some file systems in user space generate content while it is read.
 fn content_without_a_size(file: &File) -> io::Result<Vec<u8>> {
     let mut first = [0u8; 1];
     if fsx::read_full_at(file, &mut first, 0)? == 0 {

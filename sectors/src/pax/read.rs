@@ -1,4 +1,4 @@
-//! Reading tar headers, from anyone: bounded, and an error rather than a guess.
+//! Reads untrusted tar headers, with limits. Anything unclear is an error.
 
 use std::io::{self, Read};
 
@@ -26,7 +26,7 @@ pub enum ReadError {
     Stopped,
 }
 
-/// What a member is.
+/// The type of a tar member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberKind {
     Entry(Kind),
@@ -40,8 +40,8 @@ pub struct Member {
     /// Without the `/` at the end of a directory's name.
     pub name: Vec<u8>,
     pub kind: MemberKind,
-    /// What a tar does not hold (ctime, inode, number of links) is 0 or 1; the size is that of the whole file, and 0
-    /// for all else; the kind of an `Other` is `File`.
+    /// Fields that tar lacks (ctime, inode, number of links) are 0 or 1. The size is that of the whole file, and 0 for
+    /// other types. The kind of an `Other` is `File`.
     pub meta: Meta,
     pub link: Vec<u8>,
     /// Sorted by name.
@@ -285,7 +285,7 @@ impl<R: Read> Reader<R> {
     }
 }
 
-/// What an extended header says of the member after it.
+/// The fields of an extended header. They apply to the next member.
 #[derive(Default)]
 struct Extended {
     path: Option<Vec<u8>>,

@@ -12,7 +12,7 @@ const OCTAL_7: u64 = (1 << 21) - 1;
 const NAME_LEN: usize = 100;
 const SPARSE_PREFIX: &[u8] = b"GNUSparseFile.0/";
 
-/// What all headers share: magic, version, and blanks where the checksum will be.
+/// The bytes that all headers share: magic, version, and blanks in place of the checksum.
 const TEMPLATE: [u8; BLOCK] = {
     let mut h = [0u8; BLOCK];
     let magic = b"ustar\x0000";

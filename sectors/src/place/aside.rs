@@ -1,8 +1,8 @@
-//! Putting aside what stands in the way, so that no restore loses what exists only on the disk.
+//! Puts files aside that are in the way, so that a restore loses nothing that exists only on the disk.
 //!
-//! It is renamed, never copied: into a folder `.zoneward-kept-DATE` at the top of what is restored, under its own path.
-//! Where that folder cannot be (another disk, no rights), it lies as near to the top as it can. The folders in it have the
-//! owner and the mode of those that they stand for, so nobody sees more than before.
+//! They are renamed, never copied, into a folder `.zoneward-kept-DATE` at the top of the restore, under their own
+//! paths. If that is impossible (another disk, no rights), the folder lies as near to the top as it can. Its subfolders
+//! get the owner and mode of the originals, so nobody can see more than before.
 
 mod cut;
 mod foretell;
@@ -25,7 +25,7 @@ use crate::beneath::split;
 use crate::entry::Meta;
 use crate::fsx::{Call, gate};
 
-/// What the names of folders begin with that hold what restores have put aside.
+/// The prefix of folders that hold files which restores put aside.
 pub const KEPT_PREFIX: &str = ".zoneward-kept-";
 /// Names that are tried where one is taken.
 const NAMES_MAX: u32 = 10_000;
@@ -274,7 +274,7 @@ impl Place {
         around.max_by_key(|top| top.len()).or(self.tops.first()).map_or(&[], |top| &top[..])
     }
 
-    /// What was put aside since the last call.
+    /// The files that were put aside since the last call.
     pub fn told(&self) -> Told {
         self.aside.as_ref().map(|a| Told { by: Some(a.clone()), ..a.told() }).unwrap_or_default()
     }

@@ -28,7 +28,7 @@ pub(super) struct Dir {
     pub inode: u64,
     /// The group that a new entry in it gets.
     pub gid: u32,
-    /// What is made in it gets an access list that nobody asked for.
+    /// New files in this directory inherit an unwanted access list.
     pub inherits: bool,
     /// Capitals and small letters are the same here. Asked only where something stands.
     pub no_case: OnceCell<bool>,

@@ -1,7 +1,7 @@
-//! Directories that a path leads to by another way than its names: a link that stands for a folder, or a name that the disk
-//! takes for another's.
+//! Directories that a path reaches indirectly: through a link that stands for a folder, or under a name that the disk
+//! confuses with another.
 //!
-//! Each is opened once, with care, and is from then on a root of its own: nothing below it follows a link either.
+//! Each is checked and opened once, and then serves as a root of its own. No link is followed below it.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -61,7 +61,7 @@ impl Place {
         Ok(self.way_from(dir, name)?.map(|(fd, _)| fd))
     }
 
-    /// The same, to restore things through it: no other link may lead there from now on.
+    /// Follows a link in order to restore through it. From now on no other link may lead to that folder.
     pub(super) fn follow_link(&self, dir: &Dir, name: &[u8]) -> Result<Option<OwnedFd>, PlaceError> {
         let Some((fd, way)) = self.way_from(dir, name)? else { return Ok(None) };
         self.ways.follow(way);

@@ -28,15 +28,15 @@ pub use lack::{Lack, Warning};
 
 /// Mode of a file before it is complete.
 pub(super) const NEW_FILE: u32 = 0o600;
-/// The same, for one that is to get another mode: the bit means nothing on a file, and tells a later run that a restore was
-/// cut here. So what is half written is not taken for somebody's work.
+/// The mode of an unfinished file that will get another mode. The sticky bit has no effect on files. It shows a later
+/// run that a restore was interrupted here, so the file is not mistaken for somebody's work.
 pub(super) const UNDER_WAY: u32 = 0o1600;
-/// The same for a directory that is not finished.
+/// The mode of an unfinished directory.
 pub(super) const DIR_UNDER_WAY: u32 = 0o1700;
 /// The attribute that changes a mode.
 const ACL: &[u8] = b"system.posix_acl_access";
 
-/// What something has already.
+/// The metadata that a file has already.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Now {
     pub uid: u32,
@@ -74,7 +74,7 @@ fn set_attribute(out: &mut Vec<Warning>, fd: impl AsFd, name: &[u8], call: impl 
     set(out, fd, lack, &format!("attribute {}", name.escape_ascii()), call);
 }
 
-/// What is not there need not be removed.
+/// Treats the removal of a missing attribute as a success.
 fn without(removed: rustix::io::Result<()>) -> rustix::io::Result<()> {
     match removed {
         Err(Errno::NODATA) => Ok(()),

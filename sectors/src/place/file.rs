@@ -1,4 +1,4 @@
-//! Files under way.
+//! Files that are being restored.
 
 mod copy;
 
@@ -30,7 +30,7 @@ impl PlacedFile {
         self.beside.is_some()
     }
 
-    /// What it is, under whatever name.
+    /// The file's device and inode.
     pub(super) fn id(&self) -> Option<Id> {
         fstat(&self.file).ok().map(|s| (s.st_dev, s.st_ino))
     }

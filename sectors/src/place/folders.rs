@@ -1,4 +1,4 @@
-//! Entering directories: made where they are missing, and used as they are where they are there.
+//! Enters directories. Missing ones are created, and existing ones are used as they are.
 
 use std::os::fd::OwnedFd;
 
@@ -31,7 +31,7 @@ pub enum Entered {
     },
 }
 
-/// What a directory to be would find.
+/// The state of a path at which a directory is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Folder {
     /// A directory, or a link that stands for one.
@@ -65,7 +65,7 @@ impl Placer<'_> {
         Ok(Folder::There)
     }
 
-    /// What lies in a directory, in order, and whether it is a directory: without sockets, and what is on other disks.
+    /// Lists a directory in order, with `true` for subdirectories. Leaves out sockets and entries on other disks.
     pub fn list(&mut self, path: &[u8]) -> Result<Vec<(Vec<u8>, bool)>, PlaceError> {
         let what = "list the directory";
         let dir = match self.dirs.open(self.place, path) {
@@ -120,7 +120,8 @@ impl Placer<'_> {
         self.enter_dir(path, None).map(|_| ())
     }
 
-    /// The same; says whether it was there. `mtime` is the time it will have, if the rule asks for that.
+    /// Enters or creates a directory, and reports whether it existed. `mtime` is its stored time, for rules that
+    /// compare times.
     pub fn enter_dir(&mut self, path: &[u8], mtime: Option<Stamp>) -> Result<Entered, PlaceError> {
         if path.is_empty() {
             return Ok(Entered::There { mtime: Stamp::default(), opened: None });

@@ -1,4 +1,4 @@
-//! Who is in a group. Many systems give each user a group of their own, and let it write in all of their folders.
+//! The members of a group. Many systems give each user a group of their own, which may write in all their folders.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! A restore writes nothing into a Zoneward home: what is stored of it is older than what is there, and may be another zone's.
+//! Keeps restores out of Zoneward homes. A stored home is older than the live one, and may belong to another zone.
 
 use std::ffi::OsStr;
 use std::os::fd::OwnedFd;

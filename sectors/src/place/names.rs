@@ -1,7 +1,7 @@
 //! Names that a disk cannot tell apart: capitals and small letters, or two ways to write é.
 //!
-//! Where something stands under a name, and no name there has exactly these bytes, it is another entry's. Then this one gets a
-//! number, at the next run too, and the report names it. Nothing is asked where nothing stands.
+//! If a name is taken but no entry of the folder has exactly its bytes, it collides with another entry. The new entry
+//! then gets a number, in the next run too, and is reported. A free name needs no such check.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};

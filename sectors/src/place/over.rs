@@ -1,7 +1,7 @@
-//! Making something where something else stands.
+//! Creates an entry whose name is taken.
 //!
-//! Where nothing is kept, what stands there is removed first. Else the new thing is made beside it, and takes its place when
-//! it is complete: a restore that fails, or is cut, leaves what was there. Then a thing that is stored is replaced, and any
+//! If old files are not kept, the old one is removed first. Otherwise the new one is made beside it and renamed when it
+//! is complete, so a failed or interrupted restore leaves the old one. An old file that is stored is then replaced. Any
 //! other is put aside.
 
 use std::borrow::Cow;
@@ -23,7 +23,7 @@ use crate::fsx::{Call, gate};
 
 /// How often something in the way is removed before it is left there: someone may be making it again.
 const CLEAR_MAX: usize = 2;
-/// What the names begin with of things that are not complete. A cut restore may leave one: the next one replaces it.
+/// The prefix of incomplete files. An interrupted restore may leave one, which the next restore replaces.
 pub const NEW_PREFIX: &str = ".zoneward-new-";
 
 /// Something that is made beside its place.
@@ -32,14 +32,14 @@ pub(super) struct Beside {
     /// Its names.
     now: Vec<u8>,
     then: Vec<u8>,
-    /// What was made. Another restore may put its own under that name.
+    /// The identity of the new file. Another restore may put its own file under the same name.
     id: Id,
 }
 
 /// Device and inode.
 pub(super) type Id = (u64, u64);
 
-/// What a name is.
+/// The device and inode behind a name.
 pub(super) fn id_at(dir: &Dir, name: &[u8]) -> rustix::io::Result<Id> {
     statat(&dir.fd, name, AtFlags::SYMLINK_NOFOLLOW).map(|s| (s.st_dev, s.st_ino))
 }
@@ -93,7 +93,7 @@ impl Place {
         self.stored.write().unwrap_or_else(|e| e.into_inner()).clear();
     }
 
-    /// What goes is stored: so it is under its other names, though losing one changes how it looks.
+    /// Notes that the hard links of a replaced file are stored too, although losing a link changes their metadata.
     fn note_further_names(&self, now: &Meta) {
         if now.nlink > 1 {
             self.shared.write().unwrap_or_else(|e| e.into_inner()).insert(now.ino, (now.size, now.mtime));
@@ -133,7 +133,7 @@ impl Place {
     }
 }
 
-/// What stands there; `Some(None)` for a socket.
+/// The metadata of an existing entry; `Some(None)` for a socket.
 pub(super) fn standing(dir: &Dir, name: &[u8]) -> Result<Option<Option<Meta>>, PlaceError> {
     let what = "look at what is there";
     gate(Call::Stat).map_err(PlaceError::of(what))?;

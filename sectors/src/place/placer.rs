@@ -60,8 +60,8 @@ impl<'a> Placer<'a> {
         self.write_small_with(path, content, meta, xattrs, |_, _| Ok(()))
     }
 
-    /// The same. `way` is called when the content is written and before the file takes its place; it is told whether something
-    /// else still stands there. If it fails, nothing was made.
+    /// Writes a small file, and calls `way` before the file takes its place. `way` learns whether another file is still
+    /// there. If `way` fails, nothing is created.
     pub fn write_small_with(
         &mut self,
         path: &[u8],
@@ -126,8 +126,8 @@ impl<'a> Placer<'a> {
         }
     }
 
-    /// What is there: for a regular file open for reading, for all else only as a handle. `None` if nothing is there,
-    /// or a socket, or a file that this user cannot read and so cannot compare.
+    /// Opens an existing entry: a regular file for reading, anything else as a handle. `None` if the path is free, a
+    /// socket, or a file that this user cannot read.
     pub fn existing(&mut self, path: &[u8]) -> Result<Option<(Meta, File)>, PlaceError> {
         let what = "look at what is there";
         let (dir, name) = match self.dir_of(path) {
@@ -154,7 +154,7 @@ impl<'a> Placer<'a> {
         Ok(attrs::meta_from(&s).map(|meta| (meta, File::from(fd))))
     }
 
-    /// What is there, without opening it; `Some(None)` for a socket.
+    /// The metadata at a path, without opening it; `Some(None)` for a socket.
     pub fn seen(&mut self, path: &[u8]) -> Result<Option<Option<Meta>>, PlaceError> {
         let (dir, name) = match self.dir_of(path) {
             Err(PlaceError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -301,7 +301,7 @@ impl<'a> Placer<'a> {
         }
     }
 
-    /// What a file has that was just made in `dir`.
+    /// The metadata of a file that was just created in `dir`.
     fn new_file(&self, dir: &Dir, mode: u32) -> Now {
         Now { uid: self.place.uid, gid: dir.gid, mode, mtime: None, inherits: dir.inherits }
     }

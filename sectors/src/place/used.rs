@@ -1,4 +1,4 @@
-//! What the zone works with while it restores: its home, and the targets that it reads from.
+//! Folders that the zone needs during a restore: its home and its targets.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};

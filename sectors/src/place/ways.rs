@@ -1,8 +1,8 @@
-//! Which folders links may stand for.
+//! Decides which links may stand for folders.
 //!
-//! A link stands for a folder only where nothing else lies that is stored: else two stored folders would become one, and their
-//! files would replace each other. All places of one restore share their ways, so that no two links lead to one folder
-//! either, and what a link leads to stays where it is.
+//! A link stands for a folder only if the checkpoint holds nothing else at its destination. Otherwise two stored
+//! folders would merge, and their files would replace each other. All destinations of one restore share this record. So
+//! no two links lead to one folder, and a folder behind a link is never moved.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ffi::{OsStr, OsString};
@@ -82,7 +82,7 @@ fn walk(dir: &Path, name: &[u8]) -> Option<(PathBuf, Vec<Link>)> {
     Some((at, links))
 }
 
-/// The same name with the other case of its letters; `None` if it has none.
+/// A name with the case of its letters changed; `None` if it has no letters.
 fn other_case(name: &OsStr) -> Option<OsString> {
     let text = name.to_str()?;
     let lower = text.to_lowercase();

@@ -1,4 +1,4 @@
-//! What a restore would do with the logs of databases, told before it happens.
+//! Predicts what a restore would do with the logs of databases.
 
 use std::collections::VecDeque;
 
@@ -48,9 +48,9 @@ impl<I: Iterator<Item = Result<Wish, CatalogError>>> Iterator for Ahead<I> {
     }
 }
 
-/// What lies beside a file that may be a database.
+/// The files around a possible database.
 struct Beside {
-    /// What stands in its place is one.
+    /// The existing file is a database.
     stands: bool,
     /// Logs that the checkpoint does not hold, by what their names end in.
     logs: Vec<&'static [u8]>,
@@ -81,8 +81,8 @@ fn look_beside<I: Iterator<Item = Result<Wish, CatalogError>>>(
     Ok(found)
 }
 
-/// What becomes of a file that may be a database, and of the logs beside it: `fate` is what it would be without them, and `each`
-/// gets what goes aside with it, by paths in the source.
+/// Predicts the fate of a possible database and its logs. `fate` is the prediction without logs. `each` gets the files
+/// that are put aside with it, by their paths in the source.
 pub(super) fn with_logs<I: Iterator<Item = Result<Wish, CatalogError>>>(
     placer: &mut Placer<'_>,
     wishes: &mut Ahead<I>,

@@ -1,8 +1,8 @@
-//! What lies beside SQLite databases that are restored.
+//! Handles the logs beside SQLite databases that are restored.
 //!
-//! SQLite lays the log that it finds beside a database over it, whichever state of it either is of. So a log that the
-//! checkpoint does not hold is put aside, and the database that it belongs to with it: together they are whole. A program
-//! that has the database open would go on writing to what was put aside: then nothing is touched, and it is named.
+//! SQLite applies any log that it finds beside a database, even one from another state. So a log that the checkpoint
+//! does not hold is put aside together with its database: they are whole only as a pair. If a program has the database
+//! open, it would go on writing to the moved files. Then nothing is touched, and the database is reported.
 
 use std::collections::HashSet;
 use std::fs::File;

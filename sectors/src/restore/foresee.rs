@@ -1,4 +1,4 @@
-//! Telling what a restore would do with what is there, by the same rules, and changing nothing.
+//! The dry run of a restore. It uses the rules of a real one and changes nothing.
 
 use std::collections::HashMap;
 
@@ -13,16 +13,16 @@ use crate::place::{Folder, Overwrite, Place, PlaceError, Placer};
 /// Why nothing can be made in a directory.
 const NOT_MADE: &str = "the directory above it cannot be made";
 
-/// What becomes of a path.
+/// The action that a restore would take on a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// Nothing is there.
     New,
-    /// What is there is right; at most its owner, mode or time change.
+    /// The existing entry is right. At most its owner, mode or time change.
     Same,
-    /// What is there is replaced. If no checkpoint holds it, it will be kept under this path in the place.
+    /// The existing entry is replaced. If no checkpoint holds it, it is kept under this path in the destination.
     Replaces { kept: Option<Vec<u8>> },
-    /// What is there stays.
+    /// The existing entry stays.
     Stays,
     /// The checkpoint does not hold it: it is put aside, to this path in the place.
     Goes { kept: Vec<u8> },
@@ -30,10 +30,10 @@ pub enum Fate {
     Cannot(String),
 }
 
-/// What a look met outside the source, by path in the place.
+/// Findings of a dry run outside the source, by path in the destination.
 #[derive(Debug, Default)]
 pub struct Around {
-    /// What stands where folders above the source must be.
+    /// Entries that are in the way of folders above the source.
     pub above: Vec<(Vec<u8>, Fate)>,
     /// Folders with what restores had put aside that were cut before they could tell it.
     pub left_by_cut: Vec<Vec<u8>>,
@@ -41,7 +41,7 @@ pub struct Around {
 
 /// Directories that are not as they will be.
 enum Below {
-    /// What stands there goes: all below it is new.
+    /// The existing entry is replaced, so everything below it is new.
     New(Vec<u8>),
     /// Nothing can be made below it, and why.
     Closed(Vec<u8>, &'static str),
@@ -229,7 +229,7 @@ impl Sight<'_> {
         }
     }
 
-    /// What a further name is a name of. `None`: it takes that over, and is looked at as that.
+    /// The path that a hard link points to. `None`: the link takes the place of that file, and is judged as a file.
     fn inherit(&mut self, wish: &mut Wish, at: &[u8], mut holder: Vec<u8>) -> Option<Vec<u8>> {
         while let Some(Holder::Under(next)) = self.holders.get(&holder) {
             holder.clone_from(next);

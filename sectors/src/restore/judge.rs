@@ -1,4 +1,4 @@
-//! What stands where an entry goes, compared with the entry. A restore acts on it, and a dry run only tells.
+//! Compares a stored entry with the file at its destination, for restores and dry runs.
 
 use rustix::fs::{SeekFrom, seek};
 
@@ -10,7 +10,7 @@ use crate::place::{Overwrite, Place, PlaceError, Placer};
 /// Bytes that are compared at once.
 const PIECE: usize = 256 << 10;
 
-/// What stands at the place of an entry.
+/// The state of an entry's destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stands {
     Nothing,
@@ -26,7 +26,7 @@ pub(super) enum Stands {
     },
 }
 
-/// What a further name is a name of.
+/// The file that a hard link points to.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum First<'a> {
     /// It is there, at this path.
@@ -66,7 +66,7 @@ impl Look<'_> {
         Ok(Stands::Other { stored: self.is_stored(placer, wish, &now, at) })
     }
 
-    /// The same for a further name of something.
+    /// Judges the destination of a hard link.
     pub fn further(
         &self,
         placer: &mut Placer<'_>,

@@ -1,4 +1,4 @@
-//! What a place or a user can by nature not keep of things that are there: told once for each kind, and no failure.
+//! Metadata that a disk or a user cannot keep. Each kind is reported once, and is no failure.
 
 use crate::place::{Lack, Warning};
 

@@ -1,4 +1,4 @@
-//! Further names of what is there. Where no link can be made, a further name gets a thing of its own with the same content.
+//! Restores hard links. If a link is impossible, the name gets a copy.
 
 use std::sync::atomic::AtomicBool;
 

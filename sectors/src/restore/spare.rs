@@ -1,4 +1,4 @@
-//! Leaves homes of zones alone that lie where something is restored to.
+//! Skips the homes of zones that lie in the destination.
 
 use super::join;
 use crate::entry::{Entry, Kind, is_below};

@@ -1,4 +1,4 @@
-//! What lies in the directories that were asked for, and not in the checkpoint.
+//! Finds files that lie in the restored directories but not in the checkpoint.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! One window of a restore: what is wanted is sorted by where it lies, and written by several threads.
+//! One window of a restore. Its content is sorted by stored position, and written by several threads.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
@@ -54,7 +54,7 @@ enum Unmade {
     Lost(String, Cause),
 }
 
-/// What could not be made and is remembered for its further names, at most.
+/// The most failed entries that are remembered for their hard links.
 const UNMADE_MAX: usize = 10_000;
 
 impl Window {
@@ -203,7 +203,7 @@ impl Window {
     }
 }
 
-/// What becomes of a further name.
+/// The way in which a hard link is restored.
 enum Heir {
     Link(Wish, Vec<u8>, Vec<u8>),
     Lost(Vec<u8>, String, Cause),
@@ -297,7 +297,7 @@ impl Run<'_, '_> {
         self.not_stopped()
     }
 
-    /// What was stopped half way is never taken for done.
+    /// Fails if the restore was stopped, so that half-done work never counts as done.
     fn not_stopped(&self) -> Result<(), RestoreError> {
         if self.progress.stop.load(Ordering::Relaxed) { Err(RestoreError::Interrupted) } else { Ok(()) }
     }

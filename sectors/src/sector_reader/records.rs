@@ -1,4 +1,4 @@
-//! The records of one copy, each read by itself: one that is wrong says nothing of the others.
+//! Reads the records of one copy one by one. A damaged record does not affect the others.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ impl std::fmt::Debug for Records {
 }
 
 impl Records {
-    /// Of a copy whose header, key and layout are known. Its own header is not looked at, nor how long it is now.
+    /// Opens a copy whose header, key and layout are known. Ignores its stored header and its current length.
     pub fn new(input: Arc<dyn SectorIn>, header: &Header, dek: &Secret32, layout: Layout) -> Self {
         Self { input, keys: RecordKeys::derive(dek, header), layout }
     }

@@ -1,4 +1,4 @@
-//! The seek table of a sector in which no copy has it right: each zstd frame says itself how long it is.
+//! Rebuilds a seek table that is damaged in every copy, from the lengths in the zstd frames.
 
 use super::SectorReader;
 use crate::frames::SeekTable;

@@ -1,7 +1,7 @@
-//! Telling databases that programs use from other files, by what lies beside them.
+//! Recognises databases in use by the files beside them.
 //!
-//! All of this is done by the one who takes the entries, not by the threads that look ahead: whoever closes a file ends the
-//! locks that its process holds on it, and a copy of a database that is being made relies on them.
+//! Only the consumer of the scan does this, never the threads that look ahead. Closing a file ends all locks that the
+//! process holds on it, and a running copy of a database relies on those locks.
 
 use std::fs::File;
 use std::io;
@@ -95,7 +95,7 @@ impl Seen {
         [wal, journal].into_iter().flatten().map(|m| m.mtime).max()
     }
 
-    /// What there is under its name with this ending.
+    /// The metadata of the neighbour whose name has this suffix added.
     pub fn beside(&self, end: &[u8]) -> io::Result<Option<Meta>> {
         gate(Call::Stat)?;
         self.with_dir(|dir, name| {

@@ -1,4 +1,4 @@
-//! What the scanning threads do: listing directories and stat'ing names in batches.
+//! The jobs of the scanning threads: listing directories and stat'ing names in batches.
 
 use std::collections::VecDeque;
 use std::io;

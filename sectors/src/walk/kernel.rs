@@ -1,5 +1,5 @@
-//! File systems that the kernel makes up: what they show is the machine's state of the moment. They tell no sizes, and some
-//! of their files never end, so they are no data that could be backed up.
+//! The kernel's virtual file systems, which are never backed up. They show the machine's current state and report no
+//! sizes, and some of their files never end.
 
 use std::collections::HashMap;
 use std::io;
@@ -30,7 +30,7 @@ const MADE_UP: [u64; 17] = [
     0x6e66_7364,
 ];
 
-/// What mounted checkpoints are called in the list of mounts. They are backed up already.
+/// The name of mounted checkpoints in the list of mounts. They are backed up already.
 pub const OWN_MOUNTS: &str = "zoneward";
 /// `f_type` of FUSE, which serves mounted checkpoints and much else.
 const FUSE: u64 = 0x6573_5546;
@@ -52,7 +52,7 @@ fn is_own_mount(dev: u64) -> bool {
     })
 }
 
-/// What is known of the file systems that a scan met, by device number.
+/// The verdict on each file system that a scan met, by device number.
 #[derive(Default)]
 pub(super) struct Known(Mutex<HashMap<u64, bool>>);
 

@@ -17,7 +17,7 @@ use crate::beneath::{open_beneath, split};
 use crate::entry::{Entry, Kind, Meta};
 use crate::fsx::{Call, gate};
 
-/// What a file is to a database of SQLite that a program may be writing to.
+/// The role of a file in an SQLite database that may be in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InUse {
     /// The database itself. What was committed last may be in its log only, so its own size and times tell nothing.
@@ -35,14 +35,14 @@ pub struct Seen {
     pub data: u64,
     /// The base holds something under this path.
     pub had_base: bool,
-    /// What it holds there, if the new catalog needs no base: that stays where the entry cannot be read.
+    /// The entry of the last backup, if the new catalog needs no base. It is kept if the file cannot be read.
     pub line: Option<Arc<Entry>>,
     pub in_use: Option<InUse>,
     dev: u64,
     root: Arc<Root>,
 }
 
-/// What a checkpoint has of an entry that could not be read.
+/// The version that a checkpoint keeps of an unreadable entry.
 #[derive(Clone, Debug, Default)]
 pub struct Fallback {
     /// Bytes of a file that the base does not have either: the checkpoint will hold nothing of it.
@@ -116,7 +116,7 @@ impl Seen {
         Self { path, meta, data, had_base: false, line: None, in_use: None, dev, root: root.clone() }
     }
 
-    /// What tells that two names are one file.
+    /// Device and inode, which are equal for hard links of one file.
     pub fn file_key(&self) -> (u64, u64) {
         (self.dev, self.meta.ino)
     }
@@ -177,7 +177,7 @@ impl Seen {
         now.kind == self.meta.kind && (now.ino == self.meta.ino || (now.nlink == 1 && self.meta.nlink == 1))
     }
 
-    /// What a checkpoint has of this entry if it cannot be read.
+    /// The version that the checkpoint keeps if this entry cannot be read.
     pub fn fallback(&self) -> Fallback {
         // A log was not counted: it goes with its database.
         let counted = self.meta.kind == Kind::File && self.in_use != Some(InUse::Log);

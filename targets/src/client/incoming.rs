@@ -1,8 +1,8 @@
 //! A sector on its way to a target server.
 //!
-//! What is written is gathered into appends of [`APPEND_LEN_MAX`]. One append travels while the next one is
-//! gathered; it stays in memory until the server acknowledged it, so that a broken connection or a server that is
-//! started anew costs no more than asking for the offset and sending the rest.
+//! Bytes are gathered into appends of [`APPEND_LEN_MAX`]. One append is sent while the next one fills. It stays in
+//! memory until the server acknowledges it. After a broken connection or a restart of the server, the client asks for
+//! the offset and sends the rest.
 
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -47,7 +47,7 @@ struct Way {
     system: bool,
 }
 
-/// What was written and is not acknowledged yet.
+/// Bytes that are written and not yet acknowledged.
 struct State {
     /// Where the next byte belongs.
     end: u64,
@@ -339,7 +339,7 @@ impl Incoming for ServerIncoming {
 
     fn abandon(self: Box<Self>) -> Result<(), TargetError> {
         let mut state = self.state();
-        // What still travels must not arrive after it was thrown away.
+        // An append in flight must not arrive after the sector was discarded.
         let _ = Self::settle(&mut state);
         state.over = true;
         drop(state);

@@ -308,7 +308,7 @@ impl Link {
     }
 }
 
-/// What a person can use of an error of the connection.
+/// Reduces an error of the connection to the part that helps a person.
 fn broken(e: &hyper::Error) -> LinkError {
     let mut text = e.to_string();
     if let Some(cause) = std::error::Error::source(e) {
@@ -352,7 +352,7 @@ where
 {
     let (sender, connection) = http1::Builder::new().handshake(io).await.map_err(|e| broken(&e))?;
     tokio::spawn(async move {
-        // What breaks a connection is told to whoever waits for its answer.
+        // The request that waits on this connection gets the error.
         let _ = connection.await;
     });
     Ok(sender)

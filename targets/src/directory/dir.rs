@@ -31,7 +31,7 @@ const SPECIAL: &str = "a device, pipe or socket";
 /// An open directory.
 pub(super) struct Dir(File);
 
-/// What stands under a name.
+/// The result of opening a name.
 pub(super) enum Found {
     File(File, Stat),
     /// The name is free.
@@ -63,7 +63,7 @@ fn same(a: &Stat, b: &Stat) -> bool {
     a.st_dev == b.st_dev && a.st_ino == b.st_ino
 }
 
-/// What an open file is now.
+/// The current metadata of an open file.
 pub(super) fn file_stat(file: &File) -> io::Result<Stat> {
     fsx::gate(Call::Stat)?;
     Ok(fs::fstat(file)?)
@@ -108,7 +108,7 @@ impl Dir {
         Ok(same(&file_stat(&self.0)?, &file_stat(&other.0)?))
     }
 
-    /// What stands under a name, without opening it.
+    /// The metadata of a name, without opening it.
     pub fn stat(&self, name: &str) -> io::Result<Option<Stat>> {
         fsx::gate(Call::Stat)?;
         match fs::statat(&self.0, name, AtFlags::SYMLINK_NOFOLLOW) {

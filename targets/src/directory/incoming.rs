@@ -1,7 +1,7 @@
 //! A sector on its way into a directory target.
 //!
-//! What is durable before what: the file's bytes before its rename; the rename and every directory above it before the
-//! seal returns. A crash leaves the sector in `incoming/` or sealed and whole, never anything between.
+//! The file's bytes are synced before its rename. The rename and every directory above it are synced before the seal
+//! returns. A crash leaves the sector either in `incoming/`, or sealed and whole.
 
 use std::fs::File;
 use std::io;

@@ -1,4 +1,4 @@
-//! Folders that people name when they mean the target beside: the disk that it lies on, or a folder in it.
+//! Finds the target that a person means when they name its disk, or a folder inside it.
 
 use std::path::{Path, PathBuf};
 

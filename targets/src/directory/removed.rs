@@ -55,7 +55,7 @@ impl DirectoryTarget {
         Err(TargetError::Busy { op, what: Subject::Sector(copy).to_string() })
     }
 
-    /// What was set aside, in the order of copies and marks.
+    /// Lists the sectors that were set aside, sorted by copy and mark.
     pub(crate) fn list_aside(&self, alias: ZoneAlias) -> Result<Vec<Aside>, TargetError> {
         let op = Op::List;
         self.shared.check(op)?;

@@ -1,6 +1,6 @@
-//! Objects that others took the place of: `zones/<alias>/removed/<name>.<mark>`, kept and marked as removed sectors are.
+//! Replaced objects: `zones/<alias>/removed/<name>.<mark>`. They are kept and marked like removed sectors.
 //!
-//! Whoever has a token may put objects. What they replace must not be lost by it, the owner's sealed keys least of all.
+//! Anybody with a token may put objects. That must not destroy the old ones, above all the owner's sealed keys.
 
 use std::sync::PoisonError;
 
@@ -12,7 +12,7 @@ use crate::errors::{Op, TargetError};
 use crate::limits::{OBJECT_LEN_MAX, REPLACED_MAX};
 use crate::target::{ObjectName, Target};
 
-/// What stood under an object's name before.
+/// An earlier version of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Replaced {
     pub name: ObjectName,
@@ -58,7 +58,7 @@ impl DirectoryTarget {
             let new = Replaced { name, mark: now_ms, len: before.len() as u64 };
             let same = kept.iter().find(|r| r.len == new.len && self.replaced(alias, **r).is_ok_and(|b| b == before));
             match (same, kept.last()) {
-                // Who puts the same things in turn has each of them kept once, from now on.
+                // A version that is kept already is not kept twice. Its time starts again.
                 (Some(same), _) => self.mark_anew(alias, *same, now_ms)?,
                 (None, _) if kept.len() < REPLACED_MAX => {
                     self.shared.with_room(|| self.keep(alias, new, &before))?;
@@ -80,7 +80,7 @@ impl DirectoryTarget {
         Ok(room)
     }
 
-    /// What was replaced and is kept, the newest first.
+    /// Lists the kept versions of replaced objects, the newest first.
     pub(crate) fn list_replaced(&self, alias: ZoneAlias) -> Result<Vec<Replaced>, TargetError> {
         let op = Op::List;
         self.shared.check(op)?;

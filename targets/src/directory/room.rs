@@ -1,4 +1,4 @@
-//! What a directory target learns of its disk: how long a file may be, and that freeing room needs some.
+//! The limits of a directory target's disk: the longest file, and a reserve for when it is full.
 //!
 //! ```text
 //! zoneward-reserve       room that gives way when the disk is full: to forget something, a new head has to be written

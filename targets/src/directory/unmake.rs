@@ -1,4 +1,4 @@
-//! A target that no zone came to use: its folder becomes what it was.
+//! Undoes the creation of a target that no zone came to use.
 
 use std::ffi::OsString;
 use std::io;
@@ -17,7 +17,7 @@ impl DirectoryTarget {
         self.shared.check(op)?;
         let clear = || -> io::Result<()> {
             let root = &self.shared.root;
-            // What is not empty stays, and with it all that is around it.
+            // A folder with content stays, and so do the folders above it.
             if let Some(zones) = there(root.open(ZONES))? {
                 if let Some(zone) = there(zones.open(&alias.to_string()))? {
                     let names = zone.names()?.unwrap_or_default();

@@ -19,12 +19,12 @@ pub(crate) struct Which {
 }
 
 impl Which {
-    /// What an operation was about, for messages.
+    /// Names the sector in messages.
     pub fn sector(self) -> String {
         format!("sector {}", self.copy)
     }
 
-    /// The same, while it is on its way.
+    /// Names the unfinished sector in messages.
     pub fn incoming(self) -> String {
         format!("incoming sector {}", self.copy)
     }
@@ -36,7 +36,7 @@ pub(crate) struct Part {
     /// From 0; the part begins at this many times [`PART_LEN`].
     pub index: u64,
     pub len: u64,
-    /// What the store calls it.
+    /// The store's name for the part.
     pub tag: String,
 }
 
@@ -96,11 +96,11 @@ pub(crate) trait PartStore: Send + Sync + 'static {
 /// Bytes of a note's first line.
 const LINE_LEN_MAX: u64 = 4096;
 
-/// What is known of a sector on its way: a line of JSON, and behind it the bytes that fill no part yet.
+/// The note of an unfinished sector: a line of JSON, then the bytes that fill no part yet.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Note {
     pub format: u32,
-    /// What the store calls what was begun, if parts were sent.
+    /// The store's name for the upload, if parts were sent.
     pub upload: Option<String>,
     /// Where the bytes behind the line belong.
     #[serde(default)]

@@ -1,7 +1,7 @@
-//! How long an answer is believed that says "not now".
+//! Time limits for retrying a request that fails for the moment.
 //!
-//! A router takes minutes to start, and a store that grows asks for rest as long. A transfer that has begun waits for them,
-//! for what it would lose is more than that. A person who opens a target, or a node that asks how it does, hears at once.
+//! A router takes minutes to restart, and a growing store may throttle for as long. A transfer that has begun waits,
+//! because giving up would cost more. Opening a target or asking for its state does not wait.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,7 +14,7 @@ tokio::task_local! {
     static OF_TASK: Patience;
 }
 
-/// Of a request. It goes with the task: the storage library that shapes requests knows nothing of it.
+/// The patience of a request. It is stored in the task, because the storage library cannot pass it on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Patience {
     /// A few tries.
@@ -76,7 +76,7 @@ impl Pauses {
         }
     }
 
-    /// The same for a thread.
+    /// Waits by blocking the thread.
     pub fn block(&self, time: Duration) {
         match cfg!(test) {
             true => self.clock.skip(time),

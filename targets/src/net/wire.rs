@@ -20,10 +20,10 @@ use crate::limits::{CONNECT_MS, HOPS_MAX, REQUEST_MS, SILENCE, SLOWEST_BYTES_PER
 
 /// Bytes of an error's name in an answer.
 const CODE_LEN_MAX: usize = 64;
-/// What a bucket's own region is called in an answer.
+/// The header that names a bucket's own region.
 pub(crate) const BUCKET_REGION: &str = "x-amz-bucket-region";
 
-/// What a refusal means, whatever store it comes from.
+/// The meaning of a refusal, for all kinds of stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Meaning {
     /// The same request does better soon.
@@ -46,7 +46,7 @@ pub(crate) enum Meaning {
     Nonsense,
 }
 
-/// What S3's names of errors mean, whatever their status is.
+/// The meanings of S3's error codes. They count before the status.
 const CODES: [(Meaning, &[&str]); 4] = [
     (Meaning::Passes, &["RequestTimeout", "InternalError", "OperationAborted"]),
     (Meaning::Throttled, &["SlowDown", "ServiceUnavailable", "Throttling", "RequestLimitExceeded", "TooManyRequests"]),
@@ -63,7 +63,7 @@ const CODES: [(Meaning, &[&str]); 4] = [
     (Meaning::TooLong, &["EntityTooLarge", "RequestEntityTooLarge"]),
 ];
 
-/// What an answer that is no success means.
+/// Classifies an answer that is no success.
 pub(crate) fn meaning(status: StatusCode, code: &str) -> Meaning {
     if let Some((meaning, _)) = CODES.iter().find(|(_, names)| names.contains(&code)) {
         return *meaning;
@@ -286,7 +286,7 @@ impl Wire {
                 return Err(WireError::Elsewhere(next.origin().ascii_serialization()));
             }
             if !same_server(&url, &next) {
-                // What lets us in here is nobody else's business.
+                // Another host must not get our credentials.
                 let range = headers.remove(header::RANGE);
                 headers = range.map(|range| (header::RANGE, range)).into_iter().collect();
             }
@@ -298,7 +298,7 @@ impl Wire {
     /// Reads an answer to its end.
     async fn take(&self, ask: &Ask, response: reqwest::Response) -> Result<HttpAnswer, WireError> {
         let (status, headers) = (response.status(), response.headers().clone());
-        // What a server says about an error is cut, what was asked for is not.
+        // Only the body of an error may be cut short.
         let max = if status.is_success() { ask.answer_max } else { 4096 };
         let promised = response.content_length();
         if status.is_success() && ask.method != Method::HEAD && promised.is_some_and(|n| n > max) {

@@ -19,7 +19,7 @@ use crate::target::Incoming;
 /// A part that is being filled.
 struct Filling {
     buf: Vec<u8>,
-    /// What of it is filled: ranges that do not touch, in order.
+    /// The filled ranges, in order. They do not touch.
     filled: Vec<(usize, usize)>,
 }
 
@@ -158,7 +158,7 @@ impl PartWriter {
         })
     }
 
-    /// What the store calls this upload; begun with the first part, and noted before it is sent.
+    /// The store's name for this upload. The upload begins with the first part, and is noted before that is sent.
     fn upload(&self) -> Result<String, TargetError> {
         let mut state = self.shared.lock();
         if let Some(upload) = &state.upload {
@@ -249,7 +249,7 @@ impl PartWriter {
     }
 }
 
-/// What an earlier writer left of a sector, or the beginning of one that is new. The note is there when this returns.
+/// Finds an earlier writer's progress on a sector, or begins a new one. The note exists when this returns.
 async fn find(store: &dyn PartStore, which: Which) -> Result<State, TargetError> {
     let op = Op::Open;
     let mut state = State::default();

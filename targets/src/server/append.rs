@@ -115,13 +115,13 @@ impl Server {
         let mut room = self.places.reserve(&a.who, a.len, if system { SYSTEM_BEYOND_QUOTA } else { 0 })?;
         let (server, spare) = (self.clone(), Vec::with_capacity(PIECE_LEN));
         let mut writing = Writing { server, sink: slot.take(), spare, running: None };
-        // Who sends a byte now and then must not hold a turn for ever.
+        // A client that sends a byte now and then must not hold its turn for ever.
         let time = APPEND_PAUSE_MAX + Duration::from_secs(a.len / RATE_MIN);
         let taken = tokio::time::timeout(time, self.take(&a, &mut payload, &mut writing)).await;
         let taken = taken.unwrap_or_else(|_| Err(Refusal::new(Code::BadRequest, "the body came too slowly")));
         let settled = writing.settle().await;
         *slot = writing.sink.take();
-        // What is held is what the file says, whatever broke off.
+        // After any interruption, the file's length says how much is held.
         let now = filled(&self, a.key, &mut slot).await?;
         room.keep(now.saturating_sub(held));
         taken.and(settled)?;

@@ -1,4 +1,4 @@
-//! What a server does by itself: takes up changed tokens, credits time, purges what its lock let go, scrubs.
+//! The server's regular work: it reloads tokens, credits time, purges sectors whose lock has ended, and scrubs.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

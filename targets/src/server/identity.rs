@@ -56,7 +56,7 @@ impl Identity {
         let first = chain.first().ok_or_else(|| bad(&certificate, "it holds no certificate".into()))?;
         let fingerprint = fingerprint(first).map_err(|why| bad(&certificate, why))?;
         let pem = zeroize::Zeroizing::new(fsx::read_limited(&key, PEM_LEN_MAX).map_err(ServeError::at(&key))?);
-        // What a parser says could quote the key.
+        // The parser's message could quote the key.
         let key = PrivateKeyDer::from_pem_slice(&pem).map_err(|_| bad(&key, "it holds no private key".into()))?;
         Ok(Self { chain, key, fingerprint })
     }

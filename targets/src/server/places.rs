@@ -1,4 +1,4 @@
-//! Which zone alias is whose, and how much each account keeps.
+//! The account of each zone alias, and the space that each account uses.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -100,7 +100,7 @@ impl Places {
         if !given && begun >= who.account.zones_max as usize {
             return Err(Refusal::new(Code::Forbidden, "the account has as many zones as it may have"));
         }
-        // What lies there already is somebody's: only the operator can say whose.
+        // An existing zone folder has an owner. Only the operator may give it to an account.
         if !given && target.list_zones()?.contains(&alias) {
             return Err(Refusal::new(Code::Forbidden, "the zone is here and no account's: its operator can give it"));
         }

@@ -167,7 +167,7 @@ async fn body(mut payload: Payload, limit: usize) -> Result<Vec<u8>, Refusal> {
 }
 
 impl Server {
-    /// Who asks, if the token is good and covers it.
+    /// The caller, if their token is valid and has the role.
     fn who(&self, req: &HttpRequest, role: Option<Role>) -> Result<Who, Refusal> {
         let text = field(req, "authorization").and_then(|t| t.strip_prefix("Bearer "));
         let known = |t| self.tokens.read().unwrap_or_else(PoisonError::into_inner).who(t, wall_ms());
@@ -187,7 +187,7 @@ impl Server {
         }
     }
 
-    /// Who asks about a zone, and whether the zone is there.
+    /// The caller, the zone that they ask about, and whether it exists.
     fn at_zone(&self, req: &HttpRequest, role: Role) -> Result<(Who, ZoneAlias, bool), Refusal> {
         let who = self.who(req, Some(role))?;
         let alias = part(req, "alias")?;
@@ -195,7 +195,7 @@ impl Server {
         Ok((who, alias, mine))
     }
 
-    /// The same, where a zone that is not there has nothing.
+    /// The caller and the copy that they ask about. A missing zone has no copies.
     fn at_copy(&self, req: &HttpRequest, role: Role) -> Result<(Who, Key), Refusal> {
         let (who, _, mine) = self.at_zone(req, role)?;
         if mine { Ok((who, key(req)?)) } else { Err(Refusal::new(Code::NotFound, "it is not here")) }
@@ -479,7 +479,7 @@ async fn put_object(server: ServerData, req: HttpRequest, payload: Payload) -> R
     Ok(HttpResponse::NoContent().finish())
 }
 
-/// What stood under an object's name before, within its lock.
+/// Serves earlier versions of an object while they are locked.
 async fn replaced(server: ServerData, req: HttpRequest) -> Reply {
     let (_, alias, mine) = server.at_zone(&req, Role::Auditor)?;
     let name = object(&req)?;

@@ -62,7 +62,7 @@ pub struct TokenRecord {
     pub expires_ms: Option<u64>,
 }
 
-/// What a new token is to be.
+/// The settings of a new token.
 #[derive(Clone, Debug, Default)]
 pub struct NewToken {
     pub account: String,
@@ -83,7 +83,7 @@ pub struct Tokens {
     pub tokens: Vec<TokenRecord>,
 }
 
-/// Who asks.
+/// An authenticated caller.
 #[derive(Clone, Debug)]
 pub(crate) struct Who {
     pub name: String,
@@ -99,7 +99,7 @@ impl Default for Tokens {
 }
 
 impl Tokens {
-    /// Who bears this token, if it is known and not over.
+    /// The bearer of a token that is known and has not expired.
     pub(crate) fn who(&self, text: &str, now_ms: u64) -> Option<Who> {
         let (id, secret) = text.strip_prefix(PREFIX)?.split_once('_')?;
         let secret = Zeroizing::new(unhex(secret).filter(|s| s.len() == 32)?);

@@ -1,4 +1,4 @@
-//! Sectors in writers' hands: one writer each, who appends until the seal.
+//! Uploads in progress. Each sector has one writer, who appends until the seal.
 //!
 //! A writer holds a sector under an id that it chose, so that it can ask twice. Its hold lasts for
 //! [`WRITER_HOLD`] after its last sign of life; then another writer may take over, at the byte that was acknowledged. One of a
@@ -75,7 +75,7 @@ impl Sink {
     }
 }
 
-/// What a request works with; `None`: its file must be opened again.
+/// The open file of an upload; `None`: it must be opened again.
 pub(crate) type Slot = Arc<tokio::sync::Mutex<Option<Sink>>>;
 
 struct Held {
@@ -130,7 +130,7 @@ impl Uploads {
                 return Ok(held.slot.clone());
             }
             let over = epoch.is_some_and(|now| held.epoch.is_some_and(|then| then < now));
-            // What is being written at this moment is written to its end first.
+            // A running append is allowed to finish first.
             if (!over && held.seen.elapsed() < WRITER_HOLD) || held.slot.try_lock().is_err() {
                 return Err(busy());
             }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-/// What `ssh` is given as the hosts that it knows; `None` if the text holds no key.
+/// The content of `known_hosts` for `ssh`; `None` if the text holds no key.
 pub(super) fn known(text: &str) -> Option<String> {
     let lines: Vec<Line<'_>> = text.lines().filter_map(Line::read).collect();
     let hosts: BTreeSet<&str> = lines.iter().filter_map(|l| l.hosts).collect();

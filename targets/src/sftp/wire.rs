@@ -40,7 +40,7 @@ pub(super) const NO_SUCH_FILE: u32 = 2;
 pub(super) const DENIED: u32 = 3;
 const EOF: u32 = 1;
 
-/// What is known of a file.
+/// The attributes of a file.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Attrs {
     pub len: u64,
@@ -354,12 +354,12 @@ impl Session {
         Ok(())
     }
 
-    /// What lies at a path; `None` if nothing does. A link is not followed.
+    /// The attributes at a path, without following a link; `None` if it is missing.
     pub fn stat(&mut self, path: &str) -> Result<Option<Attrs>, SftpError> {
         self.look(7, path)
     }
 
-    /// What a path leads to; `None` if that is nothing. Links are followed.
+    /// The attributes at a path, following links; `None` if it is missing.
     pub fn find(&mut self, path: &str) -> Result<Option<Attrs>, SftpError> {
         self.look(17, path)
     }
@@ -373,7 +373,7 @@ impl Session {
         }
     }
 
-    /// What an open file is.
+    /// The attributes of an open file.
     pub fn stat_open(&mut self, handle: &[u8]) -> Result<Attrs, SftpError> {
         let (id, out) = self.request(8);
         In(&self.call(id, out.string(handle), 105)?).attrs()
@@ -438,7 +438,7 @@ impl Session {
         Ok(Some(unit.saturating_mul(free)))
     }
 
-    /// What lies directly in a directory; `None` if it is not there.
+    /// The entries of a directory; `None` if it is missing.
     pub fn list(&mut self, path: &str) -> Result<Option<Vec<(String, Attrs)>>, SftpError> {
         let (id, out) = self.request(11);
         let handle = match self.call(id, out.string(path.as_bytes()), 102) {

@@ -38,7 +38,7 @@ pub(super) struct Client {
     url: String,
     /// Folders that are there, as this client knows.
     made: Mutex<BTreeSet<String>>,
-    /// What earlier processes left behind was looked for.
+    /// The search for leftovers of earlier processes is done.
     pub swept: AtomicBool,
     /// Folders of it that the server does not remove.
     stuck: Mutex<BTreeSet<String>>,
@@ -166,7 +166,7 @@ impl Client {
         let put = || self.ask("PUT", path, &[], bytes.clone(), ANSWER_LEN_MAX);
         if let Some((folder, _)) = path.rsplit_once('/') {
             self.make(op, what, folder).await?;
-            // Of a folder that was there and is gone, nginx says 500, which may as well pass.
+            // If the folder was deleted, nginx answers 500, which looks like a passing error.
             match Patience::Short.with(put()).await {
                 Ok(_) => return Ok(()),
                 Err(e)
@@ -227,7 +227,7 @@ impl Client {
                 continue;
             }
             let one = self.make_one(op, what, &format!("{}/{path}/", self.base.trim_end_matches('/'))).await;
-            // Of two who make it at once, Apache tells one that it may not.
+            // If two clients create it at once, Apache refuses one of them.
             if one.is_err() && self.try_list(op, &path).await?.is_none() {
                 one?;
             }
@@ -267,12 +267,12 @@ impl Client {
         }
     }
 
-    /// What lies directly in a folder; a folder that is not there holds nothing.
+    /// The entries of a folder; none if it is missing.
     pub async fn list(&self, op: Op, folder: &str) -> Result<Vec<DavEntry>, TargetError> {
         self.try_list(op, folder).await.map(Option::unwrap_or_default)
     }
 
-    /// What lies directly in a folder; `None` if it is not there.
+    /// The entries of a folder; `None` if it is missing.
     pub async fn try_list(&self, op: Op, folder: &str) -> Result<Option<Vec<DavEntry>>, TargetError> {
         let headers =
             [(header::HeaderName::from_static("depth"), "1"), (header::CONTENT_TYPE, "application/xml; charset=utf-8")];

@@ -45,7 +45,7 @@ fn note(which: Which) -> String {
     format!("{}/{}", place::incoming(which.alias), which.copy)
 }
 
-/// What a seal's name says.
+/// Parses the name of a seal.
 fn read_seal(name: &str) -> Option<(CopyId, Sealed)> {
     let mut parts = name.strip_suffix(SUFFIX)?.split('.');
     let (copy, len, upload) = (parts.next()?, parts.next()?, parts.next()?);
@@ -112,7 +112,7 @@ pub(super) async fn remove(client: &Client, which: Which) -> Result<(), TargetEr
         client.delete_folder(op, &what, &format!("{shard}/{name}")).await?;
     }
     let tidy = async {
-        // What fails is there for the next removal, by this process or another one.
+        // After a failure the next removal tries again, in any process.
         let _ = sweep(client, which.alias, &shard, others).await;
         if !client.swept.load(Ordering::Relaxed) {
             // Once for each handle: what fails in its own hands is removed again by who asked for it.
@@ -189,7 +189,7 @@ impl PartStore for Client {
     }
 
     async fn begin(&self, _: Which) -> Result<String, TargetError> {
-        // Of its own for each attempt: parts of one never lie among those of another, least of all of a sealed one.
+        // Each attempt has its own name, so its parts never mix with those of another attempt or a sealed sector.
         let mut random = [0; 8];
         fill_random(&mut random);
         Ok(hex(&random))
@@ -223,7 +223,7 @@ impl PartStore for Client {
         if lens(&held) != lens(&parts) || sum != len || parts.iter().rev().skip(1).any(|p| p.len != PART_LEN) {
             let reason =
                 format!("it holds {} parts of {sum} bytes, but acknowledged {} of {len}", held.len(), parts.len());
-            // What it lost can be sent again. What it has too much stays in the way.
+            // Missing parts can be sent again. Surplus parts stay in the way.
             let never = held.iter().any(|p| p.index >= parts.len() as u64);
             return Err(Unfinished { why: TargetError::Protocol { op, what, reason }, never });
         }
@@ -243,7 +243,7 @@ impl PartStore for Client {
         if !is_upload(upload) {
             return Ok(());
         }
-        // What was sealed in the end, by a writer whose answer was lost, is no more on its way.
+        // A writer may have sealed the sector and lost the answer. Then it is no longer incoming.
         match sealed(self, op, which).await? {
             Some(sealed) if sealed.upload == upload => Ok(()),
             _ => self.delete_folder(op, &which.incoming(), &parts_folder(which, upload)).await,

@@ -92,8 +92,8 @@ impl Output {
         }
     }
 
-    /// What is kept of it, once the program has ended: all that it said is there by then. What it left running may hold
-    /// the output open for ever, and say more.
+    /// The kept output of a program that has ended. A process that the program left behind may hold the pipe open for
+    /// ever, and write more.
     fn last(mut self) -> Vec<u8> {
         while self.kept.len() < SAID_LEN_MAX && hear(std::slice::from_mut(&mut self), Duration::ZERO) {}
         if let Some(mut from) = self.from.take() {

@@ -20,7 +20,7 @@ use zoneward_sectors::ids::SourceId;
 use super::run::{RunError, run};
 use crate::mounts::{first_below, mounts};
 
-/// What one call of a file system's tool may take.
+/// The time limit for one call of a file system's tool.
 const TOOL: Duration = Duration::from_secs(120);
 /// Bytes of a note on a snapshot.
 const RECORD_LEN_MAX: u64 = 64 << 10;
@@ -61,7 +61,7 @@ impl Made {
     }
 }
 
-/// What is to be made, and where the source lies in it.
+/// A planned snapshot, and the source's path in it.
 struct Planned {
     made: Made,
     read: PathBuf,

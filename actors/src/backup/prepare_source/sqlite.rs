@@ -78,7 +78,7 @@ fn folder(home: &Path) -> PathBuf {
 
 /// Removes the copies that a killed run left. Only the one who may write to the home's state makes any.
 pub fn sweep(home: &Path) {
-    // What cannot be removed takes room and nothing else, and the next run tries again.
+    // A leftover only takes room, and the next run tries again.
     let dir = folder(home);
     for name in fsx::list(&dir).unwrap_or_default() {
         crate::log::dropped("remove an old copy of a database", fsx::remove_file(&dir.join(name)));
@@ -281,7 +281,7 @@ fn patiently<T>(stop: &AtomicBool, mut step: impl FnMut() -> rusqlite::Result<T>
     }
 }
 
-/// What SQLite is told of a path: nothing is written, the index of the log included.
+/// The URI that makes SQLite open a database and the index of its log read-only.
 fn address(path: &Path) -> String {
     use std::fmt::Write;
     let mut out = String::from("file:");

@@ -42,7 +42,7 @@ pub fn follow(path: &Path) -> Result<Led, ZoneError> {
     follow_on(&mut Shares::default(), path)
 }
 
-/// The same for one of several paths: each share is asked once.
+/// Follows the links in one of several paths. Each share is probed once.
 pub(super) fn follow_on(shares: &mut Shares, path: &Path) -> Result<Led, ZoneError> {
     let cannot = |why: io::Error| ZoneError::Source { path: path.to_owned(), source: why };
     let (mut at, mut links, mut made_ms) = (PathBuf::from("/"), 0, None);
@@ -111,7 +111,7 @@ fn stands_for_folder(dir: &Path, name: &OsStr) -> bool {
     matches!(found, Ok(Folder::There))
 }
 
-/// The same of a link to a file, or to nothing. Who is in a group is not looked up: all of it counts as others.
+/// Whether a link to a file, or to nothing, is safe from other users. All members of a group count as other users.
 fn is_guarded(around: &Metadata, link: &Path) -> bool {
     let owner = link.metadata().map_or(0, |m| m.uid());
     let known = [0, rustix::process::geteuid().as_raw(), owner].contains(&around.uid());

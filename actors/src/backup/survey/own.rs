@@ -16,7 +16,7 @@ fn is_hex(text: &[u8], len: usize) -> bool {
     text.len() == len && text.iter().all(u8::is_ascii_hexdigit)
 }
 
-/// What follows a beginning, divided at each `-`.
+/// The rest of a name after `prefix`, split at each `-`.
 fn parts<'n>(name: &'n [u8], prefix: &str) -> Option<Vec<&'n [u8]>> {
     Some(name.strip_prefix(prefix.as_bytes())?.split(|b| *b == b'-').collect())
 }

@@ -48,7 +48,7 @@ fn patterns_of(source: &Source) -> Result<Excludes, ZoneError> {
     Excludes::new(&source.excludes, false).map_err(|e| ZoneError::Pattern { path: source_path(source), source: e })
 }
 
-/// What of a source is not backed up, by its patterns and because it is our own.
+/// The filter of a source: its patterns, and Zoneward's own files.
 pub(crate) fn left_out(source: &Source) -> Result<Filter, ZoneError> {
     let patterns = patterns_of(source)?;
     let top = source.path.clone();
@@ -94,7 +94,7 @@ impl Rules {
         })
     }
 
-    /// The same, and the last version of these places stays.
+    /// Also keeps the last version of these paths.
     pub fn keeping(self, lost: Vec<Lost>) -> Self {
         Self { lost: Arc::new(lost), ..self }
     }
@@ -120,13 +120,13 @@ impl Rules {
         ZoneError::Pattern { path: PathBuf::from(OsStr::from_bytes(&self.top)), source }
     }
 
-    /// The same, and a scan weighs what each pattern leaves out.
+    /// Also measures how much each pattern excludes.
     pub fn weighed(self, source: &Source, root: &Path) -> Self {
         let scales = Scales::new(&source.excludes, root, &self.top);
         Self { scales: Some(Arc::new(Mutex::new(scales))), ..self }
     }
 
-    /// What was weighed.
+    /// The measured amount for each pattern.
     pub(super) fn weights(&self) -> Vec<LeftOut> {
         let scales = self.scales.as_ref().map(|s| s.lock().unwrap_or_else(PoisonError::into_inner));
         scales.map_or_else(Vec::new, |mut s| s.take())

@@ -15,7 +15,7 @@ use crate::mounts::probe::silent_in;
 /// Paths that are named for each pattern.
 const NAMED_MAX: usize = 3;
 
-/// What a pattern leaves out.
+/// The entries that a pattern excludes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeftOut {
     pub pattern: String,
@@ -61,7 +61,7 @@ impl Scales {
     /// Something was left out, with all that lies in it.
     pub fn put(&mut self, path: &[u8]) {
         let place = self.root.join(OsStr::from_bytes(path));
-        // Of what is gone by now, or may not answer, nothing is known: it weighs nothing, and patterns that mean folders are taken to fit it.
+        // An entry that is gone or may hang has no size. Patterns for folders count as matching it.
         let meta = if self.silent.contains(path) { None } else { place.symlink_metadata().ok() };
         let (is_dir, is_known) = (meta.as_ref().is_none_or(std::fs::Metadata::is_dir), meta.is_some());
         let (mut entries, mut bytes) = (1, meta.filter(std::fs::Metadata::is_file).map_or(0, |m| m.len()));

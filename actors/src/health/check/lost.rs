@@ -10,7 +10,7 @@ use zoneward_sectors::ids::{CopyId, SectorId};
 use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::sector_reader::SectorReadError;
 
-/// What of a copy cannot be read.
+/// The unreadable parts of a copy.
 #[derive(Debug)]
 pub(super) enum Lost {
     All,
@@ -39,7 +39,7 @@ impl Lost {
     }
 }
 
-/// What is wrong with a sector's copies, taken together.
+/// The damage that remains when all copies of a sector are combined.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Together {
     /// Wrong in some copy.

@@ -1,8 +1,8 @@
-//! Whose is what root makes. Somebody uses their zone once with `sudo`, and must be able to go on without it.
+//! The owner of files that root creates. A person who runs Zoneward once with `sudo` must be able to go on without it.
 //!
-//! A home and a target belong to the owner of their folder, and so does what root makes in them. Root's own files stay root's:
-//! kits that lie elsewhere, the keys of a zone that root makes, files that are restored. Only what was made this moment changes
-//! its owner, by its descriptor, and only in a folder that nobody else could have put there.
+//! Files that root creates in a home or a target go to the owner of that folder. Root keeps kits that lie elsewhere,
+//! the keys of a zone that root creates, and restored files. Only a file that was just created changes its owner. That
+//! happens through its descriptor, and only in a folder that nobody else could have put there.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -29,7 +29,7 @@ struct Tree {
     heir: Heir,
 }
 
-/// Who gets what root makes in a folder.
+/// The user who gets the files that root creates in a folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heir {
     uid: u32,
@@ -61,7 +61,7 @@ impl Heir {
         let _ = fchown(file, Some(Uid::from_raw(self.uid)), Some(Gid::from_raw(self.gid)));
     }
 
-    /// The same for a folder in `dir`. Its name may stand for another one by now: only an empty one of root's is handed over.
+    /// Hands over a new folder in `dir`. Somebody may have swapped it, so it must be empty and belong to root.
     pub fn take_folder(self, dir: impl AsFd, name: &OsStr) {
         let Ok(made) = openat(dir, name, FOLDER | OFlags::NOFOLLOW, Mode::empty()) else { return };
         let roots = fstat(&made).is_ok_and(|st| st.st_uid == 0);

@@ -1,9 +1,8 @@
-//! Restores that were cut before they could tell what they had put aside.
+//! Finds kept folders that an interrupted restore never reported.
 //!
-//! As long as nobody was told what lies in a kept folder, an empty file lies there too, and the restore that fills the folder has
-//! a lock on it. A folder with such a file and without the lock was left by a restore that did not end: the next one that comes
-//! by names it, once. The folder is marked before anything lies in it. The mark goes with it wherever it is moved, and no backup
-//! stores the mark.
+//! A restore marks its kept folder with an empty file before it fills the folder. It holds a lock on the mark, and
+//! deletes the mark after its report. So a mark without a lock comes from an interrupted restore, and the next restore
+//! reports that folder once. The mark moves with the folder. No backup stores it.
 
 use std::os::fd::OwnedFd;
 
@@ -107,7 +106,7 @@ impl Placer<'_> {
         }
     }
 
-    /// The same folders by their paths in the place, and nothing is changed.
+    /// Lists the unreported kept folders by their paths in the destination. Changes nothing.
     pub fn see_left(&mut self, path: &[u8]) -> Vec<Vec<u8>> {
         let mut left = self.find_left(path);
         left.retain(|left| !is_bare(&left.folder));

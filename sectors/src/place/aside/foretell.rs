@@ -1,4 +1,4 @@
-//! Whether something could be put aside, replaced or made, told without doing it.
+//! Predicts whether a file could be put aside, replaced or created. Changes nothing.
 
 use std::rc::Rc;
 
@@ -57,7 +57,7 @@ impl Placer<'_> {
         accessat(&dir.fd, &name[..], Access::READ_OK, AtFlags::empty()).is_ok()
     }
 
-    /// What stands at `path`, if it belongs to somebody else, who alone may change its mode and time.
+    /// The metadata at `path`, if another user owns it. Only they may change its mode and time.
     pub fn foreign(&mut self, path: &[u8]) -> Option<Meta> {
         let me = self.place.uid;
         self.seen(path).ok().flatten().flatten().filter(|now| me != 0 && now.uid != me)

@@ -1,4 +1,4 @@
-//! Something that could not be restored of an entry that is otherwise there.
+//! Properties of a restored entry that could not be set.
 
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -11,7 +11,7 @@ use crate::entry::Meta;
 /// Seconds that a time may be wrong by: some disks count in twos.
 const COARSE: u64 = 2;
 
-/// What an entry can lack.
+/// A property that a restored entry can lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lack {
     Owner,
@@ -25,7 +25,7 @@ pub enum Lack {
     Link,
 }
 
-/// What an entry lacks, and why.
+/// A property that could not be set, and the reason.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot set its {what}: {source}")]
 pub struct Warning {
@@ -41,7 +41,7 @@ impl Warning {
     }
 
     /// Whether that is in the nature of the place or the user: the disk does not know such a thing, or this user may not set it.
-    /// What could go well another time is not.
+    /// An error that may pass is not natural.
     pub fn is_natural(&self) -> bool {
         matches!(
             Errno::from_io_error(&self.source),

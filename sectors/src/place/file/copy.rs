@@ -1,4 +1,4 @@
-//! A further name where no link can be made: the same thing once more.
+//! Makes a copy where a hard link is impossible.
 
 use std::fs::File;
 use std::io;

@@ -1,7 +1,7 @@
-//! Reading content: neighbouring stretches together, and where that fails only what is wrong is lost.
+//! Reads content. Neighbouring stretches are read together, and a failure loses only the damaged ones.
 //!
-//! A segment that one copy has wrong comes from another one, below all this. What fails here is wrong in every copy: then
-//! the frames around it are read by themselves, so that it costs the files that lie in it, and no others.
+//! A lower layer takes a damaged segment from another copy. So a read fails here only if every copy is damaged. The
+//! frames around the damage are then read one by one, and only the files inside it are lost.
 
 use std::collections::HashMap;
 use std::ops::Range;

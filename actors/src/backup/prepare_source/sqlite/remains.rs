@@ -19,7 +19,7 @@ use super::{Copies, Unfit, io_at, read};
 
 /// How often files are copied that change meanwhile.
 const TRIES: u32 = 4;
-/// What changes so long after another change has another time, however coarse the file system's clock.
+/// Two changes that are this far apart get different times from the file system.
 const TICK: Duration = Duration::from_millis(50);
 /// Bytes copied between two looks at whether to stop.
 const PIECE: u64 = 64 << 20;
@@ -40,13 +40,13 @@ impl Named {
 impl Drop for Named {
     fn drop(&mut self) {
         for end in [&b""[..], WAL, JOURNAL, SHARED] {
-            // What stays is removed by the next run.
+            // The next run removes any leftover.
             crate::log::dropped("remove a copy of a database", fsx::remove_file(&self.with(end)));
         }
     }
 }
 
-/// What tells that nobody wrote to the files.
+/// The files' metadata. It stays equal if nobody writes to them.
 type Mark = [Option<Meta>; 3];
 
 fn mark(seen: &Seen, file: &File) -> Result<Mark, Unfit> {
