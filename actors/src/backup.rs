@@ -67,6 +67,27 @@ pub enum Event<'a> {
     Doing(String),
 }
 
+impl Event<'_> {
+    /// The label of the work that follows the packing.
+    pub const FINISHING: &'static str = "copies and system data";
+
+    /// The new label of a progress display, if the event changes it.
+    pub fn label(&self) -> Option<String> {
+        match self {
+            Self::Scanning(path) => Some(format!("scanning {}", path.display())),
+            Self::Scanned(..) => None,
+            Self::Packing { path, .. } => Some(format!("packing {}", path.display())),
+            Self::Finishing => Some(Self::FINISHING.into()),
+            Self::Doing(label) => Some(label.clone()),
+        }
+    }
+
+    /// The bytes that the event adds to the total of a progress display.
+    pub fn bytes_found(&self) -> u64 {
+        if let Self::Scanned(_, counts) = self { counts.changed_bytes } else { 0 }
+    }
+}
+
 /// Packs sources of a checkpoint, from where their sealed work ended. Those that are not in `surveyed` are surveyed
 /// first. A source in trouble is left to another node if `others` says that one answers, and else it is refused. The
 /// other sources go on.

@@ -5,10 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
+use zoneward_actors::backup::Event;
+use zoneward_sectors::pack::Progress;
+
 use crate::cli::Global;
 use crate::units;
 
-/// What a line shows.
+/// The figures of a progress line.
 #[derive(Debug, Default)]
 pub struct Meter {
     pub done: AtomicU64,
@@ -86,6 +89,31 @@ impl Drop for Display {
             let _ = t.join();
         }
     }
+}
+
+/// Shows the progress of packing in this process. `work` gets the counters to fill, and a receiver for its events.
+pub fn while_packing<T>(g: &Global, work: impl FnOnce(&Arc<Progress>, &mut dyn FnMut(Event<'_>)) -> T) -> T {
+    let progress = Arc::new(Progress { stop: crate::interrupt::stop(), ..Progress::default() });
+    let meter = Arc::new(Meter { bytes: true.into(), ..Meter::default() });
+    let packing = Arc::new(AtomicBool::new(false));
+    let _shown = {
+        let (progress, packing) = (progress.clone(), packing.clone());
+        Display::start(g, meter.clone(), move |m| {
+            m.done.store(progress.read.load(Ordering::Relaxed), Ordering::Relaxed);
+            if packing.load(Ordering::Relaxed) {
+                m.file(&progress.current.ask());
+            }
+        })
+    };
+    work(&progress, &mut |event| {
+        meter.total.fetch_add(event.bytes_found(), Ordering::Relaxed);
+        // This process knows the file that is being packed, and shows its full path in place of a label.
+        let source = if let Event::Packing { path, .. } = &event { Some(path.display().to_string()) } else { None };
+        packing.store(source.is_some(), Ordering::Relaxed);
+        if let Some(label) = source.or_else(|| event.label()) {
+            meter.label(label);
+        }
+    })
 }
 
 struct Rate {

@@ -1,8 +1,10 @@
-//! What a backup came to, as it is told: the same whether this process did it or the zone's daemons.
+//! The summary of a new checkpoint: its text, its JSON and its exit code. `backup` and `prune` print it, with and
+//! without a daemon.
 
+use zoneward_actors::backup::repack::Rewritten;
 use zoneward_actors::backup::retention::Applied;
 use zoneward_actors::backup::survey::{LeftOut, own};
-use zoneward_actors::work::checkpoint::BackupReport;
+use zoneward_actors::work::checkpoint::{BackupReport, Synthetic};
 use zoneward_consensus::model::{Checkpoint, RawSector, Source, State, TaskState, TaskStats};
 use zoneward_consensus::turns::How;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
@@ -11,7 +13,7 @@ use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::units::{bytes, count, duration, plural, show_path};
 
-/// What one source came to.
+/// The result of one source.
 #[derive(Debug)]
 pub struct SourceSummary {
     pub id: SourceId,
@@ -19,16 +21,10 @@ pub struct SourceSummary {
     pub stats: TaskStats,
     /// In words, each with its path; at most so many are kept, all are counted.
     pub warnings: Vec<String>,
-    /// What each pattern leaves out, of a dry run.
+    /// The entries that each pattern excludes, in a dry run.
     pub left_out: Vec<LeftOut>,
     /// The line that names what was left out as Zoneward's own.
     pub own: Option<String>,
-}
-
-/// Takes the line that names Zoneward's own things from among the warnings: it is none.
-fn take_own(warnings: &mut Vec<String>) -> Option<String> {
-    let at = warnings.iter().position(|w| w.starts_with(own::OWN))?;
-    Some(warnings.remove(at))
 }
 
 /// Sources that wait for a device.
@@ -73,11 +69,11 @@ impl Waiting {
     }
 }
 
-/// What a backup came to.
-#[derive(Debug)]
+/// The result of a backup or a prune.
+#[derive(Debug, Default)]
 pub struct Summary {
     pub dry_run: bool,
-    /// The newest that was made for it; `None`: none was.
+    /// The newest checkpoint that was made, if any.
     pub checkpoint: Option<CheckpointId>,
     pub seq: u64,
     pub resumed: bool,
@@ -89,27 +85,22 @@ pub struct Summary {
     pub sectors: u64,
     pub stored_bytes: u64,
     pub copies_made: u64,
-    /// What could not be done now, in words.
+    /// Messages about work that could not be done now.
     pub failed: Vec<String>,
-    /// What the zone's own rules no longer keep.
+    /// The result of applying the zone's retention rules.
     pub retention: Applied,
+    /// The figures of a synthetic checkpoint that this process made.
+    pub rewritten: Option<Rewritten>,
 }
 
 impl Summary {
-    /// Of a run of this process.
+    /// Summarises a backup that this process made. The state has no figures of a dry run, or of one run alone.
     pub fn of_report(r: &BackupReport) -> Self {
-        let sources = r.sources.iter().map(|s| {
-            let mut warnings = s.warnings();
-            take_own(&mut warnings);
-            SourceSummary {
-                id: s.source,
-                path: crate::units::shown(&s.path),
-                stats: s.stats(),
-                warnings,
-                left_out: s.left_out.clone(),
-                // With this node's home, which the checkpoint does not speak of.
-                own: own::line(s.counts.own, &s.counts.own_paths),
-            }
+        let sources = r.sources.iter().map(|s| SourceSummary {
+            left_out: s.left_out.clone(),
+            // This line also names this node's home. The line in the checkpoint does not.
+            own: own::line(s.counts.own, &s.counts.own_paths),
+            ..SourceSummary::new(s.source, crate::units::shown(&s.path), s.stats(), s.warnings())
         });
         Self {
             dry_run: r.checkpoint.is_none(),
@@ -118,16 +109,30 @@ impl Summary {
             resumed: r.resumed,
             sources: sources.collect(),
             refused: r.refused.iter().map(crate::translate::of_source).collect(),
-            waiting: Vec::new(),
             sectors: r.sectors,
             stored_bytes: r.stored_bytes,
             copies_made: r.settled.copies_made,
             failed: r.settled.failed.clone(),
             retention: r.retention,
+            ..Self::default()
         }
     }
 
-    /// Of checkpoints that the zone's daemons made, oldest first; of each what `took` says.
+    /// Summarises a synthetic checkpoint that this process made.
+    pub fn of_synthetic(made: Synthetic) -> Self {
+        Self {
+            checkpoint: Some(made.checkpoint),
+            seq: made.seq,
+            sectors: made.rewritten.sectors,
+            stored_bytes: made.rewritten.stored_bytes,
+            copies_made: made.settled.copies_made,
+            failed: made.settled.failed,
+            rewritten: Some(made.rewritten),
+            ..Self::default()
+        }
+    }
+
+    /// Summarises checkpoints that daemons made, given oldest first. `took` selects the sources of each.
     pub fn of_state(
         state: &State,
         checkpoints: &[CheckpointId],
@@ -137,12 +142,9 @@ impl Summary {
         let made: Vec<&Checkpoint> = checkpoints.iter().filter_map(|id| state.checkpoints.get(id)).collect();
         let path = |id: &SourceId| state.source_ever(*id).map_or_else(|| id.to_string(), |s| show_path(&s.path));
         let packed = made.iter().flat_map(|c| c.tasks.iter().filter(move |t| took(t.source, c.id)));
-        let sources = packed.filter(|t| t.state == TaskState::Done).map(|t| {
-            let mut warnings = t.warnings.clone();
-            let own = take_own(&mut warnings);
-            let (id, path, stats, left_out) = (t.source, path(&t.source), t.stats.clone(), Vec::new());
-            SourceSummary { id, path, stats, warnings, left_out, own }
-        });
+        let sources = packed
+            .filter(|t| t.state == TaskState::Done)
+            .map(|t| SourceSummary::new(t.source, path(&t.source), t.stats.clone(), t.warnings.clone()));
         let own = |s: &&RawSector| checkpoints.contains(&s.checkpoint) && !s.system && s.is_sealed();
         let sectors: Vec<_> = state.sectors.values().filter(own).collect();
         let copies_of = |id| state.copies.values().filter(move |k| k.sector == id && k.is_stored());
@@ -154,38 +156,51 @@ impl Summary {
                 .help("its stored backups are untouched; docs/errors.md says what to do")
         });
         Self {
-            dry_run: false,
             checkpoint: made.last().map(|c| c.id),
             seq: made.last().map_or(0, |c| c.seq),
-            resumed: false,
             sources: sources.collect(),
             refused: refused.collect(),
-            waiting: Vec::new(),
             sectors: sectors.len() as u64,
             stored_bytes: first.sum(),
             copies_made: copies,
             failed,
-            // The leader does that when the checkpoint is there.
-            retention: Applied::default(),
+            // The leader applies the retention rules later.
+            ..Self::default()
         }
     }
 
-    /// Says what came of it; answers the exit code.
+    fn is_complete(&self) -> bool {
+        let bad: u64 = self.sources.iter().map(|s| s.stats.unread + s.stats.unsteady + s.stats.hooks_failed).sum();
+        let all_moved = self.rewritten.as_ref().is_none_or(|r| r.unmoved_bytes == 0);
+        bad == 0 && all_moved && self.failed.is_empty() && self.refused.is_empty()
+    }
+
+    /// Prints the summary and returns the exit code.
     pub fn tell(&self, out: Out, state: &State, seconds: f64) -> i32 {
+        self.tell_with(out, state, seconds, &self.json(seconds))
+    }
+
+    /// Like [`tell`](Self::tell), for a command that has a JSON document of its own.
+    pub fn tell_with(&self, out: Out, state: &State, seconds: f64, document: &serde_json::Value) -> i32 {
         self.sources.iter().for_each(|s| s.tell(out));
         self.failed.iter().for_each(|f| out.warn(f));
+        if let Some(Rewritten { unmoved_why: Some(why), unmoved_bytes, .. }) = &self.rewritten {
+            out.warn(format!("{} could not be moved, so their sectors stay: {why}", bytes(*unmoved_bytes)));
+        }
         self.refused.iter().for_each(|f| f.show(false));
-        let bad: u64 = self.sources.iter().map(|s| s.stats.unread + s.stats.unsteady + s.stats.hooks_failed).sum();
         self.waiting.iter().map(Waiting::text).filter(|w| !self.failed.contains(w)).for_each(|w| out.say(w));
-        let incomplete = bad > 0 || !self.failed.is_empty() || !self.refused.is_empty();
-        out.json(&self.json(!incomplete, seconds));
+        out.json(document);
         match self.checkpoint {
             None if self.dry_run => out.say("nothing was changed (dry run)"),
             None => out.say("nothing was backed up now"),
             Some(id) => {
                 let made = if self.resumed { "finished what was cut" } else { "done" };
+                let (kind, layers) = match &self.rewritten {
+                    Some(r) => (", synthetic,", format!("{} of catalogs, ", plural(r.layers, "layer", "layers"))),
+                    None => ("", String::new()),
+                };
                 out.say(format!(
-                    "checkpoint {} ({:.8}) {made} in {}: {} in {} on the target",
+                    "checkpoint {} ({:.8}){kind} {made} in {}: {layers}{} in {} on the target",
                     self.seq,
                     id.to_string(),
                     duration(seconds),
@@ -211,31 +226,45 @@ impl Summary {
         if usize::from(wanted) > targets && self.checkpoint.is_some() {
             out.say(format!("{wanted} copies are wanted, there is room for {targets}: zoneward target add URL"));
         }
-        // What a person has to decide goes before what could not be read.
+        self.exit_code()
+    }
+
+    fn exit_code(&self) -> i32 {
+        // A refusal that a person must decide comes before a source that could not be read.
         let first = self.refused.iter().find(|f| f.exit != exit::FAILED).or(self.refused.first());
-        match (first, incomplete) {
+        match (first, self.is_complete()) {
             // The others were backed up: done, but not complete.
             (Some(f), _) if f.exit == exit::FAILED && !self.sources.is_empty() => exit::INCOMPLETE,
             (Some(f), _) => f.exit,
-            (None, true) => exit::INCOMPLETE,
-            (None, false) => 0,
+            (None, false) => exit::INCOMPLETE,
+            (None, true) => 0,
         }
     }
 
-    fn json(&self, complete: bool, seconds: f64) -> serde_json::Value {
+    fn json(&self, seconds: f64) -> serde_json::Value {
         let refused = |f: &Failure| serde_json::json!({"code": format!("ZW-{}", f.code), "what": f.what});
-        serde_json::json!({
+        let mut document = serde_json::json!({
             "type": "summary", "schema": "zoneward.backup/1", "checkpoint": self.checkpoint, "seq": self.seq,
-            "resumed": self.resumed, "dry_run": self.dry_run, "complete": complete, "seconds": seconds,
+            "resumed": self.resumed, "dry_run": self.dry_run, "complete": self.is_complete(), "seconds": seconds,
             "sectors": self.sectors, "stored_bytes": self.stored_bytes, "copies_made": self.copies_made,
             "forgotten": self.retention.forgotten, "failed": self.failed, "refused": self.refused.iter().map(refused).collect::<Vec<_>>(),
             "sources": self.sources.iter().map(SourceSummary::json).collect::<Vec<_>>(),
             "waiting": self.waiting.iter().map(Waiting::json).collect::<Vec<_>>(),
-        })
+        });
+        if self.rewritten.is_some() {
+            document["kind"] = "synthetic".into();
+        }
+        document
     }
 }
 
 impl SourceSummary {
+    fn new(id: SourceId, path: String, stats: TaskStats, mut warnings: Vec<String>) -> Self {
+        // The line about Zoneward's own files is stored among the warnings, but is no warning.
+        let own = warnings.iter().position(|w| w.starts_with(own::OWN)).map(|at| warnings.remove(at));
+        Self { id, path, stats, warnings, left_out: Vec::new(), own }
+    }
+
     fn tell(&self, out: Out) {
         let s = &self.stats;
         out.say(format!(
@@ -265,9 +294,9 @@ impl SourceSummary {
                 let what = plural(l.entries, "entry", "entries");
                 out.say(format!("  {pattern} leaves out {what}, {}: {paths}{more}", bytes(l.bytes)));
             } else if l.inside_others {
-                out.say(format!("  {pattern} fits only paths that other patterns leave out"));
+                out.say(format!("  {pattern} matches only paths that other patterns leave out"));
             } else {
-                out.warn(format!("{}: the pattern {pattern} fits nothing", self.path));
+                out.warn(format!("{}: the pattern {pattern} matches nothing", self.path));
             }
         }
         if s.vanished > 0 {

@@ -3,11 +3,8 @@
 mod stay;
 pub(super) mod via_daemon;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use zoneward_actors::backup::Event;
 use zoneward_actors::log::chain;
 use zoneward_actors::work::checkpoint::BackupReport;
 use zoneward_actors::work::checkpoint::BackupRequest;
@@ -18,22 +15,21 @@ use zoneward_consensus::model::CheckpointKind;
 use zoneward_consensus::turns::{Fit, How, hindrance};
 use zoneward_sectors::glob::parse_patterns_file;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
-use zoneward_sectors::pack::Progress;
 
 use super::source::{self, Remembered};
 use super::{open, threads};
 use crate::cli::{BackupArgs, Global, ReadingArgs, RuleArgs, SourceArgs};
 use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::progress::{Display, Meter};
+use crate::progress::while_packing;
 use crate::summary::{Summary, Waiting};
 
-/// What is to be left out, with the lines of files.
+/// The exclude rules of the command line, with the patterns from `--exclude-from`.
 fn rules(a: &BackupArgs) -> Result<RuleArgs, Failure> {
     if a.paths.is_empty() && a.rules.any() {
         return Err(Failure::new(
             table::BAD_COMMAND_LINE,
-            "patterns and switches are of one source, and none is named",
+            "patterns and switches apply to a source, but no source is named",
         )
         .help("zoneward backup PATH --exclude GLOB, or zoneward source set PATH --exclude GLOB"));
     }
@@ -51,7 +47,7 @@ fn rules(a: &BackupArgs) -> Result<RuleArgs, Failure> {
     Ok(all)
 }
 
-/// What a command line names.
+/// The sources that a command line names.
 struct Chosen {
     sources: Vec<SourceId>,
     /// Paths that are not there: the others are backed up.
@@ -60,10 +56,10 @@ struct Chosen {
     waiting: Vec<Waiting>,
 }
 
-/// What a backup came to.
+/// The result of a backup.
 pub(super) struct Made {
     code: i32,
-    /// What was made for it, oldest first.
+    /// Its checkpoints, oldest first.
     checkpoints: Vec<CheckpointId>,
 }
 
@@ -172,7 +168,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
         let code = summary.tell(out, zone.state(), started.elapsed().as_secs_f64());
         Ok(Made { code, checkpoints: report.checkpoint.into_iter().collect() })
     });
-    // In reverse: of a path that was named twice the first has what was there before.
+    // If a path was named twice, its first entry has the original settings and must be put back last.
     remembered.reverse();
     let typed = a.rules.any() || !a.exclude_from.is_empty();
     let done = match done {
@@ -203,31 +199,5 @@ fn set_tags(zone: &mut Zone, a: &BackupArgs, made: &[CheckpointId]) -> Result<()
 
 /// Runs a backup with its progress shown.
 pub(crate) fn with_progress(g: &Global, zone: &mut Zone, request: &BackupRequest) -> Result<BackupReport, Failure> {
-    let progress = Arc::new(Progress { stop: crate::interrupt::stop(), ..Progress::default() });
-    let (meter, packing) = (Arc::new(Meter::default()), Arc::new(AtomicBool::new(false)));
-    meter.bytes.store(true, Ordering::Relaxed);
-    let shown = {
-        let (progress, packing) = (progress.clone(), packing.clone());
-        Display::start(g, meter.clone(), move |m| {
-            m.done.store(progress.read.load(Ordering::Relaxed), Ordering::Relaxed);
-            if packing.load(Ordering::Relaxed) {
-                m.file(&progress.current.ask());
-            }
-        })
-    };
-    let label = |text: String, files: bool| {
-        packing.store(files, Ordering::Relaxed);
-        meter.label(text);
-    };
-    let report = run_backup(zone, request, &progress, &mut |event| match event {
-        Event::Scanning(p) => label(format!("scanning {}", p.display()), false),
-        Event::Scanned(_, c) => {
-            meter.total.fetch_add(c.changed_bytes, Ordering::Relaxed);
-        }
-        Event::Packing { path, .. } => label(format!("{}", path.display()), true),
-        Event::Doing(text) => label(text, false),
-        Event::Finishing => label("copies and system data".into(), false),
-    })?;
-    drop(shown);
-    Ok(report)
+    Ok(while_packing(g, |progress, tell| run_backup(zone, request, progress, tell))?)
 }

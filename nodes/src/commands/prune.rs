@@ -1,16 +1,16 @@
 //! `prune`, and `backup --synthetic`: a checkpoint made of what is stored.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use zoneward_actors::backup::Event;
 use zoneward_actors::backup::repack::{Outlook, outlook};
-use zoneward_actors::work::checkpoint::Synthetic;
 use zoneward_actors::work::checkpoint::synthesize;
 use zoneward_actors::work::foreground;
 use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::owner::Act;
+use zoneward_consensus::owner::{Act, OwnerWord};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::pack::Progress;
 
@@ -20,8 +20,9 @@ use super::{open, threads};
 use crate::cli::{Global, PruneArgs};
 use crate::errors::{Failure, exit, table};
 use crate::output::Out;
-use crate::progress::{Display, Meter};
-use crate::units::{bytes, duration, plural};
+use crate::progress::while_packing;
+use crate::summary::Summary;
+use crate::units::{bytes, plural};
 
 pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     super::recover::refuse_while_pending(&super::home(g)?)?;
@@ -29,10 +30,10 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     let seen = outlook(&zone, a.max_waste)?;
     tell(out, &seen, a.max_waste);
     if seen.is_empty() {
-        // What an earlier run was cut in still ends: files that nobody needs, copies, heads.
+        // Finish the work of an interrupted run: deletions, copies and heads.
         let left = match a.apply && !zone.has_workers() {
-            true => with_progress(g, &mut zone, |zone, p| {
-                foreground::tidy(zone).and_then(|()| foreground::settle(zone, threads(), p))
+            true => with_progress(g, |p| {
+                foreground::tidy(&mut zone).and_then(|()| foreground::settle(&mut zone, threads(), p))
             })?,
             false => foreground::Settled::default(),
         };
@@ -59,20 +60,16 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         true => Some(owner_word(g, &zone, Act::Prune { checkpoint })?),
         false => None,
     };
-    if zone.has_workers() {
-        via_daemon::make_way(g, &mut zone)?;
-        zone.propose(Command::OpenRewrite { checkpoint, max_waste: Some(a.max_waste), owner })?;
-        let code = via_daemon::stay(g, out, &mut zone, checkpoint, Vec::new())?;
-        out.say("the files are deleted when every target shows the new head; zoneward status shows what is left to do");
-        return Ok(code);
-    }
     let started = Instant::now();
-    let made = with_progress(g, &mut zone, |zone, progress| {
-        synthesize(zone, checkpoint, Some(a.max_waste), owner, threads(), progress)
-    })?;
-    out.json(&document(&seen, Some((&made, started.elapsed().as_secs_f64()))));
-    say_made(out, &made, started);
-    Ok(code_of(out, &made))
+    let made = rewrite(g, &mut zone, checkpoint, Some(a.max_waste), owner)?;
+    let seconds = started.elapsed().as_secs_f64();
+    if made.rewritten.is_some() {
+        return Ok(made.tell_with(out, zone.state(), seconds, &document(&seen, Some((&made, seconds)))));
+    }
+    // Daemons did the work. Scripts rely on getting the document of a backup then.
+    let code = made.tell(out, zone.state(), seconds);
+    out.say("the files are deleted when every target shows the new head; zoneward status shows what is left to do");
+    Ok(code)
 }
 
 /// `backup --synthetic`.
@@ -83,40 +80,32 @@ pub fn synthetic(g: &Global, out: Out, zone: &mut Zone) -> Result<i32, Failure> 
             Failure::new(table::NO_SUCH_CHECKPOINT, "there is no finished checkpoint yet").help("zoneward backup PATH")
         );
     }
-    if zone.has_workers() {
-        via_daemon::make_way(g, zone)?;
-        zone.propose(Command::OpenRewrite { checkpoint, max_waste: None, owner: None })?;
-        return via_daemon::stay(g, out, zone, checkpoint, Vec::new());
-    }
     let started = Instant::now();
-    let made = with_progress(g, zone, |zone, progress| synthesize(zone, checkpoint, None, None, threads(), progress))?;
-    let seconds = started.elapsed().as_secs_f64();
-    out.json(&serde_json::json!({
-        "type": "summary", "schema": "zoneward.backup/1", "checkpoint": made.checkpoint, "seq": made.seq,
-        "kind": "synthetic", "resumed": false, "dry_run": false, "complete": made.settled.failed.is_empty(),
-        "seconds": seconds, "sectors": made.rewritten.sectors, "stored_bytes": made.rewritten.stored_bytes,
-        "copies_made": made.settled.copies_made, "failed": made.settled.failed, "refused": [], "sources": [],
-    }));
-    say_made(out, &made, started);
-    Ok(code_of(out, &made))
+    let made = rewrite(g, zone, checkpoint, None, None)?;
+    Ok(made.tell(out, zone.state(), started.elapsed().as_secs_f64()))
 }
 
-fn with_progress<T>(
+/// Makes a synthetic checkpoint, or has the daemons make it.
+fn rewrite(
     g: &Global,
     zone: &mut Zone,
-    run: impl FnOnce(&mut Zone, &Arc<Progress>) -> Result<T, zoneward_actors::zone::errors::ZoneError>,
-) -> Result<T, Failure> {
-    let progress = Arc::new(Progress { stop: crate::interrupt::stop(), ..Progress::default() });
-    let meter = Arc::new(Meter::default());
-    meter.bytes.store(true, Ordering::Relaxed);
-    meter.label("rewriting".to_owned());
-    let shown = {
-        let progress = progress.clone();
-        Display::start(g, meter, move |m| m.done.store(progress.read.load(Ordering::Relaxed), Ordering::Relaxed))
-    };
-    let done = run(zone, &progress);
-    drop(shown);
-    Ok(done?)
+    checkpoint: CheckpointId,
+    max_waste: Option<u8>,
+    owner: Option<OwnerWord>,
+) -> Result<Summary, Failure> {
+    if zone.has_workers() {
+        via_daemon::make_way(g, zone)?;
+        zone.propose(Command::OpenRewrite { checkpoint, max_waste, owner })?;
+        return via_daemon::wait_for(g, zone, checkpoint);
+    }
+    with_progress(g, |p| synthesize(zone, checkpoint, max_waste, owner, threads(), p)).map(Summary::of_synthetic)
+}
+
+fn with_progress<T>(g: &Global, run: impl FnOnce(&Arc<Progress>) -> Result<T, ZoneError>) -> Result<T, Failure> {
+    while_packing(g, |progress, tell| {
+        tell(Event::Doing("rewriting".into()));
+        Ok(run(progress)?)
+    })
 }
 
 fn tell(out: Out, seen: &Outlook, max_waste: u8) {
@@ -149,38 +138,15 @@ fn tell(out: Out, seen: &Outlook, max_waste: u8) {
     }
 }
 
-fn document(seen: &Outlook, made: Option<(&Synthetic, f64)>) -> serde_json::Value {
+fn document(seen: &Outlook, made: Option<(&Summary, f64)>) -> serde_json::Value {
     serde_json::json!({
         "type": "summary", "schema": "zoneward.prune/1", "applied": made.is_some(),
         "bytes": seen.bytes(), "dead_bytes": seen.dead(), "freed_bytes": seen.freed(), "moved_bytes": seen.moved(),
         "sectors": seen.sectors.len() as u64 + seen.unneeded, "unneeded_sectors": seen.unneeded, "closed_sources": seen.closed.len(),
         "rewritten_sectors": seen.leave.len(), "checkpoints_gone": seen.over, "needs_owner": seen.is_much(),
-        "checkpoint": made.map(|(m, _)| m.checkpoint), "seconds": made.map(|(_, s)| s),
-        "stored_bytes": made.map(|(m, _)| m.rewritten.stored_bytes),
-        "unmoved_bytes": made.map(|(m, _)| m.rewritten.unmoved_bytes),
-        "failed": made.map(|(m, _)| m.settled.failed.clone()).unwrap_or_default(),
+        "checkpoint": made.and_then(|(m, _)| m.checkpoint), "seconds": made.map(|(_, s)| s),
+        "stored_bytes": made.map(|(m, _)| m.stored_bytes),
+        "unmoved_bytes": made.and_then(|(m, _)| m.rewritten.as_ref()).map(|r| r.unmoved_bytes),
+        "failed": made.map(|(m, _)| m.failed.clone()).unwrap_or_default(),
     })
-}
-
-fn say_made(out: Out, made: &Synthetic, started: Instant) {
-    let r = &made.rewritten;
-    out.say(format!(
-        "checkpoint {} ({:.8}), synthetic, done in {}: {} of catalogs, {} in {} on the target",
-        made.seq,
-        made.checkpoint.to_string(),
-        duration(started.elapsed().as_secs_f64()),
-        plural(r.layers, "layer", "layers"),
-        bytes(r.stored_bytes),
-        plural(r.sectors, "sector", "sectors")
-    ));
-}
-
-fn code_of(out: Out, made: &Synthetic) -> i32 {
-    made.settled.failed.iter().for_each(|f| out.warn(f));
-    if let Some(why) = &made.rewritten.unmoved_why {
-        let left = bytes(made.rewritten.unmoved_bytes);
-        out.warn(format!("{left} could not be moved, so their sectors stay: {why}"));
-    }
-    let complete = made.settled.failed.is_empty() && made.rewritten.unmoved_bytes == 0;
-    if complete { 0 } else { exit::INCOMPLETE }
 }

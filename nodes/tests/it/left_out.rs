@@ -64,7 +64,9 @@ fn a_dry_run_names_the_entries_that_each_pattern_excludes() {
     fs::write(b.path("src/f"), "f").unwrap();
     let args = ["backup", "-n", "src", "--exclude", "cache", "--exclude", "*.tmp", "--exclude", "*.old"];
     let told = b.expect(0, &args);
-    for part in ["cache leaves out 3 entries, 4.88 KiB", "*.tmp leaves out 1 entry, 3 B: a.tmp", "*.old fits nothing"] {
+    for part in
+        ["cache leaves out 3 entries, 4.88 KiB", "*.tmp leaves out 1 entry, 3 B: a.tmp", "*.old matches nothing"]
+    {
         assert!(told.contains(part), "{part}: {told}");
     }
     assert!(b.json(&["source", "ls"])["sources"].as_array().unwrap().is_empty(), "a try changes nothing");

@@ -85,14 +85,9 @@ impl Step<'_> {
     }
 
     fn show(&self, event: Event<'_>) {
-        match event {
-            Event::Scanning(path) => self.running.say(format!("scanning {}", path.display())),
-            Event::Scanned(_, counts) => {
-                self.running.total.fetch_add(counts.changed_bytes, Relaxed);
-            }
-            Event::Packing { path, .. } => self.running.say(format!("packing {}", path.display())),
-            Event::Finishing => self.running.say("finishing".into()),
-            Event::Doing(label) => self.running.say(label),
+        self.running.total.fetch_add(event.bytes_found(), Relaxed);
+        if let Some(label) = event.label() {
+            self.running.say(label);
         }
     }
 }

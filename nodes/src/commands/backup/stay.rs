@@ -1,10 +1,11 @@
-//! Staying with checkpoints that the zone's daemons make, until there is nothing to wait for but time or a person.
+//! Waits for checkpoints that the zone's daemons make, until they are done or make no more progress.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use zoneward_actors::backup::Event;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::engine::turns::fit_of;
 use zoneward_actors::zone::Zone;
@@ -29,7 +30,7 @@ const LOOK_MS: u64 = 250;
 const BESIDE_MS: u64 = 25;
 /// A device that does not answer is asked so often in all.
 const LOOKS: usize = 3;
-/// What still waits after so long without any change is left to the daemons.
+/// Work that makes no progress for this long is left to the daemons.
 pub const PATIENCE: Duration = Duration::from_secs(8);
 
 /// Looks at the zone again and again, and shows how far it is.
@@ -61,7 +62,7 @@ impl Stay {
         Ok(status)
     }
 
-    /// The same when each device had its chance to answer: one that is busy does not at once.
+    /// Like [`look`](Self::look), but asks again if a device is silent: a busy one does not answer at once.
     pub fn look_well(&self, zone: &mut Zone) -> Result<Status, Failure> {
         let mut status = self.look(zone)?;
         for _ in 1..LOOKS {
@@ -105,7 +106,7 @@ impl Stay {
         waits.then(|| known.elapsed())
     }
 
-    /// Whether the last look found one that does.
+    /// Whether the checkpoint only waited for absent devices at the last look.
     pub fn is_away(&self) -> bool {
         self.away.is_some()
     }
@@ -129,8 +130,7 @@ impl Stay {
 
     /// For how long nothing has moved on, with `left` still to be done.
     pub fn still(&mut self, state: &State, left: &[String]) -> Duration {
-        // What somebody works on moves by itself; the rest may wait for a disk, a node, a person. Looking after what is stored
-        // goes on for ever beside it.
+        // Work under a lease counts as progress. Audits do not, because they never end.
         let works = |w: &Work| !matches!(w, Work::Audit { .. });
         let stored = state.copies.values().filter(|c| c.is_stored()).count();
         let now = Some((left.to_vec(), state.sectors.len(), stored));
@@ -163,9 +163,9 @@ impl Stay {
         if let Some(step) = packing.first() {
             meter.total.store(packing.iter().map(|s| s.total_bytes).sum(), Ordering::Relaxed);
             meter.done.store(packing.iter().map(|s| s.done_bytes).sum(), Ordering::Relaxed);
-            *meter.label.lock().unwrap_or_else(|e| e.into_inner()) = step.label.clone();
+            meter.label(step.label.clone());
         } else if state.checkpoints.get(&checkpoint).is_some_and(|c| c.is_complete()) {
-            *meter.label.lock().unwrap_or_else(|e| e.into_inner()) = "copies and system data".into();
+            meter.label(Event::FINISHING.into());
         }
     }
 
@@ -188,7 +188,7 @@ impl Stay {
     }
 }
 
-/// What is still to be done for a checkpoint, each with what it waits for.
+/// Describes the remaining work of a checkpoint, and what each piece waits for.
 pub fn left(state: &State, checkpoint: CheckpointId, status: &Status) -> Vec<String> {
     let Some(c) = state.checkpoints.get(&checkpoint) else { return Vec::new() };
     let fresh = |r: &&zoneward_actors::node::NodeReport| now_ms().saturating_sub(r.at_ms) < SILENT_MS;

@@ -1,5 +1,5 @@
-//! `backup` where daemons serve the zone: one device's sources after another's, each read after the command was typed. It
-//! stays until all is done that can be done now, and tells of the devices that are away.
+//! `backup` beside a daemon. The devices read their sources one after another, all after the command was typed. The
+//! command waits for all work that is possible now, and names the devices that are away.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -48,7 +48,7 @@ pub fn backup(
     drop(stay);
     let state = zone.state();
     waits.extend(lost_sectors(state));
-    // Of others it is told. What this device, or a person by name, asked for and did not get is no success.
+    // A waiting source makes the backup incomplete only if it was named, or belongs to this device.
     let asked = |w: &&Waiting| named || w.device == Some(zone.node());
     waits.extend(waiting.iter().filter(asked).map(Waiting::text));
     let mut summary = Summary::of_state(state, &checkpoints, &|source, c| took.get(&source) == Some(&c), waits);
@@ -67,15 +67,8 @@ pub fn stopped() -> Failure {
     Failure::new(table::NO_DAEMON, "the daemon has just stopped")
 }
 
-/// Stays with a checkpoint that the daemons make, and tells what came of it.
-pub fn stay(
-    g: &Global,
-    out: Out,
-    zone: &mut Zone,
-    checkpoint: CheckpointId,
-    missing: Vec<Failure>,
-) -> Result<i32, Failure> {
-    let started = Instant::now();
+/// Waits for a checkpoint that the daemons make, and returns its summary.
+pub fn wait_for(g: &Global, zone: &mut Zone, checkpoint: CheckpointId) -> Result<Summary, Failure> {
     let mut waits = Stay::begin(g)?.attend(zone, checkpoint)?;
     let state = zone.state();
     waits.extend(lost_sectors(state));
@@ -84,13 +77,10 @@ pub fn stay(
         Some(CheckpointState::Abandoned) => return Err(given_up()),
         Some(_) => {}
     }
-    let mut summary = Summary::of_state(state, &[checkpoint], &|_, _| true, waits);
-    summary.refused.extend(missing);
-    Ok(summary.tell(out, state, started.elapsed().as_secs_f64()))
+    Ok(Summary::of_state(state, &[checkpoint], &|_, _| true, waits))
 }
 
-/// A checkpoint that only waits for devices that are away keeps nobody from what needs the zone for itself. Others are left
-/// alone.
+/// Ends a running checkpoint that only waits for absent devices, so that a prune or a rollback can begin.
 pub fn make_way(g: &Global, zone: &mut Zone) -> Result<(), Failure> {
     if !zone.has_workers() || zone.state().running().is_none() {
         return Ok(());
@@ -119,14 +109,14 @@ fn seen(state: &State, status: &Status, off_ms: u64) -> impl Fn(NodeId) -> Fit {
     move |id| fit_of(state, &status.reports, id, off_ms)
 }
 
-/// Whether the zone only says that something else came first: another checkpoint, who took the source, or the leader, who
-/// said the same of it. A source that was never stored leaves its checkpoint without a trace, and is unknown there then.
+/// Whether a command was refused only because another checkpoint, a packer or the leader was faster. A source that was
+/// never stored leaves its checkpoint without a trace, so "unknown" counts too.
 fn came_late(e: &ZoneError) -> bool {
     // The refusal "another node holds the lease" arrives as an error of its own.
     matches!(e, ZoneError::LeaseEnded) || matches!(e.refusal(), Some(RefusalCode::State | RefusalCode::Unknown))
 }
 
-/// Says one after another; `false`: the zone has moved past one of them.
+/// Proposes the commands in order; `false`: the zone has moved past one of them.
 fn say_all(zone: &mut Zone, commands: Vec<Command>) -> Result<bool, Failure> {
     let mut all = true;
     for command in commands {
@@ -142,11 +132,11 @@ fn say_all(zone: &mut Zone, commands: Vec<Command>) -> Result<bool, Failure> {
     Ok(all)
 }
 
-/// What a checkpoint that is being made waits for.
+/// The reason why a running checkpoint waits.
 enum Holds {
     /// It moves, or may soon.
     Nothing,
-    /// Devices that are away; saying this ends its waiting.
+    /// Devices that are away; these commands end its waiting.
     Devices(Vec<Command>),
     /// Something else, in words.
     Other(Vec<String>),
@@ -208,7 +198,7 @@ fn begin(out: Out, stay: &mut Stay, zone: &mut Zone, request: &BackupRequest) ->
     }
 }
 
-/// What came of a backup.
+/// The outcome of a backup for each source.
 #[derive(Default)]
 struct Followed {
     /// Which checkpoint read each source, or says why not.
@@ -228,7 +218,7 @@ impl Followed {
     }
 }
 
-/// How it stands with one source that was asked for.
+/// The state of one source that was asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stands {
     /// This checkpoint read it, or says why not.
@@ -238,7 +228,7 @@ enum Stands {
     Next,
     /// Its device is away.
     Away,
-    /// Nothing speaks of it any more.
+    /// No checkpoint mentions it any more.
     Lost,
 }
 
