@@ -5,13 +5,12 @@ use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::ids::TargetId;
+use zoneward_sectors::ids::{Digest, TargetId};
 use zoneward_targets::{ObjectName, Target, TargetError};
 
 use crate::heads::headchain::signed_head;
-use crate::zone::Published;
-use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
+use crate::zone::{Authority, Published, Zone};
 
 /// Bytes of a pointer at most.
 pub(crate) const POINTER_LEN_MAX: u64 = 1 << 20;
@@ -29,9 +28,24 @@ fn shown(zone: &Zone, id: TargetId, target: &dyn Target) -> Option<(Published, S
     Some((Published { n: head.payload.n, payload_hash, time_ms: head.payload.time_ms }, head.text))
 }
 
+/// Reads a target's head. If it is not the one that was written there, records that in the state and describes it.
+pub(crate) fn check_head(
+    authority: &dyn Authority,
+    id: TargetId,
+    target: &dyn Target,
+) -> Result<Option<String>, ZoneError> {
+    let Some((wrote, what)) = misshown(&authority.view(), id, target) else { return Ok(None) };
+    match authority.propose(Command::Misshown { target: id, wrote, what: what.clone() }) {
+        // Another node wrote a new head meanwhile, or removed the target.
+        Err(e) if e.is_refusal() => Ok(None),
+        done => done.map(|_| Some(what)),
+    }
+}
+
 /// Describes a head that is missing, invalid, or older than the last one written to the target. A newer head is left to
 /// [`unknown_head`]: it may be on its way into the state, or this home is old.
-pub(crate) fn misshown(state: &State, id: TargetId, target: &dyn Target) -> Option<Command> {
+/// Also returns the hash of the head that was written.
+fn misshown(state: &State, id: TargetId, target: &dyn Target) -> Option<(Digest, String)> {
     let t = state.targets.get(&id)?;
     let wrote = t.pointer?;
     let owner = STANDARD.decode(&state.zone.as_ref()?.owner_sign_public).ok()?;
@@ -46,7 +60,7 @@ pub(crate) fn misshown(state: &State, id: TargetId, target: &dyn Target) -> Opti
         // No answer says nothing.
         Err(_) => return None,
     };
-    Some(Command::Misshown { target: id, wrote: wrote.hash, what })
+    Some((wrote.hash, what))
 }
 
 /// A head on this target that this home does not know: newer than its own, or another of the same number.

@@ -19,6 +19,7 @@ use crate::backup::Event;
 use crate::backup::plan_source::Surveyed;
 use crate::copies::copy_sector::{CopyProgress, Unfinished};
 use crate::copies::target_capacity::Room;
+use crate::heads::freshness::check_head;
 use crate::log::chain;
 use crate::zone::errors::ZoneError;
 use crate::zone::{Zone, credited_time, secrets};
@@ -214,24 +215,21 @@ pub fn settle(zone: &mut Zone, threads: usize, progress: &Arc<Progress>) -> Resu
     Ok(settled)
 }
 
-/// Names targets that were set back, before they get the newest head: afterwards nothing would show it.
+/// Names targets that were rolled back, before they get the newest head: afterwards nothing would show it.
 fn look_at_heads(zone: &mut Zone, settled: &mut Settled) -> Result<(), ZoneError> {
-    let targets: Vec<_> = zone.targets().iter().map(|(id, t)| (*id, t.clone())).collect();
-    for (id, target) in targets {
-        let Some(command) = crate::heads::freshness::misshown(zone.state(), id, &*target) else { continue };
-        if let Command::Misshown { what, .. } = &command {
-            let name = zone.state().targets.get(&id).map_or("", |t| &t.name);
-            settled.failed.push(format!("target {name} showed {what}: it was set back, or lost it"));
+    for (id, target) in zone.targets().clone() {
+        if let Some(what) = zone.chore(|authority| check_head(authority, id, &*target))? {
+            let name = name(zone, id);
+            settled.failed.push(format!("target {name} showed {what}: the target was rolled back, or lost data"));
         }
-        zone.propose(command)?;
     }
     Ok(())
 }
 
-/// Extends the locks in buckets, and brings back hidden files.
+/// Extends the locks in buckets, and brings back hidden files. It comes last, so that it sees this run's deletions.
 fn guard_all(zone: &Zone, settled: &mut Settled) {
     for (id, target) in zone.targets() {
-        let name = zone.state().targets.get(id).map_or("", |t| &t.name);
+        let name = name(zone, *id);
         match crate::copies::bucket_locks::guard(zone.state(), *id, &**target, true, None) {
             Ok((guard, _)) => settled.failed.extend(guard.alarms().iter().map(|c| format!("target {name}: {c}"))),
             Err(e) => settled.failed.push(format!("target {name}: {}", chain(&e))),
@@ -243,8 +241,8 @@ fn guard_all(zone: &Zone, settled: &mut Settled) {
 pub fn lost_sectors(state: &State) -> Vec<String> {
     let text = |sector| {
         format!(
-            "sector {}: no whole copy is left, and the newest checkpoint needs it: the next zoneward backup stores anew what \
-             is still there",
+            "sector {}: no whole copy is left, and the newest checkpoint needs it: the next zoneward backup stores \
+             its files again if their source still has them",
             short(sector)
         )
     };
@@ -257,8 +255,7 @@ fn without_a_copy(state: &State) -> BTreeSet<SectorId> {
     state.gone_under(newest.into_iter().flat_map(|c| &c.tasks).flat_map(|t| &t.layers))
 }
 
-/// A target's trouble must not stop what the others can do, nor undo what is stored: what cannot be read because its
-/// target is away waits for it.
+/// Whether an error is the fault of one target. Such an error stops no work on the others.
 fn is_a_targets(e: &ZoneError) -> bool {
     use ZoneError::{Catalogs, NoCopy, NoTarget, Read, Sector, Target, Write};
     matches!(e, Target(_) | NoTarget(_) | Sector(_) | Read(_) | Write(_))

@@ -46,8 +46,8 @@ fn waiting_source(state: &State, node: &Arc<Node>) -> Option<SourceId> {
     backlog::next(state, node.id(), leads, &node.backlog(), node.cluster.time().now_ms)
 }
 
-/// Compares what reachable targets list with what they should hold: a copy that is gone, or has another length, is marked,
-/// and one that was given up for lost and is there again counts again.
+/// Compares the lists of reachable targets with the state. A copy that is missing or has another length is marked as
+/// lost. A lost copy that is back counts again.
 pub fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
     let state = node.view();
     if let Some(source) = waiting_source(&state, node) {
@@ -94,9 +94,7 @@ pub fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
                 _ => {}
             }
         }
-        if let Some(command) = crate::heads::freshness::misshown(&state, id, target.as_ref()) {
-            tell(node, command)?;
-        }
+        crate::heads::freshness::check_head(&**node, id, target.as_ref())?;
         let home = node.parts.as_ref().map(|p| &*p.home);
         let now = || node.view().targets.get(&id).and_then(|t| t.owner_key_hash);
         if let Some(command) = crate::zone::sealed_key::look(&state, id, target.as_ref(), home, now) {
