@@ -51,10 +51,12 @@ pub struct Finding {
     pub sector: Option<SectorId>,
     pub copy: Option<CopyId>,
     pub what: String,
-    /// True for wrong bytes; false for what could not be reached.
+    /// True for wrong bytes; false for warnings, and for things that could not be reached.
     pub damage: bool,
     /// The target says that it does not have the copy.
     pub missing: bool,
+    /// The thing was checked and no backup is damaged, but a person should act.
+    pub warning: bool,
 }
 
 /// The result of a check.
@@ -234,7 +236,12 @@ impl Checker<'_> {
         what: String,
         damage: bool,
     ) {
-        self.report.findings.push(Finding { target, sector, copy, what, damage, missing: false });
+        self.report.findings.push(Finding { target, sector, copy, what, damage, missing: false, warning: false });
+    }
+
+    fn warn(&mut self, target: TargetId, what: String) {
+        let (target, sector, copy) = (Some(target), None, None);
+        self.report.findings.push(Finding { target, sector, copy, what, damage: false, missing: false, warning: true });
     }
 
     fn unreadable_catalog(&mut self, seqs: &[u64], e: &dyn std::error::Error) {
@@ -288,7 +295,7 @@ impl Checker<'_> {
             };
             let what =
                 format!("zoneward-reserve {why}. It holds no data: delete it, and the next backup makes it again");
-            self.find(Some(id), None, None, what, false);
+            self.warn(id, what);
         }
     }
 
@@ -301,7 +308,7 @@ impl Checker<'_> {
             match crate::copies::bucket_locks::guard(self.zone.state(), id, &**target, false, None) {
                 Ok((guard, found)) => {
                     hidden = found;
-                    guard.alarms().into_iter().for_each(|what| self.find(Some(id), None, None, what, false));
+                    guard.alarms().into_iter().for_each(|what| self.warn(id, what));
                 }
                 // Why it does not answer is said of its listing.
                 Err(e) if e.retry() == zoneward_targets::Retry::Later => {}
@@ -364,7 +371,7 @@ impl Checker<'_> {
                     opened.extend(rest.map(|rest| (c, rest)));
                     let (target, sector, copy) = (Some(c.target), Some(c.sector), Some(c.id));
                     let (what, damage) = (chain(&e), e.is_damage() || missing);
-                    self.report.findings.push(Finding { target, sector, copy, what, damage, missing });
+                    self.report.findings.push(Finding { target, sector, copy, what, damage, missing, warning: false });
                 }
             }
         }

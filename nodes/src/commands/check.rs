@@ -114,7 +114,11 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
     for f in &r.findings {
         let target = f.target.as_ref().map_or_else(String::new, |t| format!("target {}: ", name(t)));
         let sector = f.sector.map_or_else(String::new, |s| format!("sector {s}: "));
-        let kind = if f.damage { "DAMAGED" } else { "NOT CHECKED" };
+        let kind = match (f.damage, f.warning) {
+            (true, _) => "DAMAGED",
+            (false, true) => "WARNING",
+            (false, false) => "NOT CHECKED",
+        };
         out.answer(format!("{kind}  {target}{sector}{}", f.what));
     }
     for f in &r.files {
@@ -170,14 +174,14 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
     let data = |s: &SectorId| state.sectors.get(s).is_some_and(|s| !s.system);
     if !concerned.is_empty() && known && concerned.iter().all(|s| data(s) && !needed.contains(s)) {
         out.say(
-            "next: the newest checkpoint is not concerned. zoneward backup rebuilds copies that are whole on another \
+            "next: the newest checkpoint is not affected. zoneward backup rebuilds copies that are whole on another \
              target.\n      \
              Data that older checkpoints lost stays lost; to delete them: zoneward forget CP",
         );
     } else if !concerned.is_empty() {
         out.say(
             "next: zoneward backup rebuilds copies that are whole on another target.\n      \
-             If no target has a whole one, it stores anew what is still in its source",
+             If no target has a whole one, it stores the files again that their source still has",
         );
     }
     code

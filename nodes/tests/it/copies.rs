@@ -149,7 +149,7 @@ fn the_next_backup_stores_content_again_when_its_last_copy_is_lost() {
     for sector in data_sectors(&b.path("target")) {
         fs::write(sector, b"").unwrap();
     }
-    assert!(b.expect(5, &["check"]).contains("stores anew what is still in its source"));
+    assert!(b.expect(5, &["check"]).contains("stores the files again"));
     // The source has it still: it is read again, and that is said.
     let said = b.expect(0, &["backup"]);
     assert!(said.contains("no whole copy is left") && said.contains("stored again"), "{said}");

@@ -241,7 +241,7 @@ fn check_names_a_changed_reserve_and_its_advice_helps() {
     b.expect(0, &["backup", "src"]);
     let reserve = b.path("target/zoneward-reserve");
     flip_at(&reserve, 77);
-    assert!(b.expect(7, &["check", "--read-data"]).contains("zoneward-reserve has changed"));
+    assert!(b.expect(7, &["check", "--read-data"]).contains("WARNING  target first: zoneward-reserve has changed"));
     fs::remove_file(&reserve).unwrap();
     b.expect(0, &["backup"]);
     assert!(reserve.exists());
