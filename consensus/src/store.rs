@@ -194,7 +194,8 @@ impl Store {
         // Until this succeeds, the state in memory is ahead of the disk. If it fails, the state is not used any more.
         self.commit(durability, lead, id, &rows)?;
         let (revision, by) = (index, node);
-        let applied = Applied { revision, time_ms, by, command: &command, outcome: &outcome, rows: &rows, name };
+        let applied =
+            Applied { revision, time_ms, by, command: &command, outcome: &outcome, rows: &rows, name, history: false };
         events::tell(&self.state, &applied);
         Ok(outcome)
     }

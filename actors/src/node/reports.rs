@@ -16,10 +16,10 @@ use zoneward_transport::kind;
 
 use crate::clock::now_ms;
 use crate::copies::bucket_locks::Guard;
+use crate::node::Node;
 use crate::node::engine::backlog::Backlog;
 use crate::node::machine_load::Ambient;
 use crate::node::running_steps::StepReport;
-use crate::node::{Node, watch_log};
 use crate::sync::lock;
 
 /// How long another node may take to say how it does, ms.
@@ -34,7 +34,6 @@ const HEAR_EVERY: Duration = Duration::from_secs(30);
 pub(super) struct Others {
     /// The last report of each node.
     heard: Mutex<BTreeMap<NodeId, NodeReport>>,
-    silences: watch_log::Silences,
     /// When they were last asked.
     asked: Mutex<Option<Instant>>,
     /// They refused this node's key at the last look.
@@ -148,7 +147,6 @@ impl Node {
         let read =
             |(id, a): (NodeId, Result<Vec<u8>, _>)| Some((id, serde_json::from_slice::<NodeReport>(&a.ok()?).ok()?));
         let mut answers: BTreeMap<NodeId, NodeReport> = answers.into_iter().filter_map(read).collect();
-        self.others.silences.look(&self.cluster.view(), &others, |id| answers.contains_key(id));
         self.cluster.hear(&answers.iter().map(|(id, r)| (*id, Said { clock_ms: r.at_ms, level: r.level })).collect());
         answers.insert(self.id(), self.report());
         let (time_ms, now) = (self.cluster.time().now_ms, now_ms());

@@ -1,66 +1,51 @@
 //! Log lines for what a node sees around it: silent nodes, a lost leader, a clock that jumps.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
+use zoneward_consensus::levels::SILENT_MS;
 use zoneward_consensus::model::State;
+use zoneward_consensus::raft::Role;
 use zoneward_consensus::time::Here;
 use zoneward_sectors::ids::NodeId;
+use zoneward_sectors::repeats::count;
 
 use crate::clock::here;
 use crate::log::{again, millis};
 use crate::node::Node;
-use crate::sync::lock;
 
-/// Without a leader for so long, a node says so.
+/// A node logs the loss of its leader after this time.
 const LEADER_LOST: Duration = Duration::from_secs(5);
-/// Another node that is silent for so long is said to be.
-const SILENT: Duration = Duration::from_secs(60);
-/// The wall clock may go otherwise than the steady one by so much between two looks, ms.
+/// The leader logs a silent node after this time. `status` uses the same limit.
+const SILENT: Duration = Duration::from_millis(SILENT_MS);
+/// The wall clock may drift from the steady clock by this much between two looks, ms.
 const JUMP_MS: i64 = 60_000;
 
 fn name(state: &State, node: NodeId) -> &str {
     state.nodes.get(&node).map_or("unknown", |n| &n.name)
 }
 
-/// Since when other nodes have not answered, and whether that was said.
-#[derive(Debug, Default)]
-pub(crate) struct Silences(Mutex<BTreeMap<NodeId, (Instant, bool)>>);
-
-impl Silences {
-    /// These were asked.
-    pub fn look(&self, state: &State, asked: &[NodeId], answered: impl Fn(&NodeId) -> bool) {
-        let mut all = lock(&self.0);
-        all.retain(|id, _| asked.contains(id));
-        for id in asked {
-            if answered(id) {
-                let Some((since, true)) = all.remove(id) else { continue };
-                info!(node = name(state, *id), ms = millis(since.elapsed()), "node answers again");
-                continue;
-            }
-            let (since, said) = all.entry(*id).or_insert_with(|| (Instant::now(), false));
-            if !*said && since.elapsed() > SILENT {
-                *said = true;
-                warn!(node = name(state, *id), "node does not answer");
-            }
-        }
-    }
-}
-
-/// Watches the clock and the leader of a node.
+/// Watches a node's clock, its leader, and the other nodes while it leads.
 pub(crate) struct Watch {
     clocks: Here,
     /// When a leader was last heard.
     heard: Instant,
     lost: bool,
     leader: Option<NodeId>,
+    /// The other nodes, while this one leads.
+    followers: BTreeMap<NodeId, Follower>,
+}
+
+struct Follower {
+    /// Its last answer, or the moment when this node began to lead it.
+    heard: Instant,
+    silent: bool,
 }
 
 impl Watch {
     pub fn new() -> Self {
-        Self { clocks: here(), heard: Instant::now(), lost: false, leader: None }
+        Self { clocks: here(), heard: Instant::now(), lost: false, leader: None, followers: BTreeMap::new() }
     }
 
     pub fn look(&mut self, node: &Node) {
@@ -69,6 +54,32 @@ impl Watch {
             warn!(ms, "the clock of this device was set, or jumped");
         }
         self.look_at_leader(node);
+        self.look_at_followers(node);
+    }
+
+    /// Logs nodes that stop or resume answering the leader's heartbeats.
+    fn look_at_followers(&mut self, node: &Node) {
+        let (metrics, state, now) = (node.cluster.metrics(), node.cluster.view(), Instant::now());
+        let members = &metrics.voters | &metrics.learners;
+        let follows = |id: &NodeId| metrics.role == Role::Leader && *id != node.id() && members.contains(id);
+        self.followers.retain(|id, _| follows(id));
+        for id in members.iter().copied().filter(follows) {
+            let known = self.followers.entry(id).or_insert(Follower { heard: now, silent: false });
+            let answered = node.cluster.silence(id).and_then(|age| now.checked_sub(age));
+            let heard = answered.map_or(known.heard, |at| at.max(known.heard));
+            let silent = now - heard > SILENT;
+            if silent != known.silent
+                && let Some(more) = again(("node", id), silent)
+            {
+                let (node, more) = (name(&state, id), count(more));
+                if silent {
+                    warn!(node, more, "node does not answer");
+                } else {
+                    info!(node, ms = millis(heard - known.heard), more, "node answers again");
+                }
+            }
+            *known = Follower { heard, silent };
+        }
     }
 
     fn look_at_leader(&mut self, node: &Node) {
@@ -76,7 +87,9 @@ impl Watch {
             if !self.lost && self.heard.elapsed() > LEADER_LOST {
                 self.lost = true;
                 if again("leader", "lost").is_some() {
-                    warn!("no leader is heard: is a majority of the zone's nodes up?");
+                    let state = node.cluster.view();
+                    let node = self.leader.filter(|id| *id != node.id()).map(|id| name(&state, id));
+                    warn!(node, "no leader is heard: is a majority of the zone's nodes up?");
                 }
             }
             return;
@@ -92,7 +105,7 @@ impl Watch {
     }
 }
 
-/// By how much the wall clock went otherwise than the steady one, if that is much.
+/// The drift of the wall clock from the steady clock, if it is large.
 fn jump(before: Here, now: Here) -> Option<i64> {
     let passed = |from: u64, to: u64| i64::try_from(i128::from(to) - i128::from(from)).unwrap_or(i64::MAX);
     let by = passed(before.wall_ms, now.wall_ms).saturating_sub(passed(before.steady_ms, now.steady_ms));

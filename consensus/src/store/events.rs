@@ -14,7 +14,7 @@ use crate::audits::Found;
 use crate::command::Command;
 use crate::model::{Checkpoint, CopyState, RefusedSource, State, TaskState};
 
-/// Older entries are logged at `debug` only: a node that joins applies the whole history of the zone.
+/// Older entries are logged at `debug` only: a node that was off applies all that it missed.
 static SINCE_MS: AtomicU64 = AtomicU64::new(0);
 /// Keeps messages in check that may come a thousand times at once, as when a target loses all its copies.
 static SAID: Repeats = Repeats::new();
@@ -34,6 +34,8 @@ pub(crate) struct Applied<'a> {
     pub rows: &'a BTreeSet<Row>,
     /// From [`name_before`].
     pub name: Option<String>,
+    /// The entry is from before this node joined the zone.
+    pub history: bool,
 }
 
 fn node_name(state: &State, node: NodeId) -> &str {
@@ -74,7 +76,7 @@ pub(crate) fn tell(state: &State, a: &Applied<'_>) {
     let claimed = matches!(a.command, Command::Claim { .. }) && refused.is_none();
     let lease = a.command.lease().or(claimed.then_some(revision));
     debug!(revision, kind = a.command.kind(), node = node_name(state, a.by), lease, refused, "applied");
-    if refused.is_some() || a.time_ms < SINCE_MS.load(Ordering::Relaxed) {
+    if refused.is_some() || a.history || a.time_ms < SINCE_MS.load(Ordering::Relaxed) {
         return;
     }
     let mut command = a.command;

@@ -67,7 +67,7 @@ pub fn run(node: Option<NodeId>, state: &mut State, entries: &[LogEntry]) -> Res
             }
             EntryPayload::Normal(e) => {
                 let time_ms = if planted(Bug::LocalClock) { clock_of(node, e.time_ms) } else { e.time_ms };
-                let outcome = apply_one(state, id.index, time_ms, e.node, &e.command()?, &mut touched);
+                let outcome = apply_one(node, state, id.index, time_ms, e.node, &e.command()?, &mut touched);
                 Reply::new(id.index, &outcome)
             }
         };
@@ -82,6 +82,7 @@ pub fn run(node: Option<NodeId>, state: &mut State, entries: &[LogEntry]) -> Res
 
 /// Applies a command and logs its outcome.
 fn apply_one(
+    me: Option<NodeId>,
     state: &mut State,
     revision: u64,
     time_ms: u64,
@@ -90,8 +91,11 @@ fn apply_one(
     touched: &mut BTreeSet<Row>,
 ) -> crate::Outcome {
     let name = events::name_before(state, by, command);
+    let is_outside = |state: &State| me.is_some_and(|me| !state.nodes.contains_key(&me));
+    let was_outside = is_outside(state);
     let (outcome, rows) = apply(state, revision, time_ms, by, command);
-    events::tell(state, &Applied { revision, time_ms, by, command, outcome: &outcome, rows: &rows, name });
+    let history = was_outside && is_outside(state);
+    events::tell(state, &Applied { revision, time_ms, by, command, outcome: &outcome, rows: &rows, name, history });
     touched.extend(rows);
     outcome
 }

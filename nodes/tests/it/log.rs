@@ -192,3 +192,34 @@ fn a_backup_takes_few_lines_that_programs_can_read() {
     assert!(all.iter().all(|l| l["timestamp"].is_string() && l["level"].is_string()), "{log}");
     assert!(!log.contains(FILE), "{log}");
 }
+
+#[test]
+fn the_log_names_an_audit_and_a_dead_node_but_nothing_from_before_a_join() {
+    let site = Site::new(None);
+    let logs = |home: &str, text: &str| until(text, || site.log(home).contains(text).then_some(()));
+    site.run(0, "first", &["init", "--target", "target", "--sector-min", "1MiB"]);
+    let _first = site.up("first", &["--api", "off"]);
+    site.run(0, "first", &["backup", "source"]);
+    logs("first", "checkpoint done");
+
+    let invites = &mut site.command("first", &["--quiet", "node", "invite", "--name", "second"]);
+    let (mut invites, invite) = first_line(invites);
+    site.run(0, "second", &["join", invite.trim()]);
+    assert!(invites.wait().unwrap().success());
+    let second = site.up("second", &["--api", "off"]);
+    site.run(0, "first", &["schedule", "audits", "--every", "2s"]);
+    logs("first", "INFO audit found a copy whole");
+    logs("second", "INFO audit found a copy whole");
+    let log = site.log("second");
+    assert!(log.contains("node joined") && !log.contains("checkpoint=1 "), "{log}");
+
+    // On a busy machine the node may have been silent before, so only the last line about it counts.
+    let ends_with = |text: &str| {
+        let about_it = |l: &&str| l.contains(" answer") && l.contains("node=\"second\"");
+        until(text, || site.log("first").lines().rfind(about_it)?.contains(text).then_some(()));
+    };
+    drop(second);
+    ends_with("WARN node does not answer");
+    let _second = site.up("second", &["--api", "off"]);
+    ends_with("INFO node answers again");
+}
