@@ -36,7 +36,7 @@ pub struct TargetCode {
 pub enum CodeError {
     #[error("the code of a target begins with {PREFIX}")]
     Prefix,
-    #[error("the code is of a kind that this program does not know: use a newer zoneward")]
+    #[error("the code has a format that this program does not know: use a newer zoneward")]
     Unknown,
     #[error("the code is longer than {CODE_TEXT_MAX} characters")]
     TooLong,

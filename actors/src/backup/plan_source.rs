@@ -25,12 +25,12 @@ use super::odd::Before;
 const CHAIN_MAX: usize = 16;
 /// The note for a source that could not be compared with its last backup.
 const NO_BASE: &str =
-    "all of it was stored anew: only the owner can read its last backup, and this node has no list of those files";
+    "all of it was stored again: only the owner can read its last backup, and this node has no list of those files";
 /// The note for a source that was partly stored again.
 const READ_AGAIN: &str =
     "no whole copy is left of some stored data: its files are stored again as far as they can be read";
 /// The note for a file that marks the folder of a database server.
-const OF_A_SERVER: &str = "a database server keeps its data here, in files that fit together only if all are of one moment: \
+const OF_A_SERVER: &str = "a database server keeps its data here, in files that fit together only if all are read at one moment: \
      the source needs --before or a snapshot";
 
 /// How sources are surveyed and packed.

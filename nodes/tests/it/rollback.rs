@@ -84,7 +84,7 @@ fn a_rollback_and_its_undo_each_give_the_exact_tree() {
     assert_eq!(fs::read(src.join(FOLDER).join("old/a/one")).unwrap(), b"locked by a stranger");
     assert_eq!(phase(&b).as_deref(), Some("swapped"));
     let status = b.expect(0, &["status"]);
-    assert!(status.contains("rollback to checkpoint 1 is done; what was replaced is kept"), "{status}");
+    assert!(status.contains("rollback to checkpoint 1 is done; the replaced files are kept"), "{status}");
 
     // What is kept is not backed up, and is not mixed with what another rollback would keep.
     b.expect(0, &["backup"]);

@@ -132,7 +132,7 @@ fn keys_are_forgotten_with_the_last_copy_and_backups_go_on() {
     fs::write(b.path("src/newer"), b"newer").unwrap();
     let said = b.run(&["backup", "src"]);
     let said = text(&said);
-    assert!(said.contains("stored anew"), "{said}");
+    assert!(said.contains("all of it was stored again"), "{said}");
     b.restores("anew", &["--with-owner-key"]);
     // Older checkpoints are there as well.
     b.expect(0, &["restore", "1", "--to", "first", "--with-owner-key"]);

@@ -32,13 +32,13 @@ pub enum PrintedError {
     NotOne,
     #[error("the printed key is mistyped, or was misread")]
     Sum,
-    #[error("the printed key is of a newer kind: use a newer zoneward")]
+    #[error("the printed key has a newer format: use a newer zoneward")]
     Version,
     #[error(
         "the recovery words do not open the printed key: they belong to another kit, or the paper shows another kit's key"
     )]
     WrongWords,
-    #[error("the printed keys are of several owners")]
+    #[error("the printed keys belong to different owners")]
     Mixed,
     #[error("the printed key holds no owner key")]
     Key(#[from] OwnerKeyError),

@@ -129,7 +129,7 @@ fn phase(j: &Journal) -> &'static str {
     match j.phase {
         Phase::Staging => "cut, or being made, before anything was replaced",
         Phase::Swapping => "cut, or being made, while sources were replaced",
-        Phase::Swapped => "done; what was replaced is kept",
+        Phase::Swapped => "done; the replaced files are kept",
         Phase::Undoing => "being undone",
         Phase::Undone => "undone; the restored files are kept",
         Phase::Releasing => "the kept files are being deleted",
