@@ -18,8 +18,8 @@ pub fn again(subject: impl Hash, what: impl Hash) -> Option<u64> {
     SAID.say(subject, what, now_ms())
 }
 
-/// A result that nothing depends on.
-pub(crate) fn dropped<T, E: Error>(what: &'static str, done: Result<T, E>) {
+/// Logs the error of a result that nothing depends on.
+pub fn dropped<T, E: Error>(what: &'static str, done: Result<T, E>) {
     if let Err(e) = done {
         debug!(error = %chain(&e), "could not {what}");
     }

@@ -84,7 +84,7 @@ pub(crate) fn unlock(g: &Global, zone: &Zone) -> Result<Unlocked, Failure> {
     let Opened { file, keys, mended, words_in_doubt } = opened;
     if mended && !words_in_doubt && file.has_passphrase() {
         // Saves the repaired file. If that fails, the next reader repairs it again.
-        let _ = fsx::write_durably(&path, &file.to_bytes(), 0o600);
+        zoneward_actors::log::dropped("save the repaired key file", fsx::write_durably(&path, &file.to_bytes(), 0o600));
     }
     if keys.public().sign_public() != zone.owner().sign_public() {
         return Err(
