@@ -87,7 +87,7 @@ impl NodeCertificate {
     }
 
     /// Checks that the owner whose signing key is trusted issued this. The key inside the certificate counts for
-    /// nothing by itself: anyone can sign with a key of his own.
+    /// nothing by itself: anyone can sign with a key of their own.
     pub fn verify(&self, trusted_owner_sign_public: &[u8; 32]) -> Result<(), CertError> {
         if self.owner_sign_public != *trusted_owner_sign_public {
             return Err(CertError::OtherOwner(self.node));
