@@ -39,7 +39,7 @@ pub(super) struct Client {
     pub(super) folder: String,
     /// The target's URL, for people.
     url: String,
-    /// What the bucket does with what is removed, once it was asked.
+    /// How the bucket treats deleted objects, once it was asked.
     pub(super) protection: tokio::sync::OnceCell<Protection>,
     /// How long what is put is locked, in seconds; 0: not at all.
     pub(super) lock_s: AtomicU64,
@@ -126,6 +126,11 @@ impl Client {
             Ok(meta) => Ok(Some(meta.size)),
             Err(e) => match failed(op, what, &e) {
                 e if e.is_not_found() => Ok(None),
+                // The answer to HEAD has no body. A GET shows whether the clock or a key is the cause.
+                denied @ TargetError::Denied { .. } => match self.get_plain(op, what, key, 1).await {
+                    Err(e @ (TargetError::Clock { .. } | TargetError::Auth { .. })) => Err(e),
+                    _ => Err(denied),
+                },
                 e => Err(e),
             },
         }
@@ -142,7 +147,7 @@ impl Client {
         }
     }
 
-    /// The same, of what is to be seen alone.
+    /// Like [`Self::get`], but a hidden object counts as missing.
     pub async fn get_plain(&self, op: Op, what: &str, key: &str, limit: u64) -> Result<Bytes, TargetError> {
         self.get_version(op, what, key, limit, None).await
     }
@@ -408,7 +413,7 @@ pub(super) fn encode(text: &str, slashes: bool) -> String {
     out
 }
 
-/// What the wire said, somewhere below the library's error.
+/// The error of the wire, somewhere below the library's error.
 fn find<'e>(e: &'e (dyn Error + 'static)) -> Option<&'e WireError> {
     let mut next = Some(e);
     while let Some(e) = next {

@@ -59,7 +59,7 @@ pub(super) struct Door {
 /// A request to the bucket.
 pub(super) struct Knock {
     pub method: Method,
-    /// What follows the bucket's address: a key behind a slash, a query behind a question mark.
+    /// The text after the bucket's address: a key behind a slash, a query behind a question mark.
     pub rest: String,
     pub headers: HeaderMap,
     pub body: Bytes,
@@ -101,7 +101,7 @@ impl Door {
             true => {
                 let rest = if knock.rest.starts_with('/') { "" } else { "/" };
                 let signed = format!("{scheme}://{host}{rest}{}", knock.rest);
-                // What has no name of its own is reached by its address.
+                // A server without a name is reached by its address.
                 let url =
                     if is_nameless(&ways.host) { format!("{server}{rest}{}", knock.rest) } else { signed.clone() };
                 (signed, url)
@@ -163,7 +163,7 @@ fn named_host(bucket: &str, host: &str) -> String {
 fn learn(ways: &Ways, knock: &Knock, e: &WireError) -> Option<Ways> {
     let WireError::Status { status, code, region, .. } = e else { return None };
     let mut better = ways.clone();
-    // What is not there, or goes wrong otherwise, says nothing of signatures.
+    // A missing object, or any other error, says nothing of signatures.
     let about_signatures = status.is_redirection() || matches!(status.as_u16(), 400 | 401 | 403);
     if let Some(region) = region.as_ref().filter(|_| about_signatures) {
         better.region.clone_from(region);

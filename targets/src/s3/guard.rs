@@ -57,7 +57,7 @@ pub(super) async fn guard(
         all => all?,
     };
     let sectors = by_key(&all);
-    // What lies beside the sectors is never removed by us: whatever hides it was put there by somebody else.
+    // Zoneward never deletes the objects beside the sectors. A marker that hides one was put there by somebody else.
     let mut beside = vec![place::MARKER.to_owned()];
     beside.extend(ObjectName::ALL.map(|name| place::object(alias, name)));
     let mut to_lock = Vec::new();
@@ -151,7 +151,7 @@ pub(super) async fn replaced(c: &Client, op: Op, key: &str, limit: u64) -> Resul
 
 fn lives(alias: ZoneAlias, key: &str, living: &BTreeSet<CopyId>) -> bool {
     let prefix = format!("{}/", place::sectors(alias));
-    // What is no sector of ours is left alone.
+    // Objects that are not our sectors are left alone.
     key.strip_prefix(&prefix).and_then(place::sector_of).is_none_or(|copy| living.contains(&copy))
 }
 
@@ -161,7 +161,7 @@ fn marks<'v>(name: &Name<'v>) -> Vec<&'v Version> {
 }
 
 /// A bounded number of them, others each hour. So that rounds once a day come to all of them too, the number of
-/// hours after which it begins anew has no factor in common with a day's.
+/// hours after which it begins again has no factor in common with a day's.
 fn in_turn<T>(all: &[T]) -> impl Iterator<Item = &T> {
     let hour = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs() / 3600) as usize;
     let rounds = rounds(all.len());

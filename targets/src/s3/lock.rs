@@ -48,12 +48,12 @@ pub(super) struct Versions {
 }
 
 impl Client {
-    /// Whether it locks what it is told to lock.
+    /// Whether it locks objects on request.
     pub async fn locks(&self, op: Op, what: &str) -> Result<bool, TargetError> {
         Ok(self.guards(op, what).await?.locks == Some(true))
     }
 
-    /// What the bucket does with what is removed. It is asked once.
+    /// How the bucket treats deleted objects. It is asked once.
     pub async fn guards(&self, op: Op, what: &str) -> Result<Protection, TargetError> {
         let ask = || async {
             let locks = self.answers("object-lock", "<ObjectLockEnabled>Enabled</ObjectLockEnabled>").await?;
@@ -162,7 +162,7 @@ impl Client {
         let query = version.clone().unwrap_or_default();
         let head = self.ask(Own::new(Method::HEAD, Some(key), query)).await?;
         let text = |name| head.headers.get(name).and_then(|v| v.to_str().ok());
-        // What somebody could end sooner does not count, nor what these credentials may not see.
+        // A lock does not count if somebody could end it sooner, or if these credentials may not see it.
         let ends = text(UNTIL).and_then(parse_utc);
         let has = ends.filter(|_| text(MODE) == Some(COMPLIANCE));
         if has.is_some_and(|ends| ends >= until.saturating_sub(lock_s / 3)) {
@@ -226,7 +226,7 @@ impl Client {
     }
 
     /// Makes a version the newest one again: the marks before it go, or, where only others may remove them, the store
-    /// copies it in itself, locked anew. Answers whether it is to be seen again.
+    /// copies it in itself, with a new lock. Answers whether it is to be seen again.
     pub async fn show(&self, version: &Version, marks: &[&Version]) -> Result<bool, WireError> {
         let refused = |e: &WireError| matches!(e, WireError::Status { code, .. } if code == "AccessDenied");
         let mut removed = marks.len() <= MARKS_MAX;
@@ -297,7 +297,7 @@ fn now_s() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_secs()
 }
 
-/// Days from 1 March of the year 0, where years of 400 begin anew, to 1970.
+/// Days from 1 March of the year 0, where a cycle of 400 years begins, to 1970.
 const EPOCH_DAYS: u64 = 719_468;
 
 /// Seconds since 1970 as S3 writes them, up to the year 9999.

@@ -219,6 +219,15 @@ fn every_refusal_has_its_own_error_and_never_counts_as_missing() {
 }
 
 #[test]
+fn a_wrong_clock_is_named_even_if_the_refusal_has_no_body() {
+    let server = Server::start();
+    let (_, target) = made(&server);
+    server.rule(|_, _| Some(Break::Answer { status: 403, code: "RequestTimeTooSkewed", retry_after: None }));
+    let e = err(target.len(ZoneAlias::random(), CopyId::random()));
+    assert!(matches!(e, TargetError::Clock { .. }), "{e:?}");
+}
+
+#[test]
 fn wrong_credentials_and_missing_ones_say_so() {
     let server = Server::start();
     made(&server);
