@@ -4,19 +4,19 @@
 //! So a clock that was set forward, or a forged date, uses none. A checkpoint whose date was corrected by a guess does
 //! not replace the others of its day. In doubt, a checkpoint is kept.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, State, Task, TaskState};
 use zoneward_consensus::retention_rules::{Rules, held_back, pinned};
-use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::ids::{CheckpointId, SourceId};
 
 use crate::zone::Authority;
 use crate::zone::errors::ZoneError;
 
-/// A checkpoint, and what keeps it; nothing: it goes.
+/// A checkpoint and the reasons to keep it. Without any, it is forgotten.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Judged {
     pub id: CheckpointId,
@@ -32,6 +32,8 @@ struct Period {
     of: fn(&Zoned) -> (i32, i32),
 }
 
+/// The reason of a checkpoint that stays only for a source that was removed.
+const REMOVED: &str = "removed source";
 const HOUR_MS: u64 = 3_600_000;
 /// This part of a period must have passed by credited time for the next one to count.
 const CREDIT_PART: u64 = 24;
@@ -61,52 +63,92 @@ fn local(ms: u64, zone: &TimeZone) -> Zoned {
 }
 
 /// Judges every checkpoint that is not forgotten yet, newest first.
+///
+/// The rules count once over all checkpoints, and once for each source over those that read it. So the backups of other
+/// sources never push out those of a source that was removed, or whose device is away.
 pub fn judge(state: &State, rules: &Rules, zone: &TimeZone) -> Vec<Judged> {
     let all: Vec<&Checkpoint> = state.complete().into_iter().rev().filter(|c| c.forgotten.is_none()).collect();
     let mut out: Vec<Judged> = all.iter().map(|c| Judged { id: c.id, reasons: Vec::new() }).collect();
-    let mut keep = |i: usize, why: &'static str| {
-        if let Some(j) = out.get_mut(i) {
-            j.reasons.push(why);
-        }
-    };
-    if let Some(newest) = all.first() {
-        keep(0, "newest");
-        let span = rules.within_s.saturating_mul(1000);
-        for (i, c) in all.iter().enumerate() {
-            let by_wall = newest.started_ms.saturating_sub(c.started_ms) <= span;
-            let by_credit = newest.credit_ms.saturating_sub(c.credit_ms) <= span;
-            if span > 0 && (by_wall || by_credit) {
-                keep(i, "within");
-            }
-            if !c.tags.is_disjoint(&rules.tags) {
-                keep(i, "tag");
-            }
-        }
-    }
+    keep(&mut out, 0, "newest");
     let pinned = pinned(state);
-    for (i, _) in all.iter().enumerate().filter(|(_, c)| pinned.contains_key(&c.id)) {
-        keep(i, "before a sudden change");
+    let mut reads: BTreeMap<SourceId, Vec<usize>> = BTreeMap::new();
+    for (i, c) in all.iter().enumerate() {
+        if !c.tags.is_disjoint(&rules.tags) {
+            keep(&mut out, i, "tag");
+        }
+        if pinned.contains_key(&c.id) {
+            keep(&mut out, i, "before a sudden change");
+        }
+        for t in c.tasks.iter().filter(|t| t.state == TaskState::Done && c.kind != CheckpointKind::Synthetic) {
+            reads.entry(t.source).or_default().push(i);
+        }
     }
-    // A synthetic one holds what another holds: it stands for no time of its own.
-    let timed: Vec<(usize, &&Checkpoint)> =
-        all.iter().enumerate().filter(|(_, c)| c.kind != CheckpointKind::Synthetic).collect();
-    // A checkpoint reads one device: of three, seven would else be two nights. The newest of a day holds them all.
-    let last = |count: &dyn Fn(&Checkpoint) -> bool| -> Vec<usize> {
-        let counted = timed.iter().filter(|(_, c)| count(c));
-        counted.take(rules.last as usize).map(|(i, _)| *i).collect()
-    };
-    let mut lasts: BTreeSet<usize> = last(&|_| true).into_iter().collect();
-    for device in state.sources.values().map(|s| &s.nodes).collect::<BTreeSet<_>>() {
-        let its = |t: &Task| state.sources.get(&t.source).is_some_and(|s| s.nodes == *device);
-        lasts.extend(last(&|c| c.tasks.iter().any(|t| t.state == TaskState::Done && its(t))));
+    // Sources that are always read together are judged once. Removed ones come last, to see what only they keep.
+    let mut each: BTreeSet<_> =
+        reads.into_iter().map(|(s, series)| (!state.sources.contains_key(&s), series)).collect();
+    each.insert((false, (0..all.len()).collect()));
+    for (removed, series) in each {
+        let series: Vec<_> = series.into_iter().filter_map(|i| Some((i, *all.get(i)?))).collect();
+        judge_series(&series, rules, zone, &mut |i, why| {
+            if removed && out.get(i).is_some_and(|j| j.reasons.is_empty()) {
+                keep(&mut out, i, REMOVED);
+            }
+            keep(&mut out, i, why);
+        });
     }
-    lasts.into_iter().for_each(|i| keep(i, "last"));
+    keep_last_content(state, &all, &mut out);
+    out
+}
+
+fn keep(out: &mut [Judged], i: usize, why: &'static str) {
+    if let Some(j) = out.get_mut(i).filter(|j| !j.reasons.contains(&why)) {
+        j.reasons.push(why);
+    }
+}
+
+/// Keeps the last content of each removed source, whatever the rules say. The checkpoint that read it may be forgotten
+/// already; then one that carried it stays. The newest checkpoint does the same for all other sources.
+fn keep_last_content(state: &State, all: &[&Checkpoint], out: &mut [Judged]) {
+    let mut holders: BTreeMap<SourceId, Vec<(usize, &Task)>> = BTreeMap::new();
+    for (i, c) in all.iter().enumerate() {
+        for t in c.tasks.iter().filter(|t| !t.layers.is_empty() && !state.sources.contains_key(&t.source)) {
+            holders.entry(t.source).or_default().push((i, t));
+        }
+    }
+    for holders in holders.values() {
+        let Some((newest, last)) = holders.first() else { continue };
+        let stays = |i: usize| out.get(i).is_some_and(|j| !j.reasons.is_empty());
+        if !holders.iter().any(|(i, t)| t.layers == last.layers && stays(*i)) {
+            keep(out, *newest, REMOVED);
+        }
+    }
+}
+
+/// Applies the rules that count to some checkpoints, newest first, each with its position among all.
+fn judge_series(
+    series: &[(usize, &Checkpoint)],
+    rules: &Rules,
+    zone: &TimeZone,
+    keep: &mut dyn FnMut(usize, &'static str),
+) {
+    let Some((_, newest)) = series.first() else { return };
+    let span = rules.within_s.saturating_mul(1000);
+    for (i, c) in series {
+        let by_wall = newest.started_ms.saturating_sub(c.started_ms) <= span;
+        let by_credit = newest.credit_ms.saturating_sub(c.credit_ms) <= span;
+        if span > 0 && (by_wall || by_credit) {
+            keep(*i, "within");
+        }
+    }
+    // A synthetic checkpoint repeats the content of another, so it uses no slot.
+    let timed = series.iter().filter(|(_, c)| c.kind != CheckpointKind::Synthetic);
+    timed.clone().take(rules.last as usize).for_each(|(i, _)| keep(*i, "last"));
     for p in periods(rules) {
         let mut used = 0;
         let mut before: Option<((i32, i32), u64)> = None;
         // The same period by the clocks that those of it were stamped with: none, for a right one.
         let mut clocks: Vec<Option<(i32, i32)>> = Vec::new();
-        for (i, c) in &timed {
+        for (i, c) in timed.clone() {
             if used >= p.count {
                 break;
             }
@@ -129,7 +171,6 @@ pub fn judge(state: &State, rules: &Rules, zone: &TimeZone) -> Vec<Judged> {
             }
         }
     }
-    out
 }
 
 /// Checkpoints that the zone's own rules no longer keep.
@@ -139,7 +180,7 @@ pub fn due(state: &State) -> Vec<CheckpointId> {
     judged.into_iter().filter(|j| j.reasons.is_empty()).map(|j| j.id).collect()
 }
 
-/// What the zone's own rules did.
+/// The result of the zone's own rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Applied {
     pub forgotten: usize,
@@ -168,7 +209,7 @@ pub(crate) fn apply(authority: &dyn Authority) -> Result<Applied, ZoneError> {
 #[cfg(test)]
 mod tests {
     use zoneward_consensus::model::CheckpointState;
-    use zoneward_sectors::ids::{NodeId, SourceId};
+    use zoneward_sectors::ids::{LayerId, NodeId};
 
     use super::*;
 
@@ -225,9 +266,8 @@ mod tests {
         );
     }
 
-    /// Three devices, each read by a checkpoint of its own, night after night.
-    #[test]
-    fn keep_last_counts_for_each_device() {
+    /// Three devices with one source each, which checkpoints read in turn.
+    fn three_devices() -> State {
         let mut s = steady();
         for i in 1..=3u8 {
             let source = zoneward_consensus::model::Source {
@@ -260,7 +300,52 @@ mod tests {
                 })
                 .collect();
         }
-        assert_eq!(kept(&s, &Rules { last: 2, ..Rules::default() }), [40, 39, 38, 37, 36, 35]);
+        s
+    }
+
+    #[test]
+    fn keep_last_counts_for_each_device() {
+        assert_eq!(kept(&three_devices(), &Rules { last: 2, ..Rules::default() }), [40, 39, 38, 37, 36, 35]);
+    }
+
+    /// The third source is read by the checkpoints 3, 6 and 9. Later ones carry it, up to the one with this number.
+    fn carried_until(seq: u64) -> State {
+        let mut s = three_devices();
+        for c in s.checkpoints.values_mut() {
+            c.tasks[2].layers = vec![LayerId([(c.seq.min(9) / 3) as u8; 16])];
+            if c.seq > seq {
+                c.tasks.pop();
+            } else if c.seq > 9 {
+                c.tasks[2].state = TaskState::Carried;
+            }
+        }
+        s
+    }
+
+    #[test]
+    fn a_source_that_is_away_or_removed_keeps_its_history_under_each_rule() {
+        let mut removed = carried_until(12);
+        removed.sources.remove(&SourceId([3; 16]));
+        let none = Rules::default;
+        for rules in [Rules { last: 2, ..none() }, Rules { daily: 2, ..none() }, Rules { within_s: 172_800, ..none() }]
+        {
+            for (mut s, is_removed) in [(carried_until(40), false), (removed.clone(), true)] {
+                let first = kept(&s, &rules);
+                assert_eq!(first.iter().filter(|n| **n < 30).collect::<Vec<_>>(), [&9, &6], "{rules:?}");
+                s.checkpoints.retain(|id, _| first.contains(&id.0[0]));
+                assert_eq!(kept(&s, &rules), first, "a second run forgets nothing more");
+                assert_eq!(judge(&s, &rules, &TimeZone::UTC).last().unwrap().reasons.contains(&REMOVED), is_removed);
+            }
+        }
+    }
+
+    #[test]
+    fn the_last_content_of_a_removed_source_stays_if_it_is_only_carried() {
+        let mut s = carried_until(12);
+        s.sources.remove(&SourceId([3; 16]));
+        s.checkpoints.remove(&CheckpointId([9; 16]));
+        assert_eq!(kept(&s, &Rules { last: 1, ..Rules::default() }), [40, 38, 12, 6]);
+        assert_eq!(kept(&s, &Rules::default()), [40, 12]);
     }
 
     #[test]
