@@ -8,6 +8,7 @@
 //! catalogs/          local copies of catalog parts
 //! index/             the chunk index (a cache)
 //! short-targets.json targets that take no long sectors, as they were seen last
+//! places.json        where the nodes last found targets and sources
 //! pieces/            hashes of the pieces of copies that the zone has no key to (a cache)
 //! spool/             sectors held for another node until all their copies are made: sealed bytes
 //! source-snapshots/  notes on snapshots of sources that have to be removed

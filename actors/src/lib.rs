@@ -9,6 +9,7 @@
 //! | --- | --- |
 //! | `sync`, `paths`, `clock`, `log` | small helpers |
 //! | `mounts` | this machine's file systems, and whether they answer |
+//! | `places` | where targets and sources lie: disk, device, site |
 //! | `home` | the folder of one node |
 //! | `zone` | an opened zone: state, keys, targets, catalogs |
 //! | `copies` | making copies of sectors |
@@ -32,6 +33,7 @@ pub mod log;
 pub mod mounts;
 pub mod node;
 pub mod paths;
+pub mod places;
 pub mod restore;
 mod sync;
 pub mod work;

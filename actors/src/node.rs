@@ -42,6 +42,7 @@ use crate::node::peer_calls::ReadCopy;
 use crate::node::reach::Reach;
 use crate::node::reports::Others;
 use crate::node::running_steps::Board;
+use crate::places::Places;
 use crate::sync::lock;
 use crate::zone::errors::CommandError;
 use crate::zone::errors::ZoneError;
@@ -76,6 +77,8 @@ pub struct Node {
     backlog: Mutex<Vec<Backlog>>,
     /// What its actors did and saw.
     pub(crate) memory: Memory,
+    /// Where this node and the others found targets and sources.
+    pub places: Places,
     /// The last run of each chore.
     pub chores: ChoreBoard,
     /// When the zone was last told how much time passed.
@@ -101,6 +104,7 @@ impl Node {
     ) -> Self {
         Self {
             cluster,
+            places: parts.as_ref().map(|p| Places::load(p.home.dir())).unwrap_or_default(),
             parts,
             incarnation,
             version,
@@ -205,6 +209,13 @@ impl Node {
         let mut watch = ambient;
         let seen = watch.look();
         *lock(&self.ambient) = (watch, seen);
+    }
+
+    /// Finds out where targets and sources lie. A witness has none, and only hears the others.
+    pub(crate) fn look_at_places(&self) {
+        let Some(parts) = &self.parts else { return };
+        self.places.look(&self.cluster.view(), self.id(), |t| self.reaches(t));
+        self.places.save(parts.home.dir());
     }
 
     /// What waits in sources that this node looked at.

@@ -11,6 +11,7 @@ pub mod decide;
 pub mod edit_check;
 pub mod export;
 pub mod heads;
+pub mod hosts;
 pub mod keyless;
 pub mod levels;
 pub mod model;

@@ -3,16 +3,29 @@
 use std::collections::BTreeMap;
 
 use zoneward_actors::node::{Node, NodeReport};
+use zoneward_actors::places::Places;
 use zoneward_actors::zone::Zone;
-use zoneward_consensus::levels::{Answer, Cluster, DAY_MS, SILENT_MS, Seen};
+use zoneward_consensus::levels::{AllFindings, Answer, Cluster, DAY_MS, SILENT_MS, Seen};
 use zoneward_consensus::model::{Standing, State};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 use zoneward_targets::TargetError;
 
 use crate::daemon::local::Status;
 
-/// What is seen from here, and what the daemon's neighbours say of the targets.
-pub fn seen(zone: &Zone, status: Option<&Status>, now_ms: u64) -> Seen {
+/// The findings of the other nodes, and fresh ones of this node.
+pub fn places(known: &Places, zone: &Zone, status: Option<&Status>) -> AllFindings {
+    let others = status.into_iter().flat_map(|s| &s.reports).filter(|(id, _)| **id != zone.node());
+    others.for_each(|(id, r)| known.hear(*id, r.places.as_ref()));
+    known.look(zone.state(), zone.node(), |t| zone.target(t).is_some());
+    // A daemon writes the file itself.
+    if !zone.has_workers() {
+        known.save(zone.home.dir());
+    }
+    known.all()
+}
+
+/// The observations of this command, and the reports of the other nodes.
+pub fn seen(zone: &Zone, status: Option<&Status>, known: &Places, now_ms: u64) -> Seen {
     let state = zone.state();
     let answer = |t: &TargetId| {
         let away = status.and_then(|s| s.reports.get(&s.node)).is_some_and(|r| r.away.contains_key(t));
@@ -35,6 +48,7 @@ pub fn seen(zone: &Zone, status: Option<&Status>, now_ms: u64) -> Seen {
         cluster,
         targets: state.targets.keys().map(|t| (*t, answer(t))).collect(),
         unsaved: status.map(|s| unsaved(&s.reports, now_ms)).unwrap_or_default(),
+        places: places(known, zone, status),
     }
 }
 
@@ -55,6 +69,7 @@ pub fn of_node(node: &Node, state: &State, reports: &BTreeMap<NodeId, NodeReport
         cluster: Some(cluster),
         targets: state.targets.keys().map(|t| (*t, answer(t))).collect(),
         unsaved: unsaved(reports, now_ms),
+        places: node.places.all(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Words in the languages that people are spoken to in. JSON and errors stay English: programs and searches rely on them.
+//! Texts in English and Chinese. JSON and errors stay English: programs and searches rely on them.
 
 mod en;
 pub(crate) mod holds;
@@ -70,7 +70,7 @@ pub fn cause(lang: Lang, cause: &Cause) -> String {
     }
 }
 
-/// What to do, in words; the commands to type come after it.
+/// The advice in words. The commands to type come after it.
 pub fn next(lang: Lang, next: &Next) -> &'static str {
     match lang {
         Lang::En => en::next(next),
@@ -78,7 +78,7 @@ pub fn next(lang: Lang, next: &Next) -> &'static str {
     }
 }
 
-/// What to do, with the commands to type.
+/// The advice, with the commands to type.
 fn advice(lang: Lang, what: &Next) -> String {
     let (colon, between) = match lang {
         Lang::En => (": ", ", then "),

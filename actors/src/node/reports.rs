@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use tracing::error;
 use zoneward_consensus::command::{FIRST_LEVEL, LEVEL};
+use zoneward_consensus::levels::Findings;
 use zoneward_consensus::raft::Role;
 use zoneward_consensus::terms::Told;
 use zoneward_consensus::time::Said;
@@ -67,6 +68,9 @@ pub struct NodeReport {
     /// Changes that wait for a backup, in the sources that it looked at.
     #[serde(default)]
     pub backlog: Vec<Backlog>,
+    /// Where it found targets and sources.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub places: Option<Findings>,
     /// The room, price and paid time that targets reported to it.
     #[serde(default)]
     pub told: BTreeMap<TargetId, Told>,
@@ -110,6 +114,7 @@ impl Node {
             away: self.away(),
             ambient: lock(&self.ambient).1,
             backlog: self.backlog(),
+            places: self.places.of(self.id()),
             told: self.target_terms(),
             guards: self.guards(),
         }
@@ -148,6 +153,7 @@ impl Node {
             |(id, a): (NodeId, Result<Vec<u8>, _>)| Some((id, serde_json::from_slice::<NodeReport>(&a.ok()?).ok()?));
         let mut answers: BTreeMap<NodeId, NodeReport> = answers.into_iter().filter_map(read).collect();
         self.cluster.hear(&answers.iter().map(|(id, r)| (*id, Said { clock_ms: r.at_ms, level: r.level })).collect());
+        answers.iter().for_each(|(id, r)| self.places.hear(*id, r.places.as_ref()));
         answers.insert(self.id(), self.report());
         let (time_ms, now) = (self.cluster.time().now_ms, now_ms());
         for r in answers.values_mut() {

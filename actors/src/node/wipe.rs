@@ -46,9 +46,10 @@ const THEN: [&str; 9] = [
     "rollback.json",
 ];
 /// What it needs until then.
-const LAST: [&str; 10] = [
+const LAST: [&str; 11] = [
     "secrets",
     "introduction.json",
+    crate::places::FILE,
     "snapshots",
     "zone.redb",
     "zone.redb.new",

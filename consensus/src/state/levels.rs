@@ -5,12 +5,14 @@
 
 mod availability;
 mod content;
+mod places;
 mod reliability;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{NodeId, SourceId, TargetId};
 
+pub use self::places::{AllFindings, Distance, Findings, Place, Spot};
 use crate::model::{Source, Standing, State};
 
 /// A node counts as down after this much silence, ms.
@@ -33,6 +35,8 @@ pub struct Seen {
     pub targets: BTreeMap<TargetId, Answer>,
     /// Bytes of a source that no checkpoint holds, where that is known.
     pub unsaved: BTreeMap<SourceId, u64>,
+    /// Where the nodes found targets and sources.
+    pub places: AllFindings,
 }
 
 /// The other nodes, as one node's daemon sees them.
@@ -107,6 +111,21 @@ pub enum Cause {
     },
     /// The source is gone or cannot be read, and all its copies are on one disk.
     OneDisk {
+        source: About,
+        target: String,
+    },
+    /// The source and all its recent copies are on one disk, that of this target.
+    SameDisk {
+        source: About,
+        target: String,
+    },
+    /// The source and this target are in one device, and the level would be better if they were on different disks.
+    DiskUnknown {
+        source: About,
+        target: String,
+    },
+    /// The source would survive the loss of the site if this target were known to be elsewhere.
+    PlaceUnknown {
         source: About,
         target: String,
     },
@@ -232,6 +251,13 @@ pub enum Next {
     AddTarget,
     AddTargetElsewhere,
     AddTargetOnOtherDevice,
+    AddTargetOnOtherDisk,
+    NameDisk {
+        target: String,
+    },
+    NamePlace {
+        target: String,
+    },
     ResumeTarget {
         target: String,
     },
@@ -246,11 +272,11 @@ pub enum Next {
     /// The daemon makes copies by itself. Without a daemon, a backup does.
     MakeCopies,
     /// Content without any copy is read from its source again, by a backup or by the daemons.
-    StoreAnew,
-    MendPaths {
+    StoreAgain,
+    FixPaths {
         path: Vec<u8>,
     },
-    MendSource {
+    FixSource {
         path: Vec<u8>,
     },
     NameDamage,
@@ -302,14 +328,17 @@ impl Cause {
             Self::NoSources => Next::AddSource,
             Self::NoTargets => Next::AddTarget,
             Self::NeverStored { .. } | Self::Stale { .. } => Next::Backup,
-            Self::StoredInPart { .. } => Next::StoreAnew,
+            Self::StoredInPart { .. } => Next::StoreAgain,
             Self::OneDisk { source, .. } | Self::OriginalGone { source, .. } => {
                 Next::Restore { path: source.path.clone() }
             }
             Self::OneDevice { .. } => Next::AddTargetOnOtherDevice,
+            Self::SameDisk { .. } => Next::AddTargetOnOtherDisk,
+            Self::DiskUnknown { target, .. } => Next::NameDisk { target: target.clone() },
+            Self::PlaceUnknown { target, .. } => Next::NamePlace { target: target.clone() },
             Self::OneSite { .. } => Next::AddTargetElsewhere,
-            Self::Unread { source, .. } => Next::MendPaths { path: source.path.clone() },
-            Self::Refused { source, .. } => Next::MendSource { path: source.path.clone() },
+            Self::Unread { source, .. } => Next::FixPaths { path: source.path.clone() },
+            Self::Refused { source, .. } => Next::FixSource { path: source.path.clone() },
             Self::Lost { source } => Next::SaveWhatIsLeft { path: source.path.clone() },
             Self::AllLost => Next::SaveAllThatIsLeft,
             Self::OlderDamaged { .. } => Next::NameDamage,
@@ -330,7 +359,7 @@ impl Cause {
                 Next::AttachTarget { target: target.clone() }
             }
             Self::Unreadable { source, target: None, gone: true } => Next::SaveWhatIsLeft { path: source.path.clone() },
-            Self::Unreadable { .. } => Next::StoreAnew,
+            Self::Unreadable { .. } => Next::StoreAgain,
         }
     }
 
@@ -342,6 +371,9 @@ impl Cause {
             | Self::Stale { source, .. }
             | Self::OneDisk { source, .. }
             | Self::OneDevice { source, .. }
+            | Self::SameDisk { source, .. }
+            | Self::DiskUnknown { source, .. }
+            | Self::PlaceUnknown { source, .. }
             | Self::OneSite { source }
             | Self::Unread { source, .. }
             | Self::Lost { source }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zoneward_base::ids::{CheckpointId, NodeId, SectorId, SourceId, TargetId};
 
 use self::placed::Placed;
+use crate::hosts::{Shared, shared};
 use crate::limits::{PLAN_COPY_MAX, PLAN_MAX, PLAN_REMOVE_MAX, PLAN_STAGE_MAX};
 use crate::model::{Checkpoint, CheckpointState, Copy, CopyState, RawSector, Standing, State, Target, TaskState};
 
@@ -143,9 +144,7 @@ fn copies(
             out.push(Work::Copy { sector: s.id, target: c.target });
         }
     }
-    // Targets that some node can use come first: a copy on another target now is better than one that has to wait.
-    let mut candidates: Vec<&Target> = state.usable_targets().collect();
-    candidates.sort_by_key(|t| t.reached_by.is_empty());
+    let candidates: Vec<&Target> = state.usable_targets().collect();
     let mut shares = Shares::of(PLAN_COPY_MAX, candidates.len());
     // An unfinished copy on a target that cannot take the rest does not count.
     let stands = |s: &RawSector, c: &Copy| state.stays(c) && (c.is_stored() || placed.takes(s, c.target));
@@ -153,20 +152,23 @@ fn copies(
     wanting.retain(|s| staying(s) < usize::from(s.copies_wanted));
     // Sectors with the fewest copies come first, then the most important ones, then the oldest.
     wanting.sort_by_key(|s| (staying(s), std::cmp::Reverse(s.min_priority), s.created_ms, s.id));
+    let mut pairs: BTreeMap<(TargetId, TargetId), Shared> = BTreeMap::new();
     for s in wanting {
         let domain = |id: TargetId| state.targets.get(&id).and_then(|t| t.domain.as_deref());
         let stay = placed.of(s).iter().filter(|c| state.stays(c));
         let mut used: Vec<(TargetId, Option<&str>)> = stay.map(|c| (c.target, domain(c.target))).collect();
-        let mut few = usize::from(s.copies_wanted).saturating_sub(staying(s));
-        for t in &candidates {
-            if few == 0 {
-                break;
-            }
-            let free = used.iter().all(|(id, d)| *id != t.id && (t.domain.is_none() || *d != t.domain.as_deref()));
-            if !free || !placed.takes(s, t.id) {
-                continue;
-            }
-            few -= 1;
+        for _ in staying(s)..usize::from(s.copies_wanted) {
+            let free = |t: &Target| {
+                used.iter().all(|(id, d)| *id != t.id && (t.domain.is_none() || *d != t.domain.as_deref()))
+            };
+            // Targets that some node can use come first: a copy now is better than one that has to wait. Among them,
+            // the one that shares least with the other copies wins.
+            let best = candidates.iter().filter(|t| free(t) && placed.takes(s, t.id)).min_by_key(|t| {
+                let others = used.iter().filter_map(|(id, _)| state.targets.get(id));
+                let most = others.map(|o| *pairs.entry((t.id, o.id)).or_insert_with(|| shared(t, o))).max();
+                (t.reached_by.is_empty(), most)
+            });
+            let Some(t) = best else { break };
             lacking.insert(t.id);
             used.push((t.id, t.domain.as_deref()));
             if !not.contains(&t.id) && shares.take(t.id) {

@@ -6,6 +6,7 @@ use zoneward_actors::clock::now_ms;
 use zoneward_actors::log::chain;
 use zoneward_actors::node::engine::backlog::{MUCH_LEN, OVERDUE_MS, backed_up_ms};
 use zoneward_actors::node::running_steps::{STALLED_S, StepReport};
+use zoneward_actors::places::Places;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::LEVEL;
 use zoneward_consensus::keyless::with_keys;
@@ -217,13 +218,12 @@ fn cluster_lines(out: &mut Vec<String>, zone: &Zone, status: &Status) {
 }
 
 /// How the zone is, as lines for a person.
-fn lines(zone: &Zone, served: Option<&Status>, lang: Lang) -> Vec<String> {
+fn lines(zone: &Zone, served: Option<&Status>, levels: &Levels, lang: Lang) -> Vec<String> {
     let state = zone.state();
     let mut out = Vec::new();
     let name = state.zone.as_ref().map_or_else(String::new, |z| format!("zone {}  {}", z.name, z.id));
     out.push(name);
     out.push(format!("home {}", zone.home.dir().display()));
-    let levels = of_zone(zone, served);
     out.extend(words::lines(lang, Ladder::Reliability, &levels.reliability));
     out.extend(words::lines(lang, Ladder::Availability, &levels.availability));
     if let Some(s) = served {
@@ -288,9 +288,9 @@ fn lines(zone: &Zone, served: Option<&Status>, lang: Lang) -> Vec<String> {
 }
 
 /// Both levels, as of now.
-fn of_zone(zone: &Zone, served: Option<&Status>) -> Levels {
+fn of_zone(zone: &Zone, served: Option<&Status>, places: &Places) -> Levels {
     let now = now_ms();
-    levels(zone.state(), &seen(zone, served, now), now)
+    levels(zone.state(), &seen(zone, served, places, now), now)
 }
 
 /// Stored copies and their bytes.
@@ -309,14 +309,13 @@ fn head_code(state: &State) -> Option<HeadCode> {
     state.head.as_ref().map(|h| HeadCode::of(h.n, &h.payload_hash))
 }
 
-fn json(zone: &Zone, served: Option<&Status>) -> serde_json::Value {
+fn json(zone: &Zone, served: Option<&Status>, levels: &Levels) -> serde_json::Value {
     let state = zone.state();
     let last = state.complete().last().copied().map(|c| {
         let published = c.state == CheckpointState::Published;
         serde_json::json!({"id": c.id, "seq": c.seq, "started": utc_time(c.started_ms), "content": utc_time(c.content_ms()), "published": published})
     });
     let (copies, stored_bytes) = stored(state);
-    let levels = of_zone(zone, served);
     let z = state.zone.as_ref();
     serde_json::json!({
         "schema": "zoneward.status/1", "zone": z.map(|z| z.id), "name": z.map(|z| &z.name), "home": crate::units::shown(zone.home.dir()),
@@ -334,8 +333,9 @@ fn json(zone: &Zone, served: Option<&Status>) -> serde_json::Value {
 pub fn status(g: &Global, out: Out) -> Result<i32, Failure> {
     let zone = open(g)?;
     let served = serving(g).map(|c| c.status()).transpose().map_err(node::client_failed)?;
-    out.json(&json(&zone, served.as_ref()));
-    lines(&zone, served.as_ref(), Lang::chosen(g.lang)).iter().for_each(|l| out.answer(l));
+    let levels = of_zone(&zone, served.as_ref(), &Places::load(zone.home.dir()));
+    out.json(&json(&zone, served.as_ref(), &levels));
+    lines(&zone, served.as_ref(), &levels, Lang::chosen(g.lang)).iter().for_each(|l| out.answer(l));
     Ok(0)
 }
 
@@ -349,12 +349,14 @@ pub fn top(g: &Global, out: Out) -> Result<i32, Failure> {
     let stop = crate::interrupt::stop();
     let mut zone = open(g)?;
     let client = serving(g);
+    let places = Places::load(zone.home.dir());
     while !stop.load(std::sync::atomic::Ordering::Relaxed) {
         zone.refresh();
         let served = client.as_ref().map(|c| c.status()).transpose().map_err(node::client_failed)?;
+        let levels = of_zone(&zone, served.as_ref(), &places);
         // Overwrites the screen line by line and clears the rest, so that nothing flickers.
         let mut text = String::from("\x1b[H");
-        for line in lines(&zone, served.as_ref(), Lang::chosen(g.lang)) {
+        for line in lines(&zone, served.as_ref(), &levels, Lang::chosen(g.lang)) {
             text.push_str(&line);
             text.push_str("\x1b[K\r\n");
         }

@@ -2,10 +2,12 @@
 
 mod code;
 mod ls;
+mod place;
 mod probe;
 pub(super) mod serve;
 pub(super) mod token;
 
+use zoneward_actors::places::Places;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::init::{Edit, add_target, edit_target, set_credentials};
 use zoneward_consensus::command::Command;
@@ -146,9 +148,14 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
             super::target_place::separate(url, &others)?;
             name.as_deref().map_or(Ok(()), name_fits)?;
             let name = name.unwrap_or_else(|| format!("target-{}", zone.state().targets.len() + 1));
-            add_target(&mut zone, &place, &name, domain, shared)?;
+            let id = add_target(&mut zone, &place, &name, domain, shared)?;
             if let Some(caveat) = zoneward_targets::caveat(url, place.credentials.as_ref()) {
                 out.warn(format!("target {name}: {caveat}"));
+            }
+            let known = Places::load(zone.home.dir());
+            known.look(zone.state(), zone.node(), |t| t == id);
+            if let Some(t) = zone.state().targets.get(&id) {
+                out.say(format!("target {name} {}", place::text(zone.state(), &known.all(), t)));
             }
             Some(format!("target {name} added: {url}; the next backup makes the missing copies there"))
         }

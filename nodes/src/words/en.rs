@@ -12,18 +12,18 @@ pub const RELIABILITY: [(&str, &str); 7] = [
     ("exposed", "the loss of one device would lose data"),
     ("at risk", "the loss of one disk would lose data, but none that is important"),
     ("warning", "the loss of one disk would lose important data"),
-    ("data lost", "some data is lost; what is left can be saved"),
-    ("failed", "all data is lost as far as the zone knows: it cannot mend itself"),
+    ("data lost", "some data is lost; the rest can be saved"),
+    ("failed", "all data is lost as far as the zone knows: it cannot repair itself"),
 ];
 
 /// Name and consequence, by number.
 pub const AVAILABILITY: [(&str, &str); 7] = [
     ("normal", "everything works, and goes on if any node fails"),
-    ("normal, settling", "everything works; what was backed up last still gets its further copies"),
-    ("write risk", "everything that is stored can be had; if one more node fails, backups stop or wait"),
-    ("mending", "nothing new is decided for a moment; it mends itself"),
-    ("read-only", "no backup can be taken until somebody acts; what is stored can be restored"),
-    ("partly readable", "some of what is stored cannot be restored now"),
+    ("normal, settling", "everything works; more copies of the last backup are still to be made"),
+    ("write risk", "all backups can be restored; if one more node fails, backups stop or wait"),
+    ("mending", "changes wait for a moment; the zone recovers by itself"),
+    ("read-only", "no backup can be taken until somebody acts; existing backups can be restored"),
+    ("partly readable", "some backups cannot be restored now"),
     ("down", "nothing can be decided and nothing restored"),
 ];
 
@@ -66,10 +66,19 @@ pub fn cause(c: &Cause) -> String {
             format!("the newest whole checkpoint of {} is {} old", source(s), age(*age_ms))
         }
         Cause::OneDisk { source: s, target } => {
-            format!("{} cannot be read, and all copies lie on target {target}", source(s))
+            format!("{} cannot be read, and all copies may be on one disk (target {target})", source(s))
         }
         Cause::OneDevice { source: s, device } => {
-            format!("{} and all its copies from the last day are in one device: {device}", source(s))
+            format!("one device ({device}) holds the files and all recent copies of {}", source(s))
+        }
+        Cause::SameDisk { source: s, target } => {
+            format!("the files of {} are on the same disk as their recent copies (target {target})", source(s))
+        }
+        Cause::DiskUnknown { source: s, target } => {
+            format!("the files of {} may be on the same disk as their recent copies (target {target})", source(s))
+        }
+        Cause::PlaceUnknown { source: s, target } => {
+            format!("target {target} holds {}, but it may be in the same house", source(s))
         }
         Cause::OneSite { source: s } => format!("no target outside the site has all of {}", source(s)),
         Cause::Unread { source: s, paths, first } => {
@@ -80,7 +89,7 @@ pub fn cause(c: &Cause) -> String {
             )
         }
         Cause::Lost { source: s } => {
-            format!("{} {} gone with its node, and the backup is not whole", source(s), is(s))
+            format!("the node that held {} is gone, and the backup is incomplete", source(s))
         }
         Cause::AllLost => "all sources are gone, and none has a whole checkpoint left".into(),
         Cause::CopiesMissing { copies, short: false } => {
@@ -106,23 +115,23 @@ pub fn cause(c: &Cause) -> String {
             format!("node {node} is gone, and with it {}: only the backup is left", source(s))
         }
         Cause::Refused { source: s, code, why } => {
-            format!("{} {} left as stored by the last backup (ZW-{code}): {why}", source(s), is(s))
+            format!("the last backup could not update {} (ZW-{code}): {why}", source(s))
         }
         Cause::WrongTarget { target } => {
-            format!("something else is where target {target} was: its copies do not count")
+            format!("another store is at the address of target {target}, so its copies do not count")
         }
         Cause::AllWorks => "all needed nodes and targets answer, with one node to spare".into(),
-        Cause::OneNode => "one node does it all".into(),
+        Cause::OneNode => "the zone has only one node".into(),
         Cause::FewNodes { working: 1, .. } => "only one node takes work".into(),
         Cause::FewNodes { voters, .. } => {
             format!("{}: too few to go on without one", plural(*voters as u64, "node votes", "nodes vote"))
         }
         Cause::NodeDown { node, standing } => down(node, *standing),
         Cause::SourceWaits { source: s, node, standing } => match standing {
-            Some(Standing::Standby) => format!("{} waits: node {node}, which reads it, is on standby", source(s)),
-            Some(Standing::Draining) => format!("{} waits: node {node}, which reads it, takes no work", source(s)),
-            Some(Standing::Member) => format!("{} waits: node {node}, which reads it, is not heard", source(s)),
-            _ => format!("{} waits: no node that may read it is left ({node})", source(s)),
+            Some(Standing::Standby) => format!("the backup of {} waits: node {node} is on standby", source(s)),
+            Some(Standing::Draining) => format!("the backup of {} waits: node {node} takes no work", source(s)),
+            Some(Standing::Member) => format!("the backup of {} waits: node {node} is not heard", source(s)),
+            _ => format!("the backup of {} waits: no node is left to make it ({node})", source(s)),
         },
         Cause::Electing => "the nodes are choosing a leader".into(),
         Cause::NoDaemon => {
@@ -154,23 +163,26 @@ pub fn cause(c: &Cause) -> String {
 
 pub fn next(n: &Next) -> &'static str {
     match n {
-        Next::Prove => "nothing; now and then prove that all of it can be read",
+        Next::Prove => "nothing; now and then check that all backups can be read",
         Next::Wait => "wait a moment and look again",
         Next::AddSource => "name a folder to back up",
         Next::AddTarget => "add a target",
         Next::AddTargetElsewhere => "add a target at another place and name the place",
         Next::AddTargetOnOtherDevice => "add a target that is not attached to this device",
+        Next::AddTargetOnOtherDisk => "add a target on another disk",
+        Next::NameDisk { .. } => "add a target on another disk; if this one has its own disk, name that disk",
+        Next::NamePlace { .. } => "if it is in another building, name that place; if not, use site/NAME as the place",
         Next::ResumeTarget { .. } => "let the target take sectors again",
         Next::AttachTarget { .. } => "attach its disk or bring back its network, then check",
         Next::ReplaceTarget { .. } => "mount the right disk; if it is gone, go on without it",
         Next::Backup => "back up now",
         Next::MakeCopies => "a running daemon makes them by itself; without a daemon, a backup makes them",
-        Next::StoreAnew => "store the data again that its source still holds; a running daemon does that by itself",
-        Next::MendPaths { .. } => "let the node read these paths, or exclude them, and back up again",
-        Next::MendSource { .. } => "fix the cause, then back the source up",
+        Next::StoreAgain => "back the source up again; a running daemon does that by itself",
+        Next::FixPaths { .. } => "let the node read these paths, or exclude them, and back up again",
+        Next::FixSource { .. } => "fix the cause, then back the source up",
         Next::LookAtCopies => "read a part of every copy; a running daemon does that by itself",
         Next::NameDamage => "see which files of which checkpoints are affected; today's data is not",
-        Next::Restore { .. } => "bring it back to a healthy disk, and back that up",
+        Next::Restore { .. } => "restore it to a healthy disk, and back that up",
         Next::SaveWhatIsLeft { .. } => {
             "bring the node back if you can; otherwise see what is lost, save what is left, and forget the source"
         }

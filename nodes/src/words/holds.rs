@@ -20,7 +20,7 @@ pub(crate) fn hold_text(state: &State, hold: &Hold) -> String {
             format!("{path} has no other checkpoint that was checked and found whole")
         }
         Hold::Pinned(change) => {
-            format!("it holds what was there before a sudden change: {}", sudden_text(state, change))
+            format!("it holds the files from before a sudden change: {}", sudden_text(state, change))
         }
         Hold::Much { gone, of } => format!("{} of {} would no longer be needed", bytes(*gone), bytes(*of)),
     }

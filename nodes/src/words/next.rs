@@ -14,7 +14,7 @@ fn path(bytes: &[u8]) -> String {
     typed(&text)
 }
 
-/// What to type, in order. Words in capitals are for the reader to fill in.
+/// The commands, in order. Words in capitals are for the reader to fill in.
 pub fn commands(next: &Next) -> Vec<String> {
     let one = |c: &str| vec![c.to_owned()];
     let on = |what: &str, name: &str, rest: &str| format!("zoneward {what} {}{rest}", typed(name));
@@ -24,15 +24,19 @@ pub fn commands(next: &Next) -> Vec<String> {
         Next::AddSource => one("zoneward backup PATH"),
         Next::AddTarget => one("zoneward target add URL"),
         Next::AddTargetElsewhere => vec!["zoneward target add URL --domain PLACE".into(), "zoneward backup".into()],
-        Next::AddTargetOnOtherDevice => vec!["zoneward target add URL".into(), "zoneward backup".into()],
+        Next::AddTargetOnOtherDevice | Next::AddTargetOnOtherDisk => {
+            vec!["zoneward target add URL".into(), "zoneward backup".into()]
+        }
+        Next::NameDisk { target } => vec![on("target set", target, " --domain site/DISK")],
+        Next::NamePlace { target } => vec![on("target set", target, " --domain PLACE")],
         Next::ResumeTarget { target } => vec![on("target resume", target, "")],
         Next::AttachTarget { .. } => one("zoneward target ls"),
         Next::ReplaceTarget { target } => {
             let rest = ["zoneward target add URL".into(), "zoneward backup --full".into()];
             std::iter::once(on("target pause", target, "")).chain(rest).collect()
         }
-        Next::Backup | Next::MakeCopies | Next::StoreAnew => one("zoneward backup"),
-        Next::MendPaths { path: p } | Next::MendSource { path: p } => vec![format!("zoneward backup {}", path(p))],
+        Next::Backup | Next::MakeCopies | Next::StoreAgain => one("zoneward backup"),
+        Next::FixPaths { path: p } | Next::FixSource { path: p } => vec![format!("zoneward backup {}", path(p))],
         Next::LookAtCopies => one("zoneward check --read-data-subset 5%"),
         Next::NameDamage => one("zoneward check"),
         Next::Restore { path: p } => vec![format!("zoneward restore latest {} --to DIR", path(p))],

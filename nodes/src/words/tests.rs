@@ -19,6 +19,9 @@ fn causes() -> Vec<Cause> {
         Cause::Stale { source: source(), age_ms: 90_000_000 },
         Cause::OneDisk { source: source(), target: target() },
         Cause::OneDevice { source: source(), device: node() },
+        Cause::SameDisk { source: source(), target: target() },
+        Cause::DiskUnknown { source: source(), target: target() },
+        Cause::PlaceUnknown { source: source(), target: target() },
         Cause::OneSite { source: source() },
         Cause::Unread { source: source(), paths: 2, first: "a: permission denied".into() },
         Cause::Lost { source: source() },
@@ -94,6 +97,9 @@ fn number(c: &Cause) -> usize {
         Cause::Unreadable { .. } => 29,
         Cause::NothingWorks { .. } => 30,
         Cause::Unaudited { .. } => 31,
+        Cause::SameDisk { .. } => 32,
+        Cause::DiskUnknown { .. } => 33,
+        Cause::PlaceUnknown { .. } => 34,
     }
 }
 
@@ -117,7 +123,7 @@ fn words(line: &str) -> Vec<String> {
 #[test]
 fn every_advice_is_a_command_that_the_program_takes() {
     let known: std::collections::BTreeSet<usize> = causes().iter().map(number).collect();
-    assert_eq!(known, (0..32).collect());
+    assert_eq!(known, (0..35).collect());
     for c in causes() {
         let commands = next::commands(&c.next());
         assert!(!commands.is_empty(), "{c:?}");
@@ -141,10 +147,10 @@ fn every_advice_is_a_command_that_the_program_takes() {
 #[test]
 fn names_of_sources_and_targets_stay_one_word() {
     assert_eq!(words("zoneward backup '/a b'"), ["zoneward", "backup", "/a b"]);
-    let mend = |path: &[u8]| next::commands(&Next::MendPaths { path: path.to_vec() }).remove(0);
-    assert_eq!(words(&mend(b"/it's")), ["zoneward", "backup", "/it's"].map(str::to_owned));
-    assert_eq!(mend("/照片/夏".as_bytes()), "zoneward backup /照片/夏");
-    assert!(!mend(b"/a\x1b[2Jb\n").contains(['\x1b', '\n']));
+    let fix = |path: &[u8]| next::commands(&Next::FixPaths { path: path.to_vec() }).remove(0);
+    assert_eq!(words(&fix(b"/it's")), ["zoneward", "backup", "/it's"].map(str::to_owned));
+    assert_eq!(fix("/照片/夏".as_bytes()), "zoneward backup /照片/夏");
+    assert!(!fix(b"/a\x1b[2Jb\n").contains(['\x1b', '\n']));
 }
 
 #[test]

@@ -60,9 +60,20 @@ pub fn cause(c: &Cause) -> String {
         Cause::NeverStored { source: s } => format!("{} 还不在任何检查点里", source(s)),
         Cause::StoredInPart { source: s } => format!("{} 存储的内容不完整：有副本损坏或丢失", source(s)),
         Cause::Stale { source: s, age_ms } => format!("{} 最新的完整检查点是 {} 前的", source(s), age(*age_ms)),
-        Cause::OneDisk { source: s, target } => format!("{} 无法读取，而全部副本都在备份目标 {target} 上", source(s)),
+        Cause::OneDisk { source: s, target } => {
+            format!("{} 无法读取，而全部副本可能都在一块磁盘上（备份目标 {target}）", source(s))
+        }
         Cause::OneDevice { source: s, device } => {
             format!("{} 和它一天之内的全部副本都在同一台设备里：{device}", source(s))
+        }
+        Cause::SameDisk { source: s, target } => {
+            format!("{} 的文件和最近的副本在同一块磁盘上（备份目标 {target}）", source(s))
+        }
+        Cause::DiskUnknown { source: s, target } => {
+            format!("{} 的文件和最近的副本可能在同一块磁盘上（备份目标 {target}）", source(s))
+        }
+        Cause::PlaceUnknown { source: s, target } => {
+            format!("备份目标 {target} 持有 {}，但它可能就在同一所房子里", source(s))
         }
         Cause::OneSite { source: s } => format!("场所之外没有任何备份目标持有 {} 的全部内容", source(s)),
         Cause::Unread { source: s, paths, first } => {
@@ -135,14 +146,17 @@ pub fn next(n: &Next) -> &'static str {
         Next::AddTarget => "添加一个备份目标",
         Next::AddTargetElsewhere => "在另一个地点添加备份目标，并写明地点",
         Next::AddTargetOnOtherDevice => "添加一个不依附于这台设备的备份目标",
+        Next::AddTargetOnOtherDisk => "在另一块磁盘上添加备份目标",
+        Next::NameDisk { .. } => "在另一块磁盘上添加备份目标；如果这个目标有自己的磁盘，请写明那块磁盘",
+        Next::NamePlace { .. } => "如果它在另一栋建筑里，请写明地点；否则把地点写成 site/NAME",
         Next::ResumeTarget { .. } => "让这个备份目标重新接受扇区",
         Next::AttachTarget { .. } => "接上它的磁盘或恢复网络，然后查看",
         Next::ReplaceTarget { .. } => "挂载正确的磁盘；如果它已不在，就不再依赖它",
         Next::Backup => "现在备份",
         Next::MakeCopies => "运行中的守护进程会自动制作；没有守护进程时由备份制作",
-        Next::StoreAnew => "把备份源中仍有的内容重新存储；运行中的守护进程会自动进行",
-        Next::MendPaths { .. } => "让节点可以读取这些路径，或者排除它们，再备份一次",
-        Next::MendSource { .. } => "按提示修复，然后备份它",
+        Next::StoreAgain => "把备份源中仍有的内容重新存储；运行中的守护进程会自动进行",
+        Next::FixPaths { .. } => "让节点可以读取这些路径，或者排除它们，再备份一次",
+        Next::FixSource { .. } => "按提示修复，然后备份它",
         Next::LookAtCopies => "读取每个副本的一部分；运行中的守护进程会自动进行",
         Next::NameDamage => "查看涉及哪些检查点的哪些文件；今天的数据不受影响",
         Next::Restore { .. } => "恢复到健康的磁盘上，并备份那里",

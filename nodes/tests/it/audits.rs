@@ -192,7 +192,8 @@ fn sectors_lost_on_all_targets_during_an_upload_are_stored_again() {
             let stored = s["copies"].as_array().unwrap().iter().filter(|c| c["state"] == "stored").count();
             stored == 2 || s["copies"].as_array().unwrap().iter().all(|c| c["state"] != "stored")
         });
-        let whole = status["reliability"]["number"].as_u64() < Some(5);
+        // This is the worst finding only if a whole checkpoint exists.
+        let whole = status["reliability"]["reason"].as_str().is_some_and(|r| r.contains("the same disk"));
         (twice && whole && b.run(&["restore", "latest", "--to", "daily", "--verify"]).status.success()).then_some(())
     });
     drop(up);

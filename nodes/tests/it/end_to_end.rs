@@ -78,7 +78,7 @@ fn a_changed_byte_is_named_and_never_restored() {
     // The way out that `status` names: what is there today is whole again.
     b.expect(0, &["backup", "--full"]);
     let status = b.status();
-    assert_eq!(status["reliability"]["number"], 3, "{status}");
+    assert!(status["reliability"]["reason"].as_str().unwrap().contains("the same disk"), "{status}");
     let also = status["reliability"]["also"].as_array().unwrap();
     assert!(also.iter().any(|f| f["reason"].as_str().unwrap().contains("older checkpoints")), "{status}");
     b.expect(0, &["restore", "latest", "--to", "whole"]);
@@ -162,7 +162,7 @@ fn the_levels_follow_what_is_done_and_are_told_in_two_languages() {
     b.expect(0, &["source", "add", "src"]);
     assert_eq!(number("reliability"), 5, "one disk lost would lose it");
     b.expect(0, &["backup"]);
-    assert_eq!(number("reliability"), 3, "the target hangs on the same device");
+    assert_eq!(number("reliability"), 5, "the target lies on the disk of the source");
     b.expect(0, &["target", "add", "far", "--domain", "uncle"]);
     b.expect(0, &["backup"]);
     assert_eq!(number("reliability"), 1, "a copy lies at another place");

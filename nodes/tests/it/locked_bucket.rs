@@ -39,8 +39,8 @@ fn a_nodes_key_cannot_destroy_backups_in_a_locked_bucket() {
     assert!(o.status.success(), "{}", text(&o));
     let listed = last_json(&o)["targets"][0]["protection"].clone();
     assert_eq!((&listed["versions"], &listed["locks"]), (&json!(true), &json!(true)), "{listed}");
-    assert!(b.expect(0, &["target", "ls"]).contains("locks what it holds against removal"));
-    assert!(b.expect(0, &["target", "test", "first"]).contains("locks what it holds"));
+    assert!(b.expect(0, &["target", "ls"]).contains("locks its data against deletion"));
+    assert!(b.expect(0, &["target", "test", "first"]).contains("locks its data against"));
     // Twice the grace, for all that has to live, and for nothing that is on its way.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let all = server.versions(BUCKET, "");

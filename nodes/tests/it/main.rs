@@ -31,6 +31,7 @@ mod mount;
 mod nested_sources;
 mod over_s3;
 mod owner_key;
+mod places;
 mod recover;
 mod restore_reports;
 mod rollback;

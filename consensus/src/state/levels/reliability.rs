@@ -7,14 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use zoneward_base::ids::{NodeId, TargetId};
 
 use super::content::{Content, Held, Version};
+use super::places::{Distance, Place};
 use super::{
     Answer, Cause, DAY_MS, Finding, IMPORTANT, Level, Seen, WEEK_MS, about, by_weight, is_gone, node_name, target_name,
     worst,
 };
-use crate::model::{RefusedSource, Source, Standing, State, Target, TaskState};
-
-/// A failure domain with this name, or with this name and a `/` at its beginning, is at the zone's own site.
-const OWN_SITE: &str = "site";
+use crate::model::{Node, RefusedSource, Source, Standing, State, TaskState};
 
 /// Computes the level. `now_ms` must not be before the zone's own time.
 pub fn level(state: &State, seen: &Seen, content: &Content, now_ms: u64) -> Level {
@@ -24,6 +22,10 @@ pub fn level(state: &State, seen: &Seen, content: &Content, now_ms: u64) -> Leve
     for s in by_weight(state) {
         let (cause, all) = world.of_source(s);
         lost += usize::from(all);
+        if let Some(Finding { number, cause: Cause::Stale { .. } | Cause::StoredInPart { .. } }) = &cause {
+            // An old or damaged backup must not hide a greater risk.
+            found.extend(world.of_disks(s).filter(|disk| disk.number > *number));
+        }
         found.extend(cause);
         found.extend(world.of_last_backup(s));
     }
@@ -69,61 +71,33 @@ struct World<'a> {
     now_ms: u64,
     /// Targets whose address leads to another store. Their copies do not count.
     wrong: BTreeSet<TargetId>,
-    /// On-site targets by the node that they are attached to; `None` if that node is not known.
-    attached: BTreeMap<Option<NodeId>, BTreeSet<TargetId>>,
-    on_site: BTreeSet<TargetId>,
+    places: BTreeMap<TargetId, Place>,
     domains: BTreeMap<&'a str, BTreeSet<TargetId>>,
-}
-
-/// True if a URL leads to this device itself.
-fn is_loopback(url: &str) -> bool {
-    let rest = url.split_once("://").map_or("", |(_, rest)| rest);
-    let place = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    let place = place.rsplit_once('@').map_or(place, |(_, place)| place);
-    let host = match place.strip_prefix('[') {
-        Some(v6) => v6.split(']').next().unwrap_or_default(),
-        None => place.split(':').next().unwrap_or_default(),
-    };
-    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
-}
-
-/// True if a target is at the zone's own site. That is so for a folder, and for a server at an address of this device,
-/// unless the failure domain names another place.
-pub fn is_on_site(t: &Target) -> bool {
-    match &t.domain {
-        Some(d) => d == OWN_SITE || d.strip_prefix(OWN_SITE).is_some_and(|rest| rest.starts_with('/')),
-        None => t.url.starts_with("file:") || is_loopback(&t.url),
-    }
 }
 
 impl<'a> World<'a> {
     fn of(state: &'a State, seen: &'a Seen, content: &'a Content, now_ms: u64) -> Self {
         let wrong = seen.targets.iter().filter(|(_, a)| **a == Answer::Wrong).map(|(t, _)| *t).collect();
-        let mut world = Self {
-            state,
-            seen,
-            content,
-            now_ms,
-            wrong,
-            attached: BTreeMap::new(),
-            on_site: BTreeSet::new(),
-            domains: BTreeMap::new(),
-        };
+        let places = state.targets.values().map(|t| (t.id, Place::of_target(state, &seen.places, t))).collect();
+        let mut domains: BTreeMap<&str, BTreeSet<TargetId>> = BTreeMap::new();
         for t in state.targets.values() {
             if let Some(d) = &t.domain {
-                world.domains.entry(d).or_default().insert(t.id);
-            }
-            if !is_on_site(t) {
-                continue;
-            }
-            world.on_site.insert(t.id);
-            // A target that several nodes can use, or with an address of its own, is a device of its own.
-            if t.url.starts_with("file:") && t.reached_by.len() < 2 {
-                let only = state.nodes.keys().next().copied().filter(|_| state.nodes.len() == 1);
-                world.attached.entry(t.reached_by.first().copied().or(only)).or_default().insert(t.id);
+                domains.entry(d).or_default().insert(t.id);
             }
         }
-        world
+        Self { state, seen, content, now_ms, wrong, places, domains }
+    }
+
+    /// The targets whose place satisfies `fits`.
+    fn targets(&self, fits: impl Fn(&Place) -> bool) -> BTreeSet<TargetId> {
+        self.places.iter().filter(|(_, p)| fits(p)).map(|(t, _)| *t).collect()
+    }
+
+    /// The name of the target among these that holds most of a source's newest content.
+    fn holder(&self, held: &Held, among: &BTreeSet<TargetId>) -> Option<String> {
+        let sectors = held.needs(held.versions.first()?);
+        let holds = |t: &&TargetId| sectors.iter().filter(|s| self.content.targets_of(**s).any(|x| x == **t)).count();
+        among.iter().max_by_key(holds).map(|t| target_name(self.state, *t))
     }
 
     /// Findings that concern no single source.
@@ -227,24 +201,47 @@ impl<'a> World<'a> {
             // The last whole version is less than a day old, but no later backup will repair this by itself.
             return found(3, Cause::StoredInPart { source: about(s) });
         }
-        if original != Original::There {
-            // Only the copies are certain, and each target's disk may fail.
-            let each = self.state.targets.keys().filter_map(|t| {
-                let loss = Loss { targets: [*t].into(), state: false };
-                Some((of_disk(cost(&loss), s)?, *t))
-            });
-            if let Some((number, t)) = each.max() {
-                return found(number, Cause::OneDisk { source: about(s), target: target_name(self.state, t) });
-            }
+        if let Some(disk) = self.of_disks(s) {
+            return (Some(disk), false);
         }
-        if let Some(device) = self.devices(s, original).find(|(_, loss)| cost(loss) != Cost::Little) {
+        if let Some(device) = self.devices(s, original).into_iter().find(|(_, loss)| cost(loss) != Cost::Little) {
             return found(3, Cause::OneDevice { source: about(s), device: device.0 });
         }
-        let site = Loss { targets: self.on_site.clone(), state: true };
-        if cost(&site) != Cost::Little {
-            return found(2, Cause::OneSite { source: about(s) });
+        let survives =
+            |up_to| cost(&Loss { targets: self.targets(|p| p.distance <= up_to), state: true }) == Cost::Little;
+        if survives(Distance::Unknown) {
+            return (None, false);
         }
-        (None, false)
+        match self.holder(held, &self.targets(|p| p.distance == Distance::Unknown)) {
+            Some(target) if survives(Distance::Site) => found(2, Cause::PlaceUnknown { source: about(s), target }),
+            _ => found(2, Cause::OneSite { source: about(s) }),
+        }
+    }
+
+    /// The worst that the loss of one disk with copies on it can do to a source.
+    fn of_disks(&self, s: &Source) -> Option<Finding> {
+        let (held, (original, _), source) = (self.content.of_source(s.id), self.original(s), about(s));
+        let level = |targets: &BTreeSet<TargetId>| {
+            of_disk(self.cost(s, held, original, &Loss { targets: targets.clone(), state: false }), s)
+        };
+        if original != Original::There {
+            // Only the copies are certain, and each target's disk may fail.
+            let each = self.places.iter().filter_map(|(t, place)| {
+                let mut lost = self.targets(|p| p.may_share_disk(place));
+                lost.insert(*t);
+                Some((level(&lost)?, *t))
+            });
+            let (number, t) = each.max()?;
+            return Some(Finding { number, cause: Cause::OneDisk { source, target: target_name(self.state, t) } });
+        }
+        let own = Place::of_source(self.state, &self.seen.places, s);
+        let (certain, possible) = (self.targets(|p| p.shares_disk(&own)), self.targets(|p| p.may_share_disk(&own)));
+        let number = level(&possible)?;
+        let cause = match level(&certain) == Some(number) {
+            true => Cause::SameDisk { source, target: self.holder(held, &certain)? },
+            false => Cause::DiskUnknown { source, target: self.holder(held, &(&possible - &certain))? },
+        };
+        Some(Finding { number, cause })
     }
 
     /// True if every sector that a version needs has a copy left.
@@ -265,21 +262,20 @@ impl<'a> World<'a> {
 
     /// The devices whose loss could affect a source, by name: those with its files, or all devices if the source's own
     /// files do not count.
-    fn devices(&self, s: &Source, original: Original) -> impl Iterator<Item = (String, Loss)> {
-        let unknown = self.attached.get(&None).cloned().unwrap_or_default();
-        let alone = self.state.nodes.len() == 1;
-        let mine = move |n: &NodeId| {
-            let own = s.nodes == [*n] || (s.nodes.is_empty() && alone);
-            own || original != Original::There
+    fn devices(&self, s: &Source, original: Original) -> Vec<(String, Loss)> {
+        let loss = |device: &Place| {
+            let keeps = |n: &Node| !device.nodes.contains(&n.id) && n.standing != Standing::Faulty && n.wipe.is_none();
+            let state = !device.nodes.is_empty() && !self.state.nodes.values().any(keeps);
+            Loss { targets: self.targets(|p| p.shares_device(device)), state }
         };
-        let nodes = self.state.nodes.values().filter(move |n| mine(&n.id)).map(move |n| {
-            let mut targets = self.attached.get(&Some(n.id)).cloned().unwrap_or_default();
-            targets.extend(unknown.iter().copied());
-            let keeps = |k: &crate::model::Node| k.id != n.id && k.standing != Standing::Faulty && k.wipe.is_none();
-            (n.name.clone(), Loss { targets, state: !self.state.nodes.values().any(keeps) })
-        });
-        let domains = self.domains.iter().filter(move |_| original != Original::There);
-        nodes.chain(domains.map(|(d, t)| ((*d).to_owned(), Loss { targets: t.clone(), state: false })))
+        let node = |n: &NodeId| (node_name(self.state, *n), loss(&Place::of_node(&self.seen.places, *n)));
+        let server = |p: &Place| Some((p.host()?.clone(), loss(p)));
+        if original == Original::There {
+            let own = Place::of_source(self.state, &self.seen.places, s);
+            return own.nodes.iter().map(node).chain(server(&own)).collect();
+        }
+        let domains = self.domains.iter().map(|(d, t)| ((*d).to_owned(), Loss { targets: t.clone(), state: false }));
+        self.state.nodes.keys().map(node).chain(self.places.values().filter_map(server)).chain(domains).collect()
     }
 }
 
@@ -289,28 +285,5 @@ fn of_disk(cost: Cost, s: &Source) -> Option<u8> {
         Cost::Little => None,
         Cost::Changes(age) if age <= WEEK_MS => Some(3),
         Cost::Changes(_) | Cost::Everything => Some(if s.priority >= IMPORTANT { 5 } else { 4 }),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_loopback;
-
-    #[test]
-    fn a_server_at_a_loopback_address_is_on_site() {
-        for here in
-            ["zoneward://127.0.0.1:7440/", "s3+http://localhost/b", "sftp://ann@[::1]:22/x", "webdav://u@127.9.0.1?x"]
-        {
-            assert!(is_loopback(here), "{here}");
-        }
-        for away in [
-            "zoneward://127.example.org/",
-            "https://10.0.0.1/127.0.0.1",
-            "s3://localhosts/b",
-            "file:///x",
-            "sftp://[fe80::1]/",
-        ] {
-            assert!(!is_loopback(away), "{away}");
-        }
     }
 }

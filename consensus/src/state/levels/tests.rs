@@ -1,6 +1,7 @@
 //! Builds zones with commands, as nodes would send them. Each case expects both levels and their reasons.
 
 mod cases;
+mod places;
 mod zone;
 
 use proptest::prelude::*;
@@ -131,9 +132,9 @@ fn a_full_backup_is_advised_when_no_copy_is_left() {
     z.mark(0, 1, CopyState::Damaged);
     z.mark(0, 2, CopyState::Lost);
     let l = z.levels().reliability;
-    assert_eq!((l.number, &l.reason.next()), (5, &Next::StoreAnew));
+    assert_eq!((l.number, &l.reason.next()), (5, &Next::StoreAgain));
     z.backup(&[1], &[1, 2]);
-    assert_eq!(z.levels().reliability.number, 5, "what did not change was not stored anew");
+    assert_eq!(z.levels().reliability.number, 5, "unchanged files were not stored again");
     z.kind = crate::model::CheckpointKind::Full;
     z.backup(&[1], &[1, 2]);
     let l = z.levels();

@@ -2,7 +2,9 @@
 
 use zoneward_actors::copies::bucket_locks::Guard;
 use zoneward_actors::log::chain;
+use zoneward_actors::places::Places;
 use zoneward_actors::zone::Zone;
+use zoneward_consensus::levels::Place;
 use zoneward_sectors::ids::TargetId;
 
 use crate::cli::Global;
@@ -16,6 +18,7 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
     // Without a daemon's report, the targets are asked directly.
     let status = serving(g).and_then(|c| c.status().ok());
     let known = terms::of_zone(zone, status.as_ref());
+    let places = crate::seen::places(&Places::load(zone.home.dir()), zone, status.as_ref());
     let mut rows = Vec::new();
     for t in zone.state().targets.values() {
         let Some(o) = known.get(&t.id) else { continue };
@@ -25,6 +28,7 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
             "id": t.id, "name": t.name, "url": t.url, "domain": t.domain, "paused": t.paused, "evacuating": t.leaving,
             "left_to_copy": t.leaving.then(|| zone.state().left_on(t.id)), "reachable": why.is_none(), "why": why,
             "protection": guard, "sectors": o.copies, "head": t.pointer.map(|p| p.n),
+            "place": Place::of_target(zone.state(), &places, t).distance,
             "misshown": t.misshown.as_ref().map(|m| serde_json::json!({"at": utc_time(m.at_ms), "what": m.what})),
         });
         if let (Some(row), serde_json::Value::Object(more)) = (row.as_object_mut(), terms::json(o)) {
@@ -45,6 +49,7 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
         for line in guard.iter().flat_map(guard_lines) {
             out.answer(format!("{:<12} {line}", ""));
         }
+        out.answer(format!("{:<12} {}", "", super::place::text(zone.state(), &places, t)));
         if let Some(line) = terms::line(o) {
             out.answer(format!("{:<12} {line}", ""));
         }
@@ -87,9 +92,9 @@ pub(crate) fn guard_text(g: &Guard) -> String {
         return format!("keeps deleted data for {days} by its own clock; no token shortens that");
     }
     let text = match (g.locks, g.versions) {
-        (Some(true), _) => "locks what it holds against removal",
+        (Some(true), _) => "locks its data against deletion",
         (_, Some(true)) => "keeps removed versions, and cannot lock them",
-        (None, _) | (_, None) => "does not tell whether it locks: these credentials may not ask",
+        (None, _) | (_, None) => "may or may not lock its data: these credentials are not allowed to ask",
         _ => "deletes at once, for anyone who has its credentials",
     };
     match g.kept {

@@ -1,6 +1,7 @@
 //! The table of cases: how the zone is built, both levels, the reasons, and other findings that must be named.
 
-use super::super::Answer;
+use super::super::{Answer, Distance};
+use super::places::{add, at};
 use super::zone::{HOUR, Z};
 use crate::model::{CheckpointKind, CopyState, Standing};
 use crate::samples as s;
@@ -61,7 +62,7 @@ cases! {
         z.backup(&[1], &[1]);
     };
     "one node, a store that is no folder": 1 AllSurvives, 3 OneNode, [], |z| {
-        z.target(1, "s3", None);
+        add(z, 1, "s3://s3.example.org/b", None, &[(1, at(Distance::Elsewhere))]);
         z.source(1, 0, &[1]);
         z.wanted = 1;
         z.backup(&[1], &[1]);
@@ -245,7 +246,7 @@ cases! {
         z.mark(0, 1, CopyState::Lost);
         z.mark(0, 1, CopyState::Stored);
     };
-    "everything was stored anew after it": 1 AllSurvives, 1 AllWorks, [OlderDamaged], |z| {
+    "everything was stored again after it": 1 AllSurvives, 1 AllWorks, [OlderDamaged], |z| {
         z.make_good();
         z.mark(0, 1, CopyState::Damaged);
         z.mark(0, 2, CopyState::Damaged);

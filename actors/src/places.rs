@@ -1,0 +1,187 @@
+//! Finds out where targets and sources lie, and remembers the findings of all nodes in the home.
+//!
+//! The findings come from the kernel's tables. No server is probed. The resolver is asked only for the names of targets
+//! that this node has open.
+
+mod disks;
+mod folders;
+mod network;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io;
+use std::net::{IpAddr, ToSocketAddrs};
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use zoneward_consensus::hosts::host_of;
+use zoneward_consensus::levels::{AllFindings, Distance, Findings, Spot};
+use zoneward_consensus::model::{Source, State, Target};
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
+use zoneward_targets::Url;
+
+use self::folders::Machine;
+use crate::log::dropped;
+use crate::sync::lock;
+
+/// The file in the home. Its loss only makes places unknown until they are found again.
+pub(crate) const FILE: &str = "places.json";
+const FILE_LEN_MAX: u64 = 16 << 20;
+/// Bytes that are read of a table of the kernel.
+const TABLE_LEN_MAX: u64 = 8 << 20;
+/// How often the same targets and sources are looked at.
+const LOOK_EVERY: Duration = Duration::from_secs(60);
+/// Addresses that count for one name.
+const ADDRESSES_MAX: usize = 16;
+
+/// The findings that this process knows.
+#[derive(Debug, Default)]
+pub struct Places(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    all: AllFindings,
+    /// The content of the file.
+    saved: AllFindings,
+    looked: Option<(Instant, Subjects)>,
+}
+
+/// The URLs and paths that this node can look at.
+#[derive(Debug, PartialEq)]
+struct Subjects {
+    targets: BTreeMap<TargetId, String>,
+    sources: BTreeMap<SourceId, PathBuf>,
+}
+
+impl Places {
+    /// Begins with the findings that a home remembers.
+    pub fn load(home: &Path) -> Self {
+        let read = || -> io::Result<AllFindings> {
+            Ok(serde_json::from_slice(&fsx::read_limited(&home.join(FILE), FILE_LEN_MAX)?)?)
+        };
+        let all = or_default("read the places of targets", read());
+        Self(Mutex::new(Known { saved: all.clone(), all, looked: None }))
+    }
+
+    /// Writes the findings if they have changed. After a failure, the next call tries again.
+    pub fn save(&self, home: &Path) {
+        let all = self.all();
+        if lock(&self.0).saved != all {
+            let write = || fsx::write_durably(&home.join(FILE), &serde_json::to_vec(&all)?, 0o600);
+            dropped("write the places of targets", write().map(|()| lock(&self.0).saved = all));
+        }
+    }
+
+    pub fn all(&self) -> AllFindings {
+        lock(&self.0).all.clone()
+    }
+
+    pub(crate) fn of(&self, node: NodeId) -> Option<Findings> {
+        lock(&self.0).all.get(&node).cloned()
+    }
+
+    /// Takes the findings from a node's report. A node of the first release reports none.
+    pub fn hear(&self, node: NodeId, findings: Option<&Findings>) {
+        lock(&self.0).all.extend(findings.map(|f| (node, f.clone())));
+    }
+
+    /// Renews this node's findings if its targets or sources have changed, or if the last look is old.
+    pub fn look(&self, state: &State, me: NodeId, is_open: impl Fn(TargetId) -> bool) {
+        // A target may be open through another node. Then its URL means nothing on this machine.
+        let direct = |t: &&Target| is_open(t.id) && (t.reached_by.is_empty() || t.reached_by.contains(&me));
+        let path = |s: &Source| Some((s.id, OsString::from_vec(state.place_on(me, &s.path)?).into()));
+        let subjects = Subjects {
+            targets: state.targets.values().filter(direct).map(|t| (t.id, t.url.clone())).collect(),
+            sources: state.sources.values().filter(|s| state.can_read(me, s)).filter_map(path).collect(),
+        };
+        if lock(&self.0).looked.as_ref().is_some_and(|(at, same)| *same == subjects && at.elapsed() < LOOK_EVERY) {
+            return;
+        }
+        // The lock is free meanwhile, because a resolver may be slow.
+        let found = find(state, &subjects, &self.of(me).unwrap_or_default());
+        let mut known = lock(&self.0);
+        known.all.retain(|node, _| state.nodes.contains_key(node));
+        known.all.insert(me, found);
+        known.looked = Some((Instant::now(), subjects));
+    }
+}
+
+fn find(state: &State, subjects: &Subjects, before: &Findings) -> Findings {
+    let machine = Machine::read(state.zone.as_ref().map(|z| z.id).unwrap_or_default());
+    let target = |t: &Target| {
+        let now = subjects.targets.get(&t.id).and_then(|url| match url.parse().ok()? {
+            // The marker is missing in the empty mount point of a disk that was just unplugged.
+            Url::File(folder) => machine.folder(&folder.join("zoneward-target.json")),
+            _ => host_of(url).and_then(|host| machine.network.server(&host, &addresses(&host))),
+        });
+        Some((t.id, (t.url.clone(), renewed(before.of_target(t), now)?)))
+    };
+    let source =
+        |(id, path): (&SourceId, &PathBuf)| Some((*id, renewed(before.sources.get(id), machine.folder(path))?));
+    Findings {
+        machine: machine.hashes(),
+        hosts: machine.network.own_hosts(),
+        targets: state.targets.values().filter_map(target).collect(),
+        sources: subjects.sources.iter().filter_map(source).collect(),
+    }
+}
+
+/// Combines an earlier finding with that of this look.
+fn renewed(before: Option<&Spot>, now: Option<Spot>) -> Option<Spot> {
+    let Some(mut now) = now else { return before.map(|b| Spot { remembered: true, ..b.clone() }) };
+    if now.distance == Distance::Elsewhere {
+        // Either the server has moved, or this device is travelling. Only a person knows which.
+        if before.is_some_and(|b| b.distance != Distance::Elsewhere) {
+            now.distance = Distance::Unknown;
+        }
+        // Providers answer with new addresses all the time, and each change would be written to the home.
+        now.hosts = before.map_or(now.hosts, |b| b.hosts.clone());
+    }
+    Some(now)
+}
+
+fn addresses(host: &str) -> Vec<IpAddr> {
+    let found = (host, 0).to_socket_addrs().map(|all| all.take(ADDRESSES_MAX).map(|a| a.ip()).collect());
+    or_default("look up the name of a target", found)
+}
+
+fn or_default<T: Default>(what: &'static str, done: io::Result<T>) -> T {
+    let mut value = T::default();
+    dropped(what, done.map(|v| value = v));
+    value
+}
+
+/// The text of a file of the system; empty if this system has no such file.
+fn system_text(path: impl AsRef<Path>) -> String {
+    use std::io::Read;
+    let mut bytes = Vec::new();
+    match std::fs::File::open(path).and_then(|f| f.take(TABLE_LEN_MAX).read_to_end(&mut bytes)) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+        done => dropped("read a table of the system", done),
+    }
+    String::from_utf8_lossy(&bytes).trim().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_travelling_device_does_not_take_the_server_at_home_for_one_elsewhere() {
+        let at = |distance| Some(Spot { distance, ..Spot::default() });
+        let mut known = at(Distance::Site);
+        for (now, wanted) in [
+            (None, Distance::Site),
+            (at(Distance::Elsewhere), Distance::Unknown),
+            (at(Distance::Elsewhere), Distance::Unknown),
+            (at(Distance::Site), Distance::Site),
+        ] {
+            known = renewed(known.as_ref(), now);
+            assert_eq!(known.as_ref().unwrap().distance, wanted);
+        }
+        assert_eq!(renewed(None, at(Distance::Elsewhere)), at(Distance::Elsewhere));
+    }
+}

@@ -1,0 +1,184 @@
+//! Combines what the nodes found out about the places of targets and sources: same disk, same device, same site.
+//!
+//! A target is elsewhere only if that is known. If nodes disagree, the nearest place counts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use zoneward_base::ids::{NodeId, SourceId, TargetId};
+
+use crate::hosts::{host_of, is_loopback, is_site_domain};
+use crate::model::{Source, State, Target};
+
+/// How far something is from a node, the nearest first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Distance {
+    Device,
+    Site,
+    /// Counts as on the site.
+    #[default]
+    Unknown,
+    Elsewhere,
+}
+
+/// Where one node found a folder or a server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Spot {
+    pub distance: Distance,
+    /// Names and addresses of the server, if it is another machine.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub hosts: BTreeSet<String>,
+    /// Hashes of the whole disks below it; empty if they are not known.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub disks: BTreeSet<String>,
+    /// True if the node did not find it at its last look.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub remembered: bool,
+}
+
+/// All findings of one node. They travel in its reports and never enter the state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Findings {
+    /// Hashes that identify the machine. Nodes that share one are one device.
+    pub machine: BTreeSet<String>,
+    /// The machine's own name and addresses.
+    pub hosts: BTreeSet<String>,
+    /// Each target with the URL that it had.
+    pub targets: BTreeMap<TargetId, (String, Spot)>,
+    pub sources: BTreeMap<SourceId, Spot>,
+}
+
+impl Findings {
+    /// The finding for a target, unless its URL has changed since.
+    pub fn of_target(&self, t: &Target) -> Option<&Spot> {
+        self.targets.get(&t.id).filter(|(url, _)| *url == t.url).map(|(_, spot)| spot)
+    }
+}
+
+/// The findings of each node that has reported any.
+pub type AllFindings = BTreeMap<NodeId, Findings>;
+
+/// The place of a target or a source, by the findings of all nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Place {
+    pub distance: Distance,
+    /// It is lost with the device of any of these nodes.
+    pub nodes: BTreeSet<NodeId>,
+    hosts: BTreeSet<String>,
+    disks: BTreeSet<String>,
+    /// It may lie on any disk of its device.
+    any_disk: bool,
+    /// A person said that it fails alone. Only a disk that is known to be shared overrules that.
+    declared: bool,
+}
+
+impl Place {
+    /// The place of a target. Its failure domain decides whether it is on the site.
+    pub fn of_target(state: &State, all: &AllFindings, t: &Target) -> Self {
+        let found = Self::found(state, all, t);
+        match t.domain.as_deref() {
+            None => found,
+            Some(d) if is_site_domain(d) => {
+                Self { distance: found.distance.min(Distance::Site), declared: d.contains('/'), ..found }
+            }
+            Some(_) => Self { distance: Distance::Elsewhere, ..Self::default() },
+        }
+    }
+
+    /// The place of a target without regard to its failure domain.
+    pub fn found(state: &State, all: &AllFindings, t: &Target) -> Self {
+        let spots: Vec<_> = all.iter().filter_map(|(n, f)| Some((*n, f.of_target(t)?))).collect();
+        let host = host_of(&t.url);
+        let mut place = Self::of_spots(&spots);
+        match host {
+            Some(host) if !is_loopback(&host) => {
+                place.hosts.insert(host);
+                place.any_disk = true;
+            }
+            _ if !spots.is_empty() => {}
+            // No node has reported on it. A folder that several nodes can use is a share.
+            None if t.reached_by.len() > 1 => place.distance = Distance::Site,
+            _ => {
+                place.distance = Distance::Device;
+                place.any_disk = host.is_some();
+                let may_have = |n: &&NodeId| t.reached_by.is_empty() || t.reached_by.contains(n);
+                place.nodes = state.nodes.keys().filter(may_have).copied().collect();
+            }
+        }
+        place.add_nodes(all);
+        if place.distance == Distance::Elsewhere && t.url.starts_with("s3") {
+            // The address of a storage provider stands for many devices.
+            place.hosts.clear();
+        }
+        place
+    }
+
+    /// The place of a source's own files.
+    pub(super) fn of_source(state: &State, all: &AllFindings, s: &Source) -> Self {
+        let readers = all.iter().filter(|(n, _)| state.can_read(**n, s));
+        let spots: Vec<_> = readers.filter_map(|(n, f)| Some((*n, f.sources.get(&s.id)?))).collect();
+        let mut place = Self::of_spots(&spots);
+        if spots.is_empty() {
+            let own = |n: &&NodeId| s.nodes == [**n] || (s.nodes.is_empty() && state.nodes.len() == 1);
+            place.nodes = state.nodes.keys().filter(own).copied().collect();
+        }
+        place.add_nodes(all);
+        place
+    }
+
+    /// The place of a node's device.
+    pub(super) fn of_node(all: &AllFindings, node: NodeId) -> Self {
+        let mut place = Self { nodes: [node].into(), ..Self::default() };
+        place.add_nodes(all);
+        place
+    }
+
+    fn of_spots(spots: &[(NodeId, &Spot)]) -> Self {
+        let distance = spots.iter().map(|(_, s)| s.distance).min().unwrap_or_default();
+        let mut place = Self { distance, ..Self::default() };
+        // A disk that was moved is no longer attached to the node that remembers it.
+        let attached_now = spots.iter().any(|(_, s)| !s.remembered && s.distance == Distance::Device);
+        for (node, spot) in spots.iter().filter(|(_, s)| !(s.remembered && attached_now)) {
+            place.nodes.extend((spot.distance == Distance::Device).then_some(*node));
+            place.hosts.extend(spot.hosts.iter().cloned());
+            place.disks.extend(spot.disks.iter().cloned());
+        }
+        place.any_disk = !spots.is_empty() && place.disks.is_empty();
+        place
+    }
+
+    /// Adds the nodes that have one of its addresses, and then all nodes on the same machines.
+    fn add_nodes(&mut self, all: &AllFindings) {
+        if self.nodes.is_empty() {
+            self.nodes.extend(all.iter().filter(|(_, f)| !f.hosts.is_disjoint(&self.hosts)).map(|(n, _)| *n));
+        }
+        let machines: BTreeSet<&String> =
+            self.nodes.iter().filter_map(|n| all.get(n)).flat_map(|f| &f.machine).collect();
+        self.nodes.extend(all.iter().filter(|(_, f)| f.machine.iter().any(|m| machines.contains(m))).map(|(n, _)| *n));
+        if !self.nodes.is_empty() {
+            self.distance = Distance::Device;
+        }
+    }
+
+    /// A name or address of its server.
+    pub(super) fn host(&self) -> Option<&String> {
+        // Letters sort after digits, so this prefers a name.
+        self.hosts.last()
+    }
+
+    pub(super) fn shares_device(&self, other: &Self) -> bool {
+        !self.nodes.is_disjoint(&other.nodes) || !self.hosts.is_disjoint(&other.hosts)
+    }
+
+    pub(super) fn shares_disk(&self, other: &Self) -> bool {
+        !self.disks.is_disjoint(&other.disks)
+    }
+
+    pub(super) fn may_share_disk(&self, other: &Self) -> bool {
+        let open = (self.any_disk || other.any_disk) && !self.declared && !other.declared;
+        self.shares_disk(other) || (open && self.shares_device(other))
+    }
+}

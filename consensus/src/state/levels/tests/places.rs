@@ -1,0 +1,153 @@
+//! The table of places: URLs, domains and the findings of nodes, against the reliability.
+
+use super::super::Distance::{self, Device, Elsewhere, Site, Unknown};
+use super::super::Spot;
+use super::kind;
+use super::zone::{Z, n};
+use crate::model::Standing;
+use crate::plan::{Work, plan};
+use crate::samples as s;
+
+fn disk(name: &str) -> Spot {
+    Spot { distance: Device, disks: [name.to_owned()].into(), ..Spot::default() }
+}
+
+pub fn at(distance: Distance) -> Spot {
+    Spot { distance, ..Spot::default() }
+}
+
+fn server(address: &str) -> Spot {
+    Spot { hosts: [address.to_owned()].into(), ..at(Site) }
+}
+
+fn earlier(spot: Spot) -> Spot {
+    Spot { remembered: true, ..spot }
+}
+
+/// Nodes 1 and 3 on one machine with the address 10.0.0.1, node 2 on another. The source lies on disk `a` of node 1.
+fn house() -> Z {
+    let mut z = Z::new();
+    z.three();
+    z.source(1, 0, &[1]);
+    for (node, machine) in [(1, 1), (2, 2), (3, 1)] {
+        let found = z.seen.places.entry(n(node)).or_default();
+        found.machine.insert(format!("m{machine}"));
+        found.hosts.insert(format!("10.0.0.{machine}"));
+    }
+    source_at(&mut z, disk("a"));
+    z
+}
+
+fn source_at(z: &mut Z, spot: Spot) {
+    z.seen.places.entry(n(1)).or_default().sources.insert(s::source(1), spot);
+}
+
+pub fn add(z: &mut Z, t: u8, url: &str, domain: Option<&str>, found: &[(u8, Spot)]) {
+    z.target(t, "file", domain);
+    z.state.targets.get_mut(&s::target(t)).unwrap().url = url.into();
+    for (node, spot) in found {
+        z.seen.places.entry(n(*node)).or_default().targets.insert(s::target(t), (url.into(), spot.clone()));
+    }
+}
+
+fn level(z: &Z) -> String {
+    let level = z.levels().reliability;
+    format!("{} {}", level.number, kind(&level.reason))
+}
+
+#[test]
+fn each_place_of_a_target_gives_the_level_of_the_table() {
+    let (folder, named) = ("file:///t", "sftp://store.example.org/t");
+    let table = [
+        (folder, None, vec![(1, disk("a"))], "5 SameDisk"),
+        (folder, Some("site/usb"), vec![(1, disk("a"))], "5 SameDisk"),
+        (folder, Some("uncle"), vec![(1, disk("b"))], "1 AllSurvives"),
+        (folder, None, vec![(1, disk("b"))], "3 OneDevice"),
+        (folder, None, vec![(3, disk("b"))], "3 OneDevice"),
+        (folder, None, vec![(2, disk("b"))], "2 OneSite"),
+        (folder, None, vec![(1, earlier(disk("b")))], "3 OneDevice"),
+        (folder, None, vec![(1, earlier(disk("b"))), (2, disk("c"))], "2 OneSite"),
+        (folder, None, vec![(1, server("10.0.0.9"))], "2 OneSite"),
+        (folder, None, vec![(1, disk("b")), (2, server("10.0.0.1"))], "3 OneDevice"),
+        (folder, None, vec![(2, server("10.0.0.1"))], "5 DiskUnknown"),
+        ("zoneward://localhost/", None, vec![], "5 DiskUnknown"),
+        ("zoneward://localhost/", None, vec![(2, at(Device))], "2 OneSite"),
+        ("zoneward://10.0.0.1/", None, vec![], "5 DiskUnknown"),
+        ("zoneward://10.0.0.2/", None, vec![], "2 OneSite"),
+        (named, None, vec![(1, at(Device))], "5 DiskUnknown"),
+        (named, Some("site"), vec![(1, at(Device))], "5 DiskUnknown"),
+        (named, Some("site/usb"), vec![(1, at(Device))], "3 OneDevice"),
+        (named, None, vec![(1, at(Site))], "2 OneSite"),
+        (named, None, vec![], "2 PlaceUnknown"),
+        (named, None, vec![(1, at(Unknown))], "2 PlaceUnknown"),
+        (named, Some("site"), vec![(1, at(Unknown))], "2 OneSite"),
+        (named, Some("uncle"), vec![(1, at(Unknown))], "1 AllSurvives"),
+        (named, None, vec![(1, at(Elsewhere))], "1 AllSurvives"),
+        (named, None, vec![(1, earlier(at(Elsewhere)))], "1 AllSurvives"),
+        (named, Some("site/nas"), vec![(1, at(Elsewhere))], "2 OneSite"),
+        (named, None, vec![(1, at(Elsewhere)), (2, earlier(at(Site)))], "2 OneSite"),
+    ];
+    for (url, domain, found, wanted) in table {
+        let mut z = house();
+        add(&mut z, 1, url, domain, &found);
+        z.backup(&[1], &[1]);
+        assert_eq!(level(&z), wanted, "{url} {domain:?} {found:?}");
+    }
+}
+
+#[test]
+fn a_finding_does_not_count_for_a_new_url() {
+    let mut z = house();
+    add(&mut z, 1, "sftp://store.example.org/t", None, &[(1, at(Elsewhere))]);
+    z.backup(&[1], &[1]);
+    z.state.targets.get_mut(&s::target(1)).unwrap().url = "sftp://nas/t".into();
+    assert_eq!(level(&z), "2 PlaceUnknown");
+}
+
+#[test]
+fn two_targets_on_one_disk_or_server_are_lost_together() {
+    for (first, second, domain, wanted) in [
+        (disk("b"), disk("b"), None, "5 OneDisk"),
+        (disk("b"), disk("c"), None, "3 OneDevice"),
+        (server("nas"), server("nas"), None, "5 OneDisk"),
+        (server("nas"), server("nas"), Some("site/second"), "3 OneDevice"),
+        (server("nas"), disk("b"), None, "2 OneSite"),
+    ] {
+        let mut z = house();
+        add(&mut z, 1, "file:///1", None, &[(2, first)]);
+        add(&mut z, 2, "file:///2", domain, &[(2, second)]);
+        z.backup(&[1], &[1, 2]);
+        z.standing(1, Standing::Faulty);
+        assert_eq!(level(&z), wanted, "{:?}", z.seen.places);
+    }
+}
+
+#[test]
+fn a_source_on_a_share_is_lost_with_its_server() {
+    let mut z = house();
+    source_at(&mut z, server("nas"));
+    add(&mut z, 1, "sftp://nas/t", Some("site/second"), &[(1, at(Site))]);
+    z.backup(&[1], &[1]);
+    assert_eq!(level(&z), "3 OneDevice");
+}
+
+#[test]
+fn an_old_backup_and_a_shared_disk_do_not_hide_each_other() {
+    let mut z = house();
+    add(&mut z, 1, "file:///t", None, &[(1, disk("a"))]);
+    z.backup(&[1], &[1]);
+    z.later(30);
+    assert_eq!(level(&z), "5 SameDisk");
+    assert!(z.levels().reliability.also.iter().any(|f| kind(&f.cause) == "Stale"));
+}
+
+#[test]
+fn further_copies_go_to_the_targets_that_share_least() {
+    let urls = ["file:///1", "file:///2", "sftp://nas.local/t", "s3://s3.example.org/a", "s3://s3.example.org/b"];
+    let mut z = house();
+    (1..).zip(urls).for_each(|(t, url)| add(&mut z, t, url, None, &[]));
+    z.wanted = 3;
+    z.backup(&[1], &[1]);
+    let copies: Vec<Work> = plan(&z.state).into_iter().filter(|w| matches!(w, Work::Copy { .. })).collect();
+    assert_eq!(copies, [4, 3].map(|t| Work::Copy { sector: z.sector(0), target: s::target(t) }));
+}
