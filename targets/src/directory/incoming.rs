@@ -161,6 +161,14 @@ impl DirectoryIncoming {
     }
 }
 
+impl Drop for DirectoryIncoming {
+    fn drop(&mut self) {
+        // A child that is just being started shares the file, and would keep its lock for a moment. If this fails, the
+        // lock ends with the file.
+        let _ = rustix::fs::flock(&self.file, rustix::fs::FlockOperation::Unlock);
+    }
+}
+
 impl Incoming for DirectoryIncoming {
     fn offset(&self) -> u64 {
         self.offset
