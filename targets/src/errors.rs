@@ -4,13 +4,19 @@ use std::fmt;
 use std::io;
 
 use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
 use zoneward_base::ids::TargetId;
+
+use crate::through::wire;
+
+/// A fixed text. Under this name, serde does not try to borrow it from its input.
+type Constant = &'static str;
 
 /// Why a target in a bucket may not be there.
 pub(crate) const NO_BUCKET: &str = "there is no such bucket";
 
 /// The operation that failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {
     CreateTarget,
     OpenTarget,
@@ -64,8 +70,8 @@ pub enum Retry {
     Operator,
 }
 
-/// Why a target did not do what it was asked.
-#[derive(Debug, thiserror::Error)]
+/// Why a target did not do what it was asked. Its names travel between nodes ([`crate::through`]), so they stay.
+#[derive(Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum TargetError {
     /// The target works, but does not hold this.
     #[error("cannot {op} {what}: the target does not hold it")]
@@ -91,7 +97,12 @@ pub enum TargetError {
     Busy { op: Op, what: String },
     /// No room is left, or the quota is used up.
     #[error("cannot {op} {what}: the target is full. Free some room on it, or add another target")]
-    Full { op: Op, what: String, source: io::Error },
+    Full {
+        op: Op,
+        what: String,
+        #[serde(with = "wire::io_error")]
+        source: io::Error,
+    },
     /// The server in front of the target takes no request as long as a part of a sector.
     #[error(
         "cannot {op} {what}: the server takes no files of 8 MiB. Raise its limit to 16 MiB (client_max_body_size in nginx, \
@@ -103,10 +114,20 @@ pub enum TargetError {
     FilesEnd { op: Op, what: String, class_log2: u8 },
     /// The target refuses: permissions, or it is mounted read-only.
     #[error("cannot {op} {what}: the target refuses ({source}). Let this user read and write it")]
-    Denied { op: Op, what: String, source: io::Error },
+    Denied {
+        op: Op,
+        what: String,
+        #[serde(with = "wire::io_error")]
+        source: io::Error,
+    },
     /// Something that Zoneward did not make stands where one of its files belongs. It was not touched or followed.
     #[error("cannot {op} {what}: {reason} stands in its place. Find out who put it there, and remove it")]
-    Foreign { op: Op, what: String, reason: &'static str },
+    Foreign {
+        op: Op,
+        what: String,
+        #[serde(deserialize_with = "wire::foreign")]
+        reason: Constant,
+    },
     /// Longer than the limit.
     #[error("cannot {op} {what}: {len} is more than the limit of {limit}")]
     TooLarge { op: Op, what: String, len: u64, limit: u64 },
@@ -144,7 +165,12 @@ pub enum TargetError {
     NotAtEnd { op: Op, what: String, offset: u64, end: u64 },
     /// The store failed.
     #[error("cannot {op} {what}: {source}")]
-    Io { op: Op, what: String, source: io::Error },
+    Io {
+        op: Op,
+        what: String,
+        #[serde(with = "wire::io_error")]
+        source: io::Error,
+    },
 }
 
 /// Advice for a target that is missing.

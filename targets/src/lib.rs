@@ -23,6 +23,7 @@ mod s3;
 pub mod server;
 mod sftp;
 mod target;
+pub mod through;
 mod url;
 mod webdav;
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 
 use crate::errors::{Op, TargetError};
@@ -12,7 +13,7 @@ use crate::limits::OBJECT_LEN_MAX;
 use crate::protocol::{Challenge, Price};
 
 /// The current capabilities of a target.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capabilities {
     /// Every sector takes the room of its whole class, however little it holds.
     pub fixed_sectors: bool,
@@ -43,7 +44,7 @@ pub struct Offer {
 }
 
 /// How a target keeps what somebody removes. `None`: it does not let us ask.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Protection {
     /// Removing an object only hides it behind a marker.
     pub versions: Option<bool>,
@@ -60,7 +61,7 @@ impl Default for Protection {
 }
 
 /// The result of [`Target::guard`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Guarded {
     /// Sectors and objects whose lock was made longer.
     pub extended: u64,
@@ -77,7 +78,7 @@ pub struct Guarded {
 }
 
 /// The objects that lie beside the sectors.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ObjectName {
     /// The head: where the newest system data lies.
     Pointer,
@@ -119,6 +120,11 @@ pub trait Target: Send + Sync {
 
     /// Its URL, without secrets: for people.
     fn describe(&self) -> String;
+
+    /// The name of the device through which it is used; `None` if it is at hand.
+    fn through(&self) -> Option<&str> {
+        None
+    }
 
     /// The target's current capabilities.
     fn capabilities(&self) -> Capabilities;
