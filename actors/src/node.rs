@@ -16,6 +16,7 @@ pub mod running_steps;
 mod secret_calls;
 mod spool;
 pub mod terms;
+mod through;
 mod watch_log;
 pub mod wipe;
 
@@ -29,6 +30,7 @@ use tracing::error;
 use zoneward_consensus::command::Command;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::sector_reader::SectorIn;
+use zoneward_targets::through::Lender;
 
 use crate::clock::now_ms;
 use crate::log;
@@ -67,6 +69,9 @@ pub struct Node {
     /// The restores that this node was asked for.
     pub restores: crate::node::restore_queue::Restores,
     reach: Mutex<Reach>,
+    routes: through::Routes,
+    /// The sectors that other nodes write to targets of this one.
+    lent: Lender,
     others: Others,
     leader: LeaderRecords,
     /// Why the zone does not take this start.
@@ -115,6 +120,8 @@ impl Node {
             desk: crate::node::join::Desk::default(),
             restores: crate::node::restore_queue::Restores::default(),
             reach: Mutex::default(),
+            routes: through::Routes::default(),
+            lent: Lender::default(),
             others: Others::default(),
             leader: LeaderRecords::default(),
             refused: Mutex::default(),
@@ -132,6 +139,17 @@ impl Node {
 
     /// A handle on the zone that works under a lease, or under none.
     pub fn zone(self: &Arc<Self>, epoch: Option<u64>) -> Result<Zone, ZoneError> {
+        let mut zone = self.zone_at_hand(epoch)?;
+        for (id, target) in self.borrowed() {
+            if zone.target(id).is_none() {
+                zone.add_target(target);
+            }
+        }
+        Ok(zone)
+    }
+
+    /// Like [`zone`](Self::zone), without the targets that are used through other nodes.
+    fn zone_at_hand(self: &Arc<Self>, epoch: Option<u64>) -> Result<Zone, ZoneError> {
         let targets = self.reached();
         let parts = self.parts.as_ref().ok_or(ZoneError::Witness)?;
         parts.handle(self.clone(), epoch, targets)

@@ -16,6 +16,7 @@ mod own_store;
 pub(crate) mod sealed_key;
 pub mod secrets;
 pub mod speed_limits;
+pub mod ways;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -66,6 +67,8 @@ pub struct Zone {
     pace: Arc<Pace>,
     targets: Targets,
     unreachable: Arc<Vec<Unreachable>>,
+    /// Targets that are used through another device, and why they could not be opened here.
+    borrowed: Vec<Unreachable>,
     table: SectorTable,
     left_behind: Option<Published>,
     /// The owner's private keys, if a person gave them for this command.
@@ -110,7 +113,9 @@ impl Zone {
     fn build(parts: &ZoneParts, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
         let zone = parts.handle(authority, None, Targets::new())?;
         let (targets, unreachable) = open_targets(zone.state(), zone.keys())?;
-        Ok(Self { targets, unreachable: Arc::new(unreachable), ..zone })
+        let mut zone = Self { targets, ..zone };
+        zone.borrow_targets(unreachable);
+        Ok(zone)
     }
 
     pub fn state(&self) -> &State {
@@ -386,6 +391,7 @@ impl ZoneParts {
             pace: self.pace.clone(),
             targets,
             unreachable: Arc::default(),
+            borrowed: Vec::new(),
             table: self.table.clone(),
         })
     }

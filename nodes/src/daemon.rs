@@ -3,6 +3,7 @@
 pub mod client;
 pub mod local;
 mod socket;
+mod through;
 
 use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};

@@ -43,6 +43,8 @@ pub mod kind {
     pub const OWNER_KEY: u16 = 8;
     /// A signature of the zone's newest head.
     pub const HEAD: u16 = 9;
+    /// The use of a target that the asked node has at hand.
+    pub const TARGET: u16 = 10;
 }
 
 /// A boxed future, as the traits here return it.

@@ -7,8 +7,9 @@ use zoneward_sectors::ids::TargetId;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
-/// The target for a first copy: one that the packer can write to while it packs; a directory before one behind a
-/// network, because further copies are made from it; then the one with the most room.
+/// The target for a first copy: one that the packer can write to while it packs; one at hand before another
+/// device's; a directory before one behind a network, because further copies are made from it; then the one
+/// with the most room.
 pub(crate) fn first_target(zone: &Zone) -> Result<TargetId, ZoneError> {
     first_target_but(zone, &BTreeSet::new(), 0)
 }
@@ -29,7 +30,7 @@ pub(crate) fn first_target_but(
     usable
         .max_by_key(|(id, t)| {
             let room = t.capabilities().free_bytes.unwrap_or(u64::MAX) >> 34;
-            (near(id), room, std::cmp::Reverse(**id))
+            (t.through().is_none(), near(id), room, std::cmp::Reverse(**id))
         })
         .map(|(id, _)| *id)
         .ok_or_else(|| {

@@ -1,11 +1,13 @@
 //! The targets that this node can use, and why it cannot use the others.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::terms::Told;
 use zoneward_sectors::ids::TargetId;
+use zoneward_targets::Target;
 
 use crate::log;
 use crate::log::chain;
@@ -34,7 +36,7 @@ pub(super) struct Reach {
 }
 
 impl Node {
-    /// Whether this node can use a target now.
+    /// Whether this node can use a target by itself now.
     pub fn reaches(&self, target: TargetId) -> bool {
         lock(&self.reach).open.contains_key(&target)
     }
@@ -90,12 +92,46 @@ impl Node {
                     next.open.insert(t.id, target);
                 }
                 Err(e) => {
-                    failure_log::target_away(t.id, &t.name, &e);
+                    // A disk that hangs on another device is where it belongs.
+                    if self.lender(t.id).is_none() || !t.url.starts_with("file:") {
+                        failure_log::target_away(t.id, &t.name, &e);
+                    }
                     next.away.insert(t.id, chain(&e));
                 }
             }
         }
         *lock(&self.reach) = next;
+    }
+
+    /// Looks at one target between two rounds, and returns it if it is at hand.
+    pub(super) fn look_at(&self, t: &zoneward_consensus::model::Target) -> Option<Arc<dyn Target>> {
+        let keys = &self.parts.as_ref()?.keys;
+        let known = lock(&self.reach).open.get(&t.id).cloned();
+        let kept = || known.filter(|x| x.list_zones().is_ok());
+        if !t.url.starts_with("file:") {
+            let kept = kept();
+            if kept.is_none() {
+                // Opening it may take long: that is left to the next round.
+                self.doubt(t.id);
+            }
+            return kept;
+        }
+        // Opening does not wait for a dead mount. The old handle stays, because it has learnt the limits of its disk.
+        let opened = open_target(t, keys).map(|new| kept().unwrap_or(new));
+        let mut reach = lock(&self.reach);
+        match &opened {
+            Ok(target) => {
+                if reach.away.remove(&t.id).is_some() {
+                    failure_log::target_back(t.id, &t.name);
+                }
+                reach.open.insert(t.id, target.clone());
+            }
+            Err(e) => {
+                reach.open.remove(&t.id);
+                reach.away.insert(t.id, chain(e));
+            }
+        }
+        opened.ok()
     }
 
     /// A target did not do what it was asked: the next look, within seconds, sees whether it is there at all.

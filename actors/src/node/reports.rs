@@ -60,8 +60,11 @@ pub struct NodeReport {
     pub term: u64,
     pub applied: u64,
     pub steps: Vec<StepReport>,
-    /// Targets that it cannot use, and why.
+    /// Targets that it cannot use by itself, and why.
     pub away: BTreeMap<TargetId, String>,
+    /// Those of them that it uses through another node, and that node; `None` while it looks for one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub through: BTreeMap<TargetId, Option<NodeId>>,
     /// The other load on its machine.
     #[serde(default)]
     pub ambient: Ambient,
@@ -112,6 +115,7 @@ impl Node {
             applied: m.last_applied.unwrap_or(0),
             steps: self.board.report(),
             away: self.away(),
+            through: self.lenders(),
             ambient: lock(&self.ambient).1,
             backlog: self.backlog(),
             places: self.places.of(self.id()),

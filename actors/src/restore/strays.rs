@@ -34,7 +34,7 @@ pub(super) fn in_use(zone: &Zone) -> Vec<PathBuf> {
     for target in zone.state().targets.values() {
         let Ok(Url::File(folder)) = target.url.parse() else { continue };
         // One that is away may lie on a share that never answers: its path is taken as it is.
-        let is_away = zone.unreachable().iter().any(|u| u.target == target.id);
+        let is_away = zone.not_at_hand().any(|u| u.target == target.id);
         if is_away { away.push(folder) } else { all.push(folder) }
     }
     let links = |folder: &PathBuf| folder.ancestors().filter(|p| p.is_symlink()).map(itself).collect::<Vec<_>>();

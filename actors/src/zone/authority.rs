@@ -9,6 +9,7 @@ use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::zonekeys::ZoneSecret;
 
 use crate::zone::errors::ZoneError;
+use crate::zone::ways::Ways;
 
 /// Keeps the zone's state and takes commands for it.
 pub trait Authority: Send + Sync {
@@ -57,6 +58,11 @@ pub trait Authority: Send + Sync {
     /// Gets a secret of the zone from a node that holds it; `None` if this authority has no links to ask over.
     fn fetch_secret(&self, _epoch: u32, _check: Digest) -> Result<Option<ZoneSecret>, ZoneError> {
         Ok(None)
+    }
+
+    /// The daemon by way of which a command uses the targets of other devices.
+    fn ways(&self) -> Option<Arc<dyn Ways>> {
+        None
     }
 
     /// How far the stored dates are ahead of this device's clock, if the view shows them corrected.

@@ -17,6 +17,7 @@ use crate::home::Home;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::{Opener, Targets};
 use crate::zone::errors::ZoneError;
+use crate::zone::ways::Ways;
 use crate::zone::{Zone, open_target};
 
 /// How long a target that could not be opened is left alone.
@@ -31,6 +32,7 @@ pub struct Still {
     owner: Option<Arc<OwnerKeys>>,
     table: SectorTable,
     reach: Mutex<Reach>,
+    ways: Option<Arc<dyn Ways>>,
     copies: HashMap<SectorId, Vec<BackupCopy>>,
 }
 
@@ -62,10 +64,11 @@ impl Zone {
         for c in state.copies.values().filter(|c| c.state != CopyState::Open) {
             copies.entry(c.sector).or_default().push(c.clone());
         }
+        let borrowed = |c: &BackupCopy| targets.get(&c.target).is_some_and(|t| t.through().is_some());
         // One that is known to be damaged comes last: some of it may still be read.
-        copies.values_mut().for_each(|all| all.sort_by_key(|c| c.state != CopyState::Stored));
+        copies.values_mut().for_each(|all| all.sort_by_key(|c| (c.state != CopyState::Stored, borrowed(c))));
         let reach = Mutex::new(Reach { targets, tried: HashMap::new(), opener });
-        Still { home, state, keys, owner_sign, owner, table, reach, copies }
+        Still { home, state, keys, owner_sign, owner, table, reach, ways: self.authority.ways(), copies }
     }
 }
 
@@ -102,7 +105,8 @@ impl Still {
             reach.tried.insert(id, Instant::now());
         }
         // Without the lock: it may take long to hear nothing.
-        if let Ok(opened) = open_target(target, &self.keys) {
+        let through = || self.ways.as_ref().and_then(|w| w.find(id).open(&self.state, id, w.line(id)));
+        if let Some(opened) = open_target(target, &self.keys).ok().or_else(through) {
             let mut reach = self.reach();
             reach.targets.insert(id, opened);
             reach.opener = self.opener_of(reach.targets.clone());

@@ -130,6 +130,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     for u in zone.unreachable() {
         out.warn(format!("target {} cannot be used: {}", u.name, chain(&u.error)));
     }
+    zone.borrowed_lines().into_iter().for_each(|line| out.say(line));
     super::forget::tags_ok(&a.tag)?;
     if !a.dry_run {
         via_daemon::need_majority(g, &mut zone)?;

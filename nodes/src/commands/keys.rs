@@ -207,11 +207,13 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
         return same_words(g, out, kit.as_deref());
     }
     let mut zone = open(g)?;
-    if let Some(u) = zone.unreachable().first() {
+    if let Some(u) = zone.not_at_hand().next() {
         // A target that keeps the old key file would open with the old words alone: say so before anything changes.
         return Err(Failure::new(table::NO_USABLE_TARGET, format!("target {} cannot be reached", u.name))
             .why(chain(&u.error))
-            .help("keys are changed on all targets at once: bring it back and try again"));
+            .help(
+                "keys are changed on all targets at once: bring it back and try again, on the device that it hangs on",
+            ));
     }
     // Of two changes at once, the second would print a kit for keys that the first replaces.
     let _one = zone.home.lock_keys()?;

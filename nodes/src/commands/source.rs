@@ -190,7 +190,7 @@ pub(crate) fn remember(zone: &mut Zone, a: &SourceArgs) -> Result<Remembered, Fa
         return Err(ZoneError::OwnSource { path, why }.into());
     }
     // An unreachable target may lie on a share that never answers.
-    let here = |t: &&Target| !zone.unreachable().iter().any(|u| u.target == t.id);
+    let here = |t: &&Target| !zone.not_at_hand().any(|u| u.target == t.id);
     for t in zone.state().targets.values().filter(here) {
         let Ok(Url::File(dir)) = Url::parse_or_path(&t.url) else { continue };
         if dir.canonicalize().is_ok_and(|d| d.starts_with(real(&path))) {

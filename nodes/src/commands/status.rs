@@ -257,6 +257,7 @@ fn lines(zone: &Zone, served: Option<&Status>, levels: &Levels, lang: Lang) -> V
         plural(copies, "backup sector", "backup sectors"),
         plural(state.targets.len() as u64, "target", "targets")
     ));
+    out.extend(zone.borrowed_lines());
     let write_only = state.sources.values().filter(|s| s.write_only).count() as u64;
     let keyless = state.keyless().len() as u64;
     if write_only + keyless > 0 {

@@ -227,6 +227,7 @@ pub fn join(g: &Global, out: Out, a: &JoinArgs) -> Result<i32, Failure> {
         "name": joined.introduction.name, "home": dir,
     }));
     out.say(format!("this node belongs to zone {} now", joined.introduction.name));
+    out.say("it needs no target of its own: it can use those of the other devices through them");
     out.say("next: zoneward up");
     Ok(0)
 }

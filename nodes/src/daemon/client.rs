@@ -18,6 +18,7 @@ use zoneward_actors::node::running_steps::StepReport;
 use zoneward_actors::zone::Authority;
 use zoneward_actors::zone::errors::CommandError;
 use zoneward_actors::zone::errors::ZoneError;
+use zoneward_actors::zone::ways::Ways;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits::EXPORT_LEN_MAX;
@@ -80,7 +81,7 @@ impl Client {
     }
 
     /// Asks; 204 and empty answers are `None`.
-    fn ask(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Option<Bytes>, ClientError> {
+    pub(super) fn ask(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Option<Bytes>, ClientError> {
         let broken = |e: std::io::Error| ClientError::Broken(e);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(broken)?;
         let asked = async { tokio::time::timeout(WAIT, self.exchange(method, path, body)).await };
@@ -187,6 +188,10 @@ impl Guest {
 }
 
 impl Authority for Guest {
+    fn ways(&self) -> Option<Arc<dyn Ways>> {
+        Some(Arc::new(self.client.clone()))
+    }
+
     fn view(&self) -> Arc<State> {
         let revision = self.state.lock().unwrap_or_else(|e| e.into_inner()).revision;
         match self.client.state(Some(revision)) {

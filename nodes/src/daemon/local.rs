@@ -132,7 +132,7 @@ fn refused(e: &ZoneError) -> HttpResponse {
 }
 
 /// Runs what may wait for other nodes away from the server's own thread.
-async fn away<T: Send + 'static>(
+pub(super) async fn away<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ZoneError> + Send + 'static,
 ) -> Result<T, HttpResponse> {
     let span = Span::current();

@@ -38,6 +38,7 @@ pub fn serve(
                     .app_data(web::PayloadConfig::new(BODY_LEN_MAX))
                     .app_data(web::JsonConfig::default().limit(BODY_LEN_MAX))
                     .configure(local::routes)
+                    .configure(super::through::routes)
                     .wrap(from_fn(local::known))
             };
             let server = HttpServer::new(app).workers(1).disable_signals().shutdown_timeout(STOP_S);

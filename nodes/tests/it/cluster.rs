@@ -170,7 +170,8 @@ fn another_node_makes_the_second_copy_when_the_node_with_the_only_disk_dies() {
     until("three votes", || (zone.voters(0) == 3).then_some(()));
     zone.kill(0);
     zone.start(0);
-    // The first target goes to sleep; a disk that only node 0 has is what it packs to.
+    // The first target goes to sleep; every node packs to the disk of node 0. Using the disk through node 0 makes no node
+    // a holder of its sectors, so they are staged.
     zone.ok(0, &["target", "add", "/proc/self/cwd/usb", "--name", "usb"]);
     zone.ok(0, &["target", "pause", "first"]);
     let o = zone.run(0, &["backup", source.to_str().unwrap(), "--shared", "--copies", "2"]);

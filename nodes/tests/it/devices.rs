@@ -9,6 +9,7 @@ use std::process::Stdio;
 use serde_json::Value;
 
 use crate::support::{Running, Zone, text, until};
+use crate::through::{uses_through, with_one_disk};
 
 /// A folder with one file, which is a source of this node alone.
 fn own(zone: &Zone, i: usize, more: &[&str]) -> PathBuf {
@@ -128,37 +129,37 @@ fn a_backup_begun_during_another_holds_the_files_written_before_it() {
 }
 
 #[test]
-fn a_device_without_a_target_is_told_and_no_other_waits() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
-    // A disk that only the first device has.
-    zone.ok(0, &["target", "add", "/proc/self/cwd/usb", "--name", "usb"]);
-    zone.ok(0, &["target", "pause", "first"]);
+fn a_device_reaches_no_target_only_while_no_device_has_one() {
+    let zone = with_one_disk(&["laptop"]);
     let (nas, laptop) = (own(&zone, 0, &[]), own(&zone, 1, &[]));
-    until("the laptop has looked for its targets", || {
-        let made = zone.json(0, &["backup"]);
-        (made["complete"] == true && waiting(&made) == [("laptop", "no_target")]).then_some(())
-    });
-    holds(&zone, 0, &nas.join("first")).unwrap();
+    let made = zone.json(0, &["backup"]);
+    assert!(made["complete"] == true && waiting(&made).is_empty(), "{made}");
+    [&nas, &laptop].iter().for_each(|d| holds(&zone, 0, &d.join("first")).unwrap());
+    fs::rename(zone.path("own0/usb"), zone.path("drawer")).unwrap();
+    until("the laptop misses the disk", || (!uses_through(&zone, 1, 0)).then_some(()));
+    fs::write(laptop.join("new"), "later").unwrap();
     let here = zone.run(1, &["backup"]);
     assert_eq!(here.status.code(), Some(3), "{}", text(&here));
     assert!(text(&here).contains("laptop reaches no target"), "{}", text(&here));
-    zone.ok(0, &["target", "resume", "first"]);
-    until("it is backed up by itself", || holds(&zone, 0, &laptop.join("first")));
+    fs::rename(zone.path("drawer"), zone.path("own0/usb")).unwrap();
+    until("it is backed up by itself", || holds(&zone, 0, &laptop.join("new")));
 }
 
 #[test]
-fn a_schedule_of_a_device_without_a_target_waits_and_a_later_one_runs() {
-    let mut zone = Zone::new();
-    zone.join(1, "laptop");
-    zone.ok(0, &["target", "add", "/proc/self/cwd/usb", "--name", "usb"]);
-    zone.ok(0, &["target", "pause", "first"]);
-    let (nas, laptop) = (own(&zone, 0, &[]), own(&zone, 1, &[]));
-    for (name, source) in [("a", &laptop), ("b", &nas)] {
+fn a_schedule_of_a_device_that_is_off_waits_and_one_of_a_device_without_a_target_runs() {
+    let mut zone = with_one_disk(&["laptop", "desktop"]);
+    until("three votes", || (zone.voters(0) == 3).then_some(()));
+    let (laptop, desktop) = (own(&zone, 1, &[]), own(&zone, 2, &[]));
+    zone.kill(2);
+    until("the zone misses the desktop", || {
+        let made = zone.run(0, &["backup", desktop.to_str().unwrap(), "--node", "desktop"]);
+        text(&made).contains("desktop is off").then_some(())
+    });
+    for (name, source) in [("a", &desktop), ("b", &laptop)] {
         let of = ["--source", source.to_str().unwrap(), "--idle-wait", "0"];
         zone.ok(0, &[&["schedule", "set", name, "--cron", "* * * * *"][..], &of].concat());
     }
-    until("the next minute has come", || holds(&zone, 0, &nas.join("first")));
+    until("the next minute has come", || holds(&zone, 0, &laptop.join("first")));
     let first = until("the other is due and waits for a node", || {
         let all = zone.json(0, &["schedule", "ls"])["schedules"].as_array().unwrap().clone();
         all.into_iter().find(|s| s["name"] == "a" && s["state"] == "waits" && s["why"] == "nodes")

@@ -39,5 +39,6 @@ mod shared_keys;
 mod shared_sources;
 mod target_server;
 mod targets;
+mod through;
 mod users;
 mod write_only;

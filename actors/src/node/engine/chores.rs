@@ -26,11 +26,14 @@ struct Chore {
 }
 
 /// One round, in order. The other nodes come first: the zone's time is unknown until they answer, and a target may be slow.
-const ROUND: [Chore; 10] = [
+const ROUND: [Chore; 13] = [
     each_round("hear the other nodes", |node| infallible(node, Node::hear_others)),
     each_round("measure the machine's load", |node| infallible(node, Node::look_around)),
     each_round("look at the targets", |node| infallible(node, Node::look_at_targets)),
     each_round("report the targets within reach", |node| node.report_reach()),
+    each_round("look for the targets of other nodes", |node| infallible(node, Node::look_for_ways)),
+    each_round("hear the nodes without a target", |node| infallible(node, Node::hear_borrowers)),
+    each_round("close the sectors that other nodes left", |node| infallible(node, Node::close_left_sectors)),
     each_round("find the places of targets", |node| infallible(node, Node::look_at_places)),
     Chore { name: "count the time that passes", is_due: Node::credit_is_due, run: |node| node.report_credit() },
     each_round("keep the zone's secrets", |node| secret_calls::step(node)),

@@ -27,7 +27,9 @@ pub fn claim_and_do(role: Role, node: &Arc<Node>, work: Vec<Work>) -> Result<boo
     let once = || {
         under_lease(&mut node.zone(None)?, node.incarnation, &work, |zone, epoch| {
             // The claim may have waited long for a majority. The step gets the targets and keys of this moment.
-            *zone = node.zone(Some(epoch))?;
+            *zone = if role == Role::Packer { node.zone(Some(epoch)) } else { node.zone_at_hand(Some(epoch)) }?;
+            // An open sector could not be deleted.
+            node.close_left_sectors();
             let shown = node.board.show(Running::new(epoch, kind, work.clone()));
             Step { node, running: &shown.running }.run(zone).inspect_err(|e| remember(node, &work, e))
         })

@@ -98,7 +98,10 @@ pub enum Chosen {
 
 fn claim(kind: Kind, state: &State, node: &Arc<Node>) -> Chosen {
     let leads = node.cluster.metrics().role == raft::Role::Leader;
-    let me = Me { id: node.id(), reaches: &|t| node.reaches(t), rests: &|w| node.memory.rests(w), leads };
-    let work = choose_for(kind, state, &me, node.cluster.time().now_ms, &node.memory.refused.takes(state));
+    // Only packing goes through other nodes. All other work stays with the node that has the target at hand.
+    let reaches = |t| node.reaches(t) || (kind == Kind::Pack && node.lender(t).is_some());
+    let me = Me { id: node.id(), reaches: &reaches, rests: &|w| node.memory.rests(w), leads };
+    let mut work = choose_for(kind, state, &me, node.cluster.time().now_ms, &node.memory.refused.takes(state));
+    work.retain(|w| !node.leaves_to_lender(state, w));
     if work.is_empty() { Chosen::Nothing } else { Chosen::Claim(work) }
 }

@@ -31,7 +31,9 @@ pub fn fit_of(state: &State, reports: &BTreeMap<NodeId, NodeReport>, id: NodeId,
     match reports.get(&id).filter(|r| now.saturating_sub(r.at_ms) < off_ms) {
         None => Fit::Off,
         // One that has just begun has not looked at its targets yet, and names none as away.
-        Some(r) if state.usable_targets().all(|t| r.away.contains_key(&t.id)) => Fit::NoTarget,
+        Some(r) if state.usable_targets().all(|t| r.away.contains_key(&t.id) && !r.through.contains_key(&t.id)) => {
+            Fit::NoTarget
+        }
         Some(_) => Fit::Able,
     }
 }
@@ -42,7 +44,7 @@ pub(super) fn fit(node: &Node, state: &State, id: NodeId, off_ms: u64) -> Fit {
     let led = node.leading(|l| l.look(true)).unwrap_or_default();
     // A new leader has not asked everybody yet.
     let silent = id != node.id() && led > off && node.cluster.silence(id).is_none_or(|s| s > off);
-    match (silent, state.reaches_none(id)) {
+    match (silent, state.reaches_none(id) && !node.borrows(state, id)) {
         (true, _) => Fit::Off,
         (false, true) => Fit::NoTarget,
         (false, false) => Fit::Able,

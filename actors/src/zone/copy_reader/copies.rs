@@ -140,10 +140,11 @@ impl Copies {
                 stored_len: c.stored_len,
             });
         }
-        // A directory is read before what lies behind a network. One that is known to be damaged comes last: some of it may
-        // still be read.
+        // A directory is read before what lies behind a network, and both before another device's target. A copy that
+        // is known to be damaged comes last: some of it may still be read.
+        let borrowed = |t: &TargetId| targets.get(t).is_some_and(|t| t.through().is_some());
         let far = |t: &TargetId| state.targets.get(t).is_none_or(|t| !t.url.starts_with("file:"));
-        let order = |k: &Known| (k.state != CopyState::Stored, far(&k.target));
+        let order = |k: &Known| (k.state != CopyState::Stored, borrowed(&k.target), far(&k.target));
         sectors.values_mut().for_each(|held| held.copies.sort_by_key(order));
         let patience = targets.keys().map(|id| (*id, Arc::default())).collect();
         let names = state.targets.values().map(|t| (t.id, t.name.clone())).collect();

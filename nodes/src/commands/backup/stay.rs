@@ -199,6 +199,9 @@ pub fn left(state: &State, checkpoint: CheckpointId, status: &Status) -> Vec<Str
             all.push(waits_for(state, source, t, &up));
         }
     }
+    if let Some(packer) = status.actors.get("packer").filter(|h| h.state == "waiting" && !all.is_empty()) {
+        all.extend(packer.last_error.iter().map(|why| format!("this device tries again soon: {why}")));
+    }
     if c.state == CheckpointState::Running && all.is_empty() {
         all.push("the checkpoint is about to be closed".into());
     }

@@ -24,11 +24,12 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
         let Some(o) = known.get(&t.id) else { continue };
         let guard = guard_of(zone, status.as_ref(), t.id);
         let why = zone.unreachable().iter().find(|u| u.target == t.id).map(|u| chain(&u.error));
+        let through = zone.target(t.id).and_then(|open| open.through());
         let mut row = serde_json::json!({
             "id": t.id, "name": t.name, "url": t.url, "domain": t.domain, "paused": t.paused, "evacuating": t.leaving,
             "left_to_copy": t.leaving.then(|| zone.state().left_on(t.id)), "reachable": why.is_none(), "why": why,
             "protection": guard, "sectors": o.copies, "head": t.pointer.map(|p| p.n),
-            "place": Place::of_target(zone.state(), &places, t).distance,
+            "through": through, "place": Place::of_target(zone.state(), &places, t).distance,
             "misshown": t.misshown.as_ref().map(|m| serde_json::json!({"at": utc_time(m.at_ms), "what": m.what})),
         });
         if let (Some(row), serde_json::Value::Object(more)) = (row.as_object_mut(), terms::json(o)) {
@@ -48,6 +49,9 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
         out.answer(format!("{:<12} {n:>6}  {used:>9}  {}  {state}", t.name, t.url));
         for line in guard.iter().flat_map(guard_lines) {
             out.answer(format!("{:<12} {line}", ""));
+        }
+        if let Some(device) = through {
+            out.answer(format!("{:<12} this device uses it through {device}", ""));
         }
         out.answer(format!("{:<12} {}", "", super::place::text(zone.state(), &places, t)));
         if let Some(line) = terms::line(o) {

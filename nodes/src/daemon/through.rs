@@ -1,0 +1,63 @@
+//! A command uses the targets of other devices by way of its daemon, which has the links. Both ends of that are here.
+
+use std::sync::Arc;
+
+use actix_web::{HttpResponse, web};
+use hyper::Method;
+use zoneward_actors::log::chain;
+use zoneward_actors::zone::ways::{Way, Ways};
+use zoneward_sectors::ids::TargetId;
+use zoneward_targets::through::{Failed, Line};
+use zoneward_transport::limits::RPC_BODY_MAX;
+
+use super::client::{Client, ClientError};
+use super::local::{Shared, away};
+
+pub(super) fn routes(config: &mut web::ServiceConfig) {
+    let target = web::resource("/local/targets/{id}").app_data(web::PayloadConfig::new(RPC_BODY_MAX));
+    config.service(target.get(way).post(carry));
+}
+
+async fn way(shared: web::Data<Shared>, id: web::Path<String>) -> HttpResponse {
+    let Ok(id) = id.parse() else { return HttpResponse::NotFound().finish() };
+    let node = shared.node.clone();
+    away(move || Ok(node.way_to(id))).await.map_or_else(|e| e, |way| HttpResponse::Ok().json(way))
+}
+
+async fn carry(shared: web::Data<Shared>, id: web::Path<String>, call: web::Bytes) -> HttpResponse {
+    let Ok(id) = id.parse() else { return HttpResponse::NotFound().finish() };
+    let node = shared.node.clone();
+    let answer = away(move || Ok(node.carry(id, &call).unwrap_or_else(|e| e.to_answer()))).await;
+    answer.map_or_else(|e| e, |answer| HttpResponse::Ok().body(answer))
+}
+
+fn path(target: TargetId) -> String {
+    format!("/local/targets/{target}")
+}
+
+impl Ways for Client {
+    fn find(&self, target: TargetId) -> Way {
+        let why = match self.get(&path(target)) {
+            Ok(Some(way)) => return way,
+            Ok(None) | Err(ClientError::NotFound) => "the daemon runs an older release: restart it".to_owned(),
+            Err(e) => chain(&e),
+        };
+        Way::Closed { hint: Some(format!("no other device was asked for it, because {why}")) }
+    }
+
+    fn line(&self, target: TargetId) -> Arc<dyn Line> {
+        Arc::new(Socket(self.clone(), path(target)))
+    }
+}
+
+struct Socket(Client, String);
+
+impl Line for Socket {
+    fn call(&self, call: &[u8]) -> Result<Vec<u8>, Failed> {
+        match self.0.ask(Method::POST, &self.1, call.to_vec()) {
+            Ok(answer) => Ok(answer.unwrap_or_default().into()),
+            Err(ClientError::Late) => Err(Failed::Late),
+            Err(e) => Err(Failed::Lost(chain(&e))),
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! Several devices and one disk: those without it use it through the one that it hangs on.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use zoneward::daemon::client::Client;
+use zoneward_actors::zone::Zone as Opened;
+use zoneward_sectors::ids::ZoneAlias;
+use zoneward_targets::ObjectName;
+
+use crate::support::{Disk, Running, Zone, files_below, first_line, flip, largest_sector, noise, text, until, zone_of};
+
+/// A zone whose only target in use is `own0/usb`. Each device looks for it in a folder of its own.
+pub fn with_one_disk(others: &[&str]) -> Zone {
+    add_disk_and_devices(Zone::new(), others)
+}
+
+fn add_disk_and_devices(mut zone: Zone, others: &[&str]) -> Zone {
+    zone.ok(0, &["target", "add", "/proc/self/cwd/usb", "--name", "usb"]);
+    zone.ok(0, &["target", "pause", "first"]);
+    for (i, name) in (1..).zip(others) {
+        zone.join(i, name);
+        until("the device finds the disk", || uses_through(&zone, i, 0).then_some(()));
+    }
+    zone
+}
+
+/// Whether device `i` says that it uses the disk through device `lender`.
+pub fn uses_through(zone: &Zone, i: usize, lender: usize) -> bool {
+    let nodes = zone.nodes(lender);
+    let name = &nodes.iter().find(|n| n["this"] == true).unwrap()["name"];
+    zone.json(i, &["target", "ls"])["targets"].as_array().unwrap().iter().any(|t| t["through"] == *name)
+}
+
+/// A source of the laptop with one file.
+fn source(zone: &Zone, len: usize) -> PathBuf {
+    let dir = zone.path("letters");
+    fs::create_dir(&dir).unwrap();
+    fs::write(dir.join("a"), noise(1, len)).unwrap();
+    zone.ok(1, &["source", "add", dir.to_str().unwrap(), "--copies", "1"]);
+    dir
+}
+
+fn reads(zone: &Zone, i: usize, file: &Path) -> Option<()> {
+    let o = zone.run(i, &["cat", "latest", file.to_str().unwrap()]);
+    (o.status.success() && o.stdout == fs::read(file).unwrap()).then_some(())
+}
+
+fn begin_backup(zone: &Zone) -> Running {
+    Running(zone.command(1, &["backup"]).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
+}
+
+fn move_disk(zone: &Zone, from: usize, to: usize) {
+    fs::rename(zone.path(&format!("own{from}/usb")), zone.path(&format!("own{to}/usb"))).unwrap();
+}
+
+fn unfinished(disk: &Path) -> Vec<PathBuf> {
+    fs::read_dir(zone_of(disk).join("incoming")).into_iter().flatten().map(|e| e.unwrap().path()).collect()
+}
+
+#[test]
+fn a_device_backs_up_to_the_disk_of_another_and_reads_from_it_but_deletes_nothing() {
+    let mut zone = with_one_disk(&["laptop"]);
+    let dir = source(&zone, 3_000_000);
+    for command in ["backup", "status"] {
+        let o = zone.run(1, &[command]);
+        let said = text(&o);
+        assert!(o.status.success() && said.contains("usb hangs on") && !said.contains("cannot be used"), "{said}");
+    }
+    files_below(&zone.home(1).join("catalogs")).iter().for_each(|f| fs::remove_file(f).unwrap());
+    assert!(zone.ok(1, &["ls", "latest", dir.to_str().unwrap()]).lines().any(|l| l.ends_with('a')));
+    reads(&zone, 1, &dir.join("a")).unwrap();
+    zone.restores(1, "latest", "out", &dir);
+    zone.ok(1, &["target", "test", "usb", "--size", "1MiB"]);
+
+    let (home, authority) = Client::connect(&zone.home(1)).unwrap().authority().unwrap();
+    let opened = Opened::with_authority(home, authority).unwrap();
+    let copy = opened.state().copies.values().find(|c| c.is_stored()).unwrap();
+    let disk = opened.target(copy.target).unwrap();
+    for (done, why) in [
+        (disk.remove(copy.alias, copy.id), "at hand"),
+        (disk.put_object(copy.alias, ObjectName::Pointer, b"{}"), "at hand"),
+        (disk.open(copy.alias, copy.id).map(drop), "finished"),
+        (disk.list(ZoneAlias::random()).map(drop), "other zones"),
+    ] {
+        assert!(done.unwrap_err().to_string().contains(why), "{why}");
+    }
+    zone.ok(1, &["check", "--read-data"]);
+    flip(&largest_sector(&zone.path("own0/usb")));
+    assert_eq!(zone.run(1, &["check", "--read-data"]).status.code(), Some(5));
+
+    zone.ok(0, &["node", "mark-faulty", "laptop"]);
+    until("a faulty device is refused", || zone.ok(1, &["status"]).contains("gets no target").then_some(()));
+    zone.kill(1);
+    assert!(zone.ok(1, &["status"]).contains("while zoneward up runs on both"));
+}
+
+#[test]
+fn the_disk_moves_to_another_device_between_two_backups() {
+    let zone = with_one_disk(&["laptop", "desktop"]);
+    let dir = source(&zone, 100_000);
+    zone.ok(1, &["backup"]);
+    for (from, to) in [(0, 2), (2, 1), (1, 0)] {
+        move_disk(&zone, from, to);
+        until("the other devices follow", || (0..3).all(|i| i == to || uses_through(&zone, i, to)).then_some(()));
+        fs::write(dir.join(format!("on{to}")), noise(to as u64 + 2, 100_000)).unwrap();
+        zone.ok(1, &["backup"]);
+        zone.catch_up(from, 1);
+        zone.restores(from, "latest", &format!("out{to}"), &dir);
+    }
+}
+
+struct Mounted(PathBuf);
+
+impl Drop for Mounted {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
+    }
+}
+
+#[test]
+fn a_mount_reads_through_another_device_and_follows_the_disk() {
+    if !rustix::process::geteuid().is_root() {
+        return println!("skipped: tests of mount need root");
+    }
+    let zone = with_one_disk(&["laptop"]);
+    let dir = source(&zone, 100_000);
+    zone.ok(1, &["backup"]);
+    fs::write(dir.join("b"), noise(2, 100_000)).unwrap();
+    zone.ok(1, &["backup"]);
+    let at = Mounted(zone.path("mnt"));
+    fs::create_dir(&at.0).unwrap();
+    let _serves = first_line(&mut zone.command(1, &["--json", "mount", at.0.to_str().unwrap()]));
+    let shown = at.0.join("latest").join(dir.strip_prefix("/").unwrap());
+    assert!(fs::read(shown.join("a")).unwrap() == noise(1, 100_000));
+    move_disk(&zone, 0, 1);
+    assert!(until("the mount follows", || fs::read(shown.join("b")).ok()) == noise(2, 100_000));
+}
+
+#[test]
+fn a_backup_ends_by_itself_after_either_device_died_in_the_middle_of_a_sector() {
+    let mut zone = with_one_disk(&["laptop", "desktop"]);
+    until("three votes", || (zone.voters(0) == 3).then_some(()));
+    move_disk(&zone, 0, 2);
+    until("the laptop follows", || uses_through(&zone, 1, 2).then_some(()));
+    let (dir, disk) = (source(&zone, 8_000_000), zone.path("own2/usb"));
+    zone.ok(1, &["schedule", "limit", "--window", "00:00-24:00", "--upload", "20KiB"]);
+    let _asks = begin_backup(&zone);
+    let first = until("a sector is begun", || unfinished(&disk).pop());
+    zone.kill(1);
+    zone.start(1);
+    until("its leftovers are deleted", || (!first.exists()).then_some(()));
+    until("another sector is begun", || unfinished(&disk).pop());
+    zone.kill(2);
+    until("the limit is lifted", || zone.run(1, &["schedule", "limit", "--clear"]).status.success().then_some(()));
+    until("the laptop names the cure", || zone.ok(1, &["status"]).contains("switch desktop on").then_some(()));
+    zone.start(2);
+    until("it is backed up by itself", || reads(&zone, 1, &dir.join("a")));
+    until("nothing is left over", || unfinished(&disk).is_empty().then_some(()));
+}
+
+#[test]
+fn a_full_disk_of_another_device_is_named_and_used_again_when_it_has_room() {
+    let zone = Zone::new();
+    let Some(disk) = Disk::small(&zone.path("own0/usb"), "12m") else { return };
+    let zone = add_disk_and_devices(zone, &["laptop"]);
+    // It is unmounted before the zone's folder goes.
+    let (disk, dir) = (disk, source(&zone, 5_000_000));
+    fs::write(disk.path().join("film"), vec![1; 9 << 20]).unwrap();
+    let _asks = begin_backup(&zone);
+    until("the laptop says why", || zone.ok(1, &["status"]).contains("the target is full").then_some(()));
+    fs::remove_file(disk.path().join("film")).unwrap();
+    until("it is backed up by itself", || reads(&zone, 1, &dir.join("a")));
+}
