@@ -1,0 +1,29 @@
+//! The place of a target in words, for `target ls` and `target add`.
+
+use zoneward_consensus::levels::{AllFindings, Distance, Place};
+use zoneward_consensus::model::{State, Target};
+
+use crate::errors::typed;
+
+/// Says where a target counts as being, and how to correct that where it is in doubt.
+pub(super) fn text(state: &State, all: &AllFindings, t: &Target) -> String {
+    let (place, found) = (Place::of_target(state, all, t), Place::found(state, all, t));
+    let set = format!("zoneward target set {} --domain", typed(&t.name));
+    match place.distance {
+        Distance::Device => {
+            let names: Vec<&str> = place.nodes.iter().filter_map(|n| Some(state.nodes.get(n)?.name.as_str())).collect();
+            format!("counts as on this site, on the device of {}", names.join(" or "))
+        }
+        Distance::Site => "counts as on this site".into(),
+        Distance::Unknown => {
+            format!("counts as on this site, because its place is unknown. If it is elsewhere: {set} PLACE")
+        }
+        Distance::Elsewhere if t.domain.is_none() => {
+            format!("counts as elsewhere, because its address is public. If it is in this house: {set} site/NAME")
+        }
+        Distance::Elsewhere if found.distance <= Distance::Site => {
+            format!("counts as elsewhere only because of its domain. If it stays in this house: {set} site/NAME")
+        }
+        Distance::Elsewhere => "counts as elsewhere because of its domain".into(),
+    }
+}
