@@ -421,7 +421,7 @@ impl Target for ServerTarget {
         // It may have been updated since it was opened.
         self.capabilities();
         let objects = &self.shared.known().document.objects;
-        name != ObjectName::SecondOwnerKey || objects.iter().any(|o| o == name.file_name())
+        matches!(name, ObjectName::Pointer | ObjectName::OwnerKey) || objects.iter().any(|o| o == name.file_name())
     }
 
     fn replaced_objects(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {

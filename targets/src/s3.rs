@@ -271,7 +271,8 @@ impl Target for S3Target {
         let (op, what, len) = (Op::PutObject, place::object(alias, name), bytes.len() as u64);
         object_fits(&what, len)?;
         let (key, bytes) = (what.clone(), bytes.to_vec());
-        self.run(op, &what, |c| async move { c.put(op, &key, &key, bytes.into(), Keep::Locked).await })
+        let keep = if name.is_guarded() { Keep::Locked } else { Keep::Plain };
+        self.run(op, &what, |c| async move { c.put(op, &key, &key, bytes.into(), keep).await })
     }
 
     fn get_object(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<u8>, TargetError> {

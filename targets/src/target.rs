@@ -86,11 +86,14 @@ pub enum ObjectName {
     OwnerKey,
     /// A second copy of the owner's sealed keys, in case the first one is damaged or lost.
     SecondOwnerKey,
+    /// The sealed addresses of nodes that look for each other. No backup depends on it, so it is never locked.
+    Addresses,
 }
 
 impl ObjectName {
     /// All of them.
-    pub const ALL: [ObjectName; 3] = [ObjectName::Pointer, ObjectName::OwnerKey, ObjectName::SecondOwnerKey];
+    pub const ALL: [ObjectName; 4] =
+        [ObjectName::Pointer, ObjectName::OwnerKey, ObjectName::SecondOwnerKey, ObjectName::Addresses];
     /// Those that hold the owner's sealed keys, in the order in which they are written: of a write that is cut, one is whole.
     pub const KEYS: [ObjectName; 2] = [ObjectName::SecondOwnerKey, ObjectName::OwnerKey];
 
@@ -100,7 +103,13 @@ impl ObjectName {
             ObjectName::Pointer => "pointer.json",
             ObjectName::OwnerKey => "owner-key.json",
             ObjectName::SecondOwnerKey => "owner-key.2.json",
+            ObjectName::Addresses => "where.json",
         }
+    }
+
+    /// Whether a target that can lock objects keeps this one from being lost.
+    pub(crate) fn is_guarded(self) -> bool {
+        self != ObjectName::Addresses
     }
 }
 

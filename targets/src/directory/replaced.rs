@@ -47,7 +47,7 @@ impl DirectoryTarget {
         let _alone = self.shared.objects.lock().unwrap_or_else(PoisonError::into_inner);
         let mut room = Room::default();
         let before = match self.get_object(alias, name, OBJECT_LEN_MAX) {
-            Ok(before) => Some(before).filter(|b| b != bytes && !b.is_empty() && lock_ms > 0),
+            Ok(before) => Some(before).filter(|b| b != bytes && !b.is_empty() && lock_ms > 0 && name.is_guarded()),
             Err(e) if e.is_not_found() => None,
             // The server wrote no such thing: it is not its to keep.
             Err(TargetError::Foreign { .. } | TargetError::TooLarge { .. }) => None,
@@ -167,6 +167,16 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let target = DirectoryTarget::create(dir.path(), TargetId::random(), Existing::Refuse).unwrap();
         (dir, target, ZoneAlias::random())
+    }
+
+    #[test]
+    fn replaced_addresses_are_not_kept() {
+        let (_dir, target, alias) = target();
+        for i in 0..3 {
+            let room = target.put_object_keeping(alias, ObjectName::Addresses, &[i], (i.into(), DAY));
+            assert_eq!(room.unwrap(), Room::default());
+        }
+        assert!(target.list_replaced(alias).unwrap().is_empty());
     }
 
     #[test]
