@@ -1,17 +1,20 @@
 //! Links that this node opens: one for each peer. A link is made when it is needed, and again when it is broken, with
-//! growing waits.
+//! growing waits. A dial tries all hints. A link that works is never dropped for another address.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
 use zoneward_base::ids::NodeId;
 
 use crate::endpoint::{Core, Side, transport, widen};
 use crate::error::{Broken, CallError, DialError};
-use crate::limits::{ADDRESSES_MAX, BACKOFF_MS_MAX, BACKOFF_MS_MIN, DIAL_MS_MAX};
+use crate::hints::{Hints, Origin, plain};
+use crate::limits::{BACKOFF_MS_MAX, BACKOFF_MS_MIN, DIAL_ADDRESSES_MAX, DIAL_MS_MAX, DIAL_STAGGER_MS, LOOKUPS_MAX};
 use crate::members::{Admission, Direction, NotAdmitted, close};
 use crate::rpc::{PeerLimits, ReadError, read_response};
 use crate::tls::{self, Expect, SERVER_NAME};
@@ -30,6 +33,17 @@ pub struct PeerInfo {
     pub incarnation: u64,
     /// The revision of the peer's membership.
     pub revision: u64,
+}
+
+/// Where a peer is looked for.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PeerHints {
+    /// The names that each dial looks up.
+    pub names: Vec<String>,
+    /// The addresses, with those of the names.
+    pub addresses: Vec<SocketAddr>,
+    /// Why the last dial failed, unless a hint has come since.
+    pub failure: Option<DialError>,
 }
 
 /// A connection that both sides have accepted.
@@ -52,11 +66,15 @@ pub(crate) struct Peer {
     state: Mutex<PeerState>,
     /// Held while dialing, so that there is one dial at a time.
     dialing: tokio::sync::Mutex<()>,
+    /// Wakes a dial when a hint comes or a look-up ends.
+    news: Notify,
 }
 
 #[derive(Default)]
 struct PeerState {
-    addresses: Vec<SocketAddr>,
+    hints: Hints,
+    /// The names whose look-up is under way.
+    lookups: BTreeSet<String>,
     link: Option<Arc<Link>>,
     failures: u32,
     wait: Option<(Instant, DialError)>,
@@ -64,30 +82,63 @@ struct PeerState {
 
 impl Peer {
     fn new(node: NodeId) -> Self {
-        Self { node, limits: PeerLimits::new(), state: Mutex::default(), dialing: tokio::sync::Mutex::default() }
+        Self {
+            node,
+            limits: PeerLimits::new(),
+            state: Mutex::default(),
+            dialing: tokio::sync::Mutex::default(),
+            news: Notify::new(),
+        }
     }
 
-    pub fn set_addresses(&self, addresses: &[SocketAddr]) {
-        let addresses: Vec<_> = addresses.iter().copied().take(ADDRESSES_MAX).collect();
-        self.with(|s| {
-            if s.addresses != addresses {
-                s.wait = None; // Other addresses failed, not these.
-                // Otherwise a link to an old address would only be noticed after a long silence.
-                if s.link.as_ref().is_some_and(|l| !addresses.contains(&l.connection.remote_address())) {
-                    s.link = None;
-                }
-                s.addresses = addresses;
-            }
-        });
+    pub fn set_hints(&self, origin: Origin, places: &[String]) {
+        if self.with(|s| s.hints.set(origin, places)) {
+            self.hurry();
+        }
     }
 
     pub fn prefer_address(&self, addr: SocketAddr) {
-        self.with(|s| {
-            s.addresses.retain(|a| *a != addr);
-            s.addresses.insert(0, addr);
-            s.addresses.truncate(ADDRESSES_MAX);
-            s.wait = None;
-        });
+        self.with(|s| s.hints.met(addr));
+        self.hurry();
+    }
+
+    pub fn hints(&self) -> PeerHints {
+        self.with(|s| PeerHints {
+            names: s.hints.names(),
+            addresses: s.hints.addresses(),
+            failure: s.wait.as_ref().map(|(_, e)| e.clone()),
+        })
+    }
+
+    pub fn linked_at(&self) -> Option<SocketAddr> {
+        self.open_link().map(|link| plain(link.connection.remote_address()))
+    }
+
+    /// Ends the wait after a failed dial, because there is a new hint.
+    fn hurry(&self) {
+        self.with(|s| s.wait = None);
+        self.news.notify_waiters();
+    }
+
+    /// Looks up the peer's names beside the dial, so that a slow name server holds up no other hint.
+    fn look_up_names(self: &Arc<Self>) {
+        for name in self.with(|s| s.hints.names()) {
+            if !self.with(|s| s.lookups.len() < LOOKUPS_MAX && s.lookups.insert(name.clone())) {
+                continue;
+            }
+            let peer = self.clone();
+            tokio::spawn(async move {
+                let found = tokio::net::lookup_host(name.clone()).await;
+                let found = found.inspect_err(|e| tracing::debug!(name, error = %e, "a name was not found"));
+                peer.with(|s| {
+                    s.lookups.remove(&name);
+                    if found.is_ok_and(|found| s.hints.resolved(&name, found)) {
+                        s.wait = None;
+                    }
+                });
+                peer.news.notify_waiters();
+            });
+        }
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut PeerState) -> T) -> T {
@@ -104,6 +155,7 @@ impl Peer {
         self.with(|s| match result {
             Ok(link) => {
                 (s.failures, s.wait) = (0, None);
+                s.hints.met(link.connection.remote_address());
                 s.link = Some(link.clone());
             }
             Err(e) => {
@@ -140,6 +192,15 @@ impl Dialer {
         Ok(peers.entry(node).or_insert_with(|| Arc::new(Peer::new(node))).clone())
     }
 
+    /// Begins a dial, unless one is under way.
+    pub fn look_for(self: &Arc<Self>, peer: Arc<Peer>) {
+        if peer.dialing.try_lock().is_ok() {
+            let dialer = self.clone();
+            // The peer's state keeps the result.
+            tokio::spawn(async move { drop(dialer.link(&peer, false).await) });
+        }
+    }
+
     /// The link to a peer. Dials if there is none. If the caller stops waiting, the dial continues, and the next caller
     /// can use it.
     ///
@@ -154,14 +215,14 @@ impl Dialer {
             if let Some(link) = peer.open_link() {
                 return Ok(link);
             }
-            let (addresses, wait) = peer.with(|s| (s.addresses.clone(), s.wait.clone()));
+            let wait = peer.with(|s| s.wait.clone());
             if let Some((until, last)) = wait.filter(|_| !now) {
                 let left = until.saturating_duration_since(Instant::now());
                 if !left.is_zero() {
                     return Err(DialError::Waiting(left, Box::new(last)));
                 }
             }
-            let result = dial_any(&core, &socket, peer.node, &addresses).await.map(Arc::new);
+            let result = dial(&core, &socket, &peer).await.map(Arc::new);
             peer.dialed(&result);
             result
         });
@@ -169,40 +230,71 @@ impl Dialer {
     }
 }
 
-/// Tries the addresses in turn. Returns the last error if all fail.
-async fn dial_any(
-    core: &Arc<Core>,
+/// Shakes hands at all hints, each a little after the one before. The first that proves `key` wins.
+async fn race(
+    core: &Core,
     socket: &quinn::Endpoint,
-    node: NodeId,
-    addresses: &[SocketAddr],
-) -> Result<Link, DialError> {
-    let mut result = Err(DialError::NoAddress);
-    for addr in addresses {
-        let dialed = timeout(DIAL, dial(core, socket, node, *addr)).await;
-        result = dialed.unwrap_or(Err(DialError::TimedOut(*addr, DIAL)));
-        if result.is_ok() {
-            core.gate.met(addr.ip());
-            break;
+    peer: &Arc<Peer>,
+    key: [u8; 32],
+) -> Result<quinn::Connection, DialError> {
+    let mut config = quinn::ClientConfig::new(tls::client(&core.key(), Expect::Key(key))?);
+    config.transport_config(transport(Side::Dialing));
+    peer.look_up_names();
+    let (begun, mut tried, mut running) = (Instant::now(), Vec::new(), JoinSet::new());
+    let mut failures = BTreeMap::new();
+    loop {
+        let news = peer.news.notified();
+        let (addresses, looking_up) = peer.with(|s| (s.hints.addresses(), !s.lookups.is_empty()));
+        let next = addresses.into_iter().find(|a| !tried.contains(a));
+        if let Some(addr) = next.filter(|_| tried.len() < DIAL_ADDRESSES_MAX) {
+            let (rank, shaking) = (tried.len(), handshake(socket.clone(), config.clone(), addr));
+            tried.push(addr);
+            running.spawn(async move { (rank, shaking.await) });
+        }
+        if running.is_empty() && !(looking_up && begun.elapsed() < DIAL) {
+            // The failure at the likeliest address says the most.
+            let nowhere = || peer.with(|s| s.hints.names()).pop().map_or(DialError::NoAddress, DialError::Name);
+            return Err(failures.into_values().next().unwrap_or_else(nowhere));
+        }
+        tokio::select! {
+            Some(Ok((rank, shaken))) = running.join_next() => match shaken {
+                Ok(connection) => return Ok(connection),
+                Err(e) => drop(failures.insert(rank, e)),
+            },
+            () = news => {}
+            () = sleep(Duration::from_millis(DIAL_STAGGER_MS)) => {}
         }
     }
-    result
 }
 
-async fn dial(core: &Arc<Core>, socket: &quinn::Endpoint, node: NodeId, addr: SocketAddr) -> Result<Link, DialError> {
-    let members = core.members.snapshot();
-    let broken = |e: quinn::ConnectionError| DialError::Broken(addr, Broken::from(e));
-    let gone = DialError::Broken(addr, Broken::ClosedHere);
-    let Some(member) = members.get(node) else { return Err(gone) };
-    let mut config = quinn::ClientConfig::new(tls::client(&core.key(), Expect::Key(member.key))?);
-    config.transport_config(transport(Side::Dialing));
+async fn handshake(
+    socket: quinn::Endpoint,
+    config: quinn::ClientConfig,
+    addr: SocketAddr,
+) -> Result<quinn::Connection, DialError> {
     let connecting =
         socket.connect_with(config, addr, SERVER_NAME).map_err(|e| DialError::Address(addr, e.to_string()))?;
-    let connection = connecting.await.map_err(broken)?;
+    let shaken = timeout(DIAL, connecting).await.map_err(|_| DialError::TimedOut(addr, DIAL))?;
+    shaken.map_err(|e| match Broken::from(e) {
+        // A member refuses a key only after it has proved its own. Nobody else may tell this node that it was removed.
+        Broken::KeyRefused => DialError::Broken(addr, Broken::OtherKey),
+        broken => DialError::Broken(addr, broken),
+    })
+}
+
+/// Makes a link. Only the winner of the race gets a hello, because the peer keeps only the last link that said one.
+async fn dial(core: &Arc<Core>, socket: &quinn::Endpoint, peer: &Arc<Peer>) -> Result<Link, DialError> {
+    let (node, members) = (peer.node, core.members.snapshot());
+    let Some(member) = members.get(node) else { return Err(DialError::NoAddress) };
+    let connection = race(core, socket, peer, member.key).await?;
+    let addr = plain(connection.remote_address());
+    let gone = DialError::Broken(addr, Broken::ClosedHere);
     let refuse = |e: DialError| {
         connection.close(close::REFUSED.into(), b"refused");
         e
     };
-    let theirs = hello(core, &connection, node, addr).await.map_err(refuse)?;
+    let theirs = timeout(DIAL, hello(core, &connection, node, addr)).await;
+    let theirs = theirs.unwrap_or(Err(DialError::TimedOut(addr, DIAL))).map_err(refuse)?;
     let damaged = |what| refuse(DialError::Frame(addr, FrameError::Damaged(what)));
     let us = core.identity.node();
     if (theirs.zone, theirs.node, theirs.peer) != (members.zone(), node, us) {
@@ -218,6 +310,7 @@ async fn dial(core: &Arc<Core>, socket: &quinn::Endpoint, node: NodeId, addr: So
         NotAdmitted::Stale { .. } => damaged("the node shows an earlier start than before: its disk was put back"),
     })?;
     widen(&connection, Side::Dialing);
+    core.gate.met(addr.ip());
     let info = PeerInfo { node, version, incarnation, revision: theirs.revision };
     Ok(Link { connection, info, _admission: admission })
 }

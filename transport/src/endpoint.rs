@@ -1,20 +1,23 @@
 //! This node's end of all links: one UDP socket that serves members and dials them on demand. While an invite is open,
 //! new nodes can join through it. Except by TLS, no byte of an unauthenticated peer is parsed.
 
-use std::net::SocketAddr;
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quinn::congestion::CubicConfig;
 use quinn::{MtuDiscoveryConfig, TransportConfig, VarInt};
+use socket2::{Domain, Socket, Type};
 use tokio::time::{Instant, timeout_at};
 use zoneward_base::crypto::fill_random;
 use zoneward_base::ids::NodeId;
 
 use crate::bulk::{self, BulkSender};
-use crate::dial::{Dialer, PeerInfo};
+use crate::dial::{Dialer, PeerHints, PeerInfo};
 use crate::error::CallError;
 use crate::gate::Gate;
+use crate::hints::Origin;
 use crate::identity::NodeIdentity;
 use crate::invite::{Invite, TokenHash};
 use crate::join::{Desk, DeskFull, JoinHost};
@@ -79,7 +82,7 @@ struct Inner {
     core: Arc<Core>,
     socket: quinn::Endpoint,
     local: SocketAddr,
-    dialer: Dialer,
+    dialer: Arc<Dialer>,
 }
 
 impl Drop for Inner {
@@ -107,8 +110,8 @@ impl Endpoint {
         let configs = serve::Configs::new(&core)?;
         let socket = open_socket(addr, Some(configs.members.clone()))?;
         let local = socket.local_addr().map_err(|source| BindError::Socket { addr, source })?;
-        tokio::spawn(serve::accept(core.clone(), socket.clone(), configs));
-        let dialer = Dialer::new(core.clone(), socket.clone());
+        let dialer = Arc::new(Dialer::new(core.clone(), socket.clone()));
+        tokio::spawn(serve::accept(core.clone(), Arc::downgrade(&dialer), socket.clone(), configs));
         Ok(Self(Arc::new(Inner { core, socket, local, dialer })))
     }
 
@@ -117,10 +120,38 @@ impl Endpoint {
         self.0.local
     }
 
-    /// Sets the addresses of `node`. Only the first [`ADDRESSES_MAX`] count.
-    pub fn set_addresses(&self, node: NodeId, addresses: &[SocketAddr]) -> Result<(), CallError> {
-        self.0.dialer.peer(node)?.set_addresses(addresses);
+    /// Replaces the hints of one origin for `node`, each `host:port`. One name and [`ADDRESSES_MAX`] addresses count.
+    pub fn set_hints(&self, node: NodeId, origin: Origin, places: &[String]) -> Result<(), CallError> {
+        self.0.dialer.peer(node)?.set_hints(origin, places);
         Ok(())
+    }
+
+    /// Sets the addresses that the membership has for `node`.
+    pub fn set_addresses(&self, node: NodeId, addresses: &[SocketAddr]) -> Result<(), CallError> {
+        self.set_hints(node, Origin::Record, &addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>())
+    }
+
+    /// Where `node` is looked for.
+    pub fn hints(&self, node: NodeId) -> PeerHints {
+        self.0.dialer.peer(node).map(|peer| peer.hints()).unwrap_or_default()
+    }
+
+    /// The address of `node`, if this node has a link to it.
+    pub fn linked_at(&self, node: NodeId) -> Option<SocketAddr> {
+        self.0.dialer.peer(node).ok()?.linked_at()
+    }
+
+    /// Dials a member that has no link, and does not wait. Must be called inside a tokio runtime.
+    pub fn look_for(&self, node: NodeId) {
+        if let Ok(peer) = self.0.dialer.peer(node) {
+            self.0.dialer.look_for(peer);
+        }
+    }
+
+    /// Goes on at another address without a word to the peers, as after a new lease.
+    #[cfg(test)]
+    pub(crate) fn move_to(&self, socket: UdpSocket) {
+        self.0.socket.rebind(socket).unwrap();
     }
 
     /// Dials `node` at `addr` now, even after failures, unless a link is open, and remembers the address. Returns only
@@ -195,8 +226,26 @@ pub(crate) fn open_socket(addr: SocketAddr, server: Option<quinn::ServerConfig>)
     let reset_key = aws_lc_rs::hmac::Key::new(aws_lc_rs::hmac::HMAC_SHA256, &*reset_key);
     let mut config = quinn::EndpointConfig::new(Arc::new(reset_key));
     config.max_udp_payload_size(UDP_PAYLOAD_MAX).map_err(|_| BindError::Payload)?;
-    let socket = std::net::UdpSocket::bind(addr).map_err(failed)?;
+    let socket = bind_udp(addr).map_err(failed)?;
     quinn::Endpoint::new(config, server, socket, Arc::new(quinn::TokioRuntime)).map_err(failed)
+}
+
+/// Binds a socket. `[::]` means both families whatever the system's default is, and IPv4 on a system without IPv6.
+fn bind_udp(addr: SocketAddr) -> io::Result<UdpSocket> {
+    if addr.ip() != Ipv6Addr::UNSPECIFIED {
+        return UdpSocket::bind(addr);
+    }
+    match Socket::new(Domain::IPV6, Type::DGRAM, None) {
+        Ok(socket) => {
+            socket.set_only_v6(false)?;
+            socket.bind(&addr.into())?;
+            Ok(socket.into())
+        }
+        Err(e) => {
+            tracing::info!(error = %e, "this system has no IPv6: only IPv4 is used");
+            UdpSocket::bind((Ipv4Addr::UNSPECIFIED, addr.port()))
+        }
+    }
 }
 
 /// The side of a connection on which this node is.

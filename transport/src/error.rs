@@ -123,6 +123,8 @@ pub enum DialError {
     Frame(SocketAddr, FrameError),
     #[error("no address of the node is known")]
     NoAddress,
+    #[error("the name {0} was not found: is it spelt right, and does the name server answer?")]
+    Name(String),
     #[error("the last dial failed and the next is due in {0:?}: {1}")]
     Waiting(Duration, Box<DialError>),
     #[error("{0}")]
@@ -211,7 +213,7 @@ impl DialError {
             Self::Refused(_, r) => r.retry,
             Self::Waiting(_, e) => e.retry(),
             Self::NoAddress | Self::Tls(_) => Retry::Operator,
-            Self::Address(..) | Self::TimedOut(..) | Self::Frame(..) => Retry::Later,
+            Self::Address(..) | Self::Name(_) | Self::TimedOut(..) | Self::Frame(..) => Retry::Later,
         }
     }
 }

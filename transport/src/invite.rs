@@ -148,6 +148,17 @@ impl Invite {
         Self::decode(&mut Bytes(body))
     }
 
+    /// Takes the invite out of a longer text, such as all that `node invite` printed. Of several, the last one counts.
+    pub fn find(text: &str) -> Result<Self, InviteError> {
+        let text = Zeroizing::new(text.to_ascii_lowercase());
+        let read = |(at, _): (usize, &str)| {
+            let len = text[at + PREFIX.len()..].bytes().take_while(u8::is_ascii_alphanumeric).count();
+            Self::parse(&text[at..at + PREFIX.len() + len])
+        };
+        let all = text.match_indices(PREFIX).map(read);
+        all.reduce(|best, next| if next.is_ok() { next } else { best }).unwrap_or(Err(InviteError::Prefix))
+    }
+
     fn decode(b: &mut Bytes<'_>) -> Result<Self, InviteError> {
         if b.u8()? != 1 {
             return Err(InviteError::Unknown);
@@ -208,6 +219,22 @@ mod tests {
     fn invite() -> Invite {
         let addresses = vec!["192.168.7.2:7443".parse().unwrap(), "[fd00::7]:7443".parse().unwrap()];
         Invite::new(ZoneId([1; 16]), Digest([2; 32]), addresses, 1_800_000_000, Role::Witness).unwrap()
+    }
+
+    #[test]
+    fn an_invite_is_found_in_all_that_was_printed_around_it() {
+        let at = vec![SocketAddr::from(([127, 0, 0, 1], 1))];
+        let [old, new] = [1, 2].map(|end| Invite::new(ZoneId([1; 16]), Digest([2; 32]), at.clone(), end, Role::Full));
+        let (old, code) = (old.unwrap().to_text().to_string(), new.clone().unwrap().to_text().to_string());
+        for text in [
+            format!("{code}\r\n\n█▀▄\non the new device: zoneward join {code:.16}…\n"),
+            format!(r#"{{"code":"{code}","type":"invite"}}"#),
+            format!("\u{feff}{old}\n{}.", code.to_uppercase()),
+        ] {
+            assert_eq!(Invite::find(&text), new, "{text}");
+        }
+        assert_eq!(Invite::find(&format!("join {code:.60}…")), Err(InviteError::Checksum));
+        assert_eq!(Invite::find("nothing"), Err(InviteError::Prefix));
     }
 
     #[test]

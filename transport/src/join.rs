@@ -21,6 +21,7 @@ use zoneward_base::ids::{Digest, NodeId, ZoneId};
 
 use crate::endpoint::{BindError, Core, Side, open_socket, transport};
 use crate::error::{Broken, Refusal};
+use crate::hints::plain;
 use crate::invite::{Invite, Role, TokenHash, zone_fingerprint};
 use crate::limits::{HANDSHAKE_MS_MAX, INVITES_MAX, JOIN_FAILED_MAX, JOIN_MS_MAX, JOIN_PAYLOAD_MAX, JOINS_MAX};
 use crate::members::close;
@@ -321,7 +322,7 @@ async fn admit(core: &Core, connection: &quinn::Connection, key: [u8; 32], prove
     };
     let now = (core.clock)();
     let accepted = core.desk.check(&prove.token, &key, now, &prove.proof, |e, r| session.transcript(e, r))?;
-    let joiner = Joiner { node: prove.node, key, role: accepted.role, from: connection.remote_address() };
+    let joiner = Joiner { node: prove.node, key, role: accepted.role, from: plain(connection.remote_address()) };
     // The new node gets nothing before the zone has accepted the invite.
     accepted.host.consume(prove.token, joiner).await.map_err(|r| Refusal { status: Status::InviteUsed, ..r })?;
     core.desk.used(&prove.token, key);
@@ -379,19 +380,22 @@ pub enum JoinError {
 /// Joins with `invite` as `node`, whose key is `key`. Tries the addresses in turn until one answers. The secret is
 /// never sent: a member that the owner certified gets a proof of it.
 pub async fn join(invite: &Invite, node: NodeId, key: Arc<dyn Signer + Send + Sync>) -> Result<Joined, JoinError> {
-    let mut result = Err(JoinError::NoAddress);
+    let mut failures = Vec::new();
     for addr in &invite.addresses {
         let any = SocketAddr::new(if addr.is_ipv4() { [0; 4].into() } else { [0u16; 8].into() }, 0);
         let socket = open_socket(any, None)?;
-        result = timeout(Duration::from_millis(JOIN_MS_MAX), join_at(invite, node, &key, &socket, *addr))
+        let result = timeout(Duration::from_millis(JOIN_MS_MAX), join_at(invite, node, &key, &socket, *addr))
             .await
             .unwrap_or(Err(JoinError::TimedOut { addr: *addr }));
         socket.close(close::DONE.into(), b"done");
         if matches!(result, Ok(_) | Err(JoinError::Refused { .. })) {
-            break; // A member of the zone has spoken: another would say the same.
+            return result; // A member of the zone has spoken: another would say the same.
         }
+        failures.extend(result.err());
     }
-    result
+    // An answer says more than silence, and the first address is the likeliest.
+    let silent = |e: &JoinError| matches!(e, JoinError::TimedOut { .. } | JoinError::Address { .. });
+    Err(failures.into_iter().min_by_key(silent).unwrap_or(JoinError::NoAddress))
 }
 
 async fn join_at(

@@ -2,8 +2,14 @@
 
 /// Members of a zone: voters, learners and witnesses together. A zone has 1 to 7 nodes; the rest is reserve.
 pub const MEMBERS_MAX: usize = 32;
-/// Addresses that are kept for one node: a few networks, with two IP versions each.
+/// Addresses that are kept for one node from one origin: a few networks, with two IP versions each.
 pub const ADDRESSES_MAX: usize = 8;
+/// Addresses that are kept because one node was met there: at home, at work, and in a tunnel.
+pub const MET_ADDRESSES_MAX: usize = 3;
+/// Look-ups of one node's names that are under way at once. Each takes a thread.
+pub const LOOKUPS_MAX: usize = 4;
+/// Answers from the local network that are read at once.
+pub const NEARBY_ANSWERS_MAX: usize = 256;
 
 /// Largest UDP payload that is sent or accepted, bytes. One system call sends ten segments, which must fit into one
 /// datagram of 65,507 bytes. Above 6,550, nothing would arrive.
@@ -76,8 +82,12 @@ pub const INCOMING_MAX: usize = 256;
 pub const INCOMING_BYTES_MAX: u64 = 4 << 20;
 /// Longest time for a handshake with its hello, on either side, ms.
 pub const HANDSHAKE_MS_MAX: u64 = 5_000;
-/// Longest time for dialing one address, with the hello, ms. Up to three lost packets are repeated in this time.
+/// Longest time for the handshake with one address, and for the hello, ms. Up to three lost packets are repeated in it.
 pub const DIAL_MS_MAX: u64 = 3_000;
+/// The head start of one address before the next is dialed too, ms, as RFC 8305 advises.
+pub const DIAL_STAGGER_MS: u64 = 250;
+/// Addresses that one dial tries, with those that become known meanwhile. That is more than all origins hold.
+pub const DIAL_ADDRESSES_MAX: usize = 8 * ADDRESSES_MAX;
 /// Round trip that is assumed before it was measured, ms. Lost first packets are repeated after three of these, so a
 /// peer that is just starting is reached soon.
 pub const INITIAL_RTT_MS: u64 = 100;

@@ -1,6 +1,6 @@
 //! Links that peers open: a limited handshake, the hello, then one task for each stream.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quinn::{RecvStream, SendStream};
@@ -11,6 +11,7 @@ use zoneward_base::ids::NodeId;
 use zoneward_base::repeats::{Repeats, count};
 
 use crate::bulk;
+use crate::dial::Dialer;
 use crate::endpoint::{Core, Side, transport, widen};
 use crate::error::Refusal;
 use crate::gate::Verdict;
@@ -45,10 +46,10 @@ impl Configs {
 }
 
 /// Accepts connections until the socket is closed.
-pub(crate) async fn accept(core: Arc<Core>, socket: quinn::Endpoint, configs: Configs) {
+pub(crate) async fn accept(core: Arc<Core>, dialer: Weak<Dialer>, socket: quinn::Endpoint, configs: Configs) {
     let (members, joins) = (Arc::new(configs.members), Arc::new(configs.joins));
     while let Some(incoming) = socket.accept().await {
-        let ip = incoming.remote_address().ip();
+        let ip = incoming.remote_address().ip().to_canonical();
         let proven = incoming.remote_address_validated() || !incoming.may_retry();
         let entered = match core.gate.enter(ip, proven) {
             Verdict::Enter(entered) => entered,
@@ -62,7 +63,7 @@ pub(crate) async fn accept(core: Arc<Core>, socket: quinn::Endpoint, configs: Co
             }
         };
         let config = if core.desk.any_open((core.clock)()) { joins.clone() } else { members.clone() };
-        let core = core.clone();
+        let (core, dialer) = (core.clone(), dialer.clone());
         tokio::spawn(async move {
             // TLS has told the peer why the handshake failed, so the peer can report it.
             let Ok(connecting) = incoming.accept_with(config) else { return };
@@ -82,7 +83,7 @@ pub(crate) async fn accept(core: Arc<Core>, socket: quinn::Endpoint, configs: Co
                     drop(entered);
                     if let Ok(Some((node, admission))) = link {
                         core.gate.met(ip);
-                        serve(&core, &connection, node, key).await;
+                        serve(&core, &dialer, &connection, node, key).await;
                         drop(admission);
                     }
                     connection.close(close::REFUSED.into(), b"no hello");
@@ -130,7 +131,7 @@ async fn meet(core: &Core, connection: &quinn::Connection, key: [u8; 32]) -> Opt
 /// Logs that a peer was refused: once, and again when the reason changes or after an hour.
 pub(crate) fn told(core: &Core, connection: &quinn::Connection, what: &'static str, refusal: &Refusal) {
     static SAID: Repeats = Repeats::new();
-    let ip = connection.remote_address().ip();
+    let ip = connection.remote_address().ip().to_canonical();
     if let Some(more) = SAID.say((what, ip), &refusal.text, (core.clock)().saturating_mul(1000)) {
         warn!(%ip, error = refusal.text, more = count(more), "{what}");
     }
@@ -179,10 +180,18 @@ fn judge(
 }
 
 /// Serves a member's streams until the connection ends. Tasks that still run then are dropped.
-async fn serve(core: &Arc<Core>, connection: &quinn::Connection, node: NodeId, key: [u8; 32]) {
+async fn serve(core: &Arc<Core>, dialer: &Weak<Dialer>, connection: &quinn::Connection, node: NodeId, key: [u8; 32]) {
     let limits = Arc::new(PeerLimits::new());
     let mut streams = JoinSet::new();
+    let mut last = None;
     loop {
+        // A node dials from the port on which it listens. Its address may change while the connection lasts.
+        let from = connection.remote_address();
+        if last.replace(from) != Some(from)
+            && let Some(peer) = dialer.upgrade().and_then(|dialer| dialer.peer(node).ok())
+        {
+            peer.prefer_address(from);
+        }
         tokio::select! {
             accepted = connection.accept_bi() => {
                 let Ok((send, recv)) = accepted else { break };

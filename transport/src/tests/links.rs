@@ -134,10 +134,10 @@ async fn a_member_whose_key_changed_is_cut_off_under_the_old_one() {
     a.members.update(members_of(ZONE, 2, &[&a.identity, &anew])).unwrap();
     assert!(echo(&b, 1).await.is_err());
     assert!(b.endpoint.connect(id(1), a.addr()).await.is_err());
-    let anew = Node::start(&anew, members_of(ZONE, 2, &[&a.identity, &anew]));
-    anew.endpoint.connect(id(1), a.addr()).await.unwrap();
     let e = a.endpoint.connect(id(2), b.addr()).await.unwrap_err();
     assert!(matches!(e, CallError::Unreachable { source: DialError::Broken(_, Broken::OtherKey), .. }), "{e}");
+    let anew = Node::start(&anew, members_of(ZONE, 2, &[&a.identity, &anew]));
+    anew.endpoint.connect(id(1), a.addr()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
