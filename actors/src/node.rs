@@ -1,5 +1,6 @@
 //! A running node, shared by its actors. Its parts are in `reach`, `reports`, `leader`, `spool` and `authority`.
 
+mod address_note;
 mod authority;
 pub mod cluster;
 pub mod cosign;
@@ -8,6 +9,7 @@ pub mod join;
 pub mod keyfile;
 mod leader;
 pub mod machine_load;
+mod note_visits;
 pub mod peer_calls;
 mod reach;
 mod reports;

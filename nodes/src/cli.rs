@@ -533,6 +533,9 @@ pub struct UpArgs {
     /// Address that other nodes use to reach this one, as host:port [default: this device's address on the network]
     #[arg(long, value_name = "HOST:PORT", env = "ZONEWARD_ADDRESS")]
     pub address: Option<String>,
+    /// Do not announce this node on the local network, and do not look for other nodes there (mDNS)
+    #[arg(long, env = "ZONEWARD_NO_DISCOVERY", value_parser = clap::builder::FalseyValueParser::new())]
+    pub no_discovery: bool,
     /// Number of threads for packing and copying [default: one for each core]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=64))]
     pub threads: Option<u8>,

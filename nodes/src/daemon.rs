@@ -5,7 +5,7 @@ pub mod local;
 mod socket;
 mod through;
 
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,7 +29,7 @@ use crate::errors::{Failure, table};
 use crate::shutdown;
 
 /// Where nodes talk to each other unless something else is said.
-pub const LISTEN: &str = "0.0.0.0:7441";
+pub const LISTEN: &str = "[::]:7441";
 
 /// How long a node that wiped its home tries to tell the zone.
 const LAST_WORD: Duration = Duration::from_secs(30);
@@ -41,6 +41,8 @@ pub struct Settings {
     pub listen: SocketAddr,
     /// What others are told, `host:port`; none: found out.
     pub address: Option<String>,
+    /// Whether the node may use mDNS.
+    pub discovery: bool,
     /// Threads that a step may use.
     pub threads: usize,
 }
@@ -57,23 +59,6 @@ pub struct Daemon {
 impl std::fmt::Debug for Daemon {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Daemon({:?})", self.node)
-    }
-}
-
-/// The address that others are told when this node listens on all of its own: the one it would reach them from.
-fn own_address(listen: SocketAddr) -> String {
-    if !listen.ip().is_unspecified() {
-        // As it listens, with the port that it was given.
-        return String::new();
-    }
-    let (any, far) = if listen.is_ipv4() { ("0.0.0.0:0", "192.0.2.1:9") } else { ("[::]:0", "[2001:db8::1]:9") };
-    // Nothing is sent: the kernel only chooses a route.
-    let chosen = UdpSocket::bind(any).and_then(|s| s.connect(far).and_then(|()| s.local_addr()));
-    match chosen {
-        Ok(a) if !a.ip().is_unspecified() => SocketAddr::new(a.ip(), listen.port()).to_string(),
-        // No network yet: the others learn the address when this node is started with one.
-        _ => SocketAddr::new(if listen.is_ipv4() { [127, 0, 0, 1].into() } else { [0u16; 8].into() }, listen.port())
-            .to_string(),
     }
 }
 
@@ -96,7 +81,8 @@ impl Daemon {
         let cluster = ClusterSettings {
             zone,
             listen: settings.listen,
-            address: settings.address.clone().unwrap_or_else(|| own_address(settings.listen)),
+            address: settings.address.clone().unwrap_or_default(),
+            discovery: settings.discovery,
             snapshots: home.snapshots(),
             incarnation,
             introduced: introduction.map(|i| i.members).unwrap_or_default(),

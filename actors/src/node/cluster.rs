@@ -6,6 +6,7 @@
 
 mod forward;
 mod peers;
+mod search;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -45,8 +46,10 @@ pub struct ClusterSettings {
     pub zone: ZoneId,
     /// Where to listen (UDP).
     pub listen: SocketAddr,
-    /// How others reach this node, `host:port`; empty: as it listens.
+    /// How others reach this node, `host:port`; empty: the node finds that out.
     pub address: String,
+    /// Whether the node may use mDNS.
+    pub discovery: bool,
     /// Directory for snapshots.
     pub snapshots: PathBuf,
     /// The number of this start: see [`next_incarnation`](crate::home::next_incarnation).
@@ -67,7 +70,7 @@ pub(crate) struct Parts {
     me: NodeId,
     identity: Arc<NodeIdentity>,
     key: String,
-    address: String,
+    position: search::Position,
     consensus: Consensus,
     endpoint: Endpoint,
     services: Services,
@@ -94,7 +97,7 @@ impl Parts {
 
 impl std::fmt::Debug for Cluster {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Cluster({} at {})", self.parts.me, self.parts.address)
+        write!(f, "Cluster({} at {})", self.parts.me, self.address())
     }
 }
 
@@ -118,7 +121,7 @@ impl Cluster {
         let key = STANDARD.encode(identity.public_key());
         let begun: BTreeMap<NodeId, Peer> = match store.membership().nodes().next() {
             Some(_) => store.membership().nodes().map(|(id, peer)| (*id, peer.clone())).collect(),
-            None => settings.introduced,
+            None => settings.introduced.clone(),
         };
         let view = MemberView::new(peers::members(settings.zone, 0, &begun, &BTreeMap::new(), (me, &key))?);
         let services = Services::new();
@@ -130,18 +133,19 @@ impl Cluster {
             clock: zoneward_transport::system_clock(),
         };
         let endpoint = Endpoint::bind(settings.listen, config)?;
-        peers::set_addresses(&endpoint, me, &begun).await;
+        peers::set_addresses(&endpoint, me, &begun);
+        peers::introduce(&endpoint, &settings.introduced);
         let links = Arc::new(peers::Links(endpoint.clone()));
         let raft = Settings::new(settings.snapshots);
         let wait = Duration::from_millis(raft.wait_ms);
         let consensus = Consensus::start(store, me, &raft, links).await?;
-        let address = if settings.address.is_empty() { endpoint.local_addr().to_string() } else { settings.address };
+        let position = search::Position::new(endpoint.local_addr(), settings.address);
         let introduced = begun.keys().copied().filter(|id| *id != me).collect();
         let parts = Arc::new(Parts {
             me,
             identity,
             key,
-            address,
+            position,
             consensus,
             endpoint,
             services: services.clone(),
@@ -153,6 +157,7 @@ impl Cluster {
         forward::serve(&services, &parts);
         tokio::spawn(peers::follow(Arc::downgrade(&parts), view, begun));
         tokio::spawn(forward::announce(Arc::downgrade(&parts)));
+        tokio::spawn(search::Search::new(settings.zone, settings.discovery).run(Arc::downgrade(&parts)));
         Ok(parts)
     }
 
@@ -174,8 +179,8 @@ impl Cluster {
     }
 
     /// Where others reach it.
-    pub fn address(&self) -> &str {
-        &self.parts.address
+    pub fn address(&self) -> String {
+        self.parts.position.address()
     }
 
     /// The state as this node last applied it: it may be behind.

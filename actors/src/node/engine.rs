@@ -133,6 +133,7 @@ async fn supervise(node: Arc<Node>, health: HealthBoard) {
     let watched = |role| Watched { role, address: None, again_ms: AGAIN_MS.0, not_before: now };
     let mut all: Vec<Watched> = Role::ALL.into_iter().map(watched).collect();
     let chores = chores::start(node.clone());
+    let mut visits = super::note_visits::Visits::default();
     let starting = node.clone();
     let start = std::thread::spawn(move || starting.announce_start());
     let (mut applied, mut watch_out) = (None, super::watch_log::Watch::new());
@@ -145,6 +146,7 @@ async fn supervise(node: Arc<Node>, health: HealthBoard) {
         watch_out.look(&node);
         node.board.tick();
         node.take_over_limits();
+        visits.look(&node);
         stop_what_is_lost(&node);
         for w in &mut all {
             watch(w, &node, &health);

@@ -4,6 +4,7 @@
 //! node, sees its certificate request on the [`Desk`], and signs.
 
 use std::collections::BTreeMap;
+use std::net::ToSocketAddrs;
 use std::path::Path;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -213,6 +214,7 @@ impl Host {
         });
         let done = done.await.map_err(|e| operator(e.to_string()))?;
         done.map_err(|e| operator(crate::log::chain(&e)))?;
+        node.cluster.joined_from(joiner.from.ip());
         node.desk.set(&token, Waiting::Joined { node: joiner.node });
         Ok(())
     }
@@ -324,7 +326,8 @@ pub fn join(dir: &Path, invite: &Invite) -> Result<Joined, JoinFailed> {
     let node = Arc::new(NewNode::random(id));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(JoinFailed::Threads)?;
     let joined = runtime.block_on(zoneward_transport::join(invite, id, node.clone()))?;
-    let payload: Payload = serde_json::from_slice(&joined.payload).map_err(|e| JoinFailed::Payload(e.to_string()))?;
+    let mut payload: Payload =
+        serde_json::from_slice(&joined.payload).map_err(|e| JoinFailed::Payload(e.to_string()))?;
     let decode = |text: &str, what: &str| STANDARD.decode(text).map_err(|_| bad(what));
     let owner = payload.introduction.owner()?;
     if zoneward_transport::zone_fingerprint(&owner) != invite.fingerprint || payload.introduction.zone != invite.zone {
@@ -348,6 +351,12 @@ pub fn join(dir: &Path, invite: &Invite) -> Result<Joined, JoinFailed> {
         write(&home.owner_key(), &keyfile.to_bytes())?;
     }
     node.certified(&home.secrets(), certificate, &owner).map_err(ZoneError::from)?;
+    // The address that has just worked is better than the member's own idea. A name that leads there is better still.
+    if let Some(host) = payload.introduction.members.get_mut(&joined.host.node)
+        && !host.address.to_socket_addrs().is_ok_and(|mut all| all.any(|a| a == joined.addr))
+    {
+        host.address = joined.addr.to_string();
+    }
     let json = serde_json::to_vec_pretty(&payload.introduction).map_err(|e| JoinFailed::Payload(e.to_string()))?;
     write(&home.dir().join(FILE), &json)?;
     drop(Store::create(&file).map_err(ZoneError::from)?);

@@ -8,7 +8,8 @@ use clap::{Args, Subcommand};
 pub struct JoinArgs {
     /// Code from `node invite`: zw1-… Keep it secret until it is used [default: read from standard input]
     pub code: Option<String>,
-    /// File with the code. Use this if other users of this device could see your command line
+    /// File with the code, or with all that `node invite` printed. Use this if other users of this device could see
+    /// your command line
     #[arg(long, value_name = "FILE", conflicts_with = "code")]
     pub code_file: Option<PathBuf>,
 }
@@ -24,7 +25,7 @@ pub struct InviteArgs {
     /// Invite a witness: a node that votes and holds no data
     #[arg(long)]
     pub witness: bool,
-    /// Address that the new node uses to reach this one [default: this node's address]
+    /// Address that the new node uses to reach this one [default: up to four of this node's addresses]
     #[arg(long, value_name = "HOST:PORT")]
     pub address: Option<String>,
 }

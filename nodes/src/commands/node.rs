@@ -200,8 +200,13 @@ pub(super) fn need_daemon(g: &Global) -> Result<Client, Failure> {
 
 /// The addresses that a joiner is told: the invite is open on this node alone.
 fn addresses(status: &Status) -> Vec<SocketAddr> {
-    let all = status.address.to_socket_addrs().map(Iterator::collect);
-    let mut all: Vec<SocketAddr> = all.unwrap_or_default();
+    let places = std::iter::once(&status.address).chain(status.addresses.iter().filter(|a| **a != status.address));
+    let mut all = Vec::new();
+    for address in places.filter_map(|place| place.to_socket_addrs().ok()).flatten() {
+        if !all.contains(&address) {
+            all.push(address);
+        }
+    }
     all.truncate(INVITE_ADDRESSES_MAX);
     all
 }
@@ -220,6 +225,10 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
             Failure::new(table::BAD_ADDRESS, format!("{address:?} is not an address")).why(e.to_string())
         })?;
         to.truncate(INVITE_ADDRESSES_MAX);
+    } else if status.addresses.is_empty() && to.iter().all(|a| a.ip().is_loopback()) {
+        out.warn(
+            "this node has no address on a network, so no other device can use the code: connect it, or give --address",
+        );
     }
     let invite = Invite::new(id, zone_fingerprint(zone.owner().sign_public()), to, expires, role)
         .map_err(|e| Failure::new(table::INVITE_FAILED, "no invite can be made").why(e.to_string()))?;

@@ -46,6 +46,9 @@ fn concerns(zone: &Zone, status: Option<&Status>) -> Vec<String> {
     }
     if let Some(status) = status {
         of_node(status, &mut all);
+        if status.searching {
+            all.push("this node still looks for the others at new addresses: wait 30 s before you give them up".into());
+        }
         of_clocks(state, status, now_ms(), &mut all);
         of_backlog(state, status, &mut all);
     }

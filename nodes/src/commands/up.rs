@@ -1,5 +1,7 @@
 //! `up`, `join`: running a node.
 
+use std::fs::File;
+use std::io::Read;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,6 +27,8 @@ use crate::output::Out;
 const LET_GO: Duration = Duration::from_secs(20);
 /// Help for an invalid invite.
 const NO_INVITE: &str = "copy the whole code that zoneward node invite shows on a member, or scan its QR code";
+/// Bytes in which a code is looked for. `node invite` prints less than a tenth of this.
+const CODE_TEXT_MAX: u64 = 1 << 20;
 /// How often a running daemon looks whether it should end, ms.
 const LOOK_MS: u64 = 100;
 
@@ -33,7 +37,12 @@ fn settings(a: &UpArgs) -> Result<Settings, Failure> {
         Failure::new(table::BAD_ADDRESS, format!("{:?} is not an address to listen on", a.listen))
             .help("an IP address and a port, as in 0.0.0.0:7441 or [::]:7441")
     })?;
-    Ok(Settings { listen, address: a.address.clone(), threads: a.threads.map_or_else(threads, usize::from) })
+    Ok(Settings {
+        listen,
+        address: a.address.clone(),
+        discovery: !a.no_discovery,
+        threads: a.threads.map_or_else(threads, usize::from),
+    })
 }
 
 /// Refuses a second daemon for one home before anything listens. Otherwise the error would be "address in use".
@@ -147,6 +156,9 @@ fn run(
         error!(error = what, "damage in this node's state was found and repaired: check its disk");
     }
     out.say(format!("node {name} of zone {zone} is up; other nodes reach it at {} (UDP)", node.cluster.address()));
+    if node.cluster.addresses().is_empty() {
+        out.say("this device has no network yet; the node uses one as soon as it is there");
+    }
     no_api.iter().for_each(|why| out.warn(why));
     if let Some(api) = &api {
         out.say(format!("programs on this device reach it at http://{}/api/v1 (zoneward token create)", api.address));
@@ -206,19 +218,26 @@ fn join_failed(e: JoinFailed) -> Failure {
     }
 }
 
+/// Reads a text that holds a code. The bytes around the code need not be UTF-8.
+fn code_text(from: impl Read) -> std::io::Result<String> {
+    let mut bytes = Vec::new();
+    from.take(CODE_TEXT_MAX).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
 pub fn join(g: &Global, out: Out, a: &JoinArgs) -> Result<i32, Failure> {
     let code = match (&a.code, &a.code_file) {
         (Some(code), _) => code.clone(),
-        (None, Some(path)) => std::fs::read_to_string(path).map_err(|e| {
+        (None, Some(path)) => File::open(path).and_then(code_text).map_err(|e| {
             Failure::new(table::BAD_INVITE, format!("{} cannot be read", path.display()))
                 .why(e.to_string())
                 .help(NO_INVITE)
         })?,
-        (None, None) => std::io::read_to_string(std::io::stdin()).map_err(|e| {
+        (None, None) => code_text(std::io::stdin()).map_err(|e| {
             Failure::new(table::BAD_INVITE, "the code cannot be read").why(e.to_string()).help(NO_INVITE)
         })?,
     };
-    let invite = Invite::parse(code.trim())
+    let invite = Invite::find(&code)
         .map_err(|e| Failure::new(table::BAD_INVITE, "this is not an invite").why(e.to_string()).help(NO_INVITE))?;
     let dir = home(g)?;
     let joined = join_zone(&dir, &invite).map_err(join_failed)?;

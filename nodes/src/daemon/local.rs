@@ -44,6 +44,12 @@ pub struct Status {
     pub node: NodeId,
     /// Where others reach it.
     pub address: String,
+    /// All its addresses, the best first. Daemons without a network and those of older releases send none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<String>,
+    /// It has just lost the other nodes, and has not tried all ways to find them yet.
+    #[serde(default)]
+    pub searching: bool,
     pub version: String,
     pub leader: Option<NodeId>,
     pub role: String,
@@ -166,7 +172,9 @@ async fn status(shared: web::Data<Shared>) -> HttpResponse {
     let (node, m) = (&shared.node, shared.node.cluster.metrics());
     HttpResponse::Ok().json(Status {
         node: node.id(),
-        address: node.cluster.address().to_owned(),
+        address: node.cluster.address(),
+        addresses: node.cluster.addresses(),
+        searching: node.cluster.is_searching(),
         version: node.version.to_owned(),
         leader: m.leader,
         role: role_name(m.role).to_owned(),

@@ -10,6 +10,7 @@ mod bench;
 mod disk;
 mod files;
 mod fleet;
+mod lan;
 mod process;
 mod program;
 mod stored;
@@ -23,6 +24,7 @@ pub use files::{
     kept_folders, names, noise, replace_by_link, tree, xattrs,
 };
 pub use fleet::Zone;
+pub use lan::Lan;
 pub use process::{Running, first_line, start, stop_when};
 pub use program::{PASSPHRASE, json_lines, last_json, text, words_in, write_credentials, zoneward, zoneward_at};
 pub use stored::{file_of_copy, flip, flip_at, largest_sector, pointer, sector_files, zone_of};

@@ -137,7 +137,7 @@ impl Handler for Announce {
             if peer.address != address {
                 // Its vote may be needed before the zone can agree on anything, this address too.
                 let now = Peer { address: address.clone(), ..peer.clone() };
-                set_addresses(&parts.endpoint, parts.me, &BTreeMap::from([(from, now)])).await;
+                set_addresses(&parts.endpoint, parts.me, &BTreeMap::from([(from, now)]));
                 // The key stays: a link proved it, and only joining brings a new one.
                 let peer = Peer { address, ..peer };
                 let set = parts.consensus.set_peer(from, peer).await;
@@ -165,10 +165,10 @@ pub(super) async fn announce(parts: Weak<Parts>) {
             tell(&p, &p.introduced).await;
         }
         let mine = known.remove(&p.me);
-        if let Some(mine) = mine.filter(|m| m.address != p.address || m.public_key != p.key) {
+        if let Some(mine) = mine.filter(|m| p.position.outdates(&m.address) || m.public_key != p.key) {
             match p.consensus.leader() {
                 Some(id) if id == p.me => {
-                    let peer = Peer { address: p.address.clone(), public_key: p.key.clone() };
+                    let peer = Peer { address: p.position.address(), public_key: p.key.clone() };
                     // Whatever keeps it from being done now, it is tried again.
                     crate::log::dropped("tell where this node is", p.consensus.set_peer(p.me, peer).await);
                 }
@@ -191,7 +191,7 @@ async fn tell(p: &Parts, nodes: &[NodeId]) {
     for id in nodes {
         let wait = Duration::from_millis(ANNOUNCE_MS);
         // Who does not take it is asked again, several times a second.
-        if let Err(e) = p.endpoint.call(*id, kind::ANNOUNCE, p.address.as_bytes(), wait).await {
+        if let Err(e) = p.endpoint.call(*id, kind::ANNOUNCE, p.position.address().as_bytes(), wait).await {
             tracing::trace!(node = %id, error = %e, "a node did not get this node's address");
         }
     }

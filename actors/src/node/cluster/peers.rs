@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Weak;
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use zoneward_consensus::model::State;
 use zoneward_consensus::raft::{Peer, Peers, PendingAnswer, SendError};
 use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_transport::limits::{DEADLINE_MS_MAX, RPC_BODY_MAX};
-use zoneward_transport::{CallError, Endpoint, Member, MemberView, Members, MembersError, kind};
+use zoneward_transport::{CallError, Endpoint, Member, MemberView, Members, MembersError, Origin, kind};
 
 use super::{LOOK_MS, Parts};
 
@@ -59,17 +58,23 @@ pub(super) fn members(
     Members::new(zone, revision, known)
 }
 
-/// Tells the links where the others are. A name that does not resolve now is tried again when the members change.
-pub(super) async fn set_addresses(endpoint: &Endpoint, me: NodeId, nodes: &BTreeMap<NodeId, Peer>) {
-    for (id, peer) in nodes.iter().filter(|(id, p)| **id != me && !p.address.is_empty()) {
-        let found: Vec<SocketAddr> = match peer.address.parse() {
-            Ok(address) => vec![address],
-            Err(_) => tokio::net::lookup_host(&peer.address).await.map(Iterator::collect).unwrap_or_default(),
-        };
-        if !found.is_empty() {
-            // It fails only for a node that was removed meanwhile.
-            crate::log::dropped("note where a node is", endpoint.set_addresses(*id, &found));
-        }
+/// Tells the links where the membership has the others.
+pub(super) fn set_addresses(endpoint: &Endpoint, me: NodeId, nodes: &BTreeMap<NodeId, Peer>) {
+    nodes.iter().filter(|(id, _)| **id != me).for_each(|(id, peer)| hint(endpoint, Origin::Record, *id, peer));
+}
+
+/// Tells the links where the others were when this node joined. That may be the only way through a router.
+pub(super) fn introduce(endpoint: &Endpoint, nodes: &BTreeMap<NodeId, Peer>) {
+    nodes.iter().for_each(|(id, peer)| hint(endpoint, Origin::Introduction, *id, peer));
+}
+
+fn hint(endpoint: &Endpoint, origin: Origin, id: NodeId, peer: &Peer) {
+    if !peer.address.is_empty() {
+        // It fails only for a node that was removed meanwhile.
+        crate::log::dropped(
+            "note where a node is",
+            endpoint.set_hints(id, origin, std::slice::from_ref(&peer.address)),
+        );
     }
 }
 
@@ -86,7 +91,7 @@ pub(super) async fn follow(parts: Weak<Parts>, view: MemberView, shown: BTreeMap
             // A membership with two nodes of one key is refused and the one before it stays in force.
             let next = members(snapshot.zone(), snapshot.revision() + 1, &now.0, &now.1, (p.me, &p.key));
             if next.and_then(|next| view.update(next)).is_ok() && now.0 != shown.0 {
-                set_addresses(&p.endpoint, p.me, &now.0).await;
+                set_addresses(&p.endpoint, p.me, &now.0);
             }
             shown = now;
         }

@@ -81,11 +81,12 @@ impl Disk {
             zone: ZONE,
             listen: listen.parse().unwrap(),
             address: String::new(),
+            discovery: false,
             snapshots: self.dir.path().join("snapshots"),
             incarnation: crate::home::next_incarnation(self.dir.path()).unwrap(),
             introduced: introduced
                 .iter()
-                .map(|c| (c.node(), Peer { address: c.address().into(), public_key: c.parts.key.clone() }))
+                .map(|c| (c.node(), Peer { address: c.address(), public_key: c.parts.key.clone() }))
                 .collect(),
         };
         Cluster::start(self.store(), self.identity.clone(), settings).unwrap()
@@ -137,7 +138,7 @@ fn welcome(nodes: &mut Vec<Cluster>, disk: &Disk) {
     let new = disk.start(&[&nodes[0]]);
     let id = new.node();
     let known = |n: &Cluster| n.parts.consensus.known().contains_key(&id);
-    until("it is known", || nodes.iter().any(|n| n.add(id, disk.peer(new.address())).is_ok() || known(n)));
+    until("it is known", || nodes.iter().any(|n| n.add(id, disk.peer(&new.address())).is_ok() || known(n)));
     let votes = |n: &Cluster| matches!(n.electorate(), (voters, true) if voters.contains(&id));
     until("it has a vote", || nodes.iter().any(|n| n.promote(id).is_ok() || votes(n)));
     nodes.push(new);
@@ -236,7 +237,7 @@ fn a_node_that_was_away_while_the_members_changed_finds_back() {
     let mut more: Vec<Disk> = [4, 5].into_iter().map(Disk::new).collect();
     more.iter().for_each(|disk| welcome(&mut nodes, disk));
     bring(&nodes[0], 1);
-    let first_at = nodes[0].address().to_owned();
+    let first_at = nodes[0].address();
     drop(nodes.remove(0));
     // Nobody else gets its address meanwhile.
     let kept = until_some("its address is free", || UdpSocket::bind(&first_at).ok());
