@@ -1,0 +1,76 @@
+//! Corrects a recovered state's list of copies by what the targets hold.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use zoneward_consensus::model::{Copy, CopyState, Relayed, State};
+use zoneward_sectors::ids::{CopyId, SectorId};
+use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::zonekeys::ZoneKeys;
+
+use super::system::{Opened, any_sector};
+
+/// Makes the state's list of copies that of the targets. The state was written before the last copies were made, and copies
+/// may have been made anew since: what a target holds of a known sector counts, and what it does not hold does not.
+pub(super) fn adopt(state: &mut State, opened: &Opened, owner: &OwnerKeys, keys: &ZoneKeys) {
+    for (target, o) in opened {
+        let Ok(listing) = o.target.list(o.alias) else { continue };
+        let listed: BTreeMap<CopyId, u64> = listing.sectors.into_iter().collect();
+        for c in state.copies.values_mut().filter(|c| c.target == *target && c.is_stored()) {
+            if listed.get(&c.id) != Some(&c.stored_len) {
+                c.state = CopyState::Lost;
+            }
+        }
+        let here = |c: &&Copy| c.target == *target && c.is_stored();
+        let mut held: BTreeSet<SectorId> = state.copies.values().filter(here).map(|c| c.sector).collect();
+        for (copy, stored_len) in listed {
+            if state.copies.get(&copy).is_some_and(|c| !c.is_open()) {
+                continue;
+            }
+            let Some((header, dek, reader)) = any_sector(o, copy, owner, false) else { continue };
+            let it = reader.trailer();
+            let known = state.sectors.get(&it.sector).filter(|s| s.is_sealed() && s.raw_id == Some(it.raw_id));
+            let Some(write_only) = known.map(|s| s.write_only) else { continue };
+            let core = header.core();
+            let named = Relayed { copy: core.copy, alias: core.alias };
+            // A header of another copy is right only on what repeats that copy's bytes, and the state knows that copy.
+            let from = state.copies.values().find(|c| c.header_hash == header.hash() && c.sector == it.sector);
+            let relayed = Some(named).filter(|n| (n.copy, n.alias) != (copy, o.alias));
+            let stored_id = from.filter(|c| c.named() == named && c.stored_len == stored_len).and_then(|c| c.stored_id);
+            if relayed.is_some() && !(write_only && stored_id.is_some()) {
+                continue;
+            }
+            if !held.insert(it.sector) {
+                continue;
+            }
+            // The zone is to have no key to what only the owner may read. But without a key it must know the bytes.
+            let keyless = write_only && stored_id.is_some();
+            let sealed_dek = if keyless { String::new() } else { STANDARD.encode(keys.seal_dek(copy, &dek)) };
+            let record = Copy {
+                id: copy,
+                sector: it.sector,
+                target: *target,
+                alias: o.alias,
+                state: CopyState::Stored,
+                header: STANDARD.encode(header.used()),
+                header_hash: header.hash(),
+                sealed_dek,
+                stored_len,
+                stored_id,
+                relayed,
+                opened_ms: it.created_ms,
+                stored_ms: it.created_ms,
+                verified_ms: None,
+                read_ms: None,
+                audited_ms: None,
+                silent: None,
+                trouble: None,
+                stripes: None,
+                lease: None,
+                unneeded: None,
+            };
+            state.copies.insert(copy, record);
+        }
+    }
+}

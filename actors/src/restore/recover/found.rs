@@ -1,0 +1,86 @@
+//! The result of the search for the newest system data.
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::State;
+use zoneward_sectors::crypto::sha256;
+use zoneward_sectors::headcode::HeadCode;
+use zoneward_sectors::zonekeys::ZoneSecrets;
+
+use crate::heads::headchain::HeadPayload;
+
+/// Something that a person should know of what was found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Note {
+    /// The target shows no head that can be believed: every sector was looked at instead. Newer data may lie elsewhere.
+    NoHead { target: String },
+    /// Its head is there and cannot be read; the same was done.
+    HeadAway { target: String, why: String },
+    /// What its head speaks of cannot be read there: older system data of the target was used to go on.
+    Unreadable { target: String, n: u64, time_ms: u64 },
+    /// This target shows an older head: it may be behind, or show an old state.
+    Older { target: String, n: u64, time_ms: u64 },
+    /// This target shows a head of nodes that had handed over before, or of a generation that the owner ended.
+    Overruled { target: String, n: u64, time_ms: u64 },
+    /// The head that was found is signed by a node of the zone, but the owner's word does not reach it.
+    Unvouched { n: u64 },
+    /// It cannot be reached: it may know of newer data.
+    Away { target: String, why: String },
+    /// Nothing that can be believed is there.
+    Silent { target: String },
+    /// It lists sectors that cannot be read, and was not looked through to its end.
+    Wasteful { target: String },
+}
+
+/// Why a state may not be the newest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Doubt {
+    /// A newer one is known of and could not be read anywhere.
+    Older,
+    /// No head that can be believed speaks of it.
+    NoHead,
+}
+
+/// The newest system data that was found.
+pub struct Found {
+    pub state: State,
+    /// The head that speaks of it; `None`: it was found without one.
+    pub head: Option<HeadPayload>,
+    /// When it was written.
+    pub time_ms: u64,
+    pub notes: Vec<Note>,
+    pub(super) head_text: Option<String>,
+    pub(super) secret: ZoneSecrets,
+}
+
+impl Found {
+    /// Whether this may not be the newest state.
+    pub fn doubt(&self) -> Option<Doubt> {
+        match (self.is_behind(), &self.head) {
+            (true, _) => Some(Doubt::Older),
+            (false, None) => Some(Doubt::NoHead),
+            (false, Some(_)) => None,
+        }
+    }
+
+    /// A newer state is known of and could not be read anywhere.
+    fn is_behind(&self) -> bool {
+        let unread = self.notes.iter().filter_map(|n| match n {
+            Note::Unreadable { n, .. } => Some(*n),
+            _ => None,
+        });
+        unread.max() > self.head.as_ref().map(|h| h.n)
+    }
+
+    /// The head, as a person may have written it down.
+    pub fn head_code(&self) -> Option<HeadCode> {
+        let (head, text) = (self.head.as_ref()?, self.head_text.as_ref()?);
+        Some(HeadCode::of(head.n, &sha256(&[text.as_bytes()])))
+    }
+}
+
+impl std::fmt::Debug for Found {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Found(head {:?})", self.head.as_ref().map(|h| h.n))
+    }
+}

@@ -1,0 +1,127 @@
+//! Makes the home of a recovered zone, and notes that its files are not back yet.
+
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::Head;
+use zoneward_consensus::quorum;
+use zoneward_consensus::store::{Store, taken_over};
+use zoneward_sectors::crypto::{Signer, sha256};
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{Digest, NodeId, TargetId};
+use zoneward_sectors::keyfile::OwnerKeyFile;
+use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::zonekeys::ZoneKeys;
+use zoneward_transport::identity::NodeIdentity;
+
+use super::{Doubt, Found, RecoverError};
+use crate::clock::now_ms;
+use crate::heads::headchain::HeadPayload;
+use crate::home::{Home, io_at};
+use crate::zone::errors::ZoneError;
+use crate::zone::init::{TargetAccess, clear_unfinished};
+use crate::zone::seal_credentials;
+
+/// What a home notes while its files are not all back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Pending {
+    pub format: u32,
+    /// Number of the checkpoint that is brought back.
+    pub checkpoint: Option<u64>,
+    pub begun_ms: u64,
+    /// Why the state may not be the newest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<Doubt>,
+}
+
+/// Whether a home was brought back and its owner has not said yet that its files are.
+pub fn pending(home: &Path) -> Result<Option<Pending>, ZoneError> {
+    let path = Home::recovery_in(home);
+    if !home.join("zone.redb").exists() {
+        // Cut before the state got its name: nothing was brought back.
+        return Ok(None);
+    }
+    match fsx::read_limited(&path, 4096) {
+        Ok(bytes) => {
+            let bad = || ZoneError::State { what: "the note on its recovery" };
+            Ok(Some(serde_json::from_slice(&bytes).map_err(|_| bad())?))
+        }
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(e) => Err(io_at("read", &path)(e).into()),
+    }
+}
+
+/// The files are back: the zone works as any other from now on.
+pub fn finish(home: &Path) -> Result<(), ZoneError> {
+    let path = Home::recovery_in(home);
+    fsx::remove_file(&path).and_then(|()| fsx::sync_dir(home)).map_err(io_at("remove", &path))?;
+    Ok(())
+}
+
+/// Makes a home of what was found: one new node, certified by the owner, in place of all that are lost.
+pub fn take_over(
+    dir: &Path,
+    found: Found,
+    owner: &OwnerKeys,
+    keyfile: &OwnerKeyFile,
+    from: (TargetId, &TargetAccess),
+    node_name: &str,
+) -> Result<(), RecoverError> {
+    let home = Home::create(dir).map_err(ZoneError::from)?;
+    clear_unfinished(&home)?;
+    let node = NodeId::random();
+    let zone = found.state.zone.clone().ok_or_else(|| RecoverError::State("it tells of no zone".into()))?;
+    let keys = ZoneKeys::derive(zone.id, found.secret.clone(), zone.secret_epoch);
+    let head = found.head.as_ref().zip(found.head_text.as_ref()).map(|(h, text)| head_record(h, text));
+    let newest = found.state.complete().last().map(|c| c.seq);
+    let doubt = found.doubt();
+    let mut state = taken_over(found.state, node, head);
+    if let Some(t) = state.targets.get_mut(&from.0) {
+        // It may lie elsewhere by now.
+        t.url = from.1.url.to_string();
+        t.credentials = from.1.credentials.as_ref().map(|c| seal_credentials(&keys, from.0, c));
+    }
+    let write = |path: &Path, bytes: &[u8]| fsx::write_durably(path, bytes, 0o600).map_err(io_at("write", path));
+    let mut store = Store::seed(&home.unfinished_state(), state, node).map_err(ZoneError::from)?;
+    write(&home.zone_secret(), &found.secret.to_json()).map_err(ZoneError::from)?;
+    write(&home.owner_key(), &keyfile.to_bytes()).map_err(ZoneError::from)?;
+    let identity =
+        NodeIdentity::create(&home.secrets(), node, zone.secret_epoch, owner.signing_key()).map_err(ZoneError::from)?;
+    let generation = zone.generation.saturating_add(1);
+    let signature = owner.signing_key().sign(&quorum::message(zone.id, generation, node));
+    let add = Command::AddNode {
+        node,
+        name: node_name.to_owned(),
+        public_key: STANDARD.encode(identity.certificate().public_key),
+        certificate: STANDARD.encode(identity.certificate().to_bytes()),
+    };
+    for command in [add, Command::RecoverQuorum { generation, signature: STANDARD.encode(signature) }] {
+        store.propose(now_ms(), node, command).map_err(ZoneError::from)?;
+    }
+    drop(store);
+    let note = Pending { format: 1, checkpoint: newest, begun_ms: now_ms(), doubt };
+    let note = serde_json::to_vec(&note).map_err(|e| RecoverError::State(e.to_string()))?;
+    write(&Home::recovery_in(dir), &note).map_err(ZoneError::from)?;
+    fsx::point("recover:before");
+    let done = fsx::rename(&home.unfinished_state(), &home.state()).and_then(|()| fsx::sync_dir(dir));
+    done.map_err(io_at("finish", &home.state())).map_err(ZoneError::from)?;
+    fsx::point("recover:after");
+    Ok(())
+}
+
+fn head_record(h: &HeadPayload, text: &str) -> Head {
+    let payload_hash: Digest = sha256(&[text.as_bytes()]);
+    Head {
+        n: h.n,
+        payload: text.to_owned(),
+        payload_hash,
+        sector: h.sector,
+        checkpoint: h.checkpoint,
+        time_ms: h.time_ms,
+        handovers: Vec::new(),
+    }
+}

@@ -1,0 +1,159 @@
+//! Finds the newest head among all targets, and the state that it names.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use zoneward_sectors::ids::{TargetId, ZoneAlias};
+use zoneward_sectors::owner::OwnerKeys;
+use zoneward_targets::{ObjectName, Target, TargetError};
+
+use super::adopt::adopt;
+use super::system::{Open, Opened, WASTE_MAX, keys_of, read_system, search};
+use super::{Found, Note, RecoverError};
+use crate::heads::freshness::POINTER_LEN_MAX;
+use crate::heads::headchain::{Against, SignedHead, signed_head};
+use crate::log::chain;
+use crate::zone::open_target;
+
+/// Rounds in which a newer state may name further targets with a newer one still.
+const ROUNDS_MAX: usize = 8;
+
+/// Finds the newest system data. `only_here`: that of this target, whatever others show.
+pub fn find(
+    target: &Arc<dyn Target>,
+    alias: ZoneAlias,
+    owner: &OwnerKeys,
+    only_here: bool,
+) -> Result<Found, RecoverError> {
+    let (mut opened, mut notes) = (Opened::new(), Vec::new());
+    let here = target.describe();
+    opened.insert(target.id(), Open::new(here.clone(), alias, target.clone()));
+    let first = head_on(target.as_ref(), alias, owner);
+    let mut best = match first {
+        Ok(Some(h)) => match read_system(&opened, &h.payload, owner) {
+            Ok(system) => (system, Some(h)),
+            // An older state tells of the other targets, which may have the newest one whole.
+            Err(e) => {
+                let system = search(&opened[&target.id()], owner).map_err(|_| e)?;
+                notes.push(Note::Unreadable { target: here, n: h.payload.n, time_ms: h.payload.time_ms });
+                (system, None)
+            }
+        },
+        Ok(None) => {
+            notes.push(Note::NoHead { target: here });
+            (search(&opened[&target.id()], owner)?, None)
+        }
+        Err(e) => {
+            let why = chain(&e);
+            // A target that is not there at all says so best by what was asked first.
+            let system = search(&opened[&target.id()], owner).map_err(|_| e)?;
+            notes.push(Note::HeadAway { target: here, why });
+            (system, None)
+        }
+    };
+    let mut tried = BTreeSet::from([target.id()]);
+    for _ in 0..ROUNDS_MAX {
+        if only_here {
+            break;
+        }
+        let keys = keys_of(&best.0)?;
+        let mut newest: Option<(TargetId, SignedHead)> = None;
+        for t in best.0.state.targets.values().filter(|t| !tried.contains(&t.id)) {
+            let away = |why: String| Note::Away { target: t.name.clone(), why };
+            match open_target(t, &keys) {
+                Ok(target) => {
+                    let open = Open::new(t.name.clone(), keys.alias(t.id), target);
+                    match head_on(open.target.as_ref(), open.alias, owner) {
+                        Ok(Some(h)) if newest.as_ref().is_none_or(|(_, n)| is_better(&h, n)) => {
+                            newest = Some((t.id, h));
+                        }
+                        Ok(Some(_)) => {}
+                        Ok(None) => notes.push(Note::Silent { target: t.name.clone() }),
+                        Err(e) => notes.push(away(chain(&e))),
+                    }
+                    opened.insert(t.id, open);
+                }
+                Err(e) => notes.push(away(chain(&e))),
+            }
+        }
+        tried.extend(best.0.state.targets.keys().copied());
+        match newest {
+            Some((_, h)) if best.1.as_ref().is_none_or(|b| is_better(&h, b)) => {
+                best = (read_system(&opened, &h.payload, owner)?, Some(h));
+            }
+            _ => break,
+        }
+    }
+    if !only_here {
+        compare(&opened, best.1.as_ref(), owner, &mut notes)?;
+    }
+    // What could not be told apart before has the names that its zone gave it.
+    for n in &mut notes {
+        if let Note::NoHead { target: name }
+        | Note::HeadAway { target: name, .. }
+        | Note::Unreadable { target: name, .. }
+        | Note::Older { target: name, .. } = n
+            && *name == target.describe()
+            && let Some(t) = best.0.state.targets.get(&target.id())
+        {
+            name.clone_from(&t.name);
+        }
+    }
+    let (mut system, head) = best;
+    let keys = keys_of(&system)?;
+    adopt(&mut system.state, &opened, owner, &keys);
+    for (id, _) in opened.iter().filter(|(_, o)| o.wasted.get() > WASTE_MAX) {
+        let target = system.state.targets.get(id).map_or_else(|| id.to_string(), |t| t.name.clone());
+        notes.push(Note::Wasteful { target });
+    }
+    let time_ms = head.as_ref().map_or(system.time_ms, |h| h.payload.time_ms);
+    let (head_text, head) = head.map_or((None, None), |h| (Some(h.text), Some(h.payload)));
+    Ok(Found { state: system.state, head, time_ms, notes, head_text, secret: system.secret })
+}
+
+/// What each target shows beside the newest head: an older one is told, another of the same number ends it.
+fn compare(
+    opened: &Opened,
+    best: Option<&SignedHead>,
+    owner: &OwnerKeys,
+    notes: &mut Vec<Note>,
+) -> Result<(), RecoverError> {
+    let Some(best) = best else { return Ok(()) };
+    let shown: Vec<_> = opened
+        .values()
+        .filter_map(|o| Some((o.name.clone(), head_on(o.target.as_ref(), o.alias, owner).ok().flatten()?)))
+        .collect();
+    let with_best = shown.iter().find(|(_, h)| h.text == best.text).map_or_else(String::new, |(name, _)| name.clone());
+    for (target, h) in shown {
+        let (n, time_ms) = (h.payload.n, h.payload.time_ms);
+        match best.against(&h) {
+            Against::Same => {}
+            Against::Older => notes.push(Note::Older { target, n, time_ms }),
+            Against::Overruled => notes.push(Note::Overruled { target, n, time_ms }),
+            Against::Unvouched => {
+                return Err(RecoverError::Unvouched { one: with_best, n: best.payload.n, other: target, theirs: n });
+            }
+            Against::Newer | Against::Overrules | Against::Forked => {
+                return Err(RecoverError::Forked { one: with_best, other: target, n });
+            }
+        }
+    }
+    if best.standing.is_none() {
+        notes.push(Note::Unvouched { n: best.payload.n });
+    }
+    Ok(())
+}
+
+/// Whether a head stands before another one.
+fn is_better(head: &SignedHead, than: &SignedHead) -> bool {
+    matches!(than.against(head), Against::Newer | Against::Overrules)
+}
+
+/// The head that a target shows, if a node that the owner certified signed it.
+fn head_on(target: &dyn Target, alias: ZoneAlias, owner: &OwnerKeys) -> Result<Option<SignedHead>, TargetError> {
+    match target.get_object(alias, ObjectName::Pointer, POINTER_LEN_MAX) {
+        Ok(bytes) => Ok(signed_head(&bytes, owner.public().sign_public())),
+        Err(TargetError::NotFound { .. } | TargetError::TooLarge { .. }) => Ok(None),
+        Err(e) => Err(e),
+    }
+}
