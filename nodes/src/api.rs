@@ -23,10 +23,10 @@ mod restores;
 mod schedules;
 mod serve;
 mod stream;
-mod things;
 mod times;
 pub(crate) mod token;
 mod views;
+mod writes;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use utoipa::OpenApi;
 use zoneward_consensus::model::Scope;
 
-use super::{PROBLEM, Problem, ProblemBody, keep, levels, live, metrics, reads, restores, schedules, stream, things};
+use super::{PROBLEM, Problem, ProblemBody, keep, levels, live, metrics, reads, restores, schedules, stream, writes};
 
 /// Registers handlers and describes them.
 macro_rules! endpoints {
@@ -52,12 +52,12 @@ endpoints!(
     reads::step,
     reads::sectors,
     reads::sector,
-    things::make_checkpoint,
-    things::add_source,
-    things::change_source,
-    things::remove_source,
-    things::change_target,
-    things::change_node,
+    writes::make_checkpoint,
+    writes::add_source,
+    writes::change_source,
+    writes::remove_source,
+    writes::change_target,
+    writes::change_node,
     keep::forget,
     keep::undelete,
     keep::set_tags,

@@ -18,8 +18,8 @@ use zoneward_sectors::ids::CheckpointId;
 
 use super::page::Look;
 use super::reads::find_checkpoint;
-use super::things::change;
 use super::views::CheckpointView;
+use super::writes::change;
 use super::{Api, HttpResult, Problem, reply};
 use crate::units::utc_time;
 use crate::words::holds::hold_text;

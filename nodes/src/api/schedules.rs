@@ -19,7 +19,7 @@ use zoneward_consensus::policy::{Conditions, Limit, Schedule, Window};
 use zoneward_consensus::turns::{Fit, OFF_MS};
 
 use super::page::{List, Look, Page};
-use super::things::{Kind, change};
+use super::writes::{Kind, change};
 use super::{Api, HttpResult, Problem, Reports, reply};
 use crate::units::utc_time;
 use crate::window::{parse_window, show_window};

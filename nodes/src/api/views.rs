@@ -495,7 +495,7 @@ pub struct SectorView {
     /// It carries the zone's own data.
     pub system: bool,
     pub class_bytes: u64,
-    /// SHA-256 of its content once it is sealed.
+    /// SHA-256 over the hashes of its segments, the same for every copy; `null` until it is sealed.
     pub raw_id: Option<String>,
     pub raw_bytes: u64,
     pub tar_bytes: u64,
