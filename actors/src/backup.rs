@@ -156,7 +156,7 @@ fn in_trouble(
 
 /// The names of the devices that read a source.
 pub fn devices_of(state: &State, source: &Source) -> String {
-    let name = |id: &NodeId| state.nodes.get(id).map_or("a device that has left the zone", |n| n.name.as_str());
+    let name = |id: &NodeId| state.device_name(*id).unwrap_or("a device that has left the zone");
     source.nodes.iter().map(name).collect::<Vec<_>>().join(" and ")
 }
 

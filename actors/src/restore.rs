@@ -2,6 +2,7 @@
 
 mod claims;
 mod disks;
+pub mod in_place;
 pub mod mount;
 mod newest;
 mod places;
@@ -23,7 +24,7 @@ use zoneward_consensus::names;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::is_below;
 use zoneward_sectors::entry::{Entry, Kind};
-use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
+use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId};
 use zoneward_sectors::place::{Aside, Overwrite, Place, Placer};
 use zoneward_sectors::restore::{Fate, Progress, RestoreError, RestoreReport, Settings, Wish, foresee, restore};
 use zoneward_sectors::sector_reader::SectorReadError;
@@ -42,7 +43,7 @@ use newest::WithNewest;
 use plan::Plan;
 use strays::{in_use, strays_of};
 
-/// Decides by absolute path whether an entry is wanted; true for directories above what is wanted too.
+/// Decides by name whether an entry is wanted; true for directories above what is wanted too.
 pub type Wanted<'a> = &'a (dyn Fn(&[u8], bool) -> bool + Sync);
 
 /// What to restore.
@@ -50,7 +51,7 @@ pub struct RestoreRequest<'a> {
     pub checkpoint: CheckpointId,
     /// Below this directory; `None` restores in place.
     pub to: Option<PathBuf>,
-    /// Absolute paths: nothing is wanted that does not lie in them; everything may be, if there are none. Other sources are not
+    /// Names: nothing is wanted that does not lie in them; everything may be, if there are none. Other sources are not
     /// opened.
     pub within: &'a [Vec<u8>],
     pub wanted: Wanted<'a>,
@@ -75,17 +76,19 @@ impl std::fmt::Debug for RestoreRequest<'_> {
 pub struct Held {
     pub source: SourceId,
     pub path: Vec<u8>,
+    /// The path as this device shows it: `laptop:/home/ann` if it could be taken for another device's.
+    pub name: Vec<u8>,
     pub layers: Vec<LayerId>,
     pub priority: i32,
 }
 
 /// The sources a checkpoint holds, most important first.
 pub fn sources_of(zone: &Zone, checkpoint: CheckpointId) -> Vec<Held> {
-    held_by(zone.state(), checkpoint)
+    held_by(zone.state(), zone.node(), checkpoint)
 }
 
-/// The same, of a state.
-pub(crate) fn held_by(state: &State, checkpoint: CheckpointId) -> Vec<Held> {
+/// The same, of a state, with the names that device `me` shows.
+pub(crate) fn held_by(state: &State, me: NodeId, checkpoint: CheckpointId) -> Vec<Held> {
     let Some(c) = state.checkpoints.get(&checkpoint) else { return Vec::new() };
     let mut all: Vec<Held> = c
         .tasks
@@ -93,10 +96,16 @@ pub(crate) fn held_by(state: &State, checkpoint: CheckpointId) -> Vec<Held> {
         .filter(|t| !t.layers.is_empty())
         .filter_map(|t| {
             let s = state.source_ever(t.source)?;
-            Some(Held { source: t.source, path: s.path.clone(), layers: t.layers.clone(), priority: s.priority })
+            Some(Held {
+                source: t.source,
+                path: s.path.clone(),
+                name: state.name_on(me, s),
+                layers: t.layers.clone(),
+                priority: s.priority,
+            })
         })
         .collect();
-    all.sort_by(|a, b| b.priority.cmp(&a.priority).then_with(|| a.path.cmp(&b.path)));
+    all.sort_by(|a, b| b.priority.cmp(&a.priority).then_with(|| a.name.cmp(&b.name)));
     all
 }
 
@@ -113,12 +122,12 @@ pub fn restore_checkpoint(
     for held in &plan.closed {
         // The others are restored all the same.
         let mut report = RestoreReport::default();
-        report.leave_out(&held.path, SectorReadError::OwnerOnly.to_string());
+        report.leave_out(&held.name, SectorReadError::OwnerOnly.to_string());
         each(&report);
     }
     for (held, why) in &plan.stay {
         let mut report = RestoreReport::default();
-        report.leave_out(&held.path, why.clone());
+        report.leave_out(&held.name, why.clone());
         each(&report);
     }
     let work = Work::new(zone, request, &opener, &plan);
@@ -244,10 +253,10 @@ pub fn foresee_checkpoint(
     let plan = Plan::to_look(zone, &opener, request)?;
     let closed = || Fate::Cannot(SectorReadError::OwnerOnly.to_string());
     for held in plan.closed.iter().filter(|held| !catalogs.are_open(&held.layers)) {
-        each(&held.path, closed(), None);
+        each(&held.name, closed(), None);
     }
     for (held, why) in &plan.stay {
-        each(&held.path, Fate::Cannot(why.clone()), None);
+        each(&held.name, Fate::Cannot(why.clone()), None);
     }
     for branch in &plan.shut {
         let wanted = by_name(branch, request.wanted);
@@ -341,7 +350,7 @@ fn below(dir: &Path, path: &[u8]) -> Vec<u8> {
 /// A source's place inside the directory that nothing leaves.
 fn place_of(zone: &Zone, request: &RestoreRequest<'_>, held: &Held) -> Result<Vec<u8>, ZoneError> {
     match request.to {
-        Some(_) => Ok(names::inside(&held.path)),
+        Some(_) => Ok(names::inside(&held.name)),
         None => behind_link(zone, request.checkpoint, held).map_or_else(|| place_here(zone, held), Ok),
     }
 }

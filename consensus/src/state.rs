@@ -8,6 +8,7 @@ pub mod audits;
 pub mod choose;
 pub mod command;
 pub mod decide;
+pub mod devices;
 pub mod edit_check;
 pub mod export;
 pub mod heads;

@@ -68,7 +68,7 @@ pub enum StoreError {
     Snapshot { what: &'static str, path: PathBuf, source: std::io::Error },
     #[error("the snapshot {path} is damaged: {what}")]
     SnapshotDamaged { path: PathBuf, what: String },
-    #[error("the snapshot has format {0}, this program knows 1: use a newer zoneward")]
+    #[error("the snapshot has format {0}, this program knows up to {LEVEL}: use a newer zoneward")]
     SnapshotNewer(u64),
     #[error(transparent)]
     Decode(#[from] DecodeError),

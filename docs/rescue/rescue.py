@@ -828,11 +828,13 @@ class State:
         check(index.get("format") == 1 and index.get("sector") == sector.id, "the index is odd")
         self.range = span(need(index, "system", dict), "state")
         self.zone, self.sources, self.checkpoints, self.chosen, newest, self.read = None, {}, [], None, None, {}
-        self.tasks, same = {}, {}
+        self.tasks, self.nodes, same = {}, {}, {}
         ends = sector.trailer.get("checkpoint")
         for key, value in self.items():
             if key == "zone":
                 self.zone = value
+            elif key == "nodes":
+                self.nodes[hex_id(value, "id")] = need(value, "name", str)
             elif key in ("sources", "former_sources"):
                 self.sources[hex_id(value, "id")] = value
             elif key == "checkpoints":
@@ -853,6 +855,25 @@ class State:
 
     def items(self):
         return JsonStream(self.sector.tar(*self.range, MAX_STATE)).items()
+
+    def label(self, node):
+        """A device's word in names. Part of its id is added if its name is taken, or does not fit into a path."""
+        used = {n for source in self.sources.values() for n in devices(source)}
+        names = {**{n: str(name) for n, name in (self.zone.get("former_nodes") or {}).items() if n in used}, **self.nodes}
+        name = names.get(node)
+        if name is None:
+            return node[:8]
+        if "/" in name or name == "dfs" or (node not in self.nodes and list(names.values()).count(name) > 1):
+            return "%s~%s" % (name.replace("/", "_"), node[:8])
+        return name
+
+    def name(self, source):
+        """A source's path, with its device before it where another device has files under the same path."""
+        path, known = source_path(source), [s for s in self.sources.values() if "path" in s]
+        around = [s for s in known if set(devices(s)) & set(devices(source)) and lies_in(source, s)]
+        if any(clash(s, other) for s in around for other in known):
+            return self.label(devices(source)[0]).encode() + b":" + path
+        return path
 
     def last_read(self, source, up_to):
         """Number of the newest checkpoint, up to this one, that read a source."""
@@ -1036,14 +1057,33 @@ def is_in(path, top):
     return not top or path == top or path.startswith(top + b"/")
 
 
+def devices(source):
+    return [str(node) for node in source.get("nodes") or []]
+
+
+def lies_in(inner, outer):
+    try:
+        path, top = source_path(inner), source_path(outer)
+    except Bad:
+        return False  # told when that source is restored
+    return path[:1] == top[:1] == b"/" and is_in(path[1:], top[1:])
+
+
+def clash(a, b):
+    """Whether two sources hold the files of different devices under one path."""
+    alone = any(devices(s) == ["%032x" % (int(s["id"], 16) ^ (2**128 - 1))] for s in (a, b))
+    apart = alone or (devices(a) and devices(b) and set(devices(a)).isdisjoint(devices(b)))
+    return a is not b and apart and (lies_in(a, b) or lies_in(b, a))
+
+
 class Voice:
     """A source that tells of paths: what it holds, in order, and what it can say of the others."""
 
-    def __init__(self, source, task, chain, sectors, tell, readings):
+    def __init__(self, source, name, task, chain, sectors, tell, readings):
         path = source_path(source)
-        self.shown, self.layers, self.tell, self.lost, self.changing = shown(path), len(chain), tell, [], 0
-        self.base = components((b"dfs:/" + path[6:] if path.startswith(b"dfs://") else path).strip(b"/"))
-        self.at, self.dfs, self.root = b"/".join(self.base), path.startswith(b"dfs://"), path
+        self.shown, self.layers, self.tell, self.lost, self.changing = shown(name), len(chain), tell, [], 0
+        self.base = components((b"dfs:/" + path[6:] if path.startswith(b"dfs://") else name).strip(b"/"))
+        self.at, self.apart, self.root = b"/".join(self.base), not name.startswith(b"/"), path
         self.priority = number(source.get("priority", 0), -1000, 1000)
         self.readings, self.source = readings, task["source"]
         self.nodes, stats = set(source.get("nodes") or []), task.get("stats") or {}
@@ -1113,7 +1153,7 @@ class Voice:
 
     def reads_with(self, other):
         """Whether one disk was read for both."""
-        return self.dfs == other.dfs and not (self.nodes and other.nodes and self.nodes.isdisjoint(other.nodes))
+        return self.apart == other.apart and not (self.nodes and other.nodes and self.nodes.isdisjoint(other.nodes))
 
     def keep_back(self, entry):
         """Another source speaks for its path. A further name of the file takes the content."""
@@ -1393,7 +1433,7 @@ def arguments(argv):
     p.add_argument("--to", help="an empty or new folder for what is restored")
     p.add_argument("--list", action="store_true", help="show checkpoints and sources, restore nothing")
     p.add_argument("--checkpoint", help="number or id; the newest without it")
-    p.add_argument("--source", help="path of the only source to restore")
+    p.add_argument("--source", help="path, DEVICE:PATH or id of the only source to restore")
     p.add_argument("--zone", action="append", help="which folder of zones/, if there are several; once for each target")
     p.add_argument("--verify-only", action="store_true", help="read and check everything, write nothing")
     p.add_argument("--json", action="store_true", help="end with one JSON object on standard output")
@@ -1468,20 +1508,21 @@ def zone_folder(target, chosen, is_first):
 
 def choose_sources(args, state, layers, sectors, tell):
     """The sources of the checkpoint that have a catalog here, and the place of the only one that is wanted."""
-    voices, top, known = [], None, False
+    voices, top, known = [], None, []
     for task in state.chosen["tasks"]:
         source, chain = state.sources.get(task["source"], {}), task["layers"]
         if "path" not in source:
             continue
         try:
             path = source_path(source)
-            wanted = args.source is None or args.source == task["source"] or os.fsencode(args.source) == path
-            known = known or wanted
+            name, spelled = state.name(source), [path] + [state.label(n).encode() + b":" + path for n in devices(source)]
+            wanted = args.source is None or args.source == task["source"] or os.fsencode(args.source) in spelled
+            known += [shown(name)] * wanted
             if not chain or any(layer not in layers for layer in chain):
                 raise Absent("it has no complete catalog in this checkpoint: passed over")
             full = max((i for i, layer in enumerate(chain) if layers[layer].get("full") is True), default=0)
             chain = [layers[layer] for layer in chain[full:]]
-            voice = Voice(source, task, chain, sectors, tell, state.readings(task["source"]))
+            voice = Voice(source, name, task, chain, sectors, tell, state.readings(task["source"]))
             voices.append(voice)
             if wanted and args.source is not None:
                 top = voice.at
@@ -1491,6 +1532,8 @@ def choose_sources(args, state, layers, sectors, tell):
     if not known:
         raise Stop("checkpoint %s holds no such source: look with --list" % state.chosen["seq"])
     if args.source is not None:
+        if len(known) > 1:
+            raise Stop("several devices have this path: choose by --source " + " | ".join(sorted(known)), 2)
         voices = [v for v in voices if top is not None and (is_in(v.at, top) or is_in(top, v.at))]
     return voices, top or b""
 
@@ -1531,10 +1574,10 @@ def run(args, tell):
     sectors.zone = sector.zone
     tell.say("zone %r, %d checkpoints" % (state.zone.get("name"), len(state.checkpoints)))
     if args.list:
+        names = {i: shown(state.name(s)) for i, s in state.sources.items() if "path" in s}
         for seq, name, held in sorted(state.checkpoints):
-            tell.say("checkpoint %d  %s  %s" % (seq, name, ", ".join(str(state.sources.get(s, {}).get("path", s))
-                                                                    for s in held)))
-        return {"zone": state.zone, "sources": list(state.sources.values()),
+            tell.say("checkpoint %d  %s  %s" % (seq, name, ", ".join(names.get(s, s) for s in held)))
+        return {"zone": state.zone, "sources": [dict(s, name=names.get(i)) for i, s in state.sources.items()],
                 "checkpoints": [{"seq": q, "id": i, "sources": s} for q, i, s in sorted(state.checkpoints)]}
     if state.chosen is None:
         raise Stop("there is no checkpoint %s here: look with --list" % (args.checkpoint or ""))

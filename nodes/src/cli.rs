@@ -397,9 +397,12 @@ pub struct RecoverArgs {
     /// target
     #[arg(long, value_name = "ALIAS")]
     pub zone: Option<String>,
-    /// Name of this node [default: the machine's name]
+    /// Name of this node [default: the one given with --as, else the machine's name]
     #[arg(long, value_name = "NAME")]
     pub node_name: Option<String>,
+    /// Lost device whose sources this one takes. Needed if several devices had the same path
+    #[arg(long = "as", value_name = "DEVICE")]
+    pub replaces: Option<String>,
     /// Newest head code that you noted from `zoneward status`. An older state or another history is refused
     #[arg(long, value_name = "CODE")]
     pub head: Option<String>,

@@ -18,6 +18,8 @@ use crate::units::{bytes, count, duration, plural, show_path};
 pub struct SourceSummary {
     pub id: SourceId,
     pub path: String,
+    /// The path, with its device if several have it.
+    pub name: String,
     pub stats: TaskStats,
     /// In words, each with its path; at most so many are kept, all are counted.
     pub warnings: Vec<String>,
@@ -34,17 +36,20 @@ pub struct Waiting {
     pub name: String,
     pub how: How,
     pub paths: Vec<String>,
+    /// The paths, with their devices if several have them.
+    pub names: Vec<String>,
 }
 
 impl Waiting {
     /// Adds a source to those that wait for the same.
     pub fn add(all: &mut Vec<Self>, state: &State, device: Option<NodeId>, how: How, source: &Source) {
-        let path = show_path(&source.path);
+        let (path, full) = (show_path(&source.path), show_path(&state.full_name(source)));
         if let Some(w) = all.iter_mut().find(|w| w.device == device && w.how == how) {
+            w.names.push(full);
             return w.paths.push(path);
         }
         let name = device.and_then(|id| state.nodes.get(&id)).map_or_else(String::new, |n| n.name.clone());
-        all.push(Self { device, name, how, paths: vec![path] });
+        all.push(Self { device, name, how, paths: vec![path], names: vec![full] });
     }
 
     /// For whom, and until when.
@@ -58,7 +63,7 @@ impl Waiting {
             How::Standby => format!("{said}: backed up after zoneward node standby {name} --undo"),
             How::Faulty => format!("{said}: backed up after zoneward node mark-faulty {name} --undo, or node replace"),
             How::Nobody => {
-                format!("{}: {said}: zoneward source set PATH --node NAME, or source remove", self.paths.join(", "))
+                format!("{}: {said}: zoneward source set PATH --node NAME, or source remove", self.names.join(", "))
             }
         }
     }
@@ -141,10 +146,12 @@ impl Summary {
     ) -> Self {
         let made: Vec<&Checkpoint> = checkpoints.iter().filter_map(|id| state.checkpoints.get(id)).collect();
         let path = |id: &SourceId| state.source_ever(*id).map_or_else(|| id.to_string(), |s| show_path(&s.path));
+        let name = |id: &SourceId| state.source_ever(*id).map_or_else(|| path(id), |s| show_path(&state.full_name(s)));
         let packed = made.iter().flat_map(|c| c.tasks.iter().filter(move |t| took(t.source, c.id)));
-        let sources = packed
-            .filter(|t| t.state == TaskState::Done)
-            .map(|t| SourceSummary::new(t.source, path(&t.source), t.stats.clone(), t.warnings.clone()));
+        let sources = packed.filter(|t| t.state == TaskState::Done).map(|t| SourceSummary {
+            name: name(&t.source),
+            ..SourceSummary::new(t.source, path(&t.source), t.stats.clone(), t.warnings.clone())
+        });
         let own = |s: &&RawSector| checkpoints.contains(&s.checkpoint) && !s.system && s.is_sealed();
         let sectors: Vec<_> = state.sectors.values().filter(own).collect();
         let copies_of = |id| state.copies.values().filter(move |k| k.sector == id && k.is_stored());
@@ -152,7 +159,7 @@ impl Summary {
         let copies: u64 = sectors.iter().map(|s| copies_of(s.id).count().saturating_sub(1) as u64).sum();
         let refused = made.iter().flat_map(|c| c.refused.iter().filter(move |r| !r.was_away() && took(r.source, c.id)));
         let refused = refused.map(|r| {
-            Failure::new(table::of_refused_source(r.code), format!("{}: {}", path(&r.source), r.why))
+            Failure::new(table::of_refused_source(r.code), format!("{}: {}", name(&r.source), r.why))
                 .help("its stored backups are untouched; docs/errors.md says what to do")
         });
         Self {
@@ -262,14 +269,14 @@ impl SourceSummary {
     fn new(id: SourceId, path: String, stats: TaskStats, mut warnings: Vec<String>) -> Self {
         // The line about Zoneward's own files is stored among the warnings, but is no warning.
         let own = warnings.iter().position(|w| w.starts_with(own::OWN)).map(|at| warnings.remove(at));
-        Self { id, path, stats, warnings, left_out: Vec::new(), own }
+        Self { id, name: path.clone(), path, stats, warnings, left_out: Vec::new(), own }
     }
 
     fn tell(&self, out: Out) {
         let s = &self.stats;
         out.say(format!(
             "{}: {}, {}; {} new, {} changed, {} gone; {} of new content",
-            self.path,
+            self.name,
             plural(s.files, "file", "files"),
             bytes(s.bytes),
             count(s.new_files),
@@ -314,6 +321,7 @@ impl SourceSummary {
             serde_json::json!({"pattern": l.pattern, "entries": l.entries, "bytes": l.bytes, "fits": l.entries > 0 || l.inside_others})
         });
         serde_json::json!({
+            "name": self.name,
             "id": self.id, "path": self.path, "files": s.files, "dirs": s.dirs, "others": s.others, "bytes": s.bytes,
             "new": s.new_files, "changed": s.changed_files, "gone": s.removed, "new_bytes": s.new_bytes,
             "unread": s.unread, "unsteady": s.unsteady, "vanished": s.vanished, "sockets": s.sockets,

@@ -510,7 +510,12 @@ impl Checker<'_> {
                 continue;
             }
             self.report.catalogs += 1;
-            let top = self.zone.state().source_ever(source).map(|s| s.path.clone()).unwrap_or_default();
+            let top = self
+                .zone
+                .state()
+                .source_ever(source)
+                .map(|s| self.zone.state().name_on(self.zone.node(), s))
+                .unwrap_or_default();
             let entries = match catalogs.entries(&layers) {
                 Ok(e) => e,
                 Err(e) => {

@@ -43,7 +43,7 @@ pub const ENDED_MAX: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ask {
     pub checkpoint: CheckpointId,
-    /// Absolute paths, and what lies below them; all if there are none.
+    /// Names as this node shows them, and what lies below them; all if there are none.
     pub paths: Vec<Vec<u8>>,
     /// An absolute path: everything comes to lie below it.
     pub to: PathBuf,
@@ -174,7 +174,7 @@ impl Restores {
             return Err(Refused::InTarget(target.display().to_string()));
         }
         let held = view.checkpoints.get(&ask.checkpoint).filter(|c| c.is_complete()).ok_or(Refused::NoCheckpoint)?;
-        if !ask.paths.iter().all(|p| may_hold(&view, held, p)) {
+        if !ask.paths.iter().all(|p| may_hold(&view, node.id(), held, p)) {
             return Err(Refused::NotHeld);
         }
         if meets_a_source(&view, node.id(), held, &to) {
@@ -340,7 +340,7 @@ fn restore(node: &Arc<Node>, job: &Job, running: &Arc<Running>, total: &mut Rest
 
 /// Whether a part of a checkpoint that is restored below `to` would come to lie in a source, or a source in it.
 fn meets_a_source(state: &State, node: NodeId, checkpoint: &Checkpoint, to: &Path) -> bool {
-    let path = |s: &Source| PathBuf::from(OsString::from_vec(s.path.clone()));
+    let path = |s: &Source| PathBuf::from(OsString::from_vec(state.name_on(node, s)));
     // A dfs name lies elsewhere on each node; one that this node does not map is not here.
     let sources: Vec<PathBuf> =
         state.sources.values().filter_map(|s| located(state, node, s).ok()).map(|p| real(&p)).collect();
@@ -350,7 +350,7 @@ fn meets_a_source(state: &State, node: NodeId, checkpoint: &Checkpoint, to: &Pat
 }
 
 /// Whether a path can be in a checkpoint: it lies in a source, or above one.
-fn may_hold(state: &State, checkpoint: &Checkpoint, path: &[u8]) -> bool {
+fn may_hold(state: &State, node: NodeId, checkpoint: &Checkpoint, path: &[u8]) -> bool {
     let sources = checkpoint.tasks.iter().filter_map(|t| state.source_ever(t.source));
-    sources.into_iter().any(|s| is_within(path, &s.path) || is_within(&s.path, path))
+    sources.map(|s| state.name_on(node, s)).any(|name| is_within(path, &name) || is_within(&name, path))
 }

@@ -158,7 +158,7 @@ impl View {
 
     /// Adds a checkpoint's trees, and the directories above them.
     fn add_checkpoint(&mut self, s: &Shown, folder: Option<usize>) -> Ref {
-        let branches = tree_of(self.still.state(), s.checkpoint);
+        let branches = tree_of(self.still.state(), self.still.node, s.checkpoint);
         let folder = match folder {
             Some(folder) => folder,
             None if branches.iter().any(|b| b.top.is_empty()) => 0,

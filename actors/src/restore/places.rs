@@ -14,7 +14,7 @@ use zoneward_sectors::entry::{Kind, path_cmp};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::shown::show_path;
 
-use super::{Held, RestoreRequest, held_by, place_here, place_of};
+use super::{Held, RestoreRequest, in_place, place_here, place_of, sources_of};
 use crate::backup::survey::link::follow;
 use crate::log::chain;
 use crate::restore::tree::{below, join};
@@ -45,7 +45,7 @@ impl Near {
     }
 }
 
-/// All sources of a checkpoint.
+/// The sources of a checkpoint that may be restored.
 pub(super) fn places(
     zone: &Zone,
     catalogs: Catalogs<'_>,
@@ -57,7 +57,11 @@ pub(super) fn places(
         let (at, by_name) = (place_of(zone, request, &held), by_name(&held));
         Near { held, at, stays: None, by_name, led_ms: None }
     };
-    let mut all: Vec<Near> = held_by(zone.state(), checkpoint).into_iter().map(near).collect();
+    let held = match request.to {
+        Some(_) => sources_of(zone, checkpoint),
+        None => in_place::choose(zone, checkpoint, request.within).taken,
+    };
+    let mut all: Vec<Near> = held.into_iter().map(near).collect();
     if request.to.is_some() || !all.iter().any(Near::is_led) {
         return all;
     }

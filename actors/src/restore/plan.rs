@@ -67,7 +67,7 @@ impl Plan {
                 others |= wants_any(catalogs, held, request.wanted, &|_| true)?;
             }
             if !others {
-                return Err(ZoneError::OwnerOnly(closed.iter().map(|h| show_path(&h.path)).collect()));
+                return Err(ZoneError::OwnerOnly(closed.iter().map(|h| show_path(&h.name)).collect()));
             }
         }
         let (mut placed, mut unknown, mut stay) = (Vec::new(), Vec::new(), Vec::new());
@@ -141,7 +141,10 @@ fn layouts(zone: &Zone, catalogs: Catalogs<'_>, request: &RestoreRequest<'_>, al
         out
     };
     let goes = |near: &Near| near.at.as_ref().ok().cloned();
-    let lies = |near: &Near| Some(names::inside(&zone.state().place_on(zone.node(), &near.held.path)?));
+    let lies = |near: &Near| {
+        let place = zone.state().place_on(zone.node(), &near.held.path)?;
+        (near.held.name == near.held.path).then(|| names::inside(&place))
+    };
     match &request.to {
         Some(dir) => vec![layout(real(dir), false, &goes), layout("/".into(), true, &lies)],
         None => vec![layout("/".into(), true, &goes)],
@@ -166,14 +169,14 @@ fn asked_for(request: &RestoreRequest<'_>, mut all: Vec<Near>) -> Vec<Near> {
     let mut asked: Vec<Vec<u8>> = Vec::new();
     for (held, at) in all.iter().filter_map(|near| Some((&near.held, near.at.as_ref().ok()?))) {
         for path in request.within {
-            if is_within(path, &held.path) {
-                asked.push(join(at, below(path, &held.path)));
-            } else if is_within(&held.path, path) {
+            if is_within(path, &held.name) {
+                asked.push(join(at, below(path, &held.name)));
+            } else if is_within(&held.name, path) {
                 asked.push(at.clone());
             }
         }
     }
-    let named = |held: &Held| request.within.iter().any(|p| is_within(p, &held.path) || is_within(&held.path, p));
+    let named = |held: &Held| request.within.iter().any(|p| is_within(p, &held.name) || is_within(&held.name, p));
     all.retain(|near| match &near.at {
         Ok(at) => asked.iter().any(|p| is_at_or_below(p, at) || is_at_or_below(at, p)),
         Err(_) => named(&near.held),
@@ -213,7 +216,7 @@ fn wants_any(
 ) -> Result<bool, ZoneError> {
     for entry in catalogs.entries(&held.layers)? {
         let entry = entry?;
-        if such(&entry) && wanted(&absolute(&held.path, &entry.path), entry.meta.kind == Kind::Dir) {
+        if such(&entry) && wanted(&absolute(&held.name, &entry.path), entry.meta.kind == Kind::Dir) {
             return Ok(true);
         }
     }

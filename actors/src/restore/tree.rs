@@ -17,7 +17,7 @@ use zoneward_consensus::names;
 use zoneward_sectors::catalog::Merge;
 use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::entry::path_cmp;
-use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
+use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId};
 use zoneward_sectors::shown::show_path;
 use zoneward_sectors::walk::Filter;
 
@@ -63,9 +63,9 @@ pub struct Placed {
 }
 
 impl Placed {
-    /// By its own path.
+    /// By its own name.
     pub fn by_name(held: Held) -> Self {
-        Self { at: names::inside(&held.path), held, mute: false }
+        Self { at: names::inside(&held.name), held, mute: false }
     }
 }
 
@@ -117,7 +117,7 @@ pub fn branches(state: &State, checkpoint: CheckpointId, sources: Vec<Placed>) -
     let (up_to, tasks) = state.checkpoints.get(&checkpoint).map(|c| (c.seq, &c.tasks[..])).unwrap_or_default();
     let speaker = |p: Placed| {
         let task = tasks.iter().find(|t| t.source == p.held.source)?;
-        let looked = Looked::new(state.source_ever(p.held.source)?, task, &p.at);
+        let looked = Looked::new(state.source_ever(p.held.source)?, task, &p.held.name, &p.at);
         Some(Speaker { held: p.held, at: p.at, mute: p.mute, looked })
     };
     let mut all: Vec<Speaker> = sources.into_iter().filter_map(speaker).collect();
@@ -141,9 +141,9 @@ pub fn branches(state: &State, checkpoint: CheckpointId, sources: Vec<Placed>) -
     groups.into_iter().map(branch).collect()
 }
 
-/// All that a checkpoint holds, by the paths of its sources.
-pub fn tree_of(state: &State, checkpoint: CheckpointId) -> Vec<Branch> {
-    branches(state, checkpoint, held_by(state, checkpoint).into_iter().map(Placed::by_name).collect())
+/// All that a checkpoint holds, by the names that its sources have on device `me`.
+pub fn tree_of(state: &State, me: NodeId, checkpoint: CheckpointId) -> Vec<Branch> {
+    branches(state, checkpoint, held_by(state, me, checkpoint).into_iter().map(Placed::by_name).collect())
 }
 
 /// What a checkpoint holds where these paths lie, by the sources around them; and those of which nobody can tell here, because
@@ -155,8 +155,8 @@ pub fn tree_around(
     paths: &[Vec<u8>],
 ) -> (Vec<Branch>, Vec<Held>) {
     let catalogs = zone.catalogs(opener);
-    let near = held_by(zone.state(), checkpoint).into_iter();
-    let near = near.filter(|h| paths.iter().any(|p| is_within(p, &h.path)));
+    let near = held_by(zone.state(), zone.node(), checkpoint).into_iter();
+    let near = near.filter(|h| paths.iter().any(|p| is_within(p, &h.name)));
     let (open, closed): (Vec<Held>, Vec<Held>) = near.partition(|h| catalogs.are_open(&h.layers));
     (branches(zone.state(), checkpoint, open.into_iter().map(Placed::by_name).collect()), closed)
 }
@@ -179,13 +179,19 @@ pub(crate) fn region(
     place: impl Fn(&Held) -> Option<Vec<u8>>,
 ) -> Result<Region, ZoneError> {
     let top = place(source).unwrap_or_else(|| names::inside(&source.path));
+    let record = |held: &Held| zone.state().source_ever(held.source);
     let near = |held: Held| {
+        // A shared source takes in no files that are shown under another device's name.
+        let is_apart = source.name == source.path && held.name != held.path;
+        if is_apart || record(source)?.clashes(record(&held)?) {
+            return None;
+        }
         let at = if held.source == source.source { top.clone() } else { place(&held)? };
         let counts =
             || (is_at_or_below(&at, &top) || is_at_or_below(&top, &at)) && closed(zone, &held.layers).is_empty();
         (held.source == source.source || counts()).then_some(Placed { at, held, mute: false })
     };
-    let near = held_by(zone.state(), checkpoint).into_iter().filter_map(near).collect();
+    let near = held_by(zone.state(), zone.node(), checkpoint).into_iter().filter_map(near).collect();
     let catalogs = zone.catalogs(opener);
     let mut all = Vec::new();
     for branch in branches(zone.state(), checkpoint, near) {
@@ -224,7 +230,7 @@ impl Branch {
     /// A path from the branch's top on as a person knows it, by the name of the source that told of it.
     pub fn shown(&self, by: usize, path: &[u8]) -> Vec<u8> {
         let path = join(&self.top, path);
-        self.speakers.get(by).map_or_else(Vec::new, |s| absolute(&s.held.path, below(&path, &s.at)))
+        self.speakers.get(by).map_or_else(Vec::new, |s| absolute(&s.held.name, below(&path, &s.at)))
     }
 
     /// A path from the branch's top on, by the name of the source that looked at it last.
@@ -261,6 +267,6 @@ impl Branch {
     /// The names of a place in the tree: where a dfs name is brought back among others, it has two.
     pub fn names<'a>(&'a self, path: &'a [u8]) -> impl Iterator<Item = Vec<u8>> + 'a {
         let around = self.speakers.iter().filter(|s| is_at_or_below(path, &s.at));
-        around.map(|s| absolute(&s.held.path, below(path, &s.at)))
+        around.map(|s| absolute(&s.held.name, below(path, &s.at)))
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use zoneward_consensus::model::{Copy as BackupCopy, CopyState, State};
 use zoneward_sectors::catalog::{Merge, SectorTable};
-use zoneward_sectors::ids::{LayerId, SectorId, TargetId};
+use zoneward_sectors::ids::{LayerId, NodeId, SectorId, TargetId};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
 use zoneward_sectors::zonekeys::ZoneKeys;
@@ -25,6 +25,8 @@ const AGAIN: Duration = Duration::from_secs(10);
 
 /// A zone as it was at one moment.
 pub struct Still {
+    /// The node whose home it is.
+    pub(crate) node: NodeId,
     home: Arc<Home>,
     state: Arc<State>,
     keys: Arc<ZoneKeys>,
@@ -68,7 +70,18 @@ impl Zone {
         // One that is known to be damaged comes last: some of it may still be read.
         copies.values_mut().for_each(|all| all.sort_by_key(|c| (c.state != CopyState::Stored, borrowed(c))));
         let reach = Mutex::new(Reach { targets, tried: HashMap::new(), opener });
-        Still { home, state, keys, owner_sign, owner, table, reach, ways: self.authority.ways(), copies }
+        Still {
+            node: self.node(),
+            home,
+            state,
+            keys,
+            owner_sign,
+            owner,
+            table,
+            reach,
+            ways: self.authority.ways(),
+            copies,
+        }
     }
 }
 

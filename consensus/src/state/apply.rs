@@ -2,6 +2,7 @@
 //! nothing.
 
 mod checkpoints;
+mod devices;
 mod forget;
 mod keyless;
 pub(crate) mod leases;
@@ -243,6 +244,7 @@ fn dispatch(c: &mut Change<'_>, command: &Command) -> Applied {
             Ok(())
         }
         Command::PutSource { source } => put_source(c, source),
+        Command::SeparateDevices { former_nodes } => devices::separate(c, former_nodes),
         Command::SetReading { source, reading } => {
             users::unlocked(c, *source)?;
             let s = c.state.sources.get_mut(source).ok_or(Refusal::Unknown("the source"))?;
@@ -363,6 +365,7 @@ fn create_zone(c: &mut Change<'_>, command: &Command) -> Applied {
         vouched: None,
         credit_ms: 0,
         owner_words: 0,
+        former_nodes: Default::default(),
     });
     c.rows.insert(Row::Zone);
     Ok(())
@@ -408,10 +411,10 @@ fn put_source(c: &mut Change<'_>, source: &crate::model::Source) -> Applied {
     if source.copies.is_some_and(|n| !(1..=COPIES_MAX).contains(&n)) {
         return Err(Refusal::Range("the number of copies"));
     }
-    if c.state.source_at(&source.path).is_some_and(|s| s.id != source.id) {
+    if c.state.blocker_of(source).is_some() {
         return Err(Refusal::Exists("a source of this path"));
     }
-    if source.nodes.len() > crate::limits::NODES_MAX || source.nodes.iter().any(|n| !c.state.nodes.contains_key(n)) {
+    if source.nodes.len() > crate::limits::NODES_MAX || source.nodes.iter().any(|n| c.state.device_name(*n).is_none()) {
         return Err(Refusal::Unknown("a node that is to read the source"));
     }
     if let Some(what) = source.reading.fault() {
@@ -433,7 +436,9 @@ fn put_source(c: &mut Change<'_>, source: &crate::model::Source) -> Applied {
     } else {
         record.added_ms = c.now;
     }
-    c.state.sources.insert(source.id, record);
+    if let Some(old) = c.state.sources.insert(source.id, record) {
+        devices::keep_apart(c, &old, source);
+    }
     c.rows.insert(Row::Source(source.id));
     if c.state.former.remove(&source.id).is_some() {
         c.rows.insert(Row::Former(source.id));

@@ -106,6 +106,11 @@ pub enum Command {
     RemoveSource {
         source: SourceId,
     },
+    /// Lets several devices have sources of one path ([`crate::devices`]). Needs level 2, and raises the zone to it.
+    SeparateDevices {
+        /// Names of devices outside the zone that sources may belong to. An export has such sources.
+        former_nodes: Vec<(NodeId, String)>,
+    },
     /// Sets how a source is read. [`Command::PutSource`] does so for a new source only.
     SetReading {
         source: SourceId,
@@ -494,6 +499,7 @@ impl Command {
     /// The feature level that a program needs to apply this command.
     pub fn level(&self) -> u32 {
         match self {
+            Self::SeparateDevices { .. } => crate::devices::LEVEL,
             Self::Redate { .. } => 2,
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),
             _ => FIRST_LEVEL,

@@ -6,6 +6,7 @@ use std::io::{self, Read, Write};
 
 use serde::{Deserialize, Serialize};
 
+use crate::command::{FIRST_LEVEL, LEVEL};
 use crate::limits::EXPORT_LEN_MAX;
 use crate::model::{
     Checkpoint, CheckpointId, Copy, Head, Layer, LayerId, Node, NodeId, RawSector, SectorId, Source, SourceId, State,
@@ -85,7 +86,8 @@ impl Serialize for Copies<'_> {
 /// Writes the state.
 pub fn export_state(state: &State, out: impl Write) -> io::Result<()> {
     let doc = Borrowed {
-        format: 1,
+        // A program of a lower level must not recover the zone.
+        format: state.feature_level(),
         zone: &state.zone,
         revision: state.revision,
         next_seq: state.next_seq,
@@ -108,8 +110,8 @@ pub fn export_state(state: &State, out: impl Write) -> io::Result<()> {
 /// Reads a state, from at most 1 GiB.
 pub fn import_state(input: impl Read) -> io::Result<State> {
     let doc: Document = serde_json::from_reader(io::BufReader::new(input.take(EXPORT_LEN_MAX)))?;
-    if doc.format != 1 {
-        return Err(io::Error::other(format!("the state has format {}, this program knows 1", doc.format)));
+    if !(FIRST_LEVEL..=LEVEL).contains(&doc.format) {
+        return Err(io::Error::other(format!("the state has format {}, this program knows up to {LEVEL}", doc.format)));
     }
     Ok(State {
         zone: doc.zone,
@@ -183,7 +185,7 @@ mod tests {
     #[test]
     fn importing_other_formats_cut_documents_and_doubled_records_is_refused() {
         let good = text(&samples::state());
-        assert!(import_state(good.replace("\"format\":1", "\"format\":2").as_bytes()).is_err());
+        assert!(import_state(good.replace("\"format\":1", "\"format\":3").as_bytes()).is_err());
         for cut in (0..good.len()).step_by(97) {
             assert!(import_state(&good.as_bytes()[..cut]).is_err(), "cut at {cut}");
         }

@@ -424,8 +424,8 @@ fn by_weight(state: &State) -> Vec<&Source> {
     all
 }
 
-fn about(source: &Source) -> About {
-    About { path: source.path.clone(), others: 0 }
+fn about(state: &State, source: &Source) -> About {
+    About { path: state.full_name(source), others: 0 }
 }
 
 /// True if a node may be given work, by the decision of its operator.

@@ -67,7 +67,7 @@ pub struct Zone {
     pub sector_min_log2: u8,
     pub sector_max_log2: u8,
     pub zstd_level: i32,
-    /// Commands up to this level may be used, because all nodes understand them.
+    /// The level that a program needs to understand the records.
     pub feature_level: u32,
     /// The epoch of the secret that is in use.
     pub secret_epoch: u32,
@@ -98,6 +98,9 @@ pub struct Zone {
     /// How many signatures of the owner were used. Each counts once.
     #[serde(default)]
     pub owner_words: u64,
+    /// Names of devices that are not in the zone, while sources still belong to them. Empty at feature level 1.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_nodes: BTreeMap<NodeId, String>,
 }
 
 /// A secret that some nodes hold and that is not in use yet.

@@ -106,6 +106,7 @@ fn is_a_persons(command: &Command) -> bool {
             | SetCredentials { .. }
             | SetTerms { .. }
             | PutSource { .. }
+            | SeparateDevices { .. }
             | RemoveSource { .. }
             | SetReading { .. }
             | SetWriteOnly { .. }

@@ -5,17 +5,21 @@ use std::path::Path;
 
 use openraft::{CommittedLeaderId, EntryPayload};
 use redb::Durability;
-use zoneward_base::ids::NodeId;
+use zoneward_base::ids::{NodeId, SourceId};
 
 use super::{Store, StoreError, rows, write_error};
 use crate::apply::Row;
-use crate::model::{Head, State};
+use crate::devices;
+use crate::model::{Head, Source, State};
 use crate::raft_types::{LogEntry, LogId, Membership, Peer, Vote};
 
-/// The state as a new node takes it over when all earlier nodes are lost. Nobody holds work, invites or tokens. The new
-/// node reads all sources that only certain nodes could read. `head` replaces the state's own head, if given, and no
-/// target counts as showing it yet.
-pub fn taken_over(mut state: State, node: NodeId, head: Option<Head>) -> State {
+/// The state as a new node takes it over when all earlier nodes are lost. Nobody holds work, invites or tokens. `head`
+/// replaces the state's own head, if given, and no target counts as showing it yet.
+///
+/// The new node reads the sources of the device that it `replaces`. Without one, it reads all sources that it can
+/// without mixing the files of two devices.
+pub fn taken_over(mut state: State, node: NodeId, replaces: Option<NodeId>, head: Option<Head>) -> State {
+    let waiting = leave_with_their_devices(&mut state, replaces);
     state.nodes.clear();
     state.leases.clear();
     state.invites.clear();
@@ -23,7 +27,7 @@ pub fn taken_over(mut state: State, node: NodeId, head: Option<Head>) -> State {
     state.head = head.or(state.head);
     for s in state.sources.values_mut().chain(state.former.values_mut()) {
         s.grounds.clear();
-        if !s.nodes.is_empty() {
+        if !s.nodes.is_empty() && !waiting.contains(&s.id) {
             s.nodes = vec![node];
         }
     }
@@ -41,6 +45,26 @@ pub fn taken_over(mut state: State, node: NodeId, head: Option<Head>) -> State {
     state.policy.names.values_mut().for_each(|m| m.nodes.clear());
     state.policy.maintenance.clear();
     state
+}
+
+/// Finds the sources that the new node does not take, and records the names of their devices.
+fn leave_with_their_devices(state: &mut State, replaces: Option<NodeId>) -> BTreeSet<SourceId> {
+    let waits = |s: &&Source| match replaces {
+        Some(old) => !s.is_on(old),
+        None if state.sources.contains_key(&s.id) => state.sources.values().any(|other| s.clashes(other)),
+        None => state.sources_ever().any(|other| s.clashes(other)),
+    };
+    let waiting: Vec<&Source> = state.sources_ever().filter(waits).collect();
+    let devices = waiting.iter().flat_map(|s| &s.nodes);
+    let names = devices.filter_map(|id| Some((*id, state.device_name(*id)?.to_owned()))).collect();
+    let waiting: BTreeSet<SourceId> = waiting.iter().map(|s| s.id).collect();
+    if let Some(zone) = &mut state.zone {
+        zone.former_nodes = names;
+        if !waiting.is_empty() {
+            zone.feature_level = zone.feature_level.max(devices::LEVEL);
+        }
+    }
+    waiting
 }
 
 impl Store {
@@ -100,7 +124,7 @@ mod tests {
         let path = dir.path().join("zone.redb");
         let node = NodeId([9; 16]);
         let before = s::state();
-        let state = taken_over(before.clone(), node, None);
+        let state = taken_over(before.clone(), node, None, None);
         assert!(state.nodes.is_empty() && state.tokens.is_empty());
         let mut store = Store::seed(&path, state.clone(), node).unwrap();
         assert_eq!(store.state().revision, before.revision + 1);
@@ -123,7 +147,7 @@ mod tests {
         let node = NodeId([9; 16]);
         let mut before = s::state();
         before.sources.get_mut(&s::source(1)).unwrap().nodes = vec![s::node()];
-        let after = taken_over(before, node, None);
+        let after = taken_over(before, node, None, None);
         assert_eq!(after.sources[&s::source(1)].nodes, [node]);
         assert!(after.sources[&s::source(2)].nodes.is_empty(), "what all can read stays so");
         assert!(after.sources.values().all(|s| s.grounds.is_empty()));

@@ -13,16 +13,16 @@ use zoneward_base::ids::hex;
 
 use super::ledger::Ledger;
 use super::{StoreError, rows, tables, unreadable};
+use crate::command::{FIRST_LEVEL, LEVEL};
 use crate::limits::{SNAPSHOT_LEN_MAX, SNAPSHOT_LINE_LEN_MAX};
 use crate::model::State;
 use crate::planted::{Bug, planted};
 use crate::raft_types::{LogId, Membership, SnapshotMeta};
 
-const FORMAT: u64 = 1;
-
 /// The first line of a snapshot.
 #[derive(Debug, Serialize, Deserialize)]
 struct Begin {
+    /// The zone's feature level, so that a node of a lower level refuses the snapshot.
     format: u64,
     applied: Option<LogId>,
     membership: Membership,
@@ -112,7 +112,7 @@ impl Snapshots {
         let index = head.revision();
         let meta = SnapshotMeta { last_log_id: head.applied, last_membership, snapshot_id: format!("{n}-{index}") };
         let begin = Begin {
-            format: FORMAT,
+            format: tables::feature_level(&read)?.into(),
             applied: head.applied,
             membership: head.membership,
             next_seq: head.next_seq,
@@ -240,7 +240,7 @@ fn check(
         format: u64,
     }
     match serde_json::from_slice::<Format>(&first).map_err(|e| damaged(path, e))?.format {
-        FORMAT => {}
+        known if (u64::from(FIRST_LEVEL)..=u64::from(LEVEL)).contains(&known) => {}
         other => return Err(StoreError::SnapshotNewer(other)),
     }
     let begin: Begin = serde_json::from_slice(&first).map_err(|e| damaged(path, e))?;

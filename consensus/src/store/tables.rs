@@ -111,6 +111,21 @@ pub fn head(read: &ReadTransaction) -> Result<Head, StoreError> {
     head_of(&read.open_table(META).map_err(unreadable)?)
 }
 
+/// The zone's feature level as of this transaction.
+pub fn feature_level(read: &ReadTransaction) -> Result<u32, StoreError> {
+    let (mut state, key) = (State::default(), "zone");
+    let row = match read.open_table(ROWS) {
+        Ok(table) => table.get(key).map_err(unreadable)?,
+        Err(TableError::TableDoesNotExist(_)) => None,
+        Err(e) => return Err(unreadable(e)),
+    };
+    if let Some(row) = row {
+        let (value, _) = unseal("rows", key.as_bytes(), row.value()).ok_or_else(|| damaged(key))?;
+        rows::load(&mut state, key, value).map_err(StoreError::Damaged)?;
+    }
+    Ok(state.feature_level())
+}
+
 /// Passes on the key and the JSON of each record, after checking it.
 pub fn each_row(
     read: &ReadTransaction,

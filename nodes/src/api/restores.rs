@@ -15,6 +15,7 @@ use super::changes::{Before, Once};
 use super::page::{List, Page};
 use super::reads::id;
 use super::{Api, HttpResult, Problem, reply};
+use crate::sources::devices::{device_and_path, held, listed};
 use crate::units::{show_path, utc_time};
 
 /// Paths of one restore.
@@ -26,7 +27,7 @@ const PATHS_MAX: usize = 1000;
 pub struct NewRestore {
     /// `latest`, a checkpoint's number, or its id.
     pub checkpoint: String,
-    /// Absolute paths: they and what lies below them; everything if there are none.
+    /// Absolute paths, or `DEVICE:/path`: they and what lies below them; everything if there are none.
     #[serde(default)]
     pub paths: Vec<String>,
     /// An absolute folder of the answering node: every path comes to lie below it. Files that are right already are kept.
@@ -159,22 +160,31 @@ pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json
     if body.paths.len() > PATHS_MAX {
         return Err(Problem::value("/paths", format!("at most {PATHS_MAX}")));
     }
-    let bad = |p: &String| !p.starts_with('/') || p.contains('\0') || p.split('/').any(|c| c == "." || c == "..");
-    if let Some(i) = body.paths.iter().position(bad) {
+    let state = api.view(None).await?;
+    let typed: Vec<_> = body.paths.iter().map(|p| device_and_path(&state, p.as_bytes())).collect();
+    let bad =
+        |p: &[u8]| !p.starts_with(b"/") || p.contains(&0) || p.split(|b| *b == b'/').any(|c| c == b"." || c == b"..");
+    if let Some(i) = typed.iter().position(|(_, path)| bad(path)) {
         return Err(Problem::value(&format!("/paths/{i}"), "an absolute path without . and .."));
     }
-    let state = api.view(None).await?;
     let found = state.find_checkpoint(&body.checkpoint).map_err(|e| Problem::value("/checkpoint", e.to_string()))?;
-    let path = |p: &String| {
-        let plain = p.trim_end_matches('/');
-        if plain.is_empty() { b"/".to_vec() } else { plain.as_bytes().to_vec() }
-    };
+    let (sources, mut paths) = (held(&state, &[found.id]), Vec::new());
+    for (i, (device, path)) in typed.into_iter().enumerate() {
+        let end = path.iter().rposition(|b| *b != b'/').unwrap_or(0);
+        let names = state.names_of(api.node.id(), &sources, device, &path[..=end]).map_err(|several| {
+            Problem::value(
+                &format!("/paths/{i}"),
+                format!("several devices have it: name one of {}", listed(&several.0)),
+            )
+        })?;
+        paths.extend(names);
+    }
     if body.to.contains('\0') {
         return Err(Problem::value("/to", "a path must not contain a zero byte"));
     }
     let ask = Ask {
         checkpoint: found.id,
-        paths: body.paths.iter().map(path).collect(),
+        paths,
         to: PathBuf::from(&body.to),
         overwrite: match body.overwrite {
             None => Overwrite::default(),

@@ -144,6 +144,8 @@ pub struct SourceView {
     pub id: String,
     /// Absolute. Control characters and bytes that are not UTF-8 are escaped.
     pub path: String,
+    /// The path as the answering node shows it: `laptop:/home/ann` if it could be taken for another device's.
+    pub name: String,
     /// -50 … 50
     pub priority: i32,
     /// Copies asked for, 1 … 3; `null`: by priority.
@@ -177,6 +179,7 @@ impl SourceView {
         Self {
             id: s.id.to_string(),
             path: show_path(&s.path),
+            name: show_path(&state.name_on(api.node.id(), s)),
             priority: s.priority,
             copies: s.copies,
             copies_wanted: state.copies_wanted(s),
@@ -323,6 +326,8 @@ pub struct TaskView {
     pub source: String,
     /// `null` where the source is no longer known.
     pub path: Option<String>,
+    /// The path as the answering node shows it: `laptop:/home/ann` if it could be taken for another device's.
+    pub name: Option<String>,
     /// `running`, `done`, or `carried` over from an earlier checkpoint.
     pub state: String,
     pub as_of: String,
@@ -382,6 +387,7 @@ impl CheckpointView {
         let task = |t: &Task| TaskView {
             source: t.source.to_string(),
             path: state.source_ever(t.source).map(|s| show_path(&s.path)),
+            name: state.source_ever(t.source).map(|s| show_path(&state.name_on(api.node.id(), s))),
             state: word(t.state),
             as_of: utc_time(t.as_of_ms),
             files: t.stats.files,

@@ -23,6 +23,7 @@ use super::changes::{Before, Once, commit};
 use super::reads::id;
 use super::views::{CheckpointView, NodeView, SourceView, TargetView, newest_of_sources};
 use super::{Api, HttpResult, Problem, reply};
+use crate::sources::devices;
 use crate::sources::paths::kept;
 use crate::sources::patterns::Refused;
 use crate::sources::typed_patterns::Meant;
@@ -290,7 +291,7 @@ async fn new_source(
     } else {
         let path = path_of(&new.path)?;
         let is_mine = nodes == [api.node.id()];
-        let (path, note) = if is_mine { kept_path(state.clone(), path).await? } else { (path, None) };
+        let (path, note) = if is_mine { kept_path(state.clone(), api.node.id(), path).await? } else { (path, None) };
         (path.as_os_str().as_bytes().to_vec(), note)
     };
     let source = Source {
@@ -309,13 +310,29 @@ async fn new_source(
         write_only: false,
     };
     check(&source)?;
-    if let Some(s) = state.source_at(&source.path) {
+    if let Some(s) = state.sources_at(&source.path).into_iter().find(|s| !s.clashes(&source)) {
         let of = if s.nodes.is_empty() { String::new() } else { format!(": {} reads it", devices_of(state, s)) };
         let note = note.map_or_else(String::new, |note| format!("; {note}"));
         return Err(Problem::conflict(format!("there is a source of this path{of}{note}")));
     }
     let (excludes, notes) = excludes_of(api, source.excludes.clone(), &source, &[]).await?;
-    Ok((Source { excludes, ..source }, note.into_iter().chain(notes).collect()))
+    let mixed = make_way(api, state, &source).await?;
+    Ok((Source { excludes, ..source }, note.into_iter().chain(notes).chain(mixed).collect()))
+}
+
+/// Raises the zone's level if a source is the first that clashes with another device's. Returns a warning, if any.
+async fn make_way(api: &web::Data<Api>, state: &Arc<State>, source: &Source) -> Result<Option<String>, Problem> {
+    let (node, state, source) = (api.node.clone(), state.clone(), source.clone());
+    let look =
+        move || devices::before_put(&state, &source, || devices::obstacle(&state, node.id(), || Some(node.reports())));
+    match web::block(look).await.map_err(|_| Problem::internal("the node stops"))? {
+        Ok(devices::Before::Nothing) => Ok(None),
+        Ok(devices::Before::Raise) => commit(api, devices::raise()).await.map(|_| None),
+        Ok(devices::Before::Warn(text)) => Ok(Some(text)),
+        Err(e) => {
+            Err(Problem::conflict([Some(e.what), e.why, e.help].into_iter().flatten().collect::<Vec<_>>().join("; ")))
+        }
+    }
 }
 
 /// A dfs path whose name the zone knows, in its one form.
@@ -339,8 +356,8 @@ fn path_of(text: &str) -> Result<PathBuf, Problem> {
 }
 
 /// The path under which a source is kept, where this node is the one that reads it, and what there is to say of that.
-async fn kept_path(state: Arc<State>, path: PathBuf) -> Result<(PathBuf, Option<String>), Problem> {
-    let kept = web::block(move || kept(&state, &path)).await.map_err(|_| Problem::internal("the node stops"))?;
+async fn kept_path(state: Arc<State>, me: NodeId, path: PathBuf) -> Result<(PathBuf, Option<String>), Problem> {
+    let kept = web::block(move || kept(&state, me, &path)).await.map_err(|_| Problem::internal("the node stops"))?;
     kept.map_err(|e| Problem::value("/path", format!("this node cannot read it: {}", e.why.unwrap_or(e.what))))
 }
 
@@ -436,6 +453,9 @@ pub async fn change_source(
     if let Some(given) = body.excludes {
         let (excludes, warnings) = excludes_of(&api, given, &source, &old.excludes).await?;
         (source.excludes, noticed) = (excludes, Some(warnings));
+    }
+    if let Some(mixed) = make_way(&api, &state, &source).await? {
+        noticed.get_or_insert_default().push(mixed);
     }
     let state = change(&api, digest, Command::PutSource { source }).await?;
     if let Some(warnings) = noticed {

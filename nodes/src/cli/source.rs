@@ -15,24 +15,24 @@ pub enum SourceCommand {
     Set(SourceArgs),
     /// Allow this node to run the commands of a source. Needed if they were set on another node
     Allow {
-        /// Path or id of the source
+        /// Path, DEVICE:PATH or id of the source
         source: OsString,
     },
     /// Delete the zone's keys for older data of a write-only source. Only the owner can read it then
     ForgetKeys {
-        /// Path or id of the source
+        /// Path, DEVICE:PATH or id of the source
         source: OsString,
     },
     /// Stop backing up a source. Its stored data stays
     Remove {
-        /// Path or id of the source
+        /// Path, DEVICE:PATH or id of the source
         source: OsString,
     },
 }
 
 #[derive(Debug, Args)]
 pub struct SourceArgs {
-    /// Path of the source. `source set` also takes its id
+    /// Path of the source, or DEVICE:PATH. `source set` also takes its id
     pub path: PathBuf,
     /// Priority from -50 to 50. Sources with a higher one are backed up first [default: unchanged; 0 for a new source]
     #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = clap::value_parser!(i32).range(-50..=50))]

@@ -79,7 +79,7 @@ fn chosen_sources(zone: &mut Zone, a: &BackupArgs, remembered: &mut Vec<Remember
             zone_readable: false,
             reading: ReadingArgs::default(),
         };
-        let r = match source::remember(zone, &args) {
+        let r = match source::remember(zone, &args, a.dry_run) {
             Ok(r) => r,
             Err(e) if source::UNREADABLE.contains(&e.code) && a.paths.len() > 1 => {
                 missing.push(e);

@@ -2,13 +2,12 @@
 
 use std::cmp::Ordering;
 use std::io::Write;
-use std::os::unix::ffi::OsStrExt;
 
-use zoneward_actors::paths::is_within as within;
 use zoneward_actors::restore::tree::{Branch, Told, tree_around, tree_of};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::copy_reader::Opener;
 use zoneward_actors::zone::errors::ZoneError;
+use zoneward_consensus::devices::bare;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, TaskState};
 use zoneward_consensus::names;
 use zoneward_consensus::retention_rules::grace_is_over;
@@ -18,12 +17,12 @@ use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::sector_reader::SectorReadError;
 
-use super::stored_names::{name, other_name, patterns};
-use super::{PATTERNS, as_stored, open};
+use super::source::find_source_ever;
+use super::stored_names::{Listed, meant, name, other_name, patterns};
+use super::{PATTERNS, open};
 use crate::cli::{CatArgs, CheckpointsArgs, DiffArgs, FindArgs, Global, LsArgs};
 use crate::errors::{Failure, exit, table};
 use crate::output::Out;
-use crate::sources::paths;
 use crate::units::{bytes, local_time, show_path, utc_time};
 
 fn kind_name(kind: Kind) -> &'static str {
@@ -38,14 +37,14 @@ fn kind_name(kind: Kind) -> &'static str {
     }
 }
 
-/// Runs `f` on every entry of a checkpoint, with its absolute path, until it answers `false`. Each path comes once, however
+/// Runs `f` on every entry of a checkpoint, with its name, until it answers `false`. Each path comes once, however
 /// many sources hold it.
 pub(super) fn each_entry(
     zone: &Zone,
     checkpoint: CheckpointId,
     mut f: impl FnMut(Vec<u8>, Entry) -> Result<bool, Failure>,
 ) -> Result<(), Failure> {
-    each_entry_in(zone, &zone.opener(), tree_of(zone.state(), checkpoint), &mut f)
+    each_entry_in(zone, &zone.opener(), tree_of(zone.state(), zone.node(), checkpoint), &mut f)
 }
 
 /// Like `each_entry`, for the given branches only.
@@ -73,10 +72,11 @@ fn checkpoint_json(zone: &Zone, c: &Checkpoint) -> serde_json::Value {
         .iter()
         .map(|t| {
             let path = zone.state().source_ever(t.source).map(|s| show_path(&s.path));
+            let name = zone.state().source_ever(t.source).map(|s| show_path(&zone.state().name_on(zone.node(), s)));
             serde_json::json!({
                 "source": t.source, "path": path, "as_of": utc_time(t.as_of_ms), "carried": t.state == TaskState::Carried,
                 "files": t.stats.files, "bytes": t.stats.bytes, "new_bytes": t.stats.new_bytes, "unread": t.stats.unread,
-                "unsteady": t.stats.unsteady, "warnings": t.warnings,
+                "unsteady": t.stats.unsteady, "warnings": t.warnings, "name": name,
             })
         })
         .collect();
@@ -93,12 +93,7 @@ pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Fai
     let mut all = zone.state().complete();
     all.retain(|c| c.forgotten.is_some() == a.forgotten && a.tag.as_ref().is_none_or(|t| c.tags.contains(t)));
     if let Some(path) = &a.source {
-        let path = as_stored(path)?;
-        let id = paths::find(zone.state(), &path).map(|s| s.id);
-        let id = id.ok_or_else(|| {
-            Failure::new(table::NO_SUCH_SOURCE, format!("{} is not a source", path.display()))
-                .help("zoneward source ls lists them; zoneward find PATTERN looks for files")
-        })?;
+        let id = find_source_ever(&zone, path.as_os_str())?;
         all.retain(|c| c.tasks.iter().any(|t| t.source == id));
     }
     let skip = a.last.map_or(0, |n| all.len().saturating_sub(n));
@@ -131,7 +126,8 @@ pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Fai
             } else {
                 String::new()
             };
-            out.answer(format!("         {:>10}  {}{as_of}", bytes(t.stats.bytes), show_path(&s.path)));
+            let name = show_path(&zone.state().name_on(zone.node(), s));
+            out.answer(format!("         {:>10}  {name}{as_of}", bytes(t.stats.bytes)));
         }
     }
     if shown.is_empty() && a.forgotten {
@@ -187,9 +183,10 @@ fn long_line(path: &[u8], e: &Entry) -> String {
     format!("{mode} {:>6} {:>6} {:>12} {time} {}{link}", e.meta.uid, e.meta.gid, e.meta.size, show_path(path))
 }
 
-fn entry_json(path: &[u8], e: &Entry) -> serde_json::Value {
+fn entry_json(name: &[u8], e: &Entry) -> serde_json::Value {
     serde_json::json!({
-        "type": "item", "path": show_path(path), "kind": kind_name(e.meta.kind), "mode": format!("{:04o}", e.meta.mode),
+        "type": "item", "path": show_path(bare(name)), "name": show_path(name),
+        "kind": kind_name(e.meta.kind), "mode": format!("{:04o}", e.meta.mode),
         "uid": e.meta.uid, "gid": e.meta.gid, "size": e.meta.size, "mtime": e.meta.mtime.secs, "mtime_nanos": e.meta.mtime.nanos,
         "link": (!e.link.is_empty()).then(|| show_path(&e.link)), "unsteady": e.unsteady,
     })
@@ -198,11 +195,11 @@ fn entry_json(path: &[u8], e: &Entry) -> serde_json::Value {
 pub fn ls(g: &Global, out: Out, a: &LsArgs) -> Result<i32, Failure> {
     let zone = open(g)?;
     let checkpoint = zone.state().find_checkpoint(&a.checkpoint)?.id;
-    let top = a.path.as_deref().map(as_stored).transpose()?.map(|p| p.as_os_str().as_bytes().to_vec());
-    let list = |top: Option<&[u8]>| {
+    let top = a.path.as_deref().map(|typed| Listed::new(&zone, &[checkpoint], typed)).transpose()?;
+    let list = |top: Option<&Listed>| {
         let mut n = 0u64;
         each_entry(&zone, checkpoint, |path, e| {
-            if top.is_none_or(|t| within(&path, t)) {
+            if top.is_none_or(|t| t.shows(&path)) {
                 n += 1;
                 out.json(&entry_json(&path, &e));
                 out.answer(if a.long { long_line(&path, &e) } else { show_path(&path) });
@@ -211,15 +208,15 @@ pub fn ls(g: &Global, out: Out, a: &LsArgs) -> Result<i32, Failure> {
         })?;
         Ok::<u64, Failure>(n)
     };
-    let mut n = list(top.as_deref())?;
+    let mut n = list(top.as_ref())?;
     if n == 0
         && let Some(t) = &top
     {
-        let none = || format!("checkpoint {} holds no {}", a.checkpoint, show_path(t));
-        let name = other_name(&zone, &[checkpoint], t)?.ok_or_else(|| {
+        let none = || format!("checkpoint {} holds no {}", a.checkpoint, t.text());
+        let path = other_name(&zone, &[checkpoint], &t.path)?.filter(|_| t.names.is_none()).ok_or_else(|| {
             Failure::new(table::NO_SUCH_PATH, none()).help("zoneward find PATTERN looks in all checkpoints")
         })?;
-        n = list(Some(&name))?;
+        n = list(Some(&Listed { path, names: None }))?;
     }
     out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.ls/1", "entries": n}));
     Ok(0)
@@ -236,7 +233,8 @@ pub fn find(g: &Global, out: Out, a: &FindArgs) -> Result<i32, Failure> {
     let mut n = 0u64;
     for (id, seq) in chosen {
         each_entry(&zone, id, |path, e| {
-            if rules.matches(path.get(1..).unwrap_or_default(), &path, e.meta.kind == Kind::Dir) {
+            let fits = |path: &[u8]| rules.matches(path.get(1..).unwrap_or_default(), path, e.meta.kind == Kind::Dir);
+            if fits(&path) || (bare(&path) != path && fits(bare(&path))) {
                 n += 1;
                 let mut item = entry_json(&path, &e);
                 item["checkpoint"] = serde_json::json!(seq);
@@ -291,7 +289,7 @@ fn in_order<'a>(
     opener: &'a Opener,
     checkpoint: CheckpointId,
 ) -> impl Iterator<Item = Result<Line, ZoneError>> + 'a {
-    let mut all = tree_of(zone.state(), checkpoint);
+    let mut all = tree_of(zone.state(), zone.node(), checkpoint);
     all.sort_by(|a, b| path_cmp(&a.top, &b.top));
     all.into_iter().flat_map(move |branch| {
         let entries = branch.entries(&branch.top, |layers| zone.catalogs(opener).entries(layers));
@@ -315,8 +313,10 @@ fn in_order<'a>(
 pub fn diff(g: &Global, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
     let zone = open(g)?;
     let (from, to) = (zone.state().find_checkpoint(&a.from)?.id, zone.state().find_checkpoint(&a.to)?.id);
-    let top = a.path.as_deref().map(as_stored).transpose()?.map(|p| p.as_os_str().as_bytes().to_vec());
-    let top = top.map(|typed| name(&zone, &[from, to], typed)).transpose()?;
+    let mut top = a.path.as_deref().map(|typed| Listed::new(&zone, &[from, to], typed)).transpose()?;
+    if let Some(Listed { path, names: None }) = &mut top {
+        *path = name(&zone, &[from, to], path.clone())?;
+    }
     let opener = zone.opener();
     let (mut left, mut right) = (in_order(&zone, &opener, from).peekable(), in_order(&zone, &opener, to).peekable());
     let (mut counts, mut met) = ([0u64; 3], top.is_none());
@@ -330,7 +330,7 @@ pub fn diff(g: &Global, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
         };
         let x = if order.is_le() { left.next().transpose()? } else { None };
         let y = if order.is_ge() { right.next().transpose()? } else { None };
-        let wanted = |l: &Line| top.as_ref().is_none_or(|t| within(&l.path, t));
+        let wanted = |l: &Line| top.as_ref().is_none_or(|t| t.shows(&l.path));
         met = met || x.as_ref().or(y.as_ref()).is_some_and(wanted);
         let (sign, what, slot, line) = match (&x, &y) {
             (Some(x), None) => ("-", "gone", 0, x),
@@ -343,13 +343,13 @@ pub fn diff(g: &Global, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
         };
         if wanted(line) {
             counts[slot] += 1;
-            let (path, size) = (show_path(&line.path), line.entry.meta.size);
-            out.json(&serde_json::json!({"type": "item", "change": what, "path": path, "size": size}));
-            out.answer(format!("{sign} {what:<8} {path}"));
+            let (path, name, size) = (show_path(bare(&line.path)), show_path(&line.path), line.entry.meta.size);
+            out.json(&serde_json::json!({"type": "item", "change": what, "path": path, "name": name, "size": size}));
+            out.answer(format!("{sign} {what:<8} {name}"));
         }
     }
     if let Some(t) = top.filter(|_| !met) {
-        let text = format!("neither {} nor {} holds {}", a.from, a.to, show_path(&t));
+        let text = format!("neither {} nor {} holds {}", a.from, a.to, t.text());
         return Err(Failure::new(table::NO_SUCH_PATH, text).help("zoneward find PATTERN looks in all checkpoints"));
     }
     let [gone, added, changed] = counts;
@@ -361,7 +361,7 @@ pub fn diff(g: &Global, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
 pub fn cat(g: &Global, a: &CatArgs) -> Result<i32, Failure> {
     let zone = open(g)?;
     let checkpoint = zone.state().find_checkpoint(&a.checkpoint)?.id;
-    let wanted = as_stored(&a.path)?.as_os_str().as_bytes().to_vec();
+    let wanted = meant(&zone, &[checkpoint], &a.path)?.into_iter().next().unwrap_or_default();
     let found = match find_entry(&zone, checkpoint, &wanted)? {
         None => {
             let name = other_name(&zone, &[checkpoint], &wanted)?;
@@ -440,6 +440,6 @@ fn find_entry(zone: &Zone, checkpoint: CheckpointId, wanted: &[u8]) -> Result<Op
     }
     match closed.is_empty() {
         true => Ok(None),
-        false => Err(ZoneError::OwnerOnly(closed.iter().map(|h| show_path(&h.path)).collect()).into()),
+        false => Err(ZoneError::OwnerOnly(closed.iter().map(|h| show_path(&h.name)).collect()).into()),
     }
 }

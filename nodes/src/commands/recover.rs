@@ -15,7 +15,9 @@ use zoneward_actors::restore::recover::{
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::init::put_owner_key;
+use zoneward_consensus::model::State;
 use zoneward_sectors::headcode::HeadCode;
+use zoneward_sectors::ids::NodeId;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::place::Overwrite;
@@ -24,7 +26,7 @@ use zoneward_targets::Target;
 use super::find_zone::{Chosen, choose, lacking};
 use super::init::host_name;
 use super::keys::unlock;
-use super::restore::{Selection, missing, run, tell};
+use super::restore::{Selection, check_devices, missing, run, tell};
 use super::target_place::{apart as home_apart, existing, parse_url, place, unopened, write_marker};
 use super::{absolute, home, open, threads};
 use crate::cli::{Global, RecoverArgs};
@@ -32,6 +34,7 @@ use crate::errors::{Failure, exit, table};
 use crate::kit::grouped;
 use crate::output::Out;
 use crate::passphrase;
+use crate::sources::devices::listed;
 use crate::units::{bytes, local_time, plural, show_path, utc_time};
 
 /// Refuses a command that writes while the zone is still being recovered.
@@ -60,6 +63,9 @@ pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
             (Some(owner), doubt)
         }
         Some(p) => {
+            if let Some(device) = &a.replaces {
+                refuse_other_device(&open(g)?, device)?;
+            }
             out.say("the zone's state is here already; going on with its files");
             (None, p.doubt)
         }
@@ -159,8 +165,12 @@ fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(Own
     }
     let doubt = found.doubt();
     let lacking = if fresh { lacking(&found.state, &owner) } else { None };
-    let name = a.node_name.clone().unwrap_or_else(host_name);
-    take_over(dir, found, &owner, &file, (target.id(), &place), &name).map_err(failed)?;
+    let replaces = replaced(&found.state, a.replaces.as_deref())?;
+    let inherited = replaces.and_then(|id| found.state.device_name(id)).map(str::to_owned);
+    let name = a.node_name.clone().or(inherited).unwrap_or_else(host_name);
+    let waiting = replaces.map(|id| waiting(&found.state, id)).unwrap_or_default();
+    take_over(dir, found, &owner, &file, (target.id(), &place), &name, replaces).map_err(failed)?;
+    waiting.iter().for_each(|line| out.say(line));
     match lacking {
         Some(key) => out.warn(format!(
             "some copies are sealed for an owner key that was not given, {}: the key files on the targets stay as they are. The \
@@ -178,6 +188,38 @@ fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(Own
         "devices of the old zone that still run must not be used any more: they would write as if nothing had happened",
     );
     Ok((owner, doubt))
+}
+
+/// The lost device whose place this one takes. `None` takes the place of all, which works if no sources clash.
+fn replaced(state: &State, typed: Option<&str>) -> Result<Option<NodeId>, Failure> {
+    let choices: Vec<String> = state.devices().into_iter().map(|id| format!("--as {}", state.label(id))).collect();
+    let help = format!("say whose place this device takes: {}. Nothing was changed", choices.join(", or "));
+    if let Some(name) = typed {
+        let unknown = || Failure::new(table::DEVICE_NEEDED, format!("the zone had no device {name:?}")).help(help);
+        return state.device_called(name).map(Some).ok_or_else(unknown);
+    }
+    let clashing = state.sources.values().filter(|s| state.sources.values().any(|other| s.clashes(other)));
+    let names: Vec<Vec<u8>> = clashing.map(|s| state.full_name(s)).collect();
+    if names.is_empty() {
+        return Ok(None);
+    }
+    Err(Failure::new(table::DEVICE_NEEDED, "several devices had the same path").why(listed(&names)).help(help))
+}
+
+/// A line for each lost device whose sources this one does not take.
+fn waiting(state: &State, replaces: NodeId) -> Vec<String> {
+    let waits = |id: &NodeId| state.sources.values().any(|s| s.is_on(*id) && !s.is_on(replaces));
+    let labels = state.devices().into_iter().filter(waits).map(|id| state.label(id));
+    labels.map(|old| format!("the sources of {old} wait for a new device: zoneward node replace {old} NEW")).collect()
+}
+
+/// Refuses `--as` for a resumed recovery that began as another device.
+fn refuse_other_device(zone: &Zone, device: &str) -> Result<(), Failure> {
+    if zone.state().device_called(device).is_none_or(|id| id == zone.node()) {
+        return Ok(());
+    }
+    Err(Failure::new(table::DEVICE_NEEDED, format!("this recovery did not begin as {device}"))
+        .help("go on without --as, or recover into an empty home"))
 }
 
 /// Gives the targets the key file that was made of printed keys. One that cannot take it now gets it with the next backup.
@@ -305,7 +347,7 @@ fn bring_files(
         return Err(Failure::new(table::DESTINATION_NEEDED, "no place for the files was given")
             .help("--to DIR, --in-place, or --state-only to look first"));
     }
-    let selection = Selection::of_paths(&a.only)?;
+    let selection = Selection::of_paths(&zone, checkpoint.id, &a.only)?;
     if let Some(m) = missing(&zone, checkpoint.id, &selection)? {
         return Err(Failure::new(
             table::NO_SUCH_PATH,
@@ -316,8 +358,9 @@ fn bring_files(
              to go on, run zoneward recover again without --target",
         ));
     }
-    if let Some(to) = &to {
-        super::restore::apart(&zone, to)?;
+    match &to {
+        Some(to) => super::restore::apart(&zone, to)?,
+        None => check_devices(out, &zone, checkpoint.id, &selection)?,
     }
     let started = Instant::now();
     let request = RestoreRequest {

@@ -2,7 +2,6 @@
 
 pub(super) mod limits;
 
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,9 +11,10 @@ use rustix::fs::Access;
 use zoneward_actors::home::{real, target_around};
 use zoneward_actors::paths::is_within as within;
 use zoneward_actors::restore::tree::tree_around;
-use zoneward_actors::restore::{RestoreRequest, foresee_checkpoint, restore_checkpoint, sources_of};
+use zoneward_actors::restore::{RestoreRequest, foresee_checkpoint, in_place, restore_checkpoint, sources_of};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
+use zoneward_consensus::devices::{bare, split};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::homes::around;
@@ -24,12 +24,13 @@ use zoneward_sectors::restore::{Fate, Progress, RestoreError, RestoreReport};
 use zoneward_targets::Url;
 
 use super::browse::each_entry_in;
-use super::stored_names::{name, patterns};
-use super::{PATTERNS, absolute, as_stored, open, threads};
+use super::stored_names::{meant, name, patterns};
+use super::{PATTERNS, absolute, open, threads};
 use crate::cli::{Global, OverwriteWhen, RestoreArgs};
 use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
+use crate::sources::devices::listed;
 use crate::units::{bytes, count, duration, plural, show_path};
 
 fn globs(patterns: &[String]) -> Result<Excludes, Failure> {
@@ -37,7 +38,7 @@ fn globs(patterns: &[String]) -> Result<Excludes, Failure> {
         .map_err(|e| Failure::new(table::BAD_PATTERN, "a pattern is wrong").why(e.to_string()).help(PATTERNS))
 }
 
-/// The files to restore, by absolute path.
+/// The files to restore, by name.
 pub(crate) struct Selection {
     paths: Vec<Vec<u8>>,
     include: Excludes,
@@ -47,23 +48,33 @@ pub(crate) struct Selection {
 impl Selection {
     fn new(zone: &Zone, checkpoint: CheckpointId, a: &RestoreArgs) -> Result<Self, Failure> {
         let rules = |given: &[String]| globs(&patterns(zone, given));
-        let (include, exclude, typed) = (rules(&a.include)?, rules(&a.exclude)?, Self::of_paths(&a.paths)?.paths);
+        let (include, exclude, typed) =
+            (rules(&a.include)?, rules(&a.exclude)?, Self::of_paths(zone, checkpoint, &a.paths)?.paths);
         let paths = typed.into_iter().map(|path| name(zone, &[checkpoint], path)).collect::<Result<_, _>>()?;
         Ok(Self { paths, include, exclude })
     }
 
     /// These paths and what lies below them; everything if there are none.
-    pub(crate) fn of_paths(paths: &[std::path::PathBuf]) -> Result<Self, Failure> {
-        let paths = paths.iter().map(|p| Ok(as_stored(p)?.as_os_str().as_bytes().to_vec()));
-        let paths = paths.collect::<Result<_, Failure>>()?;
-        Ok(Self { paths, include: Excludes::default(), exclude: Excludes::default() })
+    pub(crate) fn of_paths(
+        zone: &Zone,
+        checkpoint: CheckpointId,
+        paths: &[std::path::PathBuf],
+    ) -> Result<Self, Failure> {
+        let names = paths.iter().map(|path| meant(zone, &[checkpoint], path));
+        Ok(Self::of_names(names.collect::<Result<Vec<_>, _>>()?.concat()))
     }
 
-    /// Whether a pattern matches the path, or a directory above it.
+    /// Like `of_paths`, for names as the checkpoint shows them.
+    pub(crate) fn of_names(paths: Vec<Vec<u8>>) -> Self {
+        Self { paths, include: Excludes::default(), exclude: Excludes::default() }
+    }
+
+    /// Whether a pattern matches the path, or a directory above it. An absolute pattern matches on every device.
     fn fits(rules: &Excludes, path: &[u8], is_dir: bool) -> bool {
         let above = path.iter().enumerate().filter(|(i, b)| **b == b'/' && *i > 0).map(|(i, _)| &path[..i]);
         above.into_iter().any(|p| rules.matches(&p[1..], p, true))
             || rules.matches(path.get(1..).unwrap_or_default(), path, is_dir)
+            || split(path).is_some_and(|(_, path)| Self::fits(rules, path, is_dir))
     }
 
     /// The paths that were named. None means everything.
@@ -99,8 +110,9 @@ pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
         .help("zoneward ls CP PATH and zoneward find PATTERN list the stored paths"));
     }
     let to = a.to.as_deref().map(absolute).transpose()?;
-    if let Some(to) = &to {
-        apart(&zone, to)?;
+    match &to {
+        Some(to) => apart(&zone, to)?,
+        None => check_devices(out, &zone, checkpoint, &selection)?,
     }
     let started = Instant::now();
     let request = RestoreRequest {
@@ -133,6 +145,27 @@ pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
         out.say("next: zoneward check records the damage; then zoneward backup repairs it where it can");
     }
     Ok(code)
+}
+
+/// Names the sources of other devices that a restore in place leaves out. Refuses if nothing else is there, or if the
+/// files of two devices would go to one place.
+pub(super) fn check_devices(out: Out, zone: &Zone, checkpoint: CheckpointId, s: &Selection) -> Result<(), Failure> {
+    let choice = in_place::choose(zone, checkpoint, &s.paths);
+    if !choice.colliding.is_empty() {
+        return Err(Failure::new(table::DEVICE_NEEDED, "the files of several devices would go to one place")
+            .why(listed(choice.colliding.iter().map(|h| &h.name)))
+            .help("name the paths of one device, or restore with --to DIR; nothing was changed"));
+    }
+    if choice.left.is_empty() || s.paths.iter().any(|path| path != b"/") {
+        return Ok(());
+    }
+    let left = listed(choice.left.iter().map(|h| &h.name));
+    if choice.taken.is_empty() {
+        return Err(Failure::new(table::DEVICE_NEEDED, "the checkpoint holds no source of this device")
+            .help(format!("restore with --to DIR, or name the sources to bring here: {left}")));
+    }
+    out.say(format!("sources of other devices are restored in place only if you name them: {left}"));
+    Ok(())
 }
 
 /// Fails as a real restore would if it could not make the folder.
@@ -222,7 +255,11 @@ fn not_restored(e: ZoneError) -> Failure {
 
 /// Shows a path of a report. Paths of a restore in place begin with `/`.
 fn shown(path: &[u8], in_place: bool) -> String {
-    if in_place && !path.starts_with(b"/") { show_path(&[b"/", path].concat()) } else { show_path(path) }
+    if in_place && !path.starts_with(b"/") && split(path).is_none() {
+        show_path(&[b"/", path].concat())
+    } else {
+        show_path(path)
+    }
 }
 
 fn tell_aside(out: Out, r: &RestoreReport) {
@@ -248,7 +285,7 @@ pub(super) fn missing(zone: &Zone, checkpoint: CheckpointId, s: &Selection) -> R
     let mut missing = s.paths.clone();
     // A folder above a source counts as present.
     let held = sources_of(zone, checkpoint);
-    missing.retain(|p| !held.iter().any(|h| within(&h.path, p)));
+    missing.retain(|p| !held.iter().any(|h| within(&h.name, p)));
     let opener = zone.opener();
     let (near, closed) = tree_around(zone, &opener, checkpoint, &missing);
     each_entry_in(zone, &opener, near, |path, _| {
@@ -256,7 +293,7 @@ pub(super) fn missing(zone: &Zone, checkpoint: CheckpointId, s: &Selection) -> R
         Ok(!missing.is_empty())
     })?;
     // Paths in write-only sources cannot be checked without the owner's key. The restore reports that.
-    missing.retain(|p| !closed.iter().any(|h| within(p, &h.path)));
+    missing.retain(|p| !closed.iter().any(|h| within(p, &h.name)));
     Ok(missing.into_iter().next())
 }
 
@@ -283,9 +320,9 @@ fn dry_run(zone: &Zone, out: Out, request: &RestoreRequest<'_>) -> Result<i32, F
         let (word, kept, why) = in_words(&fate);
         kept_count += u64::from(kept.is_some());
         impossible += u64::from(why.is_some());
-        let path = show_path(path);
+        let (plain, path) = (show_path(bare(path)), show_path(path));
         out.json(&serde_json::json!({
-            "type": "item", "path": path, "action": word, "kept": kept.map(show_path), "why": why,
+            "type": "item", "path": plain, "name": path, "action": word, "kept": kept.map(show_path), "why": why,
         }));
         out.say(match (kept.map(show_path), why) {
             (Some(to), _) if word == "replaces" => format!("{path}: replaces, newer here: will be kept in {to}"),

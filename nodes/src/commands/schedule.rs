@@ -92,7 +92,7 @@ fn set(zone: &mut Zone, a: &ScheduleArgs) -> Result<String, Failure> {
         schedule.window = (window != "any").then(|| parse_window(window)).transpose()?;
     }
     if !a.source.is_empty() {
-        schedule.sources = sources(state, &a.source)?;
+        schedule.sources = sources(zone, &a.source)?;
     }
     if let Some(kind) = a.kind {
         schedule.checkpoint_kind = match kind {
@@ -143,11 +143,11 @@ fn at_one() -> Schedule {
 }
 
 /// Sources by path or id; `all` alone is every source, those of the future too.
-fn sources(state: &State, named: &[String]) -> Result<Vec<SourceId>, Failure> {
+fn sources(zone: &Zone, named: &[String]) -> Result<Vec<SourceId>, Failure> {
     if named == ["all"] {
         return Ok(Vec::new());
     }
-    named.iter().map(|text| source::find_source(state, std::ffi::OsStr::new(text))).collect()
+    named.iter().map(|text| source::find_source(zone, std::ffi::OsStr::new(text))).collect()
 }
 
 fn conditions(old: Conditions, a: &ConditionArgs) -> Conditions {
@@ -270,7 +270,7 @@ fn lines(state: &State, stands: &BTreeMap<String, Stands>) -> Vec<String> {
             more.push(format!("waits up to {} min for idle nodes", s.idle_wait_min));
         }
         let paths: Vec<String> =
-            s.sources.iter().filter_map(|id| state.sources.get(id)).map(|x| show_path(&x.path)).collect();
+            s.sources.iter().filter_map(|id| state.sources.get(id)).map(|x| show_path(&state.full_name(x))).collect();
         more.push(if paths.is_empty() { "all sources".into() } else { paths.join(", ") });
         out.push(format!("{name:<12} {:<14} {stands}", s.cron));
         out.push(format!("{:12} {}", "", more.join("; ")));

@@ -1,9 +1,12 @@
 //! `source`: what the zone backs up, and how it is read.
 
+mod lookup;
+
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use zoneward_actors::backup::devices_of;
 use zoneward_actors::backup::prepare_source::allowed;
@@ -12,7 +15,8 @@ use zoneward_actors::backup::survey::own_place;
 use zoneward_actors::home::real;
 use zoneward_actors::work::foreground::forget_keys;
 use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
+use zoneward_actors::zone::errors::{CommandError, ZoneError};
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, CheckpointState, Source, Standing, State, Target, TaskState};
 use zoneward_consensus::names;
@@ -21,30 +25,38 @@ use zoneward_sectors::glob::{Excludes, PatternError};
 use zoneward_sectors::ids::{NodeId, SectorId, SourceId};
 use zoneward_targets::Url;
 
-use super::{PATTERNS, as_stored, open};
+use super::{PATTERNS, open, stored_names};
 use crate::cli::{Global, ReadingArgs, RuleArgs, SourceArgs, SourceCommand};
 use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::sources::patterns::Refused;
 use crate::units::show_path;
 
+use crate::daemon::client::Client;
+use crate::sources::devices::{self, Before};
 use crate::sources::paths;
 use crate::sources::typed_patterns::{Meant, Notes};
+
+pub(super) use lookup::{find_source, find_source_ever};
+
+/// How long this node may take to learn of a source that the leader has.
+const CATCH_UP: Duration = Duration::from_secs(10);
 
 pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failure> {
     let mut zone = open(g)?;
     let said = match command {
         SourceCommand::Ls => None,
         SourceCommand::Add(a) => {
-            let r = remember(&mut zone, &a)?;
+            let r = remember(&mut zone, &a, false)?;
             tell_changed(&zone, &r);
             Some(format!("source {} added; zoneward backup includes it from now on", r.id))
         }
         SourceCommand::Set(a) => {
-            let old = zone.state().sources.get(&find_source(zone.state(), a.path.as_os_str())?).cloned();
+            let old = zone.state().sources.get(&find_source(&zone, a.path.as_os_str())?).cloned();
             let path = old.as_ref().map(|s| s.path.clone()).unwrap_or_default();
             let was = old.as_ref().is_some_and(|s| s.write_only);
-            let r = put(&mut zone, old, path, &a)?;
+            let nodes = readers(&zone, &a, old.as_ref())?;
+            let r = put(&mut zone, old, path, nodes, &a, false)?;
             let id = r.id;
             tell_changed(&zone, &r);
             tell_write_only(&zone, out, id, was);
@@ -54,7 +66,7 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
         SourceCommand::Allow { source } => Some(allow(&zone, out, &source)?),
         SourceCommand::ForgetKeys { source } => Some(forget_older(&mut zone, &source)?),
         SourceCommand::Remove { source } => {
-            let id = find_source(zone.state(), &source)?;
+            let id = find_source(&zone, &source)?;
             zone.propose(Command::RemoveSource { source: id })?;
             Some("it is no longer backed up; its backups stay".into())
         }
@@ -65,20 +77,25 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
             return Ok(0);
         }
     }
-    list(out, zone.state());
+    list(out, zone.state(), zone.node());
     Ok(0)
 }
 
-fn list(out: Out, state: &State) {
+fn list(out: Out, state: &State, me: NodeId) {
+    let labels = |s: &Source| s.nodes.iter().map(|id| state.label(*id)).collect::<Vec<_>>();
+    let column = |s: &Source| if s.nodes.is_empty() { "(shared)".to_owned() } else { labels(s).join(",") };
+    let width = state.sources.values().map(|s| column(s).chars().count()).max().unwrap_or(0);
     let all: Vec<_> = state.sources.values().collect();
     out.json(&serde_json::json!({"schema": "zoneward.sources/1", "sources": all.iter().map(|s| serde_json::json!({
         "id": s.id, "path": show_path(&s.path), "priority": s.priority, "copies": state.copies_wanted(s), "write_only": s.write_only, "nodes": s.nodes,
+        "name": show_path(&state.name_on(me, s)), "devices": labels(s),
         "excludes": s.excludes, "exclude_caches": s.exclude_caches, "one_file_system": s.one_file_system, "entries": s.last_entries,
         "before": s.reading.before, "after": s.reading.after, "hook_limit_s": s.reading.limit_s,
         "snapshot": s.reading.snapshot.name(), "snapshot_command": s.reading.snapshot_command,
     })).collect::<Vec<_>>()}));
     for s in all {
-        out.answer(format!("{:>4}  {} copies  {}", s.priority, state.copies_wanted(s), show_path(&s.path)));
+        let (copies, name) = (state.copies_wanted(s), show_path(&state.name_on(me, s)));
+        out.answer(format!("{:>4}  {copies} copies  {:<width$}  {name}", s.priority, column(s)));
         if s.write_only {
             out.answer("      write-only: restoring asks for the owner's key");
         }
@@ -99,21 +116,6 @@ fn list(out: Out, state: &State) {
         for (what, text) in s.reading.commands() {
             out.answer(format!("      {what}: {}", crate::output::one_line(text)));
         }
-    }
-}
-
-/// A source by its path, its id, or the beginning of its id.
-pub(super) fn find_source(state: &State, text: &OsStr) -> Result<SourceId, Failure> {
-    if let Some(s) = paths::find(state, &as_stored(Path::new(text))?) {
-        return Ok(s.id);
-    }
-    let shown = show_path(text.as_bytes());
-    let id_fits = |id: &&SourceId| text.len() >= 4 && id.to_string().as_bytes().starts_with(text.as_bytes());
-    let mut fits = state.sources.keys().filter(id_fits);
-    match (fits.next(), fits.next()) {
-        (Some(id), None) => Ok(*id),
-        _ => Err(Failure::new(table::NO_SUCH_SOURCE, format!("{shown} is not a source"))
-            .help("zoneward source ls lists them")),
     }
 }
 
@@ -154,8 +156,8 @@ fn has_taken(c: &Checkpoint, source: SourceId) -> bool {
     read || c.refused.iter().any(|r| r.source == source && r.was_away())
 }
 
-/// Makes a path a source, or changes the settings of one.
-pub(crate) fn remember(zone: &mut Zone, a: &SourceArgs) -> Result<Remembered, Failure> {
+/// Makes a path a source, or changes the settings of one. A dry run changes only what [`put_back`] can undo.
+pub(crate) fn remember(zone: &mut Zone, a: &SourceArgs, dry_run: bool) -> Result<Remembered, Failure> {
     if let Some(name) = dfs_name(&a.path) {
         let raw = names::one_form(a.path.as_os_str().as_bytes());
         if !names::is_source_path(&raw) || !zone.state().policy.names.contains_key(&name) {
@@ -165,27 +167,30 @@ pub(crate) fn remember(zone: &mut Zone, a: &SourceArgs) -> Result<Remembered, Fa
             )
             .help("zoneward dfs map NAME PATH defines one; zoneward dfs ls lists them"));
         }
-        let old = zone.state().source_at(&raw).cloned();
-        return put(zone, old, raw, a);
+        let old = zone.state().sources_at(&raw).pop().cloned();
+        let nodes = readers(zone, a, old.as_ref())?;
+        return put(zone, old, raw, nodes, a, dry_run);
     }
+    let (device, plain) = stored_names::typed(zone, &a.path)?;
+    let (plain, me) = (PathBuf::from(OsStr::from_bytes(&plain)), zone.node());
+    if device.is_some() && (a.shared || !a.node.is_empty()) {
+        return Err(Failure::new(table::BAD_COMMAND_LINE, "DEVICE:PATH does not go with --node or --shared")
+            .help("zoneward source set DEVICE:PATH --node NAME gives a source to another device"));
+    }
+    let asked = device.map_or_else(|| readers(zone, a, None), |device| Ok(vec![device]))?;
     // Another device's path is not looked up on this disk.
-    let elsewhere = !a.node.is_empty() && !readers(zone, a, None)?.contains(&zone.node());
-    let path = match elsewhere {
-        true => as_stored(&a.path)?,
-        false => {
-            let (path, note) = paths::kept(zone.state(), &a.path)?;
-            note.iter().for_each(|n| crate::output::tell(&format!("warning: {n}")));
-            path
-        }
-    };
+    let is_here = asked.is_empty() || asked.contains(&me);
+    let path = if is_here { path_here(zone, if device.is_some() { &plain } else { &a.path })? } else { plain };
     let raw = path.as_os_str().as_bytes().to_vec();
-    if let Some(s) = zone.state().source_at(&raw) {
-        refuse_anothers(zone, a, s, &path)?;
-    }
-    if elsewhere {
-        let old = zone.state().source_at(&raw).cloned();
-        return put(zone, old, raw, a);
-    }
+    let old = known(zone, a, &asked, &path)?.cloned();
+    let nodes = if old.is_some() { readers(zone, a, old.as_ref())? } else { asked };
+    put(zone, old, raw, nodes, a, dry_run)
+}
+
+/// The path under which a folder of this device is kept as a source.
+fn path_here(zone: &Zone, typed: &Path) -> Result<PathBuf, Failure> {
+    let (path, note) = paths::kept(zone.state(), zone.node(), typed)?;
+    note.iter().for_each(|n| crate::output::tell(&format!("warning: {n}")));
     if let Some(why) = own_place(zone.home.dir(), &path)? {
         return Err(ZoneError::OwnSource { path, why }.into());
     }
@@ -202,40 +207,63 @@ pub(crate) fn remember(zone: &mut Zone, a: &SourceArgs) -> Result<Remembered, Fa
             ));
         }
     }
-    let old = zone.state().source_at(&raw).cloned();
-    put(zone, old, raw, a)
+    Ok(path)
 }
 
-/// Refuses a path that is another device's source. The two folders may differ.
-fn refuse_anothers(zone: &Zone, a: &SourceArgs, s: &Source, path: &Path) -> Result<(), Failure> {
+/// The source that the `asked` devices have at a path already. Another device's folder may hold other files.
+fn known<'z>(zone: &'z Zone, a: &SourceArgs, asked: &[NodeId], path: &Path) -> Result<Option<&'z Source>, Failure> {
     let (state, me) = (zone.state(), zone.node());
+    let mut there = state.sources_at(path.as_os_str().as_bytes());
+    there.sort_by_key(|s| !s.is_on(me));
+    let whose = |s: &Source| format!("{} is a source of {}", show_path(&s.path), devices_of(state, s));
+    let set = |s: &Source| format!("zoneward source set {}", show_path(&state.full_name(s)));
     let works = |n: &NodeId| state.nodes.get(n).is_some_and(|n| n.standing == Standing::Member);
-    let fits = match a.node.is_empty() {
-        true => {
-            let same = share_of(path).is_some_and(|here| s.grounds.values().any(|g| g.mount == here));
-            a.shared || state.can_read(me, s) || same
+    if let Some(s) = there.iter().find(|s| asked.is_empty() || asked.iter().any(|n| s.is_on(*n))) {
+        if !a.node.is_empty() && s.nodes.iter().any(|n| works(n) && !asked.contains(n)) {
+            return Err(Failure::new(table::SOURCE_OF_OTHER_DEVICE, whose(s))
+                .help(format!("name all of them, or change its devices: {} --node NAME", set(s))));
         }
-        // The named nodes must include all present readers, unless none of those takes work.
-        false => {
-            let asked = readers(zone, a, None)?;
-            s.nodes.iter().all(|n| asked.contains(n)) || !s.nodes.iter().any(works)
-        }
-    };
-    if fits {
-        return Ok(());
+        return Ok(Some(s));
     }
-    let (shown, theirs) = (show_path(&s.path), devices_of(state, s));
-    let this = state.nodes.get(&me).map_or("NODE", |n| n.name.as_str());
-    let first = s.nodes.iter().find(|n| works(n)).and_then(|n| state.nodes.get(n));
-    let ask = first.map_or_else(String::new, |n| {
-        format!("to have it backed up there: zoneward backup {shown} --node {}; ", n.name)
-    });
-    Err(Failure::new(table::SOURCE_OF_OTHER_DEVICE, format!("{shown} is a source of {theirs}"))
-        .why("a path can be a source of one device only, and this device's folder would be stored as the other's")
-        .help(format!(
-            "{ask}if both see the same folder: --shared; to read it here from now on, and no longer there: \
-             zoneward source set {shown} --node {this}"
-        )))
+    let share = (a.node.is_empty() && asked == [me] && !there.is_empty()).then(|| share_of(path)).flatten();
+    if let Some(s) = there.iter().find(|s| s.grounds.values().any(|g| Some(&g.mount) == share.as_ref())) {
+        crate::output::tell(&format!("note: {}, on the same share. To let any device read it: --shared", whose(s)));
+        return Ok(Some(s));
+    }
+    for s in there {
+        crate::output::tell(&format!("note: {} too. That folder counts as another one", whose(s)));
+    }
+    Ok(None)
+}
+
+/// Raises the zone's level if a source is the first that clashes with another device's.
+fn make_way(zone: &mut Zone, source: &Source, dry_run: bool) -> Result<(), Failure> {
+    let ask = || Some(Client::connect(zone.home.dir()).ok()?.status().ok()?.reports);
+    let obstacle = || match dry_run {
+        true => Some("a dry run does not ask them: run zoneward source add PATH first".to_owned()),
+        false => devices::obstacle(zone.state(), zone.node(), ask),
+    };
+    match devices::before_put(zone.state(), source, obstacle)? {
+        Before::Nothing => {}
+        Before::Raise => zone.propose(devices::raise())?,
+        Before::Warn(text) => crate::output::tell(&format!("note: {text}")),
+    }
+    Ok(())
+}
+
+/// Proposes a source. Another device may have added the same path a moment ago, and this node learns of that late.
+fn propose(zone: &mut Zone, source: Source, dry_run: bool) -> Result<(), Failure> {
+    match zone.propose(Command::PutSource { source: source.clone() }) {
+        Err(ZoneError::Command(CommandError::Refused { code: RefusalCode::Exists, .. })) => {}
+        done => return Ok(done?),
+    }
+    let until = Instant::now() + CATCH_UP;
+    while zone.state().sources_at(&source.path).iter().all(|s| s.id == source.id) && Instant::now() < until {
+        std::thread::sleep(Duration::from_millis(50));
+        zone.refresh();
+    }
+    make_way(zone, &source, dry_run)?;
+    Ok(zone.propose(Command::PutSource { source })?)
 }
 
 /// The name, if it is a dfs path.
@@ -310,9 +338,15 @@ fn tell_dropped(zone: &Zone, r: &Remembered) {
     }
 }
 
-fn put(zone: &mut Zone, old: Option<Source>, path: Vec<u8>, a: &SourceArgs) -> Result<Remembered, Failure> {
+fn put(
+    zone: &mut Zone,
+    old: Option<Source>,
+    path: Vec<u8>,
+    nodes: Vec<NodeId>,
+    a: &SourceArgs,
+    dry_run: bool,
+) -> Result<Remembered, Failure> {
     let reading = reading_of(old.as_ref().map_or_else(Reading::default, |s| s.reading.clone()), &a.reading)?;
-    let nodes = readers(zone, a, old.as_ref())?;
     let patterns = Meant::of(&path, &nodes, zone.node());
     let before = old.as_ref().map(|s| s.excludes.clone()).unwrap_or_default();
     let (excludes, notes) = excludes(&before, &a.rules, patterns)?;
@@ -331,6 +365,7 @@ fn put(zone: &mut Zone, old: Option<Source>, path: Vec<u8>, a: &SourceArgs) -> R
         reading,
         write_only: !a.zone_readable && (a.write_only || old.as_ref().is_some_and(|s| s.write_only)),
     };
+    make_way(zone, &source, dry_run)?;
     // Commands typed on this node may run here. They are allowed before the zone learns of them, because a backup may
     // begin at once.
     allowed::allow(zone.home.dir(), source.id, &typed(&a.reading))?;
@@ -347,7 +382,7 @@ fn put(zone: &mut Zone, old: Option<Source>, path: Vec<u8>, a: &SourceArgs) -> R
             )
     });
     if !same {
-        zone.propose(Command::PutSource { source })?;
+        propose(zone, source, dry_run)?;
     }
     if old.as_ref().is_some_and(|o| o.reading != reading) {
         zone.propose(Command::SetReading { source: id, reading })?;
@@ -414,7 +449,7 @@ fn tell_others(zone: &Zone, out: Out, id: SourceId, typed_here: &ReadingArgs) {
     if others && typed(typed_here).commands().next().is_some() {
         out.say(format!(
             "other nodes that read it run these commands once they are allowed there: zoneward source allow {}",
-            show_path(&s.path)
+            show_path(&zone.state().full_name(s))
         ));
     }
 }
@@ -426,7 +461,7 @@ fn tell_write_only(zone: &Zone, out: Out, id: SourceId, was: bool) {
     match (s.write_only, stored) {
         (true, true) => out.say(format!(
             "the zone can still read its earlier backups. To end that: zoneward source forget-keys {}",
-            show_path(&s.path)
+            show_path(&zone.state().full_name(s))
         )),
         (false, true) => out.say("its earlier data stays as it is: only the owner's key opens it"),
         (_, false) => {}
@@ -435,7 +470,7 @@ fn tell_write_only(zone: &Zone, out: Out, id: SourceId, was: bool) {
 
 /// Has the zone forget the keys of what was stored before the source was write-only.
 fn forget_older(zone: &mut Zone, text: &OsStr) -> Result<String, Failure> {
-    let id = find_source(zone.state(), text)?;
+    let id = find_source(zone, text)?;
     if !zone.state().sources.get(&id).is_some_and(|s| s.write_only) {
         return Err(Failure::new(table::NOT_WRITE_ONLY, format!("{} is not write-only", show_path(text.as_bytes())))
             .why("the zone could still read its later backups")
@@ -465,13 +500,13 @@ fn older_left(state: &State, id: SourceId) -> (usize, usize) {
 }
 
 fn allow(zone: &Zone, out: Out, text: &OsStr) -> Result<String, Failure> {
-    let id = find_source(zone.state(), text)?;
+    let id = find_source(zone, text)?;
     let Some(s) = zone.state().sources.get(&id) else { return Ok(String::new()) };
     for (what, text) in s.reading.commands() {
         out.say(format!("{what}: {}", crate::output::one_line(text)));
     }
     allowed::allow(zone.home.dir(), id, &s.reading)?;
-    Ok(format!("this node runs the commands of {} as they are now", show_path(&s.path)))
+    Ok(format!("this node runs the commands of {} as they are now", show_path(&zone.state().name_on(zone.node(), s))))
 }
 
 #[cfg(test)]

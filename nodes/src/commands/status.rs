@@ -109,7 +109,8 @@ fn concerns(zone: &Zone, status: Option<&Status>) -> Vec<String> {
     }
     let newest = state.complete().last().copied();
     for t in newest.into_iter().flat_map(|c| &c.tasks).filter(|t| t.state == TaskState::Done) {
-        let path = state.sources.get(&t.source).map_or_else(|| t.source.to_string(), |s| show_path(&s.path));
+        let path =
+            state.sources.get(&t.source).map_or_else(|| t.source.to_string(), |s| show_path(&state.full_name(s)));
         for (node, passed) in &t.passed {
             let name = state.nodes.get(node).map_or_else(|| node.to_string(), |n| n.name.clone());
             all.push(format!("{name} could not read {path} for the last backup, so another node did: {}", passed.why));
@@ -182,7 +183,7 @@ fn of_backlog(state: &State, status: &Status, all: &mut Vec<String>) {
                 plural(b.files, "file", "files"),
                 if b.files == 1 { "is" } else { "are" },
                 duration(age as f64 / 1000.0),
-                show_path(&s.path)
+                show_path(&state.full_name(s))
             ));
         }
     }

@@ -5,18 +5,61 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
 
+use zoneward_actors::paths::is_within;
 use zoneward_actors::zone::Zone;
+use zoneward_consensus::devices::bare;
 use zoneward_sectors::glob::Excludes;
-use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::ids::{CheckpointId, NodeId};
 
+use super::as_stored;
 use super::restore::{Selection, missing};
 use crate::errors::Failure;
+use crate::sources::devices::{device_and_path, held, listed};
 use crate::sources::paths::other_names;
 use crate::sources::typed_patterns::Meant;
 
+/// The device that a typed path names, if any, and the path as checkpoints spell it.
+pub(super) fn typed(zone: &Zone, text: &Path) -> Result<(Option<NodeId>, Vec<u8>), Failure> {
+    let (device, path) = device_and_path(zone.state(), text.as_os_str().as_bytes());
+    Ok((device, as_stored(Path::new(OsStr::from_bytes(path)))?.into_os_string().into_vec()))
+}
+
+/// The names that a typed path means in these checkpoints: the files of one device. There is at least one.
+pub(super) fn meant(zone: &Zone, checkpoints: &[CheckpointId], text: &Path) -> Result<Vec<Vec<u8>>, Failure> {
+    let (device, path) = typed(zone, text)?;
+    Ok(zone.state().names_of(zone.node(), &held(zone.state(), checkpoints), device, &path)?)
+}
+
+/// The part of a listing that a typed path asks for. A path without a device lists the files of all devices.
+pub(super) struct Listed {
+    /// The path, without its device.
+    pub path: Vec<u8>,
+    /// Its names, if a device was typed.
+    pub names: Option<Vec<Vec<u8>>>,
+}
+
+impl Listed {
+    pub fn new(zone: &Zone, checkpoints: &[CheckpointId], text: &Path) -> Result<Self, Failure> {
+        let (device, path) = typed(zone, text)?;
+        Ok(Self { path, names: device.map(|_| meant(zone, checkpoints, text)).transpose()? })
+    }
+
+    pub fn shows(&self, name: &[u8]) -> bool {
+        match &self.names {
+            Some(tops) => tops.iter().any(|top| is_within(name, top) && name.first() == top.first()),
+            None => is_within(bare(name), &self.path),
+        }
+    }
+
+    /// The path for a message.
+    pub fn text(&self) -> String {
+        listed(self.names.as_deref().unwrap_or(std::slice::from_ref(&self.path)))
+    }
+}
+
 /// Whether one of these checkpoints holds a path.
 fn hold(zone: &Zone, checkpoints: &[CheckpointId], path: &Path) -> Result<bool, Failure> {
-    let wanted = Selection::of_paths(&[path.to_owned()])?;
+    let wanted = Selection::of_names(vec![path.as_os_str().as_bytes().to_vec()]);
     for checkpoint in checkpoints {
         if missing(zone, *checkpoint, &wanted)?.is_none() {
             return Ok(true);

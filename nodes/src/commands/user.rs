@@ -79,8 +79,8 @@ pub(super) fn name_fits(name: &str) -> Result<(), Failure> {
     .help("begin with a letter or digit, then use letters, digits, -, _, . or @; at most 64 bytes"))
 }
 
-fn sources_of(state: &State, names: &[OsString]) -> Result<Vec<SourceId>, Failure> {
-    names.iter().map(|s| find_source(state, s)).collect()
+fn sources_of(zone: &Zone, names: &[OsString]) -> Result<Vec<SourceId>, Failure> {
+    names.iter().map(|s| find_source(zone, s)).collect()
 }
 
 fn rights_with(old: Rights, a: &RightsArgs) -> Rights {
@@ -98,7 +98,7 @@ fn allowed(state: &State, user: &User) -> Result<(), Failure> {
             .help("zoneward user set changes one"));
     }
     for s in user.sources.iter().filter_map(|id| state.sources.get(id)) {
-        let path = show_path(&s.path);
+        let path = show_path(&state.full_name(s));
         if let Some(other) = state.user_of(s.id).filter(|u| u.id != user.id) {
             return Err(Failure::new(table::SOURCE_OF_OTHER_USER, format!("{path} is a source of {}", other.name))
                 .help(format!("zoneward user set {} --drop-source {path} first", other.name)));
@@ -136,7 +136,7 @@ fn add(zone: &mut Zone, a: &UserArgs) -> Result<String, Failure> {
         id: UserId::random(),
         name: a.name.clone(),
         added_ms: 0,
-        sources: sources_of(zone.state(), &a.source)?.into_iter().collect(),
+        sources: sources_of(zone, &a.source)?.into_iter().collect(),
         rights: rights_with(Rights::default(), &a.rights),
         locked: false,
         key: None,
@@ -150,8 +150,8 @@ fn set(zone: &mut Zone, a: &SetUserArgs) -> Result<String, Failure> {
     a.name.as_deref().map_or(Ok(()), name_fits)?;
     refuse_locked(&old)?;
     let mut sources = old.sources.clone();
-    sources.extend(sources_of(zone.state(), &a.source)?);
-    for id in sources_of(zone.state(), &a.drop_source)? {
+    sources.extend(sources_of(zone, &a.source)?);
+    for id in sources_of(zone, &a.drop_source)? {
         sources.remove(&id);
     }
     let name = a.name.clone().unwrap_or_else(|| old.name.clone());
@@ -267,7 +267,9 @@ fn write_kit(path: &Path, html: &[u8]) -> Result<(), Failure> {
 }
 
 fn list(out: Out, state: &State) {
-    let paths = |u: &User| u.sources.iter().filter_map(|s| state.source_ever(*s)).map(|s| show_path(&s.path)).collect();
+    let paths = |u: &User| {
+        u.sources.iter().filter_map(|s| state.source_ever(*s)).map(|s| show_path(&state.full_name(s))).collect()
+    };
     let all: Vec<(&User, Vec<String>)> = state.users.values().map(|u| (u, paths(u))).collect();
     out.json(
         &serde_json::json!({"schema": "zoneward.users/1", "users": all.iter().map(|(u, paths)| serde_json::json!({

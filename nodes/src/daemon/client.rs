@@ -150,8 +150,8 @@ impl Client {
 
     /// The state, if it is newer than revision `after`.
     pub fn state(&self, after: Option<u64>) -> Result<Option<State>, ClientError> {
-        let after = after.map_or_else(String::new, |a| format!("?after={a}"));
-        self.get(&format!("/local/state{after}"))
+        let after = after.map_or_else(String::new, |a| format!("&after={a}"));
+        self.get(&format!("/local/state?level={}{after}", zoneward_consensus::command::LEVEL))
     }
 
     pub fn status(&self) -> Result<Status, ClientError> {

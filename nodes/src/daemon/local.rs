@@ -91,6 +91,8 @@ pub struct Signed {
 #[derive(Deserialize)]
 struct After {
     after: Option<u64>,
+    /// The feature level of the program that asks. The first release sends none.
+    level: Option<u32>,
 }
 
 /// The routes of the socket.
@@ -152,6 +154,10 @@ pub(super) async fn away<T: Send + 'static>(
 /// The state as this node last applied it; 204 if it is no newer than `after`.
 async fn state(shared: web::Data<Shared>, after: web::Query<After>) -> HttpResponse {
     let view = shared.node.view();
+    if view.feature_level() > after.level.unwrap_or(zoneward_consensus::command::FIRST_LEVEL) {
+        let text = format!("the zone has feature level {}: use a newer zoneward", view.feature_level());
+        return HttpResponse::Conflict().json(Refused { code: RefusalCode::Failed, text });
+    }
     if after.after.is_some_and(|a| a >= view.revision) {
         return HttpResponse::NoContent().finish();
     }

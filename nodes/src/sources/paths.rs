@@ -10,16 +10,13 @@ use zoneward_actors::log::chain;
 use zoneward_actors::mounts::probe::refuse_silent;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::{Source, State};
+use zoneward_sectors::ids::NodeId;
 
 use crate::errors::{Failure, table};
 
-fn source_at<'s>(state: &'s State, path: &Path) -> Option<&'s Source> {
-    state.source_at(path.as_os_str().as_bytes())
-}
-
 /// The path under which a source is kept, and what a person should know of that. Links above it are followed now, and its own at
 /// each backup, unless others could change it.
-pub(crate) fn kept(state: &State, path: &Path) -> Result<(PathBuf, Option<String>), Failure> {
+pub(crate) fn kept(state: &State, me: NodeId, path: &Path) -> Result<(PathBuf, Option<String>), Failure> {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     refuse_silent(&absolute, &|_| true, true, &crate::interrupt::stop()).map_err(ZoneError::from)?;
     let real = std::fs::canonicalize(path).map_err(|e| {
@@ -27,12 +24,13 @@ pub(crate) fn kept(state: &State, path: &Path) -> Result<(PathBuf, Option<String
             .why(e.to_string())
             .help("name a path that is there; zoneward source ls lists the known ones")
     })?;
+    let is_source = |path: &Path| state.source_on(me, path.as_os_str().as_bytes()).is_some();
     let Some(link) = own_link(&absolute) else { return Ok((real, None)) };
-    if source_at(state, &link).is_some() {
+    if is_source(&link) {
         return Ok((link, None));
     }
     let (shown, there) = (link.display(), real.display());
-    if source_at(state, &real).is_some() {
+    if is_source(&real) {
         let note = format!(
             "the link {shown} leads to {there}, which is a source itself and stays that one; to follow the link: zoneward \
              source remove {there}, then zoneward backup {shown}"
@@ -55,12 +53,17 @@ fn own_link(path: &Path) -> Option<PathBuf> {
 }
 
 /// A source by a path that leads to it: its own, one with links above it, or that of the place where it lies now.
-pub(crate) fn find<'s>(state: &'s State, path: &Path) -> Option<&'s Source> {
-    if let Some(known) = source_at(state, path) {
+/// The result has one for each device among these sources that has the path.
+pub(crate) fn find<'s>(among: &[&'s Source], path: &Path) -> Option<Vec<&'s Source>> {
+    let sources_at = |path: &Path| {
+        let all: Vec<_> = among.iter().copied().filter(|s| s.path == path.as_os_str().as_bytes()).collect();
+        (!all.is_empty()).then_some(all)
+    };
+    if let Some(known) = sources_at(path) {
         return Some(known);
     }
     let above = follow(path.parent().filter(|_| path.is_absolute())?).ok()?.path.join(path.file_name()?);
-    if let Some(known) = source_at(state, &above) {
+    if let Some(known) = sources_at(&above) {
         return Some(known);
     }
     let real = follow(path).ok()?.path;
@@ -68,9 +71,9 @@ pub(crate) fn find<'s>(state: &'s State, path: &Path) -> Option<&'s Source> {
         let own = Path::new(OsStr::from_bytes(&s.path));
         own.is_absolute() && follow(own).is_ok_and(|led| led.made_ms.is_some() && led.path == real)
     };
-    source_at(state, &real).or_else(|| {
-        let mut all = state.sources.values().filter(leads_there);
-        all.next().filter(|_| all.next().is_none())
+    sources_at(&real).or_else(|| {
+        let mut all = among.iter().copied().filter(leads_there);
+        all.next().filter(|_| all.next().is_none()).map(|s| vec![s])
     })
 }
 
@@ -116,7 +119,7 @@ mod tests {
             symlink(to, top.join(at)).unwrap();
         }
         let state = State::default();
-        let kept = |path: &str| kept(&state, &top.join(path)).map(|(path, _)| path);
+        let kept = |path: &str| kept(&state, NodeId([1; 16]), &top.join(path)).map(|(path, _)| path);
         for (path, want) in [
             ("link", "link"),
             ("link/", "link"),

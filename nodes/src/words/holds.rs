@@ -7,7 +7,8 @@ use crate::units::{bytes, show_path};
 
 /// A sudden change in words.
 pub(crate) fn sudden_text(state: &State, change: &Sudden) -> String {
-    let path = state.source_ever(change.source).map_or_else(|| change.source.to_string(), |s| show_path(&s.path));
+    let path =
+        state.source_ever(change.source).map_or_else(|| change.source.to_string(), |s| show_path(&state.full_name(s)));
     let Sudden { seq, files, of, .. } = change;
     format!("in checkpoint {seq}, {files} of {of} files of {path} had changed or gone at once")
 }
@@ -16,7 +17,8 @@ pub(crate) fn sudden_text(state: &State, change: &Sudden) -> String {
 pub(crate) fn hold_text(state: &State, hold: &Hold) -> String {
     match hold {
         Hold::LastVerified(source) => {
-            let path = state.source_ever(*source).map_or_else(|| source.to_string(), |s| show_path(&s.path));
+            let path =
+                state.source_ever(*source).map_or_else(|| source.to_string(), |s| show_path(&state.full_name(s)));
             format!("{path} has no other checkpoint that was checked and found whole")
         }
         Hold::Pinned(change) => {

@@ -36,6 +36,7 @@ mod places;
 mod recover;
 mod restore_reports;
 mod rollback;
+mod same_path;
 mod shared_keys;
 mod shared_sources;
 mod target_server;

@@ -62,7 +62,8 @@ pub fn finish(home: &Path) -> Result<(), ZoneError> {
     Ok(())
 }
 
-/// Makes a home of what was found: one new node, certified by the owner, in place of all that are lost.
+/// Makes a home of what was found: one new node, certified by the owner, in place of all that are lost. If it
+/// `replaces` one of them, the sources of the others wait for new devices.
 pub fn take_over(
     dir: &Path,
     found: Found,
@@ -70,6 +71,7 @@ pub fn take_over(
     keyfile: &OwnerKeyFile,
     from: (TargetId, &TargetAccess),
     node_name: &str,
+    replaces: Option<NodeId>,
 ) -> Result<(), RecoverError> {
     let home = Home::create(dir).map_err(ZoneError::from)?;
     clear_unfinished(&home)?;
@@ -79,7 +81,7 @@ pub fn take_over(
     let head = found.head.as_ref().zip(found.head_text.as_ref()).map(|(h, text)| head_record(h, text));
     let newest = found.state.complete().last().map(|c| c.seq);
     let doubt = found.doubt();
-    let mut state = taken_over(found.state, node, head);
+    let mut state = taken_over(found.state, node, replaces, head);
     if let Some(t) = state.targets.get_mut(&from.0) {
         // It may lie elsewhere by now.
         t.url = from.1.url.to_string();

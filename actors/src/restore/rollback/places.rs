@@ -59,9 +59,17 @@ impl<'a> Places<'a> {
         let (state, opener) = (zone.state(), zone.opener());
         let catalogs = zone.catalogs(&opener);
         let mut held = sources_of(zone, checkpoint);
+        // A source with a label lies on another device's disk.
+        held.retain(|h| h.name == h.path);
         let later = state.sources.values().filter(|s| state.can_read(zone.node(), s));
         let later = later.filter(|s| held.iter().all(|h| h.source != s.id));
-        let empty = |s: &Source| Held { source: s.id, path: s.path.clone(), layers: Vec::new(), priority: s.priority };
+        let empty = |s: &Source| Held {
+            source: s.id,
+            path: s.path.clone(),
+            name: s.path.clone(),
+            layers: Vec::new(),
+            priority: s.priority,
+        };
         let later: Vec<Held> = later.map(empty).collect();
         held.extend(later);
         let lying = |held: Held| {

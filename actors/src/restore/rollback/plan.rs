@@ -143,7 +143,8 @@ pub fn outlook(zone: &Zone, checkpoint: CheckpointId) -> Result<Outlook, Rollbac
             }
         }
     }
-    for left in out.left.iter_mut().filter(|l| l.why == LeftWhy::NotHeld) {
+    let is_here = |l: &Left| state.sources.get(&l.source).is_some_and(|s| s.is_on(zone.node()));
+    for left in out.left.iter_mut().filter(|l| l.why == LeftWhy::NotHeld && is_here(l)) {
         let place = state.place_on(zone.node(), &left.path).map(|at| real(&PathBuf::from(OsString::from_vec(at))));
         let with = place.and_then(|place| around.iter().find(|(o, swap)| takes_along(&o.real, swap, &place)));
         left.why = with.map_or(LeftWhy::NotHeld, |(o, _)| LeftWhy::Along(o.source.path.clone()));

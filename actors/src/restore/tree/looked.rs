@@ -23,7 +23,7 @@ pub(super) struct Looked {
     before: Vec<Reading>,
     /// The nodes that read it; none: all of them.
     nodes: Vec<NodeId>,
-    /// It lies under a dfs name: on no disk that another one names by its path.
+    /// It lies under a dfs name or a device's label: on no disk that another one names by its path.
     apart: bool,
     /// `None`: its patterns cannot be used.
     pub left_out: Option<Filter>,
@@ -78,13 +78,13 @@ impl Unread {
 }
 
 impl Looked {
-    pub fn new(source: &Source, task: &Task, at: &[u8]) -> Self {
+    pub fn new(source: &Source, task: &Task, name: &[u8], at: &[u8]) -> Self {
         let rules = !source.excludes.is_empty() || source.exclude_caches || source.one_file_system;
         Self {
             last: Reading { at: (task.as_of_ms, None), unread: Unread::new(task) },
             before: Vec::new(),
             nodes: source.nodes.clone(),
-            apart: names::name_of(&source.path).is_some() && at == names::inside(&source.path),
+            apart: !name.starts_with(b"/") && at == names::inside(name),
             left_out: left_out(source).ok(),
             caches: source.exclude_caches,
             one_file_system: source.one_file_system,

@@ -87,7 +87,7 @@ impl Stored {
     /// All that is told at `top` and below, by full paths.
     fn told(&self, top: &str) -> Vec<Entry> {
         let mut out = Vec::new();
-        for branch in tree_of(&self.state, self.checkpoint.unwrap()) {
+        for branch in tree_of(&self.state, NodeId([1; 16]), self.checkpoint.unwrap()) {
             for told in branch.entries(top.as_bytes(), |l| self.open(l)).unwrap() {
                 let mut entry = told.unwrap().entry;
                 entry.path = join(top.as_bytes(), &entry.path);
@@ -158,8 +158,9 @@ fn a_source_does_not_decide_paths_that_it_excludes() {
     let all = with(&[("x/in/a.log", 1), ("x/in/empty/f", 1)]);
     assert_eq!(told(&|_| {}, 1), all);
     assert_eq!(told(&|s| s.excludes = vec!["[".into()], 1), all);
-    // Another device's disk.
-    assert_eq!(told(&|s| s.nodes = vec![NodeId([2; 16])], 0), all);
+    // Another device's disk is a tree of its own.
+    let apart = told(&|s| s.nodes = vec![NodeId([2; 16])], 0);
+    assert!(apart.contains_key("x/in/a.log") && apart.keys().any(|path| path.contains("2020202:/x")), "{apart:?}");
 }
 
 /// Where a clock was ahead, time stands still until it is reached.
@@ -184,7 +185,7 @@ fn the_later_checkpoint_wins_if_two_sources_looked_at_the_same_time() {
 fn where_nobody_knows_what_was_left_out_nothing_counts_as_looked_at() {
     let (mut held, outer) = nested(source("/x", &[]), Vec::new());
     let left_out = |held: &Stored| {
-        let all = tree_of(&held.state, held.checkpoint.unwrap());
+        let all = tree_of(&held.state, NodeId([1; 16]), held.checkpoint.unwrap());
         all[0].leaves_out(b"later", false, &|| false)
     };
     assert!(!left_out(&held));
@@ -260,7 +261,7 @@ fn nobody_knows_what_lies_below_a_folder_that_could_not_be_read() {
     let all = ["", "in", "in/sub", "other"].map(|p| entry(p, Kind::Dir, 0));
     let task = held.put(&source("/x", &[]), 1, all.to_vec());
     (task.stats.unread, task.warnings) = (1, vec!["in: cannot list: permission denied".to_owned()]);
-    let branch = tree_of(&held.state, held.checkpoint.unwrap()).remove(0);
+    let branch = tree_of(&held.state, NodeId([1; 16]), held.checkpoint.unwrap()).remove(0);
     let left_out = |path: &str| branch.leaves_out(path.as_bytes(), false, &|| false);
     assert_eq!(["in/x", "in/sub/x", "other/x"].map(left_out), [true, true, false]);
 }
@@ -339,7 +340,7 @@ fn fresh_hard_links_stay_linked_unless_a_later_backup_saw_other_content() {
 fn a_mute_source_decides_paths_but_yields_no_entries() {
     use Kind::File;
     let (held, outer) = nested(source("/x", &["*.log"]), vec![entry("a.log", File, 1), entry("both", File, 1)]);
-    let all = held_by(&held.state, held.checkpoint.unwrap()).into_iter();
+    let all = held_by(&held.state, NodeId([1; 16]), held.checkpoint.unwrap()).into_iter();
     let all = all.map(|h| Placed { mute: h.source == outer.id, ..Placed::by_name(h) }).collect();
     let branch = branches(&held.state, held.checkpoint.unwrap(), all).remove(0);
     let told =

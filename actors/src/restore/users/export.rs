@@ -4,7 +4,7 @@
 //! The new zone's home is in `exports/` until the export is published. After an interruption, sealed sectors stay, and
 //! packing continues after the last path in a sealed catalog.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Source, TaskState, TaskStats};
+use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Source, State, TaskState, TaskStats};
 use zoneward_consensus::names;
 use zoneward_consensus::policy::Schedule;
 use zoneward_consensus::reading::{Reading, SnapshotKind};
@@ -23,7 +23,7 @@ use zoneward_sectors::catalog::{CatalogError, Line};
 use zoneward_sectors::entry::{Entry, path_cmp};
 use zoneward_sectors::fsx;
 use zoneward_sectors::homes;
-use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId, ZoneId};
+use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId, ZoneId};
 use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::pack::{Moving, PackError, Packer, Progress, Settings, Task};
@@ -132,7 +132,7 @@ pub fn export(zone: &Zone, wish: &Wish<'_>, progress: &Arc<Progress>) -> Result<
         sources: work.state().sources.values().map(done).collect(),
         without_commands: of_held(zone, &held)
             .filter(|s| s.reading.commands().next().is_some())
-            .map(|s| s.path)
+            .map(|s| zone.state().name_on(zone.node(), &s))
             .collect(),
         sectors,
         stored_bytes,
@@ -168,6 +168,21 @@ fn without_the_zone(source: Source) -> Source {
         reading: Reading { snapshot, ..Reading::default() },
         write_only,
     }
+}
+
+/// The sources of an export, and their devices. Only if sources clash do the labels of devices go along, under new ids.
+fn on_own_devices(state: &State, all: &[Source]) -> (Vec<Source>, Vec<(NodeId, String)>) {
+    let is_needed = all.iter().any(|a| all.iter().any(|b| a.clashes(b)));
+    let mut ids: BTreeMap<NodeId, NodeId> = BTreeMap::new();
+    let mut exported = |s: &Source| {
+        // A shared source needs a device too if a removed one had its path.
+        let own = (s.nodes.is_empty() && all.iter().any(|other| s.clashes(other))).then(|| state.nodes.keys());
+        let devices = s.nodes.iter().chain(own.into_iter().flatten()).filter(|_| is_needed);
+        let nodes = devices.map(|id| *ids.entry(*id).or_insert_with(NodeId::random)).collect();
+        Source { nodes, ..without_the_zone(s.clone()) }
+    };
+    let sources = all.iter().map(&mut exported).collect();
+    (sources, ids.into_iter().map(|(old, new)| (new, state.label(old))).collect())
 }
 
 /// Schedules of his sources alone.
@@ -231,9 +246,13 @@ fn make(
         credentials: None,
     })?;
     work.add_target(target);
-    for source in of_held(zone, held) {
+    let (sources, former_nodes) = on_own_devices(zone.state(), &of_held(zone, held).collect::<Vec<_>>());
+    if !former_nodes.is_empty() {
+        work.propose(Command::SeparateDevices { former_nodes })?;
+    }
+    for source in sources {
         // What is no longer backed up may be of a time in which he had more rights.
-        let source = wish.user.rights.lowered(without_the_zone(source));
+        let source = wish.user.rights.lowered(source);
         work.propose(Command::PutSource { source })?;
     }
     for (name, schedule) in schedules_of(zone, held) {

@@ -34,6 +34,8 @@ pub struct Offer {
 /// One source that an export holds.
 #[derive(Clone, Debug)]
 pub struct Offered {
+    /// Its path, with its device's label if the export has that path twice.
+    pub name: Vec<u8>,
     pub source: Source,
     pub files: u64,
     pub bytes: u64,
@@ -55,12 +57,17 @@ pub fn offer(state: &State) -> Result<Offer, UserError> {
         if !user.sources.contains(&t.source) {
             return Err(no("it holds data that is not the user's"));
         }
-        sources.push(Offered { source: source.clone(), files: t.stats.files, bytes: t.stats.bytes });
+        sources.push(Offered {
+            name: state.full_name(source),
+            source: source.clone(),
+            files: t.stats.files,
+            bytes: t.stats.bytes,
+        });
     }
     if sources.is_empty() || sources.len() > USER_SOURCES_MAX {
         return Err(no("it holds no source, or too many"));
     }
-    sources.sort_by(|a, b| a.source.path.cmp(&b.source.path));
+    sources.sort_by(|a, b| a.name.cmp(&b.name));
     let his = |s: &Schedule| !s.sources.is_empty() && s.sources.iter().all(|id| user.sources.contains(id));
     Ok(Offer {
         zone: zone.id,
@@ -78,7 +85,7 @@ pub fn offer(state: &State) -> Result<Offer, UserError> {
 pub struct Asked {
     /// Another name for him here.
     pub name: Option<String>,
-    /// Where sources go, by the path that they had.
+    /// Where sources go, by the name that they had.
     pub at: BTreeMap<Vec<u8>, PathBuf>,
     /// He gets the rights that he had.
     pub grant: bool,
@@ -90,7 +97,7 @@ pub struct Asked {
 pub struct Coming {
     /// Its id in the export.
     pub held: SourceId,
-    /// The path that it had.
+    /// The name that it had.
     #[serde(with = "path_text")]
     pub was: Vec<u8>,
     /// As this zone will know it.
@@ -163,7 +170,7 @@ pub fn plan(state: &State, node: NodeId, offer: &Offer, asked: &Asked) -> (Plan,
             sources.push(coming);
         }
     }
-    for path in asked.at.keys().filter(|p| !offer.sources.iter().any(|o| o.source.path == **p)) {
+    for path in asked.at.keys().filter(|p| !offer.sources.iter().any(|o| o.name == **p)) {
         said.clashes.push(format!("the export holds no source {}", shown(path)));
     }
     nested(&sources, &mut said);
@@ -229,16 +236,16 @@ fn place_one(
     asked: &Asked,
     said: &mut Said,
 ) -> Option<Coming> {
-    let was = &o.source.path;
+    let was = &o.name;
     let place = match asked.at.get(was) {
         Some(p) => real_parent(p),
         None if names::name_of(was).is_some() => {
             said.clashes.push(format!("{} needs a place here: --at {0}=PATH", shown(was)));
             return None;
         }
-        None => real_parent(Path::new(&OsString::from_vec(was.clone()))),
+        None => real_parent(Path::new(&OsString::from_vec(o.source.path.clone()))),
     };
-    said.clashes.extend(in_the_way(state, &place).map(|why| format!("{}: {why}", shown(was))));
+    said.clashes.extend(in_the_way(state, node, &place).map(|why| format!("{}: {why}", shown(was))));
     if let Err(e) = Excludes::new(&o.source.excludes, false) {
         said.clashes.push(format!("{}: a pattern of its excludes cannot be used: {e}", shown(was)));
     }
@@ -285,7 +292,7 @@ fn real_parent(path: &Path) -> PathBuf {
 }
 
 /// Why nothing can be put there, if so.
-fn in_the_way(state: &State, place: &Path) -> Option<String> {
+fn in_the_way(state: &State, node: NodeId, place: &Path) -> Option<String> {
     let shown = place.display();
     let parent = place.parent()?;
     if place.symlink_metadata().is_ok() {
@@ -296,7 +303,8 @@ fn in_the_way(state: &State, place: &Path) -> Option<String> {
     if !parent.is_dir() {
         return Some(format!("there is no folder {}: make it, or give another place with --at", parent.display()));
     }
-    if state.source_at(place.as_os_str().as_encoded_bytes()).is_some() {
+    let there = state.sources_at(place.as_os_str().as_encoded_bytes());
+    if there.iter().any(|s| s.is_on(node) || !state.separates_devices()) {
         return Some(format!("{shown} is a source of this zone already"));
     }
     None

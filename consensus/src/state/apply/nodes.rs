@@ -153,6 +153,9 @@ pub fn remove(c: &mut Change<'_>, id: NodeId) -> Applied {
     }
     let gone = c.state.nodes.remove(&id);
     c.rows.insert(Row::Node(id));
+    if let Some(node) = &gone {
+        super::devices::keep_name(c, id, node.name.clone());
+    }
     if gone.is_some_and(|n| n.standing != Standing::Witness) {
         super::secrets::renew(c);
     }

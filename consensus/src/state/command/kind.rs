@@ -18,6 +18,7 @@ impl Command {
             Self::SetCredentials { .. } => "set_credentials",
             Self::SetTerms { .. } => "set_terms",
             Self::PutSource { .. } => "put_source",
+            Self::SeparateDevices { .. } => "separate_devices",
             Self::RemoveSource { .. } => "remove_source",
             Self::SetReading { .. } => "set_reading",
             Self::OpenCheckpoint { .. } => "open_checkpoint",

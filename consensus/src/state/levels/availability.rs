@@ -168,7 +168,7 @@ impl Now<'_> {
             let node =
                 best.map_or_else(|| s.nodes.first().map_or_else(String::new, |n| n.to_string()), |n| n.name.clone());
             let standing = best.map(|n| n.standing);
-            Finding { number: 3, cause: Cause::SourceWaits { source: about(s), node, standing } }
+            Finding { number: 3, cause: Cause::SourceWaits { source: about(self.state, s), node, standing } }
         };
         waiting.map(finding).collect()
     }
@@ -183,7 +183,7 @@ impl Now<'_> {
                 let target = away.map(|t| target_name(self.state, t));
                 found.push(Finding {
                     number: 6,
-                    cause: Cause::Unreadable { source: about(s), target, gone: is_gone(self.state, s) },
+                    cause: Cause::Unreadable { source: about(self.state, s), target, gone: is_gone(self.state, s) },
                 });
             }
         }

@@ -132,16 +132,16 @@ impl<'a> World<'a> {
         if let Some(t) = newest.filter(|t| t.stats.unread > 0) {
             let first = t.warnings.first().cloned().unwrap_or_default();
             // A few unreadable paths do not make the zone unsafe. They are reported, with the first one's name.
-            let cause = Cause::Unread { source: about(s), paths: t.stats.unread, first };
+            let cause = Cause::Unread { source: about(self.state, s), paths: t.stats.unread, first };
             found.push(Finding { number: 2, cause });
         }
         match self.original(s) {
             (Original::Gone, _) => {
                 let node = s.nodes.first().map_or_else(String::new, |n| node_name(self.state, *n));
-                found.push(Finding { number: 1, cause: Cause::OriginalGone { source: about(s), node } });
+                found.push(Finding { number: 1, cause: Cause::OriginalGone { source: about(self.state, s), node } });
             }
             (Original::Doubtful, Some(r)) => {
-                let cause = Cause::Refused { source: about(s), code: r.code, why: r.why.clone() };
+                let cause = Cause::Refused { source: about(self.state, s), code: r.code, why: r.why.clone() };
                 found.push(Finding { number: 1, cause });
             }
             _ => {}
@@ -191,7 +191,7 @@ impl<'a> World<'a> {
         if original == Original::Gone {
             // The newest content cannot come back.
             if own != Cost::Little || held.versions.first().is_none_or(|v| !self.is_whole(held, v)) {
-                let cause = Cause::Lost { source: about(s) };
+                let cause = Cause::Lost { source: about(self.state, s) };
                 return (Some(Finding { number: 6, cause }), own == Cost::Everything);
             }
         } else if let Some(number) = of_disk(own, s) {
@@ -199,13 +199,13 @@ impl<'a> World<'a> {
             return found(number, self.why_own(s, held, own));
         } else if held.versions.first().is_some_and(|v| !self.is_whole(held, v)) {
             // The last whole version is less than a day old, but no later backup will repair this by itself.
-            return found(3, Cause::StoredInPart { source: about(s) });
+            return found(3, Cause::StoredInPart { source: about(self.state, s) });
         }
         if let Some(disk) = self.of_disks(s) {
             return (Some(disk), false);
         }
         if let Some(device) = self.devices(s, original).into_iter().find(|(_, loss)| cost(loss) != Cost::Little) {
-            return found(3, Cause::OneDevice { source: about(s), device: device.0 });
+            return found(3, Cause::OneDevice { source: about(self.state, s), device: device.0 });
         }
         let survives =
             |up_to| cost(&Loss { targets: self.targets(|p| p.distance <= up_to), state: true }) == Cost::Little;
@@ -213,14 +213,16 @@ impl<'a> World<'a> {
             return (None, false);
         }
         match self.holder(held, &self.targets(|p| p.distance == Distance::Unknown)) {
-            Some(target) if survives(Distance::Site) => found(2, Cause::PlaceUnknown { source: about(s), target }),
-            _ => found(2, Cause::OneSite { source: about(s) }),
+            Some(target) if survives(Distance::Site) => {
+                found(2, Cause::PlaceUnknown { source: about(self.state, s), target })
+            }
+            _ => found(2, Cause::OneSite { source: about(self.state, s) }),
         }
     }
 
     /// The worst that the loss of one disk with copies on it can do to a source.
     fn of_disks(&self, s: &Source) -> Option<Finding> {
-        let (held, (original, _), source) = (self.content.of_source(s.id), self.original(s), about(s));
+        let (held, (original, _), source) = (self.content.of_source(s.id), self.original(s), about(self.state, s));
         let level = |targets: &BTreeSet<TargetId>| {
             of_disk(self.cost(s, held, original, &Loss { targets: targets.clone(), state: false }), s)
         };
@@ -252,7 +254,7 @@ impl<'a> World<'a> {
 
     /// Why losing the source's own disk would cost too much.
     fn why_own(&self, s: &Source, held: &Held, cost: Cost) -> Cause {
-        let source = about(s);
+        let source = about(self.state, s);
         match (held.versions.first(), cost) {
             (None, _) => Cause::NeverStored { source },
             (Some(newest), Cost::Changes(age_ms)) if self.is_whole(held, newest) => Cause::Stale { source, age_ms },

@@ -222,8 +222,18 @@ impl State {
         self.sources.get(&id).or_else(|| self.former.get(&id))
     }
 
-    /// A source by its path.
-    pub fn source_at(&self, path: &[u8]) -> Option<&Source> {
-        self.sources.values().find(|s| s.path == path)
+    /// The sources of a path. Each device may have one.
+    pub fn sources_at(&self, path: &[u8]) -> Vec<&Source> {
+        self.sources.values().filter(|s| s.path == path).collect()
+    }
+
+    /// The source of a path on one device.
+    pub fn source_on(&self, node: NodeId, path: &[u8]) -> Option<&Source> {
+        self.sources.values().find(|s| s.path == path && s.is_on(node))
+    }
+
+    /// The level that a program needs to understand the records.
+    pub fn feature_level(&self) -> u32 {
+        self.zone.as_ref().map_or(crate::command::FIRST_LEVEL, |z| z.feature_level)
     }
 }

@@ -225,7 +225,7 @@ pub fn left(state: &State, checkpoint: CheckpointId, status: &Status) -> Vec<Str
 }
 
 fn waits_for(state: &State, source: &Source, task: &Task, up: &BTreeSet<NodeId>) -> String {
-    let path = show_path(&source.path);
+    let path = show_path(&state.full_name(source));
     if let Some((node, passed)) = task.passed.iter().next() {
         let name = |n: NodeId| state.nodes.get(&n).map_or_else(|| n.to_string(), |n| n.name.clone());
         let others: Vec<String> = state.readers(source).filter(|n| !task.passed.contains_key(n)).map(name).collect();

@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 use hyper::Method;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::peer_calls::MemberChange;
+use zoneward_actors::paths::is_within;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Standing, State, Wipe};
+use zoneward_consensus::model::{Source, Standing, State, Wipe};
 use zoneward_sectors::ids::NodeId;
 
 use super::{LOOK_MS, SILENT_MS, client_failed, need_daemon, show};
 use crate::cli::Global;
-use crate::commands::{node_by_name, open};
+use crate::commands::{node_by_name, open, serving};
 use crate::daemon::client::Client;
 use crate::daemon::local::Status;
 use crate::errors::{Failure, exit, table};
@@ -121,8 +122,13 @@ pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32,
     let mut zone = open(g)?;
     let id = node_by_name(zone.state(), node)?;
     not_this(&zone, id)?;
-    let only: Vec<String> =
-        zone.state().sources.values().filter(|s| s.nodes == [id]).map(|s| show_path(&s.path)).collect();
+    let only: Vec<String> = zone
+        .state()
+        .sources
+        .values()
+        .filter(|s| s.nodes == [id])
+        .map(|s| show_path(&zone.state().full_name(s)))
+        .collect();
     if !only.is_empty() && !yes {
         return Err(Failure::new(table::NODE_IS_ONLY_READER, "only this node can read some sources")
             .why(only.join(", "))
@@ -212,7 +218,8 @@ fn ended(zone: &mut Zone, out: Out, holds: impl Fn(&State) -> bool) -> Result<()
 /// after any interruption.
 pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) -> Result<i32, Failure> {
     let mut zone = open(g)?;
-    let (old_id, new_id) = (node_by_name(zone.state(), old)?, node_by_name(zone.state(), new)?);
+    let new_id = node_by_name(zone.state(), new)?;
+    let old_id = former_device(zone.state(), old, new_id).map_or_else(|| node_by_name(zone.state(), old), Ok)?;
     if old_id == new_id {
         return Err(Failure::new(table::NO_SUCH_NODE.with_exit(exit::USAGE), "a node cannot replace itself"));
     }
@@ -225,13 +232,10 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
         return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, "a witness holds no work")
             .help("zoneward node remove takes it out"));
     }
-    let sources: Vec<_> = zone.state().sources.values().filter(|s| s.nodes.contains(&old_id)).cloned().collect();
-    for mut source in sources {
-        source.nodes.retain(|n| *n != old_id && *n != new_id);
-        source.nodes.push(new_id);
-        source.nodes.sort();
-        out.say(format!("{} is read by {new} from now on", show_path(&source.path)));
-        zone.propose(Command::PutSource { source })?;
+    move_sources(&mut zone, out, old_id, new_id)?;
+    if !zone.state().nodes.contains_key(&old_id) {
+        show(out, &zone, serving(g).and_then(|client| client.status().ok()).as_ref());
+        return Ok(0);
     }
     let unmapped =
         zone.state().policy.names.iter().filter(|(_, m)| m.nodes.contains_key(&old_id) && m.at(new_id).is_none());
@@ -251,6 +255,43 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
     zone.propose(Command::SetNode { node: old_id, name: None, standing: Some(Standing::Faulty) })?;
     drop(zone);
     remove(g, out, old, true)
+}
+
+/// A device that has left the zone and still has sources. Its successor may have its name.
+fn former_device(state: &State, text: &str, successor: NodeId) -> Option<NodeId> {
+    let called = state.device_called(text)?;
+    if called != successor {
+        return Some(called).filter(|id| !state.nodes.contains_key(id));
+    }
+    let has_sources = |id: &NodeId| *id != successor && state.sources.values().any(|s| s.nodes.contains(id));
+    let mut all = state.devices().into_iter().filter(|id| has_sources(id) && state.device_name(*id) == Some(text));
+    all.next().filter(|_| all.next().is_none())
+}
+
+/// Gives a device's sources to another one. Where that has a source of its own, the old one's stay under its name.
+fn move_sources(zone: &mut Zone, out: Out, old: NodeId, new: NodeId) -> Result<(), Failure> {
+    let sources: Vec<Source> = zone.state().sources.values().filter(|s| s.nodes.contains(&old)).cloned().collect();
+    let own: Vec<Source> = zone.state().sources.values().filter(|s| s.is_on(new)).cloned().collect();
+    let label = zone.state().label(new);
+    for source in &sources {
+        // Nested sources move together, or stay together.
+        let mut around = sources.iter().filter(|s| is_within(&source.path, &s.path));
+        if let Some(other) = around.find_map(|s| own.iter().find(|other| s.clashes(other))) {
+            let (name, other) = (show_path(&zone.state().full_name(source)), show_path(&other.path));
+            out.warn(format!(
+                "{name} does not move, because {label} has {other} itself. Its backups stay. If nobody needs new \
+                 ones: zoneward source remove {name}"
+            ));
+            continue;
+        }
+        let mut source = source.clone();
+        source.nodes.retain(|n| *n != old && *n != new && zone.state().device_name(*n).is_some());
+        source.nodes.push(new);
+        source.nodes.sort();
+        out.say(format!("{} is read by {label} from now on", show_path(&source.path)));
+        zone.propose(Command::PutSource { source })?;
+    }
+    Ok(())
 }
 
 /// Has a node on standby wipe its home, and takes it out. One that is not heard is only taken out.

@@ -57,10 +57,15 @@ fn document(phase: Option<Phase>, seq: Option<u64>, applied: bool, swaps: &[&Swa
     })
 }
 
+fn name_of(zone: &Zone, left: &Left) -> String {
+    let source = zone.state().source_ever(left.source);
+    show_path(&source.map_or_else(|| left.path.clone(), |s| zone.state().name_on(zone.node(), s)))
+}
+
 /// Sources that stay as they are, and why.
 pub fn left(out: Out, zone: &Zone, seq: u64, all: &[Left]) {
     for l in all {
-        out.warn(format!("{} stays as it is: {}", show_path(&l.path), why_left(zone.state(), seq, &l.why)));
+        out.warn(format!("{} stays as it is: {}", name_of(zone, l), why_left(zone.state(), seq, &l.why)));
     }
 }
 
@@ -70,7 +75,7 @@ pub fn outlook(out: Out, zone: &Zone, seen: &Outlook) {
     let mut json = document(None, Some(seen.seq), false, &swaps);
     let left = |l: &Left| {
         let here = matches!(l.why, LeftWhy::Here(_) | LeftWhy::Along(_));
-        serde_json::json!({"source": l.source, "path": show_path(&l.path), "here": here, "why": why_left(zone.state(), seen.seq, &l.why)})
+        serde_json::json!({"source": l.source, "path": show_path(&l.path), "name": name_of(zone, l), "here": here, "why": why_left(zone.state(), seen.seq, &l.why)})
     };
     json["left"] = seen.left.iter().map(left).collect();
     json["notes"] = seen.planned.iter().flat_map(|p| p.notes.iter().cloned()).collect();

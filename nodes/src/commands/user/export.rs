@@ -96,7 +96,7 @@ fn tell(out: Out, zone: &Zone, wish: &Wish<'_>, checkpoint: &Checkpoint, done: &
     let missing: Vec<String> = {
         let has = |id| done.sources.iter().any(|(s, _)| s.id == id);
         let not = wish.user.sources.iter().filter(|id| !has(**id) && zone.state().sources.contains_key(*id));
-        not.filter_map(|id| zone.state().source_ever(*id)).map(|s| show_path(&s.path)).collect()
+        not.filter_map(|id| zone.state().source_ever(*id)).map(|s| show_path(&zone.state().full_name(s))).collect()
     };
     for path in &missing {
         out.warn(format!("{path} is not in the export: checkpoint {} does not hold it", checkpoint.seq));
@@ -113,6 +113,7 @@ fn tell(out: Out, zone: &Zone, wish: &Wish<'_>, checkpoint: &Checkpoint, done: &
         "zone": done.zone, "checkpoint": checkpoint.id, "seq": checkpoint.seq, "resumed": done.resumed,
         "sources": done.sources.iter().map(|(s, t)| serde_json::json!({
             "path": show_path(&s.path), "files": t.files, "bytes": t.bytes,
+            "name": zone.state().source_ever(s.id).map(|s| show_path(&zone.state().name_on(zone.node(), s))),
         })).collect::<Vec<_>>(),
         "missing": missing, "unread": unread, "files": files, "bytes": size, "sectors": done.sectors,
         "stored_bytes": done.stored_bytes, "complete": complete, "seconds": seconds,

@@ -15,6 +15,7 @@ use zoneward_actors::restore::users::plan::{Asked, Plan, Said, offer, plan as pl
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::init::TargetAccess;
+use zoneward_consensus::devices;
 use zoneward_sectors::restore::{Progress, RestoreReport};
 use zoneward_targets::Target;
 
@@ -153,8 +154,9 @@ fn at(text: &OsStr) -> Result<(Vec<u8>, PathBuf), Failure> {
     if was.is_empty() || to.as_os_str().is_empty() {
         return Err(wrong());
     }
+    let (label, was) = devices::split(was).map_or((None, was), |(label, path)| (Some(label), path));
     let was = as_stored(Path::new(&OsString::from_vec(was.to_vec())))?;
-    Ok((was.into_os_string().into_vec(), as_stored(&absolute(&to)?)?))
+    Ok((devices::labelled(label, was.as_os_str().as_bytes()), as_stored(&absolute(&to)?)?))
 }
 
 /// The reason to refuse the import, if there is one.

@@ -2,6 +2,10 @@ use super::*;
 use zoneward_consensus::model::CheckpointKind;
 use zoneward_consensus::users::UserKey;
 
+fn offered(source: Source) -> Offered {
+    Offered { name: source.path.clone(), source, files: 2, bytes: 1000 }
+}
+
 fn source(n: u8, path: &Path, priority: i32, copies: Option<u8>) -> Source {
     Source {
         id: SourceId([n; 16]),
@@ -43,7 +47,6 @@ const HAD: Rights = Rights { priority_max: 20, copies_max: 3, quota_bytes: None 
 
 /// What somebody brings who had much: a folder and a share.
 fn brought(dir: &Path) -> Offer {
-    let offered = |source| Offered { source, files: 2, bytes: 1000 };
     Offer {
         zone: ZoneId([3; 16]),
         user: user("ann", HAD),
@@ -128,9 +131,9 @@ fn an_import_lists_all_obstacles_before_it_starts() {
     state.policy.schedules.insert("nightly".into(), schedule(&[]));
     std::fs::write(here.join("docs"), "mine").unwrap();
     let mut offer = brought(&here);
-    offer.sources.push(Offered { source: source(5, &here.join("none/x"), 0, None), files: 0, bytes: 0 });
-    offer.sources.push(Offered { source: source(6, &here.join("a"), 0, None), files: 0, bytes: 0 });
-    offer.sources.push(Offered { source: source(7, &here.join("b"), 0, None), files: 0, bytes: 0 });
+    offer.sources.push(Offered { files: 0, bytes: 0, ..offered(source(5, &here.join("none/x"), 0, None)) });
+    offer.sources.push(Offered { files: 0, bytes: 0, ..offered(source(6, &here.join("a"), 0, None)) });
+    offer.sources.push(Offered { files: 0, bytes: 0, ..offered(source(7, &here.join("b"), 0, None)) });
     offer.sources[4].source.excludes = vec!["[".into()];
     let at = [("b", "a/in"), ("unknown", "c")];
     let at = at.map(|(was, to)| (here.join(was).into_os_string().into_vec(), here.join(to)));

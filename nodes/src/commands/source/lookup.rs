@@ -1,0 +1,55 @@
+//! Finds the source that a typed path, name or id means.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use zoneward_actors::zone::Zone;
+use zoneward_consensus::devices::Ambiguous;
+use zoneward_consensus::model::Source;
+use zoneward_sectors::ids::SourceId;
+
+use crate::commands::stored_names::typed;
+use crate::errors::{Failure, table};
+use crate::sources::paths;
+use crate::units::show_path;
+
+/// A source that is backed up, by its path, its name, its id, or the beginning of its id.
+pub(crate) fn find_source(zone: &Zone, text: &OsStr) -> Result<SourceId, Failure> {
+    let (state, id) = (zone.state(), find_source_ever(zone, text)?);
+    let Some(removed) = state.former.get(&id) else { return Ok(id) };
+    // A repeated `source remove` must not hit another device's source. In a zone of level 1, the source has moved.
+    let is_bare = typed(zone, Path::new(text))?.0.is_none() && !is_id(text, id);
+    let moved = state.sources_at(&removed.path).pop().filter(|_| is_bare && !state.separates_devices());
+    moved.map(|s| s.id).ok_or_else(|| no_source(text))
+}
+
+/// Like [`find_source`], and also finds a removed source that checkpoints still hold.
+pub(crate) fn find_source_ever(zone: &Zone, text: &OsStr) -> Result<SourceId, Failure> {
+    let (state, (device, path)) = (zone.state(), typed(zone, Path::new(text))?);
+    let (on, path) = (device.unwrap_or(zone.node()), Path::new(OsStr::from_bytes(&path)));
+    let groups = [(&state.sources, true), (&state.former, true), (&state.sources, false), (&state.former, false)];
+    for (all, is_on) in groups.into_iter().filter(|(_, is_on)| *is_on || device.is_none()) {
+        let among: Vec<&Source> = all.values().filter(|s| s.is_on(on) == is_on).collect();
+        let found = paths::find(&among, path).unwrap_or_default();
+        let Some(newest) = found.iter().max_by_key(|s| s.added_ms) else { continue };
+        if found.iter().any(|s| s.clashes(newest)) {
+            return Err(Ambiguous(found.iter().map(|s| state.full_name(s)).collect()).into());
+        }
+        return Ok(newest.id);
+    }
+    let mut fits = state.sources_ever().filter(|s| is_id(text, s.id));
+    match (fits.next(), fits.next()) {
+        (Some(s), None) => Ok(s.id),
+        _ => Err(no_source(text)),
+    }
+}
+
+fn is_id(text: &OsStr, id: SourceId) -> bool {
+    text.len() >= 4 && id.to_string().as_bytes().starts_with(text.as_bytes())
+}
+
+fn no_source(text: &OsStr) -> Failure {
+    Failure::new(table::NO_SUCH_SOURCE, format!("{} is not a source", show_path(text.as_bytes())))
+        .help("zoneward source ls lists them; zoneward find PATTERN looks for files")
+}

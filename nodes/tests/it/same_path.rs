@@ -1,0 +1,276 @@
+//! Devices with different files under one path. Each runs in a mount namespace that shows its own folder there.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use serde_json::{Value, json};
+
+use crate::support::{Disk, LIMIT, Zone, first_line, json_lines, names, start, text, until, words_in};
+
+const NAS: usize = 0;
+const LAPTOP: usize = 1;
+const NEW_NAS: usize = 2;
+const NEW_LAPTOP: usize = 3;
+
+struct House {
+    zone: Zone,
+    /// The path that all devices have. `@` stands for it in commands and answers, and `%` for the test's folder.
+    ann: String,
+    api: String,
+}
+
+impl House {
+    /// A NAS and a laptop, both up. Each has a file `who` and a file of its own name. `None` if this user cannot mount.
+    fn new() -> Option<Self> {
+        let zone = Zone { dir: tempfile::tempdir().unwrap(), up: Vec::new() };
+        drop(Disk::small(&zone.path("probe"), "1m")?);
+        fs::create_dir(zone.path("ann")).unwrap();
+        let ann = zone.path("ann").to_str().unwrap().to_owned();
+        let mut house = Self { zone, ann, api: String::new() };
+        for (i, name) in [(NAS, "nas"), (LAPTOP, "laptop")] {
+            fs::write(house.disk(i).join("who"), name).unwrap();
+            fs::write(house.disk(i).join(name), name).unwrap();
+        }
+        house.ok(NAS, "init --target %/target --sector-min 1MiB --passphrase-on-targets");
+        house.api = house.up(NAS);
+        let first = house.zone.nodes(NAS)[0]["id"].as_str().unwrap().to_owned();
+        house.ok(NAS, &format!("node rename {first} nas"));
+        house.join(NAS, LAPTOP, "laptop");
+        Some(house)
+    }
+
+    /// The folder that a device sees at the common path.
+    fn disk(&self, i: usize) -> PathBuf {
+        let disk = self.zone.path(&format!("disk{i}"));
+        fs::create_dir_all(&disk).unwrap();
+        disk
+    }
+
+    fn filled(&self, text: &str) -> String {
+        text.replace('@', &self.ann).replace('%', self.zone.dir.path().to_str().unwrap())
+    }
+
+    fn command(&self, i: usize, line: &str) -> Command {
+        let plain = self.zone.command(i, &[]);
+        let mut c = Command::new("unshare");
+        c.args(["-m", "sh", "-c", r#"mount --bind "$0" "$1" && shift && exec "$@""#]).arg(self.disk(i)).arg(&self.ann);
+        c.arg(plain.get_program()).args(plain.get_args()).args(line.split(' ').map(|word| self.filled(word)));
+        for (name, value) in plain.get_envs() {
+            match value {
+                Some(value) => c.env(name, value),
+                None => c.env_remove(name),
+            };
+        }
+        c.stdin(Stdio::null());
+        c
+    }
+
+    #[track_caller]
+    fn expect(&self, code: i32, i: usize, line: &str) -> String {
+        let o = self.command(i, line).output().unwrap();
+        assert_eq!(o.status.code(), Some(code), "{line}: {}", text(&o));
+        text(&o).replace(&self.ann, "@")
+    }
+
+    #[track_caller]
+    fn ok(&self, i: usize, line: &str) -> String {
+        self.expect(0, i, line)
+    }
+
+    #[track_caller]
+    fn says(&self, code: i32, i: usize, line: &str, part: &str) {
+        let said = self.expect(code, i, line);
+        assert!(said.contains(part), "{line}: {said}");
+    }
+
+    /// Starts a daemon, and returns the address of its API.
+    fn up(&mut self, i: usize) -> String {
+        let (up, told) = start(self.command(i, "--json up --listen 127.0.0.1:0 --api 127.0.0.1:0"));
+        self.zone.up.push(Some(up));
+        told["api"].as_str().unwrap().to_owned()
+    }
+
+    fn join(&mut self, by: usize, i: usize, name: &str) {
+        let (code, mut stays) = self.zone.invite(by, name, &[]);
+        self.zone.ok(i, &["join", &code]);
+        assert!(stays.wait().unwrap().success());
+        self.up(i);
+        self.zone.catch_up(i, by);
+    }
+
+    /// Makes checkpoint 1 of the NAS, and 2 of the laptop.
+    fn back_up_both(&self) {
+        self.ok(NAS, "backup @ --copies 1");
+        self.zone.catch_up(LAPTOP, NAS);
+        self.ok(LAPTOP, "backup @ --copies 1");
+        self.zone.catch_up(NAS, LAPTOP);
+    }
+
+    /// Checks that a folder has the files of this device, and no others.
+    #[track_caller]
+    fn has(&self, dir: &str, device: &str) {
+        let dir = PathBuf::from(self.filled(dir));
+        let found: Vec<_> = names(&dir).into_iter().filter(|name| !name.starts_with(".zoneward")).collect();
+        assert_eq!(found, [device, "who"]);
+        assert_eq!(fs::read_to_string(dir.join("who")).unwrap(), device);
+    }
+
+    fn rest(&self, token: &str, request: &str, body: &Value) -> (u16, Value) {
+        let body = if body.is_null() { String::new() } else { self.filled(&body.to_string()) };
+        let mut stream = TcpStream::connect(&self.api).unwrap();
+        stream.set_read_timeout(Some(LIMIT)).unwrap();
+        let head = format!("Host: localhost\r\nConnection: close\r\nAuthorization: Bearer {token}");
+        let kind = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
+        stream.write_all(format!("{request} HTTP/1.1\r\n{head}\r\n{kind}\r\n\r\n{body}").as_bytes()).unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).unwrap();
+        let body = answer.split_once("\r\n\r\n").unwrap().1.replace(&self.ann, "@");
+        (answer[9..12].parse().unwrap(), serde_json::from_str(&body).unwrap())
+    }
+}
+
+#[test]
+fn every_command_keeps_two_devices_with_one_path_apart() {
+    let Some(h) = House::new() else { return };
+    h.back_up_both();
+    look(&h);
+    mount(&h);
+    export(&h);
+    restore(&h);
+    remove(&h);
+}
+
+fn look(h: &House) {
+    assert_eq!(h.ok(NAS, "ls latest laptop:@"), "laptop:@\nlaptop:@/laptop\nlaptop:@/who\n");
+    assert_eq!(h.ok(LAPTOP, "ls latest laptop:@"), "@\n@/laptop\n@/who\n");
+    assert_eq!(h.ok(NAS, "ls latest @/who").lines().count(), 2);
+    let item = json_lines(&h.command(NAS, "--json ls latest laptop:@").output().unwrap()).remove(0);
+    assert_eq!((&item["path"], &item["name"]), (&json!(h.ann), &json!(h.filled("laptop:@"))));
+    for (on, name, content) in [(NAS, "@", "nas"), (LAPTOP, "@", "laptop"), (NAS, "laptop:@", "laptop")] {
+        assert_eq!(h.ok(on, &format!("cat latest {name}/who")), content);
+    }
+    h.expect(1, NAS, "cat latest @/laptop");
+    h.expect(1, LAPTOP, "cat 1 @/who");
+    h.says(0, NAS, "find @/lap*", " laptop:@/laptop");
+    h.says(0, NAS, "diff 1 2", "+ new      laptop:@/who");
+    h.says(0, NAS, "diff 1 2 nas:@", "0 new, 0 changed, 0 gone");
+    assert_eq!(h.ok(NAS, "checkpoints --source laptop:@").lines().count(), 3);
+    h.ok(NAS, "source set laptop:@ --priority=-3");
+    h.says(0, NAS, "source ls", "-3  1 copies  laptop  laptop:@");
+    h.says(0, NAS, "source allow laptop:@", "laptop:@");
+    h.says(4, NAS, "source set laptop:@ --node nas", "ZW-1422");
+    h.says(4, NAS, "source add @ --shared", "ZW-1422");
+}
+
+fn mount(h: &House) {
+    let at = h.zone.path("mounted");
+    fs::create_dir(&at).unwrap();
+    let (served, line) = first_line(&mut h.command(NAS, "--json mount %/mounted"));
+    assert!(line.contains("zoneward.mount/1"), "{line}");
+    // The mount lies in the namespace of its process, and ends with it.
+    let latest = format!("/proc/{}/root%/mounted/latest", served.id());
+    h.has(&format!("{latest}@"), "nas");
+    h.has(&format!("{latest}/laptop:@"), "laptop");
+}
+
+fn export(h: &House) {
+    h.ok(NAS, "user add ann --source @ --source laptop:@");
+    h.ok(NAS, "user key ann --kit %/kit.html");
+    h.ok(NAS, "user export ann --to %/export");
+    let mut import = h.command(NAS, "user import %/export --name bob --grant --at nas:@=%/one --at laptop:@=%/two");
+    let o = import.env("ZONEWARD_USER_PASSPHRASE", words_in(&h.zone.path("kit.html"))).output().unwrap();
+    assert!(o.status.success(), "{}", text(&o));
+    h.has("%/one", "nas");
+    h.has("%/two", "laptop");
+}
+
+fn restore(h: &House) {
+    h.ok(NAS, "restore latest --to %/all");
+    h.has("%/all@", "nas");
+    h.has("%/all/laptop:@", "laptop");
+    h.ok(LAPTOP, "restore latest nas:@ --to %/part");
+    assert_eq!(names(&h.zone.path("part")), ["nas:"]);
+    fs::remove_file(h.disk(NAS).join("who")).unwrap();
+    h.says(0, NAS, "restore latest --in-place", "only if you name them: laptop:@");
+    h.has("%/disk0", "nas");
+    h.says(2, NAS, "restore latest @ laptop:@ --in-place", "ZW-1426");
+    h.says(2, LAPTOP, "restore 1 --in-place", "ZW-1426");
+    h.ok(NAS, "restore latest laptop:@ --in-place --delete");
+    h.has("%/disk0", "laptop");
+    h.says(0, NAS, "rollback latest --apply", "laptop:@ stays as it is");
+    h.has("%/disk0", "nas");
+}
+
+fn remove(h: &House) {
+    h.says(0, NAS, "node replace laptop nas", "laptop:@ does not move");
+    assert_eq!(h.ok(NAS, "cat latest laptop:@/who"), "laptop");
+    h.ok(NAS, "source remove @");
+    h.says(1, NAS, "source remove @", "ZW-1408");
+    h.ok(NAS, "source remove laptop:@");
+    h.says(0, NAS, "checkpoints --source laptop:@", "laptop:@");
+    h.ok(NAS, "restore 2 --to %/removed");
+    h.has("%/removed@", "nas");
+    h.has("%/removed/laptop:@", "laptop");
+}
+
+#[test]
+fn after_a_recovery_each_new_device_takes_the_place_of_one_lost_device() {
+    let Some(mut h) = House::new() else { return };
+    h.back_up_both();
+    h.zone.up.clear();
+    rescue(&h);
+    h.says(2, NEW_NAS, "recover --target %/target --in-place", "--as laptop");
+    h.says(0, NEW_NAS, "recover --target %/target --state-only --as nas", "node replace laptop NEW");
+    h.says(2, NEW_NAS, "recover --in-place --as laptop", "ZW-1426");
+    h.ok(NEW_NAS, "recover --in-place --as nas");
+    h.has("%/disk2", "nas");
+    h.ok(NEW_NAS, "backup");
+    assert_eq!(h.ok(NEW_NAS, "cat latest laptop:@/who"), "laptop");
+
+    h.up(NEW_NAS);
+    h.join(NEW_NAS, NEW_LAPTOP, "laptop");
+    h.says(2, NEW_LAPTOP, "cat latest @/who", "nas:@/who");
+    h.says(2, NEW_LAPTOP, "source remove @", "laptop~");
+    h.ok(NEW_LAPTOP, "node replace laptop laptop");
+    h.ok(NEW_LAPTOP, "restore latest --in-place");
+    h.has("%/disk3", "laptop");
+}
+
+fn rescue(h: &House) {
+    let Some(python) = std::env::var_os("ZONEWARD_TEST_PYTHON").filter(|p| Path::new(p).exists()) else { return };
+    for (line, code) in [("--to %/all", 0), ("--to %/one --source laptop:@", 0), ("--to %/none --source @", 2)] {
+        let mut c = Command::new(&python);
+        c.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/rescue/rescue.py"));
+        c.arg("--target").arg(h.zone.path("target")).args(line.split(' ').map(|word| h.filled(word)));
+        let o = c.env("ZONEWARD_WORDS", words_in(&h.zone.home(NAS).join("recovery-kit.html"))).output().unwrap();
+        assert_eq!(o.status.code(), Some(code), "{}", text(&o));
+    }
+    h.has("%/all/nas:@", "nas");
+    h.has("%/all/laptop:@", "laptop");
+    assert_eq!(names(&h.zone.path("one")), ["laptop:"]);
+}
+
+#[test]
+fn the_api_keeps_paths_in_each_other_apart() {
+    let Some(h) = House::new() else { return };
+    let token = h.zone.json(NAS, &["token", "create", "--label", "test", "--scope", "admin"]);
+    let rest = |request: &str, body: Value| h.rest(token["token"].as_str().unwrap(), request, &body);
+    let laptop = h.zone.nodes(NAS).into_iter().find(|n| n["name"] == "laptop").unwrap()["id"].clone();
+    h.ok(NAS, "backup @ --copies 1");
+    let (status, made) = rest("POST /api/v1/sources", json!({"path": "@/who", "copies": 1, "nodes": [laptop]}));
+    assert_eq!((status, &made["path"], &made["name"]), (201, &json!("@/who"), &json!("laptop:@/who")), "{made}");
+    h.ok(NAS, "backup laptop:@/who");
+    for (nodes, status) in [(json!([]), 409), (json!([laptop]), 201), (json!([laptop]), 409)] {
+        assert_eq!(rest("POST /api/v1/sources", json!({"path": "@", "nodes": nodes})).0, status);
+    }
+    let ask = json!({"checkpoint": "latest", "paths": ["@", "laptop:@/"], "to": "%/out"});
+    let (status, job) = rest("POST /api/v1/restores", ask);
+    assert_eq!(status, 202, "{job}");
+    let look = format!("GET /api/v1/restores/{}", job["id"].as_str().unwrap());
+    until("the restore has ended", || rest(&look, Value::Null).1["ended"].as_str().map(drop));
+    h.has("%/out@", "nas");
+    assert_eq!(fs::read_to_string(h.filled("%/out/laptop:@/who")).unwrap(), "laptop");
+}
