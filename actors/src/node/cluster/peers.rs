@@ -42,6 +42,15 @@ fn starts(state: &State) -> BTreeMap<NodeId, u64> {
     state.nodes.values().map(|n| (n.id, n.incarnation)).collect()
 }
 
+/// Fills in missing keys from the state. A snapshot from before a node's first `up` has no key in its membership, as
+/// after a recovery. A node that joins through that snapshot must still accept its leader.
+fn with_keys(mut nodes: BTreeMap<NodeId, Peer>, state: &State) -> BTreeMap<NodeId, Peer> {
+    for (id, peer) in nodes.iter_mut().filter(|(_, peer)| peer.public_key.is_empty()) {
+        peer.public_key = state.nodes.get(id).map(|n| n.public_key.clone()).unwrap_or_default();
+    }
+    nodes
+}
+
 /// The membership for the links. A node without a key was never on a network: nobody can be it.
 pub(super) fn members(
     zone: ZoneId,
@@ -84,7 +93,7 @@ pub(super) async fn follow(parts: Weak<Parts>, view: MemberView, shown: BTreeMap
     let mut shown = (shown, BTreeMap::new());
     loop {
         let Some(p) = parts.upgrade() else { return };
-        let now = (p.consensus.known(), starts(&p.consensus.view()));
+        let now = (with_keys(p.consensus.known(), &p.consensus.view()), starts(&p.consensus.view()));
         // A node that has joined and has no log yet goes on with those it was introduced to.
         if now != shown && !now.0.is_empty() {
             let snapshot = view.snapshot();
