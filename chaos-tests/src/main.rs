@@ -5,6 +5,7 @@
 
 mod failover;
 mod faults;
+mod household;
 #[cfg(feature = "tale")]
 mod malicious;
 #[cfg(feature = "tale")]
@@ -17,6 +18,8 @@ mod resume;
 mod simulate;
 #[cfg(feature = "tale")]
 mod tale;
+mod upgrade;
+mod week;
 mod workshop;
 
 use anyhow::{Context, Result, bail};
@@ -34,6 +37,11 @@ or: chaos-tests failover [--kills N] [--seed S] [--size MIB]
   three daemons; the one that packs, copies or leads is killed at seeded moments
   --kills N   how often in all [default: 100]
   --size MIB  of the source [default: 2048]
+or: chaos-tests week [--seed S] [--day MINUTES]   (needs root, strace and libfaketime)
+  four computers sleep, move, share one disk and have wrong clocks; on Sunday the files of each come back on the others
+  --day MINUTES  the length of a day [default: 2]
+or: chaos-tests upgrade --old PROGRAM   (needs root)
+  three nodes of an older program are upgraded one by one, and one goes back; all back up and restore after each step
 or: chaos-tests prune [--checkpoints N] [--seed S]
   N checkpoints [default: 200], few are kept: they restore, and take hardly more room than if nothing else had ever been
 or: chaos-tests tale [--seed S] [--size MIB]   (built with --features tale)
@@ -121,6 +129,19 @@ fn failover_plan(args: &[String]) -> Result<failover::Plan> {
     Ok(plan)
 }
 
+fn week_plan(args: &[String]) -> Result<week::Plan> {
+    let mut plan = week::Plan { seed: 1, day_minutes: 2 };
+    for pair in args.chunks(2) {
+        let number = || pair.get(1).and_then(|v| v.parse::<u64>().ok()).context(USAGE);
+        match pair.first().map(String::as_str) {
+            Some("--seed") => plan.seed = number()?,
+            Some("--day") => plan.day_minutes = number()?,
+            _ => bail!(USAGE),
+        }
+    }
+    Ok(plan)
+}
+
 fn prune_plan(args: &[String]) -> Result<prune::Plan> {
     let mut plan = prune::Plan { checkpoints: 200, seed: 1 };
     for pair in args.chunks(2) {
@@ -193,6 +214,15 @@ fn run(args: &[String]) -> Result<bool> {
     let what = args.get(1).context(USAGE)?;
     if what == "failover" {
         return failover::run(failover_plan(&args[2..])?);
+    }
+    if what == "week" {
+        return week::run(week_plan(&args[2..])?);
+    }
+    if what == "upgrade" {
+        return match &args[2..] {
+            [option, program] if option == "--old" => upgrade::run(program.as_ref()),
+            _ => bail!(USAGE),
+        };
     }
     if what == "tale" {
         return tale(&args[2..]);
