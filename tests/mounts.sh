@@ -129,8 +129,8 @@ umount "$work/parts/ram" "$work/parts/bare" "$work/parts/disk"
 for kind in "" --full; do
   # shellcheck disable=SC2086 # No kind is no word.
   expect 3 "neither is mounted $kind" "$zoneward" backup "$work/parts" $kind
-  has "the one in memory is named" err "ram: cannot tell what became of it: nothing is mounted there now"
-  has "the disk is named" err "disk: cannot tell what became of it"
+  has "the one in memory is named" err "ram: cannot check it for changes: nothing is mounted there now"
+  has "the disk is named" err "disk: cannot check it for changes"
   holds "their last versions stay" 2
 done
 expect 4 "they do not come back into their mount points" "$zoneward" restore latest "$work/parts/ram" --in-place

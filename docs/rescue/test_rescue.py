@@ -401,7 +401,7 @@ class Rescue(unittest.TestCase):
         was, inner = (dict(task, stats={}) for task in zone.checkpoints.pop()["tasks"])
         # The inner one was read at 2, the outer one at 9 and before.
         for note, before, want in (
-                ("in: cannot tell what became of it: not mounted", 1, {"x/in/both": "/x/in", "x/in/sub/new": "/x/in"}),
+                ("in: cannot check it for changes: not mounted", 1, {"x/in/both": "/x/in", "x/in/sub/new": "/x/in"}),
                 ("in/both: permission denied", 1, {"x/in/both": "/x/in", "x/in/gone": "/x"}),
                 # Nobody can tell when it was seen.
                 ("in: cannot list: permission denied", None,

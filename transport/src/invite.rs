@@ -62,7 +62,7 @@ pub enum InviteError {
     Character { at: usize },
     #[error("the invite was copied wrongly or incompletely: copy it again")]
     Checksum,
-    #[error("the invite is of a kind this program does not know: use a newer zoneward")]
+    #[error("the invite has a format that this program does not know: use a newer zoneward")]
     Unknown,
     #[error("the invite is damaged: {0}; ask for a new one")]
     Damaged(&'static str),

@@ -35,7 +35,7 @@ pub enum MembersError {
     TooMany(usize),
     #[error("nodes {0} and {1} have the same key: one of them is a copy of the other and must be set up again")]
     SameKey(NodeId, NodeId),
-    #[error("the membership is of zone {got}, this node belongs to {want}")]
+    #[error("the membership is for zone {got}, this node belongs to {want}")]
     OtherZone { got: ZoneId, want: ZoneId },
     #[error("the membership has revision {got}, this node has {have} already")]
     Older { got: u64, have: u64 },

@@ -144,7 +144,7 @@ pub fn scan(
     let walk = rules.walk(root, live == root, threads)?;
     let mut differ = Differ::new(walk, base, compare == Compare::All, compare == Compare::WholeCatalog);
     for l in rules.lost() {
-        differ.keep(&l.path, "tell what became of it", &l.why);
+        differ.keep(&l.path, "check it for changes", &l.why);
     }
     // Without the list all inode numbers count, which can only make a backup read more.
     let renumbering = mounts().unwrap_or_default().iter().filter_map(Mount::renumbering_device).collect();

@@ -335,7 +335,7 @@ pub fn join(dir: &Path, invite: &Invite) -> Result<Joined, JoinFailed> {
     let decode = |text: &str, what: &str| STANDARD.decode(text).map_err(|_| bad(what));
     let owner = payload.introduction.owner()?;
     if zoneward_transport::zone_fingerprint(&owner) != invite.fingerprint || payload.introduction.zone != invite.zone {
-        return Err(bad("it is of another zone"));
+        return Err(bad("it belongs to another zone"));
     }
     let certificate = NodeCertificate::parse(&decode(&payload.certificate, "the certificate")?);
     let certificate = certificate.map_err(|e| JoinFailed::Payload(e.to_string()))?;

@@ -215,7 +215,7 @@ fn replays() -> Vec<Case> {
         )
         .check(5, "the head (pointer.json)")
         .here(0, "shows nothing of this zone")
-        .there(0, "shows no head that can be believed"),
+        .there(0, "shows no valid head"),
     ]
 }
 

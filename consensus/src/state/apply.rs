@@ -43,23 +43,23 @@ pub enum Refusal {
     Unknown(&'static str),
     #[error("{0} exists already")]
     Exists(&'static str),
-    #[error("{0} is not in the state that this needs")]
+    #[error("{0} is in the wrong state for this change")]
     State(&'static str),
     #[error("{0} is out of range")]
     Range(&'static str),
-    #[error("{0} differs from what is recorded")]
+    #[error("{0} differs from the zone's record")]
     Differs(&'static str),
-    #[error("two copies of one sector must not lie on one target, nor in one failure domain")]
+    #[error("two copies of one sector cannot share a target or a failure domain")]
     SameTarget,
     #[error("another node holds this work")]
     Held,
-    #[error("the lease has ended: another node may do this work by now")]
+    #[error("the lease has ended: another node may have taken over this work")]
     Lease,
     #[error("the signature is not the owner's")]
     Signature,
-    #[error("only the owner may say this")]
+    #[error("only the owner may do this")]
     Owner,
-    #[error("the zone is in maintenance: a node puts its sources back to an earlier state")]
+    #[error("the zone is in maintenance: a node is rolling its sources back")]
     Maintenance,
 }
 

@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::log::chain;
+use zoneward_actors::log::dropped;
 use zoneward_actors::node::join::Waiting;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
@@ -271,7 +272,7 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
         }
         Err(f) => {
             // Whatever ended the wait, the code is worth nothing any more.
-            let _ = client.delete(&format!("/local/invites/{token}"));
+            dropped("withdraw the invite", client.delete(&format!("/local/invites/{token}")));
             Err(f)
         }
     }
@@ -292,7 +293,9 @@ fn attend(
             Some(Waiting::Signature { node, public_key, .. }) => {
                 let certificate = sign(node, &public_key).map_err(client_failed)?;
                 // A second signature is refused; the first one counts.
-                let _ = client.send(Method::PUT, &format!("{path}/certificate"), &Signed { certificate });
+                if let Err(e) = client.send(Method::PUT, &format!("{path}/certificate"), &Signed { certificate }) {
+                    tracing::debug!(error = %e, "the signature for an invite was not taken");
+                }
             }
             Some(Waiting::Failed { why }) if now_ms() / 1000 >= expires => {
                 return Err(Failure::new(table::NOBODY_JOINED, "nobody joined").why(why));

@@ -247,7 +247,7 @@ fn compare(known: &HeadCode, found: &Found) -> Result<(), Failure> {
     };
     if code.n < known.n {
         let text = format!("the targets show head {}, and you know of a newer one: {}", code.n, known.n);
-        return Err(Failure::new(table::TARGETS_BEHIND, text).why("they are behind, or were set back").help(help));
+        return Err(Failure::new(table::TARGETS_BEHIND, text).why("they are behind, or were rolled back").help(help));
     }
     if code.n == known.n && code != *known {
         return Err(Failure::new(
@@ -286,7 +286,7 @@ fn tell_found(out: Out, found: &Found) {
 pub(super) fn note(n: &Note) -> String {
     match n {
         Note::NoHead { target } => format!(
-            "target {target} shows no head that can be believed. This is the newest system data among its sectors, \
+            "target {target} shows no valid head. This is the newest system data among its sectors, \
              and newer data may lie elsewhere"
         ),
         Note::HeadAway { target, why } => format!(
@@ -318,7 +318,7 @@ pub(super) fn note(n: &Note) -> String {
             "target {target} lists sectors that cannot be read, and was not looked through to its end: copies there \
              may wrongly count as lost"
         ),
-        Note::Silent { target } => format!("target {target} shows nothing of this zone that can be believed"),
+        Note::Silent { target } => format!("target {target} shows no valid data of this zone"),
     }
 }
 
@@ -377,9 +377,9 @@ fn bring_files(
     let total = run(g, &zone, &request)?;
     let code = tell(out, &total, to.as_deref(), started.elapsed().as_secs_f64());
     match doubt {
-        Some(Doubt::Older) => out.warn("these files are of an older state: the newest one could not be read"),
+        Some(Doubt::Older) => out.warn("these files are from an older state: the newest one could not be read"),
         Some(Doubt::NoHead) => out.warn(
-            "nothing shows that all of this is of the newest state. No head that can be believed names it, and newer \
+            "this may not be the newest state. No valid head names it, and newer \
              data may lie elsewhere",
         ),
         None => {}

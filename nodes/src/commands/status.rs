@@ -70,7 +70,7 @@ fn concerns(zone: &Zone, status: Option<&Status>) -> Vec<String> {
         let lately = |m: &&Misshown| now_ms().saturating_sub(m.at_ms) < MISSHOWN_MS;
         if let Some(m) = t.misshown.as_ref().filter(lately) {
             all.push(format!(
-                "target {} showed {} on {}: it was set back, or lost it",
+                "target {} showed {} on {}: the target was rolled back, or lost data",
                 t.name,
                 m.what,
                 local_time(m.at_ms)

@@ -110,7 +110,7 @@ impl Meant {
                 notes.meant.push(format!("{shown} leads through a link, and is kept as {}", one_line(&here)));
                 put(all, &led, &here);
             } else if let Some(right) = self.right(&typed, &led, &place) {
-                notes.meant.push(format!("the pattern {shown} fits nothing: it would have to be {}", one_line(&right)));
+                notes.meant.push(format!("the pattern {shown} would match only if written as {}", one_line(&right)));
             } else {
                 notes.unfit.push(shown);
             }
@@ -138,7 +138,7 @@ impl Notes {
     /// What there is to tell. A try names patterns that fit nothing by itself.
     pub fn texts(&self, is_try: bool) -> Vec<String> {
         let unfit = (!self.unfit.is_empty() && !is_try).then(|| self.unfit.join(", "));
-        let unfit = unfit.map(|all| format!("nothing fits these patterns now: {all}"));
+        let unfit = unfit.map(|all| format!("nothing matches these patterns now: {all}"));
         self.meant.iter().cloned().chain(unfit).collect()
     }
 }

@@ -182,7 +182,7 @@ fn a_node_is_taken_out_while_another_voter_is_dead() {
         node(&zone, 0, "third").filter(|n| n["heard_seconds"].as_u64().is_none_or(|s| s > 5)).map(drop)
     });
     let said = expect(&zone, 0, &["node", "wipe", "third", "--confirm", "third"]);
-    assert!(said.contains("what it has stays on it"), "{said}");
+    assert!(said.contains("its data stays on it"), "{said}");
     assert_eq!(zone.nodes(0).len(), 1);
     assert!(zone.home(2).join("secrets/zone-secret").exists(), "nothing was done behind its back");
 }

@@ -152,10 +152,10 @@ fn a_pattern_that_fits_nothing_says_how_it_would() {
     assert_eq!(excludes(&b, 0), [""; 0]);
     let set = |pattern: &str| b.expect(0, &["source", "set", "src/proj", "--exclude", pattern]);
     let told = set("/secret");
-    assert!(told.contains(&format!("it would have to be {}", path("src/proj/secret"))), "{told}");
+    assert!(told.contains(&format!("would match only if written as {}", path("src/proj/secret"))), "{told}");
     let told = set(&path("src/proj/f/"));
-    assert!(told.contains(&format!("it would have to be {}", path("src/proj/f"))), "{told}");
-    assert!(set("*.later").contains("nothing fits these patterns now: *.later"));
+    assert!(told.contains(&format!("would match only if written as {}", path("src/proj/f"))), "{told}");
+    assert!(set("*.later").contains("nothing matches these patterns now: *.later"));
     assert_eq!(excludes(&b, 0), ["*.later"], "the file may come");
     // Once is enough, and one that fits needs no word.
     for pattern in ["*.later", "secret"] {

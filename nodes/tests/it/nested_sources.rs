@@ -309,7 +309,7 @@ fn a_source_keeps_what_a_refused_one_inside_it_holds() {
     fs::write(src.join("f"), "of today").unwrap();
     for args in [&["backup"][..], &["backup", "--full"]] {
         let told = b.expect(4, args);
-        assert!(told.contains("ZW-1401") && told.contains("disk/photos: cannot tell what became of it"), "{told}");
+        assert!(told.contains("ZW-1401") && told.contains("disk/photos: cannot check it for changes"), "{told}");
         assert_eq!(listed(), 2, "{args:?}");
     }
     fs::remove_dir(&inner).unwrap();

@@ -220,10 +220,10 @@ fn heads_that_nobody_certified_are_not_believed() {
             Some(bytes) => fs::write(&path, bytes).unwrap(),
         }
         let all = o.recover(0, &["--target", "one", "--to", "out"]);
-        assert!(all.contains("shows no head that can be believed"), "{all}");
+        assert!(all.contains("shows no valid head"), "{all}");
         // Who goes on is told again.
         let all = o.recover(0, &["--to", "out"]);
-        assert!(all.contains("nothing shows that all of this is of the newest state"), "{all}");
+        assert!(all.contains("this may not be the newest state"), "{all}");
         assert_eq!(tree(&o.below("out", "src")), tree(&o.b.path("src")));
         o.b.expect(0, &["recover", "--finish"]);
         let all = o.b.expect(7, &["check"]);
@@ -255,7 +255,7 @@ fn a_target_that_was_set_back_is_named_before_it_gets_the_newest_head() {
     let said = o.b.expect(3, &["backup"]);
     assert!(said.contains("target-2 showed head 1, older than the head 2"), "{said}");
     assert!(o.b.expect(0, &["target", "ls"]).contains("it showed head 1"));
-    assert!(o.b.expect(0, &["status"]).contains("it was set back, or lost it"));
+    assert!(o.b.expect(0, &["status"]).contains("the target was rolled back, or lost data"));
     let shown: Value = serde_json::from_slice(&fs::read(pointer(&o.b.path("two"))).unwrap()).unwrap();
     assert!(shown["payload"].as_str().unwrap().contains("\"n\":3"), "{shown}");
     o.b.expect(0, &["backup"]);
@@ -302,10 +302,10 @@ fn system_data_that_is_damaged_here_is_taken_from_elsewhere_or_an_older_one_is_a
     o.away("two");
     let all = o.recover(3, &["--target", "one", "--to", "out"]);
     assert!(all.contains("newest checkpoint 1") && all.contains("cannot be read there"), "{all}");
-    assert!(all.contains("of an older state") && !all.contains("all files are back"), "{all}");
+    assert!(all.contains("from an older state") && !all.contains("all files are back"), "{all}");
     // So it is when it is gone on with.
     let all = o.recover(3, &["--to", "again"]);
-    assert!(all.contains("of an older state") && !all.contains("all files are back"), "{all}");
+    assert!(all.contains("from an older state") && !all.contains("all files are back"), "{all}");
     o.b.expect(0, &["recover", "--finish"]);
     assert!(o.b.expect(4, &["backup"]).contains("ZW-1206"));
     // Two copies are wanted and one target is there: done, but not complete.

@@ -333,7 +333,7 @@ fn each_node_puts_its_own_sources_back_and_all_wait() {
     zone.catch_up(1, 0);
     let o = zone.run(1, &["rollback", "2", "--apply"]);
     let said = text(&o);
-    assert!(o.status.code() == Some(3) && said.contains("is of another rollback"), "{said}");
+    assert!(o.status.code() == Some(3) && said.contains("belongs to another rollback"), "{said}");
     assert!(live_tree(&theirs) == was[2]);
     // While one of them is under way, nobody backs anything up.
     fs::rename(mine.join(".zoneward-rollback-2"), zone.path("away")).unwrap();

@@ -425,7 +425,7 @@ fn nobody_else(swap: &Swap) -> Looked<()> {
     for e in std::fs::read_dir(&dir).map_err(|e| format!("{} cannot be listed: {e}", dir.display()))? {
         let name = e.map_err(|e| format!("{} cannot be listed: {e}", dir.display()))?.file_name();
         if theirs(name.as_bytes()) {
-            return Err(format!("{} is of another rollback: end that one first", dir.join(name).display()));
+            return Err(format!("{} belongs to another rollback: end that one first", dir.join(name).display()));
         }
     }
     Ok(())

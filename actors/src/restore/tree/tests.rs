@@ -239,7 +239,7 @@ fn an_unreadable_path_keeps_the_time_of_its_last_read() {
         };
         (by(3), by(2))
     };
-    let kept = "in: cannot tell what became of it: nothing is mounted there now";
+    let kept = "in: cannot check it for changes: nothing is mounted there now";
     for (warning, unread, inner_ms, is_known, outer, inner) in [
         (kept, 1, 2, true, "x z", "in in/a in/new in/sub in/sub/f in/sub/new"),
         (kept, 1, 0, true, "x in in/a in/gone in/sub in/sub/f z", "in/new in/sub/new"),

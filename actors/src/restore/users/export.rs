@@ -185,10 +185,10 @@ fn on_own_devices(state: &State, all: &[Source]) -> (Vec<Source>, Vec<(NodeId, S
     (sources, ids.into_iter().map(|(old, new)| (new, state.label(old))).collect())
 }
 
-/// Schedules of his sources alone.
+/// Schedules that name only the user's sources.
 fn schedules_of<'a>(zone: &'a Zone, held: &'a [Held]) -> impl Iterator<Item = (&'a String, &'a Schedule)> {
-    let his = |s: &SourceId| held.iter().any(|h| h.source == *s);
-    zone.state().policy.schedules.iter().filter(move |(_, s)| !s.sources.is_empty() && s.sources.iter().all(his))
+    let theirs = |s: &SourceId| held.iter().any(|h| h.source == *s);
+    zone.state().policy.schedules.iter().filter(move |(_, s)| !s.sources.is_empty() && s.sources.iter().all(theirs))
 }
 
 /// Makes the little zone. It counts when its state has its name; what was cut before is made anew.
@@ -251,7 +251,7 @@ fn make(
         work.propose(Command::SeparateDevices { former_nodes })?;
     }
     for source in sources {
-        // What is no longer backed up may be of a time in which he had more rights.
+        // A source that is no longer backed up may date from a time when the user had more rights.
         let source = wish.user.rights.lowered(source);
         work.propose(Command::PutSource { source })?;
     }

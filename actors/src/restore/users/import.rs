@@ -241,7 +241,7 @@ fn put_in_place(plan: &Plan, coming: &Coming) -> Result<(), UserError> {
     fsx::sync_dir(dir).map_err(at("cannot sync", dir))
 }
 
-/// Tells the zone of the user, his sources, his schedules and his key. Said again, it changes nothing more.
+/// Tells the zone of the user, their sources, their schedules and their key. Said again, it changes nothing more.
 fn tell_zone(zone: &mut Zone, plan: &Plan) -> Result<(), UserError> {
     zone.refresh();
     for coming in &plan.sources {
@@ -251,7 +251,7 @@ fn tell_zone(zone: &mut Zone, plan: &Plan) -> Result<(), UserError> {
         }
     }
     let known = zone.state().users.get(&plan.user).cloned();
-    let his: BTreeSet<_> = plan.sources.iter().map(|s| s.source.id).collect();
+    let theirs: BTreeSet<_> = plan.sources.iter().map(|s| s.source.id).collect();
     let mut user = known.clone().unwrap_or_else(|| User {
         id: plan.user,
         name: plan.name.clone(),
@@ -261,7 +261,7 @@ fn tell_zone(zone: &mut Zone, plan: &Plan) -> Result<(), UserError> {
         locked: false,
         key: None,
     });
-    user.sources.extend(his);
+    user.sources.extend(theirs);
     if plan.grant {
         user.rights = user.rights.and(&plan.granted);
     }

@@ -12,7 +12,7 @@ use zoneward_transport::identity::NodeIdentity;
 
 use crate::zone::errors::ZoneError;
 
-/// Makes a key for a user, sealed under new words, and under a passphrase of his if there is one.
+/// Makes a key for a user, sealed under new words, and under their passphrase if there is one.
 pub fn make(
     zone: &ZoneKeys,
     user: UserId,
@@ -25,7 +25,7 @@ pub fn make(
     Ok((adopt(zone, user, &owner, &file), words))
 }
 
-/// A user's key as this zone keeps it: he certifies what will sign his exports here.
+/// A user's key as this zone keeps it: it certifies the key that will sign their exports here.
 pub(super) fn adopt(zone: &ZoneKeys, user: UserId, owner: &OwnerKeys, file: &OwnerKeyFile) -> UserKey {
     let signer = NodeIdentity::issue(NodeId::random(), 1, owner.signing_key());
     let public = owner.public();
@@ -69,16 +69,16 @@ mod tests {
     fn only_its_own_zone_signs_with_a_users_key_and_no_zone_decrypts() {
         let keys = |n: u8| ZoneKeys::derive(ZoneId([n; 16]), ZoneSecret::generate(1), 1);
         let (zone, user) = (keys(1), UserId([7; 16]));
-        let (key, words) = make(&zone, user, RsaSize::Rsa3072, Some("a passphrase of his")).unwrap();
+        let (key, words) = make(&zone, user, RsaSize::Rsa3072, Some("their passphrase")).unwrap();
         assert_eq!(key.fault(), None);
         let opened = open(&zone, user, &key).unwrap();
-        let his = opened.file.open_with_words(&words).unwrap();
-        assert_eq!(his.public().fingerprint(), key.fingerprint);
-        assert!(opened.file.open_with_passphrase("a passphrase of his").is_ok());
+        let theirs = opened.file.open_with_words(&words).unwrap();
+        assert_eq!(theirs.public().fingerprint(), key.fingerprint);
+        assert!(opened.file.open_with_passphrase("their passphrase").is_ok());
         assert!(opened.file.open_with_passphrase("another").is_err());
         let dir = tempfile::tempdir().unwrap();
         let signer = NodeIdentity::put(dir.path(), &opened.signer, opened.public.sign_public()).unwrap();
-        signer.certificate().verify(his.public().sign_public()).unwrap();
+        signer.certificate().verify(theirs.public().sign_public()).unwrap();
         // Neither another zone nor another user's record opens it.
         assert!(open(&keys(2), user, &key).is_err() && open(&zone, UserId([8; 16]), &key).is_err());
         let other = make(&zone, user, RsaSize::Rsa3072, None).unwrap().0;

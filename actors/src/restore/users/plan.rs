@@ -23,7 +23,7 @@ use crate::home::real;
 pub struct Offer {
     pub zone: ZoneId,
     pub user: User,
-    /// Fingerprint of his key.
+    /// Fingerprint of the user's key.
     pub fingerprint: Digest,
     pub checkpoint: CheckpointId,
     pub tags: BTreeSet<String>,
@@ -68,14 +68,20 @@ pub fn offer(state: &State) -> Result<Offer, UserError> {
         return Err(no("it holds no source, or too many"));
     }
     sources.sort_by(|a, b| a.name.cmp(&b.name));
-    let his = |s: &Schedule| !s.sources.is_empty() && s.sources.iter().all(|id| user.sources.contains(id));
+    let theirs = |s: &Schedule| !s.sources.is_empty() && s.sources.iter().all(|id| user.sources.contains(id));
     Ok(Offer {
         zone: zone.id,
         user: user.clone(),
         fingerprint: zone.owner_fingerprint,
         checkpoint: newest.id,
         tags: newest.tags.clone(),
-        schedules: state.policy.schedules.iter().filter(|(_, s)| his(s)).map(|(n, s)| (n.clone(), s.clone())).collect(),
+        schedules: state
+            .policy
+            .schedules
+            .iter()
+            .filter(|(_, s)| theirs(s))
+            .map(|(n, s)| (n.clone(), s.clone()))
+            .collect(),
         sources,
     })
 }
@@ -83,11 +89,11 @@ pub fn offer(state: &State) -> Result<Offer, UserError> {
 /// What a person asks for.
 #[derive(Clone, Debug, Default)]
 pub struct Asked {
-    /// Another name for him here.
+    /// Another name for the user here.
     pub name: Option<String>,
     /// Where sources go, by the name that they had.
     pub at: BTreeMap<Vec<u8>, PathBuf>,
-    /// He gets the rights that he had.
+    /// The user gets the rights that they had.
     pub grant: bool,
 }
 
@@ -125,15 +131,15 @@ pub struct Plan {
     pub checkpoint: CheckpointId,
     pub user: UserId,
     pub name: String,
-    /// He is not known here yet.
+    /// The user is not known here yet.
     pub new: bool,
     pub had: Rights,
     pub granted: Rights,
-    /// A person here said that he gets what he had.
+    /// A person here said that the user gets their former rights.
     pub grant: bool,
     pub sources: Vec<Coming>,
     pub schedules: BTreeMap<String, Schedule>,
-    /// His own key as this zone will keep it, if it knows none.
+    /// The user's own key as this zone will keep it, if it knows none.
     pub key: Option<zoneward_consensus::users::UserKey>,
 }
 
@@ -142,7 +148,7 @@ pub struct Plan {
 pub struct Said {
     /// What stands in the way.
     pub clashes: Vec<String>,
-    /// What he had and would not have here.
+    /// Rights that the user had and would not have here.
     pub fewer: Vec<String>,
     /// What changes and does no harm.
     pub notes: Vec<String>,
@@ -326,7 +332,7 @@ fn nested(sources: &[Coming], said: &mut Said) {
     }
 }
 
-/// His schedules, under names that are free.
+/// The user's schedules, under names that are free.
 fn schedules_here(
     state: &State,
     offer: &Offer,
@@ -337,8 +343,8 @@ fn schedules_here(
     let mut out = BTreeMap::new();
     for (name, s) in &offer.schedules {
         let here = |id: &SourceId| sources.iter().find(|c| c.held == *id).map(|c| c.source.id);
-        let his: Vec<SourceId> = s.sources.iter().filter_map(here).collect();
-        if his.is_empty() {
+        let theirs: Vec<SourceId> = s.sources.iter().filter_map(here).collect();
+        if theirs.is_empty() {
             continue;
         }
         let taken = |n: &str| state.policy.schedules.contains_key(n) || out.contains_key(n);
@@ -348,7 +354,7 @@ fn schedules_here(
         if now != *name {
             said.notes.push(format!("the schedule {name} is called {now} here: there is one of this name"));
         }
-        out.insert(now, Schedule { sources: his, ..s.clone() });
+        out.insert(now, Schedule { sources: theirs, ..s.clone() });
     }
     out
 }

@@ -337,7 +337,7 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
             "{node} was asked to wipe its home and is not heard any more: check its output. If the wipe was \
              interrupted, zoneward up in that home finishes it. The keys that it still has open no later backup"
         ),
-        (false, false) => format!("{node} is not heard: what it has stays on it, but its keys open no later backup"),
+        (false, false) => format!("{node} is not heard: its data stays on it, but its keys open no later backup"),
     });
     remove(g, out, node, true)
 }

@@ -156,8 +156,8 @@ fn patterns_that_fit_nothing_are_told() {
     let key = [("Authorization", &*bearer(&t)), ("Idempotency-Key", "first")];
     let made = d.send("POST", "/api/v1/sources", &key, Some(&ask));
     let warnings = made.ok(201)["warnings"].clone();
-    let right = format!("the pattern /secret fits nothing: it would have to be {path}/secret");
-    assert_eq!(warnings, json!([right, "nothing fits these patterns now: *.tmp"]));
+    let right = format!("the pattern /secret would match only if written as {path}/secret");
+    assert_eq!(warnings, json!([right, "nothing matches these patterns now: *.tmp"]));
     // Whoever missed the answer hears it again.
     assert_eq!(d.send("POST", "/api/v1/sources", &key, Some(&ask)).ok(201)["warnings"], warnings);
     let at = made.header("location").unwrap();
@@ -167,6 +167,6 @@ fn patterns_that_fit_nothing_are_told() {
         d.change("PATCH", &t, at, &d.etag(&t, at), Some(&ask)).ok(200)["warnings"].clone()
     };
     // Once is enough for each pattern.
-    assert_eq!(set(json!(["*.tmp", "*.old"])), json!(["nothing fits these patterns now: *.old"]));
+    assert_eq!(set(json!(["*.tmp", "*.old"])), json!(["nothing matches these patterns now: *.old"]));
     assert_eq!(set(json!(["file"])), json!([]));
 }

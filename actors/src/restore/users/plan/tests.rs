@@ -109,7 +109,7 @@ fn an_import_reports_fewer_rights_and_lowers_settings_to_them() {
     for s in &got.sources {
         assert_eq!(few.exceeded(&state, &s.source), None);
     }
-    // More room than there is for his data is no matter of settings.
+    // More room than there is for their data is no matter of settings.
     state.users.get_mut(&UserId([1; 16])).unwrap().rights.quota_bytes = Some(1999);
     let (_, said) = plan(&state, NODE, &brought(dir.path()), &asked(dir.path()));
     assert!(said.clashes[0].contains("2000 bytes"), "{said:?}");
