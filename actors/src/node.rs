@@ -13,6 +13,7 @@ mod note_visits;
 pub mod peer_calls;
 mod reach;
 mod reports;
+mod requests;
 pub mod restore_queue;
 pub mod running_steps;
 mod secret_calls;

@@ -115,6 +115,9 @@ pub const HEARTBEAT_MS: u64 = 150;
 pub const ELECTION_MS: (u64, u64) = (350, 650);
 /// Milliseconds until the outcome of a proposal counts as unknown: time for two elections.
 pub const WAIT_MS: u64 = 10_000;
+/// Milliseconds that voters have to answer before a person is told that there is no majority. A command may spend a
+/// second on reports first, and must end within five.
+pub const ROLL_CALL_MS: u64 = 3_000;
 /// Milliseconds for one piece of a snapshot, long enough for slow lines at home.
 pub const CHUNK_WAIT_MS: u64 = 30_000;
 /// Commands under way at once.

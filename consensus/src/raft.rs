@@ -9,6 +9,7 @@ mod members;
 mod network;
 mod node;
 pub mod quorum;
+mod roll_call;
 mod storage;
 mod wire;
 

@@ -179,6 +179,18 @@ fn refused(text: String) -> Failure {
     Failure::new(table::CHANGE_REFUSED, text).help("nothing was changed; zoneward status shows the zone's state")
 }
 
+/// Too few voters answer. `sent`: they went away while the command was under way.
+pub fn no_majority(text: String, sent: bool) -> Failure {
+    let cure =
+        "switch these devices on and start zoneward up there. If they are lost for good: zoneward zone recover-quorum";
+    match sent {
+        false => Failure::new(table::NO_LEADER, text).help(cure),
+        true => Failure::new(table::OUTCOME_UNKNOWN, text)
+            .why("the command was under way, and may still take effect when they are back")
+            .help(cure),
+    }
+}
+
 /// A command that did not come through.
 fn of_command(e: &CommandError) -> Failure {
     let text = chain(e);
@@ -187,6 +199,7 @@ fn of_command(e: &CommandError) -> Failure {
         CommandError::Refused { .. } => refused(text),
         CommandError::NoLeader => Failure::new(table::NO_LEADER, text)
             .help("start zoneward up on the others. If more than half of them are lost: zoneward zone recover-quorum"),
+        CommandError::NoMajority { sent, .. } => no_majority(text, *sent),
         CommandError::Unknown => {
             Failure::new(table::OUTCOME_UNKNOWN, text).help("zoneward status shows whether the command took effect")
         }

@@ -50,6 +50,13 @@ impl Authority for Node {
     }
 
     fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError> {
+        self.propose_while(command, &|| true)
+    }
+}
+
+impl Node {
+    /// Tries a command until its outcome is known, or until it is no longer `wanted`.
+    pub(super) fn propose_while(&self, command: Command, wanted: &dyn Fn() -> bool) -> Result<Arc<State>, ZoneError> {
         let mut wait = RETRY_MS;
         let mut maybe = false;
         loop {
@@ -80,6 +87,9 @@ impl Authority for Node {
                 return Ok(state);
             }
             std::thread::sleep(Duration::from_millis(wait));
+            if !wanted() {
+                return Err(CommandError::Unknown.into());
+            }
             wait = (wait * 2).min(RETRY_MS_MAX);
         }
     }

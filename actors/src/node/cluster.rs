@@ -193,6 +193,11 @@ impl Cluster {
         self.unless_stopping(async { self.parts.consensus.linearizable().await.map_err(CommandError::from) })
     }
 
+    /// Asks whether a majority of the voters is there. The error has those that do not answer.
+    pub(crate) fn roll_call(&self) -> Result<(), BTreeSet<NodeId>> {
+        self.block(self.parts.consensus.roll_call())
+    }
+
     /// Ends all waiting for the zone: what was proposed may or may not come about.
     pub fn stop_waiting(&self) {
         self.parts.stopping.send_replace(true);

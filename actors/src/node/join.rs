@@ -162,7 +162,7 @@ pub fn open_invite(node: &Arc<Node>, invite: &Invite, name: Option<String>) -> R
     let token = invite.token_hash();
     let witness = invite.role == zoneward_transport::Role::Witness;
     let expires_ms = invite.expires_unix.saturating_mul(1000);
-    node.propose(Command::OpenInvite { token, expires_ms, witness, name })?;
+    node.request(Command::OpenInvite { token, expires_ms, witness, name })?;
     let slot = Slot { waiting: Waiting::Joiner, signed: watch::Sender::new(None) };
     node.desk.0.lock().unwrap_or_else(|e| e.into_inner()).insert(token, slot);
     let host = Arc::new(Host(Arc::downgrade(node)));
@@ -173,7 +173,7 @@ pub fn open_invite(node: &Arc<Node>, invite: &Invite, name: Option<String>) -> R
 pub fn close_invite(node: &Arc<Node>, token: &TokenHash) -> Result<(), ZoneError> {
     node.cluster.endpoint().close_invite(token);
     node.desk.close(token);
-    match node.propose(Command::CloseInvite { token: *token }) {
+    match node.request(Command::CloseInvite { token: *token }) {
         Ok(_) => Ok(()),
         Err(ZoneError::Command(CommandError::Refused { code: RefusalCode::Unknown, .. })) => Ok(()),
         Err(e) => Err(e),

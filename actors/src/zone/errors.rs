@@ -216,6 +216,9 @@ pub enum CommandError {
     /// Nothing was done.
     #[error("no leader was found: does a majority of the zone's nodes run? `zoneward node ls` shows them")]
     NoLeader,
+    /// Too few voters answer; the text names the others. A command that was `sent` before may still take effect.
+    #[error("{text}")]
+    NoMajority { text: String, sent: bool },
     /// It may take effect now, later, or never.
     #[error("the zone's majority gave no answer: check whether it took effect before trying again")]
     Unknown,

@@ -50,10 +50,10 @@ fn names_files(e: &ZoneError) -> bool {
 
 /// Something that is tried again by itself, or that others do meanwhile.
 pub(crate) fn passes(e: &ZoneError) -> bool {
-    use CommandError::{Busy, NoLeader, Unknown};
+    use CommandError::{Busy, NoLeader, NoMajority, Unknown};
     matches!(
         e,
-        ZoneError::Command(Busy | NoLeader | Unknown)
+        ZoneError::Command(Busy | NoLeader | NoMajority { .. } | Unknown)
             | ZoneError::SecretAway { .. }
             | ZoneError::Interrupted
             | ZoneError::LeaseEnded

@@ -115,7 +115,7 @@ fn ahead(me: NodeId, last: Option<u64>, answers: &BTreeMap<NodeId, Heard>) -> us
 }
 
 /// True if `is` holds for more than half of the voters, in each configuration in force.
-fn majority(membership: &Membership<NodeId, Peer>, is: impl Fn(&NodeId) -> bool) -> bool {
+pub(super) fn majority(membership: &Membership<NodeId, Peer>, is: impl Fn(&NodeId) -> bool) -> bool {
     let configs = membership.get_joint_config();
     !configs.is_empty() && configs.iter().all(|c| c.iter().filter(|id| is(id)).count() * 2 > c.len())
 }

@@ -62,7 +62,7 @@ impl Consensus {
     }
 
     /// The members in force: those of the newest entry in this node's log that names some.
-    fn members_now(&self) -> Membership<NodeId, Peer> {
+    pub(super) fn members_now(&self) -> Membership<NodeId, Peer> {
         self.0.raft.metrics().borrow().membership_config.membership().clone()
     }
 

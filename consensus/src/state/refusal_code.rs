@@ -68,6 +68,8 @@ codes! {
     Members = "members",
     /// The daemon found no leader.
     NoLeader = "no_leader",
+    /// The majority was lost while the command was under way.
+    MajorityLost = "majority_lost",
     /// The daemon is stopping.
     Stopping = "stopping",
     /// The daemon cannot use the request.
@@ -111,7 +113,7 @@ mod tests {
     #[test]
     fn every_word_on_the_wire_has_a_code() {
         let words = "no_zone zone_exists unknown exists state range differs same_target held lease signature owner \
-                     maintenance members no_leader stopping bad_request nobody failed";
+                     maintenance members no_leader majority_lost stopping bad_request nobody failed";
         for word in words.split(' ') {
             assert!(!matches!(round_trip(word), RefusalCode::Other(_)), "{word}");
         }

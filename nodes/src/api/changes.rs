@@ -6,9 +6,9 @@ use std::sync::Arc;
 use actix_web::{HttpMessage, HttpRequest, web};
 use serde::Serialize;
 use tracing::Span;
-use zoneward_actors::node::cluster::Cluster;
-use zoneward_actors::zone::errors::CommandError;
-use zoneward_consensus::already_done::took_effect;
+use zoneward_actors::node::Node;
+use zoneward_actors::zone::errors::{CommandError, ZoneError};
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
@@ -19,22 +19,26 @@ use super::{Api, Problem};
 /// Characters of an `Idempotency-Key`.
 const KEY_LEN_MAX: usize = 128;
 
-/// Brings a command through, once; answers the state with it.
+/// Brings a command through; answers the state with it.
 pub async fn commit(api: &web::Data<Api>, command: Command) -> Result<Arc<State>, Problem> {
-    let (node, span) = (api.node.clone(), Span::current());
-    let done = web::block(move || span.in_scope(|| propose(&node.cluster, &command))).await;
-    done.map_err(|_| Problem::internal("the node stops"))?.map_err(|e| Problem::of_command(&e))
+    ask_zone(api, move |node| node.request(command)).await
 }
 
-fn propose(cluster: &Cluster, command: &Command) -> Result<Arc<State>, CommandError> {
-    match cluster.propose(command).and_then(|reply| cluster.applied(reply.revision)) {
-        // No answer came; the state may tell all the same.
-        Err(CommandError::Unknown) => {
-            let state = cluster.linearizable()?;
-            if took_effect(&state, cluster.node(), command) { Ok(state) } else { Err(CommandError::Unknown) }
+/// Runs a call that waits for other nodes, away from the server's own threads.
+pub async fn ask_zone<T: Send + 'static>(
+    api: &web::Data<Api>,
+    call: impl FnOnce(&Arc<Node>) -> Result<T, ZoneError> + Send + 'static,
+) -> Result<T, Problem> {
+    let (node, span) = (api.node.clone(), Span::current());
+    let done = web::block(move || span.in_scope(|| call(&node))).await;
+    done.map_err(|_| Problem::internal("the node stops"))?.map_err(|e| match e {
+        ZoneError::Command(e) => Problem::of_command(&e),
+        ZoneError::Interrupted => Problem::of_command(&CommandError::Unknown),
+        ZoneError::LeaseEnded => {
+            Problem::of_command(&CommandError::Refused { code: RefusalCode::Lease, text: e.to_string() })
         }
-        done => done,
-    }
+        e => Problem::internal(e.to_string()),
+    })
 }
 
 /// What a POST makes gets an id that follows from token, route, key and body: sent again, on any node and after any

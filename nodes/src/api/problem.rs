@@ -224,6 +224,7 @@ impl Problem {
             CommandError::NoLeader => {
                 Self::unavailable(Failure::new(table::NO_LEADER, "no leader was found").why(text))
             }
+            CommandError::NoMajority { sent, .. } => Self::unavailable(crate::translate::no_majority(text, *sent)),
             CommandError::Unknown => {
                 Self::unavailable(Failure::new(table::OUTCOME_UNKNOWN, "the zone's majority gave no answer").why(text))
             }

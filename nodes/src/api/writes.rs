@@ -19,7 +19,7 @@ use zoneward_consensus::names;
 use zoneward_consensus::turns::{self, OFF_MS};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
-use super::changes::{Before, Once, commit};
+use super::changes::{Before, Once, ask_zone, commit};
 use super::reads::id;
 use super::views::{CheckpointView, NodeView, SourceView, TargetView, newest_of_sources};
 use super::{Api, HttpResult, Problem, reply};
@@ -165,6 +165,7 @@ pub async fn make_checkpoint(api: web::Data<Api>, req: HttpRequest, body: web::J
         Before::Same => {}
         Before::Nothing => {
             let sources = chosen(&state, &body.sources)?;
+            ask_zone(&api, |node| node.need_majority()).await?;
             state = free(&api, state).await?;
             let reports = api.reports().await?;
             let seen = |id| fit_of(&state, &reports, id, OFF_MS);
@@ -228,9 +229,7 @@ async fn free(api: &web::Data<Api>, mut state: Arc<State>) -> Result<Arc<State>,
 
 /// Says what the zone may have moved past.
 async fn say(api: &web::Data<Api>, commands: Vec<Command>) -> Result<Arc<State>, Problem> {
-    let node = api.node.clone();
-    let done = web::block(move || say_all(&node, commands)).await;
-    done.map_err(|_| Problem::internal("the node stops"))?.map_err(|e| Problem::internal(e.to_string()))?;
+    ask_zone(api, |node| node.with_majority(|node| say_all(node, commands))).await?;
     api.view(None).await
 }
 

@@ -98,6 +98,9 @@ fn ls(g: &Global, out: Out) -> Result<i32, Failure> {
 }
 
 pub(crate) fn client_failed(e: ClientError) -> Failure {
+    if matches!(&e, ClientError::Refused(r) if r.lacks_majority()) {
+        return zoneward_actors::zone::errors::ZoneError::from(e).into();
+    }
     Failure::new(table::DAEMON_FAILED, "the request to the daemon failed").why(chain(&e))
 }
 
@@ -214,6 +217,7 @@ fn addresses(status: &Status) -> Vec<SocketAddr> {
 
 fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
     let client = need_daemon(g)?;
+    client.need_majority().map_err(client_failed)?;
     let zone = open(g)?;
     let status = client.status().map_err(client_failed)?;
     let unlocked = keys::unlock(g, &zone)?;

@@ -51,7 +51,9 @@ impl From<ClientError> for ZoneError {
     fn from(e: ClientError) -> Self {
         match e {
             ClientError::Refused(r) if r.code == RefusalCode::Lease => ZoneError::LeaseEnded,
-            ClientError::Refused(r) if r.code == RefusalCode::NoLeader => CommandError::NoLeader.into(),
+            ClientError::Refused(r) if r.lacks_majority() => {
+                CommandError::NoMajority { sent: r.code == RefusalCode::MajorityLost, text: r.text }.into()
+            }
             // The daemon could not, which is no refusal by the zone.
             ClientError::Refused(r) if r.code == RefusalCode::Failed => CommandError::Stopped(r.text).into(),
             ClientError::Refused(r) => {
@@ -152,6 +154,15 @@ impl Client {
     pub fn state(&self, after: Option<u64>) -> Result<Option<State>, ClientError> {
         let after = after.map_or_else(String::new, |a| format!("&after={a}"));
         self.get(&format!("/local/state?level={}{after}", zoneward_consensus::command::LEVEL))
+    }
+
+    /// Fails unless a majority of the voters answers.
+    pub fn need_majority(&self) -> Result<(), ClientError> {
+        match self.ask(Method::GET, "/local/majority", Vec::new()) {
+            // A daemon of the first release cannot tell. Its commands wait instead.
+            Ok(_) | Err(ClientError::NotFound) => Ok(()),
+            Err(e) => Err(e),
+        }
     }
 
     pub fn status(&self) -> Result<Status, ClientError> {

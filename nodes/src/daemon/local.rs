@@ -74,6 +74,13 @@ pub struct Refused {
     pub text: String,
 }
 
+impl Refused {
+    /// True if the cause is that the zone has no majority.
+    pub fn lacks_majority(&self) -> bool {
+        matches!(self.code, RefusalCode::NoLeader | RefusalCode::MajorityLost)
+    }
+}
+
 /// An invite to be let out.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct NewInvite {
@@ -102,6 +109,7 @@ pub fn routes(config: &mut web::ServiceConfig) {
         .route("/local/status", web::get().to(status))
         .route("/local/steps", web::get().to(steps))
         .route("/local/commands", web::post().to(command))
+        .route("/local/majority", web::get().to(majority))
         .route("/local/members", web::post().to(members))
         .route("/local/stop", web::post().to(stop))
         .route("/local/invites", web::post().to(invite))
@@ -132,6 +140,8 @@ fn refused(e: &ZoneError) -> HttpResponse {
     let code = match e {
         ZoneError::Command(CommandError::Refused { code, .. }) => code.clone(),
         ZoneError::Command(CommandError::NoLeader) => RefusalCode::NoLeader,
+        ZoneError::Command(CommandError::NoMajority { sent: false, .. }) => RefusalCode::NoLeader,
+        ZoneError::Command(CommandError::NoMajority { sent: true, .. }) => RefusalCode::MajorityLost,
         ZoneError::LeaseEnded => RefusalCode::Lease,
         ZoneError::Interrupted => RefusalCode::Stopping,
         _ => RefusalCode::Failed,
@@ -205,15 +215,20 @@ pub fn actors(health: &HealthBoard) -> BTreeMap<String, Health> {
 /// Brings a command through; answers the state with it.
 async fn command(shared: web::Data<Shared>, command: web::Json<Command>) -> HttpResponse {
     let node = shared.node.clone();
-    match away(move || node.propose(command.into_inner())).await {
+    match away(move || node.request(command.into_inner())).await {
         Ok(state) => HttpResponse::Ok().json(&*state),
         Err(e) => e,
     }
 }
 
+async fn majority(shared: web::Data<Shared>) -> HttpResponse {
+    let node = shared.node.clone();
+    done(away(move || node.need_majority()).await)
+}
+
 async fn members(shared: web::Data<Shared>, change: web::Json<MemberChange>) -> HttpResponse {
     let node = shared.node.clone();
-    done(away(move || change_members(&node, &change)).await)
+    done(away(move || node.with_majority(move |node| change_members(node, &change))).await)
 }
 
 fn done(result: Result<(), HttpResponse>) -> HttpResponse {

@@ -442,6 +442,8 @@ fn any_node_serves_changes_until_the_majority_is_lost() {
     let tag = second.etag(&t, at);
     let refused = second.change("PATCH", &t, at, &tag, Some(&json!({"priority": 9})));
     assert!(refused.status == 503 && refused.header("retry-after").is_some(), "{}", refused.head);
+    let said = String::from_utf8_lossy(&refused.body);
+    assert!(said.contains("third") && said.contains("recover-quorum"), "{said}");
 }
 
 fn nodes_up(d: &Daemon, t: &str) -> Option<usize> {

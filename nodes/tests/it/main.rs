@@ -28,6 +28,7 @@ mod linked_paths;
 mod linked_sources;
 mod locked_bucket;
 mod log;
+mod majority;
 mod mount;
 mod nested_sources;
 mod over_s3;

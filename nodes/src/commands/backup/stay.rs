@@ -18,7 +18,7 @@ use super::via_daemon::stopped;
 use crate::cli::Global;
 use crate::commands::node::{SILENT_MS, client_failed};
 use crate::commands::serving;
-use crate::daemon::client::Client;
+use crate::daemon::client::{Client, ClientError};
 use crate::daemon::local::Status;
 use crate::errors::{Failure, table};
 use crate::progress::{Display, Meter};
@@ -28,6 +28,8 @@ use crate::units::show_path;
 const LOOK_MS: u64 = 250;
 /// Somebody else may begin the next checkpoint as soon as one ends: that is looked for so often, ms.
 const BESIDE_MS: u64 = 25;
+/// A device whose report is older did not answer the last look, ms.
+const MISSED_MS: u64 = 1_000;
 /// A device that does not answer is asked so often in all.
 const LOOKS: usize = 3;
 /// Work that makes no progress for this long is left to the daemons.
@@ -46,8 +48,10 @@ pub struct Stay {
 }
 
 impl Stay {
+    /// Fails without a majority, because nothing would move.
     pub fn begin(g: &Global) -> Result<Self, Failure> {
         let client = serving(g).ok_or_else(stopped)?;
+        client.need_majority().map_err(client_failed)?;
         let meter = Arc::new(Meter::default());
         meter.bytes.store(true, Ordering::Relaxed);
         let shown = Display::start(g, meter.clone(), |_| {});
@@ -55,10 +59,18 @@ impl Stay {
         Ok(Self { client, meter, _shown: shown, stop, still_since, seen: None, away: None })
     }
 
-    /// How the zone does now.
+    /// How the zone does now. Fails if it has lost its majority.
     pub fn look(&self, zone: &mut Zone) -> Result<Status, Failure> {
         let status = self.client.status().map_err(client_failed)?;
         zone.refresh();
+        let is_off = |id: &&NodeId| fit_of(zone.state(), &status.reports, **id, MISSED_MS) == Fit::Off;
+        if status.voters.iter().filter(is_off).count() * 2 >= status.voters.len() {
+            let goes_on = "work that has begun goes on by itself when they are back";
+            self.client.need_majority().map_err(|e| match &e {
+                ClientError::Refused(r) if r.lacks_majority() => client_failed(e).why(goes_on),
+                _ => client_failed(e),
+            })?;
+        }
         Ok(status)
     }
 
@@ -75,28 +87,6 @@ impl Stay {
             status = self.look(zone)?;
         }
         Ok(status)
-    }
-
-    /// Refuses at once what could only wait: without most of its votes the zone decides nothing.
-    pub fn need_majority(&self, zone: &mut Zone) -> Result<(), Failure> {
-        let begun = Instant::now();
-        loop {
-            let status = self.look(zone)?;
-            let state = zone.state();
-            let is_off = |id: &&NodeId| fit_of(state, &status.reports, **id, SILENT_MS) == Fit::Off;
-            let off: Vec<&NodeId> = status.voters.iter().filter(is_off).collect();
-            if off.len() * 2 < status.voters.len() || status.voters.is_empty() {
-                return Ok(());
-            }
-            if begun.elapsed() > PATIENCE {
-                let name = |id: &&NodeId| state.nodes.get(id).map_or_else(|| id.to_string(), |n| n.name.clone());
-                let names: Vec<String> = off.iter().map(name).collect();
-                return Err(Failure::new(table::NO_LEADER, "the zone can begin no backup now")
-                    .why(format!("most of its voting devices must be heard, and {} is not", names.join(" or ")))
-                    .help("start one, then type it again; if they are lost for good: zoneward zone recover-quorum"));
-            }
-            self.pause()?;
-        }
     }
 
     /// For how long a checkpoint has waited for devices that are away and for nothing else; `None`: it does not.

@@ -60,7 +60,7 @@ pub fn backup(
 
 /// Refuses a backup that could not begin, before anything is asked of the zone.
 pub fn need_majority(g: &Global, zone: &mut Zone) -> Result<(), Failure> {
-    if zone.has_workers() { Stay::begin(g)?.need_majority(zone) } else { Ok(()) }
+    if zone.has_workers() { Stay::begin(g).map(drop) } else { Ok(()) }
 }
 
 pub fn stopped() -> Failure {

@@ -113,7 +113,8 @@ fn walk(client: &Client, steps: &[MemberChange]) -> Result<(), Failure> {
 fn stuck(node: &str) -> Failure {
     Failure::new(table::TOO_FEW_VOTERS, format!("without {node}, too few of the nodes that vote are heard"))
         .why("the remaining nodes would have no majority; nothing was changed")
-        .help("start the other nodes first (zoneward node ls), or remove those that will not come back")
+        .help("start the other nodes first (zoneward node ls), or remove those that will not come back. If more than half \
+             of the votes are lost for good: zoneward zone recover-quorum")
 }
 
 /// Removes a node. A running node finishes its work first.
@@ -138,6 +139,7 @@ pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32,
     let member = status.members.contains_key(&id);
     let way = Votes::of(zone.state(), &status).way_out(id, MemberChange::Remove { node: id });
     let way = way.ok_or_else(|| stuck(node))?;
+    client.need_majority().map_err(client_failed)?;
     let before = zone.state().nodes.get(&id).map(|n| n.standing).unwrap_or_default();
     if is_heard(&status, id) && matches!(before, Standing::Member | Standing::Draining | Standing::Standby) {
         let begun = before == Standing::Member;
@@ -323,6 +325,7 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
         let votes = Votes::of(zone.state(), &status);
         // Without its vote nothing waits for it when it is gone.
         let way = votes.way_out(id, MemberChange::Demote { node: id }).ok_or_else(|| stuck(node))?;
+        client.need_majority().map_err(client_failed)?;
         let staged = |s: &State| s.sectors.values().any(|x| x.staged.contains_key(&id));
         let holds = |s: &State| s.leases.values().any(|l| l.node == id) || staged(s);
         ended(&mut zone, out, |s| known.standing == Standing::Standby && holds(s))?;
