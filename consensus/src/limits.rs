@@ -113,6 +113,10 @@ pub const COPIES_MAX: u8 = 3;
 pub const HEARTBEAT_MS: u64 = 150;
 /// Milliseconds without a leader's heartbeat until an election. The upper end is also the leader's lease.
 pub const ELECTION_MS: (u64, u64) = (350, 650);
+/// Milliseconds between two signs of life of a node that waits for its disk.
+pub const PULSE_MS: u64 = 100;
+/// Milliseconds that others wait for one write of a node. After that it counts as silent.
+pub const WRITE_MS_MAX: u64 = 10_000;
 /// Milliseconds until the outcome of a proposal counts as unknown: time for two elections.
 pub const WAIT_MS: u64 = 10_000;
 /// Milliseconds that voters have to answer before a person is told that there is no majority. A command may spend a
@@ -130,6 +134,7 @@ pub const APPEND_LEN_MAX: usize = 128 << 10;
 /// Bytes of one message between nodes: the longest entry, and room for what surrounds it.
 pub const FRAME_LEN_MAX: usize = COMMAND_LEN_MAX + (2 << 20);
 
+const _: () = assert!(PULSE_MS + HEARTBEAT_MS < ELECTION_MS.0);
 const _: () = assert!(LEASE_MS > 3 * HEARTBEAT_MS);
 const _: () = assert!(ELECTION_MS.0 > 2 * HEARTBEAT_MS && ELECTION_MS.0 < ELECTION_MS.1);
 const _: () = assert!(WAIT_MS > 2 * (ELECTION_MS.1 + ELECTION_MS.1));

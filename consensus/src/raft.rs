@@ -8,10 +8,12 @@ mod contacts;
 mod members;
 mod network;
 mod node;
+mod pulse;
 pub mod quorum;
 mod roll_call;
 mod storage;
 mod wire;
+mod writes;
 
 pub use network::{Peers, PendingAnswer, SendError};
 pub use node::{Consensus, Metrics, ProposeError, Role, Settings, StartError};

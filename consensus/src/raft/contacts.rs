@@ -20,6 +20,7 @@ use zoneward_base::ids::NodeId;
 use super::network::{Peers, ask};
 use super::node::has_vote;
 use super::wire::{Heard, Request, Response};
+use crate::limits::{NODES_MAX, WRITE_MS_MAX};
 use crate::raft_types::{Peer, Types};
 
 /// The nodes that this one heard, and when.
@@ -37,6 +38,10 @@ struct Seen {
     /// When each other node last answered this one as its leader.
     answers: BTreeMap<NodeId, Instant>,
     vouched: Vouched,
+    /// When each node last said that it waits for its disk.
+    writing: BTreeMap<NodeId, Instant>,
+    /// True if this node stood since it last heard a leader, and met a newer log.
+    outdone: bool,
 }
 
 /// A newer membership than this node's log has, as other members report it.
@@ -58,7 +63,33 @@ impl Contacts {
 
     /// Records that a leader spoke to this node.
     pub fn led(&self, leader: NodeId) {
-        self.seen().leader = Some((leader, Instant::now()));
+        let mut seen = self.seen();
+        (seen.leader, seen.outdone) = (Some((leader, Instant::now())), false);
+    }
+
+    /// Records that a node waits for its disk.
+    pub fn writes(&self, node: NodeId) {
+        let mut seen = self.seen();
+        seen.writing.retain(|_, at| at.elapsed() < Duration::from_millis(WRITE_MS_MAX));
+        seen.writing.insert(node, Instant::now());
+    }
+
+    pub fn is_writing(&self, node: NodeId) -> bool {
+        self.seen().writing.get(&node).is_some_and(|at| at.elapsed() < self.lease)
+    }
+
+    /// Records that a voter has a newer log than this candidate.
+    pub fn outdone(&self) {
+        self.seen().outdone = true;
+    }
+
+    /// True while an election may still wait for a disk. Afterwards the nodes stand in their order again. One that met
+    /// a newer log comes last: otherwise its own slow tries would hold the others back for ever.
+    fn awaits_disk(&self, ahead: usize) -> bool {
+        let seen = self.seen();
+        let place = if seen.outdone { NODES_MAX } else { ahead.min(NODES_MAX) };
+        let wait = self.lease + self.lease / 2 * place as u32;
+        seen.writing.values().any(|at| at.elapsed() < wait)
     }
 
     /// The leader that spoke to this node last, and how long ago.
@@ -173,11 +204,13 @@ impl Guard {
         if let Some(newest) = answers.values().max_by_key(|h| h.since) {
             self.contacts.seen().vouched = Vouched { nodes: newest.members.clone(), since: newest.since };
         }
+        let ahead = ahead(self.me, last, &answers);
         // A leader may have spoken while the others answered.
         !self.contacts.hears_leader()
             && membership.voter_ids().any(|id| id == self.me)
             && agree(self.me, &membership, &answers)
-            && self.quiet(began) >= self.contacts.turn(ahead(self.me, last, &answers))
+            && self.quiet(began) >= self.contacts.turn(ahead)
+            && !self.contacts.awaits_disk(ahead)
     }
 
     /// Asks all other voters. A node that does not answer within one period does not count.

@@ -223,9 +223,25 @@ impl RaftNetwork<Types> for Link {
         }
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<NodeId>, _: RPCOption) -> Result<VoteResponse<NodeId>, Failed> {
-        match self.ask(&Request::Vote(rpc)).await? {
-            Response::Vote(answer) => Ok(answer),
+    async fn vote(&mut self, rpc: VoteRequest<NodeId>, option: RPCOption) -> Result<VoteResponse<NodeId>, Failed> {
+        let last = rpc.last_log_id;
+        let request = Request::Vote(rpc);
+        let mut asked = std::pin::pin!(self.ask(&request));
+        // A vote is synced before it is given. `Runtime::timeout` bounds this loop.
+        let answer = loop {
+            match timeout(option.hard_ttl(), &mut asked).await {
+                Ok(answer) => break answer?,
+                Err(_) if self.links.contacts.is_writing(self.to) => {}
+                Err(_) => return Err(Unreachable::new(&SendError::Timeout(self.to)).into()),
+            }
+        };
+        match answer {
+            Response::Vote(answer) => {
+                if answer.last_log_id > last {
+                    self.links.contacts.outdone();
+                }
+                Ok(answer)
+            }
             _ => Err(self.odd().into()),
         }
     }

@@ -16,6 +16,7 @@ use zoneward_base::ids::NodeId;
 
 use super::contacts::{Contacts, Guard};
 use super::network::{Links, Peers, ask};
+use super::pulse::Pulse;
 use super::storage::Storage;
 use super::wire::{self, Heard, Request, Response};
 use crate::command::{Command, DecodeError, Entry};
@@ -164,11 +165,13 @@ pub(crate) struct Inner {
     /// Held during a change of members, so that there is only one at a time.
     pub changing: Mutex<()>,
     guard: JoinHandle<()>,
+    pulse: JoinHandle<()>,
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
         self.guard.abort();
+        self.pulse.abort();
     }
 }
 
@@ -201,6 +204,13 @@ impl Consensus {
             contacts: Arc::clone(&contacts),
             period: Duration::from_millis(settings.heartbeat_ms),
         };
+        let pulse = Pulse {
+            me,
+            raft: raft.clone(),
+            peers: Arc::clone(&peers),
+            contacts: Arc::clone(&contacts),
+            writes: Arc::clone(storage.writes()),
+        };
         let inner = Inner {
             me,
             raft,
@@ -212,6 +222,7 @@ impl Consensus {
             places: Semaphore::new(limits::PROPOSALS_MAX),
             changing: Mutex::new(()),
             guard: tokio::spawn(guard.run()),
+            pulse: tokio::spawn(pulse.run()),
         };
         Ok(Self(Arc::new(inner)))
     }
@@ -385,6 +396,15 @@ impl Consensus {
     async fn answer(&self, from: NodeId, request: Request) -> Response {
         let failed = |e: &dyn std::fmt::Display| Response::Failed(e.to_string());
         let raft = &self.0.raft;
+        let writing = self.0.storage.writes().now();
+        // The core gets to this request only after its write, but the leader is heard now.
+        if let Request::Append(rpc) = &request
+            && writing.is_busy()
+            && rpc.vote.leader_id().node_id == from
+            && Some(rpc.vote) >= writing.vote
+        {
+            self.0.contacts.led(from);
+        }
         match request {
             Request::Append(rpc) if rpc.vote.leader_id().node_id == from => match raft.append_entries(rpc).await {
                 Ok(answer) => {
@@ -415,6 +435,18 @@ impl Consensus {
             Request::Append(_) | Request::Chunk(_) | Request::Vote(_) => {
                 Response::Refused(format!("the node {from} speaks for another one"))
             }
+            Request::Writing(vote) => {
+                self.0.contacts.writes(from);
+                if vote.is_committed() && vote.leader_id().node_id == self.0.me && Some(vote) == writing.vote {
+                    self.0.contacts.answered(from);
+                    // openraft sends no heartbeats to a node while that installs a snapshot.
+                    if !writing.is_stuck() && self.must_lead().is_ok() {
+                        return Response::Leading;
+                    }
+                }
+                Response::Noted
+            }
+            Request::Hear if writing.is_stuck() => failed(&"its disk does not answer"),
             Request::Hear => Response::Heard(self.heard()),
             Request::ReadIndex => match self.wait(self.read_index()).await {
                 Ok(Ok(index)) => Response::ReadIndex(index),
@@ -442,6 +474,7 @@ impl Consensus {
     /// all clones of this handle are dropped and the last call to the disk has ended.
     pub async fn shutdown(&self) -> Result<(), ProposeError> {
         self.0.guard.abort();
+        self.0.pulse.abort();
         let done = self.0.raft.shutdown().await.map_err(|e| ProposeError::Stopped(e.to_string()));
         self.0.storage.ends();
         done

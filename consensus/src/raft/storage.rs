@@ -15,6 +15,7 @@ use redb::{Database, Durability, ReadableDatabase};
 use zoneward_base::ids::NodeId;
 
 use self::progress::Board;
+use super::writes::Writes;
 use crate::limits::APPEND_LEN_MAX;
 use crate::model::State;
 use crate::raft_types::{LogEntry, LogId, Membership, Peer, Reply, SnapshotFile, SnapshotMeta, Types, Vote};
@@ -38,6 +39,7 @@ struct Inner {
     db: Arc<Database>,
     snapshots: Snapshots,
     progress: Board,
+    writes: Arc<Writes>,
     repaired: Option<String>,
     inline: bool,
 }
@@ -94,7 +96,10 @@ impl Storage {
         let state = Mutex::new(state);
         let applied = ledger.head.applied.map(|id| id.index);
         let progress = Board::new(applied);
-        let inner = Inner { ledger: Mutex::new(ledger), state, members, db, snapshots, progress, repaired, inline };
+        let writes = Arc::<Writes>::default();
+        writes.set_vote(ledger.head.vote, false);
+        let inner =
+            Inner { ledger: Mutex::new(ledger), state, members, db, snapshots, progress, writes, repaired, inline };
         Ok(Self(Arc::new(inner)))
     }
 
@@ -126,6 +131,11 @@ impl Storage {
     /// The members of the zone as of the last applied entry.
     pub(crate) fn members(&self) -> Arc<Membership> {
         Arc::clone(&lock(&self.0.members))
+    }
+
+    /// What the core is writing.
+    pub(crate) fn writes(&self) -> &Arc<Writes> {
+        &self.0.writes
     }
 
     /// The vote and the end of the log.
@@ -170,7 +180,10 @@ impl Storage {
         &self,
         call: impl FnOnce(&mut Ledger) -> Result<(), StoreError> + Send + 'static,
     ) -> Result<(), Failed> {
-        self.run(move |inner| call(&mut lock(&inner.ledger))).await.map_err(write_failed)
+        let write = self.run(move |inner| call(&mut lock(&inner.ledger)));
+        // No other task runs during a call in place.
+        let done = if self.0.inline { write.await } else { self.0.writes.during(write).await };
+        done.map_err(write_failed)
     }
 
     async fn head<T: Send + 'static>(
@@ -235,7 +248,10 @@ impl RaftLogStorage<Types> for Storage {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), Failed> {
         let vote = *vote;
-        self.write(move |l| l.save_vote(vote)).await
+        self.0.writes.set_vote(Some(vote), true);
+        self.write(move |l| l.save_vote(vote)).await?;
+        self.0.writes.set_vote(Some(vote), false);
+        Ok(())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, Failed> {

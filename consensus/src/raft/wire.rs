@@ -23,6 +23,8 @@ pub enum Request {
     Hear,
     /// Asks the leader up to which entry a reader must have applied the log, to see everything acknowledged so far.
     ReadIndex,
+    /// Says that the sender lives, has this vote, and waits for its disk. The first release refuses it.
+    Writing(Vote),
 }
 
 /// A piece of a snapshot.
@@ -49,6 +51,10 @@ pub enum Response {
     Mismatch(SnapshotMismatch),
     Heard(Heard),
     ReadIndex(Option<LogId>),
+    /// The request needs no other answer.
+    Noted,
+    /// Tells a node that waits for its disk that the asked node still leads.
+    Leading,
     /// The asking node does not belong to the zone, or sent an invalid request.
     Refused(String),
     /// The asked node cannot answer.

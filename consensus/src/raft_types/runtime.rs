@@ -7,7 +7,9 @@ use std::time::Duration;
 use openraft::{AsyncRuntime, OptionalSend, TokioInstant, TokioRuntime};
 use rand::RngCore;
 
-/// tokio, except for the random numbers.
+use crate::limits::{ELECTION_MS, WRITE_MS_MAX};
+
+/// tokio, except for the random numbers and the wait for votes.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Runtime;
 
@@ -88,7 +90,10 @@ impl AsyncRuntime for Runtime {
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration, future)
+        // openraft waits for a vote as long as its shortest election timeout, and for nothing else that long. A slow
+        // disk needs more. `Link::vote` ends the wait for a node that does not write.
+        let for_vote = duration == Duration::from_millis(ELECTION_MS.0);
+        TokioRuntime::timeout(if for_vote { Duration::from_millis(WRITE_MS_MAX) } else { duration }, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {

@@ -1,0 +1,82 @@
+//! Signs of life of a node that waits for its disk.
+//!
+//! openraft waits for each write in the loop that also sends heartbeats and answers them. So this task speaks for the
+//! node meanwhile. It never acknowledges an entry or grants a vote. On a fast disk it has next to nothing to say.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::Raft;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use tokio::time::{sleep, timeout};
+use zoneward_base::ids::NodeId;
+
+use super::contacts::Contacts;
+use super::network::{Peers, ask};
+use super::wire::{Request, Response};
+use super::writes::Writes;
+use crate::limits::PULSE_MS;
+use crate::raft_types::{Peer, Types, Vote};
+
+const PERIOD: Duration = Duration::from_millis(PULSE_MS);
+/// Signs that are under way to one node at most.
+const UNDER_WAY_MAX: u32 = 3;
+
+/// Speaks for one node.
+pub(crate) struct Pulse {
+    pub me: NodeId,
+    pub raft: Raft<Types>,
+    pub peers: Arc<dyn Peers>,
+    pub contacts: Arc<Contacts>,
+    pub writes: Arc<Writes>,
+}
+
+impl Pulse {
+    /// Runs until it is aborted.
+    pub async fn run(self) {
+        loop {
+            self.writes.begun().await;
+            loop {
+                sleep(PERIOD).await;
+                let now = self.writes.now();
+                let Some(vote) = now.vote.filter(|_| now.is_busy()) else { break };
+                self.speak(vote, now.voting);
+            }
+        }
+    }
+
+    /// The role follows from the vote, because openraft's metrics stand still during a write.
+    fn speak(&self, vote: Vote, voting: bool) {
+        let members = Arc::clone(&self.raft.metrics().borrow().membership_config);
+        let others = members.nodes().filter(|(id, _)| **id != self.me);
+        let votes = members.voter_ids().any(|id| id == self.me);
+        let leader = vote.is_committed().then(|| vote.leader_id().node_id);
+        if leader == Some(self.me) && votes && !voting {
+            for (id, peer) in others {
+                let beat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+                self.send(*id, peer, Request::Append(beat));
+            }
+        } else if leader.is_some_and(|id| id != self.me) && self.contacts.hears_leader() {
+            for (id, peer) in others.filter(|(id, _)| Some(**id) == leader) {
+                self.send(*id, peer, Request::Writing(vote));
+            }
+        } else if votes {
+            // An election waits for this write. Nobody should begin the next one, this node either.
+            self.contacts.writes(self.me);
+            self.raft.runtime_config().elect(false);
+            others.for_each(|(id, peer)| self.send(*id, peer, Request::Writing(vote)));
+        }
+    }
+
+    fn send(&self, to: NodeId, peer: &Peer, request: Request) {
+        let (peers, contacts, peer) = (Arc::clone(&self.peers), Arc::clone(&self.contacts), peer.clone());
+        tokio::spawn(async move {
+            let answer = timeout(PERIOD * UNDER_WAY_MAX, ask(peers.as_ref(), to, &peer, &request)).await;
+            match answer {
+                Ok(Ok(Response::Append(AppendEntriesResponse::Success))) => contacts.answered(to),
+                Ok(Ok(Response::Leading)) => contacts.led(to),
+                _ => {}
+            }
+        });
+    }
+}

@@ -1,0 +1,69 @@
+//! What a node's raft core is writing. Other tasks can read this while the core and the store wait for the disk.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::limits::WRITE_MS_MAX;
+use crate::raft_types::Vote;
+
+/// The writes of one core. It makes one at a time.
+#[derive(Default)]
+pub(crate) struct Writes {
+    now: Mutex<Writing>,
+    begun: Notify,
+}
+
+/// The writes at one moment.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Writing {
+    /// When the write began that is under way.
+    since: Option<Instant>,
+    /// The node's newest vote. It may not be on disk yet.
+    pub vote: Option<Vote>,
+    /// True while that vote is being written.
+    pub voting: bool,
+}
+
+impl Writing {
+    /// True if a write takes so long that the disk counts as broken.
+    pub fn is_stuck(&self) -> bool {
+        self.since.is_some_and(|at| at.elapsed() > Duration::from_millis(WRITE_MS_MAX))
+    }
+
+    /// True if a write is under way that is worth waiting for.
+    pub fn is_busy(&self) -> bool {
+        self.since.is_some() && !self.is_stuck()
+    }
+}
+
+impl Writes {
+    fn lock(&self) -> MutexGuard<'_, Writing> {
+        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn now(&self) -> Writing {
+        *self.lock()
+    }
+
+    pub fn set_vote(&self, vote: Option<Vote>, voting: bool) {
+        let mut now = self.lock();
+        (now.vote, now.voting) = (vote, voting);
+    }
+
+    /// Runs a write, and shows it meanwhile.
+    pub async fn during<T>(&self, write: impl Future<Output = T>) -> T {
+        self.lock().since = Some(Instant::now());
+        self.begun.notify_one();
+        let done = write.await;
+        self.lock().since = None;
+        done
+    }
+
+    /// Waits until a write has begun since the last call.
+    pub async fn begun(&self) {
+        self.begun.notified().await;
+    }
+}
