@@ -57,6 +57,8 @@ pub const LEASES_MAX: usize = 256;
 /// Milliseconds of silence after which the leader ends a node's leases: much longer than a heartbeat, and short enough
 /// for a person who waits.
 pub const LEASE_MS: u64 = 1_000;
+/// The same for a lease that no other node could use: long enough for a laptop to find its network again.
+pub const SOLE_LEASE_MS: u64 = 300_000;
 /// Bytes of the text that says why a source was not backed up.
 pub const WHY_LEN_MAX: usize = 2_000;
 /// Invites that a zone remembers.

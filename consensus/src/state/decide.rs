@@ -6,7 +6,7 @@ use std::time::Duration;
 use zoneward_base::ids::{CheckpointId, NodeId};
 
 use crate::command::Command;
-use crate::limits::LEASE_MS;
+use crate::limits::{LEASE_MS, SOLE_LEASE_MS};
 use crate::model::{RawSector, SectorState, Standing, State};
 use crate::plan::{Work, is_staged, plan};
 use crate::turns;
@@ -54,6 +54,12 @@ impl Facts {
         answered.is_none_or(|s| s > lease)
     }
 
+    /// How long a node has been silent while this one leads.
+    pub(crate) fn silent_for(&self, node: NodeId) -> Duration {
+        let answered = if node == self.me { Some(Duration::ZERO) } else { self.silence.get(&node).copied().flatten() };
+        answered.map_or(self.leading, |s| s.min(self.leading))
+    }
+
     /// True if no other node answers.
     fn is_alone(&self) -> bool {
         let lease = Duration::from_millis(LEASE_MS);
@@ -65,7 +71,10 @@ impl Facts {
 pub fn decide(state: &State, facts: &Facts) -> Vec<Act> {
     let mut acts = Vec::new();
     for l in state.leases.values().filter(|l| facts.is_silent(l.node)) {
-        acts.push(Act::Propose(Command::EndLease { epoch: l.epoch }));
+        // `turns::let_go` ends such a lease earlier if somebody waits for its checkpoint.
+        if !turns::outlasts_silence(state, l) || facts.silent_for(l.node) > Duration::from_millis(SOLE_LEASE_MS) {
+            acts.push(Act::Propose(Command::EndLease { epoch: l.epoch }));
+        }
     }
     for w in plan(state) {
         match w {
@@ -210,6 +219,43 @@ mod tests {
         }
         let close = Command::StoreCheckpoint { checkpoint: s::checkpoint(1) };
         assert_eq!(decide(&state, &f), [Act::Propose(close)]);
+    }
+
+    #[test]
+    fn a_silent_node_keeps_a_lease_that_only_it_can_use_until_somebody_waits() {
+        use crate::samples as s;
+        let say = |zone: &mut State, command: Command| {
+            let index = zone.revision + 1;
+            assert_eq!(crate::apply::apply(zone, index, 5000, n(2), &command).0, crate::Outcome::Done, "{command:?}");
+        };
+        let mut zone = State::default();
+        s::all_done(&mut zone, &s::begin());
+        zone.nodes = state(3).nodes;
+        zone.sources.get_mut(&s::source(1)).unwrap().nodes = vec![n(2)];
+        say(&mut zone, s::open_checkpoint(1, crate::model::CheckpointKind::Full, &[1]));
+        let work = vec![Work::Pack { checkpoint: s::checkpoint(1), source: s::source(1) }];
+        say(&mut zone, Command::Claim { incarnation: 1, work });
+        let epoch = zone.revision;
+        let ends = |zone: &State, silent_ms| {
+            let mut f = Facts { leading: Duration::from_secs(3600), ..facts(3, 3) };
+            f.silence.insert(n(2), Some(Duration::from_millis(silent_ms)));
+            decide(zone, &f).contains(&Act::Propose(Command::EndLease { epoch }))
+        };
+        assert!(ends(&zone, 2_000), "it has nothing to lose");
+        say(&mut zone, Command::Under { epoch, command: Box::new(s::open_sector(1, 1, false, 1)) });
+        assert!(!ends(&zone, SOLE_LEASE_MS) && ends(&zone, SOLE_LEASE_MS + 1));
+        let (mut shared, mut leaving) = (zone.clone(), zone.clone());
+        shared.sources.get_mut(&s::source(1)).unwrap().nodes.push(n(3));
+        leaving.nodes.get_mut(&n(2)).unwrap().standing = Standing::Draining;
+        assert!(ends(&shared, 2_000) && ends(&leaving, 2_000));
+
+        let running = zone.running().unwrap().clone();
+        assert!(turns::patience_ms(&zone, &running) < turns::OFF_AT_WORK_MS);
+        assert_eq!(turns::let_go(&zone, &running, &|_| turns::Fit::NoTarget), [], "it is heard");
+        for command in turns::let_go(&zone, &running, &|_| turns::Fit::Off) {
+            say(&mut zone, command);
+        }
+        assert!(zone.running().is_none() && zone.leases.is_empty());
     }
 
     #[test]

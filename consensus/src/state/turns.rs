@@ -11,7 +11,8 @@ use zoneward_base::ids::{CheckpointId, NodeId, SourceId};
 
 use crate::command::Command;
 use crate::model::{
-    Checkpoint, CheckpointKind, CheckpointState, RefusedSource, Source, Standing, State, Task, TaskState,
+    Checkpoint, CheckpointKind, CheckpointState, Lease, RefusedSource, SectorState, Source, Standing, State, Task,
+    TaskState,
 };
 use crate::work::Work;
 
@@ -19,7 +20,9 @@ use crate::work::Work;
 pub const OFF_MS: u64 = crate::levels::SILENT_MS;
 /// A device counts as off after this much silence, ms, if it has already stored something for the checkpoint. Without
 /// the device, that work would be lost.
-const OFF_AT_WORK_MS: u64 = 20_000;
+pub const OFF_AT_WORK_MS: u64 = 20_000;
+/// The same if it is still writing its first sector. With more than [`OFF_MS`], one missed answer is not enough.
+const OFF_WRITING_MS: u64 = OFF_MS + 1_000;
 
 /// Whether a device can back up sources now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -193,13 +196,30 @@ fn open(c: &Checkpoint) -> impl Iterator<Item = &Task> {
 /// Milliseconds of silence after which a running checkpoint no longer waits for a device.
 pub fn patience_ms(state: &State, c: &Checkpoint) -> u64 {
     let sealed = state.sectors.values().any(|s| s.checkpoint == c.id && s.is_sealed());
-    if sealed { OFF_AT_WORK_MS } else { OFF_MS }
+    match sealed {
+        true => OFF_AT_WORK_MS,
+        false if state.leases.values().any(|l| outlasts_silence(state, l)) => OFF_WRITING_MS,
+        false => OFF_MS,
+    }
+}
+
+/// True if a silent holder keeps this lease: its end would cost an open sector, and no other node could do the work.
+pub fn outlasts_silence(state: &State, lease: &Lease) -> bool {
+    let sole = |w: &Work| {
+        let Work::Pack { checkpoint, source } = w else { return false };
+        state.checkpoints.get(checkpoint).is_some_and(|c| open(c).next().is_some())
+            && state.sources.get(source).is_some_and(|s| state.readers(s).eq([lease.node]))
+    };
+    lease.work.iter().all(sole)
+        && state.sectors.values().any(|s| s.lease == Some(lease.epoch) && s.state == SectorState::Open)
 }
 
 /// The commands that end the waiting of a running checkpoint, if only devices that cannot work are left to continue it.
 pub fn let_go(state: &State, c: &Checkpoint, seen: Seen<'_>) -> Vec<Command> {
     let source = |t: &&Task| state.sources.get(&t.source);
-    let held = |t: &Task| state.lease_of(&Work::Pack { checkpoint: c.id, source: t.source }).is_some();
+    let asleep = |l: &Lease| seen(l.node) == Fit::Off && outlasts_silence(state, l);
+    let held =
+        |t: &Task| state.lease_of(&Work::Pack { checkpoint: c.id, source: t.source }).is_some_and(|l| !asleep(l));
     // The device that takes a source that was removed refuses it.
     let turn: Vec<&Task> = open(c).filter(|t| source(t).is_none_or(|s| is_turn(state, c, s))).collect();
     let waits = |t: &&Task| {
@@ -210,7 +230,8 @@ pub fn let_go(state: &State, c: &Checkpoint, seen: Seen<'_>) -> Vec<Command> {
     if turn.is_empty() || open(c).any(held) || !turn.iter().all(waits) {
         return Vec::new();
     }
-    give_up(state, c, &turn, seen)
+    let ends = state.leases.values().filter(|l| asleep(l)).map(|l| Command::EndLease { epoch: l.epoch });
+    ends.chain(give_up(state, c, &turn, seen)).collect()
 }
 
 /// Like [`let_go`], for sources that no node in the zone may read any more. Nobody waits for those.

@@ -67,11 +67,12 @@ fn let_go(node: &Node, state: &State, c: &Checkpoint) -> Vec<Command> {
     // Others in the same checkpoint.
     let ends = commands.iter().any(|w| matches!(w, Command::AbandonCheckpoint { .. }));
     let open = c.tasks.iter().filter(|t| t.state == TaskState::Running).count();
-    if !ends && open > commands.len() {
+    let refused = commands.iter().filter(|w| matches!(w, Command::RefuseTask { .. })).count();
+    if !ends && open > refused {
         return commands;
     }
-    // Nothing is lost if nothing was stored for it.
-    if patience_ms > OFF_MS && stalled < NAP {
+    // At most one open sector is lost if nothing was stored for it.
+    if patience_ms >= turns::OFF_AT_WORK_MS && stalled < NAP {
         return Vec::new();
     }
     let now_ms = node.cluster.time().now_ms;

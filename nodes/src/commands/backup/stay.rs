@@ -9,9 +9,9 @@ use zoneward_actors::backup::Event;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::engine::turns::fit_of;
 use zoneward_actors::zone::Zone;
-use zoneward_consensus::model::{CheckpointState, Node, Source, Standing, State, Task, TaskState};
+use zoneward_consensus::model::{CheckpointState, Lease, Node, Source, Standing, State, Task, TaskState};
 use zoneward_consensus::plan::{Work, plan};
-use zoneward_consensus::turns::Fit;
+use zoneward_consensus::turns::{Fit, outlasts_silence};
 use zoneward_sectors::ids::{CheckpointId, NodeId, TargetId};
 
 use super::via_daemon::stopped;
@@ -119,12 +119,14 @@ impl Stay {
     }
 
     /// For how long nothing has moved on, with `left` still to be done.
-    pub fn still(&mut self, state: &State, left: &[String]) -> Duration {
+    pub fn still(&mut self, state: &State, status: &Status, left: &[String]) -> Duration {
         // Work under a lease counts as progress. Audits do not, because they never end.
         let works = |w: &Work| !matches!(w, Work::Audit { .. });
         let stored = state.copies.values().filter(|c| c.is_stored()).count();
         let now = Some((left.to_vec(), state.sectors.len(), stored));
-        if self.seen != now || state.leases.values().any(|l| l.work.iter().any(works)) {
+        let asleep =
+            |l: &Lease| fit_of(state, &status.reports, l.node, SILENT_MS) == Fit::Off && outlasts_silence(state, l);
+        if self.seen != now || state.leases.values().any(|l| l.work.iter().any(works) && !asleep(l)) {
             (self.still_since, self.seen) = (Instant::now(), now);
         }
         self.still_since.elapsed()
@@ -170,7 +172,7 @@ impl Stay {
             if left.is_empty() || !alive {
                 return Ok(Vec::new());
             }
-            if self.still(state, &left) > PATIENCE {
+            if self.still(state, &status, &left) > PATIENCE {
                 return Ok(left);
             }
             self.pause()?;

@@ -145,7 +145,7 @@ enum Holds {
 fn holds(stay: &mut Stay, state: &State, status: &Status, c: &Checkpoint) -> Holds {
     stay.show(state, c.id, status);
     let left = left(state, c.id, status);
-    let (still, patience) = (stay.still(state, &left), turns::patience_ms(state, c));
+    let (still, patience) = (stay.still(state, status, &left), turns::patience_ms(state, c));
     let commands = turns::let_go(state, c, &seen(state, status, patience));
     match stay.away(c.id, !commands.is_empty()) {
         // A device that has stored something counts as off later. Giving up before that would blame something else.
@@ -276,7 +276,9 @@ fn follow(stay: &mut Stay, zone: &mut Zone, request: &BackupRequest, first: Chec
                     let (checkpoint_kind, allow_empty) = (next.kind, next.allow_empty);
                     say_all(zone, vec![Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty }])?;
                 }
-                None if stay.still(state, &[]) > PATIENCE => return Ok(followed(state, &status, &all, Vec::new())),
+                None if stay.still(state, &status, &[]) > PATIENCE => {
+                    return Ok(followed(state, &status, &all, Vec::new()));
+                }
                 None => stay.pause()?,
             }
             continue;
