@@ -2,6 +2,7 @@
 
 mod address_note;
 mod authority;
+pub mod awake;
 pub mod cluster;
 pub mod cosign;
 pub mod engine;
@@ -37,6 +38,7 @@ use zoneward_targets::through::Lender;
 
 use crate::clock::now_ms;
 use crate::log;
+use crate::node::awake::Awake;
 use crate::node::cluster::Cluster;
 use crate::node::engine::backlog::Backlog;
 use crate::node::engine::chores::ChoreBoard;
@@ -77,6 +79,7 @@ pub struct Node {
     lent: Lender,
     others: Others,
     leader: LeaderRecords,
+    awake: Awake,
     /// Why the zone does not take this start.
     refused: Mutex<Option<String>>,
     /// What the machine does besides.
@@ -109,6 +112,7 @@ impl Node {
         incarnation: u64,
         version: &'static str,
         threads: usize,
+        awake: Awake,
     ) -> Self {
         Self {
             cluster,
@@ -127,6 +131,7 @@ impl Node {
             lent: Lender::default(),
             others: Others::default(),
             leader: LeaderRecords::default(),
+            awake,
             refused: Mutex::default(),
             ambient: Mutex::default(),
             backlog: Mutex::default(),

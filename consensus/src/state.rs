@@ -11,6 +11,7 @@ pub mod decide;
 pub mod devices;
 pub mod edit_check;
 pub mod export;
+pub mod habit;
 pub mod heads;
 pub mod hosts;
 pub mod keyless;

@@ -1,6 +1,7 @@
 //! A node's daemon: its place in the cluster, its actors, and where the command line and programs talk to it.
 
 pub mod client;
+mod day;
 pub mod local;
 mod socket;
 mod through;
@@ -16,6 +17,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_actors::home::{Home, next_incarnation};
 use zoneward_actors::node::Node;
+use zoneward_actors::node::awake::Awake;
 use zoneward_actors::node::cluster::{Cluster, ClusterSettings};
 use zoneward_actors::node::engine::Engine;
 use zoneward_actors::node::join::{Introduction, identity};
@@ -66,6 +68,7 @@ impl Daemon {
     /// Starts the daemon of a home. `stop` ends the wait for a zone that this node has joined and not seen yet.
     pub fn start(dir: &Path, settings: &Settings, stop: &AtomicBool) -> Result<Self, Failure> {
         let home = Arc::new(Home::open(dir)?);
+        let awake = Awake::open(home.dir(), day::length_ms()?);
         let store = Store::open(&home.state()).map_err(ZoneError::from)?;
         let introduction = Introduction::read(home.dir())?;
         let (zone, owner) = match (&store.state().zone, &introduction) {
@@ -102,7 +105,7 @@ impl Daemon {
             }
             std::thread::sleep(Duration::from_millis(50));
         };
-        let node = Node::new(cluster, parts, incarnation, env!("CARGO_PKG_VERSION"), settings.threads);
+        let node = Node::new(cluster, parts, incarnation, env!("CARGO_PKG_VERSION"), settings.threads, awake);
         let node = Arc::new(node);
         zoneward_actors::node::peer_calls::serve(&node);
         let engine = Engine::start(node.clone())

@@ -20,6 +20,7 @@ use tokio::runtime::Runtime;
 use tokio::time::Instant;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::{Command, Entry};
+use zoneward_consensus::decide::Move;
 use zoneward_consensus::model::{Standing, State};
 use zoneward_consensus::raft::{Consensus, Metrics, Peer, ProposeError, Reply, Settings};
 use zoneward_consensus::store::Store;
@@ -391,6 +392,11 @@ impl Cluster {
     /// Gives a node a vote. Asked of the leader.
     pub fn promote(&self, node: NodeId) -> Result<(), CommandError> {
         self.block(self.parts.consensus.promote(node)).map_err(CommandError::from)
+    }
+
+    /// Moves votes or the lead. Asked of the leader.
+    pub(crate) fn make_move(&self, step: Move) -> Result<(), CommandError> {
+        self.unless_stopping(async { self.parts.consensus.make_move(step).await.map_err(CommandError::from) })
     }
 
     /// Removes a node: its links are closed on each node as soon as this is applied there. Asked of the leader.

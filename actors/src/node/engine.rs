@@ -134,6 +134,7 @@ async fn supervise(node: Arc<Node>, health: HealthBoard) {
     let mut all: Vec<Watched> = Role::ALL.into_iter().map(watched).collect();
     let chores = chores::start(node.clone());
     let mut visits = super::note_visits::Visits::default();
+    let awake = super::awake::start(node.clone());
     let starting = node.clone();
     let start = std::thread::spawn(move || starting.announce_start());
     let (mut applied, mut watch_out) = (None, super::watch_log::Watch::new());
@@ -159,6 +160,8 @@ async fn supervise(node: Arc<Node>, health: HealthBoard) {
     }
     ended("chores", chores);
     ended("start", start);
+    awake.thread().unpark();
+    ended("awake", awake);
 }
 
 /// Whether this node leads while others hold work.

@@ -15,6 +15,8 @@ use crate::zone::copy_reader::Targets;
 #[derive(Default)]
 pub(super) struct LeaderRecords {
     leading: Mutex<Leading>,
+    /// When this node last tried to move votes or the lead.
+    moved: Mutex<Option<Instant>>,
     /// When this node last checked the copies on each target.
     checked: Mutex<BTreeMap<TargetId, Instant>>,
     /// How each checked target keeps deleted data.
@@ -40,6 +42,15 @@ impl Node {
     /// Since when this node leads.
     pub(crate) fn leading<T>(&self, look: impl FnOnce(&mut Leading) -> T) -> T {
         look(&mut lock(&self.leader.leading))
+    }
+
+    /// True if the last try to move votes is long enough ago. Each try may cost an election.
+    pub(crate) fn may_move(&self) -> bool {
+        lock(&self.leader.moved).is_none_or(|at| at.elapsed() > self.hear_every())
+    }
+
+    pub(crate) fn moved(&self) {
+        *lock(&self.leader.moved) = Some(Instant::now());
     }
 
     /// The targets within reach on which copies were last looked after longer ago than `period`.

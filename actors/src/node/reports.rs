@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use tracing::error;
 use zoneward_consensus::command::{FIRST_LEVEL, LEVEL};
+use zoneward_consensus::decide::Habits;
+use zoneward_consensus::habit::Habit;
 use zoneward_consensus::levels::Findings;
 use zoneward_consensus::raft::Role;
 use zoneward_consensus::terms::Told;
@@ -68,6 +70,9 @@ pub struct NodeReport {
     /// The other load on its machine.
     #[serde(default)]
     pub ambient: Ambient,
+    /// Whether it stays on. The first release does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub habit: Option<Habit>,
     /// Changes that wait for a backup, in the sources that it looked at.
     #[serde(default)]
     pub backlog: Vec<Backlog>,
@@ -102,6 +107,7 @@ impl Node {
     /// How this node does.
     pub fn report(&self) -> NodeReport {
         let m = self.cluster.metrics();
+        let ambient = lock(&self.ambient).1;
         NodeReport {
             node: self.id(),
             version: self.version.to_owned(),
@@ -116,7 +122,8 @@ impl Node {
             steps: self.board.report(),
             away: self.away(),
             through: self.lenders(),
-            ambient: lock(&self.ambient).1,
+            ambient,
+            habit: Some(self.awake.habit(ambient.on_battery.is_some())),
             backlog: self.backlog(),
             places: self.places.of(self.id()),
             told: self.target_terms(),
@@ -132,6 +139,19 @@ impl Node {
         all
     }
 
+    /// The habit that each node reported last. Asks nobody.
+    pub(crate) fn habits(&self) -> Habits {
+        let mut said: BTreeMap<_, _> = lock(&self.others.heard).iter().map(|(id, r)| (*id, r.habit)).collect();
+        // Before the first round of reports, a leader must not take its zone for a new one.
+        said.entry(self.id()).or_insert_with(|| Some(self.awake.habit(false)));
+        Habits { said, day: self.awake.day() }
+    }
+
+    /// How often the others are asked: at least once in each hour of a short day.
+    pub(super) fn hear_every(&self) -> Duration {
+        HEAR_EVERY.min(self.awake.day() / 24)
+    }
+
     /// Whether one of these nodes answers now.
     pub(crate) fn answers(&self, nodes: &[NodeId]) -> bool {
         let answers = self.cluster.ask_all(nodes, kind::REPORT, &[], Duration::from_millis(REPORT_MS));
@@ -140,7 +160,7 @@ impl Node {
 
     /// Asks all others now and then, so that of one that falls silent it is known since when.
     pub(crate) fn hear_others(&self) {
-        let due = lock(&self.others.asked).is_none_or(|at| at.elapsed() > HEAR_EVERY);
+        let due = lock(&self.others.asked).is_none_or(|at| at.elapsed() > self.hear_every());
         if due {
             self.reports();
         }

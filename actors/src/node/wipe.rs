@@ -46,7 +46,7 @@ const THEN: [&str; 9] = [
     "rollback.json",
 ];
 /// What it needs until then.
-const LAST: [&str; 11] = [
+const LAST: [&str; 13] = [
     "secrets",
     "introduction.json",
     crate::places::FILE,
@@ -55,6 +55,8 @@ const LAST: [&str; 11] = [
     "zone.redb.new",
     "incarnation",
     "credited.json",
+    super::awake::FILE,
+    super::awake::NEW_FILE,
     "keys.lock",
     "rollback.lock",
     "zoneward.sock",

@@ -23,7 +23,7 @@ const FILE_LEN_MAX: u64 = 4096;
 
 /// Both clocks at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Look {
+pub(crate) struct Look {
     format: u32,
     /// Which start of the machine the steady clock is of.
     boot: String,
@@ -32,13 +32,18 @@ struct Look {
 }
 
 impl Look {
-    fn now() -> std::io::Result<Self> {
+    pub(crate) fn now() -> std::io::Result<Self> {
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned();
         // Seconds since the machine started, sleep included.
         let uptime = std::fs::read_to_string("/proc/uptime")?;
         let seconds = uptime.split_whitespace().next().and_then(|s| s.parse::<f64>().ok());
         let steady_ms = seconds.map(|s| (s * 1000.0) as u64).ok_or_else(|| std::io::Error::other("/proc/uptime"))?;
         Ok(Self { format: 1, boot, steady_ms, wall_ms: now_ms() })
+    }
+
+    /// The time since an earlier look by the steady clock. Only across a restart does the wall clock count.
+    pub(crate) fn steadily_since(&self, before: &Look) -> u64 {
+        if self.boot == before.boot { self.steady_ms.saturating_sub(before.steady_ms) } else { self.since(before) }
     }
 
     /// How much time surely passed since an earlier look.

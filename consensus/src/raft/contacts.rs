@@ -35,6 +35,8 @@ pub(crate) struct Contacts {
 struct Seen {
     /// The leader that last spoke to this node, and when.
     leader: Option<(NodeId, Instant)>,
+    /// When a leader last asked this node to take over.
+    called: Option<Instant>,
     /// When each other node last answered this one as its leader.
     answers: BTreeMap<NodeId, Instant>,
     vouched: Vouched,
@@ -105,6 +107,16 @@ impl Contacts {
     /// How long ago a node last answered this one as its leader.
     pub fn silence(&self, node: NodeId) -> Option<Duration> {
         self.seen().answers.get(&node).map(Instant::elapsed)
+    }
+
+    /// Records that the leader asked this node to take over.
+    pub fn called(&self) {
+        self.seen().called = Some(Instant::now());
+    }
+
+    /// True if this node was just asked to take over. It then stands before all others.
+    fn is_called(&self) -> bool {
+        self.seen().called.is_some_and(|at| at.elapsed() < Duration::from_millis(crate::limits::WAIT_MS))
     }
 
     pub fn hears_leader(&self) -> bool {
@@ -204,7 +216,7 @@ impl Guard {
         if let Some(newest) = answers.values().max_by_key(|h| h.since) {
             self.contacts.seen().vouched = Vouched { nodes: newest.members.clone(), since: newest.since };
         }
-        let ahead = ahead(self.me, last, &answers);
+        let ahead = if self.contacts.is_called() { 0 } else { ahead(self.me, last, &answers) };
         // A leader may have spoken while the others answered.
         !self.contacts.hears_leader()
             && membership.voter_ids().any(|id| id == self.me)

@@ -1,13 +1,22 @@
-//! Changes of the zone's members. An operator asks for each. Raft never removes anyone by itself.
+//! Changes of the zone's members. An operator or the leader asks for each. Raft never removes anyone by itself.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use openraft::error::RaftError;
 use openraft::{ChangeMembers, Membership};
+use tokio::time::sleep;
 use zoneward_base::ids::NodeId;
 
+use super::network::ask;
 use super::node::{Consensus, ProposeError, refused};
+use super::wire::Request;
+use crate::decide::Move;
+use crate::limits::PROPOSALS_MAX;
 use crate::raft_types::Peer;
+
+/// How often a leader looks how far its heir is.
+const LOOK: Duration = Duration::from_millis(20);
 
 impl Consensus {
     /// Adds a node that receives the log and has no vote. Adding it twice changes nothing.
@@ -23,6 +32,34 @@ impl Consensus {
     /// Takes away a node's vote. It still receives the log.
     pub async fn demote(&self, node: NodeId) -> Result<(), ProposeError> {
         self.change(|_| (ChangeMembers::RemoveVoters(BTreeSet::from([node])), true)).await
+    }
+
+    /// Takes a step that the leader decided on. If the voters have changed since, they stay.
+    pub async fn make_move(&self, step: Move) -> Result<(), ProposeError> {
+        match step {
+            Move::Votes { from, to } => {
+                self.change(|now| (ChangeMembers::ReplaceAllVoters(if *now == from { to } else { now.clone() }), true))
+                    .await
+            }
+            Move::Lead(node) => self.wait(self.hand_lead_to(node)).await?,
+        }
+    }
+
+    /// Lets another voter take over. It can win only with the whole log, so no command is taken meanwhile.
+    async fn hand_lead_to(&self, node: NodeId) -> Result<(), ProposeError> {
+        let peer = self.members_now().get_node(&node).cloned();
+        let peer = peer.ok_or_else(|| ProposeError::Members(format!("the node {node} is not a member")))?;
+        let _all_places = self.0.places.acquire_many(PROPOSALS_MAX as u32).await;
+        while self.metrics().lag.get(&node) != Some(&Some(0)) {
+            self.must_lead()?;
+            sleep(LOOK).await;
+        }
+        let asked = ask(self.0.peers.as_ref(), node, &peer, &Request::Lead).await;
+        asked.map_err(|e| ProposeError::Members(e.to_string()))?;
+        while self.must_lead().is_ok() {
+            sleep(LOOK).await;
+        }
+        Ok(())
     }
 
     /// Removes a node. Once this is applied, no node listens to it any more.

@@ -161,7 +161,7 @@ pub(crate) struct Inner {
     pub wait: Duration,
     /// Vote and end of the log at the start.
     restored: (Option<Vote>, Option<LogId>),
-    places: Semaphore,
+    pub places: Semaphore,
     /// Held during a change of members, so that there is only one at a time.
     pub changing: Mutex<()>,
     guard: JoinHandle<()>,
@@ -448,6 +448,11 @@ impl Consensus {
             }
             Request::Hear if writing.is_stuck() => failed(&"its disk does not answer"),
             Request::Hear => Response::Heard(self.heard()),
+            Request::Lead if self.leader() == Some(from) => {
+                self.0.contacts.called();
+                raft.trigger().elect().await.map_or_else(|e| failed(&e), |()| Response::Noted)
+            }
+            Request::Lead => Response::Refused(format!("the node {from} does not lead")),
             Request::ReadIndex => match self.wait(self.read_index()).await {
                 Ok(Ok(index)) => Response::ReadIndex(index),
                 Ok(Err(e)) => failed(&e),

@@ -21,6 +21,8 @@ pub enum Request {
     /// Asks whether the node hears a leader. This comes before an election, because a node that was cut off must not
     /// unseat a good leader.
     Hear,
+    /// The leader asks the node to stand for election now. The first release refuses it.
+    Lead,
     /// Asks the leader up to which entry a reader must have applied the log, to see everything acknowledged so far.
     ReadIndex,
     /// Says that the sender lives, has this vote, and waits for its disk. The first release refuses it.

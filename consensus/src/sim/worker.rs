@@ -168,6 +168,7 @@ async fn schedule(voice: Voice) {
                 Act::Propose(command) => drop(voice.say(&command).await),
                 // If this fails, it is decided again.
                 Act::Promote(id) => drop(voice.node.promote(id).await),
+                Act::Move(step) => drop(voice.node.make_move(step).await),
             }
         }
     }
@@ -183,6 +184,8 @@ fn due(voice: &Voice, leading: Duration) -> Vec<Act> {
         deposed: voice.node.last_leader(),
         voters: m.voters,
         lag: m.lag,
+        settled: voice.node.membership().membership().get_joint_config().len() == 1,
+        habits: Default::default(),
     };
     decide(&voice.state(), &facts)
 }

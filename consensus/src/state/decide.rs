@@ -1,10 +1,13 @@
 //! The leader's decisions. Pure: from the state and from what the leader observes of the other nodes.
 
+mod votes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use zoneward_base::ids::{CheckpointId, NodeId};
 
+pub use self::votes::{Habits, Move};
 use crate::command::Command;
 use crate::limits::{LEASE_MS, SOLE_LEASE_MS};
 use crate::model::{RawSector, SectorState, Standing, State};
@@ -27,6 +30,9 @@ pub struct Facts {
     pub voters: BTreeSet<NodeId>,
     /// Entries that each other node lacks; `None` if it never answered.
     pub lag: BTreeMap<NodeId, Option<u64>>,
+    /// False during a change of the voters, when two sets are in force.
+    pub settled: bool,
+    pub habits: Habits,
 }
 
 /// Something for the leader to do.
@@ -36,9 +42,22 @@ pub enum Act {
     Propose(Command),
     /// Gives this node a vote.
     Promote(NodeId),
+    Move(Move),
 }
 
 impl Facts {
+    /// True if a node answers and has nearly the whole log.
+    fn keeps_up(&self, node: NodeId) -> bool {
+        let answers = self.silence.get(&node).copied().flatten().is_some_and(|s| s < Duration::from_millis(LEASE_MS));
+        node == self.me || (answers && self.lag.get(&node).copied().flatten().is_some_and(|lag| lag <= LAG_MAX))
+    }
+
+    /// True if a node has no vote and could get one now.
+    fn is_ready(&self, state: &State, node: NodeId) -> bool {
+        let fit = state.nodes.get(&node).is_some_and(|n| matches!(n.standing, Standing::Member | Standing::Witness));
+        fit && !self.voters.contains(&node) && self.keeps_up(node)
+    }
+
     /// True if a node has been silent for longer than a lease lasts. A new leader first allows every node a full
     /// period. The previous leader gets none: its silence was the reason for the election.
     fn is_silent(&self, node: NodeId) -> bool {
@@ -98,7 +117,7 @@ pub fn decide(state: &State, facts: &Facts) -> Vec<Act> {
     if !sectors.is_empty() {
         acts.push(Act::Propose(Command::ForgetKeys { sectors }));
     }
-    acts.extend(promotion(state, facts).map(Act::Promote));
+    acts.extend(votes::next(state, facts));
     acts
 }
 
@@ -112,17 +131,7 @@ fn left_open(state: &State, checkpoint: CheckpointId) -> impl Iterator<Item = &R
 /// So the number of votes goes from one to three, and from there on up in pairs. With an even number of nodes, one has
 /// no vote.
 fn promotion(state: &State, facts: &Facts) -> Option<NodeId> {
-    let fit = |id: &NodeId| {
-        let standing = state.nodes.get(id).map(|n| n.standing);
-        matches!(standing, Some(Standing::Member | Standing::Witness))
-    };
-    let fresh = |id: &NodeId| {
-        let answered = facts.silence.get(id).copied().flatten();
-        answered.is_some_and(|s| s < Duration::from_millis(LEASE_MS))
-            && facts.lag.get(id).copied().flatten().is_some_and(|lag| lag <= LAG_MAX)
-    };
-    let ready: Vec<NodeId> =
-        facts.lag.keys().filter(|id| !facts.voters.contains(id) && fit(id) && fresh(id)).copied().collect();
+    let ready: Vec<NodeId> = facts.lag.keys().copied().filter(|id| facts.is_ready(state, *id)).collect();
     let able = facts.voters.len() + ready.len();
     let wanted = if able.is_multiple_of(2) { able - 1 } else { able };
     // An even number of votes is only a step on the way to the next odd one.
@@ -133,11 +142,11 @@ fn promotion(state: &State, facts: &Facts) -> Option<NodeId> {
 mod tests {
     use super::*;
 
-    fn n(i: u8) -> NodeId {
+    pub fn n(i: u8) -> NodeId {
         NodeId([i; 16])
     }
 
-    fn state(nodes: u8) -> State {
+    pub fn state(nodes: u8) -> State {
         let mut state = State::default();
         for i in 1..=nodes {
             let node = crate::model::Node {
@@ -157,13 +166,15 @@ mod tests {
         state
     }
 
-    fn facts(voters: u8, nodes: u8) -> Facts {
+    pub fn facts(voters: u8, nodes: u8) -> Facts {
         let ms = Duration::from_millis;
         Facts {
             me: n(1),
             leading: ms(60_000),
             silence: (2..=nodes).map(|i| (n(i), Some(ms(10)))).collect(),
             deposed: None,
+            settled: true,
+            habits: Habits::default(),
             voters: (1..=voters).map(n).collect(),
             lag: (2..=nodes).map(|i| (n(i), Some(0))).collect(),
         }

@@ -44,4 +44,5 @@ mod target_server;
 mod targets;
 mod through;
 mod users;
+mod votes;
 mod write_only;

@@ -136,8 +136,23 @@ fn decide(node: &Arc<Node>) -> Vec<decide::Act> {
         deposed: node.cluster.last_leader(),
         voters: m.voters,
         lag: m.lag,
+        settled: node.cluster.electorate().1,
+        habits: node.habits(),
     };
-    decide::decide(&node.view(), &facts)
+    let mut acts = decide::decide(&node.view(), &facts);
+    acts.retain(|act| !matches!(act, decide::Act::Move(_)) || node.may_move());
+    acts
+}
+
+/// Moves votes if fresh reports still ask for it: a node's last one may be from before its sleep.
+fn make_move(node: &Arc<Node>, step: decide::Move) -> Result<(), ZoneError> {
+    node.reports();
+    if !decide(node).contains(&decide::Act::Move(step.clone())) {
+        return Ok(());
+    }
+    node.moved();
+    tracing::info!("votes move, so that the majority lies with devices that stay on");
+    Ok(node.cluster.make_move(step)?)
 }
 
 /// On the leader: what follows from the state alone.
@@ -147,6 +162,7 @@ pub fn schedule(node: &Arc<Node>) -> Result<bool, ZoneError> {
         let done = match act {
             decide::Act::Propose(command) => node.propose(command).map(|_| ()),
             decide::Act::Promote(id) => node.cluster.promote(id).map_err(ZoneError::from),
+            decide::Act::Move(step) => make_move(node, step),
         };
         match done {
             Ok(()) => did = true,

@@ -1,0 +1,104 @@
+//! Whether a device stays on, judged by the absences of its last week. Pure: the caller measures the time.
+
+use serde::{Deserialize, Serialize};
+
+/// Milliseconds of a day. Tests use shorter days.
+pub const DAY_MS: u64 = 24 * 3_600_000;
+/// Days that a device remembers.
+const DAYS: u64 = 7;
+/// A steady device is away for at most this share of the time.
+const STEADY_PERCENT: u64 = 5;
+/// A device that sleeps is away for more than this share. The gap keeps votes from moving to and fro.
+const SLEEPS_PERCENT: u64 = 15;
+
+/// How much a device is on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Habit {
+    /// It remembers too little to tell.
+    New,
+    Steady,
+    /// It is neither steady nor does it sleep.
+    Between,
+    Sleeps,
+}
+
+/// A device's last week.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Week {
+    /// All time that was counted.
+    age_ms: u64,
+    /// The beginning and the end of each absence, as ages. Each is an hour or longer, which bounds their number.
+    absences: Vec<(u64, u64)>,
+}
+
+impl Week {
+    /// Counts the time since the device last looked at its clock. It looks often while it runs, so an hour or more is
+    /// an absence. One absence counts half a day at most: a holiday or a wrong clock is no habit.
+    pub fn pass(&mut self, ms: u64, day_ms: u64) {
+        let from = self.age_ms;
+        self.age_ms = from.saturating_add(ms.min(day_ms / 2));
+        if ms >= day_ms / 24 {
+            self.absences.push((from, self.age_ms));
+        }
+        let first = self.first_ms(day_ms);
+        self.absences.retain(|(_, to)| *to > first);
+    }
+
+    fn first_ms(&self, day_ms: u64) -> u64 {
+        self.age_ms.saturating_sub(DAYS * day_ms)
+    }
+
+    /// The device's habit. It is new for half a day, with a `battery` for a whole one.
+    pub fn habit(&self, day_ms: u64, battery: bool) -> Habit {
+        let first = self.first_ms(day_ms);
+        let away = self.absences.iter().map(|(from, to)| to.saturating_sub(first.max(*from)));
+        let away = away.fold(0, u64::saturating_add).saturating_mul(100);
+        let span = (self.age_ms - first).max(day_ms);
+        if away > span * SLEEPS_PERCENT {
+            Habit::Sleeps
+        } else if self.age_ms < if battery { day_ms } else { day_ms / 2 } {
+            Habit::New
+        } else if away > span * STEADY_PERCENT {
+            Habit::Between
+        } else {
+            Habit::Steady
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A device that was on and then off for so many hours, in turn.
+    fn lived(hours: &[(u64, u64)]) -> Week {
+        let mut week = Week::default();
+        for (on, off) in hours {
+            (0..on * 6).for_each(|_| week.pass(600_000, DAY_MS));
+            week.pass(off * 3_600_000, DAY_MS);
+        }
+        week
+    }
+
+    #[test]
+    fn nights_make_a_habit_and_single_outages_do_not() {
+        for (hours, habit) in [
+            (&[(11, 0)][..], Habit::New),
+            (&[(1, 2)], Habit::New),
+            (&[(12, 0)], Habit::Steady),
+            (&[(1, 8)], Habit::Sleeps),
+            (&[(16, 8), (16, 0)], Habit::Sleeps),
+            (&[(19, 5); 30], Habit::Sleeps),
+            (&[(1, 167); 3], Habit::Sleeps),
+            (&[(200, 8)], Habit::Steady),
+            (&[(200, 87_600)], Habit::Between),
+            (&[(16, 8), (16, 8), (100, 0)], Habit::Between),
+            (&[(16, 8), (16, 8), (168, 0)], Habit::Steady),
+        ] {
+            assert_eq!(lived(hours).habit(DAY_MS, false), habit, "{hours:?}");
+        }
+        assert_eq!(lived(&[(23, 0)]).habit(DAY_MS, true), Habit::New);
+        assert_eq!(lived(&[(0, 1); 1000]).absences.len(), 168);
+    }
+}
