@@ -43,12 +43,18 @@ pub enum Bug {
     SealedForgotten,
     /// The next lease takes over a sector that the packer before it left open.
     OpenHandedOn,
+    /// A leader sends no heartbeats while it waits for its disk.
+    MuteWhileWriting,
+    /// A candidate does not wait for a vote that is being synced.
+    SlowVotesDropped,
+    /// A device that sleeps gets its vote back as soon as it is awake.
+    SleepersPromoted,
 }
 
 #[cfg(any(test, feature = "sim"))]
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 21] = [
         Self::AckBeforeSync,
         Self::VoteForgotten,
         Self::LeaseUnchecked,
@@ -67,6 +73,9 @@ impl Bug {
         Self::WipedReturns,
         Self::SealedForgotten,
         Self::OpenHandedOn,
+        Self::MuteWhileWriting,
+        Self::SlowVotesDropped,
+        Self::SleepersPromoted,
     ];
 }
 

@@ -15,6 +15,7 @@ mod levels;
 mod logs;
 mod members;
 pub(crate) mod net;
+mod nights;
 mod operator;
 mod order;
 mod promises;
@@ -23,6 +24,7 @@ mod report;
 mod segments;
 mod settle;
 mod slots;
+mod slow_disks;
 mod states;
 mod steps;
 #[cfg(test)]
@@ -83,10 +85,20 @@ impl Calm {
     }
 }
 
+/// What a zone goes through, chosen by the seed. Slow disks and nights have zones of their own, one in sixteen each:
+/// their invariants demand progress, which other faults may rightly prevent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Story {
+    Faults,
+    SlowDisks,
+    Nights,
+}
+
 /// The settings of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     pub seed: u64,
+    pub story: Story,
     /// Nodes at the beginning, 3 to 7. `None` leaves it to the seed.
     pub nodes: Option<u64>,
     /// Simulated minutes of trouble before the zone may recover.
@@ -96,10 +108,15 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// No planted mistake, and ten minutes of trouble, or half an hour in a quiet zone.
+    /// No planted mistake, and ten minutes of trouble, or half an hour of faults in a quiet zone.
     pub fn of(seed: u64) -> Self {
-        let minutes = if Calm::of(seed) == Calm::Quiet { 30 } else { 10 };
-        Self { seed, nodes: None, minutes, bug: None }
+        let story = match seed % 16 {
+            11 => Story::SlowDisks,
+            15 => Story::Nights,
+            _ => Story::Faults,
+        };
+        let minutes = if Calm::of(seed) == Calm::Quiet && story == Story::Faults { 30 } else { 10 };
+        Self { seed, story, nodes: None, minutes, bug: None }
     }
 }
 
@@ -145,8 +162,13 @@ const PLANTED_SEEDS: u64 = 40;
 /// Plants a mistake and runs seeds until an invariant breaks.
 pub fn planted(bug: Bug) -> Option<Caught> {
     let mut simulated_ms = 0;
+    let story = match bug {
+        Bug::MuteWhileWriting | Bug::SlowVotesDropped => Story::SlowDisks,
+        Bug::SleepersPromoted => Story::Nights,
+        _ => Story::Faults,
+    };
     for nth in 0..PLANTED_SEEDS {
-        let report = simulate(Plan { bug: Some(bug), minutes: 10, ..Plan::of(first_seed(bug) + nth) });
+        let report = simulate(Plan { bug: Some(bug), story, minutes: 10, ..Plan::of(first_seed(bug) + nth) });
         simulated_ms += report.virtual_ms;
         if let Some(broken) = report.broken {
             return Some(Caught { broken, seeds: nth + 1, simulated_ms });
@@ -162,6 +184,8 @@ fn first_seed(bug: Bug) -> u64 {
         Bug::WipedReturns => 2,
         Bug::ReportUnfenced => 28,
         Bug::VoteForgotten | Bug::LeaseUnchecked => 1,
+        Bug::MuteWhileWriting | Bug::SlowVotesDropped => 11,
+        Bug::SleepersPromoted => 15,
         _ => 0,
     }
 }
@@ -170,14 +194,13 @@ async fn run(plan: Plan) -> Report {
     let mut world = World::new(plan).await;
     let clients = world.clients();
     let trouble = Duration::from_secs(plan.minutes * 60);
+    let mut nights = nights::Nights::default();
     while world.begun.elapsed() < trouble && eyes::broken().is_none() {
-        if world.net().roll(100 * world.calm.rare()) == 0 {
-            world.trouble().await;
+        match plan.story {
+            Story::Faults => moment_of_faults(&mut world).await,
+            Story::SlowDisks => world.slow_round().await,
+            Story::Nights => world.night_and_day(&mut nights).await,
         }
-        world.operate().await;
-        world.bury().await;
-        world.look();
-        sleep(Duration::from_millis(LOOK_MS)).await;
     }
     clients.iter().for_each(tokio::task::JoinHandle::abort);
     if eyes::broken().is_none() {
@@ -188,4 +211,14 @@ async fn run(plan: Plan) -> Report {
         world.newer_release().await;
     }
     world.report()
+}
+
+async fn moment_of_faults(world: &mut World) {
+    if world.net().roll(100 * world.calm.rare()) == 0 {
+        world.trouble().await;
+    }
+    world.operate().await;
+    world.bury().await;
+    world.look();
+    sleep(Duration::from_millis(LOOK_MS)).await;
 }

@@ -19,6 +19,7 @@ use zoneward_base::ids::NodeId;
 use super::contacts::Contacts;
 use super::wire::{self, Request, Response, WireError};
 use crate::limits::CHUNK_WAIT_MS;
+use crate::planted::{Bug, planted};
 use crate::raft_types::{LogId, Peer, Types, Vote};
 
 /// Why a request got no answer. The other node may have acted on it in any case.
@@ -231,7 +232,7 @@ impl RaftNetwork<Types> for Link {
         let answer = loop {
             match timeout(option.hard_ttl(), &mut asked).await {
                 Ok(answer) => break answer?,
-                Err(_) if self.links.contacts.is_writing(self.to) => {}
+                Err(_) if self.links.contacts.is_writing(self.to) && !planted(Bug::SlowVotesDropped) => {}
                 Err(_) => return Err(Unreachable::new(&SendError::Timeout(self.to)).into()),
             }
         };

@@ -16,6 +16,7 @@ use super::network::{Peers, ask};
 use super::wire::{Request, Response};
 use super::writes::Writes;
 use crate::limits::PULSE_MS;
+use crate::planted::{Bug, planted};
 use crate::raft_types::{Peer, Types, Vote};
 
 const PERIOD: Duration = Duration::from_millis(PULSE_MS);
@@ -52,7 +53,7 @@ impl Pulse {
         let votes = members.voter_ids().any(|id| id == self.me);
         let leader = vote.is_committed().then(|| vote.leader_id().node_id);
         if leader == Some(self.me) && votes && !voting {
-            for (id, peer) in others {
+            for (id, peer) in others.filter(|_| !planted(Bug::MuteWhileWriting)) {
                 let beat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
                 self.send(*id, peer, Request::Append(beat));
             }

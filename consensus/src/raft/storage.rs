@@ -21,6 +21,8 @@ use crate::model::State;
 use crate::raft_types::{LogEntry, LogId, Membership, Peer, Reply, SnapshotFile, SnapshotMeta, Types, Vote};
 use crate::store::ledger::{self, Ledger};
 use crate::store::snapshot::Snapshots;
+#[cfg(any(test, feature = "sim"))]
+use crate::store::trial::Slowness;
 use crate::store::{Store, StoreError, tables, unreadable};
 
 type Failed = StorageError<NodeId>;
@@ -42,6 +44,8 @@ struct Inner {
     writes: Arc<Writes>,
     repaired: Option<String>,
     inline: bool,
+    #[cfg(any(test, feature = "sim"))]
+    slowness: Slowness,
 }
 
 impl Inner {
@@ -98,8 +102,19 @@ impl Storage {
         let progress = Board::new(applied);
         let writes = Arc::<Writes>::default();
         writes.set_vote(ledger.head.vote, false);
-        let inner =
-            Inner { ledger: Mutex::new(ledger), state, members, db, snapshots, progress, writes, repaired, inline };
+        let inner = Inner {
+            ledger: Mutex::new(ledger),
+            state,
+            members,
+            db,
+            snapshots,
+            progress,
+            writes,
+            repaired,
+            inline,
+            #[cfg(any(test, feature = "sim"))]
+            slowness: Slowness::default(),
+        };
         Ok(Self(Arc::new(inner)))
     }
 
@@ -148,6 +163,24 @@ impl Storage {
     #[cfg(any(test, feature = "sim"))]
     pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {
         lock(&self.0.ledger)
+    }
+
+    /// The speed of the simulated disk.
+    #[cfg(any(test, feature = "sim"))]
+    pub(crate) fn slowness(&self) -> &Slowness {
+        &self.0.slowness
+    }
+
+    /// Takes the time that the next durable write needs on a simulated disk.
+    #[cfg(any(test, feature = "sim"))]
+    async fn simulated_sync(&self) -> Result<(), Failed> {
+        use std::sync::atomic::Ordering::Relaxed;
+        let time = std::time::Duration::from_millis(self.0.slowness.sync_ms.load(Relaxed));
+        if time.is_zero() {
+            return Ok(());
+        }
+        self.0.writes.during(tokio::time::sleep(time)).await;
+        if self.0.slowness.cut.load(Relaxed) { Err(write_failed(StoreError::Poisoned)) } else { Ok(()) }
     }
 
     /// Runs a call that may wait for the disk.
@@ -249,6 +282,8 @@ impl RaftLogStorage<Types> for Storage {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), Failed> {
         let vote = *vote;
         self.0.writes.set_vote(Some(vote), true);
+        #[cfg(any(test, feature = "sim"))]
+        self.simulated_sync().await?;
         self.write(move |l| l.save_vote(vote)).await?;
         self.0.writes.set_vote(Some(vote), false);
         Ok(())
@@ -272,6 +307,8 @@ impl RaftLogStorage<Types> for Storage {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<LogEntry> = entries.into_iter().collect();
+        #[cfg(any(test, feature = "sim"))]
+        self.simulated_sync().await?;
         self.write(move |l| l.append(&entries)).await?;
         // Only now, because acknowledged entries must be durable.
         callback.log_io_completed(Ok(()));
@@ -279,11 +316,15 @@ impl RaftLogStorage<Types> for Storage {
     }
 
     async fn truncate(&mut self, from: LogId) -> Result<(), Failed> {
+        #[cfg(any(test, feature = "sim"))]
+        self.simulated_sync().await?;
         self.write(move |l| l.truncate(from)).await
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), Failed> {
         self.until_applied(upto.index).await?;
+        #[cfg(any(test, feature = "sim"))]
+        self.simulated_sync().await?;
         self.write(move |l| l.purge(upto)).await
     }
 }

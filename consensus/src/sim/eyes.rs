@@ -24,7 +24,7 @@ use crate::raft::{LogEntry, Reply};
 /// An invariant that was broken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
-    /// Its name: `C1` … `C8`, `D3`, `D5`, `D6`, `L1`.
+    /// Its name: `C1` … `C8`, `D3`, `D5`, `D6`, `L1` … `L3`.
     pub invariant: &'static str,
     pub what: String,
     /// Simulated milliseconds since the run began.

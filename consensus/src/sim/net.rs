@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use zoneward_base::ids::NodeId;
 
 use crate::command::Entry;
+use crate::decide::Habits;
 use crate::raft::{Consensus, Peer, Peers, PendingAnswer, ProposeError, Reply, SendError, Settings, StartError};
 use crate::store::trial::Trial;
 use crate::store::{Store, StoreError};
@@ -38,6 +39,7 @@ struct Inner {
     frozen: BTreeMap<NodeId, Instant>,
     /// True after the end of all trouble.
     over: bool,
+    habits: Habits,
     dice: u64,
     messages: u64,
     lost: u64,
@@ -53,6 +55,7 @@ impl Net {
             weather,
             frozen: BTreeMap::new(),
             over: false,
+            habits: Habits::default(),
             dice: seed,
             messages: 0,
             lost: 0,
@@ -84,6 +87,15 @@ impl Net {
     /// Ends all trouble for good.
     pub fn end_trouble(&self) {
         self.inner().over = true;
+    }
+
+    /// Makes the nodes' habits known to any leader.
+    pub fn report(&self, habits: Habits) {
+        self.inner().habits = habits;
+    }
+
+    pub fn habits(&self) -> Habits {
+        self.inner().habits.clone()
     }
 
     pub fn trouble_is_over(&self) -> bool {
@@ -310,6 +322,7 @@ impl Cluster {
         let id = n(id);
         self.power[&id].store(false, Ordering::SeqCst);
         let node = self.net.inner().nodes.remove(&id).unwrap();
+        node.0.storage.slowness().cut.store(true, Ordering::Relaxed);
         // The old process may still write, but only to the old disk.
         let image = self.disks[&id].disk().cut_power(|n| self.net.roll(n));
         self.disks.insert(id, Trial::of(image));

@@ -64,7 +64,7 @@ impl World {
         }
     }
 
-    fn checkpoint(&self) {
+    pub fn checkpoint(&self) {
         let net = self.net();
         let (up, _) = self.split();
         let Some(voice) = up.get(net.roll(up.len() as u64) as usize).and_then(|id| self.voice(*id)) else { return };

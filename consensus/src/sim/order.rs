@@ -22,7 +22,9 @@ impl Order {
         let (who, h) = (seen.node, &seen.head);
         let mut demand = |so, what: &str| found.demand(so, "C1", || format!("{who}: {what}: {h:?}"));
         demand(h.purged <= h.applied, "entries are gone that were not applied");
-        demand(index(h.applied) <= index(h.last), "applied beyond the log's end");
+        // A snapshot is installed one write before the log is cut to it. A slow disk shows the moment in between.
+        let installed = h.snapshot.as_ref().is_some_and(|s| s.last_log_id == h.applied);
+        demand(installed || index(h.applied) <= index(h.last), "applied beyond the log's end");
         if let Some(snapshot) = &h.snapshot {
             demand(snapshot.last_log_id <= h.applied, "a snapshot of what was not applied");
             demand(h.purged <= snapshot.last_log_id, "entries are gone that no snapshot has");

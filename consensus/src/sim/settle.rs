@@ -1,4 +1,4 @@
-//! L1 and L2: after the end of all trouble, the zone recovers. Then come the checks that only the end of a run allows.
+//! L1: after the end of all trouble, the zone recovers. Then come the checks that only the end of a run allows.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -50,7 +50,7 @@ impl World {
     }
 
     /// True if a command succeeds.
-    async fn goes_on(&self) -> bool {
+    pub async fn goes_on(&self) -> bool {
         let Some(leader) = operator::leader(&self.net(), self.nodes.iter().copied()) else { return false };
         let nothing = Command::SetZone { name: None, sector_min_log2: None, zstd_level: None };
         leader.propose(1000, &nothing).await.is_ok()
@@ -80,7 +80,7 @@ impl World {
         votes == all.len() || (votes + 1 == all.len() && all.len().is_multiple_of(2))
     }
 
-    fn why(&self) -> String {
+    pub fn why(&self) -> String {
         let mut out = Vec::new();
         for c in self.cluster.running() {
             let m = c.metrics();

@@ -57,6 +57,15 @@ fn zones_keep_all_invariants_under_faults() {
 const SEEDS: u64 = 10;
 
 #[test]
+fn zones_go_on_with_slow_disks_and_with_devices_that_sleep() {
+    for (seed, fault) in [(11, "crash on slow disks"), (31, "device off for a night")] {
+        let report = simulate(Plan { minutes: 5, ..Plan::of(seed) });
+        assert_eq!(report.broken, None, "chaos-tests simulate --minutes 5 --seed {seed}");
+        assert!(report.faults.contains_key(fault), "no {fault}");
+    }
+}
+
+#[test]
 fn seeds_that_once_failed_do_not_fail_again() {
     for seed in regressions() {
         assert_eq!(simulate(Plan::of(*seed)).broken, None, "seed {seed}");
@@ -112,6 +121,8 @@ fn found_by(bug: Bug) -> &'static [&'static str] {
         // Nobody takes over the work of a removed node, so the zone does not come to rest.
         Bug::RemovedClaims => &["C7", "L1"],
         Bug::WipedReturns => &["C1", "C6", "C7"],
+        Bug::MuteWhileWriting | Bug::SlowVotesDropped => &["L2"],
+        Bug::SleepersPromoted => &["L3"],
         Bug::SealedForgotten => &["C4"],
         Bug::OpenHandedOn => &["D5", "C3", "C4"],
     }

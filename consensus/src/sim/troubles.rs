@@ -70,7 +70,7 @@ impl World {
         }
     }
 
-    fn leader(&self, up: &[u64]) -> Option<u64> {
+    pub fn leader(&self, up: &[u64]) -> Option<u64> {
         let leads = |id: &&u64| self.net().get(n(**id)).is_some_and(|c| c.role() == Role::Leader);
         up.iter().find(leads).copied()
     }
@@ -149,13 +149,13 @@ impl World {
         self.net().end_trouble();
         self.net().heal();
         self.net().calm(FAIR);
+        self.net().report(Default::default());
+        self.set_disks(|| 0);
         for disk in self.cluster.disks.values() {
             disk.disk().fail_at = None;
         }
         self.bury().await;
-        for id in self.split().1 {
-            self.start(id).await;
-        }
+        self.start_all().await;
         for node in self.cluster.running() {
             let id = self.nodes.iter().copied().find(|id| n(*id) == Consensus::node(&node));
             if let Some(voice) = id.and_then(|id| self.voice(id)) {

@@ -185,7 +185,7 @@ fn due(voice: &Voice, leading: Duration) -> Vec<Act> {
         voters: m.voters,
         lag: m.lag,
         settled: voice.node.membership().membership().get_joint_config().len() == 1,
-        habits: Default::default(),
+        habits: voice.net.habits(),
     };
     decide(&voice.state(), &facts)
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -13,7 +14,7 @@ use super::operator::Change;
 use super::promises::Promised;
 use super::report::Report;
 use super::voice::Voice;
-use super::{Calm, Plan, Seen, client, eyes, leaders, order, states, worker, zone};
+use super::{Calm, Plan, Seen, Story, client, eyes, leaders, order, states, worker, zone};
 use crate::raft::{Consensus, LogId, Peer, Role, Vote};
 
 /// A node's process, besides its consensus.
@@ -58,7 +59,7 @@ impl World {
         (cluster.snapshot_every, cluster.log_kept) = (60, 15);
         // A planted mistake would take too long to show in a quiet zone.
         let calm = match Calm::of(plan.seed) {
-            Calm::Quiet if plan.bug.is_some() => Calm::Steady,
+            Calm::Quiet if plan.bug.is_some() && plan.story == Story::Faults => Calm::Steady,
             calm => calm,
         };
         let mut store = cluster.open(1).unwrap();
@@ -159,6 +160,27 @@ impl World {
         let Some(voice) = self.voice(id) else { return };
         let tasks = worker::begin(&voice);
         self.processes.entry(id).or_default().tasks = tasks;
+    }
+
+    /// Starts all nodes that are down.
+    pub async fn start_all(&mut self) {
+        for id in self.split().1 {
+            self.start(id).await;
+        }
+    }
+
+    /// Observes the zone until `so` holds, for this time at most. Returns whether it held.
+    pub async fn watch(&mut self, time: Duration, mut so: impl FnMut(&Self) -> bool) -> bool {
+        let begun = Instant::now();
+        while begun.elapsed() < time && eyes::broken().is_none() {
+            self.bury().await;
+            self.look();
+            if so(self) {
+                return true;
+            }
+            tokio::time::sleep(Duration::from_millis(super::LOOK_MS)).await;
+        }
+        false
     }
 
     /// Cuts a node's power, which ends everything that runs on it.

@@ -1,9 +1,18 @@
 //! A disk for tests. It knows which bytes were not synced, and can fail at a chosen call.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use redb::StorageBackend;
+
+/// How slow a simulated disk is.
+#[derive(Default)]
+pub(crate) struct Slowness {
+    pub sync_ms: AtomicU64,
+    /// Set when the power fails. A sync that is under way then fails too.
+    pub cut: AtomicBool,
+}
 
 /// A disk that knows which bytes were not synced, and can fail at a chosen call.
 #[derive(Debug, Default)]

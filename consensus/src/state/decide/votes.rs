@@ -10,6 +10,7 @@ use crate::habit::Habit;
 use crate::heads::{is_majority, speakers};
 use crate::limits::HANDOVERS_MAX;
 use crate::model::{Standing, State};
+use crate::planted::{Bug, planted};
 
 /// Habits move votes only up to this number of handovers. The rest is for nodes that people add and remove.
 const HANDOVERS_FOR_HABITS: usize = HANDOVERS_MAX * 3 / 4;
@@ -33,6 +34,11 @@ pub enum Move {
 
 /// The next change of the voters, if any.
 pub(super) fn next(state: &State, facts: &Facts) -> Option<Act> {
+    if planted(Bug::SleepersPromoted)
+        && let Some(id) = promotion(state, facts)
+    {
+        return Some(Act::Promote(id));
+    }
     let zone = Zone { state, facts };
     if zone.goes_by_habits() {
         let step = zone.next_move();

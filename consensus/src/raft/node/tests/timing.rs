@@ -30,6 +30,21 @@ async fn a_lost_leader_is_replaced_in_well_under_two_seconds() {
     assert!(median < 1_500 && most < 4_000, "{took:?}");
 }
 
+/// Signs of life must not keep a leader whose disk hangs.
+#[tokio::test(start_paused = true)]
+async fn a_leader_stays_on_a_slow_disk_and_is_replaced_on_one_that_hangs() {
+    let mut cluster = Cluster::new(160, FAIR);
+    let old = three(&mut cluster).await;
+    let set = |c: &Consensus, ms| c.0.storage.slowness().sync_ms.store(ms, std::sync::atomic::Ordering::Relaxed);
+    let term = old.metrics().term;
+    cluster.running().iter().for_each(|c| set(c, 3_000));
+    old.propose(2000, &s::add_target(1, None)).await.unwrap();
+    assert!(cluster.running().iter().all(|c| c.metrics().term == term));
+    set(&old, 3_600_000);
+    assert!(old.propose(2000, &s::add_target(2, None)).await.is_err());
+    assert!(new_leader(&cluster, &[2, 3]).await.metrics().term > term);
+}
+
 /// The leader stays for ten minutes on long lines with some loss.
 #[tokio::test(start_paused = true)]
 async fn long_lines_do_not_unseat_a_leader() {
