@@ -58,7 +58,7 @@ pub struct Mount {
     /// Where it is shown.
     pub point: PathBuf,
     pub fs_type: String,
-    /// What it lies on, as the file system says it.
+    /// The underlying device, as the file system reports it.
     pub device: PathBuf,
 }
 
@@ -121,7 +121,7 @@ pub fn mount_of(all: &[Mount], path: &Path) -> Option<Mount> {
     above.max_by_key(|m| m.point.components().count()).cloned()
 }
 
-/// What is mounted below a path.
+/// The first mount point below a path.
 pub fn first_below(all: &[Mount], path: &Path) -> Option<PathBuf> {
     all.iter().map(|m| &m.point).find(|p| p.starts_with(path) && *p != path).cloned()
 }

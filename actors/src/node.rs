@@ -58,7 +58,7 @@ use crate::zone::{Authority, Zone, ZoneParts};
 /// A node at work.
 pub struct Node {
     pub cluster: Arc<Cluster>,
-    /// What its work needs; a witness has none of it.
+    /// The parts needed for work; `None` on a witness.
     pub parts: Option<ZoneParts>,
     /// The number of this start.
     pub incarnation: u64,
@@ -82,11 +82,11 @@ pub struct Node {
     awake: Awake,
     /// Why the zone does not take this start.
     refused: Mutex<Option<String>>,
-    /// What the machine does besides.
+    /// The machine's load, power and network conditions.
     ambient: Mutex<(Watch, Ambient)>,
-    /// What waits in sources whose last backup is old, as this node found it.
+    /// Unsaved changes that this node found in sources whose last backup is old.
     backlog: Mutex<Vec<Backlog>>,
-    /// What its actors did and saw.
+    /// The actors' record of their work and findings.
     pub(crate) memory: Memory,
     /// Where this node and the others found targets and sources.
     pub places: Places,
@@ -244,7 +244,7 @@ impl Node {
         self.places.save(parts.home.dir());
     }
 
-    /// What waits in sources that this node looked at.
+    /// Unsaved changes in the sources that this node scanned.
     pub(crate) fn backlog(&self) -> Vec<Backlog> {
         lock(&self.backlog).clone()
     }

@@ -46,7 +46,7 @@ use strays::{in_use, strays_of};
 /// Decides by name whether an entry is wanted; true for directories above what is wanted too.
 pub type Wanted<'a> = &'a (dyn Fn(&[u8], bool) -> bool + Sync);
 
-/// What to restore.
+/// The selection and options of a restore.
 pub struct RestoreRequest<'a> {
     pub checkpoint: CheckpointId,
     /// Below this directory; `None` restores in place.
@@ -57,7 +57,7 @@ pub struct RestoreRequest<'a> {
     pub wanted: Wanted<'a>,
     /// In place, what lay on a disk that is not there may go to the system's.
     pub other_disk: bool,
-    /// What happens to what is there.
+    /// The rule for existing files.
     pub overwrite: Overwrite,
     /// Puts aside what lies in the directories that were asked for, and not in the checkpoint.
     pub delete: bool,
@@ -225,7 +225,8 @@ impl<'a> Work<'a> {
         Ok(())
     }
 
-    /// What is there is treated as the request says. In place it is kept in the source, else in the folder that was named.
+    /// Applies the request's rule for existing files. A restore in place puts them aside in the source, any other in
+    /// the destination folder.
     fn over(&self, place: Place, branch: &Branch) -> Place {
         let place = place.with_overwrite(self.request.overwrite).with_needed(self.needed.clone());
         let place = place.with_ways(self.plan.ways.clone());
@@ -314,7 +315,7 @@ pub fn foresee_checkpoint(
     Ok(left)
 }
 
-/// What a branch holds, with paths from its top on.
+/// The entries of a branch, with paths relative to its top.
 fn entries_of(catalogs: Catalogs<'_>, branch: &Branch) -> Result<Lines, ZoneError> {
     let told = branch.entries(&branch.top, |layers| catalogs.entries(layers))?;
     Ok(Box::new(told.map(|told| told.map(|t| t.entry))))

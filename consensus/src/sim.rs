@@ -85,8 +85,8 @@ impl Calm {
     }
 }
 
-/// What a zone goes through, chosen by the seed. Slow disks and nights have zones of their own, one in sixteen each:
-/// their invariants demand progress, which other faults may rightly prevent.
+/// A zone's scenario, chosen by the seed. Slow disks and nights have zones of their own, one in sixteen each: their
+/// invariants demand progress, which other faults may rightly prevent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Story {
     Faults,

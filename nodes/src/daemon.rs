@@ -41,7 +41,7 @@ const LAST_WORD: Duration = Duration::from_secs(30);
 pub struct Settings {
     /// Where other nodes reach this one (UDP).
     pub listen: SocketAddr,
-    /// What others are told, `host:port`; none: found out.
+    /// The address announced to other nodes, `host:port`; `None`: it is detected.
     pub address: Option<String>,
     /// Whether the node may use mDNS.
     pub discovery: bool,

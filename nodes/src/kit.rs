@@ -23,7 +23,7 @@ const LISTED_BYTES_MAX: usize = 900;
 /// Bytes of URLs in the code: with more, a phone cannot read it at the printed size.
 const QR_BYTES_MAX: usize = 400;
 
-/// What a recovery kit says.
+/// The content of a recovery kit.
 #[derive(Clone, Copy, Debug)]
 pub struct KitInput<'a> {
     pub zone_name: &'a str,
@@ -141,7 +141,7 @@ fn keys_html(keys: &[Zeroizing<String>]) -> Zeroizing<String> {
     out
 }
 
-/// What the second code holds: lines that a person can read too.
+/// The text of the second QR code, in lines that a person can read too.
 fn address_text(kit: &KitInput<'_>) -> String {
     let mut text = format!("zoneward recovery 1\nzone {}\nowner-key {}\n", kit.zone, kit.fingerprint);
     let mut left = QR_BYTES_MAX;

@@ -66,7 +66,7 @@ pub enum Format {
     Json,
 }
 
-/// What waits for standard error.
+/// An item in the queue for standard error.
 enum Waiting {
     Line(String),
     /// All before this is written: somebody waits to hear that.

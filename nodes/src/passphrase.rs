@@ -51,7 +51,7 @@ impl Silent {
         silent.local_modes.remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG | LocalModes::IEXTEN);
         silent.special_codes[SpecialCodeIndex::VMIN] = 1;
         silent.special_codes[SpecialCodeIndex::VTIME] = 0;
-        // What was typed before the question was not meant as its answer.
+        // Discard input from before the prompt: it was not meant as the answer.
         tcsetattr(&stdin, OptionalActions::Flush, &silent)?;
         Ok(Self { stdin, before })
     }
@@ -64,7 +64,7 @@ impl Drop for Silent {
     }
 }
 
-/// What typed keys make of a line.
+/// The state of a line after a key press.
 enum Typed {
     More,
     Done,
@@ -145,7 +145,7 @@ fn option_of(variable: &str) -> &'static str {
     }
 }
 
-/// What was given beforehand: by file or environment.
+/// The passphrase from a file or the environment, if one was given.
 fn given(file: Option<&Path>, variable: &str) -> Result<Option<Zeroizing<String>>, Failure> {
     if let Some(path) = file {
         return not_empty(first_line(path)?, variable).map(Some);
@@ -175,7 +175,7 @@ pub fn get(file: Option<&Path>, variable: &str, question: &str) -> Result<Zeroiz
     Ok(typed)
 }
 
-/// What is wrong with a text that was surely meant to be the 24 words.
+/// The mistake in a text that was clearly meant to be the 24 words.
 fn slip(text: &str) -> Option<WordsError> {
     match Words::parse(text).err()? {
         WordsError::Count(n) if n.abs_diff(WORD_COUNT) > WORDS_OFF_MAX => None,
@@ -183,7 +183,7 @@ fn slip(text: &str) -> Option<WordsError> {
     }
 }
 
-/// What helps where a passphrase, or the words, opened nothing: that depends on where they came from.
+/// Adds help to the error for a wrong passphrase or wrong words, depending on where they came from.
 pub fn named(f: Failure, file: Option<&Path>, variable: &str) -> Failure {
     if !f.is(table::WRONG_PASSPHRASE) {
         return f;

@@ -1,4 +1,4 @@
-//! What this moment shows of a zone's nodes and targets: what its levels are computed from beside the state.
+//! Current observations of a zone's nodes and targets. Levels are computed from these and the state.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ pub fn seen(zone: &Zone, status: Option<&Status>, known: &Places, now_ms: u64) -
     }
 }
 
-/// What a node that serves the zone sees: for answers that are given without a handle on the targets.
+/// The observations of a running node, for answers that are given without a handle on the targets.
 pub fn of_node(node: &Node, state: &State, reports: &BTreeMap<NodeId, NodeReport>, now_ms: u64) -> Seen {
     let m = node.cluster.metrics();
     let answer = |t: &TargetId| {
@@ -73,7 +73,7 @@ pub fn of_node(node: &Node, state: &State, reports: &BTreeMap<NodeId, NodeReport
     }
 }
 
-/// What waits in sources, as far as nodes have looked within the last day. A new file without content waits too.
+/// The unsaved bytes of each source that a node scanned within the last day. A new file without content waits too.
 fn unsaved(reports: &BTreeMap<NodeId, NodeReport>, now_ms: u64) -> BTreeMap<SourceId, u64> {
     let found = reports.values().flat_map(|r| &r.backlog);
     let found = found.filter(|b| now_ms.saturating_sub(b.at_ms) < DAY_MS);

@@ -1,4 +1,4 @@
-//! What is known of targets' room, money and time: as people write it, read it, and as JSON.
+//! Parses and prints the quota, price and paid time of targets, as text and JSON.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const PLACES: u32 = 6;
 /// Millionths of a hundredth: amounts are shown so.
 const CENT_MICROS: u64 = 10_000;
 
-/// What a person sets; an empty text takes it away.
+/// A value that the user sets; an empty text removes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Said<T>(pub Option<T>);
 
@@ -70,7 +70,7 @@ pub fn amount(micros: u64) -> String {
     text.get(..end).unwrap_or(&text).to_owned()
 }
 
-/// What is to be paid, with two places, rounded up.
+/// Formats a cost with two decimal places, rounded up.
 pub fn cost(micros: u64) -> String {
     amount(micros.div_ceil(CENT_MICROS).saturating_mul(CENT_MICROS))
 }
@@ -88,7 +88,7 @@ pub fn day(ms: u64) -> String {
     utc_time(ms).split('T').next().unwrap_or_default().to_owned()
 }
 
-/// What nodes heard of a target last.
+/// A target's terms, from the newest report that has them.
 pub fn heard(reports: &BTreeMap<NodeId, NodeReport>, target: TargetId) -> Option<&Told> {
     let of = reports.values().filter_map(|r| Some((r.at_ms, r.told.get(&target)?)));
     of.max_by_key(|(at, _)| *at).map(|(_, told)| told)
@@ -110,7 +110,7 @@ pub fn of_zone(zone: &Zone, status: Option<&Status>) -> BTreeMap<TargetId, Outlo
     zone.state().targets.values().map(of).collect()
 }
 
-/// What a person is told of a target's growth, cost and time; nothing where nothing is known.
+/// A line about a target's growth, cost and paid time; `None` if nothing is known.
 pub fn line(o: &Outlook) -> Option<String> {
     let mut all = Vec::new();
     if let Some(q) = o.quota_bytes {
@@ -149,7 +149,7 @@ fn until(o: &Outlook) -> Option<String> {
     })
 }
 
-/// What is to be looked at: what ends soon, and what is full soon.
+/// Warnings for a target whose paid time or room runs out soon.
 pub fn concerns(name: &str, o: &Outlook) -> Vec<String> {
     let mut all = Vec::new();
     if let (true, Some(at), Some(left)) = (o.ends_soon(), o.paid_until_ms, o.renew_in_days) {

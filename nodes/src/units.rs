@@ -156,7 +156,7 @@ pub fn parse_percent(text: &str) -> Result<f64, String> {
     if n > 0.0 && n <= 100.0 { Ok(n) } else { Err("a percentage must be above 0 and at most 100".into()) }
 }
 
-/// What a token permits.
+/// Parses a token's scope.
 pub fn parse_scope(text: &str) -> Result<zoneward_consensus::model::Scope, String> {
     use zoneward_consensus::model::Scope;
     let names = || Scope::ALL.map(Scope::name).join(", ");

@@ -320,7 +320,7 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
                 Some(Err(_)) => {}
                 None => return Ok(Some(self.next_seen().and_then(|s| self.judge(s, None)))),
             },
-            // What the base holds before this path is judged first: the problem must not shield it.
+            // Base entries before this path are judged first: the problem must not shield them.
             Some(Found::Problem { path, .. } | Found::Skipped { path, .. }) if !matches!(self.base.peek(), Some(Ok(b)) if path_cmp(&b.path, path).is_lt()) =>
             {
                 match self.walk.next() {

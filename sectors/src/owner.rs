@@ -378,7 +378,7 @@ pub(crate) mod tests {
             let theirs = other.to_public_key().encrypt(&mut SystemRng, oaep(&label), &dek.0).unwrap();
             let name = keys.public().fingerprint();
             assert_eq!(keys.unwrap(&name, &theirs, &label).unwrap(), dek);
-            // What is not 32 bytes is not a data key.
+            // A data key must have 32 bytes.
             let short = other.to_public_key().encrypt(&mut SystemRng, oaep(&label), &dek.0[1..]).unwrap();
             assert_eq!(keys.unwrap(&name, &short, &label), Err(UnwrapError::NotAuthentic(name)));
             assert_ne!(ours, keys.public().wrap(&dek, &label), "OAEP is random");

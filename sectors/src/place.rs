@@ -212,7 +212,7 @@ impl Place {
         let mut disks = self.disks.lock().unwrap_or_else(|e| e.into_inner());
         let known = disks.entry(device).or_default();
         if known.is_none() {
-            // What is held by its path only cannot be synced.
+            // An `O_PATH` descriptor cannot be synced.
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
             *known = openat(dir, c".", flags, Mode::empty()).ok();
         }

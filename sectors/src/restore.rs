@@ -392,7 +392,7 @@ where
     window.run(place, sectors, settings, progress, &mut report)?;
     place.forget_stored();
     finish_dirs(&mut placer, &mut dirs, &mut report, |_| true);
-    // What was put aside can be told, whatever ends this before.
+    // The files put aside can be reported even if the restore ends early.
     place.sync()?;
     report.tell(place);
     report.homes = spare.done();

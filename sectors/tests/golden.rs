@@ -1,4 +1,4 @@
-//! What earlier releases wrote is still opened, field by field; what is damaged gives the error it always gave.
+//! Files of earlier releases still open, field by field, and damaged ones still give the same errors.
 //!
 //! The files lie in `tests/golden`. `examples/make_golden.rs` made version 1; they are only ever added.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]

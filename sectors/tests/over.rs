@@ -117,7 +117,7 @@ fn picture(top: &Path) -> Picture {
 
 #[test]
 fn each_overwrite_rule_treats_each_existing_entry_as_the_table_says() {
-    // What stands there afterwards (stored, as it was), and whether what was there is kept.
+    // Each pair says whether the stored entry is there afterwards, and whether the old one is put aside.
     let (made, made_and_kept, left) = ((true, false), (true, true), (false, false));
     let rules = [Overwrite::IfDifferent, Overwrite::Always, Overwrite::IfChanged, Overwrite::IfNewer, Overwrite::Never];
     let table = [
@@ -287,7 +287,7 @@ fn contents(dest: &Path) -> BTreeSet<Vec<u8>> {
     picture(dest).into_values().map(|(.., content)| content).collect()
 }
 
-/// What a backup that saw the disk as it is now would say of it, as far as its content is stored.
+/// Describes the present files as a backup would, as far as their content is stored.
 fn newest(dest: &Path, wishes: &mut [Wish]) {
     for w in wishes {
         let at = dest.join(std::ffi::OsStr::from_bytes(&w.entry.path));

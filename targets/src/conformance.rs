@@ -25,9 +25,9 @@ use crate::target::{Incoming, Target};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Passed,
-    /// What was seen and what was wanted.
+    /// The actual and the expected result.
     Failed(String),
-    /// What the target says it cannot do.
+    /// The capability that the target says it lacks.
     Skipped(String),
 }
 
@@ -55,7 +55,7 @@ fn run_one(make: &dyn Fn() -> Box<dyn Target>, name: &'static str, check: Check)
     CheckResult { name, outcome }
 }
 
-/// What failed or was skipped, one line each; empty if all passed.
+/// The failed and skipped checks, one line each; empty if all passed.
 pub fn report(results: &[CheckResult]) -> String {
     let line = |r: &CheckResult| match &r.outcome {
         Outcome::Passed => None,

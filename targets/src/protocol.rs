@@ -61,7 +61,7 @@ pub struct Document {
     /// Milliseconds since 1970 at which the token ends.
     #[serde(default)]
     pub expires_ms: Option<u64>,
-    /// What this token may do: `writer`, `auditor`, `marker`.
+    /// This token's roles: `writer`, `auditor`, `marker`.
     pub roles: Vec<Role>,
     /// Names of the objects that it keeps; empty: it is of the first release, which knows `pointer.json` and
     /// `owner-key.json`.

@@ -17,7 +17,7 @@ pub use self::net::{S3Url, Server, SftpUrl, WebDavUrl};
 pub use self::server::ServerUrl;
 use crate::limits::{PATH_LEN_MAX, URL_LEN_MAX};
 
-/// What this release can open; the end of a message.
+/// The end of a message that lists the supported URLs.
 const SUPPORTED: &str = "this release supports file:///path/to/folder, zoneward://host:port/#fingerprint, s3://host/bucket/folder, webdav://host/folder and sftp://host/folder";
 
 /// Where a target is.

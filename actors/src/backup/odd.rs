@@ -99,7 +99,7 @@ mod tests {
             (0..left).for_each(|i| std::fs::write(dir.path().join(i.to_string()), "f").unwrap());
             let (path, ground, now) = (PathBuf::from("/s"), Some(ground(was)), ground(now));
             let before = Before { path, ground, files, entries: files + 1 };
-            // What a new pattern leaves out is there all the same.
+            // Files that a new pattern excludes still exist.
             let counts = Counts { files: 1, dirs: 1, ..Counts::default() };
             let refused = before.refuse_odd(dir.path(), &now, &counts);
             let is_asked = matches!(refused, Err(ZoneError::SourceMoved { .. }));

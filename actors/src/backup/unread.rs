@@ -363,7 +363,7 @@ mod tests {
         Entry { path, meta, xattrs: Vec::new(), link, extents, unsteady: false }
     }
 
-    /// What is added for `b` and `c`, which cannot be read and were further names of `a`.
+    /// The entries added for `b` and `c`, which cannot be read and were further names of `a`.
     fn added(base: &[Entry], own: &[Entry], names_only: bool, holders: &HashMap<Vec<u8>, Entry>) -> Vec<Entry> {
         let of = |all: Vec<Entry>| (Box::new(all.into_iter().map(Ok)) as Entries<'_>).peekable();
         let newest = of(vec![entry("b", "a", 0), entry("c", "a", 0)]);
@@ -387,7 +387,7 @@ mod tests {
         let (b, c) = (entry("b", "a", 0), entry("c", "a", 0));
         let (same, changed) = (HashMap::new(), HashMap::from([(b"a".to_vec(), entry("a", "", 1))]));
         let by_themselves = [entry("b", "", 1), entry("c", "b", 0)];
-        // What was compared with holds them.
+        // The base holds them.
         assert_eq!(added(&[], &[], true, &same), []);
         assert_eq!(added(&[], &[], true, &changed), by_themselves);
         // A whole catalog names `c`, which was not seen, but not `b`: another file that took its place could not be read.

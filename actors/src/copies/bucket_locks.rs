@@ -42,7 +42,7 @@ impl Guard {
         *self == Guard { versions: Some(false), locks: Some(false), ..Guard::default() }
     }
 
-    /// What somebody else did there, for people.
+    /// Messages about changes that somebody else made in the bucket.
     pub fn alarms(&self) -> Vec<String> {
         let mut out = Vec::new();
         if self.hidden > 0 {
@@ -61,7 +61,7 @@ impl Guard {
         out
     }
 
-    /// What is not as it should be, for people.
+    /// Messages about all problems, the alarms included.
     pub fn concerns(&self) -> Vec<String> {
         let mut out = self.alarms();
         if self.unlocked > 0 {
@@ -81,7 +81,7 @@ impl Guard {
     }
 }
 
-/// What a target says of itself alone.
+/// The protection that a target itself reports.
 pub fn known(target: &dyn Target) -> Result<Guard, TargetError> {
     let p = target.protection()?;
     Ok(Guard { versions: p.versions, locks: p.locks, kept_days: p.kept_days, ..Guard::default() })

@@ -34,10 +34,11 @@ impl TargetOut {
         Arc::new(Self { incoming: RwLock::new(Some(incoming)), pace, stripes })
     }
 
-    /// What the target has to answer about the sector of `len` bytes; none if it proves nothing, or not all of it passed here.
+    /// The expected stripe answers for the sector of `len` bytes; `None` if the target gives no proofs, or not all
+    /// bytes passed here.
     fn learned(&self, copy: CopyId, len: u64) -> Option<StripeSet> {
         let stripes = self.stripes.as_ref()?;
-        // What is read whole whenever it is looked at needs no answers.
+        // A sector that each audit reads in full needs no answers.
         Layout::of_file(len).filter(|l| l.segments() > SAMPLES)?;
         Some(StripeSet::new(copy, stripes.first(), &stripes.answers(len)?))
     }
@@ -57,7 +58,7 @@ impl TargetOut {
     /// Throws away what was written.
     pub fn abandon(&self) {
         if let Some(i) = self.take() {
-            // What cannot be removed now is found and removed by the next run.
+            // If the removal fails, the next run finds the file and removes it.
             crate::log::dropped("delete an unfinished copy", i.abandon());
         }
     }
@@ -101,7 +102,7 @@ pub(crate) fn resume_copy(zone: &Zone, known: &zoneward_consensus::model::Copy) 
     let t = zone.target(known.target).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
     t.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
     let incoming = begin_copy(zone, t.as_ref(), known.sector, (known.alias, known.id))?;
-    // What a target cannot hold across an interruption is sent again: the same bytes.
+    // A target that cannot resume gets the same bytes again.
     let held = if t.capabilities().resume { incoming.offset() } else { 0 };
     // Of what was sent before, nothing is learned: the next reading of all of it does that.
     let stripes = (held == 0).then(|| stripes(t.as_ref(), &keys, known.id)).flatten();

@@ -140,7 +140,7 @@ fn open_on(
     };
     let t = zone.target(target).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
     let incoming = t.open_with_epoch(alias, copy, zone.epoch())?;
-    // What a target cannot hold across an interruption is sent again: the same bytes.
+    // A target that cannot resume gets the same bytes again.
     let held = if known.is_some() && t.capabilities().resume { incoming.offset() } else { 0 };
     Ok((copy, TargetOut::new(incoming, zone.pace().clone(), None), held))
 }

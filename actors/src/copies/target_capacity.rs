@@ -15,7 +15,7 @@ use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
-/// What a target did not take from a daemon is brought to it again after so long, if nothing went from it until then.
+/// Time until a daemon offers a refused sector again, unless something is deleted from the target before.
 const BELIEVED: Duration = Duration::from_secs(3600);
 
 /// The target's own error, where one lies at the bottom of another.
@@ -29,7 +29,7 @@ pub(crate) fn target_error(e: &ZoneError) -> Option<&TargetError> {
         if let Some(t) = e.downcast_ref::<TargetError>() {
             return Some(t);
         }
-        // What an error of the operating system wraps is not among its sources.
+        // The error that an `io::Error` wraps is not among its sources.
         let inner = e.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
         next = inner.map(|e| e as &(dyn Error + 'static)).or_else(|| e.source());
     }
@@ -41,7 +41,8 @@ fn longest(class_log2: u8) -> u64 {
     (2u64 << class_log2) - 1
 }
 
-/// What a target takes after it did not take a sector of `len` bytes. `None`: its room and its disk are not the reason.
+/// The longest sector that a target may take after it refused one of `len` bytes. `None`: its room and its disk are not
+/// the reason.
 fn taken_after(e: &ZoneError, len: u64) -> Option<u64> {
     match target_error(e)? {
         TargetError::Full { .. } => Some(len.saturating_sub(1)),
@@ -65,9 +66,9 @@ pub(crate) fn refuse_long(state: &State, target: &dyn Target, sector: SectorId) 
     Err(TargetError::FilesEnd { op: Op::Open, what: format!("a copy of sector {sector}"), class_log2 })
 }
 
-/// What a run finds out about its targets.
+/// The limits of targets, as a run finds them.
 pub(crate) struct Room {
-    /// What they say themselves: files on some disks end early.
+    /// Limits that the targets report: some disks take no long files.
     by_length: Takes,
     /// Those that had no room for a sector: what they may take still, and what was said of it.
     full: BTreeMap<TargetId, (u64, String)>,
@@ -126,7 +127,7 @@ impl Room {
         !through.is_empty()
     }
 
-    /// What people are told of targets that lack copies for want of room, or because files there end early.
+    /// Messages about targets that lack copies because they are full or take no long files.
     pub fn told(self, state: &State) -> Vec<String> {
         let long = |w: &Work| content(state, w).filter(|(t, len)| !self.by_length.fits(*t, *len)).map(|(t, _)| t);
         let short: BTreeSet<TargetId> = plan(state).iter().filter_map(long).collect();
@@ -142,7 +143,7 @@ impl Room {
     }
 }
 
-/// What targets did not take from this node of late.
+/// Recent refusals of this node's sectors, by target.
 #[derive(Debug, Default)]
 pub(crate) struct Refused(Mutex<Refusals>);
 
@@ -183,7 +184,7 @@ impl Refusals {
         self.0.insert(target, Refusal { most, held, at });
     }
 
-    /// What they take now. One from which something went since it was looked at last takes all, until it says otherwise.
+    /// The targets' current limits. A deletion since the last look lifts a target's limit until it refuses again.
     fn takes(&mut self, held: impl Fn(TargetId) -> usize, now: Instant) -> Takes {
         self.0.retain(|target, refusal| {
             let before = std::mem::replace(&mut refusal.held, held(*target));

@@ -97,9 +97,9 @@ pub(crate) fn audit(
     if stopped { Err(ZoneError::Interrupted) } else { Ok(()) }
 }
 
-/// What is to be said of a copy that is wrong, if all others were given up before: while they are whole together, it goes on
-/// standing for its sector, and whole ones are made of them. It counts as one that did not answer, so that does not last: it is
-/// looked at again, and given up if it is still there after a day. `None`: it was stopped.
+/// Judges a damaged copy when all others were given up before. While the copies are whole together, this one still
+/// stands for its sector, and whole ones are made from them. It counts as silent, so it is audited again, and given up
+/// if it is still there after a day. `None`: the audit was stopped.
 fn weigh(zone: &Zone, copy: &BackupCopy, found: Found, p: &CopyProgress) -> Option<Found> {
     let Found::Wrong { why } = found else { return Some(found) };
     let state = zone.state();

@@ -66,7 +66,7 @@ pub struct Cluster {
     parts: Arc<Parts>,
 }
 
-/// What the tasks of a node share.
+/// State shared by a node's tasks.
 pub(crate) struct Parts {
     me: NodeId,
     identity: Arc<NodeIdentity>,
@@ -174,7 +174,7 @@ impl Cluster {
         (members.voter_ids().collect(), members.membership().get_joint_config().len() == 1)
     }
 
-    /// What it signs with.
+    /// This node's signing identity.
     pub(crate) fn identity(&self) -> &NodeIdentity {
         &self.parts.identity
     }
@@ -264,7 +264,7 @@ impl Cluster {
     pub fn applied(&self, revision: u64) -> Result<Arc<State>, CommandError> {
         let stopped = || CommandError::Stopped("this node stops".into());
         let mut at = None;
-        // What the leader acknowledged is on its way here, unless this node is removed.
+        // An entry that the leader acknowledged will arrive here, unless this node is removed.
         while self.view().revision < revision {
             let next = self
                 .block(async { tokio::time::timeout(self.parts.wait, self.parts.consensus.applied_beyond(at)).await });
@@ -351,7 +351,7 @@ impl Cluster {
         &self.parts.endpoint
     }
 
-    /// What this node answers other nodes: more kinds of calls can be served.
+    /// The services that answer other nodes. Callers may add more.
     pub fn services(&self) -> &Services {
         &self.parts.services
     }

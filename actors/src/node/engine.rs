@@ -174,7 +174,7 @@ fn watches(node: &Node) -> bool {
 fn stop_what_is_lost(node: &Node) {
     let view = node.cluster.view();
     for r in node.board.running() {
-        // What needs no lease cannot lose it. The view may not have the claim yet; then it is older than the lease.
+        // Work without a lease cannot lose one. The view may not have the claim yet; then it is older than the lease.
         let lost = r.epoch > 0 && view.revision >= r.epoch && !view.leases.contains_key(&r.epoch);
         if lost && !r.stop.swap(true, std::sync::atomic::Ordering::SeqCst) {
             info!(lease = r.epoch, work = r.kind, "lease lost: another node may do this by now");

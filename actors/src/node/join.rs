@@ -38,12 +38,12 @@ const SIGN_MS: u64 = 20_000;
 /// Bytes of what is kept of the introduction.
 const INTRODUCTION_LEN_MAX: u64 = 1 << 20;
 
-/// What a joiner is handed.
+/// The data that a joining node receives.
 #[derive(Serialize, Deserialize)]
 struct Payload {
     introduction: Introduction,
     certificate: String,
-    /// What a witness is not given.
+    /// `None` for a witness.
     keys: Option<Keys>,
 }
 
@@ -90,10 +90,10 @@ impl Introduction {
     }
 }
 
-/// What is kept of the introduction.
+/// The file that stores the introduction.
 const FILE: &str = "introduction.json";
 
-/// What an invite waits for, as the person who let it out sees it.
+/// An invite's progress, as the inviting person sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum Waiting {
@@ -138,7 +138,7 @@ impl Desk {
         self.with(token, |s| s.waiting = waiting);
     }
 
-    /// What an invite waits for; `None` if it is not of this desk.
+    /// An invite's progress; `None` if this desk did not issue it.
     pub fn look(&self, token: &TokenHash) -> Option<Waiting> {
         self.with(token, |s| s.waiting.clone())
     }
@@ -311,7 +311,7 @@ impl From<crate::home::HomeError> for JoinFailed {
     }
 }
 
-/// What a node came into.
+/// The result of joining a zone.
 #[derive(Debug)]
 pub struct Joined {
     pub node: NodeId,

@@ -30,7 +30,7 @@ fn read(home: &Home) -> Result<Vec<u8>, ZoneError> {
     Ok(fsx::read_limited(&path, FILE_LEN_MAX).map_err(io_at("read", &path))?)
 }
 
-/// What the zone is to know: this home's file took the place of another one.
+/// The command that tells the zone that this home's key file replaced another.
 pub fn replaced(before: &[u8], now: &[u8]) -> zoneward_consensus::command::Command {
     zoneward_consensus::command::Command::SetOwnerFile { before: sha256(&[before]), now: sha256(&[now]) }
 }

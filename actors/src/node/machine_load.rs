@@ -14,7 +14,7 @@ const METERED_EVERY: Duration = Duration::from_secs(300);
 /// It may take so long to answer.
 const METERED_WAIT: Duration = Duration::from_secs(5);
 
-/// What a node observes of its machine. `None`: the machine does not tell.
+/// The conditions that a node observes on its machine. `None`: the machine does not tell.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ambient {
@@ -121,7 +121,7 @@ fn on_battery(power: &Path) -> Option<bool> {
     battery.then_some(discharging && !mains)
 }
 
-/// What the network manager says of the line, where there is one.
+/// Asks NetworkManager, if there is one, whether the line is metered.
 fn metered() -> Option<bool> {
     let mut child = Command::new("nmcli")
         .args(["-g", "GENERAL.METERED", "device", "show"])

@@ -82,12 +82,12 @@ impl Handler for Read {
     }
 }
 
-/// What answers, as long as it is there.
+/// Upgrades a service's handle, or refuses the call if the node is stopping.
 pub(crate) fn alive<T>(it: &Weak<T>) -> Result<Arc<T>, Refusal> {
     it.upgrade().ok_or_else(|| Refusal::new(Retry::Later, "this node is stopping"))
 }
 
-/// What another node asks for.
+/// Parses another node's request.
 pub(crate) fn question<T: DeserializeOwned>(body: &[u8], what: &str) -> Result<T, Refusal> {
     serde_json::from_slice(body).map_err(|e| Refusal::new(Retry::Never, format!("{what} cannot be read: {e}")))
 }

@@ -39,7 +39,7 @@ pub const WAITING_MAX: usize = 16;
 /// Restores that ended and are still told of.
 pub const ENDED_MAX: usize = 64;
 
-/// What was asked for.
+/// A requested restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ask {
     pub checkpoint: CheckpointId,
@@ -47,7 +47,7 @@ pub struct Ask {
     pub paths: Vec<Vec<u8>>,
     /// An absolute path: everything comes to lie below it.
     pub to: PathBuf,
-    /// What happens to what is there.
+    /// The rule for existing files.
     pub overwrite: Overwrite,
     /// Reads everything back and compares.
     pub verify: bool,
@@ -79,9 +79,9 @@ pub struct Figures {
     pub damaged: u64,
     pub unreachable: u64,
     pub warnings: u64,
-    /// What was there and in no checkpoint, and is kept elsewhere now.
+    /// Number of existing entries that were put aside because no checkpoint holds them.
     pub put_aside: u64,
-    /// What was there and stays.
+    /// Number of existing entries that were left as they are.
     pub stayed: u64,
 }
 
@@ -98,7 +98,7 @@ pub struct Job {
     pub figures: Figures,
     /// Paths that could not be restored, and why; the first ones.
     pub failures: Vec<String>,
-    /// What was put aside, and where it is now; the first ones.
+    /// The first paths that were put aside, each with its new place.
     pub put_aside: Vec<(String, String)>,
     pub why: Option<String>,
     running: Option<Arc<Running>>,

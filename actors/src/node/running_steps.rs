@@ -16,7 +16,7 @@ pub struct StepReport {
     /// The kind of step: pack, upload, rebuild, publish, …
     pub kind: String,
     pub work: Vec<Work>,
-    /// What it is at now, for people.
+    /// The current activity, for display.
     pub label: String,
     pub done_bytes: u64,
     /// Zero: not known yet.

@@ -31,7 +31,7 @@ const CALLS_MAX: usize = 6;
 /// How often a waiting call looks whether this node stops.
 const STOP_LOOK: Duration = Duration::from_millis(100);
 
-/// What this node knows of the ways to targets that it cannot open.
+/// This node's routes to targets that it cannot open.
 pub(super) struct Routes {
     ways: Mutex<BTreeMap<TargetId, Way>>,
     /// Looks in a row that a node did not answer, and the number of its start then.

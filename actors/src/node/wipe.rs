@@ -19,7 +19,7 @@ use zoneward_sectors::fsx;
 use crate::home::WIPE_NOTE;
 use crate::home::{Home, HomeError, io_at};
 
-/// What opens the zone, or its owner's keys.
+/// Files that open the zone or its owner's keys.
 const FIRST: [&str; 10] = [
     "recovery-kit.html",
     "recovery-kit.html.old",
@@ -33,7 +33,7 @@ const FIRST: [&str; 10] = [
     "imports",
     "exports",
 ];
-/// What a daemon that still speaks to the zone can do without.
+/// Files that a daemon does not need in order to talk to the zone.
 const THEN: [&str; 9] = [
     "databases",
     "catalogs",
@@ -45,7 +45,7 @@ const THEN: [&str; 9] = [
     "recovery.json",
     "rollback.json",
 ];
-/// What it needs until then.
+/// Files that the daemon needs while it talks to the zone.
 const LAST: [&str; 13] = [
     "secrets",
     "introduction.json",
@@ -135,7 +135,7 @@ fn erase(path: &Path, device: u64, depth: usize) -> io::Result<()> {
         }
         return failed.map_or_else(|| fs::remove_dir(path), Err);
     }
-    // What has another name elsewhere may be somebody else's by that name.
+    // A file with another hard link may be somebody else's under that name.
     if kind.is_file() && meta.nlink() == 1 {
         overwrite(path, meta.len())?;
     }

@@ -68,7 +68,7 @@ struct Lying {
     real: OnceLock<PathBuf>,
 }
 
-/// What a number stands for.
+/// The kind of entry that a number stands for.
 #[derive(Clone, Copy, Hash)]
 enum What<'a> {
     Folder,
@@ -83,7 +83,7 @@ fn join(dir: &Path, path: &[u8]) -> PathBuf {
     if path.is_empty() { dir.to_owned() } else { dir.join(OsStr::from_bytes(path)) }
 }
 
-/// What is left of a path in a folder.
+/// The path relative to `dir`.
 fn below<'p>(path: &'p Path, dir: &Path) -> Option<&'p [u8]> {
     path.strip_prefix(dir).ok().map(|rest| rest.as_os_str().as_bytes())
 }

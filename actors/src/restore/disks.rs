@@ -24,13 +24,13 @@ const MOUNTED: &str = "a mounted";
 #[derive(Debug)]
 pub(super) struct Missing {
     pub at: PathBuf,
-    /// What lay on it, as a path in the source; empty for all.
+    /// The path in the source that was on this disk; empty for the whole source.
     pub inside: Vec<u8>,
     pub was: String,
     pub now: String,
 }
 
-/// What tells a file system from any other, if anything does.
+/// The file system's unique identity, if it has one.
 fn identity(g: &Ground) -> Option<&str> {
     g.mount.split_once(" (").map(|(_, identity)| identity.trim_end_matches(')'))
 }
@@ -61,7 +61,7 @@ pub(super) fn missing(zone: &Zone, source: SourceId, place: &Path) -> Vec<Missin
     let ground = |s: &Source| s.grounds.get(&zone.node()).cloned();
     // On a new machine nothing is as it was.
     let Some(was) = state.source_ever(source).and_then(ground) else { return Vec::new() };
-    // What is not there is made on what is around it.
+    // A missing path is created on the file system of its nearest ancestor.
     let Some(above) = place.ancestors().find(|p| p.exists()) else { return Vec::new() };
     let Ok(now) = ground_of(above, false) else { return Vec::new() };
     let device = |p: &Path| std::fs::metadata(p).ok().map(|m| m.dev());
@@ -71,7 +71,7 @@ pub(super) fn missing(zone: &Zone, source: SourceId, place: &Path) -> Vec<Missin
     let is_systems = || SYSTEMS.map(Path::new).into_iter().chain([&*home]).any(is_here);
     // In memory the place is known: if nothing is mounted there, this is what lies below.
     let is_below = || memory_at(&was).is_some_and(|at| mounts().is_ok_and(|all| all.iter().all(|m| m.point != at)));
-    // What lay beside the home moved with it to another disk.
+    // A source on the home's disk has moved with the home to another disk.
     let with_home = || {
         let around = |s: &&Source| located(state, zone.node(), s).is_ok_and(|p| home.starts_with(real(&p)));
         let beside = |g: Ground| identity(&g).is_some() && identity(&was).is_some() && !on_other(&g, &was);
@@ -89,7 +89,7 @@ pub(super) fn missing(zone: &Zone, source: SourceId, place: &Path) -> Vec<Missin
     {
         return vec![Missing { at, inside: Vec::new(), was, now }];
     }
-    // What lies there now somebody has put there.
+    // If the folder has content, somebody has put it there.
     let is_full = |p: &Path| std::fs::read_dir(p).is_ok_and(|mut d| d.next().is_some());
     let is_lost = |folder: &str, lasts: bool| {
         let (mounted, at) = (above == place && is_mounted(&now, folder), place.join(folder));

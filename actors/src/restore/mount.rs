@@ -44,7 +44,7 @@ pub enum Trouble {
     Unreadable(String),
 }
 
-/// What is known of one entry without its content.
+/// The metadata of one entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Node {
     pub ino: u64,
@@ -79,7 +79,7 @@ pub struct Shown {
     pub made: Stamp,
 }
 
-/// What lies under a name that no catalog tells of.
+/// The destination of a name that is in no catalog.
 #[derive(Clone, Copy, Debug)]
 enum Ref {
     Made(usize),
@@ -278,7 +278,7 @@ impl View {
         }
     }
 
-    /// What is known of an entry, and whether that is all.
+    /// An entry's metadata, and whether it is complete.
     pub fn node(&self, ino: u64) -> Result<(Node, bool), Trouble> {
         if let Spot::In(tree, ROOT) = self.split(ino) {
             return self.root_of(tree);
@@ -310,7 +310,7 @@ impl View {
         }
     }
 
-    /// What a name leads to, and whether that is all that is known of it.
+    /// Looks up a name. Returns its metadata, and whether that is complete.
     pub fn lookup(&self, parent: u64, name: &[u8]) -> Result<(Node, bool), Trouble> {
         match self.place(parent)? {
             ResolvedInode::Made(i) => match self.made.get(i).map(|m| &m.what) {
@@ -330,7 +330,7 @@ impl View {
         }
     }
 
-    /// What a directory holds, from its `from`th name on; `take` answers false when it takes no more.
+    /// Lists a directory from its `from`th name on, until `take` returns false.
     pub fn list(&self, ino: u64, from: u64, take: &mut dyn FnMut(u64, &Name) -> bool) -> Result<(), Trouble> {
         let (tree, table, at) = match self.place(ino)? {
             ResolvedInode::In(tree, table, at) => (tree, table, at),

@@ -54,7 +54,7 @@ impl<I> WithNewest<I> {
     }
 }
 
-/// What a checkpoint holds at the place of a branch. Of a source that it does not have, this is the newest state.
+/// A checkpoint's content at the place of a branch. Of a source that it does not have, this is the newest state.
 fn newest(
     zone: &Zone,
     catalogs: Catalogs<'_>,
@@ -62,7 +62,7 @@ fn newest(
     branch: &Branch,
     id: CheckpointId,
 ) -> Result<Newest, ZoneError> {
-    // What goes with the branch lies there in both, whichever links the other checkpoint holds on the way.
+    // The branch's sources keep their places in both, whichever links the other checkpoint holds on the way.
     let here: HashMap<SourceId, Vec<u8>> = branch.sources().map(|held| held.source).zip(branch.tops()).collect();
     let near = near(zone, catalogs, request, id).into_iter();
     let open = near.filter(|near| near.stays.is_none() && catalogs.are_open(&near.held.layers));

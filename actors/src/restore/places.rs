@@ -65,7 +65,7 @@ pub(super) fn places(
     if request.to.is_some() || !all.iter().any(Near::is_led) {
         return all;
     }
-    // What lies around others comes first.
+    // Outer sources come first.
     all.sort_by_key(|near| near.by_name.len());
     all = one_by_one(all, |near, before| {
         // Behind a link of its own it lies by itself.
@@ -80,7 +80,7 @@ pub(super) fn places(
             }
         }
     });
-    // What lies where it lay when it was read has the older right.
+    // A source that has not moved since it was read takes precedence.
     all.sort_by_key(|near| near.held.is_led_since(zone, checkpoint, near.led_ms));
     all = one_by_one(all, |near, before| {
         if near.stays.is_none() {

@@ -37,7 +37,7 @@ pub(super) struct Plan {
     pub shut: Vec<Branch>,
     /// Sources of which something is wanted and that do not go to their places, and why.
     pub stay: Vec<(Held, String)>,
-    /// What links may stand for.
+    /// The folders that links may stand for.
     pub ways: Arc<Ways>,
 }
 
@@ -106,7 +106,7 @@ impl Plan {
     }
 }
 
-/// What lay on a disk of its own does not go to the system's, because that one is not mounted, unless it is asked for.
+/// Refuses to restore to the system's disk when a source's own disk is not mounted, unless the request allows it.
 fn refuse_other_disk(
     zone: &Zone,
     catalogs: Catalogs<'_>,
@@ -131,7 +131,7 @@ fn layouts(zone: &Zone, catalogs: Catalogs<'_>, request: &RestoreRequest<'_>, al
     let layout = |dir: PathBuf, is_live, place: &dyn Fn(&Near) -> Option<Vec<u8>>| {
         let mut out = Layout { dir, is_live, placed: Vec::new(), unknown: Vec::new() };
         for (near, at) in all.iter().filter_map(|near| Some((near, place(near)?))) {
-            // What a catalog holds that is closed here nobody can tell.
+            // The content of a catalog that is closed here is unknown.
             if near.stays.is_none() && catalogs.are_open(&near.held.layers) {
                 out.placed.push(Placed { at, held: near.held.clone(), mute: false });
             } else {

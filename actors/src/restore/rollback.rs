@@ -70,12 +70,12 @@ impl RollbackError {
     }
 }
 
-/// What a rollback, or its undoing, came to.
+/// The result of a rollback, or of undoing one.
 #[derive(Debug, Default)]
 pub struct Done {
-    /// What was restored by this run.
+    /// The report of this run's restore.
     pub restored: RestoreReport,
-    /// What a person should know.
+    /// Warnings for the user.
     pub told: Vec<String>,
     /// How much of that a disk or a user could by nature not keep: it is no failure.
     pub natural: usize,

@@ -21,7 +21,7 @@ use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::errors::ZoneError;
 
-/// What is Zoneward's own on this machine, by real paths.
+/// Zoneward's own files and folders on this machine, by real paths.
 struct Own {
     /// The zone's home, and its targets.
     folders: Vec<PathBuf>,
@@ -99,6 +99,6 @@ fn is_cache(dir: &Path) -> bool {
         return false;
     }
     let read = std::fs::File::open(&tag).and_then(|tag| tag.take(64).read_to_end(&mut head));
-    // What this user cannot read may be such a mark.
+    // A file that this user cannot read may be such a mark.
     read.is_err() || is_cachedir_tag(&head)
 }

@@ -32,7 +32,7 @@ use crate::zone::errors::ZoneError;
 pub use entries::{Entries, Links, Told};
 use looked::{Looked, Moment};
 
-/// What a source says of a path.
+/// A source's verdict on a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Word {
     Holds,
@@ -58,7 +58,7 @@ pub struct Placed {
     pub held: Held,
     /// Relative, as in a tar.
     pub at: Vec<u8>,
-    /// What it holds is not handed out: another key opens it. It speaks all the same.
+    /// The source's entries are not returned, because another key opens them. Its verdicts on paths still count.
     pub mute: bool,
 }
 
@@ -98,7 +98,7 @@ impl std::fmt::Debug for Branch {
     }
 }
 
-/// What is left of a path inside `top`.
+/// The path relative to `top`.
 pub(crate) fn below<'p>(path: &'p [u8], top: &[u8]) -> &'p [u8] {
     let rest = path.get(top.len()..).unwrap_or_default();
     rest.strip_prefix(b"/").unwrap_or(rest)
@@ -112,7 +112,7 @@ pub(crate) fn join(top: &[u8], path: &[u8]) -> Vec<u8> {
     }
 }
 
-/// What these sources of a checkpoint hold, the most important first.
+/// The branches of these sources of a checkpoint, the most important first.
 pub fn branches(state: &State, checkpoint: CheckpointId, sources: Vec<Placed>) -> Vec<Branch> {
     let (up_to, tasks) = state.checkpoints.get(&checkpoint).map(|c| (c.seq, &c.tasks[..])).unwrap_or_default();
     let speaker = |p: Placed| {
@@ -146,8 +146,8 @@ pub fn tree_of(state: &State, me: NodeId, checkpoint: CheckpointId) -> Vec<Branc
     branches(state, checkpoint, held_by(state, me, checkpoint).into_iter().map(Placed::by_name).collect())
 }
 
-/// What a checkpoint holds where these paths lie, by the sources around them; and those of which nobody can tell here, because
-/// another key opens their catalogs.
+/// A checkpoint's content at these paths, from the sources around them. Also returns the sources whose catalogs need
+/// another key.
 pub fn tree_around(
     zone: &Zone,
     opener: &Opener,
@@ -164,8 +164,8 @@ pub fn tree_around(
 /// The entries of a part of the tree.
 pub type Region = std::iter::Flatten<std::vec::IntoIter<Entries>>;
 
-/// What a checkpoint holds at a source's place and below it, whoever read it last; paths are those inside the source. Of the
-/// others only those count that can be read here.
+/// The checkpoint's content at and below a source's place, whichever source read it last. Paths are relative to the
+/// source. Of the others only those count that can be read here.
 pub fn region_of(zone: &Zone, opener: &Opener, checkpoint: CheckpointId, source: &Held) -> Result<Region, ZoneError> {
     region(zone, opener, checkpoint, source, |held| Some(names::inside(&held.path)))
 }
@@ -221,7 +221,7 @@ impl Branch {
         self.speakers.iter().all(|s| s.mute)
     }
 
-    /// What it holds at `top` and below, in path order, with paths from there on. `open` reads a chain of layers.
+    /// The entries at and below `top`, in path order, with paths relative to it. `open` reads a chain of layers.
     pub fn entries<E>(&self, top: &[u8], mut open: impl FnMut(&[LayerId]) -> Result<Merge, E>) -> Result<Entries, E> {
         let chains = self.speakers.iter().map(|s| open(&s.held.layers)).collect::<Result<_, E>>()?;
         Ok(Entries::new(self.speakers.clone(), top, chains))

@@ -66,7 +66,7 @@ impl UserError {
     }
 }
 
-/// What stands for a place in the name of a folder.
+/// A short hash of a URL, for the name of a folder.
 fn of_url(url: &Url) -> String {
     let hash = zoneward_sectors::crypto::sha256(&[url.to_string().as_bytes()]).to_string();
     hash.chars().take(16).collect()
@@ -85,7 +85,7 @@ fn remove_all(dir: &Path) -> Result<(), UserError> {
     remove_slowly(&gone)
 }
 
-/// What a cut removal left of it is in nobody's way.
+/// Removes a folder. Leftovers of an interrupted removal do no harm.
 fn remove_slowly(dir: &Path) -> Result<(), UserError> {
     match std::fs::remove_dir_all(dir) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => {

@@ -51,7 +51,7 @@ impl SectorIn for OnTarget {
 
 /// The copy's stored bytes, if this node holds them for another.
 pub(crate) fn staged(home: &Home, copy: CopyId) -> Option<Staged> {
-    // What cannot be opened is not held: another copy may do.
+    // A file that cannot be opened counts as absent: another copy may do.
     fsx::open_read(&home.staged(copy)).ok().map(Staged)
 }
 
@@ -117,7 +117,7 @@ impl Opener {
         copies.with_others(c.sector, copies.known(c)?)
     }
 
-    /// What can be read of one copy, whatever else of it is wrong.
+    /// The readable records of one copy, even if others are damaged.
     pub(crate) fn records(&self, c: &BackupCopy) -> Result<Records, SectorReadError> {
         let copies = &self.0.copies;
         copies.records(copies.known(c)?, Asked::Always)
@@ -175,8 +175,8 @@ impl Opener {
         self.0.copies.wrong(sector)
     }
 
-    /// What was read through `reader` cannot be had, or is not the content that it should be: a reader that looks closer, if
-    /// there is one. All copies were asked already, but one may hold other bytes under a right tag: leaf hashes show that.
+    /// Returns a stricter reader, if there is one, after `reader` failed or gave wrong content. All copies were asked
+    /// already, but one may hold other bytes under a right tag: leaf hashes show that.
     pub fn next_copy(
         &self,
         number: u32,

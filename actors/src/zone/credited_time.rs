@@ -16,7 +16,7 @@ use crate::home::{Home, io_at};
 use crate::zone::Authority;
 use crate::zone::errors::ZoneError;
 
-/// What counts at most over a restart, ms.
+/// The most time that is credited across a restart, ms.
 const RESTART_MS_MAX: u64 = 24 * 3_600_000;
 /// Bytes of the file.
 const FILE_LEN_MAX: u64 = 4096;

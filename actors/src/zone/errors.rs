@@ -102,7 +102,7 @@ pub enum ZoneError {
     Witness,
     #[error("a daemon serves this home: stop it first")]
     Served,
-    /// What was begun under the lease does not count any more; nothing that was acknowledged is touched.
+    /// Work begun under the lease no longer counts. Acknowledged work is untouched.
     #[error("the lease on this work has ended: another node continues it")]
     LeaseEnded,
     #[error("interrupted")]

@@ -53,7 +53,7 @@ impl std::fmt::Debug for Still {
 }
 
 impl Zone {
-    /// What this handle sees now, to read from after the home was let go.
+    /// A frozen view of the zone, for reading after the home is released.
     pub fn still(&self) -> Still {
         let home = Arc::new(Home::guest(self.home.dir()));
         let (keys, owner_sign, state) =
@@ -139,7 +139,7 @@ impl Still {
         id.and_then(|id| self.copies.get(&id)).map_or(&[], Vec::as_slice)
     }
 
-    /// What a person calls a target.
+    /// A target's name, for messages.
     pub(crate) fn target_name(&self, id: TargetId) -> &str {
         self.state.targets.get(&id).map_or("?", |t| &t.name)
     }

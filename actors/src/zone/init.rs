@@ -34,7 +34,7 @@ pub struct TargetAccess {
     pub credentials: Option<Credentials>,
 }
 
-/// What a new zone is to be.
+/// The settings of a new zone.
 #[derive(Clone, Debug)]
 pub struct NewZone {
     pub name: String,
@@ -160,7 +160,7 @@ fn never_used(target: &dyn Target) -> Result<bool, TargetError> {
     Ok(true)
 }
 
-/// What an interrupted `init` left: nothing in it was ever used.
+/// Deletes the leftovers of an interrupted `init`, which were never used.
 pub(crate) fn clear_unfinished(home: &Home) -> Result<(), ZoneError> {
     let exists = |path: &Path| path.try_exists().map_err(io_at("look for", path));
     let keys = [home.zone_secret(), home.owner_key(), home.secrets().join("node-identity")];
@@ -229,13 +229,13 @@ pub fn set_credentials(zone: &mut Zone, id: TargetId, credentials: &Credentials)
     Ok(())
 }
 
-/// What opens a target; `None` if it needs nothing.
+/// A target's credentials; `None` if it needs none.
 pub fn credentials_of(zone: &Zone, id: TargetId) -> Result<Option<Credentials>, ZoneError> {
     let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget("the zone does not know it".into()))?;
     known.credentials.as_ref().map(|sealed| open_credentials(zone.keys(), id, sealed)).transpose()
 }
 
-/// What is to be changed of a target.
+/// Changes to a target's settings.
 #[derive(Debug, Default)]
 pub struct Edit {
     pub name: Option<String>,
@@ -261,7 +261,7 @@ pub fn edit_target(zone: &mut Zone, id: TargetId, edit: Edit) -> Result<(), Zone
         .then(|| zoneward_targets::open(edit.url.as_ref().unwrap_or(&old), Some(id), credentials.as_ref()))
         .transpose()?;
     let Edit { name, url, credentials: new, domain, leaving } = edit;
-    // What may be refused comes first.
+    // The command that may be refused comes first.
     let url = url.map(|u| u.to_string());
     zone.propose(Command::EditTarget { target: id, name, url, domain, leaving })?;
     if let Some(c) = new {
@@ -279,8 +279,8 @@ pub fn put_owner_key(zone: &mut Zone, keyfile: &OwnerKeyFile, with_passphrase: b
     let targets: Vec<_> = zone.targets().iter().map(|(id, t)| (*id, t.clone())).collect();
     let mut refused = None;
     for (id, target) in targets {
-        // What it should hold comes first: whoever looks meanwhile must not put the old one back. If it does not hold it
-        // in the end, a check names it, and the next backup puts it there.
+        // Record the new hash first, so that nobody puts the old key back meanwhile. If the write fails, a check
+        // reports it, and the next backup writes the key.
         zone.propose(Command::SetTarget { target: id, paused: None, owner_key_hash: Some(hash) })?;
         refused = refused.or(crate::zone::sealed_key::put(target.as_ref(), zone.keys().alias(id), &bytes).err());
     }

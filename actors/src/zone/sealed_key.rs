@@ -24,12 +24,12 @@ pub(crate) fn put(target: &dyn Target, alias: ZoneAlias, bytes: &[u8]) -> Result
     names.map(|name| target.put_object(alias, name, bytes)).fold(Ok(()), Result::and)
 }
 
-/// What a target has in place of the two files that it should have.
+/// The faults in a target's two key files.
 struct Wrong {
     /// The right bytes, if one of the two has them.
     right: Option<Vec<u8>>,
     names: Vec<ObjectName>,
-    /// What a person should hear of, as far as it is there.
+    /// The message for the user, if there is one.
     told: Option<String>,
     /// One of them has a passphrase's seal too.
     with_passphrase: bool,
@@ -71,14 +71,14 @@ fn forms(home: &Home, state: &State) -> Option<(Digest, [Vec<u8>; 2])> {
     (!outdated).then(|| (hash, [file.without_passphrase().to_bytes(), file.to_bytes()]))
 }
 
-/// What the other targets hold by the state, if this home has it too.
+/// The key file that the state records for other targets, if this home has it too.
 fn like_others(state: &State, but: TargetId, forms: &[Vec<u8>; 2]) -> Option<Vec<u8>> {
     let held = |hash| state.targets.values().any(|t| t.id != but && t.owner_key_hash == Some(hash));
     forms.iter().find(|form| held(sha256(&[form]))).cloned()
 }
 
-/// What a target that was never given a sealed key is to get: what the other targets hold, for this home's file may be an
-/// older one; but where the owner changed the keys last in this home, or no other target can be asked, this home's.
+/// Chooses a target's first sealed key. It is that of the other targets, because this home's file may be older. This
+/// home's file is used if the owner last changed the keys here, or no other target can be asked.
 fn first(zone: &Zone, id: TargetId) -> Option<Vec<u8>> {
     let state = zone.state();
     let own = forms(&zone.home, state);
@@ -137,7 +137,7 @@ pub(crate) fn look(
         return None;
     }
     if let Some(bytes) = right {
-        // What fails is tried with the next look, and with the next head.
+        // A failed write is tried again at the next look, and with the next head.
         crate::log::dropped("put the owner's key back on a target", mend(target, t.alias, &found.names, &bytes));
     }
     Some(Command::Misshown { target: id, wrote: t.pointer?.hash, what: found.told? })

@@ -13,7 +13,7 @@ use crate::clock::now_ms;
 const RATE_EVERY: Duration = Duration::from_secs(1);
 /// Longest sleep between two looks at the rate.
 const NAP: Duration = Duration::from_millis(100);
-/// What may be sent at once after a pause, as a part of a second's worth.
+/// The burst allowed after a pause, in seconds at the full rate.
 const BURST_S: f64 = 0.25;
 
 /// The pace of one process, shared by everything in it that sends.

@@ -30,7 +30,7 @@ pub trait Ways: Send + Sync {
     fn line(&self, target: TargetId) -> Arc<dyn Line>;
 }
 
-/// What a person calls a node.
+/// A node's name, for messages.
 pub(crate) fn device_name(state: &State, node: NodeId) -> String {
     state.nodes.get(&node).map_or_else(|| node.to_string(), |n| n.name.clone())
 }

@@ -148,7 +148,7 @@ impl Storage {
         Arc::clone(&lock(&self.0.members))
     }
 
-    /// What the core is writing.
+    /// The raft core's writes in progress.
     pub(crate) fn writes(&self) -> &Arc<Writes> {
         &self.0.writes
     }

@@ -1,4 +1,5 @@
-//! What a node's raft core is writing. Other tasks can read this while the core and the store wait for the disk.
+//! The writes that a node's raft core has in progress. Other tasks can read this while the core and the store wait for
+//! the disk.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

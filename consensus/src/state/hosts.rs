@@ -51,7 +51,7 @@ pub fn looks_public(host: &str) -> bool {
     host.parse().map_or_else(|_| host.contains('.') && !HOME_NAMES.split(' ').any(ends), is_public)
 }
 
-/// What two targets seem to have in common, the least first.
+/// The place that two targets seem to share, from the least shared to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Shared {
     Nothing,

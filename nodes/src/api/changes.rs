@@ -41,13 +41,13 @@ pub async fn ask_zone<T: Send + 'static>(
     })
 }
 
-/// What a POST makes gets an id that follows from token, route, key and body: sent again, on any node and after any
-/// restart, it meets what the first one made. Nothing has to be remembered for it, so nothing has to be bounded.
+/// Derives the id of a POST's result from token, route, key and body. A repeated request finds the first one's result,
+/// on any node and after any restart. Nothing has to be remembered for it, so nothing has to be bounded.
 pub struct Once {
     id: Option<[u8; 16]>,
 }
 
-/// What is there already under a key.
+/// The earlier use of an idempotency key.
 pub enum Before {
     Nothing,
     Same,
@@ -79,7 +79,7 @@ impl Once {
         self.id.unwrap_or_else(random)
     }
 
-    /// What the key has made before.
+    /// Looks for a record that this key has already created.
     pub fn before<K: Ord, V>(&self, all: &BTreeMap<K, V>, of: impl Fn([u8; 16]) -> K) -> Before {
         let Some(id) = self.id else { return Before::Nothing };
         let (mut from, mut to) = (id, id);

@@ -128,7 +128,7 @@ fn make() -> Value {
     doc
 }
 
-/// What a request needs.
+/// The authorization that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     Nothing,
@@ -182,7 +182,7 @@ pub fn route(path: &str) -> Option<&'static str> {
     find(path).map(|r| r.path)
 }
 
-/// What a request needs, if it is one that is served.
+/// The authorization that a request needs; an error if its route is not served.
 pub fn need(method: &Method, path: &str) -> Result<Need, Problem> {
     let route = find(path).ok_or_else(|| Problem::not_found("nothing is served under this path"))?;
     let of = route.methods.iter().find(|(m, _)| m == method).map(|(_, need)| *need);

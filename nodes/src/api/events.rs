@@ -1,4 +1,4 @@
-//! What changes, as it changes: server-sent events whose ids are revisions of the state.
+//! Live changes as server-sent events, whose ids are revisions of the state.
 //!
 //! While somebody listens, and for [`LINGER`] after, one thread compares the state with what it was and keeps the last
 //! [`EVENTS_MAX`] differences. Each stream reads them at its own pace; one that comes back too late, or reads too slowly, is
@@ -32,7 +32,7 @@ const LINGER: Duration = Duration::from_secs(300);
 /// How long it takes at most until a stop is seen.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// What a client may listen to.
+/// The topics that a client may subscribe to.
 pub const TOPICS: [&str; 7] = ["zone", "nodes", "sources", "targets", "checkpoints", "sectors", "steps"];
 
 /// One record that is new, other than before, or gone.
@@ -52,11 +52,11 @@ pub struct Event {
     pub more: BTreeSet<&'static str>,
 }
 
-/// What a stream reads next.
+/// The next item of a stream.
 #[derive(Debug)]
 pub enum Next {
     Event(Arc<Event>),
-    /// What lies between is no longer known: go on from here.
+    /// The events in between are no longer kept: continue from this revision.
     Resync(u64),
     /// Nothing yet.
     Wait,
@@ -116,7 +116,7 @@ impl Events {
         }
     }
 
-    /// What the next state is compared with; `None` while nobody listens.
+    /// The state to compare the next one with; `None` while nobody listens.
     fn base(&self, now: Instant) -> Option<Arc<State>> {
         let mut ring = lock(&self.ring);
         let streams = lock(&self.streams);
@@ -142,7 +142,7 @@ impl Events {
         self.newest.send_replace(end);
     }
 
-    /// What comes after a revision.
+    /// The next item after a revision.
     pub fn after(&self, revision: u64) -> Next {
         let ring = lock(&self.ring);
         if revision < ring.start {

@@ -1,4 +1,4 @@
-//! What every request passes first and every answer last.
+//! The outermost middleware, which every request and answer passes.
 
 use std::time::Instant;
 
@@ -57,7 +57,7 @@ fn bearer(req: &ServiceRequest) -> Result<Option<&str>, Problem> {
 
 /// Who asks: needed where a scope is.
 async fn login(req: &ServiceRequest, api: &Api, need: Need) -> Result<Option<Login>, Problem> {
-    // What is open to all is open to whoever holds a token that has ended.
+    // A public route is open even with an expired token.
     let open = matches!(need, Need::Nothing);
     let text = match bearer(req) {
         Err(_) if open => return Ok(None),
@@ -89,7 +89,7 @@ fn from_here(req: &ServiceRequest) -> bool {
     req.peer_addr().is_some_and(|a| a.ip().is_loopback())
 }
 
-/// What is asked of every request.
+/// The checks that every request must pass.
 async fn check(req: &ServiceRequest) -> Result<Option<Login>, Problem> {
     if !host_ok(req) {
         return Err(Problem::host());
@@ -97,7 +97,7 @@ async fn check(req: &ServiceRequest) -> Result<Option<Login>, Problem> {
     if headers_len(req) > HEADERS_LEN_MAX {
         return Err(Problem::headers(HEADERS_LEN_MAX));
     }
-    // What the table does not know never reaches the router: the two cannot differ over how a path is written.
+    // A path that is not in the table never reaches the router, so the two cannot read it differently.
     let need = document::need(req.method(), req.path())?;
     let api = req.app_data::<Data<Api>>().ok_or_else(|| Problem::internal("the node stops"))?.clone();
     login(req, &api, need).await

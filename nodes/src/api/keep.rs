@@ -117,7 +117,7 @@ pub async fn forget(api: web::Data<Api>, req: HttpRequest, path: web::Path<Strin
     show(&api, &req, &state, id)
 }
 
-/// What the zone would refuse, with what can be done about it.
+/// Checks that the zone would let this checkpoint be forgotten. The error says what to do.
 fn may_go(state: &State, c: &Checkpoint) -> Result<(), Problem> {
     if !c.is_complete() {
         return Err(Problem::conflict("the checkpoint is not complete"));

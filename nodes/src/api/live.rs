@@ -1,4 +1,4 @@
-//! What anybody may ask: does the process turn, can the node serve, which release is it. Cheap, and never touches a target.
+//! Public routes: liveness, readiness and version. Cheap, and never touches a target.
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::CACHE_CONTROL;

@@ -1,5 +1,5 @@
-//! What Prometheus reads. Only what the zone can tell truly; names and units as in docs/api.md. Labels are names that people
-//! gave, never ids, hashes or paths: a source is called by the last part of its path.
+//! Metrics for Prometheus. Only what the zone can tell truly; names and units as in docs/api.md. Labels are names that
+//! people gave, never ids, hashes or paths: a source is called by the last part of its path.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -79,7 +79,7 @@ pub const REQUESTS: &str = "zoneward_http_request_duration_seconds";
 /// Kinds of steps.
 const KINDS: [&str; 9] = ["pack", "stage", "upload", "rebuild", "system", "publish", "tidy", "store", "finish"];
 
-/// What it is made from.
+/// The inputs of the metrics.
 struct Figures<'a> {
     version: &'a str,
     state: &'a State,

@@ -252,7 +252,7 @@ impl Problem {
             StatusCode::PAYLOAD_TOO_LARGE => Self::too_large(super::BODY_LEN_MAX),
             StatusCode::UNSUPPORTED_MEDIA_TYPE => Self::media_type(),
             s if s.is_client_error() => Self { status: s, ..Self::malformed(e.to_string()) },
-            // What went wrong inside is nobody's business outside.
+            // Internal errors are not shown to clients.
             _ => Self::internal("its own log says more"),
         }
     }

@@ -21,7 +21,7 @@ const WAIT: (Duration, Duration) = (Duration::from_millis(50), Duration::from_se
 /// A quiet time after which failed logins are forgotten.
 const FORGET: Duration = Duration::from_secs(60);
 
-/// What a token may still ask.
+/// A token's remaining allowance of requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rate {
     pub remaining: u32,

@@ -1,4 +1,4 @@
-//! What the zone holds: lists and single things.
+//! Routes that read the zone's records, as lists or one by one.
 
 use actix_web::{HttpRequest, get, web};
 use utoipa::IntoParams;

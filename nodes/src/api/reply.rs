@@ -34,7 +34,7 @@ fn tags<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = &
     headers.get_all(name).filter_map(|v| v.to_str().ok()).flat_map(|v| v.split(',')).map(str::trim)
 }
 
-/// What a change was made from must still be so. `settings` is what the record is now.
+/// Checks that the record has not changed since the client read it. `settings` is what the record is now.
 pub fn if_match(req: &HttpRequest, settings: &Digest) -> Result<(), Problem> {
     let mut seen = tags(req.headers(), &IF_MATCH).filter(|t| *t != "*").peekable();
     if seen.peek().is_none() {

@@ -225,7 +225,7 @@ pub async fn put_schedule(
             reply::if_match(&req, &digest)?;
             StatusCode::OK
         }
-        // What it was made from is gone, or never was.
+        // The schedule that the change is based on does not exist.
         None if req.headers().contains_key(IF_MATCH) => return Err(Problem::stale()),
         None => StatusCode::CREATED,
     };

@@ -25,7 +25,7 @@ const BEAT: Duration = Duration::from_secs(15);
 const STUCK: Duration = Duration::from_secs(30);
 /// Pieces that wait for a client.
 const WAITING_MAX: usize = 16;
-/// What a client waits before it comes back, ms.
+/// A client's delay before it reconnects, ms.
 const RETRY_MS: u32 = 3000;
 
 /// The route: the only one that HEAD does not reach.
@@ -127,7 +127,7 @@ impl Feed {
         let mut at = from.unwrap_or_else(|| self.api.node.cluster.view().revision);
         self.send(format!("retry: {RETRY_MS}\nid: {at}\n: revision {at}\n\n")).await?;
         if from.is_none() {
-            // What it saw last is of a future that did not come about.
+            // The client's last revision is one that this zone has not reached.
             self.resync(at).await?;
         }
         let mut beat = tokio::time::interval(BEAT);

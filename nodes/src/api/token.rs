@@ -4,10 +4,10 @@ use zoneward_consensus::model::{State, Token};
 use zoneward_sectors::crypto::{fill_random, same_secret, sha256};
 use zoneward_sectors::ids::{Digest, TokenId, hex, unhex};
 
-/// What a token's text begins with, so that scanners for secrets find it.
+/// The prefix of a token's text, so that scanners for secrets find it.
 const PREFIX: &str = "zwt";
 
-/// What a bearer shows. Never printed but once, when it is made.
+/// A bearer's secret. It is printed only once, when it is made.
 pub struct Secret {
     pub id: TokenId,
     secret: [u8; 32],
@@ -31,7 +31,7 @@ impl Secret {
         format!("{PREFIX}_{}_{}", self.id, hex(&self.secret))
     }
 
-    /// What the zone keeps.
+    /// The hash that the zone stores.
     pub fn hash(&self) -> Digest {
         sha256(&[b"zoneward token\0", &self.id.0, &self.secret])
     }

@@ -1,5 +1,5 @@
-//! What people and programs change: sources, targets, nodes, and a backup now. Every change of a record says by `If-Match`
-//! what it was made from; the zone compares again when it applies it, so that of two who saw the same only one wins.
+//! Routes that change sources, targets and nodes, or start a backup. Each change names the version that it is based on
+//! in `If-Match`. The zone compares again when it applies the change, so only one of two racing clients wins.
 
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
@@ -371,7 +371,7 @@ fn readers(state: &State, asked: &[String]) -> Result<Vec<NodeId>, Problem> {
     Ok(all)
 }
 
-/// What the zone would refuse, told by the part that is wrong.
+/// Checks for values that the zone would refuse, and names the wrong field.
 fn check(s: &Source) -> Result<(), Problem> {
     if !(-50..=50).contains(&s.priority) {
         return Err(Problem::value("/priority", "-50 … 50"));

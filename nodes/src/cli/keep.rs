@@ -1,4 +1,4 @@
-//! What can be typed about keeping and forgetting.
+//! Arguments of the commands that keep and forget checkpoints.
 
 use clap::{Args, Subcommand};
 

@@ -103,7 +103,7 @@ impl Client {
         let stream = UnixStream::connect(super::socket::short(&folder)).await.map_err(no_daemon)?;
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
-        // What follows may be an invite's token.
+        // The rest of the path may be an invite's token.
         let route = path.split(['/', '?']).nth(2).unwrap_or_default();
         debug!(request = Self::id(), method = method.as_str(), route, "asks the daemon");
         let exchange = async move {
@@ -169,7 +169,7 @@ impl Client {
         self.get("/local/status")?.ok_or(ClientError::Answer)
     }
 
-    /// What the node itself works on.
+    /// The node's own running steps.
     pub fn steps(&self) -> Result<Vec<StepReport>, ClientError> {
         self.get("/local/steps")?.ok_or(ClientError::Answer)
     }

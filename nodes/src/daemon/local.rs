@@ -1,4 +1,4 @@
-//! What the daemon answers on the socket in its home: the state, commands, and how the node does. For this release's own
+//! The daemon's routes on the socket in its home: the state, commands, and the node's health. For this release's own
 //! command line; programs use the REST API.
 
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ use zoneward_transport::Invite;
 
 use crate::log::{REQUEST_ID, is_request_id, request_id};
 
-/// What the answers are made from.
+/// State shared by the handlers.
 pub struct Shared {
     pub node: Arc<Node>,
     pub health: HealthBoard,
@@ -174,7 +174,7 @@ async fn state(shared: web::Data<Shared>, after: web::Query<After>) -> HttpRespo
     HttpResponse::Ok().json(&*view)
 }
 
-/// What this node works on: at once, without asking the others.
+/// Lists this node's running steps at once, without asking the others.
 async fn steps(shared: web::Data<Shared>) -> HttpResponse {
     HttpResponse::Ok().json(shared.node.board.report())
 }

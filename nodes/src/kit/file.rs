@@ -46,7 +46,7 @@ struct Pending {
     key: Digest,
 }
 
-/// What became of a kit that waited.
+/// The outcome for a pending kit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Settled {
     /// Its keys are the zone's: it is in its place.

@@ -40,7 +40,7 @@ impl From<Ambiguous> for Failure {
     }
 }
 
-/// What has to happen before a source is added, or gets other readers.
+/// The step needed before a source is added, or gets other readers.
 #[derive(Debug)]
 pub(crate) enum Before {
     Nothing,

@@ -49,7 +49,7 @@ impl Typed {
         let (body, slash) = body.strip_suffix('/').map_or((body, ""), |b| (b, "/"));
         let parts: Vec<&str> = body.split('/').collect();
         let (mut at, mut taken, mut links) = (PathBuf::from("/"), 0, 0);
-        // What links say and is still to be gone, the next name last.
+        // Components of link targets that are still to be followed, the next one last.
         let mut said: Vec<OsString> = Vec::new();
         while !said.is_empty() || !at.starts_with(source) {
             let next = match (said.pop(), parts.get(taken)) {
@@ -63,7 +63,7 @@ impl Typed {
                 }
             };
             let place = at.join(&next);
-            // What leads to the source is no link, and in it none is followed.
+            // The source's ancestors are not links, and links inside it are not followed.
             let known = next == ".." || source.starts_with(&place) || at.starts_with(source);
             let link = if known { None } else { self.shares.read_link(&place)? };
             if let Some(link) = link {
@@ -175,7 +175,7 @@ mod tests {
         for source in [top, "/"] {
             assert_eq!(of(Path::new(source)).led(&inside).unwrap(), inside);
         }
-        // What others read, or what has a name of its own, does not lie where this device's links lead.
+        // This device's links do not lead to another device's source, or to one with a dfs name.
         let docs = format!("{top}/real [1]/docs");
         for (source, nodes, led) in
             [(&docs[..], &[][..], true), (&docs, &[NodeId([2; 16])], false), ("dfs://media/docs", &[], false)]

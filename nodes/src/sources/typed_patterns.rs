@@ -31,7 +31,7 @@ pub(crate) struct Meant {
     here: Option<PathBuf>,
 }
 
-/// What a person should know of their patterns.
+/// Notes for the user about their patterns.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
     /// How they are understood, or have to be written.
@@ -135,7 +135,7 @@ impl Meant {
 }
 
 impl Notes {
-    /// What there is to tell. A try names patterns that fit nothing by itself.
+    /// The messages to print. A dry run itself names the patterns that match nothing.
     pub fn texts(&self, is_try: bool) -> Vec<String> {
         let unfit = (!self.unfit.is_empty() && !is_try).then(|| self.unfit.join(", "));
         let unfit = unfit.map(|all| format!("nothing matches these patterns now: {all}"));

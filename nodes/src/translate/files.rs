@@ -1,4 +1,4 @@
-//! What to do about a file that cannot be read or written: its cause decides.
+//! Help for a file that cannot be read or written, by cause.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -20,7 +20,7 @@ fn folder(path: &Path) -> &Path {
     path.ancestors().find(is_home).or(path.parent()).unwrap_or(path)
 }
 
-/// What helps when the home's file at `path` gave this error.
+/// The help for this error of the home's file at `path`.
 pub fn mend(path: &Path, e: &io::Error) -> String {
     let dir = folder(path);
     let shown = typed(&dir.display().to_string());

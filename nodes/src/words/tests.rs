@@ -198,7 +198,7 @@ fn the_pages_list_every_level_as_it_is_shown() {
             }
         }
         for c in causes() {
-            // What does not depend on names stands in the page to the letter.
+            // Texts without names appear in the page word for word.
             let act = super::next(lang, &c.next());
             assert!(page.contains(act), "{act}");
         }

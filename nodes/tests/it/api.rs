@@ -300,7 +300,7 @@ fn a_request_needs_a_valid_token_with_the_right_scope() {
     assert_eq!(d.send("GET", "/readyz", &[], None).body, b"ok");
     assert_eq!(d.send("GET", "/api/v1/version", &[], None).ok(200)["version"], env!("CARGO_PKG_VERSION"));
     assert_eq!(d.send("GET", "/api/v1/health", &[], None).ok(200)["ready"], true);
-    // What needs no token does not look at one.
+    // A public route ignores the token.
     for wrong in ["Bearer zwt_x", "Bearer", "Basic x"] {
         d.send("GET", "/api/v1/version", &[("Authorization", wrong)], None).ok(200);
         assert_eq!(d.send("GET", "/livez", &[("Authorization", wrong)], None).status, 200, "{wrong}");

@@ -73,7 +73,7 @@ fn a_source_of_a_node_that_is_away_waits_and_the_others_go_on() {
         (Some(true), Some("second")),
         "{made}"
     );
-    // What this node can read is stored.
+    // The sources that this node can read are stored.
     let stored = |zone: &Zone| zone.json(0, &["checkpoints"])["checkpoints"].as_array().unwrap().len();
     assert_eq!(stored(&zone), 1);
     // It comes back, and is backed up without a word.
@@ -197,7 +197,7 @@ fn another_node_makes_the_second_copy_when_the_node_with_the_only_disk_dies() {
     until("a copy is brought out by another node", || (copies(&zone, 1, "first") > 0).then_some(()));
 }
 
-/// What nothing is left of is stored anew from its source, by daemons that nobody tells to.
+/// Daemons store content again from its source, unasked, when no copy is left.
 #[test]
 fn a_daemon_stores_content_again_when_its_last_copy_is_lost() {
     let zone = Zone::new();

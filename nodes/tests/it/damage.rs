@@ -61,7 +61,7 @@ fn missing(dir: &Path) -> Names {
     (0..=SMALL).filter(|i| !is_there(i)).map(name).collect()
 }
 
-/// What a restore loses, and which copies it names.
+/// The files that a restore loses, and the copies that it names.
 fn restore(b: &Bench, to: &str) -> (Names, Vec<String>) {
     let o = b.run(&["--json", "restore", "latest", "--to", to]);
     let text = String::from_utf8(o.stdout).unwrap();
@@ -87,7 +87,7 @@ fn check(b: &Bench) -> (Names, Names) {
     (of(false), of(true))
 }
 
-/// What cannot be read in a mount. Not everybody may make one.
+/// The files that cannot be read in a mount; `None` if this user may not mount.
 fn mounted(b: &Bench) -> Option<Names> {
     if !rustix::process::geteuid().is_root() {
         std::io::stderr().write_all(b"NOT TRIED: a mount needs root\n").unwrap();

@@ -37,7 +37,7 @@ fn change(db: &Connection, n: i64) {
     db.execute("UPDATE t SET commits = ?1, v = randomblob(300) WHERE id % 50 = 0", [n]).unwrap();
 }
 
-/// What a restored database counts, which must be whole, in itself and as a file.
+/// The count in a restored database, which must be consistent and intact.
 fn count(path: &Path) -> i64 {
     let db = Connection::open(path).unwrap();
     let all: String = db.query_row("PRAGMA integrity_check", [], |r| r.get(0)).unwrap();

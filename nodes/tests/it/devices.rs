@@ -20,7 +20,7 @@ fn own(zone: &Zone, i: usize, more: &[&str]) -> PathBuf {
     dir
 }
 
-/// What the newest checkpoint holds of a file.
+/// A file's content in the newest checkpoint.
 fn stored(zone: &Zone, i: usize, file: &Path) -> Option<String> {
     let o = zone.run(i, &["cat", "latest", file.to_str().unwrap()]);
     o.status.success().then(|| String::from_utf8(o.stdout).unwrap())
@@ -198,7 +198,7 @@ fn no_folder_is_stored_as_another_devices() {
     assert_eq!((made["complete"].as_bool(), waiting(&made)), (Some(true), vec![("laptop", "unasked")]), "{made}");
     assert_eq!(stored(&zone, 0, &laptop.join("first")), was);
     holds(&zone, 0, &nas.join("new")).unwrap();
-    // What it asked for before is remembered.
+    // The earlier request is remembered.
     fs::write(laptop.join("first"), "of the laptop again").unwrap();
     drop(kept);
     zone.start_at(0, &address);

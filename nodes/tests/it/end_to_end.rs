@@ -139,7 +139,7 @@ fn an_interrupt_stops_cleanly_and_the_next_run_goes_on() {
     assert_eq!(cut.status.code(), Some(130), "{}", String::from_utf8_lossy(&cut.stderr));
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(tree(&b.path("src")), tree(&b.restored("out")));
-    // What was put aside by then is named.
+    // Files that were put aside by then are named.
     for i in 0..24 {
         fs::write(b.restored("out").join(format!("{i}")), "work of somebody").unwrap();
     }

@@ -46,7 +46,7 @@ fn a_zone_that_was_used_with_sudo_is_still_its_users() {
     ann(&["ls"]);
     ann(&["restore", "latest", "--to", "out"]);
     ann(&["check", "--read-data"]);
-    // What root wrote elsewhere stays root's.
+    // Files that root wrote elsewhere stay root's.
     b.expect(0, &["key", "show-recovery", "--kit", "kit.html"]);
     assert_eq!(b.path("kit.html").metadata().unwrap().uid(), 0);
     b.expect(0, &["restore", "latest", "--to", "roots"]);

@@ -92,7 +92,7 @@ fn prune_frees_the_room_of_forgotten_checkpoints_and_kept_ones_restore() {
     let (bytes, dead) = (alive["bytes"].as_u64().unwrap(), alive["dead_bytes"].as_u64().unwrap());
     assert!(bytes * 10 < (bytes - dead) * 12, "{bytes} are stored and {dead} of them are dead");
     assert!(after.0 < before.0, "{before:?} {after:?}");
-    // What the zone knows is what lies there.
+    // The state's copies match the files on the target.
     let all = b.json(&["sector", "ls"]);
     let copies: usize = all["sectors"].as_array().unwrap().iter().map(|s| s["copies"].as_array().unwrap().len()).sum();
     assert_eq!(sector_files(&b.path("target")).len(), copies);
@@ -141,7 +141,7 @@ fn a_synthetic_checkpoint_reads_no_source() {
     assert!(tree(&b.restored("six")) == was[&5]);
     assert_restores(&b, &was, &[1, 3, 5]);
     fs::rename(&away, b.path("src")).unwrap();
-    // What comes next builds on it, and finds nothing new.
+    // The next backup builds on it, and finds nothing new.
     let text = b.expect(0, &["backup", "src"]);
     assert!(text.contains("0 new") && text.contains("0 gone; 0 B of new content"), "{text}");
 }
@@ -223,7 +223,7 @@ fn content_that_no_copy_has_any_more_stays_where_it_is_and_is_named() {
     let said = b.expect(3, &["prune", "--apply", "--owner", "--max-waste", "0"]);
     assert!(said.contains("could not be moved"), "{said}");
     assert!(sectors().iter().any(|s| s["id"] == first["id"]), "what is left in it would be lost for good");
-    // What lies elsewhere is as it was.
+    // Files in other sectors are intact.
     b.expect(5, &["restore", "5", "--to", "five"]);
     let there = tree(&b.restored("five"));
     for name in ["often", "new-4", "new-3"] {

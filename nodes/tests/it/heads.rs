@@ -24,7 +24,7 @@ fn len(v: &Value) -> usize {
     v.as_array().unwrap().len()
 }
 
-/// What a thief of a node can do: sign with its key.
+/// A stolen node, whose thief can sign with its key.
 struct Stolen(NodeIdentity);
 
 impl Stolen {

@@ -216,7 +216,7 @@ fn a_btrfs_source_is_read_from_a_snapshot_that_is_removed() {
     assert_eq!(backup(&b).0, 0);
     assert_eq!(snapshots(), 0);
     assert!(!b.expect(0, &["ls", "latest"]).contains("zoneward-snapshot"));
-    // What a snapshot would leave out: auto reads the live tree and says so, an explicit kind refuses.
+    // If a snapshot would miss files, auto reads the live tree and says so, and an explicit kind refuses.
     sh(&format!("btrfs subvolume create {0}/nested; echo in > {0}/nested/file", data.display()));
     let said = b.expect(0, &["backup"]);
     assert!(said.contains("no snapshot could be made, so the live tree was read") && said.contains("nested"), "{said}");

@@ -240,7 +240,7 @@ fn delete_leaves_what_no_backup_would_have_read() {
     fs::write(src.join("cache/CACHEDIR.TAG"), "Signature: 8a477f597d28d172789f06886806bc55").unwrap();
     b.expect(0, &["init", "--target", "target", "--sector-min", "1MiB", "--kit", "src/kit.html"]);
     b.expect(0, &["backup", "src", "--exclude-caches"]);
-    // What was a folder like any other may be Zoneward's own by now.
+    // An ordinary folder may have become a home or a target since the backup.
     for own in ["home-to-be/home.lock", "home-to-be/zone.redb", "home-to-be/secret", "target-to-be/sector"] {
         fs::write(src.join(own), "own").unwrap();
     }
@@ -259,7 +259,7 @@ fn delete_leaves_what_no_backup_would_have_read() {
     assert_eq!(names(&after), rest);
 }
 
-/// What only the owner can read does not go back: so nothing that lies there is in nobody's way.
+/// A source that only the owner can read is not restored, so `--delete` leaves all of its files.
 #[test]
 fn delete_leaves_all_that_lies_in_a_source_that_does_not_go_back() {
     let b = Bench::new();
@@ -282,7 +282,7 @@ fn delete_leaves_all_that_lies_in_a_source_that_does_not_go_back() {
     assert!(kept_folders(&src).is_empty());
 }
 
-/// What the zone works with is not moved, whatever stood in its place once.
+/// The zone's own folders are not moved, whatever was once in their place.
 #[test]
 fn a_folder_that_holds_the_home_is_not_put_aside_for_a_link() {
     let b = Bench::new();

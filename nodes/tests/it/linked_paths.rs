@@ -47,7 +47,7 @@ fn deleted_files_are_found_by_the_path_behind_a_sources_link() {
     assert_eq!(b.expect(0, &["cat", "1", "src/17/f"]), "f");
 }
 
-/// What the patterns of a restore leave out, they leave out by each path.
+/// A restore's patterns exclude a file by any path that leads to it.
 #[test]
 fn patterns_of_a_restore_fit_by_each_path() {
     let b = linked();

@@ -52,7 +52,7 @@ struct World {
     b: Bench,
     dice: Dice,
     rules: Vec<Excludes>,
-    /// What was last read of each path.
+    /// The content that was last read at each path.
     known: Files,
     /// Sources that were read.
     read: BTreeSet<&'static str>,
@@ -133,7 +133,7 @@ impl World {
         true
     }
 
-    /// What `ls` lists, each file as `cat` prints it.
+    /// The files that `ls` lists, each as `cat` prints it.
     fn listed(&self) -> Files {
         let src = self.src();
         let mut out = Files::new();
@@ -172,7 +172,7 @@ fn every_command_shows_the_disk_as_each_path_was_last_read() {
             // Without patterns nothing stays behind.
             w.b.expect(0, &["rollback", "latest", "--apply"]);
             let mut now = files(&w.src());
-            // What lies in no source that was read is nobody's.
+            // Ignore paths outside the sources that were read.
             let known = |p: &str| w.read.iter().any(|t| Path::new(p).starts_with(t) || Path::new(t).starts_with(p));
             now.retain(|p, _| !p.contains(".zoneward-rollback-") && known(p));
             assert_eq!(now, want, "seed {seed}: rollback");

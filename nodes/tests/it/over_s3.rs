@@ -80,7 +80,7 @@ fn credentials_are_asked_for_tried_and_never_shown() {
     b.expect(0, &["target", "add", &url, "--name", "cloud", "--credentials-file", "right"]);
     let text = b.expect(7, &["target", "credentials", "cloud", "--credentials-file", "wrong"]);
     assert!(text.contains("ZW-1316"), "{text}");
-    // What was refused changed nothing.
+    // The refused commands changed nothing.
     fs::write(b.path("src/x"), b"x").unwrap();
     b.expect(0, &["backup", "src", "--copies", "2"]);
     b.expect(0, &["check", "--read-data"]);

@@ -99,7 +99,7 @@ fn one_target_and_the_words_bring_all_of_it_back() {
     }
     o.b.expect(0, &["check", "--read-data"]);
     assert_eq!(o.checkpoints(), 3);
-    // What is left of the old machine must not write as if nothing had happened.
+    // The old machine's home must not write as if nothing had happened.
     copy_all(&o.b.path("zone"), &o.b.path("new"));
     copy_all(&o.b.path("burnt"), &o.b.path("zone"));
     assert!(o.b.expect(4, &["backup"]).contains("ZW-1206"));
@@ -141,7 +141,7 @@ fn a_head_that_was_written_down_tells_an_older_state_and_another_history() {
     let other = format!("{n}-{}-{}", words.rsplit_once('-').unwrap().0, if last == "zoo" { "zone" } else { "zoo" });
     assert!(recover(4, &other).contains("ZW-1617"));
     assert!(recover(2, "12").contains("ZW-1619"));
-    // What is known, and what is newer than it, is brought back.
+    // The known head, or a newer one, is recovered.
     recover(0, &first.to_uppercase().replace('-', " "));
     o.lose();
     for target in ["one", "two"] {
@@ -231,7 +231,7 @@ fn heads_that_nobody_certified_are_not_believed() {
         o.lose();
         fs::remove_dir_all(o.b.path("out")).unwrap();
     }
-    // What stands in its place cannot even be read.
+    // A folder in the file's place cannot even be read.
     fs::remove_file(&path).unwrap();
     fs::create_dir(&path).unwrap();
     let all = o.recover(0, &["--target", "one", "--to", "out"]);

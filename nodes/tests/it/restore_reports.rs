@@ -39,7 +39,8 @@ impl Ann {
     }
 }
 
-/// What `-n` says is put aside, and where to: the folder is named after the minute, so only the path in it counts.
+/// The paths that `-n` would put aside, and where to. The folder is named after the minute, so only the path in it
+/// counts.
 fn foretold(all: &[Value]) -> BTreeSet<(String, String)> {
     let kept = all.iter().filter(|l| l["type"] == "item" && !l["kept"].is_null());
     kept.map(|l| (l["path"].as_str().unwrap().to_owned(), inside(&l["kept"]))).collect()

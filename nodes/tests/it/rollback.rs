@@ -40,7 +40,7 @@ fn first(b: &Bench) -> Tree {
     live_tree(&src)
 }
 
-/// What went wrong with it since.
+/// Makes the unwanted changes to the source.
 fn second(b: &Bench) -> Tree {
     let src = b.path("src");
     fs::remove_dir_all(src.join("a/b")).unwrap();
@@ -86,7 +86,7 @@ fn a_rollback_and_its_undo_each_give_the_exact_tree() {
     let status = b.expect(0, &["status"]);
     assert!(status.contains("rollback to checkpoint 1 is done; the replaced files are kept"), "{status}");
 
-    // What is kept is not backed up, and is not mixed with what another rollback would keep.
+    // Kept files are not backed up, and not mixed with those of another rollback.
     b.expect(0, &["backup"]);
     assert!(!b.expect(0, &["ls", "latest"]).contains("zoneward-rollback"));
     assert!(b.expect(4, &["rollback", "2", "--apply"]).contains("ZW-1651"));
@@ -291,7 +291,7 @@ fn a_rollback_leaves_excluded_files_and_the_home_in_place() {
     assert_eq!(fs::read(b.path("src/cache/made")).unwrap(), b"since");
     assert!(run(&["rollback", "--release", "--apply"]).0 == Some(0));
 
-    // What lies inside of it and is left out of it would go with what is around it.
+    // An excluded path inside the source would move with the folder around it.
     let (code, said) = run(&["source", "set", "src", "--exclude", "data/a"]);
     assert_eq!(code, Some(0), "{said}");
     let (_, said) = run(&["rollback", "2"]);

@@ -175,7 +175,7 @@ fn price_room_and_time_of_a_target_are_set_and_told() {
     let t = targets(&b)[0].clone();
     assert_eq!((t["name"].as_str(), t["price"]["amount"].as_str()), (Some("cellar"), Some("5.49")));
     assert!(!b.expect(0, &["status"]).contains("paid until"));
-    // What may lie there is used up.
+    // The quota is used up.
     b.expect(0, &["target", "set", "cellar", "--quota", &used.to_string()]);
     assert_eq!(targets(&b)[0]["free_bytes"], 0);
     assert!(b.status()["concerns"].to_string().contains("target cellar is full"));

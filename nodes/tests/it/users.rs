@@ -100,7 +100,7 @@ fn awkward(src: &Path) {
     }
 }
 
-/// What a tree is without what its source leaves out.
+/// A tree without the files that its source excludes.
 fn kept(dir: &Path) -> BTreeMap<PathBuf, Node> {
     deep(dir).into_iter().filter(|(p, _)| p.extension().is_none_or(|e| e != "tmp")).collect()
 }
@@ -180,7 +180,7 @@ fn a_users_data_and_settings_come_from_one_zone_to_another_without_a_difference(
     // Nothing is written over, an export neither.
     assert!(b.expect(4, &["user", "export", "ann", "--to", "export"]).contains("ZW-1315"));
 
-    // What she had is compared with what she gets, and nothing is changed.
+    // The dry run compares the user's old and new rights, and changes nothing.
     let at = two.at("new");
     let said = two.there(4, &["user", "import", "export", "-n", "--at", &at]);
     assert!(said.contains("ZW-1674") && said.contains("priorities up to 0: they had up to 7"), "{said}");
@@ -300,7 +300,7 @@ fn an_export_holds_nothing_of_the_zone_that_wrote_it() {
     };
     let (ours, theirs) = (files("target"), files("export"));
     assert!(!theirs.is_empty() && theirs.iter().all(|t| !ours.contains(t)));
-    // What signs her exports is hers and fresh: whoever holds both cannot tell by it that they belong together.
+    // Exports have a fresh signing key of the user's, so the key does not link them to the zone.
     assert!(ours.iter().all(|o| theirs.iter().all(|t| o[636 + 24..636 + 88] != t[636 + 24..636 + 88])));
 }
 
@@ -529,7 +529,7 @@ fn rights_limit_a_users_sources_and_a_lock_refuses_all_changes() {
     b.expect(0, &["user", "lock", "ann", "--undo"]);
     b.expect(0, &["user", "set", "ann", "--quota", "1GiB", "--max-copies", "2"]);
     assert!(b.expect(0, &["user", "ls"]).contains("1 source, 7 B of 1.00 GiB"), "{}", b.expect(0, &["user", "ls"]));
-    // What is no longer backed up stays hers, as long as a checkpoint holds it.
+    // A removed source stays the user's as long as a checkpoint holds it.
     b.expect(0, &["source", "remove", "src"]);
     two.export();
     let said = two.there(4, &["user", "import", "export", "-n", "--fewer-rights"]);

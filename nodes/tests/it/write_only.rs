@@ -36,7 +36,7 @@ fn file_of(b: &Bench, state: &State, c: &Copy) -> PathBuf {
     dir.join(format!("zones/{}/sectors/{}/{id}.zws", c.alias, &id[..2]))
 }
 
-/// What the newest system sector on a target holds, as its owner sees it.
+/// The content of the newest system sector on a target, as its owner sees it.
 fn published(b: &Bench) -> Vec<u8> {
     let o = b.run(&["--json", "sector", "ls"]);
     let all: Value = serde_json::from_slice(&o.stdout).unwrap();

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error("not an id: {text:?} (32 hex digits are expected)")]
 pub struct IdError {
-    /// What was given, cut at 64 characters.
+    /// The input, cut at 64 characters.
     pub text: String,
 }
 

@@ -1,4 +1,4 @@
-//! What each fuzz target does with its bytes: plain functions, so that the stable tests run them too.
+//! The bodies of the fuzz targets: plain functions, so that the stable tests run them too.
 //!
 //! Each decoder must not panic, must not take memory without bound, and what it accepts must come out of its encoder
 //! and be accepted as the same again.

@@ -26,7 +26,7 @@ fn scan(root: &Path, out: &'static [&'static str]) -> Walk {
 
 type Base = std::vec::IntoIter<Result<Entry, CatalogError>>;
 
-/// What the last backup held: files by their paths, and folders with a slash at the end.
+/// The entries of the last backup: files by their paths, and folders with a slash at the end.
 fn base(all: &[&str]) -> Base {
     let one = |p: &&str| match p.strip_suffix('/') {
         Some(dir) => Ok(entry(dir, Kind::Dir)),

@@ -92,7 +92,8 @@ impl<'a> Opener<'a> {
         }
         let (mut text, mut held) = (Zeroizing::new(bytes.to_vec()), None);
         for (at, byte) in bytes.iter().enumerate() {
-            // What can be read is wrong in a value that this secret needs; what cannot, never inside a long value.
+            // If the file parses, the damage is in a value that this secret needs. If not, it is outside the long
+            // values.
             let right = if readable { self.is_elsewhere(bytes, at) } else { is_inside(bytes, at) };
             if right {
                 continue;

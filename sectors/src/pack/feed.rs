@@ -136,7 +136,7 @@ impl Feed<'_> {
     /// the next time.
     fn large_once(&mut self, seen: &Seen, tries: u32, last: u64) -> Result<Option<u64>, Behind> {
         let (mut doubtful, mut whole_database) = (false, false);
-        // What was noted of it holds for the reading before.
+        // The note on this database applied to the previous reading only.
         self.whole.retain(|database| *database != seen.path);
         let opened = seen.open().and_then(|f| {
             let (mut meta, marked) = self.shared.fresh.meta_of(&f, seen.file_key().0, seen.had_base)?;

@@ -22,7 +22,7 @@ impl Task {
     /// Chooses the image to read for an open file. `again`: the file changed during the last reading.
     pub(super) fn image(&self, seen: &Seen, (file, now): (&File, &Meta), again: bool, shared: &Shared<'_>) -> Image {
         let clone = || self.clones.then(|| seen.image(file)).flatten();
-        // What changed just now may change while it is read, and have the same times after.
+        // A file that changed just now may change again while it is read, and keep the same times.
         let moves = again || shared.settings.is_racy(now);
         let in_use = seen.in_use == Some(InUse::Database) || (moves && database::is_one(file).unwrap_or(false));
         let Some(databases) = self.databases.as_ref().filter(|_| in_use) else {

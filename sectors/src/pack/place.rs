@@ -249,7 +249,7 @@ impl<'a, S: Sectors> Placing<'a, S> {
             }
             News::Link(e, fallback) if self.fell(&e.link).is_some() => self.unread(e.path, NO_HOLDER.into(), fallback),
             News::Link(e, _) => self.entry(e, shared),
-            // What the first name holds is gone, and was to be stored anew.
+            // The first name's content is lost, and was to be stored again.
             News::Kept(e) if e.meta.kind == Kind::HardLink && self.fell(&e.link).is_some() => {
                 let path = e.path.clone();
                 self.unread(path, NO_HOLDER.into(), Fallback { lost: None, line: Some(Arc::new(e)) })

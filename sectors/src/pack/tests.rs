@@ -64,7 +64,7 @@ struct Shelf {
     table: SectorTable,
     sectors: BTreeMap<SectorId, (Header, Secret32, Arc<Bytes>)>,
     parts: Vec<(SectorId, PlacedPart, Vec<u8>)>,
-    /// What stopped every read, if anything did.
+    /// The error that stopped every read, if any.
     away: Option<io::ErrorKind>,
     /// A program that writes while files are read.
     writer: Option<Arc<Writer>>,
@@ -347,7 +347,7 @@ fn a_whole_catalog_keeps_what_the_one_before_holds_of_files_that_cannot_be_read(
     assert_eq!(fs::metadata(there("first")).unwrap().ino(), fs::metadata(there("first again")).unwrap().ino());
     assert_eq!(fs::read_link(there("link")).unwrap(), Path::new("before"));
     assert!(!there("new").exists());
-    // What the next backup can read, it takes.
+    // The next backup stores the files that it can read.
     for name in ["small", "large", "first", "link", "new"] {
         fs::remove_dir(at(name)).unwrap();
         fs::write(at(name), "now").unwrap();

@@ -437,7 +437,7 @@ impl Worker<'_> {
         let after = attrs::meta_of(&file)?;
         let same = (after.size, after.mtime, after.ctime) == (told, meta.mtime, meta.ctime);
         let full = got == size && !doubtful;
-        // What only grew is whole as it was: then the same bytes come again.
+        // A file that only grew is consistent: a second read gives the same bytes.
         let longer = left == 0 && image.is_none() && told > 0 && after.size > told;
         let grew = full && longer && holds(&file, &tar[body..]).unwrap_or(false);
         let steady = full && (image.is_some() || same || grew);

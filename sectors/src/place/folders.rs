@@ -133,7 +133,7 @@ impl Placer<'_> {
             Ok(()) => {}
             Err(Errno::EXIST) if self.is_called_otherwise(&dir, path)? => {
                 let entered = self.enter_dir(path, mtime)?;
-                // What lies below it goes by its own name.
+                // Entries below the folder keep using its own name.
                 if let Some(fd) = self.hold_dir(&dir, path)? {
                     self.place.doors.add(path, fd);
                     self.dirs.forget(path);

@@ -1,8 +1,8 @@
 //! One worker's operations.
 //!
-//! What a small file costs: `openat`, `pwrite`, `fchown` only for another owner than a new file gets, `fsetxattr` for
-//! each attribute, `fchmod` unless 0600 is right, `utimensat`, `close`; and `openat2` and `fstat` when the directory
-//! changes.
+//! System calls for a small file: `openat`, `pwrite`, `fchown` only for another owner than a new file gets, `fsetxattr`
+//! for each attribute, `fchmod` unless 0600 is right, `utimensat`, `close`; and `openat2` and `fstat` when the
+//! directory changes.
 
 use std::borrow::Cow;
 use std::fs::File;

@@ -198,7 +198,7 @@ fn attributes_are_set_on_entries_that_end_up_read_only() {
     for name in ["f", "d", "big"] {
         assert_eq!(attributes(&y.dest.join(name)), x, "{name}");
     }
-    // What cannot be set is told, and the rest is there.
+    // Attributes that cannot be set are reported, and the others are set.
     let odd = vec![(b"nonsense.a".to_vec(), vec![1]), (b"user.ok".to_vec(), vec![2]), (b"user.n\0".to_vec(), vec![3])];
     let lacks = p.write_small(b"g", b"x", &meta(Kind::File, 0o604), &odd).unwrap();
     assert_eq!(

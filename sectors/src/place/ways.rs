@@ -213,7 +213,7 @@ impl Ways {
             let names = now.names(path);
             match &self.claims {
                 Some(claims) => names.iter().all(|name| claims.leave_free(name, link, &from)),
-                // What a name inside another link's folder stands for is not known.
+                // The meaning of a name inside another link's folder is unknown.
                 None => names.len() == 1,
             }
         };

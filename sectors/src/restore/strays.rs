@@ -92,7 +92,7 @@ fn look(
     };
     for (name, is_dir) in found {
         let path = join(&dir.path, &name);
-        // What restores put aside, and what a cut one left half written.
+        // Kept folders of restores, and half-written files of an interrupted one.
         let ours = [KEPT_PREFIX, NEW_PREFIX].iter().any(|begin| name.starts_with(begin.as_bytes()));
         let known = dir.names.contains(&name) || called.contains(&name[..]) || ours;
         if !known && (meant.asked)(&path, is_dir) && !(meant.left_out)(&path, is_dir) {

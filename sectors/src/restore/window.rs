@@ -398,7 +398,7 @@ impl Run<'_, '_> {
         }
         let e = &w.wish.entry;
         let done = self.free_first(placer, w).and_then(|()| {
-            // What stands there goes only now that the new one is complete.
+            // The old file is replaced only now that the new one is complete.
             placer.write_small_with(&w.at, data, &e.meta, &e.xattrs, |placer, old| self.make_way(placer, w, old))
         });
         w.failed.store(done.is_err(), Ordering::SeqCst);

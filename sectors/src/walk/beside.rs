@@ -90,7 +90,7 @@ impl Seen {
     pub fn log_written(&self) -> Option<Stamp> {
         let there = |end| self.beside(end).ok().flatten().filter(|m| m.kind == Kind::File && m.size > 0);
         let wal = there(WAL);
-        // What is left of a change that is done begins with a zero. One that cannot be read counts.
+        // The journal of a finished transaction begins with a zero. One that cannot be read counts.
         let journal = there(JOURNAL).filter(|_| self.journal_begins().ok() != Some(0));
         [wal, journal].into_iter().flatten().map(|m| m.mtime).max()
     }

@@ -338,12 +338,12 @@ impl Pool {
             let path = below(top, name);
             let ahead = (!self.options.one_file_system || dev == self.root.dev)
                 && self.options.excludes.as_ref().is_none_or(|x| !x(&path, true));
-            // What is left out anyway is not touched: it may be a mount that hangs.
+            // An excluded path is not touched: it may be a mount that hangs.
             if ahead && dev != self.root.dev {
                 if self.kernel.is_made_up(dev, fd, name) {
                     return Stat::Kernel { meta, dev };
                 }
-                // What is to be gone into is mounted by now, if it mounts itself.
+                // An automount that the walk will enter is mounted by now.
                 if let Ok(now) = look(AtFlags::SYMLINK_NOFOLLOW)
                     && let Some(m) = meta_from(&now)
                 {

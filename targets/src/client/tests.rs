@@ -88,7 +88,7 @@ fn an_unreachable_server_is_reported_within_the_deadline() {
     let _held = held(url.port);
     let e = err(target.list_zones());
     assert!(matches!(&e, TargetError::Unreachable { .. }) && e.retry() == crate::Retry::Later, "{e:?}");
-    // What is known of it stays; what is not known is not made up.
+    // Known capabilities stay, and unknown ones are not made up.
     target.shared.known().at -= FRESH;
     assert_eq!(target.capabilities().free_bytes, None);
     // One that takes the connection and says nothing.

@@ -60,7 +60,7 @@ fn tried(
     (outcome, seen, broke)
 }
 
-/// What one has more often than the other.
+/// The requests that one list has more often than the other.
 fn differ(seen: &[Seen], wanted: &[Seen]) -> Vec<String> {
     let count = |all: &[Seen], one: &Seen| all.iter().filter(|x| *x == one).count();
     let mut all: Vec<&Seen> = seen.iter().chain(wanted).collect();

@@ -47,7 +47,7 @@ fn conformance_table() {
     let ran = columns.iter().filter(|(_, r)| r.is_some());
     println!("{} checks, {} adapters, {} failed", names.len(), ran.clone().count(), failed.len());
     assert!(failed.is_empty(), "{failed:#?}");
-    // What an adapter says that it cannot do is known here: nothing is skipped unseen.
+    // Each adapter's missing capabilities are known here, so no check is skipped unnoticed.
     assert_eq!(notes.len(), 1, "{notes:#?}");
     assert!(ran.clone().all(|(_, r)| r.as_ref().is_some_and(|r| r.len() == names.len())));
     if std::env::var_os("ZONEWARD_ALL_SERVERS").is_some() {

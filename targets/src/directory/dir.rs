@@ -22,7 +22,7 @@ const DIR_MODE: Mode = Mode::RWXU;
 /// Opening a planted pipe must not wait for its other end.
 const FILE_FLAGS: OFlags = OFlags::NOFOLLOW.union(OFlags::CLOEXEC).union(OFlags::NONBLOCK).union(OFlags::NOCTTY);
 
-/// What may stand where one of our files belongs.
+/// Names for foreign entries in the place of one of our files.
 pub(super) const LINK: &str = "a symbolic link";
 pub(super) const DIRECTORY: &str = "a directory";
 const SECOND_NAME: &str = "a file with a second name";

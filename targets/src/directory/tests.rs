@@ -1,4 +1,4 @@
-//! What only a directory can get wrong: markers, mounts, links, modes, full disks.
+//! Tests specific to directory targets: markers, mounts, links, modes, full disks.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
@@ -416,7 +416,7 @@ fn a_full_disk_keeps_what_fits_and_works_again_after_a_discard() {
     let full = (0..32u64).map(|i| writer.write_at(i << 16, &piece)).find_map(Result::err).unwrap();
     assert!(matches!(full, TargetError::Full { .. }), "{full:?}");
     assert_eq!(full.retry(), Retry::Operator);
-    // What failed once is not sealed, whatever length it has now.
+    // A sector is not sealed after a failed write, whatever length it has now.
     let len = fs::metadata(mount.0.join(format!("zones/{alias}/incoming/{copy}"))).unwrap().len();
     assert!(matches!(err(writer.seal(len)), TargetError::Poisoned { .. }));
     assert_eq!(target.len(alias, copy).unwrap(), None);

@@ -103,7 +103,7 @@ impl Drop for Served {
     }
 }
 
-/// What happens to a request.
+/// A fault injected into a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// An answer with a status, and an error's name as S3 gives it.
@@ -131,7 +131,7 @@ pub(crate) const PASSING: [Fault; 13] = [
     Fault::Unsaid,
 ];
 
-/// What came through a relay: method, path with every id in the order in which it first came, and bytes of the body.
+/// A relayed request: method, path with ids numbered by first appearance, and length of the body.
 pub(crate) type Seen = (String, String, usize);
 
 #[derive(Default)]
@@ -213,7 +213,7 @@ impl Relay {
         *self.log.lock().unwrap() = Log { faults: (request, faults.to_vec()), ..Log::default() };
     }
 
-    /// What came since then, sorted, and what was broken, as often as it was.
+    /// The logged requests, sorted, and the broken ones, once for each break.
     pub fn seen(&self) -> (Vec<Seen>, Vec<Seen>) {
         let log = self.log.lock().unwrap();
         let mut seen = log.seen.clone();

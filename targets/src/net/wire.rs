@@ -34,7 +34,7 @@ pub(crate) enum Meaning {
     Full,
     /// The server takes no request of this length.
     TooLong,
-    /// What is asked for lies elsewhere.
+    /// The resource is at another address.
     Elsewhere,
     /// The credentials are missing, or wrong.
     Unknown,

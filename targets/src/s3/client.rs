@@ -395,7 +395,7 @@ fn checked(ask: &Ask, answer: HttpAnswer) -> Result<HttpAnswer, WireError> {
     Err(WireError::Nonsense("it does not answer as S3 does".to_owned()))
 }
 
-/// What a header can carry.
+/// Whether a header can carry this text.
 fn is_plain(text: &str) -> bool {
     text.bytes().all(|b| b.is_ascii_graphic())
 }

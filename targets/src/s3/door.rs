@@ -23,7 +23,7 @@ use crate::net::{Ask, HttpAnswer, Wire, WireError};
 use crate::url::S3Url;
 
 const CONTENT_MD5: HeaderName = HeaderName::from_static("content-md5");
-/// What one request can learn: one way after the other.
+/// The most corrections that one request can learn from the store, one at a time.
 const LESSONS_MAX: usize = 4;
 /// By these a store says that the bucket's name belongs into the host.
 const NAMED_HOST: [&str; 3] = ["SecondLevelDomainForbidden", "PathStyleDomainForbidden", "InvalidPathAccess"];

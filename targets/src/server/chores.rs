@@ -18,7 +18,7 @@ use crate::limits::{CHORES_EVERY, DAMAGED_MAX, SCRUB_EVERY_DAYS, TOKEN_FILE_LEN_
 use crate::protocol::ScrubReport;
 use crate::target::Target;
 
-/// What the last scrub found, kept over restarts.
+/// The last scrub's findings, kept over restarts.
 pub(super) struct Scrubbed {
     path: PathBuf,
     state: ScrubState,
@@ -179,7 +179,7 @@ impl Server {
         }
     }
 
-    /// What the last scrub found in a zone.
+    /// The last scrub's findings for a zone.
     pub(super) fn scrub_report(&self, alias: ZoneAlias) -> ScrubReport {
         let now = self.now_ms();
         let scrubbed = self.scrubbed();

@@ -21,7 +21,7 @@ pub struct GivenCertificate {
     pub key: PathBuf,
 }
 
-/// What the server shows in the handshake.
+/// The server's certificate chain and key for the handshake.
 pub(crate) struct Identity {
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,

@@ -70,7 +70,7 @@ impl Sink {
             saved.map_err(|e| Refusal::from_io(&e))?;
         }
         self.incoming.seal(len)?;
-        // What was begun beside a sealed sector is gone now.
+        // An upload begun beside a sealed sector is deleted by now.
         Ok(if sealed_before { held } else { 0 })
     }
 }

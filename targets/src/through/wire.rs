@@ -10,7 +10,7 @@ use crate::errors::TargetError;
 use crate::protocol::Challenge;
 use crate::target::ObjectName;
 
-/// What a lender is asked. Most are methods of [`crate::Target`].
+/// A request to a lender. Most are methods of [`crate::Target`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ask {

@@ -44,7 +44,7 @@ pub(super) struct Client {
     stuck: Mutex<BTreeSet<String>>,
 }
 
-/// What a folder holds.
+/// An entry of a folder.
 #[derive(Debug, PartialEq)]
 pub(super) struct DavEntry {
     pub name: String,

@@ -82,7 +82,7 @@ fn the_command_after_runs_whatever_happens() {
     assert!(matches!(&e, ZoneError::Hook { what: "before", .. }), "{e:?}");
     assert!(e.to_string().ends_with("failed: it ended with exit code 9: no room"), "{e}");
     assert_eq!(place.log(), format!("before  attic {ID}\nafter failed attic {ID}\n"));
-    // What reads the source panics or returns early.
+    // The source's reader panics or returns early.
     let place = Fixture::new(hooks("true"));
     drop(place.ready(false).unwrap());
     assert!(place.log().ends_with(&format!("after failed attic {ID}\n")));

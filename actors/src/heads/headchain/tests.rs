@@ -152,7 +152,7 @@ fn two_heads_are_told_apart_by_who_spoke_when() {
     assert_eq!((anew.against(&now), now.against(&anew)), (Against::Overruled, Against::Overrules));
     let later = of(13, 1, &[1], &[1], Some(chain(1, &[])));
     assert_eq!((later.against(&now), now.against(&later)), (Against::Older, Against::Newer));
-    // What no majority signed never stands before what one did, and is told where it seems newer.
+    // A head without a majority never overrules one with it, and is reported if it seems newer.
     let single = of(60, 0, &[2, 3, 4], &[3], None);
     assert_eq!((now.against(&single), single.against(&now)), (Against::Unvouched, Against::Overrules));
     let old = of(4, 0, &[1], &[1], None);

@@ -23,7 +23,7 @@ const ADDRESS_LEN_MAX: usize = 300;
 /// How long one node is given to take an address, ms: there are others to tell.
 const ANNOUNCE_MS: u64 = 2_000;
 
-/// What became of a command that was sent on.
+/// The outcome of a forwarded command.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum ForwardReply {

@@ -20,7 +20,7 @@ const EVERY_MS: u64 = 6 * 3_600_000;
 /// Bytes of new data that are worth a word.
 pub const MUCH_LEN: u64 = 1 << 30;
 
-/// What waits in one source.
+/// The unsaved changes of one source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backlog {
     pub source: SourceId,
@@ -44,7 +44,7 @@ pub fn backed_up_ms(state: &State, source: &Source) -> u64 {
 /// The source that a node should look at next: overdue, read by it, and not looked at for long.
 pub fn next(state: &State, me: NodeId, leads: bool, known: &[Backlog], now_ms: u64) -> Option<SourceId> {
     let overdue = |s: &&Source| now_ms.saturating_sub(backed_up_ms(state, s)) > OVERDUE_MS;
-    // What all nodes can read, the leader looks at.
+    // The leader scans sources that all nodes can read.
     let mine = |s: &&Source| if s.nodes.is_empty() { leads } else { s.nodes.first() == Some(&me) };
     let stale =
         |s: &&Source| known.iter().find(|b| b.source == s.id).is_none_or(|b| now_ms.saturating_sub(b.at_ms) > EVERY_MS);
@@ -68,7 +68,7 @@ pub fn look(node: &Arc<Node>, id: SourceId) -> Result<Option<Backlog>, ZoneError
     let left_out = left_out(source)?;
     refuse_silent(&live, &|inside| left_out(inside, true), source.one_file_system, &node.stop)?;
     let opener = zone.opener();
-    // What only the owner can read, and this node does not keep, it cannot be compared with.
+    // No comparison is possible if only the owner can read the catalog and this node has not cached it.
     if !zone.catalogs(&opener).are_open(&state.base_chain(id, CheckpointKind::Incremental)) {
         return Ok(Some(Backlog { source: id, bytes: None, files: 0, at_ms: now_ms() }));
     }

@@ -16,11 +16,11 @@ use crate::clock::minute_of_day;
 use crate::node::machine_load::Ambient;
 pub use moments::{Moments, parse};
 
-/// What a schedule asks for now.
+/// A backup that a schedule asks for now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Due {
     pub name: String,
-    /// What it began last.
+    /// The moment of the schedule's last run.
     pub after_ms: u64,
     /// The moment that it begins with this: now, and after the one before, though a wrong clock may have put that far ahead.
     pub due_ms: u64,
@@ -39,7 +39,7 @@ pub enum Stands {
     Unreadable(String),
 }
 
-/// What a schedule that is due waits for.
+/// The reason why a due schedule waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Wait {
@@ -79,7 +79,7 @@ pub fn meets_window(s: &Schedule, now_ms: u64) -> bool {
 pub struct Seen(BTreeMap<CheckpointId, u64>);
 
 impl Seen {
-    /// What the calendar needs of such a state, with each checkpoint no younger than it was seen; `None`: the dates are right.
+    /// A state for the calendar in which no checkpoint is dated later than it was seen; `None`: the dates are right.
     pub fn dated(&mut self, state: &State, now_ms: u64) -> Option<State> {
         if state.last_time_ms <= now_ms.saturating_add(SLACK_MS) {
             self.0.clear();
@@ -125,8 +125,8 @@ pub struct Repair {
     pub gone: BTreeSet<SectorId>,
 }
 
-/// What the newest checkpoint lacks, nothing whole being left of it, can still be read from its source. For each sector that
-/// is tried once; a source whose schedules rest is left alone.
+/// Plans to read again from its source the content of the newest checkpoint that has no whole copy left. For each
+/// sector that is tried once; a source whose schedules rest is left alone.
 pub fn repair(state: &State, nodes: &BTreeMap<NodeId, Ambient>, tried: &BTreeSet<SectorId>) -> Option<Repair> {
     if state.running().is_some() || state.in_maintenance().next().is_some() {
         return None;
@@ -164,7 +164,7 @@ fn stands(
         Ok(tab) => tab,
         Err(e) => return Stands::Unreadable(e),
     };
-    // What was due before it was set is not caught up on.
+    // Runs that were due before the schedule was set are skipped.
     let since = past(s.since_ms, now_ms).max(past(state.zone.as_ref().map_or(0, |z| z.created_ms), now_ms));
     let of_it = state.sources.values().filter(|x| s.sources.is_empty() || s.sources.contains(&x.id));
     let all: Vec<&Source> = of_it.collect();
@@ -256,7 +256,7 @@ pub(super) fn is_fit(c: &Conditions, a: &Ambient) -> bool {
     (c.on_battery || a.on_battery != Some(true)) && (c.on_metered || a.metered != Some(true))
 }
 
-/// What is not known does not speak against it: better a backup on a busy node than none.
+/// An unknown load counts as idle: better a backup on a busy node than none.
 fn is_idle(c: &Conditions, a: &Ambient) -> bool {
     a.load_percent.is_none_or(|p| p <= c.idle_load_percent) && a.io_percent.is_none_or(|p| p <= c.idle_io_percent)
 }

@@ -22,11 +22,11 @@ pub(crate) struct Memory {
     returned: Mutex<Option<Instant>>,
     /// When checkpoints were seen, while their dates tell nothing.
     dated: Mutex<Seen>,
-    /// What was stored anew because nothing was left of it.
+    /// Sectors whose content was stored again because no copy was left.
     repairs: Mutex<Repairs>,
     stalled: Mutex<Stalled>,
     failed: Mutex<Failed>,
-    /// What targets had no room for.
+    /// Refusals of targets that had no room.
     pub refused: crate::copies::target_capacity::Refused,
 }
 
@@ -75,7 +75,7 @@ fn is_due(last: &mut Option<Instant>, period: Duration) -> bool {
     due
 }
 
-/// What a leader did about sectors that nothing is left of.
+/// A leader's attempts to replace sectors that have no copy left.
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
     /// A checkpoint was begun for these.

@@ -58,7 +58,7 @@ impl Role {
         }
     }
 
-    /// What this node should do next in this role.
+    /// Chooses this node's next work in this role.
     pub fn choose(self, state: &State, node: &Arc<Node>) -> Chosen {
         let due = match self {
             Self::Scheduler => scheduler::schedule_is_due(node),
@@ -86,13 +86,13 @@ impl Role {
     }
 }
 
-/// What an actor is to do.
+/// An actor's next work.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Chosen {
     Nothing,
     /// This work, under a lease.
     Claim(Vec<Work>),
-    /// What it finds when it looks: nobody else would do the same at the same time.
+    /// Any work that the actor finds: nobody else would do the same at the same time.
     Look,
 }
 

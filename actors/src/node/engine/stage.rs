@@ -63,7 +63,7 @@ pub(super) fn stage(zone: &mut Zone, node: &Arc<Node>, sector: SectorId, running
     fsx::sync(&file).map_err(io_at("sync", &part))?;
     fsx::rename(&part, &path).and_then(|()| fsx::sync_dir(&zone.home.spool())).map_err(io_at("finish", &path))?;
     if let Err(e) = verify(zone, &copy, running) {
-        // What is wrong is not kept: the next attempt begins anew.
+        // Delete the bad file, so that the next attempt starts over.
         fsx::remove_file(&path).map_err(io_at("remove", &path))?;
         return Err(e);
     }

@@ -56,7 +56,7 @@ pub(super) fn able(of: &BTreeMap<NodeId, Ambient>, seen: turns::Seen<'_>) -> BTr
     of.iter().filter(|(id, _)| seen(**id) == Fit::Able).map(|(id, a)| (*id, *a)).collect()
 }
 
-/// What ends the waiting of the checkpoint that is being made, if something else waits for its end.
+/// The commands that end the running checkpoint's wait, if other work waits for its end.
 fn let_go(node: &Node, state: &State, c: &Checkpoint) -> Vec<Command> {
     let patience_ms = turns::patience_ms(state, c);
     let commands = turns::let_go(state, c, &|id| fit(node, state, id, patience_ms));
@@ -85,7 +85,7 @@ fn let_go(node: &Node, state: &State, c: &Checkpoint) -> Vec<Command> {
 /// state for the calendar.
 pub(super) fn is_wanted(state: &State, dated: &State, now_ms: u64, nodes: &BTreeMap<NodeId, Ambient>) -> bool {
     let is_there = |id| if nodes.contains_key(&id) { Fit::Able } else { Fit::Off };
-    // What was away is begun under the conditions of schedules.
+    // The backup of a device that was away begins under the conditions of schedules.
     let is_fit = |id| match nodes.get(&id) {
         Some(a) if calendar::is_fit(&state.policy.conditions, a) => Fit::Able,
         _ => Fit::Off,
@@ -129,7 +129,7 @@ pub(super) fn step(node: &Arc<Node>) -> Result<bool, ZoneError> {
     began(node, Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty })
 }
 
-/// What was put off for devices that are back. Nobody sits there and waits for it: they must be fit for it as for a schedule.
+/// The postponed backup of devices that are back. No person waits for it, so the conditions of schedules apply.
 fn returned(node: &Arc<Node>, state: &State, seen: turns::Seen<'_>) -> Option<Following> {
     turns::following(state, seen, true)?;
     let ambient = heard(node);

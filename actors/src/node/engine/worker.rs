@@ -42,7 +42,7 @@ pub(super) struct Worker {
     stopping: Vec<oneshot::Sender<()>>,
 }
 
-/// What a thread came to.
+/// The outcome of a worker thread.
 enum Ended {
     /// There was something to do and it is done.
     Did,
@@ -144,7 +144,7 @@ impl Worker {
     }
 }
 
-/// What a panic said.
+/// The message of a panic.
 fn words(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|s| (*s).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "a panic without words".into())

@@ -44,7 +44,7 @@ struct Open {
     path: Vec<u8>,
     children: Vec<u64>,
     subdirs: u32,
-    /// What was added last.
+    /// The path that was added last.
     last: Vec<u8>,
 }
 
@@ -54,7 +54,7 @@ struct Builder {
     written: u64,
     buffer: Vec<u8>,
     open: Vec<Open>,
-    /// Whose directories are that no catalog tells of.
+    /// The owner of directories that are in no catalog.
     owner: (u32, u32),
     skipped: u64,
 }

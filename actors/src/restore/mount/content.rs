@@ -127,7 +127,7 @@ impl Content {
             if s.start >= end {
                 break;
             }
-            // What of the stretch is wanted.
+            // The wanted part of the stretch.
             let from = offset.max(s.start) - s.start;
             let to = end.min(s.start + s.extent.len()) - s.start;
             match s.extent {
@@ -261,7 +261,7 @@ impl Content {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let frame = Arc::new(Frame { id, start: tar.start, tar: bytes });
         *slot = Some(frame.clone());
-        // What it takes, not what it holds: the room may be that of a larger one.
+        // Count the capacity, not the length: the buffer may come from a larger frame.
         lock(&self.kept).grown(key, frame.tar.capacity());
         Ok(frame)
     }
@@ -285,7 +285,7 @@ fn open_frame(reader: &SectorReader, number: usize, mut room: Vec<u8>) -> Result
 }
 
 impl Frame {
-    /// What the frame holds of a range of the tar stream.
+    /// This frame's part of a range of the tar stream.
     fn range(&self, tar: &Range<u64>) -> &[u8] {
         let inside = |at: u64| at.saturating_sub(self.start).min(self.tar.len() as u64) as usize;
         self.tar.get(inside(tar.start)..inside(tar.end)).unwrap_or_default()

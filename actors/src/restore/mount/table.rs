@@ -16,7 +16,7 @@ pub const ROOT: u64 = 8;
 const FIXED: usize = 100;
 /// Bytes of an extent.
 const EXTENT: u64 = 60;
-/// What stands for the sector of a hole.
+/// The sector number that marks a hole.
 const HOLE: u32 = u32::MAX;
 /// Bytes that one look reads: a record with a name of usual length.
 const LOOK: usize = 512;
@@ -91,7 +91,7 @@ fn kind_of(code: u8) -> io::Result<Kind> {
     all.into_iter().find(|k| *k as u8 == code).ok_or_else(damaged)
 }
 
-/// What is written again when a directory is closed.
+/// The bytes that are rewritten when a directory is closed.
 pub(super) fn patch(at: u64, count: u64, nlink: u32) -> Vec<u8> {
     [&at.to_le_bytes()[..], &count.to_le_bytes(), &nlink.to_le_bytes()].concat()
 }
@@ -234,7 +234,7 @@ impl Table {
         Ok(all.iter().map(|b| u64::from_le_bytes(*b)).collect())
     }
 
-    /// What a directory holds under this name.
+    /// Looks up a name in a directory.
     pub fn child(&self, dir: &Record, name: &[u8]) -> io::Result<Option<(u64, Record)>> {
         let (mut low, mut high) = (0, dir.count);
         while low < high {
@@ -250,7 +250,7 @@ impl Table {
         Ok(None)
     }
 
-    /// What lies at a path inside the tree.
+    /// Looks up a path inside the tree.
     pub fn find(&self, path: &[u8]) -> io::Result<Option<(u64, Record)>> {
         let mut here = (ROOT, self.record(ROOT)?);
         for name in path.split(|b| *b == b'/').filter(|n| !n.is_empty()) {

@@ -54,7 +54,7 @@ pub(super) struct Trees {
     all: Vec<Tree>,
     /// Indexes that are ready, those used longest ago first, with their sizes.
     ready: Mutex<Vec<(usize, u64)>>,
-    /// Whose directories are that no catalog tells of.
+    /// The owner of directories that are in no catalog.
     owner: (u32, u32),
     tell: Tell,
 }

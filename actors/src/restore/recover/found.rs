@@ -15,7 +15,7 @@ pub enum Note {
     NoHead { target: String },
     /// Its head is there and cannot be read; the same was done.
     HeadAway { target: String, why: String },
-    /// What its head speaks of cannot be read there: older system data of the target was used to go on.
+    /// The system data that the target's head names cannot be read there, so older system data was used.
     Unreadable { target: String, n: u64, time_ms: u64 },
     /// This target shows an older head: it may be behind, or show an old state.
     Older { target: String, n: u64, time_ms: u64 },

@@ -25,7 +25,7 @@ use crate::zone::errors::ZoneError;
 use crate::zone::init::{TargetAccess, clear_unfinished};
 use crate::zone::seal_credentials;
 
-/// What a home notes while its files are not all back.
+/// A home's record of an unfinished recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pending {

@@ -87,7 +87,7 @@ pub fn find(
     if !only_here {
         compare(&opened, best.1.as_ref(), owner, &mut notes)?;
     }
-    // What could not be told apart before has the names that its zone gave it.
+    // Targets can now be called by the names that the zone gave them.
     for n in &mut notes {
         if let Note::NoHead { target: name }
         | Note::HeadAway { target: name, .. }
@@ -111,7 +111,7 @@ pub fn find(
     Ok(Found { state: system.state, head, time_ms, notes, head_text, secret: system.secret })
 }
 
-/// What each target shows beside the newest head: an older one is told, another of the same number ends it.
+/// Compares each target's head with the newest. An older one is reported; another of the same number is an error.
 fn compare(
     opened: &Opened,
     best: Option<&SignedHead>,

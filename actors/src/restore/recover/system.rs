@@ -49,7 +49,7 @@ impl Open {
 
 pub(super) type Opened = BTreeMap<TargetId, Open>;
 
-/// What a system sector holds.
+/// The content of a system sector.
 pub(super) struct System {
     pub state: State,
     pub secret: ZoneSecrets,

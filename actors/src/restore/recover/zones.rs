@@ -46,7 +46,7 @@ pub fn zones_on(target: &dyn Target, beginning: &str) -> Result<Vec<ZoneOn>, Tar
             match target.get_object(alias, name, KEY_LEN_MAX) {
                 Ok(bytes) if keys.contains(&bytes) => {}
                 Ok(bytes) => keys.push(bytes),
-                // What stands there is no file that this zone's nodes wrote. Another one may be.
+                // This zone's nodes wrote no such file. Another candidate may be theirs.
                 Err(TargetError::NotFound { .. } | TargetError::TooLarge { .. } | TargetError::Foreign { .. }) => {}
                 Err(e) => failed = failed.or(Some(e)),
             }

@@ -33,17 +33,17 @@ impl Bytes {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// What the checkpoint holds is brought beside what is there. Nothing has changed places.
+    /// The checkpoint is being restored beside the present files. Nothing has changed places.
     Staging,
     /// Things change places.
     Swapping,
     /// All is as the checkpoint holds it; what was replaced is kept.
     Swapped,
-    /// What was replaced comes back.
+    /// The replaced files are being moved back.
     Undoing,
-    /// What was replaced is back; what had stood in its place is kept.
+    /// The replaced files are back, and those that stood in their place are kept.
     Undone,
-    /// What was kept is being deleted.
+    /// The kept files are being deleted.
     Releasing,
 }
 
@@ -60,9 +60,9 @@ impl Phase {
 pub enum Step {
     /// All is in its place.
     Waiting,
-    /// What is there goes to `old`.
+    /// The present files move to `old`.
     Aside,
-    /// What was staged takes its place, then the directory gets its attributes.
+    /// The staged files move into place, then the directory gets its attributes.
     In,
     Swapped,
     /// Undoing: what is in the place goes to `new`.

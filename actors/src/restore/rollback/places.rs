@@ -78,7 +78,7 @@ impl<'a> Places<'a> {
             Some(Lying { held, name, led, at: None, stays: None })
         };
         let mut named: Vec<Lying> = held.into_iter().filter_map(lying).collect();
-        // What lies around others comes first.
+        // Outer sources come first.
         named.sort_by(|a, b| a.name.cmp(&b.name));
         let mut placed: Vec<Lying> = Vec::with_capacity(named.len());
         for mut lying in named {
@@ -89,7 +89,7 @@ impl<'a> Places<'a> {
             };
             placed.push(lying);
         }
-        // What lies where it lay when it was read has the older right.
+        // A source that has not moved since it was read takes precedence.
         let made_ms = |l: &Lying| l.led.as_ref().ok().and_then(|led| led.made_ms);
         let is_new = |l: &Lying| !l.held.layers.is_empty() && l.held.is_led_since(zone, checkpoint, made_ms(l));
         placed.sort_by_key(is_new);
@@ -114,7 +114,8 @@ impl<'a> Places<'a> {
         self.all.iter().find(|l| l.held.source == source)
     }
 
-    /// What the checkpoint holds at a source's place and below it, whoever read it last; paths are those inside the source.
+    /// The checkpoint's content at and below a source's place, whichever source read it last. Paths are relative to the
+    /// source.
     pub fn region(&self, opener: &Opener, source: &Held) -> Result<Region, ZoneError> {
         let at = |held: &Held| Some(names::inside(self.of(held.source)?.at.as_ref()?.as_os_str().as_bytes()));
         let is_known = at(source).is_some();
@@ -153,7 +154,7 @@ fn meet(catalogs: Catalogs<'_>, lying: &Lying, other: &Lying) -> Result<bool, Zo
     Ok(on_way(catalogs, &other.held, path)?.is_none_or(|way| way.last().is_some_and(|e| e.path == path)))
 }
 
-/// What a source holds at a path in it and above that; `None` if its catalog is closed here.
+/// A source's entries for a path and its ancestors; `None` if its catalog is closed here.
 fn on_way(catalogs: Catalogs<'_>, held: &Held, path: &[u8]) -> Result<Option<Vec<Entry>>, ZoneError> {
     if !catalogs.are_open(&held.layers) {
         return Ok(None);

@@ -37,7 +37,7 @@ pub struct Planned {
     pub swap: Swap,
     /// When what the checkpoint holds of it was read.
     pub as_of_ms: u64,
-    /// What a person should know of it.
+    /// Notes for the user.
     pub notes: Vec<String>,
     needs: Needs,
 }
@@ -63,7 +63,7 @@ pub struct Left {
     pub why: LeftWhy,
 }
 
-/// What a rollback would do.
+/// The preview of a rollback.
 #[derive(Debug)]
 pub struct Outlook {
     pub checkpoint: CheckpointId,
@@ -114,7 +114,7 @@ pub fn outlook(zone: &Zone, checkpoint: CheckpointId) -> Result<Outlook, Rollbac
         };
         out.left.push(Left { source: source.id, path: source.path.clone(), why });
     }
-    // What lies around others comes first: it takes them along.
+    // Outer sources come first: they take the inner ones along.
     here.sort_by(|a, b| a.lying.place().cmp(b.lying.place()));
     let mut around: Vec<(&Candidate<'_>, Swap)> = Vec::new();
     for c in &here {
@@ -180,7 +180,7 @@ fn takes_along(real: &Path, swap: &Swap, path: &Path) -> bool {
     }
 }
 
-/// What a catalog holds.
+/// The totals of a catalog.
 #[derive(Default)]
 struct Counts {
     files: u64,
@@ -404,7 +404,7 @@ fn dress_of(dir: &Path) -> std::io::Result<Dress> {
     Ok(Dress::of(&meta_of(&fd)?, &read_xattrs(&fd)?))
 }
 
-/// What something is mounted on does not go aside, nor what is around it.
+/// Refuses to move a mount point, or a folder that contains one.
 fn no_mounts(swap: &Swap, place: &Path) -> Looked<()> {
     let mounts =
         mounts_in(place, swap.only.is_some()).map_err(|e| format!("the list of mounts cannot be read: {e}"))?;

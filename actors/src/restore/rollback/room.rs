@@ -9,10 +9,10 @@ use zoneward_sectors::entry::{Entry, Extent, Kind};
 use super::RollbackError;
 use super::swap::failed;
 
-/// What files and directories take on disk comes in pieces of this size, about.
+/// The approximate unit in which disks allocate space.
 const PIECE: u64 = 4096;
 
-/// What something takes of a file system.
+/// Space and entries on a file system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Needs {
     pub bytes: u64,
@@ -53,7 +53,7 @@ pub(super) fn fits(needs: Needs, free: Needs) -> bool {
     needs.bytes.saturating_add(needs.bytes / 100) <= free.bytes && needs.entries <= free.entries
 }
 
-/// What is free where a directory lies, for who runs this.
+/// The room that this user has on a directory's file system.
 fn free(dir: &Path) -> Result<Needs, RollbackError> {
     let s = statvfs(dir).map_err(failed("ask for the room at", dir))?;
     // Some file systems make names as they need them, and say 0.

@@ -59,7 +59,7 @@ fn one(
     let opener = places.zone.opener();
     let wanted = |path: &[u8], _: bool| plan::goes_along(swap, plan::inside(&held.path, path));
     let entries = places.region(&opener, held)?.map(|told| told.map(|t| t.entry));
-    // What is above is not there yet, and comes back as it was.
+    // Ancestors do not exist yet, and are restored as they were.
     let entries = Filter::new(entries, &held.path, &wanted).map(|wish| wish.map(|wish| wish.entry));
     // The directory itself stays: it gets its attributes when all is in its place.
     let entries = entries

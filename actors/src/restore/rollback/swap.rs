@@ -29,13 +29,13 @@ const LATE_MAX: u32 = 10_000;
 /// The bit that lets the owner write.
 const OWNER_WRITES: u32 = 0o200;
 
-/// What the steps need of the world.
+/// The side effects that the steps need.
 pub(super) struct Effects<'a> {
     /// Makes the journal durable.
     pub save: &'a mut dyn FnMut(&Journal) -> Result<(), RollbackError>,
     /// Called at each moment after which a crash leaves something else than before.
     pub pass: &'a mut dyn FnMut(&'static str) -> Result<(), RollbackError>,
-    /// What a person should know, in words.
+    /// Warnings for the user.
     pub told: Vec<String>,
     /// How much of that a disk or a user could by nature not keep.
     pub natural: usize,
@@ -361,7 +361,7 @@ fn dress(
     fsx::sync_dir(&dir).map_err(failed("make durable", &dir))
 }
 
-/// What programs made anew while things changed places.
+/// Whether programs created files again during the swap.
 pub(super) fn has_late(swap: &Swap) -> bool {
     swap.kept().join(LATE).exists()
 }

@@ -77,7 +77,7 @@ impl Side {
         Ok(Some(entry))
     }
 
-    /// What it says of a path that comes before its next entry, or is that of it.
+    /// This source's verdict on a path at or before its next entry.
     fn word(&self, speaker: &Speaker, path: &[u8], is_dir: bool) -> Word {
         let head = self.head.as_ref().map(|(p, _)| &p[..]);
         if head == Some(path) {
@@ -139,7 +139,7 @@ fn common<'p>(a: &[u8], b: &'p [u8]) -> &'p [u8] {
     head.iter().rposition(|b| *b == b'/').and_then(|end| head.get(..end)).unwrap_or_default()
 }
 
-/// What a branch holds, each path once and in path order, as the source has it that looked there last.
+/// The entries of a branch in path order. Each path comes once, from the source that looked there last.
 pub struct Entries {
     speakers: Arc<Vec<Speaker>>,
     sides: Vec<Side>,
@@ -271,7 +271,7 @@ impl Iterator for Entries {
                 Ok(true) => {}
                 Ok(false) => return None,
                 Err(e) => {
-                    // What one of them still holds is not known: the others cannot be believed from here on.
+                    // The rest of one source is unknown, so the others cannot be trusted from here on.
                     self.stage = Stage::Failed;
                     return Some(Err(e));
                 }

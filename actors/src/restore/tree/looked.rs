@@ -38,7 +38,7 @@ struct Reading {
     unread: Unread,
 }
 
-/// What could not be read, as the checkpoint tells it.
+/// The paths that the checkpoint reports as unread.
 struct Unread {
     /// Paths as they are shown, and whether each was seen itself.
     told: HashMap<String, bool>,

@@ -405,7 +405,7 @@ fn looks<'p>(disk: &Disk, way: impl Iterator<Item = &'p str>, out: impl Fn(&str)
     true
 }
 
-/// What a source found when it was read last: when, and how things stood at each path that it looked at.
+/// A source's last reading: its time, and the state of each path that it looked at.
 type Reading = (usize, BTreeMap<String, Option<Option<u64>>>);
 
 proptest! {

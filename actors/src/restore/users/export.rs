@@ -42,23 +42,23 @@ use crate::zone::errors::ZoneError;
 use crate::zone::init::{TargetAccess, clear_unfinished, create_target, put_owner_key};
 use crate::zone::{Zone, create_store};
 
-/// What the one node and the one target of an export are called: names of the zone that wrote it do not come along.
+/// The name of an export's only node and only target. Names from the exporting zone are not included.
 const NAME: &str = "export";
 /// Bytes of the note on an export.
 const NOTE_LEN_MAX: u64 = 1 << 20;
 
-/// What to export, and to where.
+/// The content and destination of an export.
 #[derive(Debug)]
 pub struct Wish<'a> {
     pub user: &'a User,
     pub checkpoint: CheckpointId,
     pub place: &'a TargetAccess,
-    /// What the export's checkpoint is tagged with, beside the tags that the zone's has.
+    /// Tags for the export's checkpoint, in addition to those of the original.
     pub tags: BTreeSet<String>,
     pub threads: usize,
 }
 
-/// What came of it.
+/// The result of an export.
 #[derive(Debug)]
 pub struct Exported {
     pub zone: ZoneId,
@@ -71,7 +71,7 @@ pub struct Exported {
     pub stored_bytes: u64,
 }
 
-/// What an export is of, so that one that was cut is not gone on with as another.
+/// Identifies an export, so that an interrupted one is not resumed as another.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Note {
@@ -80,7 +80,7 @@ struct Note {
     sources: Vec<SourceId>,
 }
 
-/// What a checkpoint holds of a user.
+/// A user's sources in a checkpoint.
 pub fn held(zone: &Zone, user: &User, checkpoint: CheckpointId) -> Vec<Held> {
     sources_of(zone, checkpoint).into_iter().filter(|h| user.sources.contains(&h.source)).collect()
 }
@@ -337,7 +337,7 @@ fn fill(
     }
 }
 
-/// What each source came to, as the zone's checkpoint has it.
+/// Finishes each task with the result that the zone's checkpoint has for it.
 fn finish_tasks(zone: &Zone, wish: &Wish<'_>, work: &mut Zone, checkpoint: CheckpointId) -> Result<(), UserError> {
     let tasks = work.state().checkpoints.get(&checkpoint).map(|c| c.tasks.clone()).unwrap_or_default();
     let of_zone = zone.state().checkpoints.get(&wish.checkpoint).map(|c| &c.tasks);
@@ -362,7 +362,7 @@ struct Todo {
     bytes: u64,
 }
 
-/// What of a source is nobody else's business: homes of zones, and recovery kits. Older checkpoints hold them.
+/// Paths that must not be exported: homes of zones, and recovery kits. Older checkpoints hold them.
 struct Secrets {
     homes: BTreeSet<Vec<u8>>,
     kits: BTreeSet<Vec<u8>>,

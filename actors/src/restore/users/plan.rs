@@ -18,7 +18,7 @@ use zoneward_sectors::ids::{CheckpointId, Digest, NodeId, SourceId, UserId, Zone
 use super::UserError;
 use crate::home::real;
 
-/// What an export offers.
+/// The content that an export offers.
 #[derive(Clone, Debug)]
 pub struct Offer {
     pub zone: ZoneId,
@@ -86,7 +86,7 @@ pub fn offer(state: &State) -> Result<Offer, UserError> {
     })
 }
 
-/// What a person asks for.
+/// The options of an import.
 #[derive(Clone, Debug, Default)]
 pub struct Asked {
     /// Another name for the user here.
@@ -143,14 +143,14 @@ pub struct Plan {
     pub key: Option<zoneward_consensus::users::UserKey>,
 }
 
-/// What a person is told before anything is done.
+/// Findings that are shown before an import begins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Said {
-    /// What stands in the way.
+    /// Obstacles to the import.
     pub clashes: Vec<String>,
     /// Rights that the user had and would not have here.
     pub fewer: Vec<String>,
-    /// What changes and does no harm.
+    /// Harmless changes.
     pub notes: Vec<String>,
 }
 

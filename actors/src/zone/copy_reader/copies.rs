@@ -32,7 +32,7 @@ const TOLD_MAX: usize = 100;
 /// How long a copy that could not be opened in place of another is left alone.
 const AGAIN: Duration = Duration::from_secs(30);
 
-/// What is known of one copy.
+/// The known facts about one copy.
 pub(super) struct Known {
     pub copy: CopyId,
     target: TargetId,
@@ -40,7 +40,7 @@ pub(super) struct Known {
     state: CopyState,
     /// Empty: the zone has no key to it.
     pub sealed_dek: Vec<u8>,
-    /// What its header names.
+    /// The copy id and alias in its header.
     named: Relayed,
     expected: Expected,
     /// Base64 of its header.
@@ -54,7 +54,7 @@ struct Held {
     copies: Vec<Known>,
 }
 
-/// What was wrong with a copy.
+/// The failures of a copy.
 struct Trouble {
     /// The last time, in words.
     why: String,
@@ -67,7 +67,7 @@ struct Trouble {
 #[derive(Default)]
 struct Troubles {
     of: HashMap<CopyId, Trouble>,
-    /// What was wrong with each the first time.
+    /// The first failure of each copy.
     told: Vec<String>,
 }
 
@@ -87,14 +87,14 @@ pub(super) struct Copies {
     owner_sign_public: [u8; 32],
     /// The owner's keys, if they are at hand: they open what the zone cannot.
     pub owner: Option<Arc<OwnerKeys>>,
-    /// What people call the targets.
+    /// The targets' names.
     names: HashMap<TargetId, String>,
     sectors: HashMap<SectorId, Held>,
     spare: Mutex<HashMap<CopyId, Spare>>,
     troubles: Mutex<Troubles>,
 }
 
-/// What a trailer says, as far as the zone's state knows it.
+/// Builds a sector's trailer, as far as the zone's state knows it.
 fn trailer_of(zone: ZoneId, s: &RawSector) -> Option<Trailer> {
     Some(Trailer {
         format: 1,
@@ -156,7 +156,7 @@ impl Copies {
         self.sectors.get(&sector).map(|held| held.copies.as_slice())
     }
 
-    /// What is known of a copy.
+    /// Looks up the known facts about a copy.
     pub fn known(&self, c: &BackupCopy) -> Result<&Known, SectorReadError> {
         let known = self.of(c.sector).and_then(|all| all.iter().find(|k| k.copy == c.id));
         known.ok_or(SectorReadError::Other("the zone knows no such copy"))
@@ -236,7 +236,7 @@ impl Copies {
         Ok((header, reader))
     }
 
-    /// What can be read of one copy, whatever else of it is wrong.
+    /// The readable records of one copy, even if others are damaged.
     pub fn records(&self, k: &Known, read: Asked) -> Result<Records, SectorReadError> {
         let known = STANDARD.decode(&*k.header).ok().and_then(|used| Header::from_used(&used).ok());
         let (input, header) = match known.filter(|h| k.expected.header_hash == Some(h.hash())) {

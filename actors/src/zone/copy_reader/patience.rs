@@ -32,7 +32,7 @@ pub(super) enum Asked {
     Last,
 }
 
-/// What is known of one target's silence.
+/// Tracks one target's failures to answer.
 #[derive(Debug, Default)]
 pub(super) struct Patience {
     /// Failures without an answer between them.

@@ -12,7 +12,7 @@ use crate::home::fresh::{missing, remove_empty};
 /// stays, and the next try takes it.
 pub(super) struct Made {
     id: TargetId,
-    /// Whose keys lie there.
+    /// The zone whose keys lie there.
     alias: ZoneAlias,
     folder: Option<PathBuf>,
     /// Those that were made for it, the inner ones first.

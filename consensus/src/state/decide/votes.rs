@@ -15,7 +15,7 @@ use crate::planted::{Bug, planted};
 /// Habits move votes only up to this number of handovers. The rest is for nodes that people add and remove.
 const HANDOVERS_FOR_HABITS: usize = HANDOVERS_MAX * 3 / 4;
 
-/// What the leader knows of the nodes' habits.
+/// The nodes' habits, as the leader knows them.
 #[derive(Clone, Debug, Default)]
 pub struct Habits {
     /// The last word of each node that has reported. `None`: its release knows no habits.

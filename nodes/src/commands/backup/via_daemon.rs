@@ -203,7 +203,7 @@ fn begin(out: Out, stay: &mut Stay, zone: &mut Zone, request: &BackupRequest) ->
 struct Followed {
     /// Which checkpoint read each source, or says why not.
     took: BTreeMap<SourceId, CheckpointId>,
-    /// What is left, in words.
+    /// The remaining work, in words.
     waits: Vec<String>,
     waiting: Vec<Waiting>,
 }

@@ -1,4 +1,4 @@
-//! What a person, or a program, is told of a rollback.
+//! The output of `rollback`, as text and JSON.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ use crate::commands::restore::limits;
 use crate::output::Out;
 use crate::units::{bytes, duration, local_time, plural, show_path, shown, utc_time};
 
-/// What goes back, as a person knows it.
+/// The path that is rolled back, as the user knows it.
 fn place(s: &Swap) -> PathBuf {
     s.only.as_ref().map_or_else(|| s.dir.path(), |name| s.dir.path().join(name.path()))
 }
@@ -69,7 +69,7 @@ pub fn left(out: Out, zone: &Zone, seq: u64, all: &[Left]) {
     }
 }
 
-/// What would be done.
+/// Prints the preview of a rollback.
 pub fn outlook(out: Out, zone: &Zone, seen: &Outlook) {
     let swaps: Vec<&Swap> = seen.planned.iter().map(|p| &p.swap).collect();
     let mut json = document(None, Some(seen.seq), false, &swaps);
@@ -161,7 +161,7 @@ fn quiet_nodes(zone: &Zone) -> Vec<String> {
         .collect()
 }
 
-/// What `status` says of it.
+/// The lines about rollbacks in `status`.
 pub fn concerns(zone: &Zone) -> Vec<String> {
     let mut all = match Journal::read(&zone.home) {
         Ok(None) => Vec::new(),
@@ -222,7 +222,7 @@ pub fn done(out: Out, journal: &Journal, done: &Done, seconds: f64) {
     out.say(how_on(journal.phase));
 }
 
-/// What was replaced is back, or nothing had been replaced yet.
+/// Reports that the replaced files are back, or that nothing had been replaced yet.
 pub fn undone(out: Out, journal: &Journal, done: Option<&Done>) {
     let swaps: Vec<&Swap> = if done.is_some() { journal.swaps.iter().collect() } else { Vec::new() };
     out.json(&document(done.map(|_| journal.phase), Some(journal.seq), true, &swaps));
@@ -242,7 +242,7 @@ pub fn undone(out: Out, journal: &Journal, done: Option<&Done>) {
     out.say(format!("backups go on; {}", how_on(journal.phase)));
 }
 
-/// What would be deleted.
+/// Prints the kept files that a release would delete.
 pub fn kept(out: Out, journal: &Journal) {
     let swaps: Vec<&Swap> = journal.swaps.iter().collect();
     out.json(&document(Some(journal.phase), Some(journal.seq), false, &swaps));

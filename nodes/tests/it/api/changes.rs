@@ -33,7 +33,7 @@ fn of_concurrent_changes_with_one_etag_exactly_one_succeeds() {
     assert_eq!(d.get(&t, &at).ok(200)["priority"], winner);
     d.change("DELETE", &t, &at, &tag, None).problem(412, 3007);
 
-    // What the zone learns by itself is in nobody's way.
+    // Changes that the zone makes by itself cause no conflict.
     let tag = d.etag(&t, &at);
     let begun = d.post(&t, "/api/v1/checkpoints", &json!({}));
     let checkpoint = begun.header("location").unwrap().to_owned();

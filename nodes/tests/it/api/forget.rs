@@ -40,7 +40,7 @@ fn a_token_can_forget_and_undelete_but_large_deletions_need_the_owner() {
     let [first, second, third, newest] = &all[..] else { unreachable!() };
     let act = |t: &str, at: &str, what: &str| d.change("POST", t, &format!("{at}/{what}"), &d.etag(t, at), None);
 
-    // What it was made from has to be said, and who may is told apart.
+    // The request needs `If-Match` and the right scope.
     d.send("POST", &format!("{second}/forget"), &[("Authorization", &bearer(&t))], None).problem(428, 3011);
     d.change("POST", &t, &format!("{second}/forget"), "\"1-00-00\"", None).problem(412, 3007);
     let reader = d.token(&["status:read", "config:write", "backup:run"]);
@@ -125,7 +125,7 @@ fn tags_and_retention_are_settings_and_the_grace_grows_only() {
     put(json!({"rules": {}, "grace_seconds": grace + 60})).problem(422, 3010);
     put(json!({"rules": null, "grace_seconds": 4_000_000_000u64})).problem(422, 3010);
     put(json!({"rules": {"tags": ["a,b"]}, "grace_seconds": grace + 60})).problem(422, 3010);
-    // What is left out is no wish to keep everything.
+    // Missing rules do not mean "keep everything".
     assert_eq!(put(json!({"grace_seconds": grace + 60})).status / 100, 4);
     assert_eq!(put(json!({"rules": {"lats": 1}, "grace_seconds": grace + 60})).status / 100, 4);
     let kept = put(json!({"rules": null, "grace_seconds": grace + 60})).ok(200);

@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
-/// What is waited for comes well before this, or never: also on a machine that builds something else meanwhile.
+/// The limit for each wait. It is ample even on a machine that is busy with a build.
 pub const LIMIT: Duration = Duration::from_secs(300);
 
 /// Waits until something holds.

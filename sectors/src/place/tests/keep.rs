@@ -1,4 +1,4 @@
-//! What is there is kept: put aside, entered through links that may be trusted, told apart by its exact name.
+//! Existing entries are kept: put aside, entered through trusted links, and told apart by their exact names.
 
 use super::*;
 use std::sync::Arc;

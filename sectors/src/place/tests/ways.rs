@@ -17,7 +17,7 @@ enum Thing {
 
 type Things = BTreeMap<String, Thing>;
 
-/// What is stored below a directory.
+/// The stored entries below a directory.
 struct Stored {
     top: PathBuf,
     things: Things,
@@ -207,7 +207,7 @@ fn path() -> impl Strategy<Value = String> {
     proptest::collection::vec(prop_oneof![Just("a"), Just("b"), Just("c")], 1..4).prop_map(|names| names.join("/"))
 }
 
-/// What a link says. `OUT` and `TOP` stand for the two directories.
+/// A link's target. `OUT` and `TOP` stand for the two directories.
 fn target() -> impl Strategy<Value = String> {
     let odd = prop_oneof![Just("."), Just(".."), Just("../.."), Just("OUT"), Just("TOP")].prop_map(String::from);
     let up = (0usize..2, path()).prop_map(|(up, path)| format!("{}{path}", "../".repeat(up)));

@@ -155,7 +155,7 @@ fn split(reader: &SectorReader, sector: u32, all: &[Stretch], range: Range<usize
         let s = &all[i];
         let frame = table.find(s.offset);
         let end_frame = table.find(s.offset + s.len - 1);
-        // What lies outside the tar is a task of its own, so that it takes nothing else with it. And however stretches
+        // A stretch outside the tar gets a task of its own, so that nothing else fails with it. And however stretches
         // overlap, a task stays bounded: all that lies in one frame is less than a frame away from the first.
         let far = s.offset - first_tar;
         let near = match (last_frame, frame, end_frame) {

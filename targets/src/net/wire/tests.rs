@@ -99,7 +99,7 @@ fn a_transfer_waits_five_minutes_and_opening_a_target_a_few_seconds() {
     let before = one.pauses.skipped();
     assert!(get(&one, Patience::Long, &served).is_err());
     let waited = one.pauses.skipped() - before;
-    // What goes by on a busy machine counts as well.
+    // Real time that passes on a busy machine counts as well.
     assert!((PATIENCE - Duration::from_secs(90)..=PATIENCE).contains(&waited), "{waited:?}");
     assert!(get(&one, Patience::Long, &served).is_err());
     assert!(one.pauses.skipped() - before - waited < Duration::from_secs(10));

@@ -146,7 +146,7 @@ fn locks_get_longer_and_never_shorter_and_what_the_zone_removed_goes_when_they_e
     target.lock_for(2 * WEEK);
     assert!(guard(&target, alias, &[copy]).extended >= 1);
     assert!(until(copy).unwrap() > first);
-    // What the zone removes stays as long as its lock.
+    // A removed sector stays until its lock ends.
     target.lock_for(4);
     put(&target, alias, gone, b"gone").unwrap();
     target.remove(alias, gone).unwrap();

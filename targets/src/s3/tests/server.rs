@@ -22,7 +22,7 @@ pub const BUCKET: &str = "backups";
 
 type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
-/// What the switch does to a request.
+/// The fault that the switch injects into a request.
 #[derive(Clone, Debug)]
 #[allow(dead_code)] // Each test crate uses those it needs.
 pub enum Break {

@@ -12,7 +12,7 @@ use crate::target::Target;
 use crate::url::{S3Url, Url};
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 
-/// What the bucket wants.
+/// The bucket's requirements.
 #[derive(Clone, Copy, Debug)]
 struct Ways {
     /// Its name in the host.

@@ -20,7 +20,7 @@ const REPEATED_MAX: usize = 24 * 60 + 1;
 /// Changes of the clock between two moments: a 29 February of a certain weekday may be forty years away.
 const CHANGES_MAX: usize = 400;
 
-/// What a cron line with its time zone means.
+/// The moments that a cron line names in its time zone.
 #[derive(Clone, Debug)]
 pub struct Moments {
     /// The line, as if its time zone were UTC.

@@ -399,7 +399,7 @@ fn schedules_obey_windows_time_zones_and_pauses() {
     assert_eq!(daily(&state, DAY + HOUR, &idle()), Stands::Paused);
     put_daily(&mut state, &|s| s.cron = "soon".into());
     assert!(matches!(daily(&state, DAY + HOUR, &idle()), Stands::Unreadable(_)));
-    // What is set anew does not catch up on what was due before.
+    // A schedule that is set again skips the runs that were due before.
     let mut state = zone();
     at(&mut state, 3 * DAY + 2 * HOUR, &put("daily", |_| {}));
     assert_eq!(daily(&state, 3 * DAY + 3 * HOUR, &idle()), Stands::Next(4 * DAY + HOUR));

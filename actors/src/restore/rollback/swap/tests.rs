@@ -130,7 +130,7 @@ impl Bench {
         let mut journal = self.disk.borrow().clone();
         let (mut passed, mut last) = (0, "");
         let mut save = |j: &Journal| {
-            // What is written is read again, as after a crash.
+            // Read the journal back, as after a crash.
             *self.disk.borrow_mut() = serde_json::from_slice(&serde_json::to_vec(j).unwrap()).unwrap();
             Ok(())
         };

@@ -45,7 +45,7 @@ fn schedule(sources: &[u8]) -> Schedule {
 
 const HAD: Rights = Rights { priority_max: 20, copies_max: 3, quota_bytes: None };
 
-/// What somebody brings who had much: a folder and a share.
+/// The offer of a user with wide rights, a folder and a share.
 fn brought(dir: &Path) -> Offer {
     Offer {
         zone: ZoneId([3; 16]),

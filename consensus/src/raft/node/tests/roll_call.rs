@@ -1,4 +1,4 @@
-//! What a roll call takes for a majority.
+//! Tests of how a roll call counts a majority.
 
 use super::*;
 

@@ -97,7 +97,7 @@ fn a_folder_that_somebody_could_have_planted_is_not_followed() {
     fs::set_permissions(&open, Permissions::from_mode(0o1777)).unwrap();
     assert_eq!(made(&folder(&open, "home", ANN)), 0);
     assert_eq!(made(&folder(&folder(dir.path(), "ben", BEN), "home", ANN)), 0);
-    // Whose keys lie there is not the folder's owner.
+    // The keys in the folder do not belong to its owner.
     let other = folder(dir.path(), "other", ANN);
     chown(other.join("mark"), Some(0), Some(0)).unwrap();
     assert_eq!(made(&other), 0);
