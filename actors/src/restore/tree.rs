@@ -170,7 +170,7 @@ pub fn region_of(zone: &Zone, opener: &Opener, checkpoint: CheckpointId, source:
     region(zone, opener, checkpoint, source, |held| Some(names::inside(&held.path)))
 }
 
-/// The same, where sources lie in each other by these places. Others that have none do not count.
+/// Like [`region_of`], with the given places of the sources. Other sources without a place do not count.
 pub(crate) fn region(
     zone: &Zone,
     opener: &Opener,

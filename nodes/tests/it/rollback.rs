@@ -291,7 +291,7 @@ fn a_rollback_leaves_excluded_files_and_the_home_in_place() {
     assert_eq!(fs::read(b.path("src/cache/made")).unwrap(), b"since");
     assert!(run(&["rollback", "--release", "--apply"]).0 == Some(0));
 
-    // An excluded path inside the source would move with the folder around it.
+    // An inner source that the outer one excludes would move with the outer one.
     let (code, said) = run(&["source", "set", "src", "--exclude", "data/a"]);
     assert_eq!(code, Some(0), "{said}");
     let (_, said) = run(&["rollback", "2"]);
