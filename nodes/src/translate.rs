@@ -114,7 +114,7 @@ impl From<&ZoneError> for Failure {
             ZoneError::TargetUrl(_) => {
                 Failure::new(table::BAD_TARGET_URL, text).help("zoneward target set NAME --url URL gives it another one")
             }
-            ZoneError::SourceEmpty { .. } | ZoneError::SourceMoved { .. } | ZoneError::Source { .. } => of_source(e),
+            ZoneError::SourceEmpty { .. } | ZoneError::SourceUnrestored { .. } | ZoneError::SourceMoved { .. } | ZoneError::Source { .. } => of_source(e),
             ZoneError::Hook { .. }
             | ZoneError::Snapshot { .. }
             | ZoneError::NotAllowed { .. }
@@ -215,6 +215,8 @@ pub fn of_source(e: &ZoneError) -> Failure {
     match e {
         ZoneError::SourceEmpty { .. } => Failure::new(table::SOURCE_EMPTY, text)
             .help("is its disk mounted? If it should be empty: zoneward backup --allow-empty. Stored data stays"),
+        ZoneError::SourceUnrestored { .. } => Failure::new(table::SOURCE_EMPTY, text)
+            .help("zoneward restore latest --in-place brings them back. Stored data stays"),
         ZoneError::SourceMoved { .. } => Failure::new(table::SOURCE_MOVED, text)
             .help("mount the right disk; if this one is right: zoneward backup --allow-empty. Stored data stays"),
         ZoneError::Hook { what: "before", .. } => Failure::new(table::HOOK_FAILED, text)

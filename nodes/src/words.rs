@@ -80,7 +80,10 @@ pub fn next(lang: Lang, next: &Next) -> &'static str {
 
 /// The advice, with the commands to type.
 fn advice(lang: Lang, what: &Next) -> String {
+    let is_choice = matches!(what, Next::StartNode { .. } | Next::StartVoter { .. } | Next::StartWitness { .. });
     let (colon, between) = match lang {
+        Lang::En if is_choice => (": ", ", or else "),
+        Lang::Zh if is_choice => ("：", "，否则 "),
         Lang::En => (": ", ", then "),
         Lang::Zh => ("：", "，然后 "),
     };

@@ -8,7 +8,7 @@ use zoneward_sectors::diff::Counts;
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::walk::Filter;
 
-use crate::backup::source_mount::{away, emptied, files_of};
+use crate::backup::source_mount::{away, emptied, files_of, holds};
 use crate::backup::survey::source_path;
 use crate::mounts::probe::is_read;
 use crate::zone::Zone;
@@ -51,6 +51,19 @@ impl Before {
         }
         Ok(())
     }
+}
+
+/// Refuses a device's first backup of a source that it took over, if most of the stored files are missing there.
+pub(super) fn refuse_unrestored(zone: &Zone, source: &Source, live: &Path, c: &Counts) -> Result<(), ZoneError> {
+    if source.nodes.is_empty() || source.grounds.contains_key(&zone.node()) {
+        return Ok(());
+    }
+    let files = files_of(zone.state(), source.id);
+    // A backup without a base finds nothing gone, so the files are counted too.
+    if files > 0 && (c.gone > source.last_entries.max(files) / 2 || !holds(live, files.div_ceil(2))) {
+        return Err(ZoneError::SourceUnrestored { path: source_path(source) });
+    }
+    Ok(())
 }
 
 /// Those of these folders in a source in which nothing was stored. None, if what was stored cannot be read here.

@@ -19,7 +19,7 @@ use crate::mounts::probe::refuse_silent;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
-use super::odd::Before;
+use super::odd::{Before, refuse_unrestored};
 
 /// Layers in a chain before a catalog is written whole again: reading a chain costs a little for each.
 const CHAIN_MAX: usize = 16;
@@ -130,6 +130,7 @@ pub(crate) fn plan_source(
     }
     if !request.allow_empty {
         survey.refuse_all_left_out(zone.state(), &rules, &source)?;
+        refuse_unrestored(zone, &source, &live, &survey.scanned.counts)?;
         let known = as_led(zone.state(), zone.node(), &source);
         let before = Before::of(zone, &known, &live, &survey.ground, &left_out);
         before.refuse_odd(&live, &survey.ground, &survey.scanned.counts)?;

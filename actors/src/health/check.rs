@@ -244,8 +244,9 @@ impl Checker<'_> {
         self.report.findings.push(Finding { target, sector, copy, what, damage: false, missing: false, warning: true });
     }
 
-    fn unreadable_catalog(&mut self, seqs: &[u64], e: &dyn std::error::Error) {
-        self.find(None, None, None, format!("the catalog of checkpoint {seqs:?} cannot be read: {}", chain(e)), true);
+    fn unreadable_catalog(&mut self, seqs: &[u64], e: &ZoneError) {
+        let what = format!("the catalog of checkpoint {seqs:?} cannot be read: {}", chain(e));
+        self.find(None, None, None, what, e.is_damage());
     }
 
     /// Checks the owner's key file and the recovery kit in this home.
@@ -500,7 +501,8 @@ impl Checker<'_> {
             }
         }
         let kits = crate::home::kits::noted(self.zone.home.dir())?;
-        for ((source, layers), seqs) in chains {
+        for ((source, layers), mut seqs) in chains {
+            seqs.sort_unstable();
             if self.progress.stop.load(Ordering::Relaxed) {
                 return Err(ZoneError::Interrupted);
             }
@@ -519,7 +521,7 @@ impl Checker<'_> {
             let entries = match catalogs.entries(&layers) {
                 Ok(e) => e,
                 Err(e) => {
-                    self.unreadable_catalog(&seqs, &e);
+                    self.unreadable_catalog(&seqs, &e.into());
                     continue;
                 }
             };
@@ -529,7 +531,7 @@ impl Checker<'_> {
             for entry in entries {
                 match entry {
                     Err(e) => {
-                        self.unreadable_catalog(&seqs, &e);
+                        self.unreadable_catalog(&seqs, &e.into());
                         break;
                     }
                     Ok(e) => {

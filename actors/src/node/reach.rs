@@ -92,8 +92,9 @@ impl Node {
                     next.open.insert(t.id, target);
                 }
                 Err(e) => {
-                    // A disk that hangs on another device is where it belongs.
-                    if self.lender(t.id).is_none() || !t.url.starts_with("file:") {
+                    // A disk that is attached to another device is where it belongs. `search` logs the way to it.
+                    let is_elsewhere = self.lender(t.id).is_some() || t.reached_by.iter().any(|n| *n != self.id());
+                    if !is_elsewhere || !t.url.starts_with("file:") {
                         failure_log::target_away(t.id, &t.name, &e);
                     }
                     next.away.insert(t.id, chain(&e));

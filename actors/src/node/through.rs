@@ -20,6 +20,7 @@ use self::lend::Purpose;
 use crate::node::{Node, NodeReport};
 use crate::sync::lock;
 use crate::zone::copy_reader::Targets;
+use crate::zone::failure_log;
 use crate::zone::ways::{Way, device_name};
 
 /// How long a node may take to say whether it has a target.
@@ -209,6 +210,13 @@ impl Node {
                 Way::Closed { hint: had.map(|id| hint(&device_name(state, *id), errors.get(id))) }
             }
         };
+        match &way {
+            Way::Through { node, .. } if before != Some(*node) => {
+                failure_log::target_through(t.id, &t.name, &device_name(state, *node));
+            }
+            Way::Closed { hint: Some(hint) } if is_disk => failure_log::lender_away(t.id, &t.name, hint),
+            _ => {}
+        }
         let mut ways = lock(&self.routes.ways);
         // Another search may have found a way while this one waited.
         if let Some(newer) = ways.get(&t.id).filter(|w| w.lender().is_some_and(|node| Some(node) != before)) {

@@ -66,6 +66,8 @@ pub enum ZoneError {
     Source { path: PathBuf, source: std::io::Error },
     #[error("{path} held {held} entries and is empty now")]
     SourceEmpty { path: PathBuf, held: u64 },
+    #[error("{path} lacks most of its stored files on its new device: restore them first, or use backup --allow-empty")]
+    SourceUnrestored { path: PathBuf },
     #[error("{path} does not answer{}", if what.is_empty() { String::new() } else { format!(": it lies on {what}") })]
     SourceSilent { path: PathBuf, what: String },
     #[error("{path} was {was} and is {now} now: is the right disk mounted?")]
@@ -113,7 +115,7 @@ impl ZoneError {
     /// Number under which people find a source's trouble explained (`docs/errors.md`).
     pub fn source_code(&self) -> u16 {
         match self {
-            Self::SourceEmpty { .. } => RefusedSource::EMPTY,
+            Self::SourceEmpty { .. } | Self::SourceUnrestored { .. } => RefusedSource::EMPTY,
             Self::SourceMoved { .. } => RefusedSource::MOVED,
             Self::Hook { .. } => RefusedSource::HOOK,
             Self::Snapshot { .. } => RefusedSource::SNAPSHOT,
@@ -133,6 +135,7 @@ impl ZoneError {
             self,
             Self::Source { .. }
                 | Self::SourceEmpty { .. }
+                | Self::SourceUnrestored { .. }
                 | Self::SourceMoved { .. }
                 | Self::Hook { .. }
                 | Self::Snapshot { .. }

@@ -80,6 +80,18 @@ pub(crate) fn target_away(id: TargetId, target: &str, e: &ZoneError) {
     }
 }
 
+pub(crate) fn lender_away(id: TargetId, target: &str, why: &str) {
+    if let Some(more) = again(("target", id), "lender") {
+        warn!(target, why, more = count(more), "the target's device does not lend it");
+    }
+}
+
+pub(crate) fn target_through(id: TargetId, target: &str, device: &str) {
+    if again(("target", id), device).is_some() {
+        info!(target, device, "target is used through another device");
+    }
+}
+
 pub(crate) fn target_back(id: TargetId, target: &str) {
     if again(("target", id), "back").is_some() {
         info!(target, "target is back");

@@ -83,7 +83,7 @@ impl Zone {
         let line = |u: &Unreachable| {
             let (name, device) = (&u.name, self.target(u.target)?.through()?);
             Some(match self.state.targets.get(&u.target)?.url.starts_with("file:") {
-                true => format!("target {name} hangs on {device}; this device uses it through {device}"),
+                true => format!("target {name} is attached to {device}; this device uses it through {device}"),
                 false => format!("this device uses target {name} through {device}, because it {}", u.error),
             })
         };

@@ -189,6 +189,10 @@ pub enum Cause {
     AllWorks,
     /// The zone has only one device.
     OneNode,
+    /// Only this node opens the targets that answer.
+    OneWay {
+        node: String,
+    },
     /// All nodes answer, but there are too few to continue without one.
     FewNodes {
         voters: usize,
@@ -344,6 +348,7 @@ impl Cause {
             Self::OlderDamaged { .. } => Next::NameDamage,
             Self::Unaudited { .. } => Next::LookAtCopies,
             Self::WrongTarget { target } => Next::ReplaceTarget { target: target.clone() },
+            Self::OneWay { .. } => Next::AddTargetOnOtherDevice,
             Self::OneNode | Self::FewNodes { .. } => Next::InviteNode,
             Self::NodeDown { node, standing } => down(node, *standing),
             Self::NoMajority { node, .. } | Self::NothingWorks { node, .. } => Next::StartVoter { node: node.clone() },

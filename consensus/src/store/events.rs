@@ -187,7 +187,9 @@ fn checkpoint_done(revision: u64, time_ms: u64, c: &Checkpoint) {
 fn left_out(revision: u64, checkpoint: Option<&Checkpoint>, refused: &RefusedSource) {
     let (source, error) = (refused.source, refused.code);
     let checkpoint = checkpoint.map(|c| c.seq);
-    if refused.was_away() {
+    if refused.code == RefusedSource::NEXT {
+        debug!(revision, checkpoint, %source, "source follows in the next checkpoint");
+    } else if refused.was_away() {
         info!(revision, checkpoint, %source, error = %format_args!("ZW-{error}"), "source put off");
     } else {
         warn!(revision, checkpoint, %source, error = %format_args!("ZW-{error}"), "source refused");

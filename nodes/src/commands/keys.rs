@@ -211,9 +211,7 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
         // A target that keeps the old key file would open with the old words alone: say so before anything changes.
         return Err(Failure::new(table::NO_USABLE_TARGET, format!("target {} cannot be reached", u.name))
             .why(chain(&u.error))
-            .help(
-                "keys are changed on all targets at once: bring it back and try again, on the device that it hangs on",
-            ));
+            .help("keys are changed on all targets at once: bring it back and try again, on the device that has it"));
     }
     // Of two changes at once, the second would print a kit for keys that the first replaces.
     let _one = zone.home.lock_keys()?;

@@ -31,7 +31,7 @@ use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
 use crate::sources::devices::listed;
-use crate::units::{bytes, count, duration, plural, show_path};
+use crate::units::{bytes, duration, plural, show_path};
 
 fn globs(patterns: &[String]) -> Result<Excludes, Failure> {
     Excludes::new(patterns, false)
@@ -363,7 +363,7 @@ pub(crate) fn tell(out: Out, r: &RestoreReport, to: Option<&std::path::Path>, se
         "failures": r.failed.iter().map(|(p, why)| serde_json::json!({"path": shown(p, in_place), "why": why})).collect::<Vec<_>>(),
         "limits": limits::as_json(r, in_place), "left_by_cut": r.left_by_cut.iter().map(|p| show_path(p)).collect::<Vec<_>>(),
     }));
-    let kept = if r.kept > 0 { format!(" ({} were already right)", count(r.kept)) } else { String::new() };
+    let kept = if r.kept > 0 { format!(" ({} already right)", plural(r.kept, "was", "were")) } else { String::new() };
     out.say(format!(
         "restored {}{kept}, {}, {} to {place} in {} ({}/s)",
         plural(r.files, "file", "files"),

@@ -61,6 +61,10 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
             tell_changed(&zone, &r);
             tell_write_only(&zone, out, id, was);
             tell_others(&zone, out, id, &a.reading);
+            let change = zone.state().sources.get(&id).zip(r.before.as_ref());
+            if let Some(step) = change.and_then(|(new, old)| devices::restore_step(zone.state(), new, &old.nodes)) {
+                out.say(step);
+            }
             Some(format!("source {id} is set; the next backup uses the new settings"))
         }
         SourceCommand::Allow { source } => Some(allow(&zone, out, &source)?),
@@ -231,7 +235,7 @@ fn known<'z>(zone: &'z Zone, a: &SourceArgs, asked: &[NodeId], path: &Path) -> R
         return Ok(Some(s));
     }
     for s in there {
-        crate::output::tell(&format!("note: {} too. That folder counts as another one", whose(s)));
+        crate::output::tell(&format!("note: {} too. Each device's folder is backed up separately", whose(s)));
     }
     Ok(None)
 }

@@ -71,6 +71,12 @@ pub(crate) fn before_put(
         return Err(taken(s).why("a device cannot read two sources of one path").help(help));
     }
     let old = state.sources.get(&source.id);
+    if let Some((old, other)) = old.and_then(|old| Some((old, mixed_with(state, old, source)?))) {
+        let name = show_path(&state.full_name(old));
+        return Err(taken(other)
+            .why(format!("stored checkpoints would show its files and those of {name} as one tree"))
+            .help(format!("run zoneward source remove {name}, and add the path as a new source. The backups stay")));
+    }
     let is_new = |s: &&Source| s.clashes(source) && !old.is_some_and(|old| s.clashes(old));
     let Some(other) = state.sources.values().find(is_new).filter(|_| !state.separates_devices()) else {
         return Ok(Before::Nothing);
@@ -86,6 +92,23 @@ pub(crate) fn before_put(
             show_path(&source.path)
         ))),
     }
+}
+
+/// A source whose stored files would mix with those of `old`, if that got the readers of `new`.
+fn mixed_with<'s>(state: &'s State, old: &Source, new: &Source) -> Option<&'s Source> {
+    let is_stored = |s: &Source| state.layers.values().any(|l| l.source == s.id);
+    // Nested sources of one device move one after the other.
+    let same_reader = |s: &Source| old.grounds.len() == 1 && s.grounds.keys().eq(old.grounds.keys());
+    let mut met = state.sources.values().filter(|s| s.clashes(old) && !s.clashes(new));
+    met.find(|s| is_stored(old) && is_stored(s) && !same_reader(s))
+}
+
+/// The next step for a device that took over a source with backups. `before` are the earlier readers.
+pub(crate) fn restore_step(state: &State, source: &Source, before: &[NodeId]) -> Option<String> {
+    let heir = source.nodes.iter().find(|n| !before.is_empty() && !before.contains(n))?;
+    let (device, path) = (state.label(*heir), crate::words::next::path(&source.path));
+    let is_stored = state.layers.values().any(|l| l.source == source.id);
+    is_stored.then(|| format!("next, on {device}, if it lacks the files: zoneward restore latest {path} --in-place"))
 }
 
 /// Why the zone cannot rise, as advice. `ask` gets the last report of each node, or `None` without a daemon.

@@ -121,6 +121,7 @@ pub fn cause(c: &Cause) -> String {
             format!("another store is at the address of target {target}, so its copies do not count")
         }
         Cause::AllWorks => "all needed nodes and targets answer, with one node to spare".into(),
+        Cause::OneWay { node } => format!("only {node} reaches a target by itself: backups stop if this device fails"),
         Cause::OneNode => "the zone has only one node".into(),
         Cause::FewNodes { working: 1, .. } => "only one node takes work".into(),
         Cause::FewNodes { voters, .. } => {

@@ -5,7 +5,7 @@ use zoneward_consensus::levels::Next;
 use crate::errors::typed;
 use crate::units::show_path;
 
-fn path(bytes: &[u8]) -> String {
+pub(crate) fn path(bytes: &[u8]) -> String {
     // Control characters cannot be typed and must not reach the terminal; all else is as it is.
     let text = match std::str::from_utf8(bytes) {
         Ok(t) if show_path(bytes).replace("\\\\", "\\") == t => t.to_owned(),

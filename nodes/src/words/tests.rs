@@ -40,6 +40,7 @@ fn causes() -> Vec<Cause> {
         Cause::WrongTarget { target: target() },
         Cause::AllWorks,
         Cause::OneNode,
+        Cause::OneWay { node: node() },
         Cause::FewNodes { voters: 2, working: 2 },
         Cause::FewNodes { voters: 3, working: 1 },
         Cause::Electing,
@@ -100,6 +101,7 @@ fn number(c: &Cause) -> usize {
         Cause::SameDisk { .. } => 32,
         Cause::DiskUnknown { .. } => 33,
         Cause::PlaceUnknown { .. } => 34,
+        Cause::OneWay { .. } => 35,
     }
 }
 
@@ -123,7 +125,7 @@ fn words(line: &str) -> Vec<String> {
 #[test]
 fn every_advice_is_a_command_that_the_program_takes() {
     let known: std::collections::BTreeSet<usize> = causes().iter().map(number).collect();
-    assert_eq!(known, (0..35).collect());
+    assert_eq!(known, (0..36).collect());
     for c in causes() {
         let commands = next::commands(&c.next());
         assert!(!commands.is_empty(), "{c:?}");

@@ -102,6 +102,7 @@ pub fn cause(c: &Cause) -> String {
         }
         Cause::WrongTarget { target } => format!("备份目标 {target} 的位置上是别的东西：它的副本不算数"),
         Cause::AllWorks => "所需的一切都有应答，并且还多出一个节点".into(),
+        Cause::OneWay { node } => format!("只有 {node} 能直接访问目标：这台设备一旦故障，备份就会停止"),
         Cause::OneNode => "只有一个节点".into(),
         Cause::FewNodes { working: 1, .. } => "只有一个节点接受工作".into(),
         Cause::FewNodes { voters, .. } => {

@@ -326,7 +326,7 @@ fn each_node_puts_its_own_sources_back_and_all_wait() {
         fs::remove_file(fs::read_dir(d).unwrap().map(|e| e.unwrap().path()).min().unwrap()).unwrap();
     }
     let told = zone.ok(0, &["rollback", "latest"]);
-    assert!(told.contains("theirs stays as it is: on second run zoneward rollback 2 there"), "{told}");
+    assert!(told.contains("theirs stays as it is: on second, run zoneward rollback 2"), "{told}");
     zone.ok(0, &["rollback", "latest", "--apply"]);
     assert!(live_tree(&shared) == was[0] && live_tree(&mine) == was[1] && live_tree(&theirs) != was[2]);
     // The other node does its own, and leaves what is shared to the one that did it.

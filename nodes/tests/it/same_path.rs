@@ -234,9 +234,41 @@ fn after_a_recovery_each_new_device_takes_the_place_of_one_lost_device() {
     h.join(NEW_NAS, NEW_LAPTOP, "laptop");
     h.says(2, NEW_LAPTOP, "cat latest @/who", "nas:@/who");
     h.says(2, NEW_LAPTOP, "source remove @", "laptop~");
-    h.ok(NEW_LAPTOP, "node replace laptop laptop");
+    h.says(0, NEW_LAPTOP, "node replace laptop laptop", "restore latest @ --in-place");
+    let fresh = h.disk(NEW_LAPTOP).join(".bashrc");
+    fs::write(&fresh, "new").unwrap();
+    h.says(4, NEW_LAPTOP, "backup @", "lacks most of its stored files");
+    fs::remove_file(fresh).unwrap();
     h.ok(NEW_LAPTOP, "restore latest --in-place");
     h.has("%/disk3", "laptop");
+    h.ok(NEW_LAPTOP, "backup @");
+}
+
+#[test]
+fn nested_sources_move_one_by_one_and_a_person_accepts_the_new_folder() {
+    let Some(h) = House::new() else { return };
+    (0..5).for_each(|i| fs::write(h.disk(NAS).join(i.to_string()), "old").unwrap());
+    h.ok(NAS, "backup @/who --copies 1");
+    h.ok(NAS, "backup @ --copies 1");
+    h.says(0, NAS, "source set @ --node laptop", "on laptop, if it lacks the files");
+    h.ok(NAS, "source set @/who --node laptop");
+    h.ok(NAS, "source remove laptop:@/who");
+    h.zone.catch_up(LAPTOP, NAS);
+    for line in ["backup @", "backup @ --full"] {
+        h.says(4, LAPTOP, line, "lacks most of its stored files");
+    }
+    h.ok(LAPTOP, "backup @ --allow-empty");
+}
+
+#[test]
+fn a_catalog_that_is_out_of_reach_is_not_damaged() {
+    let Some(mut h) = House::new() else { return };
+    h.back_up_both();
+    h.zone.up.clear();
+    fs::rename(h.zone.path("target"), h.zone.path("away")).unwrap();
+    fs::remove_dir_all(h.zone.home(LAPTOP).join("catalogs")).unwrap();
+    let said = h.expect(7, LAPTOP, "check");
+    assert!(said.contains("the catalog of checkpoint [1, 2]") && !said.contains("DAMAGED"), "{said}");
 }
 
 fn rescue(h: &House) {
@@ -263,6 +295,9 @@ fn the_api_keeps_paths_in_each_other_apart() {
     let (status, made) = rest("POST /api/v1/sources", json!({"path": "@/who", "copies": 1, "nodes": [laptop]}));
     assert_eq!((status, &made["path"], &made["name"]), (201, &json!("@/who"), &json!("laptop:@/who")), "{made}");
     h.ok(NAS, "backup laptop:@/who");
+    for change in ["laptop:@/who --node nas", "laptop:@/who --shared", "@ --node laptop", "@ --shared"] {
+        h.says(4, NAS, &format!("source set {change}"), "as one tree");
+    }
     for (nodes, status) in [(json!([]), 409), (json!([laptop]), 201), (json!([laptop]), 409)] {
         assert_eq!(rest("POST /api/v1/sources", json!({"path": "@", "nodes": nodes})).0, status);
     }

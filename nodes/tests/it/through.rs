@@ -1,4 +1,4 @@
-//! Several devices and one disk: those without it use it through the one that it hangs on.
+//! Several devices and one disk: those without it use it through the one that it is attached to.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -66,7 +66,10 @@ fn a_device_backs_up_to_the_disk_of_another_and_reads_from_it_but_deletes_nothin
     for command in ["backup", "status"] {
         let o = zone.run(1, &[command]);
         let said = text(&o);
-        assert!(o.status.success() && said.contains("usb hangs on") && !said.contains("cannot be used"), "{said}");
+        assert!(
+            o.status.success() && said.contains("usb is attached to") && !said.contains("cannot be used"),
+            "{said}"
+        );
     }
     files_below(&zone.home(1).join("catalogs")).iter().for_each(|f| fs::remove_file(f).unwrap());
     assert!(zone.ok(1, &["ls", "latest", dir.to_str().unwrap()]).lines().any(|l| l.ends_with('a')));

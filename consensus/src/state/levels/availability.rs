@@ -19,6 +19,9 @@ pub fn level(state: &State, seen: &Seen, content: &Content, now_ms: u64) -> Leve
     found.extend(now.of_sources());
     found.extend(now.of_content(&found));
     found.extend(content.missing(state).map(|cause| Finding { number: 2, cause }));
+    if found.iter().all(|f| f.number < 3) {
+        found.extend(now.only_way());
+    }
     worst(found, Cause::AllWorks)
 }
 
@@ -103,6 +106,20 @@ impl Now<'_> {
             found.push(Finding { number: 3, cause });
         }
         found
+    }
+
+    /// The node that all other nodes need to reach any target, if there is one.
+    fn only_way(&self) -> Option<Finding> {
+        let mut openers = BTreeSet::new();
+        for t in self.state.usable_targets().filter(|t| self.answers(t.id)) {
+            if t.reached_by.is_disjoint(&self.alive) {
+                // The node that opens it has not said so yet.
+                return None;
+            }
+            openers.extend(t.reached_by.intersection(&self.alive).copied());
+        }
+        let node = openers.first().filter(|_| openers.len() == 1)?;
+        Some(Finding { number: 3, cause: Cause::OneWay { node: node_name(self.state, *node) } })
     }
 
     /// Why no node takes work, if none does.

@@ -19,6 +19,7 @@ use crate::daemon::client::Client;
 use crate::daemon::local::Status;
 use crate::errors::{Failure, exit, table};
 use crate::output::Out;
+use crate::sources::devices::restore_step;
 use crate::units::{plural, show_path};
 
 /// How long a leaving node may take to finish its work.
@@ -131,7 +132,7 @@ pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32,
         .map(|s| show_path(&zone.state().full_name(s)))
         .collect();
     if !only.is_empty() && !yes {
-        return Err(Failure::new(table::NODE_IS_ONLY_READER, "only this node can read some sources")
+        return Err(Failure::new(table::NODE_IS_ONLY_READER, format!("only {node} can read some sources"))
             .why(only.join(", "))
             .help("give them another node (zoneward source set PATH --node NAME), or add --yes: their backups stay"));
     }
@@ -286,12 +287,16 @@ fn move_sources(zone: &mut Zone, out: Out, old: NodeId, new: NodeId) -> Result<(
             ));
             continue;
         }
-        let mut source = source.clone();
+        let (before, mut source) = (&source.nodes, source.clone());
         source.nodes.retain(|n| *n != old && *n != new && zone.state().device_name(*n).is_some());
         source.nodes.push(new);
         source.nodes.sort();
         out.say(format!("{} is read by {label} from now on", show_path(&source.path)));
+        let step = restore_step(zone.state(), &source, before);
         zone.propose(Command::PutSource { source })?;
+        if let Some(step) = step {
+            out.say(step);
+        }
     }
     Ok(())
 }

@@ -32,7 +32,7 @@ fn why_left(state: &State, seq: u64, why: &LeftWhy) -> String {
         LeftWhy::Elsewhere(nodes) if nodes.is_empty() => "no node can read it".into(),
         LeftWhy::Elsewhere(nodes) => {
             let names: Vec<String> = nodes.iter().map(|n| node_name(state, *n)).collect();
-            format!("on {} run zoneward rollback {seq} there", names.join(" or "))
+            format!("on {}, run zoneward rollback {seq}", names.join(" or "))
         }
         LeftWhy::Along(path) => format!("it lies in {}, which goes back as a whole", show_path(path)),
         LeftWhy::Here(why) => why.clone(),

@@ -99,7 +99,7 @@ cases! {
         z.reach(2, &[1]);
         z.backup(&[1], &[1]);
     };
-    "a shared mount and the disk of one node": 2 OneSite, 1 AllWorks, [], |z| {
+    "a shared mount and the disk of one node": 2 OneSite, 3 OneWay, [], |z| {
         z.three();
         z.target(1, "file", None);
         z.reach(1, &[1]);
@@ -253,7 +253,7 @@ cases! {
         z.kind = CheckpointKind::Full;
         z.backup(&[1], &[1, 2]);
     };
-    "something else lies where the target elsewhere was": 2 OneSite, 1 AllWorks, [WrongTarget], |z| {
+    "something else lies where the target elsewhere was": 2 OneSite, 3 OneWay, [WrongTarget], |z| {
         z.make_good();
         z.answers(2, Answer::Wrong);
     };
@@ -319,6 +319,14 @@ cases! {
     "one of three voters is down": 1 AllSurvives, 3 NodeDown, [], |z| {
         z.make_good();
         z.silent(3);
+    };
+    "one of three voters opens all targets": 1 AllSurvives, 3 OneWay, [], |z| {
+        z.make_good();
+        z.reach(2, &[1, 2]);
+    };
+    "two of three voters open a target each": 1 AllSurvives, 1 AllWorks, [], |z| {
+        z.make_good();
+        z.reach(3, &[2]);
     };
     "two voters": 1 AllSurvives, 3 FewNodes, [], |z| {
         z.daemon();
