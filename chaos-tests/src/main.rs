@@ -37,9 +37,10 @@ or: chaos-tests failover [--kills N] [--seed S] [--size MIB]
   three daemons; the one that packs, copies or leads is killed at seeded moments
   --kills N   how often in all [default: 100]
   --size MIB  of the source [default: 2048]
-or: chaos-tests week [--seed S] [--day MINUTES]   (needs root, strace and libfaketime)
+or: chaos-tests week [--seed S] [--day MINUTES] [--first HOURS]   (needs root, strace and libfaketime)
   four computers sleep, move, share one disk and have wrong clocks; on Sunday the files of each come back on the others
   --day MINUTES  the length of a day [default: 2]
+  --first HOURS  the length of a new computer's first backup [default: 24]
 or: chaos-tests upgrade --old PROGRAM   (needs root)
   three nodes of an older program are upgraded one by one, and one goes back; all back up and restore after each step
 or: chaos-tests prune [--checkpoints N] [--seed S]
@@ -130,12 +131,13 @@ fn failover_plan(args: &[String]) -> Result<failover::Plan> {
 }
 
 fn week_plan(args: &[String]) -> Result<week::Plan> {
-    let mut plan = week::Plan { seed: 1, day_minutes: 2 };
+    let mut plan = week::Plan { seed: 1, day_minutes: 2, first_hours: 24 };
     for pair in args.chunks(2) {
         let number = || pair.get(1).and_then(|v| v.parse::<u64>().ok()).context(USAGE);
         match pair.first().map(String::as_str) {
             Some("--seed") => plan.seed = number()?,
             Some("--day") => plan.day_minutes = number()?,
+            Some("--first") => plan.first_hours = number()?.min(72),
             _ => bail!(USAGE),
         }
     }

@@ -32,6 +32,8 @@ const UPLOAD: u64 = 512 << 10;
 pub struct Plan {
     pub seed: u64,
     pub day_minutes: u64,
+    /// Hours that the first backup of Thursday's new computer takes.
+    pub first_hours: u64,
 }
 
 struct Week {
@@ -147,8 +149,8 @@ impl Week {
                 "the laptop wakes up ten years ahead; in the evening it leaves for two days"
             }
             ("Thursday", 12) => {
-                self.add("study", 1, UPLOAD * 60 * self.plan.day_minutes)?;
-                "a computer joins whose first backup takes a day"
+                self.add("study", 1, UPLOAD * 60 * self.plan.day_minutes * self.plan.first_hours / 24)?;
+                "a computer joins that has a long first backup"
             }
             ("Friday", 9) => {
                 self.computers[NAS].unplug_disk()?;
