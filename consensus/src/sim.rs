@@ -180,9 +180,9 @@ pub fn planted(bug: Bug) -> Option<Caught> {
 /// The seed to begin with. For a mistake that rarely shows, one that is known to show it.
 fn first_seed(bug: Bug) -> u64 {
     match bug {
-        Bug::RemovedClaims => 38,
+        Bug::RemovedClaims => 54,
         Bug::WipedReturns => 2,
-        Bug::ReportUnfenced => 28,
+        Bug::ReportUnfenced => 30,
         Bug::VoteForgotten | Bug::LeaseUnchecked => 1,
         Bug::MuteWhileWriting | Bug::SlowVotesDropped => 11,
         Bug::SleepersPromoted => 15,

@@ -114,7 +114,7 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
         (
             forged(payload(&now)["voters"].clone(), now["vouched"].clone(), &all[..1]),
             0,
-            "nothing of this zone that can be",
+            "no valid data of this zone",
         ),
         // With the keys of two of the three it would have been enough, before they handed over.
         (forged(voters, before, &all), 0, "no longer speak for the zone"),
