@@ -39,13 +39,15 @@ pub(super) struct Routes {
     misses: Mutex<BTreeMap<(TargetId, NodeId), (u32, u64)>>,
     /// On the leader: the targets that nodes without one of their own use through others.
     of_others: Mutex<BTreeMap<NodeId, BTreeSet<TargetId>>>,
+    /// The node that lent each target last. It may have died before the state learnt that it had the target.
+    last_lender: Mutex<BTreeMap<TargetId, NodeId>>,
     calls: Semaphore,
 }
 
 impl Default for Routes {
     fn default() -> Self {
-        let (ways, misses, of_others) = Default::default();
-        Self { ways, misses, of_others, calls: Semaphore::new(CALLS_MAX) }
+        let (ways, misses, of_others, last_lender) = Default::default();
+        Self { ways, misses, of_others, last_lender, calls: Semaphore::new(CALLS_MAX) }
     }
 }
 
@@ -128,6 +130,7 @@ impl Node {
     pub(super) fn look_for_ways(&self) {
         let (view, away) = (self.cluster.view(), self.away());
         lock(&self.routes.ways).retain(|id, _| away.contains_key(id));
+        lock(&self.routes.last_lender).retain(|id, _| away.contains_key(id));
         lock(&self.routes.misses).retain(|(t, n), _| away.contains_key(t) && view.nodes.contains_key(n));
         std::thread::scope(|scope| {
             for t in view.targets.values().filter(|t| away.contains_key(&t.id)) {
@@ -203,10 +206,16 @@ impl Node {
         let is_busy = |id| errors.contains_key(&id) && (1..MISSES_MAX).contains(&misses(&id));
         let way = match (known, found.into_iter().min_by_key(|(id, _)| Some(*id) != before)) {
             (Some(known), _) if before.is_some_and(is_busy) => known,
-            (_, Some((node, can))) => Way::Through { node, can },
+            (_, Some((node, can))) => {
+                lock(&self.routes.last_lender).insert(t.id, node);
+                Way::Through { node, can }
+            }
             (_, None) => {
                 let is_mute = |id: &&NodeId| errors.contains_key(*id) || !nodes.contains(id);
-                let had = others.iter().filter(is_mute).find(|id| t.reached_by.contains(*id));
+                let mut last = lock(&self.routes.last_lender);
+                last.retain(|target, id| *target != t.id || is_mute(&&*id));
+                let had =
+                    others.iter().filter(is_mute).find(|id| t.reached_by.contains(*id) || last.get(&t.id) == Some(*id));
                 Way::Closed { hint: had.map(|id| hint(&device_name(state, *id), errors.get(id))) }
             }
         };

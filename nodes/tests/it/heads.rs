@@ -111,11 +111,7 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
         (forged(json!([third]), Value::Null, &all[..1]), 4, "ZW-1666"),
         // In the name of those who voted, or vote, most of them are needed.
         (forged(voters.clone(), before.clone(), &all[..1]), 0, "no valid data of this zone"),
-        (
-            forged(payload(&now)["voters"].clone(), now["vouched"].clone(), &all[..1]),
-            0,
-            "no valid data of this zone",
-        ),
+        (forged(payload(&now)["voters"].clone(), now["vouched"].clone(), &all[..1]), 0, "no valid data of this zone"),
         // With the keys of two of the three it would have been enough, before they handed over.
         (forged(voters, before, &all), 0, "no longer speak for the zone"),
     ]

@@ -119,7 +119,8 @@ pub(super) fn step(node: &Arc<Node>) -> Result<bool, ZoneError> {
     }
     let state = node.view();
     if let Some(c) = state.running() {
-        return say_all(node, let_go(node, &state, c));
+        let commands = let_go(node, &state, c);
+        return if found_target(node, &state, &commands) { Ok(false) } else { say_all(node, commands) };
     }
     let seen = |id| fit(node, &state, id, OFF_MS);
     let next = turns::following(&state, &seen, false);
@@ -138,6 +139,22 @@ fn returned(node: &Arc<Node>, state: &State, seen: turns::Seen<'_>) -> Option<Fo
         _ => Fit::Off,
     };
     turns::following(state, &fit, true)
+}
+
+/// True if these commands put off a device for lack of a target, and it says now that it has one. The leader learns of a
+/// new target or a disk that was plugged in some seconds later than the device.
+fn found_target(node: &Arc<Node>, state: &State, commands: &[Command]) -> bool {
+    let sources = commands.iter().filter_map(|command| match command {
+        Command::RefuseTask { refused, .. } => state.sources.get(&refused.source),
+        _ => None,
+    });
+    let readers = sources.flat_map(|source| state.readers(source));
+    let lacking: Vec<NodeId> = readers.filter(|id| fit(node, state, *id, OFF_MS) == Fit::NoTarget).collect();
+    if lacking.is_empty() {
+        return false;
+    }
+    let reports = node.reports();
+    lacking.into_iter().any(|id| fit_of(state, &reports, id, OFF_MS) == Fit::Able)
 }
 
 /// Begins a checkpoint of the first device's sources, and puts the others off. `false`: others were faster.
