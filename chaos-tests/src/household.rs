@@ -4,6 +4,7 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -168,7 +169,8 @@ impl Computer {
             let log = File::options().create(true).append(true).open(Path::new(WORK).join("logs").join(self.name))?;
             let mut up = self.inside("env");
             up.args(&self.through).args(&self.program.0).arg("up").stdout(log.try_clone()?).stderr(log);
-            self.daemon = Some(up.spawn()?);
+            // A stopped process gets SIGHUP if it shares its group with a shell that ends.
+            self.daemon = Some(up.process_group(0).spawn()?);
         }
         Ok(())
     }
