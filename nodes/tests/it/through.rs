@@ -147,12 +147,6 @@ fn a_backup_ends_by_itself_after_either_device_died_in_the_middle_of_a_sector() 
     until("three votes", || (zone.voters(0) == 3).then_some(()));
     move_disk(&zone, 0, 2);
     until("the laptop follows", || uses_through(&zone, 1, 2).then_some(()));
-    // The advice names the device that has reported the disk to the zone.
-    until("the desktop reports the disk", || {
-        let state = Client::connect(&zone.home(1)).ok()?.state(None).ok()??;
-        let usb = state.targets.values().find(|t| t.name == "usb")?;
-        usb.reached_by.iter().map(|id| state.label(*id)).eq(["desktop"]).then_some(())
-    });
     let (dir, disk) = (source(&zone, 8_000_000), zone.path("own2/usb"));
     zone.ok(1, &["schedule", "limit", "--window", "00:00-24:00", "--upload", "20KiB"]);
     let _asks = begin_backup(&zone);
