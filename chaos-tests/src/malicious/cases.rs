@@ -145,7 +145,7 @@ fn right() -> Vec<Case> {
 
 fn drops() -> Vec<Case> {
     vec![
-        case("drops everything", t::empty()).check(5, "does not hold it").here(0, "shows nothing of this zone"),
+        case("drops everything", t::empty()).check(5, "does not hold it").here(0, "shows no valid data of this zone"),
         case("drops everything, audited", t::empty()).audit("lost", "it"),
         case("drops one sector", t::one_gone()).check(5, "does not hold it"),
         case("lists what it cannot read", t::reads_fail()).check(5, "does not hold it"),
@@ -214,7 +214,7 @@ fn replays() -> Vec<Case> {
             t::object_is(POINTER, r#"{"format":1,"payload":"{}","certificate":"","signature":""}"#),
         )
         .check(5, "the head (pointer.json)")
-        .here(0, "shows nothing of this zone")
+        .here(0, "shows no valid data of this zone")
         .there(0, "shows no valid head"),
     ]
 }
