@@ -86,6 +86,7 @@ impl Program {
 pub struct Computer {
     pub name: &'static str,
     pub program: Program,
+    pub passphrase: String,
     /// A command that the daemon is started through, for example to give it another clock.
     pub through: Vec<String>,
     /// Keeps the namespaces while no daemon runs.
@@ -103,7 +104,15 @@ impl Computer {
         BufReader::new(holder.stdout.take().context("no output")?).read_line(&mut String::new())?;
         let cable = format!("ip link add {name} type veth peer name eth0 netns {}", holder.id());
         shell(Command::new("sh"), &format!("{cable}; ip link set {name} master lan up"))?;
-        let it = Self { name, program: program.clone(), through: Vec::new(), holder, daemon: None, asleep: false };
+        let it = Self {
+            name,
+            program: program.clone(),
+            passphrase: "correct horse battery staple".into(),
+            through: Vec::new(),
+            holder,
+            daemon: None,
+            asleep: false,
+        };
         fs::create_dir_all(it.path("files"))?;
         fs::write(it.path("machine-id"), format!("{host:032x}\n"))?;
         it.shell(&format!(
@@ -124,7 +133,7 @@ impl Computer {
     fn inside(&self, program: &str) -> Command {
         let mut c = Command::new("nsenter");
         c.args(["--mount", "--net", "--uts", "--target", &self.holder.id().to_string(), program]);
-        c.env("ZONEWARD_HOME", self.path("home")).env("ZONEWARD_PASSPHRASE", "correct horse battery staple");
+        c.env("ZONEWARD_HOME", self.path("home")).env("ZONEWARD_PASSPHRASE", &self.passphrase);
         c.env_remove("ZONEWARD_NO_DISCOVERY").stdin(Stdio::null());
         c
     }

@@ -194,8 +194,9 @@ impl Week {
             println!("restored on {}: {}", computer.name, self.compare(&to, computer.name)?);
         }
         self.computers.iter_mut().try_for_each(|computer| computer.stop(Signal::KILL))?;
-        let new = Computer::new("new", 99, &self.program)?;
+        let mut new = Computer::new("new", 99, &self.program)?;
         new.plug_disk()?;
+        new.passphrase = chaos_tests::site::words(&self.computers[NAS].path("home"))?;
         let to = new.path("restored");
         new.run(&["recover", "--target", TARGET, "--as", "laptop", "--to", &to.display().to_string()])?;
         println!("recovered from the disk: {}", self.compare(&to, "laptop")?);

@@ -136,11 +136,7 @@ impl Fleet {
     /// The 24 words, from the recovery kit of the first node.
     #[cfg(feature = "tale")]
     pub fn words(&self) -> Result<String> {
-        let page = std::fs::read_to_string(self.home(0).join("recovery-kit.html"))?;
-        let word = |w: &str| Some(w.split_once("</span>")?.1.split_once("</li>")?.0.to_owned());
-        let words: Vec<String> = page.split("<li><span>").skip(1).take(24).filter_map(word).collect();
-        ensure!(words.len() == 24, "the kit has {} words", words.len());
-        Ok(words.join(" "))
+        chaos_tests::site::words(&self.home(0))
     }
 
     /// Kills all nodes and deletes their disks.
