@@ -77,7 +77,7 @@ type Each<'a> = dyn FnMut(&[u8], Option<&Wish>, Fate) + 'a;
 
 /// Tells `each` wish's fate, in the order of the wishes, by its path in the source; and of what nobody wishes for and goes all
 /// the same: logs beside a database, and what stands where a folder must be. Without a place, nothing is there. Content is read
-/// only where the size is right and the time is not.
+/// only where the size is right and the file is not known to be unchanged.
 pub fn foresee<I>(
     wishes: I,
     top: &[u8],

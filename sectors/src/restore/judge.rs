@@ -41,7 +41,7 @@ pub(super) enum First<'a> {
 pub(super) struct Look<'a> {
     pub place: &'a Place,
     pub key: &'a [u8; 32],
-    /// Content of the right size and time is taken for right.
+    /// The very file that was backed up is not read, if its size and times are as they were.
     pub by_time: bool,
 }
 
@@ -109,9 +109,11 @@ impl Look<'_> {
             return false;
         }
         let same_time = now.mtime == entry.meta.mtime;
+        // Size and time alone fit other files too, such as another device's.
+        let untouched = same_time && now.ino != 0 && (now.ino, now.ctime) == (entry.meta.ino, entry.meta.ctime);
         match now.kind {
             Kind::File if rule == Overwrite::IfChanged => same_time,
-            Kind::File => (self.by_time && same_time && placer.may_read(at)) || is_right(placer, at, entry, self.key),
+            Kind::File => (self.by_time && untouched && placer.may_read(at)) || is_right(placer, at, entry, self.key),
             Kind::Symlink => placer.link_at(at).is_some_and(|to| to == entry.link),
             _ => now.rdev == entry.meta.rdev,
         }
