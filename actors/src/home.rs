@@ -5,7 +5,7 @@
 //! zone.redb          the zone's state
 //! secrets/           zone secret and node key, 0600
 //! owner-key.json     the owner's sealed keys
-//! catalogs/          local copies of catalog parts
+//! catalogs/          local copies of catalog parts, and their indexes
 //! index/             the chunk index (a cache)
 //! short-targets.json targets that take no long sectors, as they were seen last
 //! places.json        where the nodes last found targets and sources

@@ -18,6 +18,7 @@
 //! | `health` | audits and `check` |
 //! | `work` | the one executor of planned work |
 //! | `restore` | restore, mount, rollback, recovery, export and import |
+//! | `history` | listing, searching, and versions of stored files |
 //! | `node` | the daemon: cluster, actors, calls between nodes |
 //!
 //! Start at [`zone::Zone`], then [`work`] and [`work::checkpoint::backup`].
@@ -28,6 +29,7 @@ pub mod clock;
 pub mod copies;
 pub mod heads;
 pub mod health;
+pub mod history;
 pub mod home;
 pub mod log;
 pub mod mounts;

@@ -51,6 +51,8 @@ pub struct RestoreRequest<'a> {
     pub checkpoint: CheckpointId,
     /// Below this directory; `None` restores in place.
     pub to: Option<PathBuf>,
+    /// The name of the stored folder that `to` stands for. With `None`, each file gets its whole path below `to`.
+    pub base: Option<&'a [u8]>,
     /// Names: nothing is wanted that does not lie in them; everything may be, if there are none. Other sources are not
     /// opened.
     pub within: &'a [Vec<u8>],
@@ -63,6 +65,13 @@ pub struct RestoreRequest<'a> {
     pub delete: bool,
     pub verify: bool,
     pub threads: usize,
+}
+
+impl RestoreRequest<'_> {
+    /// The place in the checkpoint's tree that the destination stands for.
+    fn base_place(&self) -> Vec<u8> {
+        self.base.filter(|_| self.to.is_some()).map(names::inside).unwrap_or_default()
+    }
 }
 
 impl std::fmt::Debug for RestoreRequest<'_> {
@@ -169,6 +178,8 @@ struct Work<'a> {
     /// The directory that nothing leaves.
     dir: &'a Path,
     was_empty: bool,
+    /// `dir` exists and stands for a stored folder. It keeps its own mode and owner: it may be `/tmp`, or a home.
+    keeps_dir: bool,
 }
 
 impl<'a> Work<'a> {
@@ -176,7 +187,20 @@ impl<'a> Work<'a> {
         let dir = request.to.as_deref().unwrap_or(Path::new("/"));
         let was_empty = request.to.is_some() && is_empty_dir(dir);
         let aside = Arc::new(Aside::new(&date(now_ms())));
-        Self { zone, request, opener, plan, aside, needed: in_use(zone), dir, was_empty }
+        let keeps_dir = request.base.is_some() && request.to.is_some() && dir.exists();
+        Self { zone, request, opener, plan, aside, needed: in_use(zone), dir, was_empty, keeps_dir }
+    }
+
+    /// The wanted entries of a branch, and the folders above them.
+    fn wishes<'w>(
+        &self,
+        branch: &'w Branch,
+        wanted: Wanted<'w>,
+    ) -> Result<impl Iterator<Item = Result<Wish, CatalogError>> + use<'w>, ZoneError> {
+        let keeps_top = self.keeps_dir && branch.top.is_empty();
+        let spare = move |wish: Wish| Wish { above: wish.above || (keeps_top && wish.entry.path.is_empty()), ..wish };
+        let entries = entries_of(self.zone.catalogs(self.opener), branch)?;
+        Ok(Filter::new(entries, &branch.top, wanted).map(move |wish| wish.map(spare)))
     }
 
     /// Restores one branch, and answers where. Where nothing of it is wanted, nothing is made.
@@ -189,7 +213,7 @@ impl<'a> Work<'a> {
         let (zone, request, top) = (self.zone, self.request, &branch.top[..]);
         let catalogs = zone.catalogs(self.opener);
         let wanted = by_name(branch, request.wanted);
-        let mut entries = Filter::new(entries_of(catalogs, branch)?, top, &wanted).peekable();
+        let mut entries = self.wishes(branch, &wanted)?.peekable();
         if entries.peek().is_none() {
             return Ok(None);
         }
@@ -280,7 +304,7 @@ pub fn foresee_checkpoint(
         let top = &branch.top[..];
         let place = Place::look(dir).map_err(RestoreError::from)?.map(|place| work.over(place, branch));
         let wanted = by_name(branch, request.wanted);
-        let entries = Filter::new(entries_of(catalogs, branch)?, top, &wanted);
+        let entries = work.wishes(branch, &wanted)?;
         let entries = WithNewest::new(entries, zone, catalogs, request, branch, place.is_none());
         let settings = settings(zone, request, false);
         let around = foresee(entries, top, place.as_ref(), &settings, progress, &mut |path, wish, fate| {
@@ -318,7 +342,10 @@ pub fn foresee_checkpoint(
 /// The entries of a branch, with paths relative to its top.
 fn entries_of(catalogs: Catalogs<'_>, branch: &Branch) -> Result<Lines, ZoneError> {
     let told = branch.entries(&branch.top, |layers| catalogs.entries(layers))?;
-    Ok(Box::new(told.map(|told| told.map(|t| t.entry))))
+    // The destination stays a folder, even if an outer source holds a link on the way to an inner one there.
+    let is_root = branch.top.is_empty();
+    let replaces_root = move |e: &Entry| is_root && e.path.is_empty() && e.meta.kind != Kind::Dir;
+    Ok(Box::new(told.map(|told| told.map(|t| t.entry)).filter(move |e| !e.as_ref().is_ok_and(replaces_root))))
 }
 
 type Lines = Box<dyn Iterator<Item = Result<Entry, CatalogError>> + Send>;

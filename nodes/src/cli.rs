@@ -10,6 +10,7 @@ mod target;
 mod tests;
 mod user;
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
@@ -110,6 +111,8 @@ pub enum Command {
     Ls(LsArgs),
     /// Find files in checkpoints by a pattern
     Find(FindArgs),
+    /// List the versions of a file in all checkpoints
+    Versions(VersionsArgs),
     /// Show the differences between two checkpoints
     Diff(DiffArgs),
     /// Print a file from a checkpoint
@@ -281,9 +284,9 @@ pub struct CheckpointsArgs {
 
 #[derive(Debug, Args)]
 pub struct LsArgs {
-    /// Checkpoint: latest, its number, its id or the beginning of its id
+    /// Checkpoint: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
     #[arg(default_value = "latest")]
-    pub checkpoint: String,
+    pub checkpoint: OsString,
     /// Absolute path to list, with everything below it [default: everything]
     pub path: Option<PathBuf>,
     /// Show mode, owner, size and time too
@@ -301,30 +304,36 @@ pub struct FindArgs {
 }
 
 #[derive(Debug, Args)]
+pub struct VersionsArgs {
+    /// Path of the file. It need not exist any more
+    pub path: PathBuf,
+}
+
+#[derive(Debug, Args)]
 pub struct DiffArgs {
-    /// First checkpoint: latest, its number, its id or the beginning of its id
-    pub from: String,
-    /// Second checkpoint, named in the same way
-    pub to: String,
+    /// First checkpoint: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
+    pub from: OsString,
+    /// Second checkpoint, named in the same way. Two different paths are compared with each other
+    pub to: OsString,
     /// Absolute path to compare, with everything below it [default: everything]
     pub path: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub struct CatArgs {
-    /// Checkpoint: latest, its number, its id or the beginning of its id
-    pub checkpoint: String,
-    /// Absolute path of the file
-    pub path: PathBuf,
+    /// Checkpoint: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
+    pub checkpoint: OsString,
+    /// Absolute path of the file, unless it is given as CP:PATH
+    pub path: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// Checkpoint: latest, its number, its id or the beginning of its id
-    pub checkpoint: String,
+    /// Checkpoint: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
+    pub checkpoint: OsString,
     /// Absolute paths to restore, with everything below them [default: everything]
     pub paths: Vec<PathBuf>,
-    /// Restore into this folder. Each file gets its full original path there
+    /// Restore into this folder. Each file gets its full original path there; with CP:PATH, only the part below PATH
     #[arg(long, value_name = "DIR", required_unless_present = "in_place", conflicts_with = "in_place")]
     pub to: Option<PathBuf>,
     /// Restore to the original places. Files that are already right are left alone

@@ -70,8 +70,8 @@ pub(crate) fn open(g: &Global) -> Result<Zone, Failure> {
 static READS: AtomicBool = AtomicBool::new(false);
 
 fn only_reads(command: &Command) -> bool {
-    use Command::{Cat, Checkpoints, Diff, Find, Ls, Mount, Restore};
-    matches!(command, Checkpoints(_) | Ls(_) | Find(_) | Diff(_) | Cat(_) | Restore(_) | Mount(_))
+    use Command::{Cat, Checkpoints, Diff, Find, Ls, Mount, Restore, Versions};
+    matches!(command, Checkpoints(_) | Ls(_) | Find(_) | Versions(_) | Diff(_) | Cat(_) | Restore(_) | Mount(_))
 }
 
 /// Whether the home exists but cannot be locked or written. Reading it is still possible.
@@ -154,6 +154,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Checkpoints(a) => browse::checkpoints(g, out, &a),
         Command::Ls(a) => browse::ls(g, out, &a),
         Command::Find(a) => browse::find(g, out, &a),
+        Command::Versions(a) => browse::versions(g, out, &a),
         Command::Diff(a) => browse::diff(g, out, &a),
         Command::Cat(a) => browse::cat(g, &a),
         Command::Restore(a) => restore::restore(g, out, &a),
@@ -209,7 +210,7 @@ First steps
   zoneward checkpoints                        list the backups
   zoneward restore latest --to ~/restored     get the files back
 
-Look      status · checkpoints · ls · find · diff · cat
+Look      status · checkpoints · ls · find · versions · diff · cat
 Keep      backup · check · source · target · sector · user · forget · prune · retention
 Recover   restore · rollback · mount · recover · key
 Programs  token (the REST API of zoneward up)

@@ -21,6 +21,8 @@
 //! an exclude rule must not turn a source into an empty one. There is no negation: a rule that brings back what
 //! another one takes away makes it hard to tell what is backed up, so `!` is refused by name.
 
+mod names;
+
 use std::fmt;
 use std::iter::Peekable;
 use std::str::Chars;

@@ -314,6 +314,7 @@ fn restore(node: &Arc<Node>, job: &Job, running: &Arc<Running>, total: &mut Rest
     let request = RestoreRequest {
         checkpoint: job.ask.checkpoint,
         to: Some(job.ask.to.clone()),
+        base: None,
         within: paths,
         wanted: &|path, _| paths.is_empty() || paths.iter().any(|p| is_within(path, p)),
         overwrite: job.ask.overwrite,

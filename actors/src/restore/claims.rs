@@ -20,7 +20,7 @@ use super::Held;
 use crate::home::{Home, real};
 use crate::log::dropped;
 use crate::mounts::{Mount, inside, mount_of, mounts};
-use crate::restore::tree::{Branch, Placed, branches};
+use crate::restore::tree::{Branch, Placed, branches, from_base, rebased};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::Opener;
@@ -32,6 +32,8 @@ const PATHS_MAX: usize = 16 << 20;
 /// Sources of a checkpoint, laid out below a directory.
 pub(super) struct Layout {
     pub dir: PathBuf,
+    /// The place in the tree that `dir` stands for.
+    pub base: Vec<u8>,
     /// Backups read them there.
     pub is_live: bool,
     pub placed: Vec<Placed>,
@@ -117,18 +119,18 @@ impl Claims {
         let tasks = state.checkpoints.get(&checkpoint).map(|c| &c.tasks[..]).unwrap_or_default();
         let as_of_ms = |source| tasks.iter().find(|t| t.source == source).map_or(0, |t| t.as_of_ms);
         let (mut trees, mut unknown, mut known) = (Vec::new(), Vec::new(), State::default());
-        for Layout { dir, is_live, placed, unknown: others } in layouts {
-            unknown.extend(others.iter().map(|at| join(&dir, at)));
+        for Layout { dir, base, is_live, placed, unknown: others } in layouts {
+            unknown.extend(others.iter().filter_map(|at| from_base(at, &base)).map(|at| join(&dir, &at)));
             for l in placed.iter().flat_map(|p| &p.held.layers).filter_map(|l| state.layers.get(l)) {
                 let Layer { id, source, checkpoint, full, ref parts, .. } = *l;
                 known.layers.insert(id, Layer { id, source, checkpoint, full, parts: parts.clone(), refs: None });
             }
-            for branch in branches(state, checkpoint, placed) {
+            for branch in rebased(branches(state, checkpoint, placed), &base) {
                 let lying = |(held, at): (&Held, Vec<u8>)| {
                     let read_ms = if is_live { as_of_ms(held.source) } else { 0 };
-                    Lying { at: join(&dir, &at), read_ms, real: OnceLock::new() }
+                    Some(Lying { at: join(&dir, &from_base(&at, &base)?), read_ms, real: OnceLock::new() })
                 };
-                let sources = branch.sources().zip(branch.tops()).map(lying).collect();
+                let sources = branch.sources().zip(branch.tops()).filter_map(lying).collect();
                 trees.push(Tree { top: join(&dir, &branch.top), branch, sources, paths: OnceLock::new() });
             }
         }

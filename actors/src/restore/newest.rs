@@ -10,7 +10,7 @@ use zoneward_sectors::restore::{Held as Stored, Wish};
 use super::places::Near;
 use super::plan::near;
 use super::{Lines, RestoreRequest};
-use crate::restore::tree::{Branch, Placed, branches};
+use crate::restore::tree::{Branch, Placed, branches, rebased};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::errors::ZoneError;
@@ -70,7 +70,7 @@ fn newest(
         let at = here.get(&held.source).cloned().or(at.ok())?;
         Some(Placed { at, held, mute: false })
     });
-    let mut all = branches(zone.state(), id, placed.collect());
+    let mut all = rebased(branches(zone.state(), id, placed.collect()), &request.base_place());
     all.retain(|b| b.meets(branch));
     // In the same order the same sources say the same.
     let there = all.iter().flat_map(Branch::sources).map(|h| (h.source, &h.layers));

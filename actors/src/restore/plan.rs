@@ -20,7 +20,7 @@ use super::{Held, RestoreRequest, Wanted, disks};
 use crate::copies::keyless::closed;
 use crate::home::real;
 use crate::paths::{absolute, is_within};
-use crate::restore::tree::{Branch, Placed, below, branches, join};
+use crate::restore::tree::{Branch, Placed, below, branches, from_base, join, rebased};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::Opener;
@@ -93,8 +93,10 @@ impl Plan {
                 (Err(_), _) => {}
             }
         }
+        let base = request.base_place();
+        let unknown = unknown.iter().filter_map(|at| from_base(at, &base)).collect();
         let tree = |placed: Vec<Placed>| {
-            let mut branches = branches(zone.state(), request.checkpoint, placed);
+            let mut branches = rebased(branches(zone.state(), request.checkpoint, placed), &base);
             branches.retain(|b| !b.is_mute());
             branches
         };
@@ -128,8 +130,9 @@ fn refuse_other_disk(
 
 /// Where all of a checkpoint lies that a link may lead to: as it is restored, and as it is backed up.
 fn layouts(zone: &Zone, catalogs: Catalogs<'_>, request: &RestoreRequest<'_>, all: &[Near]) -> Vec<Layout> {
-    let layout = |dir: PathBuf, is_live, place: &dyn Fn(&Near) -> Option<Vec<u8>>| {
-        let mut out = Layout { dir, is_live, placed: Vec::new(), unknown: Vec::new() };
+    let layout = |dir: PathBuf, is_live: bool, place: &dyn Fn(&Near) -> Option<Vec<u8>>| {
+        let base = if is_live { Vec::new() } else { request.base_place() };
+        let mut out = Layout { dir, base, is_live, placed: Vec::new(), unknown: Vec::new() };
         for (near, at) in all.iter().filter_map(|near| Some((near, place(near)?))) {
             // The content of a catalog that is closed here is unknown.
             if near.stays.is_none() && catalogs.are_open(&near.held.layers) {

@@ -10,6 +10,7 @@ mod looked;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use zoneward_consensus::model::State;
@@ -23,12 +24,12 @@ use zoneward_sectors::walk::Filter;
 
 use crate::copies::keyless::closed;
 use crate::paths::absolute;
-use crate::paths::is_within;
 use crate::restore::{Held, held_by};
 use crate::zone::Zone;
 use crate::zone::copy_reader::Opener;
 use crate::zone::errors::ZoneError;
 
+pub(crate) use entries::CACHE_TAG;
 pub use entries::{Entries, Links, Told};
 use looked::{Looked, Moment};
 
@@ -88,6 +89,8 @@ impl Speaker {
 pub struct Branch {
     /// Where the outermost lies.
     pub top: Vec<u8>,
+    /// The folder of the whole tree from which `top` counts. Empty unless the branch is [`rebased`].
+    base: Vec<u8>,
     /// The one that looked last comes first.
     speakers: Arc<Vec<Speaker>>,
 }
@@ -136,7 +139,7 @@ pub fn branches(state: &State, checkpoint: CheckpointId, sources: Vec<Placed>) -
             group.iter_mut().for_each(|s| s.looked.recall(state, up_to, s.held.source));
         }
         group.sort_by_key(|s| std::cmp::Reverse(s.rank(Some(s.looked.last()))));
-        Branch { top, speakers: Arc::new(group) }
+        Branch { top, base: Vec::new(), speakers: Arc::new(group) }
     };
     groups.into_iter().map(branch).collect()
 }
@@ -146,19 +149,15 @@ pub fn tree_of(state: &State, me: NodeId, checkpoint: CheckpointId) -> Vec<Branc
     branches(state, checkpoint, held_by(state, me, checkpoint).into_iter().map(Placed::by_name).collect())
 }
 
-/// A checkpoint's content at these paths, from the sources around them. Also returns the sources whose catalogs need
-/// another key.
-pub fn tree_around(
-    zone: &Zone,
-    opener: &Opener,
-    checkpoint: CheckpointId,
-    paths: &[Vec<u8>],
-) -> (Vec<Branch>, Vec<Held>) {
-    let catalogs = zone.catalogs(opener);
-    let near = held_by(zone.state(), zone.node(), checkpoint).into_iter();
-    let near = near.filter(|h| paths.iter().any(|p| is_within(p, &h.name)));
-    let (open, closed): (Vec<Held>, Vec<Held>) = near.partition(|h| catalogs.are_open(&h.layers));
-    (branches(zone.state(), checkpoint, open.into_iter().map(Placed::by_name).collect()), closed)
+/// A place as seen from the folder `base`. One around that folder becomes the root; `None` if the two are apart.
+pub(crate) fn from_base(place: &[u8], base: &[u8]) -> Option<Vec<u8>> {
+    (is_at_or_below(place, base) || is_at_or_below(base, place)).then(|| below(place, base).to_vec())
+}
+
+/// The parts of these branches that lie in the folder `base`, with that folder as the root of their places.
+pub(crate) fn rebased(branches: Vec<Branch>, base: &[u8]) -> Vec<Branch> {
+    let part = |b: Branch| Some(Branch { top: from_base(&b.top, base)?, base: base.to_vec(), speakers: b.speakers });
+    branches.into_iter().filter_map(part).collect()
 }
 
 /// The entries of a part of the tree.
@@ -201,6 +200,12 @@ pub(crate) fn region(
 }
 
 impl Branch {
+    /// The place in the whole tree of a path from the branch's top on.
+    fn in_tree(&self, path: &[u8]) -> Vec<u8> {
+        let place = join(&self.top, path);
+        if self.base.is_empty() { place } else { join(&self.base, &place) }
+    }
+
     /// The sources in it, the one that was looked at last first.
     pub fn sources(&self) -> impl Iterator<Item = &Held> {
         self.speakers.iter().map(|s| &s.held)
@@ -224,12 +229,12 @@ impl Branch {
     /// The entries at and below `top`, in path order, with paths relative to it. `open` reads a chain of layers.
     pub fn entries<E>(&self, top: &[u8], mut open: impl FnMut(&[LayerId]) -> Result<Merge, E>) -> Result<Entries, E> {
         let chains = self.speakers.iter().map(|s| open(&s.held.layers)).collect::<Result<_, E>>()?;
-        Ok(Entries::new(self.speakers.clone(), top, chains))
+        Ok(Entries::new(self.speakers.clone(), &join(&self.base, top), chains))
     }
 
     /// A path from the branch's top on as a person knows it, by the name of the source that told of it.
     pub fn shown(&self, by: usize, path: &[u8]) -> Vec<u8> {
-        let path = join(&self.top, path);
+        let path = self.in_tree(path);
         self.speakers.get(by).map_or_else(Vec::new, |s| absolute(&s.held.name, below(&path, &s.at)))
     }
 
@@ -246,7 +251,7 @@ impl Branch {
     /// Whether none of the sources looks at a path, from the branch's top on: nobody can say that it is gone. The path lies in a
     /// folder that they hold, and `in_cache` tells whether that is marked as a cache.
     pub fn leaves_out(&self, path: &[u8], is_dir: bool, in_cache: &dyn Fn() -> bool) -> bool {
-        let path = join(&self.top, path);
+        let path = self.in_tree(path);
         let looks = |s: &Speaker| {
             let rest = below(&path, &s.at);
             let mut above = rest.iter().enumerate().filter(|(_, b)| **b == b'/').filter_map(|(i, _)| rest.get(..i));
@@ -259,14 +264,15 @@ impl Branch {
         !self.speakers.iter().any(|s| is_at_or_below(&path, &s.at) && looks(s))
     }
 
-    /// Where its sources lie.
+    /// Where its sources lie in the whole tree.
     pub fn tops(&self) -> Vec<Vec<u8>> {
         self.speakers.iter().map(|s| s.at.clone()).collect()
     }
 
     /// The names of a place in the tree: where a dfs name is brought back among others, it has two.
     pub fn names<'a>(&'a self, path: &'a [u8]) -> impl Iterator<Item = Vec<u8>> + 'a {
-        let around = self.speakers.iter().filter(|s| is_at_or_below(path, &s.at));
-        around.map(|s| absolute(&s.held.name, below(path, &s.at)))
+        let path = if self.base.is_empty() { Cow::Borrowed(path) } else { Cow::Owned(join(&self.base, path)) };
+        let name = move |s: &Speaker| is_at_or_below(&path, &s.at).then(|| absolute(&s.held.name, below(&path, &s.at)));
+        self.speakers.iter().filter_map(name)
     }
 }

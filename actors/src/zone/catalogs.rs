@@ -1,7 +1,7 @@
 //! Catalogs of the zone: read from the local copies, or from the sectors where a copy is missing or damaged.
 
 use std::collections::BTreeSet;
-use std::io::{BufReader, Cursor, Read};
+use std::io::{Cursor, Read};
 
 use zoneward_consensus::model::{Layer, Part, State};
 use zoneward_sectors::catalog::{CatalogError, Merge, PartReader, SectorTable};
@@ -99,44 +99,45 @@ struct LazyPart {
 
 impl LazyPart {
     fn open(&self) -> Result<PartReader<'static>, CatalogError> {
-        match self.local_bytes() {
-            Some(bytes) => self.reader(bytes),
-            None => self.reader(Box::new(Cursor::new(self.remote()?))),
-        }
+        let bytes = local_part(&self.local, &self.part).map_or_else(|| fetch_part(&self.opener, &self.part), Ok)?;
+        PartReader::new(
+            Cursor::new(bytes),
+            self.opener.table(),
+            self.part.sector,
+            self.source,
+            self.layer,
+            self.part.part,
+        )
     }
+}
 
-    /// The local copy, if it is whole: its length must be the part's. It is a cache, so damage only costs a fetch.
-    fn local_bytes(&self) -> Option<Box<dyn Read + Send>> {
-        let packed = fsx::read_limited(&self.local, CATALOG_PART_MAX).ok()?;
-        let mut plain = Vec::with_capacity(self.part.length.min(CATALOG_PART_MAX) as usize);
-        let limit = self.part.length + 1;
-        zstd::Decoder::new(&packed[..]).ok()?.take(limit).read_to_end(&mut plain).ok()?;
-        if plain.len() as u64 != self.part.length || !local_is_whole(&packed) {
-            return None;
-        }
-        Some(Box::new(Cursor::new(plain)))
+/// The local copy, if it is whole: its length must be the part's. It is a cache, so damage only costs a fetch.
+pub(crate) fn local_part(path: &std::path::Path, part: &Part) -> Option<Vec<u8>> {
+    let packed = fsx::read_limited(path, CATALOG_PART_MAX).ok()?;
+    let mut plain = Vec::with_capacity(part.length.min(CATALOG_PART_MAX) as usize);
+    let limit = part.length + 1;
+    zstd::Decoder::new(&packed[..]).ok()?.take(limit).read_to_end(&mut plain).ok()?;
+    if plain.len() as u64 != part.length || !local_is_whole(&packed) {
+        return None;
     }
+    Some(plain)
+}
 
-    fn remote(&self) -> Result<Vec<u8>, CatalogError> {
-        let failed = |damage: bool, e: Box<dyn std::error::Error + Send + Sync>| {
-            let kind = if damage { std::io::ErrorKind::InvalidData } else { std::io::ErrorKind::Other };
-            CatalogError::Io(std::io::Error::new(kind, e))
-        };
-        let none = |no: NoCopy| failed(no.damage, no.into());
-        let number = self.opener.table().number(self.part.sector);
-        let read = |r: &SectorReader| r.read_tar(self.part.offset, self.part.length, CATALOG_PART_MAX);
-        let mut reader = self.opener.sector(number).map_err(none)?;
-        loop {
-            match read(&reader) {
-                Ok(b) => return Ok(b),
-                Err(e) => reader = self.opener.next_copy(number, &reader, &e).map_err(none)?,
-            }
+/// Reads a part from a copy of its sector.
+pub(crate) fn fetch_part(opener: &Opener, part: &Part) -> Result<Vec<u8>, CatalogError> {
+    let failed = |damage: bool, e: Box<dyn std::error::Error + Send + Sync>| {
+        let kind = if damage { std::io::ErrorKind::InvalidData } else { std::io::ErrorKind::Other };
+        CatalogError::Io(std::io::Error::new(kind, e))
+    };
+    let none = |no: NoCopy| failed(no.damage, no.into());
+    let number = opener.table().number(part.sector);
+    let read = |r: &SectorReader| r.read_tar(part.offset, part.length, CATALOG_PART_MAX);
+    let mut reader = opener.sector(number).map_err(none)?;
+    loop {
+        match read(&reader) {
+            Ok(b) => return Ok(b),
+            Err(e) => reader = opener.next_copy(number, &reader, &e).map_err(none)?,
         }
-    }
-
-    fn reader(&self, bytes: Box<dyn Read + Send>) -> Result<PartReader<'static>, CatalogError> {
-        let input = BufReader::with_capacity(1 << 16, bytes);
-        PartReader::new(input, self.opener.table(), self.part.sector, self.source, self.layer, self.part.part)
     }
 }
 

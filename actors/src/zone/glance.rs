@@ -9,13 +9,25 @@ use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
 
 use crate::home::{Home, HomeError};
+use crate::zone::copy_reader::{Opener, Targets};
 use crate::zone::errors::ZoneError;
-use crate::zone::{Authority, Zone};
+use crate::zone::{Authority, Zone, ZoneParts};
+
+/// Makes an opener when one is needed.
+pub(crate) type LateOpener = Box<dyn Fn() -> Result<Opener, ZoneError> + Send + Sync>;
 
 /// The state of this moment; it takes no commands.
 struct Glance {
     state: Arc<State>,
     home: PathBuf,
+}
+
+impl Glance {
+    fn of(dir: &Path) -> Result<(Arc<Home>, Arc<Self>), ZoneError> {
+        let home = Arc::new(Home::guest(dir));
+        let state = Arc::new(Store::glance(&home.state())?);
+        Ok((home, Arc::new(Self { state, home: dir.to_owned() })))
+    }
 }
 
 impl Authority for Glance {
@@ -31,8 +43,33 @@ impl Authority for Glance {
 impl Zone {
     /// Opens the zone as it is now without taking its home. Nothing is written there, and nothing of the zone can be changed.
     pub fn glance(dir: &Path) -> Result<Self, ZoneError> {
-        let home = Arc::new(Home::guest(dir));
-        let state = Arc::new(Store::glance(&home.state())?);
-        Self::with_authority(home, Arc::new(Glance { state, home: dir.to_owned() }))
+        Glance::of(dir).and_then(|(home, glance)| Self::with_authority(home, glance))
+    }
+
+    /// Like [`Self::glance`], but opens no target.
+    pub fn glance_without_targets(dir: &Path) -> Result<Self, ZoneError> {
+        Glance::of(dir).and_then(|(home, glance)| Self::without_targets(home, glance))
+    }
+
+    /// Like [`Self::with_authority`], but opens no target.
+    pub fn without_targets(home: Arc<Home>, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
+        ZoneParts::of(home, &authority.view())?.handle(authority, None, Targets::new())
+    }
+
+    pub(crate) fn shared_state(&self) -> Arc<State> {
+        self.state.clone()
+    }
+
+    /// An opener for later. If this handle has not tried its targets, they are opened then.
+    pub(crate) fn late_opener(&self) -> LateOpener {
+        if !self.targets.is_empty() || !self.unreachable.is_empty() {
+            let opener = self.opener();
+            return Box::new(move || Ok(opener.clone()));
+        }
+        let (home, authority, owner_keys) = (self.home.clone(), self.authority.clone(), self.owner_keys());
+        Box::new(move || {
+            let zone = Self::with_authority(home.clone(), authority.clone())?;
+            Ok(Self { owner_keys: owner_keys.clone(), ..zone }.opener())
+        })
     }
 }

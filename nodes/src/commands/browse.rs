@@ -1,29 +1,41 @@
-//! Looking without restoring: `checkpoints`, `ls`, `find`, `diff`, `cat`. All but `cat` read local catalogs alone.
+//! Looking without restoring: `checkpoints`, `ls`, `find`, `versions`, `diff`, `cat`.
 
-use std::cmp::Ordering;
+mod diff;
+mod open;
+mod versions;
+
+use std::collections::HashSet;
 use std::io::Write;
 
-use zoneward_actors::restore::tree::{Branch, Told, tree_around, tree_of};
+use zoneward_actors::history::{History, Item, Order};
 use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::copy_reader::Opener;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::bare;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, TaskState};
-use zoneward_consensus::names;
 use zoneward_consensus::retention_rules::grace_is_over;
-use zoneward_sectors::catalog::CatalogError;
-use zoneward_sectors::entry::{Entry, Extent, Kind, path_cmp};
+use zoneward_sectors::entry::{Extent, Kind};
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::sector_reader::SectorReadError;
 
+pub use self::diff::diff;
+use self::open::to_look;
+pub use self::versions::versions;
 use super::source::find_source_ever;
-use super::stored_names::{Listed, meant, name, other_name, patterns};
-use super::{PATTERNS, open};
-use crate::cli::{CatArgs, CheckpointsArgs, DiffArgs, FindArgs, Global, LsArgs};
-use crate::errors::{Failure, exit, table};
+use super::stored_names::{Listed, Spot, meant, other_name, patterns};
+use super::{PATTERNS, open, threads};
+use crate::cli::{CatArgs, CheckpointsArgs, FindArgs, Global, LsArgs};
+use crate::errors::{Failure, exit, table, typed};
 use crate::output::Out;
-use crate::units::{bytes, local_time, show_path, utc_time};
+use crate::units::{bytes, local_time, plural, show_path, utc_time};
+
+/// Help for a path that no checkpoint in question holds.
+const FIND: &str = "zoneward find PATTERN looks in all checkpoints";
+/// Help for a path that one checkpoint lacks.
+pub(super) const WAS_IT_EVER: &str =
+    "zoneward versions PATH shows which checkpoints hold it; zoneward find PATTERN looks in all checkpoints";
+/// The hint of `find` counts this many names at most.
+const HINT_MAX: usize = 100;
 
 fn kind_name(kind: Kind) -> &'static str {
     match kind {
@@ -35,35 +47,6 @@ fn kind_name(kind: Kind) -> &'static str {
         Kind::CharDevice => "chardev",
         Kind::BlockDevice => "blockdev",
     }
-}
-
-/// Runs `f` on every entry of a checkpoint, with its name, until it answers `false`. Each path comes once, however
-/// many sources hold it.
-pub(super) fn each_entry(
-    zone: &Zone,
-    checkpoint: CheckpointId,
-    mut f: impl FnMut(Vec<u8>, Entry) -> Result<bool, Failure>,
-) -> Result<(), Failure> {
-    each_entry_in(zone, &zone.opener(), tree_of(zone.state(), zone.node(), checkpoint), &mut f)
-}
-
-/// Like `each_entry`, for the given branches only.
-pub(super) fn each_entry_in(
-    zone: &Zone,
-    opener: &Opener,
-    branches: Vec<Branch>,
-    mut f: impl FnMut(Vec<u8>, Entry) -> Result<bool, Failure>,
-) -> Result<(), Failure> {
-    for branch in branches {
-        let entries = branch.entries(&branch.top, |layers| zone.catalogs(opener).entries(layers));
-        for told in entries.map_err(ZoneError::from)? {
-            let told = told.map_err(ZoneError::from)?;
-            if !f(branch.shown(told.by, &told.entry.path), told.entry)? {
-                return Ok(());
-            }
-        }
-    }
-    Ok(())
 }
 
 fn checkpoint_json(zone: &Zone, c: &Checkpoint) -> serde_json::Value {
@@ -144,7 +127,7 @@ fn changed_at(secs: i64) -> String {
     time.map_or_else(|_| secs.to_string(), |t| t.strftime("%Y-%m-%d %H:%M:%S").to_string())
 }
 
-fn long_line(path: &[u8], e: &Entry) -> String {
+fn long_line(e: &Item) -> String {
     let letter = match e.meta.kind {
         Kind::File | Kind::HardLink => '-',
         Kind::Dir => 'd',
@@ -180,12 +163,12 @@ fn long_line(path: &[u8], e: &Entry) -> String {
         Kind::HardLink => format!(" is {}", show_path(&e.link)),
         _ => String::new(),
     };
-    format!("{mode} {:>6} {:>6} {:>12} {time} {}{link}", e.meta.uid, e.meta.gid, e.meta.size, show_path(path))
+    format!("{mode} {:>6} {:>6} {:>12} {time} {}{link}", e.meta.uid, e.meta.gid, e.meta.size, show_path(&e.name))
 }
 
-fn entry_json(name: &[u8], e: &Entry) -> serde_json::Value {
+fn entry_json(e: &Item) -> serde_json::Value {
     serde_json::json!({
-        "type": "item", "path": show_path(bare(name)), "name": show_path(name),
+        "type": "item", "path": show_path(bare(&e.name)), "name": show_path(&e.name),
         "kind": kind_name(e.meta.kind), "mode": format!("{:04o}", e.meta.mode),
         "uid": e.meta.uid, "gid": e.meta.gid, "size": e.meta.size, "mtime": e.meta.mtime.secs, "mtime_nanos": e.meta.mtime.nanos,
         "link": (!e.link.is_empty()).then(|| show_path(&e.link)), "unsteady": e.unsteady,
@@ -193,187 +176,104 @@ fn entry_json(name: &[u8], e: &Entry) -> serde_json::Value {
 }
 
 pub fn ls(g: &Global, out: Out, a: &LsArgs) -> Result<i32, Failure> {
-    let zone = open(g)?;
-    let checkpoint = zone.state().find_checkpoint(&a.checkpoint)?.id;
-    let top = a.path.as_deref().map(|typed| Listed::new(&zone, &[checkpoint], typed)).transpose()?;
-    let list = |top: Option<&Listed>| {
+    let zone = to_look(g)?;
+    let spot = Spot::new(&zone, &a.checkpoint)?.with(&a.path)?;
+    let (history, checkpoint) = (History::new(&zone), spot.checkpoint);
+    let top = spot.path.as_deref().map(|typed| Listed::new(&zone, &[checkpoint], typed)).transpose()?;
+    let list = |top: &Listed| {
         let mut n = 0u64;
-        each_entry(&zone, checkpoint, |path, e| {
-            if top.is_none_or(|t| t.shows(&path)) {
-                n += 1;
-                out.json(&entry_json(&path, &e));
-                out.answer(if a.long { long_line(&path, &e) } else { show_path(&path) });
+        for item in top.items(&history, checkpoint, Order::ByPriority) {
+            let item = item?;
+            n += 1;
+            match out.json {
+                true => out.json(&entry_json(&item)),
+                false => out.answer(if a.long { long_line(&item) } else { show_path(&item.name) }),
             }
-            Ok(true)
-        })?;
+        }
         Ok::<u64, Failure>(n)
     };
-    let mut n = list(top.as_ref())?;
+    let mut n = list(top.as_ref().unwrap_or(&Listed::everything()))?;
     if n == 0
         && let Some(t) = &top
     {
-        let none = || format!("checkpoint {} holds no {}", a.checkpoint, t.text());
-        let path = other_name(&zone, &[checkpoint], &t.path)?.filter(|_| t.names.is_none()).ok_or_else(|| {
-            Failure::new(table::NO_SUCH_PATH, none()).help("zoneward find PATTERN looks in all checkpoints")
-        })?;
-        n = list(Some(&Listed { path, names: None }))?;
+        let path = other_name(&zone, &[checkpoint], &t.path)?.filter(|_| t.names.is_none());
+        n = list(&Listed { path: path.ok_or_else(|| spot.lacks(&t.text()).help(WAS_IT_EVER))?, names: None })?;
     }
     out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.ls/1", "entries": n}));
     Ok(0)
 }
 
 pub fn find(g: &Global, out: Out, a: &FindArgs) -> Result<i32, Failure> {
-    let zone = open(g)?;
+    let zone = to_look(g)?;
     let rules = Excludes::new(&patterns(&zone, std::slice::from_ref(&a.pattern)), false)
         .map_err(|e| Failure::new(table::BAD_PATTERN, "the pattern is wrong").why(e.to_string()).help(PATTERNS))?;
     let chosen: Vec<(CheckpointId, u64)> = match &a.checkpoint {
         Some(text) => zone.state().find_checkpoint(text).map(|c| vec![(c.id, c.seq)])?,
         None => zone.state().complete().iter().map(|c| (c.id, c.seq)).collect(),
     };
-    let mut n = 0u64;
-    for (id, seq) in chosen {
-        each_entry(&zone, id, |path, e| {
-            let fits = |path: &[u8]| rules.matches(path.get(1..).unwrap_or_default(), path, e.meta.kind == Kind::Dir);
-            if fits(&path) || (bare(&path) != path && fits(bare(&path))) {
-                n += 1;
-                let mut item = entry_json(&path, &e);
+    let history = History::new(&zone);
+    let (search, mut n) = (history.search(rules, threads()), 0u64);
+    for (id, seq) in &chosen {
+        for item in search.within(*id) {
+            let item = item?;
+            n += 1;
+            if out.json {
+                let mut item = entry_json(&item);
                 item["checkpoint"] = serde_json::json!(seq);
                 out.json(&item);
-                out.answer(format!("{seq:>5}  {}", long_line(&path, &e)));
+            } else {
+                out.answer(format!("{seq:>5}  {}", long_line(&item)));
             }
-            Ok(true)
-        })?;
+        }
     }
     out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.find/1", "found": n}));
-    if n == 0 {
+    if n == 0 && !out.json && !out.quiet {
         out.say("nothing found");
+        hint(&history, &chosen, a)?.into_iter().for_each(|hint| out.say(hint));
     }
     Ok(if n == 0 { exit::FAILED } else { 0 })
 }
 
-/// The difference between two entries of one path, as a word.
-fn difference(a: &Entry, b: &Entry) -> Option<&'static str> {
-    let names = |e: &Entry| matches!(e.meta.kind, Kind::File | Kind::HardLink);
-    if a.meta.kind != b.meta.kind && names(a) && names(b) {
-        // One name of a file is stored with the content, and the others link to it. A change of that choice is no
-        // change of the file.
-        return Some(if (a.meta.size, a.meta.mtime) == (b.meta.size, b.meta.mtime) { "metadata" } else { "content" });
-    }
-    if a.meta.kind != b.meta.kind {
-        return Some("type");
-    }
-    let content = |e: &Entry| -> Vec<(u64, Option<[u8; 32]>)> {
-        let one = |x: &Extent| match x {
-            Extent::Hole(n) => (*n, None),
-            Extent::Data { len, fingerprint, .. } => (*len, Some(*fingerprint)),
-        };
-        e.extents.iter().map(one).collect()
-    };
-    if a.meta.size != b.meta.size || a.link != b.link || a.meta.rdev != b.meta.rdev || content(a) != content(b) {
-        return Some("content");
-    }
-    let meta = |e: &Entry| (e.meta.mode, e.meta.uid, e.meta.gid, e.meta.mtime);
-    (meta(a) != meta(b) || a.xattrs != b.xattrs).then_some("metadata")
-}
-
-/// An entry with its position in the tree. Two checkpoints are compared by position.
-struct Line {
-    at: Vec<u8>,
-    path: Vec<u8>,
-    entry: Entry,
-}
-
-/// A checkpoint's entries in path order.
-fn in_order<'a>(
-    zone: &'a Zone,
-    opener: &'a Opener,
-    checkpoint: CheckpointId,
-) -> impl Iterator<Item = Result<Line, ZoneError>> + 'a {
-    let mut all = tree_of(zone.state(), zone.node(), checkpoint);
-    all.sort_by(|a, b| path_cmp(&a.top, &b.top));
-    all.into_iter().flat_map(move |branch| {
-        let entries = branch.entries(&branch.top, |layers| zone.catalogs(opener).entries(layers));
-        let (entries, failed) = match entries {
-            Ok(entries) => (Some(entries), None),
-            Err(e) => (None, Some(Err(ZoneError::from(e)))),
-        };
-        let line = move |told: Result<Told, CatalogError>| {
-            let Told { by, mut entry } = told?;
-            if entry.meta.kind == Kind::HardLink {
-                // Links are compared by absolute path, because another source may hold the same file.
-                entry.link = branch.shown(by, &entry.link);
-            }
-            let path = branch.shown(by, &entry.path);
-            Ok(Line { at: names::inside(&path), path, entry })
-        };
-        entries.into_iter().flatten().map(line).chain(failed)
-    })
-}
-
-pub fn diff(g: &Global, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
-    let zone = open(g)?;
-    let (from, to) = (zone.state().find_checkpoint(&a.from)?.id, zone.state().find_checkpoint(&a.to)?.id);
-    let mut top = a.path.as_deref().map(|typed| Listed::new(&zone, &[from, to], typed)).transpose()?;
-    if let Some(Listed { path, names: None }) = &mut top {
-        *path = name(&zone, &[from, to], path.clone())?;
-    }
-    let opener = zone.opener();
-    let (mut left, mut right) = (in_order(&zone, &opener, from).peekable(), in_order(&zone, &opener, to).peekable());
-    let (mut counts, mut met) = ([0u64; 3], top.is_none());
-    loop {
-        let order = match (left.peek(), right.peek()) {
-            (None, None) => break,
-            (Some(Ok(x)), Some(Ok(y))) => path_cmp(&x.at, &y.at),
-            (Some(_), None) => Ordering::Less,
-            (None, Some(_)) => Ordering::Greater,
-            _ => Ordering::Equal,
-        };
-        let x = if order.is_le() { left.next().transpose()? } else { None };
-        let y = if order.is_ge() { right.next().transpose()? } else { None };
-        let wanted = |l: &Line| top.as_ref().is_none_or(|t| t.shows(&l.path));
-        met = met || x.as_ref().or(y.as_ref()).is_some_and(wanted);
-        let (sign, what, slot, line) = match (&x, &y) {
-            (Some(x), None) => ("-", "gone", 0, x),
-            (None, Some(y)) => ("+", "new", 1, y),
-            (Some(x), Some(y)) => match difference(&x.entry, &y.entry) {
-                Some(what) => ("M", what, 2, y),
-                None => continue,
-            },
-            (None, None) => break,
-        };
-        if wanted(line) {
-            counts[slot] += 1;
-            let (path, name, size) = (show_path(bare(&line.path)), show_path(&line.path), line.entry.meta.size);
-            out.json(&serde_json::json!({"type": "item", "change": what, "path": path, "name": name, "size": size}));
-            out.answer(format!("{sign} {what:<8} {name}"));
+/// Suggests a wider search for a plain word that is only a part of some names.
+fn hint(history: &History, chosen: &[(CheckpointId, u64)], a: &FindArgs) -> Result<Option<String>, Failure> {
+    let wider = format!("*{}*", a.pattern);
+    let rules = Excludes::new(std::slice::from_ref(&wider), false).ok();
+    let Some(rules) = rules.filter(|_| !a.pattern.contains(['/', '*'])) else { return Ok(None) };
+    let (search, mut names) = (history.search(rules, threads()), HashSet::new());
+    for item in chosen.iter().flat_map(|(id, _)| search.within(*id)) {
+        names.insert(item?.name);
+        if names.len() > HINT_MAX {
+            break;
         }
     }
-    if let Some(t) = top.filter(|_| !met) {
-        let text = format!("neither {} nor {} holds {}", a.from, a.to, t.text());
-        return Err(Failure::new(table::NO_SUCH_PATH, text).help("zoneward find PATTERN looks in all checkpoints"));
-    }
-    let [gone, added, changed] = counts;
-    out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.diff/1", "gone": gone, "new": added, "changed": changed}));
-    out.say(format!("{added} new, {changed} changed, {gone} gone"));
-    Ok(0)
+    let count = match names.len() {
+        0 => return Ok(None),
+        n if n > HINT_MAX => format!("more than {HINT_MAX} names contain"),
+        n => plural(n as u64, "name contains", "names contain"),
+    };
+    let only = a.checkpoint.as_ref().map_or_else(String::new, |c| format!(" --checkpoint {c}"));
+    Ok(Some(format!("{count} it: zoneward find {}{only}", typed(&wider))))
 }
 
 pub fn cat(g: &Global, a: &CatArgs) -> Result<i32, Failure> {
+    let no_path = || Failure::new(table::BAD_COMMAND_LINE, "cat needs the path of a file").help("zoneward cat CP PATH");
+    if a.path.is_none() && !a.checkpoint.as_encoded_bytes().contains(&b':') {
+        return Err(no_path());
+    }
     let zone = open(g)?;
-    let checkpoint = zone.state().find_checkpoint(&a.checkpoint)?.id;
-    let wanted = meant(&zone, &[checkpoint], &a.path)?.into_iter().next().unwrap_or_default();
-    let found = match find_entry(&zone, checkpoint, &wanted)? {
+    let spot = Spot::new(&zone, &a.checkpoint)?.with(&a.path)?;
+    let (history, checkpoint) = (History::new(&zone), spot.checkpoint);
+    let wanted = meant(&zone, &[checkpoint], spot.path.as_ref().ok_or_else(no_path)?)?;
+    let wanted = wanted.into_iter().next().unwrap_or_default();
+    let found = match history.entry(checkpoint, &wanted)? {
         None => {
             let name = other_name(&zone, &[checkpoint], &wanted)?;
-            name.map(|n| find_entry(&zone, checkpoint, &n)).transpose()?.flatten()
+            name.map(|n| history.entry(checkpoint, &n)).transpose()?.flatten()
         }
         found => found,
     };
     let shown = show_path(&wanted);
-    let Some(e) = found else {
-        return Err(Failure::new(table::NO_SUCH_PATH, format!("checkpoint {} holds no {shown}", a.checkpoint))
-            .help("zoneward find PATTERN looks in all checkpoints"));
-    };
+    let e = found.ok_or_else(|| spot.lacks(&shown).help(WAS_IT_EVER))?;
     if e.meta.kind != Kind::File {
         return Err(Failure::new(table::NOT_A_FILE, format!("{shown} is a {}, not a file", kind_name(e.meta.kind)))
             .help("cat shows files; zoneward ls lists directories"));
@@ -425,21 +325,4 @@ pub fn cat(g: &Global, a: &CatArgs) -> Result<i32, Failure> {
 
 fn blake3_of(zone: &Zone, data: &[u8]) -> [u8; 32] {
     zoneward_sectors::crypto::keyed_fingerprint(zone.keys().fingerprint_key(), data)
-}
-
-/// The entry at a path. A hard link gets its file's content.
-fn find_entry(zone: &Zone, checkpoint: CheckpointId, wanted: &[u8]) -> Result<Option<Entry>, Failure> {
-    let (opener, at) = (zone.opener(), names::inside(wanted));
-    let (near, closed) = tree_around(zone, &opener, checkpoint, &[wanted.to_vec()]);
-    for branch in near.iter().filter(|b| b.holds(&at)) {
-        let entries = branch.entries(&at, |layers| zone.catalogs(&opener).entries(layers)).map_err(ZoneError::from)?;
-        let first = entries.into_iter().next().transpose().map_err(ZoneError::from)?;
-        if let Some(told) = first.filter(|t| t.entry.path.is_empty()) {
-            return Ok(Some(told.entry));
-        }
-    }
-    match closed.is_empty() {
-        true => Ok(None),
-        false => Err(ZoneError::OwnerOnly(closed.iter().map(|h| show_path(&h.name)).collect()).into()),
-    }
 }

@@ -366,6 +366,7 @@ fn bring_files(
     let request = RestoreRequest {
         checkpoint: checkpoint.id,
         to: to.clone(),
+        base: None,
         within: selection.paths(),
         wanted: &|path, is_dir| selection.wants(path, is_dir),
         overwrite: Overwrite::default(),

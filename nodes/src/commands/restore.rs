@@ -8,9 +8,9 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use rustix::fs::Access;
+use zoneward_actors::history::{History, Order};
 use zoneward_actors::home::{real, target_around};
 use zoneward_actors::paths::is_within as within;
-use zoneward_actors::restore::tree::tree_around;
 use zoneward_actors::restore::{RestoreRequest, foresee_checkpoint, in_place, restore_checkpoint, sources_of};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
@@ -23,8 +23,8 @@ use zoneward_sectors::place::{Moved, Overwrite, PlaceError};
 use zoneward_sectors::restore::{Fate, Progress, RestoreError, RestoreReport};
 use zoneward_targets::Url;
 
-use super::browse::each_entry_in;
-use super::stored_names::{meant, name, patterns};
+use super::browse::WAS_IT_EVER;
+use super::stored_names::{Spot, meant, name, one_name, patterns};
 use super::{PATTERNS, absolute, open, threads};
 use crate::cli::{Global, OverwriteWhen, RestoreArgs};
 use crate::errors::{Failure, exit, table};
@@ -46,10 +46,14 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    fn new(zone: &Zone, checkpoint: CheckpointId, a: &RestoreArgs) -> Result<Self, Failure> {
+    fn new(zone: &Zone, spot: &Spot, a: &RestoreArgs) -> Result<Self, Failure> {
+        if spot.path.is_some() && !a.paths.is_empty() {
+            return Err(spot.twice());
+        }
+        let (checkpoint, paths) = (spot.checkpoint, [spot.path.as_slice(), &a.paths].concat());
         let rules = |given: &[String]| globs(&patterns(zone, given));
         let (include, exclude, typed) =
-            (rules(&a.include)?, rules(&a.exclude)?, Self::of_paths(zone, checkpoint, &a.paths)?.paths);
+            (rules(&a.include)?, rules(&a.exclude)?, Self::of_paths(zone, checkpoint, &paths)?.paths);
         let paths = typed.into_iter().map(|path| name(zone, &[checkpoint], path)).collect::<Result<_, _>>()?;
         Ok(Self { paths, include, exclude })
     }
@@ -100,24 +104,25 @@ fn rule(when: OverwriteWhen) -> Overwrite {
 
 pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
     let zone = open(g)?;
-    let checkpoint = zone.state().find_checkpoint(&a.checkpoint)?.id;
-    let selection = Selection::new(&zone, checkpoint, a)?;
+    let spot = Spot::new(&zone, &a.checkpoint)?;
+    let (checkpoint, selection) = (spot.checkpoint, Selection::new(&zone, &spot, a)?);
     if let Some(gone) = missing(&zone, checkpoint, &selection)? {
-        return Err(Failure::new(
-            table::NO_SUCH_PATH,
-            format!("checkpoint {} holds no {}", a.checkpoint, show_path(&gone)),
-        )
-        .help("zoneward ls CP PATH and zoneward find PATTERN list the stored paths"));
+        return Err(spot.lacks(&show_path(&gone)).help(WAS_IT_EVER));
     }
+    let base = spot.path.as_deref().filter(|_| a.to.is_some()).map(|path| base(&zone, checkpoint, path)).transpose()?;
     let to = a.to.as_deref().map(absolute).transpose()?;
     match &to {
         Some(to) => apart(&zone, to)?,
         None => check_devices(out, &zone, checkpoint, &selection)?,
     }
+    if let (Some(to), Some(base)) = (&to, &base) {
+        spares_targets(&zone, checkpoint, &selection, base, to)?;
+    }
     let started = Instant::now();
     let request = RestoreRequest {
         checkpoint,
         to: to.clone(),
+        base: base.as_deref(),
         within: selection.paths(),
         wanted: &|path, is_dir| selection.wants(path, is_dir),
         overwrite: a.overwrite.map_or_else(Overwrite::default, rule),
@@ -134,7 +139,7 @@ pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
     }
     let total = run(g, &zone, &request)?;
     if !a.include.is_empty() && total.files + total.dirs + total.others + total.failed_count == 0 {
-        let text = format!("nothing in checkpoint {} matches these patterns", a.checkpoint);
+        let text = format!("nothing in checkpoint {} matches these patterns", spot.text);
         return Err(Failure::new(table::NO_SUCH_PATH, text).help(PATTERNS));
     }
     let code = tell(out, &total, to.as_deref(), started.elapsed().as_secs_f64());
@@ -145,6 +150,37 @@ pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
         out.say("next: zoneward check records the damage; then zoneward backup repairs it where it can");
     }
     Ok(code)
+}
+
+/// The stored folder that `--to` stands for with `CP:PATH`: the path itself, or the folder around a file.
+fn base(zone: &Zone, checkpoint: CheckpointId, path: &Path) -> Result<Vec<u8>, Failure> {
+    let mut top = name(zone, &[checkpoint], one_name(zone, &[checkpoint], path)?)?;
+    let leads_to_source = sources_of(zone, checkpoint).iter().any(|h| h.name != top && within(&h.name, &top));
+    let history = History::new(zone);
+    // An outer source may hold a link where an inner one has a folder.
+    let has_more = || history.list(checkpoint, std::slice::from_ref(&top), Order::ByPath).nth(1).is_some();
+    let is_file = history.item(checkpoint, &top)?.is_some_and(|item| item.meta.kind != Kind::Dir);
+    if is_file && !(leads_to_source && has_more()) {
+        top.truncate(top.iter().rposition(|b| *b == b'/').unwrap_or(0));
+    }
+    Ok(top)
+}
+
+/// Refuses to restore a folder of `base` onto a target of the same name in `to`.
+fn spares_targets(zone: &Zone, checkpoint: CheckpointId, s: &Selection, base: &[u8], to: &Path) -> Result<(), Failure> {
+    for target in zone.state().targets.values() {
+        let Ok(Url::File(folder)) = target.url.parse() else { continue };
+        let folder = real(&folder);
+        let Ok(inside) = folder.strip_prefix(real(to)) else { continue };
+        let top = [zoneward_actors::paths::absolute(base, inside.as_os_str().as_encoded_bytes())];
+        for item in History::new(zone).list(checkpoint, &top, Order::ByPath) {
+            let item = item?;
+            if item.name != top[0] && s.wants(&item.name, item.meta.kind == Kind::Dir) {
+                return apart_file(zone, &folder);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Names the sources of other devices that a restore in place leaves out. Refuses if nothing else is there, or if the
@@ -282,19 +318,17 @@ pub(super) fn missing(zone: &Zone, checkpoint: CheckpointId, s: &Selection) -> R
     if s.paths.is_empty() {
         return Ok(None);
     }
-    let mut missing = s.paths.clone();
+    let (held, history) = (sources_of(zone, checkpoint), History::new(zone));
     // A folder above a source counts as present.
-    let held = sources_of(zone, checkpoint);
-    missing.retain(|p| !held.iter().any(|h| within(&h.name, p)));
-    let opener = zone.opener();
-    let (near, closed) = tree_around(zone, &opener, checkpoint, &missing);
-    each_entry_in(zone, &opener, near, |path, _| {
-        missing.retain(|p| *p != path);
-        Ok(!missing.is_empty())
-    })?;
-    // Paths in write-only sources cannot be checked without the owner's key. The restore reports that.
-    missing.retain(|p| !closed.iter().any(|h| within(p, &h.name)));
-    Ok(missing.into_iter().next())
+    for path in s.paths.iter().filter(|p| !held.iter().any(|h| within(&h.name, p))) {
+        match history.item(checkpoint, path) {
+            Ok(None) => return Ok(Some(path.clone())),
+            // Paths in write-only sources cannot be checked without the owner's key. The restore reports that.
+            Ok(Some(_)) | Err(ZoneError::OwnerOnly(_)) => {}
+            Err(e) => return Err(e.into()),
+        }
+    }
+    Ok(None)
 }
 
 /// The word for what happens to a path, where it is kept, and why it cannot be restored.

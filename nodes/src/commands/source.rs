@@ -75,6 +75,8 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
             Some("it is no longer backed up; its backups stay".into())
         }
     };
+    // A source may have become write-only.
+    zoneward_actors::history::sweep(&zone.home, zone.state());
     if let Some(said) = said {
         out.say(said);
         if !out.json {

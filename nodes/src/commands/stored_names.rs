@@ -1,19 +1,24 @@
 //! Finds the stored names of typed paths and patterns. A typed path may go through links, or lie behind a source that
 //! is a link.
 
+mod spot;
+
 use std::ffi::OsStr;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
 
+use zoneward_actors::history::{History, Item, Order};
 use zoneward_actors::paths::is_within;
 use zoneward_actors::zone::Zone;
-use zoneward_consensus::devices::bare;
+use zoneward_actors::zone::errors::ZoneError;
+use zoneward_consensus::devices::{bare, labelled, split};
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::{CheckpointId, NodeId};
 
+pub(super) use self::spot::Spot;
 use super::as_stored;
 use super::restore::{Selection, missing};
-use crate::errors::Failure;
+use crate::errors::{Failure, table};
 use crate::sources::devices::{device_and_path, held, listed};
 use crate::sources::paths::other_names;
 use crate::sources::typed_patterns::Meant;
@@ -30,7 +35,19 @@ pub(super) fn meant(zone: &Zone, checkpoints: &[CheckpointId], text: &Path) -> R
     Ok(zone.state().names_of(zone.node(), &held(zone.state(), checkpoints), device, &path)?)
 }
 
+/// The one name that holds all that a typed path means.
+pub(super) fn one_name(zone: &Zone, checkpoints: &[CheckpointId], text: &Path) -> Result<Vec<u8>, Failure> {
+    let (names, (_, path)) = (meant(zone, checkpoints, text)?, typed(zone, text)?);
+    let top = labelled(names.first().and_then(|name| split(name)).map(|(label, _)| label), &path);
+    if names.iter().all(|name| is_within(name, &top)) {
+        return Ok(top);
+    }
+    Err(Failure::new(table::DEVICE_NEEDED, "the sources at this path are not shown in one folder")
+        .help(format!("name one: {}", listed(&names))))
+}
+
 /// The part of a listing that a typed path asks for. A path without a device lists the files of all devices.
+#[derive(Clone)]
 pub(super) struct Listed {
     /// The path, without its device.
     pub path: Vec<u8>,
@@ -44,7 +61,21 @@ impl Listed {
         Ok(Self { path, names: device.map(|_| meant(zone, checkpoints, text)).transpose()? })
     }
 
-    pub fn shows(&self, name: &[u8]) -> bool {
+    pub fn everything() -> Self {
+        Self { path: b"/".to_vec(), names: None }
+    }
+
+    pub fn items(
+        &self,
+        history: &History,
+        checkpoint: CheckpointId,
+        order: Order,
+    ) -> impl Iterator<Item = Result<Item, ZoneError>> {
+        let names = self.names.clone().unwrap_or_else(|| history.on_each_device(checkpoint, &self.path));
+        history.list(checkpoint, &names, order).filter(|item| item.as_ref().map_or(true, |item| self.shows(&item.name)))
+    }
+
+    fn shows(&self, name: &[u8]) -> bool {
         match &self.names {
             Some(tops) => tops.iter().any(|top| is_within(name, top) && name.first() == top.first()),
             None => is_within(bare(name), &self.path),
@@ -58,8 +89,8 @@ impl Listed {
 }
 
 /// Whether one of these checkpoints holds a path.
-fn hold(zone: &Zone, checkpoints: &[CheckpointId], path: &Path) -> Result<bool, Failure> {
-    let wanted = Selection::of_names(vec![path.as_os_str().as_bytes().to_vec()]);
+pub(super) fn hold(zone: &Zone, checkpoints: &[CheckpointId], path: &[u8]) -> Result<bool, Failure> {
+    let wanted = Selection::of_names(vec![path.to_vec()]);
     for checkpoint in checkpoints {
         if missing(zone, *checkpoint, &wanted)?.is_none() {
             return Ok(true);
@@ -71,7 +102,7 @@ fn hold(zone: &Zone, checkpoints: &[CheckpointId], path: &Path) -> Result<bool, 
 /// Another name of `path` that one of these checkpoints holds.
 pub(super) fn other_name(zone: &Zone, checkpoints: &[CheckpointId], path: &[u8]) -> Result<Option<Vec<u8>>, Failure> {
     for name in other_names(zone.state(), Path::new(OsStr::from_bytes(path))) {
-        if hold(zone, checkpoints, &name)? {
+        if hold(zone, checkpoints, name.as_os_str().as_bytes())? {
             return Ok(Some(name.into_os_string().into_vec()));
         }
     }
@@ -80,7 +111,7 @@ pub(super) fn other_name(zone: &Zone, checkpoints: &[CheckpointId], path: &[u8])
 
 /// A path as one of these checkpoints has it; as it was typed if none does.
 pub(super) fn name(zone: &Zone, checkpoints: &[CheckpointId], path: Vec<u8>) -> Result<Vec<u8>, Failure> {
-    let known = hold(zone, checkpoints, Path::new(OsStr::from_bytes(&path)))?;
+    let known = hold(zone, checkpoints, &path)?;
     let other = if known { None } else { other_name(zone, checkpoints, &path)? };
     Ok(other.unwrap_or(path))
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use zoneward_actors::health::check::Depth;
+use zoneward_actors::history::{History, Order};
 use zoneward_actors::home::real;
 use zoneward_actors::restore::RestoreRequest;
 use zoneward_actors::work::checkpoint::BackupRequest;
@@ -134,6 +135,7 @@ fn run(g: &Global, out: Out, zone: &mut Zone, source: &Path, restored: &Path) ->
     let to = RestoreRequest {
         checkpoint,
         to: Some(restored.to_owned()),
+        base: None,
         within: &[],
         wanted: &all,
         overwrite: Overwrite::default(),
@@ -161,15 +163,15 @@ fn compare(
     use std::os::unix::ffi::OsStrExt;
     let t = Instant::now();
     let (mut same, mut differ) = (0u64, Vec::new());
-    super::browse::each_entry(zone, checkpoint, |original, _| {
+    for item in History::new(zone).list(checkpoint, &[b"/".to_vec()], Order::ByPriority) {
+        let original = item?.name;
         let inside = original.strip_prefix(b"/").unwrap_or(&original);
         let copy = restored.join(std::ffi::OsStr::from_bytes(inside));
         match is_same(Path::new(std::ffi::OsStr::from_bytes(&original)), &copy) {
             true => same += 1,
             false => differ.push(original),
         }
-        Ok(true)
-    })?;
+    }
     out.say(format!(
         "5. compared with the original: {} the same, {} different, in {}",
         plural(same, "entry", "entries"),

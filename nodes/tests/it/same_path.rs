@@ -155,6 +155,14 @@ fn look(h: &House) {
     h.expect(1, NAS, "cat latest @/laptop");
     h.expect(1, LAPTOP, "cat 1 @/who");
     h.says(0, NAS, "find @/lap*", " laptop:@/laptop");
+    assert_eq!(h.ok(NAS, "cat latest:laptop:@/who"), "laptop");
+    h.says(1, NAS, "ls laptop:@", "latest:laptop:@");
+    h.says(0, NAS, "versions laptop:@/who", "6 B");
+    h.says(0, NAS, "diff 2:nas:@ 2:laptop:@", "M content  laptop:@/who");
+    h.ok(NAS, "restore latest:laptop:@ --to %/flat");
+    h.has("%/flat", "laptop");
+    h.ok(NAS, "restore latest:laptop:% --to %/above");
+    h.has("%/above/ann", "laptop");
     h.says(0, NAS, "diff 1 2", "+ new      laptop:@/who");
     h.says(0, NAS, "diff 1 2 nas:@", "0 new, 0 changed, 0 gone");
     assert_eq!(h.ok(NAS, "checkpoints --source laptop:@").lines().count(), 3);

@@ -10,7 +10,7 @@ use zoneward_sectors::entry::{Entry, Extent, Kind, Meta, path_cmp};
 use super::{Speaker, Word, below, join, speaks_for};
 
 /// The file that marks a cache.
-const CACHE_TAG: &[u8] = b"CACHEDIR.TAG";
+pub(crate) const CACHE_TAG: &[u8] = b"CACHEDIR.TAG";
 
 /// An entry, and the number of the source in its branch that speaks for it.
 #[derive(Debug)]
@@ -77,7 +77,8 @@ impl Side {
         Ok(Some(entry))
     }
 
-    /// This source's verdict on a path at or before its next entry.
+    /// This source's verdict on a path at or before its next entry. `history/walk.rs` must supply each entry that
+    /// this looks at.
     fn word(&self, speaker: &Speaker, path: &[u8], is_dir: bool) -> Word {
         let head = self.head.as_ref().map(|(p, _)| &p[..]);
         if head == Some(path) {

@@ -1,0 +1,140 @@
+//! Reads the layers of one source from any path on. Paths are relative to the source.
+
+use std::sync::Arc;
+
+use zoneward_sectors::catalog::{CatalogError, Line, Merge};
+use zoneward_sectors::entry::{Entry, is_at_or_below, path_cmp};
+use zoneward_sectors::ids::LayerId;
+
+use super::or_error;
+use super::parts::{PartId, Parts};
+use crate::zone::catalogs::CatalogsError;
+
+/// Lines in path order.
+pub(super) type Run = Box<dyn Iterator<Item = Result<Line, CatalogError>> + Send>;
+
+pub(super) struct Chain {
+    parts: Arc<Parts>,
+    /// Oldest first.
+    pub layers: Vec<LayerId>,
+}
+
+impl Chain {
+    pub fn new(parts: &Arc<Parts>, layers: &[LayerId]) -> Result<Self, CatalogsError> {
+        match layers.iter().find(|l| !parts.state.layers.contains_key(l)) {
+            Some(unknown) => Err(CatalogsError::UnknownLayer(*unknown)),
+            None => Ok(Self { parts: parts.clone(), layers: layers.to_vec() }),
+        }
+    }
+
+    /// A part of a layer, and a block in it, before which all lines come before `path`.
+    fn seek(&self, layer: LayerId, path: &[u8]) -> Result<(usize, usize), CatalogError> {
+        let count = self.parts.count(layer);
+        let (mut low, mut high) = (count.min(1), count);
+        while low < high && !path.is_empty() {
+            let middle = low.midpoint(high);
+            match self.parts.start((layer, middle))?.as_deref().is_some_and(|start| path_cmp(start, path).is_le()) {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+        }
+        // The first one is right, unless a damaged copy misled the search.
+        for part in (0..low).rev() {
+            if let Some(block) = self.parts.index((layer, part))?.block_of(path) {
+                return Ok((part, block));
+            }
+        }
+        Ok((0, 0))
+    }
+
+    /// The lines of a layer from `path` on.
+    fn layer_from(&self, layer: LayerId, path: &[u8]) -> Result<LayerCursor, CatalogError> {
+        let (part, block) = self.seek(layer, path)?;
+        let (parts, from) = (self.parts.clone(), path.to_vec());
+        Ok(LayerCursor { parts, part: (layer, part), block, from, lines: Arc::default(), row: 0 })
+    }
+
+    /// The entries from `path` on, as long as they lie in `top`.
+    pub fn range(&self, path: &[u8], top: &[u8]) -> Result<Merge, CatalogError> {
+        let run = |layer: &LayerId| -> Run {
+            let (lines, top) = (or_error(self.layer_from(*layer, path)), top.to_vec());
+            Box::new(lines.take_while(move |line| line.as_ref().map_or(true, |l| is_at_or_below(l.path(), &top))))
+        };
+        Merge::new(self.layers.iter().map(run).collect())
+    }
+
+    /// The entry at a path, and the part that holds it.
+    pub fn get(&self, path: &[u8]) -> Result<Option<(Entry, PartId)>, CatalogError> {
+        for layer in self.layers.iter().rev() {
+            let mut cursor = self.layer_from(*layer, path)?;
+            match cursor.next().transpose()?.filter(|line| line.path() == path) {
+                Some(Line::Entry(entry)) => return Ok(Some((entry, cursor.part))),
+                Some(Line::Gone(_)) => break,
+                None => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// The entry at a path as its catalog has it, with its extents.
+    pub fn stored(&self, path: &[u8]) -> Result<Option<Entry>, CatalogError> {
+        let Some((_, part)) = self.get(path)? else { return Ok(None) };
+        for line in self.parts.lines(part)? {
+            match line? {
+                Line::Entry(entry) if entry.path == path => return Ok(Some(entry)),
+                _ => {}
+            }
+        }
+        Err(CatalogError::Other)
+    }
+
+    /// Up to `limit` paths directly in a folder that come after the path `after`.
+    pub fn children(&self, dir: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<Vec<u8>>, CatalogError> {
+        let mut all: Vec<Vec<u8>> = Vec::new();
+        while all.len() < limit {
+            // A zero byte sorts right after the slash, so this skips all that lies below the last child.
+            let from = all.last().map(Vec::as_slice).or(after).map_or_else(|| dir.to_vec(), |p| [p, b"\0"].concat());
+            let next = self.range(&from, dir)?.find(|e| !e.as_ref().is_ok_and(|e| e.path == dir)).transpose()?;
+            let Some(child) = next else { break };
+            all.push(child.path);
+        }
+        Ok(all)
+    }
+}
+
+struct LayerCursor {
+    parts: Arc<Parts>,
+    /// The part of the last line, and its next block.
+    part: PartId,
+    block: usize,
+    from: Vec<u8>,
+    lines: Arc<Vec<Line>>,
+    row: usize,
+}
+
+impl LayerCursor {
+    fn step(&mut self) -> Result<Option<Line>, CatalogError> {
+        while self.part.1 < self.parts.count(self.part.0) {
+            if let Some(line) = self.lines.get(self.row) {
+                self.row += 1;
+                return Ok(Some(line.clone()));
+            }
+            if self.block == self.parts.index(self.part)?.block_count() {
+                (self.part.1, self.block) = (self.part.1 + 1, 0);
+                continue;
+            }
+            self.lines = self.parts.block(self.part, self.block)?;
+            self.row = self.lines.partition_point(|line| path_cmp(line.path(), &self.from).is_lt());
+            self.block += 1;
+        }
+        Ok(None)
+    }
+}
+
+impl Iterator for LayerCursor {
+    type Item = Result<Line, CatalogError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.step().transpose()
+    }
+}

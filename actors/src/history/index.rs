@@ -1,0 +1,290 @@
+//! The index of one catalog part: its lines in small blocks, and its file names by themselves.
+//!
+//! ```text
+//! file    checksum  packed(names)  { bytes(first path)  packed(rows) }…
+//! names   the last component of each path, and a zero byte
+//! row     length shared with the path before, bytes(rest of the path), type (0: gone), then for an entry:
+//!         its numbers as differences from the row before, bytes(link), attributes, the mark of a file's content
+//! ```
+//!
+//! Numbers are LEB128, `bytes` have their length before them, and `packed` is a length and the bytes of a zstd frame.
+//! Extents are left out, because they are most of a catalog. An entry from an index has one extent that only carries
+//! the mark. So such entries can be compared, but their content cannot be read.
+
+use std::io;
+use std::ops::Range;
+
+use zoneward_sectors::catalog::{CatalogError, Line};
+use zoneward_sectors::entry::{Entry, Extent, Kind, Meta, Stamp, path_cmp};
+use zoneward_sectors::limits::CATALOG_PART_MAX;
+
+/// Lines in a block. Unit tests take few, so that small trees have many borders.
+const ROWS: usize = if cfg!(test) { 3 } else { 256 };
+/// Part of the checksum. A new layout gets a new text, and old files are then made again.
+const LAYOUT: &[u8] = b"zoneward history 1";
+const SUM_LEN: usize = 32;
+const KINDS: [Kind; 7] =
+    [Kind::File, Kind::Dir, Kind::Symlink, Kind::HardLink, Kind::Fifo, Kind::CharDevice, Kind::BlockDevice];
+
+type Numbers = [u64; 13];
+
+pub(super) struct Index {
+    bytes: Vec<u8>,
+    names: Packed,
+    /// The first path of each block, and its rows.
+    blocks: Vec<(Range<usize>, Packed)>,
+}
+
+struct Packed {
+    plain_len: usize,
+    frame: Range<usize>,
+}
+
+/// The mark of the content that these extents of a catalog describe.
+pub(super) fn mark_of(extents: &[Extent]) -> u64 {
+    if extents.is_empty() {
+        return 0;
+    }
+    let mut hash = blake3::Hasher::new();
+    for extent in extents {
+        hash.update(&extent.len().to_le_bytes());
+        hash.update(if let Extent::Data { fingerprint, .. } = extent { fingerprint } else { &[0; 32] });
+    }
+    first_number(hash.finalize().as_bytes())
+}
+
+/// The mark that an entry from an index carries.
+pub(super) fn mark_in(entry: &Entry) -> u64 {
+    if let Some(Extent::Data { fingerprint, .. }) = entry.extents.first() { first_number(fingerprint) } else { 0 }
+}
+
+fn first_number(hash: &[u8; 32]) -> u64 {
+    u64::from_le_bytes(std::array::from_fn(|i| hash[i]))
+}
+
+fn checksum(identity: &str, body: &[u8]) -> [u8; SUM_LEN] {
+    blake3::Hasher::new().update(LAYOUT).update(identity.as_bytes()).update(body).finalize().into()
+}
+
+fn unreadable() -> CatalogError {
+    io::Error::other("an index cannot be decoded: delete the files catalogs/*.idx in the home").into()
+}
+
+impl Index {
+    /// Indexes the lines of the part that `identity` describes.
+    pub fn build(
+        identity: &str,
+        lines: impl Iterator<Item = Result<Line, CatalogError>>,
+    ) -> Result<Self, CatalogError> {
+        let mut zstd = zstd::bulk::Compressor::new(1)?;
+        let mut pack = |out: &mut Vec<u8>, plain: &[u8]| {
+            put_number(out, plain.len() as u64);
+            zstd.compress(plain).map(|frame| put_bytes(out, &frame))
+        };
+        let (mut lines, mut names, mut blocks) = (lines.peekable(), Vec::new(), Vec::new());
+        while lines.peek().is_some() {
+            let (mut rows, mut last) = (Vec::new(), Last::default());
+            for line in lines.by_ref().take(ROWS) {
+                let line = line?;
+                if rows.is_empty() {
+                    put_bytes(&mut blocks, line.path());
+                }
+                names.extend_from_slice(line.path().rsplit(|b| *b == b'/').next().unwrap_or_default());
+                names.push(0);
+                last.write(&mut rows, &line);
+            }
+            pack(&mut blocks, &rows)?;
+        }
+        let mut body = Vec::new();
+        pack(&mut body, &names)?;
+        body.extend(blocks);
+        Self::parse([&checksum(identity, &body)[..], &body].concat()).ok_or_else(unreadable)
+    }
+
+    /// Opens a saved index; `None` if it is damaged, or belongs to another part or layout.
+    pub fn open(identity: &str, bytes: Vec<u8>) -> Option<Self> {
+        let (sum, body) = bytes.split_at_checked(SUM_LEN)?;
+        (sum == checksum(identity, body)).then(|| Self::parse(bytes))?
+    }
+
+    fn parse(bytes: Vec<u8>) -> Option<Self> {
+        let mut input = Input { bytes: &bytes, at: SUM_LEN };
+        let (names, mut blocks) = (input.packed()?, Vec::new());
+        while input.at < bytes.len() {
+            blocks.push((input.range()?, input.packed()?));
+        }
+        Some(Self { bytes, names, blocks })
+    }
+
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    pub fn first_path(&self) -> Option<&[u8]> {
+        self.blocks.first().map(|(path, _)| &self.bytes[path.clone()])
+    }
+
+    pub fn block_count(&self) -> usize {
+        self.blocks.len()
+    }
+
+    /// The last block that begins at or before a path.
+    pub fn block_of(&self, path: &[u8]) -> Option<usize> {
+        self.blocks.partition_point(|(first, _)| path_cmp(&self.bytes[first.clone()], path).is_le()).checked_sub(1)
+    }
+
+    pub fn names(&self) -> Result<Vec<u8>, CatalogError> {
+        self.unpack(&self.names).ok_or_else(unreadable)
+    }
+
+    pub fn block(&self, block: usize) -> Result<Vec<Line>, CatalogError> {
+        self.decode(block, 0..ROWS).ok_or_else(unreadable)
+    }
+
+    /// The lines at these rising positions of the part.
+    pub fn lines_at(&self, positions: &[usize]) -> Result<Vec<Line>, CatalogError> {
+        let mut all = Vec::with_capacity(positions.len());
+        for near in positions.chunk_by(|a, b| a / ROWS == b / ROWS) {
+            all.extend(self.decode(near[0] / ROWS, near.iter().map(|at| at % ROWS)).ok_or_else(unreadable)?);
+        }
+        Ok(all)
+    }
+
+    fn unpack(&self, packed: &Packed) -> Option<Vec<u8>> {
+        zstd::bulk::decompress(&self.bytes[packed.frame.clone()], packed.plain_len).ok()
+    }
+
+    fn decode(&self, block: usize, wanted: impl Iterator<Item = usize>) -> Option<Vec<Line>> {
+        let rows = self.unpack(&self.blocks.get(block)?.1)?;
+        let (mut input, mut last, mut lines) = (Input { bytes: &rows, at: 0 }, Last::default(), Vec::new());
+        let (mut wanted, mut row) = (wanted.peekable(), 0);
+        while input.at < rows.len() && wanted.peek().is_some() {
+            last.read(&mut input, wanted.next_if_eq(&row).map(|_| &mut lines))?;
+            row += 1;
+        }
+        Some(lines)
+    }
+}
+
+/// The row before, against which the next one is coded.
+#[derive(Default)]
+struct Last {
+    path: Vec<u8>,
+    numbers: Numbers,
+}
+
+impl Last {
+    fn write(&mut self, out: &mut Vec<u8>, line: &Line) {
+        let shared = self.path.iter().zip(line.path()).take_while(|(a, b)| a == b).count();
+        put_number(out, shared as u64);
+        put_bytes(out, &line.path()[shared..]);
+        line.path().clone_into(&mut self.path);
+        let Line::Entry(entry) = line else { return put_number(out, 0) };
+        put_number(out, 1 + KINDS.iter().take_while(|kind| **kind != entry.meta.kind).count() as u64);
+        for (last, now) in self.numbers.iter_mut().zip(numbers_of(entry)) {
+            // Zigzag coding keeps small steps back short.
+            let step = now.wrapping_sub(std::mem::replace(last, now)) as i64;
+            put_number(out, ((step << 1) ^ (step >> 63)) as u64);
+        }
+        put_bytes(out, &entry.link);
+        put_number(out, entry.xattrs.len() as u64);
+        for (name, value) in &entry.xattrs {
+            put_bytes(out, name);
+            put_bytes(out, value);
+        }
+        let mark = mark_of(&entry.extents).to_le_bytes();
+        put_bytes(out, if entry.extents.is_empty() { &[] } else { &mark });
+    }
+
+    /// Passes a row, and adds its line to `out` if that is given.
+    fn read(&mut self, input: &mut Input<'_>, out: Option<&mut Vec<Line>>) -> Option<()> {
+        self.path.truncate(input.size()?);
+        self.path.extend_from_slice(input.slice()?);
+        let Some(kind) = input.size()?.checked_sub(1) else {
+            out.into_iter().for_each(|out| out.push(Line::Gone(self.path.clone())));
+            return Some(());
+        };
+        for last in &mut self.numbers {
+            let step = input.number()?;
+            *last = last.wrapping_add((step >> 1) ^ (step & 1).wrapping_neg());
+        }
+        let (link, mut xattrs) = (input.slice()?, Vec::new());
+        for _ in 0..input.size()? {
+            xattrs.push((input.slice()?.to_vec(), input.slice()?.to_vec()));
+        }
+        let mark = input.slice()?;
+        let Some(out) = out else { return Some(()) };
+        let (meta, unsteady) = meta_of(*KINDS.get(kind)?, self.numbers);
+        let mut fingerprint = [0; 32];
+        fingerprint.get_mut(..mark.len())?.copy_from_slice(mark);
+        let extent = Extent::Data { sector: u32::MAX, offset: 0, len: meta.size, fingerprint };
+        let extents = if mark.is_empty() { Vec::new() } else { vec![extent] };
+        out.push(Line::Entry(Entry { path: self.path.clone(), meta, xattrs, link: link.to_vec(), extents, unsteady }));
+        Some(())
+    }
+}
+
+fn numbers_of(entry: &Entry) -> Numbers {
+    let Meta { kind: _, mode, uid, gid, mtime, ctime, ino, nlink, size, rdev } = entry.meta;
+    let short = [mode, uid, gid, nlink, rdev.0, rdev.1, entry.unsteady.into(), mtime.nanos, ctime.nanos];
+    let [mode, uid, gid, nlink, major, minor, unsteady, m_ns, c_ns] = short.map(u64::from);
+    [mode, uid, gid, nlink, major, minor, unsteady, m_ns, c_ns, mtime.secs as u64, ctime.secs as u64, ino, size]
+}
+
+fn meta_of(kind: Kind, [short @ .., m_secs, c_secs, ino, size]: Numbers) -> (Meta, bool) {
+    let [mode, uid, gid, nlink, major, minor, unsteady, m_ns, c_ns] = short.map(|n| n as u32);
+    let (mtime, ctime) = (Stamp { secs: m_secs as i64, nanos: m_ns }, Stamp { secs: c_secs as i64, nanos: c_ns });
+    (Meta { kind, mode, uid, gid, mtime, ctime, ino, nlink, size, rdev: (major, minor) }, unsteady != 0)
+}
+
+fn put_number(out: &mut Vec<u8>, mut n: u64) {
+    while n >= 0x80 {
+        out.push(n as u8 | 0x80);
+        n >>= 7;
+    }
+    out.push(n as u8);
+}
+
+fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    put_number(out, bytes.len() as u64);
+    out.extend_from_slice(bytes);
+}
+
+struct Input<'a> {
+    bytes: &'a [u8],
+    at: usize,
+}
+
+impl<'a> Input<'a> {
+    fn number(&mut self) -> Option<u64> {
+        let (mut n, mut shift) = (0, 0);
+        loop {
+            let byte = *self.bytes.get(self.at)?;
+            self.at += 1;
+            n |= u64::from(byte & 0x7f).checked_shl(shift)?;
+            if byte < 0x80 {
+                return Some(n);
+            }
+            shift += 7;
+        }
+    }
+
+    /// A length or a count. None is larger than a part.
+    fn size(&mut self) -> Option<usize> {
+        self.number().filter(|n| *n <= CATALOG_PART_MAX).map(|n| n as usize)
+    }
+
+    fn range(&mut self) -> Option<Range<usize>> {
+        let len = self.size()?;
+        self.at += len;
+        (self.at <= self.bytes.len()).then(|| self.at - len..self.at)
+    }
+
+    fn slice(&mut self) -> Option<&'a [u8]> {
+        self.bytes.get(self.range()?)
+    }
+
+    fn packed(&mut self) -> Option<Packed> {
+        Some(Packed { plain_len: self.size()?, frame: self.range()? })
+    }
+}

@@ -1,0 +1,125 @@
+//! `diff`: the differences between two checkpoints, or between two folders in them.
+
+use std::cmp::Ordering;
+use std::path::Path;
+
+use zoneward_actors::history::{History, Item, Order};
+use zoneward_actors::paths::is_within;
+use zoneward_actors::zone::Zone;
+use zoneward_consensus::devices::bare;
+use zoneward_consensus::names;
+use zoneward_sectors::entry::{Kind, path_cmp};
+
+use super::{FIND, to_look};
+use crate::cli::{DiffArgs, Global};
+use crate::commands::stored_names::{Listed, Spot, hold, name, one_name};
+use crate::errors::{Failure, table};
+use crate::output::Out;
+use crate::units::show_path;
+
+/// The difference between two entries of one path, as a word.
+fn difference(a: &Item, b: &Item) -> Option<&'static str> {
+    let names = |e: &Item| matches!(e.meta.kind, Kind::File | Kind::HardLink);
+    if a.meta.kind != b.meta.kind && names(a) && names(b) {
+        // One name of a file is stored with the content, and the others link to it. A change of that choice is no
+        // change of the file.
+        return Some(if (a.meta.size, a.meta.mtime) == (b.meta.size, b.meta.mtime) { "metadata" } else { "content" });
+    }
+    if a.meta.kind != b.meta.kind {
+        return Some("type");
+    }
+    if !a.has_content_of(b) {
+        return Some("content");
+    }
+    let meta = |e: &Item| (e.meta.mode, e.meta.uid, e.meta.gid, e.meta.mtime);
+    (meta(a) != meta(b) || a.xattrs != b.xattrs).then_some("metadata")
+}
+
+/// One side of a comparison.
+#[derive(Clone)]
+struct Side {
+    listed: Listed,
+    /// The name from which positions count.
+    base: Vec<u8>,
+}
+
+impl Side {
+    /// A side with a path of its own, which has to be there.
+    fn apart(zone: &Zone, spot: &Spot, path: &Path) -> Result<Self, Failure> {
+        let base = name(zone, &[spot.checkpoint], one_name(zone, &[spot.checkpoint], path)?)?;
+        if !hold(zone, &[spot.checkpoint], &base)? {
+            return Err(spot.lacks(&show_path(&base)).help(FIND));
+        }
+        Ok(Self { listed: Listed { path: bare(&base).to_vec(), names: Some(vec![base.clone()]) }, base })
+    }
+
+    fn position(&self, name: &[u8]) -> Vec<u8> {
+        match self.base != b"/" {
+            true if is_within(name, &self.base) => names::inside(&name[self.base.len()..]),
+            true => name.to_vec(),
+            false => names::inside(name),
+        }
+    }
+
+    /// The items with their positions, in that order.
+    fn items(&self, history: &History, spot: &Spot) -> impl Iterator<Item = Result<(Vec<u8>, Item), Failure>> {
+        self.listed.items(history, spot.checkpoint, Order::ByPath).map(|item| {
+            let mut item = item?;
+            item.holder = item.holder.map(|name| self.position(&name));
+            Ok((self.position(&item.name), item))
+        })
+    }
+}
+
+fn sides(zone: &Zone, from: &Spot, to: &Spot) -> Result<[Side; 2], Failure> {
+    let both = [from.checkpoint, to.checkpoint];
+    let listed = match (&from.path, &to.path) {
+        (Some(a), Some(b)) if a != b => return Ok([Side::apart(zone, from, a)?, Side::apart(zone, to, b)?]),
+        (Some(path), _) | (_, Some(path)) => match Listed::new(zone, &both, path)? {
+            Listed { path, names: None } => Listed { path: name(zone, &both, path)?, names: None },
+            listed => listed,
+        },
+        (None, None) => Listed::everything(),
+    };
+    let side = Side { listed, base: b"/".to_vec() };
+    Ok([side.clone(), side])
+}
+
+pub fn diff(g: &Global, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
+    let zone = to_look(g)?;
+    let (from, to) = (Spot::new(&zone, &a.from)?.with(&a.path)?, Spot::new(&zone, &a.to)?.with(&a.path)?);
+    let (history, [old, new]) = (History::new(&zone), sides(&zone, &from, &to)?);
+    let (mut left, mut right) = (old.items(&history, &from).peekable(), new.items(&history, &to).peekable());
+    if (from.path.is_some() || to.path.is_some()) && left.peek().is_none() && right.peek().is_none() {
+        let text = format!("neither {} nor {} holds {}", from.text, to.text, old.listed.text());
+        return Err(Failure::new(table::NO_SUCH_PATH, text).help(FIND));
+    }
+    let mut counts = [0u64; 3];
+    loop {
+        let order = match (left.peek(), right.peek()) {
+            (Some(Ok((x, _))), Some(Ok((y, _)))) => path_cmp(x, y),
+            _ => Ordering::Equal,
+        };
+        let x = if order.is_le() { left.next().transpose()? } else { None };
+        let y = if order.is_ge() { right.next().transpose()? } else { None };
+        let (sign, what, slot, item) = match (&x, &y) {
+            (Some((_, x)), None) => ("-", "gone", 0, x),
+            (None, Some((_, y))) => ("+", "new", 1, y),
+            (Some((_, x)), Some((_, y))) => match difference(x, y) {
+                Some(what) => ("M", what, 2, y),
+                None => continue,
+            },
+            (None, None) => break,
+        };
+        counts[slot] += 1;
+        let (path, name, size) = (show_path(bare(&item.name)), show_path(&item.name), item.meta.size);
+        out.json(&serde_json::json!({"type": "item", "change": what, "path": path, "name": name, "size": size}));
+        out.answer(format!("{sign} {what:<8} {name}"));
+    }
+    let [gone, added, changed] = counts;
+    out.json(&serde_json::json!({
+        "type": "summary", "schema": "zoneward.diff/1", "gone": gone, "new": added, "changed": changed,
+    }));
+    out.say(format!("{added} new, {changed} changed, {gone} gone"));
+    Ok(0)
+}

@@ -1,0 +1,30 @@
+//! Opens a zone for a command that only looks at names.
+
+use zoneward_actors::clock::now_ms;
+use zoneward_actors::home::is_being_wiped;
+use zoneward_actors::log::dropped;
+use zoneward_actors::zone::Zone;
+
+use crate::cli::Global;
+use crate::commands::{home, node, open, serving};
+use crate::errors::Failure;
+
+/// Takes no lock and opens no target. So a look keeps no backup out, and waits for no target that is away.
+pub(super) fn to_look(g: &Global) -> Result<Zone, Failure> {
+    let dir = home(g)?;
+    if g.with_owner_key || is_being_wiped(&dir) {
+        return open(g);
+    }
+    if let Some(client) = serving(g) {
+        let (home, authority) = client.authority().map_err(node::client_failed)?;
+        return Ok(Zone::without_targets(home, authority)?);
+    }
+    match Zone::glance_without_targets(&dir) {
+        Ok(zone) if zone.state().last_time_ms <= now_ms() => Ok(zone),
+        // The usual way corrects dates that are ahead, and explains each failure.
+        other => {
+            dropped("look at the zone without its lock", other);
+            open(g)
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! `versions`: each content that a path has had.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use serde_json::{Value, json};
+use zoneward_actors::history::{History, Item, Moment, Version};
+use zoneward_actors::zone::errors::ZoneError;
+use zoneward_consensus::devices::bare;
+use zoneward_sectors::entry::Kind;
+
+use super::{FIND, changed_at, entry_json, kind_name, to_look};
+use crate::cli::{Global, VersionsArgs};
+use crate::commands::stored_names::one_name;
+use crate::errors::{Failure, exit, table};
+use crate::output::Out;
+use crate::sources::paths::other_names;
+use crate::units::{bytes, local_time, plural, show_path, utc_time};
+use crate::words::next;
+
+pub fn versions(g: &Global, out: Out, a: &VersionsArgs) -> Result<i32, Failure> {
+    let zone = to_look(g)?;
+    let history = History::new(&zone);
+    let checkpoints: Vec<_> = zone.state().complete().iter().map(|c| c.id).collect();
+    let typed = one_name(&zone, &checkpoints, &a.path)?;
+    let mut found = history.versions(&typed)?;
+    if found.all.is_empty() {
+        for other in other_names(zone.state(), Path::new(OsStr::from_bytes(&typed))) {
+            if found.all.is_empty() && found.closed.is_empty() {
+                found = history.versions(other.as_os_str().as_bytes())?;
+            }
+        }
+    }
+    let Some((newest, item)) = found.all.iter().rev().find_map(|v| Some((v.last.seq, v.item.as_ref()?))) else {
+        return Err(match found.closed.is_empty() {
+            true => Failure::new(table::NO_SUCH_PATH, format!("no checkpoint holds {}", show_path(&typed))).help(FIND),
+            false => ZoneError::OwnerOnly(vec![show_path(&typed)]).into(),
+        });
+    };
+    out.say(format!("{:<13} {:<19} {:>10}", "checkpoints", "changed", "size"));
+    for version in &found.all {
+        out.json(&as_json(&item.name, version));
+        out.answer(line(version));
+    }
+    let closed: Vec<u64> = found.closed.iter().map(|m| m.seq).collect();
+    let count = found.all.iter().filter(|v| v.item.is_some()).count();
+    out.json(&json!({"type": "summary", "schema": "zoneward.versions/1", "versions": count, "closed": closed}));
+    out.say(format!("to get one back: zoneward restore {newest}:{} --to DIR", next::path(&item.name)));
+    if closed.is_empty() {
+        return Ok(0);
+    }
+    let closed = plural(closed.len() as u64, "checkpoint", "checkpoints");
+    out.warn(format!("only the owner can look at this path in {closed}: add --with-owner-key"));
+    Ok(exit::INCOMPLETE)
+}
+
+fn as_json(name: &[u8], v: &Version) -> Value {
+    let moment = |m: Moment| json!({"id": m.checkpoint, "seq": m.seq, "started": utc_time(m.time_ms)});
+    let gone = || json!({"type": "item", "path": show_path(bare(name)), "name": show_path(name)});
+    let mut all = v.item.as_ref().map_or_else(gone, entry_json);
+    all["gone"] = json!(v.item.is_none());
+    (all["first"], all["last"]) = (moment(v.first), moment(v.last));
+    all["kept_until"] = json!(v.kept_until_ms.map(utc_time));
+    all
+}
+
+fn line(v: &Version) -> String {
+    let (first, last) = (v.first.seq, v.last.seq);
+    let span = if first == last { first.to_string() } else { format!("{first}-{last}") };
+    let Some(Item { meta, link, unsteady, .. }) = &v.item else {
+        return format!("{span:<13} gone by {}", local_time(v.first.time_ms));
+    };
+    let size = if meta.kind == Kind::File { bytes(meta.size) } else { kind_name(meta.kind).to_owned() };
+    let notes = [
+        (meta.kind == Kind::Symlink).then(|| format!("  -> {}", show_path(link))),
+        unsteady.then(|| "  changed while it was read".to_owned()),
+        v.kept_until_ms.map(|ms| format!("  forgotten, kept until {}", local_time(ms))),
+    ];
+    let notes: String = notes.into_iter().flatten().collect();
+    format!("{span:<13} {} {size:>10}{notes}", changed_at(meta.mtime.secs))
+}

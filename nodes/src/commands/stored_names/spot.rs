@@ -1,0 +1,79 @@
+//! The argument `CP` or `CP:PATH`.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use zoneward_actors::zone::Zone;
+use zoneward_sectors::ids::CheckpointId;
+
+use crate::errors::{Failure, table};
+use crate::sources::devices::device_and_path;
+use crate::words::next;
+
+/// A checkpoint, and perhaps a path in it.
+pub(in crate::commands) struct Spot {
+    pub checkpoint: CheckpointId,
+    /// The checkpoint as it was typed.
+    pub text: String,
+    /// The path as it was typed, with its device if it has one.
+    pub path: Option<PathBuf>,
+}
+
+/// Splits at the first colon that is not part of a time, so that `12:30` is no file in checkpoint 12.
+fn split(typed: &[u8]) -> (&[u8], Option<&[u8]>) {
+    let is_in_time = |at: usize| match (&typed[..at], &typed[at + 1..]) {
+        ([.., b'0'..=b'9'], [b'0'..=b'5', b'0'..=b'9', rest @ ..]) => matches!(rest, [] | [b':' | b'Z' | b'+', ..]),
+        _ => false,
+    };
+    match (0..typed.len()).find(|at| typed[*at] == b':' && !is_in_time(*at)) {
+        Some(at) => (&typed[..at], Some(&typed[at + 1..])),
+        None => (typed, None),
+    }
+}
+
+/// Replaces a leading `~`, which a shell leaves alone after a colon.
+fn expanded(path: &[u8]) -> PathBuf {
+    let path = Path::new(OsStr::from_bytes(path));
+    match (path.strip_prefix("~"), std::env::home_dir()) {
+        (Ok(rest), Some(home)) => home.join(rest),
+        _ => path.to_owned(),
+    }
+}
+
+impl Spot {
+    pub fn new(zone: &Zone, typed: &OsStr) -> Result<Self, Failure> {
+        let typed = typed.as_bytes();
+        let (text, path) = split(typed);
+        let text = String::from_utf8_lossy(text).into_owned();
+        let is_path = text.contains('/') || text == "dfs" || device_and_path(zone.state(), typed).0.is_some();
+        let checkpoint = zone.state().find_checkpoint(&text).map_err(|e| match is_path {
+            true => Failure::from(e).help(format!("name a checkpoint before the path: latest:{}", next::path(typed))),
+            false => e.into(),
+        })?;
+        if path.is_some_and(<[u8]>::is_empty) {
+            return Err(Failure::new(table::BAD_COMMAND_LINE, format!("no path follows {text}:"))
+                .help(format!("write {text}:PATH, or {text} for everything")));
+        }
+        Ok(Self { checkpoint: checkpoint.id, text, path: path.map(expanded) })
+    }
+
+    /// Takes the path that was given as an argument of its own.
+    pub fn with(self, path: &Option<PathBuf>) -> Result<Self, Failure> {
+        match (&self.path, path) {
+            (Some(_), Some(_)) => Err(self.twice()),
+            _ => Ok(Self { path: self.path.or(path.clone()), ..self }),
+        }
+    }
+
+    /// The error for further paths after `CP:PATH`.
+    pub fn twice(&self) -> Failure {
+        Failure::new(table::BAD_COMMAND_LINE, format!("{}:PATH takes no further path", self.text))
+            .help(format!("write either {0}:PATH or {0} PATH", self.text))
+    }
+
+    /// The error for a path that the checkpoint does not hold.
+    pub fn lacks(&self, shown: &str) -> Failure {
+        Failure::new(table::NO_SUCH_PATH, format!("checkpoint {} holds no {shown}", self.text))
+    }
+}

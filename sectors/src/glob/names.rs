@@ -1,0 +1,48 @@
+//! Searches many file names at once for those that the last component of a pattern matches.
+
+use super::{Component, Excludes, Token, spread};
+
+impl Excludes {
+    /// The positions of the names with which a matching path can end. A zero byte follows each of the `names`.
+    pub fn candidates(&self, names: &[u8]) -> Vec<usize> {
+        let text = std::str::from_utf8(names).ok();
+        let last = self.patterns.iter().filter_map(|p| p.components.last());
+        let last: Vec<&Component> = last.filter(|c| text.is_none_or(|text| c.may_occur_in(text))).collect();
+        let Some(names) = names.strip_suffix(&[0]).filter(|_| !last.is_empty()) else { return Vec::new() };
+        let all = names.split(|b| *b == 0).enumerate();
+        all.filter(|(_, name)| last.iter().any(|c| c.fits_quickly(name))).map(|(i, _)| i).collect()
+    }
+}
+
+impl Component {
+    /// Whether the text has each run of plain characters that a match needs.
+    fn may_occur_in(&self, text: &str) -> bool {
+        let plain = |t: &Token| if let Token::Char(c) = t { Some(*c) } else { None };
+        match self {
+            Self::Any => true,
+            Self::Name(name) => text.contains(&*String::from_utf8_lossy(name)),
+            Self::Glob(tokens) => {
+                let mut runs = tokens.split(|t| plain(t).is_none());
+                runs.all(|run| text.contains(&run.iter().filter_map(plain).collect::<String>()))
+            }
+        }
+    }
+
+    /// Like `fits`, but an ASCII name is not decoded.
+    fn fits_quickly(&self, name: &[u8]) -> bool {
+        match self {
+            Self::Glob(tokens) if name.is_ascii() => {
+                spread(tokens, name, |t| matches!(t, Token::Star), |text| text.get(1..), eat_ascii)
+            }
+            _ => self.fits(name),
+        }
+    }
+}
+
+fn eat_ascii<'a>(token: &Token, text: &'a [u8]) -> Option<&'a [u8]> {
+    let (first, rest) = text.split_first()?;
+    match token {
+        Token::Char(want) => (*want == char::from(*first)).then_some(rest),
+        _ => token.eat(text),
+    }
+}
