@@ -19,6 +19,7 @@ pub mod levels;
 pub mod model;
 pub mod names;
 pub mod owner;
+pub mod parallel;
 pub mod plan;
 pub mod policy;
 pub mod reading;

@@ -62,6 +62,7 @@ impl Waiting {
             How::Draining => format!("{said}: backed up after zoneward node drain {name} --undo"),
             How::Standby => format!("{said}: backed up after zoneward node standby {name} --undo"),
             How::Faulty => format!("{said}: backed up after zoneward node mark-faulty {name} --undo, or node replace"),
+            How::Busy | How::RollingBack => format!("{said}: this backup does not wait for it"),
             How::Nobody => {
                 format!("{}: {said}: zoneward source set PATH --node NAME, or source remove", self.names.join(", "))
             }

@@ -232,6 +232,7 @@ mod tests {
             credit_ms,
             stamped_ms: None,
             rewrite: None,
+            interrupted: false,
         }
     }
 

@@ -39,6 +39,7 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
         }
         Command::SetTerms { target, terms } => state.targets.get(target).is_some_and(|t| t.terms == *terms),
         Command::SeparateDevices { .. } => state.separates_devices(),
+        Command::SeparateBackups {} => state.is_parallel(),
         Command::PutSource { source } => state.sources.get(&source.id).is_some_and(|s| {
             let learned = |s: &crate::model::Source| crate::model::Source {
                 grounds: Default::default(),

@@ -7,6 +7,7 @@ mod forget;
 mod keyless;
 pub(crate) mod leases;
 mod nodes;
+mod parallel;
 mod policy;
 mod secrets;
 mod sectors;
@@ -245,6 +246,7 @@ fn dispatch(c: &mut Change<'_>, command: &Command) -> Applied {
         }
         Command::PutSource { source } => put_source(c, source),
         Command::SeparateDevices { former_nodes } => devices::separate(c, former_nodes),
+        Command::SeparateBackups {} => parallel::separate(c),
         Command::SetReading { source, reading } => {
             users::unlocked(c, *source)?;
             let s = c.state.sources.get_mut(source).ok_or(Refusal::Unknown("the source"))?;
@@ -366,6 +368,7 @@ fn create_zone(c: &mut Change<'_>, command: &Command) -> Applied {
         credit_ms: 0,
         owner_words: 0,
         former_nodes: Default::default(),
+        parallel: false,
     });
     c.rows.insert(Row::Zone);
     Ok(())

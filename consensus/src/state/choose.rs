@@ -62,7 +62,7 @@ pub(crate) fn choose_of(kind: Kind, state: &State, me: &Me<'_>, now_ms: u64, pla
     let free = |w: &Work| state.lease_of(w).is_none() && w.target().is_none_or(|t| (me.reaches)(t));
     let open = plan.iter().copied().filter(free);
     match kind {
-        Kind::Pack => packs(state, me, open.filter(|w| matches!(w, Work::Pack { .. })).collect(), now_ms),
+        Kind::Pack => packs(state, me, &open.collect::<Vec<_>>(), now_ms),
         Kind::Stage => stages(state, me, open),
         Kind::Upload => copies(state, me, open, false),
         Kind::Rebuild => copies(state, me, open, true),
@@ -80,9 +80,18 @@ fn audits(state: &State, me: &Me<'_>, now_ms: u64) -> Vec<Work> {
     together(state, free, now_ms)
 }
 
+/// The sources of one checkpoint that this node should pack next: of the oldest, unless that one just failed.
+fn packs(state: &State, me: &Me<'_>, open: &[Work], now_ms: u64) -> Vec<Work> {
+    let claims = state.running_all().into_iter().map(|c| {
+        let its = open.iter().filter(|w| matches!(w, Work::Pack { checkpoint, .. } if *checkpoint == c.id));
+        pack_together(state, me, its.copied().collect(), now_ms)
+    });
+    claims.filter(|work| !work.is_empty()).min_by_key(|work| work.iter().any(me.rests)).unwrap_or_default()
+}
+
 /// Sources that this node should pack together. They may share sectors, so they must want the same number of copies. If
 /// several nodes can read the sources, each takes its share.
-fn packs(state: &State, me: &Me<'_>, open: Vec<Work>, now_ms: u64) -> Vec<Work> {
+fn pack_together(state: &State, me: &Me<'_>, open: Vec<Work>, now_ms: u64) -> Vec<Work> {
     // Packing writes the first copy at the same time, so it needs a target.
     if !state.usable_targets().any(|t| (me.reaches)(t.id)) {
         return Vec::new();
@@ -138,7 +147,7 @@ fn stages(state: &State, me: &Me<'_>, open: impl Iterator<Item = Work>) -> Vec<W
         return Vec::new();
     }
     let theirs = |w: &Work| matches!(w, Work::Stage { sector } if !state.holders(*sector).contains(&me.id));
-    open.filter(theirs).take(1).collect()
+    open.filter(theirs).min_by_key(me.rests).into_iter().collect()
 }
 
 /// After writing system data, the node rests for this many times the time that writing took.

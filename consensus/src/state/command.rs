@@ -111,6 +111,8 @@ pub enum Command {
         /// Names of devices outside the zone that sources may belong to. An export has such sources.
         former_nodes: Vec<(NodeId, String)>,
     },
+    /// Lets checkpoints of different sources run at once ([`crate::parallel`]). Needs level 2, and raises the zone to it.
+    SeparateBackups {},
     /// Sets how a source is read. [`Command::PutSource`] does so for a new source only.
     SetReading {
         source: SourceId,
@@ -499,7 +501,7 @@ impl Command {
     /// The feature level that a program needs to apply this command.
     pub fn level(&self) -> u32 {
         match self {
-            Self::SeparateDevices { .. } => crate::devices::LEVEL,
+            Self::SeparateDevices { .. } | Self::SeparateBackups {} => crate::devices::LEVEL,
             Self::Redate { .. } => 2,
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),
             _ => FIRST_LEVEL,

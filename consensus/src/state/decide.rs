@@ -112,7 +112,7 @@ pub fn decide(state: &State, facts: &Facts) -> Vec<Act> {
             _ => {}
         }
     }
-    acts.extend(state.running().into_iter().flat_map(|c| turns::forsaken(state, c)).map(Act::Propose));
+    acts.extend(state.running_all().into_iter().flat_map(|c| turns::forsaken(state, c)).map(Act::Propose));
     let sectors = crate::keyless::due(state);
     if !sectors.is_empty() {
         acts.push(Act::Propose(Command::ForgetKeys { sectors }));

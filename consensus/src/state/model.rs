@@ -101,6 +101,9 @@ pub struct Zone {
     /// Names of devices that are not in the zone, while sources still belong to them. Empty at feature level 1.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_nodes: BTreeMap<NodeId, String>,
+    /// Several checkpoints may run at once ([`crate::parallel`]).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub parallel: bool,
 }
 
 /// A secret that some nodes hold and that is not in use yet.
@@ -381,6 +384,9 @@ pub struct Checkpoint {
     /// How a synthetic checkpoint changes the chains of all checkpoints.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rewrite: Option<Rewrite>,
+    /// A packer stopped before its sources were done. Only recorded where several checkpoints may run at once.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub interrupted: bool,
 }
 
 /// When a checkpoint was forgotten. Until the grace is over, that can be undone.

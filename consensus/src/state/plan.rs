@@ -33,16 +33,23 @@ pub fn plan_for(state: &State, takes: &Takes) -> Vec<Work> {
             out.push(Work::RemoveCopy { target: c.target, copy: c.id });
         }
     }
-    for c in state.checkpoints.values().filter(|c| c.state == CheckpointState::Running) {
+    let running = state.running_all();
+    for c in &running {
         out.push(Work::ResumeCheckpoint { checkpoint: c.id });
-        packs(state, c, &mut out);
+        packs(state, c, (PLAN_COPY_MAX / running.len()).max(1), &mut out);
     }
     // For each target: first the data, then the system data that describes it, then the head that points to that.
     let newest = newest_system(state);
     let placed = Placed::new(state, takes);
-    let data: Vec<&RawSector> = state.sectors.values().filter(|s| s.is_sealed() && !s.system).collect();
+    // No head needs the sectors of an open checkpoint, which may stay open for days. Their copies come last.
+    let open = running.iter().filter(|_| state.is_parallel());
+    let open: BTreeSet<SectorId> = open.flat_map(|c| state.sectors_only_of(c)).collect();
+    let data = state.sectors.values().filter(|s| s.is_sealed() && !s.system);
+    let (early, data): (Vec<&RawSector>, Vec<&RawSector>) = data.partition(|s| open.contains(&s.id));
     let busy = copies(state, data, &placed, &BTreeSet::new(), &mut out);
-    stages(state, &mut out);
+    let mut last = Vec::new();
+    copies(state, early, &placed, &BTreeSet::new(), &mut last);
+    stages(state, &last, &mut out);
     systems(state, newest, &mut out);
     // Older system sectors need no further copies, because no head points to them. A target may still show the head
     // before the newest, so lost copies of that head's system sector are replaced.
@@ -57,6 +64,7 @@ pub fn plan_for(state: &State, takes: &Takes) -> Vec<Work> {
     copies(state, systems, &placed, &busy, &mut out);
     heads(state, newest, &mut out);
     unneeded(state, &placed, &mut shares, &mut out);
+    out.append(&mut last);
     out.truncate(PLAN_MAX);
     out
 }
@@ -90,14 +98,14 @@ fn unneeded(state: &State, placed: &Placed<'_>, shares: &mut Shares, out: &mut V
     }
 }
 
-/// Plans the sources that are still to be packed, the most important first.
-fn packs(state: &State, c: &Checkpoint, out: &mut Vec<Work>) {
+/// Plans at `most` so many of the sources that are still to be packed, the most important first.
+fn packs(state: &State, c: &Checkpoint, most: usize, out: &mut Vec<Work>) {
     let mut open: Vec<SourceId> = c.tasks.iter().filter(|t| t.state == TaskState::Running).map(|t| t.source).collect();
     open.sort_by_key(|s| (std::cmp::Reverse(state.sources.get(s).map(|s| s.priority)), *s));
     if open.is_empty() {
         out.push(Work::StoreCheckpoint { checkpoint: c.id });
     }
-    out.extend(open.into_iter().take(PLAN_COPY_MAX).map(|source| Work::Pack { checkpoint: c.id, source }));
+    out.extend(open.into_iter().take(most).map(|source| Work::Pack { checkpoint: c.id, source }));
 }
 
 /// The remaining share of each target in a round.
@@ -180,37 +188,41 @@ fn copies(
 }
 
 /// Plans which sectors another node should hold: those that wait for copies and that only one node can read.
-fn stages(state: &State, out: &mut Vec<Work>) {
+fn stages(state: &State, later: &[Work], out: &mut Vec<Work>) {
     let able = |n: &&crate::model::Node| matches!(n.standing, Standing::Member | Standing::Draining);
     if state.nodes.values().filter(able).count() < 2 {
         return;
     }
-    for sector in waiting(state, out).into_iter().filter(|s| state.holders(*s).len() == 1).take(PLAN_STAGE_MAX) {
+    let waiting = waiting(state, out.iter().chain(later));
+    for sector in waiting.into_iter().filter(|s| state.holders(*s).len() == 1).take(PLAN_STAGE_MAX) {
         out.push(Work::Stage { sector });
     }
 }
 
 /// Sectors that wait for copies, planned or being made, on targets that some node can use.
-fn waiting(state: &State, planned: &[Work]) -> BTreeSet<SectorId> {
+fn waiting<'a>(state: &'a State, planned: impl Iterator<Item = &'a Work>) -> BTreeSet<SectorId> {
     let held = state.leases.values().flat_map(|l| &l.work);
     let used = |t: &TargetId| state.targets.get(t).is_some_and(|t| !t.reached_by.is_empty());
     let copy = |w: &Work| match w {
         Work::Copy { sector, target } if used(target) => Some(*sector),
         _ => None,
     };
-    planned.iter().chain(held).filter_map(copy).collect()
+    planned.chain(held).filter_map(copy).collect()
 }
 
 /// Sectors that a node holds staged although nobody waits for them any more.
 pub fn staged_in_vain(state: &State, node: NodeId) -> Vec<SectorId> {
-    let waiting = waiting(state, &plan(state));
+    let waiting = waiting(state, plan(state).iter());
     let mine = state.sectors.values().filter(|s| s.staged.contains_key(&node)).map(|s| s.id);
     mine.filter(|s| !waiting.contains(s)).collect()
 }
 
 /// True if a second node can continue with all sectors of a checkpoint, as far as that would help.
+///
+/// Beside other checkpoints, only staging that has begun is waited for: their sectors may fill all room for it.
 pub fn is_staged(state: &State, checkpoint: CheckpointId) -> bool {
-    plan(state).iter().all(|w| match w {
+    let crowded = state.running_all().len() > 1;
+    plan(state).iter().filter(|w| !crowded || state.lease_of(w).is_some()).all(|w| match w {
         Work::Stage { sector } => state.sectors.get(sector).is_none_or(|s| s.checkpoint != checkpoint),
         _ => true,
     })

@@ -112,6 +112,11 @@ pub fn needed<'a>(state: &State, checkpoints: impl Iterator<Item = &'a Checkpoin
     let mut out = Needed::default();
     for c in checkpoints {
         out.layers.extend(c.tasks.iter().flat_map(|t| t.layers.iter().copied()));
+        if c.is_running() {
+            // Its packer may still read layers that a full one replaced in the chain.
+            out.layers.extend(state.layers.values().filter(|l| l.checkpoint == c.id).map(|l| l.id));
+            out.sectors.extend(state.sectors.values().filter(|s| s.checkpoint == c.id).map(|s| s.id));
+        }
         let chains = c.rewrite.iter().flat_map(|r| &r.chains);
         out.layers.extend(chains.flat_map(|r| r.new.iter().copied()));
     }
@@ -205,7 +210,7 @@ pub(crate) fn live(state: &State) -> impl Iterator<Item = &Checkpoint> {
 
 /// Sectors that nothing needs: no layer of a checkpoint, no head, and no checkpoint that is being made.
 pub fn unneeded(state: &State) -> BTreeSet<SectorId> {
-    if state.checkpoints.values().any(|c| c.state == CheckpointState::Running) {
+    if !state.is_parallel() && state.running().is_some() {
         return BTreeSet::new();
     }
     let needed = needed(state, live(state));

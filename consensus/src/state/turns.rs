@@ -4,6 +4,8 @@
 //! A checkpoint reads the sources that one device can read. It refuses the others: with `NEXT` if another device will
 //! read them right afterwards, with `AWAY` if no device can now. The state remembers nothing else. A source that was
 //! put off and not read since is begun as soon as a device can read it, whichever node leads by then.
+//!
+//! Once checkpoints run side by side ([`crate::parallel`]), only sources of absent devices are put off.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +16,7 @@ use crate::model::{
     Checkpoint, CheckpointKind, CheckpointState, Lease, RefusedSource, SectorState, Source, Standing, State, Task,
     TaskState,
 };
+use crate::parallel;
 use crate::work::Work;
 
 /// A device counts as off after this much silence, ms.
@@ -55,6 +58,9 @@ pub enum How {
     Faulty,
     /// No device of the zone can read it, because the one that did has left.
     Nobody,
+    /// The device is still making a backup that began earlier.
+    Busy,
+    RollingBack,
 }
 
 impl How {
@@ -68,6 +74,8 @@ impl How {
             Self::Standby => "standby",
             Self::Faulty => "faulty",
             Self::Nobody => "nobody",
+            Self::Busy => "busy",
+            Self::RollingBack => "rollback",
         }
     }
 
@@ -81,6 +89,8 @@ impl How {
             Self::Standby => format!("{device} is on standby"),
             Self::Faulty => format!("{device} is marked as faulty"),
             Self::Nobody => "no device of the zone reads it any more".to_owned(),
+            Self::Busy => format!("{device} is still making an earlier backup"),
+            Self::RollingBack => format!("{device} is being rolled back"),
         }
     }
 }
@@ -107,7 +117,7 @@ pub fn hindrance(state: &State, source: &Source, seen: Seen<'_>) -> Option<(Opti
 }
 
 /// A refusal that names the device for which a source waits.
-fn away(state: &State, source: SourceId, seen: Seen<'_>) -> RefusedSource {
+pub(crate) fn away(state: &State, source: SourceId, seen: Seen<'_>) -> RefusedSource {
     let found = state.sources.get(&source).and_then(|s| hindrance(state, s, seen));
     let (node, how) = found.unwrap_or((None, How::Nobody));
     let name = node.and_then(|id| state.nodes.get(&id)).map_or("", |n| n.name.as_str());
@@ -151,6 +161,8 @@ pub fn turns(state: &State, sources: &[SourceId], first: NodeId, seen: Seen<'_>)
 /// How to begin a checkpoint whose sources belong to several devices.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Opening {
+    /// The sources to open it with.
+    pub sources: Vec<SourceId>,
     /// The sources to refuse as soon as the checkpoint is open.
     pub put_off: Vec<RefusedSource>,
     /// True if no source is left to read. The checkpoint then only remembers the request, and is given up.
@@ -158,6 +170,11 @@ pub struct Opening {
 }
 
 impl Opening {
+    /// The command that opens the checkpoint.
+    pub fn open(&self, checkpoint: CheckpointId, checkpoint_kind: CheckpointKind, allow_empty: bool) -> Command {
+        Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources: self.sources.clone(), allow_empty }
+    }
+
     /// The commands to send after opening the checkpoint. It is no error if the zone refuses one: a device that was
     /// thought to be away took the source.
     pub fn commands(self, checkpoint: CheckpointId) -> Vec<Command> {
@@ -175,7 +192,7 @@ pub fn opening(state: &State, sources: &[SourceId], first: NodeId, seen: Seen<'_
     let next = |source| RefusedSource { source, code: RefusedSource::NEXT, why: "its device comes next".to_owned() };
     let mut put_off: Vec<RefusedSource> = turns.into_iter().skip(1).flatten().map(next).collect();
     put_off.extend(none.into_iter().map(|s| away(state, s, seen)));
-    Opening { put_off, idle }
+    Opening { sources: sources.to_vec(), put_off, idle }
 }
 
 /// True if other devices may begin this source. The device that asked goes first, so that it can put off the rest
@@ -198,7 +215,7 @@ pub fn patience_ms(state: &State, c: &Checkpoint) -> u64 {
     let sealed = state.sectors.values().any(|s| s.checkpoint == c.id && s.is_sealed());
     match sealed {
         true => OFF_AT_WORK_MS,
-        false if state.leases.values().any(|l| outlasts_silence(state, l)) => OFF_WRITING_MS,
+        false if state.leases.values().any(|l| l.packs(c.id) && outlasts_silence(state, l)) => OFF_WRITING_MS,
         false => OFF_MS,
     }
 }
@@ -215,7 +232,17 @@ pub fn outlasts_silence(state: &State, lease: &Lease) -> bool {
 }
 
 /// The commands that end the waiting of a running checkpoint, if only devices that cannot work are left to continue it.
+/// There are none if its waiting holds up nobody.
 pub fn let_go(state: &State, c: &Checkpoint, seen: Seen<'_>) -> Vec<Command> {
+    if parallel::may_stay_open(state, c) { Vec::new() } else { without_absent(state, c, seen) }
+}
+
+/// True if only devices that cannot work are left to continue a running checkpoint.
+pub fn is_stalled(state: &State, c: &Checkpoint, seen: Seen<'_>) -> bool {
+    !without_absent(state, c, seen).is_empty()
+}
+
+fn without_absent(state: &State, c: &Checkpoint, seen: Seen<'_>) -> Vec<Command> {
     let source = |t: &&Task| state.sources.get(&t.source);
     let asleep = |l: &Lease| seen(l.node) == Fit::Off && outlasts_silence(state, l);
     let held =
@@ -230,7 +257,8 @@ pub fn let_go(state: &State, c: &Checkpoint, seen: Seen<'_>) -> Vec<Command> {
     if turn.is_empty() || open(c).any(held) || !turn.iter().all(waits) {
         return Vec::new();
     }
-    let ends = state.leases.values().filter(|l| asleep(l)).map(|l| Command::EndLease { epoch: l.epoch });
+    let ends =
+        state.leases.values().filter(|l| l.packs(c.id) && asleep(l)).map(|l| Command::EndLease { epoch: l.epoch });
     ends.chain(give_up(state, c, &turn, seen)).collect()
 }
 
@@ -282,9 +310,9 @@ fn put_off_by<'a>(all: &[&'a Checkpoint], source: SourceId) -> Option<(&'a Check
         }
         match c.tasks.iter().find(|t| t.source == source) {
             Some(t) if t.state == TaskState::Carried || c.rewrite.is_some() => read_ms = read_ms.max(t.as_of_ms),
-            // A checkpoint that was given up has read nothing.
-            Some(_) if c.state != CheckpointState::Abandoned => return None,
-            _ => {}
+            // Also if it was given up: somebody stopped it, and does not want it to begin again.
+            Some(_) => return None,
+            None => {}
         }
     }
     None
@@ -305,13 +333,11 @@ pub struct Following {
     pub allow_empty: bool,
 }
 
-/// The checkpoint that follows when none is running: the sources of the device that has waited longest and can work.
+/// The checkpoint that can begin next: the sources of the device that has waited longest and can work.
 /// With `returned`, also sources that were put off because their device was away.
 pub fn following(state: &State, seen: Seen<'_>, returned: bool) -> Option<Following> {
-    if state.running().is_some() || state.in_maintenance().next().is_some() {
-        return None;
-    }
-    let off = put_off(state);
+    let mut off = put_off(state);
+    off.retain(|id, _| state.obstacle(*id).is_none());
     if off.is_empty() {
         return None;
     }
@@ -323,7 +349,11 @@ pub fn following(state: &State, seen: Seen<'_>, returned: bool) -> Option<Follow
     let able = off.iter().filter(fits).filter_map(|(id, (c, _))| Some((c.seq, *id, reader(id)?, c.kind)));
     let (_, _, device, kind) = able.min_by_key(|(seq, id, ..)| (*seq, *id))?;
     let same: Vec<SourceId> = off.iter().filter(fits).filter(|(_, (c, _))| c.kind == kind).map(|(id, _)| *id).collect();
-    let sources = turns(state, &same, device, seen).turns.into_iter().next()?;
+    let mut sources = turns(state, &same, device, seen).turns.into_iter().next()?;
+    if state.is_parallel() {
+        let records = sources.iter().filter_map(|id| state.sources.get(id));
+        sources = parallel::groups(state, records, device).into_iter().next()?;
+    }
     // An empty source may have been accepted then, but now its disk may just not be mounted.
     let allows = |id: &SourceId| off.get(id).is_some_and(|(c, code)| *code == RefusedSource::NEXT && c.allow_empty);
     let allow_empty = sources.iter().all(allows);
@@ -331,4 +361,4 @@ pub fn following(state: &State, seen: Seen<'_>, returned: bool) -> Option<Follow
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

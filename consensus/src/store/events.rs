@@ -47,10 +47,11 @@ fn target_name(state: &State, target: TargetId) -> &str {
 }
 
 /// A name that may not be in the state any more after the command: that of a removed record, or of the node whose lease
-/// another one ends.
+/// another one ends. A checkpoint's name is its number.
 pub(crate) fn name_before(state: &State, by: NodeId, command: &Command) -> Option<String> {
     match command {
         Command::IfSeen { command, .. } => name_before(state, by, command),
+        Command::StoreCheckpoint { checkpoint } => state.checkpoints.get(checkpoint).map(|c| c.seq.to_string()),
         Command::RemoveNode { node } => Some(node_name(state, *node).to_owned()),
         Command::RemoveTarget { target, .. } => Some(target_name(state, *target).to_owned()),
         Command::EndLease { epoch } => {
@@ -106,7 +107,6 @@ fn is_a_persons(command: &Command) -> bool {
             | SetCredentials { .. }
             | SetTerms { .. }
             | PutSource { .. }
-            | SeparateDevices { .. }
             | RemoveSource { .. }
             | SetReading { .. }
             | SetWriteOnly { .. }
@@ -119,7 +119,6 @@ fn is_a_persons(command: &Command) -> bool {
             | SetConditions { .. }
             | SetLimits { .. }
             | MapName { .. }
-            | SetMaintenance { .. }
             | PutToken { .. }
             | RemoveToken { .. }
             | PutUser { .. }
@@ -140,7 +139,16 @@ fn of_checkpoints(state: &State, a: &Applied<'_>, command: &Command) -> bool {
         | Command::RunSchedule { checkpoint: Some(checkpoint), .. } => {
             let Some(c) = record(checkpoint) else { return true };
             let sources = c.tasks.iter().filter(|t| t.state == TaskState::Running).count();
-            info!(revision, checkpoint = c.seq, sources, node = node_name(state, a.by), "checkpoint begun");
+            let (devices, by) = (state.devices_in(c).join(","), node_name(state, a.by));
+            let node = Some(devices.as_str()).filter(|names| !names.is_empty());
+            info!(revision, checkpoint = c.seq, sources, node, by, "checkpoint begun");
+        }
+        Command::StoreCheckpoint { checkpoint } => {
+            let checkpoint = record(checkpoint).map(|c| c.seq);
+            let was = a.name.as_ref().and_then(|number| number.parse::<u64>().ok());
+            if was != checkpoint {
+                info!(revision, checkpoint, was, "checkpoint has a new number");
+            }
         }
         Command::ResumeCheckpoint { checkpoint } => {
             info!(revision, checkpoint = record(checkpoint).map(|c| c.seq), "checkpoint goes on");
@@ -277,6 +285,12 @@ fn of_members(state: &State, a: &Applied<'_>, command: &Command) -> bool {
             // The holder ends its lease after each step, which is not worth a line.
             let Some(holder) = &a.name else { return true };
             info!(revision, lease = epoch, node = holder, by, "lease of a silent node ended: others take over");
+        }
+        Command::SetMaintenance { reason: Some(_) } => info!(revision, node = by, "rollback begun"),
+        Command::SetMaintenance { reason: None } => info!(revision, node = by, "rollback ended"),
+        Command::SeparateDevices { .. } | Command::SeparateBackups {} => {
+            let (feature_level, kind) = (state.feature_level(), command.kind());
+            info!(revision, feature_level, kind, by, "feature switched on: the first release cannot open this zone");
         }
         Command::RecoverQuorum { .. } => warn!(revision, by, "the owner goes on without the majority"),
         Command::Redate { to_ms } => warn!(revision, to_ms, "the zone's time was ahead of all clocks and went back"),

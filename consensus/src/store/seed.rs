@@ -8,7 +8,8 @@ use redb::Durability;
 use zoneward_base::ids::{NodeId, SourceId};
 
 use super::{Store, StoreError, rows, write_error};
-use crate::apply::Row;
+use crate::apply::{Row, apply};
+use crate::command::Command;
 use crate::devices;
 use crate::model::{Head, Source, State};
 use crate::raft_types::{LogEntry, LogId, Membership, Peer, Vote};
@@ -19,6 +20,7 @@ use crate::raft_types::{LogEntry, LogId, Membership, Peer, Vote};
 /// The new node reads the sources of the device that it `replaces`. Without one, it reads all sources that it can
 /// without mixing the files of two devices.
 pub fn taken_over(mut state: State, node: NodeId, replaces: Option<NodeId>, head: Option<Head>) -> State {
+    give_up_running(&mut state, node);
     let waiting = leave_with_their_devices(&mut state, replaces);
     state.nodes.clear();
     state.leases.clear();
@@ -45,6 +47,17 @@ pub fn taken_over(mut state: State, node: NodeId, replaces: Option<NodeId>, head
     state.policy.names.values_mut().for_each(|m| m.nodes.clear());
     state.policy.maintenance.clear();
     state
+}
+
+/// Gives up the checkpoints that ran beside the newest one. Nobody knows what became of their sectors since. The files
+/// stay until the new node has published a backup, because the old zone may still be alive.
+fn give_up_running(state: &mut State, node: NodeId) {
+    let running: Vec<_> = state.running_all().iter().filter(|_| state.is_parallel()).map(|c| c.id).collect();
+    let (revision, next) = (state.revision, state.next_seq.saturating_add(1));
+    for checkpoint in running {
+        let (_, rows) = apply(state, revision, 0, node, &Command::AbandonCheckpoint { checkpoint });
+        state.copies.values_mut().filter(|c| rows.contains(&Row::Copy(c.id))).for_each(|c| c.unneeded = Some(next));
+    }
 }
 
 /// Finds the sources that the new node does not take, and records the names of their devices.

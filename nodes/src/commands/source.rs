@@ -541,6 +541,7 @@ mod tests {
             credit_ms: 0,
             stamped_ms: None,
             rewrite: None,
+            interrupted: false,
         };
         assert!(has_taken(&refused(RefusedSource::AWAY), id) && has_taken(&refused(RefusedSource::NEXT), id));
         assert!(

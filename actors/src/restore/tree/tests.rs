@@ -65,6 +65,7 @@ impl Stored {
             forgotten: None,
             credit_ms: 0,
             rewrite: None,
+            interrupted: false,
         });
         c.tasks.retain(|t| t.source != source.id);
         c.tasks.push(Task {

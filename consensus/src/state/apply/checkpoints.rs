@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use zoneward_base::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId};
 
 use super::forget::{owner_says, used_word};
-use super::{Applied, Change, Refusal, Row, leases};
+use super::{Applied, Change, Refusal, Row, leases, parallel};
 use crate::command::Command;
 use crate::limits::{MOUNTS_MAX, WARNINGS_MAX, WHY_LEN_MAX};
 use crate::model::{
-    Checkpoint, CheckpointKind, CheckpointState, CopyState, Ground, Head, Layer, Lease, Passed, Rebased, RefusedSource,
-    Rewrite, SectorState, Task, TaskState, TaskStats,
+    Checkpoint, CheckpointKind, CheckpointState, CopyState, Ground, Head, Layer, Passed, Rebased, RefusedSource,
+    Rewrite, SectorState, State, Task, TaskState, TaskStats,
 };
 use crate::owner::{Act, OwnerWord};
+use crate::parallel::Obstacle;
 use crate::planted::{Bug, planted};
-use crate::work::Work;
 
 pub fn open(
     c: &mut Change<'_>,
@@ -43,27 +43,46 @@ pub fn open(
                 warnings: Vec::new(),
                 passed: BTreeMap::new(),
             });
-        } else if let Some(old) =
-            c.state.complete().into_iter().rev().find_map(|x| x.tasks.iter().find(|t| t.source == *source))
-        {
-            tasks.push(Task { state: TaskState::Carried, ..old.clone() });
+        } else if !c.state.is_parallel() {
+            tasks.extend(carried(&c.state.complete(), *source));
         }
     }
-    begin(c, id, kind, tasks, allow_empty)
+    begin(c, id, kind, tasks, allow_empty)?;
+    parallel::no_longer_put_off(c, sources);
+    Ok(())
 }
 
-/// Begins a checkpoint with these tasks. Only one can run at a time.
+/// The newest content of a source, for another checkpoint to take over. `complete` has the oldest first.
+pub(super) fn carried(complete: &[&Checkpoint], source: SourceId) -> Option<Task> {
+    let old = complete.iter().rev().find_map(|x| x.tasks.iter().find(|t| t.source == source))?;
+    Some(Task { state: TaskState::Carried, ..old.clone() })
+}
+
+pub(super) fn next_seq(state: &State) -> Result<u64, Refusal> {
+    state.next_seq.checked_add(1).ok_or(Refusal::Range("the checkpoint's number"))
+}
+
+/// Why a checkpoint with these tasks cannot begin.
+fn obstacle<'a>(state: &'a State, kind: CheckpointKind, tasks: &[Task]) -> Option<Obstacle<'a>> {
+    if kind != CheckpointKind::Synthetic {
+        return tasks.iter().filter(|t| t.state == TaskState::Running).find_map(|t| state.obstacle(t.source));
+    }
+    let running = if state.is_parallel() { state.rewriting() } else { state.running() };
+    // A rollback reads sectors that a prune would delete.
+    running.map(Obstacle::Running).or(state.in_maintenance().next().map(|(node, _)| Obstacle::Maintenance(node)))
+}
+
+/// Begins a checkpoint with these tasks.
 fn begin(c: &mut Change<'_>, id: CheckpointId, kind: CheckpointKind, tasks: Vec<Task>, allow_empty: bool) -> Applied {
     if c.state.checkpoints.contains_key(&id) {
         return Err(Refusal::Exists("the checkpoint"));
     }
-    if c.state.checkpoints.values().any(|x| x.state == CheckpointState::Running) {
-        return Err(Refusal::State("another checkpoint that is still running"));
+    match obstacle(c.state, kind, &tasks) {
+        Some(Obstacle::Running(_)) => return Err(Refusal::State("another checkpoint that is still running")),
+        Some(Obstacle::Maintenance(_)) => return Err(Refusal::Maintenance),
+        None => {}
     }
-    if c.state.in_maintenance().next().is_some() {
-        return Err(Refusal::Maintenance);
-    }
-    let seq = c.state.next_seq.checked_add(1).ok_or(Refusal::Range("the checkpoint's number"))?;
+    let seq = next_seq(c.state)?;
     let checkpoint = Checkpoint {
         id,
         seq,
@@ -80,6 +99,7 @@ fn begin(c: &mut Change<'_>, id: CheckpointId, kind: CheckpointKind, tasks: Vec<
         credit_ms: c.state.zone.as_ref().map_or(0, |z| z.credit_ms),
         stamped_ms: None,
         rewrite: None,
+        interrupted: false,
     };
     c.state.next_seq = seq;
     c.state.checkpoints.insert(id, checkpoint);
@@ -152,10 +172,16 @@ pub fn rebase(c: &mut Change<'_>, id: CheckpointId, chains: &[Rebased]) -> Appli
 fn rebase_all(c: &mut Change<'_>, id: CheckpointId) {
     let Some(rewrite) = c.state.checkpoints.get_mut(&id).and_then(|x| x.rewrite.as_mut()) else { return };
     let chains = std::mem::take(&mut rewrite.chains);
-    for x in c.state.checkpoints.values_mut().filter(|x| x.id == id || x.is_complete()) {
+    let parallel = c.state.is_parallel();
+    // A packer that is at work keeps the chain that it compares with.
+    let rests = |x: &Checkpoint| x.is_running() && !c.state.leases.values().any(|l| l.packs(x.id));
+    for x in c.state.checkpoints.values_mut().filter(|x| x.id == id || x.is_complete() || rests(x)) {
         for t in &mut x.tasks {
-            let Some(r) = chains.iter().find(|r| r.source == t.source && r.old == t.layers) else { continue };
-            t.layers = r.new.iter().copied().filter(|l| c.state.layers.contains_key(l)).collect();
+            // A backup that ran meanwhile has added layers to an old chain.
+            let grew = |r: &Rebased| parallel && !r.old.is_empty() && t.layers.starts_with(&r.old);
+            let fitting = chains.iter().filter(|r| r.source == t.source && (r.old == t.layers || grew(r)));
+            let Some(r) = fitting.min_by_key(|r| t.layers.len() - r.old.len()) else { continue };
+            t.layers.splice(..r.old.len(), r.new.iter().copied().filter(|l| c.state.layers.contains_key(l)));
             c.rows.insert(Row::Checkpoint(x.id));
         }
     }
@@ -183,16 +209,11 @@ pub fn resume(c: &mut Change<'_>, id: CheckpointId) -> Applied {
         // The source is read again, because the checkpoint now ends later and includes what changed since.
         t.state = TaskState::Running;
     }
-    leases::end_all(c, |l| packs_of(l, id));
+    leases::end_all(c, |l| l.packs(id));
     drop_empty_layers(c, id, |_| true);
     give_up_open(c, id);
     c.rows.insert(Row::Checkpoint(id));
     Ok(())
-}
-
-/// True if the lease holds packing work of this checkpoint.
-fn packs_of(lease: &Lease, id: CheckpointId) -> bool {
-    lease.work.iter().any(|w| matches!(w, Work::Pack { checkpoint, .. } if *checkpoint == id))
 }
 
 /// Removes empty layers of these sources from the checkpoint's chains.
@@ -219,15 +240,13 @@ pub fn abandon(c: &mut Change<'_>, id: CheckpointId) -> Applied {
     x.state = CheckpointState::Abandoned;
     x.finished_ms = Some(c.now);
     x.rewrite.iter_mut().for_each(|w| w.chains.clear());
-    leases::end_all(c, |l| packs_of(l, id));
+    leases::end_all(c, |l| l.packs(id));
     let layers: Vec<LayerId> = c.state.layers.values().filter(|l| l.checkpoint == id).map(|l| l.id).collect();
     for l in layers {
         c.state.layers.remove(&l);
         c.rows.insert(Row::Layer(l));
     }
-    // No complete checkpoint refers to these sectors, sealed or not.
-    let all: Vec<SectorId> = c.state.sectors.values().filter(|s| s.checkpoint == id).map(|s| s.id).collect();
-    for s in all {
+    for s in c.state.checkpoints.get(&id).map(|x| c.state.sectors_only_of(x)).unwrap_or_default() {
         super::sectors::give_up(c, s);
     }
     c.rows.insert(Row::Checkpoint(id));
@@ -275,6 +294,8 @@ pub fn finish_task(c: &mut Change<'_>, command: &Command) -> Applied {
         return Err(Refusal::State("the task"));
     }
     leases::holds_pack(c, *checkpoint, *source)?;
+    // Each holder scans the whole source again, which may be days after the checkpoint began.
+    let scanned_ms = c.lease.and_then(|l| c.state.leases.get(&l)).filter(|_| c.state.is_parallel()).map(|l| l.since_ms);
     let x = c.state.checkpoints.get_mut(checkpoint).ok_or(Refusal::Unknown("the checkpoint"))?;
     let synthetic = x.rewrite.is_some();
     let task = x.tasks.iter_mut().find(|t| t.source == *source).ok_or(Refusal::Unknown("the task"))?;
@@ -284,7 +305,7 @@ pub fn finish_task(c: &mut Change<'_>, command: &Command) -> Applied {
         c.rows.insert(Row::Checkpoint(*checkpoint));
         return Ok(());
     }
-    task.as_of_ms = x.started_ms;
+    task.as_of_ms = scanned_ms.unwrap_or(x.started_ms);
     task.stats = stats.clone();
     task.warnings = warnings.iter().take(WARNINGS_MAX).cloned().collect();
     if let Some(s) = c.state.sources.get_mut(source) {
@@ -307,6 +328,9 @@ pub fn store(c: &mut Change<'_>, id: CheckpointId) -> Applied {
     }
     if c.state.sectors.values().any(|s| s.checkpoint == id && s.state == SectorState::Open) {
         return Err(Refusal::State("a sector of the checkpoint"));
+    }
+    if c.state.is_parallel() {
+        parallel::take_over(c, id)?;
     }
     drop_empty_layers(c, id, |_| true);
     rebase_all(c, id);
@@ -349,8 +373,8 @@ pub fn pass_task(c: &mut Change<'_>, id: CheckpointId, refused: &RefusedSource) 
 
 pub fn refuse_task(c: &mut Change<'_>, id: CheckpointId, refused: &RefusedSource) -> Applied {
     in_trouble(c, id, refused)?;
-    let before = c.state.complete().into_iter().rev().find_map(|x| x.tasks.iter().find(|t| t.source == refused.source));
-    let before = before.map(|old| Task { state: TaskState::Carried, passed: BTreeMap::new(), ..old.clone() });
+    let before = carried(&c.state.complete(), refused.source).filter(|_| !c.state.is_parallel());
+    let before = before.map(|old| Task { passed: BTreeMap::new(), ..old });
     // No chain includes the source's sealed layers any more. Their sectors are deleted when this checkpoint is pruned.
     let layers: Vec<LayerId> =
         c.state.layers.values().filter(|l| l.checkpoint == id && l.source == refused.source).map(|l| l.id).collect();

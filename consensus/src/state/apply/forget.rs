@@ -140,6 +140,10 @@ pub fn credit(c: &mut Change<'_>, credit_ms: u64) -> Applied {
 /// once their targets show a head that no longer leads to them.
 pub(super) fn collect(c: &mut Change<'_>, stored: CheckpointId) {
     let Some(seq) = c.state.checkpoints.get(&stored).map(|x| x.seq) else { return };
+    // A prune reads from all checkpoints. It collects when it is stored itself.
+    if c.state.rewriting().is_some() {
+        return;
+    }
     for id in retention_rules::over(c.state) {
         c.state.checkpoints.remove(&id);
         c.rows.insert(Row::Checkpoint(id));

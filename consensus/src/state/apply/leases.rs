@@ -143,6 +143,11 @@ pub(super) fn end_all(c: &mut Change<'_>, which: impl Fn(&Lease) -> bool) {
         let packs: BTreeSet<(CheckpointId, SourceId)> = packs.collect();
         let checkpoints: BTreeSet<CheckpointId> = packs.iter().map(|(x, _)| *x).collect();
         for x in checkpoints {
+            let parallel = c.state.is_parallel();
+            if let Some(of) = c.state.checkpoints.get_mut(&x).filter(|_| parallel) {
+                of.interrupted |=
+                    of.tasks.iter().any(|t| t.state == TaskState::Running && packs.contains(&(x, t.source)));
+            }
             checkpoints::drop_empty_layers(c, x, |s| packs.contains(&(x, s)));
             c.rows.insert(Row::Checkpoint(x));
         }

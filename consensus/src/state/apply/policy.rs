@@ -131,7 +131,7 @@ pub fn set_maintenance(c: &mut Change<'_>, reason: Option<&str>) -> Applied {
         return Err(Refusal::Unknown("the node"));
     }
     // A source that is being read would be stored half in its old state and half in the new one.
-    if c.state.running().is_some() {
+    if c.state.running_on(c.node).next().is_some() {
         return Err(Refusal::State("another checkpoint that is still running"));
     }
     let maintenance = Maintenance { reason: reason.to_owned(), since_ms: c.now };

@@ -371,7 +371,11 @@ fn check(state: &State) -> Result<(), TestCaseError> {
         prop_assert!(!a.is_stored() || state.sectors.get(&a.sector).is_some_and(|s| s.is_sealed()));
         prop_assert!(held.iter().skip(i + 1).all(|b| (a.sector, a.target) != (b.sector, b.target)));
     }
-    prop_assert!(state.checkpoints.values().filter(|c| c.state == CheckpointState::Running).count() <= 1);
+    let running: Vec<_> = state.checkpoints.values().filter(|c| c.state == CheckpointState::Running).collect();
+    prop_assert!(running.len() <= 1 || state.is_parallel());
+    for (i, a) in running.iter().enumerate() {
+        prop_assert!(running.iter().skip(i + 1).flat_map(|b| b.reads()).all(|s| a.reads().all(|own| own != s)));
+    }
     Ok(())
 }
 

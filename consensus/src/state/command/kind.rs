@@ -19,6 +19,7 @@ impl Command {
             Self::SetTerms { .. } => "set_terms",
             Self::PutSource { .. } => "put_source",
             Self::SeparateDevices { .. } => "separate_devices",
+            Self::SeparateBackups {} => "separate_backups",
             Self::RemoveSource { .. } => "remove_source",
             Self::SetReading { .. } => "set_reading",
             Self::OpenCheckpoint { .. } => "open_checkpoint",

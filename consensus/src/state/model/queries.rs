@@ -43,6 +43,13 @@ impl Checkpoint {
     }
 }
 
+impl Lease {
+    /// True if the lease holds packing work of this checkpoint.
+    pub fn packs(&self, id: CheckpointId) -> bool {
+        self.work.iter().any(|w| matches!(w, Work::Pack { checkpoint, .. } if *checkpoint == id))
+    }
+}
+
 /// Milliseconds after which a node tries again to read a source that nobody could read.
 const PASS_MS: u64 = 300_000;
 
@@ -212,9 +219,9 @@ impl State {
         self.policy.maintenance.iter().filter(move |(id, _)| waits(id)).map(|(id, m)| (*id, m))
     }
 
-    /// The checkpoint that is being made.
+    /// The oldest checkpoint that is being made. There may be more: [`running_all`](Self::running_all).
     pub fn running(&self) -> Option<&Checkpoint> {
-        self.checkpoints.values().find(|c| c.state == CheckpointState::Running)
+        self.checkpoints.values().filter(|c| c.is_running()).min_by_key(|c| c.seq)
     }
 
     /// A source that is backed up, or that a checkpoint still holds.

@@ -5,21 +5,21 @@ use crate::apply::{Outcome, apply};
 use crate::choose::{Kind, Me, choose};
 use crate::samples as s;
 
-fn n(i: u8) -> NodeId {
+pub fn n(i: u8) -> NodeId {
     let mut id = [0; 16];
     id[15] = i;
     NodeId(id)
 }
 
 /// Applies a command of a node and asserts that it succeeds.
-fn say(state: &mut State, node: NodeId, command: &Command) {
+pub fn say(state: &mut State, node: NodeId, command: &Command) {
     let index = state.revision + 1;
     let (outcome, _) = apply(state, index, 1000 + index, node, command);
     assert_eq!(outcome, Outcome::Done, "{command:?}");
 }
 
 /// A zone of three devices. Each reads its own sources; all can read those of number 9.
-fn zone(sources: &[(u8, u8)]) -> State {
+pub fn zone(sources: &[(u8, u8)]) -> State {
     let mut state = State::default();
     s::all_done(&mut state, &[s::create_zone(), s::add_target(1, None)]);
     for i in 1..=3 {
@@ -37,11 +37,11 @@ fn zone(sources: &[(u8, u8)]) -> State {
     state
 }
 
-fn but(off: &'static [u8]) -> impl Fn(NodeId) -> Fit {
+pub fn but(off: &'static [u8]) -> impl Fn(NodeId) -> Fit {
     move |id| if off.contains(&id.0[15]) { Fit::Off } else { Fit::Able }
 }
 
-fn ids(of: &[u8]) -> Vec<SourceId> {
+pub fn ids(of: &[u8]) -> Vec<SourceId> {
     of.iter().map(|i| s::source(*i)).collect()
 }
 
