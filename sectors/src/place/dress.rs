@@ -101,7 +101,9 @@ pub(super) fn dress(fd: impl AsFd, now: &Now, meta: &Meta, xattrs: &[(Vec<u8>, V
     if !xattrs.is_empty() && mode & 0o200 == 0 && fchmod(fd, Mode::from_raw_mode(mode | 0o200)).is_ok() {
         mode |= 0o200;
     }
-    for (name, value) in xattrs {
+    // The access list carries the owner's bits, and may make the file read-only.
+    let (list, others) = (xattrs.iter().filter(|x| x.0 == ACL), xattrs.iter().filter(|x| x.0 != ACL));
+    for (name, value) in others.chain(list) {
         set_attribute(&mut lacks, fd, name, || fsetxattr(fd, &name[..], value, XattrFlags::empty()));
     }
     let inherited = now.inherits && xattrs.iter().all(|(name, _)| name != ACL);
