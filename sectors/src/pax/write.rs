@@ -210,15 +210,21 @@ fn push_records(
     size: u64,
     sparse: Option<&SparseMap>,
 ) {
+    let (long_name, long_link) = (name[0].len() + name[1].len() > NAME_LEN, link.len() > NAME_LEN);
+    // Readers take the names in records for UTF-8, unless this record comes first.
+    let is_binary = |name| str::from_utf8(name).is_err();
+    if ((long_name || sparse.is_some()) && is_binary(name[0])) || (long_link && is_binary(link)) {
+        push_record(out, b"hdrcharset", &[b"BINARY"]);
+    }
     if let Some(map) = sparse {
         push_record(out, b"GNU.sparse.major", &[b"1"]);
         push_record(out, b"GNU.sparse.minor", &[b"0"]);
         push_record(out, b"GNU.sparse.name", name);
         push_record(out, b"GNU.sparse.realsize", &[Decimal::new(map.real_size).text()]);
-    } else if name[0].len() + name[1].len() > NAME_LEN {
+    } else if long_name {
         push_record(out, b"path", name);
     }
-    if link.len() > NAME_LEN {
+    if long_link {
         push_record(out, b"linkpath", &[link]);
     }
     if meta.mtime.nanos != 0 || plain_time(meta).is_none() {
