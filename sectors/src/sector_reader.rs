@@ -9,14 +9,16 @@ use crate::crypto::Secret32;
 use crate::frames::{FrameError, FrameReader, SeekTable};
 use crate::header::{Header, HeaderError};
 use crate::ids::{Digest, SectorId};
-use crate::limits::{HEADER_LEN, INDEX_LEN_MAX, SEGMENT_LEN};
+use crate::limits::{HEADER_LEN, INDEX_LEN_MAX};
 use crate::stream::{Layout, Leaf, Trailer, TrailerError, raw_id};
 use crate::stripes::Stripes;
 
 mod records;
+mod reuse;
 mod walk;
 
 pub use records::{OtherCopies, ReadRecords, Records};
+pub use reuse::RawBuffer;
 
 /// Where a sector's bytes come from.
 pub trait SectorIn: Send + Sync {
@@ -287,40 +289,7 @@ impl SectorReader {
 
     /// Any range of the raw sector.
     pub fn read_raw(&self, range: Range<u64>) -> Result<Vec<u8>, SectorReadError> {
-        let mut out = Vec::new();
-        self.read_raw_into(range, &mut Vec::new(), &mut out)?;
-        Ok(out)
-    }
-
-    /// Any range of the raw sector, into `out` (replaced). Whole segments are read, as an outsider may see.
-    pub fn read_raw_into(
-        &self,
-        range: Range<u64>,
-        scratch: &mut Vec<u8>,
-        out: &mut Vec<u8>,
-    ) -> Result<(), SectorReadError> {
-        out.clear();
-        if range.start > range.end || range.end > self.layout().raw_len() {
-            return Err(SectorReadError::Range);
-        }
-        if range.is_empty() {
-            return Ok(());
-        }
-        let seg = SEGMENT_LEN as u64;
-        let (first, last) = (range.start / seg, (range.end - 1) / seg);
-        let begin = (range.start - first * seg) as usize;
-        let mut at = 0;
-        for i in first..=last {
-            let n = self.layout().segment_len(i);
-            out.resize(at + n, 0);
-            self.read_segment(i, scratch, &mut out[at..])?;
-            at += n;
-        }
-        out.truncate(begin + (range.end - range.start) as usize);
-        if begin > 0 {
-            out.drain(..begin);
-        }
-        Ok(())
+        self.read_raw_into(range, &mut RawBuffer::default()).map(<[u8]>::to_vec)
     }
 
     /// Frame `i` of the tar stream, decompressed.

@@ -11,7 +11,7 @@ use zoneward_consensus::model::Copy as BackupCopy;
 use zoneward_sectors::entry::Extent;
 use zoneward_sectors::frames::FrameReader;
 use zoneward_sectors::ids::{CopyId, TargetId};
-use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
+use zoneward_sectors::sector_reader::{RawBuffer, SectorReadError, SectorReader};
 
 use super::table::{Record, Table};
 use crate::log::chain;
@@ -269,17 +269,15 @@ impl Content {
 
 thread_local! {
     /// Room for a frame as it is stored, and for a segment of it.
-    static RAW: std::cell::RefCell<(Vec<u8>, Vec<u8>)> = const { std::cell::RefCell::new((Vec::new(), Vec::new())) };
+    static RAW: std::cell::RefCell<RawBuffer> = Default::default();
 }
 
 /// Opens a frame into `room`.
 fn open_frame(reader: &SectorReader, number: usize, mut room: Vec<u8>) -> Result<Vec<u8>, SectorReadError> {
     let (raw, tar) = reader.table().frame(number).ok_or(SectorReadError::Range)?;
     room.resize((tar.end - tar.start) as usize, 0);
-    RAW.with(|buffers| {
-        let (scratch, bytes) = &mut *buffers.borrow_mut();
-        reader.read_raw_into(raw, scratch, bytes)?;
-        FrameReader::new()?.read(bytes, &mut room)?;
+    RAW.with_borrow_mut(|buffer| {
+        FrameReader::new()?.read(reader.read_raw_into(raw, buffer)?, &mut room)?;
         Ok(room)
     })
 }

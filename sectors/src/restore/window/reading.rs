@@ -180,7 +180,7 @@ fn split(reader: &SectorReader, sector: u32, all: &[Stretch], range: Range<usize
 thread_local! {
     /// Room that goes from task to task, so that pages are not made anew each time.
     static TAR_BUFFER: std::cell::RefCell<Vec<u8>> = const { std::cell::RefCell::new(Vec::new()) };
-    static RAW_BUFFERS: std::cell::RefCell<(Vec<u8>, Vec<u8>)> = const { std::cell::RefCell::new((Vec::new(), Vec::new())) };
+    static RAW_BUFFER: std::cell::RefCell<crate::sector_reader::RawBuffer> = Default::default();
 }
 
 /// Opens the frames that hold this range of the tar stream: their bytes and where they begin.
@@ -188,19 +188,16 @@ pub(crate) fn open_frames(reader: &SectorReader, start: u64, end: u64) -> Result
     let table = reader.table();
     let first = table.find(start).ok_or(SectorReadError::Range)?;
     let last = table.find(end.saturating_sub(1)).ok_or(SectorReadError::Range)?;
-    let (first_raw, first_tar) = table.frame(first).ok_or(SectorReadError::Range)?;
-    let (last_raw, last_tar) = table.frame(last).ok_or(SectorReadError::Range)?;
+    let (_, first_tar) = table.frame(first).ok_or(SectorReadError::Range)?;
+    let (_, last_tar) = table.frame(last).ok_or(SectorReadError::Range)?;
     let mut frames = FrameReader::new()?;
     let mut tar = TAR_BUFFER.with(|b| std::mem::take(&mut *b.borrow_mut()));
     tar.resize((last_tar.end - first_tar.start) as usize, 0);
-    RAW_BUFFERS.with(|b| {
-        let (scratch, raw) = &mut *b.borrow_mut();
-        reader.read_raw_into(first_raw.start..last_raw.end, scratch, raw)?;
+    RAW_BUFFER.with_borrow_mut(|raw| {
         for i in first..=last {
             let (r, t) = table.frame(i).ok_or(SectorReadError::Range)?;
-            let from = (r.start - first_raw.start) as usize..(r.end - first_raw.start) as usize;
             let to = (t.start - first_tar.start) as usize..(t.end - first_tar.start) as usize;
-            frames.read(&raw[from], &mut tar[to])?;
+            frames.read(reader.read_raw_into(r, raw)?, &mut tar[to])?;
         }
         Ok((tar, first_tar.start))
     })

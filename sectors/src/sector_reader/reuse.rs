@@ -1,0 +1,53 @@
+//! Reads ranges of a raw sector into a buffer that is reused.
+//!
+//! Frames do not end where segments do, so a range usually begins in the segment in which the one before ended. That
+//! segment is not read and decrypted again.
+
+use std::ops::Range;
+use std::sync::{Arc, Weak};
+
+use super::{Records, SectorReadError, SectorReader};
+use crate::limits::SEGMENT_LEN;
+
+/// Room for [`SectorReader::read_raw_into`], and the bytes that it opened last.
+#[derive(Default)]
+pub struct RawBuffer {
+    sealed: Vec<u8>,
+    /// It never shrinks, because growing again would fill it with zeros.
+    plain: Vec<u8>,
+    /// The range of the raw sector at the start of `plain`. It ends with a segment.
+    held: Range<u64>,
+    /// The copy that it was read through.
+    copy: Weak<Records>,
+    /// It was compared with its leaf hashes.
+    compared: bool,
+}
+
+impl SectorReader {
+    /// Any range of the raw sector. Whole segments are read, as an outsider may see.
+    pub fn read_raw_into<'b>(&self, range: Range<u64>, buffer: &'b mut RawBuffer) -> Result<&'b [u8], SectorReadError> {
+        if range.start > range.end || range.end > self.layout().raw_len() {
+            return Err(SectorReadError::Range);
+        }
+        if range.is_empty() {
+            return Ok(&[]);
+        }
+        let RawBuffer { sealed, plain, held, copy, compared } = buffer;
+        let same_reader = copy.as_ptr() == Arc::as_ptr(&self.own) && *compared == self.compares();
+        if !same_reader || !held.contains(&range.start) {
+            let start = range.start - range.start % SEGMENT_LEN as u64;
+            (*held, *copy, *compared) = (start..start, Arc::downgrade(&self.own), self.compares());
+        } else if range.end > held.end {
+            plain.copy_within((range.start - held.start) as usize..(held.end - held.start) as usize, 0);
+            held.start = range.start;
+        }
+        while held.end < range.end {
+            let segment = held.end / SEGMENT_LEN as u64;
+            let (at, len) = ((held.end - held.start) as usize, self.layout().segment_len(segment));
+            plain.resize(plain.len().max(at + len), 0);
+            self.read_segment(segment, sealed, &mut plain[at..at + len])?;
+            held.end += len as u64;
+        }
+        Ok(&plain[(range.start - held.start) as usize..(range.end - held.start) as usize])
+    }
+}
