@@ -40,6 +40,8 @@ use zoneward_targets::Url;
 
 use self::fresh::{Fresh, missing, remove_empty};
 
+/// The folder of the chunk index. Temporary files of a backup lie there too.
+pub(crate) const INDEX: &str = "index";
 /// The zone's state in a home.
 const STATE: &str = "zone.redb";
 /// Lies in a home from the beginning of its wiping to the end.
@@ -160,7 +162,7 @@ impl Home {
         // A recovery that was interrupted before it had a state leaves this note.
         let note = Self::recovery_in(dir);
         fsx::remove_file(&note).map_err(io_at("remove", &note))?;
-        for sub in ["secrets", "catalogs", "index"] {
+        for sub in ["secrets", "catalogs", INDEX] {
             let path = dir.join(sub);
             fsx::create_dir_all(&path, 0o700).map_err(io_at("make", &path))?;
         }
@@ -266,7 +268,7 @@ impl Home {
     }
 
     pub fn index(&self) -> PathBuf {
-        self.dir.join("index")
+        self.dir.join(INDEX)
     }
 
     /// Which targets take no long sectors.

@@ -29,6 +29,7 @@ pub mod pack;
 pub mod pax;
 pub mod place;
 pub mod restore;
+mod scratch;
 pub mod sector_reader;
 pub mod sector_writer;
 pub mod stream;

@@ -6,6 +6,7 @@
 mod beside;
 mod jobs;
 mod kernel;
+mod names;
 mod seen;
 
 use std::collections::HashSet;
@@ -19,8 +20,9 @@ use crate::entry::{Kind, Meta};
 use crate::limits::PATH_LEN_MAX;
 
 use beside::Beside;
-use jobs::{Batch, DirJob, Pool};
+use jobs::{DirJob, Pool};
 pub use kernel::OWN_MOUNTS;
+pub use names::Spill;
 pub use seen::{Fallback, InUse, Seen};
 
 /// Which entries are left out: path inside the source, and whether it is a directory.
@@ -158,8 +160,13 @@ impl std::fmt::Debug for Walk {
 }
 
 impl Walk {
-    /// Begins to scan a directory, or a single file.
+    /// Begins to scan a directory, or a single file. The names of each directory are sorted in memory.
     pub fn start(root: &Path, options: WalkOptions) -> Result<Self, WalkError> {
+        Self::start_with(root, options, None)
+    }
+
+    /// Begins a scan. With `spill`, its memory does not depend on the size of a directory.
+    pub fn start_with(root: &Path, options: WalkOptions, spill: Option<Spill>) -> Result<Self, WalkError> {
         let fail = |what| {
             let path = root.to_owned();
             move |source| WalkError { what, path, source }
@@ -167,7 +174,7 @@ impl Walk {
         let (root_handle, meta, data) = seen::open_root(root).map_err(fail("open"))?;
         let dev = root_handle.dev;
         let root_handle = Arc::new(root_handle);
-        let pool = Arc::new(Pool::new(root_handle.clone(), options.clone()));
+        let pool = Arc::new(Pool::new(root_handle.clone(), options.clone(), spill));
         let mut threads = Vec::new();
         if meta.kind == Kind::Dir {
             for i in 0..options.threads {
@@ -227,15 +234,17 @@ impl Walk {
     }
 
     /// The next name of the innermost directory; `None` if that is done.
-    fn next_name(&mut self) -> Option<(Vec<u8>, Stat)> {
+    fn next_name(&mut self) -> Option<io::Result<(Vec<u8>, Stat)>> {
         let level = self.levels.last_mut()?;
         loop {
             if let Some(x) = level.batch.next() {
-                return Some(x);
+                return Some(Ok(x));
             }
-            let Batch(names) = self.pool.batch(&level.dir, level.next_batch)?;
+            match self.pool.batch(&level.dir, level.next_batch)? {
+                Ok(names) => level.batch = names.into_iter(),
+                Err(e) => return Some(Err(e)),
+            }
             level.next_batch += 1;
-            level.batch = names.into_iter();
         }
     }
 }
@@ -251,9 +260,21 @@ impl Iterator for Walk {
             return self.begin();
         }
         loop {
-            let Some((name, stat)) = self.next_name() else {
-                self.levels.pop()?;
-                continue;
+            let (name, stat) = match self.next_name() {
+                Some(Ok(next)) => next,
+                // The remaining names are unknown, and must not count as deleted.
+                Some(Err(error)) => {
+                    return Some(Found::Problem {
+                        path: self.levels.pop()?.path,
+                        what: "list",
+                        error,
+                        vanished: false,
+                    });
+                }
+                None => {
+                    self.levels.pop()?;
+                    continue;
+                }
             };
             let top = &self.levels.last()?.path;
             let path = if top.is_empty() { name } else { [top, &b"/"[..], &name].concat() };

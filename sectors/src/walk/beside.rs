@@ -18,17 +18,6 @@ use crate::database_files::{self, JOURNAL, SHARED, WAL};
 use crate::entry::{Kind, Meta, Stamp};
 use crate::fsx::{self, Call, gate};
 
-/// The names in a sorted directory that others belong to, if they are databases; sorted.
-pub(super) fn owners(arena: &[u8], names: &[(u32, u32)]) -> Vec<Vec<u8>> {
-    let name = |n: &(u32, u32)| &arena[n.0 as usize..n.1 as usize];
-    let of = |n| database_files::owner(name(n)).map(|(owner, _)| owner);
-    let is_there = |owner: &&[u8]| names.binary_search_by(|n| name(n).cmp(owner)).is_ok();
-    let mut all: Vec<_> = names.iter().filter_map(of).filter(is_there).map(<[u8]>::to_vec).collect();
-    all.sort_unstable();
-    all.dedup();
-    all
-}
-
 /// The databases of a directory.
 pub(super) struct Beside {
     owners: Vec<Vec<u8>>,

@@ -1,47 +1,51 @@
 //! The jobs of the scanning threads: listing directories and stat'ing names in batches.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
 use rustix::fs::{AtFlags, Mode, OFlags, RawDir, Statx, StatxFlags, statx};
 
-use super::{Root, Stat, WalkOptions, Why, beside, data_of, kernel};
+use super::names::{Names, Sorter, Spill};
+use super::{Root, Stat, WalkOptions, Why, data_of, kernel};
 use crate::attrs::meta_from;
 use crate::beneath::open_beneath;
+use crate::database_files;
 use crate::entry::Kind;
 use crate::fsx::{Call, gate};
-use crate::homes::has_keys;
+use crate::homes::{KEYS, MARKS, has_keys};
 
-/// Names in one batch.
-const BATCH: usize = 1024;
-/// Names looked at ahead of the consumer, at most (about 200 bytes each).
+/// Threads list no further directory while this many names wait for the consumer (up to 200 bytes each).
 const AHEAD_MAX: usize = 64 << 10;
+/// Batches of the consumer's directory that are looked at before their turn.
+const BATCHES_AHEAD: usize = 4;
+const CACHE_TAG: &[u8] = b"CACHEDIR.TAG";
 
 /// Looked-at names of a directory.
-pub(super) struct Batch(pub Vec<(Vec<u8>, Stat)>);
+type Batch = io::Result<Vec<(Vec<u8>, Stat)>>;
 
 enum BatchState {
-    Todo,
+    Todo(Names),
     Busy,
-    Done(Vec<(Vec<u8>, Stat)>),
+    Done(Batch),
     Taken,
 }
 
+#[derive(Default)]
 enum ListState {
+    #[default]
     Todo,
     Busy,
     Done,
     Failed(Option<io::Error>),
 }
 
+#[derive(Default)]
 struct Inner {
     list: ListState,
-    /// All names, one after another, and where each begins and ends, sorted by name.
-    arena: Vec<u8>,
-    names: Vec<(u32, u32)>,
+    /// The number of names that it adds to [`Jobs::ahead`].
+    names: usize,
     batches: Vec<BatchState>,
     /// Names that others of SQLite's kind belong to, sorted.
     owners: Vec<Vec<u8>>,
@@ -58,10 +62,12 @@ pub(crate) struct DirJob {
 
 impl DirJob {
     pub fn new(path: Vec<u8>) -> Arc<Self> {
-        let (list, held_back) = (ListState::Todo, None);
-        let (arena, names, batches, owners) = Default::default();
-        let inner = Inner { list, arena, names, batches, owners, held_back };
-        Arc::new(Self { path, inner: Mutex::new(inner), changed: Condvar::new() })
+        Arc::new(Self { path, inner: Mutex::default(), changed: Condvar::new() })
+    }
+
+    /// A key that sorts in the order of the scan.
+    fn order(&self) -> Vec<u8> {
+        self.path.iter().map(|b| if *b == b'/' { 0 } else { *b }).collect()
     }
 
     /// Why not all that it holds is told, once it is listed: a cache has only its mark, a home nothing.
@@ -83,134 +89,116 @@ impl DirJob {
     }
 }
 
-enum Job {
-    List(Arc<DirJob>),
-    Stat(Arc<DirJob>, usize),
+/// Work that nobody has begun, in the order in which the consumer needs it.
+#[derive(Default)]
+struct Jobs {
+    lists: BTreeMap<Vec<u8>, Arc<DirJob>>,
+    batches: Vec<(Arc<DirJob>, usize)>,
+    /// Names in directories that are listed and that the consumer has not entered.
+    ahead: usize,
+    /// Threads that wait for work.
+    idle: usize,
+    stopped: bool,
 }
 
-/// The jobs, the newest first, and the threads' common knowledge.
+/// The jobs, and the threads' common knowledge.
 pub(super) struct Pool {
     root: Arc<Root>,
     options: WalkOptions,
+    spill: Option<Spill>,
     kernel: kernel::Known,
-    jobs: Mutex<VecDeque<Job>>,
+    jobs: Mutex<Jobs>,
     more: Condvar,
-    ahead: AtomicUsize,
-    stopped: AtomicBool,
 }
 
 impl Pool {
-    pub fn new(root: Arc<Root>, options: WalkOptions) -> Self {
-        Self {
-            root,
-            options,
-            kernel: kernel::Known::default(),
-            jobs: Mutex::default(),
-            more: Condvar::new(),
-            ahead: AtomicUsize::new(0),
-            stopped: AtomicBool::new(false),
+    pub fn new(root: Arc<Root>, options: WalkOptions, spill: Option<Spill>) -> Self {
+        Self { root, options, spill, kernel: kernel::Known::default(), jobs: Mutex::default(), more: Condvar::new() }
+    }
+
+    fn jobs(&self) -> MutexGuard<'_, Jobs> {
+        self.jobs.lock().unwrap_or_else(|e| e.into_inner())
+    }
+
+    /// Changes the jobs, and wakes the threads if they can go on.
+    fn change(&self, change: impl FnOnce(&mut Jobs)) {
+        let mut jobs = self.jobs();
+        change(&mut jobs);
+        let may_list = jobs.ahead < AHEAD_MAX && !jobs.lists.is_empty();
+        if jobs.idle > 0 && (jobs.stopped || may_list || !jobs.batches.is_empty()) {
+            drop(jobs);
+            self.more.notify_all();
         }
     }
 
     pub fn stop(&self) {
-        let guard = self.jobs.lock().unwrap_or_else(|e| e.into_inner());
-        self.stopped.store(true, Ordering::SeqCst);
-        drop(guard);
-        self.more.notify_all();
+        self.change(|jobs| jobs.stopped = true);
+    }
+
+    /// Jobs and names that wait.
+    #[cfg(test)]
+    pub fn waiting(&self) -> usize {
+        let jobs = self.jobs();
+        jobs.lists.len() + jobs.batches.len() + jobs.ahead
     }
 
     /// A scanning thread's life.
     pub fn work(&self) {
-        loop {
-            let mut jobs = self.jobs.lock().unwrap_or_else(|e| e.into_inner());
-            let job = loop {
-                if self.stopped.load(Ordering::SeqCst) {
-                    return;
-                }
-                if self.ahead.load(Ordering::SeqCst) < AHEAD_MAX
-                    && let Some(job) = jobs.pop_front()
-                {
-                    break job;
-                }
+        let mut jobs = self.jobs();
+        while !jobs.stopped {
+            if !jobs.batches.is_empty() {
+                let (dir, i) = jobs.batches.remove(0);
+                drop(jobs);
+                self.stat(&dir, i, None);
+            } else if jobs.ahead < AHEAD_MAX
+                && let Some((_, dir)) = jobs.lists.pop_first()
+            {
+                drop(jobs);
+                self.list_if_todo(&dir);
+            } else {
+                jobs.idle += 1;
                 jobs = self.more.wait(jobs).unwrap_or_else(|e| e.into_inner());
-            };
-            drop(jobs);
-            match job {
-                Job::List(dir) => self.list_and_begin(&dir),
-                Job::Stat(dir, i) => {
-                    self.stat(&dir, i, None, false);
-                }
+                jobs.idle -= 1;
+                continue;
             }
-        }
-    }
-
-    fn push(&self, new: Vec<Job>) {
-        if new.is_empty() || self.options.threads == 0 {
-            return;
-        }
-        let mut jobs = self.jobs.lock().unwrap_or_else(|e| e.into_inner());
-        for job in new.into_iter().rev() {
-            jobs.push_front(job);
-        }
-        drop(jobs);
-        self.more.notify_all();
-    }
-
-    fn list_and_begin(&self, dir: &Arc<DirJob>) {
-        if let Some(fd) = self.list_if_todo(dir)
-            && !dir.lock().batches.is_empty()
-        {
-            self.stat(dir, 0, Some(fd), false);
+            jobs = self.jobs();
         }
     }
 
     /// Lists a directory, or waits for the thread that does.
     pub fn list(&self, dir: &Arc<DirJob>) -> io::Result<()> {
+        self.jobs().lists.remove(&dir.order());
         self.list_if_todo(dir);
         let mut inner = dir.lock();
         loop {
             match &mut inner.list {
-                ListState::Done => return Ok(()),
+                ListState::Done => break,
                 ListState::Failed(e) => {
                     return Err(e.take().unwrap_or_else(|| io::Error::other("it could not be listed before")));
                 }
                 ListState::Todo | ListState::Busy => inner = dir.wait(inner),
             }
         }
+        self.change(|jobs| jobs.ahead -= std::mem::take(&mut inner.names));
+        Ok(())
     }
 
-    /// Lists a directory if nobody has begun to. Answers the open directory if it was listed now.
-    fn list_if_todo(&self, dir: &Arc<DirJob>) -> Option<OwnedFd> {
+    /// Lists a directory and looks at its first batch, if nobody has begun to.
+    fn list_if_todo(&self, dir: &Arc<DirJob>) {
         let mut inner = dir.lock();
         if !matches!(inner.list, ListState::Todo) {
-            return None;
+            return;
         }
         inner.list = ListState::Busy;
         drop(inner);
-        let listed = self.read_names(&dir.path);
-        let owners = match &listed {
-            Ok((_, arena, names, _)) if self.options.databases => beside::owners(arena, names),
-            _ => Vec::new(),
+        let (fd, listed) = match self.read_names(&dir.path) {
+            Ok((fd, listed)) => (Some(fd), listed),
+            Err(e) => (None, Inner { list: ListState::Failed(Some(e)), ..Inner::default() }),
         };
-        let mut inner = dir.lock();
-        inner.owners = owners;
-        let fd = match listed {
-            Ok((fd, arena, names, held_back)) => {
-                inner.held_back = held_back;
-                inner.batches = (0..names.len().div_ceil(BATCH)).map(|_| BatchState::Todo).collect();
-                inner.arena = arena;
-                inner.names = names;
-                inner.list = ListState::Done;
-                Some(fd)
-            }
-            Err(e) => {
-                inner.list = ListState::Failed(Some(e));
-                None
-            }
-        };
-        drop(inner);
+        self.jobs().ahead += listed.names;
+        *dir.lock() = listed;
         dir.changed.notify_all();
-        fd
+        self.stat(dir, 0, fd);
     }
 
     fn open(&self, path: &[u8]) -> io::Result<OwnedFd> {
@@ -219,11 +207,11 @@ impl Pool {
         open_beneath(self.root.fd.as_fd(), path, flags, Mode::empty())
     }
 
-    #[allow(clippy::type_complexity)] // A private tuple, taken apart at once.
-    fn read_names(&self, path: &[u8]) -> io::Result<(OwnedFd, Vec<u8>, Vec<(u32, u32)>, Option<Why>)> {
+    fn read_names(&self, path: &[u8]) -> io::Result<(OwnedFd, Inner)> {
         let fd = self.open(path)?;
         gate(Call::List)?;
-        let (mut arena, mut names) = (Vec::new(), Vec::new());
+        let mut listed = Inner { list: ListState::Done, ..Inner::default() };
+        let (mut sorter, mut marks) = (Sorter::new(self.spill.as_ref()), Vec::new());
         let mut buf = Vec::with_capacity(64 << 10);
         let mut raw = RawDir::new(&fd, buf.spare_capacity_mut());
         while let Some(entry) = raw.next() {
@@ -232,21 +220,23 @@ impl Pool {
             if name == b"." || name == b".." {
                 continue;
             }
-            let start = arena.len();
-            arena.extend_from_slice(name);
-            let at = |n: usize| u32::try_from(n).map_err(|_| io::Error::other("it holds more than 4 GiB of names"));
-            names.push((at(start)?, at(arena.len())?));
+            sorter.push(name)?;
+            listed.names += 1;
+            marks.extend(MARKS.into_iter().chain([KEYS, CACHE_TAG]).find(|mark| *mark == name));
+            if let Some((owner, _)) = database_files::owner(name).filter(|_| self.options.databases) {
+                listed.owners.push(owner.to_vec());
+            }
         }
-        let name = |n: &(u32, u32)| &arena[n.0 as usize..n.1 as usize];
-        names.sort_unstable_by(|a, b| name(a).cmp(name(b)));
-        let holds = |wanted: &[u8]| names.binary_search_by(|n| name(n).cmp(wanted)).is_ok();
-        let held_back = match () {
-            () if has_keys(holds) => Some(Why::Own),
-            () if self.options.skip_caches && holds(b"CACHEDIR.TAG") && has_tag(&fd) => Some(Why::Cache),
-            () => None,
+        listed.owners.sort_unstable();
+        let holds = |wanted: &[u8]| marks.contains(&wanted);
+        let (held_back, names) = if has_keys(holds) {
+            (Some(Why::Own), Vec::new())
+        } else if self.options.skip_caches && holds(CACHE_TAG) && has_tag(&fd) {
+            (Some(Why::Cache), vec![Names::Memory([CACHE_TAG, b"\0"].concat())])
+        } else {
+            (None, sorter.finish()?)
         };
-        names.retain(|n| held_back.is_none_or(|why| why == Why::Cache && name(n) == b"CACHEDIR.TAG"));
-        Ok((fd, arena, names, held_back))
+        Ok((fd, Inner { held_back, batches: names.into_iter().map(BatchState::Todo).collect(), ..listed }))
     }
 
     /// Batch `i` of a listed directory, looked at; `None` past the last.
@@ -255,64 +245,42 @@ impl Pool {
         if i >= total {
             return None;
         }
-        self.push((i + 1..(i + 3).min(total)).map(|k| Job::Stat(dir.clone(), k)).collect());
-        if let Some(done) = self.stat(dir, i, None, true) {
-            return Some(Batch(done));
+        if total > 1 {
+            self.change(|jobs| jobs.batches = (i + 1..total).take(BATCHES_AHEAD).map(|k| (dir.clone(), k)).collect());
         }
+        self.stat(dir, i, None);
         let mut inner = dir.lock();
         loop {
             match std::mem::replace(&mut inner.batches[i], BatchState::Taken) {
-                BatchState::Done(names) => {
-                    drop(inner);
-                    self.ahead.fetch_sub(names.len(), Ordering::SeqCst);
-                    self.more.notify_all();
-                    return Some(Batch(names));
-                }
+                BatchState::Done(batch) => return Some(batch),
                 other => inner.batches[i] = other,
             }
             inner = dir.wait(inner);
         }
     }
 
-    /// Looks at a batch if nobody has begun to. With `take`, the result is the caller's; else it waits in the directory.
-    fn stat(&self, dir: &Arc<DirJob>, i: usize, fd: Option<OwnedFd>, take: bool) -> Option<Vec<(Vec<u8>, Stat)>> {
+    /// Looks at a batch if nobody has begun to. The result waits in the directory.
+    fn stat(&self, dir: &Arc<DirJob>, i: usize, fd: Option<OwnedFd>) {
         let mut inner = dir.lock();
-        if !matches!(inner.batches.get(i), Some(BatchState::Todo)) {
-            return None;
-        }
-        inner.batches[i] = BatchState::Busy;
-        let names: Vec<Vec<u8>> = inner
-            .names
-            .iter()
-            .skip(i * BATCH)
-            .take(BATCH)
-            .map(|n| inner.arena[n.0 as usize..n.1 as usize].to_vec())
-            .collect();
+        let Some(state @ BatchState::Todo(_)) = inner.batches.get_mut(i) else { return };
+        let BatchState::Todo(names) = std::mem::replace(state, BatchState::Busy) else { return };
         drop(inner);
         let fd = fd.map_or_else(|| self.open(&dir.path), Ok);
         let mut children = Vec::new();
-        let result: Vec<_> = names
-            .into_iter()
-            .map(|name| {
-                let stat = match &fd {
-                    Ok(fd) => self.one(fd, &dir.path, &name, &mut children),
-                    Err(e) => Stat::Failed(io::Error::new(e.kind(), e.to_string())),
-                };
-                (name, stat)
-            })
-            .collect();
-        self.push(children);
-        if take {
-            dir.lock().batches[i] = BatchState::Taken;
-            return Some(result);
-        }
-        self.ahead.fetch_add(result.len(), Ordering::SeqCst);
-        dir.lock().batches[i] = BatchState::Done(result);
+        let look = |name: Vec<u8>| {
+            let stat = match &fd {
+                Ok(fd) => self.one(fd, &dir.path, &name, &mut children),
+                Err(e) => Stat::Failed(io::Error::new(e.kind(), e.to_string())),
+            };
+            (name, stat)
+        };
+        let batch = names.read().map(|names| names.into_iter().map(look).collect());
+        self.change(|jobs| jobs.lists.extend(children.into_iter().map(|child| (child.order(), child))));
+        dir.lock().batches[i] = BatchState::Done(batch);
         dir.changed.notify_all();
-        None
     }
 
-    fn one(&self, fd: &OwnedFd, top: &[u8], name: &[u8], children: &mut Vec<Job>) -> Stat {
+    fn one(&self, fd: &OwnedFd, top: &[u8], name: &[u8], children: &mut Vec<Arc<DirJob>>) -> Stat {
         // Nothing is mounted for a look alone.
         let mut flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::NO_AUTOMOUNT;
         if !self.options.silent.is_empty() {
@@ -352,7 +320,7 @@ impl Pool {
             }
             let job = DirJob::new(path);
             if ahead {
-                children.push(Job::List(job.clone()));
+                children.push(job.clone());
             }
             child = Some(job);
         }
@@ -367,7 +335,7 @@ fn below(top: &[u8], name: &[u8]) -> Vec<u8> {
 /// Whether the directory's `CACHEDIR.TAG` begins as the convention says.
 fn has_tag(dir: &OwnedFd) -> bool {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let Ok(fd) = rustix::fs::openat(dir, c"CACHEDIR.TAG", flags, Mode::empty()) else { return false };
+    let Ok(fd) = rustix::fs::openat(dir, CACHE_TAG, flags, Mode::empty()) else { return false };
     let mut head = [0u8; 64];
     let n = crate::fsx::read_full_at(&std::fs::File::from(fd), &mut head, 0).unwrap_or(0);
     crate::glob::is_cachedir_tag(&head[..n])

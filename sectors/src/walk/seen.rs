@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, StatxFlags, openat, readlinkat, statx};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, ResolveFlags, StatxFlags, openat, openat2, readlinkat, statx};
 
 use super::Root;
 use crate::attrs::{self, Told};
@@ -156,6 +156,18 @@ impl Seen {
                 fd => return Ok(File::from(fd?)),
             }
         }
+    }
+
+    /// Opens a directory for reading. A mount point is left alone, because the scan may have no need to enter it.
+    pub fn open_dir(&self) -> Option<OwnedFd> {
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let open = |dir: &OwnedFd, name: &[u8]| {
+            // A path-only descriptor triggers no automount, and neither does "." below it.
+            let hold = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+            let held = openat2(dir, name, hold, Mode::empty(), ResolveFlags::NO_XDEV)?;
+            Ok(openat(held, c".", flags, Mode::empty())?)
+        };
+        (self.meta.kind == Kind::Dir).then(|| self.with_dir(open).ok()).flatten()
     }
 
     /// A clone of an opened file, and the metadata that go with its content; `None` where that cannot be had.

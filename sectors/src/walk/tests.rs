@@ -180,3 +180,23 @@ fn virtual_file_systems_are_left_out_and_counted() {
         assert!(refused.source.to_string().contains("kernel"), "{root}");
     }
 }
+
+#[test]
+fn a_large_directory_is_sorted_on_disk_or_reported_as_unread() {
+    let (dir, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    awkward(dir.path());
+    (0..2100).for_each(|i| fs::write(dir.path().join(format!("a/{i}")), "").unwrap());
+    let start =
+        |threads, to| Walk::start_with(dir.path(), options(threads), Some(Spill { dir: to, limit: 4000 })).unwrap();
+    let in_memory = walk(dir.path(), options(0));
+    for threads in [0, 3] {
+        let mut scan = start(threads, scratch.path().into());
+        let found: Vec<_> = scan.by_ref().collect();
+        assert!(found.iter().map(path).eq(in_memory.iter().map(path)));
+        assert_eq!(scan.pool.waiting(), 0, "finished jobs pile up");
+    }
+    let mut without_space = start(2, dir.path().join("a/f/below-a-file"));
+    assert!(
+        without_space.any(|f| matches!(f, Found::Problem { path, what: "list", vanished: false, .. } if path == b"a"))
+    );
+}

@@ -10,14 +10,13 @@ use zoneward_consensus::model::Source;
 use zoneward_sectors::diff::Counts;
 use zoneward_sectors::glob::{Excludes, PatternError, PatternProblem};
 use zoneward_sectors::homes;
-use zoneward_sectors::walk::{Filter, Found, Walk, WalkOptions, Why};
+use zoneward_sectors::walk::{Filter, Found, Spill, Walk, WalkOptions, Why};
 
 use super::lost::Lost;
 use super::own::{self, is_own, only_looks_so};
 use super::source_path;
 use super::weigh::{LeftOut, Scales};
-use crate::home::kits;
-use crate::home::real;
+use crate::home::{INDEX, kits, real};
 use crate::mounts::probe::{is_read, silent_in};
 use crate::zone::errors::ZoneError;
 
@@ -35,6 +34,7 @@ pub struct Rules {
     lost: Arc<Vec<Lost>>,
     one_file_system: bool,
     caches: bool,
+    spill: Spill,
     scales: Option<Arc<Mutex<Scales>>>,
 }
 
@@ -81,6 +81,7 @@ impl Rules {
         let is_seen = |folder: &Path| is_read(&place, folder, &|inside| left_out(inside, true));
         let kits = kits::among(home, |kit| kit.parent().is_some_and(is_seen))?;
         let inside = kits.iter().filter_map(|kit| kit.strip_prefix(&place).ok());
+        let spill = Spill::to(home.join(INDEX));
         let home = real(home).strip_prefix(&place).ok().map(|home| home.as_os_str().as_bytes().to_vec());
         Ok(Self {
             patterns: Arc::new(patterns_of(source)?),
@@ -90,6 +91,7 @@ impl Rules {
             lost: Arc::default(),
             one_file_system: source.one_file_system,
             caches: source.exclude_caches,
+            spill,
             scales: None,
         })
     }
@@ -147,7 +149,7 @@ impl Rules {
         let silent = Arc::new(silent_in(root));
         let excludes = Some(out);
         let options = WalkOptions { threads, one_file_system, excludes, skip_caches, silent, databases: live };
-        let walk = Walk::start(root, options)
+        let walk = Walk::start_with(root, options, Some(self.spill.clone()))
             .map_err(|e| ZoneError::Source { path: root.to_owned(), source: std::io::Error::other(e) })?;
         Ok(Watched { walk, rules: self.clone() })
     }
