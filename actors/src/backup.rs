@@ -232,7 +232,7 @@ fn pack_group(
     let zstd_level = zone.state().zone.as_ref().map_or(3, |z| z.zstd_level);
     let settings = Settings { meagre: of.apart(zone), ..Settings::of_live(request.threads, zstd_level, started) };
     let index = if request.kind == CheckpointKind::Full {
-        ChunkIndex::in_memory(zone.table())
+        ChunkIndex::temporary(&zone.home.index(), zone.table())
     } else {
         // New data must not rely on sectors that have no copy left.
         let stored: BTreeSet<_> = zone.state().copies.values().filter(|c| c.is_stored()).map(|c| c.sector).collect();

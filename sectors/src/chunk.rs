@@ -1,15 +1,30 @@
 //! Content-defined chunks of large files (`docs/format.md` §4.2).
+//!
+//! The cuts are exactly those of the `fastcdc` crate. Its scan is one chain of dependent additions. But a cut depends
+//! only on the last 48 bytes, so this scan runs two chains side by side and can resume anywhere.
 
-use fastcdc::v2020::{MASKS, cut_gear};
+use std::ops::Range;
+
+use fastcdc::v2020::MASKS;
 
 use crate::limits::{CHUNK_AVG, CHUNK_MAX, CHUNK_MIN};
 
+/// Normalisation 1: a cut is one bit harder before the average length, and one bit easier after it.
+const HARD: u64 = MASKS[CHUNK_AVG.ilog2() as usize + 1];
+const EASY: u64 = MASKS[CHUNK_AVG.ilog2() as usize - 1];
+/// Each byte shifts the hash by one bit, so older bytes than these lie above the masks.
+const WINDOW: usize = 48;
+/// Bytes that share one shift of the hash.
+const STEP: usize = 4;
+/// Bytes that each of the two chains scans at a time.
+const LANE: usize = 4096;
+
+const _: () = assert!((HARD | EASY) >> WINDOW == 0 && WINDOW + STEP <= 64);
+
 /// Cuts with the zone's own gear table, so that chunk sizes tell an outsider nothing.
 pub struct Chunker {
-    gear: [u64; 256],
-    gear_ls: [u64; 256],
-    mask_s: u64,
-    mask_l: u64,
+    /// The gear table, shifted left by 0, 1, 2 and 3 bits.
+    gear: [[u64; 256]; STEP],
 }
 
 impl std::fmt::Debug for Chunker {
@@ -20,33 +35,66 @@ impl std::fmt::Debug for Chunker {
 
 impl Chunker {
     pub fn new(gear: &[u64; 256]) -> Self {
-        let bits = CHUNK_AVG.trailing_zeros() as usize;
-        // Normalisation 1: one bit harder before the average, one bit easier after it.
-        Self { gear: *gear, gear_ls: gear.map(|g| g << 1), mask_s: MASKS[bits + 1], mask_l: MASKS[bits - 1] }
+        Self { gear: std::array::from_fn(|shift| gear.map(|g| g << shift)) }
     }
 
     /// Length of the first chunk of `data`, or `None` if more data is needed to tell (never when `at_end`).
-    pub fn cut(&self, data: &[u8], at_end: bool) -> Option<usize> {
-        if data.is_empty() || (!at_end && data.len() <= CHUNK_MIN) {
-            return None;
+    ///
+    /// `searched` is the length at which an earlier call for this chunk returned `None`, or 0.
+    pub fn cut(&self, data: &[u8], searched: usize, at_end: bool) -> Option<usize> {
+        let len = data.len().min(CHUNK_MAX);
+        // FastCDC tests bytes in pairs, and so never the last one of an odd length.
+        let (from, to) = ((searched & !1).max(CHUNK_MIN), len & !1);
+        self.find(data, from..to.min(CHUNK_AVG), HARD)
+            .or_else(|| self.find(data, from.max(CHUNK_AVG)..to, EASY))
+            .or((len == CHUNK_MAX || (at_end && len > 0)).then_some(len))
+    }
+
+    /// The first position in the range whose hash has no bit of the mask.
+    fn find(&self, data: &[u8], range: Range<usize>, mask: u64) -> Option<usize> {
+        range.clone().step_by(2 * LANE).find_map(|at| {
+            let mut block = &data[at..range.end.min(at + 2 * LANE)];
+            let mut hash = self.hash_before(data, at);
+            if let [a, b] = block.as_chunks::<LANE>().0 {
+                if block[1..] == block[..block.len() - 1] {
+                    // In a run of one byte the hash stops changing. Disk images have long runs of zeros.
+                    block = &block[..WINDOW];
+                } else if !self.has_cut([a, b], [hash, self.hash_before(data, at + LANE)], mask) {
+                    return None;
+                }
+            }
+            let is_cut = |byte| {
+                hash = self.roll(hash, byte);
+                hash & mask == 0
+            };
+            block.iter().position(is_cut).map(|i| at + i)
+        })
+    }
+
+    fn roll(&self, hash: u64, byte: &u8) -> u64 {
+        (hash << 1).wrapping_add(self.gear[0][usize::from(*byte)])
+    }
+
+    fn hash_before(&self, data: &[u8], at: usize) -> u64 {
+        data[(at - WINDOW).max(CHUNK_MIN)..at].iter().fold(0, |hash, byte| self.roll(hash, byte))
+    }
+
+    /// The hot loop. It is not inlined, so that the hashes and the masks stay in registers.
+    #[inline(never)]
+    fn has_cut(&self, lanes: [&[u8; LANE]; 2], mut hashes: [u64; 2], mask: u64) -> bool {
+        for step in 0..LANE / STEP {
+            for lane in 0..2 {
+                hashes[lane] <<= STEP;
+                for i in 0..STEP {
+                    let (byte, shift) = (lanes[lane][step * STEP + i], STEP - 1 - i);
+                    hashes[lane] = hashes[lane].wrapping_add(self.gear[shift][usize::from(byte)]);
+                    if hashes[lane] & (mask << shift) == 0 {
+                        return true;
+                    }
+                }
+            }
         }
-        if data.len() <= CHUNK_MIN {
-            return Some(data.len());
-        }
-        let (_, n) = cut_gear(
-            data,
-            CHUNK_MIN,
-            CHUNK_AVG,
-            CHUNK_MAX,
-            self.mask_s,
-            self.mask_l,
-            self.mask_s << 1,
-            self.mask_l << 1,
-            &self.gear,
-            &self.gear_ls,
-        );
-        // A cut found inside stands whatever follows; one at the end of what is seen may only be that end.
-        (at_end || n < data.len() || n == CHUNK_MAX).then_some(n)
+        false
     }
 }
 
@@ -63,7 +111,7 @@ mod tests {
 
     fn cuts(c: &Chunker, data: &[u8]) -> Vec<usize> {
         let (mut out, mut at) = (Vec::new(), 0);
-        while let Some(n) = c.cut(&data[at..], true) {
+        while let Some(n) = c.cut(&data[at..], 0, true) {
             out.push(n);
             at += n;
         }
@@ -100,13 +148,61 @@ mod tests {
         let mut at = 0;
         for n in whole {
             let rest = &data[at..];
-            assert_eq!(c.cut(&rest[..rest.len().min(CHUNK_MAX)], rest.len() <= CHUNK_MAX), Some(n));
+            assert_eq!(c.cut(&rest[..rest.len().min(CHUNK_MAX)], 0, rest.len() <= CHUNK_MAX), Some(n));
             for seen in (CHUNK_MIN / 2..rest.len().min(CHUNK_MAX)).step_by(77_777).chain([n - 1, n, n + 1]) {
-                let answer = c.cut(&rest[..seen.min(rest.len())], false);
+                let answer = c.cut(&rest[..seen.min(rest.len())], 0, false);
                 assert!(answer.is_none() || answer == Some(n), "{seen}: {answer:?}, {n}");
                 assert!(seen <= n + 1 || seen >= rest.len() || answer == Some(n), "{seen}: undecided, {n}");
             }
             at += n;
+        }
+    }
+
+    /// Compares the first cut with the library's, with all data at once and with data that arrives in odd steps.
+    fn first_cut(gear: &[u64; 256], data: &[u8]) -> usize {
+        let (hard, easy, shifted) = (MASKS[21], MASKS[19], gear.map(|g| g << 1));
+        let (min, avg, max) = (CHUNK_MIN, CHUNK_AVG, CHUNK_MAX);
+        let (_, theirs) =
+            fastcdc::v2020::cut_gear(data, min, avg, max, hard, easy, hard << 1, easy << 1, gear, &shifted);
+        let chunker = Chunker::new(gear);
+        for step in [data.len(), 100_001] {
+            let ours = (0..data.len()).step_by(step).find_map(|searched| {
+                let len = data.len().min(searched + step);
+                chunker.cut(&data[..len], searched, len == data.len())
+            });
+            assert_eq!(ours, Some(theirs), "steps of {step}");
+        }
+        theirs
+    }
+
+    #[test]
+    fn cuts_are_those_of_the_fastcdc_crate() {
+        let mut data = noise(16 << 20);
+        data[3_000_001..9_000_000].fill(0);
+        // With the last table, zeros are cut as soon as they fill the window.
+        let mut cuts_zeros = gear(3);
+        cuts_zeros[0] = 0;
+        for gear in [gear(1), gear(2), cuts_zeros] {
+            let mut rest = &data[..];
+            while !rest.is_empty() {
+                rest = &rest[first_cut(&gear, rest)..];
+            }
+        }
+    }
+
+    #[test]
+    fn a_cut_is_found_at_every_edge_of_the_scan() {
+        let (gear, noise) = (gear(1), noise(16 << 20));
+        let found = Chunker::new(&gear).find(&noise, CHUNK_MIN..noise.len(), HARD).unwrap();
+        let trigger = &noise[found + 1 - WINDOW..=found];
+        for edge in [CHUNK_MIN + WINDOW, CHUNK_MIN + LANE, CHUNK_MIN + 2 * LANE, 700_007, CHUNK_AVG, CHUNK_MAX] {
+            for at in edge - STEP..=edge + STEP {
+                let mut data = vec![0; edge + 4 * LANE];
+                data[at + 1 - WINDOW..=at].copy_from_slice(trigger);
+                let cut = first_cut(&gear, &data);
+                assert!(cut == at || !(CHUNK_MIN + WINDOW..CHUNK_MAX).contains(&at), "{at}: {cut}");
+                first_cut(&gear, &data[..=at]);
+            }
         }
     }
 }

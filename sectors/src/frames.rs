@@ -53,7 +53,7 @@ impl FrameWriter {
     }
 
     /// Whether any of a few samples shrinks by at least 3 %.
-    fn worth_compressing(&mut self, data: &[u8]) -> io::Result<bool> {
+    pub fn worth_compressing(&mut self, data: &[u8]) -> io::Result<bool> {
         if data.len() < 4 * TRIALS * TRIAL_LEN {
             return Ok(true);
         }
@@ -100,18 +100,26 @@ pub fn stored_len(len: usize) -> usize {
 /// Appends a frame of raw blocks: readable by any zstd, at the speed of copying.
 pub fn store(data: &[u8], out: &mut Vec<u8>) {
     out.reserve(stored_len(data.len()));
-    out.extend_from_slice(&0xFD2F_B528u32.to_le_bytes());
-    out.push(0xA0); // single segment, 4-byte content size
-    out.extend_from_slice(&(data.len() as u32).to_le_bytes());
-    if data.is_empty() {
-        out.extend_from_slice(&[1, 0, 0]);
-    }
+    let Ok(()) = store_with(data, |bytes| {
+        out.extend_from_slice(bytes);
+        Ok::<(), std::convert::Infallible>(())
+    });
+}
+
+/// Passes a frame of raw blocks to `write`, piece by piece.
+pub fn store_with<E>(data: &[u8], mut write: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
+    write(&0xFD2F_B528u32.to_le_bytes())?;
+    write(&[0xA0])?; // single segment, 4-byte content size
+    write(&(data.len() as u32).to_le_bytes())?;
     let mut rest = data;
-    while !rest.is_empty() {
+    loop {
         let (block, after) = rest.split_at(rest.len().min(BLOCK_MAX));
         let head = (block.len() as u32) << 3 | u32::from(after.is_empty());
-        out.extend_from_slice(&head.to_le_bytes()[..3]);
-        out.extend_from_slice(block);
+        write(&head.to_le_bytes()[..3])?;
+        write(block)?;
+        if after.is_empty() {
+            return Ok(());
+        }
         rest = after;
     }
 }
@@ -196,11 +204,28 @@ impl SeekTable {
 
     /// Ends a raw sector: appends padding up to its Padmé length and the table. Returns the table's range of the raw sector.
     pub fn finish(&self, out: &mut Vec<u8>, raw_used: u64) -> (u64, u64) {
+        let Ok(range) = self.finish_with(raw_used, |bytes| {
+            out.extend_from_slice(bytes);
+            Ok::<(), std::convert::Infallible>(())
+        });
+        range
+    }
+
+    /// Passes the padding and the table to `write`. The padding comes in small pieces, because it can reach 512 MiB.
+    pub fn finish_with<E>(
+        &self,
+        raw_used: u64,
+        mut write: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<(u64, u64), E> {
+        const ZEROS: &[u8] = &[0; 4096];
         let table_len = Self::encoded_len(self.frames());
         let pad = padme(raw_used + 8 + table_len) - (raw_used + 8 + table_len);
-        out.extend_from_slice(&SKIPPABLE_PADDING.to_le_bytes());
-        out.extend_from_slice(&(pad as u32).to_le_bytes());
-        out.resize(out.len() + pad as usize, 0);
+        write(&SKIPPABLE_PADDING.to_le_bytes())?;
+        write(&(pad as u32).to_le_bytes())?;
+        for done in (0..pad).step_by(ZEROS.len()) {
+            write(&ZEROS[..ZEROS.len().min((pad - done) as usize)])?;
+        }
+        let mut out = Vec::with_capacity(table_len as usize);
         let at = raw_used + 8 + pad;
         out.extend_from_slice(&SKIPPABLE_SEEK_TABLE.to_le_bytes());
         out.extend_from_slice(&((table_len - 8) as u32).to_le_bytes());
@@ -215,7 +240,8 @@ impl SeekTable {
         out.extend_from_slice(&(self.frames() as u32 + 1).to_le_bytes());
         out.push(0);
         out.extend_from_slice(&SEEKABLE_MAGIC.to_le_bytes());
-        (at, table_len)
+        write(&out)?;
+        Ok((at, table_len))
     }
 
     /// Reads a seek table (the whole skippable frame) that lies at `at` of a raw sector.
@@ -319,5 +345,15 @@ mod tests {
         for cut in 0..len as usize {
             assert!(SeekTable::parse(&raw[at as usize..at as usize + cut], at).is_err());
         }
+    }
+
+    #[test]
+    fn the_padding_of_a_large_sector_comes_in_small_pieces() {
+        let (used, mut len) = (32 << 30, 0);
+        let written = SeekTable::new().finish_with(used, |piece| {
+            len += piece.len() as u64;
+            if piece.len() <= 4096 { Ok(()) } else { Err(piece.len()) }
+        });
+        assert_eq!((written.map(|(at, table)| at + table), len), (Ok(used + (512 << 20)), 512 << 20));
     }
 }

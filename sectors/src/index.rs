@@ -3,26 +3,32 @@
 //! A bounded table in memory takes new chunks; when it is full it becomes a sorted *run* file. A run names the sectors
 //! it speaks of; a run that names a sector the zone does not hold is ignored as a whole. Each record carries a checksum,
 //! so a damaged run answers "unknown", which costs a chunk stored twice and nothing else.
+//!
+//! Runs of similar size are merged, so their number grows with the logarithm of the chunks.
+
+mod filter;
+mod run;
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{self, BufWriter, Write};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::RwLock;
+use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::catalog::SectorTable;
-use crate::fsx;
 use crate::ids::SectorId;
+use crate::{fsx, scratch};
 
-/// Chunks kept in memory before they become a run: about 40 MiB.
-const MEMORY_MAX: usize = 400_000;
-/// Runs before they are merged into one.
-const RUNS_MAX: usize = 8;
-const RECORD: usize = 56;
-const MAGIC: &[u8; 8] = b"ZWRUN\x01\0\0";
+use filter::Filter;
+use run::Run;
+
+/// Chunks kept in memory before they become a run: about 12 MiB.
+const MEMORY_MAX: usize = 200_000;
+/// A run is merged with all newer ones once these hold this many times its chunks.
+const MERGE_RATIO: u64 = 7;
 
 /// Where a chunk lies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChunkLocation {
     /// Number in the process-wide [`SectorTable`].
     pub sector: u32,
@@ -30,21 +36,25 @@ pub struct ChunkLocation {
     pub len: u32,
 }
 
-struct Run {
-    path: PathBuf,
-    file: File,
-    /// Number within the run to process-wide number.
-    sectors: Vec<u32>,
-    records_at: u64,
-    records: u64,
+#[derive(Default)]
+struct Chunks {
+    memory: HashMap<[u8; 32], ChunkLocation>,
+    /// The oldest first.
+    runs: Vec<Run>,
+    /// This many runs name only sealed sectors. Later ones are dropped after a crash, so the two are not merged.
+    committed: usize,
+    /// Covers all runs. It is made when the memory is full for the first time, so small backups never pay for it.
+    filter: Option<Filter>,
 }
 
 /// The index, shared by all packing threads.
 pub struct ChunkIndex {
     dir: PathBuf,
+    /// Its runs have no names, and end with it.
+    temporary: bool,
     table: SectorTable,
-    runs: RwLock<Vec<Run>>,
-    memory: RwLock<HashMap<[u8; 32], ChunkLocation>>,
+    chunks: RwLock<Chunks>,
+    memory_max: usize,
     old: bool,
 }
 
@@ -54,92 +64,10 @@ impl std::fmt::Debug for ChunkIndex {
     }
 }
 
-fn check(record: &[u8]) -> [u8; 8] {
-    let mut out = [0u8; 8];
-    out.copy_from_slice(&blake3::hash(record).as_bytes()[..8]);
-    out
-}
-
-fn encode(fp: &[u8; 32], sector: u32, place: &ChunkLocation) -> [u8; RECORD] {
-    let mut r = [0u8; RECORD];
-    r[..32].copy_from_slice(fp);
-    r[32..36].copy_from_slice(&sector.to_le_bytes());
-    r[36..40].copy_from_slice(&place.len.to_le_bytes());
-    r[40..48].copy_from_slice(&place.offset.to_le_bytes());
-    let c = check(&r[..48]);
-    r[48..].copy_from_slice(&c);
-    r
-}
-
-fn decode(r: &[u8; RECORD]) -> Option<([u8; 32], u32, u32, u64)> {
-    if check(&r[..48]) != r[48..] {
-        return None;
-    }
-    let fp = *r.first_chunk::<32>()?;
-    let word = |i: usize| r[i..i + 4].try_into().ok().map(u32::from_le_bytes);
-    Some((fp, word(32)?, word(36)?, r[40..48].try_into().ok().map(u64::from_le_bytes)?))
-}
-
-impl Run {
-    fn open(path: &Path, table: &SectorTable, alive: &dyn Fn(SectorId) -> bool) -> io::Result<Option<Self>> {
-        let file = fsx::open_read(path)?;
-        let len = file.metadata()?.len();
-        let mut head = [0u8; 24];
-        if len < 24 || fsx::read_full_at(&file, &mut head, 0)? < 24 || &head[..8] != MAGIC {
-            return Ok(None);
-        }
-        let word = |i: usize| u64::from_le_bytes(head[i..i + 8].try_into().unwrap_or_default());
-        let (n_sectors, records) = (word(8), word(16));
-        let records_at = 24 + n_sectors.saturating_mul(16);
-        if n_sectors > 1 << 20
-            || Some(len) != records.checked_mul(RECORD as u64).and_then(|n| n.checked_add(records_at))
-        {
-            return Ok(None);
-        }
-        let mut ids = vec![0u8; n_sectors as usize * 16];
-        fsx::read_exact_at(&file, &mut ids, 24)?;
-        let (ids, _) = ids.as_chunks::<16>();
-        if ids.iter().any(|id| !alive(SectorId(*id))) {
-            return Ok(None);
-        }
-        let sectors = ids.iter().map(|id| table.number(SectorId(*id))).collect();
-        Ok(Some(Self { path: path.to_owned(), file, sectors, records_at, records }))
-    }
-
-    fn record(&self, i: u64) -> io::Result<[u8; RECORD]> {
-        let mut r = [0u8; RECORD];
-        fsx::read_exact_at(&self.file, &mut r, self.records_at + i * RECORD as u64)?;
-        Ok(r)
-    }
-
-    /// Fingerprints are uniform, so the first guess lands near; then the range is halved as usual.
-    fn lookup(&self, fp: &[u8; 32]) -> Option<ChunkLocation> {
-        let (mut lo, mut hi) = (0u64, self.records);
-        let key = u64::from_be_bytes(*fp.first_chunk::<8>()?);
-        let mut guess = ((u128::from(key) * u128::from(self.records)) >> 64) as u64;
-        let mut step = 64u64;
-        while lo < hi {
-            let mid = guess.clamp(lo, hi - 1);
-            let r = self.record(mid).ok()?;
-            match r[..32].cmp(&fp[..]) {
-                std::cmp::Ordering::Equal => {
-                    let (_, k, len, offset) = decode(&r)?;
-                    let sector = *self.sectors.get(k as usize)?;
-                    return Some(ChunkLocation { sector, offset, len });
-                }
-                std::cmp::Ordering::Less => {
-                    lo = mid + 1;
-                    guess = lo.saturating_add(step).min(lo + (hi - lo) / 2);
-                }
-                std::cmp::Ordering::Greater => {
-                    hi = mid;
-                    guess = hi.saturating_sub(step).max(lo + (hi - lo) / 2);
-                }
-            }
-            step = step.saturating_mul(4);
-        }
-        None
-    }
+/// A run's name begins with a number that is higher for newer runs. Those of release 0.1.0 have none.
+fn serial(run: &Run) -> u64 {
+    let number = || run.path.as_ref()?.file_name()?.to_str()?.split_once('-')?.0.parse().ok();
+    number().unwrap_or(0)
 }
 
 impl ChunkIndex {
@@ -158,18 +86,23 @@ impl ChunkIndex {
         }
         // A run that is dropped for one sector knew of others too.
         let old = !dropped && runs.iter().any(|r| r.records > 0);
-        Ok(Self { dir: dir.to_owned(), table: table.clone(), runs: RwLock::new(runs), memory: RwLock::default(), old })
+        runs.sort_by_key(serial);
+        let chunks = RwLock::new(Chunks { committed: runs.len(), runs, ..Chunks::default() });
+        Ok(Self { temporary: false, chunks, old, ..Self::temporary(dir, table) })
     }
 
-    /// An index that keeps nothing on disk and knows nothing at first.
-    pub fn in_memory(table: &SectorTable) -> Self {
-        Self {
-            dir: PathBuf::new(),
-            table: table.clone(),
-            runs: RwLock::default(),
-            memory: RwLock::default(),
-            old: false,
-        }
+    /// An index that knows nothing at first and leaves nothing behind. It borrows space in `dir`.
+    pub fn temporary(dir: &Path, table: &SectorTable) -> Self {
+        let (dir, table) = (dir.to_owned(), table.clone());
+        Self { dir, temporary: true, table, chunks: RwLock::default(), memory_max: MEMORY_MAX, old: false }
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, Chunks> {
+        self.chunks.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, Chunks> {
+        self.chunks.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// True if it knew chunks when it was opened, and had to forget none.
@@ -179,102 +112,79 @@ impl ChunkIndex {
 
     /// Where a chunk of this fingerprint and length lies, if it is known.
     pub fn lookup(&self, fp: &[u8; 32], len: u64) -> Option<ChunkLocation> {
-        let memory = self.memory.read().unwrap_or_else(|e| e.into_inner());
-        let found = memory.get(fp).copied();
-        drop(memory);
-        let found = found.or_else(|| {
-            let runs = self.runs.read().unwrap_or_else(|e| e.into_inner());
-            runs.iter().rev().find_map(|r| r.lookup(fp))
-        })?;
+        let chunks = self.read();
+        let found = match chunks.memory.get(fp) {
+            Some(found) => *found,
+            None if chunks.filter.as_ref().is_some_and(|filter| !filter.may_hold(fp)) => return None,
+            None => chunks.runs.iter().rev().find_map(|run| run.lookup(fp))?,
+        };
         (u64::from(found.len) == len).then_some(found)
     }
 
     /// Remembers a chunk that was just placed.
     pub fn insert(&self, fp: [u8; 32], place: ChunkLocation) -> io::Result<()> {
-        let mut memory = self.memory.write().unwrap_or_else(|e| e.into_inner());
-        memory.insert(fp, place);
-        if memory.len() >= MEMORY_MAX && !self.dir.as_os_str().is_empty() {
-            let full = std::mem::take(&mut *memory);
-            drop(memory);
-            self.write_run(full.into_iter().collect())?;
+        let mut chunks = self.write();
+        chunks.memory.insert(fp, place);
+        if chunks.memory.len() < self.memory_max {
+            return Ok(());
         }
-        Ok(())
-    }
-
-    fn write_run(&self, mut all: Vec<([u8; 32], ChunkLocation)>) -> io::Result<()> {
-        all.sort_unstable_by_key(|a| a.0);
-        let mut numbers = HashMap::new();
-        let mut ids = Vec::new();
-        for (_, p) in &all {
-            numbers.entry(p.sector).or_insert_with(|| {
-                ids.push(self.table.id(p.sector).unwrap_or_default());
-                ids.len() as u32 - 1
-            });
+        if chunks.filter.is_none() {
+            let mut filter = Filter::new();
+            for chunk in chunks.runs.iter().flat_map(Run::chunks) {
+                filter.insert(&chunk?.0);
+            }
+            chunks.filter = Some(filter);
         }
-        let name = format!("{}.run", crate::ids::hex(&blake3::hash(&encode_key(&all)).as_bytes()[..12]));
-        let path = self.dir.join(name);
-        fsx::remove_file(&path)?;
-        let file = fsx::create_new(&path, 0o600)?;
-        fsx::gate(fsx::Call::Write)?;
-        let mut w = BufWriter::with_capacity(1 << 16, &file);
-        w.write_all(MAGIC)?;
-        w.write_all(&(ids.len() as u64).to_le_bytes())?;
-        w.write_all(&(all.len() as u64).to_le_bytes())?;
-        for id in &ids {
-            w.write_all(&id.0)?;
-        }
-        for (fp, p) in &all {
-            w.write_all(&encode(fp, numbers.get(&p.sector).copied().unwrap_or(0), p))?;
-        }
-        w.flush()?;
-        drop(w);
-        let run = Run {
-            path,
-            records_at: 24 + 16 * ids.len() as u64,
-            records: all.len() as u64,
-            sectors: ids.iter().map(|id| self.table.number(*id)).collect(),
-            file,
-        };
-        self.runs.write().unwrap_or_else(|e| e.into_inner()).push(run);
-        Ok(())
+        self.flush(&mut chunks)?;
+        let from = chunks.committed;
+        self.merge(&mut chunks.runs, from)
     }
 
     /// Writes what is in memory as a run, and merges runs when there are many. Call it once the sectors are sealed.
     pub fn commit(&self) -> io::Result<()> {
-        let memory = std::mem::take(&mut *self.memory.write().unwrap_or_else(|e| e.into_inner()));
-        if !memory.is_empty() {
-            self.write_run(memory.into_iter().collect())?;
-        }
-        let mut runs = self.runs.write().unwrap_or_else(|e| e.into_inner());
-        if runs.len() > RUNS_MAX && runs.iter().map(|r| r.records).sum::<u64>() <= 2 * MEMORY_MAX as u64 {
-            let old = std::mem::take(&mut *runs);
-            drop(runs);
-            let mut all = HashMap::new();
-            for run in &old {
-                for i in 0..run.records {
-                    if let Some((fp, k, len, offset)) = decode(&run.record(i)?)
-                        && let Some(sector) = run.sectors.get(k as usize)
-                    {
-                        all.insert(fp, ChunkLocation { sector: *sector, offset, len });
-                    }
-                }
-            }
-            self.write_run(all.into_iter().collect())?;
-            for run in old {
-                fsx::remove_file(&run.path)?;
-            }
-        }
+        let mut chunks = self.write();
+        self.flush(&mut chunks)?;
+        self.merge(&mut chunks.runs, 0)?;
+        chunks.committed = chunks.runs.len();
         Ok(())
     }
-}
 
-fn encode_key(all: &[([u8; 32], ChunkLocation)]) -> Vec<u8> {
-    let mut key = (all.len() as u64).to_le_bytes().to_vec();
-    for (fp, p) in all.iter().take(64) {
-        key.extend_from_slice(fp);
-        key.extend_from_slice(&p.offset.to_le_bytes());
+    /// Creates the file of a run that is newer than `runs`.
+    fn create(&self, runs: &[Run]) -> io::Result<(Option<PathBuf>, File)> {
+        if self.temporary {
+            return Ok((None, scratch::file(&self.dir)?));
+        }
+        fsx::create_dir_all(&self.dir, 0o700)?;
+        let serial = runs.last().map_or(0, serial).saturating_add(1);
+        let path = self.dir.join(format!("{serial}-{}.run", scratch::unique_name()));
+        fsx::create_new(&path, 0o600).map(|file| (Some(path), file))
     }
-    key
+
+    /// Moves the chunks in memory to a new run.
+    fn flush(&self, chunks: &mut Chunks) -> io::Result<()> {
+        if chunks.memory.is_empty() {
+            return Ok(());
+        }
+        let mut sorted: Vec<_> = chunks.memory.iter().map(|(fp, place)| (run::key(fp), fp, place)).collect();
+        sorted.sort_unstable();
+        if let Some(filter) = &mut chunks.filter {
+            sorted.iter().for_each(|(_, fp, _)| filter.insert(fp));
+        }
+        let sectors = chunks.memory.values().map(|place| place.sector).collect();
+        let sorted = sorted.into_iter().map(|(_, fp, place)| Ok((*fp, *place)));
+        chunks.runs.push(Run::write(self.create(&chunks.runs)?, &self.table, sectors, sorted)?);
+        chunks.memory.clear();
+        Ok(())
+    }
+
+    /// Merges the newest runs if that is due. Runs before `from` stay.
+    fn merge(&self, runs: &mut Vec<Run>, from: usize) -> io::Result<()> {
+        let is_due = |i: &usize| runs[*i].records * MERGE_RATIO <= runs[i + 1..].iter().map(|run| run.records).sum();
+        let Some(first) = (from..runs.len().saturating_sub(1)).find(is_due) else { return Ok(()) };
+        let sectors = runs[first..].iter().flat_map(|run| &run.sectors).copied().collect();
+        let merged = Run::write(self.create(runs)?, &self.table, sectors, run::merged(&runs[first..])?)?;
+        runs.splice(first.., [merged]).filter_map(|old| old.path).try_for_each(|path| fsx::remove_file(&path))
+    }
 }
 
 #[cfg(test)]
@@ -311,10 +221,10 @@ mod tests {
             assert_eq!(ix.lookup(&fp(7000), 10), None);
             assert_eq!(ix.lookup(&fp(7), 11), None);
         }
-        assert!(fsx::list(dir.path()).unwrap().len() <= RUNS_MAX + 1);
+        assert!(fsx::list(dir.path()).unwrap().len() <= MERGE_RATIO as usize);
         let one = dir.path().join(&fsx::list(dir.path()).unwrap()[0]);
         let mut bytes = std::fs::read(&one).unwrap();
-        let at = bytes.len() - 500 * RECORD + 45;
+        let at = bytes.len() - 500 * run::RECORD + 45;
         bytes[at] ^= 1; // an offset inside a record
         std::fs::write(&one, &bytes).unwrap();
         let damaged = ChunkIndex::open(dir.path(), &table, &|_| true).unwrap();
@@ -328,5 +238,39 @@ mod tests {
         assert!(!one.exists());
         let none = ChunkIndex::open(dir.path(), &table, &|_| false).unwrap();
         assert!(!none.knows_older() && fsx::list(dir.path()).unwrap().is_empty());
+    }
+
+    #[test]
+    fn many_chunks_take_bounded_memory_and_few_runs() {
+        let (dir, table) = (tempfile::tempdir().unwrap(), SectorTable::default());
+        let place =
+            |i: u32| ChunkLocation { sector: table.number(SectorId([i as u8 % 3; 16])), offset: i.into(), len: 1 };
+        let index = ChunkIndex { memory_max: 100, ..ChunkIndex::temporary(dir.path(), &table) };
+        for i in 0..20_000 {
+            index.insert(fp(i), place(i)).unwrap();
+            let chunks = index.read();
+            assert!(chunks.memory.len() < 100 && chunks.runs.len() <= 3 * MERGE_RATIO as usize);
+        }
+        assert!((0..20_000).all(|i| index.lookup(&fp(i), 1) == Some(place(i))));
+        assert!(!(20_000..21_000).any(|i| index.read().filter.as_ref().unwrap().may_hold(&fp(i))));
+        assert!(fsx::list(dir.path()).unwrap().is_empty());
+    }
+
+    #[test]
+    fn the_newest_place_counts_and_a_cut_backup_loses_only_its_own_chunks() {
+        let (dir, table) = (tempfile::tempdir().unwrap(), SectorTable::default());
+        let (sealed, unsealed) = (SectorId([1; 16]), SectorId([2; 16]));
+        let open = || ChunkIndex { memory_max: 10, ..ChunkIndex::open(dir.path(), &table, &|s| s == sealed).unwrap() };
+        let place = |sector, offset| ChunkLocation { sector: table.number(sector), offset, len: 1 };
+        for offset in 0..=20 {
+            let index = open();
+            index.insert(fp(0), place(sealed, offset)).unwrap();
+            index.commit().unwrap();
+            assert_eq!(open().lookup(&fp(0), 1), Some(place(sealed, offset)));
+        }
+        let cut = open();
+        (1..200).for_each(|i| cut.insert(fp(i), place(unsealed, 0)).unwrap());
+        assert_eq!(cut.lookup(&fp(0), 1), Some(place(sealed, 20)));
+        assert_eq!([0, 1].map(|i| open().lookup(&fp(i), 1)), [Some(place(sealed, 20)), None]);
     }
 }

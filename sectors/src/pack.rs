@@ -10,11 +10,14 @@
 //! Pieces carry a number; `place` puts them in that order, so the tar stream is in path order.
 
 mod feed;
+mod flags;
 mod fresh;
 mod image;
+mod links;
 mod moving;
 mod outlet;
 mod place;
+mod unit;
 mod untold;
 mod work;
 
@@ -90,8 +93,10 @@ pub struct PlacedPart {
 pub trait Sectors {
     /// Opens a sector. About `estimate` bytes are still to come; it must take at least `at_least`.
     fn open(&mut self, estimate: u64, at_least: u64) -> Result<OpenedSector, PackError>;
-    /// A complete sector: make it durable, then acknowledge it. `parts` come with their zstd frames, for the local copy.
-    fn seal(&mut self, sector: SectorId, done: Finished, parts: Vec<(PlacedPart, Vec<u8>)>) -> Result<(), PackError>;
+    /// Takes the zstd frames of a catalog part, for the local copy. The part counts only once its sector is sealed.
+    fn cache_part(&mut self, part: &PlacedPart, frames: &[u8]) -> Result<(), PackError>;
+    /// A complete sector: make it durable, then acknowledge it.
+    fn seal(&mut self, sector: SectorId, done: Finished, parts: Vec<PlacedPart>) -> Result<(), PackError>;
 }
 
 /// One source to pack.
@@ -179,7 +184,7 @@ pub struct Progress {
 pub struct PackReport {
     pub entries: u64,
     pub new_bytes: u64,
-    /// Attributes that could not be read. Their entries are stored without them.
+    /// Attributes that could not be read or kept. Their entries are stored without them.
     pub untold: Vec<Untold>,
     /// Files that changed while they were read.
     pub unsteady: Vec<Vec<u8>>,
@@ -207,16 +212,18 @@ const COARSE_TICK_MS: u64 = 2000;
 const REPORT_MAX: usize = 1000;
 
 /// Buffers that go round: fresh pages cost as much as the copying they are for.
-#[derive(Default)]
-struct Buffers(std::sync::Mutex<Vec<Vec<u8>>>);
-
-/// Read buffers and output buffers kept for reuse.
-const READ_BUFFERS_MAX: usize = 6;
-const RAW_BUFFERS_MAX: usize = 6;
+struct Buffers {
+    spare: std::sync::Mutex<Vec<Vec<u8>>>,
+    most: usize,
+}
 
 impl Buffers {
+    fn new(most: usize) -> Self {
+        Self { spare: Default::default(), most }
+    }
+
     fn pop(&self) -> Option<Vec<u8>> {
-        self.0.lock().unwrap_or_else(|e| e.into_inner()).pop()
+        self.spare.lock().unwrap_or_else(|e| e.into_inner()).pop()
     }
 
     /// A buffer of exactly `len` bytes, of any content. All of one pool are of one length.
@@ -232,9 +239,9 @@ impl Buffers {
     }
 
     /// Gives a buffer back.
-    fn give(&self, buf: Vec<u8>, most: usize) {
-        let mut all = self.0.lock().unwrap_or_else(|e| e.into_inner());
-        if all.len() < most {
+    fn give(&self, buf: Vec<u8>) {
+        let mut all = self.spare.lock().unwrap_or_else(|e| e.into_inner());
+        if buf.capacity() > 0 && all.len() < self.most {
             all.push(buf);
         }
     }
@@ -251,6 +258,7 @@ struct Shared<'a> {
     raws: Buffers,
     fresh: fresh::Fresh,
     untold: untold::Collected,
+    flagged: flags::Flagged,
     /// Tar bytes handed to `place` so far, and raw bytes still free in its sector: for "does this file fit?".
     fed: AtomicU64,
     placed: AtomicU64,
@@ -342,6 +350,8 @@ impl<'a, S: Sectors> Packer<'a, S> {
         moving: Option<Moving<'_>>,
         feed: impl FnOnce(&Shared<'_>, outlet::Outlet<'_>) -> Result<(), PackError> + Send,
     ) -> Result<PackReport, PackError> {
+        let threads = self.settings.threads.max(1);
+        let permits = threads * 2 + 1;
         let shared = Shared {
             moving,
             settings: self.settings,
@@ -349,16 +359,16 @@ impl<'a, S: Sectors> Packer<'a, S> {
             chunker: Chunker::new(self.gear),
             fingerprint_key: self.fingerprint_key,
             progress,
-            buffers: Buffers::default(),
-            raws: Buffers::default(),
+            // The first stage holds two more while it waits for a permit.
+            buffers: Buffers::new(permits + 2),
+            raws: Buffers::new(permits),
             fresh: fresh::Fresh::new(self.settings.fresh_after, task.still),
             untold: untold::Collected::default(),
+            flagged: flags::Flagged::default(),
             fed: AtomicU64::new(0),
             placed: AtomicU64::new(0),
             free: AtomicU64::new(0),
         };
-        let threads = self.settings.threads.max(1);
-        let permits = threads * 2 + 1;
         let (work_tx, work_rx) = bounded::<work::Piece>(permits);
         let (done_tx, done_rx) = bounded::<work::Done>(permits);
         let (permit_tx, permit_rx) = bounded::<()>(permits);
@@ -390,6 +400,7 @@ impl<'a, S: Sectors> Packer<'a, S> {
             let mut report = placed?;
             fed?;
             report.untold = shared.untold.all();
+            report.untold.extend(shared.flagged.report());
             Ok(report)
         })
     }

@@ -355,7 +355,7 @@ where
         if progress.stop.load(std::sync::atomic::Ordering::Relaxed) {
             return Err(RestoreError::Interrupted);
         }
-        if window.entries() >= WINDOW_ENTRIES || window.extents() >= WINDOW_EXTENTS {
+        if window.entries() + dirs.len() >= WINDOW_ENTRIES || window.extents() >= WINDOW_EXTENTS {
             window.run(place, sectors, settings, progress, &mut report)?;
             place.forget_stored();
             finish_dirs(&mut placer, &mut dirs, &mut report, |d| !is_below(&wish.entry.path, &d.entry.path));

@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 
+use crate::frames::{self, SeekTable};
 use crate::header::Header;
 use crate::ids::{CheckpointId, Digest, NodeId, SectorId, ZoneId};
 use crate::limits::{HEADER_LEN, SEGMENT_LEN, SEGMENTS_MAX};
+use crate::pax;
 use crate::stream::{Layout, Leaf, Piece, RecordKeys, Trailer, raw_id};
-use crate::{frames::SeekTable, pax};
 
 /// Where a sector's bytes go: a file that takes writes at any offset from many threads.
 pub trait SectorOut: Send + Sync {
@@ -164,6 +165,10 @@ impl SectorWriter {
     }
 
     fn take_buffer(&mut self) -> Result<Vec<u8>, SectorWriteError> {
+        // The buffer that came back last is the most likely to be in the processor's cache.
+        while !self.done.1.is_empty() {
+            self.collect()?;
+        }
         if let Some(b) = self.spare.pop() {
             return Ok(b);
         }
@@ -238,8 +243,15 @@ impl SectorWriter {
         Ok(())
     }
 
+    /// Adds tar bytes as one frame without compression.
+    pub fn add_stored(&mut self, tar: &[u8]) -> Result<(), SectorWriteError> {
+        frames::store_with(tar, |bytes| self.push_raw(bytes))?;
+        self.table.push(frames::stored_len(tar.len()) as u32, tar.len() as u32);
+        Ok(())
+    }
+
     /// Compresses and adds tar bytes as frames of their own.
-    pub fn add_tar(&mut self, writer: &mut crate::frames::FrameWriter, tar: &[u8]) -> Result<(), SectorWriteError> {
+    pub fn add_tar(&mut self, writer: &mut frames::FrameWriter, tar: &[u8]) -> Result<(), SectorWriteError> {
         let mut frame = Vec::new();
         for piece in tar.chunks(SEGMENT_LEN) {
             frame.clear();
@@ -250,11 +262,7 @@ impl SectorWriter {
     }
 
     /// Ends the sector: index member, end of tar, padding, seek table, leaf table, trailer.
-    pub fn finish(
-        mut self,
-        writer: &mut crate::frames::FrameWriter,
-        index_json: &[u8],
-    ) -> Result<Finished, SectorWriteError> {
+    pub fn finish(mut self, writer: &mut frames::FrameWriter, index_json: &[u8]) -> Result<Finished, SectorWriteError> {
         let mut tar = Vec::with_capacity(index_json.len() + 4096);
         pax::append_simple(&mut tar, ".zoneward/index.json", index_json.len() as u64);
         let index = (self.tar_len() + tar.len() as u64, index_json.len() as u64);
@@ -263,9 +271,7 @@ impl SectorWriter {
         pax::finish(&mut tar);
         self.add_tar(writer, &tar)?;
         let tar_len = self.tar_len();
-        let mut end = Vec::new();
-        let seek_table = self.table.finish(&mut end, self.raw_len);
-        self.push_raw(&end)?;
+        let seek_table = std::mem::take(&mut self.table).finish_with(self.raw_len, |bytes| self.push_raw(bytes))?;
         self.hand_over(true)?;
         while self.in_flight > 0 {
             self.collect()?;

@@ -400,7 +400,7 @@ fn rewrite(
     todo.iter().for_each(|t| groups.entry(std::cmp::Reverse(t.group)).or_default().push(t));
     let mut out = Rewritten::default();
     // Moved content: one index for sources that the zone may read, one for write-only sources.
-    let moved = [ChunkIndex::in_memory(zone.table()), ChunkIndex::in_memory(zone.table())];
+    let moved = [(); 2].map(|()| ChunkIndex::temporary(&zone.home.index(), zone.table()));
     for (of, group) in groups {
         let moved = &moved[usize::from(of.0.write_only)];
         write_group(zone, checkpoint, of.0, &group, &runs, &leave, &reading, moved, threads, progress, &mut out)?;

@@ -148,22 +148,14 @@ impl<'a> Provider<'a> {
         Ok(OpenedSector { facts, header: minted.header, keys: minted.keys, out: minted.out })
     }
 
-    fn seal_sector(
-        &mut self,
-        sector: SectorId,
-        done: Finished,
-        parts: Vec<(PlacedPart, Vec<u8>)>,
-    ) -> Result<(), ZoneError> {
+    fn seal_sector(&mut self, sector: SectorId, done: Finished, parts: Vec<PlacedPart>) -> Result<(), ZoneError> {
         let Some((copy, out)) = self.open.remove(&sector) else {
             return Err(ZoneError::Sector(format!("sector {sector} is not open")));
         };
         let mut placed = Vec::with_capacity(parts.len());
         let mut entries = 0;
         let mut refs: BTreeMap<LayerId, BTreeSet<SectorId>> = BTreeMap::new();
-        for (p, frames) in parts {
-            let path = self.zone.home.catalog_part(p.layer, p.part);
-            // A cache that knows whether it is whole: it need not be durable.
-            fsx::write_plainly(&path, &local_form(&frames), 0o600).map_err(crate::home::io_at("write", &path))?;
+        for p in parts {
             let PlacedPart { part, offset, length, .. } = p;
             entries += p.entries;
             refs.entry(p.layer).or_default().extend(p.refs);
@@ -211,7 +203,14 @@ impl Sectors for Provider<'_> {
         self.open_sector(class).map_err(|e| failed("a sector cannot be opened", e))
     }
 
-    fn seal(&mut self, sector: SectorId, done: Finished, parts: Vec<(PlacedPart, Vec<u8>)>) -> Result<(), PackError> {
+    fn cache_part(&mut self, part: &PlacedPart, frames: &[u8]) -> Result<(), PackError> {
+        let path = self.zone.home.catalog_part(part.layer, part.part);
+        // A cache that knows whether it is whole: it need not be durable.
+        let written = fsx::write_plainly(&path, &local_form(frames), 0o600).map_err(crate::home::io_at("write", &path));
+        written.map_err(|e| failed("the catalog cannot be written", e))
+    }
+
+    fn seal(&mut self, sector: SectorId, done: Finished, parts: Vec<PlacedPart>) -> Result<(), PackError> {
         self.seal_sector(sector, done, parts).map_err(|e| failed("a sector cannot be sealed", e))
     }
 }

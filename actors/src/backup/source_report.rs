@@ -63,7 +63,7 @@ pub(super) fn report_of(mut p: Planned, packed: PackReport) -> SourceReport {
     p.ready.notes.extend(packed.untold.iter().map(|u| {
         let more = if u.count > 1 { format!(", like {} more", u.count - 1) } else { String::new() };
         let first = if u.first.is_empty() { &p.source.path } else { &u.first };
-        told(first, &format!("stored without extended attributes that cannot be read{more}: {}", u.why))
+        told(first, &format!("stored without {}{more}: {}", u.what, u.why))
     }));
     SourceReport {
         source: p.source.id,

@@ -22,8 +22,12 @@ use crate::walk::{InUse, Seen};
 const BATCH_BYTES: u64 = 1 << 20;
 /// Entries in one batch.
 const BATCH_ENTRIES: usize = 2048;
-/// Bytes read of a large file at a time.
-const READ_LEN: usize = 2 << 20;
+/// Bytes read of a large file at a time. They are still in the processor's cache when they are cut.
+const READ_LEN: usize = 256 << 10;
+/// A piece is sent once its chunks have this many bytes.
+const PIECE_LEN: usize = 1 << 20;
+/// Room for the longest piece. Most pieces touch only the first pages.
+const BUFFER_LEN: usize = LOOK_AHEAD * CHUNK_MAX + 2 * READ_LEN;
 /// Stretches of data in a sparse file that fit the tar's own map; more go as extents.
 const SPARSE_MAP_MAX: usize = 10_000;
 /// Chunks at its start that tell whether a large file is known already.
@@ -147,6 +151,7 @@ impl Feed<'_> {
                 meta.ino = 0;
             }
             let xattrs = self.shared.untold.take(&seen.path, attrs::told_xattrs(&f));
+            self.shared.flagged.look(seen, &f);
             let image = self.task.image(seen, (&f, &meta), tries > 0, self.shared);
             (doubtful, whole_database) = (image.doubtful, image.whole);
             let (f, meta, still) = match image.copy {
@@ -244,7 +249,7 @@ struct Cutter<'f, 'a, 'b> {
 impl Cutter<'_, '_, '_> {
     /// Reads all spans, cuts chunks and sends pieces; the last piece stays with the caller.
     fn run(&mut self, spans: &[(u64, u64)]) -> Result<Cut, Behind> {
-        let buf = self.feed.shared.buffers.take_full(READ_LEN + CHUNK_MAX);
+        let buf = self.feed.shared.buffers.take_full(BUFFER_LEN);
         let mut cut = Cut { buf, used: 0, parts: Vec::new(), short: false, error: None };
         let mut at = 0;
         // Bytes at the end of the buffer that are not cut yet: always fewer than the largest chunk.
@@ -255,15 +260,17 @@ impl Cutter<'_, '_, '_> {
             }
             at = *start;
             while at < *end {
-                if cut.used >= CHUNK_MAX {
+                if cut.used - tail >= PIECE_LEN && (!self.first || cut.parts.len() >= LOOK_AHEAD) {
                     self.send_full(&mut cut, tail)?;
                 }
                 let want = ((end - at) as usize).min(READ_LEN);
                 self.read(&mut cut, at, want);
                 at += want as u64;
+                let (chunker, mut searched) = (&self.feed.shared.chunker, tail);
                 tail += want;
-                while let Some(n) = self.feed.shared.chunker.cut(&cut.buf[cut.used - tail..cut.used], at == *end) {
-                    cut.parts.push(Part::Data(n));
+                while let Some(n) = chunker.cut(&cut.buf[cut.used - tail..cut.used], searched, at == *end) {
+                    cut.parts.push(Part::Data(n, None));
+                    searched = 0;
                     tail -= n;
                 }
             }
@@ -292,10 +299,7 @@ impl Cutter<'_, '_, '_> {
 
     /// Sends what is cut and keeps the tail for the next piece.
     fn send_full(&mut self, cut: &mut Cut, tail: usize) -> Result<(), Behind> {
-        if cut.parts.is_empty() {
-            return Ok(());
-        }
-        let mut next = self.feed.shared.buffers.take_full(READ_LEN + CHUNK_MAX);
+        let mut next = self.feed.shared.buffers.take_full(BUFFER_LEN);
         next[..tail].copy_from_slice(&cut.buf[cut.used - tail..cut.used]);
         let full = std::mem::replace(&mut cut.buf, next);
         let parts = std::mem::take(&mut cut.parts);
@@ -304,8 +308,8 @@ impl Cutter<'_, '_, '_> {
         self.send(full, len, parts, None)
     }
 
-    fn send(&mut self, buf: Vec<u8>, len: usize, parts: Vec<Part>, end: Option<LargeEnd>) -> Result<(), Behind> {
-        if self.first && self.mode == Mode::Whole && self.starts_with_known(&buf, &parts) {
+    fn send(&mut self, buf: Vec<u8>, len: usize, mut parts: Vec<Part>, end: Option<LargeEnd>) -> Result<(), Behind> {
+        if self.first && self.mode == Mode::Whole && self.starts_with_known(&buf, &mut parts) {
             self.mode = Mode::Extents;
         }
         let whole = self.mode == Mode::Whole;
@@ -326,15 +330,15 @@ impl Cutter<'_, '_, '_> {
     }
 
     /// True if one of the first chunks is already stored: then only what is new will be.
-    fn starts_with_known(&self, buf: &[u8], parts: &[Part]) -> bool {
+    fn starts_with_known(&self, buf: &[u8], parts: &mut [Part]) -> bool {
         let shared = self.feed.shared;
         let mut at = 0;
-        parts.iter().take(LOOK_AHEAD).any(|p| match p {
+        parts.iter_mut().take(LOOK_AHEAD).any(|p| match p {
             Part::Hole(_) => false,
-            Part::Data(n) => {
-                let fp = blake3::keyed_hash(&shared.fingerprint_key, &buf[at..at + n]);
-                at += n;
-                shared.index.lookup(fp.as_bytes(), *n as u64).is_some()
+            Part::Data(n, hashed) => {
+                let fp = hashed.insert(blake3::keyed_hash(&shared.fingerprint_key, &buf[at..at + *n]).into());
+                at += *n;
+                shared.index.lookup(fp, *n as u64).is_some()
             }
         })
     }

@@ -7,12 +7,12 @@ use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 
 use super::outlet::{Behind, Outlet};
-use super::work::{HERE, News, PieceBody, Unit, Worker, member_name};
+use super::unit::{HERE, News, Unit};
+use super::work::{PieceBody, Worker, member_name};
 use super::{Moving, PackError, Shared};
 use crate::catalog::{CatalogError, Line};
 use crate::entry::{Entry, Extent, Kind};
 use crate::index::ChunkLocation;
-use crate::limits::FRAME_TAR_MAX;
 use crate::pax;
 use crate::restore::{NoCopy, open_frames};
 
@@ -307,7 +307,9 @@ impl Worker<'_> {
             };
             let old = std::mem::take(&mut e.extents);
             if old.is_empty() && self.shared.moving.is_some_and(|m| m.foreign.is_some()) {
+                let start = tar.len();
                 self.bare_member(&mut tar, &e);
+                unit.links.note(&e, start..tar.len());
             }
             // A file of one piece is an ordinary member again, as it was.
             let whole = e.meta.kind == Kind::File && old.len() == 1;
@@ -318,6 +320,7 @@ impl Worker<'_> {
                     if whole && content.len() as u64 == e.meta.size {
                         let name = member_name(&self.task.prefix, &e.path);
                         pax::append_header(&mut tar, &name, &e.meta, b"", &e.xattrs, e.meta.size, None);
+                        unit.links.note_holder(&e.path, &e.meta);
                         let at = tar.len() as u64;
                         tar.extend_from_slice(content);
                         tar.resize(tar.len() + pax::padding(e.meta.size), 0);
@@ -332,9 +335,7 @@ impl Worker<'_> {
             e.extents = new;
             unit.news.push(News::Moved(e, mover.unmoved.take()));
         }
-        for piece in tar.chunks(FRAME_TAR_MAX) {
-            unit.add_frame(&mut self.writer, piece)?;
-        }
+        unit.set_members(&mut self.writer, &tar)?;
         self.tar = tar;
         Ok(unit)
     }

@@ -7,8 +7,10 @@ use std::sync::atomic::Ordering;
 use crossbeam_channel::{Receiver, Sender};
 use serde::{Deserialize, Serialize};
 
-use super::work::{Done, HERE, Large, LargeEnd, News, Unit};
-use super::{PackError, PackReport, PlacedPart, RAW_BUFFERS_MAX, REPORT_MAX, Sectors, Shared, Task};
+use super::links::Holders;
+use super::unit::{Frame, HERE, News, Unit};
+use super::work::{Done, Large, LargeEnd};
+use super::{PackError, PackReport, PlacedPart, REPORT_MAX, Sectors, Shared, Task};
 use crate::catalog::{PartWriter, SectorTable};
 use crate::entry::{Entry, Extent, Kind, Meta};
 use crate::frames::FrameWriter;
@@ -56,7 +58,8 @@ pub struct IndexSystem {
 struct Open {
     writer: SectorWriter,
     number: u32,
-    parts: Vec<(PlacedPart, Vec<u8>)>,
+    parts: Vec<PlacedPart>,
+    holders: Holders,
 }
 
 /// The task under way.
@@ -103,6 +106,7 @@ impl<'a, S: Sectors> Placing<'a, S> {
         self.jobs = Some(jobs.clone());
         if let Some(open) = &mut self.open {
             open.writer.set_jobs(Some(jobs.clone()));
+            open.holders = Holders::default();
         }
         self.current = Some(Current {
             source: task.source,
@@ -134,7 +138,7 @@ impl<'a, S: Sectors> Placing<'a, S> {
         let o = self.sectors.open(estimate, at_least)?;
         let number = self.table.number(o.facts.sector);
         let writer = SectorWriter::begin(o.facts, &o.header, o.keys, o.out, self.jobs.clone())?;
-        self.open = Some(Open { writer, number, parts: Vec::new() });
+        self.open = Some(Open { writer, number, parts: Vec::new(), holders: Holders::default() });
         Ok(())
     }
 
@@ -170,8 +174,9 @@ impl<'a, S: Sectors> Placing<'a, S> {
             waiting.insert(piece.seq, piece);
             while let Some(piece) = waiting.remove(&next) {
                 for unit in piece.result? {
-                    self.unit(unit, shared)?;
+                    self.unit(unit, &piece.read, shared)?;
                 }
+                shared.buffers.give(piece.read);
                 self.tell_free(shared);
                 shared.placed.fetch_add(piece.tar_bound, Ordering::SeqCst);
                 next += 1;
@@ -187,10 +192,10 @@ impl<'a, S: Sectors> Placing<'a, S> {
         Ok(std::mem::take(&mut self.report))
     }
 
-    fn unit(&mut self, unit: Unit, shared: &Shared<'_>) -> Result<(), PackError> {
+    fn unit(&mut self, mut unit: Unit, read: &[u8], shared: &Shared<'_>) -> Result<(), PackError> {
         let inside = self.current.as_ref().is_some_and(|c| c.inside);
         let catalog = 300 * unit.news.len() as u64;
-        let need = unit.raw.len() as u64 + catalog;
+        let need = unit.raw_len() as u64 + catalog;
         if !inside && !unit.open_end && need > self.room() && !unit.frames.is_empty() {
             self.close_sector()?;
             let remaining = self.current.as_ref().map_or(0, |c| c.remaining);
@@ -198,24 +203,22 @@ impl<'a, S: Sectors> Placing<'a, S> {
         }
         let open = self.open.as_mut().ok_or(PackError::Threads)?;
         let base = open.writer.tar_len();
-        let mut at = 0;
-        let mut tar = 0;
-        for (raw_len, tar_len) in &unit.frames {
-            open.writer.add_frame(&unit.raw[at..at + raw_len], *tar_len)?;
-            at += raw_len;
-            tar += tar_len;
+        open.holders.remove_dangling(&mut unit, &mut self.writer)?;
+        for frame in &unit.frames {
+            match frame {
+                Frame::Packed { raw, tar_len } => open.writer.add_frame(&unit.raw[raw.clone()], *tar_len)?,
+                Frame::Stored(content) => open.writer.add_stored(&read[content.clone()])?,
+            }
         }
-        shared.progress.stored.fetch_add(unit.raw.len() as u64, Ordering::Relaxed);
+        shared.progress.stored.fetch_add(unit.raw_len() as u64, Ordering::Relaxed);
         if let Some(c) = &mut self.current {
-            c.remaining = c.remaining.saturating_sub(tar as u64);
+            c.remaining = c.remaining.saturating_sub(unit.tar_len() as u64);
             c.inside = unit.open_end;
         }
         for news in unit.news {
             self.news(news, base, shared)?;
         }
-        if unit.raw.capacity() > 0 {
-            shared.raws.give(unit.raw, RAW_BUFFERS_MAX);
-        }
+        shared.raws.give(unit.raw);
         let full = self.current.as_ref().and_then(|c| c.part.as_ref()).is_some_and(|p| p.len() >= PART_FLUSH_LEN);
         if full && !unit.open_end {
             self.flush_part()?;
@@ -428,7 +431,8 @@ impl<'a, S: Sectors> Placing<'a, S> {
             refs,
         };
         c.next_part += 1;
-        open.parts.push((placed, frames));
+        self.sectors.cache_part(&placed, &frames)?;
+        open.parts.push(placed);
         Ok(())
     }
 
@@ -438,7 +442,7 @@ impl<'a, S: Sectors> Placing<'a, S> {
         let catalogs = open
             .parts
             .iter()
-            .map(|(p, _)| IndexPart {
+            .map(|p| IndexPart {
                 source: p.source,
                 layer: p.layer,
                 part: p.part,

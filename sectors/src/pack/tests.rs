@@ -1,6 +1,8 @@
 //! Packing and restoring without a zone around: sectors in memory, real files.
 
+mod cost;
 mod live;
+mod tar;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -32,8 +34,9 @@ fn owner() -> SigningKey {
     SigningKey::from_seed(&Secret32([7; 32]))
 }
 
+/// A sector, and the number of reads from it.
 #[derive(Default)]
-struct Bytes(Mutex<Vec<u8>>);
+struct Bytes(Mutex<Vec<u8>>, AtomicU64);
 
 impl SectorOut for Bytes {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -51,6 +54,7 @@ impl SectorIn for Bytes {
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        self.1.fetch_add(1, Ordering::SeqCst);
         let all = self.0.lock().unwrap();
         let from = all.get(offset as usize..offset as usize + buf.len());
         buf.copy_from_slice(from.ok_or(io::ErrorKind::UnexpectedEof)?);
@@ -64,6 +68,8 @@ struct Shelf {
     table: SectorTable,
     sectors: BTreeMap<SectorId, (Header, Secret32, Arc<Bytes>)>,
     parts: Vec<(SectorId, PlacedPart, Vec<u8>)>,
+    /// The frames of the parts in the open sector.
+    cached: Vec<Vec<u8>>,
     /// The error that stopped every read, if any.
     away: Option<io::ErrorKind>,
     /// A program that writes while files are read.
@@ -88,7 +94,15 @@ impl Databases for Writer {
 impl Shelf {
     fn new(class_log2: u8) -> Self {
         let table = SectorTable::default();
-        Self { class_log2, table, sectors: BTreeMap::new(), parts: Vec::new(), away: None, writer: None }
+        Self {
+            class_log2,
+            table,
+            sectors: BTreeMap::new(),
+            parts: Vec::new(),
+            cached: Vec::new(),
+            away: None,
+            writer: None,
+        }
     }
 
     /// The catalog of the layers in this order.
@@ -137,8 +151,13 @@ impl Sectors for Shelf {
         Ok(OpenedSector { facts, header, keys, out })
     }
 
-    fn seal(&mut self, sector: SectorId, _: Finished, parts: Vec<(PlacedPart, Vec<u8>)>) -> Result<(), PackError> {
-        self.parts.extend(parts.into_iter().map(|(p, frames)| (sector, p, frames)));
+    fn cache_part(&mut self, _: &PlacedPart, frames: &[u8]) -> Result<(), PackError> {
+        self.cached.push(frames.to_vec());
+        Ok(())
+    }
+
+    fn seal(&mut self, sector: SectorId, _: Finished, parts: Vec<PlacedPart>) -> Result<(), PackError> {
+        self.parts.extend(parts.into_iter().zip(self.cached.drain(..)).map(|(p, frames)| (sector, p, frames)));
         Ok(())
     }
 }
@@ -205,7 +224,7 @@ fn pack_as(
     // Where a program writes, all files changed just now.
     let settings = if shelf.writer.is_some() { Settings::of_live(2, 2, 0) } else { Settings::of_stored(2, 2) };
     let table = shelf.table.clone();
-    let index = ChunkIndex::in_memory(&table);
+    let index = ChunkIndex::temporary(&std::env::temp_dir(), &table);
     let gear = std::array::from_fn(|i| (i as u64 + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15));
     let mut packer = Packer::new(&settings, &index, &table, &gear, KEY, shelf).unwrap();
     let report = packer.run(&task, changes.into_iter(), 0, &Progress::default()).unwrap();
@@ -497,7 +516,7 @@ fn a_pack_that_is_stopped_says_so() {
     let mut shelf = Shelf::new(24);
     let settings = Settings::of_stored(2, 2);
     let table = shelf.table.clone();
-    let index = ChunkIndex::in_memory(&table);
+    let index = ChunkIndex::temporary(&std::env::temp_dir(), &table);
     let mut packer = Packer::new(&settings, &index, &table, &[1; 256], KEY, &mut shelf).unwrap();
     let task = Task {
         source: SOURCE,

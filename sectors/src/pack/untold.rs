@@ -9,6 +9,8 @@ use crate::entry::Xattrs;
 /// Entries that are stored without some of their attributes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Untold {
+    /// The kind of attribute, in words.
+    pub what: &'static str,
     pub why: String,
     pub count: u64,
     pub first: Vec<u8>,
@@ -18,11 +20,25 @@ pub struct Untold {
 const REASONS_MAX: usize = 10;
 
 #[derive(Default)]
-struct Reason {
+pub(super) struct Reason {
     count: u64,
     first: Vec<u8>,
     /// A file that changes is read several times.
     last: Vec<u8>,
+}
+
+impl Reason {
+    pub fn add(&mut self, path: &[u8]) {
+        if self.count == 0 {
+            self.first = path.to_vec();
+        }
+        self.count += u64::from(self.count == 0 || self.last != path);
+        self.last = path.to_vec();
+    }
+
+    pub fn report(&self, what: &'static str, why: String) -> Untold {
+        Untold { what, why, count: self.count, first: self.first.clone() }
+    }
 }
 
 #[derive(Default)]
@@ -35,12 +51,7 @@ impl Collected {
             let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             let why = e.to_string();
             if all.len() < REASONS_MAX || all.contains_key(&why) {
-                let reason = all.entry(why).or_default();
-                if reason.count == 0 {
-                    reason.first = path.to_vec();
-                }
-                reason.count += u64::from(reason.count == 0 || reason.last != path);
-                reason.last = path.to_vec();
+                all.entry(why).or_default().add(path);
             }
         }
         told.xattrs
@@ -48,7 +59,7 @@ impl Collected {
 
     pub fn all(&self) -> Vec<Untold> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.iter().map(|(why, r)| Untold { why: why.clone(), count: r.count, first: r.first.clone() }).collect()
+        all.iter().map(|(why, r)| r.report("extended attributes that cannot be read", why.clone())).collect()
     }
 }
 

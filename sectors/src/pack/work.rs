@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 
 use crossbeam_channel::{Receiver, Sender, select_biased};
 
-use super::moving::Unmoved;
-use super::{PackError, READ_BUFFERS_MAX, Shared, Task};
+use super::unit::{HERE, News, Unit};
+use super::{PackError, Shared, Task};
 use crate::attrs;
 use crate::catalog::Line;
 use crate::diff::Change;
@@ -20,8 +20,6 @@ use crate::pax;
 use crate::sector_writer::SealJob;
 use crate::walk::{Fallback, Seen};
 
-/// Stands in an extent for the sector that `place` is about to choose; offsets then count from the unit's start.
-pub(super) const HERE: u32 = u32::MAX;
 /// Tar bytes in one frame of a large file, about: at least one chunk.
 const FRAME_LEN: usize = 1 << 20;
 /// How often a small file is read again when it changed meanwhile.
@@ -77,7 +75,8 @@ pub(super) enum Mode {
 }
 
 pub(super) enum Part {
-    Data(usize),
+    /// A chunk's length, and its fingerprint if the first stage needed it already.
+    Data(usize, Option<[u8; 32]>),
     Hole(u64),
 }
 
@@ -96,64 +95,8 @@ pub(super) struct Done {
     pub seq: u64,
     pub tar_bound: u64,
     pub result: Result<Vec<Unit>, PackError>,
-}
-
-/// Frames that belong together in one sector, and what they bring.
-#[derive(Default)]
-pub(super) struct Unit {
-    /// Compressed frames, one after another, with (compressed, tar) length of each.
-    pub raw: Vec<u8>,
-    pub frames: Vec<(usize, usize)>,
-    /// A large member runs on into the next unit: nothing may come between.
-    pub open_end: bool,
-    pub news: Vec<News>,
-}
-
-pub(super) enum News {
-    Entry(Entry),
-    /// A further name; it cannot be had without the first.
-    Link(Entry, Fallback),
-    Gone(Vec<u8>),
-    /// As the base has it.
-    Kept(Entry),
-    /// As it was, with its content elsewhere; and what of that could not be moved.
-    Moved(Entry, Option<Unmoved>),
-    /// Content of the current large file that could not be moved.
-    Unmoved(Unmoved),
-    /// The entry of a large file that was moved. It follows its extents.
-    MovedLarge(Entry, Option<Unmoved>),
-    /// More extents of the large file under way.
-    Extents(Vec<Extent>),
-    /// The large file is complete.
-    LargeEnd(Arc<Large>, LargeEnd),
-    Failed {
-        path: Vec<u8>,
-        error: io::Error,
-        fallback: Fallback,
-    },
-    Unsteady(Vec<u8>),
-}
-
-impl Unit {
-    /// Tar bytes so far.
-    fn tar_len(&self) -> usize {
-        self.frames.iter().map(|f| f.1).sum()
-    }
-
-    pub(super) fn add_frame(&mut self, writer: &mut FrameWriter, tar: &[u8]) -> Result<(), PackError> {
-        let before = self.raw.len();
-        writer.append(tar, &mut self.raw).map_err(PackError::Compress)?;
-        self.frames.push((self.raw.len() - before, tar.len()));
-        Ok(())
-    }
-
-    /// For a stretch of one file: a look at samples tells whether compressing is worth it.
-    pub(super) fn add_uniform(&mut self, writer: &mut FrameWriter, tar: &[u8]) -> Result<(), PackError> {
-        let before = self.raw.len();
-        writer.append_uniform(tar, &mut self.raw).map_err(PackError::Compress)?;
-        self.frames.push((self.raw.len() - before, tar.len()));
-        Ok(())
-    }
+    /// The read buffer of a large file. Stored frames point into it.
+    pub read: Vec<u8>,
 }
 
 /// A member's name: the source's path, then the path inside.
@@ -183,7 +126,7 @@ pub(super) fn run(
         Ok(writer) => Worker { shared, task, writer, tar: Vec::new() },
         // Without a compressor this thread can still seal; the others pack. All fail the same way.
         Err(e) => {
-            let failed = Done { seq: 0, tar_bound: 0, result: Err(PackError::Compress(e)) };
+            let failed = Done { seq: 0, tar_bound: 0, result: Err(PackError::Compress(e)), read: Vec::new() };
             let _ = done.send(failed);
             return;
         }
@@ -202,8 +145,9 @@ pub(super) fn run(
             recv(if more_work { work } else { &never_work }) -> piece => match piece {
                 Ok(piece) => {
                     let (seq, tar_bound) = (piece.seq, piece.tar_bound);
-                    let result = worker.piece(piece);
-                    let sent = done.as_ref().is_some_and(|d| d.send(Done { seq, tar_bound, result }).is_ok());
+                    let mut read = Vec::new();
+                    let result = worker.piece(piece, &mut read);
+                    let sent = done.as_ref().is_some_and(|d| d.send(Done { seq, tar_bound, result, read }).is_ok());
                     if !sent {
                         (more_work, done) = (false, None);
                     }
@@ -222,16 +166,15 @@ pub(super) struct Worker<'a> {
 }
 
 impl Worker<'_> {
-    fn piece(&mut self, piece: Piece) -> Result<Vec<Unit>, PackError> {
+    fn piece(&mut self, piece: Piece, read: &mut Vec<u8>) -> Result<Vec<Unit>, PackError> {
         match piece.body {
             PieceBody::Batch(changes) => Ok(vec![self.batch(changes)?]),
             PieceBody::Large { large, mode, head, buf, parts, pad, end } => {
-                let units = match mode {
-                    Mode::Whole => vec![self.whole(&head, &buf, &parts, pad, end.is_none())?],
+                let mut units = match mode {
+                    Mode::Whole => vec![self.whole(&large, &head, &buf, &parts, pad, end.is_none())?],
                     Mode::Extents => self.extents(piece.seq, &buf, &parts)?,
                 };
-                self.shared.buffers.give(buf, READ_BUFFERS_MAX);
-                let mut units = units;
+                *read = buf;
                 if let Some(end) = end {
                     units.push(Unit { news: vec![News::LargeEnd(large, end)], ..Unit::default() });
                 }
@@ -258,10 +201,19 @@ impl Worker<'_> {
         Some(Extent::Data { sector: p.sector, offset: p.offset, len, fingerprint: *fingerprint })
     }
 
-    fn whole(&mut self, head: &[u8], buf: &[u8], parts: &[Part], pad: usize, open: bool) -> Result<Unit, PackError> {
+    fn whole(
+        &mut self,
+        large: &Large,
+        head: &[u8],
+        buf: &[u8],
+        parts: &[Part],
+        pad: usize,
+        open: bool,
+    ) -> Result<Unit, PackError> {
         let mut unit = Unit { open_end: open, raw: self.shared.raws.take(), ..Unit::default() };
         if !head.is_empty() {
             unit.add_frame(&mut self.writer, head)?;
+            unit.links.note_holder(&large.path, &large.meta);
         }
         let mut extents = Vec::with_capacity(parts.len());
         let (mut at, mut frame_from) = (0, 0);
@@ -269,19 +221,19 @@ impl Worker<'_> {
         for part in parts {
             match *part {
                 Part::Hole(n) => extents.push(Extent::Hole(n)),
-                Part::Data(n) => {
-                    let fingerprint = self.fingerprint(&buf[at..at + n]);
+                Part::Data(n, hashed) => {
+                    let fingerprint = hashed.unwrap_or_else(|| self.fingerprint(&buf[at..at + n]));
                     extents.push(Extent::Data { sector: HERE, offset: (base + at) as u64, len: n as u64, fingerprint });
                     at += n;
                     if at - frame_from >= FRAME_LEN {
-                        unit.add_uniform(&mut self.writer, &buf[frame_from..at])?;
+                        unit.add_read(&mut self.writer, buf, frame_from..at)?;
                         frame_from = at;
                     }
                 }
             }
         }
         if at > frame_from {
-            unit.add_uniform(&mut self.writer, &buf[frame_from..at])?;
+            unit.add_read(&mut self.writer, buf, frame_from..at)?;
         }
         if pad > 0 {
             unit.add_frame(&mut self.writer, &[0; 512][..pad])?;
@@ -298,10 +250,10 @@ impl Worker<'_> {
         for part in parts {
             match *part {
                 Part::Hole(n) => extents.push(Extent::Hole(n)),
-                Part::Data(n) => {
+                Part::Data(n, hashed) => {
                     let data = &buf[at..at + n];
                     at += n;
-                    let fingerprint = self.fingerprint(data);
+                    let fingerprint = hashed.unwrap_or_else(|| self.fingerprint(data));
                     if let Some(known) = self.known(&fingerprint, n) {
                         extents.push(known);
                         continue;
@@ -312,9 +264,9 @@ impl Worker<'_> {
                     pax::append_simple(&mut head, &name, n as u64);
                     let offset = head.len() as u64;
                     extents.push(Extent::Data { sector: HERE, offset, len: n as u64, fingerprint });
-                    let mut unit = Unit::default();
+                    let mut unit = Unit { raw: self.shared.raws.take(), ..Unit::default() };
                     unit.add_frame(&mut self.writer, &head)?;
-                    unit.add_uniform(&mut self.writer, data)?;
+                    unit.add_read(&mut self.writer, buf, at - n..at)?;
                     let pad = pax::padding(n as u64);
                     if pad > 0 {
                         unit.add_frame(&mut self.writer, &[0; 512][..pad])?;
@@ -334,6 +286,7 @@ impl Worker<'_> {
         let mut tar = std::mem::take(&mut self.tar);
         tar.clear();
         for change in changes {
+            let start = tar.len();
             let news = match change {
                 Change::Gone(path) => News::Gone(path),
                 Change::Keep(entry) => News::Kept(entry),
@@ -341,12 +294,12 @@ impl Worker<'_> {
                 Change::Put(seen) if seen.meta.kind == Kind::File => self.small(&mut tar, &seen, &mut unit.news),
                 Change::Put(seen) => self.other(&mut tar, &seen),
             };
+            if let News::Entry(entry) | News::Link(entry, _) = &news {
+                unit.links.note(entry, start..tar.len());
+            }
             unit.news.push(news);
         }
-        // One frame as a rule; a batch is cut only where many headers make it longer than a frame may be.
-        for piece in tar.chunks(crate::limits::FRAME_TAR_MAX) {
-            unit.add_frame(&mut self.writer, piece)?;
-        }
+        unit.set_members(&mut self.writer, &tar)?;
         self.tar = tar;
         Ok(unit)
     }
@@ -373,6 +326,9 @@ impl Worker<'_> {
             let link = if seen.meta.kind == Kind::Symlink { seen.read_link()? } else { Vec::new() };
             Ok((self.shared.untold.take(&seen.path, seen.xattrs()?), link))
         };
+        if let Some(dir) = seen.open_dir() {
+            self.shared.flagged.look(seen, dir);
+        }
         match read() {
             Ok((xattrs, link)) => {
                 let name = member_name(&self.task.prefix, &seen.path);
@@ -418,6 +374,7 @@ impl Worker<'_> {
             return Err(io::Error::other("it grew while it was scanned; the next backup takes it"));
         }
         let xattrs = self.shared.untold.take(&seen.path, attrs::told_xattrs(&file));
+        self.shared.flagged.look(seen, &file);
         let image = self.task.image(seen, (&file, &meta), left + 1 < SMALL_RETRIES, self.shared);
         let doubtful = image.doubtful;
         let (image, mut meta) = match image.copy {

@@ -1,0 +1,180 @@
+//! One file of the chunk index: a header, the ids of its sectors, and records sorted by fingerprint.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, BinaryHeap};
+use std::fs::File;
+use std::io::{self, BufWriter, Read, Write};
+use std::path::{Path, PathBuf};
+
+use super::ChunkLocation;
+use crate::catalog::SectorTable;
+use crate::fsx;
+use crate::ids::SectorId;
+use crate::scratch::Section;
+
+pub(super) const RECORD: usize = 56;
+const MAGIC: &[u8; 8] = b"ZWRUN\x01\0\0";
+/// Records that a lookup reads at a time.
+const BLOCK: usize = 64;
+/// Reads that a lookup aims by the fingerprint's value. Later ones halve the range, so a damaged run stays cheap.
+const GUESSES: u32 = 4;
+
+pub(super) type Chunk = ([u8; 32], ChunkLocation);
+
+pub(super) struct Run {
+    /// `None` for a temporary file.
+    pub path: Option<PathBuf>,
+    file: File,
+    /// Number within the run to process-wide number.
+    pub sectors: Vec<u32>,
+    records_at: u64,
+    pub records: u64,
+}
+
+/// The first bytes of a fingerprint, as a number that sorts like it.
+pub(super) fn key(fp: &[u8]) -> u64 {
+    fp.first_chunk().copied().map_or(0, u64::from_be_bytes)
+}
+
+fn check(record: &[u8]) -> [u8; 8] {
+    let mut out = [0u8; 8];
+    out.copy_from_slice(&blake3::hash(record).as_bytes()[..8]);
+    out
+}
+
+fn encode(fp: &[u8; 32], sector: u32, place: &ChunkLocation) -> [u8; RECORD] {
+    let mut r = [0u8; RECORD];
+    r[..32].copy_from_slice(fp);
+    r[32..36].copy_from_slice(&sector.to_le_bytes());
+    r[36..40].copy_from_slice(&place.len.to_le_bytes());
+    r[40..48].copy_from_slice(&place.offset.to_le_bytes());
+    let c = check(&r[..48]);
+    r[48..].copy_from_slice(&c);
+    r
+}
+
+fn decode(r: &[u8; RECORD]) -> Option<([u8; 32], u32, u32, u64)> {
+    if check(&r[..48]) != r[48..] {
+        return None;
+    }
+    let fp = *r.first_chunk::<32>()?;
+    let word = |i: usize| r[i..i + 4].try_into().ok().map(u32::from_le_bytes);
+    Some((fp, word(32)?, word(36)?, r[40..48].try_into().ok().map(u64::from_le_bytes)?))
+}
+
+impl Run {
+    pub fn open(path: &Path, table: &SectorTable, alive: &dyn Fn(SectorId) -> bool) -> io::Result<Option<Self>> {
+        let file = fsx::open_read(path)?;
+        let len = file.metadata()?.len();
+        let mut head = [0u8; 24];
+        if len < 24 || fsx::read_full_at(&file, &mut head, 0)? < 24 || &head[..8] != MAGIC {
+            return Ok(None);
+        }
+        let word = |i: usize| u64::from_le_bytes(head[i..i + 8].try_into().unwrap_or_default());
+        let (n_sectors, records) = (word(8), word(16));
+        let records_at = 24 + n_sectors.saturating_mul(16);
+        if n_sectors > 1 << 20
+            || Some(len) != records.checked_mul(RECORD as u64).and_then(|n| n.checked_add(records_at))
+        {
+            return Ok(None);
+        }
+        let mut ids = vec![0u8; n_sectors as usize * 16];
+        fsx::read_exact_at(&file, &mut ids, 24)?;
+        let (ids, _) = ids.as_chunks::<16>();
+        if ids.iter().any(|id| !alive(SectorId(*id))) {
+            return Ok(None);
+        }
+        let sectors = ids.iter().map(|id| table.number(SectorId(*id))).collect();
+        Ok(Some(Self { path: Some(path.to_owned()), file, sectors, records_at, records }))
+    }
+
+    /// Fills an empty file with sorted chunks that lie in `sectors`. The header comes last, so a cut run is invalid.
+    pub fn write(
+        (path, file): (Option<PathBuf>, File),
+        table: &SectorTable,
+        sectors: BTreeSet<u32>,
+        chunks: impl Iterator<Item = io::Result<Chunk>>,
+    ) -> io::Result<Self> {
+        let sectors = Vec::from_iter(sectors);
+        fsx::gate(fsx::Call::Write)?;
+        let mut out = BufWriter::with_capacity(1 << 16, &file);
+        out.write_all(&[0; 24])?;
+        for sector in &sectors {
+            out.write_all(&table.id(*sector).unwrap_or_default().0)?;
+        }
+        let mut records = 0u64;
+        for chunk in chunks {
+            let (fp, place) = chunk?;
+            out.write_all(&encode(&fp, sectors.partition_point(|s| *s < place.sector) as u32, &place))?;
+            records += 1;
+        }
+        out.flush()?;
+        drop(out);
+        let count = sectors.len() as u64;
+        fsx::write_all_at(&file, [*MAGIC, count.to_le_bytes(), records.to_le_bytes()].as_flattened(), 0)?;
+        Ok(Self { path, file, sectors, records_at: 24 + 16 * count, records })
+    }
+
+    fn offset(&self, record: u64) -> u64 {
+        self.records_at + record * RECORD as u64
+    }
+
+    fn chunk(&self, record: &[u8; RECORD]) -> Option<Chunk> {
+        let (fp, k, len, offset) = decode(record)?;
+        Some((fp, ChunkLocation { sector: *self.sectors.get(k as usize)?, offset, len }))
+    }
+
+    /// All chunks in order, without those whose records are damaged.
+    pub fn chunks(&self) -> impl Iterator<Item = io::Result<Chunk>> {
+        let mut input = Section::buffered(&self.file, self.offset(0)..self.offset(self.records));
+        (0..self.records).filter_map(move |_| {
+            let mut record = [0; RECORD];
+            input.read_exact(&mut record).map(|()| self.chunk(&record)).transpose()
+        })
+    }
+
+    /// Fingerprints are uniform, so the difference of two tells how far apart they lie. Two reads usually suffice.
+    pub fn lookup(&self, fp: &[u8; 32]) -> Option<ChunkLocation> {
+        let distance = |from: u64| ((u128::from(key(fp).abs_diff(from)) * u128::from(self.records)) >> 64) as u64;
+        let (mut lo, mut hi, mut guess, mut reads) = (0, self.records, distance(0), 0);
+        let mut room = [[0; RECORD]; BLOCK];
+        while lo < hi {
+            let len = (hi - lo).min(BLOCK as u64);
+            let middle = if reads < GUESSES { guess } else { lo.midpoint(hi) };
+            let start = middle.saturating_sub(len / 2).clamp(lo, hi - len);
+            let block = &mut room[..len as usize];
+            fsx::read_exact_at(&self.file, block.as_flattened_mut(), self.offset(start)).ok()?;
+            reads += 1;
+            match block.binary_search_by(|record| record[..32].cmp(fp)) {
+                Ok(i) => return self.chunk(&block[i]).map(|(_, place)| place),
+                Err(0) => (hi, guess) = (start, start.saturating_sub(distance(key(&block[0])))),
+                Err(i) if i == block.len() => (lo, guess) = (start + len, start + len + distance(key(&block[i - 1]))),
+                Err(_) => break,
+            }
+        }
+        None
+    }
+}
+
+/// The chunks of several runs in one order. Of equal fingerprints, the one of the last run counts.
+pub(super) fn merged(runs: &[Run]) -> io::Result<impl Iterator<Item = io::Result<Chunk>>> {
+    let mut inputs: Vec<_> = runs.iter().rev().map(Run::chunks).collect();
+    let mut head = move |i: usize| inputs[i].next().transpose().map(|c| c.map(|(fp, place)| Reverse((fp, i, place))));
+    let mut heads = BinaryHeap::new();
+    for i in 0..runs.len() {
+        heads.extend(head(i)?);
+    }
+    let mut last = None;
+    Ok(std::iter::from_fn(move || {
+        loop {
+            let Reverse((fp, i, place)) = heads.pop()?;
+            match head(i) {
+                Ok(next) => heads.extend(next),
+                Err(e) => return Some(Err(e)),
+            }
+            if last.replace(fp) != Some(fp) {
+                return Some(Ok((fp, place)));
+            }
+        }
+    }))
+}

@@ -1,0 +1,61 @@
+//! Flags set with `chattr`. The catalog has no field for them, so a backup reports the entries that have some.
+
+use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+
+use rustix::fs::{IFlags, ioctl_getflags};
+use rustix::io::Errno;
+
+use super::untold::{Reason, Untold};
+use crate::walk::Seen;
+
+/// Flags that people set, with their letters. File systems set most others by themselves.
+const LETTERS: [(IFlags, char); 7] = [
+    (IFlags::APPEND, 'a'),
+    (IFlags::NODUMP, 'd'),
+    (IFlags::IMMUTABLE, 'i'),
+    (IFlags::NOATIME, 'A'),
+    (IFlags::NOCOW, 'C'),
+    (IFlags::DIRSYNC, 'D'),
+    (IFlags::SYNC, 'S'),
+];
+
+#[derive(Default)]
+pub(super) struct Flagged {
+    /// All flags that were found, and their entries.
+    found: Mutex<(u32, Reason)>,
+    /// The last device that knew no flags. It is not asked again, because on a share each question is a round trip.
+    without: AtomicU64,
+}
+
+fn letters(bits: u32) -> String {
+    LETTERS.iter().filter(|(flag, _)| flag.bits() & bits != 0).map(|(_, letter)| letter).collect()
+}
+
+impl Flagged {
+    pub fn look(&self, seen: &Seen, file: impl AsFd) {
+        let device = seen.file_key().0;
+        if self.without.load(Ordering::Relaxed) == device {
+            return;
+        }
+        match ioctl_getflags(file) {
+            Ok(flags) if !letters(flags.bits()).is_empty() => {
+                let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+                found.0 |= flags.bits();
+                found.1.add(&seen.path);
+            }
+            Err(Errno::NOTTY | Errno::NOTSUP | Errno::NOSYS | Errno::INVAL) => {
+                self.without.store(device, Ordering::Relaxed);
+            }
+            // Flags never cost a file its content.
+            _ => {}
+        }
+    }
+
+    pub fn report(&self) -> Option<Untold> {
+        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let why = format!("a restore does not set them again (+{})", letters(found.0));
+        (found.0 != 0).then(|| found.1.report("chattr flags", why))
+    }
+}

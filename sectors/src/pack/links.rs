@@ -1,0 +1,83 @@
+//! Hard links in the tar. `tar` fails on a link whose file has no member before it in the same sector.
+//!
+//! A worker does not know the sector yet, so it writes every link. The last stage removes those that would dangle. The
+//! catalog names them in any case.
+
+use std::collections::HashSet;
+use std::ops::Range;
+
+use super::PackError;
+use super::unit::{HERE, News, Unit};
+use crate::entry::{Entry, Extent, Kind, Meta};
+use crate::frames::FrameWriter;
+
+/// Files with several names that are remembered for one sector: about 8 MiB. Links to further ones get no member.
+const HOLDERS_MAX: usize = 200_000;
+
+/// The members of a unit that have several names. Paths are kept as hashes.
+#[derive(Default)]
+pub(super) struct Links {
+    holders: Vec<blake3::Hash>,
+    /// The range of each link in the unit's tar, and the path that it points to.
+    members: Vec<(Range<usize>, blake3::Hash)>,
+    /// The unit's tar, if it has links.
+    tar: Vec<u8>,
+}
+
+impl Links {
+    /// Notes the member of an entry. An empty range means that the entry has none.
+    pub fn note(&mut self, entry: &Entry, member: Range<usize>) {
+        match entry.meta.kind {
+            _ if member.is_empty() => {}
+            Kind::HardLink => self.members.push((member, blake3::hash(&entry.link))),
+            _ => self.note_holder(&entry.path, &entry.meta),
+        }
+    }
+
+    pub fn note_holder(&mut self, path: &[u8], meta: &Meta) {
+        if meta.nlink > 1 && meta.kind != Kind::Dir {
+            self.holders.push(blake3::hash(path));
+        }
+    }
+
+    pub fn keep_tar(&mut self, tar: &[u8]) {
+        if !self.members.is_empty() {
+            self.tar = tar.to_vec();
+        }
+    }
+}
+
+/// The files of one source that links in the open sector may point to.
+#[derive(Default)]
+pub(super) struct Holders(HashSet<blake3::Hash>);
+
+impl Holders {
+    /// Takes the sector's next unit, and compresses it again without its dangling links if it has any.
+    pub fn remove_dangling(&mut self, unit: &mut Unit, writer: &mut FrameWriter) -> Result<(), PackError> {
+        let Links { holders, members, tar } = std::mem::take(&mut unit.links);
+        let room = HOLDERS_MAX - self.0.len();
+        self.0.extend(holders.into_iter().take(room));
+        // For each removed member: its old end, and the bytes removed up to there.
+        let mut shifts = Vec::new();
+        let (mut kept, mut from) = (Vec::new(), 0);
+        for (member, _) in members.iter().filter(|(_, holder)| !self.0.contains(holder)) {
+            kept.extend_from_slice(&tar[from..member.start]);
+            from = member.end;
+            shifts.push((from as u64, (from - kept.len()) as u64));
+        }
+        if shifts.is_empty() {
+            return Ok(());
+        }
+        kept.extend_from_slice(&tar[from..]);
+        for news in &mut unit.news {
+            let (News::Entry(entry) | News::Moved(entry, _)) = news else { continue };
+            for extent in &mut entry.extents {
+                if let Extent::Data { sector: HERE, offset, .. } = extent {
+                    let before = &shifts[..shifts.partition_point(|(end, _)| *end <= *offset)];
+                    *offset -= before.last().map_or(0, |(_, removed)| *removed);
+                }
+            }
+        }
+        unit.set_members(writer, &kept)
+    }
+}
