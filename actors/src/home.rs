@@ -21,6 +21,7 @@
 //! recovery.json      while a zone that was lost is brought back: nothing is backed up
 //! rollback.json      while sources are put back to a checkpoint, or what that replaced is kept
 //! rollback.lock      held by the one process that does so
+//! restores/          the restores that were asked for over the REST API
 //! exports/           exports to users that are being written
 //! imports/           exports of users that are being brought in
 //! recovery-kit.html  until it is stored elsewhere

@@ -117,6 +117,7 @@ impl Node {
         Self {
             cluster,
             places: parts.as_ref().map(|p| Places::load(p.home.dir())).unwrap_or_default(),
+            restores: parts.as_ref().map(|p| restore_queue::Restores::load(p.home.dir())).unwrap_or_default(),
             parts,
             incarnation,
             version,
@@ -125,7 +126,6 @@ impl Node {
             stop: Arc::default(),
             started_ms: now_ms(),
             desk: crate::node::join::Desk::default(),
-            restores: crate::node::restore_queue::Restores::default(),
             reach: Mutex::default(),
             routes: through::Routes::default(),
             lent: Lender::default(),

@@ -9,6 +9,7 @@ mod places;
 mod plan;
 pub mod recover;
 pub mod rollback;
+pub mod size;
 mod strays;
 pub mod tree;
 pub mod users;

@@ -5,6 +5,8 @@
 //! Rules and examples: `docs/api.md`.
 
 mod changes;
+mod connection;
+mod difference;
 mod document;
 mod envelope;
 mod events;
@@ -13,6 +15,7 @@ mod keep;
 mod levels;
 mod live;
 mod metrics;
+mod names;
 mod noticed;
 mod page;
 mod problem;
@@ -22,10 +25,12 @@ mod reply;
 mod restores;
 mod schedules;
 mod serve;
+mod steps;
 mod stream;
 mod times;
 pub(crate) mod token;
 mod views;
+mod waits;
 mod writes;
 
 use std::collections::BTreeMap;
@@ -90,16 +95,21 @@ impl Api {
         }
     }
 
+    /// The state for an answer. An event ends at its revision, so a listener hears of each change to what it has read.
+    fn now(&self) -> Arc<State> {
+        self.events.advance(&self.node)
+    }
+
     /// The state, as new as was asked for.
     async fn view(&self, min_revision: Option<u64>) -> Result<Arc<State>, Problem> {
         let cluster = &self.node.cluster;
-        let Some(min) = min_revision.filter(|min| cluster.view().revision < *min) else { return Ok(cluster.view()) };
+        let Some(min) = min_revision.filter(|min| cluster.view().revision < *min) else { return Ok(self.now()) };
         let wait = async {
             let mut at = None;
             while cluster.view().revision < min {
                 at = Some(cluster.applied_beyond(at).await?);
             }
-            Some(cluster.view())
+            Some(self.now())
         };
         tokio::time::timeout(BEHIND_WAIT, wait).await.ok().flatten().ok_or_else(|| Problem::behind(min))
     }

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tracing::warn;
 
@@ -87,10 +87,12 @@ impl Drop for Notice {
 
 fn answer(mut client: std::net::TcpStream) -> std::io::Result<()> {
     client.set_nonblocking(false)?;
-    client.set_read_timeout(Some(ASK_TIME))?;
+    let begun = Instant::now();
     client.set_write_timeout(Some(ASK_TIME))?;
     let (mut ask, mut have) = ([0u8; ASK_LEN], 0);
     while let Some(rest) = ask.get_mut(have..).filter(|r| !r.is_empty()) {
+        // This fails once no time is left.
+        client.set_read_timeout(Some(ASK_TIME.saturating_sub(begun.elapsed())))?;
         let n = client.read(rest)?;
         have += n;
         if n == 0 || ask.get(..have).is_some_and(|a| a.windows(4).any(|w| w == b"\r\n\r\n")) {

@@ -1,38 +1,35 @@
 //! The queue of restores on this node. They run one after another, each into a folder on this node.
 //!
-//! A restore does not change the zone, so it needs no lease and no command. The queue is lost in a restart. If the
-//! restore is requested again, files that are already right are not rewritten.
+//! A restore does not change the zone, so it needs no lease and no command. The queue is kept in the home. A restore
+//! that a restart interrupts runs again, and keeps the files that are already right.
 //!
 //! Limits: [`WAITING_MAX`] may wait, and the last [`ENDED_MAX`] finished ones are remembered.
 
+mod admit;
+mod files;
+mod work;
+
 use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Instant;
+use std::sync::{Arc, Mutex};
 
-use tracing::{debug, info, warn};
-use zoneward_consensus::model::{Checkpoint, Source, State};
-use zoneward_sectors::ids::{CheckpointId, NodeId, RestoreId};
+use serde::{Deserialize, Serialize};
+use zoneward_sectors::ids::{CheckpointId, RestoreId};
 use zoneward_sectors::place::Overwrite;
-use zoneward_sectors::restore::{Progress, RestoreReport};
+use zoneward_sectors::restore::RestoreReport;
 use zoneward_sectors::shown::show_path;
-use zoneward_targets::Url;
 
-use crate::backup::survey::located;
+pub use admit::Refused;
+pub(crate) use files::FOLDER;
+pub use work::held_paths;
+pub(crate) use work::run;
+
 use crate::clock::now_ms;
-use crate::home::{real, target_around};
-use crate::log::chain;
-use crate::log::millis;
 use crate::node::Node;
 use crate::node::running_steps::Running;
-use crate::paths::is_within;
-use crate::restore::{RestoreRequest, restore_checkpoint};
-use crate::zone::errors::ZoneError;
-use crate::zone::failure_log::Shown;
-use crate::zone::failure_log::whole;
+use crate::sync::lock;
+use files::Files;
 
 /// Restores that wait at most.
 pub const WAITING_MAX: usize = 16;
@@ -40,22 +37,26 @@ pub const WAITING_MAX: usize = 16;
 pub const ENDED_MAX: usize = 64;
 
 /// A requested restore.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ask {
     pub checkpoint: CheckpointId,
     /// Names as this node shows them, and what lies below them; all if there are none.
     pub paths: Vec<Vec<u8>>,
     /// An absolute path: everything comes to lie below it.
+    #[serde(with = "files::path")]
     pub to: PathBuf,
     /// The rule for existing files.
+    #[serde(with = "files::StoredOverwrite")]
     pub overwrite: Overwrite,
     /// Reads everything back and compares.
     pub verify: bool,
 }
 
 /// How far a restore is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Stage {
+    #[default]
     Waiting,
     Running,
     /// Everything is there.
@@ -67,7 +68,8 @@ pub enum Stage {
 }
 
 /// Figures of a restore.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Figures {
     pub files: u64,
     pub dirs: u64,
@@ -86,14 +88,14 @@ pub struct Figures {
 }
 
 /// A restore.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Job {
     pub id: RestoreId,
     pub ask: Ask,
     pub stage: Stage,
     pub asked_ms: u64,
     pub ended_ms: Option<u64>,
-    /// Bytes that all sources of the checkpoint hold: an upper bound of what is written.
+    /// Bytes of the wanted files. Until they are counted, those of the whole checkpoint.
     pub total_bytes: u64,
     pub figures: Figures,
     /// Paths that could not be restored, and why; the first ones.
@@ -101,154 +103,161 @@ pub struct Job {
     /// The first paths that were put aside, each with its new place.
     pub put_aside: Vec<(String, String)>,
     pub why: Option<String>,
+    /// The reason why it waits, if it is the next one.
+    #[serde(skip)]
+    hindrance: Option<String>,
+    #[serde(skip)]
     running: Option<Arc<Running>>,
+    /// An earlier start of this node took it on.
+    #[serde(skip)]
+    inherited: bool,
+    /// Somebody asked to stop it.
+    cancelled: bool,
+    /// Runs that began and never came to an orderly end.
+    crashes: u32,
+    /// The top folder of the destination's file system when it was asked for.
+    #[serde(with = "files::path")]
+    disk: PathBuf,
     order: u64,
 }
 
 impl Job {
-    /// Bytes written so far.
+    /// Bytes restored so far. Files that were right already count once the restore is done.
     pub fn done_bytes(&self) -> u64 {
-        self.running.as_ref().map_or(self.figures.bytes, |r| r.done.load(Ordering::Relaxed))
+        if self.stage == Stage::Done {
+            return self.total_bytes;
+        }
+        let now = self.running.as_ref().map_or(0, |r| r.done.load(Ordering::Relaxed));
+        (self.figures.bytes + now).min(self.total_bytes)
     }
 
     fn ended(&self) -> bool {
         !matches!(self.stage, Stage::Waiting | Stage::Running)
     }
-}
 
-/// Why a restore is not taken.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
-    #[error("{WAITING_MAX} restores wait already")]
-    Full,
-    #[error("the folder must be an absolute path without . and ..")]
-    NotAbsolute,
-    #[error("the folder lies in the zone's home")]
-    InHome,
-    #[error("the folder lies in the target {0}: whoever holds that could read what is restored")]
-    InTarget(String),
-    #[error("the restored files would lie in a source, or over one")]
-    InSource,
-    #[error("no complete checkpoint has this id")]
-    NoCheckpoint,
-    #[error("a path lies in no source of the checkpoint")]
-    NotHeld,
+    fn set_stage(&mut self, stage: Stage, why: Option<String>) {
+        (self.stage, self.why, self.running, self.hindrance) = (stage, why, None, None);
+        self.ended_ms = self.ended().then(now_ms);
+    }
+
+    /// Takes the result of a run. The bytes that earlier runs wrote, and the files that they put aside, still count.
+    fn record(&mut self, run: &RestoreReport) {
+        let put_aside = self.figures.put_aside + run.put_aside_count + run.left_by_cut.len() as u64;
+        self.figures = Figures { bytes: self.figures.bytes + run.bytes, put_aside, ..figures(run) };
+        let moved = run.put_aside.iter().map(|m| (&m.from, &m.to));
+        let all = run.left_by_cut.iter().map(|folder| (folder, folder)).chain(moved);
+        self.put_aside.extend(all.map(|(from, to)| (show_path(from), show_path(to))));
+        self.put_aside.truncate(FAILURES_MAX);
+        let words = |(path, why): &(Vec<u8>, String)| format!("{}: {why}", show_path(path));
+        self.failures = run.failed.iter().take(FAILURES_MAX).map(words).collect();
+    }
 }
 
 /// Failures that are told of each restore.
 const FAILURES_MAX: usize = 100;
 
+type Jobs = BTreeMap<RestoreId, Job>;
+
 /// The restores of a node.
 #[derive(Debug, Default)]
 pub struct Restores {
-    jobs: Mutex<BTreeMap<RestoreId, Job>>,
+    jobs: Mutex<Jobs>,
+    /// A witness has none. They have their own lock, so that no reader waits for the disk.
+    files: Option<Mutex<Files>>,
 }
 
 impl Restores {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<RestoreId, Job>> {
-        self.jobs.lock().unwrap_or_else(|e| e.into_inner())
+    /// Reads the queue of a home.
+    pub(crate) fn load(home: &Path) -> Self {
+        let files = Files::of(home);
+        let mut jobs = files.read();
+        for job in jobs.values_mut().filter(|j| !j.ended()) {
+            (job.stage, job.inherited) = (Stage::Waiting, true);
+        }
+        Self { jobs: Mutex::new(jobs), files: Some(Mutex::new(files)) }
     }
 
     /// All of them, by id.
-    pub fn all(&self) -> BTreeMap<RestoreId, Job> {
-        self.lock().clone()
+    pub fn all(&self) -> Jobs {
+        lock(&self.jobs).clone()
     }
 
     pub fn get(&self, id: RestoreId) -> Option<Job> {
-        self.lock().get(&id).cloned()
+        lock(&self.jobs).get(&id).cloned()
     }
 
-    /// Takes a restore on. The same id again changes nothing.
+    /// Takes a restore on. The same id again changes nothing. This waits for disks.
     pub fn ask(&self, node: &Node, id: RestoreId, ask: Ask) -> Result<Job, Refused> {
-        use std::path::Component;
-        if !ask.to.is_absolute() || ask.to.components().any(|c| matches!(c, Component::ParentDir | Component::CurDir)) {
-            return Err(Refused::NotAbsolute);
-        }
-        let to = real(&ask.to);
-        if node.parts.as_ref().is_some_and(|p| to.starts_with(real(p.home.dir()))) {
-            return Err(Refused::InHome);
-        }
-        let view = node.cluster.view();
-        let urls: Vec<Url> = view.targets.values().filter_map(|t| t.url.parse().ok()).collect();
-        if let Some(target) = target_around(&to, &urls) {
-            return Err(Refused::InTarget(target.display().to_string()));
-        }
-        let held = view.checkpoints.get(&ask.checkpoint).filter(|c| c.is_complete()).ok_or(Refused::NoCheckpoint)?;
-        if !ask.paths.iter().all(|p| may_hold(&view, node.id(), held, p)) {
-            return Err(Refused::NotHeld);
-        }
-        if meets_a_source(&view, node.id(), held, &to) {
-            return Err(Refused::InSource);
-        }
-        let total_bytes = held.tasks.iter().map(|t| t.stats.bytes).sum();
-        let mut jobs = self.lock();
+        let (total_bytes, disk) = (admit::check(node, &ask)?, admit::disk_of(&ask.to));
+        let mut jobs = lock(&self.jobs);
         if let Some(known) = jobs.get(&id) {
             return Ok(known.clone());
         }
         if jobs.values().filter(|j| j.stage == Stage::Waiting).count() >= WAITING_MAX {
             return Err(Refused::Full);
         }
-        forget_oldest(&mut jobs);
-        let job = Job {
-            id,
-            ask,
-            stage: Stage::Waiting,
-            asked_ms: now_ms(),
-            ended_ms: None,
-            total_bytes,
-            figures: Figures::default(),
-            failures: Vec::new(),
-            put_aside: Vec::new(),
-            why: None,
-            running: None,
-            order: jobs.values().map(|j| j.order).max().map_or(0, |o| o + 1),
-        };
+        let forgotten = forget_oldest(&mut jobs);
+        let order = jobs.values().map(|j| j.order).max().map_or(0, |o| o + 1);
+        let job = Job { id, ask, asked_ms: now_ms(), total_bytes, disk, order, ..Job::default() };
         jobs.insert(id, job.clone());
+        drop(jobs);
+        forgotten.into_iter().chain([id]).for_each(|id| self.save(id));
         Ok(job)
     }
 
     /// Stops a restore, waiting or running. What it wrote stays. `false`: there is none, or it has ended.
     pub fn stop(&self, id: RestoreId) -> bool {
-        let mut jobs = self.lock();
-        let Some(job) = jobs.get_mut(&id).filter(|j| !j.ended()) else { return false };
-        match &job.running {
-            Some(r) => r.stop.store(true, Ordering::SeqCst),
-            None => (job.stage, job.ended_ms) = (Stage::Stopped, Some(now_ms())),
-        }
-        true
+        self.change_and_save(id, |job| {
+            job.cancelled = true;
+            match &job.running {
+                Some(r) => r.stop.store(true, Ordering::SeqCst),
+                None => job.set_stage(Stage::Stopped, None),
+            }
+        })
     }
 
-    /// Whether one waits.
+    /// Whether one has not ended.
     pub fn waits(&self) -> bool {
-        self.lock().values().any(|j| j.stage == Stage::Waiting)
+        next(&lock(&self.jobs)).is_some()
     }
 
-    fn begin(&self, running: &Arc<Running>) -> Option<Job> {
-        let mut jobs = self.lock();
-        let job = jobs.values_mut().filter(|j| j.stage == Stage::Waiting).min_by_key(|j| j.order)?;
-        (job.stage, job.running) = (Stage::Running, Some(running.clone()));
-        running.total.store(job.total_bytes, Ordering::Relaxed);
-        Some(job.clone())
+    /// The reason why a restore waits; `None` if it does not.
+    pub fn waits_for(&self, job: &Job) -> Option<String> {
+        (job.stage == Stage::Waiting).then(|| match next(&lock(&self.jobs)) {
+            Some(first) if first.order < job.order => format!("restore {} comes first", first.id),
+            _ => job.hindrance.clone().unwrap_or_else(|| "its files are being counted".into()),
+        })
     }
 
-    fn end(&self, id: RestoreId, stage: Stage, total: &RestoreReport, why: Option<String>) {
-        if let Some(job) = self.lock().get_mut(&id) {
-            (job.stage, job.ended_ms, job.running, job.why) = (stage, Some(now_ms()), None, why);
-            let words = |(path, why): &(Vec<u8>, String)| format!("{}: {why}", show_path(path));
-            job.figures = figures(total);
-            let moved = total.put_aside.iter().take(FAILURES_MAX);
-            job.put_aside = moved.map(|m| (show_path(&m.from), show_path(&m.to))).collect();
-            job.failures = total.failed.iter().take(FAILURES_MAX).map(words).collect();
+    /// Changes a restore in memory. `false`: there is none, or it has ended.
+    fn change(&self, id: RestoreId, change: impl FnOnce(&mut Job)) -> bool {
+        lock(&self.jobs).get_mut(&id).filter(|j| !j.ended()).map(change).is_some()
+    }
+
+    fn change_and_save(&self, id: RestoreId, change: impl FnOnce(&mut Job)) -> bool {
+        self.change(id, change).then(|| self.save(id)).is_some()
+    }
+
+    fn save(&self, id: RestoreId) {
+        if let Some(files) = &self.files {
+            // The job is read under the lock of the files, so the last write has its newest form.
+            lock(files).write(id, self.get(id).as_ref());
         }
     }
 }
 
-fn forget_oldest(jobs: &mut BTreeMap<RestoreId, Job>) {
-    while jobs.values().filter(|j| j.ended()).count() >= ENDED_MAX {
-        let oldest = jobs.values().filter(|j| j.ended()).min_by_key(|j| j.order).map(|j| j.id);
-        let Some(id) = oldest else { return };
-        jobs.remove(&id);
-    }
+/// The oldest restore that has not ended.
+fn next(jobs: &Jobs) -> Option<&Job> {
+    jobs.values().filter(|j| !j.ended()).min_by_key(|j| j.order)
+}
+
+/// Makes room for one more ended restore, and returns those that it dropped.
+fn forget_oldest(jobs: &mut Jobs) -> Vec<RestoreId> {
+    let mut ended: Vec<_> = jobs.values().filter(|j| j.ended()).map(|j| (j.order, j.id)).collect();
+    ended.sort();
+    let oldest: Vec<_> = ended.into_iter().rev().skip(ENDED_MAX - 1).map(|(_, id)| id).collect();
+    jobs.retain(|id, _| !oldest.contains(id));
+    oldest
 }
 
 fn figures(r: &RestoreReport) -> Figures {
@@ -265,93 +274,4 @@ fn figures(r: &RestoreReport) -> Figures {
         put_aside: r.put_aside_count,
         stayed: r.stayed,
     }
-}
-
-/// Whether nothing at all was met.
-fn met_nothing(r: &RestoreReport) -> bool {
-    r.files + r.dirs + r.others + r.kept + r.failed_count == 0
-}
-
-/// Does the restore that has waited longest. `false`: none waits.
-pub(crate) fn run(node: &Arc<Node>) -> Result<bool, ZoneError> {
-    // Zero is no lease: nothing that is claimed has this number.
-    let running = Running::new(0, "restore", Vec::new());
-    let Some(job) = node.restores.begin(&running) else { return Ok(false) };
-    let shown = node.board.show(running);
-    let (checkpoint, begun) = (node.cluster.view().checkpoints.get(&job.ask.checkpoint).map(|c| c.seq), Instant::now());
-    info!(restore = %job.id, checkpoint, "restore begun");
-    let mut total = RestoreReport::default();
-    let done = restore(node, &job, &shown.running, &mut total);
-    drop(shown);
-    let (stage, why) = match &done {
-        Ok(()) if met_nothing(&total) && !job.ask.paths.is_empty() => {
-            (Stage::Failed, Some("the checkpoint holds none of these paths".into()))
-        }
-        Ok(()) if total.failed_count == 0 => (Stage::Done, None),
-        Ok(()) => (Stage::Incomplete, None),
-        Err(ZoneError::Interrupted | ZoneError::Restore(zoneward_sectors::restore::RestoreError::Interrupted)) => {
-            (Stage::Stopped, None)
-        }
-        Err(e) => (Stage::Failed, Some(chain(e))),
-    };
-    let (restore, files, bytes, failed) = (job.id, total.files, total.bytes, total.failed_count);
-    let ms = millis(begun.elapsed());
-    match &done {
-        Err(e) if stage == Stage::Failed => {
-            debug!(%restore, error = whole(e), "restore failed");
-            warn!(%restore, checkpoint, error = %Shown(e), files, bytes, ms, "restore failed");
-        }
-        _ => info!(%restore, checkpoint, ?stage, files, bytes, failed, ms, "restore ended"),
-    }
-    node.restores.end(job.id, stage, &total, why);
-    // Its end is told in the list: it is no reason for the next one to wait.
-    Ok(true)
-}
-
-fn restore(node: &Arc<Node>, job: &Job, running: &Arc<Running>, total: &mut RestoreReport) -> Result<(), ZoneError> {
-    let zone = node.zone(None)?;
-    let paths = &job.ask.paths;
-    let request = RestoreRequest {
-        checkpoint: job.ask.checkpoint,
-        to: Some(job.ask.to.clone()),
-        base: None,
-        within: paths,
-        wanted: &|path, _| paths.is_empty() || paths.iter().any(|p| is_within(path, p)),
-        overwrite: job.ask.overwrite,
-        delete: false,
-        other_disk: false,
-        verify: job.ask.verify,
-        threads: node.threads_now(),
-    };
-    running.say(format!("restoring to {}", job.ask.to.display()));
-    let progress = Arc::new(Progress { stop: running.stop.clone(), ..Progress::default() });
-    let (end, ended) = crossbeam_channel::bounded::<()>(0);
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            let wait = std::time::Duration::from_millis(crate::node::engine::claimed::METER_MS);
-            while ended.recv_timeout(wait) == Err(crossbeam_channel::RecvTimeoutError::Timeout) {
-                running.done.store(progress.bytes.load(Ordering::Relaxed), Ordering::Relaxed);
-            }
-        });
-        let done = restore_checkpoint(&zone, &request, &progress, &mut |r| total.add(r));
-        drop(end);
-        done
-    })
-}
-
-/// Whether a part of a checkpoint that is restored below `to` would come to lie in a source, or a source in it.
-fn meets_a_source(state: &State, node: NodeId, checkpoint: &Checkpoint, to: &Path) -> bool {
-    let path = |s: &Source| PathBuf::from(OsString::from_vec(state.name_on(node, s)));
-    // A dfs name lies elsewhere on each node; one that this node does not map is not here.
-    let sources: Vec<PathBuf> =
-        state.sources.values().filter_map(|s| located(state, node, s).ok()).map(|p| real(&p)).collect();
-    let held = checkpoint.tasks.iter().filter_map(|t| state.source_ever(t.source));
-    let places: Vec<PathBuf> = held.map(|s| to.join(path(s).strip_prefix("/").unwrap_or(&path(s)))).collect();
-    places.iter().any(|p| sources.iter().any(|s| p.starts_with(s) || s.starts_with(p)))
-}
-
-/// Whether a path can be in a checkpoint: it lies in a source, or above one.
-fn may_hold(state: &State, node: NodeId, checkpoint: &Checkpoint, path: &[u8]) -> bool {
-    let sources = checkpoint.tasks.iter().filter_map(|t| state.source_ever(t.source));
-    sources.map(|s| state.name_on(node, s)).any(|name| is_within(path, &name) || is_within(&name, path))
 }

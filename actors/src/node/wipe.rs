@@ -34,7 +34,7 @@ const FIRST: [&str; 10] = [
     "exports",
 ];
 /// Files that a daemon does not need in order to talk to the zone.
-const THEN: [&str; 9] = [
+const THEN: [&str; 10] = [
     "databases",
     "catalogs",
     "index",
@@ -44,6 +44,7 @@ const THEN: [&str; 9] = [
     "source-snapshots",
     "recovery.json",
     "rollback.json",
+    super::restore_queue::FOLDER,
 ];
 /// Files that the daemon needs while it talks to the zone.
 const LAST: [&str; 13] = [

@@ -21,7 +21,8 @@ const KEY_LEN_MAX: usize = 128;
 
 /// Brings a command through; answers the state with it.
 pub async fn commit(api: &web::Data<Api>, command: Command) -> Result<Arc<State>, Problem> {
-    ask_zone(api, move |node| node.request(command)).await
+    ask_zone(api, move |node| node.request(command)).await?;
+    Ok(api.now())
 }
 
 /// Runs a call that waits for other nodes, away from the server's own threads.

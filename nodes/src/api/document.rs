@@ -8,7 +8,9 @@ use serde_json::{Value, json};
 use utoipa::OpenApi;
 use zoneward_consensus::model::Scope;
 
-use super::{PROBLEM, Problem, ProblemBody, keep, levels, live, metrics, reads, restores, schedules, stream, writes};
+use super::{
+    PROBLEM, Problem, ProblemBody, keep, levels, live, metrics, reads, restores, schedules, steps, stream, writes,
+};
 
 /// Registers handlers and describes them.
 macro_rules! endpoints {
@@ -48,8 +50,8 @@ endpoints!(
     reads::target,
     reads::checkpoints,
     reads::checkpoint,
-    reads::steps,
-    reads::step,
+    steps::steps,
+    steps::step,
     reads::sectors,
     reads::sector,
     writes::make_checkpoint,
@@ -119,6 +121,8 @@ fn make() -> Value {
             operation["responses"]["default"] = failures.clone();
         }
     }
+    // utoipa could only say that this body may be `null`.
+    doc["paths"]["/api/v1/checkpoints"]["post"]["requestBody"]["required"] = false.into();
     doc["components"]["securitySchemes"] = json!({"token": {
         "type": "http",
         "scheme": "bearer",
@@ -170,16 +174,21 @@ fn fits(pattern: &str, path: &str) -> bool {
         && parts.next().is_none()
 }
 
+/// Finds a route. Only its parameters may have escapes.
 fn find(path: &str) -> Option<&'static Route> {
-    // No name here needs an escape.
-    let plain = !path.contains('%');
-    let exact = || ROUTES.iter().find(|r| r.path == path);
-    plain.then(|| exact().or_else(|| ROUTES.iter().find(|r| fits(r.path, path)))).flatten()
+    percent_encoding::percent_decode_str(path).decode_utf8().ok()?;
+    ROUTES.iter().find(|r| fits(r.path, path))
 }
 
 /// The path's pattern.
 pub fn route(path: &str) -> Option<&'static str> {
     find(path).map(|r| r.path)
+}
+
+/// Whether a request has a body that may be left out.
+pub fn body_is_optional(method: &Method, path: &str) -> bool {
+    route(path)
+        .is_some_and(|r| DOCUMENT["paths"][r][method.as_str().to_lowercase()]["requestBody"]["required"] == false)
 }
 
 /// The authorization that a request needs; an error if its route is not served.
@@ -204,6 +213,14 @@ mod tests {
         }
         let wrong = super::need(&Method::PUT, "/api/v1/zone").unwrap_err();
         assert_eq!((wrong.status.as_u16(), wrong.allow.as_deref()), (405, Some("GET")));
+    }
+
+    /// The router decodes escapes, and could otherwise choose another route than the one whose scope was checked.
+    #[test]
+    fn no_parameter_can_spell_another_route() {
+        for route in ROUTES.iter() {
+            assert_eq!(ROUTES.iter().filter(|r| fits(r.path, route.path)).count(), 1, "{}", route.path);
+        }
     }
 
     #[test]

@@ -4,23 +4,21 @@
 //! [`EVENTS_MAX`] differences. Each stream reads them at its own pace; one that comes back too late, or reads too slowly, is
 //! told to read everything again (`resync`). While nobody listens nothing is compared and no old state is held.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt::Display;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use serde::Serialize;
 use tokio::sync::watch;
 use zoneward_actors::node::Node;
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::TokenId;
 
 use super::Problem;
+use super::difference::{Event, Snapshot, diff};
 
-/// Differences kept, and changes named in one: the rest is "more".
+/// Differences that are kept.
 const EVENTS_MAX: usize = 512;
-const CHANGES_MAX: usize = 100;
 /// Streams of one token, and of the node.
 pub const STREAMS_OF_TOKEN_MAX: usize = 8;
 pub const STREAMS_MAX: usize = 64;
@@ -35,23 +33,6 @@ const LOOK: Duration = Duration::from_millis(250);
 /// The topics that a client may subscribe to.
 pub const TOPICS: [&str; 7] = ["zone", "nodes", "sources", "targets", "checkpoints", "sectors", "steps"];
 
-/// One record that is new, other than before, or gone.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Change {
-    pub topic: &'static str,
-    pub id: String,
-    pub change: &'static str,
-}
-
-/// The difference between two states.
-#[derive(Debug)]
-pub struct Event {
-    pub revision: u64,
-    pub changes: Vec<Change>,
-    /// Topics in which more changed than is named.
-    pub more: BTreeSet<&'static str>,
-}
-
 /// The next item of a stream.
 #[derive(Debug)]
 pub enum Next {
@@ -65,11 +46,22 @@ pub enum Next {
 #[derive(Default)]
 struct Ring {
     /// The newest state looked at; none while nobody listens.
-    base: Option<Arc<State>>,
+    base: Option<Snapshot>,
     /// The revision before the oldest event, and that of `base`.
     start: u64,
     end: u64,
     events: VecDeque<Arc<Event>>,
+}
+
+impl Ring {
+    fn add(&mut self, new: Snapshot) {
+        self.events.extend(self.base.as_ref().map(|old| Arc::new(diff(old, &new))));
+        self.end = new.state.revision;
+        self.base = Some(new);
+        while self.events.len() > EVENTS_MAX {
+            self.start = self.events.pop_front().map_or(self.start, |e| e.revision);
+        }
+    }
 }
 
 /// The events of a node.
@@ -101,55 +93,54 @@ impl Events {
                 std::thread::sleep(LOOK);
                 continue;
             };
-            let next = async { tokio::time::timeout(LOOK, cluster.applied_beyond(Some(old.revision))).await };
+            let next = async { tokio::time::timeout(LOOK, cluster.applied_beyond(Some(old))).await };
             match cluster.runtime().block_on(next) {
                 Err(_) => continue,
                 Ok(None) => return self.stop(),
                 Ok(Some(_)) => {}
             }
-            let (new, begun) = (cluster.view(), Instant::now());
-            if new.revision > old.revision {
-                self.add(diff(&old, &new), new);
-            }
-            drop(old);
+            let begun = Instant::now();
+            self.advance(node);
             std::thread::sleep((begun.elapsed() * 9).clamp(TOGETHER.0, TOGETHER.1));
         }
     }
 
-    /// The state to compare the next one with; `None` while nobody listens.
-    fn base(&self, now: Instant) -> Option<Arc<State>> {
+    /// The revision to compare the next one with; `None` while nobody listens.
+    fn base(&self, now: Instant) -> Option<u64> {
         let mut ring = lock(&self.ring);
         let streams = lock(&self.streams);
         let lingers = streams.ended.is_some_and(|at| now.saturating_duration_since(at) < LINGER);
         if streams.of.is_empty() && !lingers {
             *ring = Ring::default();
         }
-        ring.base.clone()
+        ring.base.is_some().then_some(ring.end)
     }
 
-    fn add(&self, event: Event, state: Arc<State>) {
+    /// Returns the node's state. While somebody listens, an event ends at it.
+    pub fn advance(&self, node: &Node) -> Arc<State> {
+        // The state is taken under the lock, so that the events cannot have passed it.
         let mut ring = lock(&self.ring);
-        ring.end = event.revision;
-        ring.base = Some(state);
-        if !event.changes.is_empty() {
-            ring.events.push_back(Arc::new(event));
+        let state = node.cluster.view();
+        if ring.base.is_none() || state.revision <= ring.end {
+            return state;
         }
-        while ring.events.len() > EVENTS_MAX {
-            ring.start = ring.events.pop_front().map_or(ring.start, |e| e.revision);
-        }
-        let end = ring.end;
-        drop(ring);
-        self.newest.send_replace(end);
+        let new = Snapshot::of(node);
+        let state = new.state.clone();
+        ring.add(new);
+        self.newest.send_replace(ring.end);
+        state
     }
 
     /// The next item after a revision.
     pub fn after(&self, revision: u64) -> Next {
         let ring = lock(&self.ring);
-        if revision < ring.start {
-            return Next::Resync(ring.end);
-        }
-        let i = ring.events.partition_point(|e| e.revision <= revision);
-        ring.events.get(i).map_or(Next::Wait, |e| Next::Event(e.clone()))
+        let next = match ring.events.binary_search_by_key(&revision, |e| e.revision) {
+            Ok(i) => i + 1,
+            Err(_) if revision == ring.start => 0,
+            // From the middle of an event, a client would miss a record that came and went within it.
+            Err(_) => return Next::Resync(ring.end),
+        };
+        ring.events.get(next).map_or(Next::Wait, |e| Next::Event(e.clone()))
     }
 
     /// Tells when there may be something new.
@@ -168,7 +159,7 @@ impl Events {
     }
 
     /// Takes a place for a stream that begins with the state as it is now.
-    pub fn enter(self: &Arc<Self>, token: TokenId, view: &Arc<State>) -> Result<StreamSlot, Problem> {
+    pub fn enter(self: &Arc<Self>, token: TokenId, view: Snapshot) -> Result<StreamSlot, Problem> {
         let mut streams = lock(&self.streams);
         if streams.of.values().sum::<usize>() >= STREAMS_MAX {
             return Err(Problem::too_many("this node has 64 streams open", 15));
@@ -182,8 +173,8 @@ impl Events {
         drop(streams);
         let mut ring = lock(&self.ring);
         if ring.base.is_none() {
-            let revision = view.revision;
-            *ring = Ring { base: Some(view.clone()), start: revision, end: revision, events: VecDeque::new() };
+            let revision = view.state.revision;
+            *ring = Ring { base: Some(view), start: revision, end: revision, events: VecDeque::new() };
         }
         Ok(StreamSlot { events: self.clone(), token })
     }
@@ -210,76 +201,18 @@ impl Drop for StreamSlot {
     }
 }
 
-impl Event {
-    /// As it is sent to who listens to these topics; `None` if it says nothing about them.
-    pub fn text(&self, topics: &BTreeSet<&'static str>) -> Option<String> {
-        let changes: Vec<&Change> = self.changes.iter().filter(|c| topics.contains(c.topic)).collect();
-        let more: Vec<_> = self.more.intersection(topics).collect();
-        if changes.is_empty() && more.is_empty() {
-            return None;
-        }
-        let data = serde_json::json!({"revision": self.revision, "changes": changes, "more": more});
-        Some(format!("event: change\nid: {}\ndata: {data}\n\n", self.revision))
-    }
-}
-
-/// The difference between two states.
-fn diff(old: &State, new: &State) -> Event {
-    let mut event = Event { revision: new.revision, changes: Vec::new(), more: BTreeSet::new() };
-    if old.zone != new.zone || old.head != new.head {
-        let id = new.zone.as_ref().map_or_else(String::new, |z| z.id.to_string());
-        event.add("zone", id, "put");
-    }
-    event.maps("nodes", &old.nodes, &new.nodes);
-    event.maps("sources", &old.sources, &new.sources);
-    event.maps("targets", &old.targets, &new.targets);
-    event.maps("checkpoints", &old.checkpoints, &new.checkpoints);
-    event.maps("steps", &old.leases, &new.leases);
-    event.maps("sectors", &old.sectors, &new.sectors);
-    for (id, copy) in &new.copies {
-        if old.copies.get(id) != Some(copy) {
-            event.add("sectors", copy.sector.to_string(), "put");
-        }
-    }
-    event
-}
-
-impl Event {
-    fn add(&mut self, topic: &'static str, id: String, change: &'static str) {
-        let change = Change { topic, id, change };
-        if self.changes.len() >= CHANGES_MAX {
-            self.more.insert(topic);
-        } else if !self.changes.contains(&change) {
-            self.changes.push(change);
-        }
-    }
-
-    fn maps<K: Ord + Display, V: PartialEq>(
-        &mut self,
-        topic: &'static str,
-        old: &BTreeMap<K, V>,
-        new: &BTreeMap<K, V>,
-    ) {
-        for (k, v) in new {
-            if old.get(k) != Some(v) {
-                self.add(topic, k.to_string(), "put");
-            }
-        }
-        for k in old.keys().filter(|k| !new.contains_key(k)) {
-            self.add(topic, k.to_string(), "gone");
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::difference::{CHANGES_MAX, Change};
+    use std::collections::BTreeSet;
     use zoneward_consensus::model::Lease;
     use zoneward_sectors::ids::NodeId;
 
-    fn with_leases(revision: u64, epochs: std::ops::Range<u64>) -> State {
+    fn with_leases(revision: u64, epochs: std::ops::Range<u64>) -> Snapshot {
         let lease = |epoch| Lease { epoch, node: NodeId::default(), incarnation: 1, work: Vec::new(), since_ms: 0 };
-        State { revision, leases: epochs.map(|e| (e, lease(e))).collect(), ..State::default() }
+        let state = State { revision, leases: epochs.map(|e| (e, lease(e))).collect(), ..State::default() };
+        Snapshot { state: Arc::new(state), ..Snapshot::default() }
     }
 
     fn all() -> BTreeSet<&'static str> {
@@ -306,13 +239,12 @@ mod tests {
     #[test]
     fn stream_resumes_at_its_revision_while_the_events_are_kept() {
         let events = Arc::new(Events::default());
-        let view = |revision, leases| Arc::new(with_leases(revision, leases));
-        let _slot = events.enter(TokenId([1; 16]), &view(10, 0..0)).unwrap();
-        let add = |old: State, new: State| events.add(diff(&old, &new), Arc::new(new));
+        let _slot = events.enter(TokenId([1; 16]), with_leases(10, 0..0)).unwrap();
+        let add = |new| lock(&events.ring).add(new);
         assert!(matches!(events.after(10), Next::Wait));
         assert!(matches!(events.after(9), Next::Resync(10)));
         for i in 0..EVENTS_MAX as u64 {
-            add(with_leases(10 + i, 0..0), with_leases(11 + i, i..i + 1));
+            add(with_leases(11 + i, i..i + 1));
         }
         let mut at = 10;
         let mut seen = 0;
@@ -321,19 +253,20 @@ mod tests {
             (at, seen) = (e.revision, seen + 1);
         }
         assert_eq!(seen, EVENTS_MAX);
-        add(with_leases(at, 0..0), with_leases(at + 5, 1..2));
+        add(with_leases(at + 5, 1..2));
         assert!(matches!(events.after(10), Next::Resync(end) if end == at + 5));
         assert!(matches!(events.after(11), Next::Event(e) if e.revision == 12));
-        // An entry that changes nothing that is shown makes no event, and does not hold anybody up.
-        add(with_leases(at + 5, 0..0), with_leases(at + 6, 0..0));
-        assert!(matches!(events.after(at + 5), Next::Wait));
+        // An entry that changes nothing that is shown sends nothing, and does not hold anybody up.
+        add(with_leases(at + 6, 1..2));
+        assert!(matches!(events.after(at + 5), Next::Event(e) if e.text(&all()).is_none()));
+        assert!(matches!(events.after(at + 6), Next::Wait));
+        assert!(matches!(events.after(at + 2), Next::Resync(_)), "no event of this node ends there");
     }
 
     #[test]
     fn streams_are_limited_per_token_and_node_and_closing_frees_a_slot() {
         let events = Arc::new(Events::default());
-        let view = Arc::new(State::default());
-        let enter = |n: usize| events.enter(TokenId([n as u8; 16]), &view);
+        let enter = |n: usize| events.enter(TokenId([n as u8; 16]), Snapshot::default());
         let mut places: Vec<StreamSlot> = (0..STREAMS_OF_TOKEN_MAX).map(|_| enter(0).unwrap()).collect();
         assert_eq!(enter(0).err().map(|p| p.status.as_u16()), Some(429));
         places.pop();
@@ -348,17 +281,18 @@ mod tests {
 
     #[test]
     fn nothing_is_compared_while_nobody_listens() {
-        let (events, view) = (Arc::new(Events::default()), Arc::new(with_leases(7, 0..1)));
+        let (events, first) = (Arc::new(Events::default()), with_leases(7, 0..1));
+        let view = first.state.clone();
         let now = Instant::now();
         assert!(events.base(now).is_none());
-        let place = events.enter(TokenId([1; 16]), &view).unwrap();
-        assert_eq!(events.base(now).map(|s| s.revision), Some(7));
+        let place = events.enter(TokenId([1; 16]), first).unwrap();
+        assert_eq!(events.base(now), Some(7));
         drop(place);
         assert!(events.base(Instant::now()).is_some(), "who lost its connection comes back");
         assert!(events.base(Instant::now() + LINGER).is_none());
         assert_eq!(Arc::strong_count(&view), 1, "no old state is held");
         // It begins anew where the state is then; what was before is not known any more.
-        let _slot = events.enter(TokenId([1; 16]), &Arc::new(with_leases(9, 0..0))).unwrap();
+        let _slot = events.enter(TokenId([1; 16]), with_leases(9, 0..0)).unwrap();
         assert!(matches!((events.after(7), events.after(9)), (Next::Resync(9), Next::Wait)));
     }
 }

@@ -5,9 +5,9 @@ use std::time::Instant;
 use actix_web::body::{BoxBody, MessageBody};
 use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::Method;
-use actix_web::http::header::{AUTHORIZATION, HOST, HeaderName, HeaderValue};
+use actix_web::http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, HeaderValue};
 use actix_web::middleware::Next;
-use actix_web::web::Data;
+use actix_web::web::{Bytes, Data};
 use actix_web::{Error, HttpMessage};
 use tracing::{Instrument, debug, error_span, warn};
 use zoneward_actors::clock::now_ms;
@@ -16,6 +16,7 @@ use zoneward_consensus::model::Scope;
 use zoneward_sectors::ids::TokenId;
 use zoneward_sectors::repeats::count;
 
+use super::connection::{self, Serving};
 use super::document::{self, Need};
 use super::rate::{BURST, PER_SECOND, Rate};
 use super::token::{self, Secret};
@@ -24,6 +25,10 @@ use crate::log::{REQUEST_ID, request_id};
 
 /// Milliseconds since this node last knew that it was up to date with a leader.
 const HEARD: &str = "x-zoneward-heard-ms";
+
+/// Headers by which a proxy shows that it asks for somebody else.
+const FORWARDED: [&str; 6] =
+    ["forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip", "via"];
 
 /// A browser may be led here by a name that somebody else owns; it then says that name.
 fn host_ok(req: &ServiceRequest) -> bool {
@@ -84,13 +89,14 @@ async fn login(req: &ServiceRequest, api: &Api, need: Need) -> Result<Option<Log
     }
 }
 
-/// Whether the request comes from this device.
+/// Whether the request comes from this device, and not only from a proxy on it.
 fn from_here(req: &ServiceRequest) -> bool {
     req.peer_addr().is_some_and(|a| a.ip().is_loopback())
+        && !FORWARDED.iter().any(|name| req.headers().contains_key(*name))
 }
 
 /// The checks that every request must pass.
-async fn check(req: &ServiceRequest) -> Result<Option<Login>, Problem> {
+async fn check(req: &mut ServiceRequest) -> Result<Option<Login>, Problem> {
     if !host_ok(req) {
         return Err(Problem::host());
     }
@@ -100,7 +106,22 @@ async fn check(req: &ServiceRequest) -> Result<Option<Login>, Problem> {
     // A path that is not in the table never reaches the router, so the two cannot read it differently.
     let need = document::need(req.method(), req.path())?;
     let api = req.app_data::<Data<Api>>().ok_or_else(|| Problem::internal("the node stops"))?.clone();
-    login(req, &api, need).await
+    let login = login(req, &api, need).await?;
+    if req.method() != Method::GET {
+        read_body(req).await?;
+    }
+    Ok(login)
+}
+
+/// Reads the body for the handler, which has no time limit. An optional body that is missing counts as `{}`.
+async fn read_body(req: &mut ServiceRequest) -> Result<(), Problem> {
+    let mut body = connection::body(req).await?;
+    if body.is_empty() && document::body_is_optional(req.method(), req.path()) {
+        req.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        body = Bytes::from_static(b"{}");
+    }
+    req.set_payload(body.into());
+    Ok(())
 }
 
 /// The first and the last of every request. Its id is there before anything is done: all that is logged meanwhile has it.
@@ -120,13 +141,14 @@ async fn answer(
     id: String,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
     let begun = Instant::now();
+    let _serving = Serving::begin(req.request());
     // The server sends no body in answer to HEAD, whoever made one. A stream would have nothing else to send.
     if req.method() == Method::HEAD && req.path() != super::stream::PATH {
         req.head_mut().method = Method::GET;
     }
     let (method, route) = (req.method().clone(), document::route(req.path()));
     let api = req.app_data::<Data<Api>>().cloned();
-    let (res, rate) = match check(&req).await {
+    let (res, rate) = match check(&mut req).await {
         Ok(login) => {
             let rate = login.as_ref().map(|l| l.rate);
             if let Some(login) = login {

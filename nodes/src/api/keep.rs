@@ -29,6 +29,7 @@ use crate::words::holds::hold_text;
 #[serde(deny_unknown_fields)]
 pub struct TagsView {
     /// At most 32, each 1 … 100 bytes without commas.
+    #[schema(value_type = Vec<String>, max_items = 32)]
     pub tags: BTreeSet<String>,
 }
 
@@ -46,6 +47,7 @@ pub struct RulesView {
     /// All that are younger than so many seconds, counted from the newest.
     pub within_seconds: u64,
     /// All that carry one of these.
+    #[schema(value_type = Vec<String>, max_items = 32)]
     pub tags: BTreeSet<String>,
 }
 
@@ -56,6 +58,7 @@ pub struct RetentionView {
     /// `null`: every checkpoint is kept.
     pub rules: Option<RulesView>,
     /// For so long what was forgotten can be taken back, by a time that no clock can be set to.
+    #[schema(minimum = 0, maximum = 315619200)]
     pub grace_seconds: u32,
     /// Checkpoints that the rules no longer keep; they are forgotten with the next backup.
     pub due: Vec<String>,
@@ -71,6 +74,7 @@ pub struct RetentionView {
 pub struct ForgottenView {
     pub id: String,
     pub seq: u64,
+    #[schema(format = DateTime)]
     pub forgotten: String,
     /// The grace is over: it leaves with the next backup.
     pub leaves: bool,
@@ -85,6 +89,7 @@ pub struct NewRetention {
     #[schema(required = true)]
     pub rules: Option<RulesView>,
     /// 0 … ten years; shorter than it is only by the owner's word, on the command line.
+    #[schema(minimum = 0, maximum = 315619200)]
     pub grace_seconds: u32,
 }
 
@@ -93,9 +98,9 @@ fn said<'de, D: Deserializer<'de>>(d: D) -> Result<Option<RulesView>, D::Error> 
     Option::deserialize(d)
 }
 
-fn show(api: &Api, req: &HttpRequest, state: &State, id: CheckpointId) -> HttpResult {
+async fn show(api: &web::Data<Api>, req: &HttpRequest, state: &State, id: CheckpointId) -> HttpResult {
     let c = state.checkpoints.get(&id).ok_or_else(|| Problem::conflict("the checkpoint was deleted meanwhile"))?;
-    let view = CheckpointView::of(api, state, c, true);
+    let view = CheckpointView::of(api, state, c, true).await?;
     reply::seen(req, state.revision, Some(&edit_check::of_checkpoint(c)), &view)
 }
 
@@ -114,7 +119,7 @@ pub async fn forget(api: web::Data<Api>, req: HttpRequest, path: web::Path<Strin
     let command = Command::Forget { checkpoints: vec![c.id], now: false, owner: None };
     let id = c.id;
     let state = change(&api, digest, command).await?;
-    show(&api, &req, &state, id)
+    show(&api, &req, &state, id).await
 }
 
 /// Checks that the zone would let this checkpoint be forgotten. The error says what to do.
@@ -149,7 +154,7 @@ pub async fn undelete(api: web::Data<Api>, req: HttpRequest, path: web::Path<Str
     }
     let id = c.id;
     let state = change(&api, digest, Command::Remember { checkpoints: vec![id] }).await?;
-    show(&api, &req, &state, id)
+    show(&api, &req, &state, id).await
 }
 
 /// Sets all tags of a checkpoint.
@@ -171,7 +176,7 @@ pub async fn set_tags(
     tags_fit(&tags, "/tags")?;
     let id = c.id;
     let state = change(&api, digest, Command::SetTags { checkpoint: id, tags }).await?;
-    show(&api, &req, &state, id)
+    show(&api, &req, &state, id).await
 }
 
 fn tags_fit(tags: &BTreeSet<String>, at: &str) -> Result<(), Problem> {

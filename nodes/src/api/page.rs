@@ -24,6 +24,7 @@ pub struct Look {
 #[into_params(parameter_in = Query)]
 pub struct Page {
     /// Items of one answer, 1 … 1000, 100 if nothing is said.
+    #[param(minimum = 1, maximum = 1000, default = 100)]
     pub limit: Option<usize>,
     /// `next` of the page before.
     pub cursor: Option<String>,

@@ -126,6 +126,13 @@ impl Problem {
         )
     }
 
+    pub fn late(seconds: u64) -> Self {
+        let failure = Failure::new(table::BODY_TOO_LATE, "the body did not arrive in time")
+            .why(format!("all of it must arrive within {seconds} s"))
+            .help("check Content-Length, and send the request again");
+        Self::new(StatusCode::REQUEST_TIMEOUT, failure)
+    }
+
     pub fn media_type() -> Self {
         Self::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,

@@ -4,9 +4,7 @@ use actix_web::{HttpRequest, get, web};
 use utoipa::IntoParams;
 
 use super::page::{List, Look, Page};
-use super::views::{
-    CheckpointView, NodeView, SectorView, SourceView, StepView, TargetView, ZoneView, newest_of_sources,
-};
+use super::views::{CheckpointView, NodeView, SectorView, SourceView, TargetView, ZoneView, newest_of_sources};
 use super::{Api, HttpResult, Problem, reply};
 use zoneward_consensus::edit_check as settings;
 use zoneward_consensus::model::{Checkpoint, State};
@@ -92,8 +90,11 @@ pub async fn checkpoints(api: web::Data<Api>, req: HttpRequest, q: web::Query<Pa
     let mut all: Vec<_> = state.checkpoints.values().map(|c| (c.seq, c)).collect();
     all.sort_by_key(|(seq, _)| std::cmp::Reverse(*seq));
     let older = |before: Option<u64>| all.into_iter().filter(move |(seq, _)| before.is_none_or(|b| *seq < b));
-    let (items, next) = q.of(older)?;
-    let items = items.into_iter().map(|c| CheckpointView::of(&api, &state, c, false)).collect();
+    let (page, next) = q.of(older)?;
+    let mut items = Vec::new();
+    for c in page {
+        items.push(CheckpointView::of(&api, &state, c, false).await?);
+    }
     reply::seen(&req, state.revision, None, &List { items, next })
 }
 
@@ -109,7 +110,7 @@ pub async fn checkpoint(
     let state = api.view(q.min_revision).await?;
     let c = find_checkpoint(&state, &path)?;
     let digest = settings::of_checkpoint(c);
-    reply::seen(&req, state.revision, Some(&digest), &CheckpointView::of(&api, &state, c, true))
+    reply::seen(&req, state.revision, Some(&digest), &CheckpointView::of(&api, &state, c, true).await?)
 }
 
 /// A checkpoint by its id, its number, or `latest`.
@@ -123,43 +124,15 @@ pub fn find_checkpoint<'a>(state: &'a State, text: &str) -> Result<&'a Checkpoin
     found.ok_or_else(|| Problem::not_found("no checkpoint has this name"))
 }
 
-/// What the nodes work on now.
-#[utoipa::path(tag = "steps", security(("token" = ["status:read"])), params(Page), responses((status = 200, body = List<StepView>)))]
-#[get("/api/v1/steps")]
-pub async fn steps(api: web::Data<Api>, q: web::Query<Page>) -> HttpResult {
-    let (_, reports) = (api.view(q.min_revision).await?, api.reports().await?);
-    let of = |r: &zoneward_actors::node::NodeReport| {
-        let steps: Vec<_> = r.steps.iter().map(|s| (s.epoch, StepView::of(&api, r.node, s))).collect();
-        steps
-    };
-    let mut all: Vec<_> = reports.values().filter(|r| super::views::is_up(&reports, r.node)).flat_map(of).collect();
-    all.sort_by_key(|(epoch, _)| *epoch);
-    let later = |after: Option<u64>| all.into_iter().filter(move |(epoch, _)| after.is_none_or(|a| *epoch > a));
-    let (items, next) = q.of(later)?;
-    reply::of_now(&List { items, next })
-}
-
-/// One step; gone as soon as it has ended.
-#[utoipa::path(tag = "steps", security(("token" = ["status:read"])), params(("id" = u64, Path, description = "The step's number"), Look), responses((status = 200, body = StepView)))]
-#[get("/api/v1/steps/{id}")]
-pub async fn step(api: web::Data<Api>, path: web::Path<String>, q: web::Query<Look>) -> HttpResult {
-    let (_, reports) = (api.view(q.min_revision).await?, api.reports().await?);
-    let epoch: u64 = id(&path)?;
-    let find = |r: &zoneward_actors::node::NodeReport| {
-        r.steps.iter().find(|s| s.epoch == epoch).map(|s| StepView::of(&api, r.node, s))
-    };
-    let found = reports.values().find_map(find).ok_or_else(|| Problem::not_found("no step of this number runs"))?;
-    reply::of_now(&found)
-}
-
 /// Which sectors.
 #[derive(Debug, Default, serde::Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct Sectors {
-    /// Only those of this checkpoint.
+    /// Only those of this checkpoint: its id, its number, or `latest`.
     pub checkpoint: Option<String>,
     /// Items of one answer, 1 … 1000, 100 if nothing is said.
+    #[param(minimum = 1, maximum = 1000, default = 100)]
     pub limit: Option<usize>,
     /// `next` of the page before.
     pub cursor: Option<String>,
@@ -173,7 +146,9 @@ pub struct Sectors {
 pub async fn sectors(api: web::Data<Api>, req: HttpRequest, q: web::Query<Sectors>) -> HttpResult {
     let q = q.into_inner();
     let state = api.view(q.min_revision).await?;
-    let of = q.checkpoint.as_deref().map(id).transpose()?;
+    // Sectors outlive their checkpoint, so an id need not be known.
+    let named = |text| id(text).or_else(|_| find_checkpoint(&state, text).map(|c| c.id));
+    let of = q.checkpoint.as_deref().map(named).transpose()?;
     let page = Page { limit: q.limit, cursor: q.cursor, min_revision: None };
     let (items, next) = page.of(|after| {
         let from = after.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Excluded);

@@ -1,17 +1,22 @@
 //! Restores that this node makes for who asks: into a folder of the node, never over a source.
 
+use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
-use std::path::PathBuf;
+use std::sync::Arc;
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, delete, get, post, web};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-use zoneward_actors::node::restore_queue::{Ask, Job, Refused, Stage};
-use zoneward_sectors::ids::RestoreId;
+use zoneward_actors::node::Node;
+use zoneward_actors::node::restore_queue::{Ask, Job, Refused, Stage, held_paths};
+use zoneward_consensus::model::{Source, State};
+use zoneward_consensus::names::SCHEME;
+use zoneward_sectors::ids::{NodeId, RestoreId};
 use zoneward_sectors::place::Overwrite;
 
-use super::changes::{Before, Once};
+use super::changes::{Before, Once, ask_zone};
+use super::names::{on_this_device, unescaped};
 use super::page::{List, Page};
 use super::reads::id;
 use super::{Api, HttpResult, Problem, reply};
@@ -27,8 +32,9 @@ const PATHS_MAX: usize = 1000;
 pub struct NewRestore {
     /// `latest`, a checkpoint's number, or its id.
     pub checkpoint: String,
-    /// Absolute paths, or `DEVICE:/path`: they and what lies below them; everything if there are none.
+    /// Absolute paths, `DEVICE:/path` or `dfs://NAME/path`: they and what lies below them; everything if there are none.
     #[serde(default)]
+    #[schema(max_items = 1000)]
     pub paths: Vec<String>,
     /// An absolute folder of the answering node: every path comes to lie below it. Files that are right already are kept.
     pub to: String,
@@ -68,10 +74,15 @@ pub struct RestoreView {
     /// `waiting`, `running`, `done`, `incomplete`, `failed`, `stopped`
     pub state: &'static str,
     /// RFC 3339
+    #[schema(format = DateTime)]
     pub asked: String,
+    #[schema(format = DateTime)]
     pub ended: Option<String>,
+    /// The reason why it is `waiting`, in words.
+    pub waits_for: Option<String>,
+    /// Bytes restored so far; equal to `total_bytes` when it is `done`.
     pub done_bytes: u64,
-    /// What the checkpoint holds in all: an upper bound.
+    /// Bytes of the wanted files, without holes. Until it is `running`, an upper bound.
     pub total_bytes: u64,
     pub files: u64,
     pub dirs: u64,
@@ -97,8 +108,8 @@ pub struct RestoreView {
     pub why: Option<String>,
 }
 
-impl From<&Job> for RestoreView {
-    fn from(j: &Job) -> Self {
+impl RestoreView {
+    fn of(api: &Api, j: &Job) -> Self {
         let f = &j.figures;
         let state = match j.stage {
             Stage::Waiting => "waiting",
@@ -116,6 +127,7 @@ impl From<&Job> for RestoreView {
             state,
             asked: utc_time(j.asked_ms),
             ended: j.ended_ms.map(utc_time),
+            waits_for: api.node.restores.waits_for(j),
             done_bytes: j.done_bytes(),
             total_bytes: j.total_bytes,
             files: f.files,
@@ -161,56 +173,78 @@ pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json
         return Err(Problem::value("/paths", format!("at most {PATHS_MAX}")));
     }
     let state = api.view(None).await?;
-    let typed: Vec<_> = body.paths.iter().map(|p| device_and_path(&state, p.as_bytes())).collect();
-    let bad =
-        |p: &[u8]| !p.starts_with(b"/") || p.contains(&0) || p.split(|b| *b == b'/').any(|c| c == b"." || c == b"..");
-    if let Some(i) = typed.iter().position(|(_, path)| bad(path)) {
-        return Err(Problem::value(&format!("/paths/{i}"), "an absolute path without . and .."));
+    let made = RestoreId(once.id(|| RestoreId::random().0));
+    if let Before::Other = once.before(&api.node.restores.all(), RestoreId) {
+        return Err(Problem::key_reused());
     }
-    let found = state.find_checkpoint(&body.checkpoint).map_err(|e| Problem::value("/checkpoint", e.to_string()))?;
-    let (sources, mut paths) = (held(&state, &[found.id]), Vec::new());
-    for (i, (device, path)) in typed.into_iter().enumerate() {
-        let end = path.iter().rposition(|b| *b != b'/').unwrap_or(0);
-        let names = state.names_of(api.node.id(), &sources, device, &path[..=end]).map_err(|several| {
-            Problem::value(
-                &format!("/paths/{i}"),
-                format!("several devices have it: name one of {}", listed(&several.0)),
-            )
-        })?;
-        paths.extend(names);
-    }
-    if body.to.contains('\0') {
+    let (node, revision) = (api.node.clone(), state.revision);
+    let take = move || match node.restores.get(made) {
+        Some(known) => Ok(known),
+        None => node.restores.ask(&node, made, ask_of(&node, &state, &body)?).map_err(refused),
+    };
+    let job = web::block(take).await.map_err(|_| Problem::internal("the node stops"))??;
+    let location = Some(format!("/api/v1/restores/{made}"));
+    reply::with_status(&req, StatusCode::ACCEPTED, revision, None, &RestoreView::of(&api, &job), location)
+}
+
+/// Reads a request. This may wait for disks and targets.
+fn ask_of(node: &Arc<Node>, state: &State, new: &NewRestore) -> Result<Ask, Problem> {
+    let found = state.find_checkpoint(&new.checkpoint).map_err(|e| Problem::value("/checkpoint", e.to_string()))?;
+    if new.to.contains('\0') {
         return Err(Problem::value("/to", "a path must not contain a zero byte"));
     }
+    let sources = held(state, &[found.id]);
+    let names = |i: usize, text: &[u8]| {
+        names_of(state, node.id(), &sources, text).map_err(|why| Problem::value(&format!("/paths/{i}"), why))
+    };
+    let escaped = |(i, text): (usize, &String)| unescaped(text).map_or(Ok(Vec::new()), |path| names(i, &path));
+    let escaped = new.paths.iter().enumerate().map(escaped).collect::<Result<Vec<_>, _>>()?;
     let ask = Ask {
         checkpoint: found.id,
-        paths,
-        to: PathBuf::from(&body.to),
-        overwrite: match body.overwrite {
+        paths: escaped.concat(),
+        to: on_this_device(&new.to),
+        overwrite: match new.overwrite {
             None => Overwrite::default(),
             Some(Replace::Always) => Overwrite::Always,
             Some(Replace::IfChanged) => Overwrite::IfChanged,
             Some(Replace::IfNewer) => Overwrite::IfNewer,
             Some(Replace::Never) => Overwrite::Never,
         },
-        verify: body.verify,
+        verify: new.verify,
     };
-    let made = RestoreId(once.id(|| RestoreId::random().0));
-    if let Before::Other = once.before(&api.node.restores.all(), RestoreId) {
-        return Err(Problem::key_reused());
+    let stored = if ask.paths.is_empty() { Ok(BTreeSet::new()) } else { held_paths(node, &ask) };
+    let stored = stored
+        .map_err(|_| Problem::conflict("the checkpoint's list of files cannot be read: zoneward check says why"))?;
+    let mut paths = Vec::new();
+    for (i, (text, escaped)) in new.paths.iter().zip(escaped).enumerate() {
+        paths.extend(if escaped.iter().any(|name| stored.contains(name)) {
+            escaped
+        } else {
+            names(i, text.as_bytes())?
+        });
     }
-    let job = api.node.restores.ask(&api.node, made, ask).map_err(refused)?;
-    let location = Some(format!("/api/v1/restores/{made}"));
-    reply::with_status(&req, StatusCode::ACCEPTED, state.revision, None, &RestoreView::from(&job), location)
+    Ok(Ask { paths, ..ask })
 }
 
-/// The restores of the answering node since its daemon started; of those that ended the last 64.
+/// The names under which device `me` shows a requested path.
+fn names_of(state: &State, me: NodeId, sources: &[&Source], text: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+    let (device, path) = device_and_path(state, text);
+    let is_absolute = path.starts_with(b"/") || path.starts_with(SCHEME.as_bytes());
+    if !is_absolute || path.contains(&0) || path.split(|b| *b == b'/').any(|c| c == b"." || c == b"..") {
+        return Err("an absolute path without . and ..".into());
+    }
+    let end = path.iter().rposition(|b| *b != b'/').unwrap_or(0);
+    let names = state.names_of(me, sources, device, &path[..=end]);
+    names.map_err(|several| format!("several devices have it: name one of {}", listed(&several.0)))
+}
+
+/// The restores of the answering node; of those that ended the last 64.
 #[utoipa::path(tag = "restores", security(("token" = ["status:read"])), params(Page), responses((status = 200, body = List<RestoreView>)))]
 #[get("/api/v1/restores")]
 pub async fn restores(api: web::Data<Api>, q: web::Query<Page>) -> HttpResult {
     let all = api.node.restores.all();
     let later = |after: Option<RestoreId>| {
-        all.iter().filter(move |(id, _)| after.is_none_or(|a| **id > a)).map(|(id, j)| (*id, RestoreView::from(j)))
+        all.iter().filter(move |(id, _)| after.is_none_or(|a| **id > a)).map(|(id, j)| (*id, RestoreView::of(&api, j)))
     };
     let (items, next) = q.of(later)?;
     reply::of_now(&List { items, next })
@@ -225,7 +259,7 @@ fn find(api: &web::Data<Api>, text: &str) -> Result<Job, Problem> {
 #[utoipa::path(tag = "restores", security(("token" = ["status:read"])), params(("id" = String, Path)), responses((status = 200, body = RestoreView)))]
 #[get("/api/v1/restores/{id}")]
 pub async fn restore(api: web::Data<Api>, path: web::Path<String>) -> HttpResult {
-    reply::of_now(&RestoreView::from(&find(&api, &path)?))
+    reply::of_now(&RestoreView::of(&api, &find(&api, &path)?))
 }
 
 /// Stops a restore, waiting or running. What it wrote stays.
@@ -233,9 +267,9 @@ pub async fn restore(api: web::Data<Api>, path: web::Path<String>) -> HttpResult
 #[delete("/api/v1/restores/{id}")]
 pub async fn stop_restore(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
     let job = find(&api, &path)?;
-    if !api.node.restores.stop(job.id) {
+    if !ask_zone(&api, move |node| Ok(node.restores.stop(job.id))).await? {
         return Err(Problem::conflict("this restore has ended"));
     }
     let revision = api.view(None).await?.revision;
-    reply::with_status(&req, StatusCode::ACCEPTED, revision, None, &RestoreView::from(&find(&api, &path)?), None)
+    reply::with_status(&req, StatusCode::ACCEPTED, revision, None, &RestoreView::of(&api, &find(&api, &path)?), None)
 }

@@ -18,6 +18,7 @@ use zoneward_consensus::model::{CheckpointKind, State};
 use zoneward_consensus::policy::{Conditions, Limit, Schedule, Window};
 use zoneward_consensus::turns::{Fit, OFF_MS};
 
+use super::names::segment;
 use super::page::{List, Look, Page};
 use super::writes::{Kind, change};
 use super::{Api, HttpResult, Problem, Reports, reply};
@@ -33,6 +34,7 @@ const IDLE_WAIT_MAX: u32 = 7 * 24 * 60;
 pub struct ScheduleView {
     pub name: String,
     /// Minute, hour, day of the month, month, day of the week.
+    #[schema(min_length = 1, max_length = 200)]
     pub cron: String,
     /// `null`: that of the node that leads.
     pub time_zone: Option<String>,
@@ -41,13 +43,16 @@ pub struct ScheduleView {
     /// Ids; empty: all sources.
     pub sources: Vec<String>,
     pub kind: Kind,
+    #[schema(minimum = 0, maximum = 10080)]
     pub idle_wait_minutes: u32,
     pub paused: bool,
     /// The moment of its calendar that it began last.
+    #[schema(format = DateTime)]
     pub begun: Option<String>,
     /// `paused`, `next`, `waits`, `begins` or `unreadable`.
     pub state: String,
     /// When it is next, or since when it waits.
+    #[schema(format = DateTime)]
     pub at: Option<String>,
     /// What it waits for, or what is wrong with its line.
     pub why: Option<String>,
@@ -57,6 +62,7 @@ pub struct ScheduleView {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewSchedule {
+    #[schema(min_length = 1, max_length = 200)]
     pub cron: String,
     #[serde(default)]
     pub time_zone: Option<String>,
@@ -68,6 +74,7 @@ pub struct NewSchedule {
     pub kind: Kind,
     /// 0 … 10080
     #[serde(default)]
+    #[schema(minimum = 0, maximum = 10080)]
     pub idle_wait_minutes: u32,
     #[serde(default)]
     pub paused: bool,
@@ -83,8 +90,10 @@ pub struct ConditionsView {
     /// Whether work may begin on a node whose line is metered.
     pub on_metered: bool,
     /// Percent of a node's cores that other programs may use while it counts as idle.
+    #[schema(minimum = 0, maximum = 100)]
     pub idle_load_percent: u8,
     /// Percent of the time in which something waits for its disks while it counts as idle.
+    #[schema(minimum = 0, maximum = 100)]
     pub idle_io_percent: u8,
 }
 
@@ -94,12 +103,16 @@ pub struct ConditionsView {
 #[schema(as = Audits)]
 pub struct AuditsView {
     /// Seconds in which each copy is looked at once, by random parts of it.
+    #[schema(minimum = 1, maximum = 315619200)]
     pub every_seconds: u32,
     /// Seconds in which all of each copy is read once; 0: never. No shorter than `every_seconds`.
+    #[schema(minimum = 0, maximum = 315619200)]
     pub read_seconds: u32,
     /// The same on s3:// targets, where reading is often paid for.
+    #[schema(minimum = 0, maximum = 315619200)]
     pub s3_read_seconds: u32,
     /// A copy that was asked for three times and has not answered for so many seconds counts as lost.
+    #[schema(minimum = 1, maximum = 315619200)]
     pub silence_seconds: u32,
 }
 
@@ -108,6 +121,7 @@ pub struct AuditsView {
 #[serde(deny_unknown_fields)]
 #[schema(as = Limits)]
 pub struct LimitsView {
+    #[schema(max_items = 24)]
     pub limits: Vec<LimitView>,
 }
 
@@ -119,9 +133,11 @@ pub struct LimitView {
     /// As in `08:00-18:00`; `00:00-24:00` is the whole day.
     pub window: String,
     #[serde(default)]
+    #[schema(minimum = 1)]
     pub upload_bytes_per_second: Option<u64>,
     /// 1 … 100, of a node's cores.
     #[serde(default)]
+    #[schema(minimum = 1, maximum = 100)]
     pub cpu_percent: Option<u8>,
 }
 
@@ -193,7 +209,7 @@ pub async fn schedule(
 fn show(req: &HttpRequest, state: &State, reports: &Reports, name: &str, status: StatusCode) -> HttpResult {
     let s = known(state, name)?;
     let view = view(name, s, stands(state, reports).get(name));
-    let location = (status == StatusCode::CREATED).then(|| format!("/api/v1/schedules/{name}"));
+    let location = (status == StatusCode::CREATED).then(|| format!("/api/v1/schedules/{}", segment(name)));
     reply::with_status(req, status, state.revision, Some(&edit_check::of_schedule(name, Some(s))), &view, location)
 }
 
@@ -203,7 +219,7 @@ fn known<'a>(state: &'a State, name: &str) -> Result<&'a Schedule, Problem> {
 
 /// Adds a schedule, or puts another in its place: then `If-Match` says what it was made from.
 #[utoipa::path(tag = "schedules", security(("token" = ["config:write"])), request_body = NewSchedule,
-    params(("name" = String, Path, description = "Letters, digits and -._~"), ("If-Match" = Option<String>, Header, description = "ETag of the schedule as it was read; none for a new one")),
+    params(("name" = String, Path, description = "At most 200 bytes without control characters"), ("If-Match" = Option<String>, Header, description = "ETag of the schedule as it was read; none for a new one")),
     responses((status = 200, body = ScheduleView), (status = 201, body = ScheduleView, headers(("Location" = String)))))]
 #[put("/api/v1/schedules/{name}")]
 pub async fn put_schedule(
@@ -214,9 +230,8 @@ pub async fn put_schedule(
 ) -> HttpResult {
     let state = api.view(None).await?;
     let name = path.into_inner();
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-._~".contains(c);
-    if name.len() > NAME_LEN_MAX || !name.chars().all(plain) {
-        return Err(Problem::value("name", "letters, digits and -._~"));
+    if name.len() > NAME_LEN_MAX || name.chars().any(char::is_control) {
+        return Err(Problem::value("name", format!("at most {NAME_LEN_MAX} bytes without control characters")));
     }
     let old = state.policy.schedules.get(&name);
     let digest = edit_check::of_schedule(&name, old);

@@ -12,7 +12,7 @@ use actix_web::{App, HttpServer, web};
 use zoneward_actors::node::Node;
 use zoneward_actors::node::engine::HealthBoard;
 
-use super::{Api, BODY_LEN_MAX, Problem, document, envelope, front};
+use super::{Api, BODY_LEN_MAX, Problem, connection, document, envelope, front};
 use crate::errors::{Failure, table};
 use crate::shutdown;
 
@@ -99,6 +99,7 @@ impl Server {
                         .wrap(from_fn(envelope::envelope))
                         .wrap(from_fn(front::front))
                 })
+                .on_connect(|stream, data| connection::limit(stream, data, connection::PATIENCE))
                 .workers(WORKERS)
                 .worker_max_blocking_threads(BLOCKING_MAX)
                 .max_connections(CONNECTIONS_MAX)

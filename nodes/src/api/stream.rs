@@ -15,14 +15,14 @@ use utoipa::IntoParams;
 use zoneward_actors::clock::now_ms;
 use zoneward_sectors::ids::TokenId;
 
+use super::connection::{PATIENCE, Serving};
+use super::difference::Snapshot;
 use super::events::{Next, StreamSlot, TOPICS};
 use super::front::Login;
 use super::{Api, HttpResult, Problem};
 
 /// Something is sent at least so often: proxies close what is silent, and who is gone is noticed.
 const BEAT: Duration = Duration::from_secs(15);
-/// A client that takes nothing for so long is gone.
-const STUCK: Duration = Duration::from_secs(30);
 /// Pieces that wait for a client.
 const WAITING_MAX: usize = 16;
 /// A client's delay before it reconnects, ms.
@@ -57,23 +57,18 @@ fn topics(text: Option<&str>) -> Result<BTreeSet<&'static str>, Problem> {
 #[get("/api/v1/events")]
 pub async fn events(api: web::Data<Api>, req: HttpRequest, q: web::Query<Listen>) -> HttpResult {
     let topics = topics(q.topics.as_deref())?;
-    let view = api.node.cluster.view();
-    let now = view.revision;
     let last = req.headers().get("Last-Event-ID").map(|v| v.to_str().unwrap_or_default().trim().parse::<u64>());
-    let from = match last {
-        None => Some(now),
-        Some(Ok(id)) => Some(id).filter(|id| *id <= now),
-        Some(Err(_)) => {
-            return Err(Problem::malformed("Last-Event-ID is not a revision").at("Last-Event-ID", "a number"));
-        }
-    };
+    let last = last
+        .transpose()
+        .map_err(|_| Problem::malformed("Last-Event-ID is not a revision").at("Last-Event-ID", "a number"))?;
     let token =
         req.extensions().get::<Login>().map(|l| l.token).ok_or_else(|| Problem::unauthorized("there is none"))?;
-    let place = api.events.enter(token, &view)?;
+    let place = api.events.enter(token, Snapshot::of(&api.node))?;
+    let now = api.now().revision;
     let (to, pieces) = mpsc::channel(WAITING_MAX);
-    let feed = Feed { api: api.clone(), topics, token, to };
+    let feed = Feed { api: api.clone(), topics, token, to, _serving: Serving::begin(&req) };
     // It ends when the client goes, the token ends, or the node stops.
-    actix_web::rt::spawn(async move { feed.run(from).await });
+    actix_web::rt::spawn(async move { feed.run(last.unwrap_or(now)).await });
     let mut answer = HttpResponse::Ok();
     answer.insert_header((CONTENT_TYPE, "text/event-stream")).insert_header((CACHE_CONTROL, "no-store"));
     answer.insert_header(("X-Accel-Buffering", "no"));
@@ -103,12 +98,13 @@ struct Feed {
     topics: BTreeSet<&'static str>,
     token: TokenId,
     to: mpsc::Sender<Bytes>,
+    _serving: Option<Serving>,
 }
 
 impl Feed {
     /// `None` once nobody takes it.
     async fn send(&self, text: String) -> Option<()> {
-        tokio::time::timeout(STUCK, self.to.send(Bytes::from(text))).await.ok()?.ok()
+        tokio::time::timeout(PATIENCE, self.to.send(Bytes::from(text))).await.ok()?.ok()
     }
 
     async fn resync(&self, revision: u64) -> Option<()> {
@@ -121,15 +117,10 @@ impl Feed {
         state.tokens.get(&self.token).is_some_and(|t| t.expires_ms > now_ms().max(state.last_time_ms))
     }
 
-    async fn run(self, from: Option<u64>) -> Option<()> {
+    async fn run(self, mut at: u64) -> Option<()> {
         let all = self.api.events.clone();
         let mut newest = all.subscribe();
-        let mut at = from.unwrap_or_else(|| self.api.node.cluster.view().revision);
         self.send(format!("retry: {RETRY_MS}\nid: {at}\n: revision {at}\n\n")).await?;
-        if from.is_none() {
-            // The client's last revision is one that this zone has not reached.
-            self.resync(at).await?;
-        }
         let mut beat = tokio::time::interval(BEAT);
         beat.tick().await;
         loop {

@@ -1,10 +1,10 @@
 //! The zone's records as clients see them: no key, no certificate, no header of a sector, no place of a home.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::node::running_steps::StepReport;
 use zoneward_consensus::levels::SILENT_MS;
 use zoneward_consensus::model::{
     Checkpoint, Copy, Node, RawSector, RefusedSource, Source, State, Target, Task, TaskState,
@@ -12,7 +12,8 @@ use zoneward_consensus::model::{
 use zoneward_consensus::terms::{Price, outlook};
 use zoneward_sectors::ids::{NodeId, SectorId, SourceId};
 
-use super::Api;
+use super::waits::{self, WaitView};
+use super::{Api, Problem};
 use crate::terms;
 use crate::units::{show_path, utc_time};
 
@@ -22,12 +23,13 @@ fn word(v: impl Serialize) -> String {
 }
 
 /// The zone as a whole.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
 #[schema(as = Zone)]
 pub struct ZoneView {
     pub id: String,
     pub name: String,
     /// RFC 3339, UTC.
+    #[schema(format = DateTime)]
     pub created: String,
     /// SHA-256 of the owner's public key.
     pub owner_fingerprint: String,
@@ -98,6 +100,7 @@ pub struct NodeView {
     pub standing: String,
     /// `asked`: its home is to be wiped; `done`: it is.
     pub wipe: Option<String>,
+    #[schema(format = DateTime)]
     pub joined: String,
     /// The release it runs; empty before its first start.
     pub version: String,
@@ -147,8 +150,10 @@ pub struct SourceView {
     /// The path as the answering node shows it: `laptop:/home/ann` if it could be taken for another device's.
     pub name: String,
     /// -50 … 50
+    #[schema(minimum = -50, maximum = 50)]
     pub priority: i32,
     /// Copies asked for, 1 … 3; `null`: by priority.
+    #[schema(minimum = 1, maximum = 3)]
     pub copies: Option<u8>,
     /// Copies that it gets.
     pub copies_wanted: u8,
@@ -163,6 +168,7 @@ pub struct SourceView {
     pub commands: Vec<String>,
     /// Nodes that can read it; empty: all can.
     pub nodes: Vec<String>,
+    #[schema(format = DateTime)]
     pub added: String,
     /// Entries that it had when it was last backed up.
     pub entries: u64,
@@ -224,6 +230,7 @@ pub struct TargetView {
     pub paused: bool,
     /// It is to hold nothing any more: copies are made on others.
     pub evacuating: bool,
+    #[schema(format = DateTime)]
     pub added: String,
     /// Number of the head that it shows.
     pub head: Option<u64>,
@@ -243,6 +250,7 @@ pub struct TargetView {
     /// What a month costs with what lies there now.
     pub cost_per_month: Option<MoneyView>,
     /// Until when it is paid for.
+    #[schema(format = DateTime)]
     pub paid_until: Option<String>,
     /// `person`: somebody said so; `target`: then the token ends that lets us in.
     pub paid_until_from: Option<String>,
@@ -330,6 +338,7 @@ pub struct TaskView {
     pub name: Option<String>,
     /// `running`, `done`, or `carried` over from an earlier checkpoint.
     pub state: String,
+    #[schema(format = DateTime)]
     pub as_of: String,
     pub files: u64,
     pub dirs: u64,
@@ -369,21 +378,26 @@ pub struct CheckpointView {
     pub state: String,
     /// Everything in it can be restored.
     pub complete: bool,
+    #[schema(format = DateTime)]
     pub started: String,
+    #[schema(format = DateTime)]
     pub finished: Option<String>,
     pub node: String,
     pub allow_empty: bool,
     pub tags: Vec<String>,
     /// When it was forgotten; until its grace is over it can be taken back.
+    #[schema(format = DateTime)]
     pub forgotten: Option<String>,
     pub sources: Vec<TaskView>,
     pub refused: Vec<RefusedView>,
     /// Sources that were asked for and follow by themselves: their device comes next (1631), or was away (1630).
     pub waiting: Vec<RefusedView>,
+    /// The reasons why it, or a source under `waiting`, does not go on now. Empty while it moves, and when all is done.
+    pub waits_for: Vec<WaitView>,
 }
 
 impl CheckpointView {
-    pub fn of(api: &Api, state: &State, c: &Checkpoint, warnings: bool) -> Self {
+    pub async fn of(api: &Arc<Api>, state: &State, c: &Checkpoint, warnings: bool) -> Result<Self, Problem> {
         let task = |t: &Task| TaskView {
             source: t.source.to_string(),
             path: state.source_ever(t.source).map(|s| show_path(&s.path)),
@@ -406,7 +420,7 @@ impl CheckpointView {
             let view = |r: &RefusedSource| (r.source.to_string(), r.code, api.outside(&r.why));
             of.map(view).map(|(source, result_code, why)| RefusedView { source, result_code, why }).collect()
         };
-        Self {
+        Ok(Self {
             id: c.id.to_string(),
             seq: c.seq,
             kind: word(state.kind_made(c)),
@@ -421,52 +435,8 @@ impl CheckpointView {
             sources: c.tasks.iter().map(task).collect(),
             refused: refused(false),
             waiting: refused(true),
-        }
-    }
-}
-
-/// A step that some node works on now.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Step)]
-pub struct StepView {
-    /// Number of the lease that it runs under: no other step ever has it.
-    pub id: u64,
-    pub node: String,
-    /// pack, stage, upload, rebuild, publish, …
-    pub kind: String,
-    pub label: String,
-    pub done_bytes: u64,
-    /// Zero: not known yet.
-    pub total_bytes: u64,
-    pub bytes_per_second: u64,
-    pub seconds_left: Option<u64>,
-    pub running_seconds: u64,
-    /// Seconds since the last byte moved.
-    pub still_seconds: u64,
-    /// Bytes on the node's disks that it takes while it runs.
-    pub temporary_bytes: u64,
-    /// The pieces of work, each an object with `kind` and the ids that it names.
-    #[schema(value_type = Vec<Object>)]
-    pub work: Vec<serde_json::Value>,
-}
-
-impl StepView {
-    pub fn of(api: &Api, node: NodeId, s: &StepReport) -> Self {
-        Self {
-            id: s.epoch,
-            node: node.to_string(),
-            kind: s.kind.clone(),
-            label: api.outside(&s.label),
-            done_bytes: s.done_bytes,
-            total_bytes: s.total_bytes,
-            bytes_per_second: s.bytes_per_second,
-            seconds_left: s.seconds_left,
-            running_seconds: s.running_seconds,
-            still_seconds: s.still_seconds,
-            // No step measures this, so it is 0. The field stays because clients may require it.
-            temporary_bytes: s.temporary_bytes,
-            work: s.work.iter().filter_map(|w| serde_json::to_value(w).ok()).collect(),
-        }
+            waits_for: waits::of(api, state, c).await?,
+        })
     }
 }
 
@@ -479,12 +449,16 @@ pub struct CopyView {
     /// `open`, `stored`, `abandoned`, `damaged` or `lost`.
     pub state: String,
     pub stored_bytes: u64,
+    #[schema(format = DateTime)]
     pub stored: Option<String>,
     /// When it, or its metadata, was last found whole.
+    #[schema(format = DateTime)]
     pub verified: Option<String>,
     /// When parts of it were last read and found right.
+    #[schema(format = DateTime)]
     pub audited: Option<String>,
     /// When its every byte was last read and found whole.
+    #[schema(format = DateTime)]
     pub read: Option<String>,
     /// What was found wrong with it, or why it did not answer, in words.
     pub trouble: Option<String>,
@@ -507,6 +481,7 @@ pub struct SectorView {
     pub tar_bytes: u64,
     pub entries: u64,
     pub copies_wanted: u8,
+    #[schema(format = DateTime)]
     pub created: String,
     pub copies: Vec<CopyView>,
 }

@@ -1,6 +1,7 @@
 //! Routes that change sources, targets and nodes, or start a backup. Each change names the version that it is based on
 //! in `If-Match`. The zone compares again when it applies the change, so only one of two racing clients wins.
 
+use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use utoipa::ToSchema;
 use zoneward_actors::backup::devices_of;
 use zoneward_actors::node::engine::turns::{fit_of, say_all};
 use zoneward_consensus::command::Command;
+use zoneward_consensus::devices::meet;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::{CheckpointKind, Source, Standing, State};
 use zoneward_consensus::names;
@@ -20,6 +22,7 @@ use zoneward_consensus::turns::{self, OFF_MS};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
 use super::changes::{Before, Once, ask_zone, commit};
+use super::names::{on_this_device, unescaped};
 use super::reads::id;
 use super::views::{CheckpointView, NodeView, SourceView, TargetView, newest_of_sources};
 use super::{Api, HttpResult, Problem, reply};
@@ -73,11 +76,14 @@ pub struct NewSource {
     pub path: String,
     /// -50 … 50
     #[serde(default)]
+    #[schema(minimum = -50, maximum = 50)]
     pub priority: i32,
     /// 1 … 3; by priority if nothing is said.
     #[serde(default)]
+    #[schema(minimum = 1, maximum = 3)]
     pub copies: Option<u8>,
     #[serde(default)]
+    #[schema(max_items = 1000)]
     pub excludes: Vec<String>,
     #[serde(default)]
     pub exclude_caches: bool,
@@ -93,12 +99,14 @@ pub struct NewSource {
 #[serde(deny_unknown_fields)]
 pub struct SourcePatch {
     #[serde(default)]
+    #[schema(minimum = -50, maximum = 50)]
     pub priority: Option<i32>,
     /// `null`: by priority.
     #[serde(default, deserialize_with = "given")]
-    #[schema(value_type = Option<u8>)]
+    #[schema(value_type = Option<u8>, minimum = 1, maximum = 3)]
     pub copies: Option<Option<u8>>,
     #[serde(default)]
+    #[schema(max_items = 1000)]
     pub excludes: Option<Vec<String>>,
     #[serde(default)]
     pub exclude_caches: Option<bool>,
@@ -126,6 +134,7 @@ pub struct TargetPatch {
 #[serde(deny_unknown_fields)]
 pub struct NodePatch {
     #[serde(default)]
+    #[schema(min_length = 1, max_length = 200)]
     pub name: Option<String>,
     #[serde(default)]
     pub standing: Option<Drain>,
@@ -179,7 +188,7 @@ pub async fn make_checkpoint(api: web::Data<Api>, req: HttpRequest, body: web::J
         }
     }
     let c = state.checkpoints.get(&made).ok_or_else(|| Problem::internal("the checkpoint is gone"))?;
-    let view = CheckpointView::of(&api, &state, c, true);
+    let view = CheckpointView::of(&api, &state, c, true).await?;
     let location = Some(format!("/api/v1/checkpoints/{made}"));
     let digest = edit_check::of_checkpoint(c);
     reply::with_status(&req, StatusCode::ACCEPTED, state.revision, Some(&digest), &view, location)
@@ -285,10 +294,11 @@ async fn new_source(
         None if named => Vec::new(),
         None => vec![api.node.id()],
     };
+    let meant = meant_path(state, new.path).await?;
     let (path, note) = if named {
-        (dfs_path(state, &new.path)?, None)
+        (dfs_path(state, &meant)?, None)
     } else {
-        let path = path_of(&new.path)?;
+        let path = path_of(&meant)?;
         let is_mine = nodes == [api.node.id()];
         let (path, note) = if is_mine { kept_path(state.clone(), api.node.id(), path).await? } else { (path, None) };
         (path.as_os_str().as_bytes().to_vec(), note)
@@ -334,9 +344,19 @@ async fn make_way(api: &web::Data<Api>, state: &Arc<State>, source: &Source) -> 
     }
 }
 
+/// The path that a text means. Its escaped reading counts if it lies in a source, or on this device.
+async fn meant_path(state: &State, text: String) -> Result<Vec<u8>, Problem> {
+    let explains = |path: &[u8], s: &Source| meet(&s.path, path) && !meet(&s.path, text.as_bytes());
+    if let Some(path) = unescaped(&text).filter(|path| state.sources_ever().any(|s| explains(path, s))) {
+        return Ok(path);
+    }
+    let path = web::block(move || on_this_device(&text)).await.map_err(|_| Problem::internal("the node stops"))?;
+    Ok(path.into_os_string().into_encoded_bytes())
+}
+
 /// A dfs path whose name the zone knows, in its one form.
-fn dfs_path(state: &State, text: &str) -> Result<Vec<u8>, Problem> {
-    let path = names::one_form(text.as_bytes());
+fn dfs_path(state: &State, text: &[u8]) -> Result<Vec<u8>, Problem> {
+    let path = names::one_form(text);
     let known = names::name_of(&path).is_some_and(|name| state.policy.names.contains_key(name));
     match known && names::is_source_path(&path) {
         true => Ok(path),
@@ -344,11 +364,11 @@ fn dfs_path(state: &State, text: &str) -> Result<Vec<u8>, Problem> {
     }
 }
 
-fn path_of(text: &str) -> Result<PathBuf, Problem> {
-    let path = Path::new(text);
+fn path_of(text: &[u8]) -> Result<PathBuf, Problem> {
+    let path = Path::new(OsStr::from_bytes(text));
     // Components leave `.` and doubled slashes out by themselves.
     let plain = path.components().all(|c| matches!(c, Component::RootDir | Component::Normal(_)));
-    if !path.is_absolute() || !plain || text.contains('\0') {
+    if !path.is_absolute() || !plain || text.contains(&0) {
         return Err(Problem::value("/path", "an absolute path without .. is expected"));
     }
     Ok(path.components().collect())
@@ -363,7 +383,7 @@ async fn kept_path(state: Arc<State>, me: NodeId, path: PathBuf) -> Result<(Path
 fn readers(state: &State, asked: &[String]) -> Result<Vec<NodeId>, Problem> {
     let mut all = Vec::new();
     for (i, text) in asked.iter().enumerate() {
-        let found = text.parse().ok().filter(|id| state.nodes.contains_key(id));
+        let found = text.parse().ok().filter(|id| state.device_name(*id).is_some());
         all.push(found.ok_or_else(|| Problem::value(&format!("/nodes/{i}"), "no node has this id"))?);
     }
     all.sort();

@@ -10,7 +10,7 @@ use super::open;
 use crate::api::token::Secret;
 use crate::cli::{Global, TokenCommand};
 use crate::errors::{Failure, table};
-use crate::output::Out;
+use crate::output::{Out, tell};
 use crate::units::utc_time;
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -44,11 +44,14 @@ fn create(zone: &mut Zone, out: Out, label: String, scope: Vec<Scope>, days: u16
     let made = zone.state().tokens.get(&token).map(json).unwrap_or_default();
     out.json(&serde_json::json!({"schema": "zoneward.token/1", "token": secret.text(), "about": made}));
     out.answer(secret.text());
-    out.say(format!(
-        "It is shown only once. It expires on {}; zoneward token revoke {:.8} ends it at once.",
-        utc_time(expires_ms),
-        token.to_string()
-    ));
+    if !out.quiet && !out.json {
+        // A script catches standard output, so that has the token alone.
+        tell(&format!(
+            "It is shown only once. It expires on {}; zoneward token revoke {:.8} ends it at once.",
+            utc_time(expires_ms),
+            token.to_string()
+        ));
+    }
     Ok(0)
 }
 

@@ -3,7 +3,11 @@
 mod changes;
 mod events;
 mod forget;
+mod manual;
+mod names;
 mod schedules;
+mod schema;
+mod waiting;
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -142,7 +146,8 @@ impl Daemon {
         }
         head.push_str("\r\n");
         head.push_str(body.unwrap_or_default());
-        self.raw(head.as_bytes())
+        // Quick tests would run into the limit on requests.
+        until("a request is taken", || Some(self.raw(head.as_bytes())).filter(|a| a.status != 429))
     }
 
     fn get(&self, token: &str, path: &str) -> Answer {
@@ -156,6 +161,30 @@ impl Daemon {
     fn change(&self, method: &str, token: &str, path: &str, etag: &str, body: Option<&Value>) -> Answer {
         let body = body.map(ToString::to_string);
         self.send(method, path, &[("Authorization", &bearer(token)), ("If-Match", etag)], body.as_deref())
+    }
+
+    /// Reads a resource until it is as wanted.
+    #[track_caller]
+    fn when(&self, token: &str, path: &str, wanted: impl Fn(&Value) -> bool) -> Value {
+        until_or_tell(
+            path,
+            || Some(self.get(token, path).ok(200)).filter(&wanted),
+            || self.get(token, path).json().to_string(),
+        )
+    }
+
+    /// Runs a restore to its end.
+    fn restore(&self, token: &str, ask: &Value) -> Value {
+        let begun = self.post(token, "/api/v1/restores", ask);
+        begun.ok(202);
+        self.when(token, begun.header("location").unwrap(), |r| r["ended"].is_string())
+    }
+
+    /// Runs a command that must succeed.
+    #[track_caller]
+    fn ok(&self, args: &[&str]) {
+        let done = self.run(args);
+        assert!(done.status.success(), "{args:?}: {}", text(&done));
     }
 
     fn etag(&self, token: &str, path: &str) -> String {

@@ -1,5 +1,6 @@
 //! Events: they come, go on where they were, and end with the token.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Daemon, bearer};
 
-use crate::support::{LIMIT, until};
+use crate::support::{LIMIT, until, until_or_tell};
 
 struct Events(BufReader<TcpStream>);
 
@@ -95,4 +96,62 @@ fn an_event_stream_resumes_at_its_last_id_and_ends_with_its_token() {
     // A stream ends with its token.
     assert!(d.run(&["token", "revoke", reader.split('_').nth(1).unwrap()]).status.success());
     while again.next().is_some() {}
+}
+
+/// Resources by their path below `/api/v1/`.
+type Mirror = BTreeMap<String, Value>;
+
+/// A resource without the fields that are measured, which have no events.
+fn recorded(mut resource: Value) -> Value {
+    resource.as_object_mut().unwrap().retain(|name, _| !["free_bytes", "waits_for"].contains(&&**name));
+    resource
+}
+
+fn read_all(d: &Daemon, t: &str) -> Mirror {
+    let get = |path: &str| d.get(t, &format!("/api/v1/{path}")).json();
+    let mut paths = vec!["zone".to_owned()];
+    for topic in ["nodes", "sources", "targets", "checkpoints", "sectors", "steps"] {
+        let path = |item: &Value| format!("{topic}/{}", item["id"].to_string().trim_matches('"'));
+        paths.extend(get(topic)["items"].as_array().unwrap().iter().map(path));
+    }
+    paths.into_iter().map(|path| (path.clone(), recorded(get(&path)))).collect()
+}
+
+#[test]
+fn a_client_that_applies_the_events_has_what_get_answers() {
+    let d = Daemon::new();
+    let (t, other) = (d.token(&["admin"]), d.token(&["admin"]));
+    let (a, b, second) = (d.source("a"), d.source("b"), d.dir.path().join("second"));
+    let mut stream = Events::open(&d, &t, "", None);
+    assert_eq!(stream.status(), 200);
+    let (send, events) = std::sync::mpsc::channel();
+    std::thread::spawn(move || std::iter::from_fn(|| stream.next()).try_for_each(|(_, _, data)| send.send(data)));
+    let mirror = std::cell::RefCell::new(read_all(&d, &t));
+    for command in [
+        &["source", "add", &a][..],
+        &["backup", &a, &b],
+        &["backup"],
+        &["target", "add", second.to_str().unwrap()],
+        &["source", "remove", &b],
+        &["backup"],
+    ] {
+        d.ok(command);
+        let agrees = || {
+            let mut mirror = mirror.borrow_mut();
+            let changes = events.try_iter().flat_map(|data| data["changes"].as_array().unwrap().clone());
+            let path = |c: &Value| match c["topic"].as_str().unwrap() {
+                "zone" => "zone".to_owned(),
+                topic => format!("{topic}/{}", c["id"].as_str().unwrap()),
+            };
+            for (path, is_put) in changes.map(|c| (path(&c), c["change"] == "put")).collect::<BTreeMap<_, _>>() {
+                // A 404 is kept too: only `gone` takes a resource away.
+                match is_put {
+                    true => mirror.insert(path.clone(), recorded(d.get(&t, &format!("/api/v1/{path}")).json())),
+                    false => mirror.remove(&path),
+                };
+            }
+            (*mirror == read_all(&d, &other)).then_some(())
+        };
+        until_or_tell(&command.join(" "), agrees, || format!("{:?}\n{:?}", mirror.borrow(), read_all(&d, &other)));
+    }
 }

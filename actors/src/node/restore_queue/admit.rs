@@ -1,0 +1,84 @@
+//! The checks of a restore. They run when it is asked for, and again when it begins, which may be days later.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
+
+use zoneward_consensus::model::{Checkpoint, Source, State};
+use zoneward_sectors::ids::NodeId;
+use zoneward_targets::Url;
+
+use super::{Ask, WAITING_MAX};
+use crate::backup::survey::located;
+use crate::home::{real, target_around};
+use crate::node::Node;
+use crate::paths::is_within;
+
+/// Why a restore is not taken.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refused {
+    #[error("{WAITING_MAX} restores wait already")]
+    Full,
+    #[error("the folder must be an absolute path without . and ..")]
+    NotAbsolute,
+    #[error("the folder lies in the zone's home")]
+    InHome,
+    #[error("the folder lies in the target {0}: whoever holds that could read what is restored")]
+    InTarget(String),
+    #[error("the restored files would lie in a source, or over one")]
+    InSource,
+    #[error("no complete checkpoint has this id")]
+    NoCheckpoint,
+    #[error("a path lies in no source of the checkpoint")]
+    NotHeld,
+}
+
+/// Checks a restore. Returns the bytes of its whole checkpoint.
+pub(super) fn check(node: &Node, ask: &Ask) -> Result<u64, Refused> {
+    if !ask.to.is_absolute() || ask.to.components().any(|c| matches!(c, Component::ParentDir | Component::CurDir)) {
+        return Err(Refused::NotAbsolute);
+    }
+    let to = real(&ask.to);
+    if node.parts.as_ref().is_some_and(|p| to.starts_with(real(p.home.dir()))) {
+        return Err(Refused::InHome);
+    }
+    let view = node.cluster.view();
+    let urls: Vec<Url> = view.targets.values().filter_map(|t| t.url.parse().ok()).collect();
+    if let Some(target) = target_around(&to, &urls) {
+        return Err(Refused::InTarget(target.display().to_string()));
+    }
+    let held = view.checkpoints.get(&ask.checkpoint).filter(|c| c.is_complete()).ok_or(Refused::NoCheckpoint)?;
+    if !ask.paths.iter().all(|p| may_hold(&view, node.id(), held, p)) {
+        return Err(Refused::NotHeld);
+    }
+    if meets_a_source(&view, node.id(), held, &to) {
+        return Err(Refused::InSource);
+    }
+    Ok(held.tasks.iter().map(|t| t.stats.bytes).sum())
+}
+
+/// The top folder of the file system that a path would lie on. Unlike a device number, it is the same after a boot.
+pub(super) fn disk_of(path: &Path) -> PathBuf {
+    let path = real(path);
+    let mut folders = path.ancestors().filter_map(|p| Some((p, p.metadata().ok()?.dev()))).peekable();
+    let device = folders.peek().map(|(_, device)| *device);
+    folders.take_while(|(_, d)| Some(*d) == device).last().map(|(p, _)| p.to_owned()).unwrap_or_default()
+}
+
+/// Whether a part of a checkpoint that is restored below `to` would come to lie in a source, or a source in it.
+fn meets_a_source(state: &State, node: NodeId, checkpoint: &Checkpoint, to: &Path) -> bool {
+    let path = |s: &Source| PathBuf::from(OsString::from_vec(state.name_on(node, s)));
+    // A dfs name lies elsewhere on each node; one that this node does not map is not here.
+    let sources: Vec<PathBuf> =
+        state.sources.values().filter_map(|s| located(state, node, s).ok()).map(|p| real(&p)).collect();
+    let held = checkpoint.tasks.iter().filter_map(|t| state.source_ever(t.source));
+    let places: Vec<PathBuf> = held.map(|s| to.join(path(s).strip_prefix("/").unwrap_or(&path(s)))).collect();
+    places.iter().any(|p| sources.iter().any(|s| p.starts_with(s) || s.starts_with(p)))
+}
+
+/// Whether a path can be in a checkpoint: it lies in a source, or above one.
+fn may_hold(state: &State, node: NodeId, checkpoint: &Checkpoint, path: &[u8]) -> bool {
+    let sources = checkpoint.tasks.iter().filter_map(|t| state.source_ever(t.source));
+    sources.map(|s| state.name_on(node, s)).any(|name| is_within(path, &name) || is_within(&name, path))
+}

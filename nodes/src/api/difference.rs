@@ -1,0 +1,125 @@
+//! The resources whose answers differ between two states. An answer is made from several records, so one record can
+//! change several resources.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::sync::Arc;
+
+use serde::Serialize;
+use zoneward_actors::node::Node;
+use zoneward_consensus::model::{Copy, State};
+use zoneward_sectors::ids::{NodeId, SourceId};
+
+use super::views::{ZoneView, newest_of_sources};
+
+/// Changes that one event names. The topics of the others are listed under `more`.
+pub const CHANGES_MAX: usize = 100;
+
+/// A state, and the facts beside it that change with entries of the log.
+#[derive(Default)]
+pub struct Snapshot {
+    pub state: Arc<State>,
+    pub me: NodeId,
+    pub leader: Option<NodeId>,
+    /// Each member's address, and whether it votes and leads.
+    pub roles: BTreeMap<NodeId, (String, bool, bool)>,
+}
+
+impl Snapshot {
+    pub fn of(node: &Node) -> Self {
+        let (state, m) = (node.cluster.view(), node.cluster.metrics());
+        let members = node.cluster.members().into_iter();
+        let roles = members.map(|(id, p)| (id, (p.address, m.voters.contains(&id), m.leader == Some(id)))).collect();
+        Self { state, me: node.id(), leader: m.leader, roles }
+    }
+
+    fn source_names(&self) -> BTreeMap<SourceId, Vec<u8>> {
+        self.state.sources_ever().map(|s| (s.id, self.state.name_on(self.me, s))).collect()
+    }
+}
+
+/// One record that is new, other than before, or gone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Change {
+    pub topic: &'static str,
+    pub id: String,
+    pub change: &'static str,
+}
+
+/// The difference between two states.
+#[derive(Debug)]
+pub struct Event {
+    pub revision: u64,
+    pub changes: Vec<Change>,
+    /// Topics in which more changed than is named.
+    pub more: BTreeSet<&'static str>,
+}
+
+impl Event {
+    /// As it is sent to who listens to these topics; `None` if it says nothing about them.
+    pub fn text(&self, topics: &BTreeSet<&'static str>) -> Option<String> {
+        let changes: Vec<&Change> = self.changes.iter().filter(|c| topics.contains(c.topic)).collect();
+        let more: Vec<_> = self.more.intersection(topics).collect();
+        if changes.is_empty() && more.is_empty() {
+            return None;
+        }
+        let data = serde_json::json!({"revision": self.revision, "changes": changes, "more": more});
+        Some(format!("event: change\nid: {}\ndata: {data}\n\n", self.revision))
+    }
+
+    fn add(&mut self, topic: &'static str, id: impl Display, change: &'static str) {
+        if self.changes.len() < CHANGES_MAX {
+            self.changes.push(Change { topic, id: id.to_string(), change });
+        } else {
+            self.more.insert(topic);
+        }
+    }
+
+    /// Names each record once that differs, or whose answer does (`also`).
+    fn topic<K: Ord + Clone + Display, V: PartialEq>(
+        &mut self,
+        topic: &'static str,
+        (old, new): (&BTreeMap<K, V>, &BTreeMap<K, V>),
+        also: impl IntoIterator<Item = K>,
+    ) {
+        let mut ids = differing(old, new);
+        ids.extend(also);
+        let (there, gone): (Vec<K>, Vec<K>) = ids.into_iter().partition(|id| new.contains_key(id));
+        there.iter().for_each(|id| self.add(topic, id, "put"));
+        gone.iter().filter(|id| old.contains_key(id)).for_each(|id| self.add(topic, id, "gone"));
+    }
+}
+
+/// The keys whose values are new, changed or gone.
+fn differing<K: Ord + Clone, V: PartialEq>(old: &BTreeMap<K, V>, new: &BTreeMap<K, V>) -> BTreeSet<K> {
+    let put = new.iter().filter(|(k, v)| old.get(k) != Some(v)).map(|(k, _)| k);
+    put.chain(old.keys().filter(|k| !new.contains_key(k))).cloned().collect()
+}
+
+/// The event that leads from one snapshot to the next.
+pub fn diff(before: &Snapshot, after: &Snapshot) -> Event {
+    let (old, new) = (&*before.state, &*after.state);
+    let mut event = Event { revision: new.revision, changes: Vec::new(), more: BTreeSet::new() };
+    if let Some(zone) = &new.zone
+        && (old.zone != new.zone
+            || old.head != new.head
+            || ZoneView::of(old, before.leader) != ZoneView::of(new, after.leader))
+    {
+        event.add("zone", zone.id, "put");
+    }
+    let both = |id| old.copies.get(&id).into_iter().chain(new.copies.get(&id));
+    let copies: Vec<&Copy> = differing(&old.copies, &new.copies).into_iter().flat_map(both).collect();
+    let renamed = differing(&before.source_names(), &after.source_names());
+    let read = differing(&newest_of_sources(old), &newest_of_sources(new));
+    let shown_otherwise = new
+        .checkpoints
+        .values()
+        .filter(|c| c.tasks.iter().any(|t| renamed.contains(&t.source)) || old.kind_made(c) != new.kind_made(c));
+    event.topic("nodes", (&old.nodes, &new.nodes), differing(&before.roles, &after.roles));
+    event.topic("sources", (&old.sources, &new.sources), &renamed | &read);
+    event.topic("targets", (&old.targets, &new.targets), copies.iter().filter(|c| c.is_stored()).map(|c| c.target));
+    event.topic("checkpoints", (&old.checkpoints, &new.checkpoints), shown_otherwise.map(|c| c.id));
+    event.topic("steps", (&old.leases, &new.leases), None);
+    event.topic("sectors", (&old.sectors, &new.sectors), copies.iter().map(|c| c.sector));
+    event
+}

@@ -1,0 +1,105 @@
+//! The work that nodes do now. The leases in the state say which steps exist, so that answers agree with the events.
+//! The nodes' reports add the figures.
+
+use actix_web::{get, web};
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_actors::node::running_steps::StepReport;
+use zoneward_consensus::model::Lease;
+use zoneward_consensus::plan::Work;
+use zoneward_sectors::ids::NodeId;
+
+use super::page::{List, Look, Page};
+use super::reads::id;
+use super::views::is_up;
+use super::{Api, HttpResult, Problem, reply};
+
+/// A step that some node works on now.
+#[derive(Debug, Default, Serialize, ToSchema)]
+#[schema(as = Step)]
+pub struct StepView {
+    /// Number of the lease that it runs under: no other step ever has it. A restore has no lease, and the number 0.
+    pub id: u64,
+    pub node: String,
+    /// pack, stage, upload, rebuild, publish, …
+    pub kind: String,
+    pub label: String,
+    pub done_bytes: u64,
+    /// Zero: not known yet.
+    pub total_bytes: u64,
+    pub bytes_per_second: u64,
+    pub seconds_left: Option<u64>,
+    pub running_seconds: u64,
+    /// Seconds since the last byte moved.
+    pub still_seconds: u64,
+    /// Bytes on the node's disks that it takes while it runs.
+    pub temporary_bytes: u64,
+    /// The pieces of work, each an object with `kind` and the ids that it names.
+    #[schema(value_type = Vec<Object>)]
+    pub work: Vec<serde_json::Value>,
+}
+
+impl StepView {
+    fn of(api: &Api, node: NodeId, s: &StepReport) -> Self {
+        Self {
+            id: s.epoch,
+            node: node.to_string(),
+            kind: s.kind.clone(),
+            label: api.outside(&s.label),
+            done_bytes: s.done_bytes,
+            total_bytes: s.total_bytes,
+            bytes_per_second: s.bytes_per_second,
+            seconds_left: s.seconds_left,
+            running_seconds: s.running_seconds,
+            still_seconds: s.still_seconds,
+            temporary_bytes: s.temporary_bytes,
+            work: pieces(&s.work),
+        }
+    }
+}
+
+fn pieces(work: &[Work]) -> Vec<serde_json::Value> {
+    work.iter().filter_map(|w| serde_json::to_value(w).ok()).collect()
+}
+
+/// A step without figures: it has just begun, or its node is silent.
+fn unreported(lease: &Lease) -> StepView {
+    StepView {
+        id: lease.epoch,
+        node: lease.node.to_string(),
+        kind: lease.work.first().map(Work::kind).unwrap_or_default().into(),
+        work: pieces(&lease.work),
+        ..StepView::default()
+    }
+}
+
+/// All steps by number. Among restores, that of this node comes first.
+async fn all(api: &web::Data<Api>, min_revision: Option<u64>) -> Result<Vec<StepView>, Problem> {
+    let (reports, state) = (api.reports().await?, api.view(min_revision).await?);
+    let (me, mine) = (api.node.id(), api.node.board.report());
+    let others = reports.values().filter(|r| r.node != me && is_up(&reports, r.node)).map(|r| (r.node, &r.steps));
+    let nodes = std::iter::once((me, &mine)).chain(others);
+    let reported: Vec<_> = nodes.flat_map(|(node, running)| running.iter().map(move |s| (node, s))).collect();
+    let under =
+        |epoch| reported.iter().filter(move |(_, s)| s.epoch == epoch).map(|(node, s)| StepView::of(api, *node, s));
+    let leased = state.leases.values().map(|lease| under(lease.epoch).next().unwrap_or_else(|| unreported(lease)));
+    Ok(under(0).chain(leased).collect())
+}
+
+/// What the nodes work on now.
+#[utoipa::path(tag = "steps", security(("token" = ["status:read"])), params(Page), responses((status = 200, body = List<StepView>)))]
+#[get("/api/v1/steps")]
+pub async fn steps(api: web::Data<Api>, q: web::Query<Page>) -> HttpResult {
+    let all = all(&api, q.min_revision).await?.into_iter().map(|s| (s.id, s));
+    let (items, next) = q.of(|after: Option<u64>| all.filter(move |(id, _)| after.is_none_or(|a| *id > a)))?;
+    reply::of_now(&List { items, next })
+}
+
+/// One step; gone as soon as it has ended.
+#[utoipa::path(tag = "steps", security(("token" = ["status:read"])), params(("id" = u64, Path, description = "The step's number"), Look), responses((status = 200, body = StepView)))]
+#[get("/api/v1/steps/{id}")]
+pub async fn step(api: web::Data<Api>, path: web::Path<String>, q: web::Query<Look>) -> HttpResult {
+    let number: u64 = id(&path)?;
+    let found = all(&api, q.min_revision).await?.into_iter().find(|s| s.id == number);
+    reply::of_now(&found.ok_or_else(|| Problem::not_found("no step of this number runs"))?)
+}

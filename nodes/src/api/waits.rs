@@ -1,0 +1,115 @@
+//! The reasons why a backup does not go on. They follow from the state and the nodes' reports, so a restart loses none.
+
+use std::sync::Arc;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_actors::node::engine::turns::fit_of;
+use zoneward_consensus::model::{Checkpoint, CheckpointState, Source, State, Target, TaskState};
+use zoneward_consensus::plan::Work;
+use zoneward_consensus::turns::{How, OFF_MS, hindrance};
+use zoneward_sectors::ids::{NodeId, SourceId};
+
+use super::views::is_up;
+use super::{Api, Problem, Reports};
+use crate::daemon::local::actors;
+
+/// One reason why a backup does not go on.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[schema(as = Wait)]
+pub struct WaitView {
+    /// `target`, `device`, `majority`, `retry` after a failure, or its `turn`.
+    pub reason: &'static str,
+    /// The id of the target, or of the device's node.
+    pub id: Option<String>,
+    /// The reason in words.
+    pub why: String,
+}
+
+/// The reasons of one checkpoint. Other nodes are asked only if something of it is left to do.
+pub async fn of(api: &Arc<Api>, state: &State, c: &Checkpoint) -> Result<Vec<WaitView>, Problem> {
+    let unread = unread(state, c);
+    if unread.is_empty() && !matches!(c.state, CheckpointState::Running | CheckpointState::Stored) {
+        return Ok(Vec::new());
+    }
+    let mut waits = Waits { api, state, reports: api.reports().await?, found: Vec::new() };
+    if !api.node.cluster.takes_part() {
+        waits.add("majority", None, "this node hears no majority of the zone's voters");
+    }
+    unread.into_iter().for_each(|source| waits.source(c, source));
+    if c.state == CheckpointState::Stored {
+        state.usable_targets().filter(|t| t.reached_by.is_empty()).for_each(|t| waits.target(t, api.node.id()));
+        waits.retry("publisher");
+    }
+    Ok(waits.found)
+}
+
+/// The sources that a checkpoint has yet to read, and those that it put off and no later one has taken over.
+fn unread<'s>(state: &'s State, c: &Checkpoint) -> Vec<&'s Source> {
+    let names = |later: &Checkpoint, id: SourceId| {
+        later.refused.iter().any(|r| r.source == id)
+            || later.tasks.iter().any(|t| t.source == id && t.state != TaskState::Carried)
+    };
+    let is_open = |id: &SourceId| !state.checkpoints.values().any(|later| later.seq > c.seq && names(later, *id));
+    let put_off = c.refused.iter().filter(|r| r.was_away()).map(|r| r.source).filter(is_open);
+    let reads = c.state == CheckpointState::Running && c.rewrite.is_none();
+    let running = c.tasks.iter().filter(|t| reads && t.state == TaskState::Running).map(|t| t.source);
+    running.chain(put_off).filter_map(|id| state.sources.get(&id)).collect()
+}
+
+struct Waits<'a> {
+    api: &'a Api,
+    state: &'a State,
+    reports: Reports,
+    found: Vec<WaitView>,
+}
+
+impl Waits<'_> {
+    fn add(&mut self, reason: &'static str, id: Option<String>, why: &str) {
+        let wait = WaitView { reason, id, why: self.api.outside(why) };
+        if !self.found.contains(&wait) {
+            self.found.push(wait);
+        }
+    }
+
+    fn source(&mut self, c: &Checkpoint, source: &Source) {
+        let (state, pack) = (self.state, Work::Pack { checkpoint: c.id, source: source.id });
+        let hindered = hindrance(state, source, &|id| fit_of(state, &self.reports, id, OFF_MS));
+        if let Some((node, how)) = hindered {
+            if let Some(node) = node.filter(|_| how == How::NoTarget) {
+                state.targets.values().for_each(|t| self.target(t, node));
+            }
+            let name = node.and_then(|id| state.device_name(id)).unwrap_or_default();
+            return self.add("device", node.map(|id| id.to_string()), &how.text(name));
+        }
+        if state.leases.values().any(|l| l.work.contains(&pack) && is_up(&self.reports, l.node)) {
+            return;
+        }
+        if let Some(task) = c.tasks.iter().find(|t| t.source == source.id && !t.passed.is_empty()) {
+            for node in state.readers(source).filter(|n| !task.passed.contains_key(n)) {
+                let why = format!("another device cannot read a source, so {} has to", state.label(node));
+                self.add("device", Some(node.to_string()), &why);
+            }
+        } else if !(source.is_on(self.api.node.id()) && self.retry("packer")) {
+            self.add("turn", None, "a device has not begun to read its sources");
+        }
+    }
+
+    /// Adds a target that `node` cannot use.
+    fn target(&mut self, target: &Target, node: NodeId) {
+        let how = match self.reports.get(&node).and_then(|r| r.away.get(&target.id)) {
+            _ if target.paused => "is paused".to_owned(),
+            _ if target.leaving => "is being emptied".to_owned(),
+            Some(why) => format!("cannot be reached: {why}"),
+            None => "cannot be reached".to_owned(),
+        };
+        self.add("target", Some(target.id.to_string()), &format!("target {} {how}", target.name));
+    }
+
+    /// Adds the failure after which an actor of this node rests. `false`: it does not rest.
+    fn retry(&mut self, actor: &str) -> bool {
+        let failure =
+            actors(&self.api.health).remove(actor).filter(|h| h.state == "waiting").and_then(|h| h.last_error);
+        failure.inspect(|why| self.add("retry", Some(self.api.node.id().to_string()), why)).is_some()
+    }
+}
