@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! home.lock          held by the one process that works here; holds its process id
+//! up.lock            held by a daemon from its start to its end
 //! zone.redb          the zone's state
 //! secrets/           zone secret and node key, 0600
 //! owner-key.json     the owner's sealed keys
@@ -45,6 +46,8 @@ use self::fresh::{Fresh, missing, remove_empty};
 pub(crate) const INDEX: &str = "index";
 /// The zone's state in a home.
 const STATE: &str = "zone.redb";
+/// Held by a daemon, so that commands know whether to wait for its socket.
+pub const UP_LOCK: &str = "up.lock";
 /// Lies in a home from the beginning of its wiping to the end.
 pub(crate) const WIPE_NOTE: &str = "wipe-begun";
 

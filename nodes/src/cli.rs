@@ -554,6 +554,9 @@ pub struct UpArgs {
     /// Address of the REST API, on this device only. Use off to turn it off [default: 127.0.0.1:7440]
     #[arg(long, value_name = "ADDR", env = "ZONEWARD_API")]
     pub api: Option<String>,
+    /// Start nothing, and only check that this program can read the zone. Use it before an upgrade replaces the daemon
+    #[arg(long)]
+    pub check: bool,
 }
 
 #[derive(Debug, Subcommand)]

@@ -30,7 +30,8 @@ mod user;
 
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::CommandFactory;
@@ -42,7 +43,8 @@ use zoneward_consensus::store::StoreError;
 use zoneward_sectors::ids::NodeId;
 
 use crate::cli::{Cli, Command, Global, TargetCommand};
-use crate::daemon::client::Client;
+use crate::daemon::client::{Client, ClientError};
+use crate::daemon::presence::is_expected;
 use crate::errors::{Failure, exit, table};
 use crate::kit::file::Settled;
 use crate::machine::threads;
@@ -85,12 +87,20 @@ fn is_in_the_way(e: &ZoneError) -> bool {
 
 fn open_home(g: &Global) -> Result<Zone, Failure> {
     let dir = home(g)?;
-    match Zone::open(&dir) {
-        Err(ZoneError::Home(HomeError::Busy { .. })) if serving(g).is_some() => {
-            let client = Client::connect(&dir).map_err(node::client_failed)?;
+    let opened = loop {
+        let daemon = find_daemon(g, &dir);
+        if let Ok(client) = &daemon {
             let (home, authority) = client.authority().map_err(node::client_failed)?;
-            Ok(Zone::with_authority(home, authority)?)
+            return Ok(Zone::with_authority(home, authority)?);
         }
+        match (Zone::open(&dir), daemon) {
+            // A daemon has taken the home since the look above.
+            (Err(ZoneError::Home(HomeError::Busy { .. })), Err(ClientError::NoDaemon(_))) if is_expected(&dir) => {}
+            (_, Err(ClientError::Interrupted)) => return Err(ZoneError::Interrupted.into()),
+            (opened, _) => break opened,
+        }
+    };
+    match opened {
         Err(ZoneError::Unfinished) if dir.join("introduction.json").exists() => {
             Err(Failure::new(table::ZONE_UNFINISHED, "this home joined a zone, but does not have its state yet")
                 .help("start it, so that it gets the zone's state: zoneward up"))
@@ -128,7 +138,16 @@ fn with_owner(g: &Global, mut zone: Zone) -> Result<Zone, Failure> {
 
 /// The daemon that serves the home, if one does.
 pub(crate) fn serving(g: &Global) -> Option<Client> {
-    Client::connect(&home(g).ok()?).ok()
+    find_daemon(g, &home(g).ok()?).ok()
+}
+
+/// Finds a home's daemon. A command that has met one stays with it, also between two of its starts.
+fn find_daemon(g: &Global, dir: &Path) -> Result<Client, ClientError> {
+    static MET: OnceLock<(PathBuf, Client)> = OnceLock::new();
+    match MET.get().filter(|(home, _)| home == dir) {
+        Some((_, client)) => Ok(client.clone()),
+        None => Client::find(dir, g.quiet).inspect(|client| drop(MET.set((dir.to_owned(), client.clone())))),
+    }
 }
 
 /// A node by its name, id, or the beginning of its id.
@@ -169,6 +188,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Tag(a) => forget::tag(g, out, &a),
         Command::Status => status::status(g, out),
         Command::Top => status::top(g, out),
+        Command::Up(a) if a.check => up::check(g, out),
         Command::Up(a) => up::up(g, out, &a),
         Command::Join(a) => up::join(g, out, &a),
         Command::Zone(c) => quorum::zone(g, out, c),

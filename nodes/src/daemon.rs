@@ -3,6 +3,9 @@
 pub mod client;
 mod day;
 pub mod local;
+pub(crate) mod notify;
+mod patience;
+pub(crate) mod presence;
 mod socket;
 mod through;
 
@@ -92,6 +95,7 @@ impl Daemon {
         };
         let cluster = Cluster::start(store, identity, cluster).map_err(ZoneError::from)?;
         let cluster = Arc::new(cluster);
+        let announced = std::sync::Once::new();
         let parts = loop {
             let view = cluster.view();
             if view.zone.is_some() && view.nodes.contains_key(&cluster.node()) {
@@ -100,6 +104,8 @@ impl Daemon {
                     parts => Some(parts?),
                 };
             }
+            // This wait depends on other devices, and must not hold up the boot of this one.
+            announced.call_once(|| notify::ready("waiting for the zone's state from another node"));
             if stop.load(Ordering::Relaxed) {
                 return Err(ZoneError::Interrupted.into());
             }

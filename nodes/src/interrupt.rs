@@ -1,15 +1,21 @@
 //! Ctrl-C and SIGTERM: the first asks running work to stop where it loses nothing, the second ends the process at once
 //! (which loses nothing either, but leaves the tidying to the next run).
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
+static STOP: OnceLock<Arc<AtomicBool>> = OnceLock::new();
+
+/// Whether a signal has asked to stop. Unlike [`stop`], this leaves signals as they are.
+pub fn is_set() -> bool {
+    STOP.get().is_some_and(|stop| stop.load(Ordering::Relaxed))
+}
+
 /// The flag that the first signal sets. Signals are taken over when this is first called.
 pub fn stop() -> Arc<AtomicBool> {
-    static STOP: OnceLock<Arc<AtomicBool>> = OnceLock::new();
     let take_over = || {
         let stop = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM] {

@@ -162,7 +162,10 @@ pub fn open_invite(node: &Arc<Node>, invite: &Invite, name: Option<String>) -> R
     let token = invite.token_hash();
     let witness = invite.role == zoneward_transport::Role::Witness;
     let expires_ms = invite.expires_unix.saturating_mul(1000);
-    node.request(Command::OpenInvite { token, expires_ms, witness, name })?;
+    // After a restart the zone has it already. One that is used up is refused.
+    if node.cluster.view().invites.get(&token).is_none_or(|i| i.used_by.is_some()) {
+        node.request(Command::OpenInvite { token, expires_ms, witness, name })?;
+    }
     let slot = Slot { waiting: Waiting::Joiner, signed: watch::Sender::new(None) };
     node.desk.0.lock().unwrap_or_else(|e| e.into_inner()).insert(token, slot);
     let host = Arc::new(Host(Arc::downgrade(node)));

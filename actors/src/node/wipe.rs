@@ -47,7 +47,7 @@ const THEN: [&str; 10] = [
     super::restore_queue::FOLDER,
 ];
 /// Files that the daemon needs while it talks to the zone.
-const LAST: [&str; 13] = [
+const LAST: [&str; 14] = [
     "secrets",
     "introduction.json",
     crate::places::FILE,
@@ -61,6 +61,7 @@ const LAST: [&str; 13] = [
     "keys.lock",
     "rollback.lock",
     "zoneward.sock",
+    crate::home::UP_LOCK,
 ];
 /// How deep folders of a home lie in each other at most.
 const DEPTH_MAX: usize = 8;

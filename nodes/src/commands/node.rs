@@ -98,10 +98,15 @@ fn ls(g: &Global, out: Out) -> Result<i32, Failure> {
 }
 
 pub(crate) fn client_failed(e: ClientError) -> Failure {
-    if matches!(&e, ClientError::Refused(r) if r.lacks_majority()) {
+    if matches!(&e, ClientError::Refused(r) if r.lacks_majority()) || matches!(e, ClientError::Interrupted) {
         return zoneward_actors::zone::errors::ZoneError::from(e).into();
     }
-    Failure::new(table::DAEMON_FAILED, "the request to the daemon failed").why(chain(&e))
+    let failure = Failure::new(table::DAEMON_FAILED, "the request to the daemon failed").why(chain(&e));
+    if matches!(e, ClientError::Gone) {
+        failure.help("start it, and work that has begun goes on: zoneward up")
+    } else {
+        failure
+    }
 }
 
 /// One node, as `node ls` shows it.
@@ -258,7 +263,7 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
          Ctrl-C cancels the invite.",
         a.ttl_minutes
     ));
-    let result = attend(&client, &token, expires, |node, public_key| {
+    let result = attend(&client, &new, &token, expires, |node, public_key| {
         let key = STANDARD.decode(public_key).ok().and_then(|k| k.try_into().ok());
         let key: [u8; 32] = key.ok_or(ClientError::Answer)?;
         let epoch = zone.state().zone.as_ref().map_or(1, |z| z.secret_epoch);
@@ -282,9 +287,20 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
     }
 }
 
+/// Asks how far an invite is. A daemon that has restarted gets its secret again, because that is never stored.
+fn look_at_invite(client: &Client, new: &NewInvite, token: &Digest) -> Result<Option<Waiting>, ClientError> {
+    match client.get(&format!("/local/invites/{token}")) {
+        Err(ClientError::NotFound) if client.state(None)?.is_some_and(|s| s.invites.contains_key(token)) => {
+            client.send(Method::POST, "/local/invites", new).map(|_| Some(Waiting::Joiner))
+        }
+        answer => answer,
+    }
+}
+
 /// Waits until a node has joined, and signs its key when asked.
 fn attend(
     client: &Client,
+    new: &NewInvite,
     token: &Digest,
     expires: u64,
     sign: impl Fn(NodeId, &str) -> Result<String, ClientError>,
@@ -292,7 +308,7 @@ fn attend(
     let stop = crate::interrupt::stop();
     let path = format!("/local/invites/{token}");
     loop {
-        match client.get::<Waiting>(&path).map_err(client_failed)? {
+        match look_at_invite(client, new, token).map_err(client_failed)? {
             Some(Waiting::Joined { node }) => return Ok(node),
             Some(Waiting::Signature { node, public_key, .. }) => {
                 let certificate = sign(node, &public_key).map_err(client_failed)?;

@@ -12,18 +12,21 @@ use zoneward_actors::home::{Home, HomeError};
 use zoneward_actors::log::chain;
 use zoneward_actors::node::join::{JoinFailed, join as join_zone};
 use zoneward_actors::node::wipe;
+use zoneward_actors::zone::errors::ZoneError;
+use zoneward_consensus::store::Store;
 use zoneward_transport::{Invite, JoinError};
 
-use super::{home, threads};
+use super::{home, serving, threads};
 use crate::api;
 use crate::cli::{Global, JoinArgs, UpArgs};
-use crate::daemon::client::Client;
-use crate::daemon::{Daemon, Settings};
+use crate::daemon::client::{Client, ClientError};
+use crate::daemon::presence::Presence;
+use crate::daemon::{Daemon, Settings, notify};
 use crate::errors::{Failure, table};
 use crate::full;
 use crate::output::Out;
 
-/// How long a node that ended may hold on to its home and address.
+/// How long a start waits for a command, or a node that ended, to let go of the home.
 const LET_GO: Duration = Duration::from_secs(20);
 /// Help for an invalid invite.
 const NO_INVITE: &str = "copy the whole code that zoneward node invite shows on a member, or scan its QR code";
@@ -45,13 +48,16 @@ fn settings(a: &UpArgs) -> Result<Settings, Failure> {
     })
 }
 
-/// Refuses a second daemon for one home before anything listens. Otherwise the error would be "address in use".
-fn refuse_second(dir: &Path) -> Result<(), Failure> {
+/// Announces the start to commands. A second daemon is refused here, or its error would be "address in use".
+fn announce(dir: &Path) -> Result<Option<Presence>, Failure> {
+    // This lock comes first, so that a command that finds the home taken knows by whom.
+    let presence = Home::guest(dir).state().exists().then(|| Presence::take(dir));
     let pid = match Home::open(dir) {
         Err(HomeError::Busy { pid, .. }) if Client::connect(dir).is_ok() => pid,
         Err(busy @ HomeError::Busy { .. }) => return Err(busy.into()),
+        Ok(_) => return Ok(presence.transpose()?),
         // The start reports any other error.
-        _ => return Ok(()),
+        Err(_) => return Ok(None),
     };
     let by = if pid.is_empty() { String::new() } else { format!(", by process {pid}") };
     let end = if pid.is_empty() { "Ctrl-C where it runs".to_owned() } else { format!("kill {pid}") };
@@ -87,14 +93,17 @@ pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
     // After a restart, the API listens on the same address.
     let mut place = a.api.clone();
     let mut again = None::<Instant>;
+    let begun = Instant::now();
+    let may_wait = |since: Instant| since.elapsed() < LET_GO && !stop.load(Ordering::Relaxed);
+    let is_held = |f: &Failure| f.is(table::HOME_BUSY) && Client::connect(&dir).is_err();
     loop {
         let ended = match run(&dir, &settings, place.as_deref(), out, &stop, again.is_none()) {
             // It could not even begin.
             Err(f) if again.is_some() && full::is_full(&dir) => {
                 Ended::Full { api: place.as_deref().and_then(|p| p.parse().ok()), why: f.to_string() }
             }
-            // The previous run may take a moment to release the home and its address.
-            Err(_) if again.is_some_and(|since| since.elapsed() < LET_GO) && !stop.load(Ordering::Relaxed) => {
+            // The previous run, or a command that was typed in between, may take a moment to release the home.
+            Err(f) if again.is_some_and(may_wait) || (may_wait(begun) && is_held(&f)) => {
                 std::thread::sleep(Duration::from_millis(LOOK_MS));
                 continue;
             }
@@ -128,7 +137,7 @@ fn run(
     stop: &AtomicBool,
     first: bool,
 ) -> Result<Ended, Failure> {
-    refuse_second(dir)?;
+    let presence = announce(dir)?;
     let (api, no_api) = api::bind(place)?;
     let daemon = match Daemon::start(dir, settings, stop) {
         Err(f) if f.is(table::NO_ZONE) => {
@@ -140,6 +149,8 @@ fn run(
         started => started?,
     };
     let api = api.map(|l| api::Server::start(l, &daemon.node, daemon.health(), dir)).transpose()?;
+    presence.iter().for_each(|p| p.started(notify::is_service()));
+    notify::ready("serving its home");
     let node = &daemon.node;
     let view = node.cluster.view();
     let name = view.nodes.get(&node.id()).map_or_else(String::new, |n| n.name.clone());
@@ -185,8 +196,32 @@ fn run(
     info!("stopping");
     out.say("stopping; unfinished work goes on with the next start, or on another node");
     drop(api);
+    let is_alone = node.cluster.view().nodes.len() == 1;
     drop(daemon);
+    presence.into_iter().for_each(|p| p.stopped(is_alone));
     Ok(Ended::Stopped)
+}
+
+/// `up --check`: reads the zone's state from the daemon, or else from the home. It changes nothing.
+pub fn check(g: &Global, out: Out) -> Result<i32, Failure> {
+    let (dir, version, daemon) = (home(g)?, env!("CARGO_PKG_VERSION"), serving(g));
+    let file = Home::guest(&dir).state();
+    let state = match &daemon {
+        Some(client) => client.state(None).and_then(|state| state.ok_or(ClientError::Answer)).map_err(|e| {
+            Failure::new(
+                table::UPGRADE_CHECK_FAILED,
+                format!("zoneward {version} cannot read the running daemon's state"),
+            )
+            .why(chain(&e))
+            .help("leave the daemon running, and install a release that is at least as new as it")
+        })?,
+        None if matches!(file.try_exists(), Ok(false)) => return Err(HomeError::NoZone(dir).into()),
+        None => Store::glance(&file).map_err(ZoneError::from)?,
+    };
+    let level = state.feature_level();
+    out.json(&serde_json::json!({"schema": "zoneward.up-check/1", "version": version, "feature_level": level, "daemon": daemon.is_some()}));
+    out.say(format!("zoneward {version} can read this zone (feature level {level})"));
+    Ok(0)
 }
 
 /// Reports that this home was wiped on request.

@@ -20,15 +20,20 @@ use zoneward_actors::zone::errors::CommandError;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::ways::Ways;
 use zoneward_consensus::RefusalCode;
-use zoneward_consensus::command::Command;
+use zoneward_consensus::already_done::took_effect;
+use zoneward_consensus::command::{Command, LEVEL};
 use zoneward_consensus::limits::EXPORT_LEN_MAX;
 use zoneward_consensus::model::State;
 
 use super::local::{Refused, Status};
+use super::patience::{LIMIT, Patience};
+use super::presence::is_expected;
 use crate::log::{REQUEST_ID, request_id};
 
 /// How long the daemon may take for an answer: a command waits for a majority.
 const WAIT: Duration = Duration::from_secs(60);
+/// A command is sent at most this often: it may be what ends the daemon.
+const SENDS_MAX: u64 = 5;
 
 /// Why the daemon gave no answer that can be used.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +50,17 @@ pub enum ClientError {
     Refused(Refused),
     #[error("the daemon does not know this")]
     NotFound,
+    #[error("the daemon has stopped, and did not come back within {} s", LIMIT.as_secs())]
+    Gone,
+    #[error("the wait for the daemon was interrupted")]
+    Interrupted,
+}
+
+impl ClientError {
+    /// Whether a restart of the daemon explains this.
+    fn is_restart(&self) -> bool {
+        matches!(self, Self::NoDaemon(_) | Self::Broken(_) | Self::Refused(Refused { code: RefusalCode::Stopping, .. }))
+    }
 }
 
 impl From<ClientError> for ZoneError {
@@ -60,6 +76,7 @@ impl From<ClientError> for ZoneError {
                 CommandError::Refused { code: r.code, text: r.text.trim_start_matches("the zone refuses: ").to_owned() }
                     .into()
             }
+            ClientError::Interrupted => ZoneError::Interrupted,
             ClientError::Late => CommandError::Unknown.into(),
             e => CommandError::Stopped(chain(&e)).into(),
         }
@@ -70,20 +87,90 @@ impl From<ClientError> for ZoneError {
 #[derive(Clone, Debug)]
 pub struct Client {
     dir: PathBuf,
+    /// Without it, a request fails as soon as the daemon is away.
+    patience: Option<Arc<Patience>>,
 }
 
 impl Client {
     /// The daemon of this home, if one answers.
     pub fn connect(dir: &Path) -> Result<Self, ClientError> {
-        let client = Self { dir: dir.to_owned() };
+        let client = Self { dir: dir.to_owned(), patience: None };
         let folder = std::fs::File::open(dir).map_err(|_| ClientError::NoDaemon(dir.to_owned()))?;
         std::os::unix::net::UnixStream::connect(super::socket::short(&folder))
             .map_err(|_| ClientError::NoDaemon(dir.to_owned()))?;
         Ok(client)
     }
 
-    /// Asks; 204 and empty answers are `None`.
+    /// Like [`connect`](Self::connect), for a typed command. It waits for a daemon that is starting, and the client
+    /// waits through restarts.
+    pub fn find(dir: &Path, quiet: bool) -> Result<Self, ClientError> {
+        let patience = Arc::new(Patience::new(quiet));
+        loop {
+            match Self::connect(dir) {
+                Err(_) if is_expected(dir) => patience.pause()?,
+                found => return found.map(|client| Self { patience: Some(patience), ..client }),
+            }
+        }
+    }
+
+    /// Sends a request that may arrive twice. 204 is `None`.
     pub(super) fn ask(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Option<Bytes>, ClientError> {
+        self.ask_while(method, path, body.into(), ClientError::is_restart)
+    }
+
+    /// Repeats a request after the errors that `again` accepts.
+    fn ask_while(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+        again: fn(&ClientError) -> bool,
+    ) -> Result<Option<Bytes>, ClientError> {
+        let Some(patience) = &self.patience else { return self.ask_once(method, path, body) };
+        loop {
+            match self.ask_once(method.clone(), path, body.clone()) {
+                Err(e) if again(&e) => patience.pause()?,
+                answer => {
+                    patience.renew();
+                    return answer;
+                }
+            }
+        }
+    }
+
+    /// Brings a command through. If its answer is lost, the state tells whether it has to be sent again.
+    fn propose(&self, command: &Command) -> Result<State, ZoneError> {
+        let body = Bytes::from(serde_json::to_vec(command).map_err(|_| ClientError::Answer)?);
+        let unsent = |e: &ClientError| matches!(e, ClientError::NoDaemon(_));
+        for earlier in 0..SENDS_MAX {
+            let failed = match self.ask_while(Method::POST, "/local/commands", body.clone(), unsent) {
+                Ok(answer) => {
+                    return Ok(answer.and_then(|b| serde_json::from_slice(&b).ok()).ok_or(ClientError::Answer)?);
+                }
+                Err(e) if earlier == 0 && !e.is_restart() => return Err(e.into()),
+                Err(e) => e,
+            };
+            // This follows a refusal too, because an earlier try may have come through just before this one.
+            match self.state_with(command) {
+                Ok(Some(state)) => return Ok(state),
+                // A daemon of the first release shows its state even while it stops, so it gets time to end.
+                Ok(None) if failed.is_restart() => std::thread::sleep(Duration::from_secs(earlier)),
+                Ok(None) => return Err(failed.into()),
+                Err(ClientError::Interrupted) => return Err(ZoneError::Interrupted),
+                Err(e) => return Err(unknown(&chain(&e))),
+            }
+        }
+        Err(unknown(&format!("the daemon broke off {SENDS_MAX} times")))
+    }
+
+    /// The state, if a command has taken effect in it.
+    fn state_with(&self, command: &Command) -> Result<Option<State>, ClientError> {
+        let state: State =
+            self.get(&format!("/local/state?level={LEVEL}&confirmed=true"))?.ok_or(ClientError::Answer)?;
+        Ok(took_effect(&state, self.status()?.node, command).then_some(state))
+    }
+
+    fn ask_once(&self, method: Method, path: &str, body: Bytes) -> Result<Option<Bytes>, ClientError> {
         let broken = |e: std::io::Error| ClientError::Broken(e);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(broken)?;
         let asked = async { tokio::time::timeout(WAIT, self.exchange(method, path, body)).await };
@@ -96,7 +183,7 @@ impl Client {
         ID.get_or_init(request_id)
     }
 
-    async fn exchange(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Option<Bytes>, ClientError> {
+    async fn exchange(&self, method: Method, path: &str, body: Bytes) -> Result<Option<Bytes>, ClientError> {
         let broken = |e: hyper::Error| ClientError::Broken(std::io::Error::other(e));
         let no_daemon = |_| ClientError::NoDaemon(self.dir.clone());
         let folder = std::fs::File::open(&self.dir).map_err(no_daemon)?;
@@ -113,7 +200,7 @@ impl Client {
                 .header("host", "localhost")
                 .header("content-type", "application/json")
                 .header(REQUEST_ID, Self::id())
-                .body(Full::new(Bytes::from(body)))
+                .body(Full::new(body))
                 .map_err(|_| ClientError::Answer)?;
             let answer = sender.send_request(request).await.map_err(broken)?;
             let status = answer.status();
@@ -153,7 +240,7 @@ impl Client {
     /// The state, if it is newer than revision `after`.
     pub fn state(&self, after: Option<u64>) -> Result<Option<State>, ClientError> {
         let after = after.map_or_else(String::new, |a| format!("&after={a}"));
-        self.get(&format!("/local/state?level={}{after}", zoneward_consensus::command::LEVEL))
+        self.get(&format!("/local/state?level={LEVEL}{after}"))
     }
 
     /// Fails unless a majority of the voters answers.
@@ -182,6 +269,10 @@ impl Client {
     }
 }
 
+fn unknown(why: &str) -> ZoneError {
+    CommandError::Stopped(format!("{why}; the change may have taken effect, so check before you repeat it")).into()
+}
+
 /// The state by way of the daemon.
 struct Guest {
     client: Client,
@@ -205,7 +296,7 @@ impl Authority for Guest {
 
     fn view(&self) -> Arc<State> {
         let revision = self.state.lock().unwrap_or_else(|e| e.into_inner()).revision;
-        match self.client.state(Some(revision)) {
+        match (Client { patience: None, ..self.client.clone() }).state(Some(revision)) {
             Ok(Some(newer)) => self.put(newer),
             // The daemon is away for a moment, or there is nothing newer: what is known stays known.
             Ok(None) | Err(_) => self.state.lock().unwrap_or_else(|e| e.into_inner()).clone(),
@@ -213,8 +304,6 @@ impl Authority for Guest {
     }
 
     fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError> {
-        let answer = self.client.send(Method::POST, "/local/commands", &command)?;
-        let state = answer.and_then(|b| serde_json::from_slice(&b).ok()).ok_or(ClientError::Answer)?;
-        Ok(self.put(state))
+        Ok(self.put(self.client.propose(&command)?))
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use actix_web::body::MessageBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
@@ -31,6 +31,9 @@ use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::Invite;
 
 use crate::log::{REQUEST_ID, is_request_id, request_id};
+
+/// How long a confirmed state waits for a leader.
+const ELECTION_WAIT: Duration = Duration::from_secs(30);
 
 /// State shared by the handlers.
 pub struct Shared {
@@ -100,6 +103,9 @@ struct After {
     after: Option<u64>,
     /// The feature level of the program that asks. The first release sends none.
     level: Option<u32>,
+    /// The state must include every command that is committed so far.
+    #[serde(default)]
+    confirmed: bool,
 }
 
 /// The routes of the socket.
@@ -161,8 +167,35 @@ pub(super) async fn away<T: Send + 'static>(
     }
 }
 
+/// Like [`away`]. A failure while the daemon stops is reported as that stop, so that the command asks the next daemon.
+pub(super) async fn on_node<T: Send + 'static>(
+    shared: &Shared,
+    work: impl FnOnce(&Arc<Node>) -> Result<T, ZoneError> + Send + 'static,
+) -> Result<T, HttpResponse> {
+    let node = shared.node.clone();
+    away(move || work(&node).map_err(|e| if node.stopping() { ZoneError::Interrupted } else { e })).await
+}
+
+/// Waits until this node has applied all that is committed. After a restart, that may need an election.
+fn catch_up(node: &Arc<Node>) -> Result<(), ZoneError> {
+    let begun = Instant::now();
+    loop {
+        match node.confirmed_view() {
+            Err(_) if !node.stopping() && begun.elapsed() < ELECTION_WAIT => {
+                std::thread::sleep(Duration::from_millis(50))
+            }
+            done => return done.map(drop),
+        }
+    }
+}
+
 /// The state as this node last applied it; 204 if it is no newer than `after`.
 async fn state(shared: web::Data<Shared>, after: web::Query<After>) -> HttpResponse {
+    if after.confirmed
+        && let Err(e) = on_node(&shared, |node| node.with_majority(catch_up)).await
+    {
+        return e;
+    }
     let view = shared.node.view();
     if view.feature_level() > after.level.unwrap_or(zoneward_consensus::command::FIRST_LEVEL) {
         let text = format!("the zone has feature level {}: use a newer zoneward", view.feature_level());
@@ -214,21 +247,18 @@ pub fn actors(health: &HealthBoard) -> BTreeMap<String, Health> {
 
 /// Brings a command through; answers the state with it.
 async fn command(shared: web::Data<Shared>, command: web::Json<Command>) -> HttpResponse {
-    let node = shared.node.clone();
-    match away(move || node.request(command.into_inner())).await {
+    match on_node(&shared, move |node| node.request(command.into_inner())).await {
         Ok(state) => HttpResponse::Ok().json(&*state),
         Err(e) => e,
     }
 }
 
 async fn majority(shared: web::Data<Shared>) -> HttpResponse {
-    let node = shared.node.clone();
-    done(away(move || node.need_majority()).await)
+    done(on_node(&shared, move |node| node.need_majority()).await)
 }
 
 async fn members(shared: web::Data<Shared>, change: web::Json<MemberChange>) -> HttpResponse {
-    let node = shared.node.clone();
-    done(away(move || node.with_majority(move |node| change_members(node, &change))).await)
+    done(on_node(&shared, move |node| node.with_majority(move |node| change_members(node, &change))).await)
 }
 
 fn done(result: Result<(), HttpResponse>) -> HttpResponse {
@@ -248,9 +278,8 @@ fn bad(text: &str) -> HttpResponse {
 async fn invite(shared: web::Data<Shared>, new: web::Json<NewInvite>) -> HttpResponse {
     let new = new.into_inner();
     let Ok(invite) = Invite::parse(&new.invite) else { return bad("this is no invite") };
-    let node = shared.node.clone();
     // Opening it needs the runtime of the links.
-    done(away(move || open_invite(&node, &invite, new.name)).await)
+    done(on_node(&shared, move |node| open_invite(node, &invite, new.name)).await)
 }
 
 fn token(text: &str) -> Option<Digest> {
@@ -266,8 +295,7 @@ async fn look_at_invite(shared: web::Data<Shared>, path: web::Path<String>) -> H
 
 async fn take_invite_back(shared: web::Data<Shared>, path: web::Path<String>) -> HttpResponse {
     let Some(token) = token(&path) else { return bad("this is no token") };
-    let node = shared.node.clone();
-    done(away(move || close_invite(&node, &token)).await)
+    done(on_node(&shared, move |node| close_invite(node, &token)).await)
 }
 
 async fn sign(shared: web::Data<Shared>, path: web::Path<String>, signed: web::Json<Signed>) -> HttpResponse {

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use actix_web::{HttpResponse, web};
 use hyper::Method;
 use zoneward_actors::log::chain;
+use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::ways::{Way, Ways};
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::through::{Failed, Line};
 use zoneward_transport::limits::RPC_BODY_MAX;
 
 use super::client::{Client, ClientError};
-use super::local::{Shared, away};
+use super::local::{Shared, on_node};
 
 pub(super) fn routes(config: &mut web::ServiceConfig) {
     let target = web::resource("/local/targets/{id}").app_data(web::PayloadConfig::new(RPC_BODY_MAX));
@@ -20,15 +21,18 @@ pub(super) fn routes(config: &mut web::ServiceConfig) {
 
 async fn way(shared: web::Data<Shared>, id: web::Path<String>) -> HttpResponse {
     let Ok(id) = id.parse() else { return HttpResponse::NotFound().finish() };
-    let node = shared.node.clone();
-    away(move || Ok(node.way_to(id))).await.map_or_else(|e| e, |way| HttpResponse::Ok().json(way))
+    let way =
+        on_node(&shared, move |node| Some(node.way_to(id)).filter(|_| !node.stopping()).ok_or(ZoneError::Interrupted));
+    way.await.map_or_else(|e| e, |way| HttpResponse::Ok().json(way))
 }
 
 async fn carry(shared: web::Data<Shared>, id: web::Path<String>, call: web::Bytes) -> HttpResponse {
     let Ok(id) = id.parse() else { return HttpResponse::NotFound().finish() };
-    let node = shared.node.clone();
-    let answer = away(move || Ok(node.carry(id, &call).unwrap_or_else(|e| e.to_answer()))).await;
-    answer.map_or_else(|e| e, |answer| HttpResponse::Ok().body(answer))
+    let answer = on_node(&shared, move |node| match node.carry(id, &call) {
+        Err(_) if node.stopping() => Err(ZoneError::Interrupted),
+        done => Ok(done.unwrap_or_else(|e| e.to_answer())),
+    });
+    answer.await.map_or_else(|e| e, |answer| HttpResponse::Ok().body(answer))
 }
 
 fn path(target: TargetId) -> String {

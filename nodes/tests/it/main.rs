@@ -37,6 +37,7 @@ mod owner_key;
 mod path_in_checkpoint;
 mod places;
 mod recover;
+mod restarts;
 mod restore_reports;
 mod rollback;
 mod same_path;

@@ -1,0 +1,36 @@
+//! Tells a service manager that the node has started, as sd_notify(3) describes it.
+
+use std::ffi::OsStr;
+use std::io;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::time::Duration;
+
+use tracing::warn;
+
+const VARIABLE: &str = "NOTIFY_SOCKET";
+/// How long a manager with a full queue is waited for.
+const WAIT: Duration = Duration::from_secs(5);
+
+/// Whether a service manager has started this process.
+pub fn is_service() -> bool {
+    std::env::var_os(VARIABLE).is_some()
+}
+
+/// Reports the start as done, with a line for `systemctl status`.
+pub fn ready(status: &str) {
+    if let Some(Err(e)) = std::env::var_os(VARIABLE).map(|to| send(&to, &format!("READY=1\nSTATUS={status}\n"))) {
+        warn!(error = %e, "the service manager was not told of the start: check {VARIABLE}");
+    }
+}
+
+fn send(to: &OsStr, message: &str) -> io::Result<usize> {
+    let address = to
+        .as_bytes()
+        .strip_prefix(b"@")
+        .map_or_else(|| SocketAddr::from_pathname(to), SocketAddr::from_abstract_name)?;
+    let socket = UnixDatagram::unbound()?;
+    socket.set_write_timeout(Some(WAIT))?;
+    socket.send_to_addr(message.as_bytes(), &address)
+}

@@ -1,0 +1,92 @@
+//! `up.lock` tells commands whether a daemon is worth waiting for (decision 0068).
+//!
+//! `up` holds the lock while it starts, serves and stops. For the gap between two processes, the file holds the time
+//! until which the next one is expected.
+
+use std::fs::{File, TryLockError};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use zoneward_actors::clock::now_ms;
+use zoneward_actors::home::{HomeError, UP_LOCK};
+use zoneward_actors::log::dropped;
+use zoneward_sectors::fsx;
+
+/// The gap after a stop, ms. It is short for a zone's only node, whose commands work without a daemon.
+const STOP_GAP_MS: u64 = 3_000;
+const LONE_STOP_GAP_MS: u64 = 1_000;
+/// The gap after a crash of a service, ms. The units start it again after 5 s.
+const CRASH_GAP_MS: u64 = 10_000;
+/// The file's text while a service runs.
+const SERVICE: &str = "service";
+
+/// The lock, held by `up`.
+pub struct Presence(File);
+
+impl Presence {
+    pub fn take(dir: &Path) -> Result<Self, HomeError> {
+        let path = dir.join(UP_LOCK);
+        let failed = |source| HomeError::Io { what: "lock", path: path.clone(), source };
+        let file = fsx::open_rw(&path, 0o600).map_err(failed)?;
+        match file.try_lock() {
+            Ok(()) => Ok(Self(file)),
+            Err(TryLockError::WouldBlock) => Err(HomeError::Busy { home: dir.to_owned(), pid: String::new() }),
+            Err(TryLockError::Error(e)) => Err(failed(e)),
+        }
+    }
+
+    /// Notes whether a service manager would start the daemon again after a crash.
+    pub fn started(&self, is_service: bool) {
+        write(&self.0, if is_service { SERVICE } else { "" });
+    }
+
+    /// Notes an orderly stop, which may be the first half of a restart.
+    pub fn stopped(self, is_alone: bool) {
+        expect_within(&self.0, if is_alone { LONE_STOP_GAP_MS } else { STOP_GAP_MS });
+    }
+}
+
+fn expect_within(file: &File, gap_ms: u64) -> bool {
+    write(file, &(now_ms() + gap_ms).to_string())
+}
+
+/// Replaces the text in one write. After a failure, commands only do not wait in the gap.
+fn write(file: &File, text: &str) -> bool {
+    let written = file.write_all_at(format!("{text:20}").as_bytes(), 0);
+    let is_written = written.is_ok();
+    dropped("note when the daemon is expected", written);
+    is_written
+}
+
+/// Whether a daemon has this home, or is likely to have it in a moment.
+pub fn is_expected(dir: &Path) -> bool {
+    let path = dir.join(UP_LOCK);
+    let Ok(file) = File::open(&path) else { return false };
+    if let Err(e) = file.try_lock_shared() {
+        return matches!(e, TryLockError::WouldBlock);
+    }
+    match String::from_utf8_lossy(&fsx::read_limited(&path, 32).unwrap_or_default()).trim() {
+        // The time of the crash is unknown, so the gap begins with the first command that notices it.
+        SERVICE => fsx::open_rw(&path, 0o600).is_ok_and(|file| expect_within(&file, CRASH_GAP_MS)),
+        // A time far ahead comes from a clock that was set back.
+        text => text.parse::<u64>().is_ok_and(|until| (1..=CRASH_GAP_MS).contains(&until.saturating_sub(now_ms()))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_daemon_is_expected_after_a_crash_of_its_service_but_not_for_ever() {
+        let dir = tempfile::tempdir().unwrap();
+        let (home, path) = (dir.path(), dir.path().join(UP_LOCK));
+        assert!(!is_expected(home));
+        for (text, expected) in [("", false), ("1", false), ("99999999999999", false), (SERVICE, true)] {
+            std::fs::write(&path, text).unwrap();
+            assert_eq!(is_expected(home), expected, "{text}");
+        }
+        let until: u64 = std::fs::read_to_string(&path).unwrap().trim().parse().unwrap();
+        assert!(until <= now_ms() + CRASH_GAP_MS);
+    }
+}

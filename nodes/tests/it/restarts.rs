@@ -1,0 +1,143 @@
+//! Commands outlast a restart of their daemon, and `up` works with a service manager.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram, UnixListener, UnixStream};
+use std::process::Stdio;
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+use crate::support::{LIMIT, Running, Zone, text, until};
+
+fn typed(zone: &Zone, args: &[&str]) -> Running {
+    Running(zone.command(0, args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
+}
+
+#[track_caller]
+fn ends_with(code: i32, command: Running) {
+    let done = command.wait_with_output();
+    assert_eq!(done.status.code(), Some(code), "{}", text(&done));
+}
+
+/// Waits until a command says that it misses its daemon.
+fn misses_it(command: &mut Running) {
+    let mut lines = BufReader::new(command.stderr.as_mut().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().contains("for the daemon")), "it did not wait");
+}
+
+#[test]
+fn commands_pause_while_their_daemon_is_dead_or_starting() {
+    let mut zone = Zone::new();
+    let (source, dir) = (zone.path("src"), zone.dir.path().display());
+    fs::create_dir(&source).unwrap();
+    fs::write(source.join("file"), "content").unwrap();
+    let hold = format!("touch {dir}/held; while [ ! -e {dir}/go ] && [ -e {dir}/held ]; do sleep 0.05; done");
+    zone.ok(0, &["source", "add", source.to_str().unwrap(), "--before", &hold]);
+    let address = zone.nodes(0)[0]["address"].as_str().unwrap().to_owned();
+    let (code, invite) = zone.invite(0, "second", &[]);
+    let mut backup = typed(&zone, &["backup"]);
+    until("the backup begins", || zone.path("held").exists().then_some(()));
+    zone.kill(0);
+    fs::write(zone.path("go"), "").unwrap();
+
+    // These are the locks of an `up` that has no socket yet.
+    let locks = ["up.lock", "home.lock"].map(|name| File::open(zone.home(0).join(name)).unwrap());
+    locks.iter().for_each(|file| file.lock().unwrap());
+    let mut token = typed(&zone, &["token", "create", "--label", "new"]);
+    [&mut backup, &mut token].into_iter().for_each(misses_it);
+    locks.iter().rev().for_each(|file| file.unlock().unwrap());
+    zone.start_at(0, &address);
+    ends_with(0, backup);
+    ends_with(0, token);
+    zone.restores(0, "latest", "out", &source);
+    until("the invite is open again", || zone.run(1, &["join", &code]).status.success().then_some(()));
+    ends_with(0, invite);
+}
+
+enum Fault {
+    LosesCommand,
+    LosesAnswer,
+    /// The next request gets a state that this release does not understand.
+    NewerState,
+}
+
+/// Puts a relay in the place of the daemon's socket. It takes faults, and tells of each command that it passes on.
+fn relay(zone: &Zone) -> (Sender<Fault>, Receiver<()>) {
+    let (socket, real) = (zone.home(0).join("zoneward.sock"), zone.path("real.sock"));
+    fs::rename(&socket, &real).unwrap();
+    let (listener, (plant, faults), (pass, passed)) = (UnixListener::bind(socket).unwrap(), channel(), channel());
+    let mut fault = None;
+    let mut serve = move |mut client: UnixStream| -> io::Result<()> {
+        let mut method = [0; 4];
+        client.read_exact(&mut method)?;
+        fault = fault.take().or_else(|| faults.try_recv().ok());
+        let now = fault.take_if(|f| &method == b"POST" || matches!(f, Fault::NewerState));
+        if matches!(now, Some(Fault::LosesCommand)) {
+            return Ok(());
+        }
+        if &method == b"POST" {
+            pass.send(()).unwrap();
+        }
+        let mut daemon = UnixStream::connect(&real)?;
+        let (from, mut to) = (client.try_clone()?, daemon.try_clone()?);
+        std::thread::spawn(move || {
+            io::copy(&mut method.chain(from), &mut to).and(to.shutdown(std::net::Shutdown::Both))
+        });
+        match now {
+            None => io::copy(&mut daemon, &mut client).map(drop),
+            Some(Fault::NewerState) => client.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\n{\"zone\":3}"),
+            Some(_) => daemon.read_exact(&mut [0]).and(client.shutdown(std::net::Shutdown::Both)),
+        }
+    };
+    std::thread::spawn(move || listener.incoming().for_each(|client| drop(serve(client.unwrap()))));
+    (plant, passed)
+}
+
+#[test]
+fn a_change_is_made_once_whether_the_command_or_its_answer_is_lost() {
+    let zone = Zone::new();
+    let (plant, passed) = relay(&zone);
+    for (tokens, fault) in [(1, Fault::LosesCommand), (2, Fault::LosesAnswer)] {
+        plant.send(fault).unwrap();
+        zone.ok(0, &["token", "create", "--label", "one"]);
+        assert_eq!((passed.try_iter().count(), zone.ok(0, &["token", "ls"]).lines().count()), (1, tokens));
+    }
+}
+
+#[test]
+fn up_check_fails_for_a_state_that_it_cannot_read_and_leaves_the_daemon_running() {
+    let mut zone = Zone::new();
+    assert_eq!(zone.run(1, &["up", "--check"]).status.code(), Some(10));
+    relay(&zone).0.send(Fault::NewerState).unwrap();
+    let refused = zone.run(0, &["up", "--check"]);
+    assert!(refused.status.code() == Some(1) && text(&refused).contains("ZW-2009"), "{}", text(&refused));
+    assert_eq!(zone.json(0, &["up", "--check"])["daemon"], true);
+    zone.kill(0);
+    fs::remove_file(zone.home(0).join("zoneward.sock")).unwrap();
+    assert_eq!(zone.json(0, &["up", "--check"])["daemon"], false);
+    fs::write(zone.home(0).join("zone.redb"), "no state").unwrap();
+    assert!(!zone.run(0, &["up", "--check"]).status.success());
+}
+
+#[test]
+fn up_is_ready_without_a_majority_and_even_before_it_has_a_state() {
+    let mut zone = Zone::new();
+    zone.join(1, "second");
+    let (code, invite) = zone.invite(0, "third", &[]);
+    zone.ok(2, &["join", &code]);
+    ends_with(0, invite);
+    (0..2).for_each(|i| zone.kill(i));
+    let name = zone.path("notify").to_str().unwrap().to_owned();
+    for (i, variable, address) in [
+        (1, name.clone(), SocketAddr::from_pathname(&name)),
+        (2, format!("@{name}"), SocketAddr::from_abstract_name(&name)),
+    ] {
+        let (manager, mut message) = (UnixDatagram::bind_addr(&address.unwrap()).unwrap(), [0; 8]);
+        manager.set_read_timeout(Some(LIMIT)).unwrap();
+        let mut up = zone.command(i, &["--quiet", "up", "--listen", "127.0.0.1:0", "--api", "off"]);
+        let _up = Running(up.env("NOTIFY_SOCKET", variable).spawn().unwrap());
+        manager.recv(&mut message).unwrap();
+        assert_eq!(&message, b"READY=1\n");
+        assert_eq!(UnixStream::connect(zone.home(i).join("zoneward.sock")).is_ok(), i == 1);
+    }
+}
