@@ -71,7 +71,7 @@ pub async fn events(api: web::Data<Api>, req: HttpRequest, q: web::Query<Listen>
     actix_web::rt::spawn(async move { feed.run(last.unwrap_or(now)).await });
     let mut answer = HttpResponse::Ok();
     answer.insert_header((CONTENT_TYPE, "text/event-stream")).insert_header((CACHE_CONTROL, "no-store"));
-    answer.insert_header(("X-Accel-Buffering", "no"));
+    answer.insert_header(("X-Accel-Buffering", "no")).force_close();
     Ok(answer.body(BoxBody::new(Stream { pieces, _slot: place })))
 }
 

@@ -17,8 +17,11 @@ const STOP_GAP_MS: u64 = 3_000;
 const LONE_STOP_GAP_MS: u64 = 1_000;
 /// The gap after a crash of a service, ms. The units start it again after 5 s.
 const CRASH_GAP_MS: u64 = 10_000;
-/// The file's text while a service runs.
+/// The gap after any other crash, ms. It is enough for a script that starts the daemon again at once.
+const SCRIPT_GAP_MS: u64 = 500;
+/// The file's text while a daemon runs, with a service manager or without.
 const SERVICE: &str = "service";
+const RUNNING: &str = "running";
 
 /// The lock, held by `up`.
 pub struct Presence(File);
@@ -37,7 +40,7 @@ impl Presence {
 
     /// Notes whether a service manager would start the daemon again after a crash.
     pub fn started(&self, is_service: bool) {
-        write(&self.0, if is_service { SERVICE } else { "" });
+        write(&self.0, if is_service { SERVICE } else { RUNNING });
     }
 
     /// Notes an orderly stop, which may be the first half of a restart.
@@ -65,9 +68,11 @@ pub fn is_expected(dir: &Path) -> bool {
     if let Err(e) = file.try_lock_shared() {
         return matches!(e, TryLockError::WouldBlock);
     }
+    // The time of a crash is unknown, so its gap begins with the first command that notices it.
+    let crashed = |gap_ms| fsx::open_rw(&path, 0o600).is_ok_and(|file| expect_within(&file, gap_ms));
     match String::from_utf8_lossy(&fsx::read_limited(&path, 32).unwrap_or_default()).trim() {
-        // The time of the crash is unknown, so the gap begins with the first command that notices it.
-        SERVICE => fsx::open_rw(&path, 0o600).is_ok_and(|file| expect_within(&file, CRASH_GAP_MS)),
+        SERVICE => crashed(CRASH_GAP_MS),
+        RUNNING => crashed(SCRIPT_GAP_MS),
         // A time far ahead comes from a clock that was set back.
         text => text.parse::<u64>().is_ok_and(|until| (1..=CRASH_GAP_MS).contains(&until.saturating_sub(now_ms()))),
     }
@@ -78,11 +83,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_daemon_is_expected_after_a_crash_of_its_service_but_not_for_ever() {
+    fn a_daemon_is_expected_after_a_crash_but_not_for_ever() {
         let dir = tempfile::tempdir().unwrap();
         let (home, path) = (dir.path(), dir.path().join(UP_LOCK));
         assert!(!is_expected(home));
-        for (text, expected) in [("", false), ("1", false), ("99999999999999", false), (SERVICE, true)] {
+        for (text, expected) in [("", false), ("1", false), ("99999999999999", false), (RUNNING, true), (SERVICE, true)]
+        {
             std::fs::write(&path, text).unwrap();
             assert_eq!(is_expected(home), expected, "{text}");
         }
