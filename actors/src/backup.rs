@@ -272,7 +272,9 @@ fn pack_group(
         scans.push(scan);
     }
     let home = zone.home.dir().to_owned();
+    let lasting = zone.state().nodes.len() > 1 && request.kind != CheckpointKind::Full;
     let mut provider = Provider::new(zone, checkpoint, of, min_priority)?;
+    provider.index = lasting.then_some(&index);
     let mut packer = Packer::new(&settings, &index, &table, keys.gear(), *keys.fingerprint_key(), &mut provider)?;
     let (mut reports, mut unread) = (Vec::new(), Vec::new());
     let mut failed = None;

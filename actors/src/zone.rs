@@ -142,9 +142,9 @@ impl Zone {
         self.authority.has_workers()
     }
 
-    /// The checkpoint that was begun and that nobody is working on.
+    /// A checkpoint that is in the way of this device and that nobody is working on.
     pub fn cut_checkpoint(&self) -> Option<&Checkpoint> {
-        self.state.running().filter(|_| !self.has_workers())
+        self.state.running_on(self.node()).next().filter(|_| !self.has_workers())
     }
 
     /// Does a chore that needs the authority only, and takes the state that it leaves.

@@ -156,6 +156,13 @@ impl Computer {
         Ok(())
     }
 
+    /// Types a command and walks away. Only its effects are judged.
+    pub fn leave_running(&self, args: &[&str]) -> Result<()> {
+        let mut typed = self.command(args).spawn()?;
+        std::thread::spawn(move || typed.wait());
+        Ok(())
+    }
+
     /// Moves it to `10.9.NET.HOST`.
     pub fn set_address(&self, net: u8, host: u8) -> Result<()> {
         self.shell(&format!(

@@ -1,6 +1,9 @@
 //! A zone of three nodes that an older program made is upgraded node by node. Then one node goes back.
 //!
 //! After each step, every computer backs up new files and restores those of all.
+//!
+//! Beside an old node, a backup of all devices takes them in turn. Without one it raises the feature level, and the old
+//! program refuses the zone from then on.
 
 use std::fs;
 use std::path::Path;
@@ -34,7 +37,21 @@ pub fn run(old: &Path) -> Result<bool> {
             all.iter_mut().try_for_each(Computer::check)?;
             println!("{} is {word}: all files came back on all nodes", all[i].name);
         }
+        all[0].run(&["backup"])?;
+        round(&all, 5)?;
+        println!("beside an old node, the devices took turns");
+        all[2].stop(Signal::TERM)?;
+        all[2].program = new;
+        all[2].boot()?;
+        all.iter().try_for_each(|c| c.wait_for_zone(3))?;
+        all[2].run(&["backup"])?;
+        round(&all, 6)?;
         all[0].run(&["check", "--read-data"])?;
+        all[2].stop(Signal::TERM)?;
+        all[2].program = old;
+        let refusal = all[2].run(&["checkpoints"]).err().map(|e| e.to_string());
+        ensure!(refusal.as_ref().is_some_and(|said| said.contains("newer")), "the old program said {refusal:?}");
+        println!("after the devices backed up at once, the old program asks for a newer one");
         Ok(true)
     })
 }

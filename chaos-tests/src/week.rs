@@ -1,9 +1,12 @@
 //! A week in a household, with days of a minute or two. The only commands are those that set a computer up.
 //!
 //! A NAS has the only disk. A desktop is off each night. A laptop sleeps at seeded hours. All have `/home/ann`, and the
-//! schedule asks for a backup each midnight. [`Week::events`] has the troubles of each day. On Sunday evening, the files
-//! of each computer are restored on all others, and on a new one from the disk alone. At most the last 24 hours in
-//! which a computer was awake may be missing.
+//! schedule asks for a backup each midnight. [`Week::events`] has the troubles of each day. Each evening the files of all
+//! computers are restored on the NAS. On Sunday they are restored on all others too, and on a new one from the disk
+//! alone. At most the last 24 hours in which a computer was awake may be missing. Before Sunday, hours in which the only
+//! disk was off do not count, nor do those of the new computer's first backup.
+//!
+//! That first backup is one large file. No sector that was sealed for it may be given up or written twice.
 
 mod diary;
 
@@ -14,8 +17,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use zoneward_actors::clock::now_ms;
-use zoneward_consensus::model::TaskState;
-use zoneward_sectors::ids::CheckpointId;
+use zoneward_consensus::model::{Checkpoint, State, TaskState};
+use zoneward_sectors::ids::{CheckpointId, SectorId};
 
 use crate::failover::source::Dice;
 use crate::household::{Computer, FILES, Program, TARGET, apart};
@@ -36,6 +39,12 @@ pub struct Plan {
     pub first_hours: u64,
 }
 
+impl Plan {
+    fn first_bytes(self) -> u64 {
+        UPLOAD * 60 * self.day_minutes * self.first_hours / 24
+    }
+}
+
 struct Week {
     plan: Plan,
     program: Program,
@@ -46,6 +55,14 @@ struct Week {
     seen: BTreeSet<CheckpointId>,
     /// True once the NAS made a backup while all other computers were off.
     nas_worked_alone: bool,
+    /// The computer that has the disk.
+    disk_on: usize,
+    /// All sectors with content that were seen sealed.
+    sealed: BTreeSet<SectorId>,
+    /// Hours in which the long first backup was under way.
+    first_hours: u64,
+    /// Backups of other computers that ended in those hours.
+    beside_first: u64,
 }
 
 pub fn run(plan: Plan) -> Result<bool> {
@@ -84,8 +101,20 @@ fn slow_syncs() -> impl Iterator<Item = String> {
 impl Week {
     fn set_up(plan: Plan) -> Result<Self> {
         let (program, dice) = (Program::this()?, Dice::new(plan.seed));
-        let (computers, diaries, seen) = Default::default();
-        let mut week = Self { plan, program, dice, computers, diaries, seen, nas_worked_alone: false };
+        let (computers, diaries, seen, sealed, first_hours, beside_first) = Default::default();
+        let mut week = Self {
+            plan,
+            program,
+            dice,
+            computers,
+            diaries,
+            seen,
+            sealed,
+            first_hours,
+            beside_first,
+            disk_on: NAS,
+            nas_worked_alone: false,
+        };
         for name in ["nas", "desktop", "laptop"] {
             week.add(name, 0, 100_000)?;
         }
@@ -126,13 +155,21 @@ impl Week {
             let naps = self.dice.below(5) < 2;
             self.computers[LAPTOP].set_asleep(away || (naps && !in_use))?;
         }
+        // In a day of one minute, a sync of a second takes 24 minutes. No backup is owed on such a disk.
+        let too_slow = day == "Saturday" && self.plan.day_minutes == 1;
+        let disk_is_on = self.computers[self.disk_on].is_awake() && !too_slow;
         for (computer, diary) in self.computers.iter_mut().zip(&mut self.diaries) {
             computer.check()?;
             if computer.is_awake() {
-                diary.write()?;
+                diary.write(disk_is_on)?;
             }
         }
-        self.watch(day, hour)
+        self.watch(day, hour)?;
+        // The first midnight is still to come on Monday.
+        if hour == 21 && !["Monday", "Sunday"].contains(&day) {
+            println!("{day} {hour}:00  restored on nas: {}", self.restore(&self.computers[NAS], false)?);
+        }
+        Ok(())
     }
 
     fn events(&mut self, day: &str, hour: u64) -> Result<Option<&'static str>> {
@@ -148,13 +185,16 @@ impl Week {
                 laptop.boot()?;
                 "the laptop wakes up ten years ahead; in the evening it leaves for two days"
             }
-            ("Thursday", 12) => {
-                self.add("study", 1, UPLOAD * 60 * self.plan.day_minutes * self.plan.first_hours / 24)?;
+            ("Thursday", 17) => {
+                self.add("study", 1, self.plan.first_bytes())?;
+                // Setting it up ends with its first backup. That lasts beyond the disk's move, into Friday night.
+                self.computers.last().context("no computer")?.leave_running(&["--quiet", "backup", FILES])?;
                 "a computer joins that has a long first backup"
             }
             ("Friday", 9) => {
                 self.computers[NAS].unplug_disk()?;
                 self.computers[DESKTOP].plug_disk()?;
+                self.disk_on = DESKTOP;
                 "the disk moves to the desktop"
             }
             ("Saturday", 7) => {
@@ -172,26 +212,46 @@ impl Week {
     /// Reports the checkpoints that the NAS has learnt of in the last hour.
     fn watch(&mut self, day: &str, hour: u64) -> Result<()> {
         let state = self.computers[NAS].client()?.state(None)?.context("the NAS has no state")?;
+        self.keeps_sealed_work(&state)?;
+        let is_first = |c: &&Checkpoint| state.devices_in(c) == ["study"];
+        let under_way = state.running_all().iter().any(is_first) && !state.complete().iter().any(is_first);
+        self.first_hours += u64::from(under_way);
         for c in state.complete().into_iter().filter(|c| self.seen.insert(c.id)) {
             ensure!(c.started_ms < now_ms() + 60_000, "checkpoint {} is dated in the future", c.seq);
             let read = c.tasks.iter().filter(|t| t.state == TaskState::Done);
             let nodes = read.filter_map(|t| state.sources.get(&t.source)).flat_map(|s| &s.nodes);
             let names: Vec<&str> = nodes.filter_map(|id| state.nodes.get(id)).map(|n| n.name.as_str()).collect();
             println!("{day} {hour}:00    checkpoint {} read {}", c.seq, names.join(", "));
+            self.beside_first += u64::from(under_way);
             let alone = self.computers.iter().filter(|c| c.is_awake()).count() == 1;
             self.nas_worked_alone |= alone && (1..7).contains(&hour) && names == ["nas"];
         }
         Ok(())
     }
 
+    /// Nothing is forgotten in this week, so a sector can only go if it was given up, or its content was stored again.
+    fn keeps_sealed_work(&mut self, state: &State) -> Result<()> {
+        self.sealed.extend(state.sectors.values().filter(|s| s.is_sealed() && !s.system).map(|s| s.id));
+        ensure!(self.sealed.iter().all(|id| state.sectors.contains_key(id)), "a sealed sector was thrown away");
+        Ok(())
+    }
+
+    fn restore(&self, on: &Computer, last: bool) -> Result<String> {
+        let to = on.path("restored");
+        on.run(&["restore", "latest", "--to", &to.display().to_string()])?;
+        let said = self.compare(&to, on.name, last)?;
+        chaos_tests::site::remove(&to)?;
+        Ok(said)
+    }
+
     fn judge(&mut self) -> Result<()> {
+        println!("the first backup took {} hours; {} others ended meanwhile", self.first_hours, self.beside_first);
+        ensure!(self.first_hours < 24 || self.beside_first > 0, "the first backup held up the others");
         ensure!(self.nas_worked_alone, "the NAS made no backup in a night in which it was alone");
         // Monday's backups must not count.
         self.computers[NAS].run(&["schedule", "set", "--pause"])?;
         for computer in &self.computers {
-            let to = computer.path("restored");
-            computer.run(&["restore", "latest", "--to", &to.display().to_string()])?;
-            println!("restored on {}: {}", computer.name, self.compare(&to, computer.name)?);
+            println!("restored on {}: {}", computer.name, self.restore(computer, true)?);
         }
         self.computers.iter_mut().try_for_each(|computer| computer.stop(Signal::KILL))?;
         let mut new = Computer::new("new", 99, &self.program)?;
@@ -199,18 +259,22 @@ impl Week {
         new.passphrase = chaos_tests::site::words(&self.computers[NAS].path("home"))?;
         let to = new.path("restored");
         new.run(&["recover", "--target", TARGET, "--as", "laptop", "--to", &to.display().to_string()])?;
-        println!("recovered from the disk: {}", self.compare(&to, "laptop")?);
+        println!("recovered from the disk: {}", self.compare(&to, "laptop", true)?);
         Ok(())
     }
 
-    /// Compares a restore that was made on the computer `here` with all diaries.
-    fn compare(&self, to: &Path, here: &str) -> Result<String> {
+    /// Compares a restore that was made on the computer `here` with all diaries. `last`: it is Sunday.
+    fn compare(&self, to: &Path, here: &str, last: bool) -> Result<String> {
         let mut said = Vec::new();
         for (computer, diary) in self.computers.iter().zip(&self.diaries) {
             let name = computer.name;
             let device = if name == here { PathBuf::new() } else { format!("{name}:").into() };
-            let hours = diary.hours_missing(&to.join(device).join(FILES.trim_start_matches('/')))?;
-            ensure!(hours <= 24, "the last {hours} hours of {name} are missing in {}", to.display());
+            let folder = to.join(device).join(FILES.trim_start_matches('/'));
+            let hours = if folder.exists() || last { diary.hours_missing(&folder)? } else { diary.hours() };
+            let counted = if last { hours } else { diary.hours_with_disk(hours) };
+            // The first backup holds the files of the hour in which it began or went on.
+            let allowed = if name == "study" && !last { 24 + self.first_hours } else { 24 };
+            ensure!(counted <= allowed, "the last {hours} hours of {name} are missing in {}", to.display());
             said.push(format!("{name} as of {hours} hours ago"));
         }
         Ok(said.join(", "))

@@ -838,6 +838,9 @@ class State:
             elif key in ("sources", "former_sources"):
                 self.sources[hex_id(value, "id")] = value
             elif key == "checkpoints":
+                check(isinstance(value, dict), "a checkpoint is odd")
+                if value.get("state") in ("running", "abandoned"):  # it holds only a part of its files
+                    continue
                 seq, name = need(value, "seq", int), hex_id(value, "id")
                 self.checkpoints.append((seq, name, [need(t, "source", str) for t in need(value, "tasks", list)]))
                 for task in value["tasks"]:

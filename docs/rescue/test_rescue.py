@@ -330,6 +330,12 @@ class Rescue(unittest.TestCase):
         code, err, result = self.run_it("--verify-only")
         self.assertEqual((code, os.path.exists(self.out)), (0, False), err)
 
+    def test_unfinished_checkpoints_are_not_offered(self) -> None:
+        chain = self.zone.checkpoints[-1]["tasks"][0]["layers"]
+        self.zone.checkpoints.append({"id": "33" * 16, "seq": 3, "state": "running", "tasks": []})
+        self.zone.checkpoint("44" * 16, 4, chain)
+        self.assertEqual([c["seq"] for c in self.run_it("--list", write=False)[2]["checkpoints"]], [1, 2, 4])
+
     def test_output_must_be_empty(self):
         self.run_it()
         with contextlib.redirect_stderr(io.StringIO()), contextlib.redirect_stdout(io.StringIO()):

@@ -4,6 +4,7 @@
 //! handler. [`document`] is the one list of handlers: what is not in it is not served, and what is served is described.
 //! Rules and examples: `docs/api.md`.
 
+mod backups;
 mod changes;
 mod connection;
 mod difference;

@@ -254,6 +254,12 @@ pub struct BackupArgs {
     /// Write the newest checkpoint's catalogs in full again, from stored data. Reads no source
     #[arg(long, conflicts_with_all = ["full", "differential", "paths", "dry_run", "allow_older_home"])]
     pub synthetic: bool,
+    /// Give up the running backup of this device, or that of the named sources. The data that it stored is deleted
+    #[arg(long, conflicts_with_all = [
+        "full", "differential", "synthetic", "dry_run", "tag", "allow_empty", "allow_older_home", "priority", "copies",
+        "shared", "node", "exclude_from", "RuleArgs",
+    ])]
+    pub stop: bool,
     /// Tag for the new checkpoint (repeatable)
     #[arg(long, value_name = "TAG")]
     pub tag: Vec<String>,

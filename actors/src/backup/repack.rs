@@ -281,8 +281,14 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
         *used.entry(reading.opener.table().number(p.sector)).or_default() += p.length + AROUND;
     }
     let needed = retention_rules::needed(state, staying(state));
+    // A backup that ends later needs these, but its catalog does not say yet how much of them.
+    let backups = state.running_all().into_iter().filter(|c| state.is_parallel() && c.rewrite.is_none());
+    let unfinished = retention_rules::needed(state, backups).sectors;
     let mut out = Outlook { over: retention_rules::over(state).len(), closed, ..Outlook::default() };
     for s in state.sectors.values().filter(|s| s.is_sealed() && !s.system) {
+        if unfinished.contains(&s.id) && !needed.sectors.contains(&s.id) {
+            continue;
+        }
         if !needed.unknown && !needed.sectors.contains(&s.id) {
             out.unneeded += 1;
             out.unneeded_bytes += s.raw_len;
@@ -330,7 +336,7 @@ pub struct Rewritten {
     pub unmoved_why: Option<String>,
 }
 
-/// Does the work of a synthetic checkpoint, and gives it up if that fails: while it runs, nothing can be backed up.
+/// Does the work of a synthetic checkpoint, and gives it up if that fails: while it runs, no room is freed.
 pub(crate) fn or_give_up(
     zone: &mut Zone,
     checkpoint: CheckpointId,

@@ -8,6 +8,7 @@ use zoneward_consensus::model::{Part, RawSector};
 use zoneward_consensus::sizes::plan_sectors;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, CopyId, LayerId, SectorId, TargetId};
+use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::limits::CLASS_LOG2_MAX;
 use zoneward_sectors::pack::{OpenedSector, PackError, PlacedPart, Sectors};
 use zoneward_sectors::sector_writer::{Finished, SectorFacts};
@@ -23,6 +24,11 @@ use crate::zone::errors::ZoneError;
 
 /// Bytes of the note on targets that take no long sectors.
 const SHORT_LEN_MAX: u64 = 1 << 16;
+/// After an interruption, sectors are so many classes smaller. Otherwise a device that never stays on for a whole large
+/// sector would never seal one.
+const SMALLER_CLASSES: u8 = 3;
+/// They stay large enough for any piece that the packer places at once.
+const SMALL_CLASS_MIN: u8 = 23;
 
 /// All content of one sector has the same number of copies, the same expiry and the same readers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,6 +56,10 @@ pub(crate) struct Provider<'a> {
     /// Targets that did not take a sector: their copies are made later.
     refused: BTreeSet<TargetId>,
     open: HashMap<SectorId, (CopyId, Arc<TargetOut>)>,
+    /// The largest class after an interruption.
+    small_class: Option<u8>,
+    /// Written to disk after each sector, so that a file that was interrupted goes on from its last sealed chunk.
+    pub index: Option<&'a ChunkIndex>,
     pub sectors: u64,
     pub stored_bytes: u64,
 }
@@ -87,7 +97,20 @@ impl<'a> Provider<'a> {
         let (refused, open) = (BTreeSet::new(), HashMap::new());
         let Group { copies, write_only } = group;
         let (sectors, stored_bytes) = (0, 0);
-        Ok(Self { zone, checkpoint, copies, min_priority, write_only, target, refused, open, sectors, stored_bytes })
+        Ok(Self {
+            zone,
+            checkpoint,
+            copies,
+            min_priority,
+            write_only,
+            target,
+            refused,
+            open,
+            small_class: None,
+            index: None,
+            sectors,
+            stored_bytes,
+        })
     }
 
     /// The largest class that all targets take which are to get what is packed: a copy is as long as the first one.
@@ -181,6 +204,9 @@ impl<'a> Provider<'a> {
         if self.write_only {
             crate::copies::keyless::keep(&self.zone.home, &done.pieces);
         }
+        if let Some(index) = self.index {
+            index.commit().map_err(crate::home::io_at("write", &self.zone.home.index()))?;
+        }
         fsx::point("seal-recorded:after");
         record_stripes(self.zone, copy, &out, done.file_len)?;
         self.sectors += 1;
@@ -195,7 +221,12 @@ impl Sectors for Provider<'_> {
         let most = self.largest().min(max);
         // A disk may take less than the zone's smallest.
         let min = min.min(most);
-        let first = plan_sectors(estimate.max(at_least), min, most).first().copied().unwrap_or(min);
+        let mut first = plan_sectors(estimate.max(at_least), min, most).first().copied().unwrap_or(min);
+        if self.zone.state().checkpoints.get(&self.checkpoint).is_some_and(|c| c.interrupted) {
+            first = first.min(
+                *self.small_class.get_or_insert(first.saturating_sub(SMALLER_CLASSES).max(min).max(SMALL_CLASS_MIN)),
+            );
+        }
         let class = first.max(at_least.next_power_of_two().trailing_zeros() as u8);
         if class > 36 {
             return Err(PackError::Provider("no class is large enough".into(), None));

@@ -161,9 +161,16 @@ impl Node {
     /// Asks all others now and then, so that of one that falls silent it is known since when.
     pub(crate) fn hear_others(&self) {
         let due = lock(&self.others.asked).is_none_or(|at| at.elapsed() > self.hear_every());
-        if due {
+        if due || self.misses_a_start() {
             self.reports();
         }
+    }
+
+    /// True if a node that answers has started since its last report. Its feature level must be known before it goes off.
+    fn misses_a_start(&self) -> bool {
+        let answers = |id| self.cluster.silence(id).is_some_and(|s| s < Duration::from_millis(REPORT_MS));
+        let known = |id| lock(&self.others.heard).get(&id).map(|r| r.incarnation);
+        self.cluster.view().nodes.values().any(|n| answers(n.id) && known(n.id) < Some(n.incarnation))
     }
 
     /// Asks all other nodes how they do, all at once. Of one that does not answer, what it said last.

@@ -21,7 +21,6 @@ use std::io;
 use std::path::PathBuf;
 
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::CheckpointState;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::restore::{Progress, RestoreReport};
@@ -123,12 +122,10 @@ pub fn settle(zone: &mut Zone) -> Result<(), RollbackError> {
     }
 }
 
-/// Begins a rollback: from here on nothing is backed up. A backup that was cut is given up: it could not be resumed on
-/// sources that are of another state.
+/// Begins a rollback: from here on this device is not backed up. A backup that was cut is given up: it could not be
+/// resumed on sources that are of another state.
 pub fn begin(zone: &mut Zone, outlook: Outlook) -> Result<Journal, RollbackError> {
-    let running = |c: &zoneward_consensus::model::Checkpoint| c.state == CheckpointState::Running;
-    let running: Vec<(CheckpointId, u64)> =
-        zone.state().checkpoints.values().filter(|c| running(c)).map(|c| (c.id, c.seq)).collect();
+    let running: Vec<(CheckpointId, u64)> = zone.state().running_on(zone.node()).map(|c| (c.id, c.seq)).collect();
     for (checkpoint, seq) in running {
         if zone.cut_checkpoint().is_none() {
             return Err(RollbackError::Running(seq));

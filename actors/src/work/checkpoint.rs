@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{CheckpointKind, CheckpointState, TaskState};
+use zoneward_consensus::model::{CheckpointKind, TaskState};
 use zoneward_consensus::owner::OwnerWord;
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::turns::{self, Fit};
@@ -135,14 +135,12 @@ fn survey_all(
     Ok((surveyed, refused.into_iter().map(|(_, e)| e).collect()))
 }
 
-/// Finds an interrupted checkpoint that matches the request. Any other interrupted one is given up.
+/// Finds an interrupted checkpoint that matches the request. Any other one in the way of this device is given up.
 fn resumable(zone: &mut Zone, request: &BackupRequest) -> Result<Option<CheckpointId>, ZoneError> {
     put_off_others(zone)?;
     let cut: Vec<_> = zone
         .state()
-        .checkpoints
-        .values()
-        .filter(|c| c.state == CheckpointState::Running)
+        .running_on(zone.node())
         .map(|c| {
             let mut mine: Vec<_> = c.tasks.iter().filter(|t| t.state != TaskState::Carried).map(|t| t.source).collect();
             let mut asked = request.sources.clone();
@@ -168,8 +166,8 @@ fn resumable(zone: &mut Zone, request: &BackupRequest) -> Result<Option<Checkpoi
 fn put_off_others(zone: &mut Zone) -> Result<(), ZoneError> {
     let (state, me) = (zone.state(), zone.node());
     let alone = |id: NodeId| if id == me { Fit::Able } else { Fit::Unasked };
-    let Some(c) = state.running().filter(|c| c.rewrite.is_none()) else { return Ok(()) };
-    for command in turns::let_go_of_others(state, c, me, &alone) {
+    let commands: Vec<_> = state.running_on(me).flat_map(|c| turns::let_go_of_others(state, c, me, &alone)).collect();
+    for command in commands {
         zone.propose(command)?;
     }
     Ok(())
@@ -214,7 +212,7 @@ pub fn synthesize(
 }
 
 fn give_up_cut(zone: &mut Zone) -> Result<(), ZoneError> {
-    if let Some(checkpoint) = zone.cut_checkpoint().map(|c| c.id) {
+    while let Some(checkpoint) = zone.cut_checkpoint().map(|c| c.id) {
         zone.propose(Command::AbandonCheckpoint { checkpoint })?;
     }
     foreground::tidy(zone)

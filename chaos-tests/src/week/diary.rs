@@ -12,13 +12,14 @@ pub struct Diary {
     seed: u64,
     /// Bytes of the first file, which stands for all that the computer had before.
     first_len: usize,
-    pages: u64,
+    /// For each page, whether the disk was on when it was written.
+    pages: Vec<bool>,
 }
 
 impl Diary {
     pub fn begin(folder: PathBuf, seed: u64, first_len: usize) -> Result<Self> {
-        let mut diary = Self { folder, seed, first_len, pages: 0 };
-        diary.write()?;
+        let mut diary = Self { folder, seed, first_len, pages: Vec::new() };
+        diary.write(true)?;
         Ok(diary)
     }
 
@@ -26,12 +27,21 @@ impl Diary {
         noise(self.seed.wrapping_mul(1000).wrapping_add(number), if number == 0 { self.first_len } else { 4000 })
     }
 
-    pub fn write(&mut self) -> Result<()> {
+    pub fn hours(&self) -> u64 {
+        self.pages.len() as u64
+    }
+
+    /// In how many of the `last` hours the disk was on.
+    pub fn hours_with_disk(&self, last: u64) -> u64 {
+        self.pages.iter().rev().zip(0..last).filter(|(on, _)| **on).count() as u64
+    }
+
+    pub fn write(&mut self, disk_is_on: bool) -> Result<()> {
         // No backup sees half a page.
         let draft = self.folder.with_file_name("draft");
-        fs::write(&draft, self.page(self.pages))?;
-        fs::rename(&draft, self.folder.join(self.pages.to_string()))?;
-        self.pages += 1;
+        fs::write(&draft, self.page(self.hours()))?;
+        fs::rename(&draft, self.folder.join(self.hours().to_string()))?;
+        self.pages.push(disk_is_on);
         Ok(())
     }
 
@@ -43,6 +53,6 @@ impl Diary {
             let content = fs::read(&file).with_context(|| format!("reading {}", file.display()))?;
             ensure!(content == self.page(number), "{} has other content", file.display());
         }
-        self.pages.checked_sub(count).context("more files came back than were written")
+        self.hours().checked_sub(count).context("more files came back than were written")
     }
 }

@@ -21,6 +21,7 @@ use zoneward_consensus::names;
 use zoneward_consensus::turns::{self, OFF_MS};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
+use super::backups::{self, BegunView};
 use super::changes::{Before, Once, ask_zone, commit};
 use super::names::{on_this_device, unescaped};
 use super::reads::id;
@@ -163,7 +164,7 @@ pub(super) async fn change(
 /// Makes a backup now. The answer comes at once; the checkpoint shows how far it is.
 #[utoipa::path(tag = "checkpoints", security(("token" = ["backup:run"])), request_body = NewCheckpoint,
     params(("Idempotency-Key" = Option<String>, Header, description = "The same request sent again with the same key makes nothing new")),
-    responses((status = 202, body = CheckpointView, description = "Begun; Location names it", headers(("Location" = String)))))]
+    responses((status = 202, body = BegunView, description = "Begun; Location names it", headers(("Location" = String)))))]
 #[post("/api/v1/checkpoints")]
 pub async fn make_checkpoint(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewCheckpoint>) -> HttpResult {
     let once = Once::of(&req, &*body)?;
@@ -175,20 +176,12 @@ pub async fn make_checkpoint(api: web::Data<Api>, req: HttpRequest, body: web::J
         Before::Nothing => {
             let sources = chosen(&state, &body.sources)?;
             ask_zone(&api, |node| node.need_majority()).await?;
-            state = free(&api, state).await?;
-            let reports = api.reports().await?;
-            let seen = |id| fit_of(&state, &reports, id, OFF_MS);
-            let opening = turns::opening(&state, &sources, api.node.id(), &seen);
-            let (checkpoint_kind, allow_empty) = (body.kind.into(), body.allow_empty);
-            let open = Command::OpenCheckpoint { checkpoint: made, checkpoint_kind, sources, allow_empty };
-            state = commit(&api, open).await?;
-            if !opening.put_off.is_empty() {
-                state = say(&api, opening.commands(made)).await?;
-            }
+            state = backups::begin(&api, made, &sources, &body).await?;
         }
     }
     let c = state.checkpoints.get(&made).ok_or_else(|| Problem::internal("the checkpoint is gone"))?;
-    let view = CheckpointView::of(&api, &state, c, true).await?;
+    let checkpoint = CheckpointView::of(&api, &state, c, true).await?;
+    let view = BegunView { checkpoint, with: backups::companions(&state, made) };
     let location = Some(format!("/api/v1/checkpoints/{made}"));
     let digest = edit_check::of_checkpoint(c);
     reply::with_status(&req, StatusCode::ACCEPTED, state.revision, Some(&digest), &view, location)
@@ -207,7 +200,7 @@ fn is_let_go(patience_ms: u64, waited: Duration) -> bool {
 }
 
 /// Refuses while a checkpoint is being made, unless all that is left of it waits for devices that are away.
-async fn free(api: &web::Data<Api>, mut state: Arc<State>) -> Result<Arc<State>, Problem> {
+pub(super) async fn free(api: &web::Data<Api>, mut state: Arc<State>) -> Result<Arc<State>, Problem> {
     let Some((id, seq)) = state.running().map(|c| (c.id, c.seq)) else { return Ok(state) };
     let busy = || Problem::conflict(format!("checkpoint {seq} is being made"));
     let begun = Instant::now();
@@ -237,7 +230,7 @@ async fn free(api: &web::Data<Api>, mut state: Arc<State>) -> Result<Arc<State>,
 }
 
 /// Says what the zone may have moved past.
-async fn say(api: &web::Data<Api>, commands: Vec<Command>) -> Result<Arc<State>, Problem> {
+pub(super) async fn say(api: &web::Data<Api>, commands: Vec<Command>) -> Result<Arc<State>, Problem> {
     ask_zone(api, |node| node.with_majority(|node| say_all(node, commands))).await?;
     api.view(None).await
 }

@@ -1,6 +1,8 @@
 //! `backup`.
 
+mod parallel;
 mod stay;
+mod stop;
 pub(super) mod via_daemon;
 
 use std::time::Instant;
@@ -11,7 +13,7 @@ use zoneward_actors::work::checkpoint::BackupRequest;
 use zoneward_actors::work::checkpoint::backup as run_backup;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::CheckpointKind;
+use zoneward_consensus::model::{Checkpoint, CheckpointKind, State};
 use zoneward_consensus::turns::{Fit, How, hindrance};
 use zoneward_sectors::glob::parse_patterns_file;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
@@ -127,6 +129,10 @@ fn chosen_sources(zone: &mut Zone, a: &BackupArgs, remembered: &mut Vec<Remember
 pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     super::recover::refuse_while_pending(&super::home(g)?)?;
     let mut zone = open(g)?;
+    if a.stop {
+        via_daemon::need_majority(g, &mut zone)?;
+        return stop::stop(out, &mut zone, &a.paths);
+    }
     for u in zone.unreachable() {
         out.warn(format!("target {} cannot be used: {}", u.name, chain(&u.error)));
     }
@@ -134,6 +140,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     super::forget::tags_ok(&a.tag)?;
     if !a.dry_run {
         via_daemon::need_majority(g, &mut zone)?;
+        via_daemon::pass_rollbacks(g, &mut zone)?;
         super::rollback::refuse_in_maintenance(&mut zone)?;
     }
     if a.synthetic {
@@ -196,6 +203,20 @@ fn set_tags(zone: &mut Zone, a: &BackupArgs, made: &[CheckpointId]) -> Result<()
         zone.propose(Command::SetTags { checkpoint: *id, tags })?;
     }
     Ok(())
+}
+
+/// Names a running checkpoint, and its device if several back up at once.
+pub(crate) fn being_made(state: &State, c: &Checkpoint) -> String {
+    let devices = state.devices_in(c);
+    let on =
+        if state.is_parallel() && !devices.is_empty() { format!(" on {}", devices.join(", ")) } else { String::new() };
+    format!("checkpoint {} is being made{on}", c.seq)
+}
+
+/// The running checkpoints, for programs.
+pub(crate) fn running_all(state: &State) -> Vec<serde_json::Value> {
+    let one = |c: &Checkpoint| serde_json::json!({"id": c.id, "seq": c.seq, "devices": state.devices_in(c)});
+    state.running_all().into_iter().map(one).collect()
 }
 
 /// Runs a backup with its progress shown.

@@ -197,7 +197,8 @@ fn settle(zone: &mut Zone) -> Result<(), Failure> {
 pub(super) fn refuse_in_maintenance(zone: &mut Zone) -> Result<(), Failure> {
     settle(zone)?;
     let state = zone.state();
-    let Some((node, m)) = state.in_maintenance().next() else { return Ok(()) };
+    let concerns = |node| !state.is_parallel() || node == zone.node();
+    let Some((node, m)) = state.in_maintenance().find(|(node, _)| concerns(*node)) else { return Ok(()) };
     let name = state.nodes.get(&node).map_or_else(|| node.to_string(), |n| n.name.clone());
     Err(crate::translate::in_maintenance(format!("{name}: {} is under way", m.reason)))
 }

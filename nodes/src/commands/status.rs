@@ -41,7 +41,7 @@ fn concerns(zone: &Zone, status: Option<&Status>) -> Vec<String> {
     for u in zone.unreachable() {
         all.push(format!("target {} cannot be used from here: {}", u.name, chain(&u.error)));
     }
-    if status.is_none() && state.running().is_some() {
+    if status.is_none() && state.running_on(zone.node()).next().is_some() {
         all.push("a backup was cut: zoneward backup resumes it".into());
     }
     if let Some(status) = status {
@@ -233,9 +233,9 @@ fn lines(zone: &Zone, served: Option<&Status>, levels: &Levels, lang: Lang) -> V
     if let Some(s) = served {
         cluster_lines(&mut out, zone, s);
     }
-    if let Some(c) = state.running().filter(|_| served.is_some()) {
+    for c in state.running_all().into_iter().filter(|_| served.is_some()) {
         let done = c.tasks.iter().filter(|t| t.state != TaskState::Running).count();
-        out.push(format!("checkpoint {} is being made: {done} of {} sources done", c.seq, c.tasks.len()));
+        out.push(format!("{}: {done} of {} sources done", super::backup::being_made(state, c), c.tasks.len()));
     }
     match state.complete().last() {
         Some(c) => out.push(format!(
@@ -330,7 +330,8 @@ fn json(zone: &Zone, served: Option<&Status>, levels: &Levels) -> serde_json::Va
         "write_only_sources": state.sources.values().filter(|s| s.write_only).count(), "keyless_sectors": state.keyless().len(),
         "reliability": words::json(Ladder::Reliability, &levels.reliability),
         "availability": words::json(Ladder::Availability, &levels.availability), "stored_bytes": stored_bytes, "all_read": all_read(state).map(utc_time), "concerns": concerns(zone, served),
-        "head": head_code(state).map(|c| c.to_string()), "running": state.running().map(|c| c.seq), "maintenance": super::rollback::maintenance(state),
+        "head": head_code(state).map(|c| c.to_string()), "running": state.running_on(zone.node()).next().map(|c| c.seq),
+        "running_all": super::backup::running_all(state), "maintenance": super::rollback::maintenance(state),
         "daemon": served,
     })
 }

@@ -12,7 +12,7 @@ use crate::support::{Running, Zone, text, until};
 use crate::through::{uses_through, with_one_disk};
 
 /// A folder with one file, which is a source of this node alone.
-fn own(zone: &Zone, i: usize, more: &[&str]) -> PathBuf {
+pub fn own(zone: &Zone, i: usize, more: &[&str]) -> PathBuf {
     let dir = zone.path(&format!("of{i}"));
     fs::create_dir(&dir).unwrap();
     fs::write(dir.join("first"), format!("of device {i}")).unwrap();
@@ -26,22 +26,22 @@ fn stored(zone: &Zone, i: usize, file: &Path) -> Option<String> {
     o.status.success().then(|| String::from_utf8(o.stdout).unwrap())
 }
 
-fn holds(zone: &Zone, i: usize, file: &Path) -> Option<()> {
+pub fn holds(zone: &Zone, i: usize, file: &Path) -> Option<()> {
     (stored(zone, i, file) == fs::read_to_string(file).ok()).then_some(())
 }
 
 /// For which devices a backup says that it does not wait, each with the reason.
-fn waiting(made: &Value) -> Vec<(&str, &str)> {
+pub fn waiting(made: &Value) -> Vec<(&str, &str)> {
     let all = made["waiting"].as_array().unwrap().iter();
     all.map(|w| (w["device"].as_str().unwrap(), w["why"].as_str().unwrap())).collect()
 }
 
-fn background(zone: &Zone, i: usize, args: &[&str]) -> Running {
+pub fn background(zone: &Zone, i: usize, args: &[&str]) -> Running {
     Running(zone.command(i, args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
 }
 
 /// A command before a source that says that it runs, and ends when it may, or when its test is over.
-fn held(zone: &Zone, name: &str) -> (String, PathBuf, PathBuf) {
+pub fn held(zone: &Zone, name: &str) -> (String, PathBuf, PathBuf) {
     let (runs, may) = (zone.path(&format!("{name}-runs")), zone.path(&format!("{name}-may")));
     let (r, m) = (runs.display(), may.display());
     (format!("touch {r}; until [ -e {m} ] || [ ! -e {r} ]; do sleep 0.1; done"), runs, may)
@@ -53,10 +53,10 @@ fn devices_that_are_off_hold_up_nobody_and_are_backed_up_when_they_are_back() {
     zone.join(1, "laptop");
     zone.join(2, "desktop");
     let dirs: Vec<PathBuf> = (0..3).map(|i| own(&zone, i, &[])).collect();
-    // One device after another: the newest holds them all.
+    // A checkpoint for each device: the newest holds them all.
     let made = zone.json(1, &["backup"]);
     assert_eq!((made["complete"].as_bool(), made["sources"].as_array().unwrap().len()), (Some(true), 3), "{made}");
-    assert!(waiting(&made).is_empty() && made["seq"] == 3, "{made}");
+    assert!(waiting(&made).is_empty() && made["seq"].as_u64() >= Some(3), "{made}");
     dirs.iter().for_each(|d| holds(&zone, 0, &d.join("first")).unwrap());
 
     until("three votes", || (zone.voters(0) == 3).then_some(()));
@@ -120,10 +120,16 @@ fn a_backup_begun_during_another_holds_the_files_written_before_it() {
     fs::write(slow.join("dump"), "all of that").unwrap();
     let others = [0, 1].map(|i| background(&zone, i, &["--json", "backup"]));
     fs::write(&may, "").unwrap();
-    for asked in others {
+    for (i, asked) in others.into_iter().enumerate() {
         let o = asked.wait_with_output();
         assert!(o.status.success(), "{}", text(&o));
-        [&quick, &slow].iter().for_each(|d| holds(&zone, 0, &d.join("dump")).unwrap());
+        // On a slow machine, a command may stop waiting for the other device. Then it says so.
+        let made: Value =
+            serde_json::from_slice(o.stdout.trim_ascii_end().rsplit(|b| *b == b'\n').next().unwrap()).unwrap();
+        for (of, dir) in [&quick, &slow].into_iter().enumerate() {
+            let excused = of != i && waiting(&made).iter().any(|(_, why)| *why == "busy");
+            assert!(excused || holds(&zone, i, &dir.join("dump")).is_some(), "{made}");
+        }
     }
     assert!(one.wait_with_output().status.success());
 }
@@ -188,9 +194,6 @@ fn no_folder_is_stored_as_another_devices() {
     zone.kill(0);
     // Nobody else gets it meanwhile.
     let kept = UdpSocket::bind(&address).unwrap();
-    // Nor can the other confirm that it keeps two sources of one path apart.
-    let o = zone.run(0, &["backup", path]);
-    assert!(o.status.code() == Some(4) && text(&o).contains("ZW-1422") && text(&o).contains("laptop"), "{}", text(&o));
     let was = stored(&zone, 0, &laptop.join("first"));
     fs::write(laptop.join("first"), "of the first device by now").unwrap();
     fs::write(nas.join("new"), "new").unwrap();
@@ -204,6 +207,18 @@ fn no_folder_is_stored_as_another_devices() {
     zone.start_at(0, &address);
     zone.start(1);
     until("it is backed up by itself", || holds(&zone, 0, &laptop.join("first")));
+}
+
+#[test]
+fn a_second_source_of_a_path_is_refused_while_the_other_device_cannot_confirm_its_level() {
+    let mut zone = Zone::new();
+    zone.join(1, "laptop");
+    let laptop = own(&zone, 1, &[]);
+    // One device alone does not raise the level.
+    zone.ok(0, &["backup"]);
+    [1, 0].iter().for_each(|i| zone.kill(*i));
+    let o = zone.run(0, &["backup", laptop.to_str().unwrap()]);
+    assert!(o.status.code() == Some(4) && text(&o).contains("ZW-1422") && text(&o).contains("laptop"), "{}", text(&o));
 }
 
 #[test]
@@ -224,7 +239,7 @@ fn without_most_votes_a_backup_names_the_devices_that_are_off() {
 }
 
 #[test]
-fn a_backup_outwaits_a_device_that_dies_after_it_stored_something() {
+fn the_finished_sources_of_a_dead_device_are_stored_when_it_is_given_up() {
     let mut zone = Zone::new();
     zone.join(1, "laptop");
     let (before, runs, _) = held(&zone, "hook");
@@ -235,10 +250,14 @@ fn a_backup_outwaits_a_device_that_dies_after_it_stored_something() {
     zone.ok(1, &["source", "add", early.to_str().unwrap(), "--copies", "2"]);
     let _asks = background(&zone, 1, &["backup"]);
     until("the laptop is at its second source", || runs.exists().then_some(()));
+    // This asks the laptop for its feature level.
+    zone.nodes(0);
     zone.kill(1);
     let mine = own(&zone, 0, &[]);
     let made = zone.json(0, &["backup"]);
     assert_eq!(waiting(&made), [("laptop", "off")], "{made}");
     holds(&zone, 0, &mine.join("first")).unwrap();
-    holds(&zone, 0, &early).unwrap();
+    assert_eq!(stored(&zone, 0, &early), None, "its checkpoint stays open");
+    zone.ok(0, &["node", "remove", "laptop", "--yes"]);
+    until("its checkpoint is closed", || holds(&zone, 0, &early));
 }

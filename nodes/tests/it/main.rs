@@ -1,6 +1,7 @@
 //! The program as people use it: its commands, its daemon and its REST API. One file a subject.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod side_by_side;
 mod support;
 
 mod addresses;

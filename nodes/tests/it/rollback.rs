@@ -306,7 +306,7 @@ fn a_rollback_leaves_excluded_files_and_the_home_in_place() {
 }
 
 #[test]
-fn each_node_puts_its_own_sources_back_and_all_wait() {
+fn each_node_puts_its_own_sources_back_and_only_those_wait() {
     let mut zone = Zone::new();
     zone.join(1, "second");
     let (shared, mine, theirs) = (zone.path("shared"), zone.path("mine"), zone.path("theirs"));
@@ -326,25 +326,29 @@ fn each_node_puts_its_own_sources_back_and_all_wait() {
         fs::remove_file(fs::read_dir(d).unwrap().map(|e| e.unwrap().path()).min().unwrap()).unwrap();
     }
     let told = zone.ok(0, &["rollback", "latest"]);
-    assert!(told.contains("theirs stays as it is: on second, run zoneward rollback 2"), "{told}");
+    let seq = made["seq"].to_string();
+    assert!(told.contains(&format!("theirs stays as it is: on second, run zoneward rollback {seq}")), "{told}");
     zone.ok(0, &["rollback", "latest", "--apply"]);
     assert!(live_tree(&shared) == was[0] && live_tree(&mine) == was[1] && live_tree(&theirs) != was[2]);
     // The other node does its own, and leaves what is shared to the one that did it.
     zone.catch_up(1, 0);
-    let o = zone.run(1, &["rollback", "2", "--apply"]);
+    let o = zone.run(1, &["rollback", &seq, "--apply"]);
     let said = text(&o);
     assert!(o.status.code() == Some(3) && said.contains("belongs to another rollback"), "{said}");
     assert!(live_tree(&theirs) == was[2]);
-    // While one of them is under way, nobody backs anything up.
-    fs::rename(mine.join(".zoneward-rollback-2"), zone.path("away")).unwrap();
+    // While one of them is under way, nobody backs up what it can read.
+    let kept = mine.join(format!(".zoneward-rollback-{seq}"));
+    fs::rename(&kept, zone.path("away")).unwrap();
     let o = zone.run(0, &["rollback", "--undo"]);
     assert!(text(&o).contains("ZW-1657"), "{}", text(&o));
     let refused = until("the word of it", || {
         let o = zone.run(1, &["status"]);
-        text(&o).contains("nothing is backed up since").then(|| zone.run(1, &["backup"]))
+        text(&o).contains("is backed up since").then(|| zone.run(1, &["backup", &p(&shared)]))
     });
     assert!(refused.status.code() == Some(4) && text(&refused).contains("ZW-1656"), "{}", text(&refused));
-    fs::rename(zone.path("away"), mine.join(".zoneward-rollback-2")).unwrap();
+    let own = zone.json(1, &["backup"]);
+    assert!(own["sources"][0]["path"] == p(&theirs) && own["waiting"][0]["why"] == "rollback", "{own}");
+    fs::rename(zone.path("away"), &kept).unwrap();
     zone.ok(0, &["rollback", "--undo"]);
     assert!(mine.join("locked").exists() && shared.join("locked").exists());
     until("backups again", || zone.run(1, &["backup"]).status.success().then_some(()));

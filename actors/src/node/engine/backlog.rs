@@ -53,7 +53,7 @@ pub fn next(state: &State, me: NodeId, leads: bool, known: &[Backlog], now_ms: u
         let open = c.tasks.iter().filter(|t| t.state == TaskState::Running);
         open.filter_map(|t| state.sources.get(&t.source)).any(|s| state.can_read(me, s))
     };
-    if state.running().is_some_and(part) {
+    if state.running_all().into_iter().any(part) {
         return None;
     }
     state.sources.values().filter(mine).filter(overdue).find(stale).map(|s| s.id)

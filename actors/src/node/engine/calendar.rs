@@ -8,6 +8,7 @@ mod moments;
 use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_consensus::model::{Checkpoint, CheckpointState, Source, Standing, State, Task, TaskState};
+use zoneward_consensus::parallel::Obstacle;
 use zoneward_consensus::policy::{Conditions, Schedule};
 use zoneward_consensus::time::{SLACK_MS, begun_ms};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, SourceId};
@@ -98,12 +99,11 @@ impl Seen {
 
 /// How each schedule stands at a moment. `nodes`: those that were heard of late and reach a target.
 pub fn look(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, Ambient>) -> BTreeMap<String, Stands> {
-    let free = state.running().is_none();
-    let stand = |(name, s): (&String, &Schedule)| (name.clone(), stands(state, name, s, now_ms, nodes, free));
+    let stand = |(name, s): (&String, &Schedule)| (name.clone(), stands(state, name, s, now_ms, nodes, false));
     state.policy.schedules.iter().map(stand).collect()
 }
 
-/// The sources that schedules would begin with now if no checkpoint were being made.
+/// The sources that schedules would begin with now if no checkpoint or rollback were in the way.
 pub fn overdue(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, Ambient>) -> BTreeSet<SourceId> {
     let all = state.policy.schedules.iter().map(|(name, s)| stands(state, name, s, now_ms, nodes, true));
     let sources = |s| if let Stands::Begins(due) = s { due.sources } else { Vec::new() };
@@ -128,16 +128,13 @@ pub struct Repair {
 /// Plans to read again from its source the content of the newest checkpoint that has no whole copy left. For each
 /// sector that is tried once; a source whose schedules rest is left alone.
 pub fn repair(state: &State, nodes: &BTreeMap<NodeId, Ambient>, tried: &BTreeSet<SectorId>) -> Option<Repair> {
-    if state.running().is_some() || state.in_maintenance().next().is_some() {
-        return None;
-    }
     if !state.usable_targets().any(|t| !t.reached_by.is_empty()) {
         return None;
     }
     let c = &state.policy.conditions;
     let (mut sources, mut all) = (Vec::new(), BTreeSet::new());
     for (id, gone) in state.lacking() {
-        let Some(source) = state.sources.get(&id) else { continue };
+        let Some(source) = state.sources.get(&id).filter(|_| state.obstacle(id).is_none()) else { continue };
         let mut schedules = state.policy.schedules.values().filter(|s| !s.paused);
         let wanted = schedules.any(|s| s.sources.is_empty() || s.sources.contains(&id));
         if wanted && !gone.is_subset(tried) && readers(state, source, nodes).any(|a| is_fit(c, a)) {
@@ -148,7 +145,7 @@ pub fn repair(state: &State, nodes: &BTreeMap<NodeId, Ambient>, tried: &BTreeSet
     (!sources.is_empty()).then_some(Repair { sources, gone: all })
 }
 
-/// `free`: no checkpoint is in the way.
+/// `free`: as if no checkpoint or rollback were in the way.
 fn stands(
     state: &State,
     name: &str,
@@ -176,15 +173,17 @@ fn stands(
         };
     }
     let missed = |x: &Source| missed(state, s, x, &tab, since, now_ms);
-    let due: Vec<(&Source, u64)> = all.into_iter().filter_map(|x| Some((x, missed(x)?))).collect();
+    let mut due: Vec<(&Source, u64)> = all.into_iter().filter_map(|x| Some((x, missed(x)?))).collect();
     let Some(at) = due.iter().map(|(_, at)| *at).min() else {
         return tab.after(now_ms).map_or_else(|| Stands::Unreadable("no date ever matches it".into()), Stands::Next);
     };
-    if !free {
-        return Stands::Waits(at, Wait::Running);
-    }
-    if state.in_maintenance().next().is_some() {
-        return Stands::Waits(at, Wait::Maintenance);
+    // The source of an absent device waits for the device, not for its open checkpoint.
+    let absent = |x: &Source| state.is_parallel() && readers(state, x, nodes).next().is_none();
+    let obstacle = |(x, _): &(&Source, u64)| state.obstacle(x.id).filter(|_| !free && !absent(x));
+    match due.first().and_then(obstacle).filter(|_| due.iter().all(|x| obstacle(x).is_some())) {
+        Some(Obstacle::Running(_)) => return Stands::Waits(at, Wait::Running),
+        Some(Obstacle::Maintenance(_)) => return Stands::Waits(at, Wait::Maintenance),
+        None => due.retain(|x| obstacle(x).is_none()),
     }
     if s.window.is_some_and(|w| !w.holds(minute_of_day(now_ms, s.time_zone.as_deref()))) {
         return Stands::Waits(at, Wait::Window);
@@ -195,11 +194,16 @@ fn stands(
     let Some(at) = fit.iter().map(|(_, at)| *at).min() else {
         return Stands::Waits(at, Wait::Nodes);
     };
-    let patient = now_ms < at.saturating_add(u64::from(s.idle_wait_min) * 60_000);
-    if patient && !fit.iter().all(|(x, _)| readers(state, x, nodes).any(|a| is_fit(c, a) && is_idle(c, a))) {
+    // Sources wait for idle devices together, unless each device has its own checkpoints.
+    let patient = |own: u64| {
+        let since = if state.is_parallel() { own } else { at };
+        now_ms < since.saturating_add(u64::from(s.idle_wait_min) * 60_000)
+    };
+    let idle = |x: &Source| readers(state, x, nodes).any(|a| is_fit(c, a) && is_idle(c, a));
+    let sources: Vec<SourceId> = fit.iter().filter(|(x, at)| !patient(*at) || idle(x)).map(|(x, _)| x.id).collect();
+    if sources.is_empty() || (!state.is_parallel() && sources.len() < fit.len()) {
         return Stands::Waits(at, Wait::Idle);
     }
-    let sources = fit.iter().map(|(x, _)| x.id).collect();
     let due_ms = now_ms.max(s.begun_ms.max(s.since_ms).saturating_add(1));
     Stands::Begins(Due { name: name.to_owned(), after_ms: s.begun_ms, due_ms, sources })
 }
@@ -214,21 +218,26 @@ fn missed(state: &State, s: &Schedule, source: &Source, tab: &Moments, since_ms:
     let since = since_ms.max(past(source.added_ms, now_ms));
     let read = state.checkpoints.values().filter_map(|c| read_ms(state, c, source.id, now_ms)).max();
     let at = tab.after(since.max(read.unwrap_or(0))).filter(|at| *at <= now_ms)?;
-    // The schedule began it since then, and somebody gave that up: they do not want it again before its next moment.
-    let stopped = |c: &Checkpoint| {
+    // Somebody gave up a backup that stood for this moment: they do not want it again before the next one.
+    let stopped = |c: &&Checkpoint| {
         let asked = c.tasks.iter().any(|t| t.source == source.id && t.state != TaskState::Carried);
-        c.state == CheckpointState::Abandoned && asked && c.started_ms >= at
+        let stood_for_it = c.started_ms < at || (at..=now_ms).contains(&s.begun_ms);
+        c.state == CheckpointState::Abandoned && c.rewrite.is_none() && asked && stood_for_it
     };
-    if (at..=now_ms).contains(&s.begun_ms) && state.checkpoints.values().any(stopped) {
-        return tab.after(s.begun_ms).filter(|at| *at <= now_ms);
+    let ends = state.checkpoints.values().filter(stopped).filter_map(|c| c.finished_ms);
+    match ends.filter(|end| (at..=now_ms).contains(end)).max() {
+        Some(end) => tab.after(end).filter(|at| *at <= now_ms),
+        None => Some(at),
     }
-    Some(at)
 }
 
 /// When a source was read, as far as a checkpoint tells: by itself, or by an earlier one, which may have been forgotten.
 fn read_ms(state: &State, c: &Checkpoint, source: SourceId, now_ms: u64) -> Option<u64> {
     if was_read(c, source) {
-        return Some(begun_ms(state, c, now_ms));
+        // Beside other checkpoints, the source may have been read days before or after the checkpoint's date.
+        let own = c.tasks.iter().find(|t| t.source == source && t.state == TaskState::Done && state.is_parallel());
+        let read = own.map(|t| t.as_of_ms).filter(|ms| *ms <= now_ms);
+        return Some(read.unwrap_or_else(|| begun_ms(state, c, now_ms)));
     }
     let carried = |t: &&Task| t.source == source && (t.state == TaskState::Carried || c.rewrite.is_some());
     c.tasks.iter().find(carried).map(|t| past(t.as_of_ms, now_ms))

@@ -185,7 +185,7 @@ fn retention_is_due(node: &Arc<Node>) -> bool {
     // Days that a wrong clock dated are no days to judge by.
     let dated_right = || node.cluster.time().now_ms.saturating_add(SLACK_MS) >= state.last_time_ms;
     leads(node)
-        && state.running().is_none()
+        && (state.is_parallel() || state.running().is_none())
         && dated_right()
         && retention::unkept(&state).is_some_and(|(_, waits)| !waits)
 }

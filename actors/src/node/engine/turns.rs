@@ -1,12 +1,14 @@
-//! The leader backs up one device after another. It releases a checkpoint that only waits for an absent device as soon
-//! as other work needs to start. Postponed sources start when their device is ready.
+//! The leader sees to it that no device waits for another one. It switches the zone to checkpoints that run at once.
+//! While an older node prevents that, it ends a checkpoint that only waits for an absent device as soon as other work
+//! needs to start. Postponed sources start when their device is ready.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Checkpoint, State, TaskState};
+use zoneward_consensus::model::{Checkpoint, Standing, State, TaskState};
+use zoneward_consensus::parallel;
 use zoneward_consensus::turns::{self, Fit, Following, OFF_MS};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
@@ -56,10 +58,47 @@ pub(super) fn able(of: &BTreeMap<NodeId, Ambient>, seen: turns::Seen<'_>) -> BTr
     of.iter().filter(|(id, _)| seen(**id) == Fit::Able).map(|(id, a)| (*id, *a)).collect()
 }
 
-/// The commands that end the running checkpoint's wait, if other work waits for its end.
+/// The command that lets devices back up at once, if a request for `wanted` needs that and all nodes can follow.
+pub fn separation(
+    state: &State,
+    reports: &BTreeMap<NodeId, NodeReport>,
+    wanted: &[SourceId],
+    asker: NodeId,
+) -> Option<Command> {
+    let command = Command::SeparateBackups {};
+    let speaks = |id| reports.get(&id).map_or(state.feature_level(), |r| r.level) >= command.level();
+    let all_speak = state.nodes.values().all(|n| n.standing == Standing::Faulty || speaks(n.id));
+    (all_speak && parallel::is_needed(state, wanted, Some(asker))).then_some(command)
+}
+
+/// Like [`separation`], for what the leader would begin by itself.
+fn own_separation(node: &Node, state: &State) -> Option<Command> {
+    let command = Command::SeparateBackups {};
+    let all_speak = || state.feature_level() >= command.level() || node.cluster.all_speak(command.level());
+    if state.is_parallel() || state.nodes.len() < 2 || !all_speak() {
+        return None;
+    }
+    let now_ms = node.cluster.time().now_ms;
+    let dated = node.memory.dated(state, now_ms);
+    let overdue = calendar::overdue(dated.as_ref().unwrap_or(state), now_ms, &node.last_heard());
+    let wanted: Vec<SourceId> = overdue.into_iter().chain(turns::put_off(state).into_keys()).collect();
+    // Retention waits for a running checkpoint too, and that of an absent device is in danger.
+    let stalled = state.running().is_some_and(|c| turns::is_stalled(state, c, &|id| fit(node, state, id, OFF_MS)));
+    parallel::is_needed(state, &wanted, stalled.then(|| node.id())).then_some(command)
+}
+
+/// The commands that end the wait of the first running checkpoint that holds up other work.
+fn let_go_any(node: &Node, state: &State) -> Vec<Command> {
+    state.running_all().into_iter().map(|c| let_go(node, state, c)).find(|all| !all.is_empty()).unwrap_or_default()
+}
+
+/// The commands that end a running checkpoint's wait, if other work waits for its end.
 fn let_go(node: &Node, state: &State, c: &Checkpoint) -> Vec<Command> {
     let patience_ms = turns::patience_ms(state, c);
     let commands = turns::let_go(state, c, &|id| fit(node, state, id, patience_ms));
+    if state.is_parallel() {
+        return commands;
+    }
     let stalled = node.memory.stalled((!commands.is_empty()).then_some(c.id));
     if commands.is_empty() {
         return commands;
@@ -102,14 +141,11 @@ pub(super) fn is_due(node: &Arc<Node>) -> bool {
         return false;
     }
     let state = node.view();
-    match state.running() {
-        Some(c) => !let_go(node, &state, c).is_empty(),
-        None => {
-            let seen = |id| fit(node, &state, id, OFF_MS);
-            turns::following(&state, &seen, false).is_some()
-                || (turns::following(&state, &seen, true).is_some() && node.memory.returned_due(RETURNED_EVERY))
-        }
-    }
+    let seen = |id| fit(node, &state, id, OFF_MS);
+    own_separation(node, &state).is_some()
+        || !let_go_any(node, &state).is_empty()
+        || turns::following(&state, &seen, false).is_some()
+        || (turns::following(&state, &seen, true).is_some() && node.memory.returned_due(RETURNED_EVERY))
 }
 
 /// Does it. `false`: there is nothing.
@@ -118,8 +154,11 @@ pub(super) fn step(node: &Arc<Node>) -> Result<bool, ZoneError> {
         return Ok(false);
     }
     let state = node.view();
-    if let Some(c) = state.running() {
-        let commands = let_go(node, &state, c);
+    if let Some(command) = own_separation(node, &state) {
+        return began(node, command);
+    }
+    let commands = let_go_any(node, &state);
+    if !commands.is_empty() {
         return if found_target(node, &state, &commands) { Ok(false) } else { say_all(node, commands) };
     }
     let seen = |id| fit(node, &state, id, OFF_MS);
@@ -157,7 +196,8 @@ fn found_target(node: &Arc<Node>, state: &State, commands: &[Command]) -> bool {
     lacking.into_iter().any(|id| fit_of(state, &reports, id, OFF_MS) == Fit::Able)
 }
 
-/// Begins a checkpoint of the first device's sources, and puts the others off. `false`: others were faster.
+/// Begins these sources, the first device's with `command`. The others begin too, or are put off.
+/// `false`: others were faster.
 pub(super) fn begin(
     node: &Arc<Node>,
     sources: Vec<SourceId>,
@@ -165,16 +205,20 @@ pub(super) fn begin(
 ) -> Result<bool, ZoneError> {
     let state = node.view();
     let seen = |id| fit(node, &state, id, OFF_MS);
-    let opening = turns::opening(&state, &sources, node.id(), &seen);
+    let mut all = parallel::openings(&state, &sources, node.id(), &seen).into_iter();
+    let Some(opening) = all.next() else { return Ok(false) };
     if opening.idle {
         // It would be given up at once. What is due stays due.
         return Ok(false);
     }
     let checkpoint = CheckpointId::random();
-    if !began(node, command(checkpoint, sources))? {
+    if !began(node, command(checkpoint, opening.sources.clone()))? {
         return Ok(false);
     }
     say_all(node, opening.commands(checkpoint))?;
+    if let Some(kind) = node.view().checkpoints.get(&checkpoint).map(|c| c.kind) {
+        say_all(node, all.map(|other| other.open(CheckpointId::random(), kind, false)).collect())?;
+    }
     Ok(true)
 }
 

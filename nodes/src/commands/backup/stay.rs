@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 
 use zoneward_actors::backup::Event;
 use zoneward_actors::clock::now_ms;
+use zoneward_actors::node::NodeReport;
 use zoneward_actors::node::engine::turns::fit_of;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{CheckpointState, Lease, Node, Source, Standing, State, Task, TaskState};
 use zoneward_consensus::plan::{Work, plan};
 use zoneward_consensus::turns::{Fit, outlasts_silence};
-use zoneward_sectors::ids::{CheckpointId, NodeId, TargetId};
+use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, TargetId};
 
 use super::via_daemon::stopped;
 use crate::cli::Global;
@@ -101,10 +102,11 @@ impl Stay {
         self.away.is_some()
     }
 
-    /// Waits until a checkpoint has ended, but not for long.
-    pub fn pause_beside(&self, zone: &mut Zone, checkpoint: CheckpointId) -> Result<(), Failure> {
+    /// Waits until one of these checkpoints has ended, but not for long.
+    pub fn pause_beside(&self, zone: &mut Zone, checkpoints: &[CheckpointId]) -> Result<(), Failure> {
         let until = Instant::now() + Duration::from_millis(LOOK_MS);
-        while Instant::now() < until && zone.state().running().is_some_and(|c| c.id == checkpoint) {
+        let runs = |state: &State, id| state.checkpoints.get(id).is_some_and(|c| c.is_running());
+        while Instant::now() < until && checkpoints.iter().all(|id| runs(zone.state(), id)) {
             self.blink(zone)?;
         }
         Ok(())
@@ -118,18 +120,27 @@ impl Stay {
         Ok(())
     }
 
-    /// For how long nothing has moved on, with `left` still to be done.
-    pub fn still(&mut self, state: &State, status: &Status, left: &[String]) -> Duration {
-        // Work under a lease counts as progress. Audits do not, because they never end.
-        let works = |w: &Work| !matches!(w, Work::Audit { .. });
-        let stored = state.copies.values().filter(|c| c.is_stored()).count();
-        let now = Some((left.to_vec(), state.sectors.len(), stored));
+    /// Shows how far these checkpoints are. Returns their remaining work in words, and for how long it has not moved.
+    pub fn watch(&mut self, state: &State, status: &Status, checkpoints: &[CheckpointId]) -> (Vec<String>, Duration) {
+        checkpoints.iter().rev().for_each(|id| self.show(state, *id, status));
+        let scope = Scope::of(state, checkpoints);
+        let lacking = scope.lacking();
+        let mut left: Vec<String> = checkpoints.iter().flat_map(|id| left(state, *id, status)).collect();
+        left.dedup();
+        left.extend(lacking.iter().map(|target| lacks(state, *target, status)));
+        // Work under a lease counts as progress, also another backup's that comes first on a target. Audits do not,
+        // because they never end.
+        let works = |w: &Work| {
+            !matches!(w, Work::Audit { .. }) && (scope.has(w) || w.target().is_some_and(|t| lacking.contains(&t)))
+        };
+        let stored = state.copies.values().filter(|c| c.is_stored() && scope.has_sector(c.sector)).count();
+        let now = Some((left.clone(), state.sectors.keys().filter(|id| scope.has_sector(**id)).count(), stored));
         let asleep =
             |l: &Lease| fit_of(state, &status.reports, l.node, SILENT_MS) == Fit::Off && outlasts_silence(state, l);
         if self.seen != now || state.leases.values().any(|l| l.work.iter().any(works) && !asleep(l)) {
             (self.still_since, self.seen) = (Instant::now(), now);
         }
-        self.still_since.elapsed()
+        (left, self.still_since.elapsed())
     }
 
     /// Waits a moment, unless the person has had enough.
@@ -147,7 +158,7 @@ impl Stay {
         }
     }
 
-    pub fn show(&self, state: &State, checkpoint: CheckpointId, status: &Status) {
+    fn show(&self, state: &State, checkpoint: CheckpointId, status: &Status) {
         let meter = &self.meter;
         let mine = |w: &Work| matches!(w, Work::Pack { checkpoint: c, .. } if *c == checkpoint);
         let steps = status.reports.values().flat_map(|r| &r.steps);
@@ -161,18 +172,17 @@ impl Stay {
         }
     }
 
-    /// Stays with one checkpoint until nothing of it is left to be done; answers what still waits, in words.
-    pub fn attend(&mut self, zone: &mut Zone, checkpoint: CheckpointId) -> Result<Vec<String>, Failure> {
+    /// Stays with checkpoints until nothing of them is left to be done; answers what still waits, in words.
+    pub fn attend(&mut self, zone: &mut Zone, checkpoints: &[CheckpointId]) -> Result<Vec<String>, Failure> {
         loop {
             let status = self.look(zone)?;
             let state = zone.state();
-            self.show(state, checkpoint, &status);
-            let left = left(state, checkpoint, &status);
-            let alive = state.checkpoints.get(&checkpoint).is_some_and(|c| c.state != CheckpointState::Abandoned);
-            if left.is_empty() || !alive {
+            let (left, still) = self.watch(state, &status, checkpoints);
+            let alive = |id| state.checkpoints.get(id).is_some_and(|c| c.state != CheckpointState::Abandoned);
+            if left.is_empty() || !checkpoints.iter().any(alive) {
                 return Ok(Vec::new());
             }
-            if self.still(state, &status, &left) > PATIENCE {
+            if still > PATIENCE {
                 return Ok(left);
             }
             self.pause()?;
@@ -180,10 +190,48 @@ impl Stay {
     }
 }
 
-/// Describes the remaining work of a checkpoint, and what each piece waits for.
-pub fn left(state: &State, checkpoint: CheckpointId, status: &Status) -> Vec<String> {
+/// The work that a command waits for: all but that of other sources' backups, which may take days.
+struct Scope<'a> {
+    state: &'a State,
+    foreign: BTreeSet<CheckpointId>,
+}
+
+impl<'a> Scope<'a> {
+    fn of(state: &'a State, own: &[CheckpointId]) -> Self {
+        let sources: BTreeSet<_> =
+            own.iter().filter_map(|id| state.checkpoints.get(id)).flat_map(|c| c.reads()).collect();
+        let others = state.checkpoints.values().filter(|c| state.is_parallel() && !own.contains(&c.id));
+        let foreign = others.filter(|c| c.is_running() || !c.reads().any(|s| sources.contains(&s)));
+        Self { state, foreign: foreign.map(|c| c.id).collect() }
+    }
+
+    fn has_sector(&self, id: SectorId) -> bool {
+        self.state.sectors.get(&id).is_none_or(|s| s.system || !self.foreign.contains(&s.checkpoint))
+    }
+
+    fn has(&self, work: &Work) -> bool {
+        match work {
+            Work::Pack { checkpoint, .. } => !self.foreign.contains(checkpoint),
+            Work::Copy { sector, .. } | Work::Stage { sector } => self.has_sector(*sector),
+            _ => true,
+        }
+    }
+
+    /// The targets that lack copies or the head.
+    fn lacking(&self) -> BTreeSet<TargetId> {
+        let planned = plan(self.state).into_iter().filter(|w| matches!(w, Work::Copy { .. } | Work::Publish { .. }));
+        let held = self.state.leases.values().flat_map(|l| &l.work).copied();
+        planned.chain(held).filter(|w| self.has(w)).filter_map(|w| w.target()).collect()
+    }
+}
+
+fn fresh(report: &&NodeReport) -> bool {
+    now_ms().saturating_sub(report.at_ms) < SILENT_MS
+}
+
+/// Describes the remaining work of a checkpoint but for its copies, and what each piece waits for.
+fn left(state: &State, checkpoint: CheckpointId, status: &Status) -> Vec<String> {
     let Some(c) = state.checkpoints.get(&checkpoint) else { return Vec::new() };
-    let fresh = |r: &&zoneward_actors::node::NodeReport| now_ms().saturating_sub(r.at_ms) < SILENT_MS;
     let up: BTreeSet<NodeId> = status.reports.values().filter(fresh).map(|r| r.node).collect();
     let mut all = Vec::new();
     for t in c.tasks.iter().filter(|t| c.state == CheckpointState::Running && t.state == TaskState::Running) {
@@ -200,20 +248,15 @@ pub fn left(state: &State, checkpoint: CheckpointId, status: &Status) -> Vec<Str
     if c.state == CheckpointState::Stored {
         all.push("the checkpoint's system data is not published yet".into());
     }
-    let reached = |t: &TargetId| status.reports.values().filter(fresh).any(|r| !r.away.contains_key(t));
-    let name = |t: TargetId| state.targets.get(&t).map_or_else(|| t.to_string(), |t| t.name.clone());
-    let mut lacking: BTreeSet<TargetId> = BTreeSet::new();
-    for w in plan(state) {
-        if let Work::Copy { target, .. } | Work::Publish { target } = w {
-            lacking.insert(target);
-        }
-    }
-    lacking.extend(state.leases.values().flat_map(|l| &l.work).filter_map(Work::target));
-    all.extend(lacking.into_iter().map(|t| match reached(&t) {
-        true => format!("target {} lacks copies", name(t)),
-        false => format!("target {} cannot be reached and waits for its copies", name(t)),
-    }));
     all
+}
+
+fn lacks(state: &State, target: TargetId, status: &Status) -> String {
+    let name = state.targets.get(&target).map_or_else(|| target.to_string(), |t| t.name.clone());
+    match status.reports.values().filter(fresh).any(|r| !r.away.contains_key(&target)) {
+        true => format!("target {name} lacks copies"),
+        false => format!("target {name} cannot be reached and waits for its copies"),
+    }
 }
 
 fn waits_for(state: &State, source: &Source, task: &Task, up: &BTreeSet<NodeId>) -> String {

@@ -1,10 +1,11 @@
-//! `backup` beside a daemon. The devices read their sources one after another, all after the command was typed. The
-//! command waits for all work that is possible now, and names the devices that are away.
+//! `backup` beside a daemon. The devices read their sources after the command was typed: one after another here, or all
+//! at once ([`super::parallel`]). The command waits for all work that is possible now, and names the devices that are
+//! away.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use zoneward_actors::node::engine::turns::fit_of;
+use zoneward_actors::node::engine::turns::{fit_of, separation};
 use zoneward_actors::work::checkpoint::BackupRequest;
 use zoneward_actors::work::foreground::lost_sectors;
 use zoneward_actors::zone::Zone;
@@ -15,8 +16,9 @@ use zoneward_consensus::model::{Checkpoint, CheckpointState, RefusedSource, Stat
 use zoneward_consensus::turns::{self, Fit, How, OFF_MS, hindrance};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
-use super::Made;
-use super::stay::{PATIENCE, Stay, left};
+use super::parallel::{self, Begun};
+use super::stay::{PATIENCE, Stay};
+use super::{Made, being_made};
 use crate::cli::Global;
 use crate::daemon::local::Status;
 use crate::errors::{Failure, table};
@@ -38,12 +40,18 @@ pub fn backup(
             .help("stop it, run this command, then start it again: zoneward up"));
     }
     let (started, mut stay) = (Instant::now(), Stay::begin(g)?);
-    let first = begin(out, &mut stay, zone, request)?;
-    let followed = follow(&mut stay, zone, request, first)?;
+    let in_turns = match begin(out, &mut stay, zone, request)? {
+        Some(first) => follow(&mut stay, zone, request, first)?,
+        None => InTurns::Switched(Begun::new()),
+    };
+    let followed = match in_turns {
+        InTurns::Ended(followed) => followed,
+        InTurns::Switched(begun) => parallel::follow(out, &mut stay, zone, request, named, begun)?,
+    };
     let checkpoints = followed.checkpoints(zone.state());
     let Followed { took, mut waits, waiting } = followed;
-    if let Some(newest) = checkpoints.last().filter(|_| waits.is_empty()) {
-        waits = stay.attend(zone, *newest)?;
+    if waits.is_empty() && !checkpoints.is_empty() {
+        waits = stay.attend(zone, &checkpoints)?;
     }
     drop(stay);
     let state = zone.state();
@@ -69,7 +77,7 @@ pub fn stopped() -> Failure {
 
 /// Waits for a checkpoint that the daemons make, and returns its summary.
 pub fn wait_for(g: &Global, zone: &mut Zone, checkpoint: CheckpointId) -> Result<Summary, Failure> {
-    let mut waits = Stay::begin(g)?.attend(zone, checkpoint)?;
+    let mut waits = Stay::begin(g)?.attend(zone, &[checkpoint])?;
     let state = zone.state();
     waits.extend(lost_sectors(state));
     match state.checkpoints.get(&checkpoint).map(|c| c.state) {
@@ -80,20 +88,43 @@ pub fn wait_for(g: &Global, zone: &mut Zone, checkpoint: CheckpointId) -> Result
     Ok(Summary::of_state(state, &[checkpoint], &|_, _| true, waits))
 }
 
-/// Ends a running checkpoint that only waits for absent devices, so that a prune or a rollback can begin.
+/// Lets the devices back up at once from now on, if this command would wait for another one. Returns whether they do.
+fn separate(zone: &mut Zone, status: &Status, wanted: &[SourceId]) -> Result<bool, Failure> {
+    if let Some(command) = separation(zone.state(), &status.reports, wanted, zone.node()) {
+        zone.propose(command)?;
+    }
+    Ok(zone.state().is_parallel())
+}
+
+/// Sees to it that another device's rollback does not hold up this one's backup, if all nodes can follow.
+pub fn pass_rollbacks(g: &Global, zone: &mut Zone) -> Result<(), Failure> {
+    let state = zone.state();
+    if zone.has_workers() && !state.is_parallel() && state.in_maintenance().next().is_some() {
+        let own: Vec<SourceId> =
+            state.sources.values().filter(|s| state.can_read(zone.node(), s)).map(|s| s.id).collect();
+        let status = Stay::begin(g)?.look_well(zone)?;
+        separate(zone, &status, &own)?;
+    }
+    Ok(())
+}
+
+/// Ends a running checkpoint that only waits for absent devices, so that a prune or a rollback can begin. Where devices
+/// back up at once, it is not in the way.
 pub fn make_way(g: &Global, zone: &mut Zone) -> Result<(), Failure> {
-    if !zone.has_workers() || zone.state().running().is_none() {
+    if !zone.has_workers() || zone.state().is_parallel() || zone.state().running().is_none() {
         return Ok(());
     }
     let mut stay = Stay::begin(g)?;
     let mut status = stay.look_well(zone)?;
-    while let Some(c) = zone.state().running() {
+    while !separate(zone, &status, &[])?
+        && let Some(c) = zone.state().running()
+    {
         let id = c.id;
         // Its last sources may be refused already: then it is closed in a moment.
         let closing = c.tasks.iter().all(|t| t.state != TaskState::Running);
         match holds(&mut stay, zone.state(), &status, c) {
             Holds::Devices(commands) => drop(say_all(zone, commands)?),
-            Holds::Nothing if closing || stay.is_away() => stay.pause_beside(zone, id)?,
+            Holds::Nothing if closing || stay.is_away() => stay.pause_beside(zone, &[id])?,
             _ => break,
         }
         status = stay.look(zone)?;
@@ -101,11 +132,25 @@ pub fn make_way(g: &Global, zone: &mut Zone) -> Result<(), Failure> {
     Ok(())
 }
 
-fn given_up() -> Failure {
+pub(super) fn removed() -> Failure {
+    Failure::new(table::CHECKPOINT_GIVEN_UP, "the sources were removed meanwhile")
+}
+
+pub(super) fn stuck(seq: u64, left: &[String]) -> Failure {
+    Failure::new(table::CHECKPOINT_STUCK, format!("checkpoint {seq} comes first, and waits"))
+        .why(left.join("; "))
+        .help("this backup has not begun: fix the reason why that checkpoint waits, then run the backup again")
+}
+
+pub(super) fn begins_after(state: &State, c: &Checkpoint) -> String {
+    format!("{}; this backup begins after it", being_made(state, c))
+}
+
+pub(super) fn given_up() -> Failure {
     Failure::new(table::CHECKPOINT_GIVEN_UP, "the checkpoint was given up meanwhile")
 }
 
-fn seen(state: &State, status: &Status, off_ms: u64) -> impl Fn(NodeId) -> Fit {
+pub(super) fn seen(state: &State, status: &Status, off_ms: u64) -> impl Fn(NodeId) -> Fit {
     move |id| fit_of(state, &status.reports, id, off_ms)
 }
 
@@ -117,7 +162,7 @@ fn came_late(e: &ZoneError) -> bool {
 }
 
 /// Proposes the commands in order; `false`: the zone has moved past one of them.
-fn say_all(zone: &mut Zone, commands: Vec<Command>) -> Result<bool, Failure> {
+pub(super) fn say_all(zone: &mut Zone, commands: Vec<Command>) -> Result<bool, Failure> {
     let mut all = true;
     for command in commands {
         if !all && matches!(command, Command::AbandonCheckpoint { .. }) {
@@ -143,9 +188,7 @@ enum Holds {
 }
 
 fn holds(stay: &mut Stay, state: &State, status: &Status, c: &Checkpoint) -> Holds {
-    stay.show(state, c.id, status);
-    let left = left(state, c.id, status);
-    let (still, patience) = (stay.still(state, status, &left), turns::patience_ms(state, c));
+    let ((left, still), patience) = (stay.watch(state, status, &[c.id]), turns::patience_ms(state, c));
     let commands = turns::let_go(state, c, &seen(state, status, patience));
     match stay.away(c.id, !commands.is_empty()) {
         // A device that has stored something counts as off later. Giving up before that would blame something else.
@@ -157,26 +200,25 @@ fn holds(stay: &mut Stay, state: &State, status: &Status, c: &Checkpoint) -> Hol
 }
 
 /// Begins a checkpoint of its own. One that is being made may have read a folder before this was typed, so it is waited for.
-fn begin(out: Out, stay: &mut Stay, zone: &mut Zone, request: &BackupRequest) -> Result<CheckpointId, Failure> {
+/// `None`: the devices back up at once.
+fn begin(out: Out, stay: &mut Stay, zone: &mut Zone, request: &BackupRequest) -> Result<Option<CheckpointId>, Failure> {
+    if zone.state().is_parallel() {
+        return Ok(None);
+    }
     let (mut told, mut status) = (None, stay.look_well(zone)?);
-    loop {
+    while !separate(zone, &status, &request.sources)? {
         if let Some(id) = zone.state().running().map(|c| c.id) {
             status = stay.look(zone)?;
             let state = zone.state();
             let Some(c) = state.running().filter(|c| c.id == id) else { continue };
             let seq = c.seq;
             if told.replace(id) != Some(id) {
-                out.say(format!("checkpoint {seq} is being made; this backup begins after it"));
+                out.say(begins_after(state, c));
             }
             match holds(stay, state, &status, c) {
-                Holds::Nothing => stay.pause_beside(zone, id)?,
+                Holds::Nothing => stay.pause_beside(zone, &[id])?,
                 Holds::Devices(commands) => drop(say_all(zone, commands)?),
-                Holds::Other(left) => {
-                    let what = format!("checkpoint {seq} comes first, and waits");
-                    return Err(Failure::new(table::CHECKPOINT_STUCK, what)
-                        .why(left.join("; "))
-                        .help("this backup has not begun: fix the reason why that checkpoint waits, then run the backup again"));
-                }
+                Holds::Other(left) => return Err(stuck(seq, &left)),
             }
             continue;
         }
@@ -184,28 +226,35 @@ fn begin(out: Out, stay: &mut Stay, zone: &mut Zone, request: &BackupRequest) ->
         let sources: Vec<SourceId> =
             request.sources.iter().copied().filter(|id| state.sources.contains_key(id)).collect();
         if sources.is_empty() {
-            return Err(Failure::new(table::CHECKPOINT_GIVEN_UP, "the sources were removed meanwhile"));
+            return Err(removed());
         }
         let opening = turns::opening(state, &sources, zone.node(), &seen(state, &status, OFF_MS));
         let checkpoint = CheckpointId::random();
-        let (checkpoint_kind, allow_empty) = (request.kind, request.allow_empty);
-        if say_all(zone, vec![Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty }])? {
+        if say_all(zone, vec![opening.open(checkpoint, request.kind, request.allow_empty)])? {
             say_all(zone, opening.commands(checkpoint))?;
-            return Ok(checkpoint);
+            return Ok(Some(checkpoint));
         }
         // Somebody else's came first.
         stay.blink(zone)?;
     }
+    Ok(None)
+}
+
+/// How a backup of one device after another ends.
+enum InTurns {
+    Ended(Followed),
+    /// The zone switched to backing up all at once.
+    Switched(Begun),
 }
 
 /// The outcome of a backup for each source.
 #[derive(Default)]
-struct Followed {
+pub(super) struct Followed {
     /// Which checkpoint read each source, or says why not.
-    took: BTreeMap<SourceId, CheckpointId>,
+    pub took: BTreeMap<SourceId, CheckpointId>,
     /// The remaining work, in words.
-    waits: Vec<String>,
-    waiting: Vec<Waiting>,
+    pub waits: Vec<String>,
+    pub waiting: Vec<Waiting>,
 }
 
 impl Followed {
@@ -253,7 +302,7 @@ fn stands(state: &State, first: u64, source: SourceId) -> Stands {
 }
 
 /// Stays until each source was read, or only waits for a device that is away.
-fn follow(stay: &mut Stay, zone: &mut Zone, request: &BackupRequest, first: CheckpointId) -> Result<Followed, Failure> {
+fn follow(stay: &mut Stay, zone: &mut Zone, request: &BackupRequest, first: CheckpointId) -> Result<InTurns, Failure> {
     let first = zone.state().checkpoints.get(&first).map(|c| c.seq).ok_or_else(given_up)?;
     loop {
         let status = stay.look(zone)?;
@@ -263,6 +312,14 @@ fn follow(stay: &mut Stay, zone: &mut Zone, request: &BackupRequest, first: Chec
         let any = |s: Stands| all.values().any(|x| *x == s);
         if any(Stands::Lost) {
             return Err(given_up());
+        }
+        if state.is_parallel() {
+            let begun = all.iter().filter_map(|(source, stands)| match stands {
+                Stands::Took(id) => Some((*source, *id)),
+                Stands::Reading => Some((*source, state.reading(*source)?.id)),
+                _ => None,
+            });
+            return Ok(InTurns::Switched(begun.collect()));
         }
         if !any(Stands::Reading) && !any(Stands::Next) {
             return Ok(followed(state, &status, &all, Vec::new()));
@@ -276,7 +333,7 @@ fn follow(stay: &mut Stay, zone: &mut Zone, request: &BackupRequest, first: Chec
                     let (checkpoint_kind, allow_empty) = (next.kind, next.allow_empty);
                     say_all(zone, vec![Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty }])?;
                 }
-                None if stay.still(state, &status, &[]) > PATIENCE => {
+                None if stay.watch(state, &status, &[]).1 > PATIENCE => {
                     return Ok(followed(state, &status, &all, Vec::new()));
                 }
                 None => stay.pause()?,
@@ -298,7 +355,7 @@ fn follow(stay: &mut Stay, zone: &mut Zone, request: &BackupRequest, first: Chec
     }
 }
 
-fn followed(state: &State, status: &Status, all: &BTreeMap<SourceId, Stands>, waits: Vec<String>) -> Followed {
+fn followed(state: &State, status: &Status, all: &BTreeMap<SourceId, Stands>, waits: Vec<String>) -> InTurns {
     let mut out = Followed { waits, ..Followed::default() };
     for (id, s) in all {
         let Some(source) = state.sources.get(id) else { continue };
@@ -315,5 +372,5 @@ fn followed(state: &State, status: &Status, all: &BTreeMap<SourceId, Stands>, wa
             (_, None) => {}
         }
     }
-    out
+    InTurns::Ended(out)
 }

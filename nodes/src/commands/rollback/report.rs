@@ -153,8 +153,9 @@ fn quiet_nodes(zone: &Zone) -> Vec<String> {
     others
         .map(|(node, m)| {
             let (name, since) = (node_name(state, node), local_time(m.since_ms));
+            let what = if state.is_parallel() { format!("no source of {name}") } else { "nothing".to_owned() };
             format!(
-                "nothing is backed up since {since}: {} is under way on {name}; zoneward rollback there shows it",
+                "{what} is backed up since {since}: {} is under way on {name}; zoneward rollback there shows it",
                 m.reason
             )
         })

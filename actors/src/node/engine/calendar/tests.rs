@@ -150,6 +150,8 @@ fn a_daily_schedule_runs_exactly_once_a_day() {
     let later = 4 * DAY + 5 * HOUR;
     assert_eq!(daily(&state, later, &idle()), Stands::Waits(2 * DAY + HOUR, Wait::Running));
     at(&mut state, later, &Command::AbandonCheckpoint { checkpoint: CheckpointId([1; 16]) });
+    assert_eq!(daily(&state, later, &idle()), Stands::Next(5 * DAY + HOUR), "it does not begin again at once");
+    let mut state = stopped;
     let Stands::Begins(due) = daily(&state, later, &idle()) else { panic!() };
     run(&mut state, later, &due, 2);
     assert_eq!(daily(&state, later + 1, &idle()), Stands::Next(5 * DAY + HOUR));
@@ -560,4 +562,49 @@ fn lost_data_is_backed_up_again_once_where_allowed() {
         allow_empty: false,
     };
     assert_eq!(but(&|s| at(s, DAY, &running)), None, "one is being made already");
+}
+
+/// The numbers of the sources that the daily schedule begins with.
+fn begun_sources(state: &State, ms: u64, nodes: &BTreeMap<NodeId, Ambient>) -> Vec<u8> {
+    due(state, ms, nodes).into_iter().flat_map(|due| due.sources).map(|s| s.0[0]).collect()
+}
+
+/// Runs the daily schedule for one source.
+fn run_for(state: &mut State, ms: u64, source: u8, id: u8) {
+    let due = Due { sources: vec![SourceId([source; 16])], ..due(state, ms, &idle()).unwrap() };
+    run(state, ms, &due, id);
+}
+
+#[test]
+fn a_backup_of_three_days_runs_beside_nightly_ones_and_can_be_stopped() {
+    let (mut state, noon) = (zone(), |day: u8| u64::from(day) * DAY + 12 * HOUR);
+    at(&mut state, DAY, &Command::SeparateBackups {});
+    let night = |state: &mut State, day| {
+        run_for(state, noon(day), 1, day);
+        at(state, noon(day), &finish(day, 1));
+        at(state, noon(day), &Command::StoreCheckpoint { checkpoint: CheckpointId([day; 16]) });
+    };
+    run_for(&mut state, noon(1), 2, 9);
+    for day in 1..=3 {
+        assert_eq!(begun_sources(&state, noon(day), &idle()), [1]);
+        night(&mut state, day);
+    }
+    let (mut stopped, checkpoint) = (state.clone(), CheckpointId([9; 16]));
+    at(&mut state, noon(3), &finish(9, 2));
+    at(&mut state, noon(3), &Command::StoreCheckpoint { checkpoint });
+    assert_eq!(begun_sources(&state, noon(3), &idle()), [2], "its content is two days old");
+
+    at(&mut stopped, noon(3), &Command::AbandonCheckpoint { checkpoint });
+    assert_eq!(due(&stopped, noon(3), &idle()), None);
+    night(&mut stopped, 4);
+    assert_eq!(begun_sources(&stopped, noon(4), &idle()), [2], "a stop lasts until the next moment only");
+}
+
+#[test]
+fn a_busy_device_delays_only_its_own_sources() {
+    let (mut state, mut nodes) = (zone(), idle());
+    at(&mut state, DAY, &Command::SeparateBackups {});
+    nodes.insert(n(2), Ambient { load_percent: Some(99), ..Ambient::default() });
+    let Stands::Next(moment) = daily(&state, DAY, &nodes) else { panic!() };
+    assert_eq!(begun_sources(&state, moment, &nodes), [1]);
 }

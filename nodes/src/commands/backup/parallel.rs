@@ -1,0 +1,140 @@
+//! `backup` in a zone whose devices back up at once. Each source is begun as soon as no earlier checkpoint reads it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use zoneward_actors::work::checkpoint::BackupRequest;
+use zoneward_actors::zone::Zone;
+use zoneward_consensus::model::{Checkpoint, Source, State, TaskState};
+use zoneward_consensus::parallel::{Obstacle, openings};
+use zoneward_consensus::turns::{How, OFF_MS, Seen, hindrance, is_stalled};
+use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
+
+use super::stay::{PATIENCE, Stay};
+use super::via_daemon::{Followed, begins_after, given_up, removed, say_all, seen, stuck};
+use crate::daemon::local::Status;
+use crate::errors::Failure;
+use crate::output::Out;
+use crate::summary::Waiting;
+
+/// The checkpoint of each source that was begun after the backup was typed.
+pub type Begun = BTreeMap<SourceId, CheckpointId>;
+
+/// The state of one source that was asked for.
+enum Stands<'a> {
+    /// This checkpoint read it, or says why not.
+    Took(CheckpointId),
+    /// Its own checkpoint is being made.
+    Reading(&'a Checkpoint),
+    /// It waits for the end of an earlier checkpoint.
+    Behind(&'a Checkpoint),
+    /// It can be begun now.
+    Free,
+    Waits(Option<NodeId>, How),
+}
+
+/// Stays until each source was read, or waits for a device that cannot read it now. An earlier backup of another device
+/// may take days. It is waited for only briefly, unless its source was `named`.
+pub fn follow(
+    out: Out,
+    stay: &mut Stay,
+    zone: &mut Zone,
+    request: &BackupRequest,
+    named: bool,
+    mut begun: Begun,
+) -> Result<Followed, Failure> {
+    let (started, mut told) = (Instant::now(), BTreeSet::new());
+    let mut status = stay.look_well(zone)?;
+    loop {
+        begin_free(zone, &status, request, &mut begun)?;
+        status = stay.look(zone)?;
+        let state = zone.state();
+        let sources: Vec<&Source> = request.sources.iter().filter_map(|id| state.sources.get(id)).collect();
+        if sources.is_empty() {
+            return Err(removed());
+        }
+        let (mut followed, mut awaited, mut free) = (Followed::default(), Vec::new(), false);
+        for source in sources {
+            let patient = named || state.can_read(zone.node(), source) || started.elapsed() < PATIENCE;
+            match stands(state, source, &begun, &seen(state, &status, OFF_MS))? {
+                Stands::Took(id) => drop(followed.took.insert(source.id, id)),
+                Stands::Reading(c) => awaited.push(c),
+                Stands::Behind(c) if patient => {
+                    if told.insert(c.id) {
+                        out.say(begins_after(state, c));
+                    }
+                    awaited.push(c);
+                }
+                Stands::Behind(_) => {
+                    Waiting::add(&mut followed.waiting, state, state.readers(source).next(), How::Busy, source);
+                }
+                Stands::Free => free = true,
+                Stands::Waits(device, how) => Waiting::add(&mut followed.waiting, state, device, how, source),
+            }
+        }
+        if free {
+            stay.blink(zone)?;
+            continue;
+        }
+        awaited.sort_by_key(|c| c.seq);
+        awaited.dedup_by_key(|c| c.seq);
+        let Some(first) = awaited.first() else {
+            return match followed.waiting.iter().find(|w| w.how == How::RollingBack && begun.is_empty()) {
+                Some(w) => Err(crate::translate::in_maintenance(w.how.text(&w.name))),
+                None => Ok(followed),
+            };
+        };
+        let ids: Vec<CheckpointId> = awaited.iter().map(|c| c.id).collect();
+        match stay.watch(state, &status, &ids) {
+            (left, still) if still > PATIENCE && begun.is_empty() => return Err(stuck(first.seq, &left)),
+            (waits, still) if still > PATIENCE => return Ok(Followed { waits, ..followed }),
+            _ => stay.pause_beside(zone, &ids)?,
+        }
+    }
+}
+
+/// Begins checkpoints for the sources that have none yet, as far as nothing is in their way.
+fn begin_free(zone: &mut Zone, status: &Status, request: &BackupRequest, begun: &mut Begun) -> Result<(), Failure> {
+    let rest: Vec<SourceId> = request.sources.iter().copied().filter(|id| !begun.contains_key(id)).collect();
+    let all = openings(zone.state(), &rest, zone.node(), &seen(zone.state(), status, OFF_MS));
+    for opening in all {
+        let checkpoint = CheckpointId::random();
+        if say_all(zone, vec![opening.open(checkpoint, request.kind, request.allow_empty)])? {
+            begun.extend(opening.sources.iter().map(|id| (*id, checkpoint)));
+            say_all(zone, opening.commands(checkpoint))?;
+        }
+    }
+    Ok(())
+}
+
+fn stands<'a>(state: &'a State, source: &Source, begun: &Begun, seen: Seen<'_>) -> Result<Stands<'a>, Failure> {
+    let absent = hindrance(state, source, seen).map(|(device, how)| Stands::Waits(device, how));
+    let Some(id) = begun.get(&source.id) else {
+        return Ok(match state.obstacle(source.id) {
+            Some(Obstacle::Running(c)) => absent.filter(|_| is_stalled(state, c, seen)).unwrap_or(Stands::Behind(c)),
+            Some(Obstacle::Maintenance(node)) => Stands::Waits(Some(node), How::RollingBack),
+            None => Stands::Free,
+        });
+    };
+    let c = state.checkpoints.get(id).ok_or_else(given_up)?;
+    if !c.reads().any(|s| s == source.id) {
+        // It was put off. If its device is back by now, the leader begins it.
+        return Ok(absent.unwrap_or(Stands::Waits(source.nodes.first().copied(), How::Off)));
+    }
+    if !c.is_running() {
+        return if c.is_complete() { Ok(Stands::Took(c.id)) } else { Err(given_up()) };
+    }
+    // A device has one packer.
+    let packed = |x: &Checkpoint| state.leases.values().any(|l| l.packs(x.id) && state.can_read(l.node, source));
+    let ahead = state.running_all().into_iter().find(|x| packed(x) && !packed(c) && !is_done(c));
+    let stands = match ahead {
+        Some(x) if begun.values().any(|id| *id == x.id) => Stands::Reading(x),
+        Some(x) => Stands::Behind(x),
+        None => Stands::Reading(c),
+    };
+    Ok(absent.filter(|_| is_stalled(state, c, seen)).unwrap_or(stands))
+}
+
+fn is_done(c: &Checkpoint) -> bool {
+    c.tasks.iter().all(|t| t.state != TaskState::Running)
+}
