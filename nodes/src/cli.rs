@@ -194,10 +194,11 @@ pub enum Command {
 
 #[derive(Debug, Args)]
 pub struct InitArgs {
-    /// Place for the backups: a path, file:///path, s3://host/bucket/folder, … (repeatable)
+    /// Place for the backups: a path, file:///path, s3://host/bucket/folder, … Use - to read a target's code from
+    /// standard input (repeatable)
     #[arg(long, value_name = "URL", required = true)]
     pub target: Vec<String>,
-    /// JSON file with the credentials of targets on the network. It must be readable by you only (docs/cli.md)
+    /// JSON file with the credentials of targets on the network. It must be readable by you only (docs/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
     /// Name of the zone
@@ -401,7 +402,7 @@ pub struct RecoverArgs {
     /// interrupted recovery
     #[arg(long, value_name = "URL")]
     pub target: Option<String>,
-    /// JSON file with the target's credentials. It must be readable by you only (docs/cli.md)
+    /// JSON file with the target's credentials. It must be readable by you only (docs/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
     /// File with the owner's key, or with the text from the third sheet of the recovery kit. Use it if no target has a

@@ -309,6 +309,9 @@ pub fn from_target(e: &TargetError) -> Failure {
         (TargetError::Denied { source, .. }, _) if source.raw_os_error() == Some(Errno::ROFS.raw_os_error()) => {
             f.help("its disk is read-only, perhaps after a disk error (dmesg says more): mount it for writing")
         }
+        (TargetError::Denied { source, .. }, _) if source.raw_os_error().is_none() => f.help(
+            "check the target's URL, and on its server the rights of this user or key (docs/targets.md lists them)",
+        ),
         (TargetError::Denied { .. }, _) => {
             f.help("if the folder is yours: sudo chown -R \"$(id -u):$(id -g)\" FOLDER; then run the command again")
         }

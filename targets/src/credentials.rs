@@ -4,8 +4,8 @@
 //! They are wiped when dropped and never shown: `Debug` gives names alone, and no error repeats a value.
 //!
 //! Names by kind of target: `s3://` takes `access_key_id`, `secret_access_key` and perhaps `session_token`; `webdav://`
-//! takes `user` and `password`; `sftp://` takes `user`, `host_key`, and `private_key` or `password`; `zoneward://` takes `token` and perhaps `pin`. Any target reached
-//! over TLS takes `ca`: certificates (PEM) to trust besides the public ones, or instead of them for a server of one's own.
+//! takes `user` and `password`; `sftp://` takes `user`, `host_key` and `private_key`; `zoneward://` takes `token` and
+//! perhaps `pin`. S3 and WebDAV over TLS take `ca`: certificates (PEM) to trust besides the public ones.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,9 @@ use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
+use crate::code::{CodeError, TargetCode, is_code};
 use crate::limits::CREDENTIALS_LEN_MAX;
+use crate::server::TOKEN_PREFIX;
 
 /// Names and secrets for one target.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -28,6 +30,8 @@ pub enum CredentialsError {
     TooLong,
     #[error("the credentials are not a JSON object of names and texts, as {{\"user\":\"ann\",\"password\":\"…\"}}")]
     NotJson,
+    #[error(transparent)]
+    Code(#[from] CodeError),
     #[error("others can read {}: chmod 600 it, then try again", .0.display())]
     Exposed(PathBuf),
     #[error("{} is not a file", .0.display())]
@@ -84,7 +88,21 @@ impl Credentials {
         }
         let mut bytes = Zeroizing::new(Vec::with_capacity(CREDENTIALS_LEN_MAX + 1));
         file.take(CREDENTIALS_LEN_MAX as u64 + 1).read_to_end(&mut bytes).map_err(io)?;
-        Self::from_json(&bytes)
+        Self::from_file(&bytes)
+    }
+
+    /// A file holds JSON, or a token or a code as a command printed it.
+    fn from_file(bytes: &[u8]) -> Result<Self, CredentialsError> {
+        let text = std::str::from_utf8(bytes).unwrap_or_default().trim();
+        if is_code(text) {
+            return Ok(TargetCode::parse(text)?.credentials);
+        }
+        match text.split_whitespace().next() {
+            Some(token) if token.starts_with(TOKEN_PREFIX) && bytes.len() <= CREDENTIALS_LEN_MAX => {
+                Ok(Self::of([("token", token)]))
+            }
+            _ => Self::from_json(bytes),
+        }
     }
 
     /// The value of a name.

@@ -6,12 +6,14 @@
 //! ```text
 //! server/certificate.pem, key.pem           what it shows in the handshake
 //! server/tokens.json                        tokens (hashed) and accounts
+//! server/url                                its URL at its last start
 //! server/clock.json                         credited time
 //! server/scrub.json                         what the last scrub found
 //! server/zones/<alias>/account.json         whose zone it is
 //! server/zones/<alias>/hashes/<copy>        hashes of what was received
 //! ```
 
+pub mod address;
 mod append;
 mod chores;
 mod credit;
@@ -46,6 +48,7 @@ use self::identity::Identity;
 pub(crate) use self::identity::{fingerprint, provider};
 use self::places::Places;
 use self::refusal::Refusal;
+pub(crate) use self::tokens::PREFIX as TOKEN_PREFIX;
 pub use self::tokens::{Account, NewToken, TokenError, TokenFile, TokenRecord, Tokens};
 use self::uploads::Uploads;
 use crate::directory::DirectoryTarget;

@@ -48,8 +48,20 @@ pub enum UrlError {
     NoScheme,
     #[error("no target can be opened with {scheme}: yet; {SUPPORTED} (for a folder of this name write ./{scheme}:…)")]
     UnknownScheme { scheme: String },
-    #[error("a URL must not carry a user or password: it is shown and logged; {SUPPORTED}")]
+    #[error(
+        "a URL must not carry a user or password: it is shown and logged. Put them in the file of credentials; {SUPPORTED}"
+    )]
     Credentials,
+    #[error(
+        "a folder behind SSH is named sftp://host/folder, with the user in the credentials (for a local folder of this \
+         name, begin with ./)"
+    )]
+    LikeScp,
+    #[error(
+        "the URL must name the kind of server: webdav://host/folder or s3://host/bucket/folder, and webdav+http:// or \
+         s3+http:// without TLS"
+    )]
+    Web,
     #[error("a file URL names a folder of this machine, without a host: {SUPPORTED}")]
     Host,
     #[error("the path of a file URL must begin with /; {SUPPORTED}")]
@@ -96,6 +108,9 @@ impl Url {
         if text.chars().any(char::is_control) {
             return Err(UrlError::BadByte);
         }
+        if is_like_scp(text) && !Path::new(text).exists() {
+            return Err(UrlError::LikeScp);
+        }
         Url::from_path(Path::new(text))
     }
 
@@ -136,6 +151,12 @@ fn checked(path: PathBuf) -> Result<Url, UrlError> {
     Ok(Url::File(path.components().collect()))
 }
 
+/// Whether a text names a server as `scp` does. Taken as a folder, it would keep the backups on this machine.
+fn is_like_scp(text: &str) -> bool {
+    let Some((server, _)) = text.split_once(':') else { return false };
+    !server.contains('/') && (server.contains('@') || server.parse::<std::net::Ipv4Addr>().is_ok())
+}
+
 /// The scheme a text begins with: a letter and at least one more letter, digit, `+`, `-` or `.`, then a colon.
 fn scheme_of(text: &str) -> Option<(&str, &str)> {
     let (scheme, rest) = text.split_once(':')?;
@@ -168,6 +189,7 @@ impl FromStr for Url {
             "s3+http" => return S3Url::parse(false, rest).map(Url::S3),
             "webdav" | "webdavs" => return WebDavUrl::parse(true, rest).map(Url::WebDav),
             "webdav+http" => return WebDavUrl::parse(false, rest).map(Url::WebDav),
+            "http" | "https" => return Err(UrlError::Web),
             "sftp" => return SftpUrl::parse(rest).map(Url::Sftp),
             _ => return Err(UrlError::UnknownScheme { scheme: scheme.chars().take(32).collect() }),
         }
@@ -338,7 +360,11 @@ mod tests {
         for text in ["s3:bucket/x", "sftp:host:/x", "C:\\x:y/..", "http://x"] {
             let got = Url::parse_or_path(text);
             let path = text.starts_with("C:");
-            assert_eq!(matches!(got, Err(UrlError::UnknownScheme { .. } | UrlError::NoHost)), !path, "{text}: {got:?}");
+            assert_eq!(
+                matches!(got, Err(UrlError::UnknownScheme { .. } | UrlError::NoHost | UrlError::Web)),
+                !path,
+                "{text}: {got:?}"
+            );
         }
         assert_eq!(Url::parse_or_path(""), Err(UrlError::Empty));
         assert_eq!(Url::parse_or_path("/a\x1b[2J"), Err(UrlError::BadByte));

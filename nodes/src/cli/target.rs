@@ -16,7 +16,7 @@ pub enum TargetCommand {
         /// Place for the backups: a path, file:///path, s3://host/bucket/folder, … The text from `target qr` works too.
         /// Use - to read it from standard input
         url: String,
-        /// JSON file with the credentials of a target on the network. It must be readable by you only (docs/cli.md)
+        /// JSON file with the credentials of a target on the network. It must be readable by you only (docs/targets.md)
         #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
         credentials_file: Option<PathBuf>,
         /// Name of the target
@@ -75,7 +75,7 @@ pub enum TargetCommand {
     Credentials {
         /// Name of the target
         target: String,
-        /// JSON file with the new credentials. It must be readable by you only (docs/cli.md)
+        /// JSON file with the new credentials. It must be readable by you only (docs/targets.md)
         #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
         credentials_file: PathBuf,
     },
@@ -96,7 +96,7 @@ pub struct SetTargetArgs {
     /// New address. The same target must be there
     #[arg(long)]
     pub url: Option<String>,
-    /// JSON file with the credentials for the new address. It must be readable by you only (docs/cli.md)
+    /// JSON file with the credentials for the new address. It must be readable by you only (docs/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE", requires = "url")]
     pub credentials_file: Option<PathBuf>,
     /// Failure domain (see `target add`). Use none to remove it
@@ -121,7 +121,7 @@ pub struct ServeArgs {
     /// Address to listen on (TCP)
     #[arg(long, value_name = "ADDR", env = "ZONEWARD_TARGET_LISTEN", default_value = "0.0.0.0:7443")]
     pub listen: String,
-    /// Host name or address in the URL that the server prints [default: this device's name]
+    /// Host name or address in the URL that the server prints [default: an address of this device]
     #[arg(long, value_name = "HOST")]
     pub host: Option<String>,
     /// Days for which deleted sectors are kept. No token can shorten this
@@ -172,6 +172,12 @@ pub enum TargetTokenCommand {
         /// Existing zone folder to give to the account
         #[arg(long, value_name = "ALIAS")]
         zone: Option<zoneward_sectors::ids::ZoneAlias>,
+        /// Print the server's URL and the token as one text, for `target add -` on the other device
+        #[arg(long)]
+        code: bool,
+        /// Name or address at which the other device reaches the server [default: as in the URL that the server printed]
+        #[arg(long, value_name = "HOST[:PORT]", requires = "code")]
+        host: Option<String>,
     },
     /// List tokens and accounts. Secrets are not shown
     Ls {

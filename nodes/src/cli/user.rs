@@ -121,7 +121,7 @@ pub struct UserExportArgs {
     /// user]
     #[arg(long, value_name = "CP")]
     pub checkpoint: Option<String>,
-    /// JSON file with the credentials of a place on the network. It must be readable by you only (docs/cli.md)
+    /// JSON file with the credentials of a place on the network. It must be readable by you only (docs/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
 }
@@ -155,7 +155,7 @@ pub struct UserImportArgs {
     /// File with the user's key. Use it if the export has none
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// JSON file with the credentials of a place on the network. It must be readable by you only (docs/cli.md)
+    /// JSON file with the credentials of a place on the network. It must be readable by you only (docs/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
 }

@@ -13,7 +13,8 @@ use zoneward_sectors::owner::RsaSize;
 use zoneward_targets::Url;
 
 use super::home;
-use super::target_place::{apart, parse_url, place, separate};
+use super::target::code::given;
+use super::target_place::{apart, separate, warn_of_caveat};
 use crate::cli::{Global, InitArgs};
 use crate::errors::{Failure, table};
 use crate::kit::file::refuse_foreign;
@@ -94,7 +95,8 @@ pub(super) fn printed_keys(file: &OwnerKeyFile, words: &Words) -> Result<Vec<zer
 pub fn init(g: &Global, out: Out, a: &InitArgs) -> Result<i32, Failure> {
     let dir = home(g)?;
     let credentials = a.credentials_file.as_deref();
-    let targets = a.target.iter().map(|t| place(parse_url(t)?, credentials)).collect::<Result<Vec<_>, _>>()?;
+    let targets =
+        a.target.iter().map(|t| given(t, credentials).map(|given| given.place)).collect::<Result<Vec<_>, _>>()?;
     let pass =
         passphrase::get_new(g.passphrase_file.as_deref(), "ZONEWARD_PASSPHRASE", "passphrase for the owner's keys")?;
     let urls: Vec<Url> = targets.iter().map(|t| t.url.clone()).collect();
@@ -119,6 +121,7 @@ pub fn init(g: &Global, out: Out, a: &InitArgs) -> Result<i32, Failure> {
         // Its words would open nothing. If it cannot be removed, it was not written either.
         new_kit.iter().for_each(|kit| drop(fsx::remove_file(kit)));
     })?;
+    new.targets.iter().for_each(|place| warn_of_caveat(out, place));
     report(out, &zone, &kit(&zone));
     Ok(0)
 }

@@ -1,6 +1,6 @@
 //! `target`: adds, changes and removes the zone's targets.
 
-mod code;
+pub(super) mod code;
 mod ls;
 mod place;
 mod probe;
@@ -42,6 +42,13 @@ fn name_fits(name: &str) -> Result<(), Failure> {
     }
     Err(Failure::new(table::BAD_TARGET_NAME, format!("{name:?} is not a valid name for a target"))
         .help("begin with a letter or digit, then use letters, digits, -, _ or .; at most 64 bytes"))
+}
+
+/// A name for a target that was given none. After a removal, the next number may be in use.
+fn free_name(state: &State) -> String {
+    let count = state.targets.len();
+    let mut names = (count + 1..=2 * count + 1).map(|n| format!("target-{n}"));
+    names.find(|name| find_target(state, name).is_err()).unwrap_or_default()
 }
 
 fn pause(zone: &mut Zone, name: &str, paused: bool) -> Result<(), Failure> {
@@ -147,11 +154,9 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
             let others: Vec<_> = zone.state().targets.values().filter_map(|t| t.url.parse().ok()).collect();
             super::target_place::separate(url, &others)?;
             name.as_deref().map_or(Ok(()), name_fits)?;
-            let name = name.unwrap_or_else(|| format!("target-{}", zone.state().targets.len() + 1));
+            let name = name.unwrap_or_else(|| free_name(zone.state()));
             let id = add_target(&mut zone, &place, &name, domain, shared)?;
-            if let Some(caveat) = zoneward_targets::caveat(url, place.credentials.as_ref()) {
-                out.warn(format!("target {name}: {caveat}"));
-            }
+            super::target_place::warn_of_caveat(out, &place);
             let known = Places::load(zone.home.dir());
             known.look(zone.state(), zone.node(), |t| t == id);
             if let Some(t) = zone.state().targets.get(&id) {

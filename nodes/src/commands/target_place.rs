@@ -22,7 +22,7 @@ pub(crate) fn parse_url(text: &str) -> Result<Url, Failure> {
         let what = if secret { "this is not a target".to_owned() } else { format!("{text:?} is not a target") };
         Failure::new(table::BAD_TARGET_URL, what)
             .why(e.to_string())
-            .help("name a folder as /mnt/backup or file:///mnt/backup; docs/cli.md has the URLs of servers")
+            .help("name a folder as /mnt/backup or file:///mnt/backup; docs/targets.md has the URLs of servers")
     })
 }
 
@@ -32,13 +32,31 @@ pub(crate) fn place(url: Url, credentials: Option<&Path>) -> Result<TargetAccess
     let credentials = match credentials.filter(|_| needed) {
         Some(path) => Some(read_credentials(path)?),
         None if needed => {
-            return Err(Failure::new(table::CREDENTIALS_NEEDED, format!("{url} needs credentials")).help(
-                "put them in a file that only you can read, and name it: --credentials-file FILE (docs/cli.md)",
-            ));
+            return Err(Failure::new(table::CREDENTIALS_NEEDED, format!("{url} needs credentials")).help(format!(
+                "put {} in a file that only you can read, and name it: --credentials-file FILE (docs/targets.md)",
+                credentials_form(&url)
+            )));
         }
         None => None,
     };
     Ok(TargetAccess { url, credentials })
+}
+
+/// The content of a file of credentials for a target on the network.
+fn credentials_form(url: &Url) -> &'static str {
+    match url {
+        Url::S3(_) => r#"{"access_key_id": "…", "secret_access_key": "…"}"#,
+        Url::WebDav(_) => r#"{"user": "…", "password": "…"}"#,
+        Url::Sftp(_) => r#"{"user": "…", "host_key": "…", "private_key": "…"}"#,
+        Url::Server(_) | Url::File(_) => "the token or the code from zoneward target token add",
+    }
+}
+
+/// Warns if the server of a new target lacks something.
+pub(super) fn warn_of_caveat(out: Out, place: &TargetAccess) {
+    if let Some(caveat) = zoneward_targets::caveat(&place.url, place.credentials.as_ref()) {
+        out.warn(format!("target {}: {caveat}", place.url));
+    }
 }
 
 /// Finds an existing target. The user may also name the disk that it lies on, or a folder inside it.
@@ -91,7 +109,7 @@ pub(super) fn unopened(e: TargetError) -> Failure {
 pub(crate) fn read_credentials(path: &Path) -> Result<Credentials, Failure> {
     Credentials::read(path).map_err(|e| {
         Failure::new(table::CREDENTIALS_UNUSABLE, "the credentials cannot be used").why(e.to_string()).help(
-            "the file must be JSON that only you can read (chmod 600); docs/cli.md shows one for each kind of target",
+            "the file must be JSON that only you can read (chmod 600); docs/targets.md shows one for each kind of target",
         )
     })
 }

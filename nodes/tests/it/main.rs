@@ -4,6 +4,7 @@
 mod side_by_side;
 mod support;
 
+mod adding_targets;
 mod addresses;
 mod api;
 mod audits;

@@ -18,7 +18,7 @@ use super::credit::wall_ms;
 use crate::limits::{ACCOUNT_NAME_LEN_MAX, TOKEN_FILE_LEN_MAX, TOKENS_MAX, ZONES_PER_ACCOUNT};
 use crate::protocol::Role;
 
-const PREFIX: &str = "zts_";
+pub(crate) const PREFIX: &str = "zts_";
 const DAY_MS: u64 = 86_400_000;
 
 /// Why the tokens cannot be read or changed.

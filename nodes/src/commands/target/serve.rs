@@ -1,6 +1,6 @@
 //! `target serve`: our own target server, until Ctrl-C.
 
-use std::net::TcpListener;
+use std::net::{IpAddr, TcpListener};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -9,12 +9,13 @@ use zoneward_actors::clock::now_ms;
 use zoneward_actors::log::chain;
 use zoneward_sectors::ids::hex;
 use zoneward_sectors::repeats::{Repeats, count};
-use zoneward_targets::server::{Event, GivenCertificate, ServeError, Server, Settings};
-use zoneward_targets::{ServerUrl, Url};
+use zoneward_targets::ServerUrl;
+use zoneward_targets::server::{Event, GivenCertificate, ServeError, Server, Settings, address};
+use zoneward_transport::Interfaces;
 
 use crate::cli::ServeArgs;
 use crate::commands::init::host_name;
-use crate::errors::{Failure, exit, table};
+use crate::errors::{Failure, exit, table, typed};
 use crate::output::Out;
 
 /// How often the stop flag is checked.
@@ -69,6 +70,14 @@ fn tell(event: &Event) {
     }
 }
 
+/// An address at which others reach this device: they may not know its name. Without a network there is only the name.
+fn own_host(listen: IpAddr) -> String {
+    if !listen.is_unspecified() {
+        return listen.to_string();
+    }
+    Interfaces::now().unwrap_or_default().to_tell(listen).first().map_or_else(host_name, IpAddr::to_string)
+}
+
 pub fn serve(out: Out, a: &ServeArgs) -> Result<i32, Failure> {
     let failed =
         |what: String, e: &dyn std::fmt::Display| Failure::new(table::TARGET_SERVER_FAILED, what).why(e.to_string());
@@ -96,9 +105,12 @@ pub fn serve(out: Out, a: &ServeArgs) -> Result<i32, Failure> {
     let server = Server::open(&a.data, settings, Box::new(|event| tell(&event)))?;
     let stop = crate::interrupt::stop();
     let running = server.start(listener)?;
-    let host = a.host.clone().unwrap_or_else(host_name).to_lowercase();
+    let host = a.host.clone().unwrap_or_else(|| own_host(running.address.ip())).to_lowercase();
     let pin = server.fingerprint();
-    let url = Url::Server(ServerUrl { host, port: running.address.port(), pin: Some(pin) });
+    let url = ServerUrl { host, port: running.address.port(), pin: Some(pin) };
+    if let Err(e) = address::write(&a.data, &url) {
+        warn!(error = %e, "the URL cannot be recorded, so target token add makes no codes until the next start");
+    }
     info!(listening = %running.address, version = env!("CARGO_PKG_VERSION"), "serves");
     out.json(&serde_json::json!({
         "schema": "zoneward.target-serve/1", "url": url.to_string(), "listening": running.address.to_string(),
@@ -106,7 +118,11 @@ pub fn serve(out: Out, a: &ServeArgs) -> Result<i32, Failure> {
     }));
     out.answer(url.to_string());
     out.say(format!("listening at {}; Ctrl-C ends it", running.address));
-    out.say("zones need a token too: zoneward target token add --data … --account NAME");
+    if a.host.is_none() {
+        out.say("if this address may change, or zones come from another network, give a lasting name with --host");
+    }
+    let data = a.data.to_string_lossy();
+    out.say(format!("to let a zone in: zoneward target token add --data {} --account NAME --code", typed(&data)));
     while !stop.load(Ordering::Relaxed) {
         std::thread::sleep(LOOK);
     }

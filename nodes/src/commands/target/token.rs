@@ -1,11 +1,16 @@
 //! `target token`: who may use the target server on this machine.
 
+use std::net::Ipv6Addr;
+use std::path::Path;
+
 use zoneward_actors::log::chain;
-use zoneward_targets::server::{NewToken, TokenError, TokenFile, TokenRecord, Tokens};
+use zoneward_targets::code::TargetCode;
+use zoneward_targets::server::{NewToken, TokenError, TokenFile, TokenRecord, Tokens, address};
+use zoneward_targets::{Credentials, ServerUrl, Url};
 
 use crate::cli::TargetTokenCommand;
 use crate::errors::{Failure, exit, table};
-use crate::output::Out;
+use crate::output::{Out, tell};
 use crate::units::{bytes, utc_time};
 
 impl From<TokenError> for Failure {
@@ -24,15 +29,28 @@ impl From<TokenError> for Failure {
 
 pub fn token(out: Out, command: TargetTokenCommand) -> Result<i32, Failure> {
     match command {
-        TargetTokenCommand::Add { data, account, quota, role, days, zones, zone } => {
+        TargetTokenCommand::Add { data, account, quota, role, days, zones, zone, code, host } => {
+            let url = match server_url(&data, host.as_deref()) {
+                Err(e) if code => return Err(e),
+                url => url.ok(),
+            };
             let roles = role.into_iter().collect();
             let new = NewToken { account, roles, quota_bytes: quota, zones_max: zones, zone, days };
             let file = TokenFile::of(&data);
             let (text, record) = file.add(&new)?;
             let about = json(&record, &file.load()?);
-            out.json(&serde_json::json!({"schema": "zoneward.target-token/1", "token": *text, "about": about}));
-            out.answer(text.as_str());
-            out.say(format!("It is shown only once. zoneward target token remove {} revokes it.", record.id));
+            let credentials = Credentials::of([("token", text.as_str())]);
+            let coded = url.as_ref().map(|url| TargetCode::with_credentials(url, &credentials).to_text());
+            out.json(&serde_json::json!({
+                "schema": "zoneward.target-token/1", "token": *text, "about": about,
+                "url": url.as_ref().map(Url::to_string), "code": coded.as_deref(),
+            }));
+            out.answer(coded.as_ref().filter(|_| code).unwrap_or(&text).as_str());
+            // Standard output holds the secret alone, so that a script can catch it.
+            if !out.quiet && !out.json {
+                tell(&format!("It is shown only once. zoneward target token remove {} revokes it.", record.id));
+                tell(&next_step(url.as_ref(), code));
+            }
         }
         TargetTokenCommand::Ls { data } => show(out, &TokenFile::of(&data).load()?),
         TargetTokenCommand::Remove { data, token } => {
@@ -45,6 +63,37 @@ pub fn token(out: Out, command: TargetTokenCommand) -> Result<i32, Failure> {
         }
     }
     Ok(0)
+}
+
+/// The server's URL. `host` replaces its host, and its port if it has one.
+fn server_url(data: &Path, host: Option<&str>) -> Result<Url, Failure> {
+    let known = address::read(data).map_err(|e| {
+        Failure::new(table::TARGET_TOKENS_UNUSABLE, format!("the URL of the server in {} is unknown", data.display()))
+            .why(format!("server/url cannot be read: {e}"))
+            .help("start zoneward target serve first, then run this as the same user. No token was made")
+    })?;
+    let place = match host {
+        None => return Ok(Url::Server(known)),
+        Some(host) if host.parse::<Ipv6Addr>().is_ok() => format!("[{host}]:{}", known.port),
+        Some(host) if host.contains(':') && !host.ends_with(']') => host.to_owned(),
+        Some(host) => format!("{host}:{}", known.port),
+    };
+    match format!("zoneward://{place}/").parse() {
+        Ok(Url::Server(given)) => Ok(Url::Server(ServerUrl { pin: known.pin, ..given })),
+        _ => Err(Failure::new(table::BAD_COMMAND_LINE, "--host is not a name or an address")
+            .help("as in --host nas.example.org, or --host nas.example.org:8443")),
+    }
+}
+
+fn next_step(url: Option<&Url>, code: bool) -> String {
+    let url = url.map_or_else(|| "URL".to_owned(), Url::to_string);
+    if code {
+        return format!("It opens {url}\non the other device: zoneward target add -   (paste it, and end with Ctrl-D)");
+    }
+    format!(
+        "on the other device, put it in a file that only you can read: zoneward target add {url} --credentials-file FILE\n\
+         With --code you get the URL and a token as one text, zwt1-…, for zoneward target add -"
+    )
 }
 
 fn roles(t: &TokenRecord) -> Vec<&'static str> {
