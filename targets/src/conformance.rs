@@ -5,6 +5,8 @@
 //! Some checks depend on what the target says it can do, and are skipped by name otherwise: never silently.
 
 mod objects;
+#[cfg(test)]
+pub(crate) mod program;
 mod reading;
 #[cfg(test)]
 pub(crate) mod relayed;

@@ -67,6 +67,7 @@ impl WebDavTarget {
         if read_marker(&client, op)?.is_none() {
             let text = what.clone();
             run(&client, op, &what, |c| async move {
+                c.must_list(op, &text).await?;
                 c.make_root(op, &text).await?;
                 // If another was quicker, its marker counts.
                 c.put_new(op, &text, place::MARKER, marker::render(id).into()).await

@@ -60,9 +60,10 @@ fn many_threads(s: &Store) -> Done {
     let (reader, data) = (reader.as_ref(), &data);
     std::thread::scope(|scope| -> Done {
         let read = move |lane: usize| -> Result<bool, TargetError> {
-            for (i, piece) in data.chunks(PIECE).enumerate().skip(lane) {
+            // The lanes overlap, and no two ask for the same range.
+            for (i, piece) in data.chunks(PIECE + lane).enumerate().skip(lane) {
                 let mut buf = vec![0u8; piece.len()];
-                reader.read_at(&mut buf, (i * PIECE) as u64)?;
+                reader.read_at(&mut buf, (i * (PIECE + lane)) as u64)?;
                 if buf != piece {
                     return Ok(false);
                 }

@@ -4,6 +4,7 @@
 //! A request is broken three times in a row, in other ways than the one before it, so that all ways have their turn. The ordinary
 //! run takes a sample of the requests; with `ZONEWARD_ALL_SERVERS=1` each is broken.
 
+use super::program::all_servers;
 use super::{Check, Outcome, objects, reading, run_one, writing};
 use crate::net::served::{Fault, PASSING, Relay, Seen};
 use crate::target::Target;
@@ -14,11 +15,11 @@ const SAMPLE: usize = 61;
 const IN_A_ROW: usize = 3;
 
 /// Several threads race in them, so that each run asks for something else.
-const RACES: [&str; 2] = ["an object is replaced whole", "two writers of an object leave one whole"];
+pub(super) const RACES: [&str; 2] = ["an object is replaced whole", "two writers of an object leave one whole"];
 
 /// Runs the suite against a server behind `relay`, which `make` opens.
 pub(crate) fn survives(relay: &Relay, make: &dyn Fn() -> Box<dyn Target>) {
-    let step = if std::env::var_os("ZONEWARD_ALL_SERVERS").is_some() { 1 } else { SAMPLE };
+    let step = if all_servers() { 1 } else { SAMPLE };
     let mut ways = PASSING.iter().copied().cycle();
     let (mut requests, mut broken, mut failed) = (0, 0, Vec::new());
     for (name, check) in [writing::CHECKS, reading::CHECKS, objects::CHECKS].into_iter().flatten() {
@@ -42,6 +43,29 @@ pub(crate) fn survives(relay: &Relay, make: &dyn Fn() -> Box<dyn Target>) {
     }
     println!("{broken} of {requests} requests were broken, {} without a trace", broken - failed.len());
     assert!(failed.is_empty(), "{} of {broken}: {:#?}", failed.len(), &failed[..failed.len().min(20)]);
+}
+
+/// Gives every request of the suite each passing answer once. One run of a check breaks the first try of all its
+/// requests, so each must come exactly twice. The ordinary run takes one answer for every third check.
+pub(crate) fn survives_everywhere(relay: &Relay, make: &dyn Fn() -> Box<dyn Target>) {
+    let (each, step) = if all_servers() { (PASSING.len(), 1) } else { (1, 3) };
+    let (mut ways, mut broken) = (PASSING.iter().copied().cycle(), 0);
+    for (name, check) in
+        [writing::CHECKS, reading::CHECKS, objects::CHECKS].into_iter().flatten().skip(step - 1).step_by(step)
+    {
+        let (_, whole, _) = tried(relay, make, name, *check, 0, &[]);
+        let twice = [whole.clone(), whole].concat();
+        for fault in ways.by_ref().take(each) {
+            relay.breaks_all(fault);
+            assert_eq!(run_one(make, name, *check).outcome, Outcome::Passed, "{name}, {fault:?}");
+            let (seen, broke) = relay.seen();
+            broken += broke.len();
+            if !RACES.contains(name) {
+                assert_eq!(differ(&seen, &twice), [""; 0], "{name}, {fault:?}");
+            }
+        }
+    }
+    println!("{broken} requests were broken");
 }
 
 type Tried = (Outcome, Vec<Seen>, Vec<Seen>);

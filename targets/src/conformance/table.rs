@@ -1,8 +1,10 @@
 //! Adapters and checks as one table: every check is run, against real servers.
 //!
-//! `cargo test -p zoneward-targets conformance_table -- --nocapture` prints it. With `ZONEWARD_ALL_SERVERS=1` a server that is
-//! not installed is a failure.
+//! `cargo test -p zoneward-targets conformance_table -- --nocapture` prints it. With `ZONEWARD_ALL_SERVERS=1` it has more
+//! servers, and one that is not installed is a failure.
 
+use super::program::all_servers;
+use super::relayed::RACES;
 use super::{CheckResult, Outcome};
 use crate::{directory, s3, server, sftp, webdav};
 
@@ -17,9 +19,24 @@ const ADAPTERS: [(&str, Run); 6] = [
     ("SFTP (OpenSSH)", sftp::tests::conformance_results),
 ];
 
+const FURTHER_SERVERS: &[(&str, Run)] = &[
+    ("S3 (SeaweedFS)", s3::tests::others::over_seaweedfs),
+    ("S3 (rclone)", s3::tests::others::over_rclone),
+    ("WebDAV (lighttpd)", webdav::tests::over_lighttpd),
+    ("WebDAV (rclone)", webdav::tests::over_rclone),
+    ("SFTP (rclone)", sftp::tests::over_rclone),
+];
+
+/// These servers replace a file in several steps, so a race for it may go either way. `docs/targets.md` warns of them.
+const NOT_ATOMIC: [&str; 2] = ["S3 (rclone)", "SFTP (rclone)"];
+
 #[test]
 fn conformance_table() {
-    let columns: Vec<_> = ADAPTERS.iter().map(|(name, run)| (*name, run())).collect();
+    let wanted = ADAPTERS.iter().chain(FURTHER_SERVERS.iter().filter(|_| all_servers()));
+    let running: Vec<_> = wanted.map(|(name, run)| (*name, std::thread::spawn(*run))).collect();
+    // All servers end before a failure ends the process.
+    let ended: Vec<_> = running.into_iter().map(|(name, thread)| (name, thread.join())).collect();
+    let columns: Vec<_> = ended.into_iter().map(|(name, results)| (name, results.expect(name))).collect();
     let names: Vec<&str> = columns[0].1.iter().flatten().map(|r| r.name).collect();
     let (mut failed, mut notes) = (Vec::new(), Vec::new());
     println!("| check | {} |", columns.iter().map(|(n, _)| *n).collect::<Vec<_>>().join(" | "));
@@ -30,6 +47,7 @@ fn conformance_table() {
             let found = results.as_ref().map(|all| all.iter().filter(|r| r.name == *name).collect::<Vec<_>>());
             line += match found.as_deref() {
                 None => " not run |",
+                Some(_) if NOT_ATOMIC.contains(adapter) && RACES.contains(name) => " not met by the server |",
                 Some([CheckResult { outcome: Outcome::Passed, .. }]) => " passed |",
                 Some([CheckResult { outcome: Outcome::Skipped(why), .. }]) => {
                     notes.push(format!("{adapter}: {name}: {why}"));
@@ -48,9 +66,6 @@ fn conformance_table() {
     println!("{} checks, {} adapters, {} failed", names.len(), ran.clone().count(), failed.len());
     assert!(failed.is_empty(), "{failed:#?}");
     // Each adapter's missing capabilities are known here, so no check is skipped unnoticed.
-    assert_eq!(notes.len(), 1, "{notes:#?}");
+    assert_eq!(notes.len(), if all_servers() { 3 } else { 1 }, "{notes:#?}");
     assert!(ran.clone().all(|(_, r)| r.as_ref().is_some_and(|r| r.len() == names.len())));
-    if std::env::var_os("ZONEWARD_ALL_SERVERS").is_some() {
-        assert_eq!(ran.count(), ADAPTERS.len(), "a server is not installed");
-    }
 }

@@ -1,5 +1,6 @@
 //! A server for tests that answers as a closure says, and one that passes requests on and breaks one of them.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -141,9 +142,18 @@ struct Log {
     /// The number of the request to break, and how, each time that it comes.
     faults: (usize, Vec<Fault>),
     broke: Vec<Seen>,
+    /// The fault that every request meets once.
+    everywhere: Option<Fault>,
+    /// Requests that met it and did not come again yet.
+    awaited: BTreeSet<(String, String, Option<String>, usize)>,
 }
 
 impl Log {
+    fn is_first_try(&mut self, r: &Request) -> bool {
+        let key = (r.method.clone(), r.path.clone(), r.header("range").map(str::to_owned), r.body.len());
+        !self.awaited.remove(&key) && self.awaited.insert(key)
+    }
+
     /// Ids differ each time; what they stand for does not.
     fn plain(&mut self, path: &str) -> String {
         let (mut out, mut id) = (String::new(), String::new());
@@ -186,6 +196,7 @@ impl Relay {
                 log.seen.push(seen.clone());
                 let again = log.broke.first().is_some_and(|broke| *broke == seen);
                 let fault = if log.seen.len() == log.faults.0 || again { log.faults.1.pop() } else { None };
+                let fault = fault.or(log.everywhere.filter(|_| log.is_first_try(&request)));
                 log.broke.extend(fault.map(|_| seen));
                 fault
             };
@@ -211,6 +222,11 @@ impl Relay {
     /// Begins to count anew, and breaks the request of this number, from 1, in these ways, one each time that it comes.
     pub fn breaks(&self, request: usize, faults: &[Fault]) {
         *self.log.lock().unwrap() = Log { faults: (request, faults.to_vec()), ..Log::default() };
+    }
+
+    /// Begins to count anew, and breaks the first try of every request.
+    pub fn breaks_all(&self, fault: Fault) {
+        *self.log.lock().unwrap() = Log { everywhere: Some(fault), ..Log::default() };
     }
 
     /// The logged requests, sorted, and the broken ones, once for each break.

@@ -16,7 +16,7 @@ use reqwest::Url;
 use super::patience::{Patience, Pauses};
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
-use crate::limits::{CONNECT_MS, HOPS_MAX, REQUEST_MS, SILENCE, SLOWEST_BYTES_PER_S};
+use crate::limits::{CONNECT_MS, HOPS_MAX, REQUEST_MS, SILENCE, SLOWEST_BYTES_PER_S, TRIES};
 
 /// Bytes of an error's name in an answer.
 const CODE_LEN_MAX: usize = 64;
@@ -238,6 +238,12 @@ impl Wire {
 
     /// Sends a request until it is answered, or until its patience ends.
     pub async fn ask(&self, ask: &Ask) -> Result<HttpAnswer, WireError> {
+        self.ask_doubting(ask, None).await
+    }
+
+    /// Like [`Self::ask`], but the status `doubted` gets only a few tries: the caller knows a lasting cause of it.
+    pub async fn ask_doubting(&self, ask: &Ask, doubted: Option<StatusCode>) -> Result<HttpAnswer, WireError> {
+        let mut doubts = 0;
         let mut trial = self.pauses.begin(Patience::now());
         loop {
             let failed = match self.ask_once(ask).await {
@@ -248,14 +254,17 @@ impl Wire {
                 Err(e) => e,
             };
             let asked = match &failed {
-                WireError::Status { wait, .. } => *wait,
+                WireError::Status { status, wait, .. } => {
+                    doubts += u32::from(Some(*status) == doubted);
+                    *wait
+                }
                 _ => None,
             };
             if !failed.passes() {
                 self.pauses.answered();
                 return Err(failed);
             }
-            match trial.again(asked) {
+            match trial.again(asked).filter(|_| doubts < TRIES) {
                 Some(wait) => self.pauses.wait(wait).await,
                 None => return Err(failed),
             }
@@ -324,6 +333,8 @@ impl Wire {
             }
         }
         if status.is_success() {
+            // Some servers send a range with the status of a whole file.
+            let status = if is_range(&ask.headers, &headers) { StatusCode::PARTIAL_CONTENT } else { status };
             return Ok(HttpAnswer { status, headers, body: body.freeze() });
         }
         let region = headers.get(BUCKET_REGION).and_then(|v| v.to_str().ok()).map(str::to_owned);
@@ -337,6 +348,10 @@ impl Wire {
             let plain = self.url.replacen("://", "+http://", 1);
             return WireError::Nonsense(format!("it speaks no TLS; without it, its URL is {plain}"));
         }
+        if let Some(rustls::Error::InvalidCertificate(why)) = causes(e).find_map(|e| e.downcast_ref()) {
+            // This may pass: the login page of a hotel's network looks the same.
+            return WireError::Unreachable(format!("{}; {}", reasons(e), certificate_advice(why)));
+        }
         let no_http = |e: &(dyn std::error::Error + 'static)| {
             e.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_parse)
         };
@@ -346,6 +361,14 @@ impl Wire {
         }
         WireError::Unreachable(reasons(e))
     }
+}
+
+/// Whether an answer names exactly the range that was asked for.
+fn is_range(asked: &HeaderMap, answer: &HeaderMap) -> bool {
+    let asked = asked.get(header::RANGE).and_then(|v| v.to_str().ok()?.strip_prefix("bytes="));
+    let named =
+        answer.get(header::CONTENT_RANGE).and_then(|v| v.to_str().ok()?.strip_prefix("bytes ")?.split_once('/'));
+    named.is_some_and(|(range, _)| asked == Some(range))
 }
 
 /// Where an answer sends us, if it does. What S3 says of regions is for its adapter.
@@ -399,6 +422,17 @@ fn causes<'e>(e: &'e reqwest::Error) -> impl Iterator<Item = &'e (dyn std::error
         let wrapped = e.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
         wrapped.map(|w| w as &(dyn std::error::Error + 'static)).or_else(|| e.source())
     })
+}
+
+fn certificate_advice(why: &rustls::CertificateError) -> &'static str {
+    use rustls::CertificateError as E;
+    match why {
+        E::Expired | E::ExpiredContext { .. } | E::NotValidYet | E::NotValidYetContext { .. } => {
+            "check this device's clock, or renew the server's certificate"
+        }
+        E::NotValidForName | E::NotValidForNameContext { .. } => "the URL must have a name that the certificate has",
+        _ => "a certificate of your own needs its issuer's PEM text as ca in the credentials: see docs/targets.md",
+    }
 }
 
 fn speaks_no_tls(e: &(dyn std::error::Error + 'static)) -> bool {

@@ -376,10 +376,12 @@ fn checked(ask: &Ask, answer: HttpAnswer) -> Result<HttpAnswer, WireError> {
     let ends: &[&[u8]] = match ask.method {
         Method::GET if query.contains("list-type=2") => &[b"</ListBucketResult>"],
         Method::GET if query.starts_with("versions") => &[b"</ListVersionsResult>"],
-        // The second name is what some servers say.
+        // A second name is what some servers say.
         Method::GET if query.contains("max-parts=") => &[b"</ListPartsResult>", b"</ListPartsResponse>"],
         Method::POST if query.contains("uploadId=") => &[b"</CompleteMultipartUploadResult>"],
-        Method::POST if query.contains("uploads") => &[b"</InitiateMultipartUploadResult>"],
+        Method::POST if query.contains("uploads") => {
+            &[b"</InitiateMultipartUploadResult>", b"</InitiateMultipartUpload>"]
+        }
         _ => return Ok(answer),
     };
     if ends.iter().any(|end| answer.body.trim_ascii_end().ends_with(end)) {

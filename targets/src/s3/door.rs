@@ -167,12 +167,15 @@ fn learn(ways: &Ways, knock: &Knock, e: &WireError) -> Option<Ways> {
     let about_signatures = status.is_redirection() || matches!(status.as_u16(), 400 | 401 | 403);
     if let Some(region) = region.as_ref().filter(|_| about_signatures) {
         better.region.clone_from(region);
-        if let Some(tail) = AMAZON.iter().find(|tail| ways.host.ends_with(*tail)) {
+        // A mere refusal names the region too. It must not lead away from a private or an IPv6 endpoint.
+        let elsewhere = status.is_redirection() || *region != ways.region;
+        if let Some(tail) = AMAZON.iter().find(|tail| elsewhere && split(&ways.host).0.ends_with(*tail)) {
             better.host = format!("s3.{region}{tail}");
         }
     }
     better.named_host |= NAMED_HOST.contains(&code.as_str());
-    better.plain_puts |= status.as_u16() == 501 && knock.headers.contains_key(header::IF_NONE_MATCH);
+    let unknown = status.as_u16() == 501 || code == "NotImplemented";
+    better.plain_puts |= unknown && knock.headers.contains_key(header::IF_NONE_MATCH);
     (better != *ways).then_some(better)
 }
 
@@ -235,11 +238,16 @@ mod checks {
         assert_eq!(learn(&first, &knock, &said(301, "PermanentRedirect", Some("eu-west-1"))), Some(moved.clone()));
         assert_eq!(learn(&moved, &knock, &said(403, "AccessDenied", Some("eu-west-1"))), None);
         assert_eq!(learn(&first, &knock, &said(404, "NoSuchKey", Some("eu-west-1"))), None);
+        let dual = ways("s3.dualstack.eu-west-1.amazonaws.com", "eu-west-1", false, false);
+        assert_eq!(learn(&dual, &knock, &said(403, "AccessDenied", Some("eu-west-1"))), None);
+        let with_port = ways("s3.amazonaws.com:443", "us-east-1", false, false);
+        assert_eq!(learn(&with_port, &knock, &said(301, "PermanentRedirect", Some("eu-west-1"))), Some(moved));
         let named = learn(&first, &knock, &said(403, "SecondLevelDomainForbidden", None));
         assert_eq!(named, Some(ways("s3.amazonaws.com", "us-east-1", true, false)));
         assert_eq!(learn(&first, &knock, &said(501, "NotImplemented", None)), None);
         knock.headers.insert(header::IF_NONE_MATCH, HeaderValue::from_static("*"));
         assert!(learn(&first, &knock, &said(501, "NotImplemented", None)).unwrap().plain_puts);
+        assert!(learn(&first, &knock, &said(400, "NotImplemented", None)).unwrap().plain_puts);
         assert_eq!(learn(&first, &knock, &said(403, "AccessDenied", None)), None);
     }
 

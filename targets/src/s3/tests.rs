@@ -2,6 +2,7 @@
 
 mod locked;
 mod locking;
+pub(crate) mod others;
 mod server;
 mod ways;
 
@@ -92,15 +93,24 @@ fn s3_passes_the_conformance_suite() {
 fn transient_faults_change_nothing_over_s3() {
     let server = Server::start();
     let relay = Relay::before(server.port);
-    let (id, url) = (made(&server).0, relayed_url(&relay));
+    let (id, url) = (made(&server).0, url_at(relay.port()));
     relayed::survives(&relay, &|| {
         Box::new(S3Target::open(&url, Some(id), Some(&credentials())).unwrap()) as Box<dyn Target>
     });
     assert_eq!(server.loose_parts(), 0);
 }
 
-fn relayed_url(relay: &Relay) -> S3Url {
-    match format!("s3+http://127.0.0.1:{}/{BUCKET}/zone%20one/x", relay.port()).parse().unwrap() {
+#[test]
+fn every_request_survives_each_passing_answer() {
+    let server = Server::start();
+    let relay = Relay::before(server.port);
+    let (id, url) = (made(&server).0, url_at(relay.port()));
+    relayed::survives_everywhere(&relay, &|| Box::new(S3Target::open(&url, Some(id), Some(&credentials())).unwrap()));
+    assert_eq!(server.loose_parts(), 0);
+}
+
+fn url_at(port: u16) -> S3Url {
+    match format!("s3+http://127.0.0.1:{port}/{BUCKET}/zone%20one/x").parse().unwrap() {
         Url::S3(url) => url,
         other => panic!("{other}"),
     }

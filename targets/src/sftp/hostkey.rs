@@ -13,11 +13,11 @@ pub(super) fn known(text: &str) -> Option<String> {
     // Somebody's whole file: only what it says of this host counts, and `ssh` finds that.
     let several = hosts.len() > 1;
     let show = |l: &Line<'_>| {
-        let hosts = if several { l.hosts? } else { "*" };
+        let hosts = l.hosts.filter(|_| several).unwrap_or("*");
         let mark = l.mark.map(|m| format!("{m} ")).unwrap_or_default();
-        Some(format!("{mark}{hosts} {} {}\n", l.kind, l.key))
+        format!("{mark}{hosts} {} {}\n", l.kind, l.key)
     };
-    let all: String = lines.iter().filter_map(show).collect();
+    let all: String = lines.iter().map(show).collect();
     (!all.is_empty()).then_some(all)
 }
 

@@ -40,12 +40,17 @@ fn err<T>(r: Result<T, TargetError>) -> TargetError {
 
 /// `None` where its server is not installed.
 pub(crate) fn conformance_results() -> Option<Vec<conformance::CheckResult>> {
-    let server = Sshd::start()?;
+    Some(results(&Sshd::start()?))
+}
+
+pub(crate) fn over_rclone() -> Option<Vec<conformance::CheckResult>> {
+    Some(results(&Sshd::rclone()?))
+}
+
+fn results(server: &Sshd) -> Vec<conformance::CheckResult> {
     let id = TargetId::random();
-    SftpTarget::create(&url(&server), id, Existing::Refuse, Some(&right(&server))).unwrap();
-    Some(conformance::run(&|| {
-        Box::new(SftpTarget::open(&url(&server), Some(id), Some(&right(&server))).unwrap()) as Box<dyn Target>
-    }))
+    SftpTarget::create(&url(server), id, Existing::Refuse, Some(&right(server))).unwrap();
+    conformance::run(&|| Box::new(SftpTarget::open(&url(server), Some(id), Some(&right(server))).unwrap()))
 }
 
 #[test]
@@ -196,6 +201,20 @@ fn a_host_key_is_taken_as_ssh_keyscan_prints_it() {
         Credentials::of(pairs.into_iter().chain([("host_key", host_key)]))
     };
     SftpTarget::create(&url(&server), TargetId::random(), Existing::Refuse, Some(&given(&said))).unwrap();
+    let hashed = std::process::Command::new("ssh-keyscan").args(["-H", "-p", &port, "127.0.0.1"]).output().unwrap();
+    let hashed = String::from_utf8(hashed.stdout).unwrap();
+    let (host, stranger) = (server.read("host.pub"), server.read("stranger.pub"));
+    for (text, trusted) in [
+        (hashed.clone(), true),
+        (format!("other {stranger}{hashed}"), true),
+        (format!("{stranger}{host}"), true),
+        (format!("other {stranger}third {stranger}{host}"), true),
+        (format!("other {host}third {stranger}"), false),
+        (format!("@revoked * {host}{said}"), false),
+    ] {
+        let opened = SftpTarget::open(&url(&server), None, Some(&given(&text)));
+        assert_eq!(opened.is_ok(), trusted, "{text}");
+    }
     let e = err(SftpTarget::open(&url(&server), None, Some(&given("127.0.0.1"))));
     assert!(e.to_string().contains("host_key") && e.to_string().contains("ssh-keyscan 127.0.0.1"), "{e}");
 }

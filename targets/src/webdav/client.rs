@@ -15,7 +15,7 @@ use quick_xml::events::Event;
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
 use crate::limits::{ANSWER_LEN_MAX, NAMES_MAX, PART_LEN};
-use crate::net::{Ask, HttpAnswer, Patience, Wire, WireError};
+use crate::net::{Ask, HttpAnswer, Wire, WireError, place};
 use crate::url::WebDavUrl;
 
 /// Bytes of a listing: a folder of 8,200 parts has about 3 MiB.
@@ -106,6 +106,17 @@ impl Client {
         body: Bytes,
         answer_max: u64,
     ) -> Result<HttpAnswer, WireError> {
+        self.wire.ask(&self.request(method, path, headers, body, answer_max)?).await
+    }
+
+    fn request(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(header::HeaderName, &str)],
+        body: Bytes,
+        answer_max: u64,
+    ) -> Result<Ask, WireError> {
         let nonsense = || WireError::Nonsense("the request cannot be made".to_owned());
         let mut all = HeaderMap::new();
         if let Some(auth) = &self.auth {
@@ -117,7 +128,7 @@ impl Client {
         let method = Method::from_bytes(method.as_bytes()).map_err(|_| nonsense())?;
         let url =
             if path.is_empty() { self.base.clone() } else { format!("{}/{path}", self.base.trim_end_matches('/')) };
-        self.wire.ask(&Ask { method, url, headers: all, body, answer_max }).await
+        Ok(Ask { method, url, headers: all, body, answer_max })
     }
 
     /// A whole file of at most `limit` bytes.
@@ -163,21 +174,19 @@ impl Client {
 
     /// Puts a whole file, over one that is there. Folders on the way are made.
     pub async fn put(&self, op: Op, what: &str, path: &str, bytes: Bytes) -> Result<(), TargetError> {
-        let put = || self.ask("PUT", path, &[], bytes.clone(), ANSWER_LEN_MAX);
+        let put = self.request("PUT", path, &[], bytes, ANSWER_LEN_MAX).map_err(|e| e.to_target(op, what))?;
         if let Some((folder, _)) = path.rsplit_once('/') {
             self.make(op, what, folder).await?;
             // If the folder was deleted, nginx answers 500, which looks like a passing error.
-            match Patience::Short.with(put()).await {
+            match self.wire.ask_doubting(&put, Some(StatusCode::INTERNAL_SERVER_ERROR)).await {
                 Ok(_) => return Ok(()),
-                Err(e)
-                    if e.passes()
-                        || matches!(&e, WireError::Status { status, .. } if matches!(status.as_u16(), 404 | 409)) => {}
+                Err(WireError::Status { status, .. }) if matches!(status.as_u16(), 404 | 409 | 500) => {}
                 Err(e) => return Err(e.to_target(op, what)),
             }
             self.made().clear();
             self.make(op, what, folder).await?;
         }
-        put().await.map(|_| ()).map_err(|e| e.to_target(op, what))
+        self.wire.ask(&put).await.map(|_| ()).map_err(|e| e.to_target(op, what))
     }
 
     /// Puts a file where none is; what is there stays.
@@ -240,6 +249,25 @@ impl Client {
         Ok(())
     }
 
+    /// Refuses a web server that takes files but cannot list them.
+    pub async fn must_list(&self, op: Op, what: &str) -> Result<(), TargetError> {
+        match self.propfind(place::ZONES).await {
+            Err(WireError::Status { status, .. }) if matches!(status.as_u16(), 405 | 501) => {
+                let reason = "it cannot list: WebDAV is off in this folder, or nginx lacks dav_ext_methods PROPFIND";
+                Err(TargetError::Protocol { op, what: what.to_owned(), reason: reason.to_owned() })
+            }
+            // Servers answer in many ways about a folder that is not there yet.
+            _ => Ok(()),
+        }
+    }
+
+    async fn propfind(&self, folder: &str) -> Result<HttpAnswer, WireError> {
+        let headers =
+            [(header::HeaderName::from_static("depth"), "1"), (header::CONTENT_TYPE, "application/xml; charset=utf-8")];
+        self.ask("PROPFIND", &format!("{folder}/"), &headers, Bytes::from_static(LIST.as_bytes()), LISTING_LEN_MAX)
+            .await
+    }
+
     /// Makes the target's own folder and those above it, as far as the server lets us.
     pub async fn make_root(&self, op: Op, what: &str) -> Result<(), TargetError> {
         let mut url = self.server.clone();
@@ -274,17 +302,13 @@ impl Client {
 
     /// The entries of a folder; `None` if it is missing.
     pub async fn try_list(&self, op: Op, folder: &str) -> Result<Option<Vec<DavEntry>>, TargetError> {
-        let headers =
-            [(header::HeaderName::from_static("depth"), "1"), (header::CONTENT_TYPE, "application/xml; charset=utf-8")];
-        let path = format!("{folder}/");
-        let answer =
-            match self.ask("PROPFIND", &path, &headers, Bytes::from_static(LIST.as_bytes()), LISTING_LEN_MAX).await {
-                Ok(answer) => answer,
-                Err(e) => match e.to_target(op, folder) {
-                    TargetError::NotFound { .. } => return Ok(None),
-                    e => return Err(e),
-                },
-            };
+        let answer = match self.propfind(folder).await {
+            Ok(answer) => answer,
+            Err(e) => match e.to_target(op, folder) {
+                TargetError::NotFound { .. } => return Ok(None),
+                e => return Err(e),
+            },
+        };
         let nonsense = |reason: &str| TargetError::Protocol { op, what: folder.to_owned(), reason: reason.to_owned() };
         if answer.status.as_u16() != 207 {
             return Err(nonsense("it does not answer as WebDAV does"));
@@ -293,11 +317,15 @@ impl Client {
     }
 }
 
-/// A removal can fail because a file in the folder is locked, and only its answer's text says so.
+/// Finds failures that only the text of an answer shows: a locked file in a removal, and a listing that broke off.
 fn looked_at(ask: &Ask, answer: HttpAnswer) -> Result<HttpAnswer, WireError> {
     let locked = |body: &[u8]| body.windows(5).any(|w| w == b" 423 ");
     if ask.method == Method::DELETE && answer.status == StatusCode::MULTI_STATUS && locked(&answer.body) {
         return Err(WireError::status(StatusCode::LOCKED, String::new()));
+    }
+    // If a file vanishes meanwhile, servers built on Go's library close the XML in good form and append the error.
+    if answer.status == StatusCode::MULTI_STATUS && answer.body.trim_ascii_end().ends_with(b"Internal Server Error") {
+        return Err(WireError::Short);
     }
     Ok(answer)
 }

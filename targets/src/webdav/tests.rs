@@ -1,7 +1,6 @@
-//! The adapter against Apache's mod_dav and nginx.
+//! The adapter against real servers.
 
-mod apache;
-mod nginx;
+mod servers;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,9 +8,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 
-use self::apache::{Apache, PASSWORD, USER};
-use self::nginx::Nginx;
+use self::servers::{NGINX, PASSWORD, PLAIN_PASSWORD, USER};
 use super::WebDavTarget;
+use crate::conformance::program::Program;
 use crate::conformance::{self, Outcome, relayed};
 use crate::credentials::Credentials;
 use crate::errors::{Retry, TargetError};
@@ -26,7 +25,7 @@ fn credentials() -> Credentials {
     Credentials::of([("user", USER), ("password", PASSWORD)])
 }
 
-fn url(server: &Apache) -> WebDavUrl {
+fn url(server: &Program) -> WebDavUrl {
     folder(server.port)
 }
 
@@ -50,21 +49,26 @@ struct Dav {
     port: u16,
     files: PathBuf,
     credentials: Credentials,
-    _server: Box<dyn std::any::Any>,
+    _server: Program,
 }
 
 impl Dav {
-    fn apache() -> Option<Dav> {
-        let server = Apache::start()?;
+    fn of(server: Program, password: &str) -> Dav {
         let files = server.dir.path().join("files/my dav/backups");
-        Some(Dav { port: server.port, files, credentials: credentials(), _server: Box::new(server) })
+        let credentials = Credentials::of([("user", USER), ("password", password)]);
+        Dav { port: server.port, files, credentials, _server: server }
+    }
+
+    fn apache() -> Option<Dav> {
+        Some(Dav::of(servers::apache()?, PASSWORD))
     }
 
     fn nginx() -> Option<Dav> {
-        let server = Nginx::start("client_max_body_size 16m;")?;
-        let files = server.dir.path().join("files/my dav/backups");
-        let credentials = Credentials::of([("user", nginx::USER), ("password", nginx::PASSWORD)]);
-        Some(Dav { port: server.port, files, credentials, _server: Box::new(server) })
+        Dav::nginx_with(NGINX)
+    }
+
+    fn nginx_with(settings: &str) -> Option<Dav> {
+        Some(Dav::of(servers::nginx(settings)?, PLAIN_PASSWORD))
     }
 
     /// A new target, reached through this port.
@@ -93,7 +97,14 @@ pub(crate) fn over_apache() -> Option<Vec<conformance::CheckResult>> {
     Dav::apache().map(|dav| dav.results())
 }
 
-/// The same of nginx.
+pub(crate) fn over_lighttpd() -> Option<Vec<conformance::CheckResult>> {
+    Some(Dav::of(servers::lighttpd()?, PLAIN_PASSWORD).results())
+}
+
+pub(crate) fn over_rclone() -> Option<Vec<conformance::CheckResult>> {
+    Some(Dav::of(servers::rclone()?, PASSWORD).results())
+}
+
 pub(crate) fn over_nginx() -> Option<Vec<conformance::CheckResult>> {
     Dav::nginx().map(|dav| dav.results())
 }
@@ -120,6 +131,49 @@ fn transient_faults_change_nothing_over_apache() {
 #[test]
 fn transient_faults_change_nothing_over_nginx() {
     Dav::nginx().iter().for_each(Dav::survives);
+}
+
+#[test]
+fn every_request_survives_each_passing_answer() {
+    let Some(dav) = Dav::nginx() else { return };
+    dav.create(dav.port);
+    let relay = Relay::before(dav.port);
+    relayed::survives_everywhere(&relay, &|| Box::new(dav.open(relay.port())) as Box<dyn Target>);
+}
+
+#[test]
+fn a_put_that_is_throttled_for_long_is_the_only_request_sent_again() {
+    let Some(dav) = Dav::nginx() else { return };
+    let (relay, alias) = (Relay::before(dav.port), ZoneAlias::random());
+    let target = dav.create(relay.port());
+    target.put_object(alias, ObjectName::Pointer, b"old").unwrap();
+    relay.breaks(2, &[Fault::Says(429, ""); 7]);
+    target.put_object(alias, ObjectName::Pointer, b"new").unwrap();
+    let methods: Vec<String> = relay.seen().0.into_iter().map(|(method, ..)| method).collect();
+    assert_eq!(methods, [&["PROPFIND"][..], &["PUT"; 8]].concat());
+    // nginx answers 500 where a folder is gone. Waiting would not help.
+    std::fs::remove_dir_all(dav.files.join("zones")).unwrap();
+    target.put_object(alias, ObjectName::Pointer, b"again").unwrap();
+}
+
+#[test]
+fn a_server_that_cannot_list_is_refused_by_name_and_left_as_it_was() {
+    let Some(dav) = Dav::nginx_with("dav_methods PUT DELETE MKCOL;") else { return };
+    let e = err(WebDavTarget::create(&folder(dav.port), TargetId::random(), Existing::Refuse, Some(&dav.credentials)));
+    assert!(e.to_string().contains("dav_ext_methods PROPFIND"), "{e}");
+    assert!(!dav.files.parent().unwrap().exists());
+}
+
+#[test]
+fn a_listing_that_broke_off_in_good_form_is_asked_for_again() {
+    let Some(dav) = Dav::nginx() else { return };
+    let (port, alias, listings) = (dav.port, ZoneAlias::random(), AtomicU32::new(0));
+    dav.create(port).put_object(alias, ObjectName::Pointer, b"head").unwrap();
+    let server = Served::start(move |r| match r.method == "PROPFIND" && listings.fetch_add(1, Ordering::SeqCst) == 0 {
+        true => answer(207, &[], r#"<D:multistatus xmlns:D="DAV:"></D:multistatus>Internal Server Error"#),
+        false => r.pass_on(port),
+    });
+    assert_eq!(dav.open(server.port).list_zones().unwrap(), [alias]);
 }
 
 /// A sector of two parts.
@@ -217,10 +271,8 @@ fn locked_leftovers_of_another_writer_do_not_block_a_removal() {
 
 #[test]
 fn a_server_that_takes_no_part_is_named_with_its_setting() {
-    let Some(server) = Nginx::start("client_max_body_size 1m;") else { return };
-    let credentials = Credentials::of([("user", nginx::USER), ("password", nginx::PASSWORD)]);
-    let target =
-        WebDavTarget::create(&folder(server.port), TargetId::random(), Existing::Refuse, Some(&credentials)).unwrap();
+    let Some(dav) = Dav::nginx_with(&NGINX.replace("16m", "1m")) else { return };
+    let target = dav.create(dav.port);
     let writer = target.open(ZoneAlias::random(), CopyId::random()).unwrap();
     let data = bytes(PART_LEN as usize);
     let e = writer.write_at(0, &data).and_then(|()| writer.seal(PART_LEN)).unwrap_err();
@@ -237,7 +289,7 @@ fn webdav_passes_the_conformance_suite() {
 
 #[test]
 fn a_long_sector_is_a_run_of_parts_and_another_process_goes_on_with_it() {
-    let Some(server) = Apache::start() else { return };
+    let Some(server) = servers::apache() else { return };
     let target =
         WebDavTarget::create(&url(&server), TargetId::random(), Existing::Refuse, Some(&credentials())).unwrap();
     let (alias, copy) = (ZoneAlias::random(), CopyId::random());
@@ -281,7 +333,7 @@ fn a_long_sector_is_a_run_of_parts_and_another_process_goes_on_with_it() {
 
 #[test]
 fn wrong_credentials_and_a_missing_server_are_errors() {
-    let Some(server) = Apache::start() else { return };
+    let Some(server) = servers::apache() else { return };
     let target =
         WebDavTarget::create(&url(&server), TargetId::random(), Existing::Refuse, Some(&credentials())).unwrap();
     let wrong = Credentials::of([("user", USER), ("password", "hunter2-hunter3")]);

@@ -191,3 +191,32 @@ fn a_server_without_tls_is_told_apart_and_the_right_url_is_named() {
     assert!(e.to_string().contains("s3+http://127.0.0.1:9/b"), "{e}");
     assert_eq!(count.load(Ordering::SeqCst), 1, "to ask again is of no use");
 }
+
+#[test]
+fn a_certificate_of_ones_own_is_trusted_as_ca_and_its_refusal_says_so() {
+    use std::io::{BufRead, BufReader, Write};
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let key = own.signing_key.serialize_der().try_into().unwrap();
+    let tls = rustls::ServerConfig::builder_with_provider(crate::server::provider());
+    let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let tls = Arc::new(tls.with_single_cert(vec![own.cert.der().clone()], key).unwrap());
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        for stream in listener.incoming().map(Result::unwrap) {
+            let mut stream = rustls::StreamOwned::new(rustls::ServerConnection::new(tls.clone()).unwrap(), stream);
+            if BufReader::new(&mut stream).lines().map_while(Result::ok).any(|line| line.is_empty()) {
+                stream.write_all(&answer(200, &[], "yes")).unwrap();
+            }
+        }
+    });
+    let get = |host: &str, credentials| {
+        let wire = Arc::new(Wire::new(credentials, "webdav://x", |_, answer| Ok(answer)).unwrap());
+        let got = ask(&wire, Patience::Short, Method::GET, format!("https://{host}:{port}/x"), "");
+        got.map(|answer| answer.body).map_err(|e| e.to_string())
+    };
+    let ca = Credentials::of([("ca", own.cert.pem().as_str())]);
+    assert_eq!(get("127.0.0.1", Some(&ca)).unwrap(), "yes");
+    assert!(get("127.0.0.1", None).unwrap_err().contains("as ca in the credentials"));
+    assert!(get("localhost", Some(&ca)).unwrap_err().contains("a name that the certificate has"));
+}

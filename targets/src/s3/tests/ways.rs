@@ -1,6 +1,7 @@
 //! Buckets that want to be asked in other ways: a server with a switch for each. URL and keys alone are given.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::server::{BUCKET, Server};
 use super::{S3Target, credentials, err};
@@ -8,7 +9,7 @@ use crate::conformance::{self, Outcome};
 use crate::errors::TargetError;
 use crate::marker::Existing;
 use crate::net::served::{Request, Served, answer};
-use crate::target::Target;
+use crate::target::{ObjectName, Target};
 use crate::url::{S3Url, Url};
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 
@@ -86,7 +87,7 @@ fn url(served: &Served, folder: &str) -> S3Url {
 fn every_style_of_bucket_passes_the_suite_with_url_and_keys_alone() {
     let server = Arc::new(Server::start());
     // A sample in the ordinary run, in which each switch is on and off.
-    let all = std::env::var_os("ZONEWARD_ALL_SERVERS").is_some();
+    let all = conformance::program::all_servers();
     for (i, ways) in Ways::all().enumerate().filter(|(i, _)| all || [0b00000, 0b11111, 0b01011, 0b10100].contains(i)) {
         let served = ways.before(&server);
         let url = url(&served, &format!("zone-{i}"));
@@ -97,6 +98,30 @@ fn every_style_of_bucket_passes_the_suite_with_url_and_keys_alone() {
             Box::new(target) as Box<dyn Target>
         });
         assert!(results.iter().all(|r| r.outcome == Outcome::Passed), "{ways:?}: {}", conformance::report(&results));
+    }
+}
+
+#[test]
+fn in_all_32_settings_each_way_costs_one_refusal_and_is_then_kept() {
+    let server = Server::start();
+    for (i, ways) in Ways::all().enumerate() {
+        let (port, refusals) = (server.port, Arc::new(AtomicU32::new(0)));
+        let count = refusals.clone();
+        let served = Served::start(move |r| {
+            let Some(own) = ways.refuse(&r) else { return r.pass_on(port) };
+            count.fetch_add((!own.starts_with(b"HTTP/1.1 200")).into(), Ordering::SeqCst);
+            own
+        });
+        let url = url(&served, &format!("zone-{i}"));
+        let target = S3Target::create(&url, TargetId::random(), Existing::Refuse, Some(&credentials())).unwrap();
+        target.lock_for(60);
+        let (alias, copy) = (ZoneAlias::random(), CopyId::random());
+        super::put(&target, alias, copy, b"bytes").unwrap();
+        target.put_object(alias, ObjectName::Pointer, b"head").unwrap();
+        assert_eq!(super::read(&target, alias, copy), b"bytes");
+        target.remove(alias, copy).unwrap();
+        let lessons: u32 = [ways.named_host, ways.region, ways.plain_puts].map(u32::from).iter().sum();
+        assert_eq!(refusals.load(Ordering::SeqCst), lessons, "{ways:?}");
     }
 }
 
