@@ -35,3 +35,49 @@ tests:
           - exp_labels: {target: full, severity: warning}
             exp_annotations:
               summary: "The target full is full, or will be within 30 days at this rate: zoneward target ls"
+  # Two nodes report each trouble, and each is one alert.
+  - interval: 30m
+    input_series:
+      - {series: 'zoneward_last_checkpoint_timestamp_seconds{instance="a",source="mail"}', values: '-200000x60'}
+      - {series: 'zoneward_last_checkpoint_timestamp_seconds{instance="b",source="mail"}', values: '-200000x60'}
+      - {series: 'zoneward_last_checkpoint_success{instance="a",source="mail"}', values: '0x60'}
+      - {series: 'zoneward_last_checkpoint_success{instance="b",source="mail"}', values: '0x60'}
+      - {series: 'zoneward_copies_present{instance="a",source="mail"}', values: '1x60'}
+      - {series: 'zoneward_copies_present{instance="b",source="mail"}', values: '1x60'}
+      - {series: 'zoneward_copies_wanted{instance="a",source="mail"}', values: '2x60'}
+      - {series: 'zoneward_copies_wanted{instance="b",source="mail"}', values: '2x60'}
+      - {series: 'zoneward_target_up{instance="a",target="usb"}', values: '0x60'}
+      - {series: 'zoneward_target_up{instance="b",target="usb"}', values: '0x60'}
+      - {series: 'zoneward_sectors{instance="a",target="usb",state="lost"}', values: '1x60'}
+      - {series: 'zoneward_sectors{instance="b",target="usb",state="lost"}', values: '1x60'}
+      - {series: 'zoneward_audit_oldest_timestamp_seconds{instance="a",target="usb"}', values: '-4000000x60'}
+      - {series: 'zoneward_audit_oldest_timestamp_seconds{instance="b",target="usb"}', values: '-4000000x60'}
+      - {series: 'zoneward_node_up{instance="a",node="c"}', values: '0x60'}
+      - {series: 'zoneward_node_up{instance="b",node="c"}', values: '0x60'}
+      - {series: 'zoneward_node_up{instance="a",node="a"}', values: '1x60'}
+      - {series: 'zoneward_node_up{instance="b",node="a"}', values: '1x60'}
+      - {series: 'zoneward_trouble{instance="a",kind="sudden-change",subject="mail",severity="error"}', values: '1x60'}
+      - {series: 'zoneward_trouble{instance="b",kind="sudden-change",subject="mail",severity="error"}', values: '1x60'}
+      - {series: 'zoneward_trouble{instance="a",kind="clock-wrong",subject="b",severity="warning"}', values: '1x60'}
+      - {series: 'zoneward_trouble{instance="b",kind="clock-wrong",subject="b",severity="warning"}', values: '1x60'}
+      - {series: 'zoneward_trouble{instance="a",kind="target-away",subject="usb",severity="warning"}', values: '1x60'}
+      - {series: 'zoneward_trouble{instance="b",kind="target-away",subject="usb",severity="warning"}', values: '1x60'}
+      - {series: 'zoneward_trouble{instance="a",kind="one-site",severity="info"}', values: '1x60'}
+      - {series: 'zoneward_trouble{instance="b",kind="one-site",severity="info"}', values: '1x60'}
+      # The third node is cut off, and Prometheus still reaches it.
+      - {series: 'zoneward_node_up{instance="c",node="a"}', values: '0x60'}
+      - {series: 'zoneward_node_up{instance="c",node="c"}', values: '1x60'}
+      - {series: 'zoneward_build_info{instance="c"}', values: '1x60'}
+    promql_expr_test:
+      - eval_time: 25h
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="ZonewardBackupOld"}', value: 1}
+          - {labels: '{alertname="ZonewardSourceLeftOut"}', value: 1}
+          - {labels: '{alertname="ZonewardCopiesMissing"}', value: 1}
+          - {labels: '{alertname="ZonewardTargetDown"}', value: 1}
+          - {labels: '{alertname="ZonewardCopiesBad"}', value: 1}
+          - {labels: '{alertname="ZonewardAuditOld"}', value: 1}
+          - {labels: '{alertname="ZonewardNodeDown"}', value: 1}
+          - {labels: '{alertname="ZonewardTrouble"}', value: 1}
+          - {labels: '{alertname="ZonewardDataInDanger"}', value: 1}
