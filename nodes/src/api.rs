@@ -30,6 +30,7 @@ mod steps;
 mod stream;
 mod times;
 pub(crate) mod token;
+mod troubles;
 mod views;
 mod waits;
 mod writes;
@@ -71,6 +72,7 @@ pub struct Api {
     rates: rate::Rates,
     failures: rate::Failures,
     times: times::Times,
+    tally: metrics::tally::Tally,
     events: Arc<events::Events>,
     noticed: noticed::Noticed,
 }
@@ -91,6 +93,7 @@ impl Api {
             rates: rate::Rates::default(),
             failures: rate::Failures::default(),
             times: times::Times::default(),
+            tally: metrics::tally::Tally::default(),
             events: Arc::default(),
             noticed: noticed::Noticed::default(),
         }

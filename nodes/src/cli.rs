@@ -80,7 +80,7 @@ pub struct Global {
     /// Show no progress, not even on a terminal
     #[arg(long, global = true)]
     pub no_progress: bool,
-    /// Language of `status` and `top`: en or zh-CN [default: from LC_ALL, LC_MESSAGES or LANG]
+    /// Language of `status`, `top` and `doctor`: en or zh-CN [default: from LC_ALL, LC_MESSAGES or LANG]
     #[arg(long, global = true, value_name = "LANG", value_parser = crate::words::Lang::parse)]
     pub lang: Option<crate::words::Lang>,
     /// Write a log of this level to standard error [default: info for `up` and `target serve`, else off]
@@ -143,6 +143,12 @@ pub enum Command {
     Status,
     /// Show the status live, until Ctrl-C
     Top,
+    /// Check this device's service, network, targets, sources and home, and say how to mend what is wrong
+    Doctor {
+        /// Also write a new JSON file for a bug report. It holds no secrets, names, paths or addresses
+        #[arg(long, value_name = "FILE")]
+        bundle: Option<PathBuf>,
+    },
     /// Run this node until Ctrl-C. It makes scheduled backups and shares the work with other nodes
     Up(UpArgs),
     /// Add this device to a zone. Needs a code from `node invite` on another node

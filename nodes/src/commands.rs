@@ -4,6 +4,7 @@ mod backup;
 mod browse;
 mod check;
 mod dfs;
+mod doctor;
 mod find_zone;
 mod forget;
 mod init;
@@ -188,6 +189,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Tag(a) => forget::tag(g, out, &a),
         Command::Status => status::status(g, out),
         Command::Top => status::top(g, out),
+        Command::Doctor { bundle } => doctor::doctor(g, out, bundle.as_deref()),
         Command::Up(a) if a.check => up::check(g, out),
         Command::Up(a) => up::up(g, out, &a),
         Command::Join(a) => up::join(g, out, &a),
@@ -231,7 +233,7 @@ First steps
   zoneward restore latest --to ~/restored     get the files back
 
 Look      status · checkpoints · ls · find · versions · diff · cat
-Keep      backup · check · source · target · sector · user · forget · prune · retention
+Keep      backup · check · doctor · source · target · sector · user · forget · prune · retention
 Recover   restore · rollback · mount · recover · key
 Programs  token (the REST API of zoneward up)
 Other     completions · man · --help

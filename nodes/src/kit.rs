@@ -6,6 +6,7 @@
 //! Names and URLs may come from strangers; nothing in them becomes markup or moves a terminal's cursor.
 
 pub mod file;
+pub(crate) mod proof;
 
 use qrcode::render::svg;
 use qrcode::{EcLevel, QrCode};

@@ -11,10 +11,11 @@
 //! | `commands` | the code of each command |
 //! | [`cli`] | commands, options and help texts |
 //! | [`api`] | the REST API |
+//! | `troubles` | the list of what is wrong. `words` has its sentences |
 //! | [`daemon`] | a running node, and its socket for the command line |
 //! | `translate` | a number and advice for each error of the other crates |
 //! | [`kit`] | the recovery kit |
-//! | [`words`] | the levels of `status`, in English and Chinese |
+//! | [`words`] | levels and troubles, in English and Chinese |
 //! | `sources` | paths and patterns as a person gives them |
 //! | [`errors`] | [`Failure`], and the table of error numbers |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
@@ -39,6 +40,7 @@ mod sources;
 mod summary;
 mod terms;
 mod translate;
+mod troubles;
 pub mod units;
 mod window;
 pub mod words;

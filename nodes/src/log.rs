@@ -4,6 +4,8 @@
 //! Whoever logs never waits for standard error: a terminal that stands still must not hold up a heartbeat. Lines go through a
 //! queue; where it is full, they are counted and left out.
 
+pub mod recent;
+
 use std::borrow::Cow;
 use std::fmt::{Debug, Write as _};
 use std::io;
@@ -84,7 +86,7 @@ pub fn start(level: Level, format: Format) {
     if let Err(e) = thread {
         return tell(&format!("warning: there is no log: {e}"));
     }
-    let all = tracing_subscriber::registry().with(levels(level)).with(Others::default());
+    let all = tracing_subscriber::registry().with(levels(level)).with(Others::default()).with(recent::Recorder);
     let begun = match format {
         Format::Text => all.with(lines().with_target(false).with_writer(move || writer.clone())).try_init(),
         Format::Json => {

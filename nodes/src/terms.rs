@@ -149,39 +149,6 @@ fn until(o: &Outlook) -> Option<String> {
     })
 }
 
-/// Warnings for a target whose paid time or room runs out soon.
-pub fn concerns(name: &str, o: &Outlook) -> Vec<String> {
-    let mut all = Vec::new();
-    if let (true, Some(at), Some(left)) = (o.ends_soon(), o.paid_until_ms, o.renew_in_days) {
-        let (at, days) = (day(at), plural(left.unsigned_abs(), "day", "days"));
-        let then = format!("then zoneward target set {name} --paid-until DATE");
-        all.push(match (o.paid_is_said, left >= 0) {
-            (true, true) => format!("target {name} is paid until {at}: renew it in {days}, {then}"),
-            (true, false) => format!("target {name} was paid until {at}, {days} ago: renew it, {then}"),
-            (false, true) => format!(
-                "target {name} lets this zone in until {at}, {days} from now: ask its operator for a new token, then \
-                 zoneward target credentials {name}"
-            ),
-            (false, false) => format!(
-                "target {name} let this zone in until {at}: ask its operator for a new token, then zoneward target \
-                 credentials {name}"
-            ),
-        });
-    }
-    if o.is_full_soon() {
-        let more = "give it more room, free space with zoneward prune, or add another target";
-        all.push(match (o.free_bytes, o.full_in_days) {
-            (Some(0) | None, _) | (_, None) => format!("target {name} is full: {more}"),
-            (Some(free), Some(days)) => format!(
-                "target {name} is full in about {} at this rate, {} are left: {more}",
-                plural(days, "day", "days"),
-                bytes(free)
-            ),
-        });
-    }
-    all
-}
-
 /// A price as JSON has it: amounts are text, so that nothing is lost.
 fn price_json(p: &Price) -> serde_json::Value {
     serde_json::json!({"amount": amount(p.micros), "currency": p.currency, "per": per(p)})
@@ -207,6 +174,7 @@ pub fn from(o: &Outlook) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::troubles::tests::outlook_texts as concerns;
 
     #[test]
     fn prices_days_and_quotas_are_read_and_an_empty_text_takes_them_away() {

@@ -3,6 +3,8 @@
 mod en;
 pub(crate) mod holds;
 pub mod next;
+pub(crate) mod rollback;
+pub(crate) mod troubles;
 mod zh;
 
 use zoneward_consensus::levels::{Cause, Level, Next};
@@ -129,4 +131,4 @@ pub fn json(ladder: Ladder, level: &Level) -> serde_json::Value {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

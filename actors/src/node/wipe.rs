@@ -47,7 +47,7 @@ const THEN: [&str; 10] = [
     super::restore_queue::FOLDER,
 ];
 /// Files that the daemon needs while it talks to the zone.
-const LAST: [&str; 14] = [
+const LAST: [&str; 16] = [
     "secrets",
     "introduction.json",
     crate::places::FILE,
@@ -56,6 +56,8 @@ const LAST: [&str; 14] = [
     "zone.redb.new",
     "incarnation",
     "credited.json",
+    "counted.json",
+    "kit-proved.json",
     super::awake::FILE,
     super::awake::NEW_FILE,
     "keys.lock",

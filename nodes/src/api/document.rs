@@ -9,7 +9,8 @@ use utoipa::OpenApi;
 use zoneward_consensus::model::Scope;
 
 use super::{
-    PROBLEM, Problem, ProblemBody, keep, levels, live, metrics, reads, restores, schedules, steps, stream, writes,
+    PROBLEM, Problem, ProblemBody, keep, levels, live, metrics, reads, restores, schedules, steps, stream, troubles,
+    writes,
 };
 
 /// Registers handlers and describes them.
@@ -42,6 +43,7 @@ endpoints!(
     live::health,
     reads::zone,
     levels::levels,
+    troubles::troubles,
     reads::nodes,
     reads::node,
     reads::sources,

@@ -9,6 +9,7 @@ use zoneward_consensus::model::State;
 
 use super::page::Look;
 use super::{Api, HttpResult, Reports, reply};
+use crate::troubles::Kind;
 use crate::words::{self, Ladder, Lang};
 
 /// Both levels of the zone.
@@ -29,6 +30,10 @@ pub struct LevelView {
     /// What it means for the data.
     pub consequence: String,
     pub reason: String,
+    /// The reason as a kind of docs/troubles.md; `all-survives` or `all-works` at level 1.
+    pub kind: &'static str,
+    #[schema(value_type = Object)]
+    pub facts: serde_json::Value,
     pub next_action: String,
     /// What to type for it.
     pub commands: Vec<String>,
@@ -43,6 +48,10 @@ pub struct FindingView {
     /// The level that it alone would lead to.
     pub number: u8,
     pub reason: String,
+    /// The reason as a kind of docs/troubles.md.
+    pub kind: &'static str,
+    #[schema(value_type = Object)]
+    pub facts: serde_json::Value,
     pub next_action: String,
     pub commands: Vec<String>,
 }
@@ -58,15 +67,19 @@ fn view(api: &Api, ladder: Ladder, level: &Level) -> LevelView {
     let of = |number, cause: &Cause| FindingView {
         number,
         reason: api.outside(&words::cause(Lang::En, cause)),
+        kind: Kind::Level(cause.clone()).name(),
+        facts: super::troubles::outside(api, Kind::Level(cause.clone()).facts()),
         next_action: words::next(Lang::En, &cause.next()).into(),
         commands: words::next::commands(&cause.next()).iter().map(|c| api.outside(c)).collect(),
     };
-    let FindingView { number, reason, next_action, commands } = of(level.number, &level.reason);
+    let FindingView { number, reason, kind, facts, next_action, commands } = of(level.number, &level.reason);
     LevelView {
         number,
         name: rung.name.into(),
         consequence: rung.consequence.into(),
         reason,
+        kind,
+        facts,
         next_action,
         commands,
         also: level.also.iter().map(|f| of(f.number, &f.cause)).collect(),

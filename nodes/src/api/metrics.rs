@@ -1,5 +1,8 @@
-//! Metrics for Prometheus. Only what the zone can tell truly; names and units as in docs/api.md. Labels are names that
-//! people gave, never ids, hashes or paths: a source is called by the last part of its path.
+//! Metrics for Prometheus. Only what the zone can tell truly; names and units as in docs/metrics.md. Labels are names
+//! that people gave, never ids, hashes or paths: a source is called by the last part of its path.
+
+mod names;
+pub mod tally;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -9,16 +12,19 @@ use actix_web::{HttpResponse, get, web};
 use zoneward_actors::node::engine::calendar::Stands;
 use zoneward_actors::node::running_steps::StepReport;
 use zoneward_consensus::levels::{DAY_MS, Levels};
-use zoneward_consensus::model::{Checkpoint, CheckpointState, CopyState, Source, Standing, State, TaskState};
+use zoneward_consensus::model::{Checkpoint, CheckpointState, CopyState, Standing, State, TaskState};
 use zoneward_consensus::raft::{Metrics, Role};
 use zoneward_consensus::terms::Outlook;
 use zoneward_sectors::ids::{NodeId, SectorId, SourceId, TargetId};
 
-use super::{Api, HttpResult, views};
-use crate::units::show_path;
+use self::names::source_names;
+use super::troubles::{Found, find};
+use super::{Api, HttpResult, Problem, views};
+use crate::troubles::{Severity, Subject, Trouble};
 
 /// Every metric: name, type, meaning.
-pub const METRICS: [(&str, &str, &str); 29] = [
+pub const METRICS: [(&str, &str, &str); 30] = [
+    ("zoneward_trouble", "gauge", "1 for each open trouble, as this node sees it"),
     ("zoneward_build_info", "gauge", "1; the release as a label"),
     ("zoneward_last_checkpoint_timestamp_seconds", "gauge", "The moment that the newest backup of a source is of"),
     (
@@ -87,6 +93,9 @@ struct Figures<'a> {
     up: BTreeMap<NodeId, bool>,
     steps: Vec<StepReport>,
     levels: Levels,
+    /// Checkpoints that were ever completed.
+    completed: u64,
+    troubles: Vec<Trouble>,
     stands: BTreeMap<String, Stands>,
     outlooks: BTreeMap<TargetId, Outlook>,
     now_ms: u64,
@@ -100,15 +109,23 @@ pub async fn metrics(api: web::Data<Api>) -> HttpResult {
     let (state, reports) = (api.node.cluster.view(), api.reports().await?);
     let now_ms = zoneward_actors::clock::now_ms();
     let up = |id: &NodeId| (*id, *id == api.node.id() || views::is_up(&reports, *id));
+    let Found { levels, outlooks, troubles } = find(api.clone(), state.clone(), reports.clone()).await?;
+    let count = {
+        let (api, state) = (api.clone(), state.clone());
+        move || api.tally.complete(&api.home, &state)
+    };
+    let completed = web::block(count).await.map_err(|_| Problem::internal("the node stops"))?;
     let figures = Figures {
+        completed,
         version: api.node.version,
         state: &state,
         raft: &api.node.cluster.metrics(),
         up: state.nodes.keys().map(up).collect(),
         steps: api.node.board.report(),
-        levels: super::levels::of_now(&api, &state, &reports),
+        levels,
+        troubles,
         stands: super::schedules::stands(&state, &reports),
-        outlooks: crate::terms::of_reports(&state, &reports, now_ms),
+        outlooks,
         now_ms,
     };
     let mut out = figures.text();
@@ -126,22 +143,23 @@ fn label(name: &str, value: &str) -> String {
     format!("{name}=\"{value}\"")
 }
 
-/// A name for each source: the last part of its path, with a number where several have the same, by age.
-fn source_names(state: &State) -> BTreeMap<SourceId, String> {
-    let mut all: Vec<&Source> = state.sources.values().collect();
-    all.sort_by_key(|s| (s.added_ms, s.id));
-    let mut used: BTreeMap<String, u32> = BTreeMap::new();
-    let name = |s: &Source| {
-        let last = s.path.rsplit(|b| *b == b'/').find(|p| !p.is_empty());
-        last.map_or_else(|| "root".to_owned(), show_path)
+/// One sample for each kind and subject, with the worst severity.
+fn of_troubles(state: &State, troubles: &[Trouble]) -> Samples {
+    let by_subject = |(id, name)| Some((Subject::source(state, state.sources.get(&id)?), name));
+    let sources: BTreeMap<Subject, String> = source_names(state).into_iter().filter_map(by_subject).collect();
+    let mut worst = BTreeMap::new();
+    for t in troubles {
+        let subject = match &t.subject {
+            Subject::Source(_) => sources.get(&t.subject).map_or("(removed)", String::as_str),
+            other => other.name(),
+        };
+        let severity = worst.entry((t.kind.name(), subject)).or_insert(t.severity);
+        *severity = t.severity.max(*severity);
+    }
+    let sample = |((kind, subject), severity): (_, Severity)| {
+        ([label("kind", kind), label("subject", subject), label("severity", severity.name())].join(","), 1.0)
     };
-    let mut numbered = |s: &&Source| {
-        let name = name(s);
-        let n = used.entry(name.clone()).or_default();
-        *n += 1;
-        (s.id, if *n == 1 { name } else { format!("{name}-{n}") })
-    };
-    all.iter().map(&mut numbered).collect()
+    worst.into_iter().map(sample).collect()
 }
 
 /// The copies on one target.
@@ -162,6 +180,7 @@ impl Figures<'_> {
         all.extend(self.of_targets());
         all.extend(self.of_schedules());
         all.extend(self.of_node());
+        all.insert("zoneward_trouble", of_troubles(self.state, &self.troubles));
         let mut out = String::new();
         for (name, kind, help) in METRICS {
             // Writing to a `String` cannot fail.
@@ -199,8 +218,9 @@ impl Figures<'_> {
             let present = layers.flat_map(|l| &l.parts).map(|p| stored.get(&p.sector).copied().unwrap_or(0)).min();
             put("zoneward_copies_present", present.map(|n| n as f64));
         }
+        // Abandoned checkpoints never leave the state.
         let abandoned = state.checkpoints.values().filter(|c| c.state == CheckpointState::Abandoned).count();
-        let results = [("complete", complete.len()), ("abandoned", abandoned)];
+        let results = [("complete", self.completed), ("abandoned", abandoned as u64)];
         let results = results.map(|(result, n)| (label("result", result), n as f64));
         all.insert("zoneward_checkpoints_total", results.into());
         all
@@ -324,6 +344,7 @@ fn looked_at(c: &Checkpoint, id: SourceId) -> Option<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::troubles::tests::kinds;
     use std::collections::BTreeSet;
 
     /// Words of ours in a text.
@@ -343,15 +364,15 @@ mod tests {
         let used = names(&alerts);
         assert!(used.len() >= 6, "{used:?}");
         assert!(used.is_subset(&known), "{:?}", used.difference(&known).collect::<Vec<_>>());
-        let page = std::fs::read_to_string(root.join("docs/api.md")).unwrap();
+        let page = std::fs::read_to_string(root.join("docs/metrics.md")).unwrap();
         let told = names(&page);
         assert_eq!(told, known);
     }
 
     #[test]
     fn prometheus_takes_the_alerts() {
-        let rules = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/alerts.yml");
-        match std::process::Command::new("promtool").args(["check", "rules"]).arg(rules).output() {
+        let config = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/prometheus.yml");
+        match std::process::Command::new("promtool").args(["check", "config"]).arg(config).output() {
             Ok(o) => assert!(o.status.success(), "{}", String::from_utf8_lossy(&o.stderr)),
             // It comes with Debian's package prometheus.
             Err(e) => eprintln!("not tried: promtool: {e}"),
@@ -387,25 +408,10 @@ mod tests {
     }
 
     #[test]
-    fn sources_are_told_apart_without_their_paths() {
-        let source = |n: u8, path: &str| Source {
-            id: SourceId([n; 16]),
-            path: path.into(),
-            priority: 0,
-            copies: None,
-            excludes: Vec::new(),
-            exclude_caches: false,
-            one_file_system: false,
-            added_ms: u64::from(10 - n),
-            grounds: Default::default(),
-            last_entries: 0,
-            nodes: Vec::new(),
-            reading: Default::default(),
-            write_only: false,
-        };
-        let all = [source(1, "/home/ann/Documents"), source(2, "/home/bob/Documents"), source(3, "/")];
-        let state = State { sources: all.into_iter().map(|s| (s.id, s)).collect(), ..State::default() };
-        let names: Vec<String> = source_names(&state).into_values().collect();
-        assert_eq!(names, ["Documents-2", "Documents", "root"]);
+    fn alerts_name_only_kinds_that_exist() {
+        let lists = include_str!("../../../deploy/alerts.yml").split("kind!~\"").skip(1);
+        let named: BTreeSet<_> = lists.flat_map(|rest| rest.split('"').next().unwrap().split('|')).collect();
+        let known: BTreeSet<_> = kinds().iter().map(|k| k.name()).collect();
+        assert!(named.len() > 5 && named.is_subset(&known), "{:?}", &named - &known);
     }
 }

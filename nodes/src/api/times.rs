@@ -28,6 +28,9 @@ fn label(method: &Method) -> &'static str {
     match *method {
         Method::GET => "GET",
         Method::POST => "POST",
+        Method::PUT => "PUT",
+        Method::HEAD => "HEAD",
+        Method::OPTIONS => "OPTIONS",
         Method::PATCH => "PATCH",
         Method::DELETE => "DELETE",
         _ => "other",
@@ -65,6 +68,14 @@ impl Times {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_method_that_is_served_has_its_own_label() {
+        let paths = crate::api::document()["paths"].as_object().unwrap();
+        for method in paths.values().flat_map(|p| p.as_object().unwrap().keys()).map(|m| m.to_uppercase()) {
+            assert_eq!(label(&method.parse().unwrap()), method);
+        }
+    }
 
     #[test]
     fn histogram_buckets_are_cumulative() {

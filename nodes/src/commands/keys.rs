@@ -193,6 +193,9 @@ fn same_words(g: &Global, out: Out, kit: Option<&Path>) -> Result<i32, Failure> 
     })?;
     stage(&zone.home, kit_for(&zone, &words, &opened.file, &kit)?.as_bytes(), &kit, &bytes)?;
     settle(&zone.home, false)?;
+    if let Err(e) = crate::kit::proof::Proof::of(zone.state()).write(&zone.home) {
+        out.warn(format!("the home cannot note that the words were tried, so status will ask for them again: {e}"));
+    }
     out.json(&serde_json::json!({
         "schema": "zoneward.key/1", "recovery_kit": crate::units::shown(&kit), "same_words": true,
         "owner_fingerprint": zone.state().zone.as_ref().map(|z| z.owner_fingerprint),

@@ -17,15 +17,9 @@ use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
 use crate::units::{bytes, count, show_path};
+use crate::words::rollback::{GO_ON, RELEASE, RELEASE_UNDONE, how_on};
 
-pub(super) use report::{concerns, maintenance};
-
-/// Help after an interrupted rollback.
-pub(super) const GO_ON: &str =
-    "zoneward rollback --apply goes on, zoneward rollback --undo brings the replaced files back";
-const RELEASE: &str =
-    "zoneward rollback --release --apply deletes the kept files, zoneward rollback --undo brings them back";
-const RELEASE_UNDONE: &str = "zoneward rollback --release --apply deletes the kept files";
+pub(super) use report::maintenance;
 
 pub fn rollback(g: &Global, out: Out, a: &RollbackArgs) -> Result<i32, Failure> {
     super::recover::refuse_while_pending(&super::home(g)?)?;
@@ -68,16 +62,6 @@ fn refuse_second(j: &Journal) -> Failure {
         false => format!("files from a rollback to checkpoint {} are still kept", j.seq),
     };
     Failure::new(table::ROLLBACK_EXISTS, what).help(how_on(j.phase))
-}
-
-/// The commands that are possible in this phase.
-fn how_on(phase: Phase) -> &'static str {
-    match phase {
-        Phase::Staging | Phase::Swapping => GO_ON,
-        Phase::Swapped => RELEASE,
-        Phase::Undoing => "zoneward rollback --undo goes on with it",
-        Phase::Undone | Phase::Releasing => RELEASE_UNDONE,
-    }
 }
 
 fn to_checkpoint(

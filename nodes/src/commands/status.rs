@@ -1,191 +1,66 @@
 //! `status`: how the zone is, what is under way, what is not yet safe, what to do about it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_actors::clock::now_ms;
-use zoneward_actors::log::chain;
-use zoneward_actors::node::engine::backlog::{MUCH_LEN, OVERDUE_MS, backed_up_ms};
 use zoneward_actors::node::running_steps::{STALLED_S, StepReport};
 use zoneward_actors::places::Places;
 use zoneward_actors::zone::Zone;
-use zoneward_consensus::command::LEVEL;
 use zoneward_consensus::keyless::with_keys;
-use zoneward_consensus::levels::{Level, Levels, levels};
-use zoneward_consensus::model::{CheckpointState, Misshown, State, TaskState};
-use zoneward_consensus::retention_rules::sudden;
-use zoneward_consensus::secrets::keepers;
-use zoneward_consensus::time::SLACK_MS;
+use zoneward_consensus::levels::{Levels, levels};
+use zoneward_consensus::model::{CheckpointState, State, TaskState};
 use zoneward_sectors::headcode::HeadCode;
-use zoneward_targets::ObjectName;
 use zoneward_transport::zone_fingerprint;
 
 use super::{node, open, schedule, serving};
 use crate::cli::Global;
 use crate::daemon::local::Status;
 use crate::errors::Failure;
-use crate::output::Out;
+use crate::output::{Out, one_line};
 use crate::seen::seen;
-use crate::units::{bytes, count, duration, local_time, plural, show_path, utc_time};
+use crate::troubles::{Here, Kind, Sight, Trouble, TroubleView, device_name, troubles};
+use crate::units::{bytes, count, duration, local_time, plural, utc_time};
 use crate::words::{self, Ladder, Lang};
 
-/// How long a target is named after it showed a wrong head, ms.
-const MISSHOWN_MS: u64 = 7 * 24 * 3_600_000;
-
-/// A clock that is off by more is named, ms. S3 refuses signatures that are 15 minutes off.
-const CLOCK_OFF_MS: u64 = 600_000;
-
-/// Problems that the levels do not cover, each with what to do.
-fn concerns(zone: &Zone, status: Option<&Status>) -> Vec<String> {
-    let state = zone.state();
-    let mut all = Vec::new();
-    for u in zone.unreachable() {
-        all.push(format!("target {} cannot be used from here: {}", u.name, chain(&u.error)));
-    }
-    if status.is_none() && state.running_on(zone.node()).next().is_some() {
-        all.push("a backup was cut: zoneward backup resumes it".into());
-    }
-    if let Some(status) = status {
-        of_node(status, &mut all);
-        if status.searching {
-            all.push("this node still looks for the others at new addresses: wait 30 s before you give them up".into());
-        }
-        of_clocks(state, status, now_ms(), &mut all);
-        of_backlog(state, status, &mut all);
-    }
-    if let Some(ms) = zone.ahead_ms() {
-        all.push(format!(
-            "the zone's dates were {} ahead of this device's clock: the next change corrects them. If the clock is \
-             wrong, set it first",
-            duration(ms as f64 / 1000.0)
-        ));
-    }
-    all.extend(super::rollback::concerns(zone));
-    if zone.home.recovery_kit().exists() {
-        all.push(format!(
-            "the recovery kit still lies in this zone ({}): print it, store it elsewhere, delete it",
-            zone.home.recovery_kit().display()
-        ));
-    }
-    for t in state.targets.values() {
-        let lately = |m: &&Misshown| now_ms().saturating_sub(m.at_ms) < MISSHOWN_MS;
-        if let Some(m) = t.misshown.as_ref().filter(lately) {
-            all.push(format!(
-                "target {} showed {} on {}: the target was rolled back, or lost data",
-                t.name,
-                m.what,
-                local_time(m.at_ms)
-            ));
-        }
-    }
-    for t in state.targets.values() {
-        if zone.target(t.id).is_some_and(|open| !open.keeps(ObjectName::SecondOwnerKey)) {
-            all.push(format!(
-                "target {} is served by an older zoneward, which keeps one copy of the owner's sealed key and lets any token \
-                 replace it: update zoneward on that server",
-                t.name
-            ));
-        }
-    }
-    for t in state.targets.values().filter(|t| t.leaving) {
-        all.push(match state.left_on(t.id) as u64 {
-            0 => format!("target {} is evacuated: zoneward target remove {}", t.name, t.name),
-            n => format!("target {} is being evacuated: {} left", t.name, plural(n, "sector is", "sectors are")),
-        });
-    }
-    let known = crate::terms::of_zone(zone, status);
-    all.extend(
-        state
-            .targets
-            .values()
-            .filter_map(|t| Some((t, known.get(&t.id)?)))
-            .flat_map(|(t, o)| crate::terms::concerns(&t.name, o)),
-    );
-    if let Some(z) = state.zone.as_ref().filter(|z| z.secret_stale) {
-        let (holders, keepers) = (z.secret_next.as_ref().map_or(0, |n| n.holders.len()), keepers(state).len());
-        all.push(format!(
-            "a node that knew the zone's secret was removed: {holders} of {} have the new one, more than half are needed",
-            plural(keepers as u64, "node", "nodes")
-        ));
-    }
-    let newest = state.complete().last().copied();
-    for t in newest.into_iter().flat_map(|c| &c.tasks).filter(|t| t.state == TaskState::Done) {
-        let path =
-            state.sources.get(&t.source).map_or_else(|| t.source.to_string(), |s| show_path(&state.full_name(s)));
-        for (node, passed) in &t.passed {
-            let name = state.nodes.get(node).map_or_else(|| node.to_string(), |n| n.name.clone());
-            all.push(format!("{name} could not read {path} for the last backup, so another node did: {}", passed.why));
-        }
-    }
-    for change in sudden(state) {
-        all.push(format!(
-            "{}: was that you? The earlier files are kept for 30 days, unless the owner forgets them",
-            crate::words::holds::sudden_text(state, &change)
-        ));
-    }
-    let unsteady: u64 = newest.into_iter().flat_map(|c| &c.tasks).map(|t| t.stats.unsteady).sum();
-    if unsteady > 0 {
-        all.push(format!("{} changed while the last backup read them", plural(unsteady, "file", "files")));
-    }
-    all
+/// How the zone is at one moment.
+pub(super) struct Look {
+    levels: Levels,
+    pub troubles: Vec<Trouble>,
 }
 
-fn of_node(status: &Status, all: &mut Vec<String>) {
-    if let Some(repaired) = &status.repaired {
-        all.push(format!("check this node's disk: {repaired}"));
-    }
-    for a in status.actors.iter().filter(|(_, h)| h.state == "waiting") {
-        if let (name, Some(why)) = (a.0, a.1.last_error.as_ref()) {
-            all.push(format!("the {name} of this node tries again soon: {why}"));
-        }
-    }
-    for chore in status.chores.iter().filter(|c| c.failing) {
-        all.extend(chore.last_error.iter().map(|why| format!("this node could not {}: {why}", chore.name)));
-    }
+pub(super) fn look(zone: &Zone, served: Option<&Status>, places: &Places) -> Look {
+    let (state, now_ms, none) = (zone.state(), now_ms(), BTreeMap::new());
+    let levels = levels(state, &seen(zone, served, places, now_ms), now_ms);
+    let reports = served.map_or(&none, |s| &s.reports);
+    let troubles = troubles(Sight { state, reports, levels: &levels, here: &Here::of_zone(zone, served), now_ms });
+    Look { levels, troubles }
 }
 
-/// Devices whose clock is wrong, and those that keep the zone from putting its dates right.
-fn of_clocks(state: &State, status: &Status, now_ms: u64, all: &mut Vec<String>) {
-    let name = |id| state.nodes.get(id).map_or_else(|| id.to_string(), |n| n.name.clone());
-    for (id, r) in &status.reports {
-        let off_ms = r.clock_ahead_ms.unsigned_abs();
-        if off_ms > CLOCK_OFF_MS {
-            let way = if r.clock_ahead_ms > 0 { "ahead of" } else { "behind" };
-            all.push(format!(
-                "the clock of {} is {} {way} the zone's time: set it, for example with timedatectl set-ntp true",
-                name(id),
-                duration(off_ms as f64 / 1000.0)
-            ));
-        }
-    }
-    let ahead_ms = state.last_time_ms.saturating_sub(now_ms);
-    let old = status.reports.iter().filter(|(_, r)| r.level < LEVEL).map(|(id, _)| name(id));
-    let old: Vec<String> = old.filter(|_| ahead_ms > SLACK_MS).collect();
-    if !old.is_empty() {
-        all.push(format!(
-            "the zone's dates are {} ahead, and go back when each device runs this release: update {}",
-            duration(ahead_ms as f64 / 1000.0),
-            old.join(", ")
-        ));
-    }
+/// The sentences of `concerns` in JSON. Scripts take an empty list for good news, so newer kinds are not added to it.
+fn concerns(troubles: &[Trouble]) -> Vec<String> {
+    use Kind::{BackupLate, CommandFailed, KitOutdated, KitUnproved, Level, ReleaseOlder};
+    let is_left_out = |kind: &Kind| {
+        matches!(
+            kind,
+            Level(_) | BackupLate { .. } | CommandFailed { .. } | ReleaseOlder { .. } | KitUnproved {} | KitOutdated {}
+        )
+    };
+    troubles.iter().filter(|t| !is_left_out(&t.kind)).map(|t| words::troubles::text(Lang::En, t)).collect()
 }
 
-/// Sources whose backup is old and that hold much that is new.
-fn of_backlog(state: &State, status: &Status, all: &mut Vec<String>) {
-    let found = status.reports.values().flat_map(|r| &r.backlog);
-    for b in found {
-        let Some(waits) = b.bytes.filter(|n| *n >= MUCH_LEN) else { continue };
-        let Some(s) = state.sources.get(&b.source) else { continue };
-        let age = now_ms().saturating_sub(backed_up_ms(state, s));
-        if age > OVERDUE_MS {
-            all.push(format!(
-                "{} of new data in {} {} not backed up, the last backup of it is {} old: zoneward backup {}",
-                bytes(waits),
-                plural(b.files, "file", "files"),
-                if b.files == 1 { "is" } else { "are" },
-                duration(age as f64 / 1000.0),
-                show_path(&state.full_name(s))
-            ));
-        }
+/// The troubles that the lines of the levels have not shown.
+fn trouble_lines(out: &mut Vec<String>, troubles: &[Trouble], me: &str, lang: Lang) {
+    let rest: Vec<_> = troubles.iter().filter(|t| !matches!(t.kind, Kind::Level(_))).collect();
+    if troubles.is_empty() {
+        out.push(words::troubles::summary(lang, 0));
+    } else if !rest.is_empty() {
+        out.push(format!("{}:", words::troubles::summary(lang, rest.len())));
+    }
+    for trouble in rest {
+        let text = words::troubles::text(lang, trouble);
+        out.push(format!("  - {}", one_line(&text)));
+        let commands = words::troubles::commands(lang, trouble, me);
+        out.extend(commands.iter().filter(|c| !text.contains(*c)).map(|c| format!("      {}", one_line(c))));
     }
 }
 
@@ -222,7 +97,7 @@ fn cluster_lines(out: &mut Vec<String>, zone: &Zone, status: &Status) {
 }
 
 /// How the zone is, as lines for a person.
-fn lines(zone: &Zone, served: Option<&Status>, levels: &Levels, lang: Lang) -> Vec<String> {
+fn lines(zone: &Zone, served: Option<&Status>, Look { levels, troubles }: &Look, lang: Lang) -> Vec<String> {
     let state = zone.state();
     let mut out = Vec::new();
     let name = state.zone.as_ref().map_or_else(String::new, |z| format!("zone {}  {}", z.name, z.id));
@@ -281,21 +156,8 @@ fn lines(zone: &Zone, served: Option<&Status>, levels: &Levels, lang: Lang) -> V
         Some(t) => out.push(format!("every stored byte was last read and found whole on {}", local_time(t))),
         None => out.push("not every stored byte has been read back yet: zoneward check --read-data".into()),
     }
-    let concerns = concerns(zone, served);
-    let perfect = |l: &Level| l.number == 1 && l.also.is_empty();
-    if concerns.is_empty() && perfect(&levels.reliability) && perfect(&levels.availability) {
-        out.push("nothing needs attention".into());
-    } else if !concerns.is_empty() {
-        out.push(format!("{} to look at:", count(concerns.len() as u64)));
-        out.extend(concerns.iter().map(|c| format!("  - {c}")));
-    }
+    trouble_lines(&mut out, troubles, &device_name(state, zone.node()), lang);
     out
-}
-
-/// Both levels, as of now.
-fn of_zone(zone: &Zone, served: Option<&Status>, places: &Places) -> Levels {
-    let now = now_ms();
-    levels(zone.state(), &seen(zone, served, places, now), now)
 }
 
 /// Stored copies and their bytes.
@@ -314,7 +176,7 @@ fn head_code(state: &State) -> Option<HeadCode> {
     state.head.as_ref().map(|h| HeadCode::of(h.n, &h.payload_hash))
 }
 
-fn json(zone: &Zone, served: Option<&Status>, levels: &Levels) -> serde_json::Value {
+fn json(zone: &Zone, served: Option<&Status>, Look { levels, troubles }: &Look) -> serde_json::Value {
     let state = zone.state();
     let last = state.complete().last().copied().map(|c| {
         let published = c.state == CheckpointState::Published;
@@ -329,19 +191,19 @@ fn json(zone: &Zone, served: Option<&Status>, levels: &Levels) -> serde_json::Va
         "sectors": state.sectors.values().filter(|s| s.is_sealed()).count(), "copies": copies,
         "write_only_sources": state.sources.values().filter(|s| s.write_only).count(), "keyless_sectors": state.keyless().len(),
         "reliability": words::json(Ladder::Reliability, &levels.reliability),
-        "availability": words::json(Ladder::Availability, &levels.availability), "stored_bytes": stored_bytes, "all_read": all_read(state).map(utc_time), "concerns": concerns(zone, served),
+        "availability": words::json(Ladder::Availability, &levels.availability), "stored_bytes": stored_bytes, "all_read": all_read(state).map(utc_time), "concerns": concerns(troubles),
         "head": head_code(state).map(|c| c.to_string()), "running": state.running_on(zone.node()).next().map(|c| c.seq),
         "running_all": super::backup::running_all(state), "maintenance": super::rollback::maintenance(state),
-        "daemon": served,
+        "daemon": served, "troubles": troubles.iter().map(TroubleView::from).collect::<Vec<_>>(),
     })
 }
 
 pub fn status(g: &Global, out: Out) -> Result<i32, Failure> {
     let zone = open(g)?;
     let served = serving(g).map(|c| c.status()).transpose().map_err(node::client_failed)?;
-    let levels = of_zone(&zone, served.as_ref(), &Places::load(zone.home.dir()));
-    out.json(&json(&zone, served.as_ref(), &levels));
-    lines(&zone, served.as_ref(), &levels, Lang::chosen(g.lang)).iter().for_each(|l| out.answer(l));
+    let now = look(&zone, served.as_ref(), &Places::load(zone.home.dir()));
+    out.json(&json(&zone, served.as_ref(), &now));
+    lines(&zone, served.as_ref(), &now, Lang::chosen(g.lang)).iter().for_each(|l| out.answer(l));
     Ok(0)
 }
 
@@ -359,10 +221,10 @@ pub fn top(g: &Global, out: Out) -> Result<i32, Failure> {
     while !stop.load(std::sync::atomic::Ordering::Relaxed) {
         zone.refresh();
         let served = client.as_ref().map(|c| c.status()).transpose().map_err(node::client_failed)?;
-        let levels = of_zone(&zone, served.as_ref(), &places);
+        let now = look(&zone, served.as_ref(), &places);
         // Overwrites the screen line by line and clears the rest, so that nothing flickers.
         let mut text = String::from("\x1b[H");
-        for line in lines(&zone, served.as_ref(), &levels, Lang::chosen(g.lang)) {
+        for line in lines(&zone, served.as_ref(), &now, Lang::chosen(g.lang)) {
             text.push_str(&line);
             text.push_str("\x1b[K\r\n");
         }

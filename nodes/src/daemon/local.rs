@@ -113,6 +113,7 @@ pub fn routes(config: &mut web::ServiceConfig) {
     config
         .route("/local/state", web::get().to(state))
         .route("/local/status", web::get().to(status))
+        .route("/local/log", web::get().to(|| async { web::Json(crate::log::recent::entries()) }))
         .route("/local/steps", web::get().to(steps))
         .route("/local/commands", web::post().to(command))
         .route("/local/majority", web::get().to(majority))

@@ -39,7 +39,7 @@ fn is(s: &About) -> &'static str {
     if s.others == 0 { "is" } else { "are" }
 }
 
-fn age(ms: u64) -> String {
+pub fn age(ms: u64) -> String {
     duration(ms as f64 / 1000.0)
 }
 

@@ -6,23 +6,22 @@ use zoneward_consensus::retention_rules::{Hold, Sudden};
 use crate::units::{bytes, show_path};
 
 /// A sudden change in words.
-pub(crate) fn sudden_text(state: &State, change: &Sudden) -> String {
-    let path =
-        state.source_ever(change.source).map_or_else(|| change.source.to_string(), |s| show_path(&state.full_name(s)));
-    let Sudden { seq, files, of, .. } = change;
+pub(super) fn sudden_text(path: &str, seq: u64, files: u64, of: u64) -> String {
     format!("in checkpoint {seq}, {files} of {of} files of {path} had changed or gone at once")
 }
 
 /// Why forgetting waits for the owner.
 pub(crate) fn hold_text(state: &State, hold: &Hold) -> String {
+    let path = |id| state.source_ever(id).map_or_else(|| id.to_string(), |s| show_path(&state.full_name(s)));
     match hold {
         Hold::LastVerified(source) => {
-            let path =
-                state.source_ever(*source).map_or_else(|| source.to_string(), |s| show_path(&state.full_name(s)));
-            format!("{path} has no other checkpoint that was checked and found whole")
+            format!("{} has no other checkpoint that was checked and found whole", path(*source))
         }
-        Hold::Pinned(change) => {
-            format!("it holds the files from before a sudden change: {}", sudden_text(state, change))
+        Hold::Pinned(Sudden { source, seq, files, of }) => {
+            format!(
+                "it holds the files from before a sudden change: {}",
+                sudden_text(&path(*source), *seq, *files, *of)
+            )
         }
         Hold::Much { gone, of } => format!("{} of {} would no longer be needed", bytes(*gone), bytes(*of)),
     }

@@ -6,12 +6,16 @@ use crate::errors::typed;
 use crate::units::show_path;
 
 pub(crate) fn path(bytes: &[u8]) -> String {
+    typed(&path_text(bytes))
+}
+
+/// A path for a command, before it is quoted.
+pub(crate) fn path_text(bytes: &[u8]) -> String {
     // Control characters cannot be typed and must not reach the terminal; all else is as it is.
-    let text = match std::str::from_utf8(bytes) {
+    match std::str::from_utf8(bytes) {
         Ok(t) if show_path(bytes).replace("\\\\", "\\") == t => t.to_owned(),
         _ => show_path(bytes),
-    };
-    typed(&text)
+    }
 }
 
 /// The commands, in order. Words in capitals are for the reader to fill in.

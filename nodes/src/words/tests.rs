@@ -6,7 +6,7 @@ use super::*;
 use crate::cli::Cli;
 
 /// One of each cause, and of those whose advice differs by what they carry.
-fn causes() -> Vec<Cause> {
+pub fn causes() -> Vec<Cause> {
     let source = || About { path: b"/home/ann/my files".to_vec(), others: 2 };
     let node = || "nas".to_owned();
     let target = || "usb disk".to_owned();
@@ -106,7 +106,7 @@ fn number(c: &Cause) -> usize {
 }
 
 /// The words of a command line; quotes and backslashes as a shell reads them.
-fn words(line: &str) -> Vec<String> {
+pub fn words(line: &str) -> Vec<String> {
     let (mut all, mut word, mut quoted) = (Vec::new(), String::new(), false);
     let mut chars = line.chars();
     while let Some(c) = chars.next() {

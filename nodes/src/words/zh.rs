@@ -34,10 +34,11 @@ fn source(s: &About) -> String {
     }
 }
 
-fn age(ms: u64) -> String {
+pub fn age(ms: u64) -> String {
     let hours = ms / 3_600_000;
     match hours {
-        0..=47 => format!("{hours} 小时"),
+        0..=1 => format!("{} 分钟", ms / 60_000),
+        2..=47 => format!("{hours} 小时"),
         h => format!("{} 天", h / 24),
     }
 }

@@ -8,6 +8,7 @@ mod manual;
 mod names;
 mod schedules;
 mod schema;
+mod troubles;
 mod waiting;
 
 use std::io::{Read, Write};

@@ -78,7 +78,7 @@ fn forms(secret: &[u8]) -> Vec<String> {
 }
 
 #[track_caller]
-fn holds_no(log: &str, what: &str, secret: &[u8]) {
+pub fn holds_no(log: &str, what: &str, secret: &[u8]) {
     let lower = log.to_lowercase();
     for form in forms(secret) {
         let found = log.find(&form).or_else(|| lower.find(&form));

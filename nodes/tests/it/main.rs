@@ -14,6 +14,7 @@ mod copies;
 mod damage;
 mod databases;
 mod devices;
+mod doctor;
 mod end_to_end;
 mod error_pages;
 mod first_steps;

@@ -2,16 +2,15 @@
 
 use std::path::PathBuf;
 
-use zoneward_actors::log::chain;
 use zoneward_actors::restore::rollback::{Done, Journal, Left, LeftWhy, Outlook, Phase, Swap, has_late};
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::NodeId;
 
-use super::how_on;
 use crate::commands::restore::limits;
 use crate::output::Out;
 use crate::units::{bytes, duration, local_time, plural, show_path, shown, utc_time};
+use crate::words::rollback::{self as words, how_on, phase};
 
 /// The path that is rolled back, as the user knows it.
 fn place(s: &Swap) -> PathBuf {
@@ -115,7 +114,12 @@ pub fn status(out: Out, zone: &Zone, journal: Option<&Journal>) {
     match journal {
         None => out.answer("there is no rollback on this node; zoneward rollback CP shows what one would do"),
         Some(j) => {
-            out.answer(format!("rollback to checkpoint {}, begun {}: {}", j.seq, local_time(j.started_ms), phase(j)));
+            out.answer(format!(
+                "rollback to checkpoint {}, begun {}: {}",
+                j.seq,
+                local_time(j.started_ms),
+                phase(j.phase)
+            ));
             for s in &j.swaps {
                 out.answer(format!(
                     "  {}: {}, kept in {}",
@@ -130,17 +134,6 @@ pub fn status(out: Out, zone: &Zone, journal: Option<&Journal>) {
     quiet_nodes(zone).into_iter().for_each(|l| out.answer(l));
 }
 
-fn phase(j: &Journal) -> &'static str {
-    match j.phase {
-        Phase::Staging => "cut, or being made, before anything was replaced",
-        Phase::Swapping => "cut, or being made, while sources were replaced",
-        Phase::Swapped => "done; the replaced files are kept",
-        Phase::Undoing => "being undone",
-        Phase::Undone => "undone; the restored files are kept",
-        Phase::Releasing => "the kept files are being deleted",
-    }
-}
-
 pub(crate) fn maintenance(state: &State) -> serde_json::Value {
     let one = |(node, m): (NodeId, &zoneward_consensus::policy::Maintenance)| serde_json::json!({"node": node, "name": node_name(state, node), "reason": m.reason, "since": utc_time(m.since_ms)});
     state.in_maintenance().map(one).collect()
@@ -151,38 +144,8 @@ fn quiet_nodes(zone: &Zone) -> Vec<String> {
     let state = zone.state();
     let others = state.in_maintenance().filter(|(node, _)| *node != zone.node());
     others
-        .map(|(node, m)| {
-            let (name, since) = (node_name(state, node), local_time(m.since_ms));
-            let what = if state.is_parallel() { format!("no source of {name}") } else { "nothing".to_owned() };
-            format!(
-                "{what} is backed up since {since}: {} is under way on {name}; zoneward rollback there shows it",
-                m.reason
-            )
-        })
+        .map(|(node, m)| words::maintenance(&node_name(state, node), &m.reason, m.since_ms, !state.is_parallel()))
         .collect()
-}
-
-/// The lines about rollbacks in `status`.
-pub fn concerns(zone: &Zone) -> Vec<String> {
-    let mut all = match Journal::read(&zone.home) {
-        Ok(None) => Vec::new(),
-        Ok(Some(j)) => vec![match j.phase.is_under_way() {
-            true => {
-                format!("a rollback to checkpoint {} is under way, nothing is backed up: {}", j.seq, how_on(j.phase))
-            }
-            false => format!("a rollback to checkpoint {} is {}: {}", j.seq, phase(&j), how_on(j.phase)),
-        }],
-        Err(e) => vec![chain(&e)],
-    };
-    let under_way = matches!(Journal::read(&zone.home), Ok(Some(j)) if j.phase.is_under_way());
-    if !under_way && zone.state().in_maintenance().any(|(node, _)| node == zone.node()) {
-        all.push(
-            "nothing is backed up, and the rollback here is over: it was cut before it said so; zoneward rollback does"
-                .into(),
-        );
-    }
-    all.extend(quiet_nodes(zone));
-    all
 }
 
 fn warn_told(out: Out, journal: &Journal, done: &Done) {

@@ -1,0 +1,155 @@
+//! `doctor`: the zone's troubles, and the checks that only this device can make.
+
+mod bundle;
+mod home;
+mod network;
+mod probes;
+mod service;
+mod units;
+
+use std::path::Path;
+
+use serde::Serialize;
+use serde_json::json;
+use zoneward_actors::clock::now_ms;
+use zoneward_actors::places::Places;
+use zoneward_actors::zone::Zone;
+
+use super::{node, open, serving, status};
+use crate::cli::Global;
+use crate::daemon::local::Status;
+use crate::errors::{Failure, exit, table};
+use crate::output::{Out, one_line};
+use crate::troubles::{Area, Kind, Severity, Subject, Trouble, TroubleView, device_name};
+use crate::words::{Lang, troubles as words};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Verdict {
+    Well,
+    Note,
+    Look,
+    Broken,
+}
+
+impl Verdict {
+    /// The word, six columns wide.
+    fn word(self, lang: Lang) -> &'static str {
+        let (en, zh) = match self {
+            Self::Well => ("well  ", "正常  "),
+            Self::Note => ("note  ", "提示  "),
+            Self::Look => ("look  ", "注意  "),
+            Self::Broken => ("broken", "故障  "),
+        };
+        if lang == Lang::Zh { zh } else { en }
+    }
+}
+
+/// A trouble, or a check that found none.
+struct Line {
+    area: Area,
+    subject: Subject,
+    trouble: Option<Trouble>,
+}
+
+impl Line {
+    fn verdict(&self) -> Verdict {
+        self.trouble.as_ref().map_or(Verdict::Well, |t| match t.severity {
+            Severity::Info => Verdict::Note,
+            Severity::Warning => Verdict::Look,
+            Severity::Error => Verdict::Broken,
+        })
+    }
+
+    fn text(&self, lang: Lang) -> String {
+        self.trouble.as_ref().map_or_else(|| words::well(lang, self.area, &self.subject), |t| words::text(lang, t))
+    }
+
+    fn json(&self) -> serde_json::Value {
+        json!({
+            "check": self.area, "subject": self.subject, "verdict": self.verdict(), "text": self.text(Lang::En),
+            "trouble": self.trouble.as_ref().map(TroubleView::from),
+        })
+    }
+}
+
+pub fn doctor(g: &Global, out: Out, bundle: Option<&Path>) -> Result<i32, Failure> {
+    let dir = zoneward_actors::home::real(&super::home(g)?);
+    let opened = open(g).and_then(|zone| {
+        Ok((zone, serving(g).map(|daemon| daemon.status()).transpose().map_err(node::client_failed)?))
+    });
+    let lines = match &opened {
+        Ok((zone, served)) => lines(examine(&dir, zone, served.as_ref()), checks(zone, served.as_ref())),
+        Err(f) if f.is(table::NO_ZONE) || f.is(table::NODE_IS_WITNESS) || f.exit == exit::BUSY => return Err(f.clone()),
+        // The home's disk may be the cause, and a bundle is needed most now.
+        Err(f) => {
+            let why = std::iter::once(&f.what).chain(&f.why).chain(&f.help).cloned().collect::<Vec<_>>().join("; ");
+            let mut found = home::check(&dir, &Subject::Zone);
+            found.push(Trouble::new(Kind::ZoneUnopened { code: f.code, why }, Subject::Zone));
+            lines(found, vec![(Area::Home, Subject::Zone)])
+        }
+    };
+    let (zone, served) = opened.as_ref().map_or((None, None), |(zone, served)| (Some(zone), served.as_ref()));
+    let me = zone.map(|z| device_name(z.state(), z.node())).unwrap_or_default();
+    let lang = Lang::chosen(g.lang);
+    for line in lines.iter().filter(|l| !out.quiet || l.verdict() >= Verdict::Look) {
+        out.answer(format!("{}  {}", line.verdict().word(lang), one_line(&line.text(lang))));
+        for command in line.trouble.iter().flat_map(|t| words::commands(lang, t, &me)) {
+            out.answer(format!("          {}", one_line(&command)));
+        }
+    }
+    let open = lines.iter().filter(|l| l.verdict() >= Verdict::Look).count();
+    out.say(words::summary(lang, open));
+    if let Some(file) = bundle {
+        bundle::write(file, &dir, zone, served, &lines)?;
+        out.say(match lang {
+            Lang::En => format!("the bundle is in {}. You can read it before you share it", file.display()),
+            Lang::Zh => format!("诊断文件已写入 {}，分享之前可以先查看", file.display()),
+        });
+    }
+    out.json(&json!({
+        "schema": "zoneward.doctor/1", "well": open == 0, "bundle": bundle.map(crate::units::shown),
+        "checks": lines.iter().map(Line::json).collect::<Vec<_>>(),
+    }));
+    Ok(if open == 0 { exit::OK } else { exit::INCOMPLETE })
+}
+
+fn examine(dir: &Path, zone: &Zone, served: Option<&Status>) -> Vec<Trouble> {
+    let me = Subject::Device(device_name(zone.state(), zone.node()));
+    // These two come first, while the reports of the other nodes are fresh.
+    let now = now_ms();
+    let mut all = status::look(zone, served, &Places::load(dir)).troubles;
+    all.extend(served.into_iter().flat_map(|status| network::check(status, now, &me)));
+    all.extend(service::check(dir, zone.state(), served, &me));
+    all.extend(home::check(dir, &me));
+    all.extend(probes::check(zone).into_iter().map(|t| t.part(me.name()).on(me.name().to_owned())));
+    all
+}
+
+/// The checks that can pass. Clocks cannot be compared without another device, for example.
+fn checks(zone: &Zone, served: Option<&Status>) -> Vec<(Area, Subject)> {
+    let state = zone.state();
+    let mut areas = vec![Area::Zone, Area::Service, Area::Home, Area::Kit];
+    if served.is_some_and(|s| s.reports.len() > 1) {
+        areas.extend([Area::Devices, Area::Clock]);
+    }
+    let targets = state.targets.values().map(|t| (Area::Target, Subject::Target(t.name.clone())));
+    let complete = state.complete();
+    let stored = state.sources.values().filter(|s| complete.iter().flat_map(|c| &c.tasks).any(|t| t.source == s.id));
+    let sources = stored.map(|s| (Area::Source, Subject::source(state, s)));
+    areas.into_iter().map(|area| (area, Subject::Zone)).chain(targets).chain(sources).collect()
+}
+
+/// One line for each trouble, and one for each check that no trouble concerns.
+fn lines(troubles: Vec<Trouble>, mut checks: Vec<(Area, Subject)>) -> Vec<Line> {
+    checks.retain(|(area, subject)| {
+        let concerns = |t: &Trouble| t.subject == *subject || t.subject == Subject::Zone || *subject == Subject::Zone;
+        !troubles.iter().any(|t| t.kind.area() == *area && concerns(t))
+    });
+    let found =
+        troubles.into_iter().map(|t| Line { area: t.kind.area(), subject: t.subject.clone(), trouble: Some(t) });
+    let passed = checks.into_iter().map(|(area, subject)| Line { area, subject, trouble: None });
+    let mut all: Vec<Line> = found.chain(passed).collect();
+    all.sort_by_key(|line| (line.area, std::cmp::Reverse(line.verdict())));
+    all
+}

@@ -1,0 +1,163 @@
+//! Tries each target, and each source of this device. All are tried at once, and none can hold up the answer.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use rustix::fs::Access;
+use zoneward_actors::log::chain;
+use zoneward_actors::mounts::{mount_of, mounts};
+use zoneward_actors::zone::Zone;
+use zoneward_consensus::model::{self, Source};
+use zoneward_consensus::reading::SnapshotKind;
+use zoneward_sectors::ids::{CopyId, ZoneAlias};
+use zoneward_targets::{ObjectName, Target, TargetError};
+
+use crate::troubles::{Kind, Severity, Subject, Trouble};
+use crate::words::next::path_text;
+
+/// The time for all probes together.
+const LIMIT: Duration = Duration::from_secs(60);
+/// Bytes that are written to a target, and the most that are read.
+const LEN: usize = 64 << 10;
+
+/// A probe under way, and the trouble to report if it never ends.
+struct Probe {
+    answer: mpsc::Receiver<Option<Trouble>>,
+    silent: Trouble,
+}
+
+impl Probe {
+    fn start(silent: Trouble, work: impl FnOnce() -> Option<Trouble> + Send + 'static) -> Self {
+        let (send, answer) = mpsc::channel();
+        // A thread that hangs on a dead mount ends with the process.
+        std::thread::spawn(move || send.send(work()).is_ok());
+        Self { answer, silent }
+    }
+
+    fn finish(self, deadline: Instant) -> Option<Trouble> {
+        self.answer.recv_timeout(deadline.saturating_duration_since(Instant::now())).unwrap_or(Some(self.silent))
+    }
+}
+
+pub fn check(zone: &Zone) -> Vec<Trouble> {
+    let targets = zone.state().targets.values().filter_map(|t| target(zone, t));
+    let sources = zone.state().sources.values().filter_map(|s| source(zone, s));
+    let started: Vec<Probe> = targets.chain(sources).collect();
+    let deadline = Instant::now() + LIMIT;
+    started.into_iter().filter_map(|probe| probe.finish(deadline)).collect()
+}
+
+fn no_answer() -> String {
+    format!("no answer within {} s", LIMIT.as_secs())
+}
+
+/// `None` if the target could not be opened: the zone's list says so already.
+fn target(zone: &Zone, t: &model::Target) -> Option<Probe> {
+    let (open, alias) = (zone.target(t.id)?.clone(), zone.keys().alias(t.id));
+    let (subject, has_credentials) = (Subject::Target(t.name.clone()), t.credentials.is_some());
+    let fails = move |code, why| Trouble::new(Kind::TargetFails { code, why, has_credentials }, subject.clone());
+    let stored = zone.state().copies.values().filter(|c| c.target == t.id && c.is_stored());
+    // Old system data may be deleted at any moment.
+    let mut data = stored.filter(|c| zone.state().sectors.get(&c.sector).is_some_and(|s| !s.system));
+    let copy = data.next().map(|c| (c.alias, c.id, c.stored_len.min(LEN as u64) as usize));
+    let takes_writes = !t.paused && !t.leaving;
+    Some(Probe::start(fails(None, no_answer()), move || {
+        let read = match copy {
+            Some((alias, copy, len)) => open.read_at(alias, copy, 0, &mut vec![0; len]),
+            None => open.get_object(alias, ObjectName::OwnerKey, LEN as u64).map(drop),
+        };
+        match read.and_then(|()| if takes_writes { write(&*open, alias) } else { Ok(true) }) {
+            Ok(true) => None,
+            Ok(false) => Some(fails(None, "it did not keep what was written".into())),
+            Err(e) => Some(fails(Some(crate::translate::from_target(&e).code.into()), chain(&e))),
+        }
+    }))
+}
+
+/// Begins a sector and discards it. Returns whether the bytes arrived: a writer sends so few only when it is dropped.
+fn write(target: &dyn Target, alias: ZoneAlias) -> Result<bool, TargetError> {
+    let copy = CopyId::random();
+    let written = target.open(alias, copy).and_then(|sector| sector.write_at(0, &vec![0x5a; LEN]));
+    let arrived = written.and_then(|()| Ok(!target.capabilities().resume || target.open(alias, copy)?.offset() > 0));
+    let discarded = target.discard_incoming(alias, copy);
+    arrived.and_then(|arrived| discarded.map(|()| arrived))
+}
+
+/// `None` if this device does not read the source.
+fn source(zone: &Zone, s: &Source) -> Option<Probe> {
+    let (state, me) = (zone.state(), zone.node());
+    let place = PathBuf::from(OsString::from_vec(state.place_on(me, &s.path).filter(|_| state.can_read(me, s))?));
+    let (subject, path) = (Subject::source(state, s), path_text(&state.full_name(s)));
+    let about = move |kind| Trouble::new(kind, subject.clone());
+    let (asked, is_prepared) = (s.reading.snapshot, s.reading.before.is_some() || s.reading.snapshot_command.is_some());
+    Some(Probe::start(about(Kind::SourceUnopened { path: path.clone(), why: no_answer() }), move || {
+        match file_system(&place) {
+            Ok(found) => {
+                let lack = snapshot_lack(asked, &found, path, is_installed, rustix::process::geteuid().is_root())?;
+                // Without a snapshot that was asked for by name, the source is refused.
+                Some(about(lack).rated_if(asked != SnapshotKind::Auto, Severity::Error))
+            }
+            // Its command may make or mount it.
+            Err(_) if is_prepared => None,
+            Err(e) => Some(about(Kind::SourceUnopened { path, why: e.to_string() })),
+        }
+    }))
+}
+
+/// The type of the file system under a path that can be read.
+fn file_system(path: &Path) -> std::io::Result<String> {
+    rustix::fs::access(path, Access::READ_OK)?;
+    Ok(mount_of(&mounts()?, &path.canonicalize()?).map(|m| m.fs_type).unwrap_or_default())
+}
+
+fn is_installed(tool: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    // A service has these two in its path, even if the user does not.
+    let mut folders = std::env::split_paths(&path).chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
+    folders.any(|dir| rustix::fs::access(dir.join(tool), Access::EXEC_OK).is_ok())
+}
+
+/// What is missing for the snapshot that a backup would try.
+fn snapshot_lack(asked: SnapshotKind, fs: &str, path: String, has: fn(&str) -> bool, is_root: bool) -> Option<Kind> {
+    let (tool, package) = match (asked, fs) {
+        (SnapshotKind::Btrfs, _) | (SnapshotKind::Auto, "btrfs") => ("btrfs", "btrfs-progs"),
+        (SnapshotKind::Zfs, _) | (SnapshotKind::Auto, "zfs") => ("zfs", "zfsutils-linux"),
+        (SnapshotKind::Lvm, _) => ("lvcreate", "lvm2"),
+        _ => return None,
+    };
+    if !has(tool) {
+        return Some(Kind::SnapshotToolMissing { tool: tool.into(), package: package.into() });
+    }
+    (!is_root).then_some(Kind::SnapshotNeedsRoot { path })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_probe_that_hangs_is_reported() {
+        let (_release, held) = mpsc::channel::<Trouble>();
+        let silent = Trouble::new(Kind::Searching {}, Subject::Zone);
+        assert_eq!(Probe::start(silent.clone(), move || held.recv().ok()).finish(Instant::now()), Some(silent));
+    }
+
+    #[test]
+    fn a_snapshot_needs_its_tool_and_root() {
+        use SnapshotKind::{Auto, Lvm, Off};
+        for (asked, fs, is_root, lack) in [
+            (Auto, "btrfs", true, None),
+            (Auto, "btrfs", false, Some("snapshot-needs-root")),
+            (Auto, "zfs", true, Some("snapshot-tool-missing")),
+            (Lvm, "ext4", true, Some("snapshot-tool-missing")),
+            (Auto, "ext4", false, None),
+            (Off, "zfs", false, None),
+        ] {
+            let found = snapshot_lack(asked, fs, String::new(), |tool| tool == "btrfs", is_root);
+            assert_eq!(found.map(|k| k.name()), lack, "{asked:?} on {fs}");
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Checks that backups start by themselves, also after a restart.
+
+use std::path::Path;
+
+use zoneward_consensus::command::LEVEL;
+use zoneward_consensus::model::State;
+
+use super::units::{self, Unit};
+use crate::daemon::local::Status;
+use crate::troubles::{Kind, Severity, Subject, Trouble};
+
+/// What this device says about its services.
+#[derive(Default)]
+struct Services<'a> {
+    units: Vec<Unit>,
+    /// The version and feature level of the daemon that serves the home.
+    daemon: Option<(&'a str, u32)>,
+    /// The user's units run without a login.
+    lingers: bool,
+}
+
+pub fn check(home: &Path, state: &State, served: Option<&Status>, me: &Subject) -> Vec<Trouble> {
+    let services = Services {
+        units: units::enabled(),
+        daemon: served.map(|s| (s.version.as_str(), s.reports.get(&s.node).map_or(LEVEL, |r| r.level))),
+        lingers: std::env::var_os("USER").is_some_and(|user| Path::new("/var/lib/systemd/linger").join(user).is_file()),
+    };
+    // In a container, or under another init system, something that is not visible here starts the daemon.
+    let is_started_otherwise = served.is_some() && !Path::new("/run/systemd/system").exists();
+    let trouble = |kind| {
+        let is_guess = is_started_otherwise && matches!(kind, Kind::NoService { .. });
+        Trouble::new(kind, me.clone()).rated_if(is_guess, Severity::Info)
+    };
+    services.judge(home, state).into_iter().map(trouble).collect()
+}
+
+impl Services<'_> {
+    fn judge(&self, home: &Path, state: &State) -> Vec<Kind> {
+        let own = || self.units.iter().filter(|u| u.home == home);
+        let (service, timer) = (own().find(|u| u.port.is_some()), own().find(|u| u.port.is_none()));
+        let user = service.map_or(!home.starts_with("/var/lib"), |u| u.user);
+        let mut all = Vec::new();
+        // Several devices decide together, so each needs a daemon.
+        match service.or(timer.filter(|_| state.nodes.len() <= 1)) {
+            None => all.push(Kind::NoService { user }),
+            Some(u) if u.user && !self.lingers => all.push(Kind::ServiceNeedsLogin { unit: u.name.clone() }),
+            Some(_) => {}
+        }
+        if let Some(Unit { name, port: Some(port), .. }) = service {
+            if self.daemon.is_none() {
+                all.push(Kind::ServiceStopped { unit: name.clone(), user });
+            }
+            if let Some(other) = self.units.iter().find(|u| u.home != home && u.port == Some(*port) && *port != 0) {
+                let other_home = other.home.display().to_string();
+                all.push(Kind::PortShared { port: *port, unit: name.clone(), user, other_home });
+            }
+        }
+        if let Some((version, _)) = self.daemon.filter(|daemon| *daemon != (env!("CARGO_PKG_VERSION"), LEVEL)) {
+            all.push(Kind::DaemonDiffers { version: version.to_owned(), user });
+        }
+        let schedules = &state.policy.schedules;
+        if timer.is_none() && schedules.values().all(|s| s.paused) {
+            all.push(Kind::NoSchedule { schedule: schedules.keys().next().map_or("daily", String::as_str).to_owned() });
+        }
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_reason_why_no_backup_would_start_is_named() {
+        let unit = |home: &str, port| Unit { name: "z".into(), user: false, home: home.into(), port };
+        let judge = |units: &[Unit], level: Option<u32>, state: &State| -> Vec<_> {
+            let daemon = level.map(|level| (env!("CARGO_PKG_VERSION"), level));
+            let services = Services { units: units.into(), daemon, ..Services::default() };
+            services.judge(Path::new("/a"), state).iter().map(Kind::name).collect()
+        };
+        let (mut state, up) = (State::default(), Some(LEVEL));
+        assert!(judge(&[unit("/a", Some(1)), unit("/b", Some(2))], up, &state).is_empty());
+        assert_eq!(judge(&[unit("/a", Some(1)), unit("/b", Some(1))], up, &state), ["port-shared"]);
+        assert_eq!(judge(&[unit("/b", Some(1))], up, &state), ["no-service"]);
+        assert_eq!(judge(&[unit("/a", Some(1))], None, &state), ["service-stopped"]);
+        assert_eq!(judge(&[unit("/a", Some(1))], Some(1), &state), ["daemon-differs"]);
+        assert_eq!(judge(&[Unit { user: true, ..unit("/a", Some(1)) }], up, &state), ["service-needs-login"]);
+        state.policy.schedules.clear();
+        assert_eq!(judge(&[unit("/a", Some(1))], up, &state), ["no-schedule"]);
+        assert!(judge(&[unit("/a", None)], None, &state).is_empty(), "a timer needs no daemon and no schedule");
+    }
+}

@@ -1,0 +1,73 @@
+//! The commands that mend a trouble, or that show more where no command can mend it.
+
+use zoneward_actors::restore::rollback::Phase;
+
+use super::{Kind, Trouble};
+use crate::errors::typed;
+
+fn systemctl(user: bool, verb: &str, unit: &str) -> String {
+    format!("{} {verb} {}", if user { "systemctl --user" } else { "sudo systemctl" }, typed(unit))
+}
+
+impl Trouble {
+    /// The commands, the most likely first. Words in capitals are for the reader to fill in.
+    pub fn commands(&self) -> Vec<String> {
+        let name = typed(self.subject.name());
+        let one = match &self.kind {
+            Kind::Level(cause) => return crate::words::next::commands(&cause.next()),
+            Kind::TargetFull { .. } => return vec!["zoneward prune".into(), "zoneward target add URL".into()],
+            Kind::TargetFails { has_credentials: true, .. } => {
+                return vec![
+                    format!("zoneward target test {name}"),
+                    format!("zoneward target credentials {name} --credentials-file FILE"),
+                ];
+            }
+            // Their sentences say what to do.
+            Kind::ZoneUnopened { .. } | Kind::HomeUnchecked { .. } => return Vec::new(),
+            Kind::BackupCut {} | Kind::FilesUnsteady { .. } => "zoneward backup".into(),
+            Kind::SecretStale { .. } | Kind::DatesStuck { .. } | Kind::ReleaseOlder { .. } => "zoneward node ls".into(),
+            Kind::Rollback { phase: Phase::Staging | Phase::Swapping, .. } => "zoneward rollback --apply".into(),
+            Kind::Rollback { phase: Phase::Undoing, .. } => "zoneward rollback --undo".into(),
+            Kind::Rollback { .. } => "zoneward rollback --release".into(),
+            Kind::RollbackUnreadable { .. } | Kind::RollbackUnreported {} | Kind::Maintenance { .. } => {
+                "zoneward rollback".into()
+            }
+            Kind::ActorWaits { .. } | Kind::ChoreFails { .. } => "journalctl -e -t zoneward".into(),
+            Kind::SourcePassed { .. } => "zoneward doctor".into(),
+            Kind::Searching {} => "zoneward status".into(),
+            Kind::StateRepaired { .. } => "sudo smartctl -H DISK".into(),
+            Kind::ClockWrong { .. } | Kind::DatesAhead { .. } => "sudo timedatectl set-ntp true".into(),
+            Kind::TargetUnusable { .. } | Kind::TargetFails { .. } => format!("zoneward target test {name}"),
+            Kind::TargetRolledBack { .. } => "zoneward check".into(),
+            Kind::TargetLeaving { sectors: 0 } => format!("zoneward target remove {name}"),
+            Kind::TargetLeaving { .. } | Kind::TargetServerOlder {} => "zoneward target ls".into(),
+            Kind::TargetExpires { paid: true, .. } => format!("zoneward target set {name} --paid-until DATE"),
+            Kind::TargetExpires { .. } => format!("zoneward target credentials {name} --credentials-file FILE"),
+            Kind::BackupLate { path, .. }
+            | Kind::Backlog { path, .. }
+            | Kind::CommandFailed { path, .. }
+            | Kind::SourceUnopened { path, .. } => format!("zoneward backup {}", typed(path)),
+            Kind::SuddenChange { checkpoint, before: Some(before), .. } => {
+                format!("zoneward diff {before} {checkpoint}")
+            }
+            Kind::SuddenChange { checkpoint, .. } => format!("zoneward ls {checkpoint}"),
+            // Not `rm`: the file may be the only place where the words are.
+            Kind::KitInHome { path } => format!("xdg-open {}", typed(path)),
+            Kind::KitUnproved {} | Kind::KitOutdated {} => "zoneward key show-recovery --same-words".into(),
+            Kind::NoService { user } => systemctl(*user, "enable --now", "zoneward"),
+            Kind::ServiceStopped { unit, user } => systemctl(*user, "restart", unit),
+            Kind::ServiceNeedsLogin { .. } => "loginctl enable-linger".into(),
+            Kind::PortShared { unit, user, .. } => systemctl(*user, "edit", unit),
+            Kind::DaemonDiffers { user, .. } => systemctl(*user, "restart", "zoneward"),
+            Kind::NoSchedule { schedule } => format!("zoneward schedule set {} --resume", typed(schedule)),
+            Kind::NobodyHeard { port } => format!("sudo ufw allow {port}/udp"),
+            Kind::AddressForeign { .. } => "zoneward up --address HOST:PORT".into(),
+            Kind::SnapshotToolMissing { package, .. } => format!("sudo apt install {package}"),
+            Kind::SnapshotNeedsRoot { path } => format!("zoneward source set {} --snapshot off", typed(path)),
+            Kind::HomeFull { path, .. } => format!("df -h {}", typed(path)),
+            Kind::HomeOpen { path } => format!("chmod 700 {}", typed(path)),
+            Kind::HomeUnfit { .. } => "zoneward --home DIR up".into(),
+        };
+        vec![one]
+    }
+}

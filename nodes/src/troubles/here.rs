@@ -1,0 +1,124 @@
+//! What only this device knows. This is the one part of the list that reads files or asks targets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use zoneward_actors::home::Home;
+use zoneward_actors::log::chain;
+use zoneward_actors::node::Node;
+use zoneward_actors::node::engine::chores::ChoreReport;
+use zoneward_actors::node::engine::{Health, HealthBoard};
+use zoneward_actors::restore::rollback::{Journal, Phase};
+use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::copy_reader::Targets;
+use zoneward_consensus::terms::Outlook;
+use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_targets::ObjectName;
+
+use crate::daemon::local::{Status, actors};
+use crate::kit::proof::Proof;
+
+/// The observations of one device.
+#[derive(Debug, Default)]
+pub struct Here {
+    pub me: NodeId,
+    pub outlooks: BTreeMap<TargetId, Outlook>,
+    pub(super) daemon: Option<Daemon>,
+    /// Targets that it cannot use, not even through another device, and why.
+    pub(super) unusable: BTreeMap<TargetId, String>,
+    /// Target servers that run an older release.
+    pub(super) older_servers: BTreeSet<TargetId>,
+    /// How far the zone's dates were ahead of its clock.
+    pub(super) dates_ahead_ms: Option<u64>,
+    /// Its rollback, or why the journal cannot be read.
+    pub(super) rollback: Option<Result<Rollback, String>>,
+    /// The path of a recovery kit that lies in the home.
+    pub(super) kit: Option<String>,
+    pub(super) proof: Option<Proof>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Daemon {
+    pub searching: bool,
+    pub repaired: Option<String>,
+    pub actors: BTreeMap<String, Health>,
+    pub chores: Vec<ChoreReport>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rollback {
+    pub checkpoint: u64,
+    pub phase: Phase,
+    pub started_ms: u64,
+}
+
+impl Here {
+    /// The observations of a command. `status` is the answer of the home's daemon.
+    pub fn of_zone(zone: &Zone, status: Option<&Status>) -> Self {
+        Self {
+            me: zone.node(),
+            outlooks: crate::terms::of_zone(zone, status),
+            daemon: status.map(|s| Daemon {
+                searching: s.searching,
+                repaired: s.repaired.clone(),
+                actors: s.actors.clone(),
+                chores: s.chores.clone(),
+            }),
+            unusable: zone.unreachable().iter().map(|u| (u.target, chain(&u.error))).collect(),
+            older_servers: older_servers(zone.targets()),
+            dates_ahead_ms: zone.ahead_ms(),
+            ..Self::of_home(&zone.home)
+        }
+    }
+
+    /// The observations of a running node.
+    pub fn of_node(node: &Node, health: &HealthBoard, outlooks: BTreeMap<TargetId, Outlook>) -> Self {
+        let own = node.report();
+        let is_lent = |id: &TargetId| own.through.get(id).is_some_and(Option::is_some);
+        Self {
+            me: node.id(),
+            outlooks,
+            daemon: Some(Daemon {
+                searching: node.cluster.is_searching(),
+                repaired: node.cluster.metrics().repaired,
+                actors: actors(health),
+                chores: node.chores.report(),
+            }),
+            unusable: own.away.into_iter().filter(|(id, _)| !is_lent(id)).collect(),
+            older_servers: last_older_servers(node.reached()),
+            ..node.parts.as_ref().map(|parts| Self::of_home(&parts.home)).unwrap_or_default()
+        }
+    }
+
+    fn of_home(home: &Home) -> Self {
+        let rollback = |j: Journal| Rollback { checkpoint: j.seq, phase: j.phase, started_ms: j.started_ms };
+        Self {
+            rollback: Journal::read(home).map(|j| j.map(rollback)).map_err(|e| chain(&e)).transpose(),
+            kit: Some(home.recovery_kit()).filter(|kit| kit.exists()).map(|kit| kit.display().to_string()),
+            proof: Proof::read(home),
+            ..Self::default()
+        }
+    }
+}
+
+/// The last answer of [`older_servers`]. They are asked in the background: a scrape must not wait for a server.
+fn last_older_servers(open: Targets) -> BTreeSet<TargetId> {
+    const ASK_EVERY: Duration = Duration::from_secs(600);
+    static LAST: Mutex<(Option<Instant>, BTreeSet<TargetId>)> = Mutex::new((None, BTreeSet::new()));
+    let lock = || LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut last = lock();
+    if !open.is_empty() && last.0.is_none_or(|at| at.elapsed() > ASK_EVERY) {
+        last.0 = Some(Instant::now());
+        let asking = std::thread::Builder::new().spawn(move || {
+            let older = older_servers(&open);
+            lock().1 = older;
+        });
+        zoneward_actors::log::dropped("ask target servers for their release", asking);
+    }
+    last.1.clone()
+}
+
+fn older_servers(open: &Targets) -> BTreeSet<TargetId> {
+    open.iter().filter(|(_, target)| !target.keeps(ObjectName::SecondOwnerKey)).map(|(id, _)| *id).collect()
+}

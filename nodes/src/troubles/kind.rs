@@ -1,0 +1,128 @@
+//! The table of kinds. Their names and the names of their facts are public: programs and alerts rely on them.
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use zoneward_actors::restore::rollback::Phase;
+use zoneward_consensus::levels::Cause;
+
+use super::{Severity, causes};
+
+/// The check of `doctor` that a kind belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Area {
+    Zone,
+    Service,
+    Devices,
+    Clock,
+    Target,
+    Source,
+    Home,
+    Kit,
+}
+
+macro_rules! kinds {
+    ($($kind:ident { $($fact:ident: $type:ty),* } = $name:literal, $severity:ident, $area:ident;)*) => {
+        /// What is wrong, with its facts. The subject is not repeated here.
+        #[derive(Clone, Debug, PartialEq)]
+        pub enum Kind {
+            /// A finding of the reliability or availability level.
+            Level(Cause),
+            $($kind { $($fact: $type),* },)*
+        }
+
+        impl Kind {
+            fn row(&self) -> (&'static str, Severity, Area) {
+                match self {
+                    Self::Level(cause) => causes::row(cause),
+                    $(Self::$kind { .. } => ($name, Severity::$severity, Area::$area),)*
+                }
+            }
+
+            /// The facts as a JSON object.
+            pub fn facts(&self) -> Value {
+                match self {
+                    Self::Level(cause) => causes::facts(cause),
+                    $(Self::$kind { $($fact),* } => json!({ $((stringify!($fact)): $fact),* }),)*
+                }
+            }
+
+            /// One of each kind in the table. Facts vary with `n`.
+            #[cfg(test)]
+            pub fn examples(n: usize) -> Vec<Self> {
+                vec![$(Self::$kind { $($fact: super::tests::Example::example(n)),* }),*]
+            }
+        }
+    };
+}
+
+kinds! {
+    BackupCut {} = "backup-cut", Warning, Zone;
+    SecretStale { holders: u64, keepers: u64 } = "secret-stale", Warning, Zone;
+    FilesUnsteady { files: u64 } = "files-unsteady", Info, Zone;
+    Rollback { checkpoint: u64, phase: Phase } = "rollback", Info, Zone;
+    RollbackUnreadable { why: String } = "rollback-unreadable", Warning, Zone;
+    RollbackUnreported {} = "rollback-unreported", Info, Zone;
+    Maintenance { reason: String, whole_zone: bool } = "maintenance", Warning, Zone;
+
+    ActorWaits { actor: String, why: String } = "actor-waits", Warning, Service;
+    ChoreFails { chore: String, why: String } = "chore-fails", Warning, Service;
+    Searching {} = "searching", Info, Devices;
+    ReleaseOlder { version: String } = "release-older", Info, Devices;
+    StateRepaired { what: String } = "state-repaired", Warning, Home;
+
+    ClockWrong { ahead_ms: i64 } = "clock-wrong", Warning, Clock;
+    DatesAhead { ahead_ms: u64 } = "dates-ahead", Warning, Clock;
+    DatesStuck { ahead_ms: u64, devices: Vec<String> } = "dates-stuck", Warning, Clock;
+
+    TargetUnusable { why: String } = "target-unusable", Warning, Target;
+    TargetRolledBack { showed: String } = "target-rolled-back", Error, Target;
+    TargetServerOlder {} = "target-server-older", Warning, Target;
+    TargetLeaving { sectors: u64 } = "target-leaving", Info, Target;
+    TargetExpires { until_ms: u64, days: i64, paid: bool } = "target-expires", Warning, Target;
+    TargetFull { free_bytes: u64, days: u64 } = "target-full", Warning, Target;
+
+    BackupLate { path: String, age_ms: u64, schedule: String } = "backup-late", Warning, Source;
+    Backlog { path: String, bytes: u64, files: u64, age_ms: u64 } = "backlog", Warning, Source;
+    SourcePassed { node: String, why: String } = "source-passed", Info, Source;
+    CommandFailed { path: String, failures: u64 } = "command-failed", Warning, Source;
+    SuddenChange { checkpoint: u64, before: Option<u64>, files: u64, of: u64 } = "sudden-change", Error, Source;
+
+    KitInHome { path: String } = "kit-in-home", Warning, Kit;
+    KitUnproved {} = "kit-unproved", Warning, Kit;
+    KitOutdated {} = "kit-outdated", Warning, Kit;
+
+    // Only `doctor` looks for the rest.
+    ZoneUnopened { code: u16, why: String } = "zone-unopened", Error, Zone;
+    NoService { user: bool } = "no-service", Warning, Service;
+    ServiceStopped { unit: String, user: bool } = "service-stopped", Error, Service;
+    ServiceNeedsLogin { unit: String } = "service-needs-login", Info, Service;
+    PortShared { port: u16, unit: String, user: bool, other_home: String } = "port-shared", Error, Service;
+    DaemonDiffers { version: String, user: bool } = "daemon-differs", Warning, Service;
+    NoSchedule { schedule: String } = "no-schedule", Warning, Service;
+    NobodyHeard { port: u16 } = "nobody-heard", Warning, Devices;
+    AddressForeign { address: String } = "address-foreign", Warning, Devices;
+    TargetFails { code: Option<u64>, why: String, has_credentials: bool } = "target-fails", Error, Target;
+    SourceUnopened { path: String, why: String } = "source-unopened", Error, Source;
+    SnapshotToolMissing { tool: String, package: String } = "snapshot-tool-missing", Warning, Source;
+    SnapshotNeedsRoot { path: String } = "snapshot-needs-root", Warning, Source;
+    HomeFull { path: String, free_bytes: u64, largest: Vec<(String, u64)> } = "home-full", Warning, Home;
+    HomeOpen { path: String } = "home-open", Warning, Home;
+    HomeUnfit { file_system: String } = "home-unfit", Warning, Home;
+    HomeUnchecked { why: String } = "home-unchecked", Warning, Home;
+}
+
+impl Kind {
+    pub fn name(&self) -> &'static str {
+        self.row().0
+    }
+
+    /// The usual severity.
+    pub(super) fn severity(&self) -> Severity {
+        self.row().1
+    }
+
+    pub fn area(&self) -> Area {
+        self.row().2
+    }
+}

@@ -1,0 +1,243 @@
+//! Finds the troubles that the levels do not cover.
+
+use zoneward_actors::node::NodeReport;
+use zoneward_actors::node::engine::backlog::{MUCH_LEN, OVERDUE_MS, backed_up_ms};
+use zoneward_actors::node::engine::calendar;
+use zoneward_consensus::command::LEVEL;
+use zoneward_consensus::levels::{DAY_MS, SILENT_MS, WEEK_MS};
+use zoneward_consensus::model::{Source, Standing, Target, TaskState};
+use zoneward_consensus::policy::Schedule;
+use zoneward_consensus::retention_rules::{Sudden, sudden};
+use zoneward_consensus::secrets::keepers;
+use zoneward_consensus::terms::Outlook;
+use zoneward_consensus::time::SLACK_MS;
+use zoneward_sectors::ids::{NodeId, SourceId};
+
+use super::here::Rollback;
+use super::{Kind, Severity, Sight, Subject, Trouble, device_name, reader};
+use crate::kit::proof::Proof;
+use crate::words::next::path_text;
+
+/// A clock that is off by more is named. S3 refuses signatures that are 15 minutes off.
+const CLOCK_OFF_MS: u64 = 300_000;
+/// A target that is full in more days than these is only mentioned.
+const FULL_DAYS: u64 = 14;
+/// The time that the owner of a new zone has to print the kit and try it.
+const KIT_MS: u64 = 2 * DAY_MS;
+
+pub(super) fn find(sight: Sight<'_>) -> Vec<Trouble> {
+    let mut all = Vec::new();
+    sight.state.targets.values().for_each(|t| sight.of_target(t, &mut all));
+    sight.of_daemon(&mut all);
+    sight.of_clocks(&mut all);
+    sight.of_releases(&mut all);
+    sight.of_rollbacks(&mut all);
+    sight.state.sources.values().for_each(|s| sight.of_source(s, &mut all));
+    sight.of_checkpoints(&mut all);
+    all.extend(sight.of_secret());
+    all.extend(sight.of_kit());
+    all
+}
+
+/// The troubles of a target whose paid time or room runs out soon.
+pub(super) fn of_outlook(target: &str, o: &Outlook) -> Vec<Trouble> {
+    let about = |kind| Trouble::new(kind, Subject::Target(target.to_owned()));
+    let mut all = Vec::new();
+    if let (true, Some(until_ms), Some(days)) = (o.ends_soon(), o.paid_until_ms, o.renew_in_days) {
+        all.push(about(Kind::TargetExpires { until_ms, days, paid: o.paid_is_said }));
+    }
+    if o.is_full_soon() {
+        let (free_bytes, days) = (o.free_bytes.unwrap_or(0), o.full_in_days.unwrap_or(0));
+        all.push(about(Kind::TargetFull { free_bytes, days }).rated_if(days > FULL_DAYS, Severity::Info));
+    }
+    all
+}
+
+/// When a source counts as late: a schedule has come twice since its backup, and no longer waits for idle nodes.
+fn late_at(schedule: &Schedule, backed_up_ms: u64) -> Option<u64> {
+    let moments = calendar::parse(&schedule.cron, schedule.time_zone.as_deref()).ok()?;
+    let first = moments.after(backed_up_ms.max(schedule.since_ms))?;
+    Some(moments.after(first)?.max(first + u64::from(schedule.idle_wait_min) * 60_000))
+}
+
+impl Sight<'_> {
+    fn on_device(&self, id: NodeId, kind: Kind) -> Trouble {
+        Trouble::new(kind, Subject::Device(device_name(self.state, id)))
+    }
+
+    fn on_source(&self, id: SourceId, kind: Kind) -> Trouble {
+        match self.state.source_ever(id) {
+            Some(s) => Trouble::new(kind, Subject::source(self.state, s)).on(reader(self.state, s)),
+            None => Trouble::new(kind, Subject::Source(id.to_string())),
+        }
+    }
+
+    fn is_awake(&self, id: NodeId) -> bool {
+        id == self.here.me || self.reports.get(&id).is_some_and(|r| self.now_ms.saturating_sub(r.at_ms) < SILENT_MS)
+    }
+
+    fn of_target(&self, t: &Target, all: &mut Vec<Trouble>) {
+        let about = |kind| Trouble::new(kind, Subject::Target(t.name.clone()));
+        if let Some(why) = self.here.unusable.get(&t.id) {
+            let me = device_name(self.state, self.here.me);
+            all.push(about(Kind::TargetUnusable { why: why.clone() }).part(&me).on(me));
+        }
+        if let Some(m) = t.misshown.as_ref().filter(|m| self.now_ms.saturating_sub(m.at_ms) < WEEK_MS) {
+            all.push(about(Kind::TargetRolledBack { showed: m.what.clone() }).since(m.at_ms));
+        }
+        if self.here.older_servers.contains(&t.id) {
+            all.push(about(Kind::TargetServerOlder {}));
+        }
+        if t.leaving {
+            all.push(about(Kind::TargetLeaving { sectors: self.state.left_on(t.id) as u64 }));
+        }
+        all.extend(self.here.outlooks.get(&t.id).into_iter().flat_map(|o| of_outlook(&t.name, o)));
+    }
+
+    fn of_daemon(&self, all: &mut Vec<Trouble>) {
+        let here = |kind| self.on_device(self.here.me, kind);
+        let Some(daemon) = &self.here.daemon else {
+            let cut = self.state.running_on(self.here.me).map(|c| c.started_ms).min();
+            return all.extend(cut.map(|ms| here(Kind::BackupCut {}).since(ms)));
+        };
+        all.extend(daemon.repaired.clone().map(|what| here(Kind::StateRepaired { what })));
+        for (actor, health) in daemon.actors.iter().filter(|(_, h)| h.state == "waiting") {
+            let waits = |why| here(Kind::ActorWaits { actor: actor.clone(), why }).part(actor);
+            all.extend(health.last_error.clone().map(waits));
+        }
+        for chore in daemon.chores.iter().filter(|c| c.failing) {
+            let fails = |why| here(Kind::ChoreFails { chore: chore.name.to_string(), why }).part(&chore.name);
+            all.extend(chore.last_error.clone().map(fails));
+        }
+        if daemon.searching {
+            all.push(here(Kind::Searching {}));
+        }
+    }
+
+    fn of_clocks(&self, all: &mut Vec<Trouble>) {
+        // The zone's time follows the earliest clock, which may be the wrong one. Three clocks can outvote it.
+        let mut awake: Vec<i64> =
+            self.reports.values().filter(|r| self.is_awake(r.node)).map(|r| r.clock_ahead_ms).collect();
+        awake.sort_unstable();
+        let middle = if awake.len() >= 3 { awake[(awake.len() - 1) / 2] } else { 0 };
+        for r in self.reports.values() {
+            let ahead_ms = r.clock_ahead_ms.saturating_sub(if self.is_awake(r.node) { middle } else { 0 });
+            if ahead_ms.unsigned_abs() > CLOCK_OFF_MS {
+                all.push(self.on_device(r.node, Kind::ClockWrong { ahead_ms }));
+            }
+        }
+        let ahead_ms = self.state.last_time_ms.saturating_sub(self.now_ms);
+        let older = self.reports.values().filter(|r| r.level < LEVEL);
+        let devices: Vec<String> = older.map(|r| device_name(self.state, r.node)).collect();
+        if ahead_ms > SLACK_MS && !devices.is_empty() {
+            all.push(Trouble::new(Kind::DatesStuck { ahead_ms, devices }, Subject::Zone));
+        }
+        all.extend(
+            self.here.dates_ahead_ms.map(|ahead_ms| self.on_device(self.here.me, Kind::DatesAhead { ahead_ms })),
+        );
+    }
+
+    fn of_releases(&self, all: &mut Vec<Trouble>) {
+        let release = |r: &NodeReport| -> (u32, Vec<u64>) {
+            (r.level, r.version.split(['.', '-', '+']).map_while(|n| n.parse().ok()).collect())
+        };
+        let newest = self.reports.values().map(release).max();
+        let older = self.reports.values().filter(|r| Some(release(r)) < newest);
+        all.extend(older.map(|r| self.on_device(r.node, Kind::ReleaseOlder { version: r.version.clone() })));
+    }
+
+    fn of_rollbacks(&self, all: &mut Vec<Trouble>) {
+        let me = self.here.me;
+        let mut under_way = false;
+        match self.here.rollback.clone() {
+            Some(Ok(Rollback { checkpoint, phase, started_ms })) => {
+                under_way = phase.is_under_way();
+                all.push(self.on_device(me, Kind::Rollback { checkpoint, phase }).since(started_ms));
+            }
+            Some(Err(why)) => all.push(self.on_device(me, Kind::RollbackUnreadable { why })),
+            None => {}
+        }
+        // Every node reports this one, so it is the one that warns.
+        for (node, m) in self.state.in_maintenance() {
+            let kind = Kind::Maintenance { reason: m.reason.clone(), whole_zone: !self.state.is_parallel() };
+            all.push(self.on_device(node, kind).since(m.since_ms));
+            if node == me && !under_way {
+                all.push(self.on_device(me, Kind::RollbackUnreported {}));
+            }
+        }
+    }
+
+    fn of_source(&self, s: &Source, all: &mut Vec<Trouble>) {
+        let path = || path_text(&self.state.full_name(s));
+        let backed_up = backed_up_ms(self.state, s);
+        let age_ms = self.now_ms.saturating_sub(backed_up);
+
+        let covers = |x: &Schedule| !x.paused && (x.sources.is_empty() || x.sources.contains(&s.id));
+        let schedules = self.state.policy.schedules.iter().filter(|(_, x)| covers(x));
+        let late = schedules.filter_map(|(name, x)| Some((late_at(x, backed_up)?, name))).min();
+        let awake = s.nodes.is_empty() || s.nodes.iter().any(|n| self.is_awake(*n));
+        if let Some((at, name)) = late.filter(|(at, _)| awake && *at <= self.now_ms) {
+            all.push(self.on_source(s.id, Kind::BackupLate { path: path(), age_ms, schedule: name.clone() }).since(at));
+        }
+
+        let found = self.reports.values().flat_map(|r| &r.backlog).filter(|b| b.source == s.id);
+        let most = found.filter_map(|b| Some((b.bytes?, b.files))).max();
+        if let Some((bytes, files)) = most.filter(|(bytes, _)| *bytes >= MUCH_LEN && age_ms > OVERDUE_MS) {
+            let kind = Kind::Backlog { path: path(), bytes, files, age_ms };
+            all.push(self.on_source(s.id, kind).since(backed_up + OVERDUE_MS));
+        }
+
+        let mut tasks = self.state.complete().into_iter().rev().flat_map(|c| &c.tasks);
+        let Some(last) = tasks.find(|t| t.source == s.id && t.state == TaskState::Done) else { return };
+        if last.stats.hooks_failed > 0 {
+            let kind = Kind::CommandFailed { path: path(), failures: last.stats.hooks_failed };
+            all.push(self.on_source(s.id, kind).since(last.as_of_ms));
+        }
+        for (node, passed) in &last.passed {
+            let node = device_name(self.state, *node);
+            let kind = Kind::SourcePassed { node: node.clone(), why: passed.why.clone() };
+            all.push(self.on_source(s.id, kind).part(&node).on(node).since(passed.at_ms));
+        }
+    }
+
+    fn of_checkpoints(&self, all: &mut Vec<Trouble>) {
+        let complete = self.state.complete();
+        for Sudden { source, seq, files, of } in sudden(self.state) {
+            let before = complete.iter().rev().map(|c| c.seq).find(|n| *n < seq);
+            let since = complete.iter().find(|c| c.seq == seq).map(|c| c.started_ms);
+            let kind = Kind::SuddenChange { checkpoint: seq, before, files, of };
+            all.push(self.on_source(source, kind).part(seq).since(since));
+        }
+        let Some(newest) = complete.last() else { return };
+        let files = newest.tasks.iter().map(|t| t.stats.unsteady).sum();
+        if files > 0 {
+            all.push(Trouble::new(Kind::FilesUnsteady { files }, Subject::Zone).since(newest.started_ms));
+        }
+    }
+
+    fn of_secret(&self) -> Option<Trouble> {
+        let zone = self.state.zone.as_ref().filter(|z| z.secret_stale)?;
+        let holders = zone.secret_next.as_ref().map_or(0, |next| next.holders.len()) as u64;
+        Some(Trouble::new(Kind::SecretStale { holders, keepers: keepers(self.state).len() as u64 }, Subject::Zone))
+    }
+
+    fn of_kit(&self) -> Option<Trouble> {
+        let (state, me) = (self.state, self.here.me);
+        if let Some(path) = self.here.kit.clone() {
+            return Some(self.on_device(me, Kind::KitInHome { path }));
+        }
+        // A proof is noted in one home, so only one device asks for it: the one that made the keys, or the oldest.
+        let zone = state.zone.as_ref()?;
+        let members = state.nodes.values().filter(|n| n.standing == Standing::Member);
+        members.min_by_key(|n| (Some(n.id) != zone.owner_file_by, n.joined_ms, n.id)).filter(|n| n.id == me)?;
+        let today = Proof::of(state);
+        match self.here.proof.as_ref().filter(|proof| proof.key_file == today.key_file) {
+            Some(proof) => (proof.targets != today.targets).then(|| self.on_device(me, Kind::KitOutdated {})),
+            None => Some(
+                self.on_device(me, Kind::KitUnproved {})
+                    .since(today.key_file.is_none().then_some(zone.created_ms))
+                    .rated_if(self.now_ms.saturating_sub(zone.created_ms) < KIT_MS, Severity::Info),
+            ),
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! The rules on simulated time, and the words and commands of every kind.
+
+use clap::Parser;
+use serde_json::{Value, json};
+use zoneward_actors::restore::rollback::Phase;
+use zoneward_consensus::habit::Habit;
+use zoneward_consensus::levels::{Answer, Cluster, DAY_MS, Seen, levels};
+use zoneward_consensus::model::{Checkpoint, RefusedSource, Task};
+use zoneward_consensus::terms::Outlook;
+use zoneward_sectors::ids::{CheckpointId, SourceId, TargetId, ZoneAlias};
+
+use super::*;
+use crate::words::{self, Lang};
+
+const HOUR_MS: u64 = 3_600_000;
+const USB: TargetId = TargetId([1; 16]);
+
+/// Values for facts.
+pub trait Example {
+    fn example(n: usize) -> Self;
+}
+
+macro_rules! examples {
+    ($($type:ty = $values:expr;)*) => {
+        $(impl Example for $type {
+            fn example(n: usize) -> Self {
+                $values.into_iter().cycle().nth(n).unwrap()
+            }
+        })*
+    };
+}
+
+examples! {
+    u16 = [7441];
+    u64 = [0, 1, 90_000];
+    i64 = [-3, 0, 900_000];
+    bool = [true, false];
+    Option<u64> = [None, Some(4)];
+    String = ["/ann's files".to_owned()];
+    Vec<String> = [vec!["nas".to_owned()]];
+    Vec<(String, u64)> = [vec![("index".to_owned(), 9)]];
+    Phase = [Phase::Staging, Phase::Swapping, Phase::Swapped, Phase::Undoing, Phase::Undone, Phase::Releasing];
+}
+
+/// Every kind, with several sets of facts.
+pub fn kinds() -> Vec<Kind> {
+    (0..6).flat_map(Kind::examples).chain(words::tests::causes().into_iter().map(Kind::Level)).collect()
+}
+
+pub fn outlook_texts(target: &str, outlook: &Outlook) -> Vec<String> {
+    rules::of_outlook(target, outlook).iter().map(|t| words::troubles::text(Lang::En, t)).collect()
+}
+
+fn record<T: serde::de::DeserializeOwned>(fields: Value) -> T {
+    serde_json::from_value(fields).unwrap()
+}
+
+fn node(n: u8) -> NodeId {
+    NodeId([n; 16])
+}
+
+pub fn source(n: u8, path: &str) -> Source {
+    record(json!({
+        "id": SourceId([n; 16]), "path": path, "priority": 0, "excludes": [], "exclude_caches": false,
+        "one_file_system": false, "added_ms": 0, "last_entries": 0, "nodes": [node(n)],
+    }))
+}
+
+/// Adds a published checkpoint of all sources.
+pub fn add_checkpoint(state: &mut State, at_ms: u64) -> &mut Checkpoint {
+    state.next_seq += 1;
+    let id = CheckpointId([state.next_seq as u8; 16]);
+    let task = |id| {
+        record(json!({"source": id, "state": "done", "layers": [], "as_of_ms": at_ms, "stats": {}, "warnings": []}))
+    };
+    let tasks: Vec<Task> = state.sources.keys().map(task).collect();
+    state.checkpoints.entry(id).or_insert(record(json!({
+        "id": id, "seq": state.next_seq, "kind": "full", "state": "published", "node": node(0), "started_ms": at_ms,
+        "tasks": tasks,
+    })))
+}
+
+/// A desk, a NAS with a disk, and a laptop whose source was backed up at 02:00 on the first day.
+struct House {
+    state: State,
+    reports: BTreeMap<NodeId, NodeReport>,
+    here: Here,
+    off: Option<NodeId>,
+}
+
+impl House {
+    fn new() -> Self {
+        let (mut state, mut reports) = (State::default(), BTreeMap::new());
+        for (id, name) in [(node(0), "desk"), (node(1), "nas"), (node(2), "laptop")] {
+            let known = json!({"id": id, "name": name, "public_key": "", "certificate": "", "joined_ms": 0});
+            state.nodes.insert(id, record(known));
+            let report = json!({
+                "node": id, "version": "0.9.0", "incarnation": 1, "started_ms": 0, "at_ms": 0, "role": "follower",
+                "term": 1, "applied": 1, "steps": [], "away": {},
+            });
+            reports.insert(id, record(report));
+        }
+        let usb = json!({
+            "id": USB, "name": "usb", "url": "file:///usb", "alias": ZoneAlias([1; 16]), "added_ms": 0, "paused": false,
+            "reached_by": [node(1)],
+        });
+        state.targets.insert(USB, record(usb));
+        state.sources.insert(SourceId([2; 16]), source(2, "/photos"));
+        state.policy.schedules.values_mut().for_each(|s| s.time_zone = Some("UTC".into()));
+        add_checkpoint(&mut state, 2 * HOUR_MS);
+        Self { state, reports, here: Here { daemon: Some(Default::default()), ..Here::default() }, off: None }
+    }
+
+    fn report(&mut self, n: u8) -> &mut NodeReport {
+        self.reports.get_mut(&node(n)).unwrap()
+    }
+
+    fn at(&mut self, now_ms: u64) -> Vec<Trouble> {
+        self.reports.values_mut().filter(|r| Some(r.node) != self.off).for_each(|r| r.at_ms = now_ms);
+        let Self { state, reports, here, off } = &*self;
+        let heard_ms = reports.values().map(|r| (r.node, r.at_ms)).collect();
+        let cluster = Some(Cluster { leader: Some(node(0)), voters: reports.keys().copied().collect(), heard_ms });
+        let targets = [(USB, if *off == Some(node(1)) { Answer::Away } else { Answer::Yes })].into();
+        let levels = levels(state, &Seen { me: here.me, cluster, targets, ..Seen::default() }, now_ms);
+        troubles(Sight { state, reports, levels: &levels, here, now_ms })
+    }
+
+    /// The keys of warnings and errors.
+    fn alarms(&mut self, now_ms: u64) -> Vec<String> {
+        self.at(now_ms).into_iter().filter(|t| t.severity > Severity::Info).map(|t| t.key).collect()
+    }
+}
+
+#[test]
+fn a_backup_is_late_at_the_second_missed_turn_and_every_node_says_the_same() {
+    let (mut h, second) = (House::new(), 2 * DAY_MS + HOUR_MS);
+    assert_eq!(h.alarms(second - 1), [""; 0]);
+    for n in 0..3 {
+        h.here.me = node(n);
+        let late = h.at(second + u64::from(n) * DAY_MS).remove(0);
+        assert_eq!(
+            (&*late.key, late.since_ms, late.device.as_deref()),
+            ("backup-late//photos", Some(second), Some("laptop"))
+        );
+        assert_eq!(words::troubles::commands(Lang::En, &late, "nas"), ["zoneward backup /photos  # on laptop"]);
+    }
+    h.state.policy.schedules.values_mut().for_each(|s| s.paused = true);
+    assert_eq!(h.alarms(5 * DAY_MS), [""; 0]);
+}
+
+#[test]
+fn a_silent_nas_is_one_alarm_and_its_disk_is_no_second() {
+    let mut h = House::new();
+    h.at(3 * HOUR_MS);
+    h.off = Some(node(1));
+    h.here.unusable.insert(USB, "not there".into());
+    assert_eq!(h.alarms(4 * HOUR_MS), ["device-silent/nas"]);
+    let all = h.at(4 * HOUR_MS);
+    assert_eq!(all[0].since_ms, Some(3 * HOUR_MS));
+    let because = |key| all.iter().find(|t| t.key == key).unwrap().because.as_deref();
+    assert_eq!(because("target-away/usb"), Some("device-silent/nas"));
+    assert_eq!(because("target-unusable/usb#desk"), Some("target-away/usb"));
+    h.report(1).habit = Some(Habit::Sleeps);
+    assert_eq!(h.alarms(4 * HOUR_MS), ["target-away/usb"]);
+}
+
+#[test]
+fn a_laptop_may_sleep_for_a_week() {
+    let mut h = House::new();
+    h.report(2).habit = Some(Habit::Sleeps);
+    h.off = Some(node(2));
+    assert_eq!(h.alarms(7 * DAY_MS - 1), [""; 0]);
+    assert_eq!(h.alarms(7 * DAY_MS), ["device-silent/laptop"]);
+}
+
+#[test]
+fn a_refused_source_is_dated_by_its_first_refusal_and_is_not_also_late() {
+    let mut h = House::new();
+    for day in 1..4 {
+        let c = add_checkpoint(&mut h.state, day * DAY_MS);
+        c.refused.push(RefusedSource { source: c.tasks.remove(0).source, code: RefusedSource::EMPTY, why: "".into() });
+    }
+    assert_eq!(h.alarms(4 * DAY_MS), ["source-refused//photos"]);
+    assert_eq!(h.at(4 * DAY_MS)[0].since_ms, Some(DAY_MS));
+    add_checkpoint(&mut h.state, 4 * DAY_MS).tasks[0].stats.hooks_failed = 1;
+    assert_eq!(h.alarms(4 * DAY_MS), ["command-failed//photos"]);
+}
+
+#[test]
+fn the_odd_clock_and_the_older_release_are_named() {
+    let mut h = House::new();
+    for (ahead_ms, alarms) in [(300_000, &[][..]), (300_001, &["clock-wrong/desk"])] {
+        for n in [1, 2] {
+            h.report(n).clock_ahead_ms = ahead_ms;
+            h.report(n).version = "0.10.0".into();
+        }
+        assert_eq!(h.alarms(DAY_MS), alarms);
+    }
+    let older: Vec<_> = h.at(DAY_MS).into_iter().map(|t| t.key).filter(|key| key.starts_with("release")).collect();
+    assert_eq!(older, ["release-older/desk"]);
+}
+
+#[test]
+fn every_kind_has_both_languages_commands_that_parse_and_a_row_with_its_facts() {
+    let is_chinese = |t: String| t.chars().any(|c| ('\u{4e00}'..='\u{9fff}').contains(&c));
+    let page = include_str!("../../../docs/troubles.md");
+    for kind in kinds().into_iter().filter(|k| !matches!(k, Kind::Level(Cause::AllSurvives | Cause::AllWorks))) {
+        let (name, t) = (kind.name(), Trouble::new(kind, Subject::Target("usb disk".into())));
+        assert_eq!(
+            [Lang::En, Lang::Zh].map(|lang| is_chinese(words::troubles::text(lang, &t))),
+            [false, true],
+            "{name}"
+        );
+        for line in t.commands().iter().filter(|c| c.starts_with("zoneward ")) {
+            let parsed = crate::cli::Cli::try_parse_from(words::tests::words(&line.replace("DATE", "2030-01-01")));
+            assert!(parsed.is_ok(), "{line}: {}", parsed.unwrap_err());
+        }
+        let start = format!("| `{name}` | {}", t.severity.name());
+        let row = page.lines().find(|l| l.starts_with(&start)).unwrap_or_else(|| panic!("no row {start}"));
+        for fact in t.kind.facts().as_object().unwrap().keys() {
+            assert!(row.contains(&format!("`{fact}`")), "{name}: {fact}");
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! A trouble as JSON, the same for `status`, `doctor` and the REST API.
+
+use serde::Serialize;
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::{Severity, Subject, Trouble};
+use crate::units::utc_time;
+use crate::words::{self, Lang};
+
+/// Something that is not as it should be. docs/troubles.md lists the kinds and their facts.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Trouble)]
+pub struct TroubleView {
+    /// Stays the same while the trouble lasts, on every node.
+    pub key: String,
+    pub kind: &'static str,
+    #[schema(value_type = Object)]
+    pub facts: Value,
+    pub severity: Severity,
+    pub subject: Subject,
+    /// When it began, if that is recorded.
+    #[schema(format = DateTime)]
+    pub since: Option<String>,
+    /// The key of the trouble that explains this one.
+    pub because: Option<String>,
+    /// A sentence in English. Its wording may change.
+    pub text: String,
+    pub commands: Vec<String>,
+    /// The device on which to type the first command; `null` means any.
+    pub device: Option<String>,
+}
+
+impl From<&Trouble> for TroubleView {
+    fn from(t: &Trouble) -> Self {
+        Self {
+            key: t.key.clone(),
+            kind: t.kind.name(),
+            facts: t.kind.facts(),
+            severity: t.severity,
+            subject: t.subject.clone(),
+            since: t.since_ms.map(utc_time),
+            because: t.because.clone(),
+            text: words::troubles::text(Lang::En, t),
+            commands: t.commands(),
+            device: t.device.clone(),
+        }
+    }
+}

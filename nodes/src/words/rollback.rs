@@ -1,0 +1,39 @@
+//! English texts that `rollback` and the list of troubles share.
+
+use zoneward_actors::restore::rollback::Phase;
+
+use crate::units::local_time;
+
+/// Help after an interrupted rollback.
+pub const GO_ON: &str = "zoneward rollback --apply goes on, zoneward rollback --undo brings the replaced files back";
+pub const RELEASE: &str =
+    "zoneward rollback --release --apply deletes the kept files, zoneward rollback --undo brings them back";
+pub const RELEASE_UNDONE: &str = "zoneward rollback --release --apply deletes the kept files";
+
+/// The commands that are possible in this phase.
+pub fn how_on(phase: Phase) -> &'static str {
+    match phase {
+        Phase::Staging | Phase::Swapping => GO_ON,
+        Phase::Swapped => RELEASE,
+        Phase::Undoing => "zoneward rollback --undo goes on with it",
+        Phase::Undone | Phase::Releasing => RELEASE_UNDONE,
+    }
+}
+
+pub fn phase(phase: Phase) -> &'static str {
+    match phase {
+        Phase::Staging => "cut, or being made, before anything was replaced",
+        Phase::Swapping => "cut, or being made, while sources were replaced",
+        Phase::Swapped => "done; the replaced files are kept",
+        Phase::Undoing => "being undone",
+        Phase::Undone => "undone; the restored files are kept",
+        Phase::Releasing => "the kept files are being deleted",
+    }
+}
+
+/// Says that backups wait for a node: its own, or those of the whole zone.
+pub fn maintenance(node: &str, reason: &str, since_ms: u64, whole_zone: bool) -> String {
+    let since = local_time(since_ms);
+    let what = if whole_zone { "nothing".to_owned() } else { format!("no source of {node}") };
+    format!("{what} is backed up since {since}: {reason} is under way on {node}; zoneward rollback there shows it")
+}

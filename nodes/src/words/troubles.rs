@@ -1,0 +1,50 @@
+//! The sentences for troubles, and for the checks of `doctor`.
+
+mod en;
+mod zh;
+
+use super::Lang;
+use crate::troubles::{Area, Subject, Trouble};
+
+/// What is wrong, and what helps.
+pub fn text(lang: Lang, trouble: &Trouble) -> String {
+    match lang {
+        Lang::En => en::text(trouble),
+        Lang::Zh => zh::text(trouble),
+    }
+}
+
+/// The commands of a trouble. The device is named unless it is `me`.
+pub fn commands(lang: Lang, trouble: &Trouble, me: &str) -> Vec<String> {
+    let mut all = trouble.commands();
+    if let (Some(first), Some(device)) = (all.first_mut(), trouble.device.as_ref().filter(|d| *d != me)) {
+        first.push_str(&match lang {
+            Lang::En => format!("  # on {device}"),
+            Lang::Zh => format!("  # 在 {device} 上"),
+        });
+    }
+    all
+}
+
+/// What a check of `doctor` has shown if it found nothing.
+pub fn well(lang: Lang, area: Area, subject: &Subject) -> String {
+    match lang {
+        Lang::En => en::well(area, subject.name()),
+        Lang::Zh => zh::well(area, subject.name()),
+    }
+}
+
+/// The number of things that need attention.
+pub fn summary(lang: Lang, open: usize) -> String {
+    match (lang, open) {
+        (Lang::En, 0) => "nothing needs attention".into(),
+        (Lang::En, n) => format!("{n} to look at"),
+        (Lang::Zh, 0) => "没有需要处理的问题".into(),
+        (Lang::Zh, n) => format!("有 {n} 项需要查看"),
+    }
+}
+
+/// Names with their sizes.
+fn sizes(all: &[(String, u64)]) -> String {
+    all.iter().map(|(name, len)| format!("{name} {}", crate::units::bytes(*len))).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,171 @@
+//! Troubles in English.
+
+use crate::errors::typed;
+use crate::terms::day;
+use crate::troubles::{Area, Kind, Trouble};
+use crate::units::{bytes, local_time, plural};
+use crate::words::en::{age, cause, next};
+use crate::words::{holds, rollback};
+
+const MORE_ROOM: &str = "give it more room, free space with zoneward prune, or add another target";
+
+pub fn text(t: &Trouble) -> String {
+    let (name, since_ms) = (t.subject.name(), t.since_ms.unwrap_or(0));
+    match &t.kind {
+        Kind::Level(c) => format!("{}; {}", cause(c), next(&c.next())),
+        Kind::BackupCut {} => "a backup was cut: zoneward backup resumes it".into(),
+        Kind::SecretStale { holders, keepers } => format!(
+            "a node that knew the zone's secret was removed: {holders} of {} have the new one, more than half are \
+             needed",
+            plural(*keepers, "node", "nodes")
+        ),
+        Kind::FilesUnsteady { files } => {
+            format!("{} changed while the last backup read them", plural(*files, "file", "files"))
+        }
+        Kind::Rollback { checkpoint, phase } => {
+            let state = if phase.is_under_way() { "under way, nothing is backed up" } else { rollback::phase(*phase) };
+            format!("a rollback to checkpoint {checkpoint} is {state}: {}", rollback::how_on(*phase))
+        }
+        Kind::RollbackUnreadable { why } => why.clone(),
+        Kind::RollbackUnreported {} => "nothing is backed up, and the rollback here is over: it was cut before it \
+            said so; zoneward rollback does"
+            .into(),
+        Kind::Maintenance { reason, whole_zone } => rollback::maintenance(name, reason, since_ms, *whole_zone),
+        Kind::ActorWaits { actor, why } => format!("the {actor} of this node tries again soon: {why}"),
+        Kind::ChoreFails { chore, why } => format!("this node could not {chore}: {why}"),
+        Kind::Searching {} => {
+            "this node still looks for the others at new addresses: wait 30 s before you give them up".into()
+        }
+        Kind::ReleaseOlder { version } => {
+            format!("{name} runs an older release ({version}) than another device: update it")
+        }
+        Kind::StateRepaired { what } => format!("check this node's disk: {what}"),
+        Kind::ClockWrong { ahead_ms } => format!(
+            "the clock of {name} is {} {} the zone's time: set it, for example with timedatectl set-ntp true",
+            age(ahead_ms.unsigned_abs()),
+            if *ahead_ms > 0 { "ahead of" } else { "behind" }
+        ),
+        Kind::DatesAhead { ahead_ms } => format!(
+            "the zone's dates were {} ahead of this device's clock: the next change corrects them. If the clock is \
+             wrong, set it first",
+            age(*ahead_ms)
+        ),
+        Kind::DatesStuck { ahead_ms, devices } => format!(
+            "the zone's dates are {} ahead, and go back when each device runs this release: update {}",
+            age(*ahead_ms),
+            devices.join(", ")
+        ),
+        Kind::TargetUnusable { why } => format!("target {name} cannot be used from here: {why}"),
+        Kind::TargetRolledBack { showed } => format!(
+            "target {name} showed {showed} on {}: the target was rolled back, or lost data",
+            local_time(since_ms)
+        ),
+        Kind::TargetServerOlder {} => format!(
+            "target {name} is served by an older zoneward, which keeps one copy of the owner's sealed key and lets any \
+             token replace it: update zoneward on that server"
+        ),
+        Kind::TargetLeaving { sectors: 0 } => {
+            format!("target {name} is evacuated: zoneward target remove {}", typed(name))
+        }
+        Kind::TargetLeaving { sectors } => {
+            format!("target {name} is being evacuated: {} left", plural(*sectors, "sector is", "sectors are"))
+        }
+        Kind::TargetExpires { until_ms, days, paid } => {
+            format!("target {name} {}, then {}", expires(*until_ms, *days, *paid), t.commands().concat())
+        }
+        Kind::TargetFull { free_bytes: 0, .. } => format!("target {name} is full: {MORE_ROOM}"),
+        Kind::TargetFull { free_bytes, days } => format!(
+            "target {name} is full in about {} at this rate, {} are left: {MORE_ROOM}",
+            plural(*days, "day", "days"),
+            bytes(*free_bytes)
+        ),
+        Kind::BackupLate { age_ms, schedule, .. } => {
+            format!("{name} has had no backup for {}, and schedule {schedule} was due at least twice", age(*age_ms))
+        }
+        Kind::Backlog { path, bytes: len, files, age_ms } => format!(
+            "{} of new data in {} not backed up, the last backup of it is {} old: zoneward backup {}",
+            bytes(*len),
+            plural(*files, "file is", "files are"),
+            age(*age_ms),
+            typed(path)
+        ),
+        Kind::SourcePassed { node, why } => {
+            format!("{node} could not read {name} for the last backup, so another node did: {why}")
+        }
+        Kind::CommandFailed { .. } => {
+            format!("after the last backup of {name}, its command failed or its snapshot was not removed")
+        }
+        Kind::SuddenChange { checkpoint, files, of, .. } => format!(
+            "{}: was that you? The earlier files are kept for 30 days, unless the owner forgets them",
+            holds::sudden_text(name, *checkpoint, *files, *of)
+        ),
+        Kind::KitInHome { path } => {
+            format!("the recovery kit still lies in this zone ({path}): print it, store it elsewhere, delete it")
+        }
+        Kind::KitUnproved {} => {
+            "the recovery kit was not tried here since the keys were made or changed: type its 24 words".into()
+        }
+        Kind::KitOutdated {} => "the targets have changed since the recovery kit was written: print it again".into(),
+        Kind::ZoneUnopened { code, why } => format!("the zone cannot be opened (ZW-{code}): {why}"),
+        Kind::NoService { .. } => {
+            "no systemd unit starts this zone's backups at boot: deploy/README.md shows how to install one".into()
+        }
+        Kind::ServiceStopped { unit, .. } => format!("{unit} is enabled, but no daemon runs"),
+        Kind::ServiceNeedsLogin { unit } => format!("{unit} runs only while you are logged in"),
+        Kind::PortShared { port, other_home, .. } => format!(
+            "the service for {other_home} wants UDP port {port} too, so only one can start: set ZONEWARD_LISTEN to \
+             another port"
+        ),
+        Kind::DaemonDiffers { version, .. } => {
+            format!("the daemon runs another release ({version}) than this program: restart it")
+        }
+        Kind::NoSchedule { .. } => "no schedule is active, so no backup starts by itself".into(),
+        Kind::NobodyHeard { port } => {
+            format!("no other device is heard. If they run, a firewall may block UDP port {port}")
+        }
+        Kind::AddressForeign { address } => format!(
+            "other devices are told {address}, which is not this device's address on their network. Unless a router \
+             forwards it, correct --address or ZONEWARD_ADDRESS"
+        ),
+        Kind::TargetFails { why, .. } => format!("target {name} failed a test of writing and reading: {why}"),
+        Kind::SourceUnopened { why, .. } => format!("{name} cannot be opened: {why}"),
+        Kind::SnapshotToolMissing { tool, .. } => format!("no snapshot of {name} can be made: {tool} is not installed"),
+        Kind::SnapshotNeedsRoot { .. } => {
+            format!("a snapshot of {name} usually needs root: run the node as root, or read the live files")
+        }
+        Kind::HomeFull { free_bytes, largest, .. } => format!(
+            "only {} are free on the home's disk: make room. Largest in the home: {}",
+            bytes(*free_bytes),
+            super::sizes(largest)
+        ),
+        Kind::HomeOpen { path } => format!("other users of this device have access to {path}"),
+        Kind::HomeUnfit { file_system } => format!(
+            "the home lies on {file_system}, where permissions, locks or syncs may not hold: stop the node, and move \
+             the home to a local Linux disk"
+        ),
+        Kind::HomeUnchecked { why } => format!("the home cannot be examined, so check its disk and permissions: {why}"),
+    }
+}
+
+fn expires(until_ms: u64, left: i64, paid: bool) -> String {
+    let (at, days) = (day(until_ms), plural(left.unsigned_abs(), "day", "days"));
+    match (paid, left >= 0) {
+        (true, true) => format!("is paid until {at}: renew it in {days}"),
+        (true, false) => format!("was paid until {at}, {days} ago: renew it"),
+        (false, true) => format!("lets this zone in until {at}, {days} from now: ask its operator for a new token"),
+        (false, false) => format!("let this zone in until {at}: ask its operator for a new token"),
+    }
+}
+
+pub fn well(area: Area, name: &str) -> String {
+    match area {
+        Area::Zone => "no copy is known to be missing or damaged".into(),
+        Area::Service => "a service starts at boot, and backups are scheduled".into(),
+        Area::Devices => "all devices are heard".into(),
+        Area::Clock => "the clocks of the devices agree".into(),
+        Area::Target => format!("target {name} passed its test"),
+        Area::Source => format!("{name} has a backup"),
+        Area::Home => "the home is private, and has room on a local disk".into(),
+        Area::Kit => "the recovery kit is not in the home".into(),
+    }
+}

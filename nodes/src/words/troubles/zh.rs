@@ -1,0 +1,124 @@
+//! Troubles in Chinese. The details of errors stay English.
+
+use zoneward_actors::restore::rollback::Phase;
+
+use crate::terms::day;
+use crate::troubles::{Area, Kind, Trouble};
+use crate::units::{bytes, local_time};
+use crate::words::zh::{age, cause, next};
+
+const MORE_ROOM: &str = "请扩容、清理空间，或添加其他备份目标";
+
+pub fn text(t: &Trouble) -> String {
+    let (name, since) = (t.subject.name(), local_time(t.since_ms.unwrap_or(0)));
+    match &t.kind {
+        Kind::Level(c) => format!("{}；{}", cause(c), next(&c.next())),
+        Kind::BackupCut {} => "有一次备份被中断，再次备份即可继续".into(),
+        Kind::SecretStale { holders, keepers } => {
+            format!("知道区域密钥的节点已被移除：{keepers} 个节点中 {holders} 个已有新密钥，需要过半")
+        }
+        Kind::FilesUnsteady { files } => format!("上次备份时有 {files} 个文件在读取过程中发生了变化"),
+        Kind::Rollback { checkpoint, phase } => format!("回滚到检查点 {checkpoint}：{}", rollback(*phase)),
+        Kind::RollbackUnreadable { why } => format!("无法读取回滚记录：{why}"),
+        Kind::RollbackUnreported {} => "本机的回滚已结束，但在通知区域之前被中断，备份仍处于暂停状态".into(),
+        Kind::Maintenance { reason, whole_zone } => {
+            format!("{name} 正在维护（{reason}），{}备份自 {since} 起暂停", if *whole_zone { "所有" } else { "它的" })
+        }
+        Kind::ActorWaits { actor, why } => format!("本节点的 {actor} 稍后会重试：{why}"),
+        Kind::ChoreFails { chore, why } => format!("本节点的例行任务失败（{chore}）：{why}"),
+        Kind::Searching {} => "本节点仍在新地址上寻找其他节点：请先等待 30 秒".into(),
+        Kind::ReleaseOlder { version } => format!("{name} 的版本（{version}）比其他设备旧：请升级"),
+        Kind::StateRepaired { what } => format!("请检查本节点的磁盘：{what}"),
+        Kind::ClockWrong { ahead_ms } => {
+            let way = if *ahead_ms > 0 { "快" } else { "慢" };
+            format!("{name} 的时钟比区域时间{way} {}：请校准", age(ahead_ms.unsigned_abs()))
+        }
+        Kind::DatesAhead { ahead_ms } => {
+            format!("区域的日期比本机时钟快 {}，下次变更时会纠正。若时钟有误，请先校准", age(*ahead_ms))
+        }
+        Kind::DatesStuck { ahead_ms, devices } => {
+            format!("区域的日期快了 {}，所有设备升级后才能纠正：请升级 {}", age(*ahead_ms), devices.join("、"))
+        }
+        Kind::TargetUnusable { why } => format!("本机无法使用备份目标 {name}：{why}"),
+        Kind::TargetRolledBack { showed } => format!("备份目标 {name} 被回退或丢失了数据（{since}：{showed}）"),
+        Kind::TargetServerOlder {} => {
+            format!("备份目标 {name} 的服务器版本较旧，只保存一份所有者密钥，且任何令牌都能替换它：请升级")
+        }
+        Kind::TargetLeaving { sectors: 0 } => format!("备份目标 {name} 已迁空，可以移除"),
+        Kind::TargetLeaving { sectors } => format!("备份目标 {name} 正在迁出：还剩 {sectors} 个扇区"),
+        Kind::TargetExpires { until_ms, days, paid } => {
+            let advice = if *paid { "请续费并更新日期" } else { "请向运营者索取新令牌" };
+            format!("备份目标 {name} {}于 {} 到期：{advice}", if *days < 0 { "已" } else { "将" }, day(*until_ms))
+        }
+        Kind::TargetFull { free_bytes: 0, .. } => format!("备份目标 {name} 已满：{MORE_ROOM}"),
+        Kind::TargetFull { free_bytes, days } => {
+            format!("备份目标 {name} 还剩 {}，照此速度约 {days} 天后写满：{MORE_ROOM}", bytes(*free_bytes))
+        }
+        Kind::BackupLate { age_ms, schedule, .. } => {
+            format!("{name} 已有 {}没有备份，计划 {schedule} 至少错过了两次", age(*age_ms))
+        }
+        Kind::Backlog { bytes: len, files, age_ms, .. } => {
+            format!("{name} 有 {files} 个文件共 {} 新数据尚未备份，上次备份在 {}前", bytes(*len), age(*age_ms))
+        }
+        Kind::SourcePassed { node, why } => format!("上次备份时 {node} 无法读取 {name}，已由其他节点代为读取：{why}"),
+        Kind::CommandFailed { .. } => format!("上次备份 {name} 之后，命令执行失败或快照未能删除"),
+        Kind::SuddenChange { checkpoint, files, of, .. } => format!(
+            "在检查点 {checkpoint} 中，{name} 的 {of} 个文件里有 {files} 个同时改变或消失：是你本人操作的吗？\
+             之前的文件会保留 30 天，除非所有者将其删除"
+        ),
+        Kind::KitInHome { path } => format!("恢复套件仍在本机（{path}）：请打印并存放到别处，然后删除文件"),
+        Kind::KitUnproved {} => "密钥生成或更改后，还没有在本机验证过恢复套件：请输入上面的 24 个单词".into(),
+        Kind::KitOutdated {} => "生成恢复套件之后备份目标有变化：请重新打印".into(),
+        Kind::ZoneUnopened { code, why } => format!("无法打开区域（ZW-{code}）：{why}"),
+        Kind::NoService { .. } => "没有 systemd 单元在开机时启动本区域的备份：安装方法见 deploy/README.md".into(),
+        Kind::ServiceStopped { unit, .. } => format!("{unit} 已启用，但守护进程没有运行"),
+        Kind::ServiceNeedsLogin { unit } => format!("{unit} 只在你登录期间运行"),
+        Kind::PortShared { port, other_home, .. } => {
+            format!("{other_home} 的服务也要用 UDP 端口 {port}，只有一个能启动：请用 ZONEWARD_LISTEN 换端口")
+        }
+        Kind::DaemonDiffers { version, .. } => format!("守护进程的版本（{version}）与本程序不同：请重启它"),
+        Kind::NoSchedule { .. } => "没有生效的计划，备份不会自动开始".into(),
+        Kind::NobodyHeard { port } => format!("其他设备都没有应答。如果它们在运行，可能是防火墙拦截了 UDP 端口 {port}"),
+        Kind::AddressForeign { address } => format!(
+            "告知其他设备的地址 {address} 不是本机在其网络中的地址。\
+             若没有路由器转发，请修改 --address 或 ZONEWARD_ADDRESS"
+        ),
+        Kind::TargetFails { why, .. } => format!("备份目标 {name} 未通过读写测试：{why}"),
+        Kind::SourceUnopened { why, .. } => format!("无法打开 {name}：{why}"),
+        Kind::SnapshotToolMissing { tool, .. } => format!("无法为 {name} 创建快照：没有安装 {tool}"),
+        Kind::SnapshotNeedsRoot { .. } => format!("为 {name} 创建快照通常需要 root：请以 root 运行节点，或关闭快照"),
+        Kind::HomeFull { free_bytes, largest, .. } => format!(
+            "主目录所在磁盘只剩 {}：请腾出空间。主目录中最大的是：{}",
+            bytes(*free_bytes),
+            super::sizes(largest)
+        ),
+        Kind::HomeOpen { path } => format!("本机的其他用户可以访问 {path}"),
+        Kind::HomeUnfit { file_system } => {
+            format!("主目录位于 {file_system}，权限、锁或同步可能不可靠：请停止节点，把它移到本地 Linux 磁盘")
+        }
+        Kind::HomeUnchecked { why } => format!("无法检查主目录，请检查磁盘和权限：{why}"),
+    }
+}
+
+fn rollback(phase: Phase) -> &'static str {
+    match phase {
+        Phase::Staging | Phase::Swapping => "尚未完成，备份已暂停",
+        Phase::Swapped => "已完成，被替换的文件仍保留着",
+        Phase::Undoing => "正在撤销，备份已暂停",
+        Phase::Undone => "已撤销，恢复出的文件仍保留着",
+        Phase::Releasing => "正在删除保留的文件",
+    }
+}
+
+pub fn well(area: Area, name: &str) -> String {
+    match area {
+        Area::Zone => "没有发现缺失或损坏的副本".into(),
+        Area::Service => "服务会在开机时启动，备份已有计划".into(),
+        Area::Devices => "所有设备都有应答".into(),
+        Area::Clock => "各设备的时钟一致".into(),
+        Area::Target => format!("备份目标 {name} 通过了测试"),
+        Area::Source => format!("{name} 已有备份"),
+        Area::Home => "主目录位于本地磁盘，空间充足，其他用户无法访问".into(),
+        Area::Kit => "恢复套件不在主目录中".into(),
+    }
+}
