@@ -19,6 +19,7 @@ mod marker;
 mod named;
 mod net;
 pub mod protocol;
+mod read_ahead;
 mod s3;
 pub mod server;
 mod sftp;
@@ -32,9 +33,12 @@ pub use credentials::{Credentials, CredentialsError};
 pub use directory::{DirectoryTarget, FAIL_POINTS};
 pub use errors::{Op, Retry, TargetError};
 pub use marker::{Existing, render as marker_text};
+pub use read_ahead::{Announced, ReadAhead};
 pub use s3::S3Target;
 pub use sftp::SftpTarget;
-pub use target::{Capabilities, Guarded, Incoming, Listing, ObjectName, Offer, Protection, SectorReader, Target};
+pub use target::{
+    Access, Capabilities, Guarded, Incoming, Listing, ObjectName, Offer, Protection, RangeStream, SectorReader, Target,
+};
 pub use url::{S3Url, Server, ServerUrl, SftpUrl, Url, UrlError, WebDavUrl};
 pub use webdav::WebDavTarget;
 

@@ -39,9 +39,13 @@ pub const LOCK_TRIES: usize = 16;
 /// fewer than the 10,000 parts that S3 allows.
 pub const PART_LEN: u64 = 8 << 20;
 /// Parts of one sector on their way at once: they, and [`PARTS_OPEN_MAX`], are all that a writer holds in memory.
-pub const PARTS_IN_FLIGHT: usize = 3;
+pub const PARTS_IN_FLIGHT: usize = 4;
 /// Parts of one sector that may be partly filled at once: writers go nearly in order.
 pub const PARTS_OPEN_MAX: usize = 4;
+/// Bytes that OpenSSH lets one session have in flight in each direction.
+pub const SSH_WINDOW: u64 = 2 << 20;
+/// SSH sessions to one target during a large transfer. Hosted storage often allows a user ten.
+pub const SSH_SESSIONS_MAX: usize = 4;
 /// Bytes of an answer that is no content: a page of a listing has about 400 KiB, of a target server's 1 MB.
 pub const ANSWER_LEN_MAX: u64 = 4 << 20;
 /// Time for a connection to be made, ms.
@@ -81,6 +85,10 @@ const _: () = assert!(SECTOR_LEN_MAX < i64::MAX as u64);
 /// Bytes of one append to a target server, and of what the adapter holds until it is acknowledged; two of them at most
 /// for each sector that is being written.
 pub const APPEND_LEN_MAX: u64 = 8 << 20;
+/// Bytes of one append to a server that takes several at once, and how many are in flight. If the oldest one is cut,
+/// the others were sent in vain: together they are no longer than one long append.
+pub const SHORT_APPEND_LEN: u64 = 2 << 20;
+pub const APPENDS_IN_FLIGHT: usize = 1 + (APPEND_LEN_MAX / SHORT_APPEND_LEN) as usize;
 /// Bytes that the adapter asks for in one range.
 pub const RANGE_LEN_MAX: u64 = 8 << 20;
 /// Bytes that the server holds of an append before it writes them: three such pieces at most for each append.

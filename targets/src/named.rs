@@ -146,6 +146,10 @@ impl Incoming for Named<dyn Incoming> {
         self.inner.offset()
     }
 
+    fn never_resumed(&self) {
+        self.inner.never_resumed();
+    }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
         self.say(self.inner.write_at(offset, bytes))
     }
@@ -162,6 +166,14 @@ impl Incoming for Named<dyn Incoming> {
 impl SectorReader for Named<dyn SectorReader> {
     fn len(&self) -> u64 {
         self.inner.len()
+    }
+
+    fn stream(&self, range: std::ops::Range<u64>) -> Result<Option<crate::RangeStream>, TargetError> {
+        self.say(self.inner.stream(range))
+    }
+
+    fn access(&self) -> crate::Access {
+        self.inner.access()
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> Result<(), TargetError> {

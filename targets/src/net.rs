@@ -3,12 +3,14 @@
 //! The calls of a [`Target`](crate::Target) block, and may come from any thread, also one that runs futures: they are
 //! carried out on a small runtime of this crate's own.
 
+mod buffers;
 mod held;
 pub(crate) mod parts;
 mod patience;
 pub(crate) mod place;
 #[cfg(test)]
 pub(crate) mod served;
+mod turn;
 mod wire;
 mod writer;
 
@@ -19,8 +21,10 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::runtime::{Builder, Runtime};
 
+pub(crate) use buffers::Buffers;
 pub(crate) use held::Held;
 pub(crate) use patience::{Patience, Pauses};
+pub(crate) use turn::wait_for_turn;
 pub(crate) use wire::{Ask, HttpAnswer, Wire, WireError, code_of, request_ms};
 pub(crate) use writer::PartWriter;
 

@@ -27,6 +27,8 @@ pub(crate) const WRITER: &str = "zoneward-writer";
 pub(crate) const TURN: &str = "zoneward-turn";
 /// `?1`: the sector is needed before anything can be forgotten, and may take the room that is kept for such.
 pub(crate) const SYSTEM: &str = "zoneward-system";
+/// In the answer to a begin: appends may overlap. In an append: it waits until the server holds the bytes before it.
+pub const AHEAD: &str = "zoneward-ahead";
 pub(crate) const PROBLEM: &str = "application/problem+json";
 
 /// A target server's description of itself and of the caller's account.

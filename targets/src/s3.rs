@@ -10,6 +10,7 @@ mod door;
 mod guard;
 mod lock;
 mod store;
+mod stream;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -300,6 +301,14 @@ struct S3Reader {
 impl SectorReader for S3Reader {
     fn len(&self) -> u64 {
         self.len
+    }
+
+    fn stream(&self, range: std::ops::Range<u64>) -> Result<Option<crate::RangeStream>, TargetError> {
+        stream::open(self, range).map(Some)
+    }
+
+    fn access(&self) -> crate::Access {
+        crate::Access::Streams
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> Result<(), TargetError> {

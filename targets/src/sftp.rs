@@ -4,187 +4,57 @@
 //! make files durable, as OpenSSH's can. No server can make names durable for us: after a loss of power in the very moment of
 //! a seal, a server may find the sector in `incoming/` again, whole, and the zone seals it once more.
 
+mod folder;
+mod handles;
 mod hostkey;
 mod incoming;
 mod line;
+mod login;
+mod packet;
+mod session;
 #[cfg(test)]
 pub(crate) mod tests;
 mod wire;
 
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
-use zoneward_base::crypto::fill_random;
-use zoneward_base::ids::{CopyId, TargetId, ZoneAlias, hex};
+use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 use zoneward_base::limits::CLASS_LOG2_MAX;
 
+use self::folder::RemoteFolder;
+use self::handles::Handles;
 use self::incoming::SftpIncoming;
-use self::line::Line;
-use self::wire::{Attrs, Handle, Session, SftpError};
+use self::line::{Line, give_up, lock};
+use self::packet::SftpError;
+use self::session::Session;
+use self::wire::{Entries, READ};
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
-use crate::limits::MARKER_LEN_MAX;
 use crate::marker;
 use crate::marker::Existing;
 use crate::net::Held;
 use crate::net::parts::Which;
 use crate::net::place::{self, exact};
-use crate::target::{Capabilities, Incoming, Listing, ObjectName, SectorReader, Target, in_range, object_fits};
+use crate::target::{Access, Capabilities, Incoming, Listing, ObjectName, SectorReader, Target, in_range, object_fits};
 use crate::url::SftpUrl;
 
-/// How files are opened: flags of the protocol.
-const READ: u32 = 1;
-const WRITE: u32 = 2;
-const CREATE: u32 = 8;
-const TRUNCATE: u32 = 16;
-/// Directories that a session remembers as made.
-const MADE_MAX: usize = 4096;
+/// Directories that are listed side by side. Each takes one of the server's handles.
+const LISTED_AT_ONCE: usize = 32;
+/// How long [`Target::capabilities`] are taken for true.
+const FRESH: Duration = Duration::from_secs(2);
 
 /// A directory behind an SSH server that keeps sectors.
 pub struct SftpTarget {
     place: Arc<RemoteFolder>,
     id: TargetId,
-}
-
-/// The line and where the target's folder lies.
-struct RemoteFolder {
-    line: Line,
-    root: String,
-}
-
-impl RemoteFolder {
-    fn new(url: &SftpUrl, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
-        Ok(Self { line: Line::new(url, credentials)?, root: url.path.clone() })
-    }
-
-    fn path(&self, name: &str) -> String {
-        format!("{}/{name}", self.root)
-    }
-
-    fn incoming(&self, which: Which) -> String {
-        self.path(&format!("{}/{}", place::incoming(which.alias), which.copy))
-    }
-
-    fn sector(&self, which: Which) -> String {
-        self.path(&format!("{}/{}", place::sectors(which.alias), place::sector_name(which.copy)))
-    }
-
-    fn sealed_len(&self, op: Op, which: Which) -> Result<Option<u64>, TargetError> {
-        let path = self.sector(which);
-        match self.line.with(op, &which.sector(), 0, |s, _| s.stat(&path))? {
-            None => Ok(None),
-            Some(attrs) if attrs.is_file() => Ok(Some(attrs.len)),
-            Some(_) => Err(TargetError::Foreign { op, what: which.sector(), reason: "something that is not a file" }),
-        }
-    }
-
-    /// A whole file of at most `limit` bytes.
-    fn get(&self, op: Op, what: &str, path: &str, limit: u64) -> Result<Vec<u8>, TargetError> {
-        let got = self.line.with(op, what, limit, |s, _| {
-            let handle = s.open(path, READ)?;
-            let len = s.stat_open(&handle)?.len;
-            if len > limit {
-                s.close(&handle)?;
-                return Ok(Err(len));
-            }
-            let mut bytes = vec![0; len as usize];
-            let read = s.read(&handle, 0, &mut bytes);
-            s.close(&handle)?;
-            read.map(|()| Ok(bytes))
-        })?;
-        got.map_err(|len| TargetError::TooLarge { op, what: what.to_owned(), len, limit })
-    }
-
-    /// Writes a file beside its place, durably, and puts it there; over one that is there only if `over` says so.
-    fn put(&self, op: Op, what: &str, near: &str, path: &str, bytes: &[u8], over: bool) -> Result<(), TargetError> {
-        let mut random = [0; 8];
-        fill_random(&mut random);
-        let new = format!("{near}.{}", hex(&random));
-        self.line.with(op, what, bytes.len() as u64, |s, _| {
-            let handle = s.open(&new, WRITE | CREATE | TRUNCATE)?;
-            let written = s.write(&handle, 0, bytes).and_then(|()| s.sync(&handle));
-            // Closed whatever came of it: a server has only so many handles.
-            let closed = s.close(&handle);
-            let rename = if over { Session::rename_over } else { Session::rename_new };
-            let put = written.and(closed).and_then(|()| rename(s, &new, path));
-            if put.is_err() {
-                // The first failure tells more.
-                let _ = s.remove(&new);
-            }
-            put
-        })
-    }
-
-    /// Makes a directory below the root, and those above it.
-    fn make(&self, op: Op, what: &str, folder: &str) -> Result<(), TargetError> {
-        self.line.with(op, what, 0, |s, _| make_below(s, &self.root, folder))
-    }
-
-    fn read_marker(&self, op: Op) -> Result<Option<TargetId>, TargetError> {
-        let what = self.line.url();
-        match self.get(op, what, &self.path(marker::NAME), MARKER_LEN_MAX) {
-            Ok(bytes) => marker::parse(&bytes).map(Some).map_err(|reason| TargetError::BadMarker {
-                op,
-                what: what.to_owned(),
-                reason,
-            }),
-            Err(e) if e.is_not_found() => Ok(None),
-            Err(e) => Err(e),
-        }
-    }
-}
-
-/// Makes the target's own directory and those above it. Links on the way are followed: the path is the operator's own.
-fn make_root(s: &mut Session, path: &str) -> Result<(), SftpError> {
-    if s.find(path)?.is_some_and(Attrs::is_dir) {
-        return Ok(());
-    }
-    make_each(s, if path.starts_with('/') { "/" } else { "" }, path, Session::find).map(|_| ())
-}
-
-/// Makes a directory below the target's own, and those between. A link there is none of ours, and is not followed.
-fn make_below(s: &mut Session, root: &str, folder: &str) -> Result<(), SftpError> {
-    let path = format!("{root}/{folder}");
-    // Each is looked at once in a session, and the last one always: it may have gone.
-    if s.made.contains(&path) && s.stat(&path)?.is_some_and(Attrs::is_dir) {
-        return Ok(());
-    }
-    let made = make_each(s, &format!("{root}/"), folder, Session::stat)?;
-    if s.made.len() + made.len() > MADE_MAX {
-        s.made.clear();
-    }
-    s.made.extend(made);
-    Ok(())
-}
-
-/// Makes the directories of a path one after the other; answers all of them.
-fn make_each(
-    s: &mut Session,
-    above: &str,
-    path: &str,
-    look: fn(&mut Session, &str) -> Result<Option<Attrs>, SftpError>,
-) -> Result<Vec<String>, SftpError> {
-    let (mut at, mut all) = (above.to_owned(), Vec::new());
-    for name in path.split('/').filter(|n| !n.is_empty()) {
-        at.push_str(name);
-        match look(s, &at)? {
-            Some(attrs) if attrs.is_dir() => {}
-            Some(_) => return Err(SftpError::NoDirectory(at)),
-            None => match s.make_dir(&at) {
-                // Another was quicker.
-                Err(SftpError::Status(_)) if look(s, &at)?.is_some_and(Attrs::is_dir) => {}
-                r => r?,
-            },
-        }
-        all.push(at.clone());
-        at.push('/');
-    }
-    Ok(all)
+    known: Mutex<Option<(Instant, Capabilities)>>,
 }
 
 /// A warning about a usable server that lacks a feature.
 pub(crate) fn caveat(url: &SftpUrl, credentials: Option<&Credentials>) -> Option<&'static str> {
     let line = Line::new(url, credentials).ok()?;
-    let syncs = line.with(Op::OpenTarget, line.url(), 0, |s, _| Ok(s.can_sync())).ok()?;
+    let syncs = line.with(Op::OpenTarget, line.url(), |s| Ok(s.can_sync())).ok()?;
     let lacks = "its server lacks fsync@openssh.com: it does not promise that written data survives a loss of power";
     (!syncs).then_some(lacks)
 }
@@ -202,10 +72,10 @@ impl SftpTarget {
         let place = Arc::new(RemoteFolder::new(url, credentials)?);
         let what = place.line.url().to_owned();
         if place.read_marker(op)?.is_none() {
-            place.line.with(op, &what, 0, |s, _| {
+            place.line.with(op, &what, |s| {
                 // Nothing is begun where it could not be used.
                 s.can_replace()?;
-                make_root(s, &place.root)
+                place.make_root(s)
             })?;
             let path = place.path(marker::NAME);
             let put = place.put(op, &what, &path, &path, marker::render(id).as_bytes(), false);
@@ -215,20 +85,19 @@ impl SftpTarget {
             }
         }
         let id = marker::created(what, place.read_marker(op)?, id, existing)?;
-        Ok(Self { place, id })
+        Ok(Self { place, id, known: Mutex::default() })
     }
 
     /// Opens a target. With an id, another target's marker is refused; without, the marker tells the id.
     pub fn open(url: &SftpUrl, id: Option<TargetId>, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
         let place = Arc::new(RemoteFolder::new(url, credentials)?);
         let id = marker::opened(place.line.url(), place.read_marker(Op::OpenTarget)?, id)?;
-        Ok(Self { place, id })
+        Ok(Self { place, id, known: Mutex::default() })
     }
 
-    fn names(&self, folder: &str) -> Result<Vec<(String, Attrs)>, TargetError> {
-        let path = self.place.path(folder);
-        let all = self.place.line.with(Op::List, folder, 1 << 20, |s, _| s.list(&path))?;
-        Ok(all.unwrap_or_default())
+    fn names(&self, folder: &str) -> Result<Entries, TargetError> {
+        let paths = [self.place.path(folder)];
+        Ok(self.place.line.with(Op::List, folder, |s| s.list(&paths))?.pop().unwrap_or_default())
     }
 }
 
@@ -246,18 +115,26 @@ impl Target for SftpTarget {
     }
 
     fn capabilities(&self) -> Capabilities {
-        let root = self.place.root.clone();
+        if let Some((_, known)) = lock(&self.known).filter(|(at, _)| at.elapsed() < FRESH) {
+            return known;
+        }
+        let (line, mut real_files) = (&self.place.line, false);
         // A server that is away has no room, and is asked again when it is back.
-        let free = self.place.line.with(Op::OpenTarget, self.place.line.url(), 0, |s, _| s.free(&root));
-        Capabilities {
+        let free = line.with(Op::OpenTarget, line.url(), |s| {
+            real_files = s.can_sync();
+            s.free(&self.place.root)
+        });
+        let found = Capabilities {
             fixed_sectors: false,
             max_class_log2: CLASS_LOG2_MAX,
-            resume: true,
-            direct_write: true,
+            resume: real_files,
+            direct_write: real_files,
             ordered_write: true,
             free_bytes: free.ok().flatten(),
             proves: false,
-        }
+        };
+        *lock(&self.known) = Some((Instant::now(), found));
+        found
     }
 
     fn open(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn Incoming>, TargetError> {
@@ -267,13 +144,10 @@ impl Target for SftpTarget {
     fn discard_incoming(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
         let (op, which) = (Op::Discard, Which { alias, copy });
         let what = which.incoming();
-        let Some(held) = Held::take(self.place.line.url(), alias, copy) else {
+        let Some(_held) = Held::take(self.place.line.url(), alias, copy) else {
             return Err(TargetError::Busy { op, what });
         };
-        let path = self.place.incoming(which);
-        let done = self.place.line.with(op, &what, 0, |s, _| s.remove(&path));
-        drop(held);
-        done.or_else(|e| if e.is_not_found() { Ok(()) } else { Err(e) })
+        self.place.remove(op, &what, &self.place.incoming(which))
     }
 
     fn list_incoming(&self, alias: ZoneAlias) -> Result<Vec<CopyId>, TargetError> {
@@ -297,17 +171,19 @@ impl Target for SftpTarget {
 
     fn list(&self, alias: ZoneAlias) -> Result<Listing, TargetError> {
         let folder = place::sectors(alias);
-        let mut out = Listing::default();
-        for (shard, attrs) in self.names(&folder)? {
-            let hex = |b: u8| b.is_ascii_digit() || (b'a'..=b'f').contains(&b);
-            if !attrs.is_dir() || shard.len() != 2 || !shard.bytes().all(hex) {
-                out.foreign += 1;
-                continue;
-            }
-            for (name, attrs) in self.names(&format!("{folder}/{shard}"))? {
-                match place::sector_of(&format!("{shard}/{name}")).filter(|_| attrs.is_file()) {
-                    Some(copy) => out.sectors.push((copy, attrs.len)),
-                    None => out.foreign += 1,
+        let hex = |b: u8| b.is_ascii_digit() || (b'a'..=b'f').contains(&b);
+        let all = self.names(&folder)?.into_iter();
+        let (shards, others): (Entries, Entries) =
+            all.partition(|(name, attrs)| attrs.is_dir() && name.len() == 2 && name.bytes().all(hex));
+        let mut out = Listing { sectors: Vec::new(), foreign: others.len() as u64 };
+        for some in shards.chunks(LISTED_AT_ONCE) {
+            let paths: Vec<_> = some.iter().map(|(shard, _)| self.place.path(&format!("{folder}/{shard}"))).collect();
+            for ((shard, _), entries) in some.iter().zip(self.place.line.with(Op::List, &folder, |s| s.list(&paths))?) {
+                for (name, attrs) in entries {
+                    match place::sector_of(&format!("{shard}/{name}")).filter(|_| attrs.is_file()) {
+                        Some(copy) => out.sectors.push((copy, attrs.len)),
+                        None => out.foreign += 1,
+                    }
                 }
             }
         }
@@ -324,16 +200,13 @@ impl Target for SftpTarget {
 
     fn remove(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
         let which = Which { alias, copy };
-        let path = self.place.sector(which);
-        let done = self.place.line.with(Op::Remove, &which.sector(), 0, |s, _| s.remove(&path));
-        done.or_else(|e| if e.is_not_found() { Ok(()) } else { Err(e) })
+        self.place.remove(Op::Remove, &which.sector(), &self.place.sector(which))
     }
 
     fn put_object(&self, alias: ZoneAlias, name: ObjectName, bytes: &[u8]) -> Result<(), TargetError> {
         let (op, what, len) = (Op::PutObject, place::object(alias, name), bytes.len() as u64);
         object_fits(&what, len)?;
         let incoming = place::incoming(alias);
-        self.place.make(op, &what, &incoming)?;
         let near = self.place.path(&format!("{incoming}/{}", name.file_name()));
         self.place.put(op, &what, &near, &self.place.path(&what), bytes, true)
     }
@@ -348,13 +221,16 @@ struct SftpReader {
     place: Arc<RemoteFolder>,
     which: Which,
     len: u64,
-    /// The file, open in the session of this number.
-    open: Mutex<Option<(u64, Handle)>>,
+    open: Mutex<Handles>,
 }
 
 impl SectorReader for SftpReader {
     fn len(&self) -> u64 {
         self.len
+    }
+
+    fn access(&self) -> Access {
+        Access::Ranges
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> Result<(), TargetError> {
@@ -364,24 +240,22 @@ impl SectorReader for SftpReader {
             return Ok(());
         }
         let path = self.place.sector(self.which);
-        let mut open = self.open.lock().unwrap_or_else(|e| e.into_inner());
-        let read = self.place.line.with(op, &what, wanted, |s, number| {
-            let handle = match &*open {
-                Some((session, handle)) if *session == number => handle,
-                _ => &open.insert((number, s.open(&path, READ)?)).1,
-            };
-            s.read(handle, offset, buf)
+        let mut read_in = |session: &Arc<Session>| {
+            let handle = lock(&self.open).open(session, &path, READ)?;
+            session.read(&handle, offset, buf)
+        };
+        let read = self.place.line.with(op, &what, |main| {
+            if let Some(extra) = self.place.line.less_busy_than(main) {
+                match read_in(&extra) {
+                    done @ (Ok(()) | Err(SftpError::End(_))) => return done,
+                    Err(e) => give_up(&extra, e),
+                }
+            }
+            read_in(main)
         });
         read.map_err(|e| match e {
             TargetError::Truncated { have, .. } => TargetError::Truncated { op, what, offset, wanted, have },
             e => e,
         })
-    }
-}
-
-impl Drop for SftpReader {
-    fn drop(&mut self) {
-        let open = self.open.get_mut().unwrap_or_else(|e| e.into_inner()).take();
-        self.place.line.close(open);
     }
 }

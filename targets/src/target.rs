@@ -4,7 +4,9 @@
 //! A store needs no more than writing from an offset, sealing, reading ranges, listing and deleting.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 
@@ -254,6 +256,9 @@ pub trait Incoming: Send + Sync {
     /// many offsets at once and was interrupted discards the sector and begins again.
     fn offset(&self) -> u64;
 
+    /// Promises that nobody goes on with this sector if its writer dies. The target may then store its bytes in any order.
+    fn never_resumed(&self) {}
+
     /// Writes bytes at an offset, from any thread. Not durable before the seal. After a failure the sector cannot be
     /// sealed through this handle ([`TargetError::Poisoned`]).
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), TargetError>;
@@ -282,7 +287,31 @@ pub trait SectorReader: Send + Sync {
     /// Fills `buf` from `offset`, or fails. A range that crosses the end is [`TargetError::Truncated`], and `buf` then
     /// holds nothing to rely on.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> Result<(), TargetError>;
+
+    /// The best way to read much of it.
+    fn access(&self) -> Access {
+        Access::Direct
+    }
+
+    /// Begins to read a long range with one request, which is not repeated if it fails. `None`: the store has no streams.
+    fn stream(&self, _range: Range<u64>) -> Result<Option<RangeStream>, TargetError> {
+        Ok(None)
+    }
 }
+
+/// The best way to read much of a sector. [`crate::ReadAhead`] follows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Each range when it is needed.
+    Direct,
+    /// Several ranges at once, ahead of their use: each costs a round trip.
+    Ranges,
+    /// Like `Ranges`, and long ones with [`SectorReader::stream`]: each request has a price.
+    Streams,
+}
+
+/// Returns exactly so many of the next bytes of a range.
+pub type RangeStream = Box<dyn FnMut(usize) -> Result<Bytes, TargetError>>;
 
 /// Refuses an object that is longer than targets take.
 pub(crate) fn object_fits(what: &str, len: u64) -> Result<(), TargetError> {

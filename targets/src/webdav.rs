@@ -225,6 +225,10 @@ impl SectorReader for WebDavReader {
         self.len
     }
 
+    fn access(&self) -> crate::Access {
+        crate::Access::Ranges
+    }
+
     fn read_at(&self, buf: &mut [u8], offset: u64) -> Result<(), TargetError> {
         let (op, wanted, have) = (Op::Read, buf.len() as u64, self.len);
         in_range(&self.what, offset, wanted, have)?;

@@ -1,14 +1,15 @@
 //! A sector on its way to a target server.
 //!
-//! Bytes are gathered into appends of [`APPEND_LEN_MAX`]. One append is sent while the next one fills. It stays in
-//! memory until the server acknowledges it. After a broken connection or a restart of the server, the client asks for
-//! the offset and sends the rest.
+//! Bytes are gathered into appends. Several short ones are in flight if the server puts them in order; an older server
+//! gets one long one at a time. An append stays in memory until the server acknowledges it. After a broken connection or
+//! a restart of the server, the client asks for the offset and sends the rest.
 
+use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use hyper::Method;
 use tokio::task::AbortHandle;
 use zoneward_base::ids::{CopyId, ZoneAlias};
@@ -16,12 +17,19 @@ use zoneward_base::ids::{CopyId, ZoneAlias};
 use super::link::{Ask, Got, Link, LinkError, start};
 use super::{RemoteServer, SYSTEM, TURN, WRITER, writer_id};
 use crate::errors::{Op, TargetError};
-use crate::limits::{APPEND_LEN_MAX, LINK_TRIES, REQUEST_TIME, SECTOR_LEN_MAX, TRY_PAUSE, TURN_TIME, WRITER_HOLD};
-use crate::protocol::{Document, PARTIAL_UPLOAD, ROOT, UPLOAD_COMPLETE, UPLOAD_OFFSET};
+use crate::limits::{
+    APPEND_LEN_MAX, APPENDS_IN_FLIGHT, LINK_TRIES, REQUEST_TIME, SECTOR_LEN_MAX, SHORT_APPEND_LEN, TRY_PAUSE,
+    WRITER_HOLD,
+};
+use crate::net::{Buffers, wait_for_turn};
+use crate::protocol::{AHEAD, Document, PARTIAL_UPLOAD, ROOT, UPLOAD_COMPLETE, UPLOAD_OFFSET};
 use crate::target::Incoming;
 
 /// How often an append that was not done in its time is sent.
 const SLOW_TRIES: u32 = 2;
+/// Appends overlap only while each takes less than this part of a request's time. On a slow line they would make each
+/// other miss their deadlines.
+const QUICK_PART: u32 = APPENDS_IN_FLIGHT as u32 + 1;
 /// Time to seal a sector, without that of its bytes.
 const SEAL_TIME_MIN: Duration = Duration::from_secs(60);
 /// Bytes a second at which a server makes a sector durable, at least.
@@ -30,6 +38,8 @@ const SEAL_RATE_MIN: u64 = 4 << 20;
 pub(super) struct ServerIncoming {
     way: Way,
     offset: u64,
+    /// The server lets an append wait for those before it.
+    overlaps: bool,
     state: Mutex<State>,
     /// Told when the end moves, or no longer can.
     moved: Condvar,
@@ -48,18 +58,61 @@ struct Way {
 }
 
 /// Bytes that are written and not yet acknowledged.
+#[derive(Default)]
 struct State {
     /// Where the next byte belongs.
     end: u64,
     /// Bytes before `end` that are not sent yet.
-    gathered: BytesMut,
-    travelling: Option<Receiver<Result<BytesMut, TargetError>>>,
+    gathered: Vec<u8>,
+    buffers: Buffers,
+    /// The oldest first.
+    in_flight: VecDeque<Append>,
+    /// The last append was acknowledged quickly.
+    quick: bool,
     /// A write failed: the sector cannot be sealed through this handle.
     failed: bool,
     /// The handle is being dropped: nobody waits for long.
     leaving: bool,
     /// Sealed or abandoned: nothing is left to be sent or let go.
     over: bool,
+}
+
+/// An append in flight. Its task tells how long it took.
+struct Append {
+    at: u64,
+    bytes: Bytes,
+    task: Task<Result<Duration, Failed>>,
+}
+
+/// Why an append was not acknowledged.
+enum Failed {
+    /// It may be sent again from the offset that the server holds.
+    Broken(TargetError),
+    Slow(TargetError),
+    Refused(TargetError),
+}
+
+/// Work on the shared runtime. Dropping this ends it.
+struct Task<T> {
+    result: Receiver<T>,
+    handle: AbortHandle,
+}
+
+impl<T: Send + 'static> Task<T> {
+    fn start(work: impl Future<Output = T> + Send + 'static) -> Result<Self, LinkError> {
+        let (tell, result) = sync_channel(1);
+        Ok(Self { result, handle: start(async move { drop(tell.send(work.await)) })?.abort_handle() })
+    }
+
+    fn wait(&self, patience: Duration) -> Result<T, LinkError> {
+        self.result.recv_timeout(patience).map_err(|_| LinkError::Broken("the append did not end".into()))
+    }
+}
+
+impl<T> Drop for Task<T> {
+    fn drop(&mut self) {
+        self.handle.abort();
+    }
 }
 
 impl Way {
@@ -71,9 +124,9 @@ impl Way {
         &self.shared.link
     }
 
-    /// Begins the sector or takes it up again; answers what the server holds. Safe to ask twice: the server knows the
-    /// writer again.
-    async fn begin(&self, op: Op) -> Result<u64, TargetError> {
+    /// Begins the sector or takes it up again. Returns what the server holds, and whether appends may overlap. Safe to ask
+    /// twice: the server knows the writer again.
+    async fn begin(&self, op: Op) -> Result<(u64, bool), TargetError> {
         let mut ask = self.ask(Method::PUT).field(UPLOAD_COMPLETE, "?0");
         if let Some(epoch) = self.epoch {
             ask = ask.field(TURN, epoch.to_string());
@@ -89,7 +142,7 @@ impl Way {
         if offset > SECTOR_LEN_MAX {
             return Err(Got::misbehaves(op, &self.what, format!("it holds {offset} bytes, more than any sector has")));
         }
-        Ok(offset)
+        Ok((offset, got.headers.get(AHEAD).is_some_and(|v| v == "?1")))
     }
 
     /// Whether so many bytes are too many. A server that has no room may hang up before it has heard all of them, and then its
@@ -102,70 +155,84 @@ impl Way {
         (document.free_bytes < bytes).then_some(TargetError::Full { op, what, source })
     }
 
-    /// One append, until the server acknowledged all of it.
-    async fn append(&self, at: u64, bytes: &Bytes) -> Result<(), TargetError> {
+    /// Sends one append once. With `ahead`, the server waits for the appends before it.
+    async fn append(&self, at: u64, bytes: Bytes, ahead: bool) -> Result<(), Failed> {
         let (op, end) = (Op::Write, at + bytes.len() as u64);
-        let mut held = at;
-        let mut pause = TRY_PAUSE;
-        let (mut last, mut slow) = (None, 0);
-        for _ in 0..LINK_TRIES {
-            let rest = bytes.slice((held - at) as usize..);
-            let ask = self
-                .ask(Method::PATCH)
-                .once()
-                .field("content-type", PARTIAL_UPLOAD)
-                .field(UPLOAD_OFFSET, held.to_string())
-                .field(UPLOAD_COMPLETE, "?0")
-                .body(rest);
-            let error = match self.link().once(&ask).await {
-                Ok(got) if got.status.is_success() => {
-                    let now = got.number(op, &self.what, UPLOAD_OFFSET)?;
-                    if now == end {
-                        return Ok(());
-                    }
-                    return Err(Got::misbehaves(
-                        op,
-                        &self.what,
-                        format!("it holds {now} bytes after an append to {end}"),
-                    ));
+        let ask = self
+            .ask(Method::PATCH)
+            .once()
+            .field("content-type", PARTIAL_UPLOAD)
+            .field(UPLOAD_OFFSET, at.to_string())
+            .field(UPLOAD_COMPLETE, "?0")
+            .body(bytes);
+        let ask = if ahead { ask.field(AHEAD, "?1") } else { ask };
+        Err(match self.link().once(&ask).await {
+            Ok(got) if got.status.is_success() => {
+                let now = got.number(op, &self.what, UPLOAD_OFFSET).map_err(Failed::Refused)?;
+                if now == end {
+                    return Ok(());
                 }
-                Ok(got) => match got.refusal(op, &self.what) {
-                    // A server that was started anew does not know its writers.
-                    e @ (TargetError::Poisoned { .. } | TargetError::Busy { .. }) => e,
-                    e @ TargetError::WrongLength { .. } => e,
-                    e => return Err(e),
-                },
-                Err(e @ LinkError::Broken(_)) => e.named(op, &self.what),
+                let how = format!("it holds {now} bytes after an append to {end}");
+                Failed::Refused(Got::misbehaves(op, &self.what, how))
+            }
+            Ok(got) => match got.refusal(op, &self.what) {
+                // A server that was started anew does not know its writers.
+                e @ (TargetError::Poisoned { .. } | TargetError::Busy { .. }) => Failed::Broken(e),
+                e @ TargetError::WrongLength { .. } => Failed::Broken(e),
+                e => Failed::Refused(e),
+            },
+            Err(e @ LinkError::Broken(_)) => Failed::Broken(e.named(op, &self.what)),
+            Err(e @ LinkError::Slow(_)) => Failed::Slow(e.named(op, &self.what)),
+            Err(e) => Failed::Refused(e.named(op, &self.what)),
+        })
+    }
+
+    /// After a failure, sends what the server lacks of the appends that were in flight, one at a time.
+    async fn recover(&self, mut appends: VecDeque<(u64, Bytes)>, mut failed: Failed) -> Result<(), TargetError> {
+        let op = Op::Write;
+        let mut acknowledged = appends.front().map_or(0, |(at, _)| *at);
+        let end = appends.back().map_or(0, |(at, bytes)| at + bytes.len() as u64);
+        let (mut held, mut tries, mut slow) = (acknowledged, 0, 0);
+        loop {
+            slow += u32::from(matches!(failed, Failed::Slow(_)));
+            let error = match failed {
+                Failed::Refused(e) => return Err(e),
                 // Once it may have been the connection; whoever is slow twice is slow.
-                Err(e @ LinkError::Slow(_)) => {
-                    slow += 1;
-                    if slow == SLOW_TRIES {
-                        return Err(e.named(op, &self.what));
-                    }
-                    e.named(op, &self.what)
-                }
-                Err(e) => return Err(e.named(op, &self.what)),
+                Failed::Slow(e) if slow == SLOW_TRIES => return Err(e),
+                Failed::Slow(e) | Failed::Broken(e) => e,
             };
-            tokio::time::sleep(pause).await;
-            pause *= 2;
+            tokio::time::sleep(TRY_PAUSE * (1 << tries)).await;
+            tries += 1;
             match self.begin(op).await {
-                Ok(now) if now == end => return Ok(()),
-                Ok(now) if (at..end).contains(&now) => {
+                Ok((now, _)) if now == end => return Ok(()),
+                Ok((now, _)) if (acknowledged..end).contains(&now) => {
                     held = now;
                     if let Some(full) = self.no_room(end - now).await {
                         return Err(full);
                     }
                 }
-                Ok(now) => {
-                    let how = format!("it acknowledged {at} bytes and holds {now}");
+                Ok((now, _)) => {
+                    let how = format!("it acknowledged {acknowledged} bytes and holds {now}");
                     return Err(Got::misbehaves(op, &self.what, how));
                 }
                 Err(TargetError::Busy { .. } | TargetError::Unreachable { .. }) => {}
                 Err(e) => return Err(e),
             }
-            last = Some(error);
+            if tries == LINK_TRIES {
+                return Err(error);
+            }
+            failed = loop {
+                let Some((at, bytes)) = appends.front() else { return Ok(()) };
+                let next = at + bytes.len() as u64;
+                if held < next
+                    && let Err(e) = self.append(held, bytes.slice((held - at) as usize..), false).await
+                {
+                    break e;
+                }
+                (held, acknowledged) = (held.max(next), next);
+                appends.pop_front();
+            };
         }
-        Err(last.unwrap_or_else(|| LinkError::Broken("no answer".into()).named(op, &self.what)))
     }
 }
 
@@ -185,82 +252,70 @@ impl ServerIncoming {
             epoch,
             system,
         };
-        let offset = wait(&way, {
+        let (offset, overlaps) = wait(&way, {
             let way = way.clone();
             async move { way.begin(Op::Open).await }
         })?;
         let signs = start(signs_of_life(way.clone())).ok().map(|task| task.abort_handle());
-        let gathered = BytesMut::new();
-        let state = State { end: offset, gathered, travelling: None, failed: false, leaving: false, over: false };
-        Ok(Self { way, offset, state: Mutex::new(state), moved: Condvar::new(), signs })
+        let state = State { end: offset, ..State::default() };
+        Ok(Self { way, offset, overlaps, state: Mutex::new(state), moved: Condvar::new(), signs })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until all before `offset` is written, by other threads; no longer than [`TURN_TIME`] without any of it.
-    fn wait_for_turn(&self, offset: u64) -> MutexGuard<'_, State> {
-        let mut state = self.state();
-        while offset > state.end && !state.failed {
-            let end = state.end;
-            let waited;
-            (state, waited) = self.moved.wait_timeout(state, TURN_TIME).unwrap_or_else(PoisonError::into_inner);
-            if waited.timed_out() && state.end == end {
-                break;
-            }
-        }
-        state
-    }
-
-    /// Waits for the append that travels, each of whose tries has its deadline; answers its buffer to be filled again.
-    fn settle(state: &mut State) -> Result<BytesMut, TargetError> {
-        let Some(travelling) = state.travelling.take() else { return Ok(BytesMut::new()) };
+    /// Waits until at most `keep` appends are in flight. After a failure none is.
+    fn settle(&self, state: &mut State, keep: usize) -> Result<(), TargetError> {
         let patience = if state.leaving { REQUEST_TIME } else { Duration::MAX };
-        let lost = |_| Err(LinkError::Broken("the append did not end".into()).named(Op::Write, "a sector"));
-        let done = travelling.recv_timeout(patience).unwrap_or_else(lost);
-        state.failed |= done.is_err();
-        done
+        let named = |e: LinkError| e.named(Op::Write, &self.way.what);
+        while let Some(oldest) = state.in_flight.front().filter(|_| state.in_flight.len() > keep) {
+            let sent = oldest.task.wait(patience).unwrap_or_else(|e| Err(Failed::Refused(named(e))));
+            state.quick = sent.as_ref().is_ok_and(|took| *took < self.way.link().timing().request / QUICK_PART);
+            if let Err(failed) = sent {
+                let (way, appends) = (self.way.clone(), state.in_flight.drain(..).map(|a| (a.at, a.bytes)).collect());
+                let again = Task::start(async move { way.recover(appends, failed).await });
+                let done = again.and_then(|task| task.wait(patience)).map_err(named).flatten();
+                state.failed |= done.is_err();
+                return done;
+            }
+            state.in_flight.pop_front();
+        }
+        Ok(())
     }
 
-    /// Sends what was gathered, after what travels before it.
+    /// Sends what was gathered, when there is room among the appends in flight.
     fn send(&self, state: &mut State) -> Result<(), TargetError> {
-        let mut spare = Self::settle(state)?;
         if state.gathered.is_empty() {
             return Ok(());
         }
-        spare.clear();
-        let bytes = std::mem::replace(&mut state.gathered, spare).freeze();
+        self.settle(state, if self.overlaps && state.quick { APPENDS_IN_FLIGHT - 1 } else { 0 })?;
+        let bytes = state.buffers.share(std::mem::replace(&mut state.gathered, state.buffers.take()));
         let at = state.end - bytes.len() as u64;
-        let (tell, told) = sync_channel(1);
-        let way = self.way.clone();
-        let travel = async move {
-            let done = way.append(at, &bytes).await;
-            // The buffer comes back, if the connection let go of it.
-            let _ = tell.send(done.map(|()| bytes.try_into_mut().unwrap_or_default()));
-        };
-        start(travel).map_err(|e| e.named(Op::Write, &self.way.what))?;
-        state.travelling = Some(told);
+        let (way, body, ahead, begun) = (self.way.clone(), bytes.clone(), !state.in_flight.is_empty(), Instant::now());
+        let task = Task::start(async move { way.append(at, body, ahead).await.map(|()| begun.elapsed()) });
+        state.in_flight.push_back(Append { at, bytes, task: task.map_err(|e| e.named(Op::Write, &self.way.what))? });
         Ok(())
     }
 
     /// Sends all and waits for it.
     fn flush(&self, state: &mut State) -> Result<(), TargetError> {
         self.send(state)?;
-        Self::settle(state).map(drop)
+        self.settle(state, 0)
     }
 
     fn gather(&self, state: &mut State, mut bytes: &[u8]) -> Result<(), TargetError> {
+        let append_len = if self.overlaps { SHORT_APPEND_LEN } else { APPEND_LEN_MAX } as usize;
         while !bytes.is_empty() {
-            let room = APPEND_LEN_MAX as usize - state.gathered.len();
+            let room = append_len - state.gathered.len();
             let (now, later) = bytes.split_at(bytes.len().min(room));
-            if state.gathered.capacity() < APPEND_LEN_MAX as usize && now.len() + state.gathered.len() > (1 << 16) {
+            if state.gathered.capacity() < append_len && now.len() + state.gathered.len() > (1 << 16) {
                 // Small sectors get small buffers; one that grows gets the whole of it at once.
-                state.gathered.reserve(APPEND_LEN_MAX as usize - state.gathered.len());
+                state.gathered.reserve(append_len - state.gathered.len());
             }
             state.gathered.extend_from_slice(now);
             state.end += now.len() as u64;
-            if state.gathered.len() == APPEND_LEN_MAX as usize {
+            if state.gathered.len() == append_len {
                 self.send(state)?;
             }
             bytes = later;
@@ -296,7 +351,7 @@ impl Incoming for ServerIncoming {
         if end > SECTOR_LEN_MAX {
             return Err(TargetError::TooLarge { op, what: what(), len: end, limit: SECTOR_LEN_MAX });
         }
-        let mut state = self.wait_for_turn(offset);
+        let mut state = wait_for_turn(self.state(), &self.moved, offset, |s| (!s.failed).then_some(s.end));
         if state.failed {
             return Err(TargetError::Poisoned { op, what: what() });
         }
@@ -340,7 +395,7 @@ impl Incoming for ServerIncoming {
     fn abandon(self: Box<Self>) -> Result<(), TargetError> {
         let mut state = self.state();
         // An append in flight must not arrive after the sector was discarded.
-        let _ = Self::settle(&mut state);
+        let _ = self.settle(&mut state, 0);
         state.over = true;
         drop(state);
         self.way.shared.ask(Op::Abandon, &self.way.what, self.way.ask(Method::DELETE)).map(drop)
@@ -359,7 +414,7 @@ impl Drop for ServerIncoming {
         }
         state.leaving = true;
         // Nobody is left to be told: the next writer asks what is held.
-        let _ = if state.failed { Self::settle(&mut state).map(drop) } else { self.flush(&mut state) };
+        let _ = if state.failed { self.settle(&mut state, 0) } else { self.flush(&mut state) };
         let path = format!("{}/hold", self.way.path);
         let ask = Ask::new(Method::DELETE, path).field(WRITER, self.way.writer.clone()).once();
         let _ = self.way.link().ask(ask.time(Duration::from_secs(5)));

@@ -10,7 +10,7 @@ use super::{RemoteServer, sector};
 use crate::errors::{Op, TargetError};
 use crate::limits::{ANSWER_LEN_MAX, RANGE_LEN_MAX};
 use crate::protocol::ROOT;
-use crate::target::{SectorReader, in_range};
+use crate::target::{Access, SectorReader, in_range};
 
 pub(super) struct ServerReader {
     shared: Arc<RemoteServer>,
@@ -64,6 +64,10 @@ impl ServerReader {
 impl SectorReader for ServerReader {
     fn len(&self) -> u64 {
         self.len
+    }
+
+    fn access(&self) -> Access {
+        Access::Ranges
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> Result<(), TargetError> {

@@ -1,6 +1,7 @@
 //! The adapter against servers that die, and servers that lie.
 
 mod liar;
+mod overlap;
 
 use std::io;
 use std::net::TcpListener;
@@ -14,7 +15,7 @@ use zoneward_sectors::sector_reader::{Expected, SectorIn, SectorReadError, read_
 
 use self::liar::{Asked, Liar, Part, ok};
 use super::*;
-use crate::limits::{APPEND_LEN_MAX, WRITER_HOLD};
+use crate::limits::{APPEND_LEN_MAX, APPENDS_IN_FLIGHT, SHORT_APPEND_LEN, WRITER_HOLD};
 use crate::server::tests::{Home, bytes, credentials, held};
 
 fn err<T>(r: Result<T, TargetError>) -> TargetError {
@@ -40,7 +41,7 @@ fn a_new_client_resumes_an_upload_after_the_server_was_killed() {
     let (alias, copy, data) = (ZoneAlias::random(), CopyId::random(), bytes(3 * APPEND_LEN_MAX as usize + 5));
     let target = home.open(&token).unwrap();
     let writer = target.open(alias, copy).unwrap();
-    // Two appends went out, so the first is acknowledged; the rest is only gathered.
+    // All but the appends in flight is acknowledged; the last piece is only gathered.
     write(writer.as_ref(), &data[..2 * APPEND_LEN_MAX as usize + PIECE], 0);
     home.running = None;
     // The client is gone too, and what it had not sent with it.
@@ -49,7 +50,8 @@ fn a_new_client_resumes_an_upload_after_the_server_was_killed() {
     let target = home.open(&token).unwrap();
     let writer = target.open(alias, copy).unwrap();
     let held = writer.offset();
-    assert!((APPEND_LEN_MAX..=2 * APPEND_LEN_MAX).contains(&held), "{held}");
+    let in_flight = APPENDS_IN_FLIGHT as u64 * SHORT_APPEND_LEN;
+    assert!((2 * APPEND_LEN_MAX - in_flight..=2 * APPEND_LEN_MAX).contains(&held), "{held}");
     // Whole pieces again, as a node that makes the same bytes sends them.
     write(writer.as_ref(), &data, held);
     writer.seal(data.len() as u64).unwrap();

@@ -454,5 +454,6 @@ fn reasons(e: &reqwest::Error) -> String {
     if out.is_empty() { "the request failed".to_owned() } else { out }
 }
 
+mod stream;
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::parts::{Note, Part, PartStore, Unfinished, Which, discard};
-use super::{Held, Patience, runtime, wait};
+use super::{Buffers, Held, Patience, runtime, wait};
 use crate::errors::{Op, TargetError};
 use crate::limits::{PART_LEN, PARTS_IN_FLIGHT, PARTS_OPEN_MAX, SECTOR_LEN_MAX};
 use crate::target::Incoming;
@@ -65,6 +65,7 @@ impl Filling {
 struct State {
     open: BTreeMap<u64, Filling>,
     sent: BTreeMap<u64, Part>,
+    buffers: Buffers,
     in_flight: usize,
     upload: Option<String>,
     /// The end of what was written.
@@ -194,12 +195,12 @@ impl PartWriter {
                     let e = std::io::Error::new(std::io::ErrorKind::InvalidInput, "writes lie too far apart");
                     return Err(self.shared.io(Op::Write)(e));
                 }
-                let filling = state.open.entry(index).or_insert_with(|| Filling::new(Vec::new()));
+                let filling = state.open.entry(index).or_insert_with(|| Filling::new(state.buffers.take()));
                 filling.write(inside as usize, now);
                 if filling.whole() == Some(PART_LEN as usize)
                     && let Some(part) = state.open.remove(&index)
                 {
-                    full.push((index, part.buf.into()));
+                    full.push((index, state.buffers.share(part.buf)));
                 }
             }
             at += now.len() as u64;
@@ -207,6 +208,16 @@ impl PartWriter {
             rest = later;
         }
         Ok(full)
+    }
+
+    /// Sends the short last part beside those that are still on their way. It stays here too, in case the seal fails.
+    fn send_last(&self, len: u64) -> Result<(), TargetError> {
+        let (state, index) = (self.shared.lock(), len / PART_LEN);
+        let complete = state.upload.is_some() && !state.failed && state.end == len && state.open.len() == 1;
+        let last = state.open.get(&index).filter(|last| complete && last.whole().is_some());
+        let last = last.map(|last| Bytes::copy_from_slice(&last.buf));
+        drop(state);
+        last.map_or(Ok(()), |bytes| self.send(index, bytes))
     }
 
     fn poisoned(&self, op: Op) -> TargetError {
@@ -234,17 +245,13 @@ impl PartWriter {
         if rest == 0 {
             return Ok((parts, None));
         }
+        if let Some(last) = state.sent.remove(&whole_parts).filter(|p| p.len == rest as u64) {
+            parts.push(last);
+            return Ok((parts, None));
+        }
         match state.open.get(&whole_parts) {
-            Some(last) if last.whole() == Some(rest) => {
-                Ok((parts, Some(Bytes::copy_from_slice(last.buf.get(..rest).unwrap_or_default()))))
-            }
-            _ => match state.sent.get(&whole_parts).filter(|p| p.len == rest as u64) {
-                Some(last) => {
-                    parts.push(last.clone());
-                    Ok((parts, None))
-                }
-                None => Err(wrong(whole_parts * PART_LEN)),
-            },
+            Some(last) if last.whole() == Some(rest) => Ok((parts, Some(Bytes::copy_from_slice(&last.buf)))),
+            _ => Err(wrong(whole_parts * PART_LEN)),
         }
     }
 }
@@ -305,6 +312,9 @@ impl Incoming for PartWriter {
             let store = store.clone();
             wait(Patience::Long, async move { store.sealed_len(op, which).await }).map_err(self.shared.io(op))??
         };
+        if sealed.is_none() {
+            self.send_last(len)?;
+        }
         let mut state = self.settle();
         let finish = match sealed {
             Some(found) if found == len => None,
@@ -323,10 +333,7 @@ impl Incoming for PartWriter {
                 (None, Some(upload)) => store.throw_away(op, which, upload).await?,
                 (None, None) => {}
                 (Some((_, last)), None) => store.put_whole(which, last.unwrap_or_default()).await?,
-                (Some((mut parts, last)), Some(upload)) => {
-                    if let Some(bytes) = last {
-                        parts.push(store.put_part(which, upload, parts.len() as u64, bytes).await?);
-                    }
+                (Some((parts, _)), Some(upload)) => {
                     let done = store.finish(which, upload, parts, len).await;
                     // A lost answer is no failure; and what says it is sealed must be there.
                     match (store.sealed_len(op, which).await?, done) {

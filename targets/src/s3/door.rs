@@ -133,6 +133,12 @@ impl Door {
         Ok(Ask { method, url, headers, body, answer_max })
     }
 
+    /// A request in the way that the bucket is known to want, for a caller that sends it itself.
+    pub fn signed(&self, knock: &Knock) -> Result<Ask, WireError> {
+        let ways = self.ways().clone();
+        self.shape(&ways, knock)
+    }
+
     /// The address that the storage library is given. Only what follows it counts.
     pub fn base(&self) -> String {
         format!("http://{}", self.ways().host)

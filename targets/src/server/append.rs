@@ -125,6 +125,7 @@ impl Server {
         let now = filled(&self, a.key, &mut slot).await?;
         room.keep(now.saturating_sub(held));
         taken.and(settled)?;
+        self.uploads.appended(a.key, now);
         Ok(now)
     }
 

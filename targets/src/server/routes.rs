@@ -25,8 +25,9 @@ use crate::directory::Replaced;
 use crate::errors::TargetError;
 use crate::limits::{APPEND_LEN_MAX, ASK_LEN_MAX, DISK_RESERVE, OBJECT_LEN_MAX, PAGE_LEN, SECTOR_LEN_MAX, WRITER_HOLD};
 use crate::protocol::{
-    Begun, Challenge, Code, Document, PARTIAL_UPLOAD, Page, ProofDigest, ROOT, Removed, RemovedList, ReplacedList,
-    ReplacedObject, Role, STRIPES, SYSTEM, TURN, UPLOAD_COMPLETE, UPLOAD_LIMIT, UPLOAD_OFFSET, VERSION, WRITER, Zones,
+    AHEAD, Begun, Challenge, Code, Document, PARTIAL_UPLOAD, Page, ProofDigest, ROOT, Removed, RemovedList,
+    ReplacedList, ReplacedObject, Role, STRIPES, SYSTEM, TURN, UPLOAD_COMPLETE, UPLOAD_LIMIT, UPLOAD_OFFSET, VERSION,
+    WRITER, Zones,
 };
 use crate::target::{ObjectName, Target};
 
@@ -281,6 +282,7 @@ async fn begin(server: ServerData, req: HttpRequest) -> Reply {
     Ok(HttpResponse::Created()
         .insert_header((UPLOAD_OFFSET, offset.to_string()))
         .insert_header((UPLOAD_COMPLETE, "?0"))
+        .insert_header((AHEAD, "?1"))
         .insert_header((UPLOAD_LIMIT, format!("max-size={SECTOR_LEN_MAX}, max-append-size={APPEND_LEN_MAX}")))
         .finish())
 }
@@ -313,6 +315,9 @@ async fn append(server: ServerData, req: HttpRequest, payload: Payload) -> Reply
         _ => return Err(bad("upload-complete is ?0 or ?1")),
     };
     let (account, inner) = (who.name.clone(), server.clone().into_inner());
+    if field(&req, AHEAD) == Some("?1") {
+        server.uploads.wait_for_offset(key, &writer, offset).await?;
+    }
     let mut held = offset;
     if len > 0 || !complete {
         let a = Announced { key, who, writer: writer.clone(), offset, len };

@@ -10,6 +10,7 @@ use std::fs::File;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use tokio::sync::watch;
 use zoneward_base::fsx;
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
@@ -86,6 +87,8 @@ struct Held {
     account: String,
     seen: Instant,
     slot: Slot,
+    /// The end of the last whole append. Dropping it refuses the appends that wait.
+    appended: watch::Sender<u64>,
 }
 
 /// All sectors in writers' hands.
@@ -127,6 +130,8 @@ impl Uploads {
         if let Some(held) = map.get_mut(&key) {
             if held.writer == writer {
                 held.seen = Instant::now();
+                // It begins again because it gave up its appends in flight.
+                held.appended = watch::Sender::new(0);
                 return Ok(held.slot.clone());
             }
             let over = epoch.is_some_and(|now| held.epoch.is_some_and(|then| then < now));
@@ -143,7 +148,8 @@ impl Uploads {
         }
         let slot = Slot::default();
         let (writer, account) = (writer.to_owned(), account.to_owned());
-        map.insert(key, Held { writer, epoch, system, account, seen: Instant::now(), slot: slot.clone() });
+        let (seen, appended) = (Instant::now(), watch::Sender::new(0));
+        map.insert(key, Held { writer, epoch, system, account, seen, slot: slot.clone(), appended });
         Ok(slot)
     }
 
@@ -161,6 +167,23 @@ impl Uploads {
             }
             Some(_) => Err(busy()),
             None => Err(Refusal::new(Code::NotHeld, "no writer holds it: begin it again")),
+        }
+    }
+
+    /// Waits until a writer's appends have reached `offset`. Meanwhile the request holds neither memory nor the file.
+    pub async fn wait_for_offset(&self, key: Key, writer: &str, offset: u64) -> Result<(), Refusal> {
+        self.held_by(key, writer)?;
+        let mut appended = self.map().get(&key).ok_or_else(busy)?.appended.subscribe();
+        match tokio::time::timeout(WRITER_HOLD, appended.wait_for(|end| *end >= offset)).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(Refusal::new(Code::Busy, "the append before this one did not come")),
+        }
+    }
+
+    /// Lets the next append in.
+    pub fn appended(&self, key: Key, end: u64) {
+        if let Some(held) = self.map().get(&key) {
+            held.appended.send_replace(end);
         }
     }
 
@@ -203,6 +226,11 @@ pub(crate) async fn filled(server: &Arc<Server>, key: Key, sink: &mut Option<Sin
 }
 
 impl Server {
+    #[cfg(test)]
+    pub(crate) fn waiting_appends(&self) -> usize {
+        self.uploads.map().values().map(|held| held.appended.receiver_count()).sum()
+    }
+
     /// Begins a sector, or goes on with it.
     pub(crate) async fn begin(
         self: &Arc<Self>,
@@ -215,7 +243,9 @@ impl Server {
         let slot = self.uploads.hold(key, account, writer, epoch, system)?;
         let mut sink = slot.lock().await;
         let filled = filled(self, key, &mut sink).await;
-        if filled.is_err() {
+        if let Ok(held) = filled {
+            self.uploads.appended(key, held);
+        } else {
             drop(sink);
             self.uploads.let_go(key, writer);
         }

@@ -1,27 +1,77 @@
 //! A sector on its way into a directory behind SSH.
+//!
+//! A write returns when its bytes are sent. They stay in memory until the server acknowledges them, and are sent again
+//! if their session breaks. The next writer resumes at the file's length, so writes go through the main session, in the
+//! order in which they come. Only a sector that is never resumed is spread over several sessions.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::collections::VecDeque;
+use std::sync::{Arc, Condvar, Mutex};
 
-use super::wire::Handle;
-use super::{CREATE, READ, RemoteFolder, WRITE};
+use super::folder::{RemoteFolder, file_len};
+use super::handles::Handles;
+use super::line::{give_up, lock};
+use super::packet::{NO_SUCH_FILE, SftpError};
+use super::session::{Pending, Session};
+use super::wire::{CREATE, Handle, TRUNCATE, WRITE, unless, wait_all};
 use crate::errors::{Op, TargetError};
-use crate::limits::SECTOR_LEN_MAX;
-use crate::net::Held;
+use crate::limits::{SECTOR_LEN_MAX, SSH_WINDOW};
 use crate::net::parts::Which;
-use crate::net::place;
+use crate::net::{Held, wait_for_turn};
 use crate::target::Incoming;
+
+/// Bytes that go through one session together.
+const CHUNK_LEN: usize = 512 << 10;
+/// Bytes in flight for each session: its window, and enough to refill it.
+pub(super) const IN_FLIGHT: u64 = SSH_WINDOW * 3 / 2;
 
 pub(super) struct SftpIncoming {
     place: Arc<RemoteFolder>,
     which: Which,
     path: String,
     offset: u64,
-    /// The file, open in the session of this number.
-    open: Mutex<Option<(u64, Handle)>>,
-    /// A write failed: what is there is unknown.
-    failed: AtomicBool,
+    /// The server writes to real files. Others turn a file into one stream: they need its bytes in order, and cannot resume.
+    real_files: bool,
+    state: Mutex<State>,
+    /// Told when the end moves, or no longer can.
+    moved: Condvar,
     _held: Held,
+}
+
+#[derive(Default)]
+struct State {
+    handles: Handles,
+    in_flight: VecDeque<Chunk>,
+    /// The end of what was written.
+    end: u64,
+    /// The end of what the server acknowledged.
+    acknowledged: u64,
+    /// Extra sessions may be used.
+    spread: bool,
+    /// A write failed: the sector cannot be sealed through this handle.
+    failed: bool,
+}
+
+struct Chunk {
+    offset: u64,
+    bytes: Vec<u8>,
+    sent: Option<(Arc<Session>, Vec<Pending<()>>)>,
+}
+
+impl State {
+    /// Waits for the writes in flight and closes the file, whatever the server answers.
+    fn close(&mut self) {
+        let writes = self.in_flight.drain(..).filter_map(|chunk| chunk.sent).flat_map(|(_, answers)| answers);
+        let closed: Vec<_> = self.handles.take().map(|(s, handle)| s.close(&handle)).collect();
+        let _ = wait_all(writes.chain(closed));
+    }
+}
+
+/// What a seal found.
+enum Found {
+    Sealed(Option<u64>),
+    SealedBefore(u64),
+    Incoming(u64),
+    Poisoned,
 }
 
 impl SftpIncoming {
@@ -29,29 +79,140 @@ impl SftpIncoming {
         let (op, what) = (Op::Open, which.incoming());
         let held = Held::take(place.line.url(), which.alias, which.copy);
         let held = held.ok_or_else(|| TargetError::Busy { op, what: what.clone() })?;
-        place.make(op, &what, &place::incoming(which.alias))?;
-        let path = place.incoming(which);
-        let (open, attrs) = place.line.with(op, &what, 0, |s, number| {
-            let handle = s.open(&path, READ | WRITE | CREATE)?;
-            let attrs = s.stat_open(&handle)?;
-            Ok(((number, handle), attrs))
-        })?;
-        let (place, failed) = (place.clone(), AtomicBool::new(false));
-        Ok(Self { place, which, path, offset: attrs.len, open: Mutex::new(Some(open)), failed, _held: held })
+        let (path, mut handles) = (place.incoming(which), Handles::default());
+        let opened = place.line.with(op, &what, |s| {
+            let there = s.stat(&path);
+            place.parents(s, &path).make()?;
+            let begun = file_len(there)?.is_some() && s.can_sync();
+            let handle = handles.open(s, &path, WRITE | CREATE | if s.can_sync() { 0 } else { TRUNCATE })?;
+            Ok((if begun { s.stat_open(&handle).wait()?.len } else { 0 }, s.can_sync()))
+        });
+        let (offset, real_files) = opened.map_err(|e| place.or_full(e))?;
+        let state = Mutex::new(State { handles, end: offset, acknowledged: offset, ..State::default() });
+        Ok(Self { place: place.clone(), which, path, offset, real_files, state, moved: Condvar::new(), _held: held })
     }
 
-    fn poisoned(&self, op: Op) -> TargetError {
-        TargetError::Poisoned { op, what: self.which.incoming() }
-    }
-
-    /// A failed write, or one for which there was no room: the protocol does not tell the two apart.
-    fn sort(&self, e: TargetError, len: u64) -> TargetError {
-        let TargetError::Io { op, what, source } = e else { return e };
-        let root = self.place.root.clone();
-        match self.place.line.with(op, &what, 0, |s, _| s.free(&root)) {
-            Ok(Some(free)) if free <= len => TargetError::Full { op, what, source },
-            _ => TargetError::Io { op, what, source },
+    /// The file in the main session. After a break it must still hold what was acknowledged: a server that lost power
+    /// has less, and further writes would hide the gap.
+    fn main_handle(&self, main: &Arc<Session>, state: &mut State) -> Result<Handle, SftpError> {
+        if let Some(handle) = state.handles.get(main) {
+            return Ok(handle);
         }
+        let handle = state.handles.open(main, &self.path, WRITE)?;
+        if main.stat_open(&handle).wait()?.len < state.acknowledged {
+            return Err(SftpError::Nonsense("it lost bytes that it had acknowledged"));
+        }
+        Ok(handle)
+    }
+
+    /// The session for the next chunk, and the file's handle in it.
+    fn route(&self, main: &Arc<Session>, state: &mut State) -> Result<(Arc<Session>, Handle), SftpError> {
+        let in_main = self.main_handle(main, state)?;
+        if state.spread
+            && let Some(extra) = self.place.line.less_busy_than(main)
+        {
+            match state.handles.open(&extra, &self.path, WRITE) {
+                Ok(handle) => return Ok((extra, handle)),
+                Err(e) => give_up(&extra, e),
+            }
+        }
+        Ok((main.clone(), in_main))
+    }
+
+    /// Sends the chunks that are not on their way, and waits until at most `keep` bytes are in flight.
+    fn pump(&self, main: &Arc<Session>, state: &mut State, keep: u64) -> Result<(), SftpError> {
+        loop {
+            for i in 0..state.in_flight.len() {
+                if state.in_flight[i].sent.as_ref().is_none_or(|(session, _)| session.is_broken()) {
+                    let (session, handle) = self.route(main, state)?;
+                    let chunk = &mut state.in_flight[i];
+                    let answers = session.write(&handle, chunk.offset, &chunk.bytes);
+                    chunk.sent = Some((session, answers));
+                }
+            }
+            let in_flight: u64 = state.in_flight.iter().map(|chunk| chunk.bytes.len() as u64).sum();
+            let Some(oldest) = state.in_flight.front_mut().filter(|_| in_flight > keep) else { return Ok(()) };
+            let Some((session, answers)) = oldest.sent.take() else { continue };
+            match wait_all(answers) {
+                Ok(()) => {
+                    state.acknowledged = state.acknowledged.max(oldest.offset + oldest.bytes.len() as u64);
+                    state.in_flight.pop_front();
+                }
+                Err(e) if Arc::ptr_eq(&session, main) => return Err(e),
+                Err(e) => give_up(&session, e),
+            }
+        }
+    }
+
+    /// Like `pump`, through breaks of the line. After a failure nothing is in flight.
+    fn flush(&self, op: Op, state: &mut State, keep: u64) -> Result<(), TargetError> {
+        if state.in_flight.is_empty() {
+            return Ok(());
+        }
+        let (line, what) = (&self.place.line, self.which.incoming());
+        let Err(e) = line.with(op, &what, |main| self.pump(main, state, keep)) else { return Ok(()) };
+        let e = self.place.or_full(e);
+        state.failed = true;
+        state.close();
+        if !matches!(e, TargetError::Unreachable { .. }) {
+            // A write behind the refused one may have succeeded. Nobody may resume behind that gap.
+            let cut = line.with(Op::Abandon, &what, |s| match file_len(s.stat(&self.path))? {
+                Some(len) if len > state.acknowledged => {
+                    s.truncate(&self.path, state.acknowledged).wait().or_else(|_| s.remove(&self.path).wait())
+                }
+                _ => Ok(()),
+            });
+            if let Err(error) = cut {
+                tracing::warn!(%error, "an unfinished sector could not be cut back after a failed write");
+            }
+        }
+        Err(e)
+    }
+
+    /// Makes the file durable and closes it in all sessions. If the server fails to, the file is removed.
+    fn make_durable(&self, main: &Arc<Session>, state: &mut State) -> Result<(), SftpError> {
+        // Without a sync there is no reason to open it again.
+        let own = if self.real_files { Some(self.main_handle(main, state)?) } else { state.handles.get(main) };
+        let own = own.map(|handle| main.sync_and_close(&handle, state.end));
+        let extra = state.handles.take().filter(|(s, _)| !Arc::ptr_eq(s, main));
+        let extra: Vec<_> = extra.flat_map(|(s, handle)| s.sync_and_close(&handle, state.end)).collect();
+        let synced = wait_all(own.into_iter().flatten().chain(extra));
+        if let Err(SftpError::Status(_)) = synced {
+            // The first failure tells more.
+            let _ = main.remove(&self.path).wait();
+        }
+        synced
+    }
+
+    fn seal_in(&self, s: &Arc<Session>, state: &mut State, len: u64) -> Result<Found, SftpError> {
+        let to = self.place.sector(self.which);
+        let (before, parents) = (s.stat(&to), self.place.parents(s, &to));
+        let durable = if state.failed { Ok(()) } else { self.make_durable(s, state) };
+        let written = s.stat(&self.path);
+        parents.make()?;
+        // This also finds a seal of our own whose answer was lost.
+        if let Some(found) = file_len(before)? {
+            if found == len {
+                unless(NO_SUCH_FILE, s.remove(&self.path).wait())?;
+            }
+            return Ok(Found::SealedBefore(found));
+        }
+        if state.failed {
+            return Ok(Found::Poisoned);
+        }
+        durable?;
+        let written = file_len(written)?.ok_or(SftpError::Status(NO_SUCH_FILE))?;
+        if written != len {
+            return Ok(Found::Incoming(written));
+        }
+        let (renamed, after) = (s.rename_new(&self.path, &to), s.stat(&to));
+        let (renamed, mut after) = (renamed.wait(), file_len(after)?);
+        if after != Some(len) {
+            renamed?;
+            // The server may have looked before it renamed.
+            after = file_len(s.stat(&to))?;
+        }
+        Ok(Found::Sealed(after))
     }
 }
 
@@ -60,73 +221,64 @@ impl Incoming for SftpIncoming {
         self.offset
     }
 
+    fn never_resumed(&self) {
+        lock(&self.state).spread = self.real_files;
+    }
+
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
-        let (op, what, len) = (Op::Write, self.which.incoming(), bytes.len() as u64);
-        let end = offset.saturating_add(len);
+        let (op, what) = (Op::Write, self.which.incoming());
+        let end = offset.saturating_add(bytes.len() as u64);
         if end > SECTOR_LEN_MAX {
             return Err(TargetError::TooLarge { op, what, len: end, limit: SECTOR_LEN_MAX });
         }
-        let mut open = self.open.lock().unwrap_or_else(|e| e.into_inner());
-        let written = self.place.line.with(op, &what, len, |s, number| {
-            let handle = match &*open {
-                Some((session, handle)) if *session == number => handle,
-                // It must still be there: a file that was taken away is not begun again in the middle.
-                _ => &open.insert((number, s.open(&self.path, READ | WRITE)?)).1,
-            };
-            s.write(handle, offset, bytes)
+        let turn = if self.real_files { 0 } else { offset };
+        let mut state = wait_for_turn(lock(&self.state), &self.moved, turn, |s| (!s.failed).then_some(s.end));
+        if state.failed {
+            return Err(TargetError::Poisoned { op, what });
+        }
+        if turn > state.end {
+            return Err(TargetError::NotAtEnd { op, what, offset, end: state.end });
+        }
+        let sessions = 1 + if state.spread { self.place.line.extra_sessions().len() as u64 } else { 0 };
+        let sent = bytes.chunks(CHUNK_LEN).zip((offset..).step_by(CHUNK_LEN)).try_for_each(|(bytes, offset)| {
+            state.in_flight.push_back(Chunk { offset, bytes: bytes.to_vec(), sent: None });
+            self.flush(op, &mut state, sessions * IN_FLIGHT)
         });
-        written.map_err(|e| {
-            self.failed.store(true, Ordering::SeqCst);
-            self.sort(e, len)
-        })
+        state.end = state.end.max(end);
+        self.moved.notify_all();
+        sent
     }
 
     fn seal(self: Box<Self>, len: u64) -> Result<(), TargetError> {
         let (op, what) = (Op::Seal, self.which.incoming());
-        let (path, to) = (self.path.clone(), self.place.sector(self.which));
-        match self.place.sealed_len(op, self.which)? {
-            Some(found) if found == len => return self.place.line.with(op, &what, 0, |s, _| s.remove(&path)),
-            Some(found) => {
-                return Err(TargetError::WrongLength { op, what: self.which.sector(), expected: len, found });
+        let mut state = lock(&self.state);
+        self.flush(Op::Write, &mut state, 0)?;
+        let found = self.place.line.with(op, &what, |s| self.seal_in(s, &mut state, len));
+        match found.map_err(|e| self.place.or_full(e))? {
+            Found::Sealed(Some(found)) | Found::SealedBefore(found) if found == len => Ok(()),
+            Found::Sealed(found) => {
+                Err(TargetError::Protocol { op, what, reason: format!("it sealed {len} bytes and shows {found:?}") })
             }
-            None if self.failed.load(Ordering::SeqCst) => return Err(self.poisoned(op)),
-            None => {}
-        }
-        let found = self.place.line.with(op, &what, 0, |s, _| s.stat(&path))?.map(|a| a.len);
-        let found = found.ok_or_else(|| TargetError::NotFound { op, what: what.clone() })?;
-        if found != len {
-            return Err(TargetError::WrongLength { op, what, expected: len, found });
-        }
-        let folder = to.rsplit_once('/').map_or("", |(folder, _)| folder);
-        let below = folder.strip_prefix(&format!("{}/", self.place.root)).unwrap_or(folder);
-        self.place.make(op, &what, below)?;
-        let sealed = self.place.line.with(op, &what, len, |s, _| {
-            let handle = s.open(&path, READ | WRITE)?;
-            let synced = s.sync(&handle);
-            s.close(&handle).and(synced)?;
-            s.rename_new(&path, &to)
-        });
-        match (sealed, self.place.sealed_len(op, self.which)?) {
-            // A lost answer is no failure; and what says it is sealed must be there.
-            (_, Some(found)) if found == len => Ok(()),
-            (Err(e), _) => Err(e),
-            (Ok(()), found) => {
-                let reason = format!("it sealed {len} bytes and shows {found:?}");
-                Err(TargetError::Protocol { op, what, reason })
+            Found::SealedBefore(found) => {
+                Err(TargetError::WrongLength { op, what: self.which.sector(), expected: len, found })
             }
+            Found::Incoming(found) => Err(TargetError::WrongLength { op, what, expected: len, found }),
+            Found::Poisoned => Err(TargetError::Poisoned { op, what }),
         }
     }
 
     fn abandon(self: Box<Self>) -> Result<(), TargetError> {
-        let path = self.path.clone();
-        let done = self.place.line.with(Op::Abandon, &self.which.incoming(), 0, |s, _| s.remove(&path));
-        done.or_else(|e| if e.is_not_found() { Ok(()) } else { Err(e) })
+        lock(&self.state).close();
+        self.place.remove(Op::Abandon, &self.which.incoming(), &self.path)
     }
 }
 
 impl Drop for SftpIncoming {
+    /// Waits for what was written, so that the next writer goes on where this one ended.
     fn drop(&mut self) {
-        let open = self.open.get_mut().unwrap_or_else(|e| e.into_inner()).take();
-        self.place.line.close(open);
+        let mut state = lock(&self.state);
+        // Nobody is left to be told: the next writer asks what is held.
+        let _ = self.flush(Op::Abandon, &mut state, 0);
+        state.close();
     }
 }

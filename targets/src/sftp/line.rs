@@ -1,251 +1,150 @@
-//! The line to a server: one `ssh` process, started when it is needed and again when it broke.
+//! The line to a server: one main session, started when it is needed and again when it broke.
 //!
-//! Keys are handed to `ssh` in files that exist in memory alone. It is told to know this server's key and no other, and to
-//! read no configuration.
+//! SSH lets a session have 2 MiB in flight, which is 26 MB/s at 80 ms. So a large transfer gets extra sessions. Nothing
+//! depends on them: a server may refuse them, and the main session repeats what fails in one.
 
-use std::fs::File;
-use std::io::{Read, Write};
-use std::os::fd::AsRawFd;
-use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, MutexGuard};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
-use rustix::fs::{MemfdFlags, Mode, fchmod, memfd_create};
-
-use super::hostkey;
-use super::wire::{DENIED, Handle, NO_SUCH_FILE, Session, SftpError};
+use super::login::Login;
+use super::packet::{DENIED, NO_SUCH_FILE, SftpError};
+use super::session::Session;
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
-use crate::limits::{CONNECT_MS, REQUEST_MS};
-use crate::net::{Patience, Pauses, request_ms};
+use crate::limits::{SSH_SESSIONS_MAX, SSH_WINDOW};
+use crate::net::{Patience, Pauses};
 use crate::url::SftpUrl;
 
-/// Bytes of what `ssh` says when it ends.
-const WORDS_LEN_MAX: u64 = 2000;
+/// Bytes that the main session moves alone: a small transfer ends before another login would.
+const ALONE_LEN: u64 = 8 << 20;
+/// Time between two attempts to start extra sessions. Firewalls count logins.
+const EXTRA_PAUSE: Duration = Duration::from_secs(90);
+/// An extra session that was idle for so long ends with the next call. Servers limit a user's sessions.
+const EXTRA_IDLE: Duration = Duration::from_secs(60);
 
 pub(super) struct Line {
-    host: String,
-    port: u16,
-    user: String,
-    key: File,
-    known: File,
-    /// The target's URL, for people.
-    url: String,
-    state: Mutex<(u64, Option<Session>)>,
+    login: Arc<Login>,
+    main: Mutex<Option<Arc<Session>>>,
+    /// When the server last could not be reached, and why.
+    failed_login: Mutex<Option<(Instant, String)>>,
+    extra: Arc<Mutex<Extra>>,
     pub pauses: Pauses,
 }
 
-fn hidden(name: &str, text: &str) -> std::io::Result<File> {
-    let mut file = File::from(memfd_create(name, MemfdFlags::CLOEXEC)?);
-    fchmod(&file, Mode::RUSR | Mode::WUSR)?;
-    file.write_all(text.trim_end().as_bytes())?;
-    file.write_all(b"\n")?;
-    Ok(file)
+#[derive(Default)]
+struct Extra {
+    sessions: Vec<Arc<Session>>,
+    started: Option<Instant>,
 }
 
-fn path_of(file: &File) -> String {
-    format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd())
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Line {
     pub fn new(url: &SftpUrl, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
-        let (op, what) = (Op::OpenTarget, url.to_string());
-        let needed = |name: &str| {
-            let value = credentials.and_then(|c| c.get(name)).filter(|v| !v.is_empty());
-            let reason = format!("it needs credentials with {name}");
-            value.ok_or(TargetError::Auth { op, what: what.clone(), reason })
-        };
-        let (user, key, host_key) = (needed("user")?, needed("private_key")?, needed("host_key")?);
-        let fits = user.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._@".contains(&b)) && !user.starts_with('-');
-        if !fits {
-            return Err(TargetError::Auth { op, what, reason: "its user is not in the usual form".to_owned() });
-        }
-        let Some(known) = hostkey::known(host_key) else {
-            let reason = format!("its host_key is not a key: give the lines that ssh-keyscan {} prints", url.host);
-            return Err(TargetError::Auth { op, what, reason });
-        };
-        let io = |source| TargetError::Io { op, what: what.clone(), source };
-        let known = hidden("known", &known).map_err(io)?;
-        let key = hidden("key", key).map_err(io)?;
-        let host = url.host.trim_matches(['[', ']']).to_owned();
-        let (state, pauses) = (Mutex::default(), Pauses::default());
-        Ok(Self { host, port: url.port, user: user.to_owned(), key, known, url: what, state, pauses })
+        let login = Arc::new(Login::new(url, credentials)?);
+        let (main, failed_login, extra, pauses) = Default::default();
+        Ok(Self { login, main, failed_login, extra, pauses })
     }
 
     /// The target's URL, for people.
     pub fn url(&self) -> &str {
-        &self.url
+        self.login.url()
     }
 
-    fn connect(&self) -> Result<Session, TargetError> {
-        let (op, what) = (Op::OpenTarget, || self.url.clone());
-        let mut command = Command::new("ssh");
-        command.args(["-F", "none", "-s", "-p", &self.port.to_string(), "-l", &self.user, "-i", &path_of(&self.key)]);
-        let known = format!("UserKnownHostsFile={}", path_of(&self.known));
-        let connect = format!("ConnectTimeout={}", CONNECT_MS / 1000);
-        for option in [
-            known.as_str(),
-            connect.as_str(),
-            "GlobalKnownHostsFile=/dev/null",
-            "StrictHostKeyChecking=yes",
-            "BatchMode=yes",
-            "IdentitiesOnly=yes",
-            "IdentityAgent=none",
-            "PasswordAuthentication=no",
-            "ClearAllForwardings=yes",
-            "ServerAliveInterval=15",
-            "ServerAliveCountMax=4",
-            "LogLevel=ERROR",
-        ] {
-            command.args(["-o", option]);
-        }
-        zoneward_base::child::without_secrets(&mut command);
-        command.args(["--", &self.host, "sftp"]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let child = command.spawn().map_err(|e| {
-            let reason = format!("the program ssh cannot be started: {e}");
-            TargetError::Unreachable { op, what: what(), reason }
-        })?;
-        Session::greet(child, Duration::from_millis(REQUEST_MS)).map_err(|(child, e)| {
-            let words = end(child);
-            match e {
-                SftpError::Nonsense(reason) => TargetError::Protocol { op, what: what(), reason: reason.to_owned() },
-                _ if words.contains("Host key verification failed") || words.contains("Permission denied") => {
-                    let key = words.contains("Host key");
-                    let reason = if key { "the server has another host key" } else { "it does not take the key" };
-                    TargetError::Auth { op, what: what(), reason: reason.to_owned() }
-                }
-                _ => TargetError::Unreachable { op, what: what(), reason: words },
-            }
-        })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, (u64, Option<Session>)> {
-        self.state.lock().unwrap_or_else(|e| e.into_inner())
-    }
-
-    /// Does something over the line that moves about so many bytes; it is told the number of the session, which changes
-    /// with each new one. When the line breaks it is done once more over a new one: what is done here may be done twice.
+    /// Does something in the main session. When the line breaks, it is done again in a new one, so it must be safe to
+    /// do twice.
     pub fn with<T>(
         &self,
         op: Op,
         what: &str,
-        bytes: u64,
-        mut work: impl FnMut(&mut Session, u64) -> Result<T, SftpError>,
+        mut work: impl FnMut(&Arc<Session>) -> Result<T, SftpError>,
     ) -> Result<T, TargetError> {
-        let mut state = self.lock();
+        lock(&self.extra).sessions.retain(|s| !s.is_broken() && !s.is_idle_for(EXTRA_IDLE));
         let mut trial = self.pauses.begin(Patience::of(op));
-        let mut fresh = false;
+        // A session may have died while it was idle. Then a new one is tried at once.
+        let mut at_once = lock(&self.main).as_ref().is_some_and(|s| !s.is_broken());
         loop {
-            let failed = match self.session(&mut state, &mut fresh) {
-                Ok((session, number)) => {
-                    session.allow(request_ms(bytes));
-                    match work(session, number) {
-                        Ok(t) => {
-                            self.pauses.answered();
-                            return Ok(t);
-                        }
-                        Err(e) => e,
+            let done = self.main().and_then(|session| {
+                work(&session).map_err(|e| {
+                    if let SftpError::Line(_) | SftpError::Nonsense(_) | SftpError::TooMany = e {
+                        session.end(e.clone());
                     }
+                    to_target(e, op, what)
+                })
+            });
+            match done {
+                Err(TargetError::Unreachable { .. }) if std::mem::take(&mut at_once) => {}
+                Err(e @ TargetError::Unreachable { .. }) if trial.patience == Patience::Long => {
+                    self.pauses.block(trial.again(None).ok_or(e)?);
                 }
-                // Nobody is there: a transfer waits until somebody is.
-                Err(e) => match trial.again(None).filter(|_| waits(&e, trial.patience)) {
-                    Some(pause) => {
-                        self.pauses.block(pause);
-                        continue;
-                    }
-                    None => return Err(e),
-                },
-            };
-            if let SftpError::Line(_) | SftpError::Nonsense(_) | SftpError::TooMany = failed
-                && let Some(session) = state.1.take()
-            {
-                end(session.child);
-            }
-            let error = to_target(failed, op, what);
-            if !matches!(error, TargetError::Unreachable { .. }) {
-                return Err(error);
-            }
-            // The line broke. One that was new just now breaks again, unless there is time.
-            if std::mem::replace(&mut fresh, false) {
-                match trial.again(None).filter(|_| waits(&error, trial.patience)) {
-                    Some(pause) => self.pauses.block(pause),
-                    None => return Err(error),
-                }
+                done => return done.inspect(|_| self.pauses.answered()),
             }
         }
     }
 
-    /// The session, and its number; made if there is none, which `fresh` then says.
-    fn session<'s>(
-        &self,
-        state: &'s mut (u64, Option<Session>),
-        fresh: &mut bool,
-    ) -> Result<(&'s mut Session, u64), TargetError> {
-        let (number, session) = state;
-        if session.is_none() {
-            *fresh = true;
-            *number += 1;
-            *session = Some(self.connect()?);
+    fn main(&self) -> Result<Arc<Session>, TargetError> {
+        let asked = Instant::now();
+        let mut main = lock(&self.main);
+        if let Some(session) = main.as_ref().filter(|s| !s.is_broken()) {
+            return Ok(session.clone());
         }
-        let none = || TargetError::Unreachable { op: Op::OpenTarget, what: self.url.clone(), reason: String::new() };
-        session.as_mut().map(|s| (s, *number)).ok_or_else(none)
-    }
-}
-
-impl Line {
-    /// Closes a file of the session of this number, if that is still the one. What cannot be closed goes with its session.
-    pub fn close(&self, open: Option<(u64, Handle)>) {
-        let mut state = self.lock();
-        let Some((number, handle)) = open else { return };
-        if state.0 == number
-            && let Some(session) = &mut state.1
-        {
-            session.allow(Duration::from_millis(REQUEST_MS));
-            if let Err(SftpError::Line(_) | SftpError::Nonsense(_)) = session.close(&handle)
-                && let Some(session) = state.1.take()
-            {
-                end(session.child);
+        // Threads that waited for the same login share its failure: each further one could cost a timeout.
+        let mut failed = lock(&self.failed_login);
+        if let Some((_, reason)) = failed.clone().filter(|(at, _)| *at > asked) {
+            return Err(TargetError::Unreachable { op: Op::OpenTarget, what: self.url().to_owned(), reason });
+        }
+        let session = self.login.connect().inspect_err(|e| {
+            if let TargetError::Unreachable { reason, .. } = e {
+                *failed = Some((Instant::now(), reason.clone()));
             }
+        })?;
+        Ok(main.insert(Arc::new(session)).clone())
+    }
+
+    /// The extra session with the fewest bytes in flight, if it has fewer than the main one. Starts extra sessions when
+    /// all windows are full.
+    pub fn less_busy_than(&self, main: &Session) -> Option<Arc<Session>> {
+        let mut extra = lock(&self.extra);
+        let lighter = extra.sessions.iter().filter(|s| !s.is_broken() && s.load() < main.load());
+        let best = lighter.min_by_key(|s| s.load()).cloned();
+        let full = best.as_deref().unwrap_or(main).load() >= SSH_WINDOW && main.total() >= ALONE_LEN;
+        if full && extra.started.is_none_or(|at| at.elapsed() >= EXTRA_PAUSE) {
+            extra.started = Some(Instant::now());
+            (1 + extra.sessions.len()..SSH_SESSIONS_MAX).for_each(|_| self.start_extra());
+        }
+        best
+    }
+
+    fn start_extra(&self) {
+        let (login, extra) = (self.login.clone(), self.extra.clone());
+        let connect = move || match login.connect() {
+            Ok(session) => lock(&extra).sessions.push(Arc::new(session)),
+            Err(error) => tracing::info!(%error, "the server takes no further SSH session"),
+        };
+        if let Err(error) = std::thread::Builder::new().name("sftp-login".into()).spawn(connect) {
+            tracing::warn!(%error, "no thread for a further SSH session");
         }
     }
-}
 
-#[cfg(test)]
-impl Line {
-    /// The line breaks, as when a network does.
+    pub fn extra_sessions(&self) -> Vec<Arc<Session>> {
+        lock(&self.extra).sessions.clone()
+    }
+
+    /// The main session breaks, as when a network does.
+    #[cfg(test)]
     pub fn break_now(&self) {
-        if let Some(session) = &mut self.lock().1 {
-            let _ = session.child.kill();
-            let _ = session.child.wait();
+        if let Some(session) = &*lock(&self.main) {
+            session.end(SftpError::Line(std::io::ErrorKind::ConnectionReset));
         }
     }
 }
 
-impl Drop for Line {
-    fn drop(&mut self) {
-        if let Some(session) = self.lock().1.take() {
-            end(session.child);
-        }
-    }
-}
-
-/// Ends a process; answers what it said, without control characters.
-fn end(mut child: Child) -> String {
-    let _ = child.kill();
-    let mut words = Vec::new();
-    if let Some(said) = child.stderr.take() {
-        // It has ended, so this does not wait.
-        let _ = said.take(WORDS_LEN_MAX).read_to_end(&mut words);
-    }
-    let _ = child.wait();
-    let text = String::from_utf8_lossy(&words).replace(['\r', '\n'], " ");
-    let text: String = text.chars().filter(|c| !c.is_control()).collect();
-    if text.trim().is_empty() { "the connection broke".to_owned() } else { text.trim().to_owned() }
-}
-
-/// Whether it helps to wait.
-fn waits(e: &TargetError, patience: Patience) -> bool {
-    patience == Patience::Long && matches!(e, TargetError::Unreachable { .. })
+/// Ends an extra session in which something failed.
+pub(super) fn give_up(extra: &Session, error: SftpError) {
+    tracing::debug!(?error, "an extra SSH session failed; the main one takes over");
+    extra.end(error);
 }
 
 fn to_target(e: SftpError, op: Op, what: &str) -> TargetError {
@@ -265,6 +164,7 @@ fn to_target(e: SftpError, op: Op, what: &str) -> TargetError {
             let reason = "something that is not a directory";
             TargetError::Foreign { op, what: format!("{what} in {path}"), reason }
         }
+        SftpError::NoFile => TargetError::Foreign { op, what, reason: "something that is not a file" },
         SftpError::TooMany => {
             let limit = crate::limits::NAMES_MAX as u64;
             TargetError::TooLarge { op, what, len: limit + 1, limit }

@@ -1,5 +1,6 @@
 //! The adapter against OpenSSH's server.
 
+mod distance;
 mod sshd;
 
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};

@@ -14,6 +14,9 @@ use crate::url::ServerUrl;
 pub struct Asked {
     pub method: String,
     pub path: String,
+    /// Request line and fields, in lower case.
+    pub head: String,
+    pub body_len: usize,
 }
 
 /// A part of an answer.
@@ -92,7 +95,7 @@ fn talk(mut stream: rustls::StreamOwned<rustls::ServerConnection, TcpStream>, sc
         let mut words = text.split(' ');
         let method = words.next().unwrap().to_uppercase();
         let path = words.next().unwrap().to_owned();
-        for part in script(&Asked { method, path }) {
+        for part in script(&Asked { method, path, head: text, body_len: len }) {
             match part {
                 Part::Bytes(bytes) => stream.write_all(&bytes)?,
                 Part::Cut(bytes) => {

@@ -1,0 +1,23 @@
+//! Puts the writes of several threads in order, for stores that only append.
+
+use std::sync::{Condvar, MutexGuard, PoisonError};
+
+use crate::limits::TURN_TIME;
+
+/// Waits until other threads have written all before `offset`, but no longer than [`TURN_TIME`] without progress. `end`
+/// says how far they are, or `None` after a failure.
+pub(crate) fn wait_for_turn<'a, S>(
+    mut state: MutexGuard<'a, S>,
+    moved: &Condvar,
+    offset: u64,
+    end: impl Fn(&S) -> Option<u64>,
+) -> MutexGuard<'a, S> {
+    while let Some(before) = end(&state).filter(|end| *end < offset) {
+        let waited;
+        (state, waited) = moved.wait_timeout(state, TURN_TIME).unwrap_or_else(PoisonError::into_inner);
+        if waited.timed_out() && end(&state) == Some(before) {
+            break;
+        }
+    }
+    state
+}

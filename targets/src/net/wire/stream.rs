@@ -1,0 +1,55 @@
+//! A long range as one request, whose answer is taken piece by piece.
+//!
+//! Nothing is repeated here, and no redirection is followed. After any failure the caller reads the rest with ordinary
+//! requests, which do both.
+
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+
+use bytes::{Bytes, BytesMut};
+use http::{StatusCode, header};
+
+use super::{Ask, Wire, WireError, reasons, request_ms};
+
+/// The rest of an answer. Dropping it closes the connection.
+pub(crate) struct OpenRange {
+    response: reqwest::Response,
+    received: Bytes,
+}
+
+async fn in_time<T>(bytes: usize, work: impl Future<Output = Result<T, WireError>>) -> Result<T, WireError> {
+    let limit = request_ms(bytes as u64);
+    tokio::time::timeout(limit, work).await.unwrap_or(Err(WireError::TimedOut(limit)))
+}
+
+impl Wire {
+    /// Sends a request for `range`. The answer must name exactly this range.
+    pub async fn open_range(&self, ask: Ask, range: Range<u64>) -> Result<OpenRange, WireError> {
+        let sent = self.client.get(ask.url).headers(ask.headers).send();
+        let response = in_time(0, async { sent.await.map_err(|e| WireError::Unreachable(reasons(&e))) }).await?;
+        if response.status() != StatusCode::PARTIAL_CONTENT {
+            return Err(WireError::status(response.status(), String::new()));
+        }
+        let wanted = format!("bytes {}-{}/", range.start, range.end - 1);
+        if !response.headers().get(header::CONTENT_RANGE).is_some_and(|v| v.as_bytes().starts_with(wanted.as_bytes())) {
+            return Err(WireError::Nonsense("it sends another range".to_owned()));
+        }
+        Ok(OpenRange { response, received: Bytes::new() })
+    }
+
+    /// The next `len` bytes.
+    pub async fn read_on(&self, open: &mut OpenRange, len: usize) -> Result<Bytes, WireError> {
+        let fill = async {
+            let mut piece = BytesMut::with_capacity(len);
+            while piece.len() < len {
+                if open.received.is_empty() {
+                    open.received = open.response.chunk().await.ok().flatten().ok_or(WireError::Short)?;
+                    self.received.fetch_add(open.received.len() as u64, Ordering::Relaxed);
+                }
+                piece.extend_from_slice(&open.received.split_to(open.received.len().min(len - piece.len())));
+            }
+            Ok(piece.freeze())
+        };
+        in_time(len, fill).await
+    }
+}

@@ -1,0 +1,39 @@
+//! One file that is open in several sessions.
+
+use std::sync::{Arc, Weak};
+
+use super::packet::SftpError;
+use super::session::Session;
+use super::wire::Handle;
+
+/// Dropping this closes the handles, without waiting for the answers.
+#[derive(Default)]
+pub(super) struct Handles(Vec<(Weak<Session>, Handle)>);
+
+impl Handles {
+    pub fn get(&self, session: &Arc<Session>) -> Option<Handle> {
+        self.0.iter().find(|(s, _)| s.as_ptr() == Arc::as_ptr(session)).map(|(_, handle)| handle.clone())
+    }
+
+    /// The file's handle in a session. It is opened if there is none yet.
+    pub fn open(&mut self, session: &Arc<Session>, path: &str, flags: u32) -> Result<Handle, SftpError> {
+        if let Some(handle) = self.get(session) {
+            return Ok(handle);
+        }
+        let handle = session.open(path, flags).wait()?;
+        self.0.retain(|(s, _)| s.strong_count() > 0);
+        self.0.push((Arc::downgrade(session), handle.clone()));
+        Ok(handle)
+    }
+
+    /// Hands over the handles of living sessions. The caller closes them.
+    pub fn take(&mut self) -> impl Iterator<Item = (Arc<Session>, Handle)> {
+        self.0.drain(..).filter_map(|(s, handle)| Some((s.upgrade().filter(|s| !s.is_broken())?, handle)))
+    }
+}
+
+impl Drop for Handles {
+    fn drop(&mut self) {
+        self.take().for_each(|(session, handle)| drop(session.close(&handle)));
+    }
+}

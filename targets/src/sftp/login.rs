@@ -1,0 +1,110 @@
+//! Starts `ssh` and logs in to a server.
+//!
+//! Keys are handed to `ssh` in files that exist in memory alone. It is told to know this server's key and no other, and to
+//! read no configuration.
+
+use std::fs::File;
+use std::io::Write;
+use std::os::fd::AsRawFd;
+use std::process::{Command, Stdio};
+
+use rustix::fs::{MemfdFlags, Mode, fchmod, memfd_create};
+
+use super::hostkey;
+use super::packet::SftpError;
+use super::session::Session;
+use crate::credentials::Credentials;
+use crate::errors::{Op, TargetError};
+use crate::limits::CONNECT_MS;
+use crate::url::SftpUrl;
+
+pub(super) struct Login {
+    host: String,
+    port: u16,
+    user: String,
+    key: File,
+    known: File,
+    /// The target's URL, for people.
+    url: String,
+}
+
+fn hidden(name: &str, text: &str) -> std::io::Result<File> {
+    let mut file = File::from(memfd_create(name, MemfdFlags::CLOEXEC)?);
+    fchmod(&file, Mode::RUSR | Mode::WUSR)?;
+    file.write_all(text.trim_end().as_bytes())?;
+    file.write_all(b"\n")?;
+    Ok(file)
+}
+
+fn path_of(file: &File) -> String {
+    format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd())
+}
+
+impl Login {
+    pub fn new(url: &SftpUrl, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
+        let (op, what) = (Op::OpenTarget, url.to_string());
+        let needed = |name: &str| {
+            let value = credentials.and_then(|c| c.get(name)).filter(|v| !v.is_empty());
+            let reason = format!("it needs credentials with {name}");
+            value.ok_or(TargetError::Auth { op, what: what.clone(), reason })
+        };
+        let (user, key, host_key) = (needed("user")?, needed("private_key")?, needed("host_key")?);
+        let fits = user.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._@".contains(&b)) && !user.starts_with('-');
+        if !fits {
+            return Err(TargetError::Auth { op, what, reason: "its user is not in the usual form".to_owned() });
+        }
+        let Some(known) = hostkey::known(host_key) else {
+            let reason = format!("its host_key is not a key: give the lines that ssh-keyscan {} prints", url.host);
+            return Err(TargetError::Auth { op, what, reason });
+        };
+        let io = |source| TargetError::Io { op, what: what.clone(), source };
+        let known = hidden("known", &known).map_err(io)?;
+        let key = hidden("key", key).map_err(io)?;
+        let host = url.host.trim_matches(['[', ']']).to_owned();
+        Ok(Self { host, port: url.port, user: user.to_owned(), key, known, url: what })
+    }
+
+    /// The target's URL, for people.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    pub fn connect(&self) -> Result<Session, TargetError> {
+        let (op, what) = (Op::OpenTarget, || self.url.clone());
+        let mut command = Command::new("ssh");
+        command.args(["-F", "none", "-s", "-p", &self.port.to_string(), "-l", &self.user, "-i", &path_of(&self.key)]);
+        let known = format!("UserKnownHostsFile={}", path_of(&self.known));
+        let connect = format!("ConnectTimeout={}", CONNECT_MS / 1000);
+        for option in [
+            known.as_str(),
+            connect.as_str(),
+            "GlobalKnownHostsFile=/dev/null",
+            "StrictHostKeyChecking=yes",
+            "BatchMode=yes",
+            "IdentitiesOnly=yes",
+            "IdentityAgent=none",
+            "PasswordAuthentication=no",
+            "ClearAllForwardings=yes",
+            "ServerAliveInterval=15",
+            "ServerAliveCountMax=4",
+            "LogLevel=ERROR",
+        ] {
+            command.args(["-o", option]);
+        }
+        zoneward_base::child::without_secrets(&mut command);
+        command.args(["--", &self.host, "sftp"]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let child = command.spawn().map_err(|e| {
+            let reason = format!("the program ssh cannot be started: {e}");
+            TargetError::Unreachable { op, what: what(), reason }
+        })?;
+        Session::greet(child).map_err(|(e, words)| match e {
+            SftpError::Nonsense(reason) => TargetError::Protocol { op, what: what(), reason: reason.to_owned() },
+            _ if words.contains("Host key verification failed") || words.contains("Permission denied") => {
+                let key = words.contains("Host key");
+                let reason = if key { "the server has another host key" } else { "it does not take the key" };
+                TargetError::Auth { op, what: what(), reason: reason.to_owned() }
+            }
+            _ => TargetError::Unreachable { op, what: what(), reason: words },
+        })
+    }
+}

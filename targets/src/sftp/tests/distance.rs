@@ -1,0 +1,119 @@
+//! What decides the speed on a long line: round trips, bytes in flight, and sessions.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use super::*;
+use crate::errors::Op;
+use crate::limits::SSH_SESSIONS_MAX;
+use crate::net::parts::Which;
+use crate::server::tests::bytes;
+use crate::sftp::incoming::IN_FLIGHT;
+use crate::sftp::packet::SftpError;
+use crate::target::Incoming;
+
+const MIB: usize = 1 << 20;
+
+fn begin(server: &Sshd) -> (SftpTarget, ZoneAlias, CopyId) {
+    let target = SftpTarget::create(&url(server), TargetId::random(), Existing::Refuse, Some(&right(server))).unwrap();
+    (target, ZoneAlias::random(), CopyId::random())
+}
+
+#[track_caller]
+fn within<T>(target: &SftpTarget, round_trips: u64, work: impl FnOnce() -> Result<T, TargetError>) -> T {
+    let count = || target.place.line.with(Op::Ask, "", |s| Ok(s.round_trips())).unwrap();
+    let (before, done) = (count(), work().unwrap());
+    let taken = count() - before;
+    assert!((1..=round_trips).contains(&taken), "{taken} round trips");
+    done
+}
+
+#[test]
+fn each_call_takes_few_round_trips() {
+    let Some(server) = Sshd::start() else { return };
+    let ((t, alias, copy), data) = (begin(&server), bytes(12 * MIB));
+    for shard in 0..64 {
+        t.open(alias, CopyId([shard; 16])).unwrap().seal(0).unwrap();
+    }
+    assert_eq!(within(&t, 6, || t.list(alias)).sectors.len(), 64);
+    within(&t, 4, || t.put_object(alias, ObjectName::Pointer, b"head"));
+    within(&t, 2, || t.get_object(alias, ObjectName::Pointer, 1 << 20));
+    let writer = within(&t, 2, || t.open(alias, copy));
+    within(&t, data.len() as u64 / IN_FLIGHT, || writer.write_at(0, &data));
+    within(&t, 4, || writer.seal(data.len() as u64));
+    let mut back = vec![0; data.len()];
+    within(&t, 5, || t.read_at(alias, copy, 0, &mut back));
+    assert!(back == data);
+}
+
+/// Writes the same bytes again and again, until something holds.
+fn write_until(writer: &dyn Incoming, data: &[u8], holds: impl Fn() -> bool) {
+    let begun = Instant::now();
+    while !holds() {
+        assert!(begun.elapsed() < Duration::from_secs(120));
+        writer.write_at(0, data).unwrap();
+    }
+}
+
+#[test]
+fn only_a_sector_that_is_never_resumed_uses_extra_sessions_and_any_of_them_may_break() {
+    let Some(server) = Sshd::start() else { return };
+    let ((target, alias, copy), data) = (begin(&server), bytes(24 * MIB));
+    let (line, writer) = (&target.place.line, target.open(alias, copy).unwrap());
+    writer.never_resumed();
+    let used = || line.extra_sessions().iter().filter(|s| s.total() > 0).count();
+    write_until(&*writer, &data[..8 * MIB], || used() == SSH_SESSIONS_MAX - 1);
+    let extra_bytes = || line.extra_sessions().iter().map(|s| s.total()).sum::<u64>();
+    let (before, resumable) = (extra_bytes(), CopyId::random());
+    target.open(alias, resumable).unwrap().write_at(0, &data).unwrap();
+    assert_eq!((extra_bytes(), target.open(alias, resumable).unwrap().offset()), (before, data.len() as u64));
+    writer.write_at(8 * MIB as u64, &data[8 * MIB..16 * MIB]).unwrap();
+    line.extra_sessions()[0].end(SftpError::Line(std::io::ErrorKind::ConnectionReset));
+    writer.write_at(16 * MIB as u64, &data[16 * MIB..]).unwrap();
+    line.break_now();
+    writer.seal(data.len() as u64).unwrap();
+    let (reader, mut back) = (target.reader(alias, copy).unwrap(), vec![0; data.len()]);
+    std::thread::scope(|scope| {
+        for (room, at) in back.chunks_mut(3 * MIB).zip((0..).step_by(3 * MIB)) {
+            let reader = &reader;
+            scope.spawn(move || reader.read_at(room, at).unwrap());
+        }
+    });
+    assert!(back == data);
+}
+
+#[test]
+fn a_server_that_refuses_further_logins_gets_all_through_one_session() {
+    let Some(server) = Sshd::start() else { return };
+    let ((target, alias, copy), data) = (begin(&server), bytes(8 * MIB));
+    fs::write(server.dir.path().join("authorized"), "").unwrap();
+    let writer = target.open(alias, copy).unwrap();
+    writer.never_resumed();
+    write_until(&*writer, &data, || server.read("log").contains("authenticating user"));
+    writer.seal(data.len() as u64).unwrap();
+    assert!(fs::read(target.place.sector(Which { alias, copy })).unwrap() == data);
+}
+
+#[test]
+fn bytes_that_the_server_lost_during_a_break_are_not_sealed_as_a_gap() {
+    let Some(server) = Sshd::start() else { return };
+    let (target, alias, copy) = begin(&server);
+    target.open(alias, copy).unwrap().write_at(0, b"first").unwrap();
+    let writer = target.open(alias, copy).unwrap();
+    target.place.line.break_now();
+    fs::write(target.place.incoming(Which { alias, copy }), "fi").unwrap();
+    assert!(err(writer.write_at(5, b"second")).to_string().contains("lost bytes"));
+    assert!(matches!(err(writer.seal(11)), TargetError::Poisoned { .. }));
+    assert_eq!(target.open(alias, copy).unwrap().offset(), 2);
+}
+
+#[test]
+fn a_disk_that_fills_under_writes_in_flight_is_named_and_keeps_a_true_beginning() {
+    let Some(server) = Sshd::start() else { return };
+    let Some(_mount) = Mount::tmpfs(server.dir.path().join("a b"), "1300k") else { return };
+    let ((target, alias, copy), data) = (begin(&server), bytes(3 * MIB));
+    let writer = target.open(alias, copy).unwrap();
+    let e = err(writer.write_at(0, &data).and_then(|()| writer.seal(data.len() as u64)));
+    assert!(matches!(e, TargetError::Full { .. }), "{e:?}");
+    assert!(fs::read(target.place.incoming(Which { alias, copy })).unwrap() == data[..MIB]);
+}
