@@ -13,10 +13,12 @@ use crate::limits::{HEADER_LEN, INDEX_LEN_MAX};
 use crate::stream::{Layout, Leaf, Trailer, TrailerError, raw_id};
 use crate::stripes::Stripes;
 
+mod announce;
 mod records;
 mod reuse;
 mod walk;
 
+pub use announce::{Announced, SEGMENTS_AHEAD};
 pub use records::{OtherCopies, ReadRecords, Records};
 pub use reuse::RawBuffer;
 
@@ -29,6 +31,14 @@ pub trait SectorIn: Send + Sync {
     /// True if it holds nothing.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
+    }
+    /// Whether each read costs a round trip.
+    fn is_distant(&self) -> bool {
+        false
+    }
+    /// Names the reads that follow, sorted by offset. Up to `window` of them may be fetched ahead.
+    fn announce(&self, _reads: &mut dyn Iterator<Item = Range<u64>>, _window: usize) -> Announced {
+        None
     }
 }
 
@@ -309,6 +319,7 @@ impl SectorReader {
         }
         let mut out = Vec::with_capacity(len as usize);
         let mut frames = FrameReader::new()?;
+        let _ahead = self.announce_frames(offset..end);
         let mut at = offset;
         while at < end {
             let i = self.table.find(at).ok_or(SectorReadError::Range)?;

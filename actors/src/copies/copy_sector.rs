@@ -9,7 +9,7 @@ use zoneward_consensus::model::{Copy as BackupCopy, CopyState};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
 use zoneward_sectors::limits::SEGMENT_LEN;
-use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
+use zoneward_sectors::sector_reader::{SEGMENTS_AHEAD, SectorReadError, SectorReader};
 use zoneward_sectors::sector_writer::{SectorOut, last_piece};
 use zoneward_sectors::stream::{Layout, Leaf, Piece, stored_id};
 
@@ -190,6 +190,7 @@ fn send(
         minted.out.write_at(0, minted.header.bytes()).map_err(write_error)?;
     }
     let begin = if need { 0 } else { first };
+    let _ahead = reader.announce(begin..layout.segments(), SEGMENTS_AHEAD);
     let claimed = AtomicU64::new(begin);
     let turn = SendOrder { next: Mutex::new(begin), moved: Condvar::new(), failed: Mutex::default() };
     let pieces = Mutex::new(vec![*blake3::hash(minted.header.bytes()).as_bytes()]);

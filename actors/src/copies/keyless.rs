@@ -12,7 +12,7 @@ use zoneward_consensus::model::{Copy as BackupCopy, State};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, LayerId, SectorId};
 use zoneward_sectors::limits::SEGMENTS_MAX;
-use zoneward_sectors::sector_reader::{SectorIn, SectorReadError};
+use zoneward_sectors::sector_reader::{Announced, SEGMENTS_AHEAD, SectorIn, SectorReadError};
 use zoneward_sectors::stream::{Layout, Piece, stored_id};
 
 use crate::home::Home;
@@ -85,6 +85,11 @@ impl Sealed {
         self.table.is_some()
     }
 
+    /// Announces that these pieces will be read, in this order.
+    pub fn announce(&self, pieces: impl Iterator<Item = u64>) -> Announced {
+        self.input.announce(&mut pieces.map(|k| self.layout.piece(k)), SEGMENTS_AHEAD)
+    }
+
     /// The bytes of piece `k`.
     fn bytes(&self, k: u64, buf: &mut Vec<u8>) -> Result<(), SectorReadError> {
         let at = self.layout.piece(k);
@@ -102,6 +107,7 @@ impl Sealed {
     /// Reads all of it; `false` if it was stopped.
     pub fn read_all(&self, buf: &mut Vec<u8>, how: &Reading<'_>) -> Result<Option<Vec<Piece>>, SectorReadError> {
         let mut pieces = Vec::with_capacity(self.layout.pieces() as usize);
+        let _ahead = self.announce(0..self.layout.pieces());
         for k in 0..self.layout.pieces() {
             if how.stopped() {
                 return Ok(None);

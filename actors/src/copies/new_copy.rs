@@ -154,6 +154,10 @@ pub(crate) fn mint_copy(
     let stripes = stripes(t.as_ref(), &keys, copy);
     t.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
     let incoming = begin_copy(zone, t.as_ref(), sector, (alias, copy))?;
+    if zone.state().sectors.get(&sector).is_some_and(|s| !s.is_sealed()) {
+        // A first copy is given up with its sector when the packer stops.
+        incoming.never_resumed();
+    }
     let out = TargetOut::new(incoming, zone.pace().clone(), stripes);
     Ok(Minted { copy, header, keys, out })
 }

@@ -153,6 +153,7 @@ fn send(sealed: &Sealed, out: &TargetOut, held: u64, progress: &CopyProgress) ->
     let from = layout.piece(first).start;
     progress.done.store(from, Ordering::Relaxed);
     let mut buf = Vec::new();
+    let _ahead = sealed.announce(first..layout.pieces());
     for k in first..layout.pieces() {
         if progress.stop.load(Ordering::Relaxed) {
             return Err(ZoneError::Interrupted);

@@ -241,18 +241,19 @@ fn sample(
     if let Some((reader, stripes)) = learns {
         reader.pass_header(stripes)?;
     }
-    let chosen: Box<dyn Iterator<Item = u64>> = if all {
-        Box::new(0..n)
+    let chosen: Vec<u64> = if all {
+        (0..n).collect()
     } else {
         let mut drawn = BTreeSet::new();
         while (drawn.len() as u64) < some {
             drawn.insert(any_of(n));
         }
-        Box::new(drawn.into_iter())
+        drawn.into_iter().collect()
     };
     let total = if all { (0..n).map(|u| copy.len(u)).sum() } else { some * copy.len(n / 2) };
     p.total.fetch_add(total, Ordering::Relaxed);
     let mut room = Room::new();
+    let _ahead = copy.announce(chosen.iter().copied());
     for s in chosen {
         let Some(read) = copy.read(s, &mut room, &p.stop)? else { return Ok(Read::Stopped) };
         if let Some((_, stripes)) = learns {

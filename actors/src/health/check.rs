@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -429,13 +429,19 @@ impl Checker<'_> {
         let len = |(i, s): &(usize, u64)| opened.get(*i).map_or(0, |(_, x)| x.len(*s));
         self.progress.total.store(jobs.iter().map(len).sum(), Ordering::Relaxed);
         let labels: Vec<String> = opened.iter().map(|(c, ..)| self.label(c)).collect();
-        let (next, bytes) = (AtomicUsize::new(0), AtomicU64::new(0));
+        // A copy is read ahead from its first job until its last one is done.
+        let queue = Mutex::new(jobs.chunk_by(|a, b| a.0 == b.0).flat_map(|some| {
+            let (c, copy) = &opened[some[0].0];
+            let units = some.iter().map(|(_, unit)| *unit).take_while(|_| !self.silence.is_too_long(c.target));
+            let ahead = std::sync::Arc::new(copy.announce(units));
+            some.iter().map(move |job| (job, c, copy, ahead.clone()))
+        }));
+        let bytes = AtomicU64::new(0);
         let bad: Mutex<Vec<(usize, u64, SectorReadError)>> = Mutex::default();
         let work = || {
             let mut room = Room::new();
             while !self.progress.stop.load(Ordering::Relaxed) {
-                let Some((i, s)) = jobs.get(next.fetch_add(1, Ordering::SeqCst)) else { return };
-                let Some((c, copy)) = opened.get(*i) else { return };
+                let Some(((i, s), c, copy, _ahead)) = crate::sync::lock(&queue).next() else { return };
                 self.progress.current.tell(labels[*i].as_bytes());
                 let read = self.silence.note(c.target, || copy.read(*s, &mut room, &self.progress.stop));
                 let len = len(&(*i, *s));

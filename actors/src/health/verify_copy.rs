@@ -7,7 +7,7 @@ use zoneward_consensus::model::Copy as BackupCopy;
 use zoneward_sectors::ids::SectorId;
 use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::pack::IndexJson;
-use zoneward_sectors::sector_reader::{Records, SectorReadError, SectorReader};
+use zoneward_sectors::sector_reader::{Announced, Records, SEGMENTS_AHEAD, SectorReadError, SectorReader};
 use zoneward_sectors::stream::Leaf;
 
 use crate::copies::keyless::{Reading, Sealed, keep};
@@ -105,6 +105,16 @@ impl<'a> Examined<'a> {
         }
     }
 
+    /// Announces that these units will be read, in this order.
+    pub fn announce(&self, units: impl Iterator<Item = u64>) -> Announced {
+        match &self.how {
+            How::Open { reader, .. } if self.units() > 1 => reader.announce(units, SEGMENTS_AHEAD),
+            How::Torn(records) => records.announce(units, SEGMENTS_AHEAD),
+            How::Sealed(s) if s.has_table() => s.announce(units),
+            How::Open { .. } | How::Sealed(_) => None,
+        }
+    }
+
     /// Reads a unit: of a segment its tag and its leaf hash must be right, of stored bytes their hash. Answers its length;
     /// `None`: it was stopped.
     pub fn read(&self, unit: u64, room: &mut Room, stop: &AtomicBool) -> Result<Option<u64>, SectorReadError> {
@@ -152,6 +162,7 @@ pub(crate) fn are_whole_together(zone: &Zone, sector: SectorId, stop: &AtomicBoo
     let reader = opener.sector(zone.table().number(sector)).ok().and_then(|r| r.comparing().ok());
     let Some(reader) = reader.filter(|r| r.sealed_trailer().is_ok()) else { return Some(false) };
     let (layout, mut room) = (reader.layout(), Room::new());
+    let _ahead = reader.announce(0..layout.segments(), SEGMENTS_AHEAD);
     for i in 0..layout.segments() {
         if stop.load(Ordering::Relaxed) {
             return None;

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use zoneward_consensus::model::{Copy as BackupCopy, State};
@@ -11,9 +12,9 @@ use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::{NoCopy, OpenSectors};
-use zoneward_sectors::sector_reader::{Records, SectorIn, SectorReadError, SectorReader};
+use zoneward_sectors::sector_reader::{Announced, Records, SectorIn, SectorReadError, SectorReader};
 use zoneward_sectors::zonekeys::ZoneKeys;
-use zoneward_targets::{Target, TargetError};
+use zoneward_targets::{Access, ReadAhead, SectorReader as _, Target, TargetError};
 
 use crate::home::Home;
 use crate::log::chain;
@@ -28,7 +29,13 @@ use patience::Asked;
 pub type Targets = HashMap<TargetId, Arc<dyn Target>>;
 
 /// A target's sector as the data plane reads it.
-pub(crate) struct OnTarget(pub Box<dyn zoneward_targets::SectorReader>);
+pub(crate) struct OnTarget(ReadAhead);
+
+impl OnTarget {
+    pub fn new(reader: Box<dyn zoneward_targets::SectorReader>) -> Self {
+        Self(ReadAhead::new(reader))
+    }
+}
 
 pub(crate) fn to_io(e: TargetError) -> io::Error {
     let kind = match &e {
@@ -46,6 +53,14 @@ impl SectorIn for OnTarget {
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
         self.0.read_at(buf, offset).map_err(to_io)
+    }
+
+    fn is_distant(&self) -> bool {
+        self.0.access() != Access::Direct
+    }
+
+    fn announce(&self, reads: &mut dyn Iterator<Item = Range<u64>>, window: usize) -> Announced {
+        Some(Box::new(self.0.announce(reads, window)?))
     }
 }
 
@@ -72,6 +87,7 @@ struct Inner {
     copies: Arc<Copies>,
     table: SectorTable,
     open: Mutex<HashMap<u32, Arc<SectorReader>>>,
+    opening: Mutex<HashMap<u32, Arc<Mutex<()>>>>,
 }
 
 /// Opens sectors and keeps them open. Cheap to clone.
@@ -98,7 +114,7 @@ impl Opener {
         table: SectorTable,
     ) -> Self {
         let copies = Arc::new(Copies::new(state, targets, home, keys, owner_sign_public, owner));
-        Self(Arc::new(Inner { copies, table, open: Mutex::default() }))
+        Self(Arc::new(Inner { copies, table, open: Mutex::default(), opening: Mutex::default() }))
     }
 
     pub fn table(&self) -> &SectorTable {
@@ -153,11 +169,14 @@ impl Opener {
 
     /// A reader for a raw sector: each segment comes from the first copy that has it right.
     pub fn sector(&self, number: u32) -> Result<Arc<SectorReader>, NoCopy> {
-        let mut open = self.held();
-        if let Some(reader) = open.get(&number) {
+        // Threads that want the same sector wait for each other. Other sectors are opened meanwhile.
+        let turn = self.0.opening.lock().unwrap_or_else(|e| e.into_inner()).entry(number).or_default().clone();
+        let _turn = turn.lock().unwrap_or_else(|e| e.into_inner());
+        if let Some(reader) = self.held().get(&number) {
             return Ok(reader.clone());
         }
         let reader = Arc::new(self.0.copies.any(self.id(number)?)?);
+        let mut open = self.held();
         if open.len() >= OPEN_MAX {
             open.clear();
         }

@@ -67,6 +67,42 @@ fn a_zone_lives_behind_s3_and_one_small_file_costs_little() {
 }
 
 #[test]
+fn restore_check_and_copy_read_each_byte_once_in_few_requests() {
+    let (b, server) = (with_credentials(), Server::start());
+    let mut files = vec![("large".to_owned(), noise(1, 56 << 20))];
+    files.extend((0..1000).map(|i| (format!("small-{i}"), noise(2 * i + 3, 8 << 10))));
+    files.iter().for_each(|(name, bytes)| fs::write(b.path("src").join(name), bytes).unwrap());
+    b.expect(0, &["init", "--target", &server.url("z"), "--sector-min", "128MiB", "--credentials-file", "right"]);
+    b.expect(0, &["backup", "src"]);
+    let costs = |args: &[&str], requests_max: u64| {
+        server.requests.store(0, Ordering::Relaxed);
+        server.out_bytes.store(0, Ordering::Relaxed);
+        b.expect(0, args);
+        let (requests, mib) = (server.requests.load(Ordering::Relaxed), server.out_bytes.load(Ordering::Relaxed) >> 20);
+        println!("{args:?}: {requests} requests, {mib} MiB");
+        assert!(requests <= requests_max && (63..72).contains(&mib), "{args:?}: {requests} requests, {mib} MiB");
+    };
+    let restored = |to: &str| {
+        let back = b.path(to).join(b.path("src").strip_prefix("/").unwrap());
+        files.iter().for_each(|(name, bytes)| assert!(fs::read(back.join(name)).unwrap() == *bytes, "{name}"));
+    };
+    costs(&["restore", "latest", "--to", "back"], 14);
+    restored("back");
+    costs(&["check", "--read-data"], 40);
+    // Header, trailer and seek table come first. Then each long answer breaks off in its middle.
+    let mut reads = 0;
+    server.rule(move |method, path| {
+        let is_read = method == "GET" && path.contains("/sectors/");
+        reads += u32::from(is_read);
+        (is_read && (4..=7).contains(&reads)).then_some(server::Break::Half)
+    });
+    b.expect(0, &["restore", "latest", "--to", "again"]);
+    restored("again");
+    b.expect(0, &["target", "add", "disk", "--name", "disk"]);
+    costs(&["backup", "src", "--copies", "2"], 45);
+}
+
+#[test]
 fn credentials_are_asked_for_tried_and_never_shown() {
     let (b, server) = (with_credentials(), Server::start());
     let url = server.url("z");

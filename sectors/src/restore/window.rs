@@ -11,6 +11,7 @@ use crate::database;
 use crate::entry::{Entry, Extent, Kind};
 use crate::place::{Overwrite, Place, PlaceError, PlacedFile, Placer};
 
+mod lanes;
 mod reading;
 
 use reading::Stretch;
@@ -163,9 +164,7 @@ impl Window {
                 run.simple(placer, wish, at);
             }
         })?;
-        let stretches = run.stretches();
-        let (tasks, readers) = run.tasks(&stretches);
-        let done = run.parallel(tasks.len(), |placer, i| run.task(placer, &tasks[i], &readers, &stretches));
+        let done = run.read_content();
         if done.is_err() {
             run.give_up();
         }

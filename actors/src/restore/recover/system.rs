@@ -65,7 +65,7 @@ fn open_sector(
     expected: &Expected,
     exact: bool,
 ) -> Result<(Header, Secret32, SectorReader), SectorReadError> {
-    let input: Arc<dyn SectorIn> = Arc::new(OnTarget(o.target.reader(o.alias, copy).map_err(to_io)?));
+    let input: Arc<dyn SectorIn> = Arc::new(OnTarget::new(o.target.reader(o.alias, copy).map_err(to_io)?));
     let header = read_header(&*input)?;
     let core = header.core();
     if exact && (core.copy != copy || core.alias != o.alias) {

@@ -75,7 +75,7 @@ pub fn replaced_keys(target: &dyn Target, alias: ZoneAlias) -> Result<Vec<Vec<u8
 /// Whether sectors of a zone are sealed for these keys, as their headers say: signed by a node that the owner certified.
 pub fn is_owners(target: &Arc<dyn Target>, alias: ZoneAlias, owner: &OwnerKeys) -> Result<bool, TargetError> {
     let ours = |copy: CopyId| {
-        let input = OnTarget(target.reader(alias, copy).ok()?);
+        let input = OnTarget::new(target.reader(alias, copy).ok()?);
         let header = read_header(&input).ok()?;
         header.verify(owner.public().sign_public()).ok()
     };

@@ -180,7 +180,7 @@ impl Copies {
             let staged = staged(&self.home, k.copy).ok_or_else(|| io::Error::other("its target is not reachable"))?;
             return Ok(Arc::new(staged));
         };
-        let open = || target.reader(k.alias, k.copy).map(OnTarget).map_err(to_io);
+        let open = || target.reader(k.alias, k.copy).map(OnTarget::new).map_err(to_io);
         match self.patience.get(&k.target).filter(|_| read != Asked::Always) {
             Some(patience) => {
                 let input = patience.ask(Asked::Last, open)?;

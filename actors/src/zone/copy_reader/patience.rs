@@ -4,12 +4,13 @@
 //! A disk may fail at one place and read all others, so quick failures count only in large numbers.
 
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
-use zoneward_sectors::sector_reader::SectorIn;
+use zoneward_sectors::sector_reader::{Announced, SectorIn};
 use zoneward_targets::TargetError;
 
 use super::chain;
@@ -122,6 +123,14 @@ impl<S: SectorIn> SectorIn for Patient<S> {
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
         self.patience.ask(self.asked, || self.input.read_at(buf, offset))
+    }
+
+    fn is_distant(&self) -> bool {
+        self.input.is_distant()
+    }
+
+    fn announce(&self, reads: &mut dyn Iterator<Item = Range<u64>>, window: usize) -> Announced {
+        if self.patience.is_silent() { None } else { self.input.announce(reads, window) }
     }
 }
 

@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Run;
+use super::lanes::{self, Lanes};
 use crate::entry::Extent;
 use crate::frames::FrameReader;
 use crate::limits::FRAME_TAR_MAX;
 use crate::place::Placer;
-use crate::restore::{Cause, NoCopy};
+use crate::restore::{Cause, NoCopy, RestoreError};
 use crate::sector_reader::{SectorReadError, SectorReader};
 
 /// Bytes of tar that one task opens, about.
@@ -40,7 +41,27 @@ pub(super) struct Task {
 pub(super) type Readers = HashMap<u32, Arc<SectorReader>>;
 
 impl Run<'_, '_> {
-    pub(super) fn stretches(&self) -> Vec<Stretch> {
+    /// Reads and writes the content of all files of the window.
+    pub(super) fn read_content(&self) -> Result<(), RestoreError> {
+        let stretches = self.stretches();
+        let (tasks, readers) = self.tasks(&stretches)?;
+        let (far, near): (Vec<Task>, Vec<Task>) = tasks.into_iter().partition(|t| readers[&t.sector].is_distant());
+        self.parallel(near.len(), |placer, i| self.task(placer, &near[i], &readers, &stretches))?;
+        let reads = far.iter().map(|task| {
+            let (reader, (start, end)) = (&*readers[&task.sector], bounds(&stretches[task.stretches.clone()]));
+            (reader, reader.segments_of(start..end))
+        });
+        let lanes = Lanes::new(reads.collect());
+        self.parallel(far.len().min(lanes::THREADS_MAX), |placer, _| {
+            while self.not_stopped().is_ok()
+                && let Some((i, _ahead)) = lanes.next()
+            {
+                self.task(placer, &far[i], &readers, &stretches);
+            }
+        })
+    }
+
+    fn stretches(&self) -> Vec<Stretch> {
         let mut all = Vec::with_capacity(self.window.extents);
         for (i, w) in self.window.files.iter().enumerate() {
             if w.kept.load(Ordering::SeqCst) {
@@ -59,13 +80,13 @@ impl Run<'_, '_> {
     }
 
     /// Opens the sectors and groups stretches by neighbouring frames.
-    pub(super) fn tasks(&self, stretches: &[Stretch]) -> (Vec<Task>, Readers) {
+    fn tasks(&self, stretches: &[Stretch]) -> Result<(Vec<Task>, Readers), RestoreError> {
         let (mut tasks, mut readers) = (Vec::new(), Readers::new());
+        let sectors: Vec<u32> = stretches.chunk_by(|a, b| a.sector == b.sector).map(|some| some[0].sector).collect();
         let mut at = 0;
-        while at < stretches.len() {
-            let sector = stretches[at].sector;
+        for (&sector, opened) in sectors.iter().zip(lanes::open_all(self.sectors, &sectors)?) {
             let end = at + stretches[at..].partition_point(|s| s.sector == sector);
-            match self.sectors.open(sector) {
+            match opened {
                 Ok(reader) => {
                     split(&reader, sector, stretches, at..end, &mut tasks);
                     readers.insert(sector, reader);
@@ -74,7 +95,7 @@ impl Run<'_, '_> {
             }
             at = end;
         }
-        (tasks, readers)
+        Ok((tasks, readers))
     }
 
     /// None of these stretches can be had.
@@ -88,7 +109,7 @@ impl Run<'_, '_> {
         }
     }
 
-    pub(super) fn task(&self, placer: &mut Placer<'_>, task: &Task, readers: &Readers, stretches: &[Stretch]) {
+    fn task(&self, placer: &mut Placer<'_>, task: &Task, readers: &Readers, stretches: &[Stretch]) {
         let mine = &stretches[task.stretches.clone()];
         let Some(reader) = readers.get(&task.sector) else { return };
         let (start, end) = bounds(mine);

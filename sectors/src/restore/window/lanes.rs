@@ -1,0 +1,78 @@
+//! The order in which a restore reads distant sectors.
+//!
+//! The tasks are split into a few lanes of neighbours, and threads take a task from each lane in turn. Each lane announces
+//! its segments. So several long reads keep the line full, each with a small buffer, however few threads there are.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use crate::restore::{NoCopy, OpenSectors, RestoreError};
+use crate::sector_reader::{Announced, SectorReader};
+
+const LANES: usize = 4;
+/// Segments that are fetched ahead in each lane: a little more than one task reads.
+const WINDOW: usize = 6;
+/// Threads that take tasks. More would read far apart in one lane, and all between them would be in memory.
+pub(super) const THREADS_MAX: usize = 6;
+/// Distant sectors that are opened side by side. Each takes four or five round trips.
+const OPENED_AT_ONCE: usize = 8;
+
+type Opened = Result<Arc<SectorReader>, NoCopy>;
+
+/// Opens sectors: one by one, and several at once after a distant one.
+pub(super) fn open_all(sectors: &dyn OpenSectors, numbers: &[u32]) -> Result<Vec<Opened>, RestoreError> {
+    let mut all: Vec<Opened> = Vec::with_capacity(numbers.len());
+    while let [first, rest @ ..] = &numbers[all.len()..] {
+        let distant = matches!(all.last(), Some(Ok(reader)) if reader.is_distant());
+        let beside = rest.iter().take(if distant { OPENED_AT_ONCE - 1 } else { 0 });
+        std::thread::scope(|scope| {
+            let start = |&number| std::thread::Builder::new().spawn_scoped(scope, move || sectors.open(number));
+            let threads = beside.map(start).collect::<Result<Vec<_>, _>>().map_err(RestoreError::Resources)?;
+            all.push(sectors.open(*first));
+            threads
+                .into_iter()
+                .try_for_each(|t| t.join().map(|opened| all.push(opened)).map_err(|_| RestoreError::Threads))
+        })?;
+    }
+    Ok(all)
+}
+
+pub(super) struct Lanes<'a> {
+    /// The sector and the segments of each task, in stored order.
+    reads: Vec<(&'a SectorReader, Range<u64>)>,
+    /// Lanes with tasks left. The first one has the turn.
+    lanes: Mutex<VecDeque<Lane>>,
+}
+
+struct Lane {
+    tasks: Range<usize>,
+    /// The tasks before this one are announced.
+    announced_end: usize,
+    announced: Arc<Announced>,
+}
+
+impl<'a> Lanes<'a> {
+    pub fn new(reads: Vec<(&'a SectorReader, Range<u64>)>) -> Self {
+        let mut all = Self { reads, lanes: Mutex::default() };
+        let bound = |lane| all.reads.len() * lane / LANES;
+        all.lanes = Mutex::new((0..LANES).filter_map(|lane| all.begin(bound(lane)..bound(lane + 1))).collect());
+        all
+    }
+
+    /// A lane whose tasks in its first sector are announced; `None` without tasks.
+    fn begin(&self, tasks: Range<usize>) -> Option<Lane> {
+        let reads = self.reads[tasks.clone()].chunk_by(|a, b| std::ptr::eq(a.0, b.0)).next()?;
+        let announced = reads[0].0.announce(reads.iter().flat_map(|(_, segments)| segments.clone()), WINDOW);
+        Some(Lane { announced_end: tasks.start + reads.len(), tasks, announced: Arc::new(announced) })
+    }
+
+    /// The next task, and what keeps its segments coming while it runs.
+    pub fn next(&self) -> Option<(usize, Arc<Announced>)> {
+        let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lane = lanes.pop_front()?;
+        let next = (lane.tasks.next()?, lane.announced.clone());
+        lanes.extend(if lane.tasks.start < lane.announced_end { Some(lane) } else { self.begin(lane.tasks) });
+        Some(next)
+    }
+}

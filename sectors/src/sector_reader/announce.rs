@@ -1,0 +1,49 @@
+//! Tells a sector's input which segments will be read, so that a distant one can fetch them ahead.
+
+use std::ops::Range;
+
+use super::{Records, SectorReader};
+use crate::limits::SEGMENT_LEN;
+
+/// Segments that are fetched ahead of one pass through a sector.
+pub const SEGMENTS_AHEAD: usize = 16;
+
+/// Fetching goes on until this is dropped.
+pub type Announced = Option<Box<dyn Send + Sync>>;
+
+impl Records {
+    /// Announces that these segments will be read, in this order.
+    #[must_use]
+    pub fn announce(&self, segments: impl Iterator<Item = u64>, window: usize) -> Announced {
+        // The first piece is the header.
+        self.input.announce(&mut segments.map(|i| self.layout.piece(i + 1)), window)
+    }
+}
+
+impl SectorReader {
+    /// Whether each read costs a round trip.
+    pub fn is_distant(&self) -> bool {
+        self.own.input.is_distant()
+    }
+
+    /// Announces that these segments will be read, in this order.
+    #[must_use]
+    pub fn announce(&self, segments: impl Iterator<Item = u64>, window: usize) -> Announced {
+        self.own.announce(segments, window)
+    }
+
+    /// The segments that hold the frames of a range of the tar stream.
+    pub(crate) fn segments_of(&self, tar: Range<u64>) -> Range<u64> {
+        let raw = |at| Some(self.table.frame(self.table.find(at)?)?.0);
+        let ends = raw(tar.start).zip(raw(tar.end.saturating_sub(1)));
+        ends.map_or(0..0, |(first, last)| first.start / SEGMENT_LEN as u64..last.end.div_ceil(SEGMENT_LEN as u64))
+    }
+
+    /// Announces that a range of the tar stream will be read frame by frame.
+    pub(super) fn announce_frames(&self, tar: Range<u64>) -> Announced {
+        let first = self.table.find(tar.start)?;
+        let last = self.table.find(tar.end.saturating_sub(1)).filter(|last| *last > first)?;
+        let frames = (first..=last).filter_map(|i| self.table.frame(i));
+        self.announce(frames.flat_map(|(_, tar)| self.segments_of(tar)), SEGMENTS_AHEAD)
+    }
+}
