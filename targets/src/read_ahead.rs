@@ -17,7 +17,7 @@ use crate::target::{Access, SectorReader};
 mod tests;
 
 /// Pieces in one ordinary request. Longer runs are streamed where the store can.
-const BATCH: usize = 3;
+const BATCH: usize = 2;
 /// Threads read slightly out of order. A piece further than this from the last read is not served, and not kept.
 const DISORDER: usize = 32;
 
@@ -95,7 +95,7 @@ impl ReadAhead {
                 again.reads += 1;
             }
         }
-        let threads = (window / 2).max(1).min(pieces.len());
+        let threads = (window / BATCH).max(1).min(pieces.len());
         let state = Mutex::new(State { pieces, front: 0, next: 0, streams: access == Access::Streams, ended: false });
         let announced = Announced(Arc::new(Plan {
             reader: self.reader.clone(),

@@ -14,7 +14,7 @@ const LANES: usize = 4;
 /// Segments that are fetched ahead in each lane: a little more than one task reads.
 const WINDOW: usize = 6;
 /// Threads that take tasks. More would read far apart in one lane, and all between them would be in memory.
-pub(super) const THREADS_MAX: usize = 6;
+pub(super) const THREADS_MAX: usize = LANES;
 /// Distant sectors that are opened side by side. Each takes four or five round trips.
 const OPENED_AT_ONCE: usize = 8;
 
