@@ -23,6 +23,13 @@ pub struct RawBuffer {
     compared: bool,
 }
 
+impl RawBuffer {
+    /// Makes the next range read all its segments.
+    pub(crate) fn forget(&mut self) {
+        self.held = 0..0;
+    }
+}
+
 impl SectorReader {
     /// Any range of the raw sector. Whole segments are read, as an outsider may see.
     pub fn read_raw_into<'b>(&self, range: Range<u64>, buffer: &'b mut RawBuffer) -> Result<&'b [u8], SectorReadError> {

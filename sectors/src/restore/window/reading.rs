@@ -56,6 +56,8 @@ impl Run<'_, '_> {
             while self.not_stopped().is_ok()
                 && let Some((i, _ahead)) = lanes.next()
             {
+                // A segment stays in memory until each task that announced it has read it.
+                RAW_BUFFER.with_borrow_mut(|raw| raw.forget());
                 self.task(placer, &far[i], &readers, &stretches);
             }
         })
