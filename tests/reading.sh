@@ -134,6 +134,46 @@ for kind in --quiet --differential --full; do
   echo "what cannot be read keeps its last version: $kind"
 done
 
+mkdir listed
+echo content >listed/f
+setfattr -n user.note -v kept listed/f
+setfacl -m u:1:r listed/f
+chmod 444 listed/f
+chown -R 65534:65534 listed
+as_user 0 backup "$work/listed"
+as_user 0 restore latest --to "$work/user/listed"
+attributes() { (cd "$1" && getfattr -d -m - f); }
+[ "$(attributes "user/listed$work/listed")" = "$(attributes listed)" ] || fail "attributes of a read-only file"
+echo "an ordinary user restores all attributes of a read-only file with an access list"
+
+mkdir -p coarse/flags/folder
+echo content | tee coarse/flags/plain >coarse/flags/small
+head -c 600000 /dev/urandom >coarse/flags/large
+chattr +i coarse/flags/small
+chattr +a coarse/flags/large
+chattr +d coarse/flags/folder
+backup "chattr flags" 0 coarse/flags
+grep -q 'without chattr flags, like 2 more: [^"]*(+adi)' err || fail "chattr flags are not reported"
+restored "chattr flags are reported once, and cost no content" "$work/coarse/flags/small" content
+
+mkdir -p traced/inner traced/automount
+echo before >traced/inner/f
+backup "a new pattern" 0 traced --exclude automount
+echo content >traced/inner/f
+strace -f -o calls -e trace=%file,flistxattr -e inject=flistxattr:error=EIO \
+  "$zoneward" backup --json traced >out 2>err || fail "attributes that cannot be listed"
+grep -q "without extended attributes" err || fail "missing attributes are not reported"
+restored "attributes that cannot be listed cost no content" "$work/traced/inner/f" content
+grep -v execve calls | grep 'automount"' >asked
+if grep -v AT_NO_AUTOMOUNT asked; then fail "an excluded folder would be mounted"; fi
+echo "an excluded folder is not mounted"
+
+inner=$work/back$work/traced/inner
+unshare -m sh -c "mount -t tmpfs inner '$inner' &&
+  strace -f -y -o calls -e trace=syncfs '$zoneward' restore latest --to back" >out 2>err || fail "a disk inside"
+grep -qF "<$inner>" calls || fail "the disk inside the destination is not synced"
+echo "a restore syncs each file system that it wrote to"
+
 # One source, seen from six places. Only a dead share inside it makes a difference.
 uuid=6c1f0a52-93be-4d47-8e25-b7d3094ac81e
 mkdir -p tree/src/d disk elsewhere
