@@ -286,6 +286,20 @@ proptest! {
     }
 }
 
+/// Whether the outer source found a file gone depends here on the file's neighbours.
+#[test]
+fn caches_and_empty_folders_of_an_outer_source_count_as_in_whole_catalogs() {
+    let paths: Vec<_> = NAMES[..4].iter().map(|name| join(b"a/a", name)).collect();
+    for gone in 0..16 {
+        let mut world = World::new([6, 0, 0, 0, 0]);
+        paths.iter().for_each(|path| world.act(Act::Edit(path.clone(), Some(Some(5)))));
+        world.backup(1, true, 4);
+        (0..4).filter(|i| gone & (1 << i) != 0).for_each(|i| world.act(Act::Edit(paths[i].clone(), None)));
+        world.backup(0, true, 4);
+        compare(&world, &paths);
+    }
+}
+
 /// One checkpoint of 20 folders with 9 files each, in 29 parts.
 fn wide() -> (World, CheckpointId) {
     let mut world = World::new([0; 5]);

@@ -72,7 +72,7 @@ fn checkpoint_json(zone: &Zone, c: &Checkpoint) -> serde_json::Value {
 }
 
 pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Failure> {
-    let zone = open(g)?;
+    let zone = to_look(g)?;
     let mut all = zone.state().complete();
     all.retain(|c| c.forgotten.is_some() == a.forgotten && a.tag.as_ref().is_none_or(|t| c.tags.contains(t)));
     if let Some(path) = &a.source {
