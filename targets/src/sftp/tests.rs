@@ -140,6 +140,23 @@ fn a_target_may_lie_behind_links_and_none_is_followed_below_it() {
 }
 
 #[test]
+fn no_file_is_written_or_removed_through_a_link() {
+    let Some(server) = Sshd::start() else { return };
+    let target =
+        SftpTarget::create(&url(&server), TargetId::random(), Existing::Refuse, Some(&right(&server))).unwrap();
+    let (root, alias, copy) = (server.dir.path(), ZoneAlias::random(), CopyId([1; 16]));
+    target.open(alias, copy).unwrap().seal(0).unwrap();
+    let (zone, outside) = (root.join(format!("a b/target/zones/{alias}")), root.join(format!("moved/01/{copy}.zws")));
+    std::fs::rename(zone.join("sectors"), root.join("moved")).unwrap();
+    std::os::unix::fs::symlink(root.join("moved"), zone.join("sectors")).unwrap();
+    std::os::unix::fs::symlink(&outside, zone.join(format!("incoming/{copy}"))).unwrap();
+    for e in [err(target.open(alias, copy)), err(target.remove(alias, copy))] {
+        assert!(matches!(e, TargetError::Foreign { .. }), "{e:?}");
+    }
+    assert!(outside.exists());
+}
+
+#[test]
 fn a_server_that_cannot_sync_is_used_and_named_and_one_that_cannot_replace_is_refused_and_left_as_it_was() {
     let Some(server) = Sshd::without("fsync") else { return };
     let (place, key) = (url(&server), right(&server));
@@ -176,7 +193,7 @@ fn an_object_that_there_is_no_room_for_leaves_no_file_and_no_open_handle() {
     target.put_object(alias, ObjectName::Pointer, b"old").unwrap();
     let photos = &mut std::fs::File::create(disk.join("photos")).unwrap();
     assert!(std::io::copy(&mut std::io::repeat(1), photos).is_err());
-    assert!(target.put_object(alias, ObjectName::Pointer, &[1; 100_000]).is_err());
+    assert!(matches!(err(target.put_object(alias, ObjectName::Pointer, &[1; 100_000])), TargetError::Full { .. }));
     let incoming = disk.join(format!("target/zones/{alias}/incoming"));
     assert_eq!(std::fs::read_dir(incoming).unwrap().count(), 0);
     let is_open =
