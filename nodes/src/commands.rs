@@ -9,6 +9,7 @@ mod find_zone;
 mod forget;
 mod init;
 mod keys;
+mod majority;
 mod man;
 mod mount;
 mod node;
@@ -168,6 +169,7 @@ pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure>
 pub fn run(cli: Cli) -> Result<i32, Failure> {
     let (g, out) = (&cli.global, cli.global.out());
     READS.store(only_reads(&cli.command), Ordering::Relaxed);
+    majority::before(g, &cli.command)?;
     match cli.command {
         Command::Init(a) => init::init(g, out, &a),
         Command::Backup(a) => backup::backup(g, out, &a),

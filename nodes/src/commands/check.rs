@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use zoneward_actors::health::check::{CheckProgress, CheckReport, Depth, check as run_check};
 use zoneward_actors::zone::Zone;
@@ -13,14 +13,23 @@ use zoneward_consensus::model::CopyState;
 use zoneward_consensus::store::StoreError;
 use zoneward_sectors::ids::{CopyId, SectorId};
 
-use super::{open, threads};
+use super::{majority, open, threads};
 use crate::cli::{CheckArgs, Global};
 use crate::errors::{Failure, exit};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
 use crate::units::{bytes, count, duration, plural, show_path};
 
+/// A majority that was missing may be back after a check of this length, so the voters are asked again.
+const ASK_AGAIN: Duration = Duration::from_secs(10);
+
 pub fn check(g: &Global, out: Out, a: &CheckArgs) -> Result<i32, Failure> {
+    // Reading needs no majority, and matters most when devices are lost.
+    let no_majority = majority::need(g).err();
+    if let Some(e) = &no_majority {
+        let help = e.help.as_deref().unwrap_or("see zoneward status");
+        out.warn(format!("{}. The check goes on, but its findings cannot be recorded: {help}", e.what));
+    }
     let mut zone = open(g)?;
     let depth = match (a.read_data, a.read_data_subset) {
         (true, _) => Depth::Everything,
@@ -30,6 +39,9 @@ pub fn check(g: &Global, out: Out, a: &CheckArgs) -> Result<i32, Failure> {
     let started = Instant::now();
     let report = run(g, &zone, depth)?;
     let code = tell(out, &zone, &report, started.elapsed().as_secs_f64());
+    if let Some(e) = no_majority.filter(|_| started.elapsed() < ASK_AGAIN) {
+        return Err(e);
+    }
     note(&mut zone, &report, depth)?;
     if !report.whole.is_empty() {
         let read = depth == Depth::Everything;

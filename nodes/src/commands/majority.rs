@@ -1,0 +1,44 @@
+//! Asks for the zone's majority before a command begins. Otherwise the command would find out only at its first change,
+//! after it has opened targets, read data or asked for a passphrase.
+
+use super::node::client_failed;
+use super::serving;
+use crate::cli::{
+    Command, DfsCommand, Global, KeyCommand, NodeCommand, RetentionCommand, ScheduleCommand, SourceCommand,
+    TargetCommand, TokenCommand, UserCommand,
+};
+use crate::errors::Failure;
+
+/// Fails if the command changes the zone, and the zone has no majority.
+pub(super) fn before(g: &Global, command: &Command) -> Result<(), Failure> {
+    if changes_the_zone(command) { need(g) } else { Ok(()) }
+}
+
+/// Fails if a daemon serves the home and hears no majority.
+pub(super) fn need(g: &Global) -> Result<(), Failure> {
+    serving(g).map_or(Ok(()), |daemon| daemon.need_majority().map_err(client_failed))
+}
+
+fn changes_the_zone(command: &Command) -> bool {
+    use NodeCommand as N;
+    use TargetCommand as T;
+    match command {
+        Command::Backup(a) => !a.dry_run,
+        Command::Forget(a) => a.apply,
+        Command::Prune(a) => a.apply,
+        Command::Rollback(a) => a.apply && a.checkpoint.is_some(),
+        Command::Undelete(_) | Command::Tag(_) => true,
+        Command::Retention(c) => !matches!(c, RetentionCommand::Show),
+        Command::Schedule(c) => !matches!(c, ScheduleCommand::Ls),
+        Command::Dfs(c) => !matches!(c, DfsCommand::Ls),
+        Command::Token(c) => matches!(c, TokenCommand::Create { .. } | TokenCommand::Revoke { .. }),
+        Command::Source(c) => !matches!(c, SourceCommand::Ls | SourceCommand::Allow { .. }),
+        Command::Key(c) => !matches!(c, KeyCommand::ShowRecovery { same_words: true, .. }),
+        Command::Target(c) => !matches!(c, T::Ls | T::Qr { .. } | T::Test { .. } | T::Serve(_) | T::Token(_)),
+        // `invite`, `remove` and `wipe` ask by themselves.
+        Command::Node(c) => !matches!(c, N::Ls | N::Invite(_) | N::Remove { .. } | N::Wipe { .. }),
+        Command::User(UserCommand::Import(a)) => !a.dry_run && !a.give_up,
+        Command::User(c) => !matches!(c, UserCommand::Ls | UserCommand::Export(_)),
+        _ => false,
+    }
+}
