@@ -240,6 +240,7 @@ impl Node {
     /// Finds out where targets and sources lie. A witness has none, and only hears the others.
     pub(crate) fn look_at_places(&self) {
         let Some(parts) = &self.parts else { return };
+        self.places.know_nodes(self.cluster.members().into_values().map(|peer| peer.address));
         self.places.look(&self.cluster.view(), self.id(), |t| self.reaches(t));
         self.places.save(parts.home.dir());
     }

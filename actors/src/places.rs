@@ -1,12 +1,14 @@
 //! Finds out where targets and sources lie, and remembers the findings of all nodes in the home.
 //!
-//! The findings come from the kernel's tables. No server is probed. The resolver is asked only for the names of targets
-//! that this node has open.
+//! The findings come from the kernel's tables. The resolver is asked only for the names of open targets and of nodes.
+//! Only a target that seems to be elsewhere is probed.
 
 mod disks;
 mod folders;
 mod network;
+mod router;
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
@@ -46,6 +48,8 @@ struct Known {
     all: AllFindings,
     /// The content of the file.
     saved: AllFindings,
+    /// The names and addresses of the zone's nodes, as the membership has them.
+    nodes: Vec<String>,
     looked: Option<(Instant, Subjects)>,
 }
 
@@ -54,6 +58,7 @@ struct Known {
 struct Subjects {
     targets: BTreeMap<TargetId, String>,
     sources: BTreeMap<SourceId, PathBuf>,
+    nodes: Vec<String>,
 }
 
 impl Places {
@@ -63,7 +68,7 @@ impl Places {
             Ok(serde_json::from_slice(&fsx::read_limited(&home.join(FILE), FILE_LEN_MAX)?)?)
         };
         let all = or_default("read the places of targets", read());
-        Self(Mutex::new(Known { saved: all.clone(), all, looked: None }))
+        Self(Mutex::new(Known { saved: all.clone(), all, ..Known::default() }))
     }
 
     /// Writes the findings if they have changed. After a failure, the next call tries again.
@@ -88,6 +93,11 @@ impl Places {
         lock(&self.0).all.extend(findings.map(|f| (node, f.clone())));
     }
 
+    /// Takes the addresses of the zone's nodes, each `host:port`. A target at one of them is behind the same router.
+    pub(crate) fn know_nodes(&self, addresses: impl Iterator<Item = String>) {
+        lock(&self.0).nodes = addresses.filter_map(|address| host_of(&format!("node://{address}"))).collect();
+    }
+
     /// Renews this node's findings if its targets or sources have changed, or if the last look is old.
     pub fn look(&self, state: &State, me: NodeId, is_open: impl Fn(TargetId) -> bool) {
         // A target may be open through another node. Then its URL means nothing on this machine.
@@ -96,6 +106,7 @@ impl Places {
         let subjects = Subjects {
             targets: state.targets.values().filter(direct).map(|t| (t.id, t.url.clone())).collect(),
             sources: state.sources.values().filter(|s| state.can_read(me, s)).filter_map(path).collect(),
+            nodes: lock(&self.0).nodes.clone(),
         };
         if lock(&self.0).looked.as_ref().is_some_and(|(at, same)| *same == subjects && at.elapsed() < LOOK_EVERY) {
             return;
@@ -111,11 +122,27 @@ impl Places {
 
 fn find(state: &State, subjects: &Subjects, before: &Findings) -> Findings {
     let machine = Machine::read(state.zone.as_ref().map(|z| z.id).unwrap_or_default());
+    let of_nodes = LazyCell::new(|| {
+        subjects.nodes.iter().filter(|host| !host.is_empty()).flat_map(|host| addresses(host)).collect::<Vec<_>>()
+    });
+    let server = |t: &Target, url: &Url| {
+        let host = host_of(&t.url)?;
+        let (found, before) = (addresses(&host), before.of_target(t));
+        let mut spot = machine.network.server(&host, &found)?;
+        // A server that was near once stays in doubt, so it is not probed again.
+        let seems_far = [Some(&spot), before].into_iter().flatten().all(|s| s.distance == Distance::Elsewhere);
+        if seems_far
+            && (found.iter().any(|ip| of_nodes.contains(ip)) || router::is_close(url, &found, before.is_none()))
+        {
+            spot.distance = Distance::Unknown;
+        }
+        Some(spot)
+    };
     let target = |t: &Target| {
         let now = subjects.targets.get(&t.id).and_then(|url| match url.parse().ok()? {
             // The marker is missing in the empty mount point of a disk that was just unplugged.
             Url::File(folder) => machine.folder(&folder.join("zoneward-target.json")),
-            _ => host_of(url).and_then(|host| machine.network.server(&host, &addresses(&host))),
+            url => server(t, &url),
         });
         Some((t.id, (t.url.clone(), renewed(before.of_target(t), now)?)))
     };
@@ -145,7 +172,7 @@ fn renewed(before: Option<&Spot>, now: Option<Spot>) -> Option<Spot> {
 
 fn addresses(host: &str) -> Vec<IpAddr> {
     let found = (host, 0).to_socket_addrs().map(|all| all.take(ADDRESSES_MAX).map(|a| a.ip()).collect());
-    or_default("look up the name of a target", found)
+    or_default("look up the name of a target or a node", found)
 }
 
 fn or_default<T: Default>(what: &'static str, done: io::Result<T>) -> T {

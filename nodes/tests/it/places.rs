@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::support::{Bench, Disk, Zone, target_server, until};
+use crate::support::{Bench, Disk, Lan, Zone, first_line, target_server, text, until};
 
 #[track_caller]
 fn assert_level(status: &Value, number: u8, words: &str) {
@@ -64,4 +64,39 @@ fn a_node_remembers_the_findings_of_one_that_is_off() {
     zone.start(0);
     until("it knows its checkpoint", || (zone.json(0, &["status"])["checkpoints"] != 0).then_some(()));
     assert_level(&zone.json(0, &["status"]), 5, "the same disk");
+}
+
+#[test]
+fn a_public_address_is_not_elsewhere_if_it_is_close_or_a_nodes_own() {
+    let ips = ["10.9.0.1", "10.9.0.2", "10.9.0.3", "10.9.0.4", "10.9.0.5", "10.9.0.6"];
+    let Some(lan) = Lan::new(&ips) else { return };
+    let (desktop, server, public) = (&lan.devices[0], &lan.devices[5], "203.0.113.9");
+    lan.devices[1..5].iter().for_each(|router| router.forward());
+    server.ip(&format!("addr add {public}/32 dev eth0"));
+    for (routers, wanted) in [(1, "unknown"), (3, "unknown"), (4, "elsewhere")] {
+        for (device, next) in lan.devices.iter().zip(ips[1..=routers].iter().chain(&ips[5..])) {
+            device.ip(&format!("route replace {public} via {next}"));
+        }
+        let b = Bench::new();
+        // This leaves the server's folder and the credentials.
+        drop(target_server(&b));
+        let serve = ["--json", "target", "serve", "--data", "server", "--listen", "0.0.0.0:0", "--host", public];
+        let (_server, told) = first_line(server.runs(&b.command(&serve)).current_dir(b.path("")));
+        let told: Value = serde_json::from_str(&told).unwrap();
+        let run = |args: &[&str]| {
+            let o = desktop.runs(&b.command(args)).current_dir(b.path("")).output().unwrap();
+            assert!(o.status.success(), "{}", text(&o));
+            o.stdout
+        };
+        run(&["init", "--target", told["url"].as_str().unwrap(), "--credentials-file", "credentials"]);
+        let place = || {
+            serde_json::from_slice::<Value>(&run(&["--json", "target", "ls"])).unwrap()["targets"][0]["place"].take()
+        };
+        assert_eq!(place(), wanted, "behind {routers} routers");
+        if wanted == "elsewhere" {
+            let up = ["--json", "up", "--api", "off", "--address", &format!("{public}:7441")];
+            let _up = first_line(&mut desktop.runs(&b.command(&up)));
+            until("the node knows the address as its own", || (place() == "unknown").then_some(()));
+        }
+    }
 }

@@ -32,7 +32,7 @@ impl Device {
     }
 
     #[track_caller]
-    fn ip(&self, args: &str) -> String {
+    pub fn ip(&self, args: &str) -> String {
         let o = self.runs(Command::new("ip").args(args.split(' '))).output().unwrap();
         assert!(o.status.success(), "ip {args}: {}", text(&o));
         text(&o)
@@ -47,6 +47,13 @@ impl Device {
     pub fn renumber(&self, ip: &str) {
         self.lose_address();
         self.ip(&format!("addr add dev eth0 {ip}{}", if ip.contains(':') { "/64 nodad" } else { "/24" }));
+    }
+
+    /// Makes the device a router that tells nobody of shorter ways.
+    pub fn forward(&self) {
+        let script = "cd /proc/sys/net/ipv4 && echo 1 >ip_forward && echo 0 | tee conf/*/send_redirects";
+        let o = self.runs(Command::new("sh").args(["-c", script])).output().unwrap();
+        assert!(o.status.success(), "{}", text(&o));
     }
 
     /// True if a program on the device has this UDP port.
