@@ -49,12 +49,28 @@ pub enum Bug {
     SlowVotesDropped,
     /// A device that sleeps gets its vote back as soon as it is awake.
     SleepersPromoted,
+    /// A leader reads the note on the targets as rarely as a follower.
+    NoteReadRarely,
+    /// The membership keeps the old address of a node that has moved.
+    AddressNotRecorded,
+    /// The latest of all clocks counts.
+    LatestClockCounts,
+    /// A node that has heard no other clock yet stamps commands with its own.
+    LoneClockStamps,
+    /// A node keeps to the time of its own wrong clock after it has heard the others.
+    WrongTimeKept,
+    /// When the zone's time goes back, copies keep their dates.
+    CopiesStayAhead,
+    /// A node that was never heard counts as one of this release.
+    SilentCountsAsNew,
+    /// A command that the first release does not know is marked with its level.
+    NewCommandAtOldLevel,
 }
 
 #[cfg(any(test, feature = "sim"))]
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 29] = [
         Self::AckBeforeSync,
         Self::VoteForgotten,
         Self::LeaseUnchecked,
@@ -76,6 +92,14 @@ impl Bug {
         Self::MuteWhileWriting,
         Self::SlowVotesDropped,
         Self::SleepersPromoted,
+        Self::NoteReadRarely,
+        Self::AddressNotRecorded,
+        Self::LatestClockCounts,
+        Self::LoneClockStamps,
+        Self::WrongTimeKept,
+        Self::CopiesStayAhead,
+        Self::SilentCountsAsNew,
+        Self::NewCommandAtOldLevel,
     ];
 }
 

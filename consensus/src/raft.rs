@@ -8,16 +8,20 @@ mod contacts;
 mod members;
 mod network;
 mod node;
+mod note_pace;
 mod pulse;
 pub mod quorum;
 mod roll_call;
 mod storage;
 mod wire;
 mod writes;
+mod zone_clock;
 
 pub use network::{Peers, PendingAnswer, SendError};
 pub use node::{Consensus, Metrics, ProposeError, Role, Settings, StartError};
+pub use note_pace::NotePace;
 pub use wire::WireError;
+pub use zone_clock::ZoneClock;
 
 pub use crate::raft_types::{
     Dice, LogEntry, LogId, Membership, Peer, Refused, Reply, Runtime, SnapshotFile, SnapshotMeta, Types, Vote,

@@ -7,19 +7,24 @@
 
 mod acknowledged;
 mod client;
+mod clocks;
 mod copies;
+mod device;
 pub(crate) mod eyes;
 mod fencing;
 mod leaders;
 mod levels;
+mod links;
 mod logs;
 mod members;
+mod moves;
 pub(crate) mod net;
 mod nights;
 mod operator;
 mod order;
 mod promises;
 mod reach;
+mod releases;
 mod report;
 mod segments;
 mod settle;
@@ -85,13 +90,16 @@ impl Calm {
     }
 }
 
-/// A zone's scenario, chosen by the seed. Slow disks and nights have zones of their own, one in sixteen each: their
-/// invariants demand progress, which other faults may rightly prevent.
+/// A zone's scenario, chosen by the seed. All but the first have zones of their own, because their invariants
+/// demand progress, which other faults may rightly prevent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Story {
     Faults,
     SlowDisks,
     Nights,
+    Clocks,
+    Moves,
+    Releases,
 }
 
 /// The settings of one run.
@@ -110,13 +118,21 @@ pub struct Plan {
 impl Plan {
     /// No planted mistake, and ten minutes of trouble, or half an hour of faults in a quiet zone.
     pub fn of(seed: u64) -> Self {
-        let story = match seed % 16 {
-            11 => Story::SlowDisks,
-            15 => Story::Nights,
+        let story = match seed % 32 {
+            11 | 27 => Story::SlowDisks,
+            15 | 31 => Story::Nights,
+            12 | 19 => Story::Clocks,
+            14 | 23 => Story::Moves,
+            13 => Story::Releases,
             _ => Story::Faults,
         };
         let minutes = if Calm::of(seed) == Calm::Quiet && story == Story::Faults { 30 } else { 10 };
         Self { seed, story, nodes: None, minutes, bug: None }
+    }
+
+    /// True if two nodes begin with the first release.
+    fn is_mixed(&self) -> bool {
+        self.story == Story::Releases || (self.story == Story::Faults && self.seed % 4 == 1)
     }
 }
 
@@ -165,6 +181,9 @@ pub fn planted(bug: Bug) -> Option<Caught> {
     let story = match bug {
         Bug::MuteWhileWriting | Bug::SlowVotesDropped => Story::SlowDisks,
         Bug::SleepersPromoted => Story::Nights,
+        Bug::NoteReadRarely | Bug::AddressNotRecorded => Story::Moves,
+        Bug::LatestClockCounts | Bug::LoneClockStamps | Bug::WrongTimeKept | Bug::CopiesStayAhead => Story::Clocks,
+        Bug::SilentCountsAsNew | Bug::NewCommandAtOldLevel => Story::Releases,
         _ => Story::Faults,
     };
     for nth in 0..PLANTED_SEEDS {
@@ -195,11 +214,16 @@ async fn run(plan: Plan) -> Report {
     let clients = world.clients();
     let trouble = Duration::from_secs(plan.minutes * 60);
     let mut nights = nights::Nights::default();
+    let mut links = links::Links::default();
     while world.begun.elapsed() < trouble && eyes::broken().is_none() {
         match plan.story {
             Story::Faults => moment_of_faults(&mut world).await,
             Story::SlowDisks => world.slow_round().await,
             Story::Nights => world.night_and_day(&mut nights).await,
+            Story::Clocks => world.clock_round().await,
+            Story::Moves => world.move_round(&mut links).await,
+            Story::Releases if world.old_nodes().is_empty() => break,
+            Story::Releases => world.release_round().await,
         }
     }
     clients.iter().for_each(tokio::task::JoinHandle::abort);
@@ -216,6 +240,9 @@ async fn run(plan: Plan) -> Report {
 async fn moment_of_faults(world: &mut World) {
     if world.net().roll(100 * world.calm.rare()) == 0 {
         world.trouble().await;
+        if world.begun.elapsed() > Duration::from_secs(world.plan.minutes * 60) / 2 {
+            world.update_a_node().await;
+        }
     }
     world.operate().await;
     world.bury().await;

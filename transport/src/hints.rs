@@ -1,9 +1,11 @@
 //! Hints: the addresses at which a peer may be. Each link proves the peer's key, so a wrong hint costs one failed dial.
+//!
+//! The simulation in `consensus` compiles this file and `limits.rs` too, so they use nothing else of this crate.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use crate::limits::{ADDRESSES_MAX, MET_ADDRESSES_MAX};
+use super::limits::{ADDRESSES_MAX, MET_ADDRESSES_MAX};
 
 /// The origin of a hint, the likeliest first. Each has its own places, so that none can push out the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

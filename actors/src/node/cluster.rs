@@ -11,7 +11,7 @@ mod search;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -21,10 +21,10 @@ use tokio::time::Instant;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::{Command, Entry};
 use zoneward_consensus::decide::Move;
-use zoneward_consensus::model::{Standing, State};
-use zoneward_consensus::raft::{Consensus, Metrics, Peer, ProposeError, Reply, Settings};
+use zoneward_consensus::model::State;
+use zoneward_consensus::raft::{Consensus, Metrics, Peer, ProposeError, Reply, Settings, ZoneClock};
 use zoneward_consensus::store::Store;
-use zoneward_consensus::time::{Clocks, Reading, Said};
+use zoneward_consensus::time::{Reading, Said};
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_transport::{CallError, Config, Endpoint, MemberView, NodeIdentity, Services};
@@ -78,21 +78,15 @@ pub(crate) struct Parts {
     /// Those it knew before its log did.
     introduced: Vec<NodeId>,
     wait: Duration,
-    clocks: Mutex<Clocks>,
+    clock: ZoneClock,
     /// Set when the node stops: nobody waits for an answer any more.
     stopping: tokio::sync::watch::Sender<bool>,
 }
 
 impl Parts {
-    fn clocks<T>(&self, f: impl FnOnce(&mut Clocks) -> T) -> T {
-        f(&mut self.clocks.lock().unwrap_or_else(|e| e.into_inner()))
-    }
-
-    /// The time by all clocks that this node hears.
-    fn time(&self) -> Reading {
-        let last_ms = self.consensus.view().last_time_ms;
-        let alone = self.consensus.known().keys().all(|id| *id == self.me);
-        self.clocks(|c| c.read(last_ms, alone, here()))
+    /// The time for a command.
+    fn stamp(&self) -> u64 {
+        self.clock.stamp(&self.consensus, here())
     }
 }
 
@@ -152,7 +146,7 @@ impl Cluster {
             services: services.clone(),
             introduced,
             wait,
-            clocks: Mutex::default(),
+            clock: ZoneClock::default(),
             stopping: tokio::sync::watch::Sender::new(false),
         });
         forward::serve(&services, &parts);
@@ -222,24 +216,27 @@ impl Cluster {
 
     /// The zone's time by all clocks that this node hears, and whether the state was ahead of them.
     pub fn time(&self) -> Reading {
-        self.parts.time()
+        self.parts.clock.time(&self.parts.consensus, here())
     }
 
     /// Remembers how the clocks stand of all that answered when they were asked.
     pub(crate) fn hear(&self, answers: &BTreeMap<NodeId, Said>) {
-        self.parts.clocks(|c| c.hear(answers, here()));
+        self.parts.clock.hear(answers, here());
     }
 
     /// Whether every node of the zone said that it speaks this feature level. Nobody waits for one that is given up.
     pub(crate) fn all_speak(&self, level: u32) -> bool {
-        let view = self.view();
-        let others = view.nodes.values().filter(|n| n.id != self.parts.me && n.standing != Standing::Faulty);
-        self.parts.clocks(|c| others.into_iter().all(|n| c.speaks(n.id, level)))
+        self.parts.clock.all_speak(&self.parts.consensus, level)
+    }
+
+    /// True if the others are there, and this node knows none of their clocks.
+    pub(crate) fn lacks_clocks(&self) -> bool {
+        self.parts.clock.should_ask(&self.parts.consensus)
     }
 
     /// Proposes a command, on whichever node leads. When this returns `Ok`, a majority has it on disk.
     pub fn propose(&self, command: &Command) -> Result<Reply, CommandError> {
-        let entry = Entry::new(self.time().now_ms, self.parts.me, command)?;
+        let entry = Entry::new(self.parts.stamp(), self.parts.me, command)?;
         let reply = self.unless_stopping(forward::propose(&self.parts, entry))?;
         let refused = reply.refused.as_ref().map(|why| why.code.as_str());
         // Whoever asked is told with it by the span: from here on the revision leads through all nodes.
@@ -252,7 +249,7 @@ impl Cluster {
 
     /// The last word of a node whose actors have stopped: brought through within this time, or it may or may not count.
     pub fn say_last(&self, command: &Command, within: Duration) -> Result<(), CommandError> {
-        let entry = Entry::new(self.time().now_ms, self.parts.me, command)?;
+        let entry = Entry::new(self.parts.stamp(), self.parts.me, command)?;
         let said = self.block(async { tokio::time::timeout(within, forward::propose(&self.parts, entry)).await });
         match said.unwrap_or(Err(CommandError::Unknown))?.refused {
             Some(why) => Err(CommandError::Refused { code: why.code, text: why.text }),

@@ -1,11 +1,11 @@
-//! Decides when a node visits the [note](super::address_note) on its targets: only while it misses a member.
+//! Visits the [note](super::address_note) on a node's targets, as often as [`NotePace`] says.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tracing::warn;
-use zoneward_consensus::model::Standing;
+use zoneward_consensus::raft::NotePace;
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_transport::Origin;
 use zoneward_transport::limits::ADDRESSES_MAX;
@@ -14,21 +14,11 @@ use super::Node;
 use super::address_note::{Places, Visit};
 use crate::log::{self, chain};
 
-/// The first visit comes this long after a member's link has ended. The other hints cost nothing, so they go first.
-const MISSED: Duration = Duration::from_secs(5);
-/// Visits are frequent for this long after a change. Later they are rare, because each may cost money.
-const EAGER: Duration = Duration::from_secs(60);
-const PAUSE_EAGER: Duration = Duration::from_secs(3);
-const PAUSE_WITHOUT_LEADER: Duration = Duration::from_secs(20);
-const PAUSE_WITH_LEADER: Duration = Duration::from_secs(60);
-
 /// The visits of one node.
 #[derive(Default)]
 pub(super) struct Visits {
-    /// Since when each member has had no link.
-    missed: BTreeMap<NodeId, Instant>,
+    pace: NotePace,
     addresses: Vec<String>,
-    moved: Option<Instant>,
     targets: BTreeMap<TargetId, Visited>,
 }
 
@@ -49,7 +39,7 @@ impl Visits {
         self.targets.retain(|id, _| view.targets.contains_key(id));
         self.take_in(node, &others);
         self.follow_own_addresses(node);
-        let Some(pause) = self.pause(node, &others) else { return };
+        let Some(pause) = node.cluster.note_pause(&mut self.pace) else { return };
         for (id, target) in node.reached() {
             let Some(record) = view.targets.get(&id).filter(|t| !t.paused) else { continue };
             let visited = self.targets.entry(id).or_default();
@@ -76,24 +66,11 @@ impl Visits {
     fn follow_own_addresses(&mut self, node: &Node) {
         let addresses = node.cluster.addresses();
         if BTreeSet::from_iter(&addresses) != BTreeSet::from_iter(&self.addresses) {
-            (self.addresses, self.moved) = (addresses, Some(Instant::now()));
+            self.addresses = addresses;
+            self.pace.moved();
             // The new network may lead to targets that the old one did not.
             node.away().into_keys().for_each(|target| node.doubt(target));
         }
-    }
-
-    /// The pause between two visits to a target. `None` if nobody is missed.
-    fn pause(&mut self, node: &Node, others: &[NodeId]) -> Option<Duration> {
-        let (view, led) = (node.cluster.view(), node.cluster.takes_part());
-        let given_up = |id: &NodeId| led && view.nodes.get(id).is_some_and(|n| n.standing == Standing::Faulty);
-        let missed = others.iter().filter(|id| node.cluster.endpoint().linked_at(**id).is_none() && !given_up(id));
-        self.missed = missed.map(|id| (*id, self.missed.get(id).copied().unwrap_or_else(Instant::now))).collect();
-        let eager = self.missed.values().chain(&self.moved).any(|since| since.elapsed() < EAGER);
-        self.missed.values().any(|since| since.elapsed() >= MISSED).then_some(match (eager, led) {
-            (true, _) => PAUSE_EAGER,
-            (false, false) => PAUSE_WITHOUT_LEADER,
-            (false, true) => PAUSE_WITH_LEADER,
-        })
     }
 
     fn take_in(&mut self, node: &Node, others: &[NodeId]) {

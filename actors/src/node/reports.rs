@@ -161,7 +161,7 @@ impl Node {
     /// Asks all others now and then, so that of one that falls silent it is known since when.
     pub(crate) fn hear_others(&self) {
         let due = lock(&self.others.asked).is_none_or(|at| at.elapsed() > self.hear_every());
-        if due || self.misses_a_start() {
+        if due || self.misses_a_start() || self.cluster.lacks_clocks() {
             self.reports();
         }
     }

@@ -13,6 +13,7 @@ use super::node::{Consensus, ProposeError, refused};
 use super::wire::Request;
 use crate::decide::Move;
 use crate::limits::PROPOSALS_MAX;
+use crate::planted::{Bug, planted};
 use crate::raft_types::Peer;
 
 /// How often a leader looks how far its heir is.
@@ -76,6 +77,9 @@ impl Consensus {
     pub async fn set_peer(&self, node: NodeId, peer: Peer) -> Result<(), ProposeError> {
         if self.members_now().get_node(&node).is_none() {
             return Err(ProposeError::Members(format!("the node {node} is not a member")));
+        }
+        if planted(Bug::AddressNotRecorded) {
+            return self.add_learner(node, peer).await;
         }
         self.change(|_| (ChangeMembers::SetNodes(BTreeMap::from([(node, peer)])), true)).await
     }

@@ -24,7 +24,7 @@ use crate::raft::{LogEntry, Reply};
 /// An invariant that was broken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
-    /// Its name: `C1` … `C8`, `D3`, `D5`, `D6`, `L1` … `L3`.
+    /// Its name: `C1` … `C8`, `D3`, `D5`, `D6`, `L1` … `L5`, `S1`, `S2`, `T1`, `T2`.
     pub invariant: &'static str,
     pub what: String,
     /// Simulated milliseconds since the run began.
@@ -73,7 +73,7 @@ pub struct Eyes {
     slots: Slots,
     copies: Copies,
     pub reach: Reach,
-    levels: Levels,
+    pub levels: Levels,
     replies: BTreeMap<u64, Reply>,
     /// Number of the next entry that no node has applied yet.
     next: Option<u64>,
@@ -177,6 +177,7 @@ impl Eyes {
             return;
         }
         let first = First { index, by: entry.node, command: &command, state };
+        self.levels.command(&first, found);
         self.copies.entry(&first, &self.segments, found);
         self.reach.entry(&first, found);
         self.members.entry(&first, found);
@@ -209,6 +210,7 @@ fn kind(command: &Command) -> &'static str {
         Command::OpenRewrite { .. } => "rewrites begun",
         Command::RemoveNode { .. } => "nodes removed",
         Command::StartNode { .. } => "node starts",
+        Command::Redate { .. } => "times set back",
         Command::SetZone { .. } => "settings",
         _ => "others",
     }

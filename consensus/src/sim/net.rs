@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use zoneward_base::ids::NodeId;
 
+use super::device::Device;
 use crate::command::Entry;
 use crate::decide::Habits;
 use crate::raft::{Consensus, Peer, Peers, PendingAnswer, ProposeError, Reply, SendError, Settings, StartError};
@@ -33,6 +34,7 @@ pub(crate) struct Net(Mutex<Inner>);
 
 struct Inner {
     nodes: BTreeMap<NodeId, Consensus>,
+    devices: BTreeMap<NodeId, Arc<Device>>,
     cuts: BTreeSet<(NodeId, NodeId)>,
     weather: Weather,
     /// Nodes that stand still, and until when. Their messages wait.
@@ -51,6 +53,7 @@ impl Net {
         let (nodes, cuts) = (BTreeMap::new(), BTreeSet::new());
         Arc::new(Self(Mutex::new(Inner {
             nodes,
+            devices: BTreeMap::new(),
             cuts,
             weather,
             frozen: BTreeMap::new(),
@@ -113,6 +116,21 @@ impl Net {
 
     pub fn get(&self, id: NodeId) -> Option<Consensus> {
         self.inner().nodes.get(&id).cloned()
+    }
+
+    /// The last start of a node's device.
+    pub fn device(&self, id: NodeId) -> Option<Arc<Device>> {
+        self.inner().devices.get(&id).cloned()
+    }
+
+    pub fn set_device(&self, id: NodeId, device: Device) {
+        self.inner().devices.insert(id, Arc::new(device));
+    }
+
+    /// True if a question gets its answer within a second.
+    pub fn answers(&self, from: NodeId, to: NodeId) -> bool {
+        let there_and_back = || Some(self.way(from, to, 0)? + self.way(to, from, 0)?);
+        self.get(to).is_some() && there_and_back().is_some_and(|time| time < Duration::from_secs(1))
     }
 
     /// Any running node.
@@ -178,9 +196,10 @@ impl Net {
     }
 
     /// Sends an entry to another node, as the product's nodes do, and returns the answer; `None` if either is lost.
-    pub async fn forward(&self, from: NodeId, to: NodeId, entry: Entry) -> Option<Result<Reply, ProposeError>> {
+    pub async fn forward(&self, from: NodeId, to: NodeId, mut entry: Entry) -> Option<Result<Reply, ProposeError>> {
         pause(self.way(from, to, entry.body.get().len())?).await;
         let node = self.get(to)?;
+        entry.time_ms = self.device(to)?.stamp(&node, entry.time_ms);
         let answer = tokio::spawn(async move { node.propose_entry(entry).await }).await.ok()?;
         pause(self.way(to, from, 0)?).await;
         Some(answer)
@@ -213,6 +232,11 @@ impl Port {
         pause(delay).await;
         let node = self.net.inner().nodes.get(&to).cloned()?;
         if !self.on.load(Ordering::SeqCst) {
+            return None;
+        }
+        // The first release neither sends these requests nor understands them.
+        let is_new = request.starts_with(br#"{"Writing""#) || request == br#""Lead""#;
+        if is_new && [self.me, to].iter().any(|id| self.net.device(*id).is_some_and(|device| device.old)) {
             return None;
         }
         let doubled = {

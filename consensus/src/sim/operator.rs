@@ -91,6 +91,20 @@ impl World {
         });
     }
 
+    /// Demands that a backup is made within two minutes.
+    pub async fn backs_up(&mut self, invariant: &'static str) {
+        let Some(voice) = self.split().0.first().and_then(|id| self.voice(*id)) else { return };
+        let checkpoint = CheckpointId(voice.fresh());
+        let sources = vec![SourceId(n(1 + voice.net.roll(3)).0)];
+        let checkpoint_kind = CheckpointKind::Incremental;
+        let open = Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty: false };
+        tokio::spawn(async move { drop(voice.insist(&open).await) });
+        let made = |world: &Self| world.newest().checkpoints.get(&checkpoint).is_some_and(|c| c.is_complete());
+        if !self.watch(Duration::from_secs(120), made).await {
+            super::eyes::broke(invariant, format!("no backup is made: {}", self.why()));
+        }
+    }
+
     async fn begin_change(&mut self) {
         let net = self.net();
         let (up, _) = self.split();

@@ -16,6 +16,7 @@ fn zones_keep_all_invariants_under_faults() {
     for fault in [
         "change of loss and delay",
         "clock jump",
+        "clock off by years",
         "crash",
         "crash of all nodes",
         "crash of the leader",
@@ -28,6 +29,7 @@ fn zones_keep_all_invariants_under_faults() {
         "node added",
         "node removed",
         "node stands still",
+        "node updated",
         "one-way cut",
         "partition",
         "power lost in the middle of a write",
@@ -57,8 +59,14 @@ fn zones_keep_all_invariants_under_faults() {
 const SEEDS: u64 = 10;
 
 #[test]
-fn zones_go_on_with_slow_disks_and_with_devices_that_sleep() {
-    for (seed, fault) in [(11, "crash on slow disks"), (31, "device off for a night")] {
+fn zones_go_on_in_each_story_of_real_devices() {
+    for (seed, fault) in [
+        (11, "crash on slow disks"),
+        (31, "device off for a night"),
+        (12, "all clocks ahead"),
+        (14, "device back where it cannot dial"),
+        (13, "node updated"),
+    ] {
         let report = simulate(Plan { minutes: 5, ..Plan::of(seed) });
         assert_eq!(report.broken, None, "chaos-tests simulate --minutes 5 --seed {seed}");
         assert!(report.faults.contains_key(fault), "no {fault}");
@@ -123,6 +131,10 @@ fn found_by(bug: Bug) -> &'static [&'static str] {
         Bug::WipedReturns => &["C1", "C6", "C7"],
         Bug::MuteWhileWriting | Bug::SlowVotesDropped => &["L2"],
         Bug::SleepersPromoted => &["L3"],
+        Bug::NoteReadRarely | Bug::AddressNotRecorded => &["L4"],
+        Bug::LatestClockCounts | Bug::LoneClockStamps | Bug::WrongTimeKept => &["T1"],
+        Bug::CopiesStayAhead => &["T2"],
+        Bug::SilentCountsAsNew | Bug::NewCommandAtOldLevel => &["C8"],
         Bug::SealedForgotten => &["C4"],
         Bug::OpenHandedOn => &["D5", "C3", "C4"],
     }

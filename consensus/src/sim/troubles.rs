@@ -1,11 +1,11 @@
 //! The faults that a run causes, chosen by the seed.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
 use zoneward_base::ids::NodeId;
 
+use super::clocks::DAY_MS;
 use super::eyes;
 use super::net::{FAIR, Weather, n};
 use super::world::World;
@@ -61,9 +61,7 @@ impl World {
             }
             20 => self.jump(any(&up)),
             21 if net.roll(4) == 0 => {
-                for id in up {
-                    self.crash(id).await;
-                }
+                self.crash_all().await;
                 self.count("crash of all nodes");
             }
             _ => self.weather(),
@@ -118,13 +116,15 @@ impl World {
         self.count("disk failure");
     }
 
-    /// Changes a wall clock by up to a day, ahead or back.
+    /// Sets a wall clock right, off by up to a day, or off by years.
     fn jump(&mut self, id: Option<u64>) {
-        let by = self.net().roll(86_400_000);
-        if let Some(clock) = id.and_then(|id| self.clock(id)) {
-            clock.store(by, Ordering::Relaxed);
-            self.count("clock jump");
+        let Some(id) = id else { return };
+        match self.net().roll(4) {
+            0 => self.spoil_clock(id),
+            1 => self.set_clock(id, 0),
+            _ => self.set_clock(id, self.net().roll(2 * DAY_MS as u64) as i64 - DAY_MS),
         }
+        self.count("clock jump");
     }
 
     /// Cuts the power of a node that stopped because its disk failed. No other node may stop.

@@ -2,12 +2,12 @@
 //! checks whether the command took effect, and only then sends it again.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use zoneward_base::ids::NodeId;
 
+use super::device::Device;
 use super::net::Net;
 use crate::RefusalCode;
 use crate::already_done::took_effect;
@@ -39,9 +39,7 @@ pub struct Voice {
     pub net: Arc<Net>,
     /// Number of the start.
     pub life: u64,
-    /// Milliseconds by which this node's clock is ahead. A fault may change it.
-    pub clock: Arc<AtomicU64>,
-    pub begun: Instant,
+    pub device: Arc<Device>,
     /// How many times calmer the zone is than the busiest.
     pub calm: u64,
 }
@@ -55,9 +53,9 @@ impl Voice {
         self.node.view()
     }
 
-    /// The time of this node's wall clock.
+    /// The time as this node knows it.
     pub fn now_ms(&self) -> u64 {
-        1_000_000 + self.begun.elapsed().as_millis() as u64 + self.clock.load(Ordering::Relaxed)
+        self.device.stamp(&self.node, self.device.here().wall_ms)
     }
 
     pub async fn pause(&self, from_ms: u64, to_ms: u64) {

@@ -22,6 +22,7 @@ use crate::raft::Role;
 pub fn begin(voice: &Voice) -> Vec<JoinHandle<()>> {
     let (a, b, c, d) = (voice.clone(), voice.clone(), voice.clone(), voice.clone());
     vec![
+        tokio::spawn(super::device::hear(voice.clone())),
         tokio::spawn(async move {
             start(&a).await;
             lane(a, &[Kind::Pack, Kind::Publish]).await;
@@ -39,7 +40,7 @@ const CREDIT_SPEED: u64 = 20_000;
 async fn credit(voice: Voice) {
     loop {
         voice.pause(8_000 * voice.calm.min(4), 24_000 * voice.calm.min(4)).await;
-        let credit_ms = voice.begun.elapsed().as_millis() as u64 * CREDIT_SPEED;
+        let credit_ms = voice.device.begun.elapsed().as_millis() as u64 * CREDIT_SPEED;
         if voice.state().nodes.get(&voice.me()).is_some_and(|n| n.credit_ms < credit_ms) {
             let _ = voice.say(&Command::Credit { credit_ms }).await;
         }
@@ -187,5 +188,12 @@ fn due(voice: &Voice, leading: Duration) -> Vec<Act> {
         settled: voice.node.membership().membership().get_joint_config().len() == 1,
         habits: voice.net.habits(),
     };
-    decide(&voice.state(), &facts)
+    let mut acts = decide(&voice.state(), &facts);
+    let device = &voice.device;
+    if !device.old {
+        let time = device.clock.time(&voice.node, device.here());
+        let redate = time.back.then_some(Command::Redate { to_ms: time.now_ms });
+        acts.extend(redate.filter(|c| device.clock.all_speak(&voice.node, c.level())).map(Act::Propose));
+    }
+    acts
 }

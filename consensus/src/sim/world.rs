@@ -2,26 +2,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use zoneward_base::ids::NodeId;
 
+use super::device::{Device, START_MS};
 use super::net::{Cluster, FAIR, Net, n, until};
 use super::operator::Change;
 use super::promises::Promised;
 use super::report::Report;
 use super::voice::Voice;
 use super::{Calm, Plan, Seen, Story, client, eyes, leaders, order, states, worker, zone};
+use crate::model::State;
 use crate::raft::{Consensus, LogId, Peer, Role, Vote};
 
 /// A node's process, besides its consensus.
 #[derive(Default)]
 struct Process {
     life: u64,
-    clock: Arc<AtomicU64>,
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -63,7 +64,7 @@ impl World {
             calm => calm,
         };
         let mut store = cluster.open(1).unwrap();
-        store.propose(1000, n(1), zone::create()).unwrap();
+        store.propose(START_MS, n(1), zone::create()).unwrap();
         drop(store);
         let mut world = Self {
             cluster,
@@ -84,6 +85,10 @@ impl World {
             terms: 0,
             snapshots: 0,
         };
+        if plan.is_mixed() {
+            // The first node is among them, because a node of the first release cannot join a zone that has moved on.
+            eyes::with(|e| e.levels.old = [1, 2 + world.net().roll(size - 1)].into());
+        }
         world.found(size).await;
         world
     }
@@ -117,10 +122,10 @@ impl World {
     /// Starts three clients that ask any node.
     pub fn clients(&self) -> Vec<JoinHandle<()>> {
         let voice = || {
-            let (net, begun, calm) = (self.net(), self.begun, self.calm.idle());
+            let (net, calm) = (self.net(), self.calm.idle());
             move || {
                 let node = net.any()?;
-                Some(Voice { node, net: Arc::clone(&net), life: 0, clock: Arc::default(), begun, calm })
+                Some(Voice { device: net.device(node.node())?, node, net: Arc::clone(&net), life: 0, calm })
             }
         };
         vec![
@@ -132,12 +137,13 @@ impl World {
 
     pub fn voice(&self, id: u64) -> Option<Voice> {
         let (node, process) = (self.net().get(n(id))?, self.processes.get(&id)?);
-        let clock = Arc::clone(&process.clock);
-        Some(Voice { node, net: self.net(), life: process.life, clock, begun: self.begun, calm: self.calm.idle() })
-    }
-
-    pub fn clock(&self, id: u64) -> Option<Arc<AtomicU64>> {
-        self.processes.get(&id).map(|p| Arc::clone(&p.clock))
+        Some(Voice {
+            node,
+            net: self.net(),
+            life: process.life,
+            device: self.net().device(n(id))?,
+            calm: self.calm.idle(),
+        })
     }
 
     /// Starts a node, on a new disk if it has none.
@@ -149,6 +155,9 @@ impl World {
         if let Some(promised) = self.promised.remove(&id) {
             promised.check(&store);
         }
+        let ahead_ms = self.net().device(n(id)).map_or(0, |device| device.ahead_ms.load(Ordering::Relaxed)).into();
+        let old = self.old_nodes().contains(&id);
+        self.net().set_device(n(id), Device { begun: self.begun, ahead_ms, old, clock: Default::default() });
         let node = match self.cluster.begin(id, store).await {
             Ok(node) => node,
             Err(e) => return eyes::broke("C6", format!("node {id} cannot start: {e}")),
@@ -198,6 +207,29 @@ impl World {
         self.cluster.crash(id).await;
         // Entries that were applied but not synced are applied again.
         self.glances.remove(&n(id));
+    }
+
+    pub async fn crash_all(&mut self) {
+        for id in self.split().0 {
+            self.crash(id).await;
+        }
+    }
+
+    pub async fn restart_leader(&mut self) {
+        if let Some(id) = self.leader(&self.split().0) {
+            self.crash(id).await;
+            self.watch(Duration::from_millis(self.net().roll(3_000)), |_| false).await;
+            self.start(id).await;
+        }
+    }
+
+    pub fn any_node(&self) -> u64 {
+        *self.nodes.iter().nth(self.net().roll(self.nodes.len() as u64) as usize).unwrap()
+    }
+
+    /// The newest state of any running node.
+    pub fn newest(&self) -> Arc<State> {
+        self.cluster.running().iter().map(Consensus::view).max_by_key(|s| s.revision).unwrap_or_default()
     }
 
     /// Loses a node together with its disk.

@@ -502,6 +502,7 @@ impl Command {
     pub fn level(&self) -> u32 {
         match self {
             Self::SeparateDevices { .. } | Self::SeparateBackups {} => crate::devices::LEVEL,
+            Self::Redate { .. } if crate::planted::planted(crate::planted::Bug::NewCommandAtOldLevel) => FIRST_LEVEL,
             Self::Redate { .. } => 2,
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),
             _ => FIRST_LEVEL,

@@ -18,6 +18,7 @@ use zoneward_base::ids::{CheckpointId, SourceId};
 use crate::apply::{Applied, Change, Refusal, Row};
 use crate::limits::{INVITE_MS_MAX, TOKEN_MS_MAX};
 use crate::model::{Checkpoint, State, TaskState};
+use crate::planted::{Bug, planted};
 
 pub use clocks::{Clocks, Here, Said};
 
@@ -46,6 +47,7 @@ pub fn read(last_ms: u64, clocks: impl IntoIterator<Item = u64>) -> Option<Readi
     let mut set: Vec<u64> = clocks.into_iter().filter(|c| *c >= UNSET_MS).collect();
     set.sort_unstable();
     let latest = *set.last()?;
+    set.retain(|c| *c == latest || !planted(Bug::LatestClockCounts));
     if let Some(now_ms) = set.iter().copied().find(|c| *c >= last_ms) {
         // A clock that is only just behind shows that it is still about `last_ms`, and not another day.
         let still = set.iter().any(|c| (last_ms.saturating_sub(LATE_MS)..last_ms).contains(c));
@@ -97,7 +99,7 @@ fn date_all(state: &mut State, now: u64, rows: &mut BTreeSet<Row>) {
         of_sector.insert(s.id, made(s.checkpoint));
         put(rows, Row::Sector(s.id), now, made(s.checkpoint), [&mut s.created_ms]);
     }
-    for k in state.copies.values_mut() {
+    for k in state.copies.values_mut().filter(|_| !planted(Bug::CopiesStayAhead)) {
         let silent = k.silent.iter_mut().flat_map(|s| [&mut s.first_ms, &mut s.last_ms]);
         let looked = [&mut k.verified_ms, &mut k.read_ms, &mut k.audited_ms].into_iter().flatten();
         let times = [&mut k.opened_ms, &mut k.stored_ms].into_iter().chain(looked).chain(silent);

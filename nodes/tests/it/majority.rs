@@ -19,7 +19,7 @@ fn commands_name_the_missing_voters_and_do_not_take_effect_later() {
         &["forget", "7", "--apply"],
         &["rollback", "7", "--apply"],
         &["key", "passphrase", "--passphrase-file", "missing"],
-        &["user", "import", "--from", "missing"],
+        &["user", "import", "missing"],
         &["check", "--read-data"],
     ];
     std::thread::scope(|scope| {

@@ -65,7 +65,7 @@ impl Handler for Propose {
                 return Err(never(format!("a command of node {} came from node {from}", entry.node)));
             }
             // Its clock may be wrong, or its release too old to ask for others.
-            entry.time_ms = parts.time().now_ms;
+            entry.time_ms = parts.stamp();
             let answer = match parts.consensus.propose_entry(entry).await {
                 Ok(reply) => ForwardReply::Done(reply),
                 Err(ProposeError::NotLeader { leader }) => ForwardReply::NotLeader(leader),

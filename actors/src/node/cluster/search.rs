@@ -6,7 +6,7 @@ use std::sync::{Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
-use zoneward_consensus::raft::Peer;
+use zoneward_consensus::raft::{NotePace, Peer};
 use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_transport::limits::ADDRESSES_MAX;
 use zoneward_transport::{Interfaces, Nearby, NearbyError, Origin};
@@ -110,6 +110,11 @@ impl Cluster {
         let missed = |id: &NodeId| *id != self.node() && self.endpoint().linked_at(*id).is_none();
         let recently = lock(&self.parts.position.took_part).elapsed() < ALL_TRIED;
         recently && !self.takes_part() && self.members().keys().any(missed)
+    }
+
+    /// The pause between two visits to the note on a target. `None` if nobody is missed.
+    pub(crate) fn note_pause(&self, pace: &mut NotePace) -> Option<Duration> {
+        pace.pause(&self.parts.consensus, |id| self.endpoint().linked_at(id).is_some())
     }
 
     /// Records the address from which a node has joined.

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use zoneward_base::ids::NodeId;
 
-use super::{Reading, read};
+use super::{Reading, SLACK_MS, UNSET_MS, read};
 use crate::command::FIRST_LEVEL;
+use crate::planted::{Bug, planted};
 
 /// The zone's time goes back only after this long, ms: a machine that has just started may not have set its clock yet.
 const BACK_AFTER_MS: u64 = 120_000;
@@ -70,6 +71,11 @@ impl Clocks {
     pub fn hear(&mut self, answers: &BTreeMap<NodeId, Said>, here: Here) {
         let clock = |s: &Said| Known { clock_ms: s.clock_ms, steady_ms: here.steady_ms };
         let others = self.others.get_or_insert_with(BTreeMap::new);
+        // The last reading was made without these clocks. If it is far ahead of one, it must not rule that one out.
+        let new = answers.iter().filter(|(id, _)| !others.contains_key(id) && !planted(Bug::WrongTimeKept));
+        if let Some(earliest) = new.map(|(_, s)| s.clock_ms).filter(|ms| *ms >= UNSET_MS).min() {
+            self.last.take_if(|last| last.clock_ms > earliest.saturating_add(SLACK_MS));
+        }
         others.values_mut().for_each(|h| h.answers = false);
         others.extend(answers.iter().map(|(id, s)| (*id, Heard { clock: clock(s), answers: true })));
         others.retain(|_, h| here.steady_ms.saturating_sub(h.clock.steady_ms) < SILENT_MS);
@@ -103,6 +109,11 @@ impl Clocks {
         reading
     }
 
+    /// True if the clock of another node was heard recently.
+    pub fn knows_another(&self) -> bool {
+        self.others.as_ref().is_some_and(|others| !others.is_empty())
+    }
+
     /// True if a node reported that it speaks a feature level.
     pub fn speaks(&self, node: NodeId, level: u32) -> bool {
         self.levels.get(&node).copied().unwrap_or(FIRST_LEVEL) >= level
@@ -111,7 +122,6 @@ impl Clocks {
 
 #[cfg(test)]
 mod tests {
-    use super::super::SLACK_MS;
     use super::*;
 
     const HOUR: u64 = SLACK_MS;

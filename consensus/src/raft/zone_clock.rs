@@ -1,0 +1,60 @@
+//! The zone's time and the releases of its members, as one running node knows them. The caller reads the clocks.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use zoneward_base::ids::NodeId;
+
+use super::Consensus;
+use crate::model::Standing;
+use crate::planted::{Bug, planted};
+use crate::time::{Clocks, Here, Reading, SLACK_MS, Said};
+
+/// The clocks that one node has heard.
+#[derive(Debug, Default)]
+pub struct ZoneClock(Mutex<Clocks>);
+
+impl ZoneClock {
+    fn clocks(&self) -> MutexGuard<'_, Clocks> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records the answers after all other nodes were asked.
+    pub fn hear(&self, answers: &BTreeMap<NodeId, Said>, here: Here) {
+        self.clocks().hear(answers, here);
+    }
+
+    /// The time by all clocks that the node hears.
+    pub fn time(&self, node: &Consensus, here: Here) -> Reading {
+        let (last_ms, unchecked) = (node.view().last_time_ms, self.is_unchecked(node));
+        let alone = node.membership().nodes().all(|(id, _)| *id == node.node());
+        let reading = self.clocks().read(last_ms, alone, here);
+        Reading { back: reading.back && !unchecked, ..reading }
+    }
+
+    /// The time for a command. A clock that could be compared with another one, and was not, causes no jump.
+    pub fn stamp(&self, node: &Consensus, here: Here) -> u64 {
+        let unchecked = self.is_unchecked(node) && !planted(Bug::LoneClockStamps);
+        let (last_ms, now_ms) = (node.view().last_time_ms, self.time(node, here).now_ms);
+        if unchecked && now_ms > last_ms.saturating_add(SLACK_MS) { last_ms } else { now_ms }
+    }
+
+    /// True if the node should ask the others now: they are there, and it knows none of their clocks.
+    pub fn should_ask(&self, node: &Consensus) -> bool {
+        self.is_unchecked(node) && node.takes_part()
+    }
+
+    /// True if the node knows only its own clock, although it cannot decide without another node.
+    fn is_unchecked(&self, node: &Consensus) -> bool {
+        !self.clocks().knows_another() && node.membership().voter_ids().any(|id| id != node.node())
+    }
+
+    /// True if every node of the zone said that it speaks this feature level. Nobody waits for one that is given up.
+    pub fn all_speak(&self, node: &Consensus, level: u32) -> bool {
+        let view = node.view();
+        let mut others = view.nodes.values().filter(|n| n.id != node.node() && n.standing != Standing::Faulty);
+        others.all(|n| {
+            self.clocks().speaks(n.id, level) || (planted(Bug::SilentCountsAsNew) && node.silence(n.id).is_none())
+        })
+    }
+}

@@ -1,0 +1,58 @@
+//! The machine under a node: its wall clock, its release, and the clocks that it has heard since its start.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::voice::Voice;
+use crate::command::{FIRST_LEVEL, LEVEL};
+use crate::raft::{Consensus, ZoneClock};
+use crate::time::{Here, Said};
+
+/// The true time at the beginning of a run, in 2033. So a clock can be years behind and still look as if it was set.
+pub const START_MS: u64 = 2_000_000_000_000;
+/// A daemon's pause between two rounds of chores, and between two rounds of reports.
+const CHORES_EVERY: Duration = Duration::from_secs(3);
+pub const HEAR_EVERY: Duration = Duration::from_secs(30);
+
+/// One start of a device.
+pub struct Device {
+    pub begun: Instant,
+    /// How far its wall clock is ahead; below zero if it is behind.
+    pub ahead_ms: AtomicI64,
+    /// True if it runs the first release.
+    pub old: bool,
+    pub clock: ZoneClock,
+}
+
+impl Device {
+    pub fn here(&self) -> Here {
+        let steady_ms = self.begun.elapsed().as_millis() as u64;
+        Here { wall_ms: (START_MS + steady_ms).saturating_add_signed(self.ahead_ms.load(Ordering::Relaxed)), steady_ms }
+    }
+
+    /// The time for a command. The first release leaves it at `given`.
+    pub fn stamp(&self, node: &Consensus, given: u64) -> u64 {
+        if self.old { given } else { self.clock.stamp(node, self.here()) }
+    }
+
+    fn report(&self) -> Said {
+        Said { clock_ms: self.here().wall_ms, level: if self.old { FIRST_LEVEL } else { LEVEL } }
+    }
+}
+
+/// Asks the other nodes for their clocks and releases, as often as a daemon does.
+pub async fn hear(voice: Voice) {
+    let Voice { node, net, device, .. } = &voice;
+    let mut asked: Option<Instant> = None;
+    loop {
+        if asked.is_none_or(|at| at.elapsed() >= HEAR_EVERY) || device.clock.should_ask(node) {
+            let others = node.known().into_keys().filter(|id| *id != voice.me() && net.answers(voice.me(), *id));
+            let answers = others.filter_map(|id| Some((id, net.device(id)?.report()))).collect();
+            device.clock.hear(&answers, device.here());
+            asked = Some(Instant::now());
+        }
+        sleep(CHORES_EVERY).await;
+    }
+}

@@ -1,0 +1,46 @@
+//! Mixed releases: two nodes run the first release until they are updated. `levels.rs` has the invariant.
+//!
+//! Such a node runs this release's raft and `apply`. It reports level 1, stamps commands with its own clock, proposes
+//! nothing of a higher level, and lacks the newer requests between nodes.
+
+use std::collections::BTreeSet;
+
+use super::clocks::HEALED;
+use super::eyes;
+use super::net::n;
+use super::world::World;
+
+impl World {
+    pub fn old_nodes(&self) -> BTreeSet<u64> {
+        eyes::with(|e| e.levels.old.clone()).unwrap_or_default()
+    }
+
+    /// Updates one node, if any runs the first release.
+    pub async fn update_a_node(&mut self) {
+        let Some(id) = eyes::with(|e| e.levels.old.pop_first()).flatten() else { return };
+        if self.net().get(n(id)).is_some() {
+            self.crash(id).await;
+            self.start(id).await;
+        }
+        self.count("node updated");
+    }
+
+    /// The zone needs a command of the new level. It has to wait for the last update, also of a device that is off.
+    pub async fn release_round(&mut self) {
+        self.visit_the_future().await;
+        self.update_a_node().await;
+        self.backs_up("C8").await;
+        if self.net().roll(2) == 0 {
+            // After this no node remembers the release of the one that stays off.
+            self.crash_all().await;
+            for id in &self.nodes - &self.old_nodes() {
+                self.start(id).await;
+            }
+        }
+        self.watch(HEALED, |_| false).await;
+        self.start_all().await;
+        self.backs_up("C8").await;
+        self.update_a_node().await;
+        self.comes_back().await;
+    }
+}
