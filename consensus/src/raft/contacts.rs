@@ -201,18 +201,19 @@ impl Guard {
     }
 
     async fn may_stand(&self, began: Instant) -> bool {
-        let (membership, leads, last) = {
+        let (members, leads, last) = {
             let metrics = self.raft.metrics();
             let m = metrics.borrow();
-            (m.membership_config.membership().clone(), m.current_leader == Some(self.me), m.last_log_index)
+            (Arc::clone(&m.membership_config), m.current_leader == Some(self.me), m.last_log_index)
         };
+        let membership = members.membership();
         if membership.voter_ids().eq([self.me]) {
             return true;
         }
         if leads || self.contacts.hears_leader() {
             return false;
         }
-        let answers = self.ask_all(&membership).await;
+        let answers = self.ask_all(membership).await;
         if let Some(newest) = answers.values().max_by_key(|h| h.since) {
             self.contacts.seen().vouched = Vouched { nodes: newest.members.clone(), since: newest.since };
         }
@@ -220,7 +221,7 @@ impl Guard {
         // A leader may have spoken while the others answered.
         !self.contacts.hears_leader()
             && membership.voter_ids().any(|id| id == self.me)
-            && agree(self.me, &membership, &answers)
+            && agree(self.me, membership, &answers)
             && self.quiet(began) >= self.contacts.turn(ahead)
             && !self.contacts.awaits_disk(ahead)
     }

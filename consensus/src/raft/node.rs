@@ -354,8 +354,11 @@ impl Consensus {
     /// may be too old to know a new leader. A node that knows of no zone yet admits everybody whom the transport let
     /// in.
     fn admits(&self, from: NodeId) -> bool {
-        let known = self.known();
-        known.is_empty() || known.contains_key(&from)
+        let members = self.membership();
+        match self.0.contacts.vouched(members.log_id().map(|id| id.index)) {
+            Some(newer) => newer.nodes.contains_key(&from),
+            None => members.nodes().next().is_none() || members.membership().get_node(&from).is_some(),
+        }
     }
 
     /// The members of the zone, by the last entry applied here, or by a newer membership that members report. The links
@@ -417,7 +420,8 @@ impl Consensus {
             },
             Request::Chunk(chunk) if chunk.vote.leader_id().node_id == from => {
                 let vote = chunk.vote;
-                match raft.install_snapshot(chunk.into()).await {
+                // Boxed, because this future is large and would be copied with each heartbeat.
+                match Box::pin(raft.install_snapshot(chunk.into())).await {
                     Ok(answer) => {
                         if answer.vote <= vote {
                             self.0.contacts.led(from);

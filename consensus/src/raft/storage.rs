@@ -1,6 +1,7 @@
 //! openraft's storage over the store. Each call is one transaction. A failed one stops the node.
 
 mod progress;
+mod reader;
 
 use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds};
@@ -15,6 +16,7 @@ use redb::{Database, Durability, ReadableDatabase};
 use zoneward_base::ids::NodeId;
 
 use self::progress::Board;
+use self::reader::Reader;
 use super::writes::Writes;
 use crate::limits::APPEND_LEN_MAX;
 use crate::model::State;
@@ -269,14 +271,14 @@ impl RaftLogReader<Types> for Storage {
 }
 
 impl RaftLogStorage<Types> for Storage {
-    type LogReader = Self;
+    type LogReader = Reader;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, Failed> {
         self.head(|h| LogState { last_purged_log_id: h.purged, last_log_id: h.last }).await
     }
 
-    async fn get_log_reader(&mut self) -> Self {
-        self.clone()
+    async fn get_log_reader(&mut self) -> Reader {
+        Reader::new(self.clone())
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), Failed> {

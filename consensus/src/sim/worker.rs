@@ -159,7 +159,8 @@ async fn schedule(voice: Voice) {
         let revision = Some(voice.state().revision);
         if looked_at != revision {
             looked_at = revision;
-            let in_vain = staged_in_vain(&voice.state(), voice.me());
+            let holds = voice.state().sectors.values().any(|s| s.staged.contains_key(&voice.me()));
+            let in_vain = if holds { staged_in_vain(&voice.state(), voice.me()) } else { Vec::new() };
             for sector in in_vain {
                 let _ = voice.say(&Command::Unstaged { sector }).await;
             }
