@@ -65,12 +65,22 @@ pub enum Bug {
     SilentCountsAsNew,
     /// A command that the first release does not know is marked with its level.
     NewCommandAtOldLevel,
+    /// A device reads its own folder as another device's source of the same path.
+    ReadsAnySource,
+    /// A backup waits for the open checkpoint of another device.
+    WaitsForSleeper,
+    /// The checkpoint of a sleeping device is given up, although it holds up nobody.
+    SleeperGivenUp,
+    /// A checkpoint keeps its number although a later one was stored before it.
+    OvertakenKeepsNumber,
+    /// The sectors of an open checkpoint are freed when another one is stored.
+    OpenCheckpointFreed,
 }
 
 #[cfg(any(test, feature = "sim"))]
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 34] = [
         Self::AckBeforeSync,
         Self::VoteForgotten,
         Self::LeaseUnchecked,
@@ -100,6 +110,11 @@ impl Bug {
         Self::CopiesStayAhead,
         Self::SilentCountsAsNew,
         Self::NewCommandAtOldLevel,
+        Self::ReadsAnySource,
+        Self::WaitsForSleeper,
+        Self::SleeperGivenUp,
+        Self::OvertakenKeepsNumber,
+        Self::OpenCheckpointFreed,
     ];
 }
 

@@ -6,12 +6,14 @@
 //! the product's commands.
 
 mod acknowledged;
+mod backups;
 mod client;
 mod clocks;
 mod copies;
 mod device;
 pub(crate) mod eyes;
 mod fencing;
+mod household;
 mod leaders;
 mod levels;
 mod links;
@@ -30,6 +32,7 @@ mod segments;
 mod settle;
 mod slots;
 mod slow_disks;
+mod sources;
 mod states;
 mod steps;
 #[cfg(test)]
@@ -100,6 +103,7 @@ pub enum Story {
     Clocks,
     Moves,
     Releases,
+    Household,
 }
 
 /// The settings of one run.
@@ -123,6 +127,7 @@ impl Plan {
             15 | 31 => Story::Nights,
             12 | 19 => Story::Clocks,
             14 | 23 => Story::Moves,
+            7 | 28 => Story::Household,
             13 => Story::Releases,
             _ => Story::Faults,
         };
@@ -183,6 +188,11 @@ pub fn planted(bug: Bug) -> Option<Caught> {
         Bug::SleepersPromoted => Story::Nights,
         Bug::NoteReadRarely | Bug::AddressNotRecorded => Story::Moves,
         Bug::LatestClockCounts | Bug::LoneClockStamps | Bug::WrongTimeKept | Bug::CopiesStayAhead => Story::Clocks,
+        Bug::ReadsAnySource
+        | Bug::WaitsForSleeper
+        | Bug::SleeperGivenUp
+        | Bug::OvertakenKeepsNumber
+        | Bug::OpenCheckpointFreed => Story::Household,
         Bug::SilentCountsAsNew | Bug::NewCommandAtOldLevel => Story::Releases,
         _ => Story::Faults,
     };
@@ -220,6 +230,7 @@ async fn run(plan: Plan) -> Report {
             Story::Faults => moment_of_faults(&mut world).await,
             Story::SlowDisks => world.slow_round().await,
             Story::Nights => world.night_and_day(&mut nights).await,
+            Story::Household => world.household_round().await,
             Story::Clocks => world.clock_round().await,
             Story::Moves => world.move_round(&mut links).await,
             Story::Releases if world.old_nodes().is_empty() => break,

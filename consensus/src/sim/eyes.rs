@@ -16,6 +16,7 @@ use super::members::Members;
 use super::reach::Reach;
 use super::segments::Segments;
 use super::slots::Slots;
+use super::sources::Sources;
 use super::{logs, states};
 use crate::command::{Command, Entry};
 use crate::model::State;
@@ -71,6 +72,7 @@ pub struct Eyes {
     members: Members,
     fencing: Fencing,
     slots: Slots,
+    sources: Sources,
     copies: Copies,
     pub reach: Reach,
     pub levels: Levels,
@@ -97,6 +99,7 @@ pub fn open() {
         members: Members::default(),
         fencing: Fencing::default(),
         slots: Slots::default(),
+        sources: Sources::default(),
         copies: Copies,
         reach: Reach::default(),
         levels: Levels::default(),
@@ -181,6 +184,7 @@ impl Eyes {
         self.copies.entry(&first, &self.segments, found);
         self.reach.entry(&first, found);
         self.members.entry(&first, found);
+        self.sources.entry(&first, found);
         self.slots.entry(&first, found);
         self.fencing.entry(&first, found);
         *self.done.entry(kind(&command)).or_default() += 1;
@@ -211,6 +215,7 @@ fn kind(command: &Command) -> &'static str {
         Command::RemoveNode { .. } => "nodes removed",
         Command::StartNode { .. } => "node starts",
         Command::Redate { .. } => "times set back",
+        Command::SeparateBackups {} => "switches to backups at once",
         Command::SetZone { .. } => "settings",
         _ => "others",
     }

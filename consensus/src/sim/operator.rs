@@ -10,10 +10,10 @@ use zoneward_base::ids::{CheckpointId, SourceId};
 use super::net::{Net, n};
 use super::voice::Voice;
 use super::world::World;
-use super::zone;
+use super::{backups, eyes, zone};
 use crate::RefusalCode;
 use crate::command::Command;
-use crate::model::CheckpointKind;
+use crate::model::{Checkpoint, CheckpointKind, CheckpointState};
 use crate::planted::{Bug, planted};
 use crate::raft::{Consensus, Peer, Role};
 
@@ -64,45 +64,58 @@ impl World {
         }
     }
 
-    pub fn checkpoint(&self) {
-        let net = self.net();
-        let (up, _) = self.split();
-        let Some(voice) = up.get(net.roll(up.len() as u64) as usize).and_then(|id| self.voice(*id)) else { return };
-        let kind = [CheckpointKind::Full, CheckpointKind::Incremental][net.roll(2) as usize];
-        if net.roll(3) == 0 {
-            forget(voice.clone());
-        }
-        if net.roll(4) == 0 {
-            let open =
-                Command::OpenRewrite { checkpoint: CheckpointId(voice.fresh()), max_waste: Some(10), owner: None };
-            tokio::spawn(async move { drop(voice.insist(&open).await) });
-            return;
-        }
-        let first = 1 + net.roll(3);
-        let sources = (first..=3).map(|i| SourceId(zoneward_base::ids::NodeId::from(i).0)).collect();
-        let open = Command::OpenCheckpoint {
-            checkpoint: CheckpointId(voice.fresh()),
-            checkpoint_kind: kind,
-            sources,
-            allow_empty: false,
-        };
-        tokio::spawn(async move {
-            let _ = voice.insist(&open).await;
-        });
+    fn any_voice(&self) -> Option<Voice> {
+        let up = self.split().0;
+        self.voice(*up.get(self.net().roll(up.len() as u64) as usize)?)
     }
 
-    /// Demands that a backup is made within two minutes.
-    pub async fn backs_up(&mut self, invariant: &'static str) {
-        let Some(voice) = self.split().0.first().and_then(|id| self.voice(*id)) else { return };
-        let checkpoint = CheckpointId(voice.fresh());
-        let sources = vec![SourceId(n(1 + voice.net.roll(3)).0)];
-        let checkpoint_kind = CheckpointKind::Incremental;
-        let open = Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources, allow_empty: false };
-        tokio::spawn(async move { drop(voice.insist(&open).await) });
-        let made = |world: &Self| world.newest().checkpoints.get(&checkpoint).is_some_and(|c| c.is_complete());
-        if !self.watch(Duration::from_secs(120), made).await {
-            super::eyes::broke(invariant, format!("no backup is made: {}", self.why()));
+    /// Asks for a backup of some sources, or a prune. Now and then it also forgets or stops a checkpoint.
+    pub fn checkpoint(&self) {
+        let (net, Some(voice)) = (self.net(), self.any_voice()) else { return };
+        let kind = [CheckpointKind::Full, CheckpointKind::Incremental][net.roll(2) as usize];
+        match net.roll(12) {
+            0..4 => forget(voice.clone()),
+            4 => stop(voice.clone()),
+            _ => {}
         }
+        if net.roll(4) == 0 {
+            return prune(voice);
+        }
+        let all: Vec<SourceId> = voice.state().sources.keys().copied().collect();
+        let sources = all.iter().copied().skip(net.roll(all.len() as u64) as usize).take(3).collect();
+        tokio::spawn(backups::ask(voice, sources, kind));
+    }
+
+    /// Forgets a checkpoint, and prunes.
+    pub fn tidy(&self) {
+        let Some(voice) = self.any_voice() else { return };
+        forget(voice.clone());
+        prune(voice);
+    }
+
+    /// Demands a backup of a shared source.
+    pub async fn backs_up(&mut self, invariant: &'static str) {
+        let source = SourceId(n(1 + self.net().roll(3)).0);
+        self.backs_up_on(self.split().0[0], source, invariant).await;
+    }
+
+    /// Asks a node for a backup, and demands that it is finished within two minutes.
+    pub async fn backs_up_on(&mut self, id: u64, source: SourceId, invariant: &'static str) {
+        let Some(voice) = self.voice(id) else { return };
+        let checkpoint = CheckpointId(voice.fresh());
+        let checkpoint_kind = CheckpointKind::Incremental;
+        let open = Command::OpenCheckpoint { checkpoint, checkpoint_kind, sources: vec![source], allow_empty: false };
+        let asks = tokio::spawn(async move {
+            while voice.insist(&open).await.is_err() {
+                voice.pause(2_000, 4_000).await;
+            }
+        });
+        let finished = |c: &Checkpoint| c.is_complete() && c.state != CheckpointState::Stored;
+        let made = |world: &Self| world.newest().checkpoints.get(&checkpoint).is_some_and(finished);
+        if !self.watch(Duration::from_secs(120), made).await {
+            eyes::broke(invariant, format!("node {id} gets no backup: {}", self.why()));
+        }
+        asks.abort();
     }
 
     async fn begin_change(&mut self) {
@@ -132,6 +145,17 @@ impl World {
         let others = all.into_iter().filter(|o| *o != id).collect();
         self.change = Change::Out(id, tokio::spawn(put_out(net, others, id)));
     }
+}
+
+fn prune(voice: Voice) {
+    let open = Command::OpenRewrite { checkpoint: CheckpointId(voice.fresh()), max_waste: Some(10), owner: None };
+    tokio::spawn(async move { drop(voice.insist(&open).await) });
+}
+
+/// Gives up the oldest running checkpoint.
+fn stop(voice: Voice) {
+    let Some(checkpoint) = voice.state().running().map(|c| c.id) else { return };
+    tokio::spawn(async move { drop(voice.insist(&Command::AbandonCheckpoint { checkpoint }).await) });
 }
 
 /// Forgets one of the older checkpoints, or removes a mark.

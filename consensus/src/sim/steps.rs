@@ -169,7 +169,11 @@ impl Step<'_> {
             return self.rewrite(&state, checkpoint, source).await;
         }
         let chain = state.base_chain(source, CheckpointKind::Incremental);
-        let base: Vec<SectorId> = of_chain(&state, &chain).into_iter().collect();
+        let base: Vec<SectorId> = match self.voice.net.roll(3) {
+            // Equal content may lie in any sector, also in one of another running checkpoint.
+            0 => state.sectors.values().filter(|s| s.is_sealed() && !s.system).map(|s| s.id).collect(),
+            _ => of_chain(&state, &chain).into_iter().collect(),
+        };
         let own: Vec<_> = state.layers.values().filter(|l| l.checkpoint == checkpoint && l.source == source).collect();
         let sealed: u64 = own.iter().map(|l| l.parts.len() as u64).sum();
         let (priority, copies) = state.sources.get(&source).map_or((0, 1), |s| (s.priority, state.copies_wanted(s)));
@@ -183,7 +187,7 @@ impl Step<'_> {
             let sector = SectorId(self.voice.fresh());
             let open = open_sector(sector, checkpoint, false, copies, priority);
             let part = Part { sector, part: part as u32, offset: 0, length: 100, entries: slice };
-            // Now and then, the layer names content in a sector that the source's chain names too.
+            // Now and then, the layer names content that is stored already.
             let known = base.get(self.voice.net.roll(2 * base.len() as u64 + 1) as usize).copied();
             let refs = BTreeMap::from([(layer, known.into_iter().collect())]);
             self.sector(open, sector, vec![(layer, part)], refs).await?;

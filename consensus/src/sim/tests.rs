@@ -20,6 +20,7 @@ fn zones_keep_all_invariants_under_faults() {
         "crash",
         "crash of all nodes",
         "crash of the leader",
+        "device asleep in its backup",
         "disk failure",
         "disk lost for good",
         "entry of a newer release",
@@ -50,6 +51,7 @@ fn zones_keep_all_invariants_under_faults() {
         "sectors sealed",
         "sectors staged",
         "snapshots",
+        "switches to backups at once",
         "unknown to clients",
     ] {
         assert!(total.work.get(work).is_some_and(|n| *n > 0), "no {work}");
@@ -135,6 +137,10 @@ fn found_by(bug: Bug) -> &'static [&'static str] {
         Bug::LatestClockCounts | Bug::LoneClockStamps | Bug::WrongTimeKept => &["T1"],
         Bug::CopiesStayAhead => &["T2"],
         Bug::SilentCountsAsNew | Bug::NewCommandAtOldLevel => &["C8"],
+        Bug::ReadsAnySource => &["S1"],
+        Bug::OvertakenKeepsNumber => &["S2"],
+        Bug::WaitsForSleeper | Bug::SleeperGivenUp => &["L5"],
+        Bug::OpenCheckpointFreed => &["D6"],
         Bug::SealedForgotten => &["C4"],
         Bug::OpenHandedOn => &["D5", "C3", "C4"],
     }

@@ -58,6 +58,11 @@ impl Voice {
         self.device.stamp(&self.node, self.device.here().wall_ms)
     }
 
+    /// True if this node knows a command of a higher level, and has heard that all others do.
+    pub fn may_propose(&self, command: &Command) -> bool {
+        !self.device.old && self.device.clock.all_speak(&self.node, command.level())
+    }
+
     pub async fn pause(&self, from_ms: u64, to_ms: u64) {
         sleep(Duration::from_millis(from_ms + self.net.roll(to_ms - from_ms))).await;
     }

@@ -190,11 +190,8 @@ fn due(voice: &Voice, leading: Duration) -> Vec<Act> {
         habits: voice.net.habits(),
     };
     let mut acts = decide(&voice.state(), &facts);
-    let device = &voice.device;
-    if !device.old {
-        let time = device.clock.time(&voice.node, device.here());
-        let redate = time.back.then_some(Command::Redate { to_ms: time.now_ms });
-        acts.extend(redate.filter(|c| device.clock.all_speak(&voice.node, c.level())).map(Act::Propose));
-    }
+    let time = voice.device.clock.time(&voice.node, voice.device.here());
+    let redate = Some(Command::Redate { to_ms: time.now_ms }).filter(|c| time.back && voice.may_propose(c));
+    acts.extend(redate.into_iter().chain(super::backups::due(voice, &facts)).map(Act::Propose));
     acts
 }

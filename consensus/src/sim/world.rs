@@ -107,6 +107,12 @@ impl World {
             first.propose(1000, &zone::add_node(id)).await.unwrap();
             first.add_learner(n(id), Peer::default()).await.unwrap();
         }
+        let household = self.plan.story == Story::Household;
+        // A third of the zones have only shared sources, and so go on with one checkpoint at a time.
+        let owners = if household { size } else { [2, 0, 3][(self.plan.seed % 3) as usize] };
+        for command in zone::own_sources(owners, household) {
+            assert_eq!(first.propose(1000, &command).await.unwrap().refused, None);
+        }
         let votes = if size.is_multiple_of(2) { size - 1 } else { size };
         until("the first leader has given out the votes", || first.metrics().voters.len() as u64 == votes).await;
     }

@@ -45,23 +45,7 @@ pub fn furnish(calm: u64) -> Vec<Command> {
         domain: domain.map(str::to_owned),
         credentials: None,
     };
-    let source = |n, priority| Command::PutSource {
-        source: Source {
-            id: SourceId(id(n)),
-            path: format!("/home/{n}").into_bytes(),
-            priority,
-            copies: None,
-            excludes: Vec::new(),
-            exclude_caches: true,
-            one_file_system: false,
-            added_ms: 0,
-            grounds: Default::default(),
-            last_entries: 0,
-            nodes: Vec::new(),
-            reading: Default::default(),
-            write_only: false,
-        },
-    };
+    let source = |n, priority| put_source(SourceId(id(n)), format!("/srv/{n}"), priority, Vec::new());
     vec![
         target(1, None),
         target(2, Some("cellar")),
@@ -74,4 +58,36 @@ pub fn furnish(calm: u64) -> Vec<Command> {
             audits: Audits { every_s: 450 * calm as u32, read_s: 900 * calm as u32, paid_read_s: 0, silence_s: 20 },
         },
     ]
+}
+
+/// The source that only this node reads.
+pub fn own_source(node: u64) -> SourceId {
+    SourceId(id(100 + node))
+}
+
+/// Gives the first nodes a source each. With `same_path` the zone rises to the level that allows that.
+pub fn own_sources(nodes: u64, same_path: bool) -> impl Iterator<Item = Command> {
+    let path = move |node| if same_path { "/home/ann".to_owned() } else { format!("/home/{node}") };
+    let raise = same_path.then(|| Command::SeparateDevices { former_nodes: Vec::new() });
+    raise.into_iter().chain((1..=nodes).map(move |node| put_source(own_source(node), path(node), 0, vec![n(node)])))
+}
+
+fn put_source(id: SourceId, path: String, priority: i32, nodes: Vec<NodeId>) -> Command {
+    Command::PutSource {
+        source: Source {
+            id,
+            path: path.into_bytes(),
+            priority,
+            copies: None,
+            excludes: Vec::new(),
+            exclude_caches: true,
+            one_file_system: false,
+            added_ms: 0,
+            grounds: Default::default(),
+            last_entries: 0,
+            nodes,
+            reading: Default::default(),
+            write_only: false,
+        },
+    }
 }

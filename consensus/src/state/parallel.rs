@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zoneward_base::ids::{NodeId, SectorId, SourceId};
 
 use crate::model::{Checkpoint, CheckpointState, Source, State, TaskState};
+use crate::planted::{Bug, planted};
 use crate::turns::{self, Fit, Opening, Seen};
 
 /// Why no checkpoint of a source can begin now.
@@ -64,7 +65,8 @@ impl State {
 
     /// Why no checkpoint of this source can begin now; `None` if one can.
     pub fn obstacle(&self, source: SourceId) -> Option<Obstacle<'_>> {
-        let running = if self.is_parallel() { self.reading(source) } else { self.running() };
+        let running =
+            if self.is_parallel() && !planted(Bug::WaitsForSleeper) { self.reading(source) } else { self.running() };
         let changes = |node| !self.is_parallel() || self.sources.get(&source).is_some_and(|s| self.can_read(node, s));
         let rolls_back = || self.in_maintenance().map(|(node, _)| node).find(|node| changes(*node));
         running.map(Obstacle::Running).or_else(|| rolls_back().map(Obstacle::Maintenance))

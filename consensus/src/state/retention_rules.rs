@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId};
 
 use crate::model::{Checkpoint, CheckpointState, Copy, RawSector, State, Task, TaskState};
+use crate::planted::{Bug, planted};
 
 /// The rules of retention. `daily` keeps the newest checkpoint of each of that many days; the others work the same way.
 /// A checkpoint stays if any rule keeps it.
@@ -213,7 +214,7 @@ pub fn unneeded(state: &State) -> BTreeSet<SectorId> {
     if !state.is_parallel() && state.running().is_some() {
         return BTreeSet::new();
     }
-    let needed = needed(state, live(state));
+    let needed = needed(state, live(state).filter(|c| !(c.is_running() && planted(Bug::OpenCheckpointFreed))));
     let replaced = state.replaced_systems();
     let head = state.head.as_ref().map(|h| h.sector);
     let goes = |s: &&RawSector| {

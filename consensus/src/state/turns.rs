@@ -17,6 +17,7 @@ use crate::model::{
     TaskState,
 };
 use crate::parallel;
+use crate::planted::{Bug, planted};
 use crate::work::Work;
 
 /// A device counts as off after this much silence, ms.
@@ -234,7 +235,11 @@ pub fn outlasts_silence(state: &State, lease: &Lease) -> bool {
 /// The commands that end the waiting of a running checkpoint, if only devices that cannot work are left to continue it.
 /// There are none if its waiting holds up nobody.
 pub fn let_go(state: &State, c: &Checkpoint, seen: Seen<'_>) -> Vec<Command> {
-    if parallel::may_stay_open(state, c) { Vec::new() } else { without_absent(state, c, seen) }
+    if parallel::may_stay_open(state, c) && !planted(Bug::SleeperGivenUp) {
+        Vec::new()
+    } else {
+        without_absent(state, c, seen)
+    }
 }
 
 /// True if only devices that cannot work are left to continue a running checkpoint.

@@ -5,6 +5,7 @@ use zoneward_base::ids::{CheckpointId, SourceId};
 use super::checkpoints::{carried, next_seq};
 use super::{Applied, Change, Refusal, Row, devices};
 use crate::model::TaskState;
+use crate::planted::{Bug, planted};
 
 pub fn separate(c: &mut Change<'_>) -> Applied {
     devices::separate(c, &[])?;
@@ -42,7 +43,7 @@ pub fn take_over(c: &mut Change<'_>, id: CheckpointId) -> Applied {
     others.retain(|source| x.tasks.iter().all(|t| t.source != *source));
     x.tasks.extend(others.into_iter().filter_map(|source| carried(&complete, source)));
     x.tasks.sort_by_key(|t| t.source);
-    if let Some(newest) = complete.last().filter(|newest| newest.seq > x.seq) {
+    if let Some(newest) = complete.last().filter(|newest| newest.seq > x.seq && !planted(Bug::OvertakenKeepsNumber)) {
         x.seq = next_seq(c.state)?;
         x.started_ms = x.tasks.iter().map(|t| t.as_of_ms).fold(x.started_ms.max(newest.started_ms), u64::max);
         x.credit_ms = x.credit_ms.max(newest.credit_ms);

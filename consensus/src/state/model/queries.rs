@@ -6,6 +6,7 @@ use super::{
     Checkpoint, CheckpointId, CheckpointKind, CheckpointState, Copy, LayerId, Lease, NodeId, SectorId, Source,
     SourceId, Standing, State, Target, TargetId, Task, TaskState,
 };
+use crate::planted::{Bug, planted};
 use crate::policy::Maintenance;
 use crate::work::Work;
 
@@ -148,7 +149,8 @@ impl State {
 
     /// Whether a node is able to read a source.
     pub fn can_read(&self, node: NodeId, source: &Source) -> bool {
-        (source.nodes.is_empty() || source.nodes.contains(&node)) && self.has_place(node, source)
+        (source.nodes.is_empty() || source.nodes.contains(&node) || planted(Bug::ReadsAnySource))
+            && self.has_place(node, source)
     }
 
     /// Whether a node should try to read a source for a checkpoint. A node that just failed leaves it to the others,

@@ -1,0 +1,42 @@
+//! Begins backups as `backup` and the leader do, by the product's rules in `parallel` and `turns`.
+
+use std::time::Duration;
+
+use zoneward_base::ids::{CheckpointId, SourceId};
+
+use super::voice::Voice;
+use crate::command::Command;
+use crate::decide::Facts;
+use crate::model::CheckpointKind;
+use crate::parallel;
+use crate::turns::{self, Fit, Following, OFF_MS};
+
+/// Asks for a backup of these sources.
+pub async fn ask(voice: Voice, sources: Vec<SourceId>, kind: CheckpointKind) {
+    let separate = Command::SeparateBackups {};
+    if voice.may_propose(&separate) && parallel::is_needed(&voice.state(), &sources, Some(voice.me())) {
+        let _ = voice.insist(&separate).await;
+    }
+    let there: Vec<_> = voice.state().nodes.keys().copied().filter(|id| voice.net.answers(voice.me(), *id)).collect();
+    let seen = |id| if id == voice.me() || there.contains(&id) { Fit::Able } else { Fit::Off };
+    let openings = parallel::openings(&voice.state(), &sources, voice.me(), &seen);
+    for opening in openings {
+        let checkpoint = CheckpointId(voice.fresh());
+        for command in [opening.open(checkpoint, kind, false)].into_iter().chain(opening.commands(checkpoint)) {
+            if voice.insist(&command).await.is_err() {
+                break;
+            }
+        }
+    }
+}
+
+/// The leader's commands that end a wait for an absent device, or begin what was put off.
+pub fn due(voice: &Voice, facts: &Facts) -> Vec<Command> {
+    let state = voice.state();
+    let seen = |ms| move |id| if facts.silent_for(id) > Duration::from_millis(ms) { Fit::Off } else { Fit::Able };
+    let let_go = |c| turns::let_go(&state, c, &seen(turns::patience_ms(&state, c)));
+    let next = turns::following(&state, &seen(OFF_MS), true).map(|Following { sources, kind, allow_empty }| {
+        Command::OpenCheckpoint { checkpoint: CheckpointId(voice.fresh()), checkpoint_kind: kind, sources, allow_empty }
+    });
+    state.running_all().into_iter().flat_map(let_go).chain(next).collect()
+}
