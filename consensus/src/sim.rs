@@ -209,10 +209,10 @@ pub fn planted(bug: Bug) -> Option<Caught> {
 /// The seed to begin with. For a mistake that rarely shows, one that is known to show it.
 fn first_seed(bug: Bug) -> u64 {
     match bug {
-        Bug::RemovedClaims => 54,
-        Bug::WipedReturns => 2,
-        Bug::ReportUnfenced => 30,
-        Bug::VoteForgotten | Bug::LeaseUnchecked => 1,
+        Bug::RemovedClaims => 56,
+        Bug::WipedReturns => 4,
+        Bug::ReportUnfenced => 45,
+        Bug::VoteForgotten | Bug::LeaseUnchecked => 2,
         Bug::MuteWhileWriting | Bug::SlowVotesDropped => 11,
         Bug::SleepersPromoted => 15,
         _ => 0,

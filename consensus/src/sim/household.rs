@@ -9,7 +9,7 @@ use crate::model::{CheckpointKind, State};
 
 /// The time in which a device that is awake must get on with its backup.
 const MOVES: Duration = Duration::from_secs(60);
-/// Seconds of sleep after the others' backups. A silent device keeps its lease for 300.
+/// Seconds of sleep after the others' backups. A silent device keeps its lease for 300. Short runs cut the sleep.
 const SLEEPS: [u64; 8] = [0, 0, 30, 30, 330, 330, 330, 7_200];
 
 impl World {
@@ -38,7 +38,8 @@ impl World {
         }
         // Forgetting and pruning must leave the open checkpoint whole.
         self.tidy();
-        self.watch(Duration::from_secs(SLEEPS[net.roll(8) as usize]), |_| false).await;
+        let longest = if self.plan.minutes < 10 { self.plan.minutes * 60 } else { u64::MAX };
+        self.watch(Duration::from_secs(SLEEPS[net.roll(8) as usize].min(longest)), |_| false).await;
         self.start(sleeper).await;
         let made = |world: &Self| world.newest().checkpoints.get(&checkpoint).is_some_and(|c| c.is_complete());
         if !self.watch(MOVES, made).await {

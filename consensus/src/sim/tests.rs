@@ -2,11 +2,11 @@
 
 use super::*;
 
-/// Runs ten seeds of five minutes each.
+/// Runs eleven seeds of five minutes each. The last one loses a disk, which is rare.
 #[test]
 fn zones_keep_all_invariants_under_faults() {
     let mut total = Report::default();
-    for seed in 0..SEEDS {
+    for seed in (0..SEEDS).chain([18]) {
         let report = simulate(Plan { minutes: 5, ..Plan::of(seed) });
         assert_eq!(report.broken, None, "chaos-tests simulate --minutes 5 --seed {seed}");
         total.add(&report);
@@ -141,7 +141,7 @@ fn found_by(bug: Bug) -> &'static [&'static str] {
         Bug::OvertakenKeepsNumber => &["S2"],
         Bug::WaitsForSleeper | Bug::SleeperGivenUp => &["L5"],
         Bug::OpenCheckpointFreed => &["D6"],
-        Bug::SealedForgotten => &["C4"],
+        Bug::SealedForgotten => &["C4", "S2"],
         Bug::OpenHandedOn => &["D5", "C3", "C4"],
     }
 }
