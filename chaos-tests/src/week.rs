@@ -185,9 +185,9 @@ impl Week {
                 laptop.boot()?;
                 "the laptop wakes up ten years ahead; in the evening it leaves for two days"
             }
-            ("Thursday", 17) => {
+            ("Thursday", 12) => {
                 self.add("study", 1, self.plan.first_bytes())?;
-                // Setting it up ends with its first backup. That lasts beyond the disk's move, into Friday night.
+                // Setting it up ends with its first backup. The disk moves in the middle of that.
                 self.computers.last().context("no computer")?.leave_running(&["--quiet", "backup", FILES])?;
                 "a computer joins that has a long first backup"
             }
