@@ -14,21 +14,12 @@ use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
 use super::changes::commit;
-use super::views::CheckpointView;
 use super::writes::{NewCheckpoint, free, say};
 use super::{Api, Problem};
 
-/// The checkpoint of the device that was asked. If that has none, the first of another device.
-#[derive(Serialize, ToSchema)]
-pub struct BegunView {
-    #[serde(flatten)]
-    pub checkpoint: CheckpointView,
-    /// The checkpoints of other devices that began with it.
-    pub with: Vec<CompanionView>,
-}
-
 /// A checkpoint that the same request began.
-#[derive(Serialize, ToSchema)]
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Companion)]
 pub struct CompanionView {
     pub id: String,
     /// The number may still rise when the checkpoint is stored. The id stays.

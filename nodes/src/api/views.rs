@@ -392,6 +392,9 @@ pub struct CheckpointView {
     pub refused: Vec<RefusedView>,
     /// Sources that were asked for and follow by themselves: their device comes next (1631), or was away (1630).
     pub waiting: Vec<RefusedView>,
+    /// Only in the answer that begins it: the checkpoints of other devices that began with it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub with: Option<Vec<super::backups::CompanionView>>,
     /// The reasons why it, or a source under `waiting`, does not go on now. Empty while it moves, and when all is done.
     pub waits_for: Vec<WaitView>,
 }
@@ -435,6 +438,7 @@ impl CheckpointView {
             sources: c.tasks.iter().map(task).collect(),
             refused: refused(false),
             waiting: refused(true),
+            with: None,
             waits_for: waits::of(api, state, c).await?,
         })
     }

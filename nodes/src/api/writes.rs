@@ -21,7 +21,7 @@ use zoneward_consensus::names;
 use zoneward_consensus::turns::{self, OFF_MS};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
-use super::backups::{self, BegunView};
+use super::backups;
 use super::changes::{Before, Once, ask_zone, commit};
 use super::names::{on_this_device, unescaped};
 use super::reads::id;
@@ -164,7 +164,7 @@ pub(super) async fn change(
 /// Makes a backup now. The answer comes at once; the checkpoint shows how far it is.
 #[utoipa::path(tag = "checkpoints", security(("token" = ["backup:run"])), request_body = NewCheckpoint,
     params(("Idempotency-Key" = Option<String>, Header, description = "The same request sent again with the same key makes nothing new")),
-    responses((status = 202, body = BegunView, description = "Begun; Location names it", headers(("Location" = String)))))]
+    responses((status = 202, body = CheckpointView, description = "Begun; Location names it", headers(("Location" = String)))))]
 #[post("/api/v1/checkpoints")]
 pub async fn make_checkpoint(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewCheckpoint>) -> HttpResult {
     let once = Once::of(&req, &*body)?;
@@ -181,7 +181,7 @@ pub async fn make_checkpoint(api: web::Data<Api>, req: HttpRequest, body: web::J
     }
     let c = state.checkpoints.get(&made).ok_or_else(|| Problem::internal("the checkpoint is gone"))?;
     let checkpoint = CheckpointView::of(&api, &state, c, true).await?;
-    let view = BegunView { checkpoint, with: backups::companions(&state, made) };
+    let view = CheckpointView { with: Some(backups::companions(&state, made)), ..checkpoint };
     let location = Some(format!("/api/v1/checkpoints/{made}"));
     let digest = edit_check::of_checkpoint(c);
     reply::with_status(&req, StatusCode::ACCEPTED, state.revision, Some(&digest), &view, location)
