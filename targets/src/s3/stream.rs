@@ -21,7 +21,7 @@ pub(super) fn open(reader: &S3Reader, range: Range<u64>) -> Result<RangeStream, 
     let headers = asked.into_iter().map(|value| (header::RANGE, value)).collect();
     let knock = Knock { method: Method::GET, rest, headers, body: Bytes::new(), answer_max: range.end - range.start };
     let ask = client.door.signed(&knock).map_err(|e| of_wire(op, &what, &e))?;
-    let open = run(&client, op, &what, |c| async move { Ok(c.door.wire.open_range(ask, range).await) })?;
+    let open = run(&client, op, &what, |c| async move { Ok(c.door.wire.open_range(ask).await) })?;
     let open = Arc::new(tokio::sync::Mutex::new(open.map_err(|e| of_wire(op, &what, &e))?));
     Ok(Box::new(move |len| {
         let open = open.clone();

@@ -3,13 +3,12 @@
 //! Nothing is repeated here, and no redirection is followed. After any failure the caller reads the rest with ordinary
 //! requests, which do both.
 
-use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
-use http::{StatusCode, header};
+use http::StatusCode;
 
-use super::{Ask, Wire, WireError, reasons, request_ms};
+use super::{Ask, Wire, WireError, is_range, reasons, request_ms};
 
 /// The rest of an answer. Dropping it closes the connection.
 pub(crate) struct OpenRange {
@@ -23,15 +22,14 @@ async fn in_time<T>(bytes: usize, work: impl Future<Output = Result<T, WireError
 }
 
 impl Wire {
-    /// Sends a request for `range`. The answer must name exactly this range.
-    pub async fn open_range(&self, ask: Ask, range: Range<u64>) -> Result<OpenRange, WireError> {
-        let sent = self.client.get(ask.url).headers(ask.headers).send();
+    /// Sends a request for a range. The answer must name exactly this range.
+    pub async fn open_range(&self, ask: Ask) -> Result<OpenRange, WireError> {
+        let sent = self.client.get(ask.url).headers(ask.headers.clone()).send();
         let response = in_time(0, async { sent.await.map_err(|e| WireError::Unreachable(reasons(&e))) }).await?;
         if response.status() != StatusCode::PARTIAL_CONTENT {
             return Err(WireError::status(response.status(), String::new()));
         }
-        let wanted = format!("bytes {}-{}/", range.start, range.end - 1);
-        if !response.headers().get(header::CONTENT_RANGE).is_some_and(|v| v.as_bytes().starts_with(wanted.as_bytes())) {
+        if !is_range(&ask.headers, response.headers()) {
             return Err(WireError::Nonsense("it sends another range".to_owned()));
         }
         Ok(OpenRange { response, received: Bytes::new() })
