@@ -43,7 +43,7 @@ pub struct Stay {
     _shown: Display,
     stop: Arc<AtomicBool>,
     still_since: Instant,
-    seen: Option<(Vec<String>, usize, usize)>,
+    seen: Option<(Vec<String>, usize, usize, Option<u64>)>,
     /// The checkpoint that only waits for devices that are away, and since when.
     away: Option<(CheckpointId, Instant)>,
 }
@@ -134,7 +134,9 @@ impl Stay {
             !matches!(w, Work::Audit { .. }) && (scope.has(w) || w.target().is_some_and(|t| lacking.contains(&t)))
         };
         let stored = state.copies.values().filter(|c| c.is_stored() && scope.has_sector(c.sector)).count();
-        let now = Some((left.clone(), state.sectors.keys().filter(|id| scope.has_sector(**id)).count(), stored));
+        // The time in which the daemon was away is no standstill.
+        let start = status.reports.get(&status.node).map(|r| r.incarnation);
+        let now = Some((left.clone(), state.sectors.keys().filter(|id| scope.has_sector(**id)).count(), stored, start));
         let asleep =
             |l: &Lease| fit_of(state, &status.reports, l.node, SILENT_MS) == Fit::Off && outlasts_silence(state, l);
         if self.seen != now || state.leases.values().any(|l| l.work.iter().any(works) && !asleep(l)) {
