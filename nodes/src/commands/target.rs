@@ -3,7 +3,7 @@
 pub(super) mod code;
 mod ls;
 mod place;
-mod probe;
+pub(super) mod probe;
 pub(super) mod serve;
 pub(super) mod token;
 

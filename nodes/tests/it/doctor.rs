@@ -115,6 +115,7 @@ fn targets_are_really_written_and_the_bundle_holds_nothing_that_was_planted() {
         (passed(&checks), &find(&checks, "target-fails").unwrap()["subject"]["name"]),
         (2, &json!("planted-cloud"))
     );
+    assert!(b.expect(7, &["target", "test", "planted-cloud", "--size", "1MiB"]).contains("writes    FAILED"));
     s3.mend();
 
     let _up = daemon(&b);

@@ -12,15 +12,15 @@ use zoneward_actors::mounts::{mount_of, mounts};
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{self, Source};
 use zoneward_consensus::reading::SnapshotKind;
-use zoneward_sectors::ids::{CopyId, ZoneAlias};
-use zoneward_targets::{ObjectName, Target, TargetError};
+use zoneward_targets::ObjectName;
 
+use crate::commands::target::probe::takes_bytes;
 use crate::troubles::{Kind, Severity, Subject, Trouble};
 use crate::words::next::path_text;
 
 /// The time for all probes together.
 const LIMIT: Duration = Duration::from_secs(60);
-/// Bytes that are written to a target, and the most that are read.
+/// The most bytes that are read from a target.
 const LEN: usize = 64 << 10;
 
 /// A probe under way, and the trouble to report if it never ends.
@@ -69,21 +69,12 @@ fn target(zone: &Zone, t: &model::Target) -> Option<Probe> {
             Some((alias, copy, len)) => open.read_at(alias, copy, 0, &mut vec![0; len]),
             None => open.get_object(alias, ObjectName::OwnerKey, LEN as u64).map(drop),
         };
-        match read.and_then(|()| if takes_writes { write(&*open, alias) } else { Ok(true) }) {
+        match read.and_then(|()| if takes_writes { takes_bytes(&*open, alias) } else { Ok(true) }) {
             Ok(true) => None,
             Ok(false) => Some(fails(None, "it did not keep what was written".into())),
             Err(e) => Some(fails(Some(crate::translate::from_target(&e).code.into()), chain(&e))),
         }
     }))
-}
-
-/// Begins a sector and discards it. Returns whether the bytes arrived: a writer sends so few only when it is dropped.
-fn write(target: &dyn Target, alias: ZoneAlias) -> Result<bool, TargetError> {
-    let copy = CopyId::random();
-    let written = target.open(alias, copy).and_then(|sector| sector.write_at(0, &vec![0x5a; LEN]));
-    let arrived = written.and_then(|()| Ok(!target.capabilities().resume || target.open(alias, copy)?.offset() > 0));
-    let discarded = target.discard_incoming(alias, copy);
-    arrived.and_then(|arrived| discarded.map(|()| arrived))
 }
 
 /// `None` if this device does not read the source.

@@ -6,8 +6,8 @@ use std::time::Instant;
 use zoneward_actors::log::chain;
 use zoneward_actors::zone::Zone;
 use zoneward_sectors::crypto::fill_random;
-use zoneward_sectors::ids::CopyId;
-use zoneward_targets::{Target, TargetError};
+use zoneward_sectors::ids::{CopyId, ZoneAlias};
+use zoneward_targets::{Op, Target, TargetError};
 
 use super::find_target;
 use crate::errors::{Failure, exit, table};
@@ -16,6 +16,8 @@ use crate::units::bytes;
 
 /// Bytes of one write and one read.
 const PIECE: usize = 1 << 20;
+/// Bytes that show whether a target takes any.
+const SAMPLE: usize = 64 << 10;
 
 /// One thing that was tried.
 struct Tried {
@@ -81,8 +83,17 @@ fn rate(len: u64, begun: Instant) -> String {
     format!("{} in {seconds:.2} s: {}/s", bytes(len), bytes((len as f64 / seconds) as u64))
 }
 
+/// Begins a sector and discards it. Returns whether the bytes arrived: a writer sends so few only when it is dropped.
+pub fn takes_bytes(target: &dyn Target, alias: ZoneAlias) -> Result<bool, TargetError> {
+    let copy = CopyId::random();
+    let written = target.open(alias, copy).and_then(|sector| sector.write_at(0, &vec![0x5a; SAMPLE]));
+    let arrived = written.and_then(|()| Ok(!target.capabilities().resume || target.open(alias, copy)?.offset() > 0));
+    let discarded = target.discard_incoming(alias, copy);
+    arrived.and_then(|arrived| discarded.map(|()| arrived))
+}
+
 /// Writes noise as a sector that is never sealed, goes on with it once, and throws it away.
-fn write(target: &Arc<dyn Target>, alias: zoneward_sectors::ids::ZoneAlias, size: u64) -> Result<String, TargetError> {
+fn write(target: &Arc<dyn Target>, alias: ZoneAlias, size: u64) -> Result<String, TargetError> {
     let (copy, begun) = (CopyId::random(), Instant::now());
     let mut piece = vec![0u8; PIECE];
     fill_random(&mut piece);
@@ -105,16 +116,17 @@ fn write(target: &Arc<dyn Target>, alias: zoneward_sectors::ids::ZoneAlias, size
         Ok(rate(size, begun))
     })();
     let cleared = target.discard_incoming(alias, copy);
-    done.and_then(|text| cleared.map(|()| text))
+    let text = done.and_then(|text| cleared.map(|()| text))?;
+    // Writes overlap, so the last ones can fail without a word.
+    if !takes_bytes(&**target, alias)? {
+        let source = std::io::Error::other("the bytes that were sent did not arrive");
+        return Err(TargetError::Denied { op: Op::Write, what: "a test sector".into(), source });
+    }
+    Ok(text)
 }
 
 /// Reads the beginning of a sector.
-fn read(
-    target: &Arc<dyn Target>,
-    alias: zoneward_sectors::ids::ZoneAlias,
-    copy: CopyId,
-    size: u64,
-) -> Result<String, TargetError> {
+fn read(target: &Arc<dyn Target>, alias: ZoneAlias, copy: CopyId, size: u64) -> Result<String, TargetError> {
     let (reader, begun) = (target.reader(alias, copy)?, Instant::now());
     let (len, mut at, mut piece) = (reader.len().min(size), 0, vec![0u8; PIECE]);
     while at < len {
