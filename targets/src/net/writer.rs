@@ -213,7 +213,7 @@ impl PartWriter {
     /// Sends the short last part beside those that are still on their way. It stays here too, in case the seal fails.
     fn send_last(&self, len: u64) -> Result<(), TargetError> {
         let (state, index) = (self.shared.lock(), len / PART_LEN);
-        let complete = state.upload.is_some() && !state.failed && state.end == len && state.open.len() == 1;
+        let complete = state.upload.is_some() && !state.failed && state.end == len;
         let last = state.open.get(&index).filter(|last| complete && last.whole().is_some());
         let last = last.map(|last| Bytes::copy_from_slice(&last.buf));
         drop(state);

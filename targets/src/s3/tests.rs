@@ -340,3 +340,15 @@ fn writes_far_apart_are_refused_instead_of_held_in_memory() {
     assert!(matches!(err(writer.seal(1)), TargetError::Poisoned { .. }));
     assert!(server.files().iter().all(|f| f.starts_with(server.dir.path().join(BUCKET))));
 }
+
+#[test]
+fn a_repeated_write_into_a_part_in_flight_does_not_cost_the_last_part() {
+    let server = Server::start();
+    let (_, target) = made(&server);
+    let (alias, copy, data) = (ZoneAlias::random(), CopyId::random(), bytes(9, PART_LEN as usize + 100));
+    let writer = target.open(alias, copy).unwrap();
+    writer.write_at(0, &data).unwrap();
+    writer.write_at(0, &data[..10]).unwrap();
+    writer.seal(data.len() as u64).unwrap();
+    assert!(read(&target, alias, copy) == data);
+}
