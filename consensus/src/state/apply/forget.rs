@@ -144,6 +144,10 @@ pub(super) fn collect(c: &mut Change<'_>, stored: CheckpointId) {
     if c.state.rewriting().is_some() {
         return;
     }
+    // A rollback may be reading a checkpoint whose grace ends meanwhile.
+    if c.state.is_parallel() && c.state.in_maintenance().next().is_some() {
+        return;
+    }
     for id in retention_rules::over(c.state) {
         c.state.checkpoints.remove(&id);
         c.rows.insert(Row::Checkpoint(id));

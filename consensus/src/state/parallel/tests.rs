@@ -156,6 +156,23 @@ fn a_rollback_excludes_only_backups_of_its_own_device() {
 }
 
 #[test]
+fn backups_of_other_devices_free_nothing_during_a_rollback() {
+    let mut state = parallel();
+    for id in [1, 2] {
+        begin(&mut state, id, 1, true);
+        end(&mut state, id, 1);
+    }
+    forget_older(&mut state);
+    for (id, rolls_back) in [(3, true), (4, false)] {
+        s::all_done(&mut state, &[Command::SetMaintenance { reason: rolls_back.then(|| "a rollback".to_owned()) }]);
+        begin(&mut state, id, 2, true);
+        end(&mut state, id, 2);
+        assert_eq!(state.checkpoints.contains_key(&s::checkpoint(1)), rolls_back);
+        assert_eq!(state.sectors.contains_key(&s::sector(1)), rolls_back);
+    }
+}
+
+#[test]
 fn forgetting_and_pruning_free_room_beside_an_open_checkpoint() {
     let mut state = parallel();
     for (id, source) in [(1, 1), (2, 2)] {
