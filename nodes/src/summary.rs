@@ -35,6 +35,8 @@ pub struct Waiting {
     pub device: Option<NodeId>,
     pub name: String,
     pub how: How,
+    /// The number of an earlier, unfinished checkpoint of these sources. The zone then does not remember the request.
+    pub behind: Option<u64>,
     pub paths: Vec<String>,
     /// The paths, with their devices if several have them.
     pub names: Vec<String>,
@@ -43,18 +45,35 @@ pub struct Waiting {
 impl Waiting {
     /// Adds a source to those that wait for the same.
     pub fn add(all: &mut Vec<Self>, state: &State, device: Option<NodeId>, how: How, source: &Source) {
+        Self::add_behind(all, state, device, how, source, None);
+    }
+
+    /// Like [`Self::add`], for a source that an earlier checkpoint may still hold.
+    pub fn add_behind(
+        all: &mut Vec<Self>,
+        state: &State,
+        device: Option<NodeId>,
+        how: How,
+        source: &Source,
+        behind: Option<u64>,
+    ) {
         let (path, full) = (show_path(&source.path), show_path(&state.full_name(source)));
-        if let Some(w) = all.iter_mut().find(|w| w.device == device && w.how == how) {
+        if let Some(w) = all.iter_mut().find(|w| w.device == device && w.how == how && w.behind == behind) {
             w.names.push(full);
             return w.paths.push(path);
         }
         let name = device.and_then(|id| state.nodes.get(&id)).map_or_else(String::new, |n| n.name.clone());
-        all.push(Self { device, name, how, paths: vec![path], names: vec![full] });
+        all.push(Self { device, name, how, behind, paths: vec![path], names: vec![full] });
     }
 
     /// For whom, and until when.
     pub fn text(&self) -> String {
         let (name, said) = (&self.name, self.how.text(&self.name));
+        if let Some(seq) = self.behind.filter(|_| self.how != How::Nobody) {
+            return format!(
+                "{said}: its checkpoint {seq} is unfinished, so this request is not remembered. Repeat it after that one ends"
+            );
+        }
         match self.how {
             How::Off => format!("{said}: backed up when it is back"),
             How::NoTarget => format!("{said}: backed up when it does"),
@@ -71,7 +90,7 @@ impl Waiting {
 
     fn json(&self) -> serde_json::Value {
         let name = self.device.map(|_| &self.name);
-        serde_json::json!({"device": name, "id": self.device, "why": self.how.word(), "sources": self.paths})
+        serde_json::json!({"device": name, "id": self.device, "why": self.how.word(), "sources": self.paths, "behind": self.behind})
     }
 }
 

@@ -36,6 +36,8 @@ pub(super) const WAS_IT_EVER: &str =
     "zoneward versions PATH shows which checkpoints hold it; zoneward find PATTERN looks in all checkpoints";
 /// The hint of `find` counts this many names at most.
 const HINT_MAX: usize = 100;
+/// Times that are this close count as one date: they may come from the clocks of two devices.
+const SAME_DATE_MS: u64 = 60_000;
 
 fn kind_name(kind: Kind) -> &'static str {
     match kind {
@@ -71,6 +73,11 @@ fn checkpoint_json(zone: &Zone, c: &Checkpoint) -> serde_json::Value {
     })
 }
 
+/// True if a source's content is older than its checkpoint's date. That date moves up when a checkpoint is overtaken.
+fn has_own_date(state: TaskState, as_of_ms: u64, started_ms: u64) -> bool {
+    state == TaskState::Carried || started_ms.saturating_sub(as_of_ms) > SAME_DATE_MS
+}
+
 pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Failure> {
     let zone = to_look(g)?;
     let mut all = zone.state().complete();
@@ -104,7 +111,7 @@ pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Fai
         out.answer(format!("{head}{kind}{tags}{gone}{note}"));
         for t in &c.tasks {
             let Some(s) = zone.state().source_ever(t.source) else { continue };
-            let as_of = if t.state == TaskState::Carried {
+            let as_of = if has_own_date(t.state, t.as_of_ms, c.started_ms) {
                 format!("  as of {}", local_time(t.as_of_ms))
             } else {
                 String::new()
@@ -325,4 +332,19 @@ pub fn cat(g: &Global, a: &CatArgs) -> Result<i32, Failure> {
 
 fn blake3_of(zone: &Zone, data: &[u8]) -> [u8; 32] {
     zoneward_sectors::crypto::keyed_fingerprint(zone.keys().fingerprint_key(), data)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_source_read_before_the_date_of_its_checkpoint_shows_its_own() {
+        let day = 86_400_000;
+        assert!(has_own_date(TaskState::Done, day, 3 * day));
+        assert!(has_own_date(TaskState::Carried, day, day));
+        for as_of_ms in [day - 1000, day, 2 * day] {
+            assert!(!has_own_date(TaskState::Done, as_of_ms, day));
+        }
+    }
 }

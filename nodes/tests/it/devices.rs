@@ -99,6 +99,10 @@ fn a_backup_stops_waiting_for_a_device_that_dies_at_work() {
     let made = zone.json(2, &["backup"]);
     assert_eq!((made["complete"].as_bool(), waiting(&made)), (Some(true), vec![("laptop", "off")]), "{made}");
     holds(&zone, 2, &desktop.join("new")).unwrap();
+    // Only its open checkpoint will go on, so no new backup is promised.
+    assert!(made["waiting"][0]["behind"].is_u64(), "{made}");
+    let said = zone.ok(2, &["backup", "--full"]);
+    assert!(said.contains("this request is not remembered") && !said.contains("when it is back"), "{said}");
     let asked = asks.wait_with_output();
     assert!(asked.status.success() && text(&asked).contains("laptop"), "{}", text(&asked));
     fs::write(&may, "").unwrap();
@@ -260,4 +264,17 @@ fn the_finished_sources_of_a_dead_device_are_stored_when_it_is_given_up() {
     assert_eq!(stored(&zone, 0, &early), None, "its checkpoint stays open");
     zone.ok(0, &["node", "remove", "laptop", "--yes"]);
     until("its checkpoint is closed", || holds(&zone, 0, &early));
+}
+
+#[test]
+fn a_daemon_sweeps_its_indexes_without_a_command() {
+    let mut zone = Zone::new();
+    zone.kill(0);
+    let catalogs = zone.home(0).join("catalogs");
+    fs::create_dir_all(&catalogs).unwrap();
+    // Only the sweep deletes an index that names no layer.
+    let index = catalogs.join("stale.idx");
+    fs::write(&index, "names").unwrap();
+    zone.start(0);
+    until("the index is gone", || (!index.exists()).then_some(()));
 }

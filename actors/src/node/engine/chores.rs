@@ -17,6 +17,10 @@ use crate::zone::failure_log;
 /// The pause between two rounds.
 const PAUSE: Duration = Duration::from_secs(3);
 
+const SWEEP: &str = "delete old indexes of file names";
+/// The pause between two sweeps, ms. Each one lists all local catalogs.
+const SWEEP_MS: u64 = 5 * 60_000;
+
 type Run = fn(&Arc<Node>) -> Result<(), ZoneError>;
 
 struct Chore {
@@ -26,7 +30,7 @@ struct Chore {
 }
 
 /// One round, in order. The other nodes come first: the zone's time is unknown until they answer, and a target may be slow.
-const ROUND: [Chore; 13] = [
+const ROUND: [Chore; 14] = [
     each_round("hear the other nodes", |node| infallible(node, Node::hear_others)),
     each_round("measure the machine's load", |node| infallible(node, Node::look_around)),
     each_round("look at the targets", |node| infallible(node, Node::look_at_targets)),
@@ -40,6 +44,11 @@ const ROUND: [Chore; 13] = [
     each_round("keep the owner's key file", keyfile::step),
     each_round("check this node's membership", |node| infallible(node, Node::look_for_removal)),
     each_round("tidy the spool", |node| node.tidy_spool()),
+    Chore {
+        name: SWEEP,
+        is_due: |node| node.chores.is_due(SWEEP, SWEEP_MS, now_ms()),
+        run: |node| infallible(node, sweep_indexes),
+    },
 ];
 
 const fn each_round(name: &'static str, run: Run) -> Chore {
@@ -49,6 +58,13 @@ const fn each_round(name: &'static str, run: Run) -> Chore {
 fn infallible(node: &Node, run: fn(&Node)) -> Result<(), ZoneError> {
     run(node);
     Ok(())
+}
+
+/// Another device may have made a source write-only. Its names must go even if nobody runs a command here.
+fn sweep_indexes(node: &Node) {
+    if let Some(parts) = &node.parts {
+        crate::history::sweep(&parts.home, &node.cluster.view());
+    }
 }
 
 /// The last run of one chore.
@@ -71,6 +87,11 @@ pub struct ChoreBoard(Mutex<Vec<ChoreReport>>);
 impl ChoreBoard {
     pub fn report(&self) -> Vec<ChoreReport> {
         lock(&self.0).clone()
+    }
+
+    /// True unless the chore ran within `pause_ms` of `at_ms`. A clock that was set far back does not hold it up.
+    fn is_due(&self, name: &str, pause_ms: u64, at_ms: u64) -> bool {
+        !lock(&self.0).iter().any(|r| r.name == name && r.last_run_ms.abs_diff(at_ms) < pause_ms)
     }
 
     fn record(&self, name: &'static str, last_run_ms: u64, error: Option<&ZoneError>) {
@@ -146,6 +167,15 @@ mod tests {
             let last_error = error.map(|e| e.to_string());
             assert_eq!(board.report(), [ChoreReport { name: "tidy".into(), last_run_ms, last_error, failing }]);
         }
+    }
+
+    #[test]
+    fn an_occasional_chore_is_due_at_first_after_its_pause_and_after_a_clock_jump() {
+        let board = ChoreBoard::default();
+        board.record("tidy", 1000, None);
+        assert!(board.is_due(SWEEP, 100, 1000));
+        board.record(SWEEP, 1000, None);
+        assert_eq!([1000, 1099, 1100, 5].map(|at_ms| board.is_due(SWEEP, 100, at_ms)), [false, false, true, true]);
     }
 
     #[test]

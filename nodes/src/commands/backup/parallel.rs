@@ -69,7 +69,11 @@ pub fn follow(
                     Waiting::add(&mut followed.waiting, state, state.readers(source).next(), How::Busy, source);
                 }
                 Stands::Free => free = true,
-                Stands::Waits(device, how) => Waiting::add(&mut followed.waiting, state, device, how, source),
+                Stands::Waits(device, how) => {
+                    // No checkpoint records the request for a source that an earlier one still reads.
+                    let behind = state.reading(source.id).filter(|_| !begun.contains_key(&source.id)).map(|c| c.seq);
+                    Waiting::add_behind(&mut followed.waiting, state, device, how, source, behind);
+                }
             }
         }
         if free {
