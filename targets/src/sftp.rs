@@ -5,6 +5,7 @@
 //! a seal, a server may find the sector in `incoming/` again, whole, and the zone seals it once more.
 
 mod folder;
+mod gaps;
 mod handles;
 mod hostkey;
 mod incoming;

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex};
 
 use super::folder::{RemoteFolder, file_len};
+use super::gaps::{self, Written};
 use super::handles::Handles;
 use super::line::{give_up, lock};
 use super::packet::{NO_SUCH_FILE, SftpError};
@@ -23,6 +24,7 @@ use crate::target::Incoming;
 const CHUNK_LEN: usize = 512 << 10;
 /// Bytes in flight for each session: its window, and enough to refill it.
 pub(super) const IN_FLIGHT: u64 = SSH_WINDOW * 3 / 2;
+const LOST: &str = "it lost bytes that it had acknowledged";
 
 pub(super) struct SftpIncoming {
     place: Arc<RemoteFolder>,
@@ -47,6 +49,12 @@ struct State {
     acknowledged: u64,
     /// Extra sessions may be used.
     spread: bool,
+    /// An extra session was used, so the file did not grow in order.
+    scattered: bool,
+    /// The acknowledged writes of a sector that may be spread.
+    written: Vec<Written>,
+    /// So many of them came before the last break. The seal reads them back.
+    in_doubt: usize,
     /// A write failed: the sector cannot be sealed through this handle.
     failed: bool,
 }
@@ -83,9 +91,13 @@ impl SftpIncoming {
         let opened = place.line.with(op, &what, |s| {
             let there = s.stat(&path);
             place.parents(s, &path).make()?;
-            let begun = file_len(there)?.is_some() && s.can_sync();
+            let begun = file_len(there)?.filter(|_| s.can_sync());
+            if let Some(len) = begun {
+                // The last writer may have died between a refused write and its cut-back.
+                gaps::cut_at_gap(s, &path, len, IN_FLIGHT + CHUNK_LEN as u64)?;
+            }
             let handle = handles.open(s, &path, WRITE | CREATE | if s.can_sync() { 0 } else { TRUNCATE })?;
-            Ok((if begun { s.stat_open(&handle).wait()?.len } else { 0 }, s.can_sync()))
+            Ok((if begun.is_some() { s.stat_open(&handle).wait()?.len } else { 0 }, s.can_sync()))
         });
         let (offset, real_files) = opened.map_err(|e| place.or_full(e))?;
         let state = Mutex::new(State { handles, end: offset, acknowledged: offset, ..State::default() });
@@ -98,9 +110,12 @@ impl SftpIncoming {
         if let Some(handle) = state.handles.get(main) {
             return Ok(handle);
         }
+        if state.scattered {
+            state.in_doubt = state.written.len();
+        }
         let handle = state.handles.open(main, &self.path, WRITE)?;
         if main.stat_open(&handle).wait()?.len < state.acknowledged {
-            return Err(SftpError::Nonsense("it lost bytes that it had acknowledged"));
+            return Err(SftpError::Nonsense(LOST));
         }
         Ok(handle)
     }
@@ -112,7 +127,10 @@ impl SftpIncoming {
             && let Some(extra) = self.place.line.less_busy_than(main)
         {
             match state.handles.open(&extra, &self.path, WRITE) {
-                Ok(handle) => return Ok((extra, handle)),
+                Ok(handle) => {
+                    state.scattered = true;
+                    return Ok((extra, handle));
+                }
                 Err(e) => give_up(&extra, e),
             }
         }
@@ -136,6 +154,9 @@ impl SftpIncoming {
             match wait_all(answers) {
                 Ok(()) => {
                     state.acknowledged = state.acknowledged.max(oldest.offset + oldest.bytes.len() as u64);
+                    if state.spread {
+                        state.written.push(Written::new(oldest.offset, &oldest.bytes));
+                    }
                     state.in_flight.pop_front();
                 }
                 Err(e) if Arc::ptr_eq(&session, main) => return Err(e),
@@ -157,9 +178,7 @@ impl SftpIncoming {
         if !matches!(e, TargetError::Unreachable { .. }) {
             // A write behind the refused one may have succeeded. Nobody may resume behind that gap.
             let cut = line.with(Op::Abandon, &what, |s| match file_len(s.stat(&self.path))? {
-                Some(len) if len > state.acknowledged => {
-                    s.truncate(&self.path, state.acknowledged).wait().or_else(|_| s.remove(&self.path).wait())
-                }
+                Some(len) if len > state.acknowledged => gaps::cut(s, &self.path, state.acknowledged),
                 _ => Ok(()),
             });
             if let Err(error) = cut {
@@ -204,6 +223,10 @@ impl SftpIncoming {
         let written = file_len(written)?.ok_or(SftpError::Status(NO_SUCH_FILE))?;
         if written != len {
             return Ok(Found::Incoming(written));
+        }
+        if !gaps::holds(s, &self.path, &state.written[..state.in_doubt])? {
+            s.remove(&self.path).wait()?;
+            return Err(SftpError::Nonsense(LOST));
         }
         let (renamed, after) = (s.rename_new(&self.path, &to), s.stat(&to));
         let (renamed, mut after) = (renamed.wait(), file_len(after)?);

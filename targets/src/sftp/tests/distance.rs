@@ -1,6 +1,7 @@
 //! What decides the speed on a long line: round trips, bytes in flight, and sessions.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
 use super::*;
@@ -116,4 +117,32 @@ fn a_disk_that_fills_under_writes_in_flight_is_named_and_keeps_a_true_beginning(
     let e = err(writer.write_at(0, &data).and_then(|()| writer.seal(data.len() as u64)));
     assert!(matches!(e, TargetError::Full { .. }), "{e:?}");
     assert!(fs::read(target.place.incoming(Which { alias, copy })).unwrap() == data[..MIB]);
+}
+
+fn make_gap(path: &str, at: usize) {
+    fs::File::options().write(true).open(path).unwrap().write_all_at(&[0; 100], at as u64).unwrap();
+}
+
+#[test]
+fn a_gap_that_several_sessions_left_before_a_break_is_not_sealed() {
+    let Some(server) = Sshd::start() else { return };
+    let ((target, alias, copy), data) = (begin(&server), bytes(24 * MIB));
+    let (line, writer) = (&target.place.line, target.open(alias, copy).unwrap());
+    writer.never_resumed();
+    write_until(&*writer, &data, || line.extra_sessions().iter().any(|s| s.total() > 0));
+    line.break_now();
+    make_gap(&target.place.incoming(Which { alias, copy }), MIB);
+    assert!(err(writer.seal(data.len() as u64)).to_string().contains("lost bytes"));
+    assert_eq!((target.len(alias, copy).unwrap(), target.open(alias, copy).unwrap().offset()), (None, 0));
+}
+
+#[test]
+fn a_writer_resumes_before_the_gap_of_a_refused_write() {
+    let Some(server) = Sshd::start() else { return };
+    let ((target, alias, copy), data) = (begin(&server), vec![7; 5 * MIB]);
+    target.open(alias, copy).unwrap().write_at(0, &data).unwrap();
+    let (path, gap) = (target.place.incoming(Which { alias, copy }), 3 * MIB / 2);
+    make_gap(&path, gap);
+    assert_eq!(target.open(alias, copy).unwrap().offset(), gap as u64);
+    assert!(fs::read(path).unwrap() == data[..gap]);
 }
