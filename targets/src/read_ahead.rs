@@ -2,14 +2,14 @@
 //!
 //! The caller announces the pieces that it will read, in their order. Nothing else is fetched, and nothing beyond a
 //! window ahead of the last read. Neighbouring pieces share a request. A piece that could not be fetched is read by its
-//! caller, who so gets the error of exactly this piece.
+//! caller, who so gets the error of exactly this piece. But a caller that waited for an unreachable target does not wait again.
 
 use std::ops::Range;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
 
-use crate::errors::TargetError;
+use crate::errors::{Op, TargetError};
 use crate::net::Buffers;
 use crate::target::{Access, SectorReader};
 
@@ -62,6 +62,11 @@ enum Content {
     Wanted,
     Coming,
     Here(Bytes),
+    /// The target did not answer while a read waited.
+    Unreachable {
+        what: String,
+        reason: String,
+    },
     /// Used up, skipped or failed.
     Gone,
 }
@@ -116,7 +121,7 @@ impl ReadAhead {
     }
 
     /// Waits for an announced piece. Of two plans that have it, the one that is nearer to it serves it.
-    fn fetched(&self, range: &Range<u64>) -> Option<Bytes> {
+    fn fetched(&self, range: &Range<u64>) -> Option<Result<Bytes, TargetError>> {
         let plans = self.plans.lock().unwrap_or_else(PoisonError::into_inner);
         let offers = plans.iter().filter_map(Weak::upgrade).filter_map(|plan| Some((plan.find(range)?, plan)));
         let ((_, index), plan) = offers.min_by_key(|(place, _)| *place)?;
@@ -136,7 +141,7 @@ impl SectorReader for ReadAhead {
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> Result<(), TargetError> {
         match self.fetched(&(offset..offset.saturating_add(buf.len() as u64))) {
-            Some(bytes) => buf.copy_from_slice(&bytes),
+            Some(bytes) => buf.copy_from_slice(&bytes?),
             None => self.reader.read_at(buf, offset)?,
         }
         Ok(())
@@ -170,7 +175,7 @@ impl Plan {
         (piece.range == *range && piece.reads > 0 && ahead < DISORDER).then_some((ahead, index))
     }
 
-    fn take(&self, index: usize) -> Option<Bytes> {
+    fn take(&self, index: usize) -> Option<Result<Bytes, TargetError>> {
         let mut state = self.state();
         let piece = &mut state.pieces[index];
         piece.reads = piece.reads.checked_sub(1)?;
@@ -183,10 +188,20 @@ impl Plan {
         }
         drop(state);
         self.changed.notify_all();
-        let mut state = self.wait_until(|s| matches!(s.pieces[index].content, Content::Here(_) | Content::Gone));
+        let mut state = self.wait_until(|s| !matches!(s.pieces[index].content, Content::Wanted | Content::Coming));
         let piece = &mut state.pieces[index];
-        let bytes = if let Content::Here(bytes) = &piece.content { Some(bytes.clone()) } else { None };
+        let bytes = match &piece.content {
+            Content::Here(bytes) => Some(Ok(bytes.clone())),
+            Content::Unreachable { what, reason } => {
+                Some(Err(TargetError::Unreachable { op: Op::Read, what: what.clone(), reason: reason.clone() }))
+            }
+            _ => None,
+        };
         piece.waiting -= 1;
+        if piece.waiting == 0 && matches!(bytes, Some(Err(_))) {
+            // A later read asks the target again.
+            piece.content = Content::Gone;
+        }
         piece.free_if_unused();
         bytes
     }
@@ -196,14 +211,20 @@ impl Plan {
         while let Some((run, range)) = self.claim() {
             let streamed = run.len() > BATCH;
             let fetched = if streamed { self.stream(run.clone(), range) } else { self.batch(run.clone(), range) };
-            if let Err(error) = fetched {
+            if let Err(error) = &fetched {
                 tracing::debug!(%error, streamed, "reading ahead failed; smaller requests follow");
             }
             // What a stream did not bring is fetched in batches, and what a batch did not bring is left to its reader.
             let mut state = self.state();
             for index in run {
                 if matches!(state.pieces[index].content, Content::Coming) {
-                    state.pieces[index].content = if streamed { Content::Wanted } else { Content::Gone };
+                    state.pieces[index].content = match &fetched {
+                        _ if streamed => Content::Wanted,
+                        Err(TargetError::Unreachable { what, reason, .. }) if state.pieces[index].waiting > 0 => {
+                            Content::Unreachable { what: what.clone(), reason: reason.clone() }
+                        }
+                        _ => Content::Gone,
+                    };
                     (state.next, state.streams) = (state.next.min(index), false);
                 }
             }

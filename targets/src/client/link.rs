@@ -1,5 +1,6 @@
 //! Connections to one server: pinned TLS 1.3, HTTP/1.1, a few at a time, a deadline for each exchange.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -32,6 +33,9 @@ const THREADS: usize = 2;
 
 /// Pieces of a body that are shorter are copied together.
 const FRAME_LEN_MIN: usize = 16 << 10;
+
+/// A late read goes on while all answers together reach this part of the lowest rate.
+const BUSY_PART: f64 = 0.25;
 
 /// Why there is no answer.
 #[derive(Debug, Clone)]
@@ -183,6 +187,8 @@ struct Inner {
     timing: Timing,
     idle: Mutex<Vec<Sender>>,
     room: Semaphore,
+    /// Bytes of all answers so far.
+    received: AtomicU64,
 }
 
 /// The way to one server.
@@ -198,7 +204,17 @@ impl Link {
         let name = ServerName::try_from(url.host.clone()).map_err(|e| e.to_string());
         let tls = pin.map(|pin| Ok::<_, String>((TlsConnector::from(Arc::new(client(pin)?)), name?))).transpose()?;
         let (idle, room) = (Mutex::default(), Semaphore::new(LINKS_MAX));
-        Ok(Self(Arc::new(Inner { host: url.host.clone(), port: url.port, authority, token, tls, timing, idle, room })))
+        Ok(Self(Arc::new(Inner {
+            host: url.host.clone(),
+            port: url.port,
+            authority,
+            token,
+            tls,
+            timing,
+            idle,
+            room,
+            received: AtomicU64::new(0),
+        })))
     }
 
     pub fn timing(&self) -> Timing {
@@ -231,11 +247,33 @@ impl Link {
         let t = &self.0.timing;
         let bytes = ask.carries.saturating_add(ask.body.len() as u64);
         let time = ask.time.unwrap_or(t.request) + Duration::from_secs(bytes / t.rate_min.max(1));
-        let slow = |_| LinkError::Slow(time);
         let closed = |_| LinkError::Broken("it is closed".into());
         // Waiting for the other exchanges of this process is none of the server's time.
         let _room = self.0.room.acquire().await.map_err(closed)?;
-        tokio::time::timeout(time, self.talk(ask)).await.map_err(slow)?
+        let talk = self.talk(ask);
+        tokio::select! {
+            biased;
+            done = talk => done,
+            waited = self.deadline(time, ask.method == Method::GET && ask.carries > 0) => Err(LinkError::Slow(waited)),
+        }
+    }
+
+    /// Waits until an exchange is overdue, and returns how long that took. Reads share the line, so each may take the time
+    /// of all connections while bytes keep coming.
+    async fn deadline(&self, time: Duration, is_read: bool) -> Duration {
+        let (t, received) = (&self.0.timing, || self.0.received.load(Ordering::Relaxed));
+        let (step, most) = (t.request.min(time), if is_read { time * LINKS_MAX as u32 } else { time });
+        let least = (t.rate_min as f64 * step.as_secs_f64() * BUSY_PART) as u64;
+        let mut waited = time - step;
+        tokio::time::sleep(waited).await;
+        loop {
+            let before = received();
+            tokio::time::sleep(step).await;
+            waited += step;
+            if waited >= most || received() - before <= least {
+                return waited;
+            }
+        }
     }
 
     async fn talk(&self, ask: &Ask) -> Result<Got, LinkError> {
@@ -252,7 +290,7 @@ impl Link {
             answer => answer,
         };
         let (head, body) = answer.map_err(|e| broken(&e))?.into_parts();
-        let frames = collect(body, ask.limit).await?;
+        let frames = collect(body, ask.limit, &self.0.received).await?;
         let mut idle = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner);
         if idle.len() < LINKS_MAX && !sender.is_closed() {
             idle.push(sender);
@@ -319,11 +357,12 @@ fn broken(e: &hyper::Error) -> LinkError {
 
 /// A body of at most `limit` bytes. Short pieces are gathered: each costs its place in the list and the buffer that it
 /// lies in, so a body sent byte by byte would take many times its length.
-async fn collect(mut body: Body, limit: u64) -> Result<Vec<Bytes>, LinkError> {
+async fn collect(mut body: Body, limit: u64, received: &AtomicU64) -> Result<Vec<Bytes>, LinkError> {
     let (mut frames, mut gathered, mut len) = (Vec::new(), BytesMut::new(), 0u64);
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame.map_err(|e| broken(&e))?.into_data() else { continue };
         len += data.len() as u64;
+        received.fetch_add(data.len() as u64, Ordering::Relaxed);
         if len > limit {
             return Err(LinkError::Endless(limit));
         }
@@ -430,5 +469,25 @@ impl ServerCertVerifier for Pinned {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_read_on_a_busy_line_gets_more_time() {
+        let time = Duration::from_millis(200);
+        let url = ServerUrl { host: "127.0.0.1".into(), port: 1, pin: None };
+        let link = Link::new(&url, None, "t", Timing { request: time, ..Timing::default() }).unwrap();
+        for (is_read, bytes, times) in [(true, 1 << 20, LINKS_MAX as u32), (true, 1, 1), (false, 1 << 20, 1)] {
+            let mut deadline = std::pin::pin!(link.deadline(time, is_read));
+            let waited = runtime().unwrap().block_on(std::future::poll_fn(|cx| {
+                link.0.received.fetch_add(bytes, Ordering::Relaxed);
+                deadline.as_mut().poll(cx)
+            }));
+            assert_eq!(waited, time * times);
+        }
     }
 }

@@ -16,7 +16,7 @@ use reqwest::Url;
 use super::patience::{Patience, Pauses};
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
-use crate::limits::{CONNECT_MS, HOPS_MAX, REQUEST_MS, SILENCE, SLOWEST_BYTES_PER_S, TRIES};
+use crate::limits::{ANSWER_LEN_MAX, CONNECT_MS, HOPS_MAX, REQUEST_MS, SILENCE, SLOWEST_BYTES_PER_S, TRIES};
 
 /// Bytes of an error's name in an answer.
 const CODE_LEN_MAX: usize = 64;
@@ -272,7 +272,9 @@ impl Wire {
     }
 
     async fn ask_once(&self, ask: &Ask) -> Result<HttpAnswer, WireError> {
-        let limit = request_ms(ask.body.len() as u64 + ask.answer_max);
+        // A dozen short reads may share the line, so their bytes count twice.
+        let answer_len = ask.answer_max.saturating_mul(2).min(ANSWER_LEN_MAX).max(ask.answer_max);
+        let limit = request_ms(ask.body.len() as u64 + answer_len);
         let answer = tokio::time::timeout(limit, self.exchange(ask)).await;
         answer.unwrap_or(Err(WireError::TimedOut(limit))).and_then(|answer| (self.look)(ask, answer))
     }

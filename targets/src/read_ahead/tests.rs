@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::*;
-use crate::errors::Op;
 use crate::target::RangeStream;
 
 /// Each piece is one byte, which holds its offset.
@@ -18,6 +17,8 @@ struct Store {
 struct Log {
     requests: Vec<Range<u64>>,
     furthest: u64,
+    /// The next request gets no answer.
+    away: bool,
     /// Nothing is answered before so many requests came.
     hold_until: usize,
 }
@@ -40,6 +41,9 @@ impl Store {
 
     fn byte(&self, at: u64) -> Result<u8, TargetError> {
         let mut log = self.log();
+        if std::mem::take(&mut log.away) {
+            return Err(TargetError::Unreachable { op: Op::Read, what: String::new(), reason: String::new() });
+        }
         log.furthest = log.furthest.max(at);
         let failed = TargetError::Io { op: Op::Read, what: String::new(), source: std::io::ErrorKind::Other.into() };
         if self.unreadable == Some(at) { Err(failed) } else { Ok(at as u8) }
@@ -128,4 +132,18 @@ fn reads_may_depart_from_the_plan_and_skipped_pieces_are_not_kept() {
     assert!(kept <= DISORDER + WINDOW, "{kept}");
     drop(ahead);
     assert!(reads(&reader, 198));
+}
+
+#[test]
+fn a_read_waits_only_once_for_an_unreachable_target() {
+    let (store, reader) = open(Access::Ranges, None);
+    *store.log() = Log { away: true, hold_until: 2, ..Log::default() };
+    let ahead = announce(&reader, [0, 0, 1].into_iter()).unwrap();
+    std::thread::scope(|scope| {
+        let read = scope.spawn(|| reads(&reader, 0));
+        drop(ahead.0.wait_until(|s| s.pieces[0].waiting > 0));
+        store.request(0..0);
+        assert!(!read.join().unwrap());
+    });
+    assert!(reads(&reader, 0) && reads(&reader, 1));
 }
