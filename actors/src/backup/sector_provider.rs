@@ -1,6 +1,7 @@
 //! The control plane's side of packing: opens sectors on the first target, seals them, and records both.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use zoneward_consensus::command::Command;
@@ -56,6 +57,8 @@ pub(crate) struct Provider<'a> {
     /// Targets that did not take a sector: their copies are made later.
     refused: BTreeSet<TargetId>,
     open: HashMap<SectorId, (CopyId, Arc<TargetOut>)>,
+    /// Cached catalog parts whose sector is not sealed yet.
+    unsealed_parts: HashSet<PathBuf>,
     /// The largest class after an interruption.
     small_class: Option<u8>,
     /// Written to disk after each sector, so that a file that was interrupted goes on from its last sealed chunk.
@@ -106,6 +109,7 @@ impl<'a> Provider<'a> {
             target,
             refused,
             open,
+            unsealed_parts: HashSet::new(),
             small_class: None,
             index: None,
             sectors,
@@ -122,6 +126,9 @@ impl<'a> Provider<'a> {
 
     /// Throws away what is not sealed.
     pub fn abandon(&mut self) {
+        for path in self.unsealed_parts.drain() {
+            crate::log::dropped("remove a cached catalog", fsx::remove_file(&path));
+        }
         for (sector, (_, out)) in self.open.drain() {
             out.abandon();
             // If even this cannot be recorded, the next run finds the open sector and gives it up.
@@ -187,6 +194,10 @@ impl<'a> Provider<'a> {
         fsx::point("seal:before");
         out.seal(done.file_len)?;
         fsx::point("seal:after");
+        // They stay from here on: a proposal that fails may still be recorded.
+        for (layer, part) in &placed {
+            self.unsealed_parts.remove(&self.zone.home.catalog_part(*layer, part.part));
+        }
         self.zone.propose(Command::SealSector {
             sector,
             raw_id: done.raw_id,
@@ -236,6 +247,7 @@ impl Sectors for Provider<'_> {
 
     fn cache_part(&mut self, part: &PlacedPart, frames: &[u8]) -> Result<(), PackError> {
         let path = self.zone.home.catalog_part(part.layer, part.part);
+        self.unsealed_parts.insert(path.clone());
         // A cache that knows whether it is whole: it need not be durable.
         let written = fsx::write_plainly(&path, &local_form(frames), 0o600).map_err(crate::home::io_at("write", &path));
         written.map_err(|e| failed("the catalog cannot be written", e))

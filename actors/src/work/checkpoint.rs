@@ -75,6 +75,8 @@ fn backup_once(
         foreground::credit_time(zone)?;
         foreground::renew_secret(zone)?;
         resumed = resumable(zone, request)?;
+        // A backup that was killed leaves the catalog parts of its open sector.
+        zone.home.forget_catalogs(|l| zone.state().layers.contains_key(l));
     }
     let (mut surveyed, mut refused) = survey_all(zone, request, resumed, progress, tell)?;
     let sources: Vec<SourceId> = request.sources.iter().copied().filter(|id| surveyed.contains_key(id)).collect();

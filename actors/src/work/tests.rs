@@ -169,3 +169,28 @@ fn a_command_changes_the_own_store_without_copying_its_state() {
     zone.propose(Command::SetNode { node: zone.node(), name: Some("nas".into()), standing: None }).unwrap();
     assert_eq!((zone.state().nodes[&zone.node()].name.as_str(), std::ptr::from_ref(zone.state())), ("nas", before));
 }
+
+#[test]
+fn cached_catalog_parts_of_a_failed_backup_do_not_stay() {
+    use zoneward_sectors::ids::LayerId;
+    use zoneward_sectors::pack::{PlacedPart, Sectors};
+
+    use crate::backup::sector_provider::{Group, Provider};
+
+    let dir = tempfile::tempdir().unwrap();
+    let mut zone = zone(dir.path(), 1);
+    let checkpoint = published(&mut zone, &mut |_| {}).checkpoint.unwrap();
+    let (source, layer, catalogs) = (SourceId::random(), LayerId::random(), zone.home.catalogs());
+    let count = || fs::read_dir(&catalogs).unwrap().count();
+    let sealed = count();
+    let part = PlacedPart { source, layer, part: 0, offset: 0, length: 1, entries: 1, refs: Default::default() };
+    let mut provider = Provider::new(&mut zone, checkpoint, Group { copies: 1, write_only: false }, 0).unwrap();
+    provider.cache_part(&part, b"x").unwrap();
+    assert_eq!(count(), sealed + 1);
+    provider.abandon();
+    assert_eq!(count(), sealed);
+    // A process that is killed abandons nothing.
+    provider.cache_part(&part, b"x").unwrap();
+    published(&mut zone, &mut |_| {});
+    assert!(!zone.home.catalog_part(layer, 0).exists());
+}
