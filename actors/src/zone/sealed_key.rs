@@ -2,6 +2,7 @@
 //! checked and repaired each hour and with each head.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
@@ -17,11 +18,25 @@ use crate::zone::errors::ZoneError;
 
 /// Bytes of such a file at most.
 pub(crate) const KEY_LEN_MAX: u64 = 1 << 16;
+/// Another writer gets ten seconds, which is enough for a slow disk.
+const BUSY_TRIES: u32 = 100;
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Puts both files. If one cannot be put, the other one is all the same.
 pub(crate) fn put(target: &dyn Target, alias: ZoneAlias, bytes: &[u8]) -> Result<(), TargetError> {
     let names = ObjectName::KEYS.into_iter().filter(|name| target.keeps(*name));
-    names.map(|name| target.put_object(alias, name, bytes)).fold(Ok(()), Result::and)
+    names.map(|name| when_free(BUSY_PAUSE, || target.put_object(alias, name, bytes))).fold(Ok(()), Result::and)
+}
+
+/// Waits for another writer of the same file. A daemon fills a new target as soon as the state knows it.
+fn when_free(pause: Duration, mut put: impl FnMut() -> Result<(), TargetError>) -> Result<(), TargetError> {
+    for _ in 1..BUSY_TRIES {
+        match put() {
+            Err(TargetError::Busy { .. }) => std::thread::sleep(pause),
+            done => return done,
+        }
+    }
+    put()
 }
 
 /// The faults in a target's two key files.
@@ -179,4 +194,22 @@ pub(crate) fn newer(zone: &zoneward_consensus::model::Zone, own: Digest) -> Opti
 /// Whether the zone knows that another file took the place of this one.
 fn is_outdated(zone: &zoneward_consensus::model::Zone, file: Digest) -> bool {
     newer(zone, file).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_writer_is_waited_for_but_not_for_ever() {
+        for (busy_for, expected) in [(0, (true, 1)), (3, (true, 4)), (u32::MAX, (false, BUSY_TRIES))] {
+            let mut tries = 0;
+            let done = when_free(Duration::ZERO, || {
+                tries += 1;
+                let busy = TargetError::Busy { op: zoneward_targets::Op::PutObject, what: "the key".into() };
+                if tries > busy_for { Ok(()) } else { Err(busy) }
+            });
+            assert_eq!((done.is_ok(), tries), expected);
+        }
+    }
 }
