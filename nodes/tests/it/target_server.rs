@@ -8,11 +8,14 @@ use std::process::{Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::TcpSocket;
 use zoneward_sectors::ids::{CopyId, ZoneAlias};
+use zoneward_targets::limits::{APPEND_LEN_MAX, APPENDS_IN_FLIGHT, SHORT_APPEND_LEN};
 use zoneward_targets::{Credentials, DirectoryTarget, ServerTarget, Target, Url};
 
 use crate::support::{Disk, Running, noise, start, text, write_credentials, zoneward};
 
-const APPEND: usize = zoneward_targets::limits::APPEND_LEN_MAX as usize;
+const APPEND: usize = APPEND_LEN_MAX as usize;
+/// Bytes that a writer may have sent without an acknowledgement.
+const IN_FLIGHT: usize = APPENDS_IN_FLIGHT * SHORT_APPEND_LEN as usize;
 
 fn command(args: &[&str]) -> Command {
     let mut c = zoneward();
@@ -94,7 +97,7 @@ fn a_server_that_is_killed_keeps_what_it_acknowledged() {
     let target = serving.open(&token);
     let writer = target.open(alias, copy).unwrap();
     let held = writer.offset() as usize;
-    assert!((APPEND..=2 * APPEND).contains(&held), "{held}");
+    assert!((2 * APPEND - IN_FLIGHT..=2 * APPEND).contains(&held), "{held}");
     writer.write_at(held as u64, &bytes[held..]).unwrap();
     writer.seal(bytes.len() as u64).unwrap();
     // SIGTERM ends it in order, and the disk alone holds the sector.
