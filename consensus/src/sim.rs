@@ -245,7 +245,10 @@ async fn run(plan: Plan) -> Report {
     if eyes::broken().is_none() {
         world.newer_release().await;
     }
-    world.report()
+    let net = world.net();
+    let report = world.report();
+    net.release_nodes();
+    report
 }
 
 async fn moment_of_faults(world: &mut World) {

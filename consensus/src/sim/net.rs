@@ -70,6 +70,12 @@ impl Net {
         self.0.lock().unwrap()
     }
 
+    /// Ends a run. The network and its nodes hold each other, so their disks would stay in memory.
+    pub fn release_nodes(&self) {
+        let nodes = std::mem::take(&mut self.inner().nodes);
+        drop(nodes);
+    }
+
     /// A number below `n`. The same seed gives the same numbers.
     pub fn roll(&self, n: u64) -> u64 {
         let mut i = self.inner();
