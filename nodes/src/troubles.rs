@@ -48,7 +48,7 @@ impl Severity {
     }
 }
 
-/// What a trouble is about, by the name that people use.
+/// The subject of a trouble, by the name that people use.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(tag = "type", content = "name", rename_all = "snake_case")]
 pub enum Subject {

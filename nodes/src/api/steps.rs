@@ -86,7 +86,7 @@ async fn all(api: &web::Data<Api>, min_revision: Option<u64>) -> Result<Vec<Step
     Ok(under(0).chain(leased).collect())
 }
 
-/// What the nodes work on now.
+/// Lists the running steps of all nodes.
 #[utoipa::path(tag = "steps", security(("token" = ["status:read"])), params(Page), responses((status = 200, body = List<StepView>)))]
 #[get("/api/v1/steps")]
 pub async fn steps(api: web::Data<Api>, q: web::Query<Page>) -> HttpResult {

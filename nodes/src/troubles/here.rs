@@ -1,4 +1,4 @@
-//! What only this device knows. This is the one part of the list that reads files or asks targets.
+//! Facts that only this device knows. This is the one part of the list that reads files or asks targets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};

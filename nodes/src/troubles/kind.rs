@@ -23,7 +23,7 @@ pub enum Area {
 
 macro_rules! kinds {
     ($($kind:ident { $($fact:ident: $type:ty),* } = $name:literal, $severity:ident, $area:ident;)*) => {
-        /// What is wrong, with its facts. The subject is not repeated here.
+        /// The kind of a trouble, with its facts. The subject is not repeated here.
         #[derive(Clone, Debug, PartialEq)]
         pub enum Kind {
             /// A finding of the reliability or availability level.

@@ -6,7 +6,7 @@ mod zh;
 use super::Lang;
 use crate::troubles::{Area, Subject, Trouble};
 
-/// What is wrong, and what helps.
+/// Describes a trouble and its remedy.
 pub fn text(lang: Lang, trouble: &Trouble) -> String {
     match lang {
         Lang::En => en::text(trouble),
@@ -26,7 +26,7 @@ pub fn commands(lang: Lang, trouble: &Trouble, me: &str) -> Vec<String> {
     all
 }
 
-/// What a check of `doctor` has shown if it found nothing.
+/// The sentence for a check of `doctor` that found no fault.
 pub fn well(lang: Lang, area: Area, subject: &Subject) -> String {
     match lang {
         Lang::En => en::well(area, subject.name()),

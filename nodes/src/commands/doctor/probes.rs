@@ -111,7 +111,7 @@ fn is_installed(tool: &str) -> bool {
     folders.any(|dir| rustix::fs::access(dir.join(tool), Access::EXEC_OK).is_ok())
 }
 
-/// What is missing for the snapshot that a backup would try.
+/// Finds the tool or right that is missing for the snapshot that a backup would try.
 fn snapshot_lack(asked: SnapshotKind, fs: &str, path: String, has: fn(&str) -> bool, is_root: bool) -> Option<Kind> {
     let (tool, package) = match (asked, fs) {
         (SnapshotKind::Btrfs, _) | (SnapshotKind::Auto, "btrfs") => ("btrfs", "btrfs-progs"),

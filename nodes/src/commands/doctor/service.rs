@@ -9,7 +9,7 @@ use super::units::{self, Unit};
 use crate::daemon::local::Status;
 use crate::troubles::{Kind, Severity, Subject, Trouble};
 
-/// What this device says about its services.
+/// The services found on this device.
 #[derive(Default)]
 struct Services<'a> {
     units: Vec<Unit>,
