@@ -52,7 +52,7 @@ use crate::kit::file::Settled;
 use crate::machine::threads;
 
 /// Help for a pattern that cannot be used.
-const PATTERNS: &str = "docs/cli.md explains patterns; nothing was changed";
+const PATTERNS: &str = "docs/excludes.md explains patterns; nothing was changed";
 
 /// The home: flag, environment, `~/.zoneward`.
 pub(crate) fn home(g: &Global) -> Result<PathBuf, Failure> {

@@ -215,7 +215,7 @@ fn failure(e: RollbackError) -> Failure {
         RollbackError::Journal { .. } | RollbackError::WrongStep => Failure::new(table::ROLLBACK_JOURNAL_DAMAGED, text)
             .help(
                 "nothing was touched now. The folders .zoneward-rollback-… beside or in the sources hold all replaced \
-                 files: docs/cli.md says how to put them back by hand",
+                 files: docs/restore.md says how to put them back by hand",
             ),
         RollbackError::Incomplete(r) => {
             let code = match (r.damage_count, r.unreachable_count) {
