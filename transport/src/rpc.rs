@@ -45,6 +45,8 @@ pub mod kind {
     pub const HEAD: u16 = 9;
     /// The use of a target that the asked node has at hand.
     pub const TARGET: u16 = 10;
+    /// The channels for notices and what they were told; for a node that keeps data.
+    pub const NOTICES: u16 = 11;
 }
 
 /// A boxed future, as the traits here return it.
