@@ -15,6 +15,8 @@ for unit in *.service user/*.service; do
   esac
   # Ubuntu 22.04 has systemd 249, which does not know it.
   if grep -q '^ExecSearchPath=' "$unit"; then fail "$unit needs systemd 250"; fi
+  # Options from a settings file are none by default.
+  called=${called%% \$*}
   read -ra words <<<"${called#*zoneward }"
   "$zoneward" "${words[@]}" --help >/dev/null || fail "$unit: $called"
   echo "$unit calls what there is"
