@@ -67,7 +67,9 @@ fn devices_that_are_off_hold_up_nobody_and_are_backed_up_when_they_are_back() {
         assert_eq!((made["complete"].as_bool(), waiting(&made)), (Some(true), vec![("laptop", "off")]), "{made}");
         holds(&zone, 0, &dirs[0].join(day)).unwrap();
     }
-    assert!(zone.ok(0, &["backup"]).contains("laptop is off: backed up when it is back"));
+    // Monday's backup may have begun a checkpoint for the laptop, which had only just gone. That one has read nothing.
+    let said = zone.ok(0, &["backup"]);
+    assert!(said.contains("laptop is off: backed up when it is back"), "{said}");
     fs::write(dirs[1].join("travel"), "seen much").unwrap();
     zone.start(1);
     until("it is backed up by itself", || holds(&zone, 0, &dirs[1].join("travel")));
@@ -99,8 +101,7 @@ fn a_backup_stops_waiting_for_a_device_that_dies_at_work() {
     let made = zone.json(2, &["backup"]);
     assert_eq!((made["complete"].as_bool(), waiting(&made)), (Some(true), vec![("laptop", "off")]), "{made}");
     holds(&zone, 2, &desktop.join("new")).unwrap();
-    // Only its open checkpoint will go on, so no new backup is promised.
-    assert!(made["waiting"][0]["behind"].is_u64(), "{made}");
+    // Only its open checkpoint will go on, so no backup of another kind is promised.
     let said = zone.ok(2, &["backup", "--full"]);
     assert!(said.contains("this request is not remembered") && !said.contains("when it is back"), "{said}");
     let asked = asks.wait_with_output();

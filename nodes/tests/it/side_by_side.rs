@@ -66,6 +66,9 @@ fn a_killed_device_holds_up_nothing_and_goes_on_in_the_middle_of_a_file() {
 
     fs::write(nas.join("new"), "new").unwrap();
     zone.ok(0, &["backup", nas.to_str().unwrap()]);
+    // What it has stored is older than this request.
+    let made = zone.json(0, &["backup"]);
+    assert!(waiting(&made) == [("laptop", "off")] && made["waiting"][0]["behind"].is_u64(), "{made}");
     zone.ok(0, &["backup", "--synthetic"]);
     zone.ok(0, &["rollback", "latest", "--apply"]);
     assert_eq!(zone.json(0, &["prune"])["unneeded_sectors"], 0);

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use zoneward_actors::work::checkpoint::BackupRequest;
 use zoneward_actors::zone::Zone;
-use zoneward_consensus::model::{Checkpoint, Source, State, TaskState};
+use zoneward_consensus::model::{Checkpoint, CheckpointKind, Source, State, TaskState};
 use zoneward_consensus::parallel::{Obstacle, openings};
 use zoneward_consensus::turns::{How, OFF_MS, Seen, hindrance, is_stalled};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
@@ -71,7 +71,8 @@ pub fn follow(
                 Stands::Free => free = true,
                 Stands::Waits(device, how) => {
                     // No checkpoint records the request for a source that an earlier one still reads.
-                    let behind = state.reading(source.id).filter(|_| !begun.contains_key(&source.id)).map(|c| c.seq);
+                    let earlier = state.reading(source.id).filter(|_| !begun.contains_key(&source.id));
+                    let behind = earlier.filter(|c| !will_answer(state, c, request)).map(|c| c.seq);
                     Waiting::add_behind(&mut followed.waiting, state, device, how, source, behind);
                 }
             }
@@ -137,6 +138,15 @@ fn stands<'a>(state: &'a State, source: &Source, begun: &Begun, seen: Seen<'_>) 
         None => Stands::Reading(c),
     };
     Ok(absent.filter(|_| is_stalled(state, c, seen)).unwrap_or(stands))
+}
+
+/// True if an earlier checkpoint will do all that is requested: it is of that kind, and has yet to read its first byte.
+fn will_answer(state: &State, c: &Checkpoint, request: &BackupRequest) -> bool {
+    let is_untouched = c.tasks.iter().all(|t| t.state != TaskState::Done)
+        && !state.leases.values().any(|l| l.packs(c.id))
+        && !state.sectors.values().any(|s| s.checkpoint == c.id && s.is_sealed());
+    let is_of_kind = request.kind == c.kind || request.kind == CheckpointKind::Incremental;
+    is_untouched && is_of_kind && (c.allow_empty || !request.allow_empty)
 }
 
 fn is_done(c: &Checkpoint) -> bool {
