@@ -13,6 +13,7 @@ use anyhow::{Context, Result, ensure};
 use chaos_tests::site::AS_PRODUCT;
 use rustix::process::{Pid, Signal, kill_process};
 use zoneward::daemon::client::Client;
+use zoneward_consensus::model::State;
 
 /// The folder of a person. Each computer has other files there.
 pub const FILES: &str = "/home/ann";
@@ -23,7 +24,7 @@ const WORK: &str = "/run/household";
 /// Set in the run that has its own namespaces.
 const INSIDE: &str = "ZONEWARD_CHAOS_INSIDE";
 /// Bounds each command and each wait.
-const PATIENCE: Duration = Duration::from_secs(120);
+pub const PATIENCE: Duration = Duration::from_secs(120);
 /// Lines of each log that are shown after a failure.
 const LOG_LINES: usize = 120;
 
@@ -61,13 +62,13 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) -> Result<()> {
     let begun = Instant::now();
     while !holds() {
         ensure!(begun.elapsed() < PATIENCE, "waited {} s in vain until {what}", PATIENCE.as_secs());
-        std::thread::sleep(Duration::from_millis(100));
+        std::thread::sleep(Duration::from_millis(20));
     }
     Ok(())
 }
 
 /// A `zoneward` program, copied to where all computers see it.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub struct Program(Vec<String>);
 
 impl Program {
@@ -80,6 +81,26 @@ impl Program {
         let to = format!("{WORK}/{name}");
         fs::copy(from, &to).with_context(|| format!("copying {}", from.display()))?;
         Ok(Self(vec![to]))
+    }
+}
+
+/// A command that was typed on a computer.
+pub struct Typed {
+    what: String,
+    child: Child,
+}
+
+impl Typed {
+    pub fn runs(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
+    }
+
+    /// Waits for its end. It must succeed.
+    pub fn end(self) -> Result<()> {
+        let o = self.child.wait_with_output()?;
+        let said = String::from_utf8_lossy(&o.stdout) + String::from_utf8_lossy(&o.stderr);
+        ensure!(o.status.success(), "{} ended with {:?}: {said}", self.what, o.status.code());
+        Ok(())
     }
 }
 
@@ -150,10 +171,13 @@ impl Computer {
 
     /// Types a command, which must succeed.
     pub fn run(&self, args: &[&str]) -> Result<()> {
-        let o = self.command(args).output()?;
-        let said = String::from_utf8_lossy(&o.stdout) + String::from_utf8_lossy(&o.stderr);
-        ensure!(o.status.success(), "{args:?} on {} ended with {:?}: {said}", self.name, o.status.code());
-        Ok(())
+        self.begin(args)?.end()
+    }
+
+    /// Types a command, and does not wait for it.
+    pub fn begin(&self, args: &[&str]) -> Result<Typed> {
+        let child = self.command(args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        Ok(Typed { what: format!("{args:?} on {}", self.name), child })
     }
 
     /// Types a command and walks away. Only its effects are judged.
@@ -225,6 +249,10 @@ impl Computer {
 
     pub fn client(&self) -> Result<Client> {
         Ok(Client::connect(&self.path("home"))?)
+    }
+
+    pub fn state(&self) -> Result<State> {
+        self.client()?.state(None)?.context("a node without a state")
     }
 
     /// Waits until the daemon knows a leader and at least so many voters.

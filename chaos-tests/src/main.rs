@@ -41,8 +41,9 @@ or: chaos-tests week [--seed S] [--day MINUTES] [--first HOURS]   (needs root, s
   four computers sleep, move, share one disk and have wrong clocks; on Sunday the files of each come back on the others
   --day MINUTES  the length of a day [default: 2]
   --first HOURS  the length of a new computer's first backup [default: 24]
-or: chaos-tests upgrade --old PROGRAM   (needs root)
-  three nodes of an older program are upgraded one by one, and one goes back; all back up and restore after each step
+or: chaos-tests upgrade --old PROGRAM [--seed S] [--strict]   (needs root)
+  three nodes of an older program are upgraded one by one and killed, and one goes back, amid backups and restores
+  --strict    fail after more than 2 s without a commit; for a machine that does nothing else
 or: chaos-tests prune [--checkpoints N] [--seed S]
   N checkpoints [default: 200], few are kept: they restore, and take hardly more room than if nothing else had ever been
 or: chaos-tests tale [--seed S] [--size MIB]   (built with --features tale)
@@ -144,6 +145,20 @@ fn week_plan(args: &[String]) -> Result<week::Plan> {
     Ok(plan)
 }
 
+fn upgrade_plan(args: &[String]) -> Result<upgrade::Plan<'_>> {
+    let (mut old, mut seed, mut strict) = (None, 1, false);
+    let mut args = args.iter();
+    while let Some(option) = args.next() {
+        match option.as_str() {
+            "--old" => old = args.next(),
+            "--seed" => seed = args.next().and_then(|v| v.parse().ok()).context(USAGE)?,
+            "--strict" => strict = true,
+            _ => bail!(USAGE),
+        }
+    }
+    Ok(upgrade::Plan { old: old.context(USAGE)?.as_ref(), seed, strict })
+}
+
 fn prune_plan(args: &[String]) -> Result<prune::Plan> {
     let mut plan = prune::Plan { checkpoints: 200, seed: 1 };
     for pair in args.chunks(2) {
@@ -221,10 +236,7 @@ fn run(args: &[String]) -> Result<bool> {
         return week::run(week_plan(&args[2..])?);
     }
     if what == "upgrade" {
-        return match &args[2..] {
-            [option, program] if option == "--old" => upgrade::run(program.as_ref()),
-            _ => bail!(USAGE),
-        };
+        return upgrade::run(upgrade_plan(&args[2..])?);
     }
     if what == "tale" {
         return tale(&args[2..]);
