@@ -62,7 +62,8 @@ impl Cli {
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub struct Global {
-    /// Home of the zone on this device: the folder with its state and keys [default: ~/.zoneward]
+    /// Home of the zone on this device: the folder with its state and keys [default: ~/.zoneward; for root without a
+    /// zone there, /var/lib/zoneward if that exists]
     #[arg(long, env = "ZONEWARD_HOME", global = true, value_name = "DIR")]
     pub home: Option<PathBuf>,
     /// File whose first line is the passphrase. Without it, ZONEWARD_PASSPHRASE is used, or you are asked

@@ -20,6 +20,7 @@ mod restore;
 mod rollback;
 mod schedule;
 mod sector;
+mod service;
 mod source;
 mod status;
 mod stored_names;
@@ -54,15 +55,10 @@ use crate::machine::threads;
 /// Help for a pattern that cannot be used.
 const PATTERNS: &str = "docs/excludes.md explains patterns; nothing was changed";
 
-/// The home: flag, environment, `~/.zoneward`.
+/// The home: flag, environment, or the usual one.
 pub(crate) fn home(g: &Global) -> Result<PathBuf, Failure> {
-    if let Some(h) = &g.home {
-        return Ok(h.clone());
-    }
-    match std::env::var_os("HOME") {
-        Some(h) if !h.is_empty() => Ok(PathBuf::from(h).join(".zoneward")),
-        _ => Err(Failure::new(table::NO_HOME, "there is no home folder").help("give --home DIR or set ZONEWARD_HOME")),
-    }
+    let none = || Failure::new(table::NO_HOME, "there is no home folder").help("give --home DIR or set ZONEWARD_HOME");
+    g.home.clone().or_else(|| crate::homes::Caller::this().home()).ok_or_else(none)
 }
 
 /// Opens the zone: through the home's daemon if one runs, otherwise directly.
@@ -171,7 +167,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
     READS.store(only_reads(&cli.command), Ordering::Relaxed);
     majority::before(g, &cli.command)?;
     match cli.command {
-        Command::Init(a) => init::init(g, out, &a),
+        Command::Init(a) => service::start(g, out, init::init(g, out, &a)?),
         Command::Backup(a) => backup::backup(g, out, &a),
         Command::Checkpoints(a) => browse::checkpoints(g, out, &a),
         Command::Ls(a) => browse::ls(g, out, &a),
@@ -182,7 +178,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Restore(a) => restore::restore(g, out, &a),
         Command::Rollback(a) => rollback::rollback(g, out, &a),
         Command::Mount(a) => mount::mount(g, out, &a),
-        Command::Recover(a) => recover::recover(g, out, &a),
+        Command::Recover(a) => service::start(g, out, recover::recover(g, out, &a)?),
         Command::Check(a) => check::check(g, out, &a),
         Command::Forget(a) => forget::forget(g, out, &a),
         Command::Undelete(a) => forget::undelete(g, out, &a),
@@ -194,7 +190,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Doctor { bundle } => doctor::doctor(g, out, bundle.as_deref()),
         Command::Up(a) if a.check => up::check(g, out),
         Command::Up(a) => up::up(g, out, &a),
-        Command::Join(a) => up::join(g, out, &a),
+        Command::Join(a) => service::start(g, out, up::join(g, out, &a)?),
         Command::Zone(c) => quorum::zone(g, out, c),
         Command::Node(c) => node::node(g, out, c),
         Command::Sector(c) => sector::sector(g, out, c),

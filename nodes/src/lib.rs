@@ -26,6 +26,7 @@ mod commands;
 pub mod daemon;
 pub mod errors;
 mod full;
+mod homes;
 mod interrupt;
 pub mod kit;
 mod log;

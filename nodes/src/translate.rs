@@ -30,7 +30,7 @@ impl From<&HomeError> for Failure {
     fn from(e: &HomeError) -> Self {
         match e {
             HomeError::NoZone(home) => {
-                Failure::new(table::NO_ZONE, format!("there is no zone in {}", home.display())).help(no_zone())
+                Failure::new(table::NO_ZONE, format!("there is no zone in {}", home.display())).help(no_zone(home))
             }
             HomeError::Exists(home) => {
                 Failure::new(table::ZONE_EXISTS, format!("{} holds a zone already", home.display()))
@@ -54,12 +54,19 @@ impl From<&HomeError> for Failure {
 }
 
 /// Advice for a home without a zone.
-fn no_zone() -> String {
+fn no_zone(home: &std::path::Path) -> String {
     let help = "was its home lost? zoneward recover --target URL brings it back. Is there none yet? zoneward init \
                 --target URL makes one. Is it elsewhere? Name its folder: --home DIR";
+    if crate::homes::may_mean_service(home) {
+        return format!(
+            "the zone of this device's service needs root: type sudo before the command. Otherwise: {help}"
+        );
+    }
     match std::env::var_os("SUDO_USER").filter(|_| rustix::process::geteuid().is_root()) {
         Some(_) => {
-            format!("sudo looks in root's own home; for yours: sudo zoneward --home ~/.zoneward. Otherwise: {help}")
+            format!(
+                "sudo does not look in your own home; for that: sudo zoneward --home ~/.zoneward. Otherwise: {help}"
+            )
         }
         None => help.to_owned(),
     }

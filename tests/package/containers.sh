@@ -33,17 +33,25 @@ debian_image() { # [PACKAGE…]
   echo "$image"
 }
 
-# A machine cannot download anything, so it has what the package depends on.
+# What the package depends on. A machine cannot download it.
+needed=(openssh-client ca-certificates tzdata)
+
 machine_image() {
-  debian_image systemd systemd-sysv dbus dbus-user-session libpam-systemd procps iproute2 sudo jq \
-    openssh-client ca-certificates tzdata
+  debian_image systemd systemd-sysv dbus dbus-user-session libpam-systemd procps iproute2 sudo jq attr "${needed[@]}"
+}
+
+# It stands for debian:12-slim.
+slim_image() { debian_image "${needed[@]}"; }
+
+new_network() {
+  docker network inspect "$run_name" >/dev/null 2>&1 ||
+    docker network create --internal --label "$run_name" "$run_name" >/dev/null
 }
 
 new_machine() { # NAME [DOCKER_RUN_OPTION…]
   local image
   image=$(machine_image) || return
-  docker network inspect "$run_name" >/dev/null 2>&1 ||
-    docker network create --internal --label "$run_name" "$run_name" >/dev/null
+  new_network
   # Mounts are shared after a real boot: that is how a service sees a disk that is plugged in later.
   local boot='mount --make-rshared /
     mount -o remount,bind,rw /sys/fs/cgroup/systemd 2>/dev/null || mount -o remount,bind,rw /sys/fs/cgroup

@@ -5,7 +5,7 @@ mod home;
 mod network;
 mod probes;
 mod service;
-mod units;
+pub(super) mod units;
 
 use std::path::Path;
 

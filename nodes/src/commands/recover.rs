@@ -85,13 +85,17 @@ fn end(out: Out, dir: &Path, before: Option<Pending>) -> Result<i32, Failure> {
     }
     finish(dir)?;
     out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.recover/1", "finished": true}));
-    say_what_is_next(out);
+    say_what_is_next(out, dir);
     Ok(0)
 }
 
-fn say_what_is_next(out: Out) {
+fn say_what_is_next(out: Out, dir: &Path) {
     out.say("the zone works as before from now on, with this node alone");
-    out.say("next: zoneward backup; zoneward up; zoneward node invite for each further device");
+    out.say(if super::service::is_set_up(dir) {
+        "next: zoneward backup; zoneward node invite for each further device"
+    } else {
+        "next: zoneward backup; zoneward up; zoneward node invite for each further device"
+    });
 }
 
 pub(super) fn failed(e: RecoverError) -> Failure {
@@ -397,7 +401,7 @@ fn tell_rest(out: Out, zone: &Zone, dir: &Path, a: &RecoverArgs, code: i32) -> R
     match (code, all, a.in_place) {
         (0, true, true) => {
             finish(dir)?;
-            say_what_is_next(out);
+            say_what_is_next(out, dir);
         }
         (0, true, false) => {
             out.say("all files are back, below the folder you named; the zone stays read-only until they are in their places");

@@ -282,6 +282,6 @@ pub fn join(g: &Global, out: Out, a: &JoinArgs) -> Result<i32, Failure> {
     }));
     out.say(format!("this node belongs to zone {} now", joined.introduction.name));
     out.say("it needs no target of its own: it can use those of the other devices through them");
-    out.say("next: zoneward up");
+    out.say(if super::service::is_set_up(&dir) { "next: zoneward backup PATH" } else { "next: zoneward up" });
     Ok(0)
 }

@@ -4,9 +4,19 @@ use zoneward_actors::restore::rollback::Phase;
 
 use super::{Kind, Trouble};
 use crate::errors::typed;
+use crate::homes::{OWN, SERVICE};
 
 fn systemctl(user: bool, verb: &str, unit: &str) -> String {
     format!("{} {verb} {}", if user { "systemctl --user" } else { "sudo systemctl" }, typed(unit))
+}
+
+/// Changes the settings of the system's service.
+const EDIT_SETTINGS: &str = "sudoedit /etc/default/zoneward && sudo systemctl restart zoneward";
+
+/// Puts a link to a home where the shipped unit looks. It fails if another zone is there.
+fn link_home(user: bool, home: &str) -> String {
+    let home = typed(home);
+    if user { format!("ln -sT {home} ~/{OWN}") } else { format!("sudo rmdir {SERVICE}; sudo ln -sT {home} {SERVICE}") }
 }
 
 impl Trouble {
@@ -54,14 +64,18 @@ impl Trouble {
             // Not `rm`: the file may be the only place where the words are.
             Kind::KitInHome { path } => format!("xdg-open {}", typed(path)),
             Kind::KitUnproved {} | Kind::KitOutdated {} => "zoneward key show-recovery --same-words".into(),
-            Kind::NoService { user } => systemctl(*user, "enable --now", "zoneward"),
+            Kind::NoService { user, elsewhere: None } => systemctl(*user, "enable --now", "zoneward"),
+            Kind::NoService { user, elsewhere: Some(home) } => {
+                format!("{} && {}", link_home(*user, home), systemctl(*user, "enable --now", "zoneward"))
+            }
             Kind::ServiceStopped { unit, user } => systemctl(*user, "restart", unit),
             Kind::ServiceNeedsLogin { .. } => "loginctl enable-linger".into(),
+            Kind::PortShared { unit, user: false, .. } if unit == "zoneward.service" => EDIT_SETTINGS.into(),
             Kind::PortShared { unit, user, .. } => systemctl(*user, "edit", unit),
             Kind::DaemonDiffers { user, .. } => systemctl(*user, "restart", "zoneward"),
             Kind::NoSchedule { schedule } => format!("zoneward schedule set {} --resume", typed(schedule)),
             Kind::NobodyHeard { port } => format!("sudo ufw allow {port}/udp"),
-            Kind::AddressForeign { .. } => "zoneward up --address HOST:PORT".into(),
+            Kind::AddressForeign { .. } => return vec![EDIT_SETTINGS.into(), "zoneward up --address HOST:PORT".into()],
             Kind::SnapshotToolMissing { package, .. } => format!("sudo apt install {package}"),
             Kind::SnapshotNeedsRoot { path } => format!("zoneward source set {} --snapshot off", typed(path)),
             Kind::HomeFull { path, .. } => format!("df -h {}", typed(path)),

@@ -94,7 +94,7 @@ kinds! {
 
     // Only `doctor` looks for the rest.
     ZoneUnopened { code: u16, why: String } = "zone-unopened", Error, Zone;
-    NoService { user: bool } = "no-service", Warning, Service;
+    NoService { user: bool, elsewhere: Option<String> } = "no-service", Warning, Service;
     ServiceStopped { unit: String, user: bool } = "service-stopped", Error, Service;
     ServiceNeedsLogin { unit: String } = "service-needs-login", Info, Service;
     PortShared { port: u16, unit: String, user: bool, other_home: String } = "port-shared", Error, Service;

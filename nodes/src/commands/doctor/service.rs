@@ -1,12 +1,15 @@
 //! Checks that backups start by themselves, also after a restart.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use zoneward_actors::home::real;
 use zoneward_consensus::command::LEVEL;
 use zoneward_consensus::model::State;
 
 use super::units::{self, Unit};
 use crate::daemon::local::Status;
+use crate::homes::{self, Caller};
 use crate::troubles::{Kind, Severity, Subject, Trouble};
 
 /// The services found on this device.
@@ -21,12 +24,12 @@ struct Services<'a> {
 
 pub fn check(home: &Path, state: &State, served: Option<&Status>, me: &Subject) -> Vec<Trouble> {
     let services = Services {
-        units: units::enabled(),
+        units: units::enabled().into_iter().filter(Unit::has_zone).collect(),
         daemon: served.map(|s| (s.version.as_str(), s.reports.get(&s.node).map_or(LEVEL, |r| r.level))),
         lingers: std::env::var_os("USER").is_some_and(|user| Path::new("/var/lib/systemd/linger").join(user).is_file()),
     };
     // In a container, or under another init system, something that is not visible here starts the daemon.
-    let is_started_otherwise = served.is_some() && !Path::new("/run/systemd/system").exists();
+    let is_started_otherwise = served.is_some() && !units::systemd_runs();
     let trouble = |kind| {
         let is_guess = is_started_otherwise && matches!(kind, Kind::NoService { .. });
         Trouble::new(kind, me.clone()).rated_if(is_guess, Severity::Info)
@@ -34,15 +37,26 @@ pub fn check(home: &Path, state: &State, served: Option<&Status>, me: &Subject) 
     services.judge(home, state).into_iter().map(trouble).collect()
 }
 
+/// The home, if the shipped unit looks for it in another place.
+fn elsewhere(home: &Path, user: bool) -> Option<String> {
+    let is_usual = if user {
+        // Under sudo, HOME is not the user's.
+        home.ends_with(homes::OWN) || Caller::this().own_home().is_some_and(|own| real(&own) == home)
+    } else {
+        real(Path::new(homes::SERVICE)) == home
+    };
+    (!is_usual).then(|| home.display().to_string())
+}
+
 impl Services<'_> {
     fn judge(&self, home: &Path, state: &State) -> Vec<Kind> {
         let own = || self.units.iter().filter(|u| u.home == home);
         let (service, timer) = (own().find(|u| u.port.is_some()), own().find(|u| u.port.is_none()));
-        let user = service.map_or(!home.starts_with("/var/lib"), |u| u.user);
+        let user = service.map_or_else(|| home.metadata().is_ok_and(|m| m.uid() != 0), |u| u.user);
         let mut all = Vec::new();
         // Several devices decide together, so each needs a daemon.
         match service.or(timer.filter(|_| state.nodes.len() <= 1)) {
-            None => all.push(Kind::NoService { user }),
+            None => all.push(Kind::NoService { user, elsewhere: elsewhere(home, user) }),
             Some(u) if u.user && !self.lingers => all.push(Kind::ServiceNeedsLogin { unit: u.name.clone() }),
             Some(_) => {}
         }

@@ -6,8 +6,10 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use super::network::port_of;
+use crate::homes::{Caller, holds_zone};
 
 /// An enabled service that runs `up`, or a timer whose service runs `backup`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +20,22 @@ pub struct Unit {
     pub home: PathBuf,
     /// The daemon's UDP port; `None` for a timer.
     pub port: Option<u16>,
+}
+
+impl Unit {
+    /// Whether it has a zone to run. The package's unit is enabled before that, and takes no port meanwhile.
+    pub fn has_zone(&self) -> bool {
+        // Only root can look into the service's home, but anybody can ask whether systemd found a zone there.
+        holds_zone(&self.home).unwrap_or_else(|| {
+            let asked =
+                Command::new("systemctl").args(["show", "--property=ConditionResult", "--", &self.name]).output();
+            !asked.is_ok_and(|said| said.stdout.trim_ascii() == b"ConditionResult=no")
+        })
+    }
+}
+
+pub fn systemd_runs() -> bool {
+    Path::new("/run/systemd/system").exists()
 }
 
 /// The units of the system or of one user.
@@ -117,7 +135,7 @@ impl Scope {
             Some(home) => home.into(),
             None => match setting(&text, "User").pop().filter(|user| user != "root") {
                 Some(user) => format!("/home/{user}/.zoneward").into(),
-                None => self.user_home.join(".zoneward"),
+                None => Caller { is_root: !self.user, folder: Some(self.user_home.clone()) }.home()?,
             },
         };
         let listen = option(&text, "--listen", "ZONEWARD_LISTEN");

@@ -108,7 +108,8 @@ pub fn text(t: &Trouble) -> String {
         Kind::KitOutdated {} => "the targets have changed since the recovery kit was written: print it again".into(),
         Kind::ZoneUnopened { code, why } => format!("the zone cannot be opened (ZW-{code}): {why}"),
         Kind::NoService { .. } => {
-            "no systemd unit starts this zone's backups at boot: deploy/README.md shows how to install one".into()
+            "no systemd unit starts this zone's backups at boot. If the unit is not installed, see docs/install.md"
+                .into()
         }
         Kind::ServiceStopped { unit, .. } => format!("{unit} is enabled, but no daemon runs"),
         Kind::ServiceNeedsLogin { unit } => format!("{unit} runs only while you are logged in"),

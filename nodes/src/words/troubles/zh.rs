@@ -70,7 +70,9 @@ pub fn text(t: &Trouble) -> String {
         Kind::KitUnproved {} => "密钥生成或更改后，还没有在本机验证过恢复套件：请输入上面的 24 个单词".into(),
         Kind::KitOutdated {} => "生成恢复套件之后备份目标有变化：请重新打印".into(),
         Kind::ZoneUnopened { code, why } => format!("无法打开区域（ZW-{code}）：{why}"),
-        Kind::NoService { .. } => "没有 systemd 单元在开机时启动本区域的备份：安装方法见 deploy/README.md".into(),
+        Kind::NoService { .. } => {
+            "没有 systemd 单元在开机时启动本区域的备份。如果尚未安装该单元，请看 docs/install.md".into()
+        }
         Kind::ServiceStopped { unit, .. } => format!("{unit} 已启用，但守护进程没有运行"),
         Kind::ServiceNeedsLogin { unit } => format!("{unit} 只在你登录期间运行"),
         Kind::PortShared { port, other_home, .. } => {

@@ -1,0 +1,48 @@
+//! Starts the service that waits for a zone, once `init`, `join` or `recover` has put one into its home.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use zoneward_actors::home::real;
+use zoneward_actors::restore::recover::pending;
+
+use super::doctor::units::{self, Unit};
+use super::home;
+use crate::cli::Global;
+use crate::errors::{Failure, exit, typed};
+use crate::output::Out;
+
+/// The enabled unit that runs `up` in this home, if systemd runs. A unit that is not enabled is not wanted.
+fn unit_for(dir: &Path) -> Option<Unit> {
+    let dir = real(dir);
+    units::systemd_runs().then(units::enabled)?.into_iter().find(|unit| unit.home == dir && unit.port.is_some())
+}
+
+/// Whether a service runs the daemon of this home, so that nobody has to type `zoneward up`.
+pub(super) fn is_set_up(dir: &Path) -> bool {
+    unit_for(dir).is_some()
+}
+
+/// Follows a command that ended with `code` and has let go of the home. Returns the exit code.
+pub(super) fn start(g: &Global, out: Out, code: i32) -> Result<i32, Failure> {
+    let dir = home(g)?;
+    let Some(Unit { name, user, .. }) = unit_for(&dir) else { return Ok(code) };
+    if pending(&dir)?.is_some() {
+        return Ok(code);
+    }
+    let scope = if user { "--user" } else { "--system" };
+    // It returns once the daemon takes commands.
+    let mut start = Command::new("systemctl");
+    let why = match start.args([scope, "--no-ask-password", "start", "--", &name]).stdin(Stdio::null()).output() {
+        Ok(done) if done.status.success() => {
+            out.say(format!("{name} runs now, and after each boot: it makes the backups by the zone's schedules"));
+            return Ok(code);
+        }
+        Ok(done) => String::from_utf8_lossy(&done.stderr).lines().next().unwrap_or_default().to_owned(),
+        Err(e) => format!("systemctl: {e}"),
+    };
+    let journal = if user { "journalctl --user" } else { "sudo journalctl" };
+    out.warn(format!("the zone is ready, but {name} did not start, so no backup starts by itself: {why}"));
+    out.warn(format!("this shows the cause: {journal} -e -u {}", typed(&name)));
+    Ok(if code == exit::OK { exit::INCOMPLETE } else { code })
+}
