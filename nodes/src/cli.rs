@@ -81,7 +81,7 @@ pub struct Global {
     /// Show no progress, not even on a terminal
     #[arg(long, global = true)]
     pub no_progress: bool,
-    /// Language of `status`, `top` and `doctor`: en or zh-CN [default: from LC_ALL, LC_MESSAGES or LANG]
+    /// Language of messages: en or zh-CN [default: from LC_ALL, LC_MESSAGES or LANG]
     #[arg(long, global = true, value_name = "LANG", value_parser = crate::words::Lang::parse)]
     pub lang: Option<crate::words::Lang>,
     /// Write a log of this level to standard error [default: info for `up` and `target serve`, else off]

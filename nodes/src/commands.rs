@@ -266,20 +266,16 @@ pub fn usage_error(e: &clap::Error, args: &[std::ffi::OsString]) -> i32 {
             .help("zoneward COMMAND --help lists the commands and options")
             .put();
     }
-    crate::output::tell(numbered(&e.render().to_string()).trim_end());
+    let text = e.render().to_string();
+    match text.strip_prefix("error: ") {
+        Some(rest) => crate::output::tell(&format!("error[ZW-{}] {}", table::BAD_COMMAND_LINE.number, rest.trim_end())),
+        // A command that lacks its arguments shows its help, which gets no number.
+        None => crate::output::tell_as_it_is(text.trim_end()),
+    }
     if let Some((_, hint)) = args.get(1).and_then(|w| HINTS.iter().find(|(k, _)| w == k)) {
         crate::output::tell(&format!("hint: {hint}"));
     }
     code
-}
-
-/// Adds the error number to clap's message.
-fn numbered(text: &str) -> String {
-    match text.strip_prefix("error: ") {
-        Some(rest) => format!("error[ZW-{}] {rest}", table::BAD_COMMAND_LINE.number),
-        // A command that lacks its arguments shows its help, which gets no number.
-        None => text.to_owned(),
-    }
 }
 
 /// Makes a path absolute without following links. A dfs path stays as it is.

@@ -15,7 +15,7 @@
 //! | [`daemon`] | a running node, and its socket for the command line |
 //! | `translate` | a number and advice for each error of the other crates |
 //! | [`kit`] | the recovery kit |
-//! | [`words`] | levels and troubles, in English and Chinese |
+//! | [`words`] | texts in English and Chinese |
 //! | `sources` | paths and patterns as a person gives them |
 //! | [`errors`] | [`Failure`], and the table of error numbers |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
@@ -51,6 +51,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use clap::{CommandFactory, Parser};
 
 use crate::errors::{Failure, table};
+use crate::words::Lang;
 
 /// Runs a command line and returns the exit code.
 pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
@@ -58,10 +59,12 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     if let Some(code) = zoneward_actors::mounts::probe::as_child(&args) {
         return code;
     }
+    let parsed = cli::Cli::try_parse_from(&args);
+    words::speak(Lang::chosen(parsed.as_ref().map_or_else(|_| Lang::among(&args), |cli| cli.global.lang)));
     if args.len() <= 1 {
         return commands::first_steps();
     }
-    let cli = match cli::Cli::try_parse_from(&args) {
+    let cli = match parsed {
         Ok(cli) => cli,
         Err(e) => return commands::usage_error(&e, &args),
     };

@@ -139,7 +139,7 @@ pub fn finish() {
 fn write_all(waiting: &Receiver<Waiting>, lost: &AtomicU64) {
     while let Ok(next) = waiting.recv() {
         match next {
-            Waiting::Line(line) => tell(&line),
+            Waiting::Line(line) => crate::output::tell_as_it_is(&line),
             Waiting::End(done) => {
                 let _ = done.try_send(()); // Nobody waits any more.
             }

@@ -1,7 +1,10 @@
-//! Where answers go: the answer to standard output, everything else to standard error.
+//! Where answers go: the answer to standard output, everything else to standard error. Lines for a person are
+//! translated here.
 
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::words::local;
 
 /// How this run speaks.
 #[derive(Clone, Copy, Debug)]
@@ -14,11 +17,12 @@ impl Out {
     /// A line for a person, unless quiet or JSON was asked for.
     pub fn say(&self, line: impl AsRef<str>) {
         if !self.quiet && !self.json {
-            put(line.as_ref());
+            put(&local(line.as_ref()));
         }
     }
 
-    /// A line of the answer itself: shown even when quiet, not with JSON.
+    /// A line of the answer itself: shown even when quiet, not with JSON. It is not translated, because it may be a
+    /// bare name or a row of a table.
     pub fn answer(&self, line: impl AsRef<str>) {
         if !self.json {
             put(line.as_ref());
@@ -84,8 +88,13 @@ pub fn is_lost() -> bool {
     LOST.load(Ordering::Relaxed)
 }
 
-/// A line on standard error. Where that cannot be written, there is nobody to tell.
+/// A line for a person, on standard error.
 pub fn tell(line: &str) {
+    tell_as_it_is(&local(line));
+}
+
+/// A line on standard error that is not translated. Where that cannot be written, there is nobody to tell.
+pub fn tell_as_it_is(line: &str) {
     let _ = writeln!(std::io::stderr().lock(), "{line}");
 }
 
@@ -102,4 +111,25 @@ pub fn one_line(text: &str) -> String {
         return text.to_owned();
     }
     text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
+}
+
+/// The columns that a character takes on a terminal: two for Chinese, Japanese, Korean and pictures.
+fn columns(c: char) -> usize {
+    if c >= '\u{2e80}' || ('\u{1100}'..='\u{115f}').contains(&c) { 2 } else { 1 }
+}
+
+/// The beginning of a text that fits into so many columns.
+pub fn cut(text: &str, width: usize) -> String {
+    let mut used = 0;
+    let fits = |c: &char| {
+        used += columns(*c);
+        used <= width
+    };
+    text.chars().take_while(fits).collect()
+}
+
+/// A word of ours as a cell of a table: translated, and filled up to so many columns.
+pub fn cell(word: &str, width: usize) -> String {
+    let word = local(word);
+    format!("{word}{}", " ".repeat(width.saturating_sub(word.chars().map(columns).sum())))
 }

@@ -9,7 +9,8 @@ use zeroize::Zeroizing;
 use zoneward_sectors::keyfile::{WORD_COUNT, Words, WordsError};
 
 use crate::errors::{Failure, exit, table};
-use crate::output::show;
+use crate::output::{show, tell};
+use crate::words::local;
 
 fn first_line(path: &Path) -> Result<Zeroizing<String>, Failure> {
     let fail = |why: String| {
@@ -22,7 +23,7 @@ fn first_line(path: &Path) -> Result<Zeroizing<String>, Failure> {
         && meta.mode() & 0o077 != 0
     {
         let path = path.display();
-        crate::output::tell(&format!("warning: others can read the passphrase file {path}: chmod 600 {path}"));
+        tell(&format!("warning: others can read the passphrase file {path}: chmod 600 {path}"));
     }
     let bytes = zoneward_sectors::fsx::read_limited(path, 4096).map(Zeroizing::new).map_err(|e| fail(e.to_string()))?;
     let line = bytes.split(|b| *b == b'\n').next().unwrap_or_default();
@@ -99,7 +100,7 @@ fn prompt(question: &str, variable: &str) -> Result<Zeroizing<String>, Failure> 
         Failure::new(table::PASSPHRASE_NEEDED.with_exit(exit::FAILED), "the passphrase cannot be read")
             .why(e.to_string())
     };
-    show(&format!("{question}: "));
+    show(&format!("{}: ", local(question)));
     let silent = Silent::new(stdin).map_err(fail)?;
     // Room for all of it at once: a line that grows leaves its pieces in memory.
     let mut line = Zeroizing::new(Vec::with_capacity(TYPED_MAX));
@@ -165,7 +166,7 @@ pub fn get(file: Option<&Path>, variable: &str, question: &str) -> Result<Zeroiz
     }
     let mut typed = not_empty(prompt(question, variable)?, variable)?;
     while let Some(slip) = slip(&typed) {
-        show(&format!("{slip}. Type all of them again. If it is a passphrase, type the same once more\n"));
+        tell(&format!("{slip}. Type all of them again. If it is a passphrase, type the same once more"));
         let again = not_empty(prompt(question, variable)?, variable)?;
         if *again == *typed {
             break;

@@ -9,7 +9,9 @@ use zoneward_actors::backup::Event;
 use zoneward_sectors::pack::Progress;
 
 use crate::cli::Global;
+use crate::output::cut;
 use crate::units;
+use crate::words::local;
 
 /// The figures of a progress line.
 #[derive(Debug, Default)]
@@ -195,23 +197,24 @@ fn text_line(meter: &Meter, rate: &Rate, started: Instant) -> String {
         line.push_str(&amount(done));
     }
     if crate::interrupt::stop().load(Ordering::Relaxed) {
-        return format!("{line}  stopping (Ctrl-C again: at once)").chars().take(width()).collect();
+        return cut(&format!("{line}  {}", local("stopping (Ctrl-C again: at once)")), width());
     }
     if rate.moved.elapsed() > Duration::from_secs(60) {
-        line.push_str(&format!("  stalled {}", units::duration(rate.moved.elapsed().as_secs_f64())));
+        line.push_str(&local(&format!("  stalled {}", units::duration(rate.moved.elapsed().as_secs_f64()))));
     } else if let Some(r) = rate.rate {
         line.push_str(&format!("  {}/s", amount(r as u64)));
         // Nothing in the first seconds: a time that jumps is worse than none.
         if let Some(left) = seconds_left(meter, rate).filter(|_| started.elapsed() > Duration::from_secs(5)) {
-            line.push_str(&format!("  {} left", units::duration(left)));
+            line.push_str(&local(&format!("  {} left", units::duration(left))));
         }
     }
     let now = meter.now();
     if !now.is_empty() {
         line.push_str("  ");
-        line.push_str(&now);
+        // A path is no text of ours.
+        line.push_str(&if now.starts_with('/') { now.as_str().into() } else { local(&now) });
     }
-    line.chars().take(width()).collect()
+    cut(&line, width())
 }
 
 fn width() -> usize {

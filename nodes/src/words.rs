@@ -1,11 +1,18 @@
-//! Texts in English and Chinese. JSON and errors stay English: programs and searches rely on them.
+//! Texts in English and Chinese. Levels and troubles are put into words here, in either language. All other texts are
+//! written in English where they arise, and [`local`] translates them on their way to a person. JSON, the REST API and
+//! logs stay English: programs rely on them.
 
+pub mod catalog;
 mod en;
 pub(crate) mod holds;
+mod matching;
 pub mod next;
 pub(crate) mod rollback;
 pub(crate) mod troubles;
 mod zh;
+
+use std::borrow::Cow;
+use std::sync::OnceLock;
 
 use zoneward_consensus::levels::{Cause, Level, Next};
 
@@ -27,6 +34,13 @@ impl Lang {
         }
     }
 
+    /// The one that `--lang` names in a command line that cannot be parsed.
+    pub(crate) fn among(args: &[std::ffi::OsString]) -> Option<Self> {
+        let words = args.iter().filter_map(|arg| arg.to_str()).take_while(|arg| *arg != "--");
+        let named = words.flat_map(|arg| arg.splitn(2, '=')).skip_while(|word| *word != "--lang").nth(1);
+        Self::parse(named?).ok()
+    }
+
     /// The one asked for, or that of the environment: `LC_ALL`, `LC_MESSAGES`, `LANG`, the first that is set.
     pub fn chosen(asked: Option<Self>) -> Self {
         let set = |name| std::env::var(name).ok().filter(|v| !v.is_empty());
@@ -34,6 +48,30 @@ impl Lang {
             let named = ["LC_ALL", "LC_MESSAGES", "LANG"].into_iter().find_map(set);
             named.and_then(|v| Self::parse(&v).ok()).unwrap_or_default()
         })
+    }
+}
+
+/// The language of this process.
+static SPOKEN: OnceLock<Lang> = OnceLock::new();
+
+/// Sets the language of this process, once.
+pub(crate) fn speak(lang: Lang) {
+    SPOKEN.get_or_init(|| lang);
+}
+
+/// An English text in the language of this process.
+pub(crate) fn local(english: &str) -> Cow<'_, str> {
+    translated(SPOKEN.get().copied().unwrap_or_default(), english)
+}
+
+/// An English text in this language, line by line. What the [`catalog`] does not know stays as it is.
+pub fn translated(lang: Lang, english: &str) -> Cow<'_, str> {
+    match lang {
+        Lang::En => english.into(),
+        Lang::Zh => {
+            let line = |line: &str| matching::translate(&catalog::CHINESE, line).unwrap_or_else(|| line.to_owned());
+            english.split('\n').map(line).collect::<Vec<_>>().join("\n").into()
+        }
     }
 }
 

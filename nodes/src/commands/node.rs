@@ -25,7 +25,7 @@ use crate::cli::{Global, InviteArgs, NodeCommand};
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::local::{NewInvite, Signed, Status};
 use crate::errors::{Failure, table};
-use crate::output::Out;
+use crate::output::{Out, cell};
 use crate::units::duration;
 
 /// How often a waiting command asks the daemon again, ms.
@@ -196,7 +196,8 @@ pub(crate) fn line(id: NodeId, n: &Known, me: NodeId) -> String {
         Some(Wipe::Done) => "wiped: zoneward node wipe takes it out".to_owned(),
     };
     let version = if n.version.is_empty() { "not started yet" } else { &n.version };
-    format!("{:<14} {:<9} {:<8} {version:<9} {:<22} {heard}", n.name, n.standing, n.role, n.address)
+    let cells = [cell(n.standing, 9), cell(&n.role, 8), cell(version, 9)].join(" ");
+    format!("{:<14} {cells} {:<22} {}", n.name, n.address, crate::words::local(&heard))
 }
 
 pub(super) fn need_daemon(g: &Global) -> Result<Client, Failure> {

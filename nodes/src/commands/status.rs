@@ -16,11 +16,11 @@ use super::{node, open, schedule, serving};
 use crate::cli::Global;
 use crate::daemon::local::Status;
 use crate::errors::Failure;
-use crate::output::{Out, one_line};
+use crate::output::{Out, cell, one_line};
 use crate::seen::seen;
 use crate::troubles::{Here, Kind, Sight, Trouble, TroubleView, device_name, troubles};
 use crate::units::{bytes, count, duration, local_time, plural, utc_time};
-use crate::words::{self, Ladder, Lang};
+use crate::words::{self, Ladder, Lang, local};
 
 /// How the zone is at one moment.
 pub(super) struct Look {
@@ -76,7 +76,7 @@ pub(crate) fn step_line(s: &StepReport, node: &str) -> String {
         Some(left) => format!("{}/s  {} left", bytes(s.bytes_per_second), duration(left as f64)),
         None => format!("{}/s", bytes(s.bytes_per_second)),
     };
-    format!("{:<8} {node:<12} {}  {part}  {pace}", s.kind, s.label)
+    format!("{} {node:<12} {}  {part}  {}", cell(&s.kind, 8), local(&s.label), local(&pace))
 }
 
 fn cluster_lines(out: &mut Vec<String>, zone: &Zone, status: &Status) {
@@ -157,7 +157,7 @@ fn lines(zone: &Zone, served: Option<&Status>, Look { levels, troubles }: &Look,
         None => out.push("not every stored byte has been read back yet: zoneward check --read-data".into()),
     }
     trouble_lines(&mut out, troubles, &device_name(state, zone.node()), lang);
-    out
+    out.iter().map(|line| local(line).into_owned()).collect()
 }
 
 /// Stored copies and their bytes.
@@ -228,7 +228,7 @@ pub fn top(g: &Global, out: Out) -> Result<i32, Failure> {
             text.push_str(&line);
             text.push_str("\x1b[K\r\n");
         }
-        text.push_str(&format!("\x1b[K\r\n{}   Ctrl-C ends this\x1b[K\x1b[J", local_time(now_ms())));
+        text.push_str(&format!("\x1b[K\r\n{}   {}\x1b[K\x1b[J", local_time(now_ms()), local("Ctrl-C ends this")));
         if screen.write_all(text.as_bytes()).and_then(|()| screen.flush()).is_err() {
             break;
         }

@@ -25,6 +25,7 @@ mod homes;
 mod hooks_and_snapshots;
 mod in_place;
 mod keys;
+mod languages;
 mod leaving_nodes;
 mod left_out;
 mod linked_paths;

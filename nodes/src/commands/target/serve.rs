@@ -54,7 +54,7 @@ fn tell(event: &Event) {
     static SAID: Repeats = Repeats::new();
     let text = told(event);
     if !enabled!(Level::ERROR) {
-        return crate::output::tell(&text);
+        return crate::output::tell_as_it_is(&text);
     }
     // A chore that fails does so each minute, and locks of a thousand sectors end together. Damage is always named.
     let damaged = match event {

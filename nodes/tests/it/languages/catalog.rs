@@ -1,0 +1,206 @@
+//! The catalog has every text of the code and no other, and each entry works.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use zoneward::words::catalog::{Entry, FILES, Hole, Piece, entries};
+use zoneward::words::{Lang, translated};
+
+use super::sources::{Text, strings, texts};
+
+/// Texts that stay English.
+fn english() -> BTreeSet<&'static str> {
+    include_str!("english.txt").lines().filter(|line| !line.starts_with('#')).collect()
+}
+
+/// The entries, each with the name of its file.
+pub fn all() -> Vec<(&'static str, Entry<'static>)> {
+    let of = |(name, file)| entries(file).map(move |entry| (name, entry.unwrap_or_else(|e| panic!("{name}: {e}"))));
+    FILES.into_iter().flat_map(of).collect()
+}
+
+fn code() -> Vec<Text> {
+    texts(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
+}
+
+fn chinese(english: &str) -> String {
+    translated(Lang::Zh, english).into_owned()
+}
+
+/// The English words that an entry offers as choices.
+fn choices<'a>(entry: &Entry<'a>) -> impl Iterator<Item = &'a str> {
+    let pairs = entry.holes.iter().filter_map(|hole| if let Hole::OneOf(pairs) = hole { Some(pairs) } else { None });
+    pairs.flatten().map(|(english, _)| *english).filter(|english| !english.is_empty())
+}
+
+/// The strings of the code that an entry stands for: its template, or else the words that the code puts together.
+fn strings_of<'a>(entry: &Entry<'a>, in_code: &BTreeSet<&'a str>) -> Vec<&'a str> {
+    let words =
+        entry.fixed.iter().map(|fixed| fixed.trim_matches([' ', '(', ')'])).filter(|w| w.contains(char::is_alphabetic));
+    let template = in_code.get(entry.english).or_else(|| in_code.get(&*format!("{}:", entry.english)));
+    let own = template.map_or_else(|| words.collect(), |template| vec![*template]);
+    own.into_iter().chain(choices(entry)).collect()
+}
+
+#[test]
+fn every_text_of_the_code_has_its_chinese() {
+    let (code, all) = (code(), all());
+    let in_code = code.iter().map(|text| text.template.as_str()).collect();
+    let known: BTreeSet<_> = all.iter().flat_map(|(_, entry)| strings_of(entry, &in_code)).chain(english()).collect();
+    let lacking = code.iter().filter(|text| text.is_prose() && !known.contains(text.template.as_str()));
+    let lacking: BTreeMap<_, _> = lacking.map(|text| (&text.template, text)).collect();
+    let to_add = |text: &&Text| {
+        let holes: String = (1..=text.template.matches("{}").count()).map(|n| format!("{{{n}}}")).collect();
+        format!("# {}, for {}\nen {}\nzh 中文{holes}\n\n", text.place, text.file, text.template)
+    };
+    assert!(
+        lacking.is_empty(),
+        "Add these entries to the named files in nodes/src/words/catalog/ (docs/architecture.md, \"Texts in two \
+         languages\"). If a text never reaches a person, add its English as a line to \
+         nodes/tests/it/languages/english.txt instead.\n\n{}",
+        lacking.values().map(to_add).collect::<String>()
+    );
+}
+
+#[test]
+fn every_entry_is_a_text_of_the_code() {
+    let (code, all) = (code(), all());
+    let in_code = code.iter().map(|text| text.template.as_str()).collect();
+    // The texts of clap are not in our code: a test of the program brings up each of them.
+    let ours = all.iter().filter(|(file, _)| *file != "clap.txt");
+    let listed = ours.flat_map(|(file, entry)| strings_of(entry, &in_code).into_iter().map(move |s| (*file, s)));
+    let listed = listed.chain(english().into_iter().map(|s| ("nodes/tests/it/languages/english.txt", s)));
+    let unused: Vec<_> = listed.filter(|(_, s)| !in_code.contains(s)).map(|(file, s)| format!("{file}: {s}")).collect();
+    assert!(
+        unused.is_empty(),
+        "The code no longer has these texts. Change or delete their entries:\n{}",
+        unused.join("\n")
+    );
+}
+
+#[test]
+fn the_chinese_has_every_option_and_command_of_the_english() {
+    let tree = zoneward::command_tree();
+    let mut faults = Vec::new();
+    for (file, entry) in all() {
+        let fixed = entry.chinese.iter().map(|piece| if let Piece::Fixed(text) = piece { *text } else { " " });
+        let fixed: String = fixed.collect();
+        let words: Vec<_> = entry.english.split(|c: char| !c.is_ascii_alphanumeric() && c != '-').collect();
+        let options = words.iter().filter(|w| w.starts_with("--")).map(|w| (*w).to_owned());
+        let commands = words.windows(2).filter(|w| w[0] == "zoneward" && tree.find_subcommand(w[1]).is_some());
+        for needed in options.chain(commands.map(|w| w.join(" "))).filter(|needed| !fixed.contains(needed)) {
+            faults.push(format!("{file}: {}: the Chinese lacks {needed}", entry.english));
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+/// Fills each entry with samples. Its translation must be that entry's, and not that of one that looks like it.
+#[test]
+fn every_entry_is_found_again() {
+    let mut faults = Vec::new();
+    for (file, entry) in all() {
+        let sample = |(i, hole): (usize, &Hole<'_>)| match hole {
+            Hole::Any => [format!("/A{i} é"), format!("/A{i} é")],
+            Hole::Word => [format!("N{i}"), format!("N{i}")],
+            Hole::Names => [format!("N{i}, M{i}"), format!("N{i}、M{i}")],
+            Hole::Amount => [format!("1,00{i}"), format!("1,00{i}")],
+            Hole::Text | Hole::Known => ["the grace".to_owned(), "宽限期".to_owned()],
+            Hole::OneOf(pairs) => {
+                pairs.last().map(|(english, chinese)| [*english, *chinese].map(String::from)).unwrap()
+            }
+        };
+        let mut samples: Vec<_> = entry.holes.iter().enumerate().map(sample).collect();
+        // A text that the code puts right next to a word brings its own space.
+        for (i, [english, _]) in samples.iter_mut().enumerate() {
+            let touches = !entry.fixed[i].ends_with([' ', '(']) && (i > 0 || !entry.fixed[i].is_empty());
+            if touches && entry.holes[i] == Hole::Text {
+                english.insert(0, ' ');
+            }
+            let is_last = i + 2 == entry.fixed.len();
+            let runs_on = entry.fixed[i + 1].chars().next().map_or(!is_last, char::is_alphabetic);
+            if runs_on && entry.holes[i] == Hole::Text {
+                english.push(' ');
+            }
+        }
+        let values = samples.iter().map(|[english, _]| english.as_str()).chain([""]);
+        let english: String = entry.fixed.iter().zip(values).flat_map(|(fixed, value)| [*fixed, value]).collect();
+        let piece = |piece: &Piece<'_>| match *piece {
+            Piece::Fixed(text) => text.to_owned(),
+            Piece::Hole(i) => samples[i][1].clone(),
+        };
+        let (wanted, got) = (entry.chinese.iter().map(piece).collect::<String>(), chinese(&english));
+        // Two values that touch can be parted in any way, so the order of the characters is not compared for them.
+        let plain = |text: &str| {
+            let mut chars: Vec<_> = text.chars().filter(|c| *c != ' ').collect();
+            if entry.english.contains("{}{}") {
+                chars.sort_unstable();
+            }
+            chars
+        };
+        if plain(&wanted) != plain(&got) {
+            faults.push(format!("{file}: {english}\n  wanted {wanted}\n  got    {got}"));
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[test]
+fn texts_are_found_inside_each_other() {
+    for (english, wanted) in [
+        ("there is no zone in /home/ann/.zoneward", "/home/ann/.zoneward 中没有区域"),
+        ("  help: zoneward checkpoints lists them", "  处理：用 zoneward checkpoints 可以列出它们"),
+        ("NOT restored: 1,024 entries", "未能恢复：1,024 个条目"),
+        ("the zone refuses: the priority is out of range", "区域拒绝了请求：优先级超出范围"),
+        (
+            "target usb cannot be used: cannot open the target file:///a b: the target is not there (there is no such \
+             directory). Plug in or mount its disk, then try again",
+            "备份目标 usb 无法使用：无法打开备份目标 file:///a b：备份目标不在那里（没有这个目录）。请插上或挂载它的磁盘，然后重试",
+        ),
+        ("/a cannot be read: Permission denied (os error 13)", "无法读取 /a：Permission denied (os error 13)"),
+        ("schedule daily: waits for idle nodes", "计划 daily：在等待节点空闲"),
+    ] {
+        assert_eq!(chinese(english), wanted);
+    }
+}
+
+#[test]
+fn names_and_foreign_words_stay_as_they_are() {
+    for name in ["/a: b", "/a, b; c. d", "/照片/3 files", "/x/nothing left", "read", "/a  b", "/{1}{}"] {
+        assert_eq!(chinese(&format!("there is no zone in {name}")), format!("{name} 中没有区域"));
+        assert_eq!(chinese(&format!("{name}: new")), format!("{name}：将新建"));
+    }
+    assert_eq!(chinese("read: the passphrase is empty"), "read：口令为空");
+    for number in 1..=133 {
+        let of_system = std::io::Error::from_raw_os_error(number).to_string();
+        assert_eq!(chinese(&of_system), of_system);
+        assert!(chinese(&format!("  because: {of_system}")).ends_with(&of_system));
+    }
+}
+
+#[test]
+fn a_line_made_to_be_hard_is_finished_and_loses_nothing() {
+    for part in ["x, ", "x: it is empty; ", "1 file and ", "warning: x"] {
+        let line = format!("warning: {}", part.repeat(2000));
+        let got = chinese(&line);
+        assert_eq!(got.matches(['x', '1']).count(), 2000, "{part}");
+    }
+    let long = chinese(&format!("warning: {}", ["/a, b is not empty"; 20].join("; ")));
+    assert_eq!(long, format!("警告：{}", ["/a, b 不是空的"; 20].join("；")));
+}
+
+#[test]
+fn strings_are_found_in_code_but_not_in_logs_comments_or_tests() {
+    let code = r##"
+        // "a comment"
+        #[error("one {0}")]
+        #[serde(rename = "an attribute")]
+        fn f<'a>(c: char) { if c == '"' { warn!(x = g("a log"), "too"); plural(n, "file", "files") } }
+        #[cfg(test)]
+        mod tests { fn t() { "a test" } }
+        const LAST: [&str; 2] = [r#"raw " text"#, "two \
+            \"lines\""];
+    "##;
+    let found = [(3, "one {0}"), (5, "{} file"), (5, "{} files"), (8, "two \"lines\"")];
+    assert_eq!(strings(code), found.map(|(line, text)| (line, text.to_owned())));
+}
