@@ -438,6 +438,9 @@ pub struct RecoverArgs {
     /// Restore the files to their original places. Files that are already right are left alone
     #[arg(long)]
     pub in_place: bool,
+    /// Only show what can be recovered: the zone, its devices and sources, and how long it takes. Nothing is written
+    #[arg(long, requires = "target", conflicts_with_all = ["to", "in_place", "state_only", "only", "finish"])]
+    pub list: bool,
     /// Bring back only the zone's state. Use this to look around before you restore files
     #[arg(long, conflicts_with_all = ["to", "in_place"])]
     pub state_only: bool,

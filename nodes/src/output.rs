@@ -21,6 +21,14 @@ impl Out {
         }
     }
 
+    /// Like [`say`](Self::say), for a line that begins with a name. No part of the name is taken for a text of ours.
+    pub fn say_of(&self, name: &str, line: &str) {
+        match line.strip_prefix(name).filter(|_| !self.quiet && !self.json) {
+            Some(rest) => put(&local(&format!("/{rest}")).replacen('/', name, 1)),
+            None => self.say(line),
+        }
+    }
+
     /// A line of the answer itself: shown even when quiet, not with JSON. It is not translated, because it may be a
     /// bare name or a row of a table.
     pub fn answer(&self, line: impl AsRef<str>) {

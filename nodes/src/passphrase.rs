@@ -166,14 +166,33 @@ pub fn get(file: Option<&Path>, variable: &str, question: &str) -> Result<Zeroiz
     }
     let mut typed = not_empty(prompt(question, variable)?, variable)?;
     while let Some(slip) = slip(&typed) {
-        tell(&format!("{slip}. Type all of them again. If it is a passphrase, type the same once more"));
+        let position = if let WordsError::Unknown { position } = slip { Some(position) } else { None };
+        tell(&match position {
+            Some(_) => {
+                format!("{slip}. Type that word again, or all of them. If it is a passphrase, type the same once more")
+            }
+            None => format!("{slip}. Type all of them again. If it is a passphrase, type the same once more"),
+        });
         let again = not_empty(prompt(question, variable)?, variable)?;
         if *again == *typed {
             break;
         }
-        typed = again;
+        typed = position.and_then(|position| with_word(&typed, position, &again)).unwrap_or(again);
     }
     Ok(typed)
+}
+
+/// The 24 words with another one at this position, counted from 1. `None` if `word` is not one word.
+fn with_word(typed: &str, position: usize, word: &str) -> Option<Zeroizing<String>> {
+    // Numbers in front of the words, as on the kit, are no words.
+    fn words(text: &str) -> Vec<&str> {
+        let tokens = text.split(|c: char| c.is_whitespace() || c == ',');
+        tokens.filter(|token| token.contains(|c: char| !c.is_ascii_digit() && c != '.' && c != ')')).collect()
+    }
+    let (mut all, new) = (words(typed), words(word));
+    let [new] = new[..] else { return None };
+    *all.get_mut(position.checked_sub(1)?)? = new;
+    Some(Zeroizing::new(all.join(" ")))
 }
 
 /// The mistake in a text that was clearly meant to be the 24 words.

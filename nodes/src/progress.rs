@@ -6,6 +6,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use zoneward_actors::backup::Event;
+use zoneward_actors::node::running_steps::STALLED_S;
 use zoneward_sectors::pack::Progress;
 
 use crate::cli::Global;
@@ -50,6 +51,11 @@ impl Meter {
 
 /// Seconds over which the rate is smoothed.
 const SMOOTH_SECS: f64 = 30.0;
+/// Seconds of measuring after which the time left is shown.
+const SETTLED_SECS: f64 = 3.0;
+/// Work that is partly done and stands still for this long is called stalled. Before the first byte and after the last,
+/// it takes longer: scanning and copying move no byte that is counted here.
+const STALLED_MIDWAY: Duration = Duration::from_secs(20);
 
 /// A running display; it ends when dropped.
 pub struct Display {
@@ -118,33 +124,51 @@ pub fn while_packing<T>(g: &Global, work: impl FnOnce(&Arc<Progress>, &mut dyn F
     })
 }
 
+/// The pace of the work.
 struct Rate {
     at: Instant,
     done: u64,
     rate: Option<f64>,
+    /// The seconds that `rate` was measured over.
+    seconds: f64,
     moved: Instant,
 }
 
 impl Rate {
-    fn update(&mut self, done: u64) {
-        let secs = self.at.elapsed().as_secs_f64();
+    fn new(now: Instant) -> Self {
+        Self { at: now, done: 0, rate: None, seconds: 0.0, moved: now }
+    }
+
+    fn update(&mut self, done: u64, now: Instant) {
+        let secs = now.duration_since(self.at).as_secs_f64();
         if secs <= 0.0 {
             return;
         }
         if done != self.done {
-            self.moved = Instant::now();
+            self.moved = now;
         }
-        let now = done.saturating_sub(self.done) as f64 / secs;
-        let weight = 1.0 - (-secs / SMOOTH_SECS).exp();
-        self.rate = Some(self.rate.map_or(now, |r| r + (now - r) * weight));
-        (self.at, self.done) = (Instant::now(), done);
+        // Measuring begins after the first bytes. The time before them was spent on scanning, and they may be many at
+        // once: work that a daemon had begun, or that an earlier run had finished.
+        if self.done > 0 && done >= self.done {
+            self.seconds += secs;
+            // A plain mean at first, so that no single look weighs more than another.
+            let weight = (secs / self.seconds).max(1.0 - (-secs / SMOOTH_SECS).exp());
+            let before = self.rate.unwrap_or(0.0);
+            self.rate = Some(before + ((done - self.done) as f64 / secs - before) * weight);
+        }
+        (self.at, self.done) = (now, done);
+    }
+
+    /// For how long nothing has moved, if that is long enough to say so.
+    fn stalled(&self, total: u64) -> Option<Duration> {
+        let limit = if (1..total).contains(&self.done) { STALLED_MIDWAY } else { Duration::from_secs(STALLED_S) };
+        Some(self.at.duration_since(self.moved)).filter(|still| *still > limit)
     }
 }
 
 fn show(style: Style, meter: &Meter, refresh: &dyn Fn(&Meter), stop: &(Mutex<bool>, Condvar)) {
     let period = Duration::from_millis(if style == Style::Json { 1000 } else { 200 });
-    let started = Instant::now();
-    let mut rate = Rate { at: started, done: 0, rate: None, moved: started };
+    let mut rate = Rate::new(Instant::now());
     let mut stopped = stop.0.lock().unwrap_or_else(|e| e.into_inner());
     loop {
         stopped = stop.1.wait_timeout(stopped, period).unwrap_or_else(|e| e.into_inner()).0;
@@ -152,10 +176,10 @@ fn show(style: Style, meter: &Meter, refresh: &dyn Fn(&Meter), stop: &(Mutex<boo
             break;
         }
         refresh(meter);
-        rate.update(meter.done.load(Ordering::Relaxed));
+        rate.update(meter.done.load(Ordering::Relaxed), Instant::now());
         match style {
             Style::Json => crate::output::put(&json_line(meter, &rate).to_string()),
-            Style::Line => crate::output::show(&format!("\r\x1b[K{}", text_line(meter, &rate, started))),
+            Style::Line => crate::output::show(&format!("\r\x1b[K{}", text_line(meter, &rate))),
         }
     }
     if style == Style::Line {
@@ -179,7 +203,7 @@ fn json_line(meter: &Meter, rate: &Rate) -> serde_json::Value {
     })
 }
 
-fn text_line(meter: &Meter, rate: &Rate, started: Instant) -> String {
+fn text_line(meter: &Meter, rate: &Rate) -> String {
     let (done, total) = (meter.done.load(Ordering::Relaxed), meter.total.load(Ordering::Relaxed));
     let amount = |n| if meter.bytes.load(Ordering::Relaxed) { units::bytes(n) } else { units::count(n) };
     let mut line = String::new();
@@ -199,12 +223,12 @@ fn text_line(meter: &Meter, rate: &Rate, started: Instant) -> String {
     if crate::interrupt::stop().load(Ordering::Relaxed) {
         return cut(&format!("{line}  {}", local("stopping (Ctrl-C again: at once)")), width());
     }
-    if rate.moved.elapsed() > Duration::from_secs(60) {
-        line.push_str(&local(&format!("  stalled {}", units::duration(rate.moved.elapsed().as_secs_f64()))));
+    if let Some(still) = rate.stalled(total) {
+        line.push_str(&local(&format!("  stalled {}", units::duration(still.as_secs_f64()))));
     } else if let Some(r) = rate.rate {
         line.push_str(&format!("  {}/s", amount(r as u64)));
         // Nothing in the first seconds: a time that jumps is worse than none.
-        if let Some(left) = seconds_left(meter, rate).filter(|_| started.elapsed() > Duration::from_secs(5)) {
+        if let Some(left) = seconds_left(meter, rate).filter(|_| rate.seconds >= SETTLED_SECS) {
             line.push_str(&local(&format!("  {} left", units::duration(left))));
         }
     }
@@ -219,4 +243,45 @@ fn text_line(meter: &Meter, rate: &Rate, started: Instant) -> String {
 
 fn width() -> usize {
     rustix::termios::tcgetwinsize(std::io::stderr()).map_or(79, |w| usize::from(w.ws_col).max(21) - 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A meter for `total` bytes after each fifth of a second, given the bytes that are done by then.
+    fn watch(total: u64, ticks: u32, done: impl Fn(f64) -> u64, mut look: impl FnMut(f64, &Meter, &Rate)) {
+        let (meter, start) = (Meter { total: total.into(), ..Meter::default() }, Instant::now());
+        let mut rate = Rate::new(start);
+        for tick in 1..=ticks {
+            let seconds = f64::from(tick) / 5.0;
+            meter.done.store(done(seconds), Ordering::Relaxed);
+            rate.update(done(seconds), start + Duration::from_secs_f64(seconds));
+            look(seconds, &meter, &rate);
+        }
+    }
+
+    #[test]
+    fn the_time_left_is_right_after_a_fifth_of_steady_work() {
+        // Four seconds of scanning, a burst that fills the buffers, then 1,000 bytes a second in steps of 500.
+        let done = |s: f64| if s < 4.0 { 0 } else { 3_000 + ((s - 4.0) * 2.0) as u64 * 500 };
+        watch(43_000, 200, done, |seconds, meter, rate| {
+            let is_shown = text_line(meter, rate).contains("left");
+            assert!(is_shown || seconds < 7.5, "no time after {seconds} s");
+            if done(seconds) >= 43_000 / 5 {
+                let error = seconds_left(meter, rate).unwrap() / (44.0 - seconds) - 1.0;
+                assert!(error.abs() <= 0.2, "off by {error} after {seconds} s");
+            }
+        });
+    }
+
+    #[test]
+    fn a_standstill_is_named_while_it_lasts() {
+        let done = |s: f64| (s.min(10.0) + (s - 70.0).max(0.0)) as u64;
+        watch(100, 400, done, |seconds, meter, rate| {
+            let line = text_line(meter, rate);
+            assert_eq!(line.contains("stalled"), seconds > 30.1 && seconds < 70.9, "after {seconds} s: {line}");
+        });
+        watch(0, 250, |_| 0, |_, meter, rate| assert!(!text_line(meter, rate).contains("stalled")));
+    }
 }

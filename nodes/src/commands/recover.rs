@@ -1,5 +1,7 @@
 //! `recover`: a zone that was lost comes back on this machine, from one target and the owner's keys.
 
+mod list;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,7 +16,7 @@ use zoneward_actors::restore::recover::{
 };
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
-use zoneward_actors::zone::init::put_owner_key;
+use zoneward_actors::zone::init::{TargetAccess, put_owner_key};
 use zoneward_consensus::model::State;
 use zoneward_sectors::headcode::HeadCode;
 use zoneward_sectors::ids::NodeId;
@@ -53,6 +55,9 @@ pub(crate) fn refuse_while_pending(dir: &Path) -> Result<(), Failure> {
 
 pub fn recover(g: &Global, out: Out, a: &RecoverArgs) -> Result<i32, Failure> {
     let dir = home(g)?;
+    if let Some(url) = a.target.as_deref().filter(|_| a.list) {
+        return list::list(out, &look(g, out, a, url, &dir)?, &a.checkpoint);
+    }
     let before = pending(&dir)?;
     if a.finish {
         return end(out, &dir, before);
@@ -138,16 +143,16 @@ pub(super) fn failed(e: RecoverError) -> Failure {
     }
 }
 
-/// Recovers the zone's state and makes this the home of its only node. Returns the owner's keys, and any doubt that the
-/// state is the newest.
-fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(OwnerKeys, Option<Doubt>), Failure> {
-    let Some(url) = &a.target else {
-        return Err(Failure::new(table::NO_RECOVERY_TO_RESUME, "there is no recovery to go on with in this home")
-            .help("name a target of the lost zone: zoneward recover --target URL"));
-    };
-    if dir.join("zone.redb").exists() {
-        return Err(ZoneError::from(HomeError::Exists(dir.to_owned())).into());
-    }
+/// What a target shows of the lost zone.
+struct Seen {
+    target: Arc<dyn Target>,
+    place: TargetAccess,
+    chosen: Chosen,
+    found: Found,
+}
+
+/// Asks for the owner's keys, and finds the newest state with them. It writes nothing.
+fn look(g: &Global, out: Out, a: &RecoverArgs, url: &str, dir: &Path) -> Result<Seen, Failure> {
     let known = a.head.as_deref().map(HeadCode::parse).transpose().map_err(|e| {
         Failure::new(table::BAD_HEAD_CODE, e.to_string())
             .help("leave --head out if the code is lost: then the newest state that any target shows is taken")
@@ -161,12 +166,27 @@ fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(Own
     let (by_file, variable) = (g.passphrase_file.as_deref(), "ZONEWARD_PASSPHRASE");
     let secret: Zeroizing<String> = passphrase::get(by_file, variable, "24 words, or passphrase")?;
     let chosen = choose(out, &target, zones, a.key.as_deref(), &secret);
-    let Chosen { alias, file, keys: owner, fresh } = chosen.map_err(|f| passphrase::named(f, by_file, variable))?;
-    let found = find(&target, alias, &owner, a.only_this_target).map_err(failed)?;
+    let chosen = chosen.map_err(|f| passphrase::named(f, by_file, variable))?;
+    let found = find(&target, chosen.alias, &chosen.keys, a.only_this_target).map_err(failed)?;
     tell_found(out, &found);
     if let Some(known) = &known {
         compare(known, &found)?;
     }
+    Ok(Seen { target, place, chosen, found })
+}
+
+/// Recovers the zone's state and makes this the home of its only node. Returns the owner's keys, and any doubt that the
+/// state is the newest.
+fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(OwnerKeys, Option<Doubt>), Failure> {
+    let Some(url) = &a.target else {
+        return Err(Failure::new(table::NO_RECOVERY_TO_RESUME, "there is no recovery to go on with in this home")
+            .help("name a target of the lost zone: zoneward recover --target URL"));
+    };
+    if dir.join("zone.redb").exists() {
+        return Err(ZoneError::from(HomeError::Exists(dir.to_owned())).into());
+    }
+    let Seen { target, place, chosen, found } = look(g, out, a, url, dir)?;
+    let Chosen { file, keys: owner, fresh, .. } = chosen;
     let doubt = found.doubt();
     let lacking = if fresh { lacking(&found.state, &owner) } else { None };
     let replaces = replaced(&found.state, a.replaces.as_deref())?;

@@ -358,12 +358,13 @@ fn dry_run(zone: &Zone, out: Out, request: &RestoreRequest<'_>) -> Result<i32, F
         out.json(&serde_json::json!({
             "type": "item", "path": plain, "name": path, "action": word, "kept": kept.map(show_path), "why": why,
         }));
-        out.say(match (kept.map(show_path), why) {
+        let line = match (kept.map(show_path), why) {
             (Some(to), _) if word == "replaces" => format!("{path}: replaces, newer here: will be kept in {to}"),
             (Some(to), _) => format!("{path}: {word}, not in the checkpoint: will be kept in {to}"),
             (None, Some(why)) => format!("{path}: {word}: {why}"),
             (None, None) => format!("{path}: {word}"),
-        });
+        };
+        out.say_of(&path, &line);
     })
     .map_err(not_restored)?;
     left.iter().for_each(|folder| tell_left(out, folder));

@@ -14,7 +14,7 @@ use zoneward_actors::node::join::{JoinFailed, join as join_zone};
 use zoneward_actors::node::wipe;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::store::Store;
-use zoneward_transport::{Invite, JoinError};
+use zoneward_transport::{Broken, Invite, JoinError};
 
 use super::{home, serving, threads};
 use crate::api;
@@ -243,6 +243,12 @@ fn join_failed(e: JoinFailed) -> Failure {
                 "get a new code: zoneward node invite on a member. Keep that command running until this node has \
                  joined",
             )
+        }
+        // The member answered, so the network is not to blame.
+        JoinFailed::Join(JoinError::Broken { source: Broken::NoJoins, .. }) => {
+            Failure::new(table::NO_MEMBER_REACHED, "no member of the zone let this node in")
+                .why(why)
+                .help("the code has expired or was cancelled. Get a new one: zoneward node invite on a member")
         }
         JoinFailed::Join(_) => Failure::new(table::NO_MEMBER_REACHED, "no member of the zone let this node in")
             .why(why)

@@ -106,6 +106,9 @@ impl<'a> Reader<'a> {
                     return best;
                 }
                 let (left, right) = (&part[..at], part[at + joint.len()..].trim_start());
+                if is_within_path(left, joint, right) {
+                    continue;
+                }
                 // One word before a joint is a name, even if the catalog has that word.
                 let first = if left.contains(' ') { self.read(left, Form::Single) } else { None };
                 let first = first.unwrap_or_else(|| Reading::as_it_is(left));
@@ -203,6 +206,12 @@ impl<'a> Reader<'a> {
             }
         }
     }
+}
+
+/// Whether a joint is likelier a part of a file's name, as in `/photos/Rome: 3 days` or `/notes/to do, list`.
+fn is_within_path(left: &str, joint: &str, right: &str) -> bool {
+    let has_path = left.starts_with('/') || left.contains(" /");
+    has_path && (right.starts_with(|c: char| c.is_ascii_digit()) || joint != ": " && !right.contains(' '))
 }
 
 fn put_together(entry: &Entry<'_>, values: &[Reading]) -> Reading {

@@ -109,6 +109,15 @@ fn a_slip_in_the_24_words_is_named_and_they_are_asked_for_again() {
     let (code, shown) = typed_in_turn(&b, &["key", "show-recovery", "--same-words"], &answers);
     assert_eq!(code, Some(0), "{shown}");
     assert!(shown.contains("word 24 is not") && !shown.contains("xyzzy"), "{shown}");
+
+    // Only the wrong words are typed again, each after its question.
+    let all: Vec<_> = words.split(' ').collect();
+    let numbered = |(i, word): (usize, &&str)| format!("{}. {word}{}", i + 1, if i == 2 || i == 9 { "q" } else { "" });
+    let slips = format!("{}\r", all.iter().enumerate().map(numbered).collect::<Vec<_>>().join(" "));
+    let [third, tenth] = [2, 9].map(|i| format!("{}\r", all[i]));
+    let answers = [("", slips.as_bytes()), ("word 3 is not", third.as_bytes()), ("word 10 is not", tenth.as_bytes())];
+    let (code, shown) = typed_in_turn(&b, &["key", "show-recovery", "--same-words"], &answers);
+    assert_eq!(code, Some(0), "{shown}");
 }
 
 #[test]

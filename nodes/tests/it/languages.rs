@@ -54,8 +54,7 @@ fn the_first_screen_is_short_and_in_the_language_of_the_locale() {
 #[test]
 fn a_zone_is_made_backed_up_restored_and_recovered_in_chinese() {
     let b = Bench::new();
-    fill(&b.path("src"));
-    let name = "照片: 3 files, left";
+    let name = "照片: the disk is not there";
     fs::write(b.path("src").join(name), "x").unwrap();
     chinese(&b, 0, "init --target target --name home");
     chinese(&b, 0, "status");
@@ -72,6 +71,7 @@ fn a_zone_is_made_backed_up_restored_and_recovered_in_chinese() {
     chinese(&b, 0, "restore latest --in-place --delete");
 
     fs::write(b.path("words"), b.words()).unwrap();
+    chinese(&b, 0, "--home new --passphrase-file words recover --target target --list");
     chinese(&b, 0, "--home new --passphrase-file words recover --target target --state-only");
     chinese(&b, 0, "--home new status");
     chinese(&b, 4, "--home new backup");
@@ -225,6 +225,69 @@ fn mistakes_in_the_command_line_are_told_in_chinese() {
     }
     let english = in_chinese(b.command(&["--lang", "en", "statos"])).output().unwrap();
     assert!(!text(&english).contains(is_han));
+}
+
+#[test]
+fn json_does_not_depend_on_the_language() {
+    let b = Bench::new();
+    fs::write(b.path("src/a"), "a").unwrap();
+    let run = |line: &str, is_chinese: bool| {
+        let command = b.command(&["--json"].into_iter().chain(line.split(' ')).collect::<Vec<_>>());
+        let done = if is_chinese { in_chinese(command) } else { command }.output().unwrap();
+        assert!(done.status.success(), "{line}: {}", text(&done));
+        done
+    };
+    // These change something, so a second run would answer otherwise. Nothing in this zone has a Chinese name.
+    for line in [
+        "init --target target",
+        "backup src",
+        "backup --full",
+        "restore latest --to out",
+        "target add second --name second",
+        "target pause second",
+        "target resume second",
+        "source set src --priority 5",
+        "dfs map photos /photos",
+        "schedule remove daily",
+        "retention set --keep-last 5",
+        "forget 1 --apply --owner",
+        "undelete 1",
+        "prune",
+        "user add ann",
+        "token create --label script",
+        "key show-recovery",
+        "--home new --passphrase-file words recover --target target --list",
+        "--home new --passphrase-file words recover --target target --to recovered",
+    ] {
+        if line.contains("recover ") {
+            fs::write(b.path("words"), b.words()).unwrap();
+        }
+        let said = lasting(&run(line, true)).concat();
+        assert!(said.contains("\"schema\":\"zoneward.") && !said.contains(is_han), "{line}: {said}");
+    }
+    for line in [
+        "status",
+        "checkpoints",
+        "ls latest",
+        "find a",
+        "versions src/a",
+        "diff 1 2",
+        "backup --dry-run",
+        "restore latest --to out --dry-run",
+        "forget --keep-last 1",
+        "retention show",
+        "source ls",
+        "dfs ls",
+        "sector ls",
+        "node ls",
+        "schedule ls",
+        "user ls",
+        "token ls",
+        "up --check",
+        "completions bash",
+    ] {
+        assert_eq!(lasting(&run(line, false)), lasting(&run(line, true)), "{line}");
+    }
 }
 
 /// Standard output, without lines of progress and without the seconds that it took.

@@ -36,6 +36,7 @@ mod looking;
 mod majority;
 mod mount;
 mod nested_sources;
+mod newcomers;
 mod over_s3;
 mod owner_key;
 mod path_in_checkpoint;

@@ -331,3 +331,21 @@ fn a_recovery_that_was_cut_before_its_state_counted_stops_nothing() {
     o.b.expect(0, &["init", "--target", "third", "--sector-min", "1MiB"]);
     o.b.expect(0, &["backup", "src"]);
 }
+
+#[test]
+fn list_shows_what_can_be_recovered_and_writes_nothing() {
+    let o = Owner::new();
+    o.lose();
+    let before = tree(&o.b.path("one"));
+    let all = o.recover(0, &["--target", "one", "--list"]);
+    for shown in ["devices: ", "newest checkpoint 1", "1 file, 293 KiB in /", "2 files, 5 B in /", "takes about"] {
+        assert!(all.contains(shown), "{shown}: {all}");
+    }
+    let all = o.recover(0, &["--target", "one", "--list", "--json"]);
+    let summary: Value = serde_json::from_str(all.lines().find(|line| line.contains("\"summary\"")).unwrap()).unwrap();
+    assert_eq!((&summary["bytes"], summary["devices"].as_array().unwrap().len()), (&300_005.into(), 1));
+    assert!(summary["seconds"].as_f64().unwrap() > 0.0);
+    o.recover(1, &["--target", "one", "--list", "--checkpoint", "9"]);
+    assert_eq!(o.run_with("other words", &["recover", "--target", "one", "--list"]).0, 12);
+    assert!(!o.b.path("zone").exists() && tree(&o.b.path("one")) == before);
+}

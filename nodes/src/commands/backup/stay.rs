@@ -156,7 +156,7 @@ impl Stay {
         match self.stop.load(Ordering::Relaxed) {
             false => Ok(()),
             true => Err(Failure::new(table::WAIT_INTERRUPTED, "no longer waiting")
-                .help("work that has begun goes on by itself: zoneward status shows it")),
+                .help("work that has begun goes on by itself: zoneward status shows it. To cancel a backup: zoneward backup --stop")),
         }
     }
 

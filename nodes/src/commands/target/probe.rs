@@ -1,13 +1,13 @@
 //! `target test`: what a target can do, and how fast.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use zoneward_actors::log::chain;
 use zoneward_actors::zone::Zone;
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::ids::{CopyId, ZoneAlias};
-use zoneward_targets::{Op, Target, TargetError};
+use zoneward_targets::{Op, SectorReader, Target, TargetError};
 
 use super::find_target;
 use crate::errors::{Failure, exit, table};
@@ -128,11 +128,16 @@ fn write(target: &Arc<dyn Target>, alias: ZoneAlias, size: u64) -> Result<String
 /// Reads the beginning of a sector.
 fn read(target: &Arc<dyn Target>, alias: ZoneAlias, copy: CopyId, size: u64) -> Result<String, TargetError> {
     let (reader, begun) = (target.reader(alias, copy)?, Instant::now());
-    let (len, mut at, mut piece) = (reader.len().min(size), 0, vec![0u8; PIECE]);
-    while at < len {
+    Ok(rate(read_some(&*reader, size, Duration::MAX)?, begun))
+}
+
+/// Reads up to `size` bytes of a sector, and ends early when the time is up. Returns how many it read.
+pub fn read_some(reader: &dyn SectorReader, size: u64, time: Duration) -> Result<u64, TargetError> {
+    let (len, mut at, mut piece, begun) = (reader.len().min(size), 0, vec![0u8; PIECE], Instant::now());
+    while at < len && begun.elapsed() < time {
         let n = (len - at).min(PIECE as u64) as usize;
         reader.read_at(&mut piece[..n], at)?;
         at += n as u64;
     }
-    Ok(rate(len, begun))
+    Ok(at)
 }

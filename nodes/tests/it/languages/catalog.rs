@@ -166,7 +166,19 @@ fn texts_are_found_inside_each_other() {
 
 #[test]
 fn names_and_foreign_words_stay_as_they_are() {
-    for name in ["/a: b", "/a, b; c. d", "/照片/3 files", "/x/nothing left", "read", "/a  b", "/{1}{}"] {
+    for name in [
+        "/a: b",
+        "/a, b; c. d",
+        "/照片/3 files",
+        "/Rome: 3 days",
+        "/to do, list",
+        "/this, or that",
+        "/a (1, 2)",
+        "/x/nothing left",
+        "read",
+        "/a  b",
+        "/{1}{}",
+    ] {
         assert_eq!(chinese(&format!("there is no zone in {name}")), format!("{name} 中没有区域"));
         assert_eq!(chinese(&format!("{name}: new")), format!("{name}：将新建"));
     }
@@ -174,7 +186,7 @@ fn names_and_foreign_words_stay_as_they_are() {
     for number in 1..=133 {
         let of_system = std::io::Error::from_raw_os_error(number).to_string();
         assert_eq!(chinese(&of_system), of_system);
-        assert!(chinese(&format!("  because: {of_system}")).ends_with(&of_system));
+        assert_eq!(chinese(&format!("because: {of_system}")).replace('：', ": "), format!("原因: {of_system}"));
     }
 }
 

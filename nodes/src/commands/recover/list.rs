@@ -1,0 +1,71 @@
+//! `recover --list`: what a recovery would bring back, and how long it would take.
+
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use zoneward_actors::log::chain;
+use zoneward_actors::restore::recover::Doubt;
+use zoneward_consensus::model::{State, Task};
+use zoneward_targets::TargetError;
+
+use super::Seen;
+use crate::commands::target::probe::read_some;
+use crate::errors::{Failure, exit};
+use crate::output::Out;
+use crate::units::{bytes, duration, local_time, plural, show_path, utc_time};
+
+/// The target's speed is measured on at most so many bytes, and for about so long.
+const SAMPLE_BYTES: u64 = 64 << 20;
+const SAMPLE_TIME: Duration = Duration::from_secs(3);
+
+pub(super) fn list(out: Out, seen: &Seen, checkpoint: &str) -> Result<i32, Failure> {
+    let state = &seen.found.state;
+    let checkpoint = state.find_checkpoint(checkpoint)?;
+    let devices: Vec<String> = state.devices().into_iter().map(|id| state.label(id)).collect();
+    let name =
+        |t: &Task| state.source_ever(t.source).map_or_else(|| t.source.to_string(), |s| show_path(&state.full_name(s)));
+    let size: u64 = checkpoint.tasks.iter().map(|t| t.stats.bytes).sum();
+    // Neither more than the files hold is fetched, nor more than is stored.
+    let to_fetch = size.min(stored_once(state));
+    let speed = speed(seen).unwrap_or_else(|e| {
+        out.warn(format!("the target's speed cannot be measured: {}", chain(&e)));
+        None
+    });
+    let seconds = speed.map(|speed| to_fetch as f64 / speed);
+
+    let source = |t: &Task| json!({"name": name(t), "files": t.stats.files, "bytes": t.stats.bytes});
+    out.json(&json!({
+        "type": "summary", "schema": "zoneward.recover/1", "list": true, "devices": devices, "checkpoint": checkpoint.seq,
+        "content": utc_time(checkpoint.content_ms()), "sources": checkpoint.tasks.iter().map(source).collect::<Vec<_>>(),
+        "bytes": size, "bytes_to_fetch": to_fetch, "seconds": seconds,
+    }));
+    out.say(format!("devices: {}", devices.join(", ")));
+    out.say(format!("checkpoint {} of {} holds:", checkpoint.seq, local_time(checkpoint.content_ms())));
+    for t in &checkpoint.tasks {
+        out.say(format!("  {}, {} in {}", plural(t.stats.files, "file", "files"), bytes(t.stats.bytes), name(t)));
+    }
+    if let Some((speed, seconds)) = speed.zip(seconds) {
+        let (amount, time, speed) = (bytes(to_fetch), duration(seconds), bytes(speed as u64));
+        out.say(format!(
+            "fetching up to {amount} from this target takes about {time} ({speed}/s); a slow disk here takes longer"
+        ));
+    }
+    out.say("nothing was written. To recover, run this again with --in-place or --to DIR in place of --list");
+    Ok(if seen.found.doubt() == Some(Doubt::Older) { exit::INCOMPLETE } else { 0 })
+}
+
+/// The stored bytes of one copy of each sector that holds files.
+fn stored_once(state: &State) -> u64 {
+    let holds_files = |sector| state.sectors.get(sector).is_some_and(|s| !s.system);
+    let stored = state.copies.values().filter(|c| c.is_stored() && holds_files(&c.sector));
+    stored.map(|c| (c.sector, c.stored_len)).collect::<std::collections::BTreeMap<_, _>>().values().sum()
+}
+
+/// The bytes a second at which the target sends its largest sector, if it has one.
+fn speed(seen: &Seen) -> Result<Option<f64>, TargetError> {
+    let here = seen.found.state.copies.values().filter(|c| c.is_stored() && c.target == seen.target.id());
+    let Some(copy) = here.max_by_key(|c| c.stored_len) else { return Ok(None) };
+    let (reader, begun) = (seen.target.reader(seen.chosen.alias, copy.id)?, Instant::now());
+    let read = read_some(&*reader, SAMPLE_BYTES, SAMPLE_TIME)?;
+    Ok((read > 0).then(|| read as f64 / begun.elapsed().as_secs_f64().max(f64::EPSILON)))
+}

@@ -1,0 +1,43 @@
+//! What a newcomer is told after pressing Ctrl-C.
+
+use std::fs;
+use std::process::Stdio;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::support::{Bench, Running, Zone, daemon, text, until};
+
+#[test]
+fn ctrl_c_leaves_a_daemons_backup_running_and_says_how_to_cancel_it() {
+    let b = Bench::new();
+    fs::write(b.path("src/a"), "a").unwrap();
+    b.init();
+    let hold = format!("touch {}; until [ -e {} ]; do sleep 0.1; done", b.arg("begun"), b.arg("go"));
+    b.expect(0, &["source", "add", "src", "--before", &hold]);
+    let _up = daemon(&b);
+    let waiting = Running(b.command(&["backup"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
+    until("the backup begins", || b.path("begun").exists().then_some(()));
+    kill_process(Pid::from_child(&waiting), Signal::INT).unwrap();
+    let ended = waiting.wait_with_output();
+    let said = text(&ended);
+    assert_eq!(ended.status.code(), Some(130), "{said}");
+    assert!(said.contains("goes on by itself") && said.contains("zoneward backup --stop"), "{said}");
+    assert_eq!(b.status()["running"], 1);
+    fs::write(b.path("go"), "").unwrap();
+    until("the backup ends", || (b.status()["checkpoints"] == 1).then_some(()));
+}
+
+#[test]
+fn a_code_that_no_longer_counts_is_not_blamed_on_the_network() {
+    let z = Zone::new();
+    let (code, mut stays) = z.invite(0, "nas", &[]);
+    // The command catches Ctrl-C only once it waits for a node.
+    let status = format!("/proc/{}/status", stays.id());
+    let catches = |line: &str| u64::from_str_radix(line.strip_prefix("SigCgt:")?.trim(), 16).ok();
+    let is_caught = || fs::read_to_string(&status).unwrap().lines().filter_map(catches).any(|mask| mask & 2 != 0);
+    until("the invite waits", || is_caught().then_some(()));
+    kill_process(Pid::from_child(&stays), Signal::INT).unwrap();
+    assert_eq!(stays.wait().unwrap().code(), Some(130));
+    let said = text(&z.run(1, &["join", &code]));
+    assert!(said.contains("the code has expired or was cancelled") && !said.contains("firewall"), "{said}");
+}
