@@ -68,12 +68,13 @@ fn every_entry_is_a_text_of_the_code() {
     let in_code = code.iter().map(|text| text.template.as_str()).collect();
     // The texts of clap are not in our code: a test of the program brings up each of them.
     let ours = all.iter().filter(|(file, _)| *file != "clap.txt");
-    let listed = ours.flat_map(|(file, entry)| strings_of(entry, &in_code).into_iter().map(move |s| (*file, s)));
-    let listed = listed.chain(english().into_iter().map(|s| ("nodes/tests/it/languages/english.txt", s)));
-    let unused: Vec<_> = listed.filter(|(_, s)| !in_code.contains(s)).map(|(file, s)| format!("{file}: {s}")).collect();
+    let is_stale = |(_, entry): &&(_, Entry<'_>)| strings_of(entry, &in_code).iter().any(|s| !in_code.contains(s));
+    let mut unused: Vec<_> = ours.filter(is_stale).map(|(file, entry)| format!("{file}: {}", entry.english)).collect();
+    let stale = english().into_iter().filter(|s| !in_code.contains(s));
+    unused.extend(stale.map(|s| format!("nodes/tests/it/languages/english.txt: {s}")));
     assert!(
         unused.is_empty(),
-        "The code no longer has these texts. Change or delete their entries:\n{}",
+        "The code no longer has these texts, or one of their choices. Change or delete their entries:\n{}",
         unused.join("\n")
     );
 }
