@@ -16,7 +16,8 @@ die() {
 }
 has_systemd() { command -v systemctl >/dev/null; }
 systemd_runs() { [ -d /run/systemd/system ]; }
-remove() { while read -r file; do rm -f "$prefix/$file"; done; }
+# Runs a command on the paths that it reads. None of them holds a blank.
+in_prefix() { (cd "$prefix" && xargs "$@"); }
 
 uninstall() {
   [ -e "$list" ] || die "this script has not installed Zoneward here"
@@ -24,7 +25,7 @@ uninstall() {
     if systemd_runs; then systemctl stop zoneward-backup.timer zoneward-backup zoneward zoneward-target; fi
     systemctl --quiet disable zoneward-backup.timer zoneward.service zoneward-target.service
   fi
-  remove <"$list"
+  in_prefix rm -f <"$list"
   rm -rf "$own" "$prefix/share/doc/zoneward"
   if systemd_runs; then systemctl daemon-reload; fi
   echo "Zoneward is removed."
@@ -40,14 +41,14 @@ copy_files() {
   outdated=$(grep -vxF -e "$files" "$list" || true)
   # The list comes first, so that a cut installation can be removed too.
   echo "$files" >>"$list"
-  echo "$files" | while read -r file; do
-    # A rename replaces the program in one step, also while it runs.
-    mkdir -p "$(dirname "$prefix/$file")"
-    cp "$here/files/$file" "$prefix/$file.new"
-    if [ -x "$here/files/$file" ]; then chmod 755 "$prefix/$file.new"; fi
-    mv -f "$prefix/$file.new" "$prefix/$file"
-  done
-  if [ -n "$outdated" ]; then echo "$outdated" | remove; fi
+  # The tarball may have been unpacked with any umask, so its modes are not taken over.
+  (cd "$here/files" && find . -type d) | in_prefix mkdir -p
+  cp -R "$here/files/lib" "$here/files/share" "$prefix"
+  # A rename replaces the program in one step, also while it runs.
+  install -m 755 "$program" "$prefix/bin/zoneward.new"
+  mv -f "$prefix/bin/zoneward.new" "$prefix/bin/zoneward"
+  echo "$files" | in_prefix chmod a+r
+  if [ -n "$outdated" ]; then echo "$outdated" | in_prefix rm -f; fi
   echo "$files" >"$list"
   for settings in zoneward zoneward-target; do
     [ -e "/etc/default/$settings" ] || install -D -m 644 "$here/default/$settings" "/etc/default/$settings"

@@ -1,0 +1,10 @@
+# shellcheck shell=bash
+# A machine with the package joins the zone of a container, and backs up through it.
+
+joins() {
+  add_ann
+  expect "join" zoneward join --code-file /root/code
+  has_said "zoneward.service runs now"
+  expect "backup" zoneward backup /home
+  restores /home
+}
