@@ -37,6 +37,7 @@ examples! {
     bool = [true, false];
     Option<u64> = [None, Some(4)];
     String = ["/ann's files".to_owned()];
+    Option<String> = [None, Some("/ann's zone".to_owned())];
     Vec<String> = [vec!["nas".to_owned()]];
     Vec<(String, u64)> = [vec![("index".to_owned(), 9)]];
     Phase = [Phase::Staging, Phase::Swapping, Phase::Swapped, Phase::Undoing, Phase::Undone, Phase::Releasing];
