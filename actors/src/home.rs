@@ -4,7 +4,7 @@
 //! home.lock          held by the one process that works here; holds its process id
 //! up.lock            held by a daemon from its start to its end
 //! zone.redb          the zone's state
-//! secrets/           zone secret and node key, 0600
+//! secrets/           zone secret, node key and channels for notices, 0600
 //! owner-key.json     the owner's sealed keys
 //! catalogs/          local copies of catalog parts, and their indexes
 //! index/             the chunk index (a cache)
@@ -14,7 +14,7 @@
 //! spool/             sectors held for another node until all their copies are made: sealed bytes
 //! source-snapshots/  notes on snapshots of sources that have to be removed
 //! databases/         copies of databases in use, as long as they are read
-//! allowed-commands   which commands around sources this node may run
+//! allowed-commands   which commands around sources, and for notices, this node may run
 //! kits               where recovery kits were written that lie elsewhere
 //! snapshots/         the newest snapshot of the state, for other nodes
 //! incarnation        counts the starts of this node's daemon

@@ -2,6 +2,7 @@
 
 mod keep;
 mod node;
+mod notify;
 mod rollback;
 mod schedule;
 mod source;
@@ -20,6 +21,7 @@ use crate::output::Out;
 
 pub use keep::*;
 pub use node::*;
+pub use notify::*;
 pub use rollback::*;
 pub use schedule::*;
 pub use source::*;
@@ -150,6 +152,9 @@ pub enum Command {
         #[arg(long, value_name = "FILE")]
         bundle: Option<PathBuf>,
     },
+    /// Be told of troubles by mail, ntfy, Gotify, a webhook, a ping or a command
+    #[command(subcommand)]
+    Notify(NotifyCommand),
     /// Run this node until Ctrl-C. It makes scheduled backups and shares the work with other nodes
     Up(UpArgs),
     /// Add this device to a zone. Needs a code from `node invite` on another node

@@ -13,6 +13,7 @@ mod majority;
 mod man;
 mod mount;
 mod node;
+mod notify;
 mod prune;
 mod quorum;
 mod recover;
@@ -168,7 +169,11 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
     majority::before(g, &cli.command)?;
     match cli.command {
         Command::Init(a) => service::start(g, out, init::init(g, out, &a)?),
-        Command::Backup(a) => backup::backup(g, out, &a),
+        Command::Backup(a) => {
+            let done = backup::backup(g, out, &a);
+            notify::after_backup(g, out, &a, done.as_ref().err());
+            done
+        }
         Command::Checkpoints(a) => browse::checkpoints(g, out, &a),
         Command::Ls(a) => browse::ls(g, out, &a),
         Command::Find(a) => browse::find(g, out, &a),
@@ -188,6 +193,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Status => status::status(g, out),
         Command::Top => status::top(g, out),
         Command::Doctor { bundle } => doctor::doctor(g, out, bundle.as_deref()),
+        Command::Notify(c) => notify::notify(g, out, c),
         Command::Up(a) if a.check => up::check(g, out),
         Command::Up(a) => up::up(g, out, &a),
         Command::Join(a) => service::start(g, out, up::join(g, out, &a)?),
@@ -231,7 +237,7 @@ First steps
   zoneward restore latest --to ~/restored     get the files back
 
 Look      status · checkpoints · ls · find · versions · diff · cat
-Keep      backup · check · doctor · source · target · sector · user · forget · prune · retention
+Keep      backup · check · doctor · notify · source · target · sector · user · forget · prune · retention
 Recover   restore · rollback · mount · recover · key
 Programs  token (the REST API of zoneward up)
 Other     completions · man · --help

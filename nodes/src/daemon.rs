@@ -1,7 +1,7 @@
 //! A node's daemon: its place in the cluster, its actors, and where the command line and programs talk to it.
 
 pub mod client;
-mod day;
+pub(crate) mod day;
 pub mod local;
 pub(crate) mod notify;
 mod patience;
@@ -71,7 +71,7 @@ impl Daemon {
     /// Starts the daemon of a home. `stop` ends the wait for a zone that this node has joined and not seen yet.
     pub fn start(dir: &Path, settings: &Settings, stop: &AtomicBool) -> Result<Self, Failure> {
         let home = Arc::new(Home::open(dir)?);
-        let awake = Awake::open(home.dir(), day::length_ms()?);
+        let awake = Awake::open(home.dir(), day::length_ms(day::OF_HABITS)?);
         let store = Store::open(&home.state()).map_err(ZoneError::from)?;
         let introduction = Introduction::read(home.dir())?;
         let (zone, owner) = match (&store.state().zone, &introduction) {

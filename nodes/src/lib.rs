@@ -11,8 +11,10 @@
 //! | `commands` | the code of each command |
 //! | [`cli`] | commands, options and help texts |
 //! | [`api`] | the REST API |
+//! | `notices` | when people are told of troubles, and by which device |
 //! | `troubles` | the list of what is wrong. `words` has its sentences |
 //! | [`daemon`] | a running node, and its socket for the command line |
+//! | [`channels`] | mail, ntfy and the other ways of notices, and the record of what they were told |
 //! | `translate` | a number and advice for each error of the other crates |
 //! | [`kit`] | the recovery kit |
 //! | [`words`] | texts in English and Chinese |
@@ -21,6 +23,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 pub mod api;
+pub mod channels;
 pub mod cli;
 mod commands;
 pub mod daemon;
@@ -31,6 +34,7 @@ mod interrupt;
 pub mod kit;
 mod log;
 mod machine;
+mod notices;
 mod output;
 mod passphrase;
 mod progress;

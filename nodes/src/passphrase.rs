@@ -18,17 +18,23 @@ fn first_line(path: &Path) -> Result<Zeroizing<String>, Failure> {
             .why(why)
             .help("give a file whose first line is the passphrase")
     };
-    if let Ok(meta) = std::fs::metadata(path)
-        && meta.is_file()
-        && meta.mode() & 0o077 != 0
-    {
+    if others_can_read(path) {
         let path = path.display();
         tell(&format!("warning: others can read the passphrase file {path}: chmod 600 {path}"));
     }
-    let bytes = zoneward_sectors::fsx::read_limited(path, 4096).map(Zeroizing::new).map_err(|e| fail(e.to_string()))?;
+    line_of(path).map_err(fail)
+}
+
+pub fn others_can_read(path: &Path) -> bool {
+    std::fs::metadata(path).is_ok_and(|meta| meta.is_file() && meta.mode() & 0o077 != 0)
+}
+
+/// The first line of a file with a secret, or why it cannot be read.
+pub fn line_of(path: &Path) -> Result<Zeroizing<String>, String> {
+    let bytes = zoneward_sectors::fsx::read_limited(path, 4096).map(Zeroizing::new).map_err(|e| e.to_string())?;
     let line = bytes.split(|b| *b == b'\n').next().unwrap_or_default();
     let line = line.strip_suffix(b"\r").unwrap_or(line);
-    let text = std::str::from_utf8(line).map_err(|_| fail("it is not UTF-8".into()))?;
+    let text = std::str::from_utf8(line).map_err(|_| "it is not UTF-8")?;
     Ok(Zeroizing::new(text.to_owned()))
 }
 
@@ -89,7 +95,7 @@ fn key(line: &mut Zeroizing<Vec<u8>>, key: u8) -> Typed {
 }
 
 /// Reads a line from the terminal without showing it.
-fn prompt(question: &str, variable: &str) -> Result<Zeroizing<String>, Failure> {
+pub fn prompt(question: &str, variable: &str) -> Result<Zeroizing<String>, Failure> {
     let (stdin, option) = (std::io::stdin(), option_of(variable));
     if !stdin.is_terminal() {
         return Err(Failure::new(table::PASSPHRASE_NEEDED, "a passphrase is needed")

@@ -1,4 +1,4 @@
-//! The list of troubles behind `status`, `doctor`, `/api/v1/troubles` and the metric `zoneward_trouble`.
+//! The list of troubles behind `status`, `doctor`, notices, `/api/v1/troubles` and the metric `zoneward_trouble`.
 //!
 //! [`troubles`] is pure. [`Here`] collects what it needs from this device, and [`crate::words::troubles`] has the
 //! sentences. `docs/troubles.md` lists every kind.
@@ -109,6 +109,13 @@ impl Trouble {
 
     pub fn on(self, device: impl Into<Option<String>>) -> Self {
         Self { device: device.into(), ..self }
+    }
+
+    /// The trouble as it may be told outside the zone: `instead` replaces the words of errors and the names of files.
+    pub fn without_details(&self, instead: &str) -> Self {
+        let mut told = self.clone();
+        told.kind.detail().into_iter().for_each(|text| instead.clone_into(text));
+        told
     }
 
     /// Replaces the usual severity of its kind if the condition holds.

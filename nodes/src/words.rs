@@ -7,6 +7,7 @@ mod en;
 pub(crate) mod holds;
 mod matching;
 pub mod next;
+pub(crate) mod notices;
 pub(crate) mod rollback;
 pub(crate) mod troubles;
 mod zh;

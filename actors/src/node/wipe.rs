@@ -20,12 +20,13 @@ use crate::home::WIPE_NOTE;
 use crate::home::{Home, HomeError, io_at};
 
 /// Files that open the zone or its owner's keys.
-const FIRST: [&str; 10] = [
+const FIRST: [&str; 11] = [
     "recovery-kit.html",
     "recovery-kit.html.old",
     "recovery-kit.html.new",
     "kit-pending.json",
     "secrets/zone-secret",
+    "secrets/notices.json",
     "owner-key.json",
     "allowed-commands",
     crate::home::kits::LIST,

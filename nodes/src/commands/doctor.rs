@@ -14,8 +14,11 @@ use serde_json::json;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::places::Places;
 use zoneward_actors::zone::Zone;
+use zoneward_consensus::model::{Scope, State};
+use zoneward_consensus::secrets::keepers;
 
 use super::{node, open, serving, status};
+use crate::channels::book::Shelf;
 use crate::cli::Global;
 use crate::daemon::local::Status;
 use crate::errors::{Failure, exit, table};
@@ -122,14 +125,23 @@ fn examine(dir: &Path, zone: &Zone, served: Option<&Status>) -> Vec<Trouble> {
     all.extend(served.into_iter().flat_map(|status| network::check(status, now, &me)));
     all.extend(service::check(dir, zone.state(), served, &me));
     all.extend(home::check(dir, &me));
+    all.extend(nobody_told(dir, zone.state()));
     all.extend(probes::check(zone).into_iter().map(|t| t.part(me.name()).on(me.name().to_owned())));
     all
+}
+
+fn nobody_told(dir: &Path, state: &State) -> Option<Trouble> {
+    let (book, keepers) = (Shelf::of_home(dir).read().ok()?, keepers(state));
+    let is_told = book.live().any(|(_, channel)| keepers.iter().any(|id| channel.can_be_used_by(*id)));
+    // Whoever collects metrics may have alerts of their own.
+    let is_watched = state.tokens.values().any(|token| token.scopes.contains(&Scope::MetricsRead));
+    (!is_told).then(|| Trouble::new(Kind::NobodyTold {}, Subject::Zone).rated_if(is_watched, Severity::Info))
 }
 
 /// The checks that can pass. Clocks cannot be compared without another device, for example.
 fn checks(zone: &Zone, served: Option<&Status>) -> Vec<(Area, Subject)> {
     let state = zone.state();
-    let mut areas = vec![Area::Zone, Area::Service, Area::Home, Area::Kit];
+    let mut areas = vec![Area::Zone, Area::Service, Area::Home, Area::Kit, Area::Notices];
     if served.is_some_and(|s| s.reports.len() > 1) {
         areas.extend([Area::Devices, Area::Clock]);
     }

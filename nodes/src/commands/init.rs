@@ -147,6 +147,8 @@ fn report(out: Out, zone: &Zone, kit: &Path) {
          that.",
     );
     out.say("");
+    out.say("To hear of troubles: zoneward notify add --help. A ping also tells you when all devices are dead.");
+    out.say("");
     out.say("next: zoneward backup ~/Documents");
 }
 

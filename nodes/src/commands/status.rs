@@ -18,7 +18,7 @@ use crate::daemon::local::Status;
 use crate::errors::Failure;
 use crate::output::{Out, cell, one_line};
 use crate::seen::seen;
-use crate::troubles::{Here, Kind, Sight, Trouble, TroubleView, device_name, troubles};
+use crate::troubles::{Area, Here, Kind, Sight, Trouble, TroubleView, device_name, troubles};
 use crate::units::{bytes, count, duration, local_time, plural, utc_time};
 use crate::words::{self, Ladder, Lang, local};
 
@@ -43,7 +43,7 @@ fn concerns(troubles: &[Trouble]) -> Vec<String> {
         matches!(
             kind,
             Level(_) | BackupLate { .. } | CommandFailed { .. } | ReleaseOlder { .. } | KitUnproved {} | KitOutdated {}
-        )
+        ) || kind.area() == Area::Notices
     };
     troubles.iter().filter(|t| !is_left_out(&t.kind)).map(|t| words::troubles::text(Lang::En, t)).collect()
 }

@@ -21,9 +21,10 @@ use crate::api;
 use crate::cli::{Global, JoinArgs, UpArgs};
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::presence::Presence;
-use crate::daemon::{Daemon, Settings, notify};
+use crate::daemon::{Daemon, Settings, day, notify};
 use crate::errors::{Failure, table};
 use crate::full;
+use crate::notices::Teller;
 use crate::output::Out;
 
 /// How long a start waits for a command, or a node that ended, to let go of the home.
@@ -149,6 +150,8 @@ fn run(
         started => started?,
     };
     let api = api.map(|l| api::Server::start(l, &daemon.node, daemon.health(), dir)).transpose()?;
+    let teller = Teller::start(&daemon.node, daemon.health(), day::length_ms(day::OF_NOTICES)?)
+        .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(e.to_string()))?;
     presence.iter().for_each(|p| p.started(notify::is_service()));
     notify::ready("serving its home");
     let node = &daemon.node;
@@ -187,7 +190,7 @@ fn run(
             return Err(Failure::new(table::NODE_CANNOT_TAKE_PART, "this node can no longer take part").why(why));
         }
         if daemon.is_to_be_wiped() {
-            drop(api);
+            drop((api, teller));
             let (told, left) = daemon.wipe(dir)?;
             return Ok(Ended::Wiped { told, left });
         }
@@ -195,7 +198,7 @@ fn run(
     }
     info!("stopping");
     out.say("stopping; unfinished work goes on with the next start, or on another node");
-    drop(api);
+    drop((api, teller));
     let is_alone = node.cluster.view().nodes.len() == 1;
     drop(daemon);
     presence.into_iter().for_each(|p| p.stopped(is_alone));

@@ -1,16 +1,18 @@
-//! The length of the day by which a node judges whether it stays on. Tests shorten it.
+//! The length of a day, which tests shorten.
 
 use zoneward_consensus::habit::DAY_MS;
 
 use crate::errors::{Failure, table};
 
-const VARIABLE: &str = "ZONEWARD_TEST_DAY_MS";
+/// The day by which a node judges whether it stays on.
+pub(super) const OF_HABITS: &str = "ZONEWARD_TEST_DAY_MS";
+pub(crate) const OF_NOTICES: &str = "ZONEWARD_TEST_NOTICE_DAY_MS";
 const DAY_MS_MIN: u64 = 1_000;
 
-pub(super) fn length_ms() -> Result<u64, Failure> {
-    let Some(text) = std::env::var_os(VARIABLE) else { return Ok(DAY_MS) };
+pub(crate) fn length_ms(variable: &str) -> Result<u64, Failure> {
+    let Some(text) = std::env::var_os(variable) else { return Ok(DAY_MS) };
     text.to_str().and_then(|t| t.parse().ok()).filter(|ms| (DAY_MS_MIN..=DAY_MS).contains(ms)).ok_or_else(|| {
-        Failure::new(table::ACTORS_NOT_STARTED, format!("{VARIABLE} is no number from {DAY_MS_MIN} to {DAY_MS}"))
+        Failure::new(table::ACTORS_NOT_STARTED, format!("{variable} is no number from {DAY_MS_MIN} to {DAY_MS}"))
             .help("it is only for tests: unset it")
     })
 }

@@ -30,6 +30,7 @@ use zoneward_consensus::raft::Peer;
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::Invite;
 
+use crate::channels::exchange;
 use crate::log::{REQUEST_ID, is_request_id, request_id};
 
 /// How long a confirmed state waits for a leader.
@@ -118,6 +119,7 @@ pub fn routes(config: &mut web::ServiceConfig) {
         .route("/local/commands", web::post().to(command))
         .route("/local/majority", web::get().to(majority))
         .route("/local/members", web::post().to(members))
+        .route("/local/notices", web::post().to(notices))
         .route("/local/stop", web::post().to(stop))
         .route("/local/invites", web::post().to(invite))
         .route("/local/invites/{token}", web::get().to(look_at_invite))
@@ -260,6 +262,15 @@ async fn majority(shared: web::Data<Shared>) -> HttpResponse {
 
 async fn members(shared: web::Data<Shared>, change: web::Json<MemberChange>) -> HttpResponse {
     done(on_node(&shared, move |node| node.with_majority(move |node| change_members(node, &change))).await)
+}
+
+/// Exchanges the channels for notices with the other nodes at once. Answers those that took part.
+async fn notices(shared: web::Data<Shared>) -> HttpResponse {
+    let exchanged = on_node(&shared, |node| {
+        let peers = exchange::with(node, &exchange::heard(node.id(), &node.reports()));
+        Ok(peers.map_err(|e| CommandError::Stopped(chain(&e)))?.into_keys().collect::<Vec<_>>())
+    });
+    exchanged.await.map_or_else(|e| e, |others| HttpResponse::Ok().json(others))
 }
 
 fn done(result: Result<(), HttpResponse>) -> HttpResponse {

@@ -34,7 +34,7 @@ impl Trouble {
             }
             // Their sentences say what to do.
             Kind::ZoneUnopened { .. } | Kind::HomeUnchecked { .. } => return Vec::new(),
-            Kind::BackupCut {} | Kind::FilesUnsteady { .. } => "zoneward backup".into(),
+            Kind::BackupCut {} | Kind::BackupFailed { .. } | Kind::FilesUnsteady { .. } => "zoneward backup".into(),
             Kind::SecretStale { .. } | Kind::DatesStuck { .. } | Kind::ReleaseOlder { .. } => "zoneward node ls".into(),
             Kind::Rollback { phase: Phase::Staging | Phase::Swapping, .. } => "zoneward rollback --apply".into(),
             Kind::Rollback { phase: Phase::Undoing, .. } => "zoneward rollback --undo".into(),
@@ -68,6 +68,9 @@ impl Trouble {
             Kind::NoService { user, elsewhere: Some(home) } => {
                 format!("{} && {}", link_home(*user, home), systemctl(*user, "enable --now", "zoneward"))
             }
+            Kind::NoticeUndelivered { channel } => format!("zoneward notify test {}", typed(channel)),
+            Kind::ChannelsUnreadable { .. } => "zoneward notify ls".into(),
+            Kind::NobodyTold {} => "zoneward notify add mail ADDRESS --server HOST --user USER".into(),
             Kind::ServiceStopped { unit, user } => systemctl(*user, "restart", unit),
             Kind::ServiceNeedsLogin { .. } => "loginctl enable-linger".into(),
             Kind::PortShared { unit, user: false, .. } if unit == "zoneward.service" => EDIT_SETTINGS.into(),

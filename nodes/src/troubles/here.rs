@@ -16,6 +16,7 @@ use zoneward_consensus::terms::Outlook;
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_targets::ObjectName;
 
+use crate::channels::book::{Book, Shelf};
 use crate::daemon::local::{Status, actors};
 use crate::kit::proof::Proof;
 
@@ -36,6 +37,10 @@ pub struct Here {
     /// The path of a recovery kit that lies in the home.
     pub(super) kit: Option<String>,
     pub(super) proof: Option<Proof>,
+    /// The channels through which notices do not arrive, and since when.
+    pub(super) failing_channels: Vec<(String, u64)>,
+    /// Why its list of channels cannot be read.
+    pub(super) channels_unreadable: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -93,7 +98,13 @@ impl Here {
 
     fn of_home(home: &Home) -> Self {
         let rollback = |j: Journal| Rollback { checkpoint: j.seq, phase: j.phase, started_ms: j.started_ms };
+        let book = Shelf::of_home(home.dir()).read();
+        let failing = |book: &Book| {
+            book.live().filter_map(|(id, channel)| Some((channel.name.clone(), book.post(id).failing_ms?))).collect()
+        };
         Self {
+            failing_channels: book.as_ref().map(failing).unwrap_or_default(),
+            channels_unreadable: book.err().map(|e| chain(&e)),
             rollback: Journal::read(home).map(|j| j.map(rollback)).map_err(|e| chain(&e)).transpose(),
             kit: Some(home.recovery_kit()).filter(|kit| kit.exists()).map(|kit| kit.display().to_string()),
             proof: Proof::read(home),

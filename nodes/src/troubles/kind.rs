@@ -19,6 +19,7 @@ pub enum Area {
     Source,
     Home,
     Kit,
+    Notices,
 }
 
 macro_rules! kinds {
@@ -92,6 +93,12 @@ kinds! {
     KitUnproved {} = "kit-unproved", Warning, Kit;
     KitOutdated {} = "kit-outdated", Warning, Kit;
 
+    NoticeUndelivered { channel: String } = "notice-undelivered", Warning, Notices;
+    ChannelsUnreadable { why: String } = "channels-unreadable", Warning, Notices;
+
+    // Only a notice at the end of a backup without a daemon has this one: the state keeps no trace of it.
+    BackupFailed { code: u16 } = "backup-failed", Warning, Zone;
+
     // Only `doctor` looks for the rest.
     ZoneUnopened { code: u16, why: String } = "zone-unopened", Error, Zone;
     NoService { user: bool, elsewhere: Option<String> } = "no-service", Warning, Service;
@@ -110,6 +117,7 @@ kinds! {
     HomeOpen { path: String } = "home-open", Warning, Home;
     HomeUnfit { file_system: String } = "home-unfit", Warning, Home;
     HomeUnchecked { why: String } = "home-unchecked", Warning, Home;
+    NobodyTold {} = "nobody-told", Warning, Notices;
 }
 
 impl Kind {
@@ -120,6 +128,48 @@ impl Kind {
     /// The usual severity.
     pub(super) fn severity(&self) -> Severity {
         self.row().1
+    }
+
+    /// Whether only the device that has this trouble lists it.
+    pub fn is_local(&self) -> bool {
+        matches!(
+            self,
+            Self::BackupCut {}
+                | Self::Rollback { .. }
+                | Self::RollbackUnreadable { .. }
+                | Self::RollbackUnreported {}
+                | Self::ActorWaits { .. }
+                | Self::ChoreFails { .. }
+                | Self::Searching {}
+                | Self::StateRepaired { .. }
+                | Self::DatesAhead { .. }
+                | Self::TargetUnusable { .. }
+                | Self::KitInHome { .. }
+                | Self::KitUnproved {}
+                | Self::KitOutdated {}
+                | Self::ChannelsUnreadable { .. }
+        )
+    }
+
+    /// The fact that is free text or the name of a file, if there is one.
+    pub(super) fn detail(&mut self) -> Option<&mut String> {
+        match self {
+            Self::Level(Cause::Unread { first: text, .. } | Cause::Refused { why: text, .. })
+            | Self::RollbackUnreadable { why: text }
+            | Self::Maintenance { reason: text, .. }
+            | Self::ActorWaits { why: text, .. }
+            | Self::ChoreFails { why: text, .. }
+            | Self::StateRepaired { what: text }
+            | Self::TargetUnusable { why: text }
+            | Self::SourcePassed { why: text, .. }
+            | Self::KitInHome { path: text }
+            | Self::ChannelsUnreadable { why: text }
+            | Self::ZoneUnopened { why: text, .. }
+            | Self::TargetFails { why: text, .. }
+            | Self::SourceUnopened { why: text, .. }
+            | Self::HomeUnchecked { why: text } => Some(text),
+            _ => None,
+        }
     }
 
     pub fn area(&self) -> Area {

@@ -36,6 +36,7 @@ pub(super) fn find(sight: Sight<'_>) -> Vec<Trouble> {
     sight.of_checkpoints(&mut all);
     all.extend(sight.of_secret());
     all.extend(sight.of_kit());
+    sight.of_notices(&mut all);
     all
 }
 
@@ -219,6 +220,15 @@ impl Sight<'_> {
         let zone = self.state.zone.as_ref().filter(|z| z.secret_stale)?;
         let holders = zone.secret_next.as_ref().map_or(0, |next| next.holders.len()) as u64;
         Some(Trouble::new(Kind::SecretStale { holders, keepers: keepers(self.state).len() as u64 }, Subject::Zone))
+    }
+
+    fn of_notices(&self, all: &mut Vec<Trouble>) {
+        for (name, since_ms) in &self.here.failing_channels {
+            let kind = Kind::NoticeUndelivered { channel: name.clone() };
+            all.push(Trouble::new(kind, Subject::Zone).part(name).since(*since_ms));
+        }
+        let why = self.here.channels_unreadable.clone();
+        all.extend(why.map(|why| self.on_device(self.here.me, Kind::ChannelsUnreadable { why })));
     }
 
     fn of_kit(&self) -> Option<Trouble> {

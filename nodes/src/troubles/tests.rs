@@ -36,6 +36,7 @@ examples! {
     i64 = [-3, 0, 900_000];
     bool = [true, false];
     Option<u64> = [None, Some(4)];
+    Option<String> = [None, Some("/home/ann/zone".to_owned())];
     String = ["/ann's files".to_owned()];
     Option<String> = [None, Some("/ann's zone".to_owned())];
     Vec<String> = [vec!["nas".to_owned()]];
@@ -56,7 +57,7 @@ fn record<T: serde::de::DeserializeOwned>(fields: Value) -> T {
     serde_json::from_value(fields).unwrap()
 }
 
-fn node(n: u8) -> NodeId {
+pub fn node(n: u8) -> NodeId {
     NodeId([n; 16])
 }
 
@@ -82,15 +83,16 @@ pub fn add_checkpoint(state: &mut State, at_ms: u64) -> &mut Checkpoint {
 }
 
 /// A desk, a NAS with a disk, and a laptop whose source was backed up at 02:00 on the first day.
-struct House {
-    state: State,
+pub struct House {
+    pub state: State,
     reports: BTreeMap<NodeId, NodeReport>,
-    here: Here,
-    off: Option<NodeId>,
+    pub here: Here,
+    pub off: Vec<NodeId>,
+    pub unplugged: bool,
 }
 
 impl House {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let (mut state, mut reports) = (State::default(), BTreeMap::new());
         for (id, name) in [(node(0), "desk"), (node(1), "nas"), (node(2), "laptop")] {
             let known = json!({"id": id, "name": name, "public_key": "", "certificate": "", "joined_ms": 0});
@@ -109,19 +111,25 @@ impl House {
         state.sources.insert(SourceId([2; 16]), source(2, "/photos"));
         state.policy.schedules.values_mut().for_each(|s| s.time_zone = Some("UTC".into()));
         add_checkpoint(&mut state, 2 * HOUR_MS);
-        Self { state, reports, here: Here { daemon: Some(Default::default()), ..Here::default() }, off: None }
+        Self {
+            state,
+            reports,
+            here: Here { daemon: Some(Default::default()), ..Here::default() },
+            off: Vec::new(),
+            unplugged: false,
+        }
     }
 
     fn report(&mut self, n: u8) -> &mut NodeReport {
         self.reports.get_mut(&node(n)).unwrap()
     }
 
-    fn at(&mut self, now_ms: u64) -> Vec<Trouble> {
-        self.reports.values_mut().filter(|r| Some(r.node) != self.off).for_each(|r| r.at_ms = now_ms);
-        let Self { state, reports, here, off } = &*self;
+    pub fn at(&mut self, now_ms: u64) -> Vec<Trouble> {
+        self.reports.values_mut().filter(|r| !self.off.contains(&r.node)).for_each(|r| r.at_ms = now_ms);
+        let Self { state, reports, here, off, unplugged } = &*self;
         let heard_ms = reports.values().map(|r| (r.node, r.at_ms)).collect();
         let cluster = Some(Cluster { leader: Some(node(0)), voters: reports.keys().copied().collect(), heard_ms });
-        let targets = [(USB, if *off == Some(node(1)) { Answer::Away } else { Answer::Yes })].into();
+        let targets = [(USB, if *unplugged || off.contains(&node(1)) { Answer::Away } else { Answer::Yes })].into();
         let levels = levels(state, &Seen { me: here.me, cluster, targets, ..Seen::default() }, now_ms);
         troubles(Sight { state, reports, levels: &levels, here, now_ms })
     }
@@ -153,7 +161,7 @@ fn a_backup_is_late_at_the_second_missed_turn_and_every_node_says_the_same() {
 fn a_silent_nas_is_one_alarm_and_its_disk_is_no_second() {
     let mut h = House::new();
     h.at(3 * HOUR_MS);
-    h.off = Some(node(1));
+    h.off = vec![node(1)];
     h.here.unusable.insert(USB, "not there".into());
     assert_eq!(h.alarms(4 * HOUR_MS), ["device-silent/nas"]);
     let all = h.at(4 * HOUR_MS);
@@ -169,7 +177,7 @@ fn a_silent_nas_is_one_alarm_and_its_disk_is_no_second() {
 fn a_laptop_may_sleep_for_a_week() {
     let mut h = House::new();
     h.report(2).habit = Some(Habit::Sleeps);
-    h.off = Some(node(2));
+    h.off = vec![node(2)];
     assert_eq!(h.alarms(7 * DAY_MS - 1), [""; 0]);
     assert_eq!(h.alarms(7 * DAY_MS), ["device-silent/laptop"]);
 }

@@ -4,7 +4,7 @@ mod en;
 mod zh;
 
 use super::Lang;
-use crate::troubles::{Area, Subject, Trouble};
+use crate::troubles::{Area, Kind, Subject, Trouble};
 
 /// Describes a trouble and its remedy.
 pub fn text(lang: Lang, trouble: &Trouble) -> String {
@@ -14,10 +14,22 @@ pub fn text(lang: Lang, trouble: &Trouble) -> String {
     }
 }
 
+/// Like [`text`], with the advice apart if it is a sentence of its own.
+pub fn parts(lang: Lang, trouble: &Trouble) -> (String, Option<String>) {
+    match &trouble.kind {
+        Kind::Level(cause) => (super::cause(lang, cause), Some(super::next(lang, &cause.next()).to_owned())),
+        _ => (text(lang, trouble), None),
+    }
+}
+
 /// The commands of a trouble. The device is named unless it is `me`.
 pub fn commands(lang: Lang, trouble: &Trouble, me: &str) -> Vec<String> {
-    let mut all = trouble.commands();
-    if let (Some(first), Some(device)) = (all.first_mut(), trouble.device.as_ref().filter(|d| *d != me)) {
+    on_device(lang, trouble.commands(), trouble.device.as_deref().filter(|d| *d != me))
+}
+
+/// Names the device on which to type the first command.
+pub fn on_device(lang: Lang, mut all: Vec<String>, device: Option<&str>) -> Vec<String> {
+    if let (Some(first), Some(device)) = (all.first_mut(), device) {
         first.push_str(&match lang {
             Lang::En => format!("  # on {device}"),
             Lang::Zh => format!("  # 在 {device} 上"),

@@ -38,7 +38,7 @@ fn following_the_advice_makes_a_new_zone_well() {
     b.expect(0, &["target", "set", "first", "--domain", "office"]);
     fs::set_permissions(b.path("zone"), fs::Permissions::from_mode(0o755)).unwrap();
     let checks = doctor(&b);
-    assert_eq!(open(&checks), ["no-service", "home-open", "kit-in-home"]);
+    assert_eq!(open(&checks), ["no-service", "home-open", "kit-in-home", "nobody-told"]);
     assert!(b.expect(3, &["--lang", "zh", "doctor"]).contains("注意    恢复套件仍在本机"));
 
     let chmod = find(&checks, "home-open").unwrap()["commands"][0].as_str().unwrap();
@@ -48,6 +48,7 @@ fn following_the_advice_makes_a_new_zone_well() {
     fs::write(units.join("night.service"), "[Service]\nExecStart=zoneward --home %h/zone backup\n").unwrap();
     fs::write(units.join("night.timer"), "[Timer]\nOnCalendar=daily\n").unwrap();
     std::os::unix::fs::symlink("../night.timer", units.join("timers.target.wants/night.timer")).unwrap();
+    b.expect(0, &["notify", "add", "command", "/bin/true"]);
     let words = b.words();
     fs::remove_file(b.path("zone/recovery-kit.html")).unwrap();
     assert!(find(&doctor(&b), "kit-unproved").is_some());
@@ -123,6 +124,8 @@ fn targets_are_really_written_and_the_bundle_holds_nothing_that_was_planted() {
     b.expect(0, &["node", "rename", &device, "planted-device"]);
     b.expect(0, &["schedule", "set", "planted-schedule"]);
     let token = b.json(&["token", "create", "--label", "planted-label"])["token"].as_str().unwrap().to_owned();
+    b.expect(0, &["notify", "add", "command", "/bin/false", "--name", "planted-channel", "--no-test", "--", "planted"]);
+    b.expect(7, &["notify", "test"]);
     for folder in ["planted-letters", "planted-mail"] {
         fs::create_dir(b.path(folder)).unwrap();
         fs::write(b.path(folder).join("planted-file"), "planted content").unwrap();

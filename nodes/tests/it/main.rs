@@ -37,6 +37,7 @@ mod majority;
 mod mount;
 mod nested_sources;
 mod newcomers;
+mod notices;
 mod over_s3;
 mod owner_key;
 mod path_in_checkpoint;

@@ -39,9 +39,27 @@ fn line(source: SourceId, what: &str, command: &str) -> String {
 
 /// Lets this node run the commands of a source as they are now.
 pub fn allow(home: &Path, source: SourceId, reading: &Reading) -> Result<(), HomeError> {
+    add(home, reading.commands().map(|(what, c)| line(source, what, c)))
+}
+
+/// A command that takes notices, as a line of the list.
+fn notice_line(words: &[String]) -> String {
+    sha256(&[b"notices\0", words.join("\0").as_bytes()]).to_string()
+}
+
+/// Lets this node hand notices to a program with these arguments.
+pub fn allow_for_notices(home: &Path, words: &[String]) -> Result<(), HomeError> {
+    add(home, [notice_line(words)])
+}
+
+pub fn is_allowed_for_notices(home: &Path, words: &[String]) -> Result<bool, HomeError> {
+    Ok(read(home)?.contains(&notice_line(words)))
+}
+
+fn add(home: &Path, lines: impl IntoIterator<Item = String>) -> Result<(), HomeError> {
     let mut all = read(home)?;
     let before = all.len();
-    all.extend(reading.commands().map(|(what, c)| line(source, what, c)));
+    all.extend(lines);
     if all.len() == before {
         return Ok(());
     }

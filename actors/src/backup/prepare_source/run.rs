@@ -34,10 +34,20 @@ pub enum RunError {
 
 /// Runs it to its end; what it wrote to its standard output. Its whole process group ends with its time.
 pub fn run(command: &mut Command, limit: Duration, stop: Option<&AtomicBool>) -> Result<Vec<u8>, RunError> {
+    run_with_input(command, Stdio::null(), limit, stop)
+}
+
+/// Like [`run`], with this standard input.
+pub fn run_with_input(
+    command: &mut Command,
+    input: Stdio,
+    limit: Duration,
+    stop: Option<&AtomicBool>,
+) -> Result<Vec<u8>, RunError> {
     let program = command.get_program().to_string_lossy().into_owned();
     let start = |source| RunError::Start { program: program.clone(), source };
     zoneward_sectors::child::without_secrets(command);
-    command.current_dir("/").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
+    command.current_dir("/").stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
     let mut child = command.spawn().map_err(start)?;
     let (out, err) = (child.stdout.take().map(OwnedFd::from), child.stderr.take().map(OwnedFd::from));
     let mut outputs = [out, err].map(Output::new);

@@ -106,6 +106,10 @@ pub fn text(t: &Trouble) -> String {
             "the recovery kit was not tried here since the keys were made or changed: type its 24 words".into()
         }
         Kind::KitOutdated {} => "the targets have changed since the recovery kit was written: print it again".into(),
+        Kind::NoticeUndelivered { channel } => format!("notices do not arrive through channel {channel}"),
+        Kind::ChannelsUnreadable { why } => format!("this device cannot send notices: {why}"),
+        Kind::BackupFailed { code } => format!("the last backup failed (ZW-{code})"),
+        Kind::NobodyTold {} => "nobody is told when the backups need attention".into(),
         Kind::ZoneUnopened { code, why } => format!("the zone cannot be opened (ZW-{code}): {why}"),
         Kind::NoService { .. } => {
             "no systemd unit starts this zone's backups at boot. If the unit is not installed, see docs/install.md"
@@ -167,6 +171,7 @@ pub fn well(area: Area, name: &str) -> String {
         Area::Target => format!("target {name} passed its test"),
         Area::Source => format!("{name} has a backup"),
         Area::Home => "the home is private, and has room on a local disk".into(),
+        Area::Notices => "somebody is told of troubles".into(),
         Area::Kit => "the recovery kit is not in the home".into(),
     }
 }

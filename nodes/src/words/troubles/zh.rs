@@ -69,6 +69,10 @@ pub fn text(t: &Trouble) -> String {
         Kind::KitInHome { path } => format!("恢复套件仍在本机（{path}）：请打印并存放到别处，然后删除文件"),
         Kind::KitUnproved {} => "密钥生成或更改后，还没有在本机验证过恢复套件：请输入上面的 24 个单词".into(),
         Kind::KitOutdated {} => "生成恢复套件之后备份目标有变化：请重新打印".into(),
+        Kind::NoticeUndelivered { channel } => format!("通知无法通过渠道 {channel} 送达"),
+        Kind::ChannelsUnreadable { why } => format!("本机无法发送通知：{why}"),
+        Kind::BackupFailed { code } => format!("上次备份失败（ZW-{code}）"),
+        Kind::NobodyTold {} => "备份需要处理时，没有人会收到通知".into(),
         Kind::ZoneUnopened { code, why } => format!("无法打开区域（ZW-{code}）：{why}"),
         Kind::NoService { .. } => {
             "没有 systemd 单元在开机时启动本区域的备份。如果尚未安装该单元，请看 docs/install.md".into()
@@ -121,6 +125,7 @@ pub fn well(area: Area, name: &str) -> String {
         Area::Target => format!("备份目标 {name} 通过了测试"),
         Area::Source => format!("{name} 已有备份"),
         Area::Home => "主目录位于本地磁盘，空间充足，其他用户无法访问".into(),
+        Area::Notices => "出现问题时有人会收到通知".into(),
         Area::Kit => "恢复套件不在主目录中".into(),
     }
 }

@@ -1,0 +1,105 @@
+//! Channels: the ways by which people get notices. `docs/notices.md` describes them.
+//!
+//! Their settings hold secrets, so no type here can be printed, and none is part of the zone's state. Each home keeps
+//! them in its [`book`], and daemons [`exchange`] books.
+
+pub mod book;
+pub mod exchange;
+mod mail;
+pub mod send;
+mod web;
+
+use serde::{Deserialize, Serialize};
+use zoneward_sectors::ids::NodeId;
+
+pub use self::mail::{Mail, Tls};
+pub use self::web::{Web, certificates};
+use crate::words::Lang;
+
+/// The channels that a zone may have.
+pub const CHANNELS_MAX: usize = 16;
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Channel {
+    pub name: String,
+    /// `en` or `zh`.
+    pub language: String,
+    /// The device on which it was added. That one sends if it can, and only that one runs a command.
+    pub device: NodeId,
+    pub added_ms: u64,
+    pub way: Way,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Way {
+    Mail(Mail),
+    Ntfy(Web),
+    Gotify(Web),
+    Webhook(Web),
+    Ping(Web),
+    /// A program and its arguments.
+    Command {
+        words: Vec<String>,
+    },
+}
+
+impl Channel {
+    pub fn lang(&self) -> Lang {
+        Lang::parse(&self.language).unwrap_or_default()
+    }
+
+    pub fn can_be_used_by(&self, device: NodeId) -> bool {
+        device == self.device || !matches!(self.way, Way::Command { .. })
+    }
+
+    /// Whether both would give the same reader the same notices.
+    pub fn leads_where(&self, other: &Self) -> bool {
+        match (&self.way, &other.way) {
+            (Way::Mail(a), Way::Mail(b)) => a.to == b.to,
+            (Way::Command { words: a }, Way::Command { words: b }) => a == b && self.device == other.device,
+            // All applications of a Gotify server have one URL.
+            (Way::Gotify(a), Way::Gotify(b)) => (&a.url, &a.secret) == (&b.url, &b.secret),
+            (Way::Ntfy(a), Way::Ntfy(b)) | (Way::Webhook(a), Way::Webhook(b)) | (Way::Ping(a), Way::Ping(b)) => {
+                a.url == b.url
+            }
+            _ => false,
+        }
+    }
+}
+
+impl Way {
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Mail(_) => "mail",
+            Self::Ntfy(_) => "ntfy",
+            Self::Gotify(_) => "gotify",
+            Self::Webhook(_) => "webhook",
+            Self::Ping(_) => "ping",
+            Self::Command { .. } => "command",
+        }
+    }
+
+    /// Where it leads, as far as that may be shown. A URL's path or a command's argument is often its password.
+    pub fn destination(&self) -> String {
+        match self {
+            Self::Mail(mail) => mail.to.join(", "),
+            Self::Ntfy(web) | Self::Gotify(web) | Self::Webhook(web) | Self::Ping(web) => web.origin(),
+            Self::Command { words } => words.first().cloned().unwrap_or_default(),
+        }
+    }
+
+    /// The texts that a server's answer must not bring into the log.
+    fn secrets(&self) -> Vec<String> {
+        match self {
+            Self::Mail(mail) => mail.login.iter().map(|(_, password)| password.clone()).collect(),
+            Self::Ntfy(web) | Self::Gotify(web) | Self::Webhook(web) | Self::Ping(web) => web.secrets(),
+            Self::Command { words } => words.iter().skip(1).cloned().collect(),
+        }
+    }
+}
+
+/// Whether a host is this device itself, without asking a name server.
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
+}

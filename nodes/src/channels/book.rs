@@ -1,0 +1,268 @@
+//! The book: the zone's channels, the troubles that are to be told, and what each channel was told.
+//!
+//! Each device changes its own copy. Copies merge entry by entry, in any order, and the later entry wins.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use zeroize::Zeroizing;
+use zoneward_actors::home::Home;
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::NodeId;
+
+use super::Channel;
+
+const FILE_LEN_MAX: u64 = 4 << 20;
+/// Removed channels and closed cases that are remembered, so that an old copy cannot bring them back.
+const GONE_MAX: usize = 128;
+
+/// Entries with the stamp of their last change.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Entries<V>(BTreeMap<String, (u64, V)>);
+
+impl<V> Default for Entries<V> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<V: Serialize + PartialEq> Entries<V> {
+    pub fn get(&self, key: &str) -> Option<&V> {
+        self.0.get(key).map(|(_, value)| value)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &V)> {
+        self.0.iter().map(|(key, (_, value))| (key.as_str(), value))
+    }
+
+    /// Changes an entry. The new stamp is later than the old one, whatever the clock says.
+    pub fn put(&mut self, key: &str, value: V, now_ms: u64) {
+        let old = self.0.get(key);
+        if old.is_none_or(|(_, old)| *old != value) {
+            let stamp = old.map_or(0, |(stamp, _)| stamp.saturating_add(1)).max(now_ms);
+            self.0.insert(key.to_owned(), (stamp, value));
+        }
+    }
+
+    fn merge(&mut self, other: Self) {
+        let text = |value: &V| serde_json::to_string(value).ok();
+        for (key, (stamp, value)) in other.0 {
+            let wins = |(own, old): &(u64, V)| stamp > *own || (stamp == *own && text(&value) > text(old));
+            if self.0.get(&key).is_none_or(wins) {
+                self.0.insert(key, (stamp, value));
+            }
+        }
+    }
+
+    fn forget_oldest(&mut self, is_gone: impl Fn(&V) -> bool) {
+        let mut gone: Vec<_> = self.0.iter().filter(|(_, e)| is_gone(&e.1)).map(|(k, e)| (e.0, k.clone())).collect();
+        gone.sort_unstable();
+        for (_, key) in gone.iter().rev().skip(GONE_MAX) {
+            self.0.remove(key);
+        }
+    }
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Book {
+    /// By a random id. `None` was removed.
+    pub channels: Entries<Option<Channel>>,
+    /// By the key of the trouble.
+    pub cases: Entries<Case>,
+    /// By the id of the channel.
+    pub posts: Entries<Post>,
+    /// By [`told_key`].
+    pub told: Entries<Told>,
+    /// Whether each device is often off, as it last said. Reports do not outlive a restart, and this does.
+    pub sleepers: Entries<bool>,
+}
+
+/// One occurrence of a trouble.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Case {
+    /// When a device first saw it.
+    pub opened_ms: u64,
+    /// When it began, as far as that is known.
+    pub since_ms: u64,
+    /// The device that alone can see it.
+    pub owner: Option<NodeId>,
+    pub stage: Stage,
+    pub repeat: Repeat,
+    pub line: Line,
+    /// When the line was written.
+    pub worded_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Stage {
+    /// It may still pass by itself.
+    Waiting,
+    /// Since this moment it goes out with any message, but causes none.
+    Gathering(u64),
+    Open,
+    /// It is gone since this moment, and may come back.
+    Well(u64),
+    /// It ended at this moment.
+    Over(u64),
+}
+
+/// How often people are reminded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Repeat {
+    /// After one, three and seven days, then weekly.
+    Often,
+    /// Advice, for which backups do not wait.
+    Monthly,
+    /// Something that happened. It is repeated once and never resolved.
+    Event,
+}
+
+/// What may be said of a trouble outside the zone.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Line {
+    pub kind: String,
+    pub severity: String,
+    pub subject: Value,
+    pub device: Option<String>,
+    pub commands: Vec<String>,
+    /// What is wrong, and the advice if that is a sentence of its own.
+    pub en: (String, Option<String>),
+    pub zh: (String, Option<String>),
+}
+
+impl Line {
+    pub fn is_error(&self) -> bool {
+        self.severity == "error"
+    }
+}
+
+/// What one channel was told of one case.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Told {
+    pub first_ms: u64,
+    pub last_ms: u64,
+    pub as_error: bool,
+    pub resolved: bool,
+}
+
+/// The deliveries of one channel.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Post {
+    /// The last few messages that arrived, oldest first. Tests do not count.
+    pub sent_ms: Vec<u64>,
+    /// The last arrival of any message.
+    pub arrived_ms: Option<u64>,
+    /// Tries since then, and the start of the last one.
+    pub tries: u32,
+    pub tried_ms: u64,
+    pub failing_ms: Option<u64>,
+    /// The last proof of life.
+    pub proof_ms: u64,
+    /// What the last ping said.
+    pub well: Option<bool>,
+}
+
+pub fn told_key(channel: &str, case: &str) -> String {
+    format!("{channel} {case}")
+}
+
+impl Book {
+    /// The channels with their ids.
+    pub fn live(&self) -> impl Iterator<Item = (&str, &Channel)> {
+        self.channels.iter().filter_map(|(id, channel)| Some((id, channel.as_ref()?)))
+    }
+
+    pub fn post(&self, channel: &str) -> Post {
+        self.posts.get(channel).cloned().unwrap_or_default()
+    }
+
+    /// Notes whether a message arrived.
+    pub fn note(&mut self, channel: &str, arrived: bool, now_ms: u64) {
+        let post = self.post(channel);
+        let post = match arrived {
+            true => Post { arrived_ms: Some(now_ms), tries: 0, failing_ms: None, ..post },
+            false => Post { failing_ms: post.failing_ms.or(Some(now_ms)), ..post },
+        };
+        self.posts.put(channel, post, now_ms);
+    }
+
+    pub fn merge(&mut self, other: Self) {
+        self.channels.merge(other.channels);
+        self.cases.merge(other.cases);
+        self.posts.merge(other.posts);
+        self.told.merge(other.told);
+        self.sleepers.merge(other.sleepers);
+    }
+
+    /// Drops what nothing needs any more.
+    pub fn tidy(&mut self) {
+        self.channels.forget_oldest(Option::is_none);
+        self.cases.forget_oldest(|case| matches!(case.stage, Stage::Over(_)));
+        if self.live().next().is_none() {
+            self.cases.0.clear();
+        }
+        let is_live = |id: &str| self.channels.get(id).is_some_and(Option::is_some);
+        self.posts.0.retain(|id, _| is_live(id));
+        self.told
+            .0
+            .retain(|key, _| key.split_once(' ').is_some_and(|(id, c)| is_live(id) && self.cases.get(c).is_some()));
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{} cannot be used", .path.display())]
+pub struct BookError {
+    pub path: PathBuf,
+    pub source: io::Error,
+}
+
+/// The file that holds a book.
+#[derive(Clone, Debug)]
+pub struct Shelf(PathBuf);
+
+impl Shelf {
+    pub fn of_home(home: &Path) -> Self {
+        Self(Home::guest(home).secrets())
+    }
+
+    fn path(&self) -> PathBuf {
+        self.0.join("notices.json")
+    }
+
+    fn failed(&self) -> impl FnOnce(io::Error) -> BookError {
+        |source| BookError { path: self.path(), source }
+    }
+
+    /// The book; an empty one if there is no file.
+    pub fn read(&self) -> Result<Book, BookError> {
+        let bytes = match fsx::read_limited(&self.path(), FILE_LEN_MAX) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Book::default()),
+            read => Zeroizing::new(read.map_err(self.failed())?),
+        };
+        // The parser's own words may quote a secret.
+        let damaged = |_| io::Error::new(io::ErrorKind::InvalidData, "it is damaged, or a newer release wrote it");
+        serde_json::from_slice(&bytes).map_err(damaged).map_err(self.failed())
+    }
+
+    /// Changes the book. Commands and the daemon take turns by a lock on its folder.
+    pub fn edit<T>(&self, change: impl FnOnce(&mut Book) -> T) -> Result<T, BookError> {
+        let _turn = File::open(&self.0).and_then(|folder| folder.lock().map(|()| folder)).map_err(self.failed())?;
+        let before = self.read()?;
+        let mut book = before.clone();
+        let answer = change(&mut book);
+        book.tidy();
+        if book != before {
+            let bytes = Zeroizing::new(serde_json::to_vec(&book).map_err(io::Error::other).map_err(self.failed())?);
+            fsx::write_durably(&self.path(), &bytes, 0o600).map_err(self.failed())?;
+        }
+        Ok(answer)
+    }
+}

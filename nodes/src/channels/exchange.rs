@@ -1,0 +1,99 @@
+//! Daemons hand each other their books. That needs no majority. An older release does not know the call, and a witness
+//! neither makes nor gets it.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use zoneward_actors::log::chain;
+use zoneward_actors::node::{Node, NodeReport};
+use zoneward_consensus::levels::SILENT_MS;
+use zoneward_consensus::secrets::keepers;
+use zoneward_sectors::ids::NodeId;
+use zoneward_transport::wire::Retry;
+use zoneward_transport::{Boxed, Handler, Refusal, kind};
+
+use super::book::{Book, BookError, Shelf};
+
+/// Time for another node to write its book and answer.
+const WAIT: Duration = Duration::from_secs(10);
+
+/// What this node is doing about notices.
+#[derive(Debug, Default)]
+pub struct Desk {
+    pub ready: AtomicBool,
+    pub sending: AtomicBool,
+}
+
+/// What another node is doing about notices.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Peer {
+    /// It has run for long enough to know how the zone is.
+    pub ready: bool,
+    pub sending: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Answer {
+    peer: Peer,
+    book: Book,
+}
+
+/// The book of a node that keeps the zone's data and secrets.
+pub fn shelf(node: &Node) -> Option<Shelf> {
+    let parts = node.parts.as_ref().filter(|_| keepers(&node.cluster.view()).contains(&node.id()))?;
+    Some(Shelf::of_home(parts.home.dir()))
+}
+
+/// The nodes that answered the last round of reports.
+pub fn heard(me: NodeId, reports: &BTreeMap<NodeId, NodeReport>) -> Vec<NodeId> {
+    let now_ms = reports.get(&me).map_or(0, |own| own.at_ms);
+    reports.values().filter(|r| now_ms.saturating_sub(r.at_ms) < SILENT_MS).map(|r| r.node).collect()
+}
+
+/// Exchanges books with these nodes. Returns those that took part.
+pub fn with(node: &Node, others: &[NodeId]) -> Result<BTreeMap<NodeId, Peer>, BookError> {
+    let Some(shelf) = shelf(node) else { return Ok(BTreeMap::new()) };
+    let keepers = keepers(&node.cluster.view());
+    let others: Vec<_> = others.iter().copied().filter(|id| *id != node.id() && keepers.contains(id)).collect();
+    let own = serde_json::to_vec(&shelf.read()?).unwrap_or_default();
+    let answers = node.cluster.ask_all(&others, kind::NOTICES, &own, WAIT);
+    shelf.edit(|book| {
+        let take = |(id, answer): (NodeId, Result<Vec<u8>, _>)| {
+            let answer: Answer = serde_json::from_slice(&answer.ok()?).ok()?;
+            book.merge(answer.book);
+            Some((id, answer.peer))
+        };
+        answers.into_iter().filter_map(take).collect()
+    })
+}
+
+/// Answers the other nodes for as long as the desk exists.
+pub fn serve(node: &Arc<Node>, desk: &Arc<Desk>) {
+    node.cluster.services().serve(kind::NOTICES, Arc::new(Books(Arc::downgrade(node), Arc::downgrade(desk))));
+}
+
+struct Books(Weak<Node>, Weak<Desk>);
+
+impl Handler for Books {
+    fn handle(&self, from: NodeId, body: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
+        let later = |text: &str| Refusal::new(Retry::Later, text);
+        Box::pin(async move {
+            let (node, desk) = self.0.upgrade().zip(self.1.upgrade()).ok_or_else(|| later("this node is stopping"))?;
+            let shelf = shelf(&node).filter(|_| keepers(&node.cluster.view()).contains(&from));
+            let shelf = shelf.ok_or_else(|| later("only nodes that keep the zone's data know its channels"))?;
+            let theirs = serde_json::from_slice(&body).map_err(|_| later("the list of channels cannot be read"))?;
+            // This comes before the book is read. So a node that is no longer sending shows what it sent.
+            let peer = Peer { ready: desk.ready.load(Ordering::SeqCst), sending: desk.sending.load(Ordering::SeqCst) };
+            let merge = |book: &mut Book| {
+                book.merge(theirs);
+                book.clone()
+            };
+            let merged = tokio::task::spawn_blocking(move || shelf.edit(merge)).await;
+            let book = merged.map_err(|e| later(&e.to_string()))?.map_err(|e| later(&chain(&e)))?;
+            serde_json::to_vec(&Answer { peer, book }).map_err(|e| later(&e.to_string()))
+        })
+    }
+}

@@ -1,0 +1,94 @@
+//! Hands one message to one channel.
+
+use std::fs::File;
+use std::io::{self, Seek, Write};
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::{Duration, Instant};
+
+use rustix::fs::{MemfdFlags, memfd_create};
+use serde_json::Value;
+use zoneward_actors::backup::prepare_source::{allowed, run};
+use zoneward_actors::log::chain;
+
+use super::Way;
+
+/// Time for a whole delivery.
+pub(super) const LIMIT: Duration = Duration::from_secs(30);
+/// Characters of an answer that are shown.
+const SAID_MAX: usize = 300;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Urgency {
+    Low,
+    Usual,
+    High,
+}
+
+#[derive(Clone, Debug)]
+pub struct Message {
+    pub title: String,
+    pub text: String,
+    pub urgency: Urgency,
+    /// What a ping reports.
+    pub well: bool,
+    /// The form for programs.
+    pub json: Value,
+}
+
+/// Sends a message. Returns the other side's answer or the cause of the failure, as one line without secrets.
+pub fn send(way: &Way, home: &Path, message: &Message, stop: &AtomicBool) -> Result<String, String> {
+    let said = match way {
+        Way::Command { words } => command(words, home, message, stop),
+        _ => {
+            let (way, message) = (way.clone(), message.clone());
+            within_limit(stop, move || match &way {
+                Way::Mail(mail) => mail.send(&message),
+                way => super::web::send(way, &message),
+            })
+        }
+    };
+    let shown = |text: String| without(&way.secrets(), text);
+    said.map(shown).map_err(shown)
+}
+
+fn without(secrets: &[String], text: String) -> String {
+    let text = secrets.iter().filter(|s| !s.is_empty()).fold(text, |text, secret| text.replace(secret, "…"));
+    let text = text.split(|c: char| c.is_control() || c == ' ').filter(|w| !w.is_empty()).collect::<Vec<_>>().join(" ");
+    text.chars().take(SAID_MAX).collect()
+}
+
+/// Waits for work on another thread. Neither a name server nor a server that drips its answer can hold this one.
+fn within_limit(
+    stop: &AtomicBool,
+    work: impl FnOnce() -> Result<String, String> + Send + 'static,
+) -> Result<String, String> {
+    let ((tell, done), begun) = (channel(), Instant::now());
+    std::thread::Builder::new().name("send".into()).spawn(move || tell.send(work())).map_err(|e| e.to_string())?;
+    while !stop.load(Ordering::Relaxed) {
+        match done.recv_timeout(Duration::from_millis(50)) {
+            Ok(answer) => return answer,
+            Err(RecvTimeoutError::Timeout) if begun.elapsed() < LIMIT => {}
+            Err(_) => return Err(format!("the server gave no answer within {} s", LIMIT.as_secs())),
+        }
+    }
+    Err("interrupted".into())
+}
+
+fn command(words: &[String], home: &Path, message: &Message, stop: &AtomicBool) -> Result<String, String> {
+    let is_allowed = allowed::is_allowed_for_notices(home, words).map_err(|e| chain(&e))?;
+    let Some((program, args)) = words.split_first().filter(|_| is_allowed) else {
+        return Err("the command is not allowed on this device: add the channel here again".into());
+    };
+    // A file instead of a pipe, so that a program that does not read it blocks nobody.
+    let input = || -> io::Result<File> {
+        let mut file = File::from(memfd_create("notice", MemfdFlags::CLOEXEC)?);
+        writeln!(file, "{}", message.json)?;
+        file.rewind().map(|()| file)
+    };
+    let input = input().map_err(|e| e.to_string())?;
+    let said = run::run_with_input(Command::new(program).args(args), input.into(), LIMIT, Some(stop));
+    said.map(|out| String::from_utf8_lossy(&out).into_owned()).map_err(|e| chain(&e))
+}

@@ -1,0 +1,146 @@
+//! ntfy, Gotify, webhooks and pings: one POST each.
+
+use aws_lc_rs::hmac;
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Certificate, Client, RequestBuilder, Url};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use zoneward_actors::log::chain;
+
+use super::send::{LIMIT, Message, Urgency};
+use super::{Way, is_loopback};
+
+/// Bytes of a refusal that are read.
+const ANSWER_LEN_MAX: usize = 4096;
+/// A shorter part of a URL is no secret, and would be found in any text.
+const SECRET_LEN_MIN: usize = 6;
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Web {
+    pub url: String,
+    /// A token, or the key of a webhook's signature.
+    pub secret: Option<String>,
+    /// Further certificates to trust, in PEM.
+    pub ca: Option<String>,
+}
+
+pub fn certificates(pem: &str) -> Result<Vec<Certificate>, String> {
+    let all = Certificate::from_pem_bundle(pem.as_bytes()).ok().filter(|all| !all.is_empty());
+    all.ok_or_else(|| "it holds no certificate in PEM".into())
+}
+
+impl Web {
+    /// The URL, if it can be used. An error does not repeat it.
+    pub fn parsed(&self) -> Result<Url, String> {
+        let url = Url::parse(&self.url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let url = url.ok_or("the URL does not begin with https:// or http:// and a server")?;
+        if !url.username().is_empty() || url.password().is_some() {
+            return Err("the URL holds a user or a password".into());
+        }
+        Ok(url)
+    }
+
+    /// The root of an ntfy server, and the topic.
+    pub fn topic(&self) -> Result<(Url, String), String> {
+        let mut url = self.parsed()?;
+        let path = url.path().trim_end_matches('/').to_owned();
+        let is_topic = |t: &str| t.len() <= 64 && t.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+        let parts = path.rsplit_once('/').filter(|(_, topic)| is_topic(topic));
+        let (root, topic) = parts.ok_or("the URL does not end with a topic of letters, digits, - and _")?;
+        url.set_path(&format!("{root}/"));
+        Ok((url, topic.to_owned()))
+    }
+
+    /// Whether others on the network can read what is sent.
+    pub fn is_readable(&self) -> bool {
+        self.parsed().is_ok_and(|url| url.scheme() == "http" && !url.host_str().is_some_and(is_loopback))
+    }
+
+    pub(super) fn origin(&self) -> String {
+        self.parsed().map(|url| url.origin().ascii_serialization()).unwrap_or_default()
+    }
+
+    pub(super) fn secrets(&self) -> Vec<String> {
+        let parts = self.url.split(['/', '?', '&', '=']).skip(3).filter(|part| part.len() >= SECRET_LEN_MIN);
+        self.secret.iter().cloned().chain(parts.map(str::to_owned)).collect()
+    }
+
+    fn below(&self, name: &str) -> Result<Url, String> {
+        let mut url = self.parsed()?;
+        url.set_path(&format!("{}/{name}", url.path().trim_end_matches('/')));
+        Ok(url)
+    }
+
+    fn post(&self, url: Url) -> Result<RequestBuilder, String> {
+        let own = self.ca.as_deref().map(certificates).transpose()?.unwrap_or_default();
+        let client = Client::builder()
+            .user_agent(concat!("zoneward/", env!("CARGO_PKG_VERSION")))
+            .timeout(LIMIT)
+            // A token must not follow to another server.
+            .redirect(reqwest::redirect::Policy::none());
+        // Plain HTTP also works on a system without certificates.
+        let client = if url.scheme() == "http" { client.tls_certs_only(own) } else { client.tls_certs_merge(own) };
+        let client = if url.host_str().is_some_and(is_loopback) { client.no_proxy() } else { client };
+        Ok(client.build().map_err(|e| chain(&e))?.post(url))
+    }
+
+    fn post_json(&self, url: Url, body: String) -> Result<RequestBuilder, String> {
+        Ok(self.post(url)?.header(CONTENT_TYPE, "application/json").body(body))
+    }
+
+    fn secret(&self) -> &str {
+        self.secret.as_deref().unwrap_or_default()
+    }
+}
+
+fn request(way: &Way, m: &Message) -> Result<RequestBuilder, String> {
+    let (ntfy, gotify) = match m.urgency {
+        Urgency::Low => (2, 2),
+        Urgency::Usual => (3, 5),
+        Urgency::High => (5, 8),
+    };
+    Ok(match way {
+        Way::Ntfy(web) => {
+            let (root, topic) = web.topic()?;
+            let body = json!({"topic": topic, "title": m.title, "message": m.text, "priority": ntfy});
+            web.secret.iter().fold(web.post_json(root, body.to_string())?, RequestBuilder::bearer_auth)
+        }
+        Way::Gotify(web) => {
+            let body = json!({"title": m.title, "message": m.text, "priority": gotify});
+            web.post_json(web.below("message")?, body.to_string())?.header("X-Gotify-Key", web.secret())
+        }
+        Way::Webhook(web) => {
+            let body = m.json.to_string();
+            let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, web.secret().as_bytes()), body.as_bytes());
+            let tag: String = tag.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+            web.post_json(web.parsed()?, body)?.header("X-Zoneward-Signature", format!("sha256={tag}"))
+        }
+        Way::Ping(web) => web
+            .post(if m.well { web.parsed()? } else { web.below("fail")? })?
+            .header(CONTENT_TYPE, "text/plain; charset=utf-8")
+            .body(format!("{}\n\n{}", m.title, m.text)),
+        Way::Mail(_) | Way::Command { .. } => return Err("the channel has no URL".into()),
+    })
+}
+
+pub(super) fn send(way: &Way, message: &Message) -> Result<String, String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|e| e.to_string())?;
+    runtime.block_on(async {
+        let failed = |e: reqwest::Error| format!("{}: {}", way.destination(), chain(&e.without_url()));
+        let mut answer = request(way, message)?.send().await.map_err(failed)?;
+        let status = answer.status();
+        if status.is_success() {
+            return Ok(status.to_string());
+        }
+        if status.is_redirection() {
+            return Err(format!("the server answers {status}, and redirections are not followed: give the final URL"));
+        }
+        let mut said = Vec::new();
+        while said.len() < ANSWER_LEN_MAX
+            && let Ok(Some(piece)) = answer.chunk().await
+        {
+            said.extend_from_slice(&piece);
+        }
+        Err(format!("the server answers {status}: {}", String::from_utf8_lossy(&said)))
+    })
+}

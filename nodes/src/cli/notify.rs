@@ -1,0 +1,121 @@
+//! `notify`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use crate::channels::Tls;
+
+#[derive(Debug, Subcommand)]
+pub enum NotifyCommand {
+    /// Add a channel, and send a test through it. Its notices are in the language of this command
+    #[command(subcommand)]
+    Add(Box<NotifyAdd>),
+    /// List the channels, and whether their notices arrive
+    Ls,
+    /// Remove a channel
+    Remove {
+        /// Name of the channel
+        name: String,
+    },
+    /// Send a test from this device, and show the answers
+    Test {
+        /// Name of a channel [default: all]
+        name: Option<String>,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub enum NotifyAdd {
+    /// Send mail through an SMTP server
+    Mail(MailArgs),
+    /// Publish to an ntfy topic, as https://ntfy.example/family
+    Ntfy {
+        #[command(flatten)]
+        web: WebArgs,
+        /// File whose first line is the access token, if the topic needs one. Or set ZONEWARD_NOTIFY_SECRET
+        #[arg(long, value_name = "FILE")]
+        token_file: Option<PathBuf>,
+    },
+    /// Send to a Gotify server, as https://gotify.example
+    Gotify {
+        #[command(flatten)]
+        web: WebArgs,
+        /// File whose first line is the application's token. Without it, ZONEWARD_NOTIFY_SECRET is used, or you are asked
+        #[arg(long, value_name = "FILE")]
+        token_file: Option<PathBuf>,
+    },
+    /// Post signed JSON to a URL
+    Webhook {
+        #[command(flatten)]
+        web: WebArgs,
+        /// File whose first line is the key of the signature. Without it, ZONEWARD_NOTIFY_SECRET is used, or a new key is
+        /// shown once
+        #[arg(long, value_name = "FILE")]
+        secret_file: Option<PathBuf>,
+    },
+    /// Call a URL each day, so that a monitor elsewhere notices when all devices are dead
+    Ping(WebArgs),
+    /// Run a program on this device, with the notice as JSON on its standard input
+    Command {
+        /// Path of the program
+        program: PathBuf,
+        /// Its arguments, after --
+        #[arg(last = true, value_name = "ARG")]
+        args: Vec<String>,
+        #[command(flatten)]
+        channel: ChannelArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct ChannelArgs {
+    /// Name of the channel. It replaces a channel of that name [default: its kind]
+    #[arg(long)]
+    pub name: Option<String>,
+    /// Add it without a test, for example while its server is down
+    #[arg(long)]
+    pub no_test: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct MailArgs {
+    /// Addresses of the readers
+    #[arg(required = true, value_name = "ADDRESS")]
+    pub to: Vec<String>,
+    /// The SMTP server [default port: 587]
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub server: String,
+    /// User on that server
+    #[arg(long)]
+    pub user: Option<String>,
+    /// File whose first line is the user's password. Without it, ZONEWARD_NOTIFY_SECRET is used, or you are asked
+    #[arg(long, value_name = "FILE", requires = "user")]
+    pub password_file: Option<PathBuf>,
+    /// Address of the sender [default: the user if that is an address, else the first reader]
+    #[arg(long, value_name = "ADDRESS")]
+    pub from: Option<String>,
+    /// Encryption [default: implicit on port 465, else starttls]
+    #[arg(long, value_name = "KIND")]
+    pub tls: Option<Tls>,
+    /// PEM file with a certificate authority to trust besides the system's
+    #[arg(long, value_name = "FILE")]
+    pub ca_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub channel: ChannelArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct WebArgs {
+    /// The URL
+    #[arg(required_unless_present = "url_file")]
+    pub url: Option<String>,
+    /// File whose first line is the URL, if that is a secret
+    #[arg(long, value_name = "FILE", conflicts_with = "url")]
+    pub url_file: Option<PathBuf>,
+    /// PEM file with a certificate authority to trust besides the system's
+    #[arg(long, value_name = "FILE")]
+    pub ca_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub channel: ChannelArgs,
+}

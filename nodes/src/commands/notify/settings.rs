@@ -1,0 +1,134 @@
+//! Turns the arguments of `notify add` into the settings of a channel.
+
+use std::io::IsTerminal;
+use std::path::Path;
+
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::Digest;
+
+use crate::channels::{Mail, Way, Web, certificates};
+use crate::cli::{ChannelArgs, MailArgs, NotifyAdd, WebArgs};
+use crate::errors::{Failure, table};
+use crate::output::Out;
+use crate::passphrase;
+
+const VARIABLE: &str = "ZONEWARD_NOTIFY_SECRET";
+const CA_LEN_MAX: u64 = 32 << 10;
+
+pub struct Settings<'a> {
+    pub way: Way,
+    pub args: &'a ChannelArgs,
+    /// The key of a webhook's signature, if it was made here.
+    pub new_key: Option<String>,
+}
+
+pub fn bad(why: impl Into<String>) -> Failure {
+    Failure::new(table::BAD_CHANNEL, "the channel cannot be added like this")
+        .why(why)
+        .help("docs/notices.md shows each kind of channel; nothing was changed")
+}
+
+fn unusable(path: &Path, why: &str) -> Failure {
+    bad(format!("{} cannot be used: {why}", path.display()))
+}
+
+fn first_line(out: Out, path: &Path) -> Result<String, Failure> {
+    if passphrase::others_can_read(path) {
+        out.warn(format!("others can read {0}: chmod 600 {0}", path.display()));
+    }
+    passphrase::line_of(path).map(|line| line.to_string()).map_err(|why| unusable(path, &why))
+}
+
+/// A secret from a file or from the environment.
+fn given(out: Out, file: Option<&Path>) -> Result<Option<String>, Failure> {
+    let secret = match (file, std::env::var_os(VARIABLE)) {
+        (Some(path), _) => first_line(out, path)?,
+        (None, Some(text)) => text.into_string().map_err(|_| bad(format!("{VARIABLE} is not UTF-8")))?,
+        (None, None) => return Ok(None),
+    };
+    usable(secret).map(Some)
+}
+
+fn usable(secret: String) -> Result<String, Failure> {
+    match secret.is_empty() || secret.chars().any(char::is_control) {
+        true => Err(bad("the password or token is empty, or holds a control character")),
+        false => Ok(secret),
+    }
+}
+
+fn needed(out: Out, file: Option<&Path>, option: &str, question: &str) -> Result<String, Failure> {
+    match given(out, file)? {
+        Some(secret) => Ok(secret),
+        None if std::io::stdin().is_terminal() => usable(passphrase::prompt(question, VARIABLE)?.to_string()),
+        None => Err(Failure::new(table::BAD_CHANNEL, "the channel needs a password or a token")
+            .why("there is no terminal to ask on")
+            .help(format!("set {VARIABLE}, or give a file with it in its first line: {option} FILE"))),
+    }
+}
+
+fn ca(file: Option<&Path>) -> Result<Option<String>, Failure> {
+    let read = |path: &Path| {
+        let bytes = fsx::read_limited(path, CA_LEN_MAX).map_err(|e| unusable(path, &e.to_string()))?;
+        let pem = String::from_utf8_lossy(&bytes).into_owned();
+        certificates(&pem).map(|_| pem).map_err(|why| unusable(path, &why))
+    };
+    file.map(read).transpose()
+}
+
+fn mail(out: Out, a: &MailArgs) -> Result<Mail, Failure> {
+    let (host, port, tls) = Mail::server(&a.server, a.tls).map_err(bad)?;
+    let from = a.from.iter().chain(a.user.iter().filter(|user| user.contains('@'))).chain(&a.to).next();
+    let (from, login) = (from.cloned().unwrap_or_default(), a.user.clone().map(|user| (user, String::new())));
+    let mut mail = Mail { to: a.to.clone(), from, host, port, tls, login, ca: ca(a.ca_file.as_deref())? };
+    mail.check().map_err(bad)?;
+    if let Some((user, password)) = &mut mail.login {
+        let question = format!("Password of {user} on {}", mail.host);
+        *password = needed(out, a.password_file.as_deref(), "--password-file", &question)?;
+    }
+    Ok(mail)
+}
+
+fn web(out: Out, a: &WebArgs) -> Result<Web, Failure> {
+    let url = a.url_file.as_deref().map(|path| first_line(out, path)).transpose()?.or_else(|| a.url.clone());
+    let web = Web { url: url.unwrap_or_default(), secret: None, ca: ca(a.ca_file.as_deref())? };
+    web.parsed().map_err(bad)?;
+    if web.is_readable() {
+        out.warn("with http:// others on the network can read the notices, the URL and a token");
+    }
+    Ok(web)
+}
+
+pub fn of(out: Out, add: &NotifyAdd) -> Result<Settings<'_>, Failure> {
+    let mut new_key = None;
+    let (way, args) = match add {
+        NotifyAdd::Mail(a) => (Way::Mail(mail(out, a)?), &a.channel),
+        NotifyAdd::Ntfy { web: a, token_file } => {
+            let web = web(out, a)?;
+            web.topic().map_err(bad)?;
+            (Way::Ntfy(Web { secret: given(out, token_file.as_deref())?, ..web }), &a.channel)
+        }
+        NotifyAdd::Gotify { web: a, token_file } => {
+            let web = web(out, a)?;
+            let token = needed(out, token_file.as_deref(), "--token-file", "Token of the Gotify application")?;
+            (Way::Gotify(Web { secret: Some(token), ..web }), &a.channel)
+        }
+        NotifyAdd::Webhook { web: a, secret_file } => {
+            let (web, key) = (web(out, a)?, given(out, secret_file.as_deref())?);
+            if key.is_none() {
+                let mut random = Digest([0; 32]);
+                zoneward_sectors::crypto::fill_random(&mut random.0);
+                new_key = Some(random.to_string());
+            }
+            (Way::Webhook(Web { secret: key.or_else(|| new_key.clone()), ..web }), &a.channel)
+        }
+        NotifyAdd::Ping(a) => (Way::Ping(web(out, a)?), &a.channel),
+        NotifyAdd::Command { program, args, channel } => {
+            // A daemon has another working directory and another PATH.
+            let path = std::path::absolute(program).ok().filter(|path| path.is_file());
+            let path = path.and_then(|path| path.into_os_string().into_string().ok());
+            let path = path.ok_or_else(|| unusable(program, "give the path of a program"))?;
+            (Way::Command { words: std::iter::once(path).chain(args.iter().cloned()).collect() }, channel)
+        }
+    };
+    Ok(Settings { way, args, new_key })
+}

@@ -1,0 +1,19 @@
+//! Notices: tells people of the [troubles](crate::troubles), once for the zone. `docs/notices.md` has the rules.
+//!
+//! A round has two pure steps. [`cases`] enters the troubles into the book, and [`letters`] finds what each channel is
+//! owed. Nothing is queued: a message that did not arrive is made anew from the book. [`Teller`] runs the rounds of a
+//! daemon.
+
+mod cases;
+mod clock;
+mod letters;
+mod message;
+mod pace;
+mod round;
+mod teller;
+#[cfg(test)]
+mod tests;
+
+pub use self::message::test_message;
+pub use self::round::without_daemon;
+pub use self::teller::Teller;

@@ -1,0 +1,148 @@
+//! Enters troubles into the book, and follows each from its first sight to its end. Pure.
+
+use std::collections::BTreeSet;
+
+use zoneward_consensus::levels::Cause;
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::NodeId;
+
+use super::clock::{Clock, HOUR_MS, MINUTE_MS};
+use super::pace;
+use crate::channels::book::{Book, Case, Line, Repeat, Stage};
+use crate::troubles::{Kind, Severity, Trouble, device_name};
+use crate::words::{self, Lang};
+
+/// The key of the one trouble that a device without a majority tells.
+pub const NO_MAJORITY: &str = "no-majority";
+/// A warning waits so long for others.
+const GATHER_MS: u64 = 10 * MINUTE_MS;
+/// A trouble is resolved once it has stayed away for so long.
+const WELL_MS: u64 = HOUR_MS;
+/// Cases that are followed at once. The list has the worst first.
+const OPEN_MAX: usize = 200;
+
+/// The zone as one device sees it in one round.
+pub struct View<'a> {
+    pub state: &'a State,
+    pub troubles: &'a [Trouble],
+    pub me: NodeId,
+    pub heard: &'a [NodeId],
+    /// The devices that can tell now, this one included.
+    pub ready: Vec<NodeId>,
+}
+
+impl View<'_> {
+    /// Without a majority this device may be the one that is away, and then all else that it sees is wrong.
+    pub fn is_cut_off(&self) -> bool {
+        self.troubles.iter().any(|t| t.key == NO_MAJORITY)
+    }
+
+    /// The devices that can tell, the oldest first.
+    pub fn in_order(&self) -> Vec<NodeId> {
+        let mut all = self.ready.clone();
+        all.sort_by_key(|id| (self.state.nodes.get(id).map(|n| n.joined_ms), *id));
+        all
+    }
+
+    /// Whether this device decides about a case. Devices see the zone a little differently, so only one speaks for it.
+    fn judges(&self, key: &str, owner: Option<NodeId>) -> bool {
+        let is_first = self.in_order().first() == Some(&self.me);
+        match owner.filter(|id| zoneward_consensus::secrets::keepers(self.state).contains(id) || *id == self.me) {
+            _ if self.is_cut_off() => is_first && key == NO_MAJORITY,
+            Some(id) => id == self.me,
+            None => is_first,
+        }
+    }
+
+    /// Whether a trouble is only the consequence of another.
+    fn follows(&self, t: &Trouble) -> bool {
+        let is_away = |t: &Trouble| matches!(t.kind, Kind::Level(Cause::TargetAway { all: true, .. }));
+        let stalls = matches!(t.kind, Kind::ActorWaits { .. } | Kind::ChoreFails { .. });
+        t.because.is_some() || (stalls && self.troubles.iter().any(is_away))
+    }
+
+    /// Whether a trouble is left out only because another one explains it.
+    fn explains(&self, key: &str) -> bool {
+        self.troubles.iter().any(|t| t.key == key && self.follows(t))
+    }
+
+    /// Whether a trouble may be missing from the list only because its device is off.
+    fn cannot_see(&self, case: &Case) -> bool {
+        let is_off = |name: &str| self.state.nodes.values().any(|n| n.name == name && !self.heard.contains(&n.id));
+        matches!(case.line.kind.as_str(), "backup-late" | "backlog") && case.line.device.as_deref().is_some_and(is_off)
+    }
+}
+
+pub fn judge(book: &mut Book, view: &View<'_>, clock: &Clock) {
+    let (me, now_ms) = (device_name(view.state, view.me), clock.now_ms);
+    let mut present = BTreeSet::new();
+    for t in view.troubles.iter().filter(|t| !view.follows(t)) {
+        let owner = t.kind.is_local().then_some(view.me);
+        let sleeps = |name: &str| {
+            view.state.nodes.values().any(|n| n.name == name && book.sleepers.get(&n.id.to_string()) == Some(&true))
+        };
+        let Some((wait_ms, repeat)) = pace::of(t, &me, sleeps).filter(|_| view.judges(&t.key, owner)) else { continue };
+        if present.len() < OPEN_MAX && present.insert(t.key.as_str()) {
+            let case = seen(book.cases.get(&t.key), t, owner, (wait_ms, repeat), clock);
+            book.cases.put(&t.key, case, now_ms);
+        }
+    }
+    let absent = book.cases.iter().filter(|(key, case)| !present.contains(key) && view.judges(key, case.owner));
+    let ended = |(key, case): (&str, &Case)| {
+        let stage = match case.stage {
+            Stage::Waiting | Stage::Gathering(_) | Stage::Open if view.explains(key) => case.stage,
+            Stage::Waiting => Stage::Over(now_ms),
+            Stage::Gathering(_) | Stage::Open if view.cannot_see(case) => case.stage,
+            Stage::Gathering(_) | Stage::Open if clock.passed(now_ms, WELL_MS) => Stage::Over(now_ms),
+            Stage::Gathering(_) | Stage::Open => Stage::Well(now_ms),
+            Stage::Well(ms) if clock.passed(ms, WELL_MS) => Stage::Over(ms),
+            stays => stays,
+        };
+        (key.to_owned(), Case { stage, ..case.clone() })
+    };
+    for (key, case) in absent.map(ended).collect::<Vec<_>>() {
+        book.cases.put(&key, case, now_ms);
+    }
+}
+
+/// The case of a trouble that is there now.
+fn seen(old: Option<&Case>, t: &Trouble, owner: Option<NodeId>, pace: (u64, Repeat), clock: &Clock) -> Case {
+    let ((wait_ms, repeat), now_ms) = (pace, clock.now_ms);
+    let old = old.filter(|case| !matches!(case.stage, Stage::Over(_)));
+    let opened_ms = old.map_or(now_ms, |case| case.opened_ms.min(now_ms));
+    let since_ms = old.map_or(t.since_ms.unwrap_or(now_ms), |case| case.since_ms).min(now_ms);
+    // A device is silent since its last report, also if nobody looked meanwhile.
+    let from_ms = if matches!(t.kind, Kind::Level(Cause::NodeDown { .. })) { since_ms } else { opened_ms };
+    let gather_ms = if t.severity == Severity::Error { 0 } else { GATHER_MS };
+    let gathering = |ms| if clock.passed(ms, gather_ms) { Stage::Open } else { Stage::Gathering(ms) };
+    let stage = match old.map(|case| case.stage) {
+        Some(Stage::Open | Stage::Well(_)) => Stage::Open,
+        Some(Stage::Gathering(ms)) => gathering(ms),
+        _ if clock.passed(from_ms, wait_ms) => gathering(now_ms),
+        _ => Stage::Waiting,
+    };
+    let line = line(t);
+    match old {
+        // Ages in a sentence change all the time. That is not worth a write in each round.
+        Some(old)
+            if (old.stage, &old.line.severity) == (stage, &line.severity) && !clock.passed(old.worded_ms, HOUR_MS) =>
+        {
+            old.clone()
+        }
+        _ => Case { opened_ms, since_ms, owner, stage, repeat, line, worded_ms: now_ms },
+    }
+}
+
+pub(super) fn line(t: &Trouble) -> Line {
+    let said = |lang| words::troubles::parts(lang, &t.without_details(words::notices::details(lang)));
+    Line {
+        kind: t.kind.name().into(),
+        severity: t.severity.name().into(),
+        subject: serde_json::json!(t.subject),
+        device: t.device.clone(),
+        // That command would say where the kit lies.
+        commands: if matches!(t.kind, Kind::KitInHome { .. }) { vec!["zoneward status".into()] } else { t.commands() },
+        en: said(Lang::En),
+        zh: said(Lang::Zh),
+    }
+}

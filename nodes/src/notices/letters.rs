@@ -1,0 +1,138 @@
+//! What a channel is owed, which device sends it, and what is noted afterwards. Pure.
+
+use zoneward_consensus::levels::{DAY_MS, WEEK_MS};
+
+use super::cases::{NO_MAJORITY, View};
+use super::clock::{Clock, HOUR_MS, MINUTE_MS};
+use crate::channels::book::{Book, Case, Post, Repeat, Stage, Told, told_key};
+use crate::channels::{Channel, Way};
+
+/// Messages of one channel in a day. The last one is kept for errors.
+const A_DAY_MAX: usize = 6;
+/// A reminder is left out if the case was in a message so shortly before.
+const NEAR_MS: u64 = 12 * HOUR_MS;
+const PAUSE_MAX_MS: u64 = 4 * HOUR_MS;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum News {
+    New,
+    Resolved,
+    Still,
+}
+
+/// The content of one message.
+#[derive(Clone, Debug, Default)]
+pub struct Letter {
+    /// With the key of each case; new errors first.
+    pub cases: Vec<(News, String, Case)>,
+    /// It is the monthly proof of life.
+    pub proof: bool,
+    /// What a ping reports.
+    pub well: bool,
+}
+
+impl Letter {
+    pub fn has_new_error(&self) -> bool {
+        self.cases.iter().any(|(news, _, case)| *news == News::New && case.line.is_error())
+    }
+}
+
+/// What the channel was told of this occurrence of a trouble.
+fn told<'b>(book: &'b Book, id: &str, key: &str, case: &Case, now_ms: u64) -> Option<&'b Told> {
+    // A case from the future was opened by a clock that was ahead.
+    let is_this_one = |told: &Told| told.last_ms >= case.opened_ms || case.opened_ms > now_ms;
+    book.told.get(&told_key(id, key)).filter(|told| !told.resolved && is_this_one(told))
+}
+
+fn is_time_to_remind(repeat: Repeat, told: &Told, clock: &Clock) -> bool {
+    // The age of the case at its last mention, on a clock that is not shortened.
+    let age_ms = told.last_ms.saturating_sub(told.first_ms).saturating_mul(DAY_MS / clock.day_ms) + NEAR_MS;
+    let next = |every_ms: u64| (age_ms / every_ms + 1) * every_ms;
+    let next_ms = match repeat {
+        Repeat::Often => [DAY_MS, 3 * DAY_MS].into_iter().find(|ms| *ms > age_ms).or(Some(next(WEEK_MS))),
+        Repeat::Monthly => Some(next(30 * DAY_MS)),
+        Repeat::Event => Some(DAY_MS).filter(|ms| *ms > age_ms),
+    };
+    next_ms.is_some_and(|ms| clock.passed(told.first_ms, ms) || clock.is_ahead(told.last_ms))
+}
+
+/// Pauses double from a minute to four hours. After a day of failures there is one try a day.
+fn may_try(post: &Post, clock: &Clock) -> bool {
+    let Some(doublings) = post.tries.checked_sub(1) else { return true };
+    let is_hopeless = post.failing_ms.is_some_and(|ms| post.tried_ms >= ms + clock.span(DAY_MS));
+    let pause_ms = if is_hopeless { DAY_MS } else { (MINUTE_MS << doublings.min(16)).min(PAUSE_MAX_MS) };
+    clock.passed(post.tried_ms, pause_ms)
+}
+
+/// Whether it is this device's turn. The one that added the channel comes first, and each failure passes the turn on.
+fn has_turn(view: &View<'_>, channel: &Channel, post: &Post) -> bool {
+    let mut able = view.in_order();
+    able.retain(|id| channel.can_be_used_by(*id));
+    able.sort_by_key(|id| *id != channel.device);
+    (post.tries as usize).checked_rem(able.len()).is_some_and(|n| able[n] == view.me)
+}
+
+/// The letter that this device is to send through a channel now.
+pub fn owed(book: &Book, id: &str, view: &View<'_>, clock: &Clock) -> Option<Letter> {
+    let (channel, post, cut_off) = (book.channels.get(id)?.as_ref()?, book.post(id), view.is_cut_off());
+    if !has_turn(view, channel, &post) || !may_try(&post, clock) {
+        return None;
+    }
+    let (mut letter, mut is_due) = (Letter { well: true, ..Letter::default() }, false);
+    for (key, case) in book.cases.iter().filter(|(key, _)| !cut_off || *key == NO_MAJORITY) {
+        let told = told(book, id, key, case, clock.now_ms);
+        let is_stale_event = case.repeat == Repeat::Event && clock.passed(case.opened_ms, DAY_MS);
+        letter.well &= case.stage != Stage::Open || case.repeat == Repeat::Monthly || is_stale_event;
+        let (news, due) = match (case.stage, told) {
+            (Stage::Gathering(_) | Stage::Open, Some(told)) if told.as_error || !case.line.is_error() => {
+                (News::Still, is_time_to_remind(case.repeat, told, clock))
+            }
+            (Stage::Gathering(_) | Stage::Open, _) => (News::New, case.stage == Stage::Open),
+            (Stage::Over(_), Some(_)) if case.repeat != Repeat::Event && !cut_off => (News::Resolved, true),
+            _ => continue,
+        };
+        is_due |= due;
+        letter.cases.push((news, key.to_owned(), case.clone()));
+    }
+    letter.cases.sort_by_key(|(news, _, case)| (*news, !case.line.is_error(), case.repeat == Repeat::Monthly));
+    if matches!(channel.way, Way::Ping(_)) {
+        let is_a_day_ago = post.sent_ms.last().is_none_or(|ms| clock.passed(*ms, DAY_MS));
+        is_due = is_a_day_ago || post.well != Some(letter.well);
+    } else {
+        // Two days lie between the same hour of a date in any two time zones.
+        let last_ms = if clock.is_ahead(post.proof_ms) { 0 } else { post.proof_ms.max(channel.added_ms) };
+        letter.proof =
+            !cut_off && clock.first_sunday_ms().is_some_and(|ms| (last_ms + 2 * DAY_MS..=clock.now_ms).contains(&ms));
+    }
+    let is_recent = |ms: &&u64| !clock.is_ahead(**ms) && clock.now_ms < **ms + clock.span(DAY_MS);
+    let has_room = post.sent_ms.iter().filter(is_recent).count() < A_DAY_MAX - usize::from(!letter.has_new_error());
+    // A device that is cut off must not say that all is well.
+    ((is_due || letter.proof) && has_room && !(cut_off && letter.well)).then_some(letter)
+}
+
+/// Notes a try before it is made. So one that kills its daemon is not repeated at once.
+pub fn begin(book: &mut Book, id: &str, now_ms: u64) {
+    let post = book.post(id);
+    book.posts.put(id, Post { tries: post.tries.saturating_add(1), tried_ms: now_ms, ..post }, now_ms);
+}
+
+/// Notes that a letter arrived.
+pub fn arrived(book: &mut Book, id: &str, letter: &Letter, now_ms: u64) {
+    book.note(id, true, now_ms);
+    let mut post = book.post(id);
+    post.sent_ms.push(now_ms);
+    post.sent_ms.drain(..post.sent_ms.len().saturating_sub(A_DAY_MAX));
+    post.well = Some(letter.well);
+    if letter.proof {
+        post.proof_ms = now_ms;
+    }
+    book.posts.put(id, post, now_ms);
+    for (news, key, case) in &letter.cases {
+        let before = told(book, id, key, case, now_ms).filter(|told| *news != News::New && told.first_ms <= now_ms);
+        let first_ms = before.map_or(now_ms, |told| told.first_ms);
+        let told =
+            Told { first_ms, last_ms: now_ms, as_error: case.line.is_error(), resolved: *news == News::Resolved };
+        book.told.put(&told_key(id, key), told, now_ms);
+    }
+}

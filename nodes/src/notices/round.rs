@@ -1,0 +1,62 @@
+//! The part of a round that is the same with and without a daemon.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tracing::{info, warn};
+use zoneward_actors::clock::now_ms;
+use zoneward_actors::zone::Zone;
+
+use super::cases::{View, judge};
+use super::clock::{Clock, HOUR_MS};
+use super::letters;
+use super::message::{From, of_letter};
+use crate::channels::book::{BookError, Shelf};
+use crate::channels::send::send;
+use crate::troubles::Trouble;
+
+/// Timers start a little sooner or later each night.
+const TIMER_SLACK_MS: u64 = 4 * HOUR_MS;
+
+/// Sends what this device owes. Returns the channels that failed, with the causes.
+pub(super) fn deliver(
+    home: &Path,
+    view: &View<'_>,
+    clock: &Clock,
+    stop: &AtomicBool,
+) -> Result<Vec<(String, String)>, BookError> {
+    let (shelf, now_ms, mut failed) = (Shelf::of_home(home), clock.now_ms, Vec::new());
+    for (id, channel) in shelf.read()?.live().take_while(|_| !stop.load(Ordering::Relaxed)) {
+        // If the book cannot be written, nothing is sent: it would be sent again in every round.
+        let begun =
+            shelf.edit(|book| letters::owed(book, id, view, clock).inspect(|_| letters::begin(book, id, now_ms)));
+        let Some(letter) = begun? else { continue };
+        let message = of_letter(&letter, From { state: view.state, me: view.me, lang: channel.lang(), now_ms });
+        match send(&channel.way, home, &message, stop) {
+            Ok(_) => {
+                shelf.edit(|book| letters::arrived(book, id, &letter, now_ms))?;
+                info!(channel = channel.name, troubles = letter.cases.len(), "notice sent");
+            }
+            Err(_) if stop.load(Ordering::Relaxed) => {}
+            Err(why) => {
+                shelf.edit(|book| book.note(id, false, now_ms))?;
+                warn!(channel = channel.name, error = why, "a notice did not arrive");
+                failed.push((channel.name.clone(), why));
+            }
+        }
+    }
+    Ok(failed)
+}
+
+/// One round for a zone of one device that runs no daemon. Returns the channels that failed, with the causes.
+pub fn without_daemon(
+    zone: &Zone,
+    troubles: &[Trouble],
+    stop: &AtomicBool,
+) -> Result<Vec<(String, String)>, BookError> {
+    let (me, home) = (zone.node(), zone.home.dir());
+    let view = View { state: zone.state(), troubles, me, heard: &[me], ready: vec![me] };
+    let clock = Clock { early_ms: TIMER_SLACK_MS, ..Clock::at(now_ms()) };
+    Shelf::of_home(home).edit(|book| judge(book, &view, &clock))?;
+    deliver(home, &view, &clock, stop)
+}

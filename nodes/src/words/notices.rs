@@ -1,0 +1,85 @@
+//! The words of notices around the sentences of their troubles.
+
+use zoneward_consensus::levels::DAY_MS;
+
+use super::{Lang, en, zh};
+use crate::units::{bytes, local_time, plural};
+
+fn either(lang: Lang, english: String, chinese: String) -> String {
+    if lang == Lang::Zh { chinese } else { english }
+}
+
+pub fn title(lang: Lang, zone: &str, summary: &str) -> String {
+    either(lang, format!("Zoneward {zone}: {summary}"), format!("Zoneward {zone}：{summary}"))
+}
+
+pub fn summary(lang: Lang, new: usize, still: usize, resolved: usize) -> String {
+    let parts = [
+        (new, plural(new as u64, "new trouble", "new troubles"), format!("{new} 个新问题")),
+        (still, format!("{still} still open"), format!("{still} 个问题仍未解决")),
+        (resolved, format!("{resolved} resolved"), format!("{resolved} 个问题已解决")),
+    ];
+    let parts: Vec<_> = parts.into_iter().filter(|(n, ..)| *n > 0).map(|(_, en, zh)| either(lang, en, zh)).collect();
+    match parts.is_empty() {
+        true => either(lang, "all is well".into(), "一切正常".into()),
+        false => either(lang, parts.join(", "), parts.join("，")),
+    }
+}
+
+pub fn new(lang: Lang, since_ms: u64, what: &str) -> String {
+    let since = local_time(since_ms);
+    either(lang, format!("New, since {since}: {what}"), format!("新问题（始于 {since}）：{what}"))
+}
+
+pub fn still(lang: Lang, age_ms: u64, what: &str) -> String {
+    let day = age_ms / DAY_MS + 1;
+    either(lang, format!("Still, day {day}: {what}"), format!("仍未解决（第 {day} 天）：{what}"))
+}
+
+pub fn resolved(lang: Lang, ms: u64, what: &str) -> String {
+    either(lang, format!("Resolved after {}: {what}", en::age(ms)), format!("已解决（持续了 {}）：{what}", zh::age(ms)))
+}
+
+pub fn advice(lang: Lang, advice: &str) -> String {
+    either(lang, format!("What to do: {advice}"), format!("处理办法：{advice}"))
+}
+
+/// Stands for an error's own words, which may name files.
+pub fn details(lang: Lang) -> &'static str {
+    if lang == Lang::Zh { "详见 zoneward status" } else { "see zoneward status" }
+}
+
+pub fn more(lang: Lang, n: usize) -> String {
+    either(lang, format!("… and {n} more: zoneward status"), format!("……另有 {n} 项：zoneward status"))
+}
+
+/// A device in the proof of life. The age is that of its stalest source, and is missing if one has no backup.
+pub fn device(lang: Lang, name: &str, sources: u64, age_ms: Option<u64>) -> String {
+    let (english, chinese) = match age_ms {
+        Some(ms) => (format!("backed up within the last {}", en::age(ms)), format!("最近 {}内均已备份", zh::age(ms))),
+        None => ("not all backed up yet".into(), "尚未全部备份".into()),
+    };
+    let sources_en = plural(sources, "source", "sources");
+    either(lang, format!("{name}: {sources_en}, {english}"), format!("{name}：{sources} 个备份源，{chinese}"))
+}
+
+pub fn stored(lang: Lang, checkpoints: u64, len: u64, targets: u64) -> String {
+    let (len, on) = (bytes(len), plural(targets, "target", "targets"));
+    either(
+        lang,
+        format!("{}, {len} on {on}", plural(checkpoints, "checkpoint", "checkpoints")),
+        format!("{checkpoints} 个检查点，在 {targets} 个备份目标上共占用 {len}"),
+    )
+}
+
+pub fn sent_by(lang: Lang, device: &str) -> String {
+    either(lang, format!("Sent by {device}."), format!("由 {device} 发送。"))
+}
+
+/// The summary and the text of a test.
+pub fn test(lang: Lang) -> (&'static str, &'static str) {
+    match lang {
+        Lang::En => ("test", "This channel works. You will hear here when the backups need attention."),
+        Lang::Zh => ("测试", "此通知渠道工作正常。备份需要处理时，你会在这里收到通知。"),
+    }
+}
