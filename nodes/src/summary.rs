@@ -236,6 +236,9 @@ impl Summary {
                 ));
             }
         }
+        if self.copies_made > 0 {
+            out.say(format!("copies made on further targets: {}", count(self.copies_made)));
+        }
         let Applied { forgotten, waits } = self.retention;
         if forgotten > 0 {
             let n = plural(forgotten as u64, "checkpoint", "checkpoints");

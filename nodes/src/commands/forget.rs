@@ -11,7 +11,7 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::owner::{Act, OwnerWord, message};
-use zoneward_consensus::retention_rules::{Rules, grace_is_over, held_back};
+use zoneward_consensus::retention_rules::{Rules, grace_is_over, held_back, needed};
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::CheckpointId;
 
@@ -86,6 +86,15 @@ fn line(c: &Checkpoint) -> String {
     format!("{:>5}  {:.8}  {}{tags}", c.seq, c.id.to_string(), local_time(c.started_ms))
 }
 
+/// The stored bytes of the sectors that only these checkpoints need. `None` if the state does not tell.
+fn freed(state: &State, ids: &[CheckpointId]) -> Option<u64> {
+    let goes = needed(state, ids.iter().filter_map(|id| state.checkpoints.get(id)));
+    let stays = needed(state, state.checkpoints.values().filter(|c| !ids.contains(&c.id)));
+    let is_freed = |sector| goes.sectors.contains(sector) && !stays.sectors.contains(sector);
+    let copies = state.copies.values().filter(|c| c.is_stored() && is_freed(&c.sector));
+    (!stays.unknown).then(|| copies.map(|c| c.stored_len).sum())
+}
+
 pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
     let mut zone = open(g)?;
     let state = zone.state();
@@ -134,6 +143,9 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
             .for_each(|c| out.say(format!("would forget {}", line(c))));
         if let Some(h) = &hold {
             out.say(format!("the owner must confirm this (--owner): {}", hold_text(state, h)));
+        }
+        if let Some(freed) = freed(state, &ids) {
+            out.say(format!("after the grace, zoneward prune can free at least {} on the targets", crate::units::bytes(freed)));
         }
         document(false, state);
         let n = plural(ids.len() as u64, "checkpoint", "checkpoints");

@@ -54,7 +54,8 @@ fn trouble_lines(out: &mut Vec<String>, troubles: &[Trouble], me: &str, lang: La
     if troubles.is_empty() {
         out.push(words::troubles::summary(lang, 0));
     } else if !rest.is_empty() {
-        out.push(format!("{}:", words::troubles::summary(lang, rest.len())));
+        let colon = if lang == Lang::Zh { '：' } else { ':' };
+        out.push(format!("{}{colon}", words::troubles::summary(lang, rest.len())));
     }
     for trouble in rest {
         let text = words::troubles::text(lang, trouble);

@@ -153,13 +153,15 @@ impl<'a> Reader<'a> {
             }
             (false, None) => rest.char_indices().map(|(at, _)| at).chain([rest.len()]).collect(),
         };
-        // Between two holes that touch, a word is cut only for a choice, such as the s of a plural.
+        // Two holes that touch are parted between words. Only a choice may be a part of a word, as the s of a plural is.
         let is_choice = |hole: &Hole<'_>| matches!(hole, Hole::OneOf(_));
         let may_cut = !after.is_empty() || entry.holes[filled.len()..].iter().take(2).any(is_choice);
-        let is_in_word =
-            |at| rest[..at].ends_with(char::is_alphanumeric) && rest[at..].starts_with(char::is_alphanumeric);
+        let is_between_words = |at: usize| {
+            let next = rest[at..].trim_start_matches([',', ';', ':', '.']);
+            at == 0 || at == rest.len() || rest[..at].ends_with(' ') || next.starts_with(' ')
+        };
         // The longest value first: of equal readings the first one stays.
-        for end in ends.into_iter().rev().filter(|end| may_cut || !is_in_word(*end)) {
+        for end in ends.into_iter().rev().filter(|end| may_cut || is_between_words(*end)) {
             if !self.may_step() {
                 return;
             }

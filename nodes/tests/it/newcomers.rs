@@ -1,11 +1,11 @@
-//! What a newcomer is told after pressing Ctrl-C.
+//! What a newcomer is told: after Ctrl-C, about copies, and before forgetting.
 
 use std::fs;
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::{Bench, Running, Zone, daemon, text, until};
+use crate::support::{Bench, Running, Zone, daemon, noise, text, until};
 
 #[test]
 fn ctrl_c_leaves_a_daemons_backup_running_and_says_how_to_cancel_it() {
@@ -40,4 +40,18 @@ fn a_code_that_no_longer_counts_is_not_blamed_on_the_network() {
     assert_eq!(stays.wait().unwrap().code(), Some(130));
     let said = text(&z.run(1, &["join", &code]));
     assert!(said.contains("the code has expired or was cancelled") && !said.contains("firewall"), "{said}");
+}
+
+#[test]
+fn a_backup_counts_its_further_copies_and_forget_the_room_that_it_frees() {
+    let b = Bench::new();
+    b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "1MiB"]);
+    for seed in [1, 2] {
+        fs::write(b.path("src/a"), noise(seed, 512 << 10)).unwrap();
+        let said = b.expect(0, &["backup", "src", "--copies", "2", "--full"]);
+        assert!(said.contains("copies made on further targets: "), "{said}");
+    }
+    // Two copies of half a MiB, and a little for headers and padding.
+    let said = b.expect(0, &["forget", "--keep-last", "1"]);
+    assert!(said.contains("can free at least 1.0") && said.contains(" MiB on the targets"), "{said}");
 }

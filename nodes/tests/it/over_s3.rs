@@ -115,7 +115,9 @@ fn credentials_are_asked_for_tried_and_never_shown() {
     b.expect(0, &["init", "--target", "disk", "--sector-min", "1MiB"]);
     b.expect(0, &["target", "add", &url, "--name", "cloud", "--credentials-file", "right"]);
     let text = b.expect(7, &["target", "credentials", "cloud", "--credentials-file", "wrong"]);
-    assert!(text.contains("ZW-1316"), "{text}");
+    for told in ["ZW-1316", "secret_access_key", "SignatureDoesNotMatch", "zoneward target credentials"] {
+        assert!(text.contains(told), "{text}");
+    }
     // The refused commands changed nothing.
     fs::write(b.path("src/x"), b"x").unwrap();
     b.expect(0, &["backup", "src", "--copies", "2"]);

@@ -105,7 +105,7 @@ fn every_entry_is_found_again() {
             Hole::Any => [format!("/A{i} é"), format!("/A{i} é")],
             Hole::Word => [format!("N{i}"), format!("N{i}")],
             Hole::Names => [format!("N{i}, M{i}"), format!("N{i}、M{i}")],
-            Hole::Amount => [format!("1,00{i}"), format!("1,00{i}")],
+            Hole::Amount => [format!("1,00{i}.5"), format!("1,00{i}.5")],
             Hole::Text | Hole::Known => ["the grace".to_owned(), "宽限期".to_owned()],
             Hole::OneOf(pairs) => {
                 pairs.last().map(|(english, chinese)| [*english, *chinese].map(String::from)).unwrap()
@@ -131,15 +131,7 @@ fn every_entry_is_found_again() {
             Piece::Hole(i) => samples[i][1].clone(),
         };
         let (wanted, got) = (entry.chinese.iter().map(piece).collect::<String>(), chinese(&english));
-        // Two values that touch can be parted in any way, so the order of the characters is not compared for them.
-        let plain = |text: &str| {
-            let mut chars: Vec<_> = text.chars().filter(|c| *c != ' ').collect();
-            if entry.english.contains("{}{}") {
-                chars.sort_unstable();
-            }
-            chars
-        };
-        if plain(&wanted) != plain(&got) {
+        if wanted.replace(' ', "") != got.replace(' ', "") {
             faults.push(format!("{file}: {english}\n  wanted {wanted}\n  got    {got}"));
         }
     }
@@ -159,6 +151,18 @@ fn texts_are_found_inside_each_other() {
             "备份目标 usb 无法使用：无法打开备份目标 file:///a b：备份目标不在那里（没有这个目录）。请插上或挂载它的磁盘，然后重试",
         ),
         ("/a cannot be read: Permission denied (os error 13)", "无法读取 /a：Permission denied (os error 13)"),
+        (
+            "checkpoint 1 (4f5d0125) done in 0.3 s: 2.88 MiB in 1 sector on the target",
+            "检查点 1（4f5d0125）已完成，用时 0.3 秒：在备份目标上占 2.88 MiB，共 1 个扇区",
+        ),
+        (
+            "checkpoint 2 (4f5d0125), synthetic, done in 2 min: 3 layers of catalogs, 0 B in 0 sectors on the target",
+            "合成检查点 2（4f5d0125）已完成，用时 2 分钟：目录清单 3 层，在备份目标上占 0 B，共 0 个扇区",
+        ),
+        (
+            "restored 1,200 files (1 was already right), 2 directories, 1.50 GiB to /a in b in 12 s (128 MiB/s)",
+            "已恢复 1,200 个文件（其中 1 个本来就一致）、2 个目录，共 1.50 GiB，到 /a in b，用时 12 秒（128 MiB/s）",
+        ),
         ("schedule daily: waits for idle nodes", "计划 daily：在等待节点空闲"),
     ] {
         assert_eq!(chinese(english), wanted);
