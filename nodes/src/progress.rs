@@ -1,5 +1,6 @@
 //! Progress: one line with rate and time left on a terminal, one JSON object a second with --json, nothing in a pipe.
 
+use std::collections::VecDeque;
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
@@ -49,10 +50,10 @@ impl Meter {
     }
 }
 
-/// Seconds over which the rate is smoothed.
-const SMOOTH_SECS: f64 = 30.0;
-/// Seconds of measuring after which the time left is shown.
-const SETTLED_SECS: f64 = 3.0;
+/// The rate is the mean over at most so long.
+const WINDOW: Duration = Duration::from_secs(30);
+/// The time left is shown after measuring for so long.
+const SETTLED: Duration = Duration::from_secs(3);
 /// Work that is partly done and stands still for this long is called stalled. Before the first byte and after the last,
 /// it takes longer: scanning and copying move no byte that is counted here.
 const STALLED_MIDWAY: Duration = Duration::from_secs(20);
@@ -128,35 +129,47 @@ pub fn while_packing<T>(g: &Global, work: impl FnOnce(&Arc<Progress>, &mut dyn F
 struct Rate {
     at: Instant,
     done: u64,
-    rate: Option<f64>,
-    /// The seconds that `rate` was measured over.
-    seconds: f64,
+    /// When the first bytes were seen. The time before that was spent on scanning.
+    begun: Option<Instant>,
     moved: Instant,
+    /// The recent moments at which `done` rose, with its value.
+    steps: VecDeque<(Instant, u64)>,
 }
 
 impl Rate {
     fn new(now: Instant) -> Self {
-        Self { at: now, done: 0, rate: None, seconds: 0.0, moved: now }
+        Self { at: now, done: 0, begun: None, moved: now, steps: VecDeque::new() }
     }
 
     fn update(&mut self, done: u64, now: Instant) {
-        let secs = now.duration_since(self.at).as_secs_f64();
-        if secs <= 0.0 {
-            return;
+        if done < self.done {
+            // Another piece of work has begun.
+            *self = Self::new(now);
         }
-        if done != self.done {
+        if done > self.done {
+            self.begun.get_or_insert(now);
+            self.steps.push_back((now, done));
             self.moved = now;
         }
-        // Measuring begins after the first bytes. The time before them was spent on scanning, and they may be many at
-        // once: work that a daemon had begun, or that an earlier run had finished.
-        if self.done > 0 && done >= self.done {
-            self.seconds += secs;
-            // A plain mean at first, so that no single look weighs more than another.
-            let weight = (secs / self.seconds).max(1.0 - (-secs / SMOOTH_SECS).exp());
-            let before = self.rate.unwrap_or(0.0);
-            self.rate = Some(before + ((done - self.done) as f64 / secs - before) * weight);
-        }
         (self.at, self.done) = (now, done);
+        // The first bytes only fill buffers, and are much faster than the rest. So the older half never counts.
+        let window = (self.measured() / 2).min(WINDOW);
+        while self.steps.len() > 2 && self.steps.get(1).is_some_and(|(at, _)| now.duration_since(*at) >= window) {
+            self.steps.pop_front();
+        }
+    }
+
+    fn measured(&self) -> Duration {
+        self.begun.map_or(Duration::ZERO, |begun| self.at.duration_since(begun))
+    }
+
+    fn per_second(&self) -> Option<f64> {
+        let ((first_at, first), (last_at, last)) = (self.steps.front()?, self.steps.back()?);
+        let span = last_at.duration_since(*first_at);
+        // Bytes come in steps. A pause slows the pace only once it is longer than those between them.
+        let usual = span.checked_div(self.steps.len() as u32 - 1).filter(|usual| !usual.is_zero())?;
+        let late = self.at.duration_since(*last_at).saturating_sub(usual);
+        Some((last - first) as f64 / (span + late).as_secs_f64())
     }
 
     /// For how long nothing has moved, if that is long enough to say so.
@@ -189,7 +202,7 @@ fn show(style: Style, meter: &Meter, refresh: &dyn Fn(&Meter), stop: &(Mutex<boo
 
 fn seconds_left(meter: &Meter, rate: &Rate) -> Option<f64> {
     let (done, total) = (meter.done.load(Ordering::Relaxed), meter.total.load(Ordering::Relaxed));
-    let r = rate.rate.filter(|r| *r > 0.0)?;
+    let r = rate.per_second().filter(|r| *r > 0.0)?;
     (total > done).then(|| (total - done) as f64 / r)
 }
 
@@ -198,7 +211,7 @@ fn json_line(meter: &Meter, rate: &Rate) -> serde_json::Value {
         "type": "status", "schema": "zoneward.progress/1",
         "done": meter.done.load(Ordering::Relaxed), "total": meter.total.load(Ordering::Relaxed),
         "unit": if meter.bytes.load(Ordering::Relaxed) { "bytes" } else { "items" },
-        "per_second": rate.rate.map(|r| r as u64), "seconds_left": seconds_left(meter, rate).map(|s| s as u64),
+        "per_second": rate.per_second().map(|r| r as u64), "seconds_left": seconds_left(meter, rate).map(|s| s as u64),
         "current": meter.now(),
     })
 }
@@ -225,10 +238,10 @@ fn text_line(meter: &Meter, rate: &Rate) -> String {
     }
     if let Some(still) = rate.stalled(total) {
         line.push_str(&local(&format!("  stalled {}", units::duration(still.as_secs_f64()))));
-    } else if let Some(r) = rate.rate {
+    } else if let Some(r) = rate.per_second() {
         line.push_str(&format!("  {}/s", amount(r as u64)));
         // Nothing in the first seconds: a time that jumps is worse than none.
-        if let Some(left) = seconds_left(meter, rate).filter(|_| rate.seconds >= SETTLED_SECS) {
+        if let Some(left) = seconds_left(meter, rate).filter(|_| rate.measured() >= SETTLED) {
             line.push_str(&local(&format!("  {} left", units::duration(left))));
         }
     }
@@ -242,7 +255,9 @@ fn text_line(meter: &Meter, rate: &Rate) -> String {
 }
 
 fn width() -> usize {
-    rustix::termios::tcgetwinsize(std::io::stderr()).map_or(79, |w| usize::from(w.ws_col).max(21) - 1)
+    // A terminal that was never given a size reports 0.
+    let columns = rustix::termios::tcgetwinsize(std::io::stderr()).ok().map(|w| w.ws_col).filter(|n| *n > 0);
+    columns.map_or(79, |n| usize::from(n).max(21) - 1)
 }
 
 #[cfg(test)]
@@ -263,8 +278,8 @@ mod tests {
 
     #[test]
     fn the_time_left_is_right_after_a_fifth_of_steady_work() {
-        // Four seconds of scanning, a burst that fills the buffers, then 1,000 bytes a second in steps of 500.
-        let done = |s: f64| if s < 4.0 { 0 } else { 3_000 + ((s - 4.0) * 2.0) as u64 * 500 };
+        // Four seconds of scanning, a second in which buffers fill, then 1,000 bytes a second in steps of 500.
+        let done = |s: f64| ((s - 4.0).clamp(0.0, 1.0) * 3_000.0) as u64 + ((s - 4.0) * 2.0) as u64 * 500;
         watch(43_000, 200, done, |seconds, meter, rate| {
             let is_shown = text_line(meter, rate).contains("left");
             assert!(is_shown || seconds < 7.5, "no time after {seconds} s");

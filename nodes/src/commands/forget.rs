@@ -145,7 +145,10 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
             out.say(format!("the owner must confirm this (--owner): {}", hold_text(state, h)));
         }
         if let Some(freed) = freed(state, &ids) {
-            out.say(format!("after the grace, zoneward prune can free at least {} on the targets", crate::units::bytes(freed)));
+            out.say(format!(
+                "after the grace, zoneward prune can free at least {} on the targets",
+                crate::units::bytes(freed)
+            ));
         }
         document(false, state);
         let n = plural(ids.len() as u64, "checkpoint", "checkpoints");

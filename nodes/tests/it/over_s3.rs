@@ -12,7 +12,7 @@ use server::{KEY_ID, SECRET, Server};
 
 use crate::support::{Bench, noise, until, write_credentials};
 
-const WRONG: &str = "a secret of somebody else";
+const WRONG: &str = "a-secret-of-somebody-else";
 
 /// A workplace with the credentials `right` and `wrong`, which no output may show.
 fn with_credentials() -> Bench {
