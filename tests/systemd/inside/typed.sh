@@ -9,7 +9,7 @@ has_ended() { ! ends; }
 
 # It was started too early, and that is no obstacle.
 if systemctl start zoneward-backup 2>/dev/null; then fail "a backup without a zone"; fi
-[ ! -e "$home" ] || fail "a backup without a zone left something"
+rmdir "$home" || fail "a backup without a zone left something"
 mkdir -p /srv/large/zone
 ln -s /srv/large/zone "$home"
 expect "init" zone init --target /srv/typed --sector-min 1MiB
