@@ -29,6 +29,7 @@ const NOT_TRANSLATED: &[&str] = &[
     "nodes/src/words/en.rs",
     "nodes/src/words/matching.rs",
     "nodes/src/words/next.rs",
+    "nodes/src/words/notices",
     "nodes/src/words/troubles",
     "actors/src/zone/failure_log.rs",
     "consensus/src/store/events.rs",
