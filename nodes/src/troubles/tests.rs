@@ -36,7 +36,6 @@ examples! {
     i64 = [-3, 0, 900_000];
     bool = [true, false];
     Option<u64> = [None, Some(4)];
-    Option<String> = [None, Some("/home/ann/zone".to_owned())];
     String = ["/ann's files".to_owned()];
     Option<String> = [None, Some("/ann's zone".to_owned())];
     Vec<String> = [vec!["nas".to_owned()]];
