@@ -4,6 +4,7 @@
 pub(crate) mod chunk_index;
 mod odd;
 pub(crate) mod path_warnings;
+pub mod permitted;
 pub(crate) mod plan_source;
 pub mod prepare_source;
 pub mod repack;

@@ -15,6 +15,7 @@
 //! source-snapshots/  notes on snapshots of sources that have to be removed
 //! databases/         copies of databases in use, as long as they are read
 //! allowed-commands   which commands around sources, and for notices, this node may run
+//! allowed-sources    which paths this node may read for the zone
 //! kits               where recovery kits were written that lie elsewhere
 //! snapshots/         the newest snapshot of the state, for other nodes
 //! incarnation        counts the starts of this node's daemon
@@ -29,6 +30,7 @@
 //! wipe-begun         while all of this is being deleted for good
 //! ```
 
+pub mod consent;
 pub(crate) mod fresh;
 pub mod kits;
 

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use zoneward_consensus::hosts::host_of;
 use zoneward_consensus::levels::{AllFindings, Distance, Findings, Spot};
 use zoneward_consensus::model::{Source, State, Target};
@@ -25,8 +26,10 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 use zoneward_targets::Url;
 
+use self::disks::Disks;
 use self::folders::Machine;
 use crate::log::dropped;
+use crate::mounts::{mount_of, mounts};
 use crate::sync::lock;
 
 /// The file in the home. Its loss only makes places unknown until they are found again.
@@ -118,6 +121,16 @@ impl Places {
         known.all.insert(me, found);
         known.looked = Some((Instant::now(), subjects));
     }
+}
+
+/// Whether a folder is encrypted on its disk; `None` if the kernel does not tell.
+pub fn is_encrypted(folder: &Path) -> Option<bool> {
+    let found = statx(CWD, folder, AtFlags::empty(), StatxFlags::empty()).ok()?;
+    if found.stx_attributes.contains(StatxAttributes::ENCRYPTED) {
+        return Some(true);
+    }
+    let mounts = mounts().ok()?;
+    Disks { sys: Path::new("/sys"), mounts: &mounts }.is_encrypted(&mount_of(&mounts, &folder.canonicalize().ok()?)?)
 }
 
 fn find(state: &State, subjects: &Subjects, before: &Findings) -> Findings {

@@ -5,6 +5,7 @@ mod disks;
 pub mod in_place;
 pub mod mount;
 mod newest;
+mod origin;
 mod places;
 mod plan;
 pub mod recover;
@@ -23,11 +24,13 @@ use std::sync::Arc;
 use zoneward_consensus::model::State;
 use zoneward_consensus::names;
 use zoneward_sectors::catalog::CatalogError;
-use zoneward_sectors::entry::is_below;
 use zoneward_sectors::entry::{Entry, Kind};
+use zoneward_sectors::entry::{is_at_or_below, is_below};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId};
 use zoneward_sectors::place::{Aside, Overwrite, Place, Placer};
-use zoneward_sectors::restore::{Fate, Progress, RestoreError, RestoreReport, Settings, Wish, foresee, restore};
+use zoneward_sectors::restore::{
+    Fate, Progress, RestoreError, RestoreReport, Settings, Wish, WithoutRights, foresee, restore,
+};
 use zoneward_sectors::sector_reader::SectorReadError;
 
 use crate::backup::survey::link::follow;
@@ -64,6 +67,8 @@ pub struct RestoreRequest<'a> {
     pub overwrite: Overwrite,
     /// Puts aside what lies in the directories that were asked for, and not in the checkpoint.
     pub delete: bool,
+    /// Files of other devices keep their special rights too.
+    pub as_stored: bool,
     pub verify: bool,
     pub threads: usize,
 }
@@ -204,6 +209,23 @@ impl<'a> Work<'a> {
         Ok(Filter::new(entries, &branch.top, wanted).map(move |wish| wish.map(spare)))
     }
 
+    /// Takes the special rights from wishes that lie in a source of another device.
+    fn guarded<'w>(
+        &self,
+        branch: &'w Branch,
+        wishes: impl Iterator<Item = Result<Wish, CatalogError>> + 'w,
+        filter: &'w mut WithoutRights,
+    ) -> Result<impl Iterator<Item = Result<Wish, CatalogError>> + 'w, ZoneError> {
+        let doubted = branch.sources().map(|held| held.source).filter(|_| !self.request.as_stored);
+        let foreign = origin::foreign(self.zone, doubted)?;
+        let tops = branch.sources().zip(branch.tops()).filter(|(held, _)| foreign.contains(&held.source));
+        let tops: Vec<Vec<u8>> = tops.filter_map(|(_, at)| branch.relative(&at)).collect();
+        let mut passes = move |wish: &mut Wish| {
+            !tops.iter().any(|top| is_at_or_below(&wish.entry.path, top)) || filter.pass(&branch.top, &mut wish.entry)
+        };
+        Ok(wishes.filter_map(move |wish| wish.map(|mut wish| passes(&mut wish).then_some(wish)).transpose()))
+    }
+
     /// Restores one branch, and answers where. Where nothing of it is wanted, nothing is made.
     fn restore(
         &self,
@@ -222,6 +244,8 @@ impl<'a> Work<'a> {
         let fresh = self.was_empty && is_empty_dir(&self.dir.join(OsStr::from_bytes(top)));
         let place = self.over(Place::open(self.dir).map_err(RestoreError::from)?, branch);
         let entries = WithNewest::new(entries, zone, catalogs, request, branch, fresh);
+        let mut filter = WithoutRights::default();
+        let entries = self.guarded(branch, entries, &mut filter)?;
         match restore(entries, top, &place, self.opener, &settings(zone, request, fresh), progress) {
             Ok(all) => *report = all,
             Err(e) => {
@@ -229,6 +253,7 @@ impl<'a> Work<'a> {
                 return Err(e.into());
             }
         }
+        report.limits.add(&filter.taken);
         Ok(Some(place))
     }
 
@@ -307,6 +332,8 @@ pub fn foresee_checkpoint(
         let wanted = by_name(branch, request.wanted);
         let entries = work.wishes(branch, &wanted)?;
         let entries = WithNewest::new(entries, zone, catalogs, request, branch, place.is_none());
+        let mut filter = WithoutRights::default();
+        let entries = work.guarded(branch, entries, &mut filter)?;
         let settings = settings(zone, request, false);
         let around = foresee(entries, top, place.as_ref(), &settings, progress, &mut |path, wish, fate| {
             let wish = wish.filter(|wish| !wish.above);

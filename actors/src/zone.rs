@@ -38,6 +38,7 @@ use zoneward_targets::{Credentials, Op, Target, TargetError, Url};
 use zoneward_transport::identity::NodeIdentity;
 
 use self::own_store::OwnStore;
+use crate::home::consent::Consent;
 use crate::home::{Home, io_at};
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::{Opener, Targets};
@@ -101,6 +102,10 @@ impl Zone {
 
     pub(crate) fn with(home: Home, store: Store) -> Result<Self, ZoneError> {
         let parts = ZoneParts::of(Arc::new(home), store.state())?;
+        // With other nodes this state may be behind. Then the daemon makes the list.
+        if store.state().nodes.len() == 1 {
+            parts.consent(store.state()).begin();
+        }
         let authority = Arc::new(OwnStore::new(store, parts.identity.node()));
         Self::build(&parts, authority)
     }
@@ -191,6 +196,11 @@ impl Zone {
         self.identity.node()
     }
 
+    /// The paths that this device lets the zone back up.
+    pub fn consent(&self) -> Consent<'_> {
+        Consent { home: self.home.dir(), state: &self.state, me: self.node() }
+    }
+
     pub fn signer(&self) -> &dyn Signer {
         &*self.identity
     }
@@ -267,6 +277,7 @@ impl Zone {
 
     /// Changes the zone, durably. A refusal is an error that says why.
     pub fn propose(&mut self, command: Command) -> Result<(), ZoneError> {
+        self.consent().note(&command)?;
         let command = match self.epoch {
             Some(epoch) => Command::Under { epoch, command: Box::new(command) },
             None => command,
@@ -394,6 +405,11 @@ impl ZoneParts {
             borrowed: Vec::new(),
             table: self.table.clone(),
         })
+    }
+
+    /// The paths that this device lets the zone back up.
+    pub fn consent<'a>(&'a self, state: &'a State) -> Consent<'a> {
+        Consent { home: self.home.dir(), state, me: self.identity.node() }
     }
 
     /// The owner's public keys.

@@ -374,6 +374,9 @@ pub struct RestoreArgs {
     /// restore is refused
     #[arg(long, requires = "in_place")]
     pub allow_other_disk: bool,
+    /// Keep set-uid bits, capabilities and devices in the files of other devices too
+    #[arg(long)]
+    pub as_stored: bool,
     /// Read the restored files again and compare them
     #[arg(long)]
     pub verify: bool,
@@ -458,6 +461,9 @@ pub struct RecoverArgs {
     /// Read the restored files again and compare them
     #[arg(long)]
     pub verify: bool,
+    /// Keep set-uid bits, capabilities and devices in the files of other devices too
+    #[arg(long)]
+    pub as_stored: bool,
     /// End the recovery, so that backups run again. Use this when the files are in their places
     #[arg(long, conflicts_with_all = ["target", "to", "in_place", "state_only", "only"])]
     pub finish: bool,

@@ -34,6 +34,7 @@ mod interrupt;
 pub mod kit;
 mod log;
 mod machine;
+mod no_core;
 mod notices;
 mod output;
 mod passphrase;
@@ -60,6 +61,7 @@ use crate::words::Lang;
 /// Runs a command line and returns the exit code.
 pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     let args: Vec<_> = args.into_iter().collect();
+    no_core::forbid();
     if let Some(code) = zoneward_actors::mounts::probe::as_child(&args) {
         return code;
     }

@@ -1,5 +1,6 @@
 //! Passphrases: from a file, the environment, or a prompt; never from an argument.
 
+use std::collections::BTreeSet;
 use std::io::{IsTerminal, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -43,6 +44,12 @@ const TYPED_MAX: usize = 4096;
 
 /// A text with so many words more or less than the recovery kit has is no slip of somebody who typed those.
 const WORDS_OFF_MAX: usize = 3;
+
+/// A new passphrase gets advice if it has fewer characters, or fewer different ones.
+const STRONG_LEN_MIN: usize = 12;
+const STRONG_KINDS_MIN: usize = 6;
+/// Words of a passphrase that is offered: 55 bits.
+const OFFERED_WORDS: usize = 5;
 
 /// A terminal that shows nothing of what is typed, until this is dropped. It hands every key over, Ctrl-C too: a process
 /// that a signal ends would leave a terminal behind that shows nothing for ever.
@@ -226,12 +233,30 @@ pub fn named(f: Failure, file: Option<&Path>, variable: &str) -> Failure {
     f.help(help)
 }
 
-/// A new passphrase: a prompt asks twice.
+/// Whether a passphrase is easy to guess: it is short, or has few different characters.
+fn is_weak(text: &str) -> bool {
+    text.chars().count() < STRONG_LEN_MIN || text.chars().collect::<BTreeSet<_>>().len() < STRONG_KINDS_MIN
+}
+
+/// A new passphrase: a prompt asks twice. A weak one is accepted, with advice.
 pub fn get_new(file: Option<&Path>, variable: &str, question: &str) -> Result<Zeroizing<String>, Failure> {
     if let Some(text) = given(file, variable)? {
+        if is_weak(&text) {
+            tell("warning: this passphrase is easy to guess; five random words make a good one");
+        }
         return Ok(text);
     }
-    let first = not_empty(prompt(question, variable)?, variable)?;
+    let mut first = not_empty(prompt(question, variable)?, variable)?;
+    while is_weak(&first) {
+        let words = Words::generate().text();
+        let offer = Zeroizing::new(words.split(' ').take(OFFERED_WORDS).collect::<Vec<_>>().join(" "));
+        tell(&format!("This passphrase is easy to guess. Random words are better, such as: {}", *offer));
+        let next = not_empty(prompt("a better one, or the same once more to keep it", variable)?, variable)?;
+        if *next == *first {
+            return Ok(first);
+        }
+        first = next;
+    }
     if *first != *prompt("once more", variable)? {
         return Err(
             Failure::new(table::PASSPHRASES_DIFFER, "the two passphrases differ").help("nothing was done: try again")

@@ -125,6 +125,7 @@ impl From<&ZoneError> for Failure {
             ZoneError::Hook { .. }
             | ZoneError::Snapshot { .. }
             | ZoneError::NotAllowed { .. }
+            | ZoneError::PathNotAllowed { .. }
             | ZoneError::Pattern { .. }
             | ZoneError::OwnSource { .. }
             | ZoneError::Elsewhere { .. }
@@ -246,6 +247,8 @@ pub fn of_source(e: &ZoneError) -> Failure {
             .help(format!("remove the pattern: zoneward source set {} --no-exclude PATTERN", named(path))),
         ZoneError::Elsewhere { .. } => Failure::new(table::SOURCE_NEEDS_DAEMON, text)
             .help("its own device backs it up; zoneward up lets the devices speak with each other"),
+        ZoneError::PathNotAllowed { path, .. } => Failure::new(table::SOURCE_NOT_ALLOWED, text)
+            .help(format!("another device added it. If the zone may read it: zoneward source allow {}", named(path))),
         ZoneError::NotAllowed { path, .. } => Failure::new(table::HOOK_NOT_ALLOWED, text)
             .help(format!("check the command, then allow it on that node: zoneward source allow {}", named(path))),
         ZoneError::Source { path, .. } => Failure::new(table::SOURCE_UNREADABLE, text).help(format!(

@@ -49,6 +49,13 @@ impl HeadCode {
     }
 }
 
+/// The first three words of a hash, for a person who compares two screens.
+pub fn three_words(hash: &Digest) -> String {
+    let list = Language::English.word_list();
+    let words = HeadCode::of(0, hash).words.map(|w| *list.get(usize::from(w)).unwrap_or(&""));
+    words[..3].join(" ")
+}
+
 impl std::fmt::Display for HeadCode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let list = Language::English.word_list();
@@ -68,6 +75,7 @@ mod tests {
         let text = code.to_string();
         assert_eq!(text, "1841-palace-inflict-erupt-eight-blood-inject");
         assert_eq!(HeadCode::parse(&text), Ok(code));
+        assert_eq!(three_words(&sha256(&[b"head"])), "palace inflict erupt");
         assert_eq!(HeadCode::parse("  1841 PALACE inflict  erup-eigh bloo inje "), Ok(code));
         for bad in ["", "palace", "1841-palace", "1841-palace-inflict-erupt-eight-blood-inject-zoo"] {
             assert_eq!(HeadCode::parse(bad), Err(HeadCodeError::Form), "{bad}");

@@ -13,6 +13,7 @@ mod foresee;
 mod judge;
 mod limits;
 mod link;
+mod rights;
 mod spare;
 mod strays;
 mod window;
@@ -28,6 +29,7 @@ use crate::sector_reader::{SectorReadError, SectorReader};
 
 pub use foresee::{Around, Fate, foresee};
 pub use limits::{Limit, Limits};
+pub use rights::WithoutRights;
 use spare::Spare;
 pub use strays::{Meant, Shut, strays};
 use window::Window;

@@ -16,14 +16,16 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 use zoneward_base::cert::{CERT_LEN, CertError, NodeCertificate};
-use zoneward_base::crypto::Signer;
+use zoneward_base::crypto::{Signer, sha256};
 use zoneward_base::ids::{Digest, NodeId, ZoneId};
 
 use crate::endpoint::{BindError, Core, Side, open_socket, transport};
 use crate::error::{Broken, Refusal};
 use crate::hints::plain;
 use crate::invite::{Invite, Role, TokenHash, zone_fingerprint};
-use crate::limits::{HANDSHAKE_MS_MAX, INVITES_MAX, JOIN_FAILED_MAX, JOIN_MS_MAX, JOIN_PAYLOAD_MAX, JOINS_MAX};
+use crate::limits::{
+    HANDSHAKE_MS_MAX, INVITES_MAX, JOIN_CONFIRM_MS_MAX, JOIN_FAILED_MAX, JOIN_MS_MAX, JOIN_PAYLOAD_MAX, JOINS_MAX,
+};
 use crate::members::close;
 use crate::rpc::{Boxed, ReadError, read_array, read_response, response_bytes};
 use crate::serve::{last_word, told};
@@ -39,6 +41,9 @@ const PROOF_LEN: usize = 32;
 const SHOW_LEN: usize = CERT_LEN + 16;
 const EXPORTER: &[u8] = b"EXPORTER-zoneward-join/1";
 const LABEL_JOINER: &[u8] = b"zoneward-join/1 joiner";
+const LABEL_WORDS: &[u8] = b"zoneward/1 join words";
+/// Longest time from a valid proof to the answer.
+const ADMISSION: Duration = Duration::from_millis(JOIN_CONFIRM_MS_MAX + JOIN_MS_MAX);
 const LABEL_HOST: &[u8] = b"zoneward-join/1 host";
 
 /// A node that joins. TLS has proved its key, and the invite's secret has proved that it was invited.
@@ -52,6 +57,8 @@ pub struct Joiner {
     pub role: Role,
     /// The address from which it joins.
     pub from: SocketAddr,
+    /// A hash of this session, which the node knows too. Neither side can choose it.
+    pub session: Digest,
 }
 
 /// Speaks for the zone to nodes that have proved themselves.
@@ -59,6 +66,8 @@ pub trait JoinHost: Send + Sync + 'static {
     /// Uses up the invite, with a committed command. Succeeds once, and again only for the same key, so that a node
     /// whose connection broke can come back. After an error the node is refused.
     fn consume(&self, token: TokenHash, joiner: Joiner) -> Boxed<'_, Result<(), Refusal>>;
+    /// The connection of a node ended while its [`JoinHost::consume`] was running.
+    fn left(&self, _token: TokenHash, _joiner: Joiner) {}
     /// The data that the node gets afterwards: at most [`JOIN_PAYLOAD_MAX`] bytes.
     fn payload(&self, joiner: Joiner) -> Boxed<'_, Result<Vec<u8>, Refusal>>;
 }
@@ -145,7 +154,7 @@ impl Desk {
             return Err(refuse(Status::InviteUsed, "the invite was used by another node: ask for a new one"));
         }
         let proof = hmac::sign(&secret, &[LABEL_HOST, &transcript].concat()).as_ref().to_vec();
-        Ok(Accepted { proof, role: found.role, host: found.host.clone() })
+        Ok(Accepted { proof, session: sha256(&[LABEL_WORDS, &transcript]), role: found.role, host: found.host.clone() })
     }
 
     fn used(&self, token: &TokenHash, key: [u8; 32]) {
@@ -167,6 +176,7 @@ fn open_soon(open: &Open, now: u64) -> bool {
 
 struct Accepted {
     proof: Vec<u8>,
+    session: Digest,
     role: Role,
     host: Arc<dyn JoinHost>,
 }
@@ -217,10 +227,10 @@ pub(crate) fn exported(connection: &quinn::Connection) -> Option<[u8; 32]> {
 /// time of a handshake.
 pub(crate) async fn host(core: &Core, connection: &quinn::Connection, key: [u8; 32]) {
     if let Ok(_room) = core.desk.room.try_acquire() {
-        let (proof_by, done_by) = (Duration::from_millis(HANDSHAKE_MS_MAX), Duration::from_millis(JOIN_MS_MAX));
+        let proof_by = Duration::from_millis(HANDSHAKE_MS_MAX);
         // If the new node breaks off or is too slow, it has to try again.
         if let Ok(Some((prove, send))) = timeout(proof_by, hear(core, connection)).await {
-            let _ = timeout(done_by, reply(core, connection, key, prove, send)).await;
+            reply(core, connection, key, prove, send).await;
         }
     }
     connection.close(close::DONE.into(), b"done");
@@ -260,15 +270,18 @@ async fn reply(
 ) -> Option<()> {
     let answer = match prove {
         Err(e) => Err(Refusal::from(e)),
-        Ok(prove) => admit(core, connection, key, &prove).await,
+        Ok(prove) => timeout(ADMISSION, admit(core, connection, key, &prove)).await.ok()?,
     };
     if let Err(refusal) = &answer {
         told(core, connection, "a node was not let in", refusal);
     }
-    send.write_all(&response_bytes(&answer)).await.ok()?;
-    send.finish().ok()?;
-    last_word(&mut send).await;
-    Some(())
+    let answering = async {
+        send.write_all(&response_bytes(&answer)).await.ok()?;
+        send.finish().ok()?;
+        last_word(&mut send).await;
+        Some(())
+    };
+    timeout(Duration::from_millis(JOIN_MS_MAX), answering).await.ok()?
 }
 
 struct Prove {
@@ -322,9 +335,18 @@ async fn admit(core: &Core, connection: &quinn::Connection, key: [u8; 32], prove
     };
     let now = (core.clock)();
     let accepted = core.desk.check(&prove.token, &key, now, &prove.proof, |e, r| session.transcript(e, r))?;
-    let joiner = Joiner { node: prove.node, key, role: accepted.role, from: plain(connection.remote_address()) };
+    let from = plain(connection.remote_address());
+    let joiner = Joiner { node: prove.node, key, role: accepted.role, from, session: accepted.session };
     // The new node gets nothing before the zone has accepted the invite.
-    accepted.host.consume(prove.token, joiner).await.map_err(|r| Refusal { status: Status::InviteUsed, ..r })?;
+    let mut consuming = accepted.host.consume(prove.token, joiner);
+    let consumed = tokio::select! {
+        done = &mut consuming => done,
+        _ = connection.closed() => {
+            accepted.host.left(prove.token, joiner);
+            consuming.await
+        }
+    };
+    consumed.map_err(|r| Refusal { status: Status::InviteUsed, ..r })?;
     core.desk.used(&prove.token, key);
     let payload = accepted.host.payload(joiner).await?;
     if payload.len() > JOIN_PAYLOAD_MAX {
@@ -378,15 +400,19 @@ pub enum JoinError {
 }
 
 /// Joins with `invite` as `node`, whose key is `key`. Tries the addresses in turn until one answers. The secret is
-/// never sent: a member that the owner certified gets a proof of it.
-pub async fn join(invite: &Invite, node: NodeId, key: Arc<dyn Signer + Send + Sync>) -> Result<Joined, JoinError> {
+/// never sent: a member that the owner certified gets a proof of it. `show` gets the hash that the member finds in
+/// [`Joiner::session`], before the member answers.
+pub async fn join(
+    invite: &Invite,
+    node: NodeId,
+    key: Arc<dyn Signer + Send + Sync>,
+    show: impl Fn(Digest),
+) -> Result<Joined, JoinError> {
     let mut failures = Vec::new();
     for addr in &invite.addresses {
         let any = SocketAddr::new(if addr.is_ipv4() { [0; 4].into() } else { [0u16; 8].into() }, 0);
         let socket = open_socket(any, None)?;
-        let result = timeout(Duration::from_millis(JOIN_MS_MAX), join_at(invite, node, &key, &socket, *addr))
-            .await
-            .unwrap_or(Err(JoinError::TimedOut { addr: *addr }));
+        let result = join_at(invite, node, &key, &socket, *addr, &show).await;
         socket.close(close::DONE.into(), b"done");
         if matches!(result, Ok(_) | Err(JoinError::Refused { .. })) {
             return result; // A member of the zone has spoken: another would say the same.
@@ -404,6 +430,7 @@ async fn join_at(
     key: &tls::NodeKey,
     socket: &quinn::Endpoint,
     addr: SocketAddr,
+    show: &impl Fn(Digest),
 ) -> Result<Joined, JoinError> {
     let broken = |e: quinn::ConnectionError| JoinError::Broken { addr, source: Broken::from(e) };
     let mut config = quinn::ClientConfig::new(tls::client(key, Expect::AnyoneYet)?);
@@ -417,7 +444,9 @@ async fn join_at(
     let cut = || JoinError::Frame { addr, source: FrameError::Cut };
     let (_, host_key) = tls::peer(&connection).ok_or_else(cut)?;
     let ask = [&ASK[..], &VERSION_MIN.to_le_bytes(), &VERSION.to_le_bytes()].concat();
-    let shown = question(&connection, addr, &ask, SHOW_LEN).await?;
+    let late = |_| JoinError::TimedOut { addr };
+    let shown = timeout(Duration::from_millis(JOIN_MS_MAX), question(&connection, addr, &ask, SHOW_LEN));
+    let shown = shown.await.map_err(late)??;
     let host = check_host(invite, &shown, &host_key, addr)?;
     let session = Session {
         exported: exported(&connection).ok_or_else(cut)?,
@@ -429,12 +458,14 @@ async fn join_at(
         token: invite.token_hash(),
     };
     let prove = session.prove(invite);
-    let mut answer = question(&connection, addr, &prove, PROOF_LEN + JOIN_PAYLOAD_MAX).await?;
+    let transcript = session.transcript(invite.expires_unix, invite.role);
+    show(sha256(&[LABEL_WORDS, &transcript]));
+    let answer = timeout(ADMISSION, question(&connection, addr, &prove, PROOF_LEN + JOIN_PAYLOAD_MAX));
+    let mut answer = answer.await.map_err(late)??;
     if answer.len() < PROOF_LEN {
         return Err(cut());
     }
     let payload = answer.split_off(PROOF_LEN);
-    let transcript = session.transcript(invite.expires_unix, invite.role);
     let secret = hmac::Key::new(hmac::HMAC_SHA256, &*invite.secret);
     hmac::verify(&secret, &[LABEL_HOST, &transcript].concat(), &answer).map_err(|_| JoinError::HostProof { addr })?;
     connection.close(close::DONE.into(), b"joined");

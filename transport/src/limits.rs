@@ -110,8 +110,10 @@ pub const JOIN_FAILED_MAX: u32 = 5;
 /// Nodes that can join at the same time. They also count as handshakes of strangers, so one address cannot take all
 /// places.
 pub const JOINS_MAX: usize = 16;
-/// Longest time from hello to payload when a node joins, ms. It includes a commit of the zone.
+/// Longest time for each step of a join in which no person acts, ms. One of them includes a commit of the zone.
 pub const JOIN_MS_MAX: u64 = 30_000;
+/// Longest time that a person has to compare both screens when a node joins, ms.
+pub const JOIN_CONFIRM_MS_MAX: u64 = 300_000;
 /// Bytes of the data that a new node gets.
 pub const JOIN_PAYLOAD_MAX: usize = 1 << 20;
 

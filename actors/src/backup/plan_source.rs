@@ -10,10 +10,11 @@ use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 
 use super::{Event, devices_of};
 use crate::backup::path_warnings::told;
+use crate::backup::permitted::to_read;
 use crate::backup::prepare_source::{Here, Ready, make_ready};
 use crate::backup::sector_provider::Group;
 use crate::backup::survey::link::as_led;
-use crate::backup::survey::{Base, Compare, Rules, Survey, left_out, located, lost_in, source_path, survey};
+use crate::backup::survey::{Base, Compare, Rules, Survey, left_out, lost_in, source_path, survey};
 use crate::clock::now_ms;
 use crate::mounts::probe::refuse_silent;
 use crate::zone::Zone;
@@ -80,11 +81,11 @@ pub(crate) fn plan_source(
 ) -> Result<Planned, ZoneError> {
     let begun_ms = now_ms();
     let path = source_path(&source);
-    let live = located(zone.state(), zone.node(), &source)?;
-    if !zone.state().can_read(zone.node(), &source) {
+    if !source.is_on(zone.node()) {
         // On this device the same path is a different folder.
         return Err(ZoneError::Elsewhere { path, devices: devices_of(zone.state(), &source) });
     }
+    let live = to_read(zone, &source)?;
     tell(Event::Scanning(&path));
     let left_out = left_out(&source)?;
     refuse_silent(&live, &|inside| left_out(inside, true), source.one_file_system, stop)?;

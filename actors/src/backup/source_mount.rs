@@ -67,6 +67,12 @@ pub fn share_of(path: &Path) -> Option<String> {
     mount_of(path, &mounts).ok()
 }
 
+/// Whether a ground lies on a share, as [`share_of`] names it.
+pub(crate) fn is_on_share(ground: &Ground, share: &str) -> bool {
+    let here = Ground { mount: share.to_owned(), below: Vec::new() };
+    parts(&here).1.is_some_and(|identity| parts(ground).1 == Some(identity))
+}
+
 /// Where something is mounted inside a directory, or on it if that is asked for.
 pub(crate) fn mounts_in(dir: &Path, and_on: bool) -> io::Result<Vec<PathBuf>> {
     let points = mounts()?.into_iter().map(|m| m.point);

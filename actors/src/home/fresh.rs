@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The files of a home whose state is not in place yet, innermost first.
-const MADE: [&str; 13] = [
+const MADE: [&str; 14] = [
     "secrets/zone-secret",
     "secrets/node-identity",
     "secrets",
@@ -18,6 +18,7 @@ const MADE: [&str; 13] = [
     "recovery.json",
     "export.json",
     "recovery-kit.html",
+    crate::home::consent::LIST,
     crate::home::kits::LIST,
     "home.lock",
 ];

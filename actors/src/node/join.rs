@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,21 +19,23 @@ use zoneward_consensus::raft::Peer;
 use zoneward_consensus::store::Store;
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::fsx;
+use zoneward_sectors::headcode::three_words;
 use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::zonekeys::ZoneSecrets;
 use zoneward_transport::identity::{NewNode, NodeIdentity};
+use zoneward_transport::limits::JOIN_CONFIRM_MS_MAX;
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Invite, JoinError, JoinHost, Joiner, Refusal, TokenHash};
 
-use crate::home::{Home, io_at};
+use crate::home::{Home, consent, io_at};
 use crate::node::Node;
 use crate::node::peer_calls::{MemberChange, alive, change_members};
 use crate::zone::Authority;
 use crate::zone::errors::CommandError;
 use crate::zone::errors::ZoneError;
 
-/// How long a joiner waits for the owner's signature, ms: less than it waits for an answer.
+/// How long a joiner waits for the owner's signature after the inviting command last looked at the desk, ms.
 const SIGN_MS: u64 = 20_000;
 /// Bytes of what is kept of the introduction.
 const INTRODUCTION_LEN_MAX: u64 = 1 << 20;
@@ -104,6 +106,9 @@ pub enum Waiting {
         node: NodeId,
         public_key: String,
         from: String,
+        /// The words that the node shows. A daemon of the first release sends none.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        words: Option<String>,
     },
     /// It is signed; the zone takes it in.
     Admission {
@@ -126,6 +131,18 @@ pub struct Desk(Mutex<BTreeMap<TokenHash, Slot>>);
 struct Slot {
     waiting: Waiting,
     signed: watch::Sender<Option<String>>,
+    /// When the inviting command last asked.
+    looked: Instant,
+}
+
+impl Slot {
+    /// Whether another node than this one waits for its signature, or got it.
+    fn is_taken(&self, joiner: NodeId) -> bool {
+        match self.waiting {
+            Waiting::Signature { node, .. } | Waiting::Admission { node } | Waiting::Joined { node } => node != joiner,
+            Waiting::Joiner | Waiting::Failed { .. } => false,
+        }
+    }
 }
 
 impl Desk {
@@ -140,7 +157,10 @@ impl Desk {
 
     /// An invite's progress; `None` if this desk did not issue it.
     pub fn look(&self, token: &TokenHash) -> Option<Waiting> {
-        self.with(token, |s| s.waiting.clone())
+        self.with(token, |s| {
+            s.looked = Instant::now();
+            s.waiting.clone()
+        })
     }
 
     /// Hands in the certificate that a joiner waits for. `false`: none does.
@@ -166,7 +186,7 @@ pub fn open_invite(node: &Arc<Node>, invite: &Invite, name: Option<String>) -> R
     if node.cluster.view().invites.get(&token).is_none_or(|i| i.used_by.is_some()) {
         node.request(Command::OpenInvite { token, expires_ms, witness, name })?;
     }
-    let slot = Slot { waiting: Waiting::Joiner, signed: watch::Sender::new(None) };
+    let slot = Slot { waiting: Waiting::Joiner, signed: watch::Sender::new(None), looked: Instant::now() };
     node.desk.0.lock().unwrap_or_else(|e| e.into_inner()).insert(token, slot);
     let host = Arc::new(Host(Arc::downgrade(node)));
     node.cluster.endpoint().open_invite(invite, host).map_err(|e| ZoneError::Sector(e.to_string()))
@@ -228,26 +248,29 @@ impl Host {
 
 /// Waits until the person who invites has signed.
 async fn signature(node: &Node, token: &TokenHash, joiner: Joiner, public_key: &str) -> Result<String, Refusal> {
-    let waiting =
-        Waiting::Signature { node: joiner.node, public_key: public_key.to_owned(), from: joiner.from.to_string() };
+    let (from, words) = (joiner.from.to_string(), Some(three_words(&joiner.session)));
+    let waiting = Waiting::Signature { node: joiner.node, public_key: public_key.to_owned(), from, words };
+    // The first node keeps its place, so that the person is asked about the one that gets the signature.
     let slot = node.desk.with(token, |s| {
-        s.waiting = waiting;
-        s.signed.send_replace(None);
-        s.signed.subscribe()
+        (!s.is_taken(joiner.node)).then(|| {
+            (s.waiting, s.signed) = (waiting, watch::Sender::new(None));
+            s.signed.subscribe()
+        })
     });
-    let gone = || Refusal::new(Retry::Operator, "the person who invited you is no longer there: ask for a new invite");
-    let mut signed = slot.ok_or_else(gone)?;
-    let wait = Duration::from_millis(SIGN_MS);
-    match tokio::time::timeout(wait, signed.wait_for(Option::is_some)).await {
-        Ok(Ok(text)) => text.clone().ok_or_else(gone),
-        _ => {
-            node.desk.set(token, Waiting::Joiner);
-            Err(Refusal::new(
-                Retry::Operator,
-                "nobody signed in time: is the command that made the invite still running?",
-            ))
+    let refusal = |text| Refusal::new(Retry::Operator, text);
+    let gone = || refusal("the person who invited you has ended the invite: ask for a new one");
+    let taken = || refusal("another device came with this invite first: if it is not yours, do not let it in");
+    let mut signed = slot.ok_or_else(gone)?.ok_or_else(taken)?;
+    let (patience, until) =
+        (Duration::from_millis(SIGN_MS), Instant::now() + Duration::from_millis(JOIN_CONFIRM_MS_MAX));
+    let mut end = Instant::now() + patience;
+    while Instant::now() < end {
+        if let Ok(text) = tokio::time::timeout_at(end.into(), signed.wait_for(Option::is_some)).await {
+            return text.ok().and_then(|text| text.clone()).ok_or_else(gone);
         }
+        end = node.desk.with(token, |s| until.min(s.looked + patience)).ok_or_else(gone)?;
     }
+    Err(refusal("nobody signed in time: is the command that made the invite still running?"))
 }
 
 impl JoinHost for Host {
@@ -255,10 +278,24 @@ impl JoinHost for Host {
         Box::pin(async move {
             let done = self.admit(token, joiner).await;
             if let (Err(e), Ok(node)) = (&done, self.node()) {
-                node.desk.set(&token, Waiting::Failed { why: e.text.clone() });
+                node.desk.with(&token, |s| {
+                    if !s.is_taken(joiner.node) {
+                        s.waiting = Waiting::Failed { why: e.text.clone() };
+                    }
+                });
             }
             done
         })
+    }
+
+    fn left(&self, token: TokenHash, joiner: Joiner) {
+        let Ok(node) = self.node() else { return };
+        // A new channel ends the wait for the signature, so no node is admitted that never gets its keys.
+        node.desk.with(&token, |s| {
+            if !s.is_taken(joiner.node) {
+                s.signed = watch::Sender::new(None);
+            }
+        });
     }
 
     fn payload(&self, joiner: Joiner) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
@@ -322,8 +359,8 @@ pub struct Joined {
 }
 
 /// Joins a zone: this home becomes that of a new node. What was cut before the end left nothing that counts: the same
-/// invite lets nobody else in, so then a new one is needed.
-pub fn join(dir: &Path, invite: &Invite) -> Result<Joined, JoinFailed> {
+/// invite lets nobody else in, so then a new one is needed. `show` gets the words that the inviting person compares.
+pub fn join(dir: &Path, invite: &Invite, allowed: &[PathBuf], show: impl Fn(String)) -> Result<Joined, JoinFailed> {
     let home = Home::create(dir)?;
     let bad = |what: &str| JoinFailed::Payload(what.to_owned());
     let (id, file) = (NodeId::random(), home.unfinished_state());
@@ -332,7 +369,8 @@ pub fn join(dir: &Path, invite: &Invite) -> Result<Joined, JoinFailed> {
     }
     let node = Arc::new(NewNode::random(id));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(JoinFailed::Threads)?;
-    let joined = runtime.block_on(zoneward_transport::join(invite, id, node.clone()))?;
+    let joined =
+        runtime.block_on(zoneward_transport::join(invite, id, node.clone(), |hash| show(three_words(&hash))))?;
     let mut payload: Payload =
         serde_json::from_slice(&joined.payload).map_err(|e| JoinFailed::Payload(e.to_string()))?;
     let decode = |text: &str, what: &str| STANDARD.decode(text).map_err(|_| bad(what));
@@ -366,6 +404,7 @@ pub fn join(dir: &Path, invite: &Invite) -> Result<Joined, JoinFailed> {
     }
     let json = serde_json::to_vec_pretty(&payload.introduction).map_err(|e| JoinFailed::Payload(e.to_string()))?;
     write(&home.dir().join(FILE), &json)?;
+    consent::begin_with(home.dir(), allowed)?;
     drop(Store::create(&file).map_err(ZoneError::from)?);
     // From here on it is the home of a node.
     fsx::rename(&file, &home.state())

@@ -50,6 +50,9 @@ pub struct Ask {
     pub overwrite: Overwrite,
     /// Reads everything back and compares.
     pub verify: bool,
+    /// Files of other devices keep their special rights too.
+    #[serde(default)]
+    pub as_stored: bool,
 }
 
 /// How far a restore is.
@@ -85,6 +88,8 @@ pub struct Figures {
     pub put_aside: u64,
     /// Number of existing entries that were left as they are.
     pub stayed: u64,
+    /// Number of entries from other devices that lost special rights, or were left out.
+    pub withheld: u64,
 }
 
 /// A restore.
@@ -273,5 +278,6 @@ fn figures(r: &RestoreReport) -> Figures {
         warnings: r.warnings_count,
         put_aside: r.put_aside_count,
         stayed: r.stayed,
+        withheld: r.limits.withheld(),
     }
 }

@@ -48,8 +48,10 @@ const THEN: [&str; 10] = [
     super::restore_queue::FOLDER,
 ];
 /// Files that the daemon needs while it talks to the zone.
-const LAST: [&str; 16] = [
+const LAST: [&str; 17] = [
     "secrets",
+    // A daemon without this list would read whatever the state asks for.
+    crate::home::consent::LIST,
     "introduction.json",
     crate::places::FILE,
     "snapshots",

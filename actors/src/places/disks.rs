@@ -9,6 +9,9 @@ use crate::mounts::{Mount, mount_of};
 /// How many block devices may lie on top of each other.
 const DEPTH_MAX: usize = 12;
 
+/// How cryptsetup begins the ids of volumes that encrypt. Its other volumes only check integrity.
+const CIPHERS: [&str; 4] = ["CRYPT-LUKS", "CRYPT-PLAIN", "CRYPT-TCRYPT", "CRYPT-BITLK"];
+
 /// The kernel's view of block devices.
 pub(super) struct Disks<'a> {
     /// Where sysfs is mounted.
@@ -27,12 +30,53 @@ impl Disks<'_> {
             "tmpfs" | "ramfs" => Some(vec![format!("memory {}", mount.number)]),
             // The kernel does not list the disks of a pool.
             "zfs" => Some(vec![format!("pool {}", mount.device.iter().next()?.display())]),
-            "btrfs" => {
-                let device = mount.device.canonicalize().unwrap_or_else(|_| mount.device.clone());
-                let mut all = entries(&self.sys.join("fs/btrfs")).into_iter().map(|fs| entries(&fs.join("devices")));
-                self.of_all(&all.find(|parts| parts.iter().any(|p| p.file_name() == device.file_name()))?, depth)
-            }
-            _ => self.of_device(&self.sys.join("dev/block").join(&mount.number), depth),
+            _ => self.of_all(&self.devices(mount)?, depth),
+        }
+    }
+
+    /// The block devices that a file system lies on directly.
+    fn devices(&self, mount: &Mount) -> Option<Vec<PathBuf>> {
+        if mount.fs_type != "btrfs" {
+            return Some(vec![self.sys.join("dev/block").join(&mount.number)]);
+        }
+        let device = mount.device.canonicalize().unwrap_or_else(|_| mount.device.clone());
+        let mut all = entries(&self.sys.join("fs/btrfs")).into_iter().map(|fs| entries(&fs.join("devices")));
+        all.find(|parts| parts.iter().any(|p| p.file_name() == device.file_name()))
+    }
+
+    /// Whether all of a file system is encrypted on its way to the disks; `None` if the kernel does not tell.
+    pub fn is_encrypted(&self, mount: &Mount) -> Option<bool> {
+        self.encrypts(mount, DEPTH_MAX)
+    }
+
+    fn encrypts(&self, mount: &Mount, depth: usize) -> Option<bool> {
+        match &*mount.fs_type {
+            "ecryptfs" | "fuse.gocryptfs" | "fuse.encfs" | "fuse.cryfs" => Some(true),
+            // It may encrypt by itself.
+            "bcachefs" => None,
+            _ => self.all_encrypt(&self.devices(mount)?, depth),
+        }
+    }
+
+    fn all_encrypt(&self, devices: &[PathBuf], depth: usize) -> Option<bool> {
+        let each: Vec<Option<bool>> = devices.iter().map(|device| self.device_encrypts(device, depth)).collect();
+        if each.contains(&Some(false)) { Some(false) } else { (!each.contains(&None)).then_some(true) }
+    }
+
+    fn device_encrypts(&self, device: &Path, depth: usize) -> Option<bool> {
+        let (device, depth) = (device.canonicalize().ok()?, depth.checked_sub(1)?);
+        let (uuid, image) = (system_text(device.join("dm/uuid")), system_text(device.join("loop/backing_file")));
+        let parts = entries(&device.join("slaves"));
+        if CIPHERS.iter().any(|kind| uuid.starts_with(kind)) {
+            Some(true)
+        } else if device.join("partition").exists() {
+            self.device_encrypts(device.parent()?, depth)
+        } else if !parts.is_empty() {
+            self.all_encrypt(&parts, depth)
+        } else if !image.is_empty() {
+            self.encrypts(&mount_of(self.mounts, Path::new(&image))?, depth)
+        } else {
+            Some(false)
         }
     }
 
@@ -69,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_of_volume_leads_to_its_whole_disks() {
+    fn each_kind_of_volume_leads_to_its_whole_disks_and_tells_if_it_is_encrypted() {
         let sys = tempfile::tempdir().unwrap();
         let at = |path: &str| {
             let path = sys.path().join(path);
@@ -79,6 +123,9 @@ mod tests {
         for (file, text) in [
             ("sda/diskseq", "1"),
             ("sdb/diskseq", "2"),
+            ("dm-0/dm/uuid", "CRYPT-LUKS2-0123-crypt"),
+            ("dm-1/dm/uuid", "LVM-0123"),
+            ("dm-2/dm/uuid", "CRYPT-INTEGRITY-sum"),
             ("sda/sda1/partition", "1"),
             ("sda/sda2/partition", "2"),
             ("loop0/loop/backing_file", "/0/image\n"),
@@ -90,6 +137,11 @@ mod tests {
             ("md0/slaves/sda2", "sda/sda2"),
             ("md0/slaves/sdb", "sdb"),
             ("dm-0/slaves/md0", "md0"),
+            ("dm-1/slaves/dm-0", "dm-0"),
+            ("dm-2/slaves/dm-0", "dm-0"),
+            ("dm-2/slaves/sda1", "sda/sda1"),
+            ("dev/block/253:1", "dm-1"),
+            ("dev/block/253:2", "dm-2"),
             ("fs/btrfs/id/devices/sda1", "sda/sda1"),
             ("fs/btrfs/id/devices/sdb", "sdb"),
             ("dev/block/8:1", "sda/sda1"),
@@ -110,6 +162,8 @@ mod tests {
             ("0:31", "btrfs /dev/sdb", "sda#1, sdb#2"),
             ("0:32", "zfs tank/home", "pool tank"),
             ("0:33", "overlay overlay", ""),
+            ("253:1", "ext4 /dev/mapper/in-crypt", "sda#1, sdb#2"),
+            ("253:2", "ext4 /dev/mapper/half", "sda#1, sdb#2"),
         ];
         let lines = table.iter().enumerate().map(|(i, (number, fs, _))| format!("{i} 0 {number} / /{i} rw - {fs} rw"));
         let mounts: Vec<Mount> = lines.map(|l| crate::mounts::parse(l.as_bytes()).unwrap()).collect();
@@ -117,5 +171,9 @@ mod tests {
             let found = Disks { sys: sys.path(), mounts: &mounts }.below(mount);
             assert_eq!(Vec::from_iter(found).join(", "), wanted, "{fs}");
         }
+        let disks = Disks { sys: sys.path(), mounts: &mounts };
+        let (yes, no) = (Some(true), Some(false));
+        let found: Vec<_> = mounts.iter().map(|mount| disks.is_encrypted(mount)).collect();
+        assert_eq!(found, [no, no, yes, no, None, no, None, None, yes, no]);
     }
 }

@@ -269,6 +269,11 @@ impl Branch {
         self.speakers.iter().map(|s| s.at.clone()).collect()
     }
 
+    /// A place of the whole tree from the branch's top on. One around the top is empty; `None` if the two are apart.
+    pub(crate) fn relative(&self, at: &[u8]) -> Option<Vec<u8>> {
+        from_base(at, &self.in_tree(b""))
+    }
+
     /// The names of a place in the tree: where a dfs name is brought back among others, it has two.
     pub fn names<'a>(&'a self, path: &'a [u8]) -> impl Iterator<Item = Vec<u8>> + 'a {
         let path = if self.base.is_empty() { Cow::Borrowed(path) } else { Cow::Owned(join(&self.base, path)) };

@@ -78,6 +78,8 @@ pub enum ZoneError {
     Snapshot { path: PathBuf, why: String },
     #[error("the {what} command of {path} was not allowed on this node")]
     NotAllowed { path: PathBuf, what: &'static str },
+    #[error("nobody has allowed {path} on {device}: zoneward source allow does that there")]
+    PathNotAllowed { path: PathBuf, device: String },
     #[error("{path} is not backed up")]
     Pattern { path: PathBuf, source: zoneward_sectors::glob::PatternError },
     #[error("{path} is not backed up: {why}")]
@@ -112,6 +114,9 @@ pub enum ZoneError {
 }
 
 impl ZoneError {
+    /// The number of [`Self::PathNotAllowed`] among refused sources.
+    pub const PATH_NOT_ALLOWED: u16 = 1418;
+
     /// Number under which people find a source's trouble explained (`docs/errors.md`).
     pub fn source_code(&self) -> u16 {
         match self {
@@ -120,6 +125,7 @@ impl ZoneError {
             Self::Hook { .. } => RefusedSource::HOOK,
             Self::Snapshot { .. } => RefusedSource::SNAPSHOT,
             Self::NotAllowed { .. } => RefusedSource::NOT_ALLOWED,
+            Self::PathNotAllowed { .. } => Self::PATH_NOT_ALLOWED,
             Self::Unmapped { .. } => RefusedSource::UNMAPPED,
             Self::SourceSilent { .. } => RefusedSource::SILENT,
             Self::Pattern { .. } => RefusedSource::PATTERN,
@@ -140,6 +146,7 @@ impl ZoneError {
                 | Self::Hook { .. }
                 | Self::Snapshot { .. }
                 | Self::NotAllowed { .. }
+                | Self::PathNotAllowed { .. }
                 | Self::Unmapped { .. }
                 | Self::SourceSilent { .. }
                 | Self::Pattern { .. }

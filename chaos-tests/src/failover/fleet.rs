@@ -69,6 +69,7 @@ impl Fleet {
     pub fn command(&self, i: usize, args: &[&str]) -> Result<Process> {
         let mut c = Process::new(std::env::current_exe()?);
         c.arg(AS_PRODUCT).arg("--home").arg(self.home(i)).args(args);
+        c.env("XDG_STATE_HOME", self.dir.join("user"));
         c.env("ZONEWARD_PASSPHRASE", "correct horse battery staple").stdin(Stdio::null());
         Ok(c)
     }

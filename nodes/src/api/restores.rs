@@ -45,6 +45,9 @@ pub struct NewRestore {
     /// with other content.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overwrite: Option<Replace>,
+    /// Files of other devices keep their set-uid bits, capabilities and devices too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub as_stored: bool,
 }
 
 /// When a file that is there is replaced.
@@ -98,6 +101,8 @@ pub struct RestoreView {
     pub warnings: u64,
     /// What was there and stays, because `overwrite` says so.
     pub stayed: u64,
+    /// Entries from other devices that lost special rights or were left out, because `as_stored` was not set.
+    pub withheld: u64,
     /// How much was there, in no checkpoint, and is kept elsewhere now.
     pub put_aside_count: u64,
     /// The first of it.
@@ -139,6 +144,7 @@ impl RestoreView {
             unreachable: f.unreachable,
             warnings: f.warnings,
             stayed: f.stayed,
+            withheld: f.withheld,
             put_aside_count: f.put_aside,
             put_aside: j
                 .put_aside
@@ -201,6 +207,7 @@ fn ask_of(node: &Arc<Node>, state: &State, new: &NewRestore) -> Result<Ask, Prob
     let escaped = new.paths.iter().enumerate().map(escaped).collect::<Result<Vec<_>, _>>()?;
     let ask = Ask {
         checkpoint: found.id,
+        as_stored: new.as_stored,
         paths: escaped.concat(),
         to: on_this_device(&new.to),
         overwrite: match new.overwrite {

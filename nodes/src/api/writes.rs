@@ -8,11 +8,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix_web::http::StatusCode;
-use actix_web::{HttpRequest, delete, patch, post, web};
+use actix_web::{HttpMessage, HttpRequest, delete, patch, post, web};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 use zoneward_actors::backup::devices_of;
+use zoneward_actors::backup::permitted::{is_permitted, note_share};
+use zoneward_actors::log::chain;
 use zoneward_actors::node::engine::turns::{fit_of, say_all};
+use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::devices::meet;
 use zoneward_consensus::edit_check;
@@ -23,6 +26,7 @@ use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
 use super::backups;
 use super::changes::{Before, Once, ask_zone, commit};
+use super::front::Login;
 use super::names::{on_this_device, unescaped};
 use super::reads::id;
 use super::views::{CheckpointView, NodeView, SourceView, TargetView, newest_of_sources};
@@ -264,13 +268,39 @@ pub async fn add_source(api: web::Data<Api>, req: HttpRequest, body: web::Json<N
         Before::Other => return Err(Problem::key_reused()),
         Before::Same => {}
         Before::Nothing => {
-            let (source, warnings) = new_source(&api, &state, made, body.into_inner()).await?;
+            let (source, mut warnings) = new_source(&api, &state, made, body.into_inner()).await?;
+            let (source, refused) = with_consent(&api, &req, &state, source).await?;
+            warnings.extend(refused);
             state = commit(&api, Command::PutSource { source }).await?;
             api.noticed.put(&state, made, warnings);
         }
     }
     let location = Some(format!("/api/v1/sources/{made}"));
     show_source(&api, &req, &state, made, StatusCode::CREATED, location)
+}
+
+/// Allows a source as a command typed here would, if the token was made on this device. Returns a warning if this
+/// device is to read it and may not.
+async fn with_consent(
+    api: &web::Data<Api>,
+    req: &HttpRequest,
+    state: &Arc<State>,
+    mut source: Source,
+) -> Result<(Source, Option<String>), Problem> {
+    let token = req.extensions().get::<Login>().and_then(|login| state.tokens.get(&login.token)).map(|t| t.hash);
+    let (node, state) = (api.node.clone(), state.clone());
+    let decide = move || -> Result<_, ZoneError> {
+        let Some(consent) = node.parts.as_ref().map(|parts| parts.consent(&state)) else { return Ok((source, None)) };
+        if token.map(|hash| consent.is_own_token(hash)).transpose()? == Some(true) {
+            note_share(&state, consent.me, &mut source);
+            consent.note(&Command::PutSource { source: source.clone() })?;
+        }
+        let refused = (is_permitted(consent, &source)? == Some(false))
+            .then(|| "it is not read until somebody allows it on this device: zoneward source allow PATH".to_owned());
+        Ok((source, refused))
+    };
+    let decided = web::block(decide).await.map_err(|_| Problem::internal("the node stops"))?;
+    decided.map_err(|e| Problem::internal(chain(&e)))
 }
 
 /// A source as it is to be kept, and what there is to say of it.
@@ -468,6 +498,10 @@ pub async fn change_source(
     }
     if let Some(mixed) = make_way(&api, &state, &source).await? {
         noticed.get_or_insert_default().push(mixed);
+    }
+    let (source, refused) = with_consent(&api, &req, &state, source).await?;
+    if let Some(refused) = refused {
+        noticed.get_or_insert_default().push(refused);
     }
     let state = change(&api, digest, Command::PutSource { source }).await?;
     if let Some(warnings) = noticed {

@@ -12,10 +12,16 @@ pub struct JoinArgs {
     /// your command line
     #[arg(long, value_name = "FILE", conflicts_with = "code")]
     pub code_file: Option<PathBuf>,
+    /// Folder of this device in which other devices may add sources (repeatable)
+    #[arg(long, value_name = "PATH")]
+    pub allow: Vec<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub struct InviteArgs {
+    /// Let in the first device that has the code, without a question. Scripts never get the question
+    #[arg(long)]
+    pub yes: bool,
     /// Name of the new node [default: node-2, node-3, …]
     #[arg(long)]
     pub name: Option<String>,

@@ -13,10 +13,15 @@ pub enum SourceCommand {
     Add(SourceArgs),
     /// Change the settings of a source. Settings that you do not name stay as they are
     Set(SourceArgs),
-    /// Allow this node to run the commands of a source. Needed if they were set on another node
+    /// Let the zone back up a path of this device, and run the commands of its source. Needed if another device set them
     Allow {
-        /// Path, DEVICE:PATH or id of the source
+        /// Path, DEVICE:PATH or id of the source, or a folder in which other devices may add sources
         source: OsString,
+    },
+    /// Take back the permission to back up a path of this device. Its stored data stays
+    Disallow {
+        /// An allowed path, as `source ls` shows it
+        path: OsString,
     },
     /// Delete the zone's keys for older data of a write-only source. Only the owner can read it then
     ForgetKeys {

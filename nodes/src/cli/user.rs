@@ -145,6 +145,9 @@ pub struct UserImportArgs {
     /// Import even if the user has fewer rights here. Priorities and copies are lowered to fit
     #[arg(long, conflicts_with = "grant")]
     pub fewer_rights: bool,
+    /// Keep the stored owners, set-uid bits, capabilities and devices. Use this only if you trust the export
+    #[arg(long)]
+    pub as_stored: bool,
     /// Give up an interrupted import. Files that are not in their places yet are deleted
     #[arg(long, conflicts_with_all = ["dry_run", "grant", "fewer_rights"])]
     pub give_up: bool,

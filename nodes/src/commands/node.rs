@@ -1,5 +1,6 @@
 //! `node`: who belongs to the zone.
 
+mod compare;
 mod leave;
 
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -20,6 +21,7 @@ use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::limits::INVITE_ADDRESSES_MAX;
 use zoneward_transport::{Invite, Role, zone_fingerprint};
 
+use self::compare::Comparison;
 use super::{keys, node_by_name, open, serving};
 use crate::cli::{Global, InviteArgs, NodeCommand};
 use crate::daemon::client::{Client, ClientError};
@@ -264,7 +266,8 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
          Ctrl-C cancels the invite.",
         a.ttl_minutes
     ));
-    let result = attend(&client, &new, &token, expires, |node, public_key| {
+    let mut comparison = Comparison::new(out, a.yes);
+    let result = attend(&client, &new, &token, expires, &mut comparison, |node, public_key| {
         let key = STANDARD.decode(public_key).ok().and_then(|k| k.try_into().ok());
         let key: [u8; 32] = key.ok_or(ClientError::Answer)?;
         let epoch = zone.state().zone.as_ref().map_or(1, |z| z.secret_epoch);
@@ -275,7 +278,7 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
         Ok(node) => {
             let name = open(g)?.state().nodes.get(&node).map_or_else(|| node.to_string(), |n| n.name.clone());
             out.json(
-                &serde_json::json!({"type": "summary", "schema": "zoneward.invite/1", "node": node, "name": name}),
+                &serde_json::json!({"type": "summary", "schema": "zoneward.invite/1", "node": node, "name": name, "words": comparison.words(), "from": comparison.from()}),
             );
             out.say(format!("node {name} ({:.8}) belongs to the zone now", node.to_string()));
             Ok(0)
@@ -304,6 +307,7 @@ fn attend(
     new: &NewInvite,
     token: &Digest,
     expires: u64,
+    comparison: &mut Comparison,
     sign: impl Fn(NodeId, &str) -> Result<String, ClientError>,
 ) -> Result<NodeId, Failure> {
     let stop = crate::interrupt::stop();
@@ -311,7 +315,9 @@ fn attend(
     loop {
         match look_at_invite(client, new, token).map_err(client_failed)? {
             Some(Waiting::Joined { node }) => return Ok(node),
-            Some(Waiting::Signature { node, public_key, .. }) => {
+            Some(Waiting::Signature { node, public_key, from, words })
+                if comparison.is_confirmed(node, &from, words.as_deref())? =>
+            {
                 let certificate = sign(node, &public_key).map_err(client_failed)?;
                 // A second signature is refused; the first one counts.
                 if let Err(e) = client.send(Method::PUT, &format!("{path}/certificate"), &Signed { certificate }) {
@@ -321,7 +327,8 @@ fn attend(
             Some(Waiting::Failed { why }) if now_ms() / 1000 >= expires => {
                 return Err(Failure::new(table::NOBODY_JOINED, "nobody joined").why(why));
             }
-            Some(Waiting::Joiner | Waiting::Admission { .. } | Waiting::Failed { .. }) => {}
+            Some(Waiting::Signature { .. } | Waiting::Admission { .. }) => {}
+            Some(Waiting::Joiner | Waiting::Failed { .. }) => comparison.withdraw(),
             None => return Err(Failure::new(table::NOBODY_JOINED, "the invite was cancelled")),
         }
         if now_ms() / 1000 >= expires {

@@ -395,6 +395,7 @@ fn bring_files(
         wanted: &|path, is_dir| selection.wants(path, is_dir),
         overwrite: Overwrite::default(),
         delete: false,
+        as_stored: a.as_stored,
         other_disk: true,
         verify: a.verify,
         threads: threads(),

@@ -127,6 +127,7 @@ pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
         wanted: &|path, is_dir| selection.wants(path, is_dir),
         overwrite: a.overwrite.map_or_else(Overwrite::default, rule),
         delete: a.delete,
+        as_stored: a.as_stored,
         other_disk: a.allow_other_disk,
         verify: a.verify,
         threads: threads(),

@@ -1,14 +1,16 @@
 //! `source`: what the zone backs up, and how it is read.
 
+mod consent;
 mod lookup;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use zoneward_actors::backup::devices_of;
+use zoneward_actors::backup::permitted::{is_permitted, note_share};
 use zoneward_actors::backup::prepare_source::allowed;
 use zoneward_actors::backup::source_mount::share_of;
 use zoneward_actors::backup::survey::own_place;
@@ -30,13 +32,15 @@ use crate::cli::{Global, ReadingArgs, RuleArgs, SourceArgs, SourceCommand};
 use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::sources::patterns::Refused;
-use crate::units::show_path;
+use crate::units::{show_path, shown};
 
 use crate::daemon::client::Client;
 use crate::sources::devices::{self, Before};
 use crate::sources::paths;
 use crate::sources::typed_patterns::{Meant, Notes};
+use crate::words::next;
 
+pub(super) use consent::tell_readers;
 pub(super) use lookup::{find_source, find_source_ever};
 
 /// How long this node may take to learn of a source that the leader has.
@@ -49,6 +53,7 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
         SourceCommand::Add(a) => {
             let r = remember(&mut zone, &a, false)?;
             tell_changed(&zone, &r);
+            zone.state().sources.get(&r.id).inspect(|s| tell_readers(&zone, out, s, r.before.as_ref()));
             Some(format!("source {} added; zoneward backup includes it from now on", r.id))
         }
         SourceCommand::Set(a) => {
@@ -61,13 +66,15 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
             tell_changed(&zone, &r);
             tell_write_only(&zone, out, id, was);
             tell_others(&zone, out, id, &a.reading);
+            zone.state().sources.get(&id).inspect(|s| tell_readers(&zone, out, s, r.before.as_ref()));
             let change = zone.state().sources.get(&id).zip(r.before.as_ref());
             if let Some(step) = change.and_then(|(new, old)| devices::restore_step(zone.state(), new, &old.nodes)) {
                 out.say(step);
             }
             Some(format!("source {id} is set; the next backup uses the new settings"))
         }
-        SourceCommand::Allow { source } => Some(allow(&zone, out, &source)?),
+        SourceCommand::Allow { source } => Some(consent::allow(&zone, out, &source)?),
+        SourceCommand::Disallow { path } => Some(consent::disallow(&zone, out, &path)?),
         SourceCommand::ForgetKeys { source } => Some(forget_older(&mut zone, &source)?),
         SourceCommand::Remove { source } => {
             let id = find_source(&zone, &source)?;
@@ -83,18 +90,22 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
             return Ok(0);
         }
     }
-    list(out, zone.state(), zone.node());
+    list(out, &zone)?;
     Ok(0)
 }
 
-fn list(out: Out, state: &State, me: NodeId) {
+fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
+    let (state, me) = (zone.state(), zone.node());
+    let allowed: Vec<String> = zone.consent().paths()?.iter().map(|path| shown(path)).collect();
+    let permitted = state.sources.values().map(|s| Ok((s.id, is_permitted(zone.consent(), s)?)));
+    let permitted = permitted.collect::<Result<BTreeMap<_, _>, ZoneError>>()?;
     let labels = |s: &Source| s.nodes.iter().map(|id| state.label(*id)).collect::<Vec<_>>();
     let column = |s: &Source| if s.nodes.is_empty() { "(shared)".to_owned() } else { labels(s).join(",") };
     let width = state.sources.values().map(|s| column(s).chars().count()).max().unwrap_or(0);
     let all: Vec<_> = state.sources.values().collect();
-    out.json(&serde_json::json!({"schema": "zoneward.sources/1", "sources": all.iter().map(|s| serde_json::json!({
+    out.json(&serde_json::json!({"schema": "zoneward.sources/1", "allowed_paths": allowed, "sources": all.iter().map(|s| serde_json::json!({
         "id": s.id, "path": show_path(&s.path), "priority": s.priority, "copies": state.copies_wanted(s), "write_only": s.write_only, "nodes": s.nodes,
-        "name": show_path(&state.name_on(me, s)), "devices": labels(s),
+        "name": show_path(&state.name_on(me, s)), "devices": labels(s), "allowed_here": permitted.get(&s.id),
         "excludes": s.excludes, "exclude_caches": s.exclude_caches, "one_file_system": s.one_file_system, "entries": s.last_entries,
         "before": s.reading.before, "after": s.reading.after, "hook_limit_s": s.reading.limit_s,
         "snapshot": s.reading.snapshot.name(), "snapshot_command": s.reading.snapshot_command,
@@ -102,6 +113,9 @@ fn list(out: Out, state: &State, me: NodeId) {
     for s in all {
         let (copies, name) = (state.copies_wanted(s), show_path(&state.name_on(me, s)));
         out.answer(format!("{:>4}  {copies} copies  {:<width$}  {name}", s.priority, column(s)));
+        if permitted.get(&s.id) == Some(&Some(false)) {
+            out.answer(format!("      NOT ALLOWED on this device: zoneward source allow {}", next::path(&s.path)));
+        }
         if s.write_only {
             out.answer("      write-only: restoring asks for the owner's key");
         }
@@ -123,6 +137,10 @@ fn list(out: Out, state: &State, me: NodeId) {
             out.answer(format!("      {what}: {}", crate::output::one_line(text)));
         }
     }
+    if state.nodes.len() > 1 && !allowed.is_empty() {
+        out.say(format!("allowed on this device: {}", allowed.join(", ")));
+    }
+    Ok(())
 }
 
 /// Numbers of the errors for a path that is not there or cannot be read, and for one that does not answer.
@@ -135,6 +153,8 @@ pub(crate) struct Remembered {
     /// As it was before it was changed; `None` if it is new.
     before: Option<Source>,
     changed: bool,
+    /// The path that this command put on the device's list.
+    allowed: Option<PathBuf>,
     notes: Notes,
 }
 
@@ -142,16 +162,19 @@ pub(crate) struct Remembered {
 /// changes to the other sources.
 pub(super) fn put_back(zone: &mut Zone, remembered: Vec<Remembered>, last_seq: u64) -> Result<(), Failure> {
     zone.refresh();
-    for r in remembered.into_iter().filter(|r| r.changed) {
+    for r in remembered.into_iter().filter(|r| r.changed || r.allowed.is_some()) {
         let since = |c: &&Checkpoint| c.seq > last_seq || c.state == CheckpointState::Running;
         if zone.state().checkpoints.values().filter(since).any(|c| has_taken(c, r.id)) {
             tell_dropped(zone, &r);
             continue;
         }
-        zone.propose(match r.before {
-            Some(source) => Command::PutSource { source },
-            None => Command::RemoveSource { source: r.id },
-        })?;
+        if r.changed {
+            zone.propose(match r.before {
+                Some(source) => Command::PutSource { source },
+                None => Command::RemoveSource { source: r.id },
+            })?;
+        }
+        r.allowed.map(|path| zone.consent().disallow(&path)).transpose()?;
     }
     Ok(())
 }
@@ -190,7 +213,14 @@ pub(crate) fn remember(zone: &mut Zone, a: &SourceArgs, dry_run: bool) -> Result
     let raw = path.as_os_str().as_bytes().to_vec();
     let old = known(zone, a, &asked, &path)?.cloned();
     let nodes = if old.is_some() { readers(zone, a, old.as_ref())? } else { asked };
-    put(zone, old, raw, nodes, a, dry_run)
+    let was_listed = zone.consent().paths()?.contains(&path);
+    let mut r = put(zone, old, raw, nodes, a, dry_run)?;
+    // Naming a source that another device added allows it too. A dfs name does not: it may lead anywhere by now.
+    if let Some(source) = zone.state().sources.get(&r.id) {
+        zone.consent().allow_source(source, |node| node != me || is_here)?;
+        r.allowed = (is_here && !was_listed && source.is_on(me)).then_some(path);
+    }
+    Ok(r)
 }
 
 /// The path under which a folder of this device is kept as a source.
@@ -356,7 +386,7 @@ fn put(
     let patterns = Meant::of(&path, &nodes, zone.node());
     let before = old.as_ref().map(|s| s.excludes.clone()).unwrap_or_default();
     let (excludes, notes) = excludes(&before, &a.rules, patterns)?;
-    let source = Source {
+    let mut source = Source {
         id: old.as_ref().map_or_else(SourceId::random, |s| s.id),
         path,
         priority: a.priority.or(old.as_ref().map(|s| s.priority)).unwrap_or(0),
@@ -371,6 +401,7 @@ fn put(
         reading,
         write_only: !a.zone_readable && (a.write_only || old.as_ref().is_some_and(|s| s.write_only)),
     };
+    note_share(zone.state(), zone.node(), &mut source);
     make_way(zone, &source, dry_run)?;
     // Commands typed on this node may run here. They are allowed before the zone learns of them, because a backup may
     // begin at once.
@@ -396,7 +427,7 @@ fn put(
     if old.as_ref().is_some_and(|o| o.write_only != write_only) {
         zone.propose(Command::SetWriteOnly { source: id, write_only, older: false })?;
     }
-    Ok(Remembered { id, before: old, changed: !same, notes })
+    Ok(Remembered { id, before: old, changed: !same, allowed: None, notes })
 }
 
 /// The nodes that read a source: those named now, else those named before, else this one.
@@ -503,16 +534,6 @@ fn older_left(state: &State, id: SourceId) -> (usize, usize) {
     let marked = |s: &&SectorId| state.sectors.get(s).is_some_and(|s| s.write_only);
     let left = open.iter().filter(marked).count();
     (left, open.len() - left)
-}
-
-fn allow(zone: &Zone, out: Out, text: &OsStr) -> Result<String, Failure> {
-    let id = find_source(zone, text)?;
-    let Some(s) = zone.state().sources.get(&id) else { return Ok(String::new()) };
-    for (what, text) in s.reading.commands() {
-        out.say(format!("{what}: {}", crate::output::one_line(text)));
-    }
-    allowed::allow(zone.home.dir(), id, &s.reading)?;
-    Ok(format!("this node runs the commands of {} as they are now", show_path(&zone.state().name_on(zone.node(), s))))
 }
 
 #[cfg(test)]

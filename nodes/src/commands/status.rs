@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::running_steps::{STALLED_S, StepReport};
-use zoneward_actors::places::Places;
+use zoneward_actors::places::{Places, is_encrypted};
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::keyless::with_keys;
 use zoneward_consensus::levels::{Levels, levels};
@@ -157,8 +157,19 @@ fn lines(zone: &Zone, served: Option<&Status>, Look { levels, troubles }: &Look,
         Some(t) => out.push(format!("every stored byte was last read and found whole on {}", local_time(t))),
         None => out.push("not every stored byte has been read back yet: zoneward check --read-data".into()),
     }
+    out.push(theft_line(is_encrypted(zone.home.dir())));
     trouble_lines(&mut out, troubles, &device_name(state, zone.node()), lang);
     out.iter().map(|line| local(line).into_owned()).collect()
+}
+
+/// Says what a thief gets from the disk with the zone's keys.
+fn theft_line(is_encrypted: Option<bool>) -> String {
+    match is_encrypted {
+        Some(true) => "the zone's keys lie on an encrypted disk: a thief needs its key too",
+        Some(false) => "the zone's keys lie on a disk without encryption: whoever takes it can read all backups that are not write-only",
+        None => "the zone's keys lie on a disk whose encryption is unknown: without any, whoever takes it can read the backups",
+    }
+    .into()
 }
 
 /// Stored copies and their bytes.
@@ -195,6 +206,7 @@ fn json(zone: &Zone, served: Option<&Status>, Look { levels, troubles }: &Look) 
         "availability": words::json(Ladder::Availability, &levels.availability), "stored_bytes": stored_bytes, "all_read": all_read(state).map(utc_time), "concerns": concerns(troubles),
         "head": head_code(state).map(|c| c.to_string()), "running": state.running_on(zone.node()).next().map(|c| c.seq),
         "running_all": super::backup::running_all(state), "maintenance": super::rollback::maintenance(state),
+        "home_encrypted": is_encrypted(zone.home.dir()),
         "daemon": served, "troubles": troubles.iter().map(TroubleView::from).collect::<Vec<_>>(),
     })
 }

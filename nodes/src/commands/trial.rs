@@ -140,6 +140,7 @@ fn run(g: &Global, out: Out, zone: &mut Zone, source: &Path, restored: &Path) ->
         wanted: &all,
         overwrite: Overwrite::default(),
         delete: false,
+        as_stored: false,
         other_disk: false,
         verify: false,
         threads: threads(),

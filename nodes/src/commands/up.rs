@@ -284,10 +284,22 @@ pub fn join(g: &Global, out: Out, a: &JoinArgs) -> Result<i32, Failure> {
     let invite = Invite::find(&code)
         .map_err(|e| Failure::new(table::BAD_INVITE, "this is not an invite").why(e.to_string()).help(NO_INVITE))?;
     let dir = home(g)?;
-    let joined = join_zone(&dir, &invite).map_err(join_failed)?;
+    let folder = |path: &PathBuf| {
+        path.canonicalize().map_err(|e| {
+            Failure::new(table::BAD_PATH, format!("{} cannot be allowed", path.display())).why(e.to_string())
+        })
+    };
+    let allowed = a.allow.iter().map(folder).collect::<Result<Vec<_>, _>>()?;
+    let words = std::cell::Cell::new(String::new());
+    let show = |shown: String| {
+        out.say(format!("this device shows: {shown}"));
+        out.say("if the inviting device asks, confirm there that it shows the same words");
+        words.set(shown);
+    };
+    let joined = join_zone(&dir, &invite, &allowed, show).map_err(join_failed)?;
     out.json(&serde_json::json!({
         "schema": "zoneward.join/1", "node": joined.node, "zone": joined.introduction.zone,
-        "name": joined.introduction.name, "home": dir,
+        "name": joined.introduction.name, "home": dir, "words": words.take(),
     }));
     out.say(format!("this node belongs to zone {} now", joined.introduction.name));
     out.say("it needs no target of its own: it can use those of the other devices through them");

@@ -250,7 +250,12 @@ pub fn actors(health: &HealthBoard) -> BTreeMap<String, Health> {
 
 /// Brings a command through; answers the state with it.
 async fn command(shared: web::Data<Shared>, command: web::Json<Command>) -> HttpResponse {
-    match on_node(&shared, move |node| node.request(command.into_inner())).await {
+    let request = move |node: &Arc<Node>| {
+        // Commands of the first release keep no list of allowed sources.
+        node.parts.iter().try_for_each(|parts| parts.consent(&node.cluster.view()).note(&command))?;
+        node.request(command.into_inner())
+    };
+    match on_node(&shared, request).await {
         Ok(state) => HttpResponse::Ok().json(&*state),
         Err(e) => e,
     }

@@ -1,14 +1,12 @@
 //! Devices with different files under one path. Each runs in a mount namespace that shows its own folder there.
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::support::{Disk, LIMIT, Zone, first_line, json_lines, names, start, text, until, words_in};
+use crate::support::{Disk, Zone, first_line, json_lines, names, start, text, until, words_in};
 
 const NAS: usize = 0;
 const LAPTOP: usize = 1;
@@ -120,15 +118,8 @@ impl House {
 
     fn rest(&self, token: &str, request: &str, body: &Value) -> (u16, Value) {
         let body = if body.is_null() { String::new() } else { self.filled(&body.to_string()) };
-        let mut stream = TcpStream::connect(&self.api).unwrap();
-        stream.set_read_timeout(Some(LIMIT)).unwrap();
-        let head = format!("Host: localhost\r\nConnection: close\r\nAuthorization: Bearer {token}");
-        let kind = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
-        stream.write_all(format!("{request} HTTP/1.1\r\n{head}\r\n{kind}\r\n\r\n{body}").as_bytes()).unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        let body = answer.split_once("\r\n\r\n").unwrap().1.replace(&self.ann, "@");
-        (answer[9..12].parse().unwrap(), serde_json::from_str(&body).unwrap())
+        let (status, answer) = crate::support::rest(&self.api, token, request, &body);
+        (status, serde_json::from_str(&answer.replace(&self.ann, "@")).unwrap())
     }
 }
 

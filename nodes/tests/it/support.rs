@@ -13,7 +13,9 @@ mod fleet;
 mod lan;
 mod process;
 mod program;
+mod rest;
 mod stored;
+mod terminal;
 mod user;
 mod wait;
 
@@ -27,6 +29,8 @@ pub use fleet::Zone;
 pub use lan::Lan;
 pub use process::{Running, first_line, start, stop_when};
 pub use program::{PASSPHRASE, json_lines, last_json, text, words_in, write_credentials, zoneward, zoneward_at};
+pub use rest::rest;
 pub use stored::{file_of_copy, flip, flip_at, largest_sector, pointer, sector_files, zone_of};
+pub use terminal::Terminal;
 pub use user::{ANN, admit_ann, as_ann, give};
 pub use wait::{LIMIT, settled, until, until_or_tell};

@@ -196,7 +196,7 @@ fn a_users_data_and_settings_come_from_one_zone_to_another_without_a_difference(
         two.command(&["user", "import", "export", "-n"]).env("ZONEWARD_USER_PASSPHRASE", b.words()).output().unwrap();
     assert_eq!(o.status.code(), Some(12), "the owner of the first zone has no key to it");
 
-    let said = two.there(0, &["--json", "user", "import", "export", "--grant", "--at", &at]);
+    let said = two.there(0, &["--json", "user", "import", "export", "--grant", "--as-stored", "--at", &at]);
     let summary: Value = serde_json::from_str(said.lines().last().unwrap()).unwrap();
     assert_eq!((&summary["type"], &summary["warnings"]), (&"summary".into(), &0.into()), "{summary}");
     same(&was, &deep(&b.path("new")));
@@ -227,7 +227,7 @@ fn a_users_data_and_settings_come_from_one_zone_to_another_without_a_difference(
     // And on, from there, with the same words.
     two.there(0, &["user", "export", "ann", "--to", "export-2"]);
     let on = format!("{}={}", b.path("new").display(), b.path("third").display());
-    let mut c = two.command(&["user", "import", "export-2", "--name", "anna", "--grant", "--at", &on]);
+    let mut c = two.command(&["user", "import", "export-2", "--name", "anna", "--grant", "--as-stored", "--at", &on]);
     let o = c.env("ZONEWARD_HOME", b.path("zone")).output().unwrap();
     assert_eq!(o.status.code(), Some(0), "{}", String::from_utf8_lossy(&o.stderr));
     same(&was, &deep(&b.path("third")));
@@ -452,7 +452,7 @@ fn killed_at_any_moment_export_and_import_go_on_to_the_same_end() {
     kill_until_done(b, export, steps, || b.path("export").exists() && none("zone/exports"));
     assert!(none("zone/exports"));
     let at = two.at("new");
-    let import = || two.command(&["user", "import", "export", "--grant", "--at", &at]);
+    let import = || two.command(&["user", "import", "export", "--grant", "--as-stored", "--at", &at]);
     // It is begun, it counts, and something lies beside its place.
     let steps: [Step; 3] = [
         ("zone-b/imports", |_| true),

@@ -24,19 +24,26 @@ impl Limits {
         &self.0
     }
 
+    /// How much was left off on purpose. An entry counts once for each kind.
+    pub fn withheld(&self) -> u64 {
+        self.0.iter().filter(|l| l.lack.is_withheld()).map(|l| l.files + l.dirs).sum()
+    }
+
     /// Things that were told of, and what is a limit only: a thing counts once for each kind.
     pub(super) fn note(&mut self, path: &[u8], is_dir: bool, lacks: &[Warning]) {
         let natural = |(i, w): (usize, &Warning)| {
             let again = lacks.iter().take(i).any(|before| before.is_natural() && before.lack == w.lack);
             (w.is_natural() && !again).then_some(w.lack)
         };
-        for lack in lacks.iter().enumerate().filter_map(natural) {
-            let (files, dirs) = if is_dir { (0, 1) } else { (1, 0) };
-            self.merge(&Limit { lack, files, dirs, paths: vec![path.to_vec()] });
-        }
+        lacks.iter().enumerate().filter_map(natural).for_each(|lack| self.count(lack, path, is_dir));
     }
 
-    pub(super) fn add(&mut self, other: &Self) {
+    pub(super) fn count(&mut self, lack: Lack, path: &[u8], is_dir: bool) {
+        let (files, dirs) = if is_dir { (0, 1) } else { (1, 0) };
+        self.merge(&Limit { lack, files, dirs, paths: vec![path.to_vec()] });
+    }
+
+    pub fn add(&mut self, other: &Self) {
         other.0.iter().for_each(|limit| self.merge(limit));
     }
 

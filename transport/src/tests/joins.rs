@@ -51,7 +51,7 @@ fn joiner(n: u8) -> Arc<SigningKey> {
 }
 
 async fn status(invite: &Invite, n: u8) -> Status {
-    match within(join(invite, id(n), joiner(n))).await.unwrap_err() {
+    match within(join(invite, id(n), joiner(n), drop)).await.unwrap_err() {
         JoinError::Refused { source, .. } => source.status,
         e => panic!("{e}"),
     }
@@ -62,13 +62,13 @@ async fn an_invite_lets_one_node_in_and_no_second() {
     let (node, invite, desk) = open();
     let text = invite.to_text();
     let invite = Invite::parse(&text).unwrap();
-    let joined = within(join(&invite, id(8), joiner(8))).await.unwrap();
+    let joined = within(join(&invite, id(8), joiner(8), drop)).await.unwrap();
     assert_eq!(joined.payload, [b"welcome ".as_slice(), &[8; 16], &[1]].concat());
     assert_eq!((joined.host.node, joined.addr), (id(1), node.addr()));
     assert_eq!(*desk.used.lock().unwrap(), [(invite.token_hash(), joiner(8).public_key())]);
     assert_eq!(status(&invite, 9).await, Status::InviteUsed);
     // The same node may come back for data that it did not receive.
-    assert_eq!(within(join(&invite, id(8), joiner(8))).await.unwrap().payload, joined.payload);
+    assert_eq!(within(join(&invite, id(8), joiner(8), drop)).await.unwrap().payload, joined.payload);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -89,7 +89,7 @@ async fn wrong_proofs_are_refused_and_too_many_close_the_invite() {
     for _ in 0..limits::JOIN_FAILED_MAX {
         assert_eq!(status(&bent, 8).await, Status::InviteProof);
     }
-    let e = within(join(&good, id(8), joiner(8))).await.unwrap_err();
+    let e = within(join(&good, id(8), joiner(8), drop)).await.unwrap_err();
     assert!(matches!(e, JoinError::Broken { source: Broken::NoJoins, .. }), "{e}");
     assert!(desk.used.lock().unwrap().is_empty());
 }
@@ -105,7 +105,7 @@ async fn expired_and_withdrawn_invites_are_refused() {
     assert_eq!(status(&longer, 8).await, Status::InviteProof);
     node.endpoint.close_invite(&longer.token_hash());
     // No invite is open any more, so the protocol itself is refused.
-    let e = within(join(&invite, id(8), joiner(8))).await.unwrap_err();
+    let e = within(join(&invite, id(8), joiner(8), drop)).await.unwrap_err();
     assert!(matches!(e, JoinError::Broken { source: Broken::NoJoins, .. }), "{e}");
     assert!(desk.used.lock().unwrap().is_empty());
 }
@@ -118,10 +118,10 @@ fn invite_until(node: &Node, expires_unix: u64) -> Invite {
 async fn a_server_of_another_zone_gets_no_proof() {
     let (_node, good, desk) = open();
     let other = Invite { fingerprint: zone_fingerprint(&owner(2).public_key()), ..good.clone() };
-    let e = within(join(&other, id(8), joiner(8))).await.unwrap_err();
+    let e = within(join(&other, id(8), joiner(8), drop)).await.unwrap_err();
     assert!(matches!(e, JoinError::OtherZone { .. }), "{e}");
     let other = Invite { zone: ZoneId([9; 16]), ..good };
-    let e = within(join(&other, id(8), joiner(8))).await.unwrap_err();
+    let e = within(join(&other, id(8), joiner(8), drop)).await.unwrap_err();
     assert!(matches!(e, JoinError::OtherZone { .. }), "{e}");
     assert!(desk.used.lock().unwrap().is_empty());
 }
@@ -153,10 +153,10 @@ async fn a_relay_with_its_own_key_is_refused_by_the_new_node() {
     let (node, good, desk) = open();
     let addr = relay(joiner(66), node.addr()).await;
     let through = Invite { addresses: vec![addr], ..good.clone() };
-    let e = within(join(&through, id(8), joiner(8))).await.unwrap_err();
+    let e = within(join(&through, id(8), joiner(8), drop)).await.unwrap_err();
     assert!(matches!(e, JoinError::OtherKey { .. }), "{e}");
     assert!(desk.used.lock().unwrap().is_empty());
-    assert!(within(join(&good, id(8), joiner(8))).await.is_ok());
+    assert!(within(join(&good, id(8), joiner(8), drop)).await.is_ok());
 }
 
 /// Sends a request to `node` with `key`, as a new node would. `prove` makes its bytes for this session.
@@ -230,7 +230,7 @@ async fn random_bytes_of_joiners_do_not_disturb_the_host() {
         within(connection.closed()).await;
     }
     assert!(desk.used.lock().unwrap().is_empty());
-    assert!(within(join(&good, id(8), joiner(8))).await.is_ok());
+    assert!(within(join(&good, id(8), joiner(8), drop)).await.is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -255,7 +255,7 @@ async fn a_host_without_the_secret_is_refused() {
     });
     let fingerprint = zone_fingerprint(&owner(1).public_key());
     let invite = Invite::new(ZONE, fingerprint, vec![addr], 2000, Role::Full).unwrap();
-    let e = within(join(&invite, id(8), joiner(8))).await.unwrap_err();
+    let e = within(join(&invite, id(8), joiner(8), drop)).await.unwrap_err();
     assert!(matches!(e, JoinError::HostProof { .. }), "{e}");
 }
 

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, Source, State, TaskState};
 use zoneward_sectors::ids::{NodeId, SourceId};
 
-use crate::backup::survey::{Base, Compare, Rules, left_out, located, survey};
+use crate::backup::permitted::to_read;
+use crate::backup::survey::{Base, Compare, Rules, left_out, survey};
 use crate::clock::now_ms;
 use crate::mounts::probe::refuse_silent;
 use crate::node::Node;
@@ -64,13 +65,17 @@ pub fn look(node: &Arc<Node>, id: SourceId) -> Result<Option<Backlog>, ZoneError
     let zone: Zone = node.zone(None)?;
     let state = node.view();
     let Some(source) = state.sources.get(&id) else { return Ok(None) };
-    let live = located(&state, node.id(), source)?;
+    let unknown = || Ok(Some(Backlog { source: id, bytes: None, files: 0, at_ms: now_ms() }));
+    let live = match to_read(&zone, source) {
+        Err(ZoneError::PathNotAllowed { .. }) => return unknown(),
+        live => live?,
+    };
     let left_out = left_out(source)?;
     refuse_silent(&live, &|inside| left_out(inside, true), source.one_file_system, &node.stop)?;
     let opener = zone.opener();
     // No comparison is possible if only the owner can read the catalog and this node has not cached it.
     if !zone.catalogs(&opener).are_open(&state.base_chain(id, CheckpointKind::Incremental)) {
-        return Ok(Some(Backlog { source: id, bytes: None, files: 0, at_ms: now_ms() }));
+        return unknown();
     }
     let entries = zone.catalogs(&opener).entries(&state.base_chain(id, CheckpointKind::Incremental))?;
     let base = Base { entries, gone: Arc::default() };

@@ -30,7 +30,7 @@ struct Chore {
 }
 
 /// One round, in order. The other nodes come first: the zone's time is unknown until they answer, and a target may be slow.
-const ROUND: [Chore; 14] = [
+const ROUND: [Chore; 15] = [
     each_round("hear the other nodes", |node| infallible(node, Node::hear_others)),
     each_round("measure the machine's load", |node| infallible(node, Node::look_around)),
     each_round("look at the targets", |node| infallible(node, Node::look_at_targets)),
@@ -43,6 +43,7 @@ const ROUND: [Chore; 14] = [
     each_round("keep the zone's secrets", |node| secret_calls::step(node)),
     each_round("keep the owner's key file", keyfile::step),
     each_round("check this node's membership", |node| infallible(node, Node::look_for_removal)),
+    Chore { name: "write the list of allowed sources", is_due: lacks_list, run: begin_list },
     each_round("tidy the spool", |node| node.tidy_spool()),
     Chore {
         name: SWEEP,
@@ -57,6 +58,18 @@ const fn each_round(name: &'static str, run: Run) -> Chore {
 
 fn infallible(node: &Node, run: fn(&Node)) -> Result<(), ZoneError> {
     run(node);
+    Ok(())
+}
+
+fn lacks_list(node: &Node) -> bool {
+    let lacks = node.parts.as_ref().is_some_and(|parts| !parts.consent(&node.cluster.view()).has_list());
+    lacks && node.cluster.metrics().leader.is_some()
+}
+
+/// Gives a home of the first release its list. The state must be current: sources may have come while it was off.
+fn begin_list(node: &Arc<Node>) -> Result<(), ZoneError> {
+    let state = node.cluster.linearizable()?;
+    node.parts.iter().for_each(|parts| parts.consent(&state).begin());
     Ok(())
 }
 

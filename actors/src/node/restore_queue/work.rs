@@ -122,6 +122,7 @@ fn request<'a>(node: &Node, ask: &'a Ask, wanted: Wanted<'a>) -> RestoreRequest<
         wanted,
         overwrite: ask.overwrite,
         delete: false,
+        as_stored: ask.as_stored,
         other_disk: false,
         verify: ask.verify,
         threads: node.threads_now(),

@@ -20,6 +20,7 @@ use zoneward_transport::identity::NodeIdentity;
 use super::{Doubt, Found, RecoverError};
 use crate::clock::now_ms;
 use crate::heads::headchain::HeadPayload;
+use crate::home::consent::Consent;
 use crate::home::{Home, io_at};
 use crate::zone::errors::ZoneError;
 use crate::zone::init::{TargetAccess, clear_unfinished};
@@ -104,6 +105,7 @@ pub fn take_over(
     for command in [add, Command::RecoverQuorum { generation, signature: STANDARD.encode(signature) }] {
         store.propose(now_ms(), node, command).map_err(ZoneError::from)?;
     }
+    Consent { home: dir, state: store.state(), me: node }.adopt().map_err(ZoneError::from)?;
     drop(store);
     let note = Pending { format: 1, checkpoint: newest, begun_ms: now_ms(), doubt };
     let note = serde_json::to_vec(&note).map_err(|e| RecoverError::State(e.to_string()))?;

@@ -17,7 +17,7 @@ use zoneward_sectors::ids::{CheckpointId, SourceId};
 use crate::backup::survey::link::{Led, follow};
 use crate::log::chain;
 use crate::restore::tree::{Region, region};
-use crate::restore::{Held, sources_of};
+use crate::restore::{Held, origin, sources_of};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::Opener;
@@ -112,6 +112,16 @@ impl<'a> Places<'a> {
 
     pub fn of(&self, source: SourceId) -> Option<&Lying> {
         self.all.iter().find(|l| l.held.source == source)
+    }
+
+    /// Whether another device has stored a source, or one that lies in or around it.
+    pub fn is_foreign(&self, source: SourceId) -> Result<bool, ZoneError> {
+        let meets = |l: &&Lying| {
+            let near = |own: &Lying| l.place().starts_with(own.place()) || own.place().starts_with(l.place());
+            !l.held.layers.is_empty() && self.of(source).is_some_and(near)
+        };
+        let near = self.all.iter().filter(meets).map(|l| l.held.source);
+        Ok(!origin::foreign(self.zone, near.chain([source]))?.is_empty())
     }
 
     /// The checkpoint's content at and below a source's place, whichever source read it last. Paths are relative to the

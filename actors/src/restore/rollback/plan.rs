@@ -11,6 +11,7 @@ use zoneward_consensus::model::{Source, State, Task};
 use zoneward_sectors::attrs::{meta_of, read_xattrs};
 use zoneward_sectors::entry::{Entry, Kind};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
+use zoneward_sectors::restore::WithoutRights;
 use zoneward_sectors::shown::show_path;
 use zoneward_sectors::walk::{Found, Walk, WalkError, WalkOptions, Why};
 use zoneward_targets::Url;
@@ -224,9 +225,12 @@ fn look(
     if !closed(zone, &c.held.layers).is_empty() {
         return Ok(Err("it is write-only, and only the owner's key reads it: add --with-owner-key".into()));
     }
-    let Some(root) = root_of(c)? else {
+    let Some(mut root) = root_of(c)? else {
         return Ok(Err("the checkpoint holds nothing of it".into()));
     };
+    if c.places.is_foreign(c.source.id)? && !WithoutRights::default().pass(b"", &mut root) {
+        return Ok(Err("it is a device file that another node stored".into()));
+    }
     let swap = match swap_of(zone, seq, c, &root, inner) {
         Ok(swap) => swap,
         Err(why) => return Ok(Err(why)),

@@ -6,7 +6,7 @@ use rustix::fs::{Mode, open, openat};
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::Entry;
 use zoneward_sectors::place::Place;
-use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport, Settings, restore};
+use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport, Settings, WithoutRights, restore};
 
 use super::journal::{Journal, Swap};
 use super::places::Places;
@@ -65,7 +65,11 @@ fn one(
     let entries = entries
         .filter(|e: &Result<Entry, CatalogError>| swap.only.is_some() || !e.as_ref().is_ok_and(|e| e.path.is_empty()));
     let top: &[u8] = swap.only.as_ref().map_or(b"", |n| &n.0);
+    let (mut filter, is_foreign) = (WithoutRights::default(), places.is_foreign(held.source)?);
+    let mut passes = |entry: &mut Entry| !is_foreign || filter.pass(&held.path, entry);
+    let entries = entries.filter_map(|e| e.map(|mut e| passes(&mut e).then_some(e)).transpose());
     let mut report = restore(entries, top, &Place::at(new), &opener, &settings, progress).map_err(of_restore)?;
+    report.limits.add(&filter.taken);
     report.bad_copies = opener.take_told();
     Ok(report)
 }

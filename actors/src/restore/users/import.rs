@@ -18,7 +18,7 @@ use zoneward_sectors::ids::TargetId;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::place::Place as Beneath;
-use zoneward_sectors::restore::{Progress, RestoreReport, Settings, restore};
+use zoneward_sectors::restore::{Progress, RestoreReport, Settings, WithoutRights, restore};
 use zoneward_targets::Url;
 
 use super::plan::{Coming, Plan};
@@ -91,11 +91,12 @@ pub fn begin(
     Ok(plan)
 }
 
-/// Goes on with an import to its end.
+/// Goes on with an import to its end. Files keep their owners and special rights only if it is `as_stored`.
 pub fn go_on(
     zone: &mut Zone,
     dir: &Path,
     plan: &mut Plan,
+    as_stored: bool,
     threads: usize,
     progress: &Progress,
 ) -> Result<RestoreReport, UserError> {
@@ -108,7 +109,7 @@ pub fn go_on(
             let Some(coming) = plan.sources.get(i).filter(|s| !s.whole).cloned() else { continue };
             let held = held.iter().find(|h| h.source == coming.held);
             let held = held.ok_or(UserError::NotAnExport("it no longer holds one of the sources"))?;
-            let report = beside(&from, plan, &coming, held, threads, progress)?;
+            let report = beside(&from, plan, &coming, held, as_stored, threads, progress)?;
             total.add(&report);
             if report.failed_count > 0 {
                 return Err(UserError::Incomplete(Box::new(total)));
@@ -193,6 +194,7 @@ fn beside(
     plan: &Plan,
     coming: &Coming,
     held: &Held,
+    as_stored: bool,
     threads: usize,
     progress: &Progress,
 ) -> Result<RestoreReport, UserError> {
@@ -204,10 +206,16 @@ fn beside(
     let settings = Settings { threads, verify: true, fresh, fingerprint_key: *from.keys().fingerprint_key() };
     let opener = from.opener();
     let entries = from.catalogs(&opener).entries(&held.layers).map_err(ZoneError::from)?;
+    let dir = parent(&staged)?;
+    let around = rustix::fs::stat(dir).map_err(|e| at("cannot look at", dir)(e.into()))?;
+    let mut filter = WithoutRights::owned_by(around.st_uid, around.st_gid);
+    let entries =
+        entries.filter_map(|e| e.map(|mut e| (as_stored || filter.pass(&name, &mut e)).then_some(e)).transpose());
     let mut report = restore(entries, &name, &place, &opener, &settings, progress).map_err(|e| match e {
         zoneward_sectors::restore::RestoreError::Catalog(e) => ZoneError::Catalogs(e.into()),
         e => ZoneError::from(e),
     })?;
+    report.limits.add(&filter.taken);
     report.bad_copies = opener.take_told();
     if report.failed_count == 0 {
         place.sync().map_err(zoneward_sectors::restore::RestoreError::from).map_err(ZoneError::from)?;

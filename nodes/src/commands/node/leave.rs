@@ -287,12 +287,13 @@ fn move_sources(zone: &mut Zone, out: Out, old: NodeId, new: NodeId) -> Result<(
             ));
             continue;
         }
-        let (before, mut source) = (&source.nodes, source.clone());
+        let (before, mut source) = (source, source.clone());
         source.nodes.retain(|n| *n != old && *n != new && zone.state().device_name(*n).is_some());
         source.nodes.push(new);
         source.nodes.sort();
         out.say(format!("{} is read by {label} from now on", show_path(&source.path)));
-        let step = restore_step(zone.state(), &source, before);
+        crate::commands::source::tell_readers(zone, out, &source, Some(before));
+        let step = restore_step(zone.state(), &source, &before.nodes);
         zone.propose(Command::PutSource { source })?;
         if let Some(step) = step {
             out.say(step);

@@ -57,6 +57,27 @@ fn words(lack: Lack, is_root: bool) -> (&'static str, [&'static str; 2]) {
                 "lack attributes: this disk does not support them, or only root can set them",
             ],
         ),
+        Lack::Rights => (
+            "special_rights",
+            [
+                "comes from elsewhere, and lost its set-uid bits or privileged attributes: --as-stored keeps them",
+                "come from elsewhere, and lost their set-uid bits or privileged attributes: --as-stored keeps them",
+            ],
+        ),
+        Lack::Device => (
+            "device",
+            [
+                "is a device file from elsewhere, and was left out: --as-stored brings it",
+                "are device files from elsewhere, and were left out: --as-stored brings them",
+            ],
+        ),
+        Lack::StoredOwner => (
+            "stored_owner",
+            [
+                "has the owner of the folder that it was imported into: --as-stored keeps the stored one",
+                "have the owner of the folder that they were imported into: --as-stored keeps the stored ones",
+            ],
+        ),
         Lack::Link => (
             "hard_link",
             [

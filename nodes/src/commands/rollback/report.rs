@@ -152,6 +152,9 @@ fn warn_told(out: Out, journal: &Journal, done: &Done) {
     let r = &done.restored;
     out.warn_some(r.flaws.iter().map(|(p, why)| format!("{}: {why}", show_path(p))), r.flaws_count);
     limits::tell_by(out, r, &show_path);
+    if r.limits.withheld() > 0 {
+        out.warn(format!("if you trust those files: zoneward restore {} PATH --in-place --as-stored", journal.seq));
+    }
     out.warn_some(r.bad_copies.iter().map(|why| format!("not read: {why}")), r.bad_copies.len() as u64);
     out.warn_some(done.told.iter().cloned(), done.told.len() as u64);
     if has_late(journal) {

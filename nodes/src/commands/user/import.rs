@@ -60,7 +60,7 @@ pub fn import(g: &Global, out: Out, a: &UserImportArgs) -> Result<i32, Failure> 
         },
     };
     let started = Instant::now();
-    let report = match with_progress(g, &mut zone, &dir, &mut plan) {
+    let report = match with_progress(g, &mut zone, &dir, &mut plan, a.as_stored) {
         // A refusal changes nothing, so nothing is left to go on with.
         Err(e) if fresh && e.is(table::IMPORT_NO_ROOM) => {
             give_up(&dir, &plan).map_err(failed)?;
@@ -223,7 +223,13 @@ fn show(out: Out, plan: &Plan, said: &Said) {
     said.clashes.iter().for_each(|n| out.say(format!("in the way: {}", one_line(n))));
 }
 
-fn with_progress(g: &Global, zone: &mut Zone, dir: &Path, plan: &mut Plan) -> Result<RestoreReport, Failure> {
+fn with_progress(
+    g: &Global,
+    zone: &mut Zone,
+    dir: &Path,
+    plan: &mut Plan,
+    whole: bool,
+) -> Result<RestoreReport, Failure> {
     let progress = Arc::new(Progress { stop: crate::interrupt::stop(), ..Progress::default() });
     let meter = Arc::new(Meter::default());
     meter.bytes.store(true, Ordering::Relaxed);
@@ -235,7 +241,7 @@ fn with_progress(g: &Global, zone: &mut Zone, dir: &Path, plan: &mut Plan) -> Re
             m.file(&progress.current.ask());
         })
     };
-    let done = go_on(zone, dir, plan, threads(), &progress);
+    let done = go_on(zone, dir, plan, whole, threads(), &progress);
     drop(shown);
     done.map_err(failed)
 }
@@ -259,6 +265,7 @@ fn tell(out: Out, plan: &Plan, r: &RestoreReport, seconds: f64) -> i32 {
             "id": s.source.id, "was": show_path(&s.was), "path": shown(&s.place()),
         })).collect::<Vec<_>>(),
         "files": r.files, "dirs": r.dirs, "others": r.others, "bytes": r.bytes, "warnings": r.warnings_count, "seconds": seconds,
+        "withheld": r.limits.withheld(),
     }));
     out.say(format!(
         "{} is here with {}: {}, {} in {}",

@@ -40,6 +40,12 @@ impl Zone {
         zone
     }
 
+    /// From now on each node counts as a device of its own, which allows only what is typed on it.
+    pub fn apart(self) -> Self {
+        std::fs::write(self.path("apart"), "").unwrap();
+        self
+    }
+
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
@@ -54,6 +60,9 @@ impl Zone {
         let own = self.path(&format!("own{i}"));
         std::fs::create_dir_all(&own).unwrap();
         c.current_dir(own);
+        // Nodes that share this folder count as one user's on one machine.
+        let user = if self.path("apart").exists() { format!("user{i}") } else { "user".into() };
+        c.env("XDG_STATE_HOME", self.path(&user));
         c.arg("--home").arg(self.home(i)).args(args).env("ZONEWARD_PASSPHRASE", "pass phrase").stdin(Stdio::null());
         c
     }

@@ -23,6 +23,19 @@ pub enum Lack {
     Foreign,
     /// It is a thing of its own, and was a further name of another one.
     Link,
+    /// It came from elsewhere, and lost its set-uid bits and privileged attributes.
+    Rights,
+    /// It is a device from elsewhere, and was left out.
+    Device,
+    /// It was imported, and has the owner of the folder around it.
+    StoredOwner,
+}
+
+impl Lack {
+    /// Whether the restore left it off on purpose.
+    pub fn is_withheld(self) -> bool {
+        matches!(self, Self::Rights | Self::Device | Self::StoredOwner)
+    }
 }
 
 /// A property that could not be set, and the reason.

@@ -1,0 +1,26 @@
+//! Tells the sources that this device stored itself from all others. Only the first kind keeps its special rights.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
+
+use zoneward_sectors::ids::SourceId;
+
+use crate::backup::permitted::is_listed;
+use crate::zone::Zone;
+use crate::zone::errors::ZoneError;
+
+/// The sources that are not allowed here, or that another device of the zone has read.
+pub(crate) fn foreign(zone: &Zone, among: impl Iterator<Item = SourceId>) -> Result<BTreeSet<SourceId>, ZoneError> {
+    let (state, me, allowed) = (zone.state(), zone.node(), zone.consent().paths()?);
+    let is_own = |id: &SourceId| {
+        let Some(source) = state.source_ever(*id) else { return false };
+        // A device that has left the zone counts as this one's predecessor.
+        let by_others = source.grounds.keys().any(|node| *node != me && state.nodes.contains_key(node));
+        let place = state.place_on(me, &source.path).map(|p| PathBuf::from(OsString::from_vec(p)));
+        let is_mine = source.is_on(me) || source.grounds.contains_key(&me);
+        is_mine && !by_others && place.is_some_and(|place| is_listed(&allowed, &place))
+    };
+    Ok(among.filter(|id| !is_own(id)).collect())
+}

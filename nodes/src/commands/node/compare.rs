@@ -1,0 +1,93 @@
+//! Asks the inviting person whether the device that has come shows the same words.
+
+use std::io::IsTerminal;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::termios::{QueueSelector, tcflush, tcgetpgrp};
+use zoneward_sectors::ids::NodeId;
+
+use crate::errors::{Failure, table};
+use crate::output::{Out, one_line, show};
+use crate::words::local;
+
+/// The device that has come with an invite.
+struct Visitor {
+    node: NodeId,
+    from: String,
+    words: Option<String>,
+    is_confirmed: bool,
+}
+
+/// The question of one invite.
+pub(super) struct Comparison {
+    out: Out,
+    asks: bool,
+    visitor: Option<Visitor>,
+}
+
+impl Comparison {
+    /// Asks only if a person watches. A script may have a terminal too, but it takes the code from the output.
+    pub fn new(out: Out, yes: bool) -> Self {
+        let is_behind = tcgetpgrp(std::io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp());
+        let is_watched = std::io::stdin().is_terminal() && std::io::stdout().is_terminal() && !is_behind;
+        Self { out, asks: is_watched && !yes && !out.json && !out.quiet, visitor: None }
+    }
+
+    /// Whether this device may be signed now. It never waits, and "no" is an error.
+    pub fn is_confirmed(&mut self, node: NodeId, from: &str, words: Option<&str>) -> Result<bool, Failure> {
+        if self.visitor.as_ref().is_none_or(|v| v.node != node) {
+            self.withdraw();
+            // A daemon of the first release knows no words, and does not wait for a person.
+            let is_confirmed = !self.asks || words.is_none();
+            if let Some(words) = words {
+                self.out.say(format!("a device at {} shows: {}", one_line(from), one_line(words)));
+            }
+            if !is_confirmed {
+                // Earlier input was not meant as the answer.
+                let _ = tcflush(std::io::stdin(), QueueSelector::IFlush);
+                show(&format!("{} ", local("Does your new device show the same words? [y/N]")));
+            }
+            self.visitor = Some(Visitor { node, from: from.into(), words: words.map(str::to_owned), is_confirmed });
+        }
+        let Some(visitor) = &mut self.visitor else { return Ok(false) };
+        if !visitor.is_confirmed
+            && let Some(answer) = typed_line()
+        {
+            if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes" | "是") {
+                return Err(Failure::new(table::NOBODY_JOINED, "the device was not let in, and the invite has ended")
+                    .help(
+                        "if it was not yours, somebody else has seen the code. zoneward node invite makes a new one",
+                    ));
+            }
+            visitor.is_confirmed = true;
+        }
+        Ok(visitor.is_confirmed)
+    }
+
+    /// Ends an open question, because its device no longer waits.
+    pub fn withdraw(&mut self) {
+        if self.visitor.take_if(|v| !v.is_confirmed).is_some() {
+            show("\n");
+            self.out.say("that device has left; the code is still valid");
+        }
+    }
+
+    pub fn words(&self) -> Option<&str> {
+        self.visitor.as_ref()?.words.as_deref()
+    }
+
+    pub fn from(&self) -> Option<&str> {
+        self.visitor.as_ref().map(|v| v.from.as_str())
+    }
+}
+
+/// A line from the terminal, if one is complete. The end of input counts as an empty line.
+fn typed_line() -> Option<String> {
+    let stdin = std::io::stdin();
+    let ready = poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&Timespec::default()));
+    ready.is_ok_and(|n| n > 0).then(|| {
+        let mut line = [0; 256];
+        let len = rustix::io::read(&stdin, &mut line).unwrap_or(0);
+        String::from_utf8_lossy(&line[..len]).into_owned()
+    })
+}

@@ -1,0 +1,105 @@
+//! Takes special rights from entries that come from elsewhere. Whoever is root on one machine can store a set-uid
+//! program of root, or a device that opens a disk.
+
+use std::collections::BTreeSet;
+
+use super::Limits;
+use crate::entry::{Entry, Kind};
+use crate::place::Lack;
+
+/// The set-uid and set-gid bits. On a folder they give nobody a right.
+const SET_ID: u32 = 0o6000;
+
+/// A filter over the entries of one catalog, in its order.
+#[derive(Debug, Default)]
+pub struct WithoutRights {
+    /// The user and group that get all entries, if the stored ones mean nothing here.
+    owner: Option<(u32, u32)>,
+    /// Devices that were left out and have further names.
+    devices: BTreeSet<Vec<u8>>,
+    /// What was taken.
+    pub taken: Limits,
+}
+
+impl WithoutRights {
+    /// Also gives every entry to this user and group.
+    pub fn owned_by(uid: u32, gid: u32) -> Self {
+        Self { owner: Some((uid, gid)), ..Self::default() }
+    }
+
+    /// Takes an entry's special rights. Answers `false` if it is to be left out. Reports name it below `top`.
+    pub fn pass(&mut self, top: &[u8], entry: &mut Entry) -> bool {
+        let (is_dir, meta) = (entry.meta.kind == Kind::Dir, &mut entry.meta);
+        let mut note = |lack| self.taken.count(lack, &super::join(top, &entry.path), is_dir);
+        let is_device = matches!(meta.kind, Kind::CharDevice | Kind::BlockDevice);
+        if is_device || (meta.kind == Kind::HardLink && self.devices.contains(&entry.link)) {
+            note(Lack::Device);
+            if is_device && meta.nlink > 1 {
+                self.devices.insert(entry.path.clone());
+            }
+            return false;
+        }
+        let before = (meta.mode, entry.xattrs.len());
+        meta.mode &= if is_dir { !0 } else { !SET_ID };
+        entry.xattrs.retain(|(name, _)| !name.starts_with(b"security.") && !name.starts_with(b"trusted."));
+        if before != (meta.mode, entry.xattrs.len()) {
+            note(Lack::Rights);
+        }
+        if let Some(owner) = self.owner.filter(|owner| *owner != (meta.uid, meta.gid)) {
+            (meta.uid, meta.gid) = owner;
+            note(Lack::StoredOwner);
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::entry::{Meta, Stamp};
+
+    fn entry(path: &str, kind: Kind, link: &str) -> Entry {
+        let time = Stamp::default();
+        let meta = Meta {
+            kind,
+            mode: 0o7755,
+            uid: 7,
+            gid: 8,
+            mtime: time,
+            ctime: time,
+            ino: 1,
+            nlink: 2,
+            size: 0,
+            rdev: (0, 0),
+        };
+        let names = ["security.capability", "system.posix_acl_access", "trusted.x", "user.x"];
+        let xattrs = names.map(|name| (name.into(), vec![1])).to_vec();
+        Entry { path: path.into(), meta, xattrs, link: link.into(), extents: Vec::new(), unsteady: false }
+    }
+
+    #[test]
+    fn only_ordinary_files_folders_and_links_pass() {
+        for (mut filter, owner) in [(WithoutRights::default(), (7, 8)), (WithoutRights::owned_by(1, 2), (1, 2))] {
+            let mut all = vec![
+                entry("", Kind::Dir, ""),
+                entry("block", Kind::BlockDevice, ""),
+                entry("block2", Kind::HardLink, "block"),
+                entry("char", Kind::CharDevice, ""),
+                entry("tool", Kind::File, ""),
+                entry("tool2", Kind::HardLink, "tool"),
+            ];
+            all.retain_mut(|e| filter.pass(b"top", e));
+            let left: Vec<_> = all.iter().map(|e| (&e.path[..], e.meta.mode)).collect();
+            assert_eq!(left, [(&b""[..], 0o7755), (b"tool", 0o1755), (b"tool2", 0o1755)]);
+            for e in &all {
+                let names: Vec<_> = e.xattrs.iter().map(|x| &x.0[..]).collect();
+                assert_eq!(names, [&b"system.posix_acl_access"[..], b"user.x"]);
+                assert_eq!((e.meta.uid, e.meta.gid), owner);
+            }
+            let of = |lack| filter.taken.all().iter().find(|l| l.lack == lack);
+            assert_eq!(of(Lack::Rights).map(|l| (l.files, l.dirs)), Some((2, 1)));
+            assert_eq!(of(Lack::Device).map(|l| (l.files, &l.paths[0][..])), Some((3, &b"top/block"[..])));
+            assert_eq!(of(Lack::StoredOwner).is_some(), owner == (1, 2));
+        }
+    }
+}
