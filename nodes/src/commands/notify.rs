@@ -26,7 +26,7 @@ use crate::notices;
 use crate::output::{Out, one_line};
 use crate::troubles::{Kind, Subject, Trouble, device_name};
 use crate::units::{local_time, utc_time};
-use crate::words::Lang;
+use crate::words::{Lang, local};
 
 const NAME_LEN_MAX: usize = 40;
 
@@ -92,6 +92,10 @@ struct Run<'a> {
     out: Out,
     zone: &'a Zone,
     shelf: Shelf,
+}
+
+fn was_sent(answer: &str) -> String {
+    if answer.is_empty() { "a test was sent".into() } else { format!("a test was sent, and the answer is: {answer}") }
 }
 
 fn named(book: &Book, name: &str) -> Result<Vec<(String, Channel)>, Failure> {
@@ -198,10 +202,11 @@ impl Run<'_> {
             false => format!("channel {name} is added, and leads to {to}"),
         });
         if let Some(answer) = answer {
-            out.say(format!("a test was sent: {answer}").trim_end_matches([':', ' ']));
+            out.say(was_sent(&answer));
         }
         if let Some(key) = new_key {
-            out.answer(format!("the key of its signatures, shown only once: {key}"));
+            let line = format!("the key of its signatures, shown only once: {key}");
+            out.answer(local(&line));
         }
         self.spread()?;
         if !self.shelf.read()?.live().any(|(_, c)| matches!(c.way, Way::Ping(_))) {
@@ -246,7 +251,7 @@ impl Run<'_> {
             if matches!(channel.way, Way::Command { .. }) {
                 to = format!("{}:{to}", device_name(self.zone.state(), channel.device));
             }
-            self.out.answer(one_line(&format!("{name:<12}  {kind:<7}  {}  {to}  {how}", channel.language)));
+            self.out.answer(one_line(&format!("{name:<12}  {kind:<7}  {}  {to}  {}", channel.language, local(&how))));
         }
         Ok(exit::OK)
     }
@@ -284,10 +289,8 @@ impl Run<'_> {
                 // The test has told a ping's monitor that all is well, so the next round tells it the truth.
                 book.posts.put(id, Post { well: None, ..book.post(id) }, now_ms());
             })?;
-            self.out.answer(match &sent {
-                Ok(answer) => format!("{name:<12}  sent  {answer}"),
-                Err(why) => format!("{name:<12}  FAILED  {why}"),
-            });
+            let line = sent.as_deref().map_or_else(|why| format!("the test FAILED: {why}"), was_sent);
+            self.out.answer(format!("{name:<12}  {}", local(&line)));
             failed |= sent.is_err();
             results.push(json!({"name": name, "arrived": sent.is_ok(), "answer": sent.unwrap_or_else(|why| why)}));
         }

@@ -157,6 +157,11 @@ const MISTAKES: &[&str] = &[
     "user lock nobody",
     "user add x!",
     "token revoke nothing",
+    "notify remove nothing",
+    "notify test",
+    "notify add mail nobody --server 127.0.0.1",
+    "notify add ping nowhere",
+    "notify add command nothing",
     "up --listen nowhere",
     "--passphrase-file wrong key rotate",
 ];
