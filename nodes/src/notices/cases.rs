@@ -18,8 +18,9 @@ pub const NO_MAJORITY: &str = "no-majority";
 const GATHER_MS: u64 = 10 * MINUTE_MS;
 /// A trouble is resolved once it has stayed away for so long.
 const WELL_MS: u64 = HOUR_MS;
-/// Cases that are followed at once. The list has the worst first.
-const OPEN_MAX: usize = 200;
+/// Cases that are followed at once; the list has the worst first. The book remembers more closed ones than this, so all
+/// can end together and none is forgotten before the other devices know.
+const OPEN_MAX: usize = 100;
 
 /// The zone as one device sees it in one round.
 pub struct View<'a> {
