@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Args)]
 pub struct JoinArgs {
-    /// Code from `node invite`: zw1-… Keep it secret until it is used [default: read from standard input]
+    /// Code from `node invite`: zw1-… Keep it secret until it is used [default: asked for, or read from standard input]
     pub code: Option<String>,
     /// File with the code, or with all that `node invite` printed. Use this if other users of this device could see
     /// your command line

@@ -1,7 +1,7 @@
 //! `up`, `join`: running a node.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{BufRead, IsTerminal, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +14,7 @@ use zoneward_actors::node::join::{JoinFailed, join as join_zone};
 use zoneward_actors::node::wipe;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::store::Store;
-use zoneward_transport::{Broken, Invite, JoinError};
+use zoneward_transport::{Broken, Invite, InviteError, JoinError};
 
 use super::{home, serving, threads};
 use crate::api;
@@ -25,7 +25,8 @@ use crate::daemon::{Daemon, Settings, day, notify};
 use crate::errors::{Failure, table};
 use crate::full;
 use crate::notices::Teller;
-use crate::output::Out;
+use crate::output::{Out, show};
+use crate::words::local;
 
 /// How long a start waits for a command, or a node that ended, to let go of the home.
 const LET_GO: Duration = Duration::from_secs(20);
@@ -269,6 +270,22 @@ fn code_text(from: impl Read) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
+/// Asks on a terminal until a line holds a code. Without a terminal, it reads all of standard input.
+fn typed_code() -> std::io::Result<String> {
+    if !std::io::stdin().is_terminal() {
+        return code_text(std::io::stdin());
+    }
+    loop {
+        show(&format!("{}: ", local("invite code")));
+        let mut line = Vec::new();
+        std::io::stdin().lock().take(CODE_TEXT_MAX).read_until(b'\n', &mut line)?;
+        let line = String::from_utf8_lossy(&line).into_owned();
+        if line.is_empty() || !matches!(Invite::find(&line), Err(InviteError::Prefix)) {
+            return Ok(line);
+        }
+    }
+}
+
 pub fn join(g: &Global, out: Out, a: &JoinArgs) -> Result<i32, Failure> {
     let code = match (&a.code, &a.code_file) {
         (Some(code), _) => code.clone(),
@@ -277,7 +294,7 @@ pub fn join(g: &Global, out: Out, a: &JoinArgs) -> Result<i32, Failure> {
                 .why(e.to_string())
                 .help(NO_INVITE)
         })?,
-        (None, None) => code_text(std::io::stdin()).map_err(|e| {
+        (None, None) => typed_code().map_err(|e| {
             Failure::new(table::BAD_INVITE, "the code cannot be read").why(e.to_string()).help(NO_INVITE)
         })?,
     };
