@@ -1,6 +1,7 @@
-"""Mail servers on loopback: with TLS, with STARTTLS and without either. Usage: mail_server.py FOLDER
+"""Mail servers on loopback: with TLS, with STARTTLS and without either. Usage: mail_server.py FOLDER [ADDRESS]
 
-The folder holds cert.pem and key.pem. Each mail is appended to its file `mails`, as a line of JSON.
+The folder holds cert.pem and key.pem. Each mail is appended to its file `mails`, as a line of JSON. With an
+address they listen there, and STARTTLS has its usual port.
 """
 
 import asyncio
@@ -16,6 +17,7 @@ from typing import Any
 from aiosmtpd.smtp import SMTP, AuthResult, Envelope, LoginPassword, Session
 
 FOLDER = Path(sys.argv[1])
+ADDRESS = sys.argv[2] if len(sys.argv) > 2 else None
 
 
 class Inbox:
@@ -46,7 +48,8 @@ async def main() -> None:
             # The server without TLS offers a login too, which a client must not use.
             return SMTP(Inbox(), hostname="mail", tls_context=inner, authenticator=check, auth_require_tls=bool(inner))
 
-        server = await asyncio.get_running_loop().create_server(smtp, "127.0.0.1", 0, ssl=outer)
+        port = 587 if ADDRESS and inner else 0
+        server = await asyncio.get_running_loop().create_server(smtp, ADDRESS or "127.0.0.1", port, ssl=outer)
         return int(server.sockets[0].getsockname()[1])
 
     ports = {"implicit": await listen(tls, None), "starttls": await listen(None, tls), "none": await listen(None, None)}
