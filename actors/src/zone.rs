@@ -278,6 +278,11 @@ impl Zone {
     /// Changes the zone, durably. A refusal is an error that says why.
     pub fn propose(&mut self, command: Command) -> Result<(), ZoneError> {
         self.consent().note(&command)?;
+        self.propose_without_consent(command)
+    }
+
+    /// Like [`Self::propose`], for a source that this device will never read.
+    pub(crate) fn propose_without_consent(&mut self, command: Command) -> Result<(), ZoneError> {
         let command = match self.epoch {
             Some(epoch) => Command::Under { epoch, command: Box::new(command) },
             None => command,

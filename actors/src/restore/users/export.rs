@@ -253,7 +253,7 @@ fn make(
     for source in sources {
         // A source that is no longer backed up may date from a time when the user had more rights.
         let source = wish.user.rights.lowered(source);
-        work.propose(Command::PutSource { source })?;
+        work.propose_without_consent(Command::PutSource { source })?;
     }
     for (name, schedule) in schedules_of(zone, held) {
         work.propose(Command::PutSchedule { name: name.clone(), schedule: schedule.clone() })?;
