@@ -7,7 +7,7 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | `sync`, `paths`, `clock`, `log` | small helpers |
+//! | `sync`, `at_once`, `paths`, `clock`, `log` | small helpers |
 //! | `mounts` | this machine's file systems, and whether they answer |
 //! | `places` | where targets and sources lie: disk, device, site |
 //! | `home` | the folder of one node |
@@ -24,6 +24,7 @@
 //! Start at [`zone::Zone`], then [`work`] and [`work::checkpoint::backup`].
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
+mod at_once;
 pub mod backup;
 pub mod clock;
 pub mod copies;

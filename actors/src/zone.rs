@@ -294,8 +294,8 @@ impl Zone {
 /// Opens the targets of a state.
 fn open_targets(state: &State, keys: &ZoneKeys) -> Result<(Targets, Vec<Unreachable>), ZoneError> {
     let (mut targets, mut unreachable) = (Targets::new(), Vec::new());
-    for t in state.targets.values() {
-        match open_target(t, keys) {
+    for (t, opened) in crate::at_once::each(state.targets.values(), |t| (t, open_target(t, keys))) {
+        match opened {
             Ok(target) => {
                 targets.insert(t.id, target);
             }

@@ -37,7 +37,8 @@ pub use read_ahead::{Announced, ReadAhead};
 pub use s3::S3Target;
 pub use sftp::SftpTarget;
 pub use target::{
-    Access, Capabilities, Guarded, Incoming, Listing, ObjectName, Offer, Protection, RangeStream, SectorReader, Target,
+    Access, Capabilities, Guarded, Incoming, Listing, NewCopy, ObjectName, Offer, Protection, RangeStream,
+    SectorReader, Target,
 };
 pub use url::{S3Url, Server, ServerUrl, SftpUrl, Url, UrlError, WebDavUrl};
 pub use webdav::WebDavTarget;

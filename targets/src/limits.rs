@@ -38,8 +38,10 @@ pub const LOCK_TRIES: usize = 16;
 /// Bytes of one piece of a sector on its way over the network, and of one part file: a sector of the largest class has
 /// fewer than the 10,000 parts that S3 allows.
 pub const PART_LEN: u64 = 8 << 20;
-/// Parts of one sector on their way at once: they, and [`PARTS_OPEN_MAX`], are all that a writer holds in memory.
+/// Parts of one sector on their way at once, on any line and on a quick one. They, and [`PARTS_OPEN_MAX`], are all that a
+/// writer holds in memory.
 pub const PARTS_IN_FLIGHT: usize = 4;
+pub const QUICK_PARTS_IN_FLIGHT: usize = 6;
 /// Parts of one sector that may be partly filled at once: writers go nearly in order.
 pub const PARTS_OPEN_MAX: usize = 4;
 /// Bytes that OpenSSH lets one session have in flight in each direction.

@@ -6,7 +6,9 @@ use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 
 use crate::errors::TargetError;
 use crate::protocol::Challenge;
-use crate::target::{Capabilities, Guarded, Incoming, Listing, ObjectName, Offer, Protection, SectorReader, Target};
+use crate::target::{
+    Capabilities, Guarded, Incoming, Listing, NewCopy, ObjectName, Offer, Protection, SectorReader, Target,
+};
 
 /// Any target, or what it handed out, with the URL that is added to its errors.
 struct Named<T: ?Sized> {
@@ -66,6 +68,10 @@ impl Target for Named<dyn Target> {
         epoch: Option<u64>,
     ) -> Result<Box<dyn Incoming>, TargetError> {
         Ok(self.with(self.say(self.inner.open_urgent(alias, copy, epoch))?))
+    }
+
+    fn open_new(&self, alias: ZoneAlias, copy: CopyId, new: NewCopy) -> Result<Box<dyn Incoming>, TargetError> {
+        Ok(self.with(self.say(self.inner.open_new(alias, copy, new))?))
     }
 
     fn discard_incoming(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {

@@ -4,6 +4,7 @@
 //! carried out on a small runtime of this crate's own.
 
 mod buffers;
+mod cadence;
 mod held;
 pub(crate) mod parts;
 mod patience;
@@ -26,7 +27,7 @@ pub(crate) use held::Held;
 pub(crate) use patience::{Patience, Pauses};
 pub(crate) use turn::wait_for_turn;
 pub(crate) use wire::{Ask, HttpAnswer, Wire, WireError, code_of, request_ms};
-pub(crate) use writer::PartWriter;
+pub(crate) use writer::{PartWriter, Start};
 
 use crate::errors::{Op, TargetError};
 

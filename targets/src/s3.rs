@@ -30,9 +30,10 @@ use crate::marker;
 use crate::marker::Existing;
 use crate::net::parts::{Which, discard};
 use crate::net::place::{self, exact};
-use crate::net::{Held, PartWriter, run};
+use crate::net::{Held, PartWriter, Start, run};
 use crate::target::{
-    Capabilities, Guarded, Incoming, Listing, ObjectName, Protection, SectorReader, Target, in_range, object_fits,
+    Capabilities, Guarded, Incoming, Listing, NewCopy, ObjectName, Protection, SectorReader, Target, in_range,
+    object_fits,
 };
 use crate::url::S3Url;
 
@@ -187,7 +188,13 @@ impl Target for S3Target {
     }
 
     fn open(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn Incoming>, TargetError> {
-        Ok(Box::new(PartWriter::open(self.client.clone(), alias, copy)?))
+        Ok(Box::new(PartWriter::open(self.client.clone(), alias, copy, Start::Resume)?))
+    }
+
+    fn open_new(&self, alias: ZoneAlias, copy: CopyId, new: NewCopy) -> Result<Box<dyn Incoming>, TargetError> {
+        // A short sector is one PUT. It leaves nothing unfinished, and needs no note.
+        let start = if new.probe { Start::Noted } else { Start::Unnoted };
+        Ok(Box::new(PartWriter::open(self.client.clone(), alias, copy, start)?))
     }
 
     fn discard_incoming(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {

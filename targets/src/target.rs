@@ -124,6 +124,17 @@ pub struct Listing {
     pub foreign: u64,
 }
 
+/// How a copy is begun whose id was just drawn.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NewCopy {
+    /// As in [`Target::open_with_epoch`].
+    pub epoch: Option<u64>,
+    /// As in [`Target::open_urgent`].
+    pub urgent: bool,
+    /// A target that takes no writes must fail at once, because the caller can still choose another one.
+    pub probe: bool,
+}
+
 /// A store of backup sectors. Every method may be called from many threads at once.
 pub trait Target: Send + Sync {
     /// The target's id: the same for as long as its content lives.
@@ -171,6 +182,12 @@ pub trait Target: Send + Sync {
         epoch: Option<u64>,
     ) -> Result<Box<dyn Incoming>, TargetError> {
         self.open_with_epoch(alias, copy, epoch)
+    }
+
+    /// Begins a copy that nobody has begun or sealed before, so the target need not ask its store about it. Without a
+    /// probe, [`Target::list_incoming`] may name the copy only once the store holds some of it.
+    fn open_new(&self, alias: ZoneAlias, copy: CopyId, new: NewCopy) -> Result<Box<dyn Incoming>, TargetError> {
+        if new.urgent { self.open_urgent(alias, copy, new.epoch) } else { self.open_with_epoch(alias, copy, new.epoch) }
     }
 
     /// Throws away what was begun and not sealed. Nothing there is fine; a live writer is [`TargetError::Busy`].

@@ -32,8 +32,10 @@ use crate::marker;
 use crate::marker::Existing;
 use crate::net::parts::{Which, discard};
 use crate::net::place::{self, exact};
-use crate::net::{Held, PartWriter, run};
-use crate::target::{Capabilities, Incoming, Listing, ObjectName, SectorReader, Target, in_range, object_fits};
+use crate::net::{Held, PartWriter, Start, run};
+use crate::target::{
+    Capabilities, Incoming, Listing, NewCopy, ObjectName, SectorReader, Target, in_range, object_fits,
+};
 use crate::url::WebDavUrl;
 
 /// A folder of a WebDAV server that keeps sectors.
@@ -123,7 +125,12 @@ impl Target for WebDavTarget {
     }
 
     fn open(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn Incoming>, TargetError> {
-        Ok(Box::new(PartWriter::open(self.client.clone(), alias, copy)?))
+        Ok(Box::new(PartWriter::open(self.client.clone(), alias, copy, Start::Resume)?))
+    }
+
+    fn open_new(&self, alias: ZoneAlias, copy: CopyId, _: NewCopy) -> Result<Box<dyn Incoming>, TargetError> {
+        // Even a short sector has a part and a seal. Only the note keeps others from sweeping the part away between them.
+        Ok(Box::new(PartWriter::open(self.client.clone(), alias, copy, Start::Noted)?))
     }
 
     fn discard_incoming(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {

@@ -10,11 +10,11 @@ use zoneward_consensus::stripes::StripeSet;
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::fsx;
 use zoneward_sectors::header::{Core, Header};
-use zoneward_sectors::ids::{CopyId, SectorId, TargetId, ZoneAlias};
+use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
 use zoneward_sectors::sector_writer::SectorOut;
 use zoneward_sectors::stream::{Layout, RecordKeys};
 use zoneward_sectors::stripes::Stripes;
-use zoneward_targets::{Incoming, Target, TargetError};
+use zoneward_targets::{Incoming, NewCopy, Target, TargetError};
 
 use crate::copies::SAMPLES;
 use crate::zone::Zone;
@@ -101,7 +101,10 @@ pub(crate) fn resume_copy(zone: &Zone, known: &zoneward_consensus::model::Copy) 
     let keys = RecordKeys::derive(&dek, &header);
     let t = zone.target(known.target).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
     t.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
-    let incoming = begin_copy(zone, t.as_ref(), known.sector, (known.alias, known.id))?;
+    let incoming = match is_urgent(zone, known.sector) {
+        true => t.open_urgent(known.alias, known.id, zone.epoch())?,
+        false => t.open_with_epoch(known.alias, known.id, zone.epoch())?,
+    };
     // A target that cannot resume gets the same bytes again.
     let held = if t.capabilities().resume { incoming.offset() } else { 0 };
     // Of what was sent before, nothing is learned: the next reading of all of it does that.
@@ -153,8 +156,11 @@ pub(crate) fn mint_copy(
     let t = zone.target(target).ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
     let stripes = stripes(t.as_ref(), &keys, copy);
     t.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
-    let incoming = begin_copy(zone, t.as_ref(), sector, (alias, copy))?;
-    if zone.state().sectors.get(&sector).is_some_and(|s| !s.is_sealed()) {
+    let first = zone.state().sectors.get(&sector).filter(|s| !s.is_sealed());
+    // Only the packer turns to another target.
+    let new = NewCopy { epoch: zone.epoch(), urgent: is_urgent(zone, sector), probe: first.is_some_and(|s| !s.system) };
+    let incoming = t.open_new(alias, copy, new)?;
+    if first.is_some() {
         // A first copy is given up with its sector when the packer stops.
         incoming.never_resumed();
     }
@@ -162,21 +168,12 @@ pub(crate) fn mint_copy(
     Ok(Minted { copy, header, keys, out })
 }
 
-/// Begins a copy on its target, or goes on with it. System data, and what a synthetic checkpoint writes, may take the room that
-/// a full target keeps for it: nothing goes before they are there.
-fn begin_copy(
-    zone: &Zone,
-    target: &dyn Target,
-    sector: SectorId,
-    (alias, copy): (ZoneAlias, CopyId),
-) -> Result<Box<dyn Incoming>, TargetError> {
+/// System data, and what a synthetic checkpoint writes, may take the room that a full target keeps for it: nothing goes before
+/// they are there.
+fn is_urgent(zone: &Zone, sector: SectorId) -> bool {
     let state = zone.state();
     let rewrites = |s: &RawSector| state.checkpoints.get(&s.checkpoint).is_some_and(|c| c.rewrite.is_some());
-    let urgent = state.sectors.get(&sector).is_some_and(|s| s.system || (!s.is_sealed() && rewrites(s)));
-    match urgent {
-        true => target.open_urgent(alias, copy, zone.epoch()),
-        false => target.open_with_epoch(alias, copy, zone.epoch()),
-    }
+    state.sectors.get(&sector).is_some_and(|s| s.system || (!s.is_sealed() && rewrites(s)))
 }
 
 #[cfg(test)]

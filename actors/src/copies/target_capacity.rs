@@ -79,8 +79,7 @@ pub(crate) struct Room {
 impl Room {
     pub fn of(zone: &Zone) -> Self {
         let mut by_length = Takes::default();
-        for (id, target) in zone.targets() {
-            let class_log2 = target.capabilities().max_class_log2;
+        for (id, class_log2) in crate::at_once::each(zone.targets(), |(id, t)| (id, t.capabilities().max_class_log2)) {
             if class_log2 < CLASS_LOG2_MAX {
                 by_length.at_most(*id, longest(class_log2));
             }

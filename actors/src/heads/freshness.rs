@@ -5,9 +5,10 @@ use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::ids::{Digest, TargetId};
+use zoneward_sectors::ids::{Digest, TargetId, ZoneAlias};
 use zoneward_targets::{ObjectName, Target, TargetError};
 
+use crate::at_once;
 use crate::heads::headchain::signed_head;
 use crate::zone::errors::ZoneError;
 use crate::zone::{Authority, Published, Zone};
@@ -15,10 +16,16 @@ use crate::zone::{Authority, Published, Zone};
 /// Bytes of a pointer at most.
 pub(crate) const POINTER_LEN_MAX: u64 = 1 << 20;
 
+/// A target's answer when it was asked for its head.
+type ReadHead = Result<Vec<u8>, TargetError>;
+
+pub(crate) fn read_head(target: &dyn Target, alias: ZoneAlias) -> ReadHead {
+    target.get_object(alias, ObjectName::Pointer, POINTER_LEN_MAX)
+}
+
 /// The head that a target shows, if it is readable and a node of this zone signed it.
-fn shown(zone: &Zone, id: TargetId, target: &dyn Target) -> Option<(Published, String)> {
-    let bytes = target.get_object(zone.keys().alias(id), ObjectName::Pointer, POINTER_LEN_MAX).ok()?;
-    let head = signed_head(&bytes, zone.owner().sign_public())?;
+fn shown(zone: &Zone, read: &ReadHead) -> Option<(Published, String)> {
+    let head = signed_head(read.as_ref().ok()?, zone.owner().sign_public())?;
     // Ignore a head whose node this home knows under another key. An unknown node may have joined since.
     let known = zone.state().nodes.get(&head.certificate.node);
     if known.is_some_and(|n| n.public_key != STANDARD.encode(head.certificate.public_key)) {
@@ -28,29 +35,46 @@ fn shown(zone: &Zone, id: TargetId, target: &dyn Target) -> Option<(Published, S
     Some((Published { n: head.payload.n, payload_hash, time_ms: head.payload.time_ms }, head.text))
 }
 
+/// A target showed a head that is missing, invalid, or older than the last one written there.
+pub(crate) struct Misshown {
+    pub target: TargetId,
+    /// The hash of the head that was written.
+    wrote: Digest,
+    what: String,
+}
+
+impl Misshown {
+    /// Records it in the state, and describes it.
+    pub fn record(self, authority: &dyn Authority) -> Result<Option<String>, ZoneError> {
+        let Self { target, wrote, what } = self;
+        match authority.propose(Command::Misshown { target, wrote, what: what.clone() }) {
+            // Another node wrote a new head meanwhile, or removed the target.
+            Err(e) if e.is_refusal() => Ok(None),
+            done => done.map(|_| Some(what)),
+        }
+    }
+}
+
 /// Reads a target's head. If it is not the one that was written there, records that in the state and describes it.
 pub(crate) fn check_head(
     authority: &dyn Authority,
     id: TargetId,
     target: &dyn Target,
 ) -> Result<Option<String>, ZoneError> {
-    let Some((wrote, what)) = misshown(&authority.view(), id, target) else { return Ok(None) };
-    match authority.propose(Command::Misshown { target: id, wrote, what: what.clone() }) {
-        // Another node wrote a new head meanwhile, or removed the target.
-        Err(e) if e.is_refusal() => Ok(None),
-        done => done.map(|_| Some(what)),
-    }
+    let state = authority.view();
+    let written = state.targets.get(&id).filter(|t| t.pointer.is_some());
+    let found = written.and_then(|t| misshown(&state, id, &read_head(target, t.alias)));
+    drop(state);
+    found.map_or(Ok(None), |found| found.record(authority))
 }
 
-/// Describes a head that is missing, invalid, or older than the last one written to the target. A newer head is left to
-/// [`unknown_head`]: it may be on its way into the state, or this home is old.
-/// Also returns the hash of the head that was written.
-fn misshown(state: &State, id: TargetId, target: &dyn Target) -> Option<(Digest, String)> {
-    let t = state.targets.get(&id)?;
-    let wrote = t.pointer?;
+/// Compares a head with the state from before it was read. A newer head is left to [`unknown_head`]: it may be on its way
+/// into the state, or this home is old.
+fn misshown(state: &State, id: TargetId, read: &ReadHead) -> Option<Misshown> {
+    let wrote = state.targets.get(&id)?.pointer?;
     let owner = STANDARD.decode(&state.zone.as_ref()?.owner_sign_public).ok()?;
-    let what = match target.get_object(t.alias, ObjectName::Pointer, POINTER_LEN_MAX) {
-        Ok(bytes) => match signed_head(&bytes, owner.as_slice().try_into().ok()?) {
+    let what = match read {
+        Ok(bytes) => match signed_head(bytes, owner.as_slice().try_into().ok()?) {
             Some(head) if head.payload.n >= wrote.n => return None,
             Some(head) => format!("head {}, older than the head {} that was written there", head.payload.n, wrote.n),
             None => format!("something that is no head of the zone, in place of head {}", wrote.n),
@@ -60,30 +84,43 @@ fn misshown(state: &State, id: TargetId, target: &dyn Target) -> Option<(Digest,
         // No answer says nothing.
         Err(_) => return None,
     };
-    Some((wrote.hash, what))
+    Some(Misshown { target: id, wrote: wrote.hash, what })
 }
 
 /// A head on this target that this home does not know: newer than its own, or another of the same number.
-pub(crate) fn unknown_head(zone: &Zone, id: TargetId, target: &dyn Target) -> Option<Published> {
-    let (head, text) = shown(zone, id, target)?;
+pub(crate) fn unknown_head(zone: &Zone, read: &ReadHead) -> Option<Published> {
+    let (head, text) = shown(zone, read)?;
     let own = zone.state().head.as_ref();
     let newer = head.n > own.map_or(0, |h| h.n);
     (newer || own.is_some_and(|h| h.n == head.n && h.payload != text)).then_some(head)
 }
 
-/// Refuses to go on if a target shows that the zone went on without this home. With `go_on` the owner confirms that
-/// this home is the right one, and the unknown heads are given up.
-pub(crate) fn refuse_older_home(zone: &mut Zone, go_on: bool) -> Result<(), ZoneError> {
-    let targets: Vec<_> = zone.targets().iter().map(|(id, t)| (*id, t.clone())).collect();
-    for (id, target) in targets {
-        if let Some(head) = unknown_head(zone, id, target.as_ref()) {
-            if !go_on {
-                return Err(older_home(zone, id, head));
-            }
-            zone.leave_behind(head);
-        }
+/// The heads of all targets that are open.
+pub(crate) struct Heads(Vec<(TargetId, ReadHead)>);
+
+impl Heads {
+    pub fn read(zone: &Zone) -> Self {
+        Self(at_once::each(zone.targets(), |(id, target)| (*id, read_head(target.as_ref(), zone.keys().alias(*id)))))
     }
-    Ok(())
+
+    /// Compares them with the state from before they were read.
+    pub fn misshown(&self, state: &State) -> Vec<Misshown> {
+        self.0.iter().filter_map(|(id, read)| misshown(state, *id, read)).collect()
+    }
+
+    /// Refuses to go on if a target shows that the zone went on without this home. With `go_on` the owner confirms that
+    /// this home is the right one, and the unknown heads are given up.
+    pub fn refuse_older_home(&self, zone: &mut Zone, go_on: bool) -> Result<(), ZoneError> {
+        for (id, read) in &self.0 {
+            if let Some(head) = unknown_head(zone, read) {
+                if !go_on {
+                    return Err(older_home(zone, *id, head));
+                }
+                zone.leave_behind(head);
+            }
+        }
+        Ok(())
+    }
 }
 
 pub(crate) fn older_home(zone: &Zone, id: TargetId, head: Published) -> ZoneError {

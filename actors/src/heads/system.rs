@@ -19,13 +19,14 @@ use zoneward_sectors::sector_writer::{Finished, SectorFacts, SectorWriter};
 use zoneward_sectors::stream::stored_id;
 use zoneward_targets::{ObjectName, TargetError};
 
+use crate::at_once;
 use crate::clock::now_ms;
 use crate::copies::first_target::first_target;
 use crate::copies::new_copy::{mint_copy, record_stripes};
-use crate::heads::freshness::{older_home, unknown_head};
+use crate::heads::freshness::{older_home, read_head, unknown_head};
 use crate::heads::headchain::{Chain, HeadCopy, HeadPayload, Pointer};
-use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
+use crate::zone::{Zone, sealed_key};
 
 /// The priority of system data: above all else.
 const SYSTEM_PRIORITY: i32 = 50;
@@ -134,11 +135,13 @@ pub(crate) fn publish(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError
     let alias = zone.keys().alias(target);
     let t = zone.target(target).cloned().ok_or_else(|| ZoneError::NoTarget("it is not reachable".into()))?;
     let left = zone.left_behind().map_or(0, |l| l.n);
-    if let Some(theirs) = unknown_head(zone, target, t.as_ref()).filter(|h| h.n > left) {
+    let (shown, faults) =
+        at_once::both(|| read_head(t.as_ref(), alias), || sealed_key::faults(zone, target, t.as_ref()));
+    if let Some(theirs) = unknown_head(zone, &shown).filter(|h| h.n > left) {
         return Err(older_home(zone, target, theirs));
     }
     t.lock_for(crate::copies::bucket_locks::lock_s(zone.state()));
-    crate::zone::sealed_key::put_back(zone, target, t.as_ref())?;
+    sealed_key::put_back(zone, target, t.as_ref(), faults)?;
     fsx::point("publish:before");
     t.put_object(alias, ObjectName::Pointer, &bytes)?;
     fsx::point("publish:after");

@@ -11,13 +11,14 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::pack::Progress;
 
-use super::foreground::{self, Settled};
+use super::foreground::{self, Leftovers, Settled};
 use super::until_it_fits;
+use crate::at_once;
 use crate::backup::plan_source::{Manner, Surveyed, plan_source};
 use crate::backup::repack::Rewritten;
 use crate::backup::source_report::unpacked;
 use crate::backup::{Event, Packed, SourceReport, retention};
-use crate::heads::freshness::refuse_older_home;
+use crate::heads::freshness::Heads;
 use crate::log::dropped;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
@@ -68,10 +69,13 @@ fn backup_once(
     progress: &Arc<Progress>,
     tell: &mut dyn FnMut(Event<'_>),
 ) -> Result<BackupReport, ZoneError> {
-    refuse_older_home(zone, request.allow_older_home)?;
+    let leftovers = || (!request.dry_run).then(|| at_once::both(|| Leftovers::list(zone), || ask_ahead(zone)).0);
+    let (heads, leftovers) = at_once::both(|| Heads::read(zone), leftovers);
+    heads.refuse_older_home(zone, request.allow_older_home)?;
+    let misshown = heads.misshown(zone.state());
     let mut resumed = None;
-    if !request.dry_run {
-        foreground::tidy(zone)?;
+    if let Some(leftovers) = leftovers {
+        leftovers.tidy(zone)?;
         foreground::credit_time(zone)?;
         foreground::renew_secret(zone)?;
         resumed = resumable(zone, request)?;
@@ -100,10 +104,15 @@ fn backup_once(
     fsx::point("store-checkpoint:before");
     zone.propose(Command::StoreCheckpoint { checkpoint })?;
     fsx::point("store-checkpoint:after");
-    let settled = foreground::settle(zone, request.threads, progress)?;
+    let settled = foreground::settle_with(zone, misshown, request.threads, progress)?;
     let retention = zone.chore(retention::apply)?;
     let (seq, checkpoint, resumed) = (seq_of(zone, checkpoint), Some(checkpoint), resumed.is_some());
     Ok(BackupReport { checkpoint, seq, resumed, sources, refused, sectors, stored_bytes, settled, retention })
+}
+
+/// Asks the targets what the first write needs to know. They remember the answers, and ask again after a failure.
+fn ask_ahead(zone: &Zone) {
+    at_once::each(zone.targets().values(), |target| (target.capabilities(), target.protection().is_ok()));
 }
 
 /// Surveys the sources before a checkpoint is opened: a backup of which all are refused changes nothing. Returns the
@@ -193,7 +202,7 @@ pub fn synthesize(
     threads: usize,
     progress: &Arc<Progress>,
 ) -> Result<Synthetic, ZoneError> {
-    refuse_older_home(zone, false)?;
+    Heads::read(zone).refuse_older_home(zone, false)?;
     give_up_cut(zone)?;
     foreground::credit_time(zone)?;
     fsx::point("open-rewrite:before");

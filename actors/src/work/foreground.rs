@@ -11,15 +11,17 @@ use zoneward_consensus::model::{CopyState, Standing, State};
 use zoneward_consensus::plan::{Takes, Work, plan, plan_for};
 use zoneward_consensus::{keyless, limits};
 use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
+use zoneward_sectors::ids::{CopyId, SectorId, TargetId, ZoneAlias};
 use zoneward_sectors::pack::Progress;
+use zoneward_targets::Target;
 
 use super::{Context, Done, run_one, under_lease};
+use crate::at_once;
 use crate::backup::Event;
 use crate::backup::plan_source::Surveyed;
 use crate::copies::copy_sector::{CopyProgress, Unfinished};
 use crate::copies::target_capacity::Room;
-use crate::heads::freshness::check_head;
+use crate::heads::freshness::{Heads, Misshown};
 use crate::log::chain;
 use crate::zone::errors::ZoneError;
 use crate::zone::{Zone, credited_time, secrets};
@@ -42,20 +44,36 @@ const TIDY_TIME: Duration = Duration::from_secs(60);
 
 /// Deletes the leftovers of an interrupted run: files of sectors that were given up.
 pub fn tidy(zone: &mut Zone) -> Result<(), ZoneError> {
-    let opened: Vec<(TargetId, _)> = zone.targets().iter().map(|(id, t)| (*id, t.clone())).collect();
-    for (id, target) in opened {
-        let alias = zone.keys().alias(id);
-        // A target that cannot be tidied now keeps its leftovers until it can; the others must not wait for it.
-        // A target that invents leftovers must not hold up this run either.
-        let begun = Instant::now();
-        for copy in target.list_incoming(alias).unwrap_or_default() {
-            crate::log::dropped("remove the leftovers of an interrupted copy", target.discard_incoming(alias, copy));
-            if begun.elapsed() > TIDY_TIME {
-                break;
+    Leftovers::list(zone).tidy(zone)
+}
+
+/// The unfinished sectors on each target.
+pub(super) struct Leftovers(Vec<(Arc<dyn Target>, ZoneAlias, Vec<CopyId>)>);
+
+impl Leftovers {
+    pub fn list(zone: &Zone) -> Self {
+        Self(at_once::each(zone.targets(), |(id, target)| {
+            let alias = zone.keys().alias(*id);
+            // A target that cannot be tidied now keeps its leftovers until it can; the others must not wait for it.
+            (target.clone(), alias, target.list_incoming(alias).unwrap_or_default())
+        }))
+    }
+
+    pub fn tidy(self, zone: &mut Zone) -> Result<(), ZoneError> {
+        for (target, alias, copies) in self.0 {
+            // A target that invents leftovers must not hold up this run.
+            let begun = Instant::now();
+            for copy in copies.into_iter().take_while(|_| begun.elapsed() <= TIDY_TIME) {
+                let discarded = target.discard_incoming(alias, copy);
+                crate::log::dropped("remove the leftovers of an interrupted copy", discarded);
             }
         }
+        give_up_cut_work(zone)?;
+        remove_given_up(zone)
     }
-    give_up_cut_work(zone)?;
+}
+
+fn remove_given_up(zone: &mut Zone) -> Result<(), ZoneError> {
     let removals = plan(zone.state()).into_iter().filter(|w| matches!(w, Work::RemoveCopy { .. })).collect();
     for work in batches(removals) {
         match run(zone, &work, Surveyed::new(), 1, &Arc::default(), &mut |_| {}) {
@@ -152,8 +170,19 @@ fn give_up_cut_work(zone: &mut Zone) -> Result<(), ZoneError> {
 
 /// Does all the planner asks for until it asks for nothing that can be done now.
 pub fn settle(zone: &mut Zone, threads: usize, progress: &Arc<Progress>) -> Result<Settled, ZoneError> {
+    let misshown = Heads::read(zone).misshown(zone.state());
+    settle_with(zone, misshown, threads, progress)
+}
+
+/// Like [`settle`], in a run that has read the targets' heads already.
+pub(super) fn settle_with(
+    zone: &mut Zone,
+    misshown: Vec<Misshown>,
+    threads: usize,
+    progress: &Arc<Progress>,
+) -> Result<Settled, ZoneError> {
     let mut settled = Settled::default();
-    look_at_heads(zone, &mut settled)?;
+    name_rolled_back(zone, misshown, &mut settled)?;
     let mut given_up: Vec<Work> = Vec::new();
     // Targets that failed or cannot be reached. Their copies go to other targets, if there are any.
     let mut away: BTreeSet<TargetId> = zone.unreachable().iter().map(|u| u.target).collect();
@@ -216,10 +245,10 @@ pub fn settle(zone: &mut Zone, threads: usize, progress: &Arc<Progress>) -> Resu
 }
 
 /// Names targets that were rolled back, before they get the newest head: afterwards nothing would show it.
-fn look_at_heads(zone: &mut Zone, settled: &mut Settled) -> Result<(), ZoneError> {
-    for (id, target) in zone.targets().clone() {
-        if let Some(what) = zone.chore(|authority| check_head(authority, id, &*target))? {
-            let name = name(zone, id);
+fn name_rolled_back(zone: &mut Zone, misshown: Vec<Misshown>, settled: &mut Settled) -> Result<(), ZoneError> {
+    for found in misshown {
+        let name = name(zone, found.target);
+        if let Some(what) = zone.chore(|authority| found.record(authority))? {
             settled.failed.push(format!("target {name} showed {what}: the target was rolled back, or lost data"));
         }
     }

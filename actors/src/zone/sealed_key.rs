@@ -40,7 +40,7 @@ fn when_free(pause: Duration, mut put: impl FnMut() -> Result<(), TargetError>) 
 }
 
 /// The faults in a target's two key files.
-struct Wrong {
+pub(crate) struct Wrong {
     /// The right bytes, if one of the two has them.
     right: Option<Vec<u8>>,
     names: Vec<ObjectName>,
@@ -53,8 +53,9 @@ struct Wrong {
 /// Compares both files; `None` if they are right, or one of them cannot be read now: that says nothing.
 fn wrong(target: &dyn Target, alias: ZoneAlias, wanted: Digest) -> Option<Wrong> {
     let mut found = Wrong { right: None, names: Vec::new(), told: None, with_passphrase: false };
-    for name in ObjectName::KEYS.into_iter().filter(|name| target.keeps(*name)) {
-        let what = match target.get_object(alias, name, KEY_LEN_MAX) {
+    let names = ObjectName::KEYS.into_iter().filter(|name| target.keeps(*name));
+    for (name, read) in crate::at_once::each(names, |name| (name, target.get_object(alias, name, KEY_LEN_MAX))) {
+        let what = match read {
             Ok(bytes) if sha256(&[&bytes]) == wanted => {
                 found.right = Some(bytes);
                 continue;
@@ -158,14 +159,24 @@ pub(crate) fn look(
     Some(Command::Misshown { target: id, wrote: t.pointer?.hash, what: found.told? })
 }
 
+/// Reads both files for [`put_back`].
+pub(crate) fn faults(zone: &Zone, id: TargetId, target: &dyn Target) -> Option<Wrong> {
+    wrong(target, zone.keys().alias(id), zone.state().targets.get(&id)?.owner_key_hash?)
+}
+
 /// Puts both files right before a head is published: without them, words and target no longer open anything. What cannot be
 /// read now is left alone, and so is a target whose key this home does not have; a check names both.
-pub(crate) fn put_back(zone: &mut Zone, id: TargetId, target: &dyn Target) -> Result<(), ZoneError> {
+pub(crate) fn put_back(
+    zone: &mut Zone,
+    id: TargetId,
+    target: &dyn Target,
+    faults: Option<Wrong>,
+) -> Result<(), ZoneError> {
     let Some(wanted) = zone.state().targets.get(&id).and_then(|t| t.owner_key_hash) else {
         return put_first(zone, id, target);
     };
     let alias = zone.keys().alias(id);
-    let Some(found) = wrong(target, alias, wanted) else { return Ok(()) };
+    let Some(found) = faults else { return Ok(()) };
     if let Some(bytes) = &found.right {
         return Ok(mend(target, alias, &found.names, bytes)?);
     }

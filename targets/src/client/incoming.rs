@@ -155,16 +155,16 @@ impl Way {
         (document.free_bytes < bytes).then_some(TargetError::Full { op, what, source })
     }
 
+    /// The request for an append. With `complete`, the sector is sealed where it ends.
+    fn patch(&self, at: u64, complete: bool) -> Ask {
+        let ask = self.ask(Method::PATCH).field("content-type", PARTIAL_UPLOAD).field(UPLOAD_OFFSET, at.to_string());
+        ask.field(UPLOAD_COMPLETE, if complete { "?1" } else { "?0" })
+    }
+
     /// Sends one append once. With `ahead`, the server waits for the appends before it.
     async fn append(&self, at: u64, bytes: Bytes, ahead: bool) -> Result<(), Failed> {
         let (op, end) = (Op::Write, at + bytes.len() as u64);
-        let ask = self
-            .ask(Method::PATCH)
-            .once()
-            .field("content-type", PARTIAL_UPLOAD)
-            .field(UPLOAD_OFFSET, at.to_string())
-            .field(UPLOAD_COMPLETE, "?0")
-            .body(bytes);
+        let ask = self.patch(at, false).once().body(bytes);
         let ask = if ahead { ask.field(AHEAD, "?1") } else { ask };
         Err(match self.link().once(&ask).await {
             Ok(got) if got.status.is_success() => {
@@ -304,6 +304,28 @@ impl ServerIncoming {
         self.settle(state, 0)
     }
 
+    /// Sends and seals a short sector with one request, if none of it has left yet. `None`: it takes an append and a
+    /// seal. Those also mend whatever went wrong here, or name it.
+    fn seal_whole(&self, state: &mut State, len: u64, time: Duration) -> Option<Result<Got, TargetError>> {
+        if len == 0 || (state.end, state.gathered.len() as u64) != (len, len) {
+            return None;
+        }
+        let ask = self.way.patch(0, true).once().body(Bytes::copy_from_slice(&state.gathered)).time(time);
+        match self.way.link().ask(ask) {
+            Ok(got) => got.status.is_success().then_some(Ok(got)),
+            Err(LinkError::Broken(_)) => None,
+            Err(e) => {
+                state.failed = true;
+                Some(Err(e.named(Op::Seal, &self.way.what)))
+            }
+        }
+    }
+
+    #[cfg(test)]
+    pub fn seal_unheard(&self, len: u64) {
+        self.seal_whole(&mut self.state(), len, REQUEST_TIME).unwrap().unwrap();
+    }
+
     fn gather(&self, state: &mut State, mut bytes: &[u8]) -> Result<(), TargetError> {
         let append_len = if self.overlaps { SHORT_APPEND_LEN } else { APPEND_LEN_MAX } as usize;
         while !bytes.is_empty() {
@@ -373,16 +395,15 @@ impl Incoming for ServerIncoming {
         if state.failed {
             return Err(TargetError::Poisoned { op, what });
         }
-        self.flush(&mut state)?;
-        let ask = self
-            .way
-            .ask(Method::PATCH)
-            .field("content-type", PARTIAL_UPLOAD)
-            .field(UPLOAD_OFFSET, len.to_string())
-            .field(UPLOAD_COMPLETE, "?1")
-            .time(self.way.link().timing().seal.min(SEAL_TIME_MIN + Duration::from_secs(len / SEAL_RATE_MIN)));
-        // Safe to repeat: what is sealed with this length is fine.
-        let got = self.way.shared.ask(op, &what, ask);
+        let time = self.way.link().timing().seal.min(SEAL_TIME_MIN + Duration::from_secs(len / SEAL_RATE_MIN));
+        let got = match self.seal_whole(&mut state, len, time) {
+            Some(got) => got,
+            None => {
+                self.flush(&mut state)?;
+                // Safe to repeat: what is sealed with this length is fine.
+                self.way.shared.ask(op, &what, self.way.patch(len, true).time(time))
+            }
+        };
         state.over = got.is_ok();
         drop(state);
         let told = got?.number(op, &what, UPLOAD_OFFSET)?;

@@ -18,7 +18,7 @@ use rustls::{CertificateError, DigitallySignedStruct, SignatureScheme};
 use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio_rustls::TlsConnector;
 use zoneward_base::ids::Digest;
 
@@ -186,7 +186,11 @@ struct Inner {
     tls: Option<(TlsConnector, ServerName<'static>)>,
     timing: Timing,
     idle: Mutex<Vec<Sender>>,
+    /// Told when a connection becomes idle.
+    freed: Notify,
     room: Semaphore,
+    /// Limits the connections that are being made. Each may outlast the request that asked for it.
+    dialing: Arc<Semaphore>,
     /// Bytes of all answers so far.
     received: AtomicU64,
 }
@@ -212,7 +216,9 @@ impl Link {
             tls,
             timing,
             idle,
+            freed: Notify::new(),
             room,
+            dialing: Arc::new(Semaphore::new(LINKS_MAX)),
             received: AtomicU64::new(0),
         })))
     }
@@ -279,7 +285,11 @@ impl Link {
     async fn talk(&self, ask: &Ask) -> Result<Got, LinkError> {
         let (mut sender, old) = match self.idle().await {
             Some(sender) => (sender, true),
-            None => (self.connect().await?, false),
+            None => tokio::select! {
+                biased;
+                sender = self.dial() => (sender?, false),
+                sender = self.next_idle() => (sender, true),
+            },
         };
         let answer = match sender.send_request(self.request(ask)?).await {
             // The server closed it while it was idle: that says nothing.
@@ -291,11 +301,17 @@ impl Link {
         };
         let (head, body) = answer.map_err(|e| broken(&e))?.into_parts();
         let frames = collect(body, ask.limit, &self.0.received).await?;
+        self.keep(sender);
+        Ok(Got { status: head.status, headers: head.headers, frames })
+    }
+
+    /// Keeps a connection for later requests.
+    fn keep(&self, sender: Sender) {
         let mut idle = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner);
         if idle.len() < LINKS_MAX && !sender.is_closed() {
             idle.push(sender);
+            self.0.freed.notify_one();
         }
-        Ok(Got { status: head.status, headers: head.headers, frames })
     }
 
     fn request(&self, ask: &Ask) -> Result<Request<Full<Bytes>>, LinkError> {
@@ -323,6 +339,30 @@ impl Link {
                 return Some(sender);
             }
         }
+    }
+
+    async fn next_idle(&self) -> Sender {
+        loop {
+            self.0.freed.notified().await;
+            if let Some(sender) = self.idle().await {
+                return sender;
+            }
+        }
+    }
+
+    /// Makes a connection. That takes two round trips, so another one often becomes idle first. If nobody waits for this
+    /// one any more, it is kept.
+    async fn dial(&self) -> Result<Sender, LinkError> {
+        let closed = || LinkError::Broken("it is closed".into());
+        let turn = self.0.dialing.clone().acquire_owned().await.map_err(|_| closed())?;
+        let (link, (tell, told)) = (self.clone(), tokio::sync::oneshot::channel());
+        tokio::spawn(async move {
+            if let Err(Ok(unwanted)) = tell.send(link.connect().await) {
+                link.keep(unwanted);
+            }
+            drop(turn);
+        });
+        told.await.map_err(|_| closed())?
     }
 
     async fn connect(&self) -> Result<Sender, LinkError> {

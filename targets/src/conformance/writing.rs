@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::{Checks, Done, Stop, Store, bytes, join, refused, same, want};
 use crate::errors::TargetError;
+use crate::target::NewCopy;
 
 pub(super) const CHECKS: Checks = &[
     ("write, seal, read back", write_seal_read),
@@ -20,6 +21,7 @@ pub(super) const CHECKS: Checks = &[
     ("discard throws incoming away", discard),
     ("abandon throws incoming away", abandon),
     ("an absurd offset is refused", absurd_offset),
+    ("a new copy is sealed, resumed or abandoned like any other", new_copy),
 ];
 
 fn write_seal_read(s: &Store) -> Done {
@@ -219,6 +221,26 @@ fn abandon(s: &Store) -> Done {
     same("len after abandoning", s.target.len(s.alias, copy)?, None)?;
     let offset = s.begin(copy)?.offset();
     want(offset == 0, || format!("offset {offset} after abandoning"))
+}
+
+fn new_copy(s: &Store) -> Done {
+    let data = bytes(10, 5000);
+    let begin = |probe| -> Result<_, Stop> {
+        let copy = s.copy();
+        let writer = s.target.open_new(s.alias, copy, NewCopy { probe, ..NewCopy::default() })?;
+        writer.write_at(0, &data)?;
+        Ok((copy, writer))
+    };
+    for probe in [false, true] {
+        let (copy, writer) = begin(probe)?;
+        writer.seal(5000)?;
+        s.holds(copy, &data)?;
+    }
+    begin(false)?.1.abandon()?;
+    let (cut, _) = begin(false)?;
+    same("incoming", s.target.list_incoming(s.alias)?, vec![cut])?;
+    let kept = if s.target.capabilities().resume { 5000 } else { 0 };
+    same("offset after an interruption", s.begin(cut)?.offset(), kept)
 }
 
 fn absurd_offset(s: &Store) -> Done {

@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io;
+use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -18,6 +19,9 @@ use crate::errors::{Op, TargetError};
 use crate::limits::SECTOR_LEN_MAX;
 use crate::target::Incoming;
 
+/// Bytes that are handed to the disk together while a sector grows.
+const WRITE_OUT_LEN: u64 = 16 << 20;
+
 pub(super) struct DirectoryIncoming {
     shared: Arc<OpenDirectory>,
     alias: ZoneAlias,
@@ -30,8 +34,9 @@ pub(super) struct DirectoryIncoming {
     failed: AtomicBool,
     /// It may take the reserve.
     urgent: bool,
-    /// A file takes one writer at a time: here the others sleep, in the kernel they would spin.
-    writing: Mutex<()>,
+    /// A file takes one writer at a time: here the others sleep, in the kernel they would spin. Holds the end of what was
+    /// handed to the disk.
+    writing: Mutex<u64>,
 }
 
 /// The directories from a sealed sector up to the target's root.
@@ -72,7 +77,7 @@ impl DirectoryIncoming {
             }
         };
         let offset = u64::try_from(st.st_size).unwrap_or(0);
-        let (shared, failed, writing) = (shared.clone(), AtomicBool::new(false), Mutex::default());
+        let (shared, failed, writing) = (shared.clone(), AtomicBool::new(false), Mutex::new(offset));
         let new = Self { shared, alias, copy, incoming, name, file, offset, failed, urgent, writing };
         // Where it could not be sealed it is not begun: another target may take it.
         new.chain(Op::Open)?;
@@ -99,6 +104,12 @@ impl DirectoryIncoming {
             }
             None => self.io(Op::Write)(e),
         }
+    }
+
+    /// Lets the disk begin with a stretch. Otherwise it idles until gigabytes wait for it, and the seal waits for them all.
+    fn write_out(&self, from: u64) {
+        // This advice starts the writing of changed pages, and does not wait. The seal's sync reports failures.
+        let _ = rustix::fs::fadvise(&self.file, from, NonZeroU64::new(WRITE_OUT_LEN), rustix::fs::Advice::DontNeed);
     }
 
     /// Opens the directories that the sealed sector goes to, making those that are missing.
@@ -180,9 +191,17 @@ impl Incoming for DirectoryIncoming {
             let what = Subject::Incoming(self.copy).to_string();
             return Err(TargetError::TooLarge { op: Op::Write, what, len: end, limit: SECTOR_LEN_MAX });
         }
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut handed = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let write = || fsx::write_all_at(&self.file, bytes, offset).map_err(|e| self.write_error(e, end));
-        self.with_room(write).inspect_err(|_| self.failed.store(true, Ordering::SeqCst))
+        self.with_room(write).inspect_err(|_| self.failed.store(true, Ordering::SeqCst))?;
+        // Threads write slightly out of order, so the newest stretch waits.
+        let from = *handed;
+        if end >= from + WRITE_OUT_LEN * 3 / 2 {
+            *handed += WRITE_OUT_LEN;
+            drop(handed);
+            self.write_out(from);
+        }
+        Ok(())
     }
 
     fn seal(self: Box<Self>, len: u64) -> Result<(), TargetError> {

@@ -6,14 +6,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::time::Instant;
 
 use bytes::Bytes;
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
+use super::cadence::Cadence;
 use super::parts::{Note, Part, PartStore, Unfinished, Which, discard};
 use super::{Buffers, Held, Patience, runtime, wait};
 use crate::errors::{Op, TargetError};
-use crate::limits::{PART_LEN, PARTS_IN_FLIGHT, PARTS_OPEN_MAX, SECTOR_LEN_MAX};
+use crate::limits::{PART_LEN, PARTS_OPEN_MAX, SECTOR_LEN_MAX};
 use crate::target::Incoming;
 
 /// A part that is being filled.
@@ -67,6 +69,7 @@ struct State {
     sent: BTreeMap<u64, Part>,
     buffers: Buffers,
     in_flight: usize,
+    cadence: Cadence,
     upload: Option<String>,
     /// The end of what was written.
     end: u64,
@@ -106,40 +109,56 @@ impl PartUpload {
     }
 }
 
+/// How a writer begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Start {
+    /// It asks the store what earlier writers left, or sealed.
+    Resume,
+    /// There were none. The note is written at once.
+    Noted,
+    /// There were none. The note is written only if an upload of parts begins.
+    Unnoted,
+}
+
 /// The writer of one sector.
 pub(crate) struct PartWriter {
     shared: Arc<PartUpload>,
+    start: Start,
     offset: u64,
     /// Let go last.
     _held: Held,
 }
 
 impl PartWriter {
-    pub fn open(store: Arc<dyn PartStore>, alias: ZoneAlias, copy: CopyId) -> Result<Self, TargetError> {
+    pub fn open(store: Arc<dyn PartStore>, alias: ZoneAlias, copy: CopyId, start: Start) -> Result<Self, TargetError> {
         let (op, which) = (Op::Open, Which { alias, copy });
         let busy = || TargetError::Busy { op, what: which.incoming() };
         let held = Held::take(store.url(), alias, copy).ok_or_else(busy)?;
         let shared = PartUpload { store, which, state: Mutex::default(), moved: Condvar::new() };
         let store = shared.store.clone();
-        let state = wait(Patience::of(op), async move { find(&*store, which).await }).map_err(shared.io(op))??;
+        let state =
+            wait(Patience::of(op), async move { find(&*store, which, start).await }).map_err(shared.io(op))??;
         let offset = state.end;
         let shared = Arc::new(PartUpload { state: Mutex::new(state), ..shared });
-        Ok(Self { shared, offset, _held: held })
+        Ok(Self { shared, start, offset, _held: held })
     }
 
     /// Sends a part that is full, when there is room for it among those on their way.
     fn send(&self, index: u64, bytes: Bytes) -> Result<(), TargetError> {
         let shared = &self.shared;
         let upload = self.upload()?;
-        let mut state = shared.wait_until(shared.lock(), |s| s.in_flight < PARTS_IN_FLIGHT);
+        let mut state = shared.wait_until(shared.lock(), |s| s.in_flight < s.cadence.width());
         state.in_flight += 1;
+        let start = state.cadence.next_start(Instant::now());
         drop(state);
         let task = shared.clone();
         let spawned = runtime().map(|runtime| {
             runtime.spawn(async move {
+                tokio::time::sleep_until(start.into()).await;
                 let sent = Patience::Long.with(task.store.put_part(task.which, &upload, index, bytes)).await;
                 let mut state = task.lock();
                 state.in_flight -= 1;
+                state.cadence.finished(start.elapsed());
                 match sent {
                     Ok(part) => {
                         state.sent.insert(index, part);
@@ -256,12 +275,15 @@ impl PartWriter {
     }
 }
 
-/// Finds an earlier writer's progress on a sector, or begins a new one. The note exists when this returns.
-async fn find(store: &dyn PartStore, which: Which) -> Result<State, TargetError> {
+/// Finds an earlier writer's progress on a sector, or begins a new one.
+async fn find(store: &dyn PartStore, which: Which, start: Start) -> Result<State, TargetError> {
     let op = Op::Open;
     let mut state = State::default();
-    let Some(note) = Note::read(store, op, which).await? else {
-        Note::new(None).write(store, op, which).await?;
+    let note = if start == Start::Resume { Note::read(store, op, which).await? } else { None };
+    let Some(note) = note else {
+        if start != Start::Unnoted {
+            Note::new(None).write(store, op, which).await?;
+        }
         return Ok(state);
     };
     let mut parts = BTreeMap::new();
@@ -308,9 +330,11 @@ impl Incoming for PartWriter {
     fn seal(self: Box<Self>, len: u64) -> Result<(), TargetError> {
         let op = Op::Seal;
         let (store, which) = (self.shared.store.clone(), self.shared.which);
-        let sealed = {
+        let sealed = if self.start == Start::Resume {
             let store = store.clone();
             wait(Patience::Long, async move { store.sealed_len(op, which).await }).map_err(self.shared.io(op))??
+        } else {
+            None
         };
         if sealed.is_none() {
             self.send_last(len)?;
@@ -327,6 +351,7 @@ impl Incoming for PartWriter {
         };
         let upload = state.upload.clone();
         drop(state);
+        let noted = self.start != Start::Unnoted || upload.is_some();
         let task = async move {
             match (finish, &upload) {
                 // Sealed before, or by another: what was begun again is not needed.
@@ -346,7 +371,10 @@ impl Incoming for PartWriter {
                     }
                 }
             }
-            Ok(store.remove_note(op, which).await?)
+            if noted {
+                store.remove_note(op, which).await?;
+            }
+            Ok(())
         };
         let sealed: Result<(), Unfinished> = wait(Patience::Long, task).map_err(self.shared.io(op))?;
         let never = sealed.as_ref().is_err_and(|e| e.never);

@@ -20,7 +20,7 @@ use crate::limits::{OBJECT_LEN_MAX, PART_LEN};
 use crate::marker::Existing;
 use crate::net::served::Relay;
 use crate::server::tests::held;
-use crate::target::{ObjectName, Target};
+use crate::target::{NewCopy, ObjectName, Target};
 use crate::url::{S3Url, Url};
 
 fn credentials() -> Credentials {
@@ -87,6 +87,21 @@ pub(crate) fn conformance_results() -> Vec<conformance::CheckResult> {
 fn s3_passes_the_conformance_suite() {
     let results = conformance_results();
     assert!(results.iter().all(|r| r.outcome == Outcome::Passed), "{}", conformance::report(&results));
+}
+
+#[test]
+fn a_new_sector_takes_few_requests_and_leaves_no_note() {
+    let server = Server::start();
+    let ((_, target), alias) = (made(&server), ZoneAlias::random());
+    // Two parts take: begin, note, both parts, complete, length, and the removal of the note.
+    for (len, probe, requests) in [(5000, false, 1), (5000, true, 3), (PART_LEN as usize + 1, false, 7)] {
+        let (copy, data, before) = (CopyId::random(), bytes(1, len), server.requests.load(Ordering::SeqCst));
+        let writer = target.open_new(alias, copy, NewCopy { probe, ..NewCopy::default() }).unwrap();
+        writer.write_at(0, &data).and_then(|()| writer.seal(len as u64)).unwrap();
+        assert_eq!(server.requests.load(Ordering::SeqCst) - before, requests, "{len} bytes");
+        assert!(read(&target, alias, copy) == data);
+        assert_eq!(target.list_incoming(alias).unwrap(), []);
+    }
 }
 
 #[test]

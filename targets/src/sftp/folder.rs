@@ -155,6 +155,12 @@ impl<'a> Parents<'a> {
         Ok(missing)
     }
 
+    /// Asks for the missing ones to be made, and does not wait. Whoever needs them looks again, and gets the errors.
+    pub fn make_ahead(self) {
+        let s = self.session;
+        self.missing().unwrap_or_default().into_iter().for_each(|dir| drop(s.make_dir(dir)));
+    }
+
     /// Makes those that are missing.
     pub fn make(self) -> Result<(), SftpError> {
         let (s, look) = (self.session, self.look);

@@ -88,9 +88,11 @@ impl SftpIncoming {
         let held = Held::take(place.line.url(), which.alias, which.copy);
         let held = held.ok_or_else(|| TargetError::Busy { op, what: what.clone() })?;
         let (path, mut handles) = (place.incoming(which), Handles::default());
+        let sealed = place.sector(which);
         let opened = place.line.with(op, &what, |s| {
-            let there = s.stat(&path);
+            let (there, for_seal) = (s.stat(&path), place.parents(s, &sealed));
             place.parents(s, &path).make()?;
+            for_seal.make_ahead();
             let begun = file_len(there)?.filter(|_| s.can_sync());
             if let Some(len) = begun {
                 // The last writer may have died between a refused write and its cut-back.
@@ -205,9 +207,8 @@ impl SftpIncoming {
 
     fn seal_in(&self, s: &Arc<Session>, state: &mut State, len: u64) -> Result<Found, SftpError> {
         let to = self.place.sector(self.which);
-        let (before, parents) = (s.stat(&to), self.place.parents(s, &to));
+        let (before, parents, early) = (s.stat(&to), self.place.parents(s, &to), s.stat(&self.path));
         let durable = if state.failed { Ok(()) } else { self.make_durable(s, state) };
-        let written = s.stat(&self.path);
         parents.make()?;
         // This also finds a seal of our own whose answer was lost.
         if let Some(found) = file_len(before)? {
@@ -220,7 +221,11 @@ impl SftpIncoming {
             return Ok(Found::Poisoned);
         }
         durable?;
-        let written = file_len(written)?.ok_or(SftpError::Status(NO_SUCH_FILE))?;
+        // All writes were acknowledged, so a real file had its length before it was closed.
+        let written = match file_len(early) {
+            Ok(Some(found)) if found == len && self.real_files => found,
+            _ => file_len(s.stat(&self.path))?.ok_or(SftpError::Status(NO_SUCH_FILE))?,
+        };
         if written != len {
             return Ok(Found::Incoming(written));
         }

@@ -15,10 +15,12 @@ use zoneward_consensus::model::{Copy as BackupCopy, CopyState, RawSector, Relaye
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{CopyId, NodeId, SectorId, TargetId, ZoneAlias, ZoneId};
+use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::NoCopy;
 use zoneward_sectors::sector_reader::{
-    Expected, OtherCopies, ReadRecords, Records, SectorIn, SectorReadError, SectorReader, read_header,
+    Announced, Expected, OtherCopies, ReadRecords, Records, SEGMENTS_AHEAD, SectorIn, SectorReadError, SectorReader,
+    read_header,
 };
 use zoneward_sectors::stream::{Layout, Trailer};
 use zoneward_sectors::zonekeys::ZoneKeys;
@@ -46,6 +48,17 @@ pub(super) struct Known {
     /// Base64 of its header.
     header: Box<str>,
     stored_len: u64,
+}
+
+impl Known {
+    /// Reads the copy's header: it names this copy, or the one whose bytes this copy repeats.
+    fn read_header(&self, input: &dyn SectorIn) -> Result<Header, SectorReadError> {
+        let header = read_header(input)?;
+        if header.core().copy != self.named.copy || header.core().alias != self.named.alias {
+            return Err(SectorReadError::Other("its header names another copy"));
+        }
+        Ok(header)
+    }
 }
 
 /// A sector: what stands for its trailer if no copy has that right, and its copies.
@@ -112,6 +125,15 @@ fn trailer_of(zone: ZoneId, s: &RawSector) -> Option<Trailer> {
         system: s.system,
         created_ms: s.created_ms,
     })
+}
+
+/// Announces what opening a sector reads: header, seek table and trailer. `known` is what the trailer should say.
+fn announce_opening(input: &dyn SectorIn, known: &Trailer) -> Announced {
+    let (layout, (at, len)) = (Layout::of_raw(known.raw_len)?, known.seek_table);
+    let table = at / SEGMENT_LEN as u64..at.saturating_add(len).div_ceil(SEGMENT_LEN as u64).min(layout.segments());
+    // The first piece is the header.
+    let pieces = std::iter::once(0).chain(table.map(|i| i + 1)).map(|k| layout.piece(k));
+    input.announce(&mut pieces.chain(std::iter::once(layout.trailer_at()..layout.file_len())), SEGMENTS_AHEAD)
 }
 
 impl Copies {
@@ -190,13 +212,10 @@ impl Copies {
         }
     }
 
-    /// Where a copy's bytes come from, and its header: it names this copy, or the one whose bytes this copy repeats.
+    /// Where a copy's bytes come from, and its header.
     fn begin(&self, k: &Known, read: Asked) -> Result<(Arc<dyn SectorIn>, Header), SectorReadError> {
         let input = self.input(k, read)?;
-        let header = read_header(&*input)?;
-        if header.core().copy != k.named.copy || header.core().alias != k.named.alias {
-            return Err(SectorReadError::Other("its header names another copy"));
-        }
+        let header = k.read_header(&*input)?;
         Ok((input, header))
     }
 
@@ -230,7 +249,10 @@ impl Copies {
         if k.sealed_dek.is_empty() && self.owner.is_none() {
             return Err(SectorReadError::OwnerOnly);
         }
-        let (input, header) = self.begin(k, read)?;
+        let input = self.input(k, read)?;
+        let known = k.expected.sector.and_then(|sector| self.sectors.get(&sector)?.trailer.as_ref());
+        let _ahead = known.map(|trailer| announce_opening(&*input, trailer));
+        let header = k.read_header(&*input)?;
         let dek = self.dek(k, &header)?;
         let reader = SectorReader::open(input, &header, &self.owner_sign_public, &dek, &k.expected)?;
         Ok((header, reader))

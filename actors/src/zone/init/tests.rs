@@ -77,7 +77,7 @@ fn a_target_whose_adding_was_cut_is_named_and_gets_its_key() {
     assert!(look(zone.state(), two, target.as_ref(), Some(&zone.home), || None).is_none());
     // Before a head is published.
     let (three, target) = cut(&mut zone, dir.path(), "three");
-    put_back(&mut zone, three, target.as_ref()).unwrap();
+    put_back(&mut zone, three, target.as_ref(), None).unwrap();
     assert_eq!(held(&zone, three), held(&zone, one));
     assert_eq!(zone.state().targets[&three].owner_key_hash, zone.state().targets[&one].owner_key_hash);
 }

@@ -71,3 +71,47 @@ fn the_server_puts_appends_in_order_and_refuses_those_of_a_writer_that_begins_ag
     });
     assert_eq!(std::fs::read(home.data().join(format!("zones/{alias}/incoming/{copy}"))).unwrap(), [0, 1, 2]);
 }
+
+/// Seals five bytes on a server that hangs up on so many of the first appends. Returns the length of each append, and whether
+/// it asked for the seal.
+fn short_sector(cuts: usize) -> Vec<(usize, bool)> {
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let shared = seen.clone();
+    let liar = Liar::start(move |asked| match asked.method.as_str() {
+        "PUT" => vec![ok("201 Created", "upload-offset: 0\r\n", b"")],
+        "PATCH" => {
+            let mut all = shared.lock().unwrap();
+            all.push((asked.body_len, asked.head.contains("upload-complete: ?1")));
+            vec![if all.len() <= cuts {
+                Part::Cut(Vec::new())
+            } else {
+                ok("204 No Content", "upload-offset: 5\r\n", b"")
+            }]
+        }
+        _ => liar::document(),
+    });
+    let target = ServerTarget::open(&liar.url, None, Some(&credentials("t"))).unwrap();
+    let writer = target.open(ZoneAlias::random(), CopyId::random()).unwrap();
+    writer.write_at(0, b"short").and_then(|()| writer.seal(5)).unwrap();
+    seen.lock().unwrap().clone()
+}
+
+#[test]
+fn a_short_sector_is_sent_with_its_seal_and_in_two_steps_if_that_fails() {
+    assert_eq!(short_sector(0), [(5, true)]);
+    assert_eq!(short_sector(1), [(5, true), (5, false), (0, true)]);
+}
+
+#[test]
+fn a_short_sector_that_was_sealed_before_may_be_sent_in_two_steps() {
+    let home = Home::new();
+    let target = home.open(&home.account("ann")).unwrap();
+    let (alias, copy) = (ZoneAlias::random(), CopyId::random());
+    let writer = ServerIncoming::begin(&target.shared, alias, copy, None, false).unwrap();
+    writer.write_at(0, b"short").unwrap();
+    // As if the answer to its own request had been lost.
+    writer.seal_unheard(5);
+    Box::new(writer).seal(5).unwrap();
+    assert_eq!((target.len(alias, copy).unwrap(), target.list_incoming(alias).unwrap()), (Some(5), vec![]));
+    assert_eq!(target.document().unwrap().used_bytes, 5);
+}

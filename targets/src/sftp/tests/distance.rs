@@ -32,7 +32,8 @@ fn within<T>(target: &SftpTarget, round_trips: u64, work: impl FnOnce() -> Resul
 #[test]
 fn each_call_takes_few_round_trips() {
     let Some(server) = Sshd::start() else { return };
-    let ((t, alias, copy), data) = (begin(&server), bytes(12 * MIB));
+    // Its folder is none of those below.
+    let ((t, alias, _), copy, data) = (begin(&server), CopyId([0xff; 16]), bytes(12 * MIB));
     for shard in 0..64 {
         t.open(alias, CopyId([shard; 16])).unwrap().seal(0).unwrap();
     }
@@ -41,7 +42,7 @@ fn each_call_takes_few_round_trips() {
     within(&t, 2, || t.get_object(alias, ObjectName::Pointer, 1 << 20));
     let writer = within(&t, 2, || t.open(alias, copy));
     within(&t, data.len() as u64 / IN_FLIGHT, || writer.write_at(0, &data));
-    within(&t, 4, || writer.seal(data.len() as u64));
+    within(&t, 3, || writer.seal(data.len() as u64));
     let mut back = vec![0; data.len()];
     within(&t, 5, || t.read_at(alias, copy, 0, &mut back));
     assert!(back == data);
