@@ -3,7 +3,6 @@
 //! The file's bytes are synced before its rename. The rename and every directory above it are synced before the seal
 //! returns. A crash leaves the sector either in `incoming/`, or sealed and whole.
 
-use std::fs::File;
 use std::io;
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +12,7 @@ use rustix::io::Errno;
 use zoneward_base::fsx;
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
-use super::dir::{Dir, Taken, file_stat};
+use super::dir::{Dir, Locked, Taken, file_stat};
 use super::{INCOMING, OpenDirectory, SECTORS, Subject, ZONES, sector_file, shard};
 use crate::errors::{Op, TargetError};
 use crate::limits::SECTOR_LEN_MAX;
@@ -28,7 +27,7 @@ pub(super) struct DirectoryIncoming {
     copy: CopyId,
     incoming: Dir,
     name: String,
-    file: File,
+    file: Locked,
     offset: u64,
     /// A write failed: what is there is unknown.
     failed: AtomicBool,
@@ -109,7 +108,7 @@ impl DirectoryIncoming {
     /// Lets the disk begin with a stretch. Otherwise it idles until gigabytes wait for it, and the seal waits for them all.
     fn write_out(&self, from: u64) {
         // This advice starts the writing of changed pages, and does not wait. The seal's sync reports failures.
-        let _ = rustix::fs::fadvise(&self.file, from, NonZeroU64::new(WRITE_OUT_LEN), rustix::fs::Advice::DontNeed);
+        let _ = rustix::fs::fadvise(&*self.file, from, NonZeroU64::new(WRITE_OUT_LEN), rustix::fs::Advice::DontNeed);
     }
 
     /// Opens the directories that the sealed sector goes to, making those that are missing.
@@ -169,14 +168,6 @@ impl DirectoryIncoming {
             }
             r => r.map_err(self.io(Op::Seal)),
         }
-    }
-}
-
-impl Drop for DirectoryIncoming {
-    fn drop(&mut self) {
-        // A child that is just being started shares the file, and would keep its lock for a moment. If this fails, the
-        // lock ends with the file.
-        let _ = rustix::fs::flock(&self.file, rustix::fs::FlockOperation::Unlock);
     }
 }
 

@@ -516,6 +516,17 @@ fn a_reserve_that_was_made_with_little_room_grows_and_gives_way_in_pieces() {
 }
 
 #[test]
+fn a_lock_ends_with_its_holder_though_a_starting_child_still_shares_the_file() {
+    let (_home, target) = Home::new();
+    let take = || target.shared.root.take("zoneward-reserve").unwrap();
+    let Taken::Held(file, _) = take() else { panic!("nobody else has the file") };
+    let _shared = file.try_clone().unwrap();
+    assert!(matches!(take(), Taken::Busy));
+    drop(file);
+    assert!(matches!(take(), Taken::Held(..)));
+}
+
+#[test]
 fn a_disk_that_refused_a_long_file_gets_shorter_ones_from_every_process() {
     let (home, target) = Home::new();
     let most = target.capabilities().max_class_log2;
