@@ -62,7 +62,7 @@ stage() { # FOLDER
 
   # Messages name pages of the manual, and the pages link to each other and to the examples.
   mkdir -p "$share/doc/zoneward"
-  tar -C "$top" -c --exclude=__pycache__ --exclude=deploy/package README*.md CHANGELOG.md docs deploy |
+  tar -C "$top" -c --exclude=__pycache__ --exclude=deploy/package README.md README.zh.md CHANGELOG.md docs deploy |
     tar -C "$share/doc/zoneward" -x --no-same-owner --no-same-permissions
 }
 
