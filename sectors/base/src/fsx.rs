@@ -77,12 +77,12 @@ mod faults {
                 let _ = writeln!(f, "{name}");
             }
         }
-        if let Ok(text) = std::env::var("ZONEWARD_POINT") {
-            if let Some((want, n)) = text.rsplit_once(':') {
-                if want == name && POINTS.fetch_add(1, Ordering::SeqCst) + 1 == n.parse().unwrap_or(1) {
-                    die();
-                }
-            }
+        if let Ok(text) = std::env::var("ZONEWARD_POINT")
+            && let Some((want, n)) = text.rsplit_once(':')
+            && want == name
+            && POINTS.fetch_add(1, Ordering::SeqCst) + 1 == n.parse().unwrap_or(1)
+        {
+            die();
         }
     }
 
