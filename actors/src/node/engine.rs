@@ -15,6 +15,7 @@ pub(crate) mod memory;
 pub mod roles;
 mod scheduler;
 mod stage;
+mod stranded;
 mod target_check;
 pub mod turns;
 mod worker;

@@ -114,6 +114,26 @@ fn the_disk_moves_to_another_device_between_two_backups() {
     }
 }
 
+#[test]
+fn copies_reach_a_disk_whose_device_can_read_the_first_disk_only_through_others() {
+    let zone = with_one_disk(&["laptop", "desktop"]);
+    // Two devices can read each sector, as after staging. Neither has the second disk.
+    std::os::unix::fs::symlink(zone.path("own0/usb"), zone.path("own1/usb")).unwrap();
+    until("the laptop has the disk at hand", || (!uses_through(&zone, 1, 0)).then_some(()));
+    let dir = source(&zone, 3_000_000);
+    zone.ok(1, &["source", "set", dir.to_str().unwrap(), "--copies", "2"]);
+    zone.ok(1, &["backup"]);
+    zone.ok(2, &["target", "add", "/proc/self/cwd/second", "--name", "second"]);
+    until("the content lies on the second disk", || {
+        let state = Client::connect(&zone.home(2)).unwrap().state(None).unwrap().unwrap();
+        let copies = |sector| state.copies.values().filter(|c| c.sector == sector && c.is_stored()).count();
+        let mut content = state.sectors.values().filter(|s| !s.system).peekable();
+        (content.peek().is_some() && content.all(|s| copies(s.id) == 2)).then_some(())
+    });
+    fs::rename(zone.path("own0/usb"), zone.path("drawer")).unwrap();
+    zone.restores(2, "latest", "out", &dir);
+}
+
 struct Mounted(PathBuf);
 
 impl Drop for Mounted {

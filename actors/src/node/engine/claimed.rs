@@ -27,7 +27,8 @@ pub fn claim_and_do(role: Role, node: &Arc<Node>, work: Vec<Work>) -> Result<boo
     let once = || {
         under_lease(&mut node.zone(None)?, node.incarnation, &work, |zone, epoch| {
             // The claim may have waited long for a majority. The step gets the targets and keys of this moment.
-            *zone = if role == Role::Packer { node.zone(Some(epoch)) } else { node.zone_at_hand(Some(epoch)) }?;
+            let borrows = role == Role::Packer || work.iter().any(|w| super::stranded::is_for(node, &node.view(), w));
+            *zone = if borrows { node.zone(Some(epoch)) } else { node.zone_at_hand(Some(epoch)) }?;
             // An open sector could not be deleted.
             node.close_left_sectors();
             let shown = node.board.show(Running::new(epoch, kind, work.clone()));

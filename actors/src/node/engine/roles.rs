@@ -98,10 +98,13 @@ pub enum Chosen {
 
 fn claim(kind: Kind, state: &State, node: &Arc<Node>) -> Chosen {
     let leads = node.cluster.metrics().role == raft::Role::Leader;
-    // Only packing goes through other nodes. All other work stays with the node that has the target at hand.
+    // Only packing writes through other nodes. All other work stays with the node that has the target at hand.
     let reaches = |t| node.reaches(t) || (kind == Kind::Pack && node.lender(t).is_some());
     let me = Me { id: node.id(), reaches: &reaches, rests: &|w| node.memory.rests(w), leads };
     let mut work = choose_for(kind, state, &me, node.cluster.time().now_ms, &node.memory.refused.takes(state));
     work.retain(|w| !node.leaves_to_lender(state, w));
+    if kind == Kind::Upload && work.is_empty() {
+        work.extend(super::stranded::next(node, state));
+    }
     if work.is_empty() { Chosen::Nothing } else { Chosen::Claim(work) }
 }
