@@ -121,7 +121,7 @@ fn story(case: &Case, template: &Template, dir: &Path, row: &mut Row) -> Result<
         row.noticed.push((name.to_lowercase(), ran.code, said));
     }
     let mut keep = |ran: Ran| row.peak_mib = row.peak_mib.max(ran.peak_mib);
-    if !case.looks.iter().any(|e| e.look == Look::Backup) {
+    if !case.looks.iter().any(|e| matches!(e.look, Look::Backup | Look::LongBackup)) {
         let ran = stage.backup(&[], limit).context("a backup meanwhile")?;
         ensure!(case.backup.contains(&ran.code), "a backup meanwhile ended with {}: {}", ran.code, ran.said);
         keep(ran);
@@ -146,6 +146,7 @@ fn story(case: &Case, template: &Template, dir: &Path, row: &mut Row) -> Result<
 fn look(stage: &mut Stage<'_>, e: &Expect, limit: Duration) -> Result<Ran> {
     match e.look {
         Look::Backup => stage.backup(&[], limit),
+        Look::LongBackup => stage.backup_much(limit),
         Look::Check => stage.check(limit),
         Look::RecoverThere => stage.recover(true, limit),
         Look::RecoverHere => stage.recover(false, limit),

@@ -8,6 +8,8 @@ use super::tricks::{self as t, on};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Look {
     Backup,
+    /// A backup with appends. A short sector has none: it travels with its seal.
+    LongBackup,
     Check,
     /// A recovery on a new machine, from the malicious target or from the honest one.
     RecoverThere,
@@ -62,6 +64,10 @@ impl Case {
 
     fn backup(self, code: i32, says: &'static str) -> Self {
         self.expect(Look::Backup, code, Some(says))
+    }
+
+    fn long_backup(self, code: i32, says: &'static str) -> Self {
+        self.expect(Look::LongBackup, code, Some(says))
     }
 
     /// Expects a backup that cannot notice anything yet.
@@ -224,9 +230,9 @@ fn seals() -> Vec<Case> {
         case("seals and drops", t::seal_dropped()).deceived().check(5, "does not hold it"),
         case("seals without the end", t::tail_lost()).deceived().check(5, "DAMAGED"),
         case("acknowledges fewer bytes", t::offset(&[Kind::Append], |n| n.saturating_sub(1).to_string()))
-            .backup(3, "bytes after an append"),
+            .long_backup(3, "bytes after an append"),
         case("acknowledges more bytes", t::offset(&[Kind::Append], |n| (n + 1).to_string()))
-            .backup(3, "bytes after an append"),
+            .long_backup(3, "bytes after an append"),
         case("begins with bytes it has not", t::offset(&[Kind::Begin], |n| (n + 5).to_string())).backup(3, "mallory"),
         case("begins with an absurd offset", t::offset(&[Kind::Begin], |_| u64::MAX.to_string()))
             .backup(3, "more than any sector"),
@@ -249,7 +255,7 @@ fn slow() -> Vec<Case> {
         case("stalls within a range", t::half(RANGE, Part::Silence)).check(7, "was not done after"),
         case("stalls within a list", t::half(LIST, Part::Silence)).check(7, "was not done after"),
         case("stalls within the head", t::half(POINTER, Part::Silence)).check(7, "was not done after"),
-        case("never acknowledges bytes", t::silent(&[Kind::Append])).backup(3, "was not done after"),
+        case("never acknowledges bytes", t::silent(&[Kind::Append])).long_backup(3, "was not done after"),
         case("never answers a seal", t::silent(&[Kind::Seal])).backup(3, "was not done after"),
         case("never begins a sector", t::silent(&[Kind::Begin])).backup(3, "was not done after"),
         case("never answers a proof", t::silent(&[Kind::Prove])).quiet(Look::Challenge),

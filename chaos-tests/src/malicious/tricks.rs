@@ -213,8 +213,9 @@ pub fn then(kinds: &'static [Kind]) -> Trick {
 pub fn seal_dropped() -> Trick {
     on(&[Kind::Seal], |asked, behind| {
         behind.ask(&asked.instead("DELETE", &asked.path))?;
-        let offset = asked.field("upload-offset").unwrap_or_default();
-        whole(&Answer::new("204 No Content", "").field("upload-offset", offset).field("upload-complete", "?1"))
+        let offset: u64 = asked.field("upload-offset").and_then(|t| t.parse().ok()).context("no offset")?;
+        let end = offset + asked.body.len() as u64;
+        whole(&Answer::new("204 No Content", "").field("upload-offset", end).field("upload-complete", "?1"))
     })
 }
 
