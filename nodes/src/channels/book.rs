@@ -124,7 +124,7 @@ pub enum Repeat {
     Event,
 }
 
-/// What may be said of a trouble outside the zone.
+/// The part of a trouble that may leave the zone.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Line {
     pub kind: String,
@@ -132,7 +132,7 @@ pub struct Line {
     pub subject: Value,
     pub device: Option<String>,
     pub commands: Vec<String>,
-    /// What is wrong, and the advice if that is a sentence of its own.
+    /// The fault, and the advice if that is a sentence of its own.
     pub en: (String, Option<String>),
     pub zh: (String, Option<String>),
 }
@@ -143,7 +143,7 @@ impl Line {
     }
 }
 
-/// What one channel was told of one case.
+/// The messages that one channel got about one case.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Told {
     pub first_ms: u64,
@@ -166,7 +166,7 @@ pub struct Post {
     pub failing_ms: Option<u64>,
     /// The last proof of life.
     pub proof_ms: u64,
-    /// What the last ping said.
+    /// The report of the last ping.
     pub well: Option<bool>,
 }
 

@@ -20,14 +20,14 @@ use super::book::{Book, BookError, Shelf};
 /// Time for another node to write its book and answer.
 const WAIT: Duration = Duration::from_secs(10);
 
-/// What this node is doing about notices.
+/// This node's work on notices.
 #[derive(Debug, Default)]
 pub struct Desk {
     pub ready: AtomicBool,
     pub sending: AtomicBool,
 }
 
-/// What another node is doing about notices.
+/// Another node's work on notices.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Peer {
     /// It has run for long enough to know how the zone is.

@@ -32,7 +32,7 @@ pub struct Message {
     pub title: String,
     pub text: String,
     pub urgency: Urgency,
-    /// What a ping reports.
+    /// The report of a ping.
     pub well: bool,
     /// The form for programs.
     pub json: Value,

@@ -143,7 +143,7 @@ pub(super) fn failed(e: RecoverError) -> Failure {
     }
 }
 
-/// What a target shows of the lost zone.
+/// The lost zone, as a target shows it.
 struct Seen {
     target: Arc<dyn Target>,
     place: TargetAccess,

@@ -28,7 +28,7 @@ pub struct Letter {
     pub cases: Vec<(News, String, Case)>,
     /// It is the monthly proof of life.
     pub proof: bool,
-    /// What a ping reports.
+    /// The report of a ping.
     pub well: bool,
 }
 
