@@ -4,6 +4,8 @@
 //! handler. [`document`] is the one list of handlers: what is not in it is not served, and what is served is described.
 //! Rules and examples: `docs/api.md`.
 
+pub(crate) mod act;
+pub(crate) mod ask;
 mod backups;
 mod changes;
 mod connection;
@@ -31,8 +33,8 @@ mod stream;
 mod times;
 pub(crate) mod token;
 mod troubles;
-mod views;
-mod waits;
+pub(crate) mod views;
+pub(crate) mod waits;
 mod writes;
 
 use std::collections::BTreeMap;

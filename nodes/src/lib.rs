@@ -10,7 +10,8 @@
 //! | --- | --- |
 //! | `commands` | the code of each command |
 //! | [`cli`] | commands, options and help texts |
-//! | [`api`] | the REST API |
+//! | `web` | the pages of the console |
+//! | [`api`] | the REST API, and the questions and changes that it shares with the console |
 //! | `notices` | when people are told of troubles, and by which device |
 //! | `troubles` | the list of what is wrong. `words` has its sentences |
 //! | [`daemon`] | a running node, and its socket for the command line |
@@ -48,6 +49,7 @@ mod terms;
 mod translate;
 mod troubles;
 pub mod units;
+mod web;
 mod window;
 pub mod words;
 

@@ -76,6 +76,12 @@ pub fn translated(lang: Lang, english: &str) -> Cow<'_, str> {
     }
 }
 
+/// A text with a capital first letter, to stand by itself.
+pub fn capital(text: &str) -> String {
+    let mut letters = text.chars();
+    letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
+}
+
 /// Which of the two levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ladder {

@@ -25,6 +25,7 @@ const NOT_TRANSLATED: &[&str] = &[
     "nodes/src/kit.rs",
     "nodes/src/log/recent.rs",
     "nodes/src/troubles",
+    "nodes/src/web",
     "nodes/src/words/catalog",
     "nodes/src/words/en.rs",
     "nodes/src/words/matching.rs",

@@ -1,0 +1,3 @@
+//! Questions about the zone, each answered by a plain struct. REST sends it as JSON, and the console draws it.
+
+pub mod top;

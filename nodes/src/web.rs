@@ -1,0 +1,58 @@
+//! The web console: pages around [`crate::api::ask`] and [`crate::api::act`], on the port of the REST API.
+//!
+//! A page is a pure function of a [`Visit`] and a struct that REST answers with too. Its handler only asks for the
+//! struct and hands the [`Page`] to [`Visit::show`]. Each page has `examples()`, which tests draw without a zone.
+//! `docs/console.md` is the manual.
+
+/// A text in the visitor's language. Both are format strings, so a text that lacks a language does not compile.
+macro_rules! say {
+    ($visit:expr, $en:literal, $zh:literal $(, $name:ident = $value:expr)* $(,)?) => {
+        match $visit.lang {
+            $crate::words::Lang::En => format!($en $(, $name = $value)*),
+            $crate::words::Lang::Zh => format!($zh $(, $name = $value)*),
+        }
+    };
+}
+
+mod assets;
+mod failed;
+mod form;
+mod frame;
+mod parts;
+#[cfg(test)]
+mod tests;
+mod time;
+mod visit;
+
+use actix_web::HttpResponse;
+use actix_web::web::ServiceConfig;
+
+use self::frame::{Entry, Page};
+use self::visit::Visit;
+use crate::api::Problem;
+
+/// A handler's response. A failure becomes a page of its own.
+type Answer = Result<HttpResponse, Problem>;
+
+/// Registers every page.
+pub fn configure(config: &mut ServiceConfig) {
+    config.service(assets::asset);
+}
+
+/// One page in one state, drawn from made-up data.
+#[cfg(test)]
+struct Example {
+    /// The page and the state, as in `home-busy`. It names the screenshot.
+    name: &'static str,
+    draw: fn(&Visit) -> Page,
+}
+
+/// Every page in every state.
+#[cfg(test)]
+fn examples() -> Vec<Example> {
+    let all: [Vec<Example>; _] = [
+        // One line for each page.
+        failed::examples(),
+    ];
+    all.into_iter().flatten().collect()
+}

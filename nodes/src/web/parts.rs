@@ -1,0 +1,192 @@
+//! The pieces that pages are made of. `assets/app.css` has their look.
+
+use maud::{Markup, Render, html};
+
+use super::Visit;
+use crate::units::bytes;
+use crate::words::{Lang, translated};
+
+/// The colour of a state. A shape and words always go with it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tone {
+    Plain,
+    Good,
+    Warn,
+    Bad,
+}
+
+impl Tone {
+    pub fn of_level(level: u8) -> Self {
+        match level {
+            ..=2 => Self::Good,
+            3 | 4 => Self::Warn,
+            _ => Self::Bad,
+        }
+    }
+
+    pub fn class(self) -> &'static str {
+        match self {
+            Self::Plain => "plain",
+            Self::Good => "good",
+            Self::Warn => "warn",
+            Self::Bad => "bad",
+        }
+    }
+
+    pub fn icon(self) -> Icon {
+        match self {
+            Self::Plain => Icon::Clock,
+            Self::Good => Icon::Tick,
+            Self::Warn => Icon::Triangle,
+            Self::Bad => Icon::Octagon,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Icon {
+    Shield,
+    ShieldTick,
+    ShieldHalf,
+    ShieldBar,
+    Triangle,
+    Octagon,
+    Tick,
+    Clock,
+    Folder,
+    File,
+    Disk,
+    Device,
+}
+
+impl Icon {
+    pub fn of_level(level: u8) -> Self {
+        match level {
+            ..=1 => Self::ShieldTick,
+            2 => Self::ShieldHalf,
+            3 => Self::ShieldBar,
+            4 | 5 => Self::Triangle,
+            _ => Self::Octagon,
+        }
+    }
+
+    /// Strokes on a square of 24.
+    fn paths(self) -> &'static [&'static str] {
+        const SHIELD: &str = "M12 2.5l8 3v6c0 5-3.5 8.3-8 10-4.5-1.7-8-5-8-10v-6z";
+        const RING: &str = "M12 3a9 9 0 100 18 9 9 0 000-18z";
+        match self {
+            Self::Shield => &[SHIELD],
+            Self::ShieldTick => &[SHIELD, "M8.5 12l2.5 2.5 4.5-5"],
+            Self::ShieldHalf => &[SHIELD, "M12 3v18"],
+            Self::ShieldBar => &[SHIELD, "M8.5 11.5h7"],
+            Self::Triangle => &["M12 3.5l9.5 16.5h-19z", "M12 10v4m0 3v.1"],
+            Self::Octagon => &["M8 3h8l5 5v8l-5 5H8l-5-5V8z", "M9 9l6 6m0-6l-6 6"],
+            Self::Tick => &[RING, "M8 12.5l2.5 2.5 5.5-5.5"],
+            Self::Clock => &[RING, "M12 7v5l3 2"],
+            Self::Folder => &["M3 5h6l2 3h10v11H3z"],
+            Self::File => &["M6 3h8l4 4v14H6zm8 0v4h4"],
+            Self::Disk => &["M3 13l3-8h12l3 8v6H3zm0 0h18m-4 3v.1"],
+            Self::Device => &["M5 5h14v10H5zM2 19h20"],
+        }
+    }
+}
+
+pub fn icon(icon: Icon) -> Markup {
+    html! { svg.icon viewBox="0 0 24 24" aria-hidden="true" { @for d in icon.paths() { path d=(d) {} } } }
+}
+
+/// A name, a path or another text of the user's own: never translated, and broken anywhere if it is too long.
+pub fn name(text: impl Render) -> Markup {
+    html! { span.name translate="no" { (text) } }
+}
+
+/// An English text of the program, from the catalog if the visitor reads Chinese. If it is not there, it is marked as English.
+pub fn english(v: &Visit, text: &str) -> Markup {
+    let local = translated(v.lang, text);
+    let foreign = v.lang != Lang::En && local == text;
+    html! { span.told lang=[foreign.then_some("en")] { (local) } }
+}
+
+/// The first line of a page, which answers its question, and the sentence under it. It is live.
+pub fn heading(first: impl Render, second: impl Render) -> Markup {
+    html! { div #heading .heading data-live { h1 { (first) } p { (second) } } }
+}
+
+/// A heading with a shape and a colour, and a place for the one button. It is live.
+pub fn hero(tone: Tone, shape: Icon, first: impl Render, second: impl Render, action: Markup) -> Markup {
+    html! {
+        div #heading .hero.(tone.class()) data-live {
+            div.mark { (icon(shape)) }
+            div.heading { h1 { (first) } p { (second) } }
+            div.action { (action) }
+        }
+    }
+}
+
+/// The way up from a page below an entry of the menu. It stands before the heading.
+pub fn back(v: &Visit, page: &str, label: impl Render) -> Markup {
+    html! { p.back { a href=(v.to(page)) { (label) } } }
+}
+
+/// A state in a cell or a line: shape, colour and words.
+pub fn state(tone: Tone, words: impl Render) -> Markup {
+    html! { span.state.(tone.class()) { (icon(tone.icon())) span { (words) } } }
+}
+
+/// A box that asks for attention.
+pub fn callout(tone: Tone, content: Markup) -> Markup {
+    html! { div.callout.(tone.class()) { (icon(tone.icon())) div { (content) } } }
+}
+
+/// One figure, inside `dl.figures`.
+pub fn figure(label: impl Render, value: impl Render, note: impl Render) -> Markup {
+    html! { div { dt { (label) } dd.big { (value) } dd.hush { (note) } } }
+}
+
+/// A command to type, with a button that copies it.
+pub fn command(v: &Visit, text: &str) -> Markup {
+    html! {
+        div.command { code translate="no" { (text) } button.quiet.small type="button" data-copy { (say!(v, "Copy", "复制")) } }
+    }
+}
+
+/// A button that posts to a page. `fields` are hidden.
+pub fn post(v: &Visit, page: &str, label: impl Render, quiet: bool, fields: &[(&str, &str)]) -> Markup {
+    html! {
+        form method="post" action=(v.to(page)) {
+            @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
+            button.quiet[quiet] { (label) }
+        }
+    }
+}
+
+/// Work under way, in bytes.
+pub struct Progress {
+    pub done: u64,
+    /// `None` while it is not known.
+    pub total: Option<u64>,
+    pub bytes_per_second: u64,
+    pub seconds_left: Option<u64>,
+}
+
+/// A card with a bar: the work, its time left, its figures, and a link or a button. `id` is unique on the page.
+pub fn running(v: &Visit, id: &str, label: Markup, p: &Progress, action: Markup) -> Markup {
+    // 100 % is for work that has ended.
+    let percent = p.total.and_then(|total| (u128::from(p.done) * 100).checked_div(total.into())).map(|n| n.min(99));
+    let (done, speed) = (bytes(p.done), bytes(p.bytes_per_second));
+    html! {
+        div.running {
+            span id=(id) { (label) }
+            span.number { @if let Some(left) = p.seconds_left { (say!(v, "{left} left", "还需 {left}", left = v.span(left))) } }
+            progress max="100" value=[percent] aria-labelledby=(id) {}
+            span.hush.number {
+                @match p.total {
+                    Some(total) => (say!(v, "{done} of {total}", "已完成 {done}，共 {total}", total = bytes(total))),
+                    None => (done),
+                }
+                @if p.bytes_per_second > 0 { " · " (speed) "/s" }
+            }
+            div { (action) }
+        }
+    }
+}

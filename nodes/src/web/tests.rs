@@ -1,0 +1,66 @@
+//! Every example is drawn in both languages. With `ZONEWARD_PAGES=FOLDER` they are written there, for the browser's tests.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+
+use super::{Visit, assets, examples, frame};
+use crate::api::ask::top::Top;
+use crate::words::Lang;
+
+/// The moment of all examples: 18 December 2026, 09:30 UTC.
+pub const NOW_MS: u64 = 1_797_586_200_000;
+
+/// A moment before that of the examples, as the structs of REST have it.
+pub fn hours_ago(hours: f64) -> String {
+    crate::units::utc_time((NOW_MS as f64 - hours * 3_600_000.0) as u64)
+}
+
+pub fn visit(lang: Lang) -> Visit {
+    Visit { lang, now_ms: NOW_MS, time_zone: jiff::tz::TimeZone::UTC, path: String::new(), query: String::new() }
+}
+
+#[test]
+fn every_example_is_a_small_page_with_one_heading_and_relative_addresses() {
+    let mut files: Vec<_> = assets::all().iter().map(|asset| (asset.address(), asset.text.to_owned())).collect();
+    for example in examples() {
+        for (lang, code) in [(Lang::En, "en"), (Lang::Zh, "zh")] {
+            let (v, name) = (visit(lang), format!("{}.{code}.html", example.name));
+            let page = (example.draw)(&v);
+            let top = Top { name: "home".into(), level: if name.contains("-bad") { 5 } else { 1 }, restoring: 0 };
+            let html = frame::draw(&v, page.entry.and(Some(&top)), &page).into_string();
+            assert!(html.len() <= 60_000, "{name} has {} bytes", html.len());
+            assert_eq!(html.matches("<h1").count(), 1, "{name}");
+            for forbidden in ["href=\"/", "action=\"/", "src=\"/", "src=\"http", " style=", "<style"] {
+                assert!(!html.contains(forbidden), "{name} has {forbidden}");
+            }
+            files.push((name, html));
+        }
+    }
+    assert_eq!(files.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len(), files.len());
+    if let Some(folder) = std::env::var_os("ZONEWARD_PAGES").map(PathBuf::from) {
+        fs::create_dir_all(folder.join("assets")).unwrap();
+        files.iter().for_each(|(name, text)| fs::write(folder.join(name), text).unwrap());
+    }
+}
+
+#[test]
+fn style_and_script_stay_small() {
+    assert!(assets::STYLE.text.len() <= 25_000, "{}", assets::STYLE.text.len());
+    assert!(assets::SCRIPT.text.len() <= 10_000, "{}", assets::SCRIPT.text.len());
+}
+
+#[test]
+fn pages_change_the_zone_only_through_act() {
+    let mut folders = vec![PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("src/web")];
+    while let Some(folder) = folders.pop() {
+        for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+            if path.is_dir() {
+                folders.push(path);
+            } else {
+                let text = fs::read_to_string(&path).unwrap();
+                assert!(!text.contains(concat!("zoneward_consensus", "::command")), "{}", path.display());
+            }
+        }
+    }
+}
