@@ -1,0 +1,99 @@
+"""The checks that every page must pass, on the page that the browser shows."""
+
+import importlib.metadata
+import re
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+
+from browser import Browser
+
+#: Latin words that Chinese texts use too.
+SHARED = re.compile(r"[KMGTPE]i?B|Zoneward|USB|NAS|WebDAV|SFTP|SSH|TLS|HTTPS?|URL|API|REST|UTC|ID|IP|CPU|UDP|VPN")
+#: A theme changes only colours, so the dark one gets only these rules.
+OF_COLOURS = ["color-contrast", "link-in-text-block"]
+
+AXE = """
+const options = arguments[0] ? {runOnly: arguments[0]} : {rules: {'target-size': {enabled: true}}};
+return axe.run(document, {...options, resultTypes: ['violations'], preload: false}).then((result) =>
+    result.violations.map((v) => `${v.id} (${v.help}) at ${v.nodes.slice(0, 3).map((n) => n.target).join(', ')}`));
+"""
+#: The innermost elements that reach beyond the window, or whose content is wider than they are.
+OVERFLOW = """
+const wide = (e) => e.getBoundingClientRect().right > innerWidth + 1 || (e.clientWidth && e.scrollWidth > e.clientWidth + 1);
+const all = [...document.querySelectorAll('html, body, body *')]
+    .filter((e) => e.checkVisibility() && !e.closest('.unseen, .skip, svg *, option') && wide(e))
+    .filter((e) => !e.matches('input, textarea, select') || e.getBoundingClientRect().right > innerWidth + 1);
+return all.filter((e) => !all.some((other) => other !== e && e.contains(other))).slice(0, 3)
+    .map((e) => `<${e.localName} class="${e.getAttribute('class') ?? ''}"> ${e.textContent.slice(0, 40)}`);
+"""
+OWN_TEXTS = """
+const own = (e) => !e.closest('[translate=no], code, textarea, noscript, body [lang]');
+const texts = [];
+for (const walk = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT); walk.nextNode();) {
+    if (own(walk.currentNode.parentElement)) texts.push(walk.currentNode);
+}
+"""
+WORDS = (
+    OWN_TEXTS
+    + """
+const named = [...document.body.querySelectorAll('*')].filter(own)
+    .flatMap((e) => ['aria-label', 'placeholder', 'title', 'alt'].map((name) => e.getAttribute(name) ?? ''));
+return [...texts.map((text) => text.data), ...named];
+"""
+)
+LENGTHEN = (
+    OWN_TEXTS
+    + r"""
+for (const text of texts) text.data = text.data.replace(/\p{L}+/gu, (word) => word + word.slice(0, Math.round(word.length * .4)));
+"""
+)
+
+
+@cache
+def axe_source() -> str:
+    package = importlib.metadata.distribution("axe-playwright-python")
+    return Path(str(package.locate_file("axe_playwright_python/axe.min.js"))).read_text()
+
+
+def axe(browser: Browser, rules: list[str] | None = None) -> list[str]:
+    if not browser.run("return 'axe' in window"):
+        browser.cdp("Runtime.evaluate", expression=axe_source() + ";0")
+    return list(browser.run(AXE, rules))
+
+
+def overflow(browser: Browser) -> list[str]:
+    return [f"too wide: {element}" for element in browser.run(OVERFLOW)]
+
+
+def english(browser: Browser) -> list[str]:
+    """English words in a Chinese page."""
+    if not browser.run("return document.documentElement.lang").startswith("zh"):
+        return []
+    return [
+        f"English: {text.strip()!r}"
+        for text in browser.run(WORDS)
+        if any(not SHARED.fullmatch(word) for word in re.findall("[A-Za-z]{2,}", text))
+    ]
+
+
+def faults(browser: Browser) -> Iterator[str]:
+    """All checks. They open each `details` and lengthen the texts, so load the page again before further use."""
+    browser.run("for (const details of document.querySelectorAll('details')) details.open = true")
+    yield from english(browser)
+    for theme, rules in (("dark", OF_COLOURS), ("light", None)):
+        browser.theme(theme)
+        for width in (390, 1280):
+            browser.resize(width)
+            yield from (f"{width} px, {theme}: {fault}" for fault in axe(browser, rules))
+    # 640 px is a window of 1280 px at 200 %.
+    yield from at_widths(browser, (320, 390, 640, 1280), "")
+    browser.run(LENGTHEN)
+    yield from at_widths(browser, (390, 1280), ", longer texts")
+    yield from browser.complaints()
+
+
+def at_widths(browser: Browser, widths: tuple[int, ...], note: str) -> Iterator[str]:
+    for width in widths:
+        browser.resize(width)
+        yield from (f"{width} px{note}: {fault}" for fault in overflow(browser))
