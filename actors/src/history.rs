@@ -6,6 +6,8 @@
 //! A *name* is a path as this device shows it, with another device's label where one is needed.
 
 mod chain;
+mod content;
+mod folder;
 mod index;
 mod parts;
 mod search;
@@ -15,6 +17,7 @@ mod versions;
 mod walk;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use zoneward_consensus::devices::{labelled, split};
 use zoneward_consensus::model::State;
@@ -26,15 +29,17 @@ use zoneward_sectors::shown::show_path;
 use self::chain::Chain;
 use self::parts::Parts;
 use self::walk::Walk;
-use crate::paths::{absolute, is_within};
+use crate::paths::is_within;
 use crate::restore::tree::{Branch, Placed, Told, below, branches, tree_of};
 use crate::restore::{Held, held_by};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
+pub use self::content::content;
+pub use self::folder::{Gone, Page};
 pub use self::parts::sweep;
-pub use self::search::Search;
-pub use self::versions::{Moment, Version, Versions};
+pub use self::search::{Search, Sought};
+pub use self::versions::{Moment, Past, Version, Versions};
 
 /// A file, folder or link in a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,14 +91,13 @@ pub enum Order {
     ByPath,
 }
 
-/// One page of the entries directly in a folder.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Page {
-    pub items: Vec<Item>,
-    /// The names of folders that are not stored themselves, but lead to a source.
-    pub ways: Vec<Vec<u8>>,
-    /// The name after which the next page begins, if there may be one.
-    pub next: Option<Vec<u8>>,
+/// Lets another thread follow a question that takes long, and end it.
+#[derive(Debug, Default)]
+pub struct Watch {
+    pub stop: AtomicBool,
+    /// Parts of catalogs that a search has read, and has to read. Other questions leave both at 0.
+    pub done: AtomicUsize,
+    pub total: AtomicUsize,
 }
 
 /// The checkpoints of a zone, as of the moment when this was made. Threads may share it.
@@ -105,9 +109,14 @@ pub struct History {
 impl History {
     /// Also deletes the indexes that the home must not keep any more. Targets are opened only when one is needed.
     pub fn new(zone: &Zone) -> Self {
+        Self::watched(zone, Arc::default())
+    }
+
+    pub fn watched(zone: &Zone, watch: Arc<Watch>) -> Self {
         sweep(&zone.home, zone.state());
         let (home, table) = (zone.home.clone(), zone.table().clone());
-        let parts = Parts::new(home, zone.shared_state(), table, zone.has_owner_keys(), zone.late_opener());
+        let mut parts = Parts::new(home, zone.shared_state(), table, zone.has_owner_keys(), zone.late_opener());
+        parts.watch = watch;
         Self { parts: Arc::new(parts), me: zone.node() }
     }
 
@@ -117,6 +126,22 @@ impl History {
 
     fn chain(&self, held: &Held) -> Result<Chain, ZoneError> {
         Ok(Chain::new(&self.parts, &held.layers)?)
+    }
+
+    /// A checkpoint and all before it, the newest first.
+    pub fn back_from(&self, checkpoint: CheckpointId) -> Vec<Moment> {
+        self.state().complete().into_iter().rev().skip_while(|c| c.id != checkpoint).map(Moment::of).collect()
+    }
+
+    /// The sources of a checkpoint whose names only the owner's key opens.
+    pub fn closed(&self, checkpoint: CheckpointId) -> Vec<Held> {
+        held_by(self.state(), self.me, checkpoint).into_iter().filter(|h| !self.parts.are_open(&h.layers)).collect()
+    }
+
+    /// The tree of all other sources.
+    fn open_tree(&self, checkpoint: CheckpointId) -> Vec<Branch> {
+        let open = held_by(self.state(), self.me, checkpoint).into_iter().filter(|h| self.parts.are_open(&h.layers));
+        branches(self.state(), checkpoint, open.map(Placed::by_name).collect())
     }
 
     /// The names of a path on all devices that have sources in the checkpoint.
@@ -135,50 +160,30 @@ impl History {
         within: &[Vec<u8>],
         order: Order,
     ) -> impl Iterator<Item = Result<Item, ZoneError>> + use<'_> {
+        self.list_of(tree_of(self.state(), self.me, checkpoint), within, order)
+    }
+
+    /// Like [`Self::list`], without the sources that are [`Self::closed`].
+    pub fn list_open(
+        &self,
+        checkpoint: CheckpointId,
+        within: &[Vec<u8>],
+    ) -> impl Iterator<Item = Result<Item, ZoneError>> + use<'_> {
+        self.list_of(self.open_tree(checkpoint), within, Order::ByPriority)
+    }
+
+    fn list_of(
+        &self,
+        mut all: Vec<Branch>,
+        within: &[Vec<u8>],
+        order: Order,
+    ) -> impl Iterator<Item = Result<Item, ZoneError>> + use<'_> {
         let places: Vec<Vec<u8>> = within.iter().map(|name| names::inside(name)).collect();
-        let mut all = tree_of(self.state(), self.me, checkpoint);
         all.retain(|b| places.iter().any(|at| b.holds(at) || is_at_or_below(&b.top, at)));
         if order == Order::ByPath {
             all.sort_by(|a, b| path_cmp(&a.top, &b.top));
         }
         all.into_iter().flat_map(move |branch| or_error(Walk::below(self, branch, places.clone())))
-    }
-
-    /// Up to `limit` entries directly in a folder, in path order. Deeper entries are not read.
-    pub fn folder(
-        &self,
-        checkpoint: CheckpointId,
-        name: &[u8],
-        after: Option<&[u8]>,
-        limit: usize,
-    ) -> Result<Page, ZoneError> {
-        let (mut all, mut ways) = (Vec::new(), Vec::new());
-        for held in held_by(self.state(), self.me, checkpoint) {
-            if is_within(name, &held.name) && name.first() == held.name.first() {
-                // A name with a label comes after all paths.
-                if after.is_none_or(|after| after.first() == name.first()) {
-                    let after = after.map(|after| below(after, &held.name));
-                    let children = self.chain(&held)?.children(below(name, &held.name), after, limit)?;
-                    all.extend(children.iter().map(|path| absolute(&held.name, path)));
-                }
-            } else if is_within(&held.name, name) {
-                let step = below(&held.name, name).split(|b| *b == b'/').next().unwrap_or_default();
-                ways.push(if name.first() == held.name.first() { absolute(name, step) } else { held.name.clone() });
-            }
-        }
-        all.extend(ways.iter().filter(|way| after.is_none_or(|after| path_cmp(way, after).is_gt())).cloned());
-        all.sort_by(|a, b| path_cmp(a, b));
-        all.dedup();
-        all.truncate(limit);
-        let mut page = Page { next: all.last().filter(|_| all.len() == limit).cloned(), ..Page::default() };
-        for child in all {
-            match self.item(checkpoint, &child) {
-                Ok(Some(item)) => page.items.push(item),
-                Ok(None) | Err(ZoneError::OwnerOnly(_)) => page.ways.extend(ways.contains(&child).then_some(child)),
-                Err(e) => return Err(e),
-            }
-        }
-        Ok(page)
     }
 
     /// The entry of this name. A hard link gets the type and content of its file.

@@ -76,6 +76,21 @@ impl Chain {
         Ok(None)
     }
 
+    /// The line that one layer has at each of these paths. A small layer is passed in few steps.
+    pub fn lines_at(&self, layer: LayerId, paths: &[Option<&[u8]>]) -> Result<Vec<Option<Line>>, CatalogError> {
+        let mut in_order: Vec<_> = paths.iter().enumerate().filter_map(|(i, path)| Some((i, (*path)?))).collect();
+        in_order.sort_by(|a, b| path_cmp(a.1, b.1));
+        let (mut all, mut ahead) = (vec![None; paths.len()], None::<Line>);
+        for (i, path) in in_order {
+            if ahead.as_ref().is_none_or(|line| path_cmp(line.path(), path).is_lt()) {
+                ahead = self.layer_from(layer, path)?.next().transpose()?;
+            }
+            let Some(line) = &ahead else { break };
+            all[i] = (line.path() == path).then(|| line.clone());
+        }
+        Ok(all)
+    }
+
     /// The entry at a path as its catalog has it, with its extents.
     pub fn stored(&self, path: &[u8]) -> Result<Option<Entry>, CatalogError> {
         let Some((_, part)) = self.get(path)? else { return Ok(None) };
@@ -95,8 +110,11 @@ impl Chain {
             // A zero byte sorts right after the slash, so this skips all that lies below the last child.
             let from = all.last().map(Vec::as_slice).or(after).map_or_else(|| dir.to_vec(), |p| [p, b"\0"].concat());
             let next = self.range(&from, dir)?.find(|e| !e.as_ref().is_ok_and(|e| e.path == dir)).transpose()?;
-            let Some(child) = next else { break };
-            all.push(child.path);
+            let Some(Entry { mut path, .. }) = next else { break };
+            // A layer by itself may have a file without the folders above it.
+            let slash = path.iter().skip(dir.len() + 1).position(|b| *b == b'/');
+            path.truncate(slash.map_or(path.len(), |at| dir.len() + 1 + at));
+            all.push(path);
         }
         Ok(all)
     }

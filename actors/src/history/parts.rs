@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
 use std::io::{self, BufReader, Cursor};
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use zoneward_consensus::model::{Layer, Part, State};
@@ -15,6 +16,7 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{LayerId, SectorId};
 use zoneward_sectors::limits::CATALOG_PART_MAX;
 
+use super::Watch;
 use super::index::Index;
 use crate::home::{Home, is_being_wiped};
 use crate::log::{chain, dropped};
@@ -34,6 +36,7 @@ pub(super) type PartId = (LayerId, usize);
 
 pub(super) struct Parts {
     pub state: Arc<State>,
+    pub watch: Arc<Watch>,
     home: Arc<Home>,
     table: SectorTable,
     /// The sectors that cannot be opened with the keys at hand.
@@ -49,7 +52,18 @@ impl Parts {
     pub fn new(home: Arc<Home>, state: Arc<State>, table: SectorTable, is_owner: bool, connect: LateOpener) -> Self {
         let closed = if is_owner { BTreeSet::new() } else { state.keyless() };
         let (starts, indexes, blocks) = (Cache::new(), Cache::new(), Cache::new());
-        Self { state, home, table, closed, connect, opener: OnceLock::new(), starts, indexes, blocks }
+        Self {
+            state,
+            watch: Arc::default(),
+            home,
+            table,
+            closed,
+            connect,
+            opener: OnceLock::new(),
+            starts,
+            indexes,
+            blocks,
+        }
     }
 
     /// Whether the keys at hand, or local copies, open these layers.
@@ -106,6 +120,9 @@ impl Parts {
 
     /// Like [`Self::index`], for an index that is used once.
     pub fn load(&self, id: PartId) -> Result<Index, CatalogError> {
+        if self.watch.stop.load(Ordering::Relaxed) {
+            return Err(io::Error::from(io::ErrorKind::Interrupted).into());
+        }
         let (layer, part) = self.record(id)?;
         let identity = format!("{} {} {} {} {}\n", layer.id, part.part, part.sector, part.offset, part.length);
         if !may_keep(&self.home, &self.state, layer, part) {

@@ -1,6 +1,6 @@
 //! Finds entries by a pattern. The file names of a part are searched once, however many checkpoints share it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -13,7 +13,8 @@ use zoneward_sectors::ids::{CheckpointId, LayerId};
 use super::chain::Run;
 use super::parts::{PartId, Parts, weight};
 use super::walk::{Context, Side, Walk, everything, merge, overlap, sides};
-use super::{History, Item, or_error};
+use super::{History, Item, Moment, or_error};
+use crate::restore::held_by;
 use crate::restore::tree::{Branch, join, tree_of};
 use crate::sync::lock;
 use crate::zone::errors::ZoneError;
@@ -25,6 +26,55 @@ const CONTEXT_MAX: usize = if cfg!(test) { 8 } else { 4096 };
 /// Threads at most. Each may hold one part of a catalog.
 const THREADS_MAX: usize = 8;
 
+/// The entries that a search looks for.
+#[derive(Debug)]
+pub enum Sought {
+    Patterns(Excludes),
+    /// The file name has each of these words. They are in lower case.
+    Words(Vec<String>),
+}
+
+impl From<Excludes> for Sought {
+    fn from(patterns: Excludes) -> Self {
+        Self::Patterns(patterns)
+    }
+}
+
+/// Bytes that are not UTF-8 match no letter. Zero bytes stay.
+fn lower_case(name: &[u8]) -> String {
+    // A sigma at the end of a word has its own form.
+    let text = String::from_utf8_lossy(name).to_lowercase();
+    if text.contains('ς') { text.replace('ς', "σ") } else { text }
+}
+
+impl Sought {
+    /// File names that contain each word of a text, in any case.
+    pub fn words(text: &str) -> Self {
+        Self::Words(lower_case(text.as_bytes()).split_whitespace().map(str::to_owned).collect())
+    }
+
+    /// The positions of the names that may match. A zero byte follows each name.
+    fn candidates(&self, names: &[u8]) -> Vec<usize> {
+        let word = match self {
+            Self::Patterns(patterns) => return patterns.candidates(names),
+            Self::Words(words) => words.iter().max_by_key(|word| word.len()),
+        };
+        let text = lower_case(names);
+        let Some(word) = word.filter(|word| text.contains(*word)) else { return Vec::new() };
+        text.split_terminator('\0').enumerate().filter(|(_, name)| name.contains(word)).map(|(i, _)| i).collect()
+    }
+
+    fn fits(&self, item: &Item) -> bool {
+        match self {
+            Self::Patterns(patterns) => matches(patterns, item),
+            Self::Words(words) => {
+                let name = lower_case(item.name.rsplit(|b| *b == b'/').next().unwrap_or_default());
+                words.iter().all(|word| name.contains(word))
+            }
+        }
+    }
+}
+
 /// A search that can be put to one checkpoint after another. It is quickest in the order of their numbers.
 pub struct Search<'a> {
     history: &'a History,
@@ -35,7 +85,7 @@ pub struct Search<'a> {
 /// Finds candidates: the lines whose file name fits the pattern, and the root, whose name no catalog has.
 struct Scanner {
     parts: Arc<Parts>,
-    patterns: Excludes,
+    sought: Sought,
     known: Mutex<Known>,
 }
 
@@ -46,8 +96,8 @@ struct Known {
 }
 
 impl History {
-    pub fn search(&self, patterns: Excludes, threads: usize) -> Search<'_> {
-        let scanner = Arc::new(Scanner { parts: self.parts.clone(), patterns, known: Mutex::default() });
+    pub fn search(&self, sought: impl Into<Sought>, threads: usize) -> Search<'_> {
+        let scanner = Arc::new(Scanner { parts: self.parts.clone(), sought: sought.into(), known: Mutex::default() });
         Search { history: self, threads: threads.clamp(1, THREADS_MAX), scanner }
     }
 }
@@ -61,7 +111,30 @@ pub(super) fn matches(patterns: &Excludes, item: &Item) -> bool {
 impl Search<'_> {
     /// The matches in a checkpoint, those of the most important source first.
     pub fn within(&self, checkpoint: CheckpointId) -> impl Iterator<Item = Result<Item, ZoneError>> {
-        let branches = tree_of(self.history.state(), self.history.me, checkpoint);
+        self.among(tree_of(self.history.state(), self.history.me, checkpoint))
+    }
+
+    /// The first `limit` names that match in these checkpoints, each with the first of them that holds it. Sources that
+    /// only the owner's key opens are left out.
+    pub fn first(&self, checkpoints: &[Moment], limit: usize) -> Result<Vec<(Moment, Item)>, ZoneError> {
+        let (parts, held) =
+            (&self.history.parts, |at: &Moment| held_by(self.history.state(), self.history.me, at.checkpoint));
+        let layers: BTreeSet<LayerId> = checkpoints.iter().flat_map(held).flat_map(|source| source.layers).collect();
+        parts.watch.total.store(layers.iter().map(|layer| parts.count(*layer)).sum(), Ordering::Relaxed);
+        let (mut all, mut seen) = (Vec::new(), HashSet::new());
+        for at in checkpoints {
+            for item in self.among(self.history.open_tree(at.checkpoint)) {
+                let item = item?;
+                all.extend(seen.insert(item.name.clone()).then_some((*at, item)));
+                if all.len() >= limit {
+                    return Ok(all);
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    fn among(&self, branches: Vec<Branch>) -> impl Iterator<Item = Result<Item, ZoneError>> {
         let known = &mut *lock(&self.scanner.known);
         let layers: Vec<_> = branches.iter().flat_map(Branch::sources).flat_map(|held| &held.layers).collect();
         known.lines.retain(|(layer, _), _| layers.contains(&layer));
@@ -76,7 +149,7 @@ impl Search<'_> {
             Some(context) => merge((&branch, &sides), &branch.top, &context, |side| Ok(self.candidates(side)))?,
             None => everything(&branch, &sides)?,
         };
-        Ok(Walk::new(branch, sides, entries, Box::new(|_, item| matches(&self.scanner.patterns, item))))
+        Ok(Walk::new(branch, sides, entries, Box::new(|_, item| self.scanner.sought.fits(item))))
     }
 
     /// One run for each layer.
@@ -121,7 +194,8 @@ impl Scanner {
             return Ok(lines.clone());
         }
         let index = self.parts.load(part)?;
-        let mut positions = self.patterns.candidates(&index.names()?);
+        let mut positions = self.sought.candidates(&index.names()?);
+        self.parts.watch.done.fetch_add(1, Ordering::Relaxed);
         if index.first_path().is_some_and(<[u8]>::is_empty) && positions.first() != Some(&0) {
             positions.insert(0, 0);
         }

@@ -236,6 +236,25 @@ fn children(history: &History, checkpoint: CheckpointId, name: &[u8]) -> Vec<Vec
     std::iter::successors(Some(first), next).flat_map(|page| page.items).map(|item| item.name).collect()
 }
 
+/// A folder's entries that are gone are those that an earlier checkpoint shows, each with the last such checkpoint.
+fn compare_gone(world: &World, history: &History, checkpoint: CheckpointId, name: &[u8]) {
+    let mut last = BTreeMap::new();
+    for at in history.back_from(checkpoint).iter().rev() {
+        let all = world.truth(at.checkpoint).into_iter().map(|item| item.name);
+        let direct = all.filter(|n| n != name && is_within(n, name) && !below(n, name).contains(&b'/'));
+        last.extend(direct.map(|n| (n, at.checkpoint)));
+    }
+    let first = history.folder_ever(checkpoint, name, None, 2).unwrap();
+    let next = |page: &Page| Some(history.folder_ever(checkpoint, name, Some(page.next.as_ref()?), 2).unwrap());
+    let mut told = BTreeMap::new();
+    for page in std::iter::successors(Some(first), next) {
+        last.retain(|n, _| !page.ways.contains(n));
+        told.extend(page.items.into_iter().map(|item| (item.name, checkpoint)));
+        told.extend(page.gone.into_iter().filter(|g| g.item.is_some()).map(|g| (g.name, g.last.checkpoint)));
+    }
+    assert_eq!(told, last, "{}", show_path(name));
+}
+
 fn compare(world: &World, paths: &[Vec<u8>]) {
     let history = world.history();
     let patterns = PATTERNS.map(|p| Excludes::new(&[p.to_owned()], false).unwrap());
@@ -247,6 +266,10 @@ fn compare(world: &World, paths: &[Vec<u8>]) {
             let found: Vec<Item> = search.within(c.id).map(Result::unwrap).collect();
             assert_eq!(found, such(&|item| search::matches(pattern, item)), "{pattern:?} in {}", c.seq);
         }
+        for (text, part) in [("É", "é"), (" a TAG ", "CACHEDIR.TAG")] {
+            let found = history.search(Sought::words(text), 1).within(c.id).map(Result::unwrap).collect::<Vec<_>>();
+            assert_eq!(found, such(&|item| item.name.ends_with(part.as_bytes())), "{text} in {}", c.seq);
+        }
         let places = paths.iter().map(Vec::as_slice).chain([&b""[..], b"a", b"b", b"a/b", b"b/a"]);
         for name in places.flat_map(|path| history.on_each_device(c.id, &join(b"/x", path))) {
             let case = format!("{} in {}", show_path(&name), c.seq);
@@ -257,15 +280,18 @@ fn compare(world: &World, paths: &[Vec<u8>]) {
             let mut direct: Vec<_> = direct.collect();
             direct.sort_by(|a, b| path_cmp(a, b));
             assert_eq!(children(&history, c.id, &name), direct, "{case}");
+            compare_gone(world, &history, c.id, &name);
             let entry = history.entry(c.id, &name).unwrap().map(|entry| Entry { path: Vec::new(), ..entry });
             assert_eq!(entry, world.true_entry(c.id, &name), "{case}");
         }
     }
-    for name in paths.iter().map(|path| join(b"/x", path)) {
+    let names: Vec<_> = paths.iter().map(|path| join(b"/x", path)).collect();
+    for (name, past) in names.iter().cloned().zip(history.pasts(&names, u64::MAX).unwrap()) {
         let content = |id| world.true_entry(id, &name).map(|e| (e.meta.kind, index::mark_of(&e.extents)));
         let each = world.state.complete().into_iter().map(|c| (c.seq, content(c.id)));
         let each: Vec<_> = each.skip_while(|(_, content)| content.is_none()).collect();
         let runs: Vec<_> = each.chunk_by(|a, b| a.1 == b.1).map(|r| (r[0].0, r[r.len() - 1].0, r[0].1)).collect();
+        assert_eq!(past.versions, runs.iter().filter(|run| run.2.is_some()).count());
         let told = |v: Version| (v.first.seq, v.last.seq, v.item.map(|item| (item.meta.kind, item.content)));
         assert_eq!(history.versions(&name).unwrap().all.into_iter().map(told).collect::<Vec<_>>(), runs);
     }

@@ -7,16 +7,15 @@ mod versions;
 use std::collections::HashSet;
 use std::io::Write;
 
-use zoneward_actors::history::{History, Item, Order};
+use zoneward_actors::history::{History, Item, Order, content};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::bare;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, TaskState};
 use zoneward_consensus::retention_rules::grace_is_over;
-use zoneward_sectors::entry::{Extent, Kind};
+use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::CheckpointId;
-use zoneward_sectors::sector_reader::SectorReadError;
 
 pub use self::diff::diff;
 use self::open::to_look;
@@ -39,7 +38,7 @@ const HINT_MAX: usize = 100;
 /// Times that are this close count as one date: they may come from the clocks of two devices.
 const SAME_DATE_MS: u64 = 60_000;
 
-fn kind_name(kind: Kind) -> &'static str {
+pub(crate) fn kind_name(kind: Kind) -> &'static str {
     match kind {
         Kind::File => "file",
         Kind::Dir => "dir",
@@ -285,7 +284,6 @@ pub fn cat(g: &Global, a: &CatArgs) -> Result<i32, Failure> {
         return Err(Failure::new(table::NOT_A_FILE, format!("{shown} is a {}, not a file", kind_name(e.meta.kind)))
             .help("cat shows files; zoneward ls lists directories"));
     }
-    let opener = zone.opener();
     let mut stdout = std::io::stdout().lock();
     // `false`: the reader closed the pipe, as `head` does.
     let told = |written: std::io::Result<()>| match written {
@@ -295,43 +293,12 @@ pub fn cat(g: &Global, a: &CatArgs) -> Result<i32, Failure> {
             .why(e.to_string())
             .help("is the disk full? zoneward restore --to DIR writes the file to another disk")),
     };
-    for x in &e.extents {
-        match x {
-            Extent::Hole(n) => {
-                let zeros = vec![0u8; 1 << 16];
-                let mut left = *n;
-                while left > 0 {
-                    let k = left.min(zeros.len() as u64);
-                    if !told(stdout.write_all(&zeros[..k as usize]))? {
-                        return Ok(0);
-                    }
-                    left -= k;
-                }
-            }
-            Extent::Data { sector, offset, len, fingerprint } => {
-                let read = |r: &zoneward_sectors::sector_reader::SectorReader| {
-                    let b = r.read_tar(*offset, *len, *len)?;
-                    let right = blake3_of(&zone, &b) == *fingerprint;
-                    if right { Ok(b) } else { Err(SectorReadError::Fingerprint) }
-                };
-                let mut reader = opener.sector(*sector).map_err(ZoneError::from)?;
-                let data = loop {
-                    match read(&reader) {
-                        Ok(b) => break b,
-                        Err(e) => reader = opener.next_copy(*sector, &reader, &e).map_err(ZoneError::from)?,
-                    }
-                };
-                if !told(stdout.write_all(&data))? {
-                    return Ok(0);
-                }
-            }
+    for piece in content(&zone, &e) {
+        if !told(stdout.write_all(&piece.map_err(ZoneError::from)?))? {
+            return Ok(0);
         }
     }
     told(stdout.flush()).map(|_| 0)
-}
-
-fn blake3_of(zone: &Zone, data: &[u8]) -> [u8; 32] {
-    zoneward_sectors::crypto::keyed_fingerprint(zone.keys().fingerprint_key(), data)
 }
 
 #[cfg(test)]
