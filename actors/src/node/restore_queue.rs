@@ -7,32 +7,42 @@
 
 mod admit;
 mod files;
+mod new_folder;
 mod work;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
-use zoneward_sectors::ids::{CheckpointId, RestoreId};
+use zoneward_consensus::model::State;
+use zoneward_consensus::names::inside;
+use zoneward_sectors::entry::is_at_or_below;
+use zoneward_sectors::ids::{CheckpointId, NodeId, RestoreId};
 use zoneward_sectors::place::Overwrite;
 use zoneward_sectors::restore::RestoreReport;
 use zoneward_sectors::shown::show_path;
 
-pub use admit::Refused;
+pub use admit::{Refused, check_new};
 pub(crate) use files::FOLDER;
 pub use work::held_paths;
 pub(crate) use work::run;
 
 use crate::clock::now_ms;
 use crate::node::Node;
-use crate::node::running_steps::Running;
+use crate::node::running_steps::{Running, StepReport};
+use crate::paths::{absolute, is_within};
+use crate::restore::held_by;
+use crate::restore::tree::{below, join};
 use crate::sync::lock;
 use files::Files;
 
 /// Restores that wait at most.
 pub const WAITING_MAX: usize = 16;
+/// Paths of one restore.
+pub const PATHS_MAX: usize = 1000;
 /// Restores that ended and are still told of.
 pub const ENDED_MAX: usize = 64;
 
@@ -53,6 +63,30 @@ pub struct Ask {
     /// Files of other devices keep their special rights too.
     #[serde(default)]
     pub as_stored: bool,
+    /// The restore makes `to` itself, and `to` stands for this stored folder: see [`folder_around`].
+    #[serde(default)]
+    pub new_folder_for: Option<Vec<u8>>,
+}
+
+/// The deepest folder that holds all of these names, as a path of the checkpoint's one tree.
+pub fn folder_around(names: &[Vec<u8>]) -> Vec<u8> {
+    let places: Vec<Vec<u8>> = names.iter().map(|name| inside(name)).collect();
+    let mut folder = places.first().map_or(&[][..], Vec::as_slice);
+    while !folder.is_empty() && !places.iter().all(|place| place != folder && is_at_or_below(place, folder)) {
+        folder = &folder[..folder.iter().rposition(|b| *b == b'/').unwrap_or(0)];
+    }
+    absolute(b"/", folder)
+}
+
+impl Ask {
+    /// The name of something that a report of this restore tells by its place below `to`, if it was asked for.
+    fn name_at(&self, state: &State, me: NodeId, at: &[u8]) -> Option<Vec<u8>> {
+        let place = join(&self.new_folder_for.as_deref().map(inside).unwrap_or_default(), at);
+        let held = held_by(state, me, self.checkpoint);
+        let (source, top) = held.iter().map(|h| (h, inside(&h.name))).find(|(_, top)| is_at_or_below(&place, top))?;
+        let name = absolute(&source.name, below(&place, &top));
+        (self.paths.is_empty() || self.paths.iter().any(|path| is_within(&name, path))).then_some(name)
+    }
 }
 
 /// How far a restore is.
@@ -102,12 +136,27 @@ pub struct Job {
     pub ended_ms: Option<u64>,
     /// Bytes of the wanted files. Until they are counted, those of the whole checkpoint.
     pub total_bytes: u64,
+    /// Wanted entries that are no folders, once they are counted.
+    #[serde(default)]
+    pub total_files: Option<u64>,
     pub figures: Figures,
     /// Paths that could not be restored, and why; the first ones.
     pub failures: Vec<String>,
+    /// The same, with the path and the reason apart.
+    #[serde(default)]
+    pub failed_paths: Vec<(String, String)>,
     /// The first paths that were put aside, each with its new place.
     pub put_aside: Vec<(String, String)>,
     pub why: Option<String>,
+    /// The files and bytes that all runs have written so far. Those that were cut count too, so that no bar goes back.
+    #[serde(default)]
+    reached: (u64, u64),
+    /// The names of all that failed. Empty if not all are known.
+    #[serde(default)]
+    again: Vec<Vec<u8>>,
+    /// Its new folder was made, by itself or by the restore that it repeats.
+    #[serde(default)]
+    has_folder: bool,
     /// The reason why it waits, if it is the next one.
     #[serde(skip)]
     hindrance: Option<String>,
@@ -129,11 +178,22 @@ pub struct Job {
 impl Job {
     /// Bytes restored so far. Files that were right already count once the restore is done.
     pub fn done_bytes(&self) -> u64 {
-        if self.stage == Stage::Done {
-            return self.total_bytes;
+        match self.stage {
+            Stage::Done => self.total_bytes,
+            Stage::Waiting | Stage::Running => self.reached.1.min(self.total_bytes),
+            _ => self.figures.bytes.min(self.total_bytes),
         }
-        let now = self.running.as_ref().map_or(0, |r| r.done.load(Ordering::Relaxed));
-        (self.figures.bytes + now).min(self.total_bytes)
+    }
+
+    /// Entries restored so far that are no folders.
+    pub fn done_files(&self) -> u64 {
+        let total = self.total_files.unwrap_or(0);
+        if self.stage == Stage::Done { total } else { self.reached.0.min(total) }
+    }
+
+    /// Its speed and time left, while it runs.
+    pub fn step(&self) -> Option<StepReport> {
+        self.running.as_ref().map(|running| running.report(Instant::now()))
     }
 
     fn ended(&self) -> bool {
@@ -153,8 +213,9 @@ impl Job {
         let all = run.left_by_cut.iter().map(|folder| (folder, folder)).chain(moved);
         self.put_aside.extend(all.map(|(from, to)| (show_path(from), show_path(to))));
         self.put_aside.truncate(FAILURES_MAX);
-        let words = |(path, why): &(Vec<u8>, String)| format!("{}: {why}", show_path(path));
-        self.failures = run.failed.iter().take(FAILURES_MAX).map(words).collect();
+        let apart = |(path, why): &(Vec<u8>, String)| (show_path(path), why.clone());
+        self.failed_paths = run.failed.iter().take(FAILURES_MAX).map(apart).collect();
+        self.failures = self.failed_paths.iter().map(|(path, why)| format!("{path}: {why}")).collect();
     }
 }
 
@@ -193,17 +254,39 @@ impl Restores {
 
     /// Takes a restore on. The same id again changes nothing. This waits for disks.
     pub fn ask(&self, node: &Node, id: RestoreId, ask: Ask) -> Result<Job, Refused> {
-        let (total_bytes, disk) = (admit::check(node, &ask)?, admit::disk_of(&ask.to));
-        let mut jobs = lock(&self.jobs);
+        let (total_bytes, disk) = (admit::check_new(node, &ask)?, admit::disk_of(&ask.to));
+        self.take(Job { id, ask, total_bytes, disk, ..Job::default() })
+    }
+
+    /// Takes on the rest of a restore that has ended: the paths that failed if all are known, or else all of it. Files
+    /// that are right are kept. This waits for disks.
+    pub fn again(&self, node: &Node, id: RestoreId, before: Job) -> Result<Job, Refused> {
+        if !before.ended() || before.stage == Stage::Done {
+            return Err(Refused::NothingLeft);
+        }
+        let Job { mut ask, again, disk, has_folder, .. } = before;
+        if !again.is_empty() {
+            ask.paths = again;
+        }
+        let total_bytes = admit::check(node, &ask)?;
+        self.take(Job { id, ask, total_bytes, disk, has_folder, ..Job::default() })
+    }
+
+    fn take(&self, job: Job) -> Result<Job, Refused> {
+        let (id, mut jobs) = (job.id, lock(&self.jobs));
         if let Some(known) = jobs.get(&id) {
             return Ok(known.clone());
         }
         if jobs.values().filter(|j| j.stage == Stage::Waiting).count() >= WAITING_MAX {
             return Err(Refused::Full);
         }
+        let is_taken = |other: &Job| !other.ended() && other.ask.to == job.ask.to;
+        if job.ask.new_folder_for.is_some() && !job.has_folder && jobs.values().any(is_taken) {
+            return Err(Refused::NotNew);
+        }
         let forgotten = forget_oldest(&mut jobs);
         let order = jobs.values().map(|j| j.order).max().map_or(0, |o| o + 1);
-        let job = Job { id, ask, asked_ms: now_ms(), total_bytes, disk, order, ..Job::default() };
+        let job = Job { asked_ms: now_ms(), order, ..job };
         jobs.insert(id, job.clone());
         drop(jobs);
         forgotten.into_iter().chain([id]).for_each(|id| self.save(id));
@@ -221,9 +304,14 @@ impl Restores {
         })
     }
 
+    /// The number of those that have not ended.
+    pub fn open(&self) -> usize {
+        lock(&self.jobs).values().filter(|j| !j.ended()).count()
+    }
+
     /// Whether one has not ended.
     pub fn waits(&self) -> bool {
-        next(&lock(&self.jobs)).is_some()
+        self.open() > 0
     }
 
     /// The reason why a restore waits; `None` if it does not.
@@ -279,5 +367,23 @@ fn figures(r: &RestoreReport) -> Figures {
         put_aside: r.put_aside_count,
         stayed: r.stayed,
         withheld: r.limits.withheld(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_folder_stands_for_the_folder_around_all_names() {
+        let around = |names: &[&str]| folder_around(&names.iter().map(|n| n.as_bytes().to_vec()).collect::<Vec<_>>());
+        assert_eq!(around(&["/home/ann/a.txt"]), b"/home/ann");
+        assert_eq!(around(&["/home/ann/a", "/home/anna/b"]), b"/home");
+        assert_eq!(around(&["/home/ann/a/b", "/home/ann/a"]), b"/home/ann");
+        assert_eq!(around(&["laptop:/home/ann", "laptop:/home/bo"]), b"/laptop:/home");
+        assert_eq!(around(&["dfs://pool/a"]), b"/dfs:/pool");
+        for apart in [&[][..], &["/"], &["/etc"], &["/home/ann", "laptop:/home/ann"]] {
+            assert_eq!(around(apart), b"/");
+        }
     }
 }

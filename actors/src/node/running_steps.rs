@@ -102,7 +102,7 @@ impl Running {
         s.seen = (now, done);
     }
 
-    fn report(&self, now: Instant) -> StepReport {
+    pub(crate) fn report(&self, now: Instant) -> StepReport {
         let (done, total) = (self.done.load(Ordering::Relaxed), self.total.load(Ordering::Relaxed));
         let s = self.speed();
         let still = now.duration_since(s.moved).as_secs();

@@ -71,6 +71,7 @@ endpoints!(
     restores::restores,
     restores::restore,
     restores::stop_restore,
+    restores::retry_restore,
     schedules::schedules,
     schedules::schedule,
     schedules::put_schedule,

@@ -6,6 +6,7 @@ mod events;
 mod forget;
 mod manual;
 mod names;
+mod restores;
 mod schedules;
 mod schema;
 mod troubles;

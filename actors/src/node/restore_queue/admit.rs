@@ -5,6 +5,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
+use rustix::fs::Access;
 use zoneward_consensus::model::{Checkpoint, Source, State};
 use zoneward_sectors::ids::NodeId;
 use zoneward_targets::Url;
@@ -32,6 +33,24 @@ pub enum Refused {
     NoCheckpoint,
     #[error("a path lies in no source of the checkpoint")]
     NotHeld,
+    #[error("the folder must be new, and this name is taken")]
+    NotNew,
+    #[error("this node may not make a folder in {0}")]
+    NotWritable(String),
+    #[error("this restore is done, or has not ended")]
+    NothingLeft,
+}
+
+/// Checks a restore that is asked for now. Returns the bytes of its whole checkpoint.
+pub fn check_new(node: &Node, ask: &Ask) -> Result<u64, Refused> {
+    let bytes = check(node, ask)?;
+    match ask.to.ancestors().find(|p| p.symlink_metadata().is_ok()).filter(|_| ask.new_folder_for.is_some()) {
+        Some(there) if there == ask.to => Err(Refused::NotNew),
+        Some(above) if !above.is_dir() || rustix::fs::access(above, Access::WRITE_OK | Access::EXEC_OK).is_err() => {
+            Err(Refused::NotWritable(above.display().to_string()))
+        }
+        _ => Ok(bytes),
+    }
 }
 
 /// Checks a restore. Returns the bytes of its whole checkpoint.
@@ -52,7 +71,7 @@ pub(super) fn check(node: &Node, ask: &Ask) -> Result<u64, Refused> {
     if !ask.paths.iter().all(|p| may_hold(&view, node.id(), held, p)) {
         return Err(Refused::NotHeld);
     }
-    if meets_a_source(&view, node.id(), held, &to) {
+    if meets_a_source(&view, node.id(), held, &to, ask.new_folder_for.is_some()) {
         return Err(Refused::InSource);
     }
     Ok(held.tasks.iter().map(|t| t.stats.bytes).sum())
@@ -66,12 +85,16 @@ pub(super) fn disk_of(path: &Path) -> PathBuf {
     folders.take_while(|(_, d)| Some(*d) == device).last().map(|(p, _)| p.to_owned()).unwrap_or_default()
 }
 
-/// Whether a part of a checkpoint that is restored below `to` would come to lie in a source, or a source in it.
-fn meets_a_source(state: &State, node: NodeId, checkpoint: &Checkpoint, to: &Path) -> bool {
+/// Whether a part of a checkpoint that is restored below `to` would come to lie in a source, or a source in it. A
+/// folder that `is_new` may lie in a source: it replaces nothing there.
+fn meets_a_source(state: &State, node: NodeId, checkpoint: &Checkpoint, to: &Path, is_new: bool) -> bool {
     let path = |s: &Source| PathBuf::from(OsString::from_vec(state.name_on(node, s)));
     // A dfs name lies elsewhere on each node; one that this node does not map is not here.
     let sources: Vec<PathBuf> =
         state.sources.values().filter_map(|s| located(state, node, s).ok()).map(|p| real(&p)).collect();
+    if is_new {
+        return sources.iter().any(|s| s.starts_with(to));
+    }
     let held = checkpoint.tasks.iter().filter_map(|t| state.source_ever(t.source));
     let places: Vec<PathBuf> = held.map(|s| to.join(path(s).strip_prefix("/").unwrap_or(&path(s)))).collect();
     places.iter().any(|p| sources.iter().any(|s| p.starts_with(s) || s.starts_with(p)))

@@ -5,17 +5,19 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use crossbeam_channel::Receiver;
 use tracing::{debug, info, warn};
 use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport};
 
-use super::{Ask, Job, Stage, admit, next};
+use super::new_folder::NewFolder;
+use super::{Ask, Job, PATHS_MAX, Stage, admit, next};
 use crate::clock::now_ms;
 use crate::log::{chain, millis};
 use crate::node::Node;
 use crate::node::engine::claimed::METER_MS;
 use crate::node::running_steps::Running;
 use crate::paths::is_within;
-use crate::restore::size::wanted_bytes;
+use crate::restore::size::wanted_size;
 use crate::restore::{RestoreRequest, Wanted, restore_checkpoint};
 use crate::sync::lock;
 use crate::zone::errors::ZoneError;
@@ -25,6 +27,8 @@ use crate::zone::failure_log::{Shown, whole};
 const BOOT_MS: u64 = 300_000;
 /// A restore is given up after so many crashes, because it may be their cause.
 const CRASHES_MAX: u32 = 5;
+/// How often the progress is written down, for the run after a crash.
+const SAVE_EVERY: Duration = Duration::from_secs(10);
 
 /// Does the restore that has waited longest. `false`: none can begin now.
 pub(crate) fn run(node: &Arc<Node>) -> Result<bool, ZoneError> {
@@ -42,12 +46,24 @@ pub(crate) fn run(node: &Arc<Node>) -> Result<bool, ZoneError> {
         warn!(restore = %job.id, "restore given up: the API tells why");
         return Ok(queue.change_and_save(job.id, |j| j.set_stage(Stage::Failed, Some(why))));
     }
+    let folder = match job.ask.new_folder_for.as_ref().map(|_| NewFolder::open(&job.ask.to, job.has_folder)).transpose()
+    {
+        Ok(folder) => folder,
+        Err(e) => {
+            warn!(restore = %job.id, error = %e.kind(), "restore given up: its folder cannot be made");
+            let why = format!("the new folder cannot be made: {e}");
+            return Ok(queue.change_and_save(job.id, |j| j.set_stage(Stage::Failed, Some(why))));
+        }
+    };
     // Zero is no lease: nothing that is claimed has this number.
     let shown = node.board.show(Running::new(0, "restore", Vec::new()));
-    let begin = |j: &mut Job| (j.running, j.hindrance, j.crashes) = (Some(shown.running.clone()), None, j.crashes + 1);
+    let begin = |j: &mut Job| {
+        (j.running, j.hindrance, j.crashes) = (Some(shown.running.clone()), None, j.crashes + 1);
+        j.has_folder = folder.is_some();
+    };
     // A stop of the node before this line did not find the step on the board.
     if !node.stopping() && queue.change_and_save(job.id, begin) {
-        run_and_record(node, &job, &shown.running);
+        run_and_record(node, &job, folder.as_ref(), &shown.running);
     }
     // Its end is told in the list: it is no reason for the next one to wait.
     Ok(true)
@@ -80,11 +96,12 @@ fn missing_target(node: &Node, job: &Job) -> Option<String> {
     Some(format!("target {} has not been reached yet", state.targets.get(&copy.target)?.name))
 }
 
-fn run_and_record(node: &Arc<Node>, job: &Job, running: &Running) {
+fn run_and_record(node: &Arc<Node>, job: &Job, folder: Option<&NewFolder>, running: &Running) {
     let (checkpoint, begun) = (node.cluster.view().checkpoints.get(&job.ask.checkpoint).map(|c| c.seq), Instant::now());
     info!(restore = %job.id, checkpoint, "restore begun");
     let mut total = RestoreReport::default();
-    let done = restore(node, job, running, &mut total);
+    let done = restore(node, job, folder, running, &mut total);
+    folder.into_iter().for_each(|folder| folder.name_in(&mut total));
     let met = total.files + total.dirs + total.others + total.kept + total.stayed + total.failed_count;
     let (stage, why) = match &done {
         Ok(()) if met == 0 && !job.ask.paths.is_empty() => {
@@ -106,18 +123,26 @@ fn run_and_record(node: &Arc<Node>, job: &Job, running: &Running) {
         }
         _ => info!(%restore, checkpoint, ?stage, files, bytes, failed, ms, "restore ended"),
     }
+    let again = if stage == Stage::Incomplete { failed_names(node, &job.ask, &total) } else { None };
     node.restores.change_and_save(job.id, |j| {
-        j.crashes = job.crashes;
+        (j.crashes, j.again) = (job.crashes, again.unwrap_or_default());
         j.record(&total);
         j.set_stage(stage, why);
     });
+}
+
+/// The names of all that failed; `None` if the report does not tell each of them.
+fn failed_names(node: &Node, ask: &Ask, report: &RestoreReport) -> Option<Vec<Vec<u8>>> {
+    let (state, is_whole) = (node.cluster.view(), report.failed.len() as u64 == report.failed_count);
+    let is_short = report.failed.len() <= PATHS_MAX;
+    (is_whole && is_short).then(|| report.failed.iter().map(|(at, _)| ask.name_at(&state, node.id(), at)).collect())?
 }
 
 fn request<'a>(node: &Node, ask: &'a Ask, wanted: Wanted<'a>) -> RestoreRequest<'a> {
     RestoreRequest {
         checkpoint: ask.checkpoint,
         to: Some(ask.to.clone()),
-        base: None,
+        base: ask.new_folder_for.as_deref(),
         within: &ask.paths,
         wanted,
         overwrite: ask.overwrite,
@@ -129,26 +154,45 @@ fn request<'a>(node: &Node, ask: &'a Ask, wanted: Wanted<'a>) -> RestoreRequest<
     }
 }
 
-fn restore(node: &Arc<Node>, job: &Job, running: &Running, total: &mut RestoreReport) -> Result<(), ZoneError> {
+fn restore(
+    node: &Arc<Node>,
+    job: &Job,
+    folder: Option<&NewFolder>,
+    running: &Running,
+    total: &mut RestoreReport,
+) -> Result<(), ZoneError> {
     let (zone, paths) = (node.zone(None)?, &job.ask.paths);
     let wanted = |path: &[u8], _| paths.is_empty() || paths.iter().any(|p| is_within(path, p));
-    let request = request(node, &job.ask, &wanted);
+    let to = folder.map_or_else(|| job.ask.to.clone(), NewFolder::path);
+    let request = RestoreRequest { to: Some(to), ..request(node, &job.ask, &wanted) };
     running.say(format!("restoring to {}", job.ask.to.display()));
     // If a catalog cannot be read, the restore brings back what comes before it, and then reports the same error.
-    let bytes = wanted_bytes(&zone, &request, &running.stop).unwrap_or(job.total_bytes);
-    running.total.store(bytes, Ordering::Relaxed);
-    node.restores.change(job.id, |j| (j.stage, j.total_bytes) = (Stage::Running, bytes));
+    let size = wanted_size(&zone, &request, &running.stop).ok();
+    let (bytes, files) = (size.map_or(job.total_bytes, |s| s.bytes), size.map(|s| s.files));
+    running.total.store(bytes.saturating_sub(job.reached.1), Ordering::Relaxed);
+    node.restores.change(job.id, |j| (j.stage, j.total_bytes, j.total_files) = (Stage::Running, bytes, files));
     let progress = Progress { stop: running.stop.clone(), ..Progress::default() };
     let (end, ended) = crossbeam_channel::bounded::<()>(0);
     std::thread::scope(|scope| {
         let _end = end;
-        scope.spawn(|| {
-            while ended.recv_timeout(Duration::from_millis(METER_MS)).is_err_and(|e| e.is_timeout()) {
-                running.done.store(progress.bytes.load(Ordering::Relaxed), Ordering::Relaxed);
-            }
-        });
+        scope.spawn(|| meter(node, job, running, &progress, &ended));
         restore_checkpoint(&zone, &request, &progress, &mut |r| total.add(r))
     })
+}
+
+/// Carries the figures of a run to its step and its record, until the run has ended.
+fn meter(node: &Node, job: &Job, running: &Running, progress: &Progress, ended: &Receiver<()>) {
+    let (mut saved, mut goes_on) = (Instant::now(), true);
+    while goes_on {
+        goes_on = ended.recv_timeout(Duration::from_millis(METER_MS)).is_err_and(|e| e.is_timeout());
+        let (files, bytes) = (progress.entries.load(Ordering::Relaxed), progress.bytes.load(Ordering::Relaxed));
+        running.done.store(bytes, Ordering::Relaxed);
+        node.restores.change(job.id, |j| j.reached = (job.reached.0 + files, job.reached.1 + bytes));
+        if saved.elapsed() >= SAVE_EVERY {
+            node.restores.save(job.id);
+            saved = Instant::now();
+        }
+    }
 }
 
 /// Those of a request's paths under which its checkpoint holds something. This reads catalogs.
@@ -158,6 +202,6 @@ pub fn held_paths(node: &Arc<Node>, ask: &Ask) -> Result<BTreeSet<Vec<u8>>, Zone
         lock(&held).extend(ask.paths.iter().filter(|p| is_within(path, p)));
         false
     };
-    wanted_bytes(&node.zone(None)?, &request(node, ask, &note), &node.stop)?;
+    wanted_size(&node.zone(None)?, &request(node, ask, &note), &node.stop)?;
     Ok(lock(&held).iter().map(|path| path.to_vec()).collect())
 }

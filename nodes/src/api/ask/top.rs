@@ -18,6 +18,6 @@ pub async fn top(api: &Data<Api>) -> Result<Top, Problem> {
     Ok(Top {
         name: state.zone.as_ref().map(|z| z.name.clone()).unwrap_or_default(),
         level: levels::of_now(api, &state, &reports).reliability.number,
-        restoring: 0,
+        restoring: api.node.restores.open(),
     })
 }

@@ -1,0 +1,155 @@
+//! The restores of this device.
+
+use std::cmp::Reverse;
+use std::os::unix::ffi::OsStrExt;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_actors::node::restore_queue::{Job, Stage};
+
+use crate::api::reads::id;
+use crate::api::{Api, Problem};
+use crate::units::{show_path, utc_time};
+
+/// Something that was there, in no checkpoint, and is kept elsewhere now.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct PutAside {
+    pub path: String,
+    pub kept: String,
+}
+
+/// A path that could not be restored.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct FailedPath {
+    pub path: String,
+    pub why: String,
+}
+
+/// A restore.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+pub struct RestoreView {
+    pub id: String,
+    pub checkpoint: String,
+    /// When that checkpoint began; `null` once it has left the zone.
+    #[schema(format = DateTime)]
+    pub checkpoint_started: Option<String>,
+    pub paths: Vec<String>,
+    pub to: String,
+    /// `waiting`, `running`, `done`, `incomplete`, `failed`, `stopped`
+    pub state: &'static str,
+    /// RFC 3339
+    #[schema(format = DateTime)]
+    pub asked: String,
+    #[schema(format = DateTime)]
+    pub ended: Option<String>,
+    /// The reason why it is `waiting`, in words.
+    pub waits_for: Option<String>,
+    /// Bytes restored so far; equal to `total_bytes` when it is `done`.
+    pub done_bytes: u64,
+    /// Bytes of the wanted files, without holes. Until it is `running`, an upper bound.
+    pub total_bytes: u64,
+    /// Entries that are no folders: restored so far, and wanted. The second is `null` until they are counted.
+    pub done_files: u64,
+    pub total_files: Option<u64>,
+    /// 0 unless it is `running`.
+    pub bytes_per_second: u64,
+    /// At this speed; `null` while nothing moves.
+    pub seconds_left: Option<u64>,
+    pub files: u64,
+    pub dirs: u64,
+    pub others: u64,
+    /// Files that were right already.
+    pub kept: u64,
+    /// Paths that could not be restored.
+    pub failed: u64,
+    /// Those of them whose stored bytes are damaged or gone.
+    pub damaged: u64,
+    /// Those of them whose stored bytes are out of reach for now.
+    pub unreachable: u64,
+    pub warnings: u64,
+    /// What was there and stays, because `overwrite` says so.
+    pub stayed: u64,
+    /// Entries from other devices that lost special rights or were left out, because `as_stored` was not set.
+    pub withheld: u64,
+    /// How much was there, in no checkpoint, and is kept elsewhere now.
+    pub put_aside_count: u64,
+    /// The first of it.
+    pub put_aside: Vec<PutAside>,
+    /// The first failures, in words.
+    pub failures: Vec<String>,
+    /// The same, with the path below `to` and the reason apart.
+    pub failed_paths: Vec<FailedPath>,
+    /// Why it failed.
+    pub why: Option<String>,
+}
+
+impl RestoreView {
+    pub fn of(api: &Api, j: &Job) -> Self {
+        let (f, step) = (&j.figures, j.step());
+        let state = match j.stage {
+            Stage::Waiting => "waiting",
+            Stage::Running => "running",
+            Stage::Done => "done",
+            Stage::Incomplete => "incomplete",
+            Stage::Failed => "failed",
+            Stage::Stopped => "stopped",
+        };
+        Self {
+            id: j.id.to_string(),
+            checkpoint: j.ask.checkpoint.to_string(),
+            checkpoint_started: api
+                .node
+                .cluster
+                .view()
+                .checkpoints
+                .get(&j.ask.checkpoint)
+                .map(|c| utc_time(c.started_ms)),
+            paths: j.ask.paths.iter().map(|p| show_path(p)).collect(),
+            to: show_path(j.ask.to.as_os_str().as_bytes()),
+            state,
+            asked: utc_time(j.asked_ms),
+            ended: j.ended_ms.map(utc_time),
+            waits_for: api.node.restores.waits_for(j),
+            done_bytes: j.done_bytes(),
+            total_bytes: j.total_bytes,
+            done_files: j.done_files(),
+            total_files: j.total_files,
+            bytes_per_second: step.as_ref().map_or(0, |s| s.bytes_per_second),
+            seconds_left: step.and_then(|s| s.seconds_left),
+            files: f.files,
+            dirs: f.dirs,
+            others: f.others,
+            kept: f.kept,
+            failed: f.failed,
+            damaged: f.damaged,
+            unreachable: f.unreachable,
+            warnings: f.warnings,
+            stayed: f.stayed,
+            withheld: f.withheld,
+            put_aside_count: f.put_aside,
+            put_aside: j
+                .put_aside
+                .iter()
+                .map(|(path, kept)| PutAside { path: path.clone(), kept: kept.clone() })
+                .collect(),
+            failures: j.failures.clone(),
+            failed_paths: j.failed_paths.iter().cloned().map(|(path, why)| FailedPath { path, why }).collect(),
+            why: j.why.clone(),
+        }
+    }
+}
+
+/// All that this device remembers, the newest first. One that waits or runs has no `ended`.
+pub fn all(api: &Api) -> Vec<RestoreView> {
+    let mut jobs: Vec<Job> = api.node.restores.all().into_values().collect();
+    jobs.sort_by_key(|job| Reverse(job.asked_ms));
+    jobs.iter().map(|job| RestoreView::of(api, job)).collect()
+}
+
+pub fn one(api: &Api, text: &str) -> Result<RestoreView, Problem> {
+    Ok(RestoreView::of(api, &job(api, text)?))
+}
+
+pub fn job(api: &Api, text: &str) -> Result<Job, Problem> {
+    api.node.restores.get(id(text)?).ok_or_else(|| Problem::not_found("this node has no such restore"))
+}
