@@ -6,6 +6,7 @@
 
 pub(crate) mod act;
 pub(crate) mod ask;
+mod asker;
 mod backups;
 mod changes;
 mod connection;
@@ -19,6 +20,7 @@ mod levels;
 mod live;
 mod metrics;
 mod names;
+mod nodes;
 mod noticed;
 mod page;
 mod problem;
@@ -26,10 +28,12 @@ mod rate;
 mod reads;
 mod reply;
 mod restores;
-mod schedules;
+pub(crate) mod schedules;
 mod serve;
+mod sources;
 mod steps;
 mod stream;
+mod targets;
 mod times;
 pub(crate) mod token;
 mod troubles;
@@ -77,6 +81,9 @@ pub struct Api {
     tally: metrics::tally::Tally,
     events: Arc<events::Events>,
     noticed: noticed::Noticed,
+    counts: ask::estimate::Counts,
+    checks: act::checks::Checks,
+    drafts: act::drafts::Drafts,
 }
 
 /// Each node's own report.
@@ -98,6 +105,9 @@ impl Api {
             tally: metrics::tally::Tally::default(),
             events: Arc::default(),
             noticed: noticed::Noticed::default(),
+            counts: Default::default(),
+            checks: Default::default(),
+            drafts: Default::default(),
         }
     }
 

@@ -600,6 +600,9 @@ pub enum TokenCommand {
         /// Days until the token expires
         #[arg(long, value_name = "N", default_value_t = 90, value_parser = clap::value_parser!(u16).range(1..=366))]
         days: u16,
+        /// Within its scopes, also let the token list this device's folders, and add and remove targets here
+        #[arg(long)]
+        setup: bool,
     },
     /// List tokens. Their secrets are not shown
     Ls,

@@ -19,6 +19,7 @@
 //! | `translate` | a number and advice for each error of the other crates |
 //! | [`kit`] | the recovery kit |
 //! | [`words`] | texts in English and Chinese |
+//! | `targets` | names, addresses and tests of targets |
 //! | `sources` | paths and patterns as a person gives them |
 //! | [`errors`] | [`Failure`], and the table of error numbers |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
@@ -45,6 +46,7 @@ mod seen;
 mod shutdown;
 mod sources;
 mod summary;
+mod targets;
 mod terms;
 mod translate;
 mod troubles;

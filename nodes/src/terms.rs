@@ -6,7 +6,7 @@ use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::NodeReport;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
-use zoneward_consensus::terms::{Outlook, Per, Price, Told, decimal, outlook};
+use zoneward_consensus::terms::{Outlook, Per, Price, Terms, Told, decimal, outlook};
 use zoneward_sectors::ids::{NodeId, TargetId};
 
 use crate::daemon::local::Status;
@@ -20,6 +20,20 @@ const CENT_MICROS: u64 = 10_000;
 /// A value that the user sets; an empty text removes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Said<T>(pub Option<T>);
+
+/// The terms with the values that were said; the others stay.
+pub fn changed(
+    old: Terms,
+    price: Option<Said<Price>>,
+    paid_until: Option<Said<u64>>,
+    quota: Option<Said<u64>>,
+) -> Terms {
+    Terms {
+        price: price.map_or(old.price, |s| s.0),
+        paid_until_ms: paid_until.map_or(old.paid_until_ms, |s| s.0),
+        quota_bytes: quota.map_or(old.quota_bytes, |s| s.0),
+    }
+}
 
 /// Reads `4.99EUR/month` or `5.49EUR/TiB/month`.
 pub fn parse_price(text: &str) -> Result<Said<Price>, String> {

@@ -19,8 +19,9 @@ mod failed;
 mod form;
 mod frame;
 mod parts;
+mod setup;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod time;
 mod visit;
 
@@ -37,6 +38,7 @@ type Answer = Result<HttpResponse, Problem>;
 /// Registers every page.
 pub fn configure(config: &mut ServiceConfig) {
     config.service(assets::asset);
+    setup::configure(config);
 }
 
 /// One page in one state, drawn from made-up data.
@@ -53,6 +55,7 @@ fn examples() -> Vec<Example> {
     let all: [Vec<Example>; _] = [
         // One line for each page.
         failed::examples(),
+        setup::examples(),
     ];
     all.into_iter().flatten().collect()
 }

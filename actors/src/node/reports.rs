@@ -85,6 +85,9 @@ pub struct NodeReport {
     /// How targets keep what is removed, where it looked at that.
     #[serde(default)]
     pub guards: BTreeMap<TargetId, Guard>,
+    /// Free bytes on the disk of its home. The first release and a witness do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub free_bytes: Option<u64>,
 }
 
 /// That of a release that does not say.
@@ -128,7 +131,13 @@ impl Node {
             places: self.places.of(self.id()),
             told: self.target_terms(),
             guards: self.guards(),
+            free_bytes: self.free_bytes(),
         }
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        let disk = rustix::fs::statvfs(self.parts.as_ref()?.home.dir()).ok()?;
+        Some(disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
     /// The load that each node reported last. Asks nobody.

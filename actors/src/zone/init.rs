@@ -218,6 +218,19 @@ pub fn add_target(
     Ok(id)
 }
 
+/// Looks at a place as [`add_target`] would make it, and adds nothing. A folder is put back as it was; a server keeps its
+/// marker, which a later `add_target` takes.
+pub fn try_target<T>(
+    keys: &ZoneKeys,
+    place: &TargetAccess,
+    shared: bool,
+    look: impl FnOnce(&Arc<dyn Target>) -> T,
+) -> Result<T, ZoneError> {
+    let (target, mut made) = make_target(place, shared)?;
+    made.iter_mut().for_each(|m| m.used_by(keys));
+    Ok(look(&target))
+}
+
 /// Gives a target other credentials, after it was opened with them.
 pub fn set_credentials(zone: &mut Zone, id: TargetId, credentials: &Credentials) -> Result<(), ZoneError> {
     let known = zone.state().targets.get(&id).ok_or_else(|| ZoneError::NoTarget("the zone does not know it".into()))?;

@@ -1,3 +1,12 @@
 //! Changes to the zone: one function each, with a typed request. REST and the console's forms both call them.
 
+pub mod checks;
+pub mod drafts;
+pub mod nodes;
 pub mod restores;
+pub mod schedules;
+pub mod sources;
+pub mod targets;
+
+pub use super::asker::Asker;
+pub use super::changes::Basis;

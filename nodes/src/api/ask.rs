@@ -1,4 +1,7 @@
 //! Questions about the zone, each answered by a plain struct. REST sends it as JSON, and the console draws it.
 
+pub mod estimate;
+pub mod folders;
 pub mod restores;
+pub mod setup;
 pub mod top;

@@ -12,6 +12,7 @@ use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
+use zoneward_sectors::ids::Digest;
 
 use super::front::Login;
 use super::{Api, Problem};
@@ -23,6 +24,36 @@ const KEY_LEN_MAX: usize = 128;
 pub async fn commit(api: &web::Data<Api>, command: Command) -> Result<Arc<State>, Problem> {
     ask_zone(api, move |node| node.request(command)).await?;
     Ok(api.now())
+}
+
+/// Changes a record that must still have these settings. The zone compares when it applies the change, so only one of two
+/// racing clients wins.
+pub async fn change(api: &web::Data<Api>, seen: Digest, command: Command) -> Result<Arc<State>, Problem> {
+    commit(api, Command::IfSeen { seen, command: Box::new(command) }).await
+}
+
+/// The version of a record that a change was made from.
+#[derive(Clone, Copy)]
+pub enum Basis<'a> {
+    IfMatch(&'a HttpRequest),
+    /// The field `seen` of the view that a form was drawn from.
+    Form(&'a str),
+}
+
+impl Basis<'_> {
+    /// Returns the record's settings if they are the ones that were seen.
+    pub fn check(self, settings: Digest) -> Result<Digest, Problem> {
+        match self {
+            Self::IfMatch(req) => super::reply::if_match(req, &settings).map(|()| settings),
+            Self::Form(seen) if seen == settings.to_string() => Ok(settings),
+            Self::Form(_) => Err(Problem::stale()),
+        }
+    }
+}
+
+/// Runs a call that may wait for a disk, away from the server's own threads.
+pub async fn aside<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
+    web::block(call).await.map_err(|_| Problem::internal("the node stops"))
 }
 
 /// Runs a call that waits for other nodes, away from the server's own threads.

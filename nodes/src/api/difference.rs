@@ -10,7 +10,7 @@ use zoneward_actors::node::Node;
 use zoneward_consensus::model::{Copy, State};
 use zoneward_sectors::ids::{NodeId, SourceId};
 
-use super::views::{ZoneView, newest_of_sources};
+use super::views::{Stored, ZoneView};
 
 /// Changes that one event names. The topics of the others are listed under `more`.
 pub const CHANGES_MAX: usize = 100;
@@ -110,14 +110,16 @@ pub fn diff(before: &Snapshot, after: &Snapshot) -> Event {
     let both = |id| old.copies.get(&id).into_iter().chain(new.copies.get(&id));
     let copies: Vec<&Copy> = differing(&old.copies, &new.copies).into_iter().flat_map(both).collect();
     let renamed = differing(&before.source_names(), &after.source_names());
-    let read = differing(&newest_of_sources(old), &newest_of_sources(new));
+    let read = differing(&Stored::of(old), &Stored::of(new));
     let shown_otherwise = new
         .checkpoints
         .values()
         .filter(|c| c.tasks.iter().any(|t| renamed.contains(&t.source)) || old.kind_made(c) != new.kind_made(c));
     event.topic("nodes", (&old.nodes, &new.nodes), differing(&before.roles, &after.roles));
     event.topic("sources", (&old.sources, &new.sources), &renamed | &read);
-    event.topic("targets", (&old.targets, &new.targets), copies.iter().filter(|c| c.is_stored()).map(|c| c.target));
+    let leaving = new.targets.values().filter(|t| t.leaving && old.left_on(t.id) != new.left_on(t.id)).map(|t| t.id);
+    let filled = copies.iter().filter(|c| c.is_stored()).map(|c| c.target);
+    event.topic("targets", (&old.targets, &new.targets), filled.chain(leaving));
     event.topic("checkpoints", (&old.checkpoints, &new.checkpoints), shown_otherwise.map(|c| c.id));
     event.topic("steps", (&old.leases, &new.leases), None);
     event.topic("sectors", (&old.sectors, &new.sectors), copies.iter().map(|c| c.sector));

@@ -9,8 +9,8 @@ use utoipa::OpenApi;
 use zoneward_consensus::model::Scope;
 
 use super::{
-    PROBLEM, Problem, ProblemBody, keep, levels, live, metrics, reads, restores, schedules, steps, stream, troubles,
-    writes,
+    PROBLEM, Problem, ProblemBody, keep, levels, live, metrics, nodes, reads, restores, schedules, sources, steps,
+    stream, targets, troubles, writes,
 };
 
 /// Registers handlers and describes them.
@@ -57,11 +57,20 @@ endpoints!(
     reads::sectors,
     reads::sector,
     writes::make_checkpoint,
-    writes::add_source,
-    writes::change_source,
-    writes::remove_source,
-    writes::change_target,
-    writes::change_node,
+    sources::add_source,
+    sources::change_source,
+    sources::remove_source,
+    sources::source_allowed,
+    sources::allow_source,
+    sources::folders,
+    sources::estimate,
+    targets::add_target,
+    targets::change_target,
+    targets::remove_target,
+    targets::test_target,
+    targets::try_target,
+    targets::target_test,
+    nodes::change_node,
     keep::forget,
     keep::undelete,
     keep::set_tags,

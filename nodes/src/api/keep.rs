@@ -16,10 +16,10 @@ use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::retention_rules::{Rules, grace_is_over, held_back};
 use zoneward_sectors::ids::CheckpointId;
 
+use super::changes::change;
 use super::page::Look;
 use super::reads::find_checkpoint;
 use super::views::CheckpointView;
-use super::writes::change;
 use super::{Api, HttpResult, Problem, reply};
 use crate::units::utc_time;
 use crate::words::holds::hold_text;

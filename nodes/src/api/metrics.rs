@@ -195,11 +195,7 @@ impl Figures<'_> {
 
     fn of_sources(&self) -> BTreeMap<&'static str, Samples> {
         let state = self.state;
-        let complete = state.complete();
-        let mut stored: BTreeMap<SectorId, u64> = BTreeMap::new();
-        for c in state.copies.values().filter(|c| c.is_stored()) {
-            *stored.entry(c.sector).or_default() += 1;
-        }
+        let (complete, stored) = (state.complete(), super::views::Stored::of(state));
         let mut all: BTreeMap<&'static str, Samples> = BTreeMap::new();
         for (id, name) in source_names(state) {
             let labels = label("source", &name);
@@ -214,9 +210,7 @@ impl Figures<'_> {
             put("zoneward_source_files", newest.map(|t| t.stats.files as f64));
             let wanted = state.sources.get(&id).map(|s| f64::from(state.copies_wanted(s)));
             put("zoneward_copies_wanted", wanted);
-            let layers = newest.into_iter().flat_map(|t| &t.layers).filter_map(|l| state.layers.get(l));
-            let present = layers.flat_map(|l| &l.parts).map(|p| stored.get(&p.sector).copied().unwrap_or(0)).min();
-            put("zoneward_copies_present", present.map(|n| n as f64));
+            put("zoneward_copies_present", stored.get(&id).and_then(|s| s.copies).map(|n| n as f64));
         }
         // Abandoned checkpoints never leave the state.
         let abandoned = state.checkpoints.values().filter(|c| c.state == CheckpointState::Abandoned).count();

@@ -4,7 +4,7 @@ use actix_web::{HttpRequest, get, web};
 use utoipa::IntoParams;
 
 use super::page::{List, Look, Page};
-use super::views::{CheckpointView, NodeView, SectorView, SourceView, TargetView, ZoneView, newest_of_sources};
+use super::views::{CheckpointView, NodeView, SectorView, SourceView, Stored, TargetView, ZoneView};
 use super::{Api, HttpResult, Problem, reply};
 use zoneward_consensus::edit_check as settings;
 use zoneward_consensus::model::{Checkpoint, State};
@@ -48,8 +48,8 @@ pub async fn node(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>
 pub async fn sources(api: web::Data<Api>, req: HttpRequest, q: web::Query<Page>) -> HttpResult {
     let state = api.view(q.min_revision).await?;
     let (items, next) = q.of_map(&state.sources)?;
-    let newest = newest_of_sources(&state);
-    let items = items.into_iter().map(|s| SourceView::of(&api, &state, s, &newest)).collect();
+    let stored = Stored::of(&state);
+    let items = items.into_iter().map(|s| SourceView::of(&api, &state, s, &stored)).collect();
     reply::seen(&req, state.revision, None, &List { items, next })
 }
 
@@ -59,7 +59,7 @@ pub async fn sources(api: web::Data<Api>, req: HttpRequest, q: web::Query<Page>)
 pub async fn source(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>, q: web::Query<Look>) -> HttpResult {
     let state = api.view(q.min_revision).await?;
     let s = state.sources.get(&id(&path)?).ok_or_else(|| Problem::not_found("no source has this id"))?;
-    let view = SourceView::of(&api, &state, s, &newest_of_sources(&state));
+    let view = SourceView::of(&api, &state, s, &Stored::of(&state));
     reply::seen(&req, state.revision, Some(&settings::of_source(s)), &view)
 }
 
@@ -69,7 +69,7 @@ pub async fn source(api: web::Data<Api>, req: HttpRequest, path: web::Path<Strin
 pub async fn targets(api: web::Data<Api>, req: HttpRequest, q: web::Query<Page>) -> HttpResult {
     let (state, reports) = (api.view(q.min_revision).await?, api.reports().await?);
     let (items, next) = q.of_map(&state.targets)?;
-    let items = items.into_iter().map(|t| TargetView::of(&state, t, &reports)).collect();
+    let items = items.into_iter().map(|t| TargetView::of(&api, &state, t, &reports)).collect();
     reply::seen(&req, state.revision, None, &List { items, next })
 }
 
@@ -79,7 +79,7 @@ pub async fn targets(api: web::Data<Api>, req: HttpRequest, q: web::Query<Page>)
 pub async fn target(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>, q: web::Query<Look>) -> HttpResult {
     let (state, reports) = (api.view(q.min_revision).await?, api.reports().await?);
     let t = state.targets.get(&id(&path)?).ok_or_else(|| Problem::not_found("no target has this id"))?;
-    reply::seen(&req, state.revision, Some(&settings::of_target(t)), &TargetView::of(&state, t, &reports))
+    reply::seen(&req, state.revision, Some(&settings::of_target(t)), &TargetView::of(&api, &state, t, &reports))
 }
 
 /// The checkpoints, newest first.

@@ -13,20 +13,20 @@ use zoneward_actors::node::engine::turns::fit_of;
 use zoneward_consensus::audits::Audits;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::edit_check;
-use zoneward_consensus::limits::{LIMITS_MAX, NAME_LEN_MAX};
+use zoneward_consensus::limits::LIMITS_MAX;
 use zoneward_consensus::model::{CheckpointKind, State};
-use zoneward_consensus::policy::{Conditions, Limit, Schedule, Window};
+use zoneward_consensus::policy::{Conditions, Limit, Schedule};
 use zoneward_consensus::turns::{Fit, OFF_MS};
 
+use super::act::schedules::{NewSchedule, window};
+use super::act::{self, Basis};
+use super::changes::change;
 use super::names::segment;
 use super::page::{List, Look, Page};
-use super::writes::{Kind, change};
+use super::writes::Kind;
 use super::{Api, HttpResult, Problem, Reports, reply};
 use crate::units::utc_time;
-use crate::window::{parse_window, show_window};
-
-/// Minutes that a schedule waits for idle nodes at most: a week.
-const IDLE_WAIT_MAX: u32 = 7 * 24 * 60;
+use crate::window::show_window;
 
 /// A schedule and how it stands.
 #[derive(Debug, Serialize, ToSchema)]
@@ -56,28 +56,9 @@ pub struct ScheduleView {
     pub at: Option<String>,
     /// What it waits for, or what is wrong with its line.
     pub why: Option<String>,
-}
-
-/// A schedule as it is to be: what is not named is as for a new one.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct NewSchedule {
-    #[schema(min_length = 1, max_length = 200)]
-    pub cron: String,
-    #[serde(default)]
-    pub time_zone: Option<String>,
-    #[serde(default)]
-    pub window: Option<String>,
-    #[serde(default)]
-    pub sources: Vec<String>,
-    #[serde(default)]
-    pub kind: Kind,
-    /// 0 … 10080
-    #[serde(default)]
-    #[schema(minimum = 0, maximum = 10080)]
-    pub idle_wait_minutes: u32,
-    #[serde(default)]
-    pub paused: bool,
+    /// The version of its settings, for a form. REST has it in the ETag.
+    #[serde(skip)]
+    pub seen: String,
 }
 
 /// When scheduled work is left alone, and what counts as idle. All of it is set at once.
@@ -147,7 +128,7 @@ pub fn stands(state: &State, reports: &Reports) -> BTreeMap<String, Stands> {
     calendar::look(state, now_ms(), &able.map(|(id, r)| (*id, r.ambient)).collect())
 }
 
-fn view(name: &str, s: &Schedule, stands: Option<&Stands>) -> ScheduleView {
+pub fn view(name: &str, s: &Schedule, stands: Option<&Stands>) -> ScheduleView {
     let (state, at, why) = match stands {
         Some(Stands::Paused) | None => ("paused", None, None),
         Some(Stands::Next(at)) => ("next", Some(*at), None),
@@ -176,6 +157,7 @@ fn view(name: &str, s: &Schedule, stands: Option<&Stands>) -> ScheduleView {
         state: state.into(),
         at: at.map(utc_time),
         why,
+        seen: edit_check::of_schedule(name, Some(s)).to_string(),
     }
 }
 
@@ -228,58 +210,12 @@ pub async fn put_schedule(
     path: web::Path<String>,
     body: web::Json<NewSchedule>,
 ) -> HttpResult {
-    let state = api.view(None).await?;
     let name = path.into_inner();
-    if name.len() > NAME_LEN_MAX || name.chars().any(char::is_control) {
-        return Err(Problem::value("name", format!("at most {NAME_LEN_MAX} bytes without control characters")));
-    }
-    let old = state.policy.schedules.get(&name);
-    let digest = edit_check::of_schedule(&name, old);
-    let status = match old {
-        Some(_) => {
-            reply::if_match(&req, &digest)?;
-            StatusCode::OK
-        }
-        // The schedule that the change is based on does not exist.
-        None if req.headers().contains_key(IF_MATCH) => return Err(Problem::stale()),
-        None => StatusCode::CREATED,
-    };
-    let wanted = wanted(&state, body.into_inner())?;
-    let state = change(&api, digest, Command::PutSchedule { name: name.clone(), schedule: wanted }).await?;
+    let is_known = api.now().policy.schedules.contains_key(&name);
+    let basis = (is_known || req.headers().contains_key(IF_MATCH)).then_some(Basis::IfMatch(&req));
+    let state = act::schedules::put(&api, &name, basis, body.into_inner()).await?;
+    let status = if is_known { StatusCode::OK } else { StatusCode::CREATED };
     show(&req, &state, &api.reports().await?, &name, status)
-}
-
-fn wanted(state: &State, new: NewSchedule) -> Result<Schedule, Problem> {
-    calendar::parse(&new.cron, None).map_err(|why| Problem::value("/cron", why))?;
-    calendar::parse(&new.cron, new.time_zone.as_deref()).map_err(|why| Problem::value("/time_zone", why))?;
-    let window = new.window.as_deref().map(|t| window(t, "/window")).transpose()?;
-    if new.idle_wait_minutes > IDLE_WAIT_MAX {
-        return Err(Problem::value("/idle_wait_minutes", format!("0 … {IDLE_WAIT_MAX}")));
-    }
-    let mut sources = Vec::new();
-    for (i, text) in new.sources.iter().enumerate() {
-        let found = text.parse().ok().filter(|id| state.sources.contains_key(id));
-        sources.push(found.ok_or_else(|| Problem::value(&format!("/sources/{i}"), "no source has this id"))?);
-    }
-    let wanted = Schedule {
-        cron: new.cron,
-        time_zone: new.time_zone,
-        window,
-        sources,
-        checkpoint_kind: new.kind.into(),
-        idle_wait_min: new.idle_wait_minutes,
-        paused: new.paused,
-        since_ms: 0,
-        begun_ms: 0,
-    };
-    if !calendar::meets_window(&wanted, now_ms()) {
-        return Err(Problem::value("/window", "the time of /cron never falls in this window"));
-    }
-    Ok(wanted)
-}
-
-fn window(text: &str, pointer: &str) -> Result<Window, Problem> {
-    parse_window(text).map_err(|_| Problem::value(pointer, "a window of the day, as in 22:00-06:00"))
 }
 
 /// Forgets a schedule; what it made stays.

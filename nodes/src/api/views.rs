@@ -1,20 +1,24 @@
 //! The zone's records as clients see them: no key, no certificate, no header of a sector, no place of a home.
 
+#[cfg(test)]
+pub mod examples;
+mod node;
+mod source;
+mod target;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_consensus::levels::SILENT_MS;
-use zoneward_consensus::model::{
-    Checkpoint, Copy, Node, RawSector, RefusedSource, Source, State, Target, Task, TaskState,
-};
-use zoneward_consensus::terms::{Price, outlook};
-use zoneward_sectors::ids::{NodeId, SectorId, SourceId};
+use zoneward_consensus::model::{Checkpoint, Copy, RawSector, RefusedSource, State, Task};
+use zoneward_sectors::ids::{NodeId, SectorId};
 
+pub use self::node::{NodeView, is_up};
+pub use self::source::{SourceView, Stored};
+pub use self::target::TargetView;
 use super::waits::{self, WaitView};
 use super::{Api, Problem};
-use crate::terms;
 use crate::units::{show_path, utc_time};
 
 /// A value of one of the model's enumerations as its JSON has it.
@@ -88,243 +92,6 @@ impl ZoneView {
             copies_damaged: state.copies.values().filter(|c| !c.is_open() && !c.is_stored()).count() as u64,
         })
     }
-}
-
-/// A node.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Node)]
-pub struct NodeView {
-    pub id: String,
-    pub name: String,
-    /// `member`, `draining`, `faulty`, `witness` or `standby`.
-    pub standing: String,
-    /// `asked`: its home is to be wiped; `done`: it is.
-    pub wipe: Option<String>,
-    #[schema(format = DateTime)]
-    pub joined: String,
-    /// The release it runs; empty before its first start.
-    pub version: String,
-    /// Where other nodes reach it.
-    pub address: Option<String>,
-    pub voter: bool,
-    pub leader: bool,
-    /// The node that answers.
-    pub this: bool,
-    /// It was heard within the last five seconds.
-    pub up: bool,
-}
-
-impl NodeView {
-    pub fn of(api: &Api, n: &Node, reports: &super::Reports) -> Self {
-        let m = api.node.cluster.metrics();
-        let this = n.id == api.node.id();
-        Self {
-            id: n.id.to_string(),
-            name: n.name.clone(),
-            standing: word(n.standing),
-            wipe: n.wipe.map(word),
-            joined: utc_time(n.joined_ms),
-            version: n.version.clone(),
-            address: api.node.cluster.members().get(&n.id).map(|p| p.address.clone()).filter(|a| !a.is_empty()),
-            voter: m.voters.contains(&n.id),
-            leader: m.leader == Some(n.id),
-            this,
-            up: this || is_up(reports, n.id),
-        }
-    }
-}
-
-/// Whether a node was heard just now.
-pub fn is_up(reports: &super::Reports, id: NodeId) -> bool {
-    let now = zoneward_actors::clock::now_ms();
-    reports.get(&id).is_some_and(|r| now.saturating_sub(r.at_ms) < SILENT_MS)
-}
-
-/// A source.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Source)]
-pub struct SourceView {
-    pub id: String,
-    /// Absolute. Control characters and bytes that are not UTF-8 are escaped.
-    pub path: String,
-    /// The path as the answering node shows it: `laptop:/home/ann` if it could be taken for another device's.
-    pub name: String,
-    /// -50 … 50
-    #[schema(minimum = -50, maximum = 50)]
-    pub priority: i32,
-    /// Copies asked for, 1 … 3; `null`: by priority.
-    #[schema(minimum = 1, maximum = 3)]
-    pub copies: Option<u8>,
-    /// Copies that it gets.
-    pub copies_wanted: u8,
-    pub excludes: Vec<String>,
-    pub exclude_caches: bool,
-    pub one_file_system: bool,
-    /// From what it is read: `auto`, `off`, `btrfs`, `zfs`, `lvm`, `reflink`, `command`.
-    pub snapshot: String,
-    /// What is stored of it only the owner's key opens. It is set on the command line only.
-    pub write_only: bool,
-    /// For what it has commands: `before`, `after`, `snapshot`. They are shown and set on the command line only.
-    pub commands: Vec<String>,
-    /// Nodes that can read it; empty: all can.
-    pub nodes: Vec<String>,
-    #[schema(format = DateTime)]
-    pub added: String,
-    /// Entries that it had when it was last backed up.
-    pub entries: u64,
-    /// The newest checkpoint that can be restored and looked at it.
-    pub last_checkpoint: Option<u64>,
-    /// Noticed by the answering node when the source or its patterns were set there: patterns that fit nothing, or are kept
-    /// otherwise than they were given, and a link that is not followed. Empty once that node has started anew.
-    pub warnings: Vec<String>,
-}
-
-impl SourceView {
-    /// `newest`: by [`newest_of_sources`].
-    pub fn of(api: &Api, state: &State, s: &Source, newest: &BTreeMap<SourceId, u64>) -> Self {
-        Self {
-            id: s.id.to_string(),
-            path: show_path(&s.path),
-            name: show_path(&state.name_on(api.node.id(), s)),
-            priority: s.priority,
-            copies: s.copies,
-            copies_wanted: state.copies_wanted(s),
-            excludes: s.excludes.clone(),
-            exclude_caches: s.exclude_caches,
-            one_file_system: s.one_file_system,
-            snapshot: s.reading.snapshot.name().into(),
-            write_only: s.write_only,
-            commands: s.reading.commands().map(|(what, _)| what.into()).collect(),
-            nodes: s.nodes.iter().map(ToString::to_string).collect(),
-            added: utc_time(s.added_ms),
-            entries: s.last_entries,
-            last_checkpoint: newest.get(&s.id).copied(),
-            warnings: api.noticed.of(s),
-        }
-    }
-}
-
-/// The number of the newest checkpoint that can be restored and looked at a source, of each.
-pub fn newest_of_sources(state: &State) -> BTreeMap<SourceId, u64> {
-    let mut newest: BTreeMap<SourceId, u64> = BTreeMap::new();
-    for c in state.checkpoints.values().filter(|c| c.is_complete()) {
-        for t in c.tasks.iter().filter(|t| t.state == TaskState::Done) {
-            let seq = newest.entry(t.source).or_default();
-            *seq = c.seq.max(*seq);
-        }
-    }
-    newest
-}
-
-/// A Backup Target.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Target)]
-pub struct TargetView {
-    pub id: String,
-    pub name: String,
-    /// Without name and password, if it has any.
-    pub url: String,
-    /// Failure domain: copies of one sector never share one.
-    pub domain: Option<String>,
-    /// It gets nothing new.
-    pub paused: bool,
-    /// It is to hold nothing any more: copies are made on others.
-    pub evacuating: bool,
-    #[schema(format = DateTime)]
-    pub added: String,
-    /// Number of the head that it shows.
-    pub head: Option<u64>,
-    /// Stored copies, and their bytes.
-    pub copies: u64,
-    pub used_bytes: u64,
-    /// Bytes that may lie there, as a person said, else as its operator does.
-    pub quota_bytes: Option<u64>,
-    /// Bytes that can still be written, within that quota; `null` where nobody tells.
-    pub free_bytes: Option<u64>,
-    /// By how much it grew a day, over the last 30 days; `null` while it is too early to say.
-    pub growth_bytes_per_day: Option<u64>,
-    /// Whole days until it is full at this rate; `null` if it does not grow, or that is not known.
-    pub full_in_days: Option<u64>,
-    /// As a person said, else as its operator does.
-    pub price: Option<PriceView>,
-    /// What a month costs with what lies there now.
-    pub cost_per_month: Option<MoneyView>,
-    /// Until when it is paid for.
-    #[schema(format = DateTime)]
-    pub paid_until: Option<String>,
-    /// `person`: somebody said so; `target`: then the token ends that lets us in.
-    pub paid_until_from: Option<String>,
-    /// Whole days until then; below zero once it is over.
-    pub renew_in_days: Option<i64>,
-    /// Nodes that can use it now.
-    pub reached_by: Vec<String>,
-}
-
-/// A price.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Price)]
-pub struct PriceView {
-    /// A decimal number as text: nothing of it is lost.
-    pub amount: String,
-    /// ISO 4217.
-    pub currency: String,
-    /// `month`, or `TiB/month` for what lies there.
-    pub per: String,
-}
-
-/// An amount of money, rounded up to hundredths.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Money)]
-pub struct MoneyView {
-    pub amount: String,
-    pub currency: String,
-}
-
-impl TargetView {
-    pub fn of(state: &State, t: &Target, reports: &super::Reports) -> Self {
-        let now = zoneward_actors::clock::now_ms();
-        let o = outlook(state, t, terms::heard(reports, t.id), now);
-        let price = |p: &Price| PriceView {
-            amount: terms::amount(p.micros),
-            currency: p.currency.clone(),
-            per: terms::per(p).into(),
-        };
-        let cost =
-            |p: &Price| MoneyView { amount: terms::cost(o.cost_micros.unwrap_or(0)), currency: p.currency.clone() };
-        Self {
-            id: t.id.to_string(),
-            name: t.name.clone(),
-            url: plain_url(&t.url),
-            domain: t.domain.clone(),
-            paused: t.paused,
-            evacuating: t.leaving,
-            added: utc_time(t.added_ms),
-            head: t.pointer.map(|p| p.n),
-            copies: o.copies,
-            used_bytes: o.used_bytes,
-            quota_bytes: o.quota_bytes,
-            free_bytes: o.free_bytes,
-            growth_bytes_per_day: o.growth_bytes,
-            full_in_days: o.full_in_days,
-            price: o.price.as_ref().map(price),
-            cost_per_month: o.price.as_ref().map(cost),
-            paid_until: o.paid_until_ms.map(utc_time),
-            paid_until_from: o.paid_until_ms.map(|_| terms::from(&o).into()),
-            renew_in_days: o.renew_in_days,
-            reached_by: t.reached_by.iter().map(ToString::to_string).collect(),
-        }
-    }
-}
-
-/// A URL without what lets somebody in.
-fn plain_url(url: &str) -> String {
-    let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| *scheme != "file") else {
-        return url.to_owned();
-    };
-    let rest = rest.split(['?', '#']).next().unwrap_or_default();
-    let (authority, path) = rest.find('/').map_or((rest, ""), |i| rest.split_at(i));
-    let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
-    format!("{scheme}://{host}{path}")
 }
 
 /// What a checkpoint holds of one source.
@@ -538,14 +305,6 @@ fn copy(c: &Copy) -> CopyView {
 mod tests {
     use super::*;
     use zoneward_consensus::model::{CheckpointKind, CheckpointState, CopyState, SectorState, Standing};
-
-    #[test]
-    fn urls_are_shown_without_credentials() {
-        assert_eq!(plain_url("file:///mnt/a@b?#"), "file:///mnt/a@b?#");
-        assert_eq!(plain_url("sftp://ann:secret@nas.lan:22/x"), "sftp://nas.lan:22/x");
-        assert_eq!(plain_url("https://k:s@h?token=1"), "https://h");
-        assert_eq!(plain_url("s3://h/b?key=1#x"), "s3://h/b");
-    }
 
     #[test]
     fn enum_values_have_the_same_names_as_in_the_state() {

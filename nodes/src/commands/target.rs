@@ -3,7 +3,7 @@
 pub(super) mod code;
 mod ls;
 mod place;
-pub(super) mod probe;
+mod probe;
 pub(super) mod serve;
 pub(super) mod token;
 
@@ -13,15 +13,16 @@ use zoneward_actors::zone::init::{Edit, add_target, edit_target, set_credentials
 use zoneward_consensus::command::Command;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::State;
-use zoneward_consensus::terms::{Price, Terms};
+use zoneward_consensus::terms::Price;
 use zoneward_sectors::ids::TargetId;
-use zoneward_targets::Url;
 
 use super::open;
 use super::target_place::{parse_url, read_credentials};
 use crate::cli::{Global, SetTargetArgs, TargetCommand};
 use crate::errors::{Failure, table};
 use crate::output::Out;
+use crate::targets::place::is_free;
+use crate::targets::{free_name, name_fits};
 use crate::terms::Said;
 use crate::units::plural;
 use code::{Given, given};
@@ -32,23 +33,6 @@ pub(super) fn find_target(state: &State, name: &str) -> Result<TargetId, Failure
         Failure::new(table::NO_SUCH_TARGET, format!("no target is called {name:?}"))
             .help("zoneward target ls lists them")
     })
-}
-
-/// A name is typed in commands and shown in lines: it looks neither like a path nor like an option.
-fn name_fits(name: &str) -> Result<(), Failure> {
-    let plain = |c: char| c.is_alphanumeric() || "-_.".contains(c);
-    if name.chars().all(plain) && name.starts_with(char::is_alphanumeric) && name.len() <= 64 {
-        return Ok(());
-    }
-    Err(Failure::new(table::BAD_TARGET_NAME, format!("{name:?} is not a valid name for a target"))
-        .help("begin with a letter or digit, then use letters, digits, -, _ or .; at most 64 bytes"))
-}
-
-/// A name for a target that was given none. After a removal, the next number may be in use.
-fn free_name(state: &State) -> String {
-    let count = state.targets.len();
-    let mut names = (count + 1..=2 * count + 1).map(|n| format!("target-{n}"));
-    names.find(|name| find_target(state, name).is_err()).unwrap_or_default()
 }
 
 fn pause(zone: &mut Zone, name: &str, paused: bool) -> Result<(), Failure> {
@@ -67,10 +51,7 @@ fn set(zone: &mut Zone, a: SetTargetArgs) -> Result<String, Failure> {
     a.name.as_deref().map_or(Ok(()), name_fits)?;
     let url = a.url.as_deref().map(parse_url).transpose()?;
     if let Some(url) = &url {
-        super::target_place::apart(zone.home.dir(), std::slice::from_ref(url))?;
-        let others: Vec<Url> =
-            zone.state().targets.values().filter(|t| t.id != id).filter_map(|t| t.url.parse().ok()).collect();
-        super::target_place::separate(url, &others)?;
+        is_free(zone.home.dir(), zone.state(), url, Some(id))?;
     }
     let credentials = a.credentials_file.as_deref().map(read_credentials).transpose()?;
     let domain = a.domain.map(|d| if d == "none" { String::new() } else { d });
@@ -92,12 +73,7 @@ fn set_terms(
     quota: Option<Said<u64>>,
 ) -> Result<(), Failure> {
     let old = zone.state().targets.get(&target).map(|t| t.terms.clone()).unwrap_or_default();
-    let terms = Terms {
-        price: price.map_or(old.price, |s| s.0),
-        paid_until_ms: paid_until.map_or(old.paid_until_ms, |s| s.0),
-        quota_bytes: quota.map_or(old.quota_bytes, |s| s.0),
-    };
-    let command = Command::SetTerms { target, terms };
+    let command = Command::SetTerms { target, terms: crate::terms::changed(old, price, paid_until, quota) };
     let command = match edit_check::before(zone.state(), &command) {
         Some(seen) => Command::IfSeen { seen, command: Box::new(command) },
         None => command,
@@ -150,9 +126,7 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
         TargetCommand::Add { url, credentials_file, name, domain } => {
             let Given { place, shared } = given(&url, credentials_file.as_deref())?;
             let url = &place.url;
-            super::target_place::apart(zone.home.dir(), std::slice::from_ref(url))?;
-            let others: Vec<_> = zone.state().targets.values().filter_map(|t| t.url.parse().ok()).collect();
-            super::target_place::separate(url, &others)?;
+            is_free(zone.home.dir(), zone.state(), url, None)?;
             name.as_deref().map_or(Ok(()), name_fits)?;
             let name = name.unwrap_or_else(|| free_name(zone.state()));
             let id = add_target(&mut zone, &place, &name, domain, shared)?;

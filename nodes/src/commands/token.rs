@@ -1,5 +1,6 @@
 //! `token`: tokens for the REST API.
 
+use zoneward_actors::backup::prepare_source::allowed::allow_for_setup;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
@@ -18,7 +19,7 @@ const DAY_MS: u64 = 24 * 3_600_000;
 pub fn token(g: &Global, out: Out, command: TokenCommand) -> Result<i32, Failure> {
     let mut zone = open(g)?;
     match command {
-        TokenCommand::Create { label, scope, days } => create(&mut zone, out, label, scope, days),
+        TokenCommand::Create { label, scope, days, setup } => create(&mut zone, out, label, scope, days, setup),
         TokenCommand::Ls => {
             show(&zone, out);
             Ok(0)
@@ -35,11 +36,14 @@ pub fn token(g: &Global, out: Out, command: TokenCommand) -> Result<i32, Failure
     }
 }
 
-fn create(zone: &mut Zone, out: Out, label: String, scope: Vec<Scope>, days: u16) -> Result<i32, Failure> {
+fn create(zone: &mut Zone, out: Out, label: String, scope: Vec<Scope>, days: u16, setup: bool) -> Result<i32, Failure> {
     let secret = Secret::random();
     let scopes = if scope.is_empty() { [Scope::StatusRead].into() } else { scope.into_iter().collect() };
     let expires_ms = now_ms().max(zone.state().last_time_ms) + u64::from(days) * DAY_MS;
     let (token, hash) = (secret.id, secret.hash());
+    if setup {
+        allow_for_setup(zone.home.dir(), hash)?;
+    }
     zone.propose(Command::PutToken { token, hash, label, scopes, expires_ms })?;
     let made = zone.state().tokens.get(&token).map(json).unwrap_or_default();
     out.json(&serde_json::json!({"schema": "zoneward.token/1", "token": secret.text(), "about": made}));

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use zoneward_consensus::reading::Reading;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
-use zoneward_sectors::ids::SourceId;
+use zoneward_sectors::ids::{Digest, SourceId};
 
 use crate::home::{HomeError, io_at};
 
@@ -54,6 +54,20 @@ pub fn allow_for_notices(home: &Path, words: &[String]) -> Result<(), HomeError>
 
 pub fn is_allowed_for_notices(home: &Path, words: &[String]) -> Result<bool, HomeError> {
     Ok(read(home)?.contains(&notice_line(words)))
+}
+
+/// An API token, by its hash, as a line of the list.
+fn setup_line(token: Digest) -> String {
+    sha256(&[b"setup\0", &token.0]).to_string()
+}
+
+/// Lets an API token list this device's folders and name new targets, for which this node calls servers and starts `ssh`.
+pub fn allow_for_setup(home: &Path, token: Digest) -> Result<(), HomeError> {
+    add(home, [setup_line(token)])
+}
+
+pub fn is_allowed_for_setup(home: &Path, token: Digest) -> Result<bool, HomeError> {
+    Ok(read(home)?.contains(&setup_line(token)))
 }
 
 fn add(home: &Path, lines: impl IntoIterator<Item = String>) -> Result<(), HomeError> {

@@ -14,7 +14,7 @@ use zoneward_consensus::model::{self, Source};
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_targets::ObjectName;
 
-use crate::commands::target::probe::takes_bytes;
+use crate::targets::probe::takes_bytes;
 use crate::troubles::{Kind, Severity, Subject, Trouble};
 use crate::words::next::path_text;
 

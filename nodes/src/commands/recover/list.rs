@@ -9,9 +9,9 @@ use zoneward_consensus::model::{State, Task};
 use zoneward_targets::TargetError;
 
 use super::Seen;
-use crate::commands::target::probe::read_some;
 use crate::errors::{Failure, exit};
 use crate::output::Out;
+use crate::targets::probe::read_some;
 use crate::units::{bytes, duration, local_time, plural, show_path, utc_time};
 
 /// The target's speed is measured on at most so many bytes, and for about so long.

@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::init::{TargetAccess, credentials_of};
 use zoneward_targets::Url;
-use zoneward_targets::code::{CodeError, TargetCode, is_code};
+use zoneward_targets::code::{TargetCode, is_code};
 use zoneward_targets::limits::CODE_TEXT_MAX;
 
 use super::find_target;
@@ -15,6 +15,7 @@ use crate::commands::target_place::{parse_url, place, read_credentials};
 use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::qr;
+use crate::targets::place::parse_code;
 
 /// The argument that means standard input.
 const STDIN: &str = "-";
@@ -84,7 +85,7 @@ pub fn given(text: &str, file: Option<&Path>) -> Result<Given, Failure> {
     if !is_code(text) {
         return Ok(Given { place: place(parse_url(text)?, file)?, shared: false });
     }
-    let code = TargetCode::parse(text).map_err(|e| refused(&e))?;
+    let code = parse_code(text)?;
     if code.secret && read.is_none() {
         return Err(Failure::new(
             table::CREDENTIALS_IN_ARGUMENT,
@@ -116,12 +117,6 @@ fn read_stdin() -> Result<Zeroizing<String>, Failure> {
         Ok(_) if text.trim().is_empty() => Err(fail("the input is empty")),
         Ok(_) => Ok(text),
     }
-}
-
-fn refused(e: &CodeError) -> Failure {
-    Failure::new(table::BAD_TARGET_CODE, "this is not the code of a target")
-        .why(e.to_string())
-        .help("copy the whole text that zoneward target qr shows on the other device")
 }
 
 #[cfg(test)]

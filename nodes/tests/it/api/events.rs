@@ -103,7 +103,8 @@ type Mirror = BTreeMap<String, Value>;
 
 /// A resource without the fields that are measured, which have no events.
 fn recorded(mut resource: Value) -> Value {
-    resource.as_object_mut().unwrap().retain(|name, _| !["free_bytes", "waits_for"].contains(&&**name));
+    let measured = "free_bytes waits_for next_run up away place on_battery sleeps clock_ahead_seconds";
+    resource.as_object_mut().unwrap().retain(|name, _| measured.split(' ').all(|m| m != name));
     resource
 }
 

@@ -1,0 +1,128 @@
+//! New targets between the pages of the console's form. Their credentials stay in this process, so that no page and no
+//! address has to carry them (decision 0102).
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use actix_web::web::Data;
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use zeroize::Zeroizing;
+use zoneward_sectors::crypto::sha256;
+use zoneward_sectors::ids::CopyId;
+use zoneward_targets::{Credentials, Url};
+
+use super::checks::{self, Check, Outcome};
+use super::targets::{Candidate, NewTarget};
+use crate::api::changes::aside;
+use crate::api::{Api, Problem};
+
+/// Drafts that are kept. A further one ends the oldest.
+const KEPT_MAX: usize = 8;
+/// A draft that nobody looked at for so long is forgotten.
+const UNUSED_MAX: Duration = Duration::from_secs(1800);
+/// The side of a picture, in pixels of one byte.
+pub const PICTURE_SIDE: usize = 960;
+
+struct Draft {
+    id: String,
+    used: Instant,
+    new: Candidate,
+    /// Its newest test.
+    check: Option<String>,
+}
+
+#[derive(Default)]
+pub struct Drafts(Mutex<VecDeque<Draft>>);
+
+impl Drafts {
+    fn all(&self) -> MutexGuard<'_, VecDeque<Draft>> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|draft| draft.used.elapsed() < UNUSED_MAX);
+        all
+    }
+
+    fn with<T>(&self, id: &str, work: impl FnOnce(&mut Draft) -> Result<T, Problem>) -> Result<T, Problem> {
+        let mut all = self.all();
+        let draft = all.iter_mut().find(|d| d.id == id).ok_or_else(|| Problem::not_found("this form has expired"))?;
+        draft.used = Instant::now();
+        work(draft)
+    }
+}
+
+/// A draft without its secrets.
+#[derive(Clone, Debug)]
+pub struct DraftView {
+    pub id: String,
+    pub url: Url,
+    pub name: String,
+    pub domain: Option<String>,
+    /// The names of the credentials that it has.
+    pub has: Vec<String>,
+    /// The keys that its server must have, as the server's own tools print them.
+    pub fingerprints: Vec<String>,
+    pub check: Option<Check>,
+}
+
+/// Keeps the place that an address or a code names. Returns the draft's id.
+pub async fn begin(api: &Data<Api>, address: String) -> Result<String, Problem> {
+    let new = Candidate::of(api, NewTarget { address, credentials: None, name: None, domain: None }).await?;
+    let (mut all, id) = (api.drafts.all(), CopyId::random().to_string());
+    all.push_front(Draft { id: id.clone(), used: Instant::now(), new, check: None });
+    all.truncate(KEPT_MAX);
+    Ok(id)
+}
+
+/// The same for the QR code in a square of grey pixels.
+pub async fn begin_with_picture(api: &Data<Api>, grey: Zeroizing<Vec<u8>>) -> Result<String, Problem> {
+    let text = aside(move || crate::qr::read(&grey, PICTURE_SIDE)).await?;
+    begin(api, text.ok_or_else(|| Problem::value("/picture", "no QR code can be read in it"))?).await
+}
+
+pub fn draft(api: &Api, id: &str) -> Result<DraftView, Problem> {
+    api.drafts.with(id, |draft| {
+        let check = draft.check.as_ref().and_then(|id| checks::check(api, id).ok());
+        let access = &mut draft.new.access;
+        access.credentials.take_if(|_| check.as_ref().is_some_and(|c| c.state == Outcome::Passed));
+        let credentials = access.credentials.clone().unwrap_or_default();
+        Ok(DraftView {
+            id: id.to_owned(),
+            url: access.url.clone(),
+            has: credentials.names().map(str::to_owned).collect(),
+            fingerprints: fingerprints(&access.url, &credentials),
+            name: draft.new.name.clone(),
+            domain: draft.new.domain.clone(),
+            check,
+        })
+    })
+}
+
+/// Completes a draft, and begins to test and add it. A form that is sent twice begins one test.
+pub fn add(api: &Data<Api>, id: &str, credentials: Credentials, name: String, domain: String) -> Result<(), Problem> {
+    api.drafts.with(id, |draft| {
+        let last = draft.check.as_ref().and_then(|id| checks::check(api, id).ok());
+        if last.is_none_or(|check| check.state == Outcome::Failed) {
+            draft.new.take(api, Some(credentials), Some(name), Some(domain))?;
+            draft.check = Some(checks::of_new(api, draft.new.clone(), true)?.id);
+        }
+        Ok(())
+    })
+}
+
+fn fingerprints(url: &Url, credentials: &Credentials) -> Vec<String> {
+    let of_host_key = |line: &str| {
+        // Each key begins with the length of its kind's name, which is `AAAA` in Base64.
+        let key = STANDARD.decode(line.split_whitespace().find(|word| word.starts_with("AAAA"))?).ok()?;
+        Some(format!("SHA256:{}", STANDARD_NO_PAD.encode(sha256(&[&key]).0)))
+    };
+    match url {
+        Url::Server(s) => {
+            s.pin.or_else(|| credentials.get("pin")?.parse().ok()).iter().map(|p| p.to_string()).collect()
+        }
+        Url::Sftp(_) => {
+            credentials.get("host_key").unwrap_or_default().lines().filter_map(of_host_key).take(4).collect()
+        }
+        Url::File(_) | Url::S3(_) | Url::WebDav(_) => Vec::new(),
+    }
+}

@@ -1,0 +1,27 @@
+//! The route that changes a node.
+
+use actix_web::{HttpRequest, patch, web};
+use zoneward_consensus::edit_check;
+
+use super::act::nodes::NodePatch;
+use super::act::{self, Basis};
+use super::reads::id;
+use super::views::NodeView;
+use super::{Api, HttpResult, Problem, reply};
+
+/// Renames a node, drains it, or gives it work again.
+#[utoipa::path(tag = "nodes", security(("token" = ["node:write"])), request_body = NodePatch,
+    params(("id" = String, Path, description = "The node's id"), ("If-Match" = String, Header, description = "ETag of the node as it was read")),
+    responses((status = 200, body = NodeView)))]
+#[patch("/api/v1/nodes/{id}")]
+pub async fn change_node(
+    api: web::Data<Api>,
+    req: HttpRequest,
+    path: web::Path<String>,
+    body: web::Json<NodePatch>,
+) -> HttpResult {
+    let state = act::nodes::change(&api, &path, Basis::IfMatch(&req), body.into_inner()).await?;
+    let n = state.nodes.get(&id(&path)?).ok_or_else(|| Problem::conflict("the node was removed meanwhile"))?;
+    let reports = api.reports().await?;
+    reply::seen(&req, state.revision, Some(&edit_check::of_node(n)), &NodeView::of(&api, n, &reports))
+}

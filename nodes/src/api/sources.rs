@@ -1,0 +1,113 @@
+//! Routes that change sources, and those that help to choose one.
+
+use actix_web::http::StatusCode;
+use actix_web::{HttpRequest, delete, get, patch, post, web};
+use serde::Deserialize;
+use utoipa::IntoParams;
+use zoneward_consensus::edit_check;
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::SourceId;
+
+use super::act::sources::{NewSource, SourcePatch};
+use super::act::{self, Basis};
+use super::ask::estimate::Estimate;
+use super::ask::folders::Folders;
+use super::ask::setup::Allowed;
+use super::asker::{Asker, need_setup};
+use super::changes::{Before, Once};
+use super::reads::id;
+use super::views::{SourceView, Stored};
+use super::{Api, HttpResult, Problem, ask, reply};
+
+/// Remembers a source; the next backup takes it.
+#[utoipa::path(tag = "sources", security(("token" = ["config:write"])), request_body = NewSource,
+    params(("Idempotency-Key" = Option<String>, Header, description = "The same request sent again with the same key makes nothing new")),
+    responses((status = 201, body = SourceView, headers(("Location" = String)))))]
+#[post("/api/v1/sources")]
+pub async fn add_source(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewSource>) -> HttpResult {
+    let (once, state) = (Once::of(&req, &*body)?, api.now());
+    let made = SourceId(once.id(|| SourceId::random().0));
+    let state = match once.before(&state.sources, SourceId) {
+        Before::Other => return Err(Problem::key_reused()),
+        Before::Same => state,
+        Before::Nothing => act::sources::add(&api, Asker::token(&api, &req), made, body.into_inner()).await?,
+    };
+    show(&api, &req, &state, made, StatusCode::CREATED)
+}
+
+fn show(api: &Api, req: &HttpRequest, state: &State, id: SourceId, status: StatusCode) -> HttpResult {
+    let s = state.sources.get(&id).ok_or_else(|| Problem::conflict("the source was removed meanwhile"))?;
+    let view = SourceView::of(api, state, s, &Stored::of(state));
+    let location = (status == StatusCode::CREATED).then(|| format!("/api/v1/sources/{id}"));
+    reply::with_status(req, status, state.revision, Some(&edit_check::of_source(s)), &view, location)
+}
+
+/// Changes the settings of a source.
+#[utoipa::path(tag = "sources", security(("token" = ["config:write"])), request_body = SourcePatch,
+    params(("id" = String, Path, description = "The source's id"), ("If-Match" = String, Header, description = "ETag of the source as it was read")),
+    responses((status = 200, body = SourceView)))]
+#[patch("/api/v1/sources/{id}")]
+pub async fn change_source(
+    api: web::Data<Api>,
+    req: HttpRequest,
+    path: web::Path<String>,
+    body: web::Json<SourcePatch>,
+) -> HttpResult {
+    let by = Asker::token(&api, &req);
+    let state = act::sources::change(&api, by, &path, Basis::IfMatch(&req), body.into_inner()).await?;
+    show(&api, &req, &state, id(&path)?, StatusCode::OK)
+}
+
+/// Stops backing a source up; what is stored stays.
+#[utoipa::path(tag = "sources", security(("token" = ["config:write"])),
+    params(("id" = String, Path, description = "The source's id"), ("If-Match" = String, Header, description = "ETag of the source as it was read")),
+    responses((status = 204, description = "It is no longer backed up")))]
+#[delete("/api/v1/sources/{id}")]
+pub async fn remove_source(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
+    Ok(reply::gone(act::sources::remove(&api, &path, Basis::IfMatch(&req)).await?.revision))
+}
+
+/// Whether the answering node may read a source.
+#[utoipa::path(tag = "sources", security(("token" = ["status:read"])),
+    params(("id" = String, Path, description = "The source's id")), responses((status = 200, body = Allowed)))]
+#[get("/api/v1/sources/{id}/allowed")]
+pub async fn source_allowed(api: web::Data<Api>, path: web::Path<String>) -> HttpResult {
+    reply::of_now(&ask::setup::allowed(&api, &path).await?)
+}
+
+/// Lets the answering node read a source's path, but not run its commands. The token must be made there with `--setup`.
+#[utoipa::path(tag = "sources", security(("token" = ["config:write"])),
+    params(("id" = String, Path, description = "The source's id"), ("If-Match" = String, Header, description = "ETag of the source as it was read")),
+    responses((status = 200, body = Allowed)))]
+#[post("/api/v1/sources/{id}/allow")]
+pub async fn allow_source(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
+    need_setup(&api, &req).await?;
+    act::sources::allow(&api, &path, Basis::IfMatch(&req)).await?;
+    reply::of_now(&ask::setup::allowed(&api, &path).await?)
+}
+
+/// A place on the answering device.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct At {
+    /// An absolute path on the answering device.
+    pub at: String,
+}
+
+/// The folders in a folder of the answering device, by name. The token must be made there with `--setup`.
+#[utoipa::path(tag = "sources", security(("token" = ["config:write"])), params(At), responses((status = 200, body = Folders)))]
+#[get("/api/v1/folders")]
+pub async fn folders(api: web::Data<Api>, req: HttpRequest, q: web::Query<At>) -> HttpResult {
+    need_setup(&api, &req).await?;
+    reply::of_now(&ask::folders::folders(&api, &q.at).await?)
+}
+
+/// Counts the files of a folder in the background: ask again while it is `running`. The token must be made on the
+/// answering device with `--setup`.
+#[utoipa::path(tag = "sources", security(("token" = ["config:write"])), params(At), responses((status = 200, body = Estimate)))]
+#[get("/api/v1/folders/estimate")]
+pub async fn estimate(api: web::Data<Api>, req: HttpRequest, q: web::Query<At>) -> HttpResult {
+    need_setup(&api, &req).await?;
+    reply::of_now(&ask::estimate::estimate(&api, &q.at).await?)
+}

@@ -1,0 +1,86 @@
+//! The address of a target as a person gives it, and where a target must not lie.
+
+use std::path::{Path, PathBuf};
+
+use zoneward_actors::home::{real, target_around};
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::TargetId;
+use zoneward_targets::Url;
+use zoneward_targets::code::TargetCode;
+
+use crate::errors::{Failure, table};
+
+pub fn parse_url(text: &str) -> Result<Url, Failure> {
+    if zoneward_targets::code::is_code(text) {
+        // The message does not quote the code, which may carry credentials.
+        return Err(Failure::new(table::TARGET_CODE_MISPLACED, "the code of a target cannot be used here")
+            .help("give the target's URL here. A code is for zoneward target add -"));
+    }
+    Url::parse_or_path(text).map(Url::worked_out).map_err(|e| {
+        // A URL that is refused may hold a password: standard error often ends in a log.
+        let secret = text.contains("://") && text.contains(['@', '?', '#']);
+        let what = if secret { "this is not a target".to_owned() } else { format!("{text:?} is not a target") };
+        Failure::new(table::BAD_TARGET_URL, what)
+            .why(e.to_string())
+            .help("name a folder as /mnt/backup or file:///mnt/backup; docs/targets.md has the URLs of servers")
+    })
+}
+
+pub fn parse_code(text: &str) -> Result<TargetCode, Failure> {
+    TargetCode::parse(text).map_err(|e| {
+        Failure::new(table::BAD_TARGET_CODE, "this is not the code of a target")
+            .why(e.to_string())
+            .help("copy the whole text that zoneward target qr shows on the other device")
+    })
+}
+
+/// Refuses a place that overlaps the home or another target. `moved` is the target that is to lie there, if the zone has it.
+pub fn is_free(home: &Path, state: &State, url: &Url, moved: Option<TargetId>) -> Result<(), Failure> {
+    apart(home, std::slice::from_ref(url))?;
+    let others = state.targets.values().filter(|t| Some(t.id) != moved);
+    separate(url, &others.filter_map(|t| t.url.parse().ok()).collect::<Vec<_>>())
+}
+
+/// Refuses a home in a target, because a home keeps keys in the clear. Refuses a target in a home, because both would
+/// be lost together.
+pub fn apart(home: &Path, targets: &[Url]) -> Result<(), Failure> {
+    for url in targets {
+        if let Url::File(folder) = url
+            && real(folder).starts_with(real(home))
+        {
+            return Err(Failure::new(
+                table::HOME_OVERLAPS_TARGET,
+                format!("the target {} lies in the home", folder.display()),
+            )
+            .why("if the home is lost, its backups would be lost too")
+            .help("choose another folder for one of them"));
+        }
+    }
+    match target_around(home, targets) {
+        None => Ok(()),
+        Some(target) => {
+            Err(Failure::new(table::HOME_OVERLAPS_TARGET, format!("the home {} lies in a target", home.display()))
+                .why(format!("whoever holds {} would hold the zone's keys with its backups", target.display()))
+                .help("choose another folder for one of them"))
+        }
+    }
+}
+
+/// Refuses targets that lie in each other.
+pub fn separate(new: &Url, others: &[Url]) -> Result<(), Failure> {
+    let folder = |url: &Url| match url {
+        Url::File(folder) => Some(real(folder)),
+        _ => None,
+    };
+    let Some(at) = folder(new) else { return Ok(()) };
+    let nested = |o: &PathBuf| *o != at && (o.starts_with(&at) || at.starts_with(o));
+    match others.iter().filter_map(folder).find(nested) {
+        None => Ok(()),
+        Some(other) => {
+            let text = format!("the targets {} and {} overlap: one lies in the other", at.display(), other.display());
+            Err(Failure::new(table::TARGETS_NESTED, text)
+                .why("copies on both would be lost together")
+                .help("choose another folder for one of them"))
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The test of a target: what it can do, and how fast. It leaves nothing there.
+
+use std::time::{Duration, Instant};
+
+use zoneward_actors::copies::bucket_locks::{self, Guard};
+use zoneward_actors::zone::Zone;
+use zoneward_sectors::crypto::fill_random;
+use zoneward_sectors::ids::{CopyId, ZoneAlias};
+use zoneward_targets::{Capabilities, Op, SectorReader, Target, TargetError};
+
+/// Bytes of one write and one read.
+const PIECE: usize = 1 << 20;
+/// Bytes that show whether a target takes any.
+const SAMPLE: usize = 64 << 10;
+
+/// One thing to try.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    Can,
+    Answers,
+    Keeps,
+    Writes,
+    Reads,
+}
+
+impl Step {
+    pub const ALL: [Self; 5] = [Self::Can, Self::Answers, Self::Keeps, Self::Writes, Self::Reads];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Can => "can",
+            Self::Answers => "answers",
+            Self::Keeps => "keeps",
+            Self::Writes => "writes",
+            Self::Reads => "reads",
+        }
+    }
+}
+
+/// The result of a step that passed.
+pub enum Finding {
+    Can(Capabilities),
+    Listed { sectors: usize, time: Duration },
+    Keeps(Guard),
+    Moved(Moved),
+    NothingToRead,
+}
+
+/// Bytes that were written or read, and the time for it.
+pub struct Moved {
+    pub len: u64,
+    pub seconds: f64,
+}
+
+impl Moved {
+    fn since(len: u64, begun: Instant) -> Self {
+        Self { len, seconds: begun.elapsed().as_secs_f64().max(0.001) }
+    }
+
+    pub fn per_second(&self) -> u64 {
+        (self.len as f64 / self.seconds) as u64
+    }
+}
+
+/// A target under test. The zone need not have it yet.
+#[derive(Clone, Copy)]
+pub struct Probe<'a> {
+    target: &'a dyn Target,
+    alias: ZoneAlias,
+    /// The zone's largest copy there.
+    largest: Option<CopyId>,
+    /// Bytes to write, and to read.
+    size: u64,
+}
+
+impl<'a> Probe<'a> {
+    pub fn of(zone: &Zone, target: &'a dyn Target, size: u64) -> Self {
+        let id = target.id();
+        let stored = zone.state().copies.values().filter(|c| c.target == id && c.is_stored());
+        Self { target, alias: zone.keys().alias(id), largest: stored.max_by_key(|c| c.stored_len).map(|c| c.id), size }
+    }
+
+    pub fn run(&self, step: Step) -> Result<Finding, TargetError> {
+        let (Self { target, alias, largest, size }, begun) = (*self, Instant::now());
+        Ok(match (step, largest) {
+            (Step::Can, _) => Finding::Can(target.capabilities()),
+            (Step::Answers, _) => Finding::Listed { sectors: target.list(alias)?.sectors.len(), time: begun.elapsed() },
+            (Step::Keeps, _) => Finding::Keeps(bucket_locks::known(target)?),
+            (Step::Writes, _) => Finding::Moved(write(target, alias, size)?),
+            (Step::Reads, Some(copy)) => Finding::Moved(read(target, alias, copy, size)?),
+            (Step::Reads, None) => Finding::NothingToRead,
+        })
+    }
+}
+
+/// Begins a sector and discards it. Returns whether the bytes arrived: a writer sends so few only when it is dropped.
+pub fn takes_bytes(target: &dyn Target, alias: ZoneAlias) -> Result<bool, TargetError> {
+    let copy = CopyId::random();
+    let written = target.open(alias, copy).and_then(|sector| sector.write_at(0, &vec![0x5a; SAMPLE]));
+    let arrived = written.and_then(|()| Ok(!target.capabilities().resume || target.open(alias, copy)?.offset() > 0));
+    let discarded = target.discard_incoming(alias, copy);
+    arrived.and_then(|arrived| discarded.map(|()| arrived))
+}
+
+/// Writes noise as a sector that is never sealed, goes on with it once, and throws it away.
+fn write(target: &dyn Target, alias: ZoneAlias, size: u64) -> Result<Moved, TargetError> {
+    let (copy, begun) = (CopyId::random(), Instant::now());
+    let mut piece = vec![0u8; PIECE];
+    fill_random(&mut piece);
+    let done = (|| {
+        let (mut at, mut cut) = (0, false);
+        let mut sector = target.open(alias, copy)?;
+        while at < size {
+            let n = (size - at).min(PIECE as u64);
+            sector.write_at(at, &piece[..n as usize])?;
+            at += n;
+            if at >= size / 2 && !cut {
+                // Reopens once, as after an interruption. Bytes that the target did not keep are written again.
+                cut = true;
+                drop(sector);
+                sector = target.open(alias, copy)?;
+                at = sector.offset().min(at);
+            }
+        }
+        drop(sector);
+        Ok(Moved::since(size, begun))
+    })();
+    let cleared = target.discard_incoming(alias, copy);
+    let moved = done.and_then(|moved| cleared.map(|()| moved))?;
+    // Writes overlap, so the last ones can fail without a word.
+    if !takes_bytes(target, alias)? {
+        let source = std::io::Error::other("the bytes that were sent did not arrive");
+        return Err(TargetError::Denied { op: Op::Write, what: "a test sector".into(), source });
+    }
+    Ok(moved)
+}
+
+/// Reads the beginning of a sector.
+fn read(target: &dyn Target, alias: ZoneAlias, copy: CopyId, size: u64) -> Result<Moved, TargetError> {
+    let (reader, begun) = (target.reader(alias, copy)?, Instant::now());
+    Ok(Moved::since(read_some(&*reader, size, Duration::MAX)?, begun))
+}
+
+/// Reads up to `size` bytes of a sector, and ends early when the time is up. Returns how many it read.
+pub fn read_some(reader: &dyn SectorReader, size: u64, time: Duration) -> Result<u64, TargetError> {
+    let (len, mut at, mut piece, begun) = (reader.len().min(size), 0, vec![0u8; PIECE], Instant::now());
+    while at < len && begun.elapsed() < time {
+        let n = (len - at).min(PIECE as u64) as usize;
+        reader.read_at(&mut piece[..n], at)?;
+        at += n as u64;
+    }
+    Ok(at)
+}

@@ -1,0 +1,165 @@
+//! Setup: the lists of sources, targets and devices, and when backups run. Each entry has its page below `setup/`.
+
+mod device;
+#[cfg(test)]
+mod examples;
+mod lines;
+mod new_source;
+mod new_target;
+mod retry;
+mod schedule;
+mod source;
+mod states;
+mod target;
+mod target_form;
+
+use actix_web::get;
+use actix_web::web::{Data, ServiceConfig};
+use maud::{Markup, html};
+
+#[cfg(test)]
+pub use self::examples::examples;
+use self::states::{Standing, named};
+use super::parts::{Tone, back, heading, name, state};
+use super::{Answer, Entry, Page, Visit};
+use crate::api::ask::setup::Setup;
+use crate::api::{Api, ask};
+use crate::units::bytes;
+
+pub fn configure(config: &mut ServiceConfig) {
+    config.service(show).service((schedule::show, schedule::save));
+    // `new` and `picture` come before the ids, which would match them too.
+    config.service((new_source::show, new_source::add, source::show, source::save, source::allow, source::remove));
+    config.service((new_target::show, new_target::begin, new_target::picture, new_target::add));
+    config.service((target::show, target::test, target::switch, target::ask_remove, target::remove));
+    config.service((target_form::save, target_form::credentials));
+    config.service((device::new, device::show, device::save));
+}
+
+#[get("/setup")]
+async fn show(api: Data<Api>, v: Visit) -> Answer {
+    v.show(&api, page(&v, &ask::setup::setup(&api).await?)).await
+}
+
+/// The link from a page of one entry to the lists.
+fn up(v: &Visit) -> Markup {
+    back(v, "setup", say!(v, "Setup", "设置"))
+}
+
+/// One entry of a list.
+struct Row {
+    page: String,
+    name: String,
+    note: Markup,
+    standing: Standing,
+}
+
+fn page(v: &Visit, setup: &Setup) -> Page {
+    let (sources, targets, devices) = (sources(v, setup), targets(v, setup), devices(v, setup));
+    let all = sources.iter().chain(&targets).chain(&devices);
+    let troubled: Vec<_> = all.filter(|row| row.standing.rank() < 2).collect();
+    let first = match (troubled.as_slice(), sources.is_empty(), targets.is_empty()) {
+        (_, true, _) => html! { (say!(v, "Choose what to back up", "请选择要备份的内容")) },
+        (_, _, true) => html! { (say!(v, "Backups need a place", "备份需要存放的地方")) },
+        ([], ..) => html! { (say!(v, "Everything is set up", "一切已设置妥当")) },
+        ([one], ..) => named(say!(v, "@ needs a look", "@ 需要查看"), &[&one.name]),
+        (all, ..) => html! { (say!(v, "{n} things need a look", "有 {n} 项需要查看", n = all.len())) },
+    };
+    let second = say!(
+        v,
+        "Devices read the sources, and keep encrypted copies on the targets.",
+        "设备读取备份源，并把加密的副本存放到备份目标上。"
+    );
+    let no_source = say!(
+        v,
+        "A source is a folder that is backed up: your documents, your photos, a whole home folder.",
+        "备份源就是要备份的文件夹：您的文档、照片，或整个用户主目录。"
+    );
+    let no_target = say!(
+        v,
+        "Backups need a place: a USB disk, a NAS, a store on the net.",
+        "备份需要存放的地方：USB 硬盘、NAS，或网上的存储。"
+    );
+    let one_device = say!(
+        v,
+        "This is the only device. A second one keeps backups going while this one is off or broken.",
+        "目前只有这一台设备。再加一台，本设备关机或损坏时备份也能继续。"
+    );
+    let body = html! {
+        (heading(first, second))
+        (list(v, "sources", [say!(v, "Sources", "备份源"), say!(v, "Add a source", "添加备份源")], sources.is_empty().then_some(no_source), sources))
+        (list(v, "targets", [say!(v, "Targets", "备份目标"), say!(v, "Add a target", "添加备份目标")], targets.is_empty().then_some(no_target), targets))
+        (list(v, "devices", [say!(v, "Devices", "设备"), say!(v, "Add a device", "添加设备")], (devices.len() < 2).then_some(one_device), devices))
+        (schedule::list(v, setup))
+        section {
+            h2 { (say!(v, "Signing in", "登录")) }
+            p { a href=(v.to("browsers")) { (say!(v, "Browsers that are signed in, and the password", "已登录的浏览器和密码")) } }
+        }
+    };
+    Page::new(Entry::Setup, say!(v, "Setup", "设置"), body)
+}
+
+/// `id` is also the folder of the entries' pages.
+fn list(v: &Visit, id: &str, [title, add]: [String; 2], advice: Option<String>, mut rows: Vec<Row>) -> Markup {
+    rows.sort_by_key(|row| row.standing.rank());
+    let new = v.to(format!("{id}/new"));
+    html! {
+        section id=(id) data-live {
+            h2 { (title) @if !rows.is_empty() { a href=(new) { (add) } } }
+            @if rows.is_empty() {
+                div.card { p { (advice.unwrap_or_default()) } p { a.button href=(new) { (add) } } }
+            } @else {
+                (table(v, &rows))
+                @if let Some(advice) = advice { p.hush { (advice) } }
+            }
+        }
+    }
+}
+
+fn table(v: &Visit, rows: &[Row]) -> Markup {
+    html! {
+        table.entries { tbody { @for row in rows { tr {
+            th scope="row" { a href=(v.to(&row.page)) { (name(&row.name)) } span.hush { (row.note) } }
+            td { (state(row.standing.tone, &row.standing.short)) }
+        } } } }
+    }
+}
+
+fn sources(v: &Visit, setup: &Setup) -> Vec<Row> {
+    setup.sources.iter().map(|s| source_row(v, setup, s)).collect()
+}
+
+fn source_row(v: &Visit, setup: &Setup, s: &crate::api::views::SourceView) -> Row {
+    let note = html! { (source::devices(v, s)) @if let Some(n) = s.bytes { " · " (bytes(n)) } };
+    Row { page: format!("sources/{}", s.id), name: s.path.clone(), note, standing: states::source(v, setup, s) }
+}
+
+fn targets(v: &Visit, setup: &Setup) -> Vec<Row> {
+    let row = |t: &crate::api::views::TargetView| Row {
+        page: format!("targets/{}", t.id),
+        name: t.name.clone(),
+        note: html! { (target::place(v, t)) " · " (say!(v, "holds {n}", "已存 {n}", n = bytes(t.used_bytes))) },
+        standing: states::target(v, setup, t),
+    };
+    setup.targets.iter().map(row).collect()
+}
+
+fn devices(v: &Visit, setup: &Setup) -> Vec<Row> {
+    let row = |n: &crate::api::views::NodeView| {
+        let sources = v.many(device::sources(setup, n).count() as u64, "source", "sources", "个备份源");
+        let note = html! { @if n.this { (say!(v, "This device", "本设备")) " · " } (sources) };
+        Row { page: format!("devices/{}", n.id), name: n.name.clone(), note, standing: states::device(v, setup, n) }
+    };
+    setup.nodes.iter().map(row).collect()
+}
+
+impl Standing {
+    /// Its place in a list: the worst first.
+    fn rank(&self) -> u8 {
+        match self.tone {
+            Tone::Bad => 0,
+            Tone::Warn => 1,
+            Tone::Plain | Tone::Good => 2,
+        }
+    }
+}

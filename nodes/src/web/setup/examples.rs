@@ -1,0 +1,197 @@
+//! The pages of Setup in each state, for a household of two devices.
+
+use super::retry::Retry;
+use super::{device, new_source, new_target, page, schedule, source, target};
+use crate::api::Problem;
+use crate::api::act::checks::{Check, Line, Outcome, Step};
+use crate::api::act::drafts::DraftView;
+use crate::api::ask::estimate::{Counting, Estimate};
+use crate::api::ask::folders::{Folders, Suggestion, Usual};
+use crate::api::ask::setup::{Allowed, Setup};
+use crate::api::schedules::ScheduleView;
+use crate::api::views::examples::{self as made, id};
+use crate::api::views::{NodeView, TargetView};
+use crate::troubles::{Kind, Subject, Trouble};
+use crate::web::form::Fields;
+use crate::web::tests::hours_ago;
+use crate::web::{Example, Page, Visit};
+
+fn empty() -> Setup {
+    let daily = ScheduleView {
+        name: "daily".into(),
+        cron: "0 1 * * *".into(),
+        time_zone: None,
+        window: None,
+        sources: Vec::new(),
+        kind: Default::default(),
+        idle_wait_minutes: 360,
+        paused: false,
+        begun: None,
+        state: "next".into(),
+        at: Some(hours_ago(-15.5)),
+        why: None,
+        seen: String::new(),
+    };
+    Setup { nodes: vec![made::node("nas")], schedules: vec![daily], ..Setup::default() }
+}
+
+fn good() -> Setup {
+    Setup {
+        sources: vec![made::source("laptop", "/home/ann", 61 << 30), made::source("nas", "/srv/photos", 412 << 30)],
+        targets: vec![
+            made::target("cloud", "s3://s3.example.org/family", 480 << 30),
+            made::target("usb", "file:///media/usb/backup", 480 << 30),
+        ],
+        nodes: vec![NodeView { on_battery: Some(true), voter: false, ..made::node("laptop") }, made::node("nas")],
+        ..empty()
+    }
+}
+
+fn bad() -> Setup {
+    let mut all = good();
+    all.sources[1] =
+        made::refused(all.sources[1].clone(), 1401, "the source /srv/photos is empty, and held 221,190 entries");
+    let why = "cannot open the target file:///media/usb/backup: the target is not there (it has no marker)";
+    all.targets[1] = made::away(all.targets[1].clone(), "nas", why);
+    all.nodes[0] = NodeView { up: false, silent_since: Some(hours_ago(7.0)), ..all.nodes[0].clone() };
+    all.troubles
+        .push((id("laptop"), Trouble::new(Kind::ClockWrong { ahead_ms: 3_600_000 }, Subject::Device("laptop".into()))));
+    all
+}
+
+fn of_source(v: &Visit, setup: Setup, allowed: Option<bool>) -> Page {
+    source::page(v, &setup, &setup.sources[1], Allowed { allowed }, &Retry::default())
+}
+
+fn new_source() -> Setup {
+    let mut all = good();
+    all.sources[1] = made::never_stored(made::source("laptop", "/home/mei", 0));
+    all
+}
+
+fn folders() -> Folders {
+    let usual = [
+        (Usual::Home, "/home/ann"),
+        (Usual::Documents, "/home/ann/Documents"),
+        (Usual::Pictures, "/home/ann/Pictures"),
+    ];
+    Folders {
+        at: "/home/ann".into(),
+        parent: Some("/home".into()),
+        names: ["Desktop", "Documents", "Downloads", "Music", "Pictures", "Videos", ".config"].map(String::from).into(),
+        more: false,
+        suggestions: usual.map(|(kind, path)| Suggestion { kind, path: path.into() }).into(),
+    }
+}
+
+fn counted(v: &Visit, state: Counting, unread: u64) -> Page {
+    let estimate = Estimate { state, files: 12_400, bytes: 9 << 30, unread, why: None };
+    new_source::confirm(v, "/home/ann", &made::node("nas"), Some(&estimate), &Retry::default())
+}
+
+fn failed(typed: &str, pointer: &str, detail: &str) -> Retry {
+    Retry::of(Fields::parse(typed.as_bytes()), Problem::value(pointer, detail))
+}
+
+/// A test that has come to this step.
+fn check(last: Step, state: Outcome) -> Check {
+    use Step::{Add, Content, Fingerprint, Keep, List, Login, Reach, Read, Room, Write};
+    let before =
+        [Reach, Fingerprint, Login, Content, Room, List, Keep, Write, Read, Add].into_iter().take_while(|s| *s != last);
+    let found = |step| Line {
+        free_bytes: Some(1800 << 30),
+        keeps: Some(true),
+        bytes_per_second: (step == Write).then_some(11 << 20),
+        ..Line::passed(step)
+    };
+    let why = (state == Outcome::Failed).then(|| "its credentials are refused (the token is unknown)".into());
+    let lines = before.map(found).chain([Line { state, why, ..found(last) }]).collect();
+    Check {
+        id: id("test"),
+        url: String::new(),
+        target: Some(id("mei")),
+        state,
+        started: hours_ago(0.0),
+        lines,
+        caveat: None,
+    }
+}
+
+fn draft(url: &str, check: Option<Check>) -> DraftView {
+    let pin = format!("{}{}", id("a"), id("b"));
+    let is_server = url.starts_with("zoneward");
+    DraftView {
+        id: id("draft"),
+        url: if is_server { format!("{url}#{pin}") } else { url.into() }.parse().unwrap(),
+        name: "mei".into(),
+        domain: None,
+        has: vec!["token".into()],
+        fingerprints: Vec::from_iter(is_server.then_some(pin)),
+        check,
+    }
+}
+
+const SERVER: &str = "zoneward://nas.example.org:7450/";
+
+fn tested(v: &Visit, last: Step, state: Outcome) -> Page {
+    new_target::test_page(v, &draft(SERVER, None), &check(last, state))
+}
+
+fn of_target(v: &Visit, setup: Setup, n: usize, check: Option<Check>) -> Page {
+    target::page(v, &setup, &setup.targets[n], check.as_ref(), &Retry::default())
+}
+
+fn evacuated() -> Setup {
+    let mut all = good();
+    all.targets[1] = TargetView { evacuating: true, left_to_copy: Some(12), ..all.targets[1].clone() };
+    all
+}
+
+fn joined() -> Setup {
+    let mut all = good();
+    all.nodes[0].joined = hours_ago(0.01);
+    all
+}
+
+fn of_device(v: &Visit, setup: Setup) -> Page {
+    device::page(v, &setup, &setup.nodes[0], &Retry::default())
+}
+
+pub fn examples() -> Vec<Example> {
+    let one = |name, draw| Example { name, draw };
+    vec![
+        one("setup-empty", |v| page(v, &empty())),
+        one("setup-good", |v| page(v, &good())),
+        one("setup-bad", |v| page(v, &bad())),
+        one("schedule-good", |v| schedule::page(v, "daily", good().schedules.first(), &Retry::default())),
+        one("source-new-empty", |v| new_source::choose(v, &good(), &folders(), &Retry::default())),
+        one("source-new-bad", |v| {
+            new_source::choose(v, &empty(), &folders(), &failed("path=/hme", "at", "No such file or directory"))
+        }),
+        one("source-new-busy", |v| counted(v, Counting::Running, 0)),
+        one("source-new-good", |v| counted(v, Counting::Done, 3)),
+        one("source-empty", |v| of_source(v, new_source(), None)),
+        one("source-good", |v| of_source(v, good(), Some(true))),
+        one("source-bad", |v| of_source(v, bad(), Some(true))),
+        one("target-new-empty", |v| new_target::address_page(v, &Retry::default(), None)),
+        one("target-form-good", |v| new_target::form_page(v, &draft(SERVER, None), &Retry::default())),
+        one("target-form-bad", |v| {
+            new_target::form_page(
+                v,
+                &draft("sftp://nas/~/backup", Some(check(Step::Login, Outcome::Failed))),
+                &Retry::default(),
+            )
+        }),
+        one("target-new-busy", |v| tested(v, Step::Write, Outcome::Running)),
+        one("target-new-good", |v| tested(v, Step::Add, Outcome::Passed)),
+        one("target-new-bad", |v| tested(v, Step::Login, Outcome::Failed)),
+        one("target-good", |v| of_target(v, good(), 0, None)),
+        one("target-busy", |v| of_target(v, evacuated(), 1, Some(check(Step::Write, Outcome::Running)))),
+        one("target-bad", |v| of_target(v, bad(), 1, None)),
+        one("target-remove-good", |v| target::removal_page(v, &good().targets[1], &Retry::default())),
+        one("device-new-empty", |v| device::new_page(v, &empty())),
+        one("device-new-good", |v| device::new_page(v, &joined())),
+        one("device-good", |v| of_device(v, good())),
+        one("device-bad", |v| of_device(v, bad())),
+    ]
+}

@@ -1,0 +1,200 @@
+//! One target: its room, cost and test, and the way to pause, evacuate and remove it.
+
+use actix_web::web::{Data, Path};
+use actix_web::{get, post};
+use maud::{Markup, html};
+
+use super::lines::lines;
+use super::retry::Retry;
+use super::states::{self, named};
+use super::{target_form, up};
+use crate::api::act::checks::{self, Check, Outcome};
+use crate::api::act::targets::TargetPatch;
+use crate::api::act::{self, Basis};
+use crate::api::ask::setup::Setup;
+use crate::api::views::TargetView;
+use crate::api::{Api, Problem, ask};
+use crate::units::bytes;
+use crate::web::form::{Field, Fields};
+use crate::web::parts::{self, Tone, back, callout, english, figure, heading, name};
+use crate::web::{Answer, Entry, Page, Visit};
+
+#[get("/targets/{id}")]
+pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
+    draw(&api, &v, &id, Retry::default()).await
+}
+
+pub async fn draw(api: &Data<Api>, v: &Visit, id: &str, retry: Retry) -> Answer {
+    let setup = ask::setup::setup(api).await?;
+    v.show(api, page(v, &setup, setup.target(id)?, checks::last_of(api, id).as_ref(), &retry)).await
+}
+
+#[post("/targets/{id}/test")]
+pub async fn test(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
+    match checks::of_known(&api, &id) {
+        Ok(_) => Ok(v.redirect(format!("targets/{id}#test"))),
+        Err(problem) => draw(&api, &v, &id, Retry::of(Fields::default(), problem)).await,
+    }
+}
+
+/// Pauses or evacuates a target, or ends that.
+#[post("/targets/{id}/switch")]
+pub async fn switch(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> Answer {
+    let flag = |field| fields.text(field).parse().ok();
+    let patch = TargetPatch { paused: flag("paused"), evacuating: flag("evacuating"), ..TargetPatch::default() };
+    match act::targets::change(&api, &id, Basis::Form(&fields.text("seen")), patch).await {
+        Ok(_) => Ok(v.redirect(format!("targets/{id}"))),
+        Err(problem) => draw(&api, &v, &id, Retry::of(fields, problem)).await,
+    }
+}
+
+#[get("/targets/{id}/remove")]
+pub async fn ask_remove(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
+    v.show(&api, removal_page(&v, ask::setup::setup(&api).await?.target(&id)?, &Retry::default())).await
+}
+
+#[post("/targets/{id}/remove")]
+pub async fn remove(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> Answer {
+    let setup = ask::setup::setup(&api).await?;
+    let t = setup.target(&id)?;
+    let removed = match fields.text("confirm") == t.name {
+        true => act::targets::remove(&api, &id, Basis::Form(&fields.text("seen"))).await,
+        false => Err(Problem::value("/confirm", "the target's name is expected")),
+    };
+    match removed {
+        Ok(state) if state.targets.keys().any(|left| left.to_string() == t.id) => {
+            Ok(v.redirect(format!("targets/{id}")))
+        }
+        Ok(_) => Ok(v.redirect("setup")),
+        Err(problem) => v.show(&api, removal_page(&v, t, &Retry::of(fields, problem))).await,
+    }
+}
+
+pub fn place(v: &Visit, t: &TargetView) -> String {
+    match t.place.as_str() {
+        "device" => say!(v, "On one of your devices", "在您的设备上"),
+        "site" => say!(v, "In this house", "在家里"),
+        "elsewhere" => say!(v, "Somewhere else", "在别处"),
+        _ => say!(v, "Place unknown", "位置未知"),
+    }
+}
+
+pub fn page(v: &Visit, setup: &Setup, t: &TargetView, check: Option<&Check>, retry: &Retry) -> Page {
+    let testing = check.is_some_and(|c| c.state == Outcome::Running);
+    let body = html! {
+        (up(v))
+        (states::target(v, setup, t).hero(&t.name, action(v, t, testing)))
+        (retry.notice(v, &["name", "price", "paid_until", "quota", "credentials"]))
+        div #asks .stack data-live { (away(v, t)) (states::troubles(v, setup, &t.id)) }
+        section #test data-live {
+            @if let Some(check) = check { h2 { (say!(v, "Test", "测试")) span.hush { (v.moment(&check.started)) } } (lines(v, check)) }
+        }
+        section #facts data-live { (figures(v, t)) (facts(v, t)) }
+        section #settings { h2 { (say!(v, "Settings", "选项")) } (target_form::settings(v, t, retry)) }
+        (target_form::new_secrets(v, t, retry))
+        section #leaving data-live { h2 { (say!(v, "Pause or remove it", "暂停或移除")) } (pause(v, t)) (leaving(v, setup, t)) }
+    };
+    retry.finish(Page::new(Entry::Setup, &t.name, body).busy(testing || t.left_to_copy.is_some_and(|n| n > 0)))
+}
+
+fn action(v: &Visit, t: &TargetView, testing: bool) -> Markup {
+    html! {
+        @if t.left_to_copy == Some(0) { a.button href=(v.to(format!("targets/{}/remove", t.id))) { (say!(v, "Remove it", "移除")) } }
+        @else if testing { button disabled { (say!(v, "Testing…", "正在测试……")) } }
+        @else { (parts::post(v, &format!("targets/{}/test", t.id), say!(v, "Test it", "测试"), t.up, &[])) }
+    }
+}
+
+fn away(v: &Visit, t: &TargetView) -> Markup {
+    html! {
+        @if !t.away.is_empty() {
+            (callout(Tone::Bad, html! { @for away in &t.away { p { strong { (name(&away.device)) } (say!(v, ": ", "：")) (english(v, &away.why)) } } }))
+        }
+    }
+}
+
+fn figures(v: &Visit, t: &TargetView) -> Markup {
+    let unknown = || say!(v, "Unknown", "未知");
+    let growth =
+        t.growth_bytes_per_day.filter(|n| *n > 0).map(|n| say!(v, "Grows by {n} a day", "每天增加 {n}", n = bytes(n)));
+    let full = t.full_in_days.map(|n| say!(v, "Full in about {n}", "约 {n}后存满", n = v.many(n, "day", "days", "天")));
+    let paid = t.paid_until.as_deref().and_then(|at| at.split('T').next()?.parse().ok()).map(|day| v.date(day));
+    let cost = t.cost_per_month.as_ref().map(|c| name(format!("{} {}", c.amount, c.currency)));
+    html! {
+        dl.figures {
+            (figure(say!(v, "Stored", "已存"), bytes(t.used_bytes), growth.unwrap_or_default()))
+            (figure(say!(v, "Free", "可用"), t.free_bytes.map_or_else(unknown, bytes), full.unwrap_or_default()))
+            @match (cost, paid) {
+                (Some(cost), paid) => (figure(say!(v, "A month", "每月费用"), cost, paid.map(|day| say!(v, "Paid until {day}", "已付费至 {day}")).unwrap_or_default())),
+                (None, Some(day)) => (figure(say!(v, "Paid until", "已付费至"), day, "")),
+                (None, None) => {}
+            }
+        }
+    }
+}
+
+fn facts(v: &Visit, t: &TargetView) -> Markup {
+    html! {
+        div.card { dl.facts {
+            dt { (say!(v, "Address", "地址")) } dd { (name(&t.url)) }
+            dt { (say!(v, "Where it is", "位置")) } dd { (place(v, t)) }
+            dt { (say!(v, "Last audit", "上次抽查")) }
+            dd { @match &t.last_audit { Some(at) => (v.moment(at)), None => (say!(v, "None yet", "尚未抽查")) } }
+            dt { (say!(v, "Added", "添加时间")) } dd { (v.moment(&t.added)) }
+        } }
+    }
+}
+
+fn set(v: &Visit, t: &TargetView, field: &str, on: bool, label: String) -> Markup {
+    parts::post(v, &format!("targets/{}/switch", t.id), label, true, &[("seen", &t.seen), (field, &on.to_string())])
+}
+
+fn pause(v: &Visit, t: &TargetView) -> Markup {
+    let label = if t.paused { say!(v, "Let it go on", "继续使用") } else { say!(v, "Pause", "暂停") };
+    html! {
+        div.card.last {
+            p { (say!(v, "A paused target gets nothing new. Its backups stay, and can be restored.", "暂停的备份目标不再接收新数据。已有的备份仍然保留，可以恢复。")) }
+            (set(v, t, "paused", !t.paused, label))
+        }
+    }
+}
+
+fn leaving(v: &Visit, setup: &Setup, t: &TargetView) -> Markup {
+    let has_other = setup.targets.iter().any(|other| other.id != t.id && !other.paused && !other.evacuating);
+    html! {
+        div.card.last {
+            @if t.evacuating {
+                p { (say!(v, "It can be removed once all its copies are on other targets.", "等它的所有副本都转存到其他备份目标后，即可移除。")) }
+                (set(v, t, "evacuating", false, say!(v, "Keep it after all", "还是保留它")))
+            } @else if has_other {
+                p { (say!(v, "To remove it, first evacuate it: its copies are made again on the other targets.", "要移除它，请先迁空：它的副本会在其他备份目标上重建。")) }
+                (set(v, t, "evacuating", true, say!(v, "Evacuate", "迁空")))
+            } @else {
+                p { (say!(v, "It cannot be removed while no other target takes its copies.", "没有其他备份目标可以接收它的副本，因此无法移除。")) }
+                a.button.quiet href=(v.to("targets/new")) { (say!(v, "Add a target", "添加备份目标")) }
+            }
+        }
+    }
+}
+
+pub fn removal_page(v: &Visit, t: &TargetView, retry: &Retry) -> Page {
+    let effect = say!(
+        v,
+        "The zone forgets the {n} on it, and this cannot be undone. The files stay there, encrypted, until you delete them.",
+        "区域将遗忘其中的 {n} 数据，且无法撤销。这些加密文件会留在原处，直到您删除它们。",
+        n = bytes(t.used_bytes)
+    );
+    let body = html! {
+        (back(v, &format!("targets/{}", t.id), name(&t.name)))
+        (heading(named(say!(v, "Remove @?", "要移除 @ 吗？"), &[&t.name]), effect))
+        (retry.notice(v, &["confirm"]))
+        form.card method="post" action=(v.to(format!("targets/{}/remove", t.id))) autocomplete="off" {
+            (retry.seen(&t.seen))
+            (Field::new("confirm", say!(v, "Type its name", "请输入它的名称"))
+                .fault(retry.plain_fault("confirm", say!(v, "This is not its name.", "名称不符。")))
+                .input("text", &retry.value("confirm", "")))
+            div { button.quiet.danger { (say!(v, "Remove this target", "移除此备份目标")) } }
+        }
+    };
+    retry.finish(Page::new(Entry::Setup, &t.name, body))
+}
