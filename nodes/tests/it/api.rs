@@ -9,6 +9,7 @@ mod names;
 mod restores;
 mod schedules;
 mod schema;
+mod setup;
 mod troubles;
 mod waiting;
 

@@ -1,0 +1,257 @@
+"""Setting up sources, targets, devices and the schedule."""
+
+import re
+import struct
+import subprocess
+import zlib
+from pathlib import Path
+from typing import Any
+
+from browser import Browser
+from waiting import wait
+from zone import Device, Zone
+
+
+def server(zone: Zone) -> tuple[Any, Any]:
+    """Starts a target server. Returns what it printed, and a token for it with its code."""
+    keeper, data = Device(zone, "keeper"), zone.folder / "server"
+    told = keeper.begin("target", "serve", "--data", data, "--listen", "127.0.0.1:0", "--host", "127.0.0.1").first()
+    return told, keeper.run("target", "token", "add", "--data", data, "--account", "ann")
+
+
+def photo(rows: list[list[bool]], file: Path) -> Path:
+    """Writes a picture of 1,600 by 1,200 grey pixels in which the code stands askew, lit from one side."""
+    scale = 900 / len(rows)
+
+    def grey(x: int, y: int) -> int:
+        row, column = int((y - 150 - (x - 800) * 0.08) // scale), int((x - 350 + (y - 600) * 0.08) // scale)
+        is_light = not (0 <= row < len(rows) and 0 <= column < len(rows[row])) or rows[row][column]
+        return (170 if is_light else 30) + x // 30
+
+    def chunk(kind: bytes, content: bytes) -> bytes:
+        return struct.pack(">I", len(content)) + kind + content + struct.pack(">I", zlib.crc32(kind + content))
+
+    lines = b"".join(bytes([0, *(grey(x, y) for x in range(1600))]) for y in range(1200))
+    head = chunk(b"IHDR", struct.pack(">IIBBBBB", 1600, 1200, 8, 0, 0, 0, 0))
+    file.write_bytes(b"\x89PNG\r\n\x1a\n" + head + chunk(b"IDAT", zlib.compress(lines)) + chunk(b"IEND", b""))
+    return file
+
+
+def shown_code(device: Device, target: str) -> list[list[bool]]:
+    """The squares of the QR code that `target qr` draws, true where they are light."""
+    line = [str(device.zone.program), "target", "qr", target, "--with-credentials"]
+    done = subprocess.run(line, env=device.environment, capture_output=True, text=True, check=True)
+    drawn = [line for line in (done.stdout + done.stderr).splitlines() if "█" in line]
+    return [[sign in half for sign in line] for line in drawn for half in ("█▀", "█▄")]
+
+
+def targets(device: Device) -> dict[str, Any]:
+    return {target["name"]: target for target in device.api("targets")["items"]}
+
+
+def test_a_source_is_chosen_counted_added_changed_and_removed(zone: Zone, browser: Browser) -> None:
+    for name in ("a.txt", "b.txt", "c.tmp"):
+        zone.write(f"work & play/{name}", 1024)
+    nas = zone.start()
+    nas.sign_in(browser, "setup")
+    browser.see("Choose what to back up", "h1")
+    browser.open(f"{nas.url}sources/new?at={zone.folder}")
+    browser.press("ann", "#folders ul")
+    browser.press("work & play", "#folders ul")
+    browser.see("no folders inside")
+    browser.press("Choose this folder")
+    browser.see("It holds 3 files, 3.00 KiB")
+    browser.fill("Leave out", "[")
+    browser.choose("Priority", "High")
+    browser.press("Add this source")
+    browser.see("A pattern cannot be used", "#excludes-about")
+    browser.fill("Leave out", "*.tmp")
+    browser.press("Add this source")
+    browser.see("work & play is not backed up yet", "h1")
+    page, [source] = browser.url(), nas.api("sources")["items"]
+    assert (source["priority"], source["excludes"], source["warnings"]) == (10, ["*.tmp"], [])
+
+    browser.press("Back up now")
+    wait("the backup", lambda: nas.api(f"sources/{source['id']}")["files"] == 2)
+    browser.open(page)
+    browser.see("2 files", "#facts")
+
+    nas.run("source", "set", source["path"], "--priority", "7")
+    browser.choose("Copies", "1:")
+    browser.press("Save")
+    browser.see("Somebody changed this meanwhile")
+    assert (browser.value("Priority"), browser.value("Copies")) == ("7", "")
+    browser.choose("Copies", "1:")
+    browser.press("Save")
+    browser.see("Saved")
+    [source] = nas.api("sources")["items"]
+    assert (source["priority"], source["copies"], source["excludes"]) == (7, 1, ["*.tmp"])
+
+    nas.run("source", "disallow", source["path"])
+    browser.open(page)
+    browser.press("Allow it on this device")
+    browser.see_no("until you allow it")
+    assert nas.api(f"sources/{source['id']}/allowed")["allowed"]
+
+    browser.press("Remove this source")
+    browser.see("Choose what to back up", "h1")
+    assert not nas.api("sources")["items"]
+
+
+def test_a_pasted_address_is_tested_line_by_line_and_its_token_is_never_shown(zone: Zone, browser: Browser) -> None:
+    nas, (told, access) = zone.init(), server(zone)
+    nas.environment["ZONEWARD_LOG"] = "trace"
+    nas.up()
+    token = access["token"]
+    pages: list[str] = []
+
+    def note() -> None:
+        pages.append(browser.url() + browser.run("return document.documentElement.outerHTML"))
+
+    nas.sign_in(browser, "targets/new")
+    browser.fill("Address or code", access["code"][:-3])
+    browser.press("Go on")
+    browser.see("This address cannot be used")
+    note()
+    browser.fill("Address or code", told["url"])
+    browser.press("Go on")
+    browser.fill("Token", token[:-8] + "A" * 8)
+    browser.fill("Name", "mei")
+    browser.press("Test and add")
+    browser.see("It does not let this device in", "#test")
+    note()
+    browser.press("Change the credentials")
+    browser.see("It does not let this device in", "#token-about")
+    browser.fill("Token", token)
+    browser.fill("Name", "first")
+    browser.press("Test and add")
+    browser.see("Choose a name that no other target has")
+    note()
+    browser.fill("Name", "mei")
+    browser.press("Test and add")
+    browser.see("mei is added", "h1")
+    note()
+    browser.see("It is added", "#test")
+    lines = ["answers", "right fingerprint", "takes the credentials", "is new", "free", "lists", "delete", "a second"]
+    browser.see(re.compile(".*".join(lines), re.DOTALL), "#test")
+    assert "mei" in targets(nas)
+
+    assert nas.daemon
+    told_anywhere = "".join(pages) + nas.daemon.err.read_text() + nas.daemon.out.read_text()
+    assert token[-24:-8] not in told_anywhere
+    assert access["code"][-60:-30] not in told_anywhere
+
+
+def test_a_photo_of_a_code_fills_the_form_on_a_phone(zone: Zone, browser: Browser) -> None:
+    nas, (told, access) = zone.start(), server(zone)
+    friend, secret = Device(zone, "friend"), zone.folder / "token"
+    secret.touch(0o600)
+    secret.write_text(access["token"])
+    friend.run("init", "--target", told["url"], "--credentials-file", secret)
+    browser.resize(390)
+    nas.sign_in(browser, "targets/new")
+    browser.fill("photo of its QR code", str(photo([[True]], zone.folder / "wall.png")))
+    browser.see("No QR code can be read")
+    browser.fill("photo of its QR code", str(photo(shown_code(friend, "first"), zone.folder / "code.png")))
+    browser.see("Keep backups here?", "h1")
+    browser.see(told["listening"], "#heading")
+    assert browser.text("#fingerprint code").replace(" ", "") == told["fingerprint"]
+    browser.see("It is known already", "#token-about")
+    assert browser.value("Token") == ""
+
+
+def test_without_script_a_disk_is_added_priced_and_replaces_the_first(zone: Zone, browser: Browser) -> None:
+    nas = zone.start()
+    nas.run("backup", zone.write("letters/a.txt", 1024).parent)
+    nas.sign_in(browser)
+
+    def reload_until(words: str) -> None:
+        def shown() -> bool:
+            browser.call("/refresh", {})
+            return words in browser.text("h1")
+
+        wait(words, shown)
+
+    with browser.without_script():
+        browser.open(nas.url + "targets/new")
+        assert "photo" not in browser.text()
+        browser.fill("Address or code", str(zone.folder / "disk"))
+        browser.press("Go on")
+        browser.fill("Name", "disk")
+        browser.press("Test and add")
+        browser.see("disk is", "h1")
+        reload_until("disk is added")
+        browser.press("Open it")
+        for label, value in (("Price", "4,50"), ("Currency", "eur"), ("Use at most", "1500 GiB")):
+            browser.fill(label, value)
+        browser.choose("Where it is", "Somewhere else")
+        browser.press("Save")
+        browser.see("4.50 EUR", "#facts")
+        assert browser.value("Use at most") == "1500 GiB"
+        browser.press("Pause")
+        browser.see("disk is paused", "h1")
+        browser.press("Let it go on")
+        browser.see_no("paused", "h1")
+
+        browser.open(f"{nas.url}targets/{targets(nas)['first']['id']}")
+        browser.press("Evacuate")
+        browser.see("Keep it after all")
+        reload_until("first can be removed")
+        browser.press("Remove it", "#heading")
+        browser.fill("Type its name", "disk")
+        browser.press("Remove this target")
+        browser.see("This is not its name")
+        browser.fill("Type its name", "first")
+        browser.press("Remove this target")
+        browser.arrive("/setup")
+    [disk] = targets(nas).values()
+    assert (disk["name"], disk["place"], disk["quota_bytes"], disk["copies"] > 0) == ("disk", "elsewhere", 1500 << 30, True)
+
+
+def test_a_new_device_appears_by_itself_and_its_absence_is_explained(zone: Zone, browser: Browser) -> None:
+    folder = zone.write("letters/a.txt", 1024).parent
+    nas = zone.start()
+    nas.sign_in(browser, "setup")
+    browser.see("This is the only device")
+    browser.press("Add a device")
+    browser.see("zoneward node invite")
+    laptop = zone.add("laptop")
+    browser.see("laptop has joined", "h1")
+    browser.see("It is on", "#heading")
+    assert {node["name"] for node in laptop.api("nodes")["items"]} == {"nas", "laptop"}
+    browser.press("Open it")
+    browser.fill("Name", "travel")
+    browser.press("Save")
+    browser.see("travel is on", "h1")
+    browser.press("Let it rest")
+    browser.see("travel is resting", "h1")
+    browser.press("Give it work again")
+    browser.see("travel is on", "h1")
+    page = browser.url()
+
+    browser.press("Add a source")
+    browser.fill("Type its path", str(folder))
+    browser.choose("On the device", "travel")
+    browser.press("Go on")
+    browser.press("Add this source")
+    browser.see(f"zoneward source allow {folder}")
+    browser.open(page)
+    laptop.kill()
+    browser.see("travel does not answer", "h1")
+    browser.see(f"{folder} has no backup at all", "#asks")
+    browser.press("Setup", "nav")
+    browser.see("Last heard", "#devices tr:first-child")
+
+
+def test_the_time_of_backups_is_changed(zone: Zone, browser: Browser) -> None:
+    nas = zone.start()
+    nas.run("schedule", "set", "daily", "--cron", "30 2 * * *", "--time-zone", "Asia/Shanghai")
+    nas.sign_in(browser, "setup")
+    browser.see("Every day at 02:30", "#schedules")
+    for option, words in (("Only when I ask", "Only when you ask"), ("Every day", "at 02:30"), ("Every hour", "Every hour")):
+        browser.press("Change", "#schedules")
+        browser.choose("How often", option)
+        browser.press("Save")
+        browser.see(words, "#schedules")
+    daily = nas.api("schedules/daily")
+    assert (daily["cron"], daily["time_zone"], daily["idle_wait_minutes"]) == ("0 * * * *", "Asia/Shanghai", 360)
