@@ -15,7 +15,7 @@ use zoneward_consensus::levels::{DAY_MS, Levels};
 use zoneward_consensus::model::{Checkpoint, CheckpointState, CopyState, Standing, State, TaskState};
 use zoneward_consensus::raft::{Metrics, Role};
 use zoneward_consensus::terms::Outlook;
-use zoneward_sectors::ids::{NodeId, SectorId, SourceId, TargetId};
+use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 
 use self::names::source_names;
 use super::troubles::{Found, find};
