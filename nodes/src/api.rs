@@ -5,6 +5,7 @@
 //! Rules and examples: `docs/api.md`.
 
 pub(crate) mod act;
+mod activity;
 pub(crate) mod ask;
 mod asker;
 mod backups;
@@ -16,7 +17,7 @@ mod envelope;
 mod events;
 mod front;
 mod keep;
-mod levels;
+pub(crate) mod levels;
 mod live;
 mod metrics;
 mod names;
@@ -31,7 +32,7 @@ mod restores;
 pub(crate) mod schedules;
 mod serve;
 mod sources;
-mod steps;
+pub(crate) mod steps;
 mod stream;
 mod targets;
 mod times;
@@ -39,7 +40,7 @@ pub(crate) mod token;
 mod troubles;
 pub(crate) mod views;
 pub(crate) mod waits;
-mod writes;
+mod watch;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -67,6 +68,8 @@ pub const PAGE: usize = 100;
 const BEHIND_WAIT: Duration = Duration::from_secs(5);
 /// How long the nodes' reports are cached.
 const REPORTS_AGE: Duration = Duration::from_secs(1);
+/// The same while the [`watch`] asks for them by itself.
+const WATCHED_AGE: Duration = Duration::from_millis(2500);
 
 /// The context of every handler: the node, and the API's own counters and caches.
 pub struct Api {
@@ -75,6 +78,10 @@ pub struct Api {
     /// The path of the home. No response shows it.
     home: PathBuf,
     reports: Mutex<Option<(Instant, Reports)>>,
+    /// Held while the nodes are asked for their reports.
+    asking: Mutex<()>,
+    pub(crate) past: crate::past::Past,
+    pub(crate) marks: watch::Marks,
     rates: rate::Rates,
     failures: rate::Failures,
     times: times::Times,
@@ -97,7 +104,10 @@ impl Api {
         Self {
             node,
             health,
+            past: crate::past::Past::new(&home),
             home,
+            asking: Mutex::default(),
+            marks: watch::Marks::default(),
             reports: Mutex::default(),
             rates: rate::Rates::default(),
             failures: rate::Failures::default(),
@@ -132,17 +142,28 @@ impl Api {
 
     /// How all nodes do: asked at most once a second, however many want to know.
     async fn reports(self: &Arc<Self>) -> Result<Reports, Problem> {
+        // A node that is off takes a second not to answer, and no page is to wait for that.
+        let age = if self.marks.is_visited() { WATCHED_AGE } else { REPORTS_AGE };
+        if let Some(reports) = self.kept_reports(age) {
+            return Ok(reports);
+        }
         let api = self.clone();
-        let asked = actix_web::web::block(move || {
-            let mut kept = api.reports.lock().unwrap_or_else(|e| e.into_inner());
-            if let Some((_, reports)) = kept.as_ref().filter(|(at, _)| at.elapsed() < REPORTS_AGE) {
-                return reports.clone();
-            }
-            let reports = Arc::new(api.node.reports());
-            *kept = Some((Instant::now(), reports.clone()));
+        actix_web::web::block(move || api.reports_within(age)).await.map_err(|_| Problem::internal("the node stops"))
+    }
+
+    fn kept_reports(&self, age: Duration) -> Option<Reports> {
+        let kept = self.reports.lock().unwrap_or_else(|e| e.into_inner());
+        kept.as_ref().filter(|(at, _)| at.elapsed() < age).map(|(_, reports)| reports.clone())
+    }
+
+    /// Reports that are younger than `age`. It may wait for other nodes.
+    fn reports_within(&self, age: Duration) -> Reports {
+        let _alone = self.asking.lock().unwrap_or_else(|e| e.into_inner());
+        self.kept_reports(age).unwrap_or_else(|| {
+            let reports = Arc::new(self.node.reports());
+            *self.reports.lock().unwrap_or_else(|e| e.into_inner()) = Some((Instant::now(), reports.clone()));
             reports
-        });
-        asked.await.map_err(|_| Problem::internal("the node stops"))
+        })
     }
 
     /// Free text without the place of the home.

@@ -143,7 +143,11 @@ pub enum Command {
     /// Add tags to checkpoints, or remove them. Rules can keep checkpoints by their tags
     Tag(TagArgs),
     /// Show how safe the backups are, why, and what to do next
-    Status,
+    Status {
+        /// Name every cause and trouble, not only the first three things to do (the default without a terminal)
+        #[arg(long)]
+        all: bool,
+    },
     /// Show the status live, until Ctrl-C
     Top,
     /// Check this device's service, network, targets, sources and home, and say how to mend what is wrong

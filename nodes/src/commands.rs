@@ -190,7 +190,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Retention(c) => forget::retention(g, out, c),
         Command::Prune(a) => prune::prune(g, out, &a),
         Command::Tag(a) => forget::tag(g, out, &a),
-        Command::Status => status::status(g, out),
+        Command::Status { all } => status::status(g, out, all),
         Command::Top => status::top(g, out),
         Command::Doctor { bundle } => doctor::doctor(g, out, bundle.as_deref()),
         Command::Notify(c) => notify::notify(g, out, c),

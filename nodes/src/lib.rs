@@ -40,6 +40,7 @@ mod no_core;
 mod notices;
 mod output;
 mod passphrase;
+mod past;
 mod progress;
 mod qr;
 mod seen;

@@ -3,10 +3,12 @@
 //! [`troubles`] is pure. [`Here`] collects what it needs from this device, and [`crate::words::troubles`] has the
 //! sentences. `docs/troubles.md` lists every kind.
 
+mod brief;
 mod causes;
 mod commands;
 mod here;
 mod kind;
+mod notes;
 mod rules;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -22,8 +24,10 @@ use zoneward_consensus::levels::{Cause, Levels};
 use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::NodeId;
 
+pub use self::brief::{Brief, Headline, brief};
 pub use self::here::Here;
 pub use self::kind::{Area, Kind};
+pub use self::notes::Notes;
 pub use self::view::TroubleView;
 use crate::units::show_path;
 
@@ -168,6 +172,7 @@ fn explains(state: &State, cause: &Trouble, effect: &Trouble) -> bool {
         (Level(NoMajority { .. }), Level(NothingWorks { .. })) => true,
         (Level(TargetAway { .. } | WrongTarget { .. }), Kind::TargetUnusable { .. })
         | (Level(Refused { .. }), Kind::BackupLate { .. })
+        | (Level(Refused { .. }) | Kind::BackupLate { .. }, Kind::SourceLate { .. })
         | (Kind::BackupLate { .. }, Kind::Backlog { .. }) => cause.subject == effect.subject,
         _ => false,
     }

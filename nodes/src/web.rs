@@ -14,16 +14,22 @@ macro_rules! say {
     };
 }
 
+mod activity;
 mod assets;
+mod days;
 mod failed;
 mod form;
 mod frame;
+mod home;
 mod parts;
+mod safety;
 mod setup;
 #[cfg(test)]
 pub(crate) mod tests;
 mod time;
+mod to_do;
 mod visit;
+mod work;
 
 use actix_web::HttpResponse;
 use actix_web::web::ServiceConfig;
@@ -39,6 +45,7 @@ type Answer = Result<HttpResponse, Problem>;
 pub fn configure(config: &mut ServiceConfig) {
     config.service(assets::asset);
     setup::configure(config);
+    config.service(home::home).service(home::later).service(safety::safety).configure(activity::configure);
 }
 
 /// One page in one state, drawn from made-up data.
@@ -54,6 +61,9 @@ struct Example {
 fn examples() -> Vec<Example> {
     let all: [Vec<Example>; _] = [
         // One line for each page.
+        home::examples::all(),
+        safety::examples(),
+        activity::examples::all(),
         failed::examples(),
         setup::examples(),
     ];

@@ -17,6 +17,8 @@ use std::sync::OnceLock;
 
 use zoneward_consensus::levels::{Cause, Level, Next};
 
+use crate::troubles::Headline;
+
 /// A language.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Lang {
@@ -107,6 +109,18 @@ pub fn rung(lang: Lang, ladder: Ladder, number: u8) -> Rung {
     let [.., last] = all;
     let &(name, consequence) = all.get(usize::from(number).saturating_sub(1)).unwrap_or(last);
     Rung { name, consequence }
+}
+
+/// The first line of `status` and of Home: the loss that the level stands for.
+pub(crate) fn headline(lang: Lang, headline: Headline) -> &'static str {
+    let [empty, levels @ .., last] = match lang {
+        Lang::En => en::HEADLINES,
+        Lang::Zh => zh::HEADLINES,
+    };
+    match headline {
+        Headline::Empty => empty,
+        Headline::Level(number) => levels.get(usize::from(number).saturating_sub(1)).copied().unwrap_or(last),
+    }
 }
 
 /// Why, in words.

@@ -25,7 +25,7 @@ class Running:
         folder = Path(tempfile.mkdtemp(prefix=f"{device.name}-{words[0]}.", dir=device.zone.logs))
         self.out, self.err = folder / "out", folder / "err"
         with self.out.open("w") as out, self.err.open("w") as err:
-            line = [device.zone.program, "--json", *words]
+            line = [*device.launcher, device.zone.program, "--json", *words]
             self.process = subprocess.Popen(
                 line, stdin=subprocess.DEVNULL, stdout=out, stderr=err, env=device.environment
             )
@@ -66,6 +66,8 @@ class Device:
         #: The console's address, with a slash at its end.
         self.url = f"http://127.0.0.1:{self.port}/"
         self.daemon: Running | None = None
+        #: A command that starts the program, as with fewer rights.
+        self.launcher: tuple[str, ...] = ()
         self.environment = {
             "PATH": os.environ["PATH"],
             "HOME": str(zone.files),

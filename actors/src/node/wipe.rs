@@ -48,7 +48,7 @@ const THEN: [&str; 10] = [
     super::restore_queue::FOLDER,
 ];
 /// Files that the daemon needs while it talks to the zone.
-const LAST: [&str; 17] = [
+const LAST: [&str; 19] = [
     "secrets",
     // A daemon without this list would read whatever the state asks for.
     crate::home::consent::LIST,
@@ -61,6 +61,8 @@ const LAST: [&str; 17] = [
     "credited.json",
     "counted.json",
     "kit-proved.json",
+    "past.jsonl",
+    "trouble-notes.json",
     super::awake::FILE,
     super::awake::NEW_FILE,
     "keys.lock",

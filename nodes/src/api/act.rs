@@ -1,7 +1,9 @@
 //! Changes to the zone: one function each, with a typed request. REST and the console's forms both call them.
 
+pub mod backups;
 pub mod checks;
 pub mod drafts;
+pub mod later;
 pub mod nodes;
 pub mod restores;
 pub mod schedules;

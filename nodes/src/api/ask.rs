@@ -1,7 +1,9 @@
 //! Questions about the zone, each answered by a plain struct. REST sends it as JSON, and the console draws it.
 
+pub mod activity;
 pub mod estimate;
 pub mod folders;
+pub mod overview;
 pub mod restores;
 pub mod setup;
 pub mod top;

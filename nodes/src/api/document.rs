@@ -9,8 +9,8 @@ use utoipa::OpenApi;
 use zoneward_consensus::model::Scope;
 
 use super::{
-    PROBLEM, Problem, ProblemBody, keep, levels, live, metrics, nodes, reads, restores, schedules, sources, steps,
-    stream, targets, troubles, writes,
+    PROBLEM, Problem, ProblemBody, activity, backups, keep, levels, live, metrics, nodes, reads, restores, schedules,
+    sources, steps, stream, targets, troubles,
 };
 
 /// Registers handlers and describes them.
@@ -44,6 +44,8 @@ endpoints!(
     reads::zone,
     levels::levels,
     troubles::troubles,
+    activity::overview,
+    activity::activity,
     reads::nodes,
     reads::node,
     reads::sources,
@@ -56,7 +58,8 @@ endpoints!(
     steps::step,
     reads::sectors,
     reads::sector,
-    writes::make_checkpoint,
+    backups::make_checkpoint,
+    backups::stop_checkpoint,
     sources::add_source,
     sources::change_source,
     sources::remove_source,

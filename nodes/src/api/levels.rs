@@ -20,6 +20,15 @@ pub struct LevelsView {
     pub availability: LevelView,
 }
 
+impl LevelsView {
+    pub fn of(api: &Api, both: &Levels) -> Self {
+        Self {
+            reliability: view(api, Ladder::Reliability, &both.reliability),
+            availability: view(api, Ladder::Availability, &both.availability),
+        }
+    }
+}
+
 /// A level, why it is not better, and what to do.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Level)]
@@ -39,6 +48,9 @@ pub struct LevelView {
     pub commands: Vec<String>,
     /// What else was found, the worst first.
     pub also: Vec<FindingView>,
+    /// For sentences in other languages.
+    #[serde(skip)]
+    pub cause: Cause,
 }
 
 /// Something else that was found.
@@ -82,6 +94,7 @@ fn view(api: &Api, ladder: Ladder, level: &Level) -> LevelView {
         facts,
         next_action,
         commands,
+        cause: level.reason.clone(),
         also: level.also.iter().map(|f| of(f.number, &f.cause)).collect(),
     }
 }
@@ -91,10 +104,6 @@ fn view(api: &Api, ladder: Ladder, level: &Level) -> LevelView {
 #[get("/api/v1/zone/levels")]
 pub async fn levels(api: web::Data<Api>, req: HttpRequest, q: web::Query<Look>) -> HttpResult {
     let (state, reports) = (api.view(q.min_revision).await?, api.reports().await?);
-    let levels = of_now(&api, &state, &reports);
-    let view = LevelsView {
-        reliability: view(&api, Ladder::Reliability, &levels.reliability),
-        availability: view(&api, Ladder::Availability, &levels.availability),
-    };
+    let view = LevelsView::of(&api, &of_now(&api, &state, &reports));
     reply::seen(&req, state.revision, None, &view)
 }

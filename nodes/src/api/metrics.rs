@@ -109,7 +109,7 @@ pub async fn metrics(api: web::Data<Api>) -> HttpResult {
     let (state, reports) = (api.node.cluster.view(), api.reports().await?);
     let now_ms = zoneward_actors::clock::now_ms();
     let up = |id: &NodeId| (*id, *id == api.node.id() || views::is_up(&reports, *id));
-    let Found { levels, outlooks, troubles } = find(api.clone(), state.clone(), reports.clone()).await?;
+    let Found { levels, outlooks, troubles, .. } = find(api.clone(), state.clone(), reports.clone()).await?;
     let count = {
         let (api, state) = (api.clone(), state.clone());
         move || api.tally.complete(&api.home, &state)

@@ -18,18 +18,18 @@ use zoneward_consensus::model::{CheckpointKind, State};
 use zoneward_consensus::policy::{Conditions, Limit, Schedule};
 use zoneward_consensus::turns::{Fit, OFF_MS};
 
+use super::act::backups::Kind;
 use super::act::schedules::{NewSchedule, window};
 use super::act::{self, Basis};
 use super::changes::change;
 use super::names::segment;
 use super::page::{List, Look, Page};
-use super::writes::Kind;
 use super::{Api, HttpResult, Problem, Reports, reply};
 use crate::units::utc_time;
 use crate::window::show_window;
 
 /// A schedule and how it stands.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize, ToSchema)]
 #[schema(as = Schedule)]
 pub struct ScheduleView {
     pub name: String,
@@ -126,6 +126,12 @@ pub struct LimitView {
 pub fn stands(state: &State, reports: &Reports) -> BTreeMap<String, Stands> {
     let able = reports.iter().filter(|(id, _)| fit_of(state, reports, **id, OFF_MS) == Fit::Able);
     calendar::look(state, now_ms(), &able.map(|(id, r)| (*id, r.ambient)).collect())
+}
+
+/// All schedules, by name.
+pub fn all(state: &State, reports: &Reports) -> Vec<ScheduleView> {
+    let stands = stands(state, reports);
+    state.policy.schedules.iter().map(|(name, s)| view(name, s, stands.get(name))).collect()
 }
 
 pub fn view(name: &str, s: &Schedule, stands: Option<&Stands>) -> ScheduleView {

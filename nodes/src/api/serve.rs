@@ -76,6 +76,7 @@ pub struct Server {
     api: web::Data<Api>,
     running: Option<(ServerHandle, JoinHandle<std::io::Result<()>>)>,
     follower: Option<JoinHandle<()>>,
+    _watch: super::watch::Watch,
 }
 
 impl Server {
@@ -84,7 +85,8 @@ impl Server {
         let failed = |why: String| Failure::new(table::API_NOT_STARTED, "the API cannot be started").why(why);
         let api = web::Data::new(Api::new(node.clone(), health, home.to_owned()));
         let Listener { socket, address } = listener;
-        let mut server = Self { address, api: api.clone(), running: None, follower: None };
+        let _watch = super::watch::Watch::start(api.clone()).map_err(|e| failed(e.to_string()))?;
+        let mut server = Self { address, api: api.clone(), running: None, follower: None, _watch };
         server.follower = Some(follow(&api).map_err(|e| failed(e.to_string()))?);
         let (ready, is_ready) = std::sync::mpsc::channel();
         let thread = std::thread::Builder::new().name("api".into()).spawn(move || {

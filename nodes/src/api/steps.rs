@@ -5,14 +5,14 @@ use actix_web::{get, web};
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::running_steps::StepReport;
-use zoneward_consensus::model::Lease;
+use zoneward_consensus::model::{Lease, State};
 use zoneward_consensus::plan::Work;
 use zoneward_sectors::ids::NodeId;
 
 use super::page::{List, Look, Page};
 use super::reads::id;
 use super::views::is_up;
-use super::{Api, HttpResult, Problem, reply};
+use super::{Api, HttpResult, Problem, Reports, reply};
 
 /// A step that some node works on now.
 #[derive(Debug, Default, Serialize, ToSchema)]
@@ -34,13 +34,17 @@ pub struct StepView {
     pub still_seconds: u64,
     /// Bytes on the node's disks that it takes while it runs.
     pub temporary_bytes: u64,
+    /// The id of the checkpoint that it works for, if there is one.
+    pub checkpoint: Option<String>,
+    /// The name of the target that it copies to or looks at.
+    pub target_name: Option<String>,
     /// The pieces of work, each an object with `kind` and the ids that it names.
     #[schema(value_type = Vec<Object>)]
     pub work: Vec<serde_json::Value>,
 }
 
 impl StepView {
-    fn of(api: &Api, node: NodeId, s: &StepReport) -> Self {
+    fn of(api: &Api, state: &State, node: NodeId, s: &StepReport) -> Self {
         Self {
             id: s.epoch,
             node: node.to_string(),
@@ -53,37 +57,64 @@ impl StepView {
             running_seconds: s.running_seconds,
             still_seconds: s.still_seconds,
             temporary_bytes: s.temporary_bytes,
-            work: pieces(&s.work),
+            ..doing(state, &s.work)
         }
     }
 }
 
-fn pieces(work: &[Work]) -> Vec<serde_json::Value> {
-    work.iter().filter_map(|w| serde_json::to_value(w).ok()).collect()
-}
-
-/// A step without figures: it has just begun, or its node is silent.
-fn unreported(lease: &Lease) -> StepView {
+/// The part of a step that follows from its work.
+fn doing(state: &State, work: &[Work]) -> StepView {
+    let of_sector = |id| state.sectors.get(id).map(|s| s.checkpoint);
+    let (checkpoint, target) = match work.first() {
+        Some(
+            Work::ResumeCheckpoint { checkpoint }
+            | Work::Pack { checkpoint, .. }
+            | Work::WriteSystem { checkpoint }
+            | Work::StoreCheckpoint { checkpoint }
+            | Work::FinishCheckpoint { checkpoint },
+        ) => (Some(*checkpoint), None),
+        Some(Work::Stage { sector }) => (of_sector(sector), None),
+        Some(Work::Copy { sector, target }) => (of_sector(sector), Some(target)),
+        Some(Work::RemoveCopy { target, .. } | Work::Audit { target, .. } | Work::Publish { target }) => {
+            (None, Some(target))
+        }
+        None => (None, None),
+    };
     StepView {
-        id: lease.epoch,
-        node: lease.node.to_string(),
-        kind: lease.work.first().map(Work::kind).unwrap_or_default().into(),
-        work: pieces(&lease.work),
+        checkpoint: checkpoint.map(|id| id.to_string()),
+        target_name: target.and_then(|id| state.targets.get(id)).map(|t| t.name.clone()),
+        work: work.iter().filter_map(|w| serde_json::to_value(w).ok()).collect(),
         ..StepView::default()
     }
 }
 
-/// All steps by number. Among restores, that of this node comes first.
+/// A step without figures: it has just begun, or its node is silent.
+fn unreported(state: &State, lease: &Lease) -> StepView {
+    StepView {
+        id: lease.epoch,
+        node: lease.node.to_string(),
+        kind: lease.work.first().map(Work::kind).unwrap_or_default().into(),
+        ..doing(state, &lease.work)
+    }
+}
+
 async fn all(api: &web::Data<Api>, min_revision: Option<u64>) -> Result<Vec<StepView>, Problem> {
     let (reports, state) = (api.reports().await?, api.view(min_revision).await?);
+    Ok(of(api, &state, &reports))
+}
+
+/// All steps by number. Among restores, that of this node comes first.
+pub fn of(api: &Api, state: &State, reports: &Reports) -> Vec<StepView> {
     let (me, mine) = (api.node.id(), api.node.board.report());
-    let others = reports.values().filter(|r| r.node != me && is_up(&reports, r.node)).map(|r| (r.node, &r.steps));
+    let others = reports.values().filter(|r| r.node != me && is_up(reports, r.node)).map(|r| (r.node, &r.steps));
     let nodes = std::iter::once((me, &mine)).chain(others);
     let reported: Vec<_> = nodes.flat_map(|(node, running)| running.iter().map(move |s| (node, s))).collect();
-    let under =
-        |epoch| reported.iter().filter(move |(_, s)| s.epoch == epoch).map(|(node, s)| StepView::of(api, *node, s));
-    let leased = state.leases.values().map(|lease| under(lease.epoch).next().unwrap_or_else(|| unreported(lease)));
-    Ok(under(0).chain(leased).collect())
+    let under = |epoch| {
+        reported.iter().filter(move |(_, s)| s.epoch == epoch).map(|(node, s)| StepView::of(api, state, *node, s))
+    };
+    let leased =
+        state.leases.values().map(|lease| under(lease.epoch).next().unwrap_or_else(|| unreported(state, lease)));
+    under(0).chain(leased).collect()
 }
 
 /// Lists the running steps of all nodes.

@@ -13,13 +13,14 @@ use zoneward_sectors::ids::TargetId;
 
 use super::page::{List, Page};
 use super::{Api, HttpResult, Problem, Reports, reply};
-use crate::troubles::{Here, Sight, Trouble, TroubleView};
+use crate::troubles::{Brief, Here, Sight, Subject, Trouble, TroubleView, brief, device_name};
 
 /// The troubles, and the figures that were computed for them.
 pub struct Found {
     pub levels: Levels,
     pub outlooks: BTreeMap<TargetId, Outlook>,
     pub troubles: Vec<Trouble>,
+    pub brief: Brief,
 }
 
 /// Finds the troubles on another thread, because that reads files of the home.
@@ -28,7 +29,8 @@ pub async fn find(api: web::Data<Api>, state: Arc<State>, reports: Reports) -> R
         let (now_ms, levels) = (now_ms(), super::levels::of_now(&api, &state, &reports));
         let here = Here::of_node(&api.node, &api.health, crate::terms::of_reports(&state, &reports, now_ms));
         let sight = Sight { state: &state, reports: &reports, levels: &levels, here: &here, now_ms };
-        Found { troubles: crate::troubles::troubles(sight), levels, outlooks: here.outlooks }
+        let all = crate::troubles::troubles(sight);
+        Found { brief: brief(sight, &all), troubles: all, levels, outlooks: here.outlooks }
     });
     found.await.map_err(|_| Problem::internal("the node stops"))
 }
@@ -43,9 +45,23 @@ pub fn outside(api: &Api, mut facts: Value) -> Value {
     facts
 }
 
-fn view(api: &Api, trouble: &Trouble) -> TroubleView {
+pub fn subject_id(state: &State, subject: &Subject) -> Option<String> {
+    match subject {
+        Subject::Zone => None,
+        Subject::Device(name) => {
+            state.nodes.keys().find(|id| device_name(state, **id) == *name).map(ToString::to_string)
+        }
+        Subject::Target(name) => state.targets.values().find(|t| t.name == *name).map(|t| t.id.to_string()),
+        Subject::Source(_) => {
+            state.sources.values().find(|s| Subject::source(state, s) == *subject).map(|s| s.id.to_string())
+        }
+    }
+}
+
+pub fn view(api: &Api, trouble: &Trouble) -> TroubleView {
     let view = TroubleView::from(trouble);
     TroubleView {
+        subject_id: subject_id(&api.node.cluster.view(), &trouble.subject),
         text: api.outside(&view.text),
         commands: view.commands.iter().map(|c| api.outside(c)).collect(),
         facts: outside(api, view.facts),

@@ -95,7 +95,7 @@ impl ZoneView {
 }
 
 /// What a checkpoint holds of one source.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize, ToSchema)]
 #[schema(as = CheckpointSource)]
 pub struct TaskView {
     pub source: String,
@@ -133,7 +133,7 @@ pub struct RefusedView {
 }
 
 /// A checkpoint.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize, ToSchema)]
 #[schema(as = Checkpoint)]
 pub struct CheckpointView {
     pub id: String,
@@ -161,7 +161,7 @@ pub struct CheckpointView {
     pub waiting: Vec<RefusedView>,
     /// Only in the answer that begins it: the checkpoints of other devices that began with it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub with: Option<Vec<super::backups::CompanionView>>,
+    pub with: Option<Vec<super::act::backups::CompanionView>>,
     /// The reasons why it, or a source under `waiting`, does not go on now. Empty while it moves, and when all is done.
     pub waits_for: Vec<WaitView>,
 }

@@ -15,7 +15,7 @@ use super::{Api, Problem, Reports};
 use crate::daemon::local::actors;
 
 /// One reason why a backup does not go on.
-#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
 #[schema(as = Wait)]
 pub struct WaitView {
     /// `target`, `device`, `majority`, `retry` after a failure, or its `turn`.

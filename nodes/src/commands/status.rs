@@ -1,6 +1,7 @@
 //! `status`: how the zone is, what is under way, what is not yet safe, what to do about it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{IsTerminal, Write};
 
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::running_steps::{STALLED_S, StepReport};
@@ -18,13 +19,14 @@ use crate::daemon::local::Status;
 use crate::errors::Failure;
 use crate::output::{Out, cell, one_line};
 use crate::seen::seen;
-use crate::troubles::{Area, Here, Kind, Sight, Trouble, TroubleView, device_name, troubles};
+use crate::troubles::{Area, Brief, Here, Kind, Sight, Trouble, TroubleView, brief, device_name, troubles};
 use crate::units::{bytes, count, duration, local_time, plural, utc_time};
 use crate::words::{self, Ladder, Lang, local};
 
 /// How the zone is at one moment.
 pub(super) struct Look {
     levels: Levels,
+    brief: Brief,
     pub troubles: Vec<Trouble>,
 }
 
@@ -32,8 +34,9 @@ pub(super) fn look(zone: &Zone, served: Option<&Status>, places: &Places) -> Loo
     let (state, now_ms, none) = (zone.state(), now_ms(), BTreeMap::new());
     let levels = levels(state, &seen(zone, served, places, now_ms), now_ms);
     let reports = served.map_or(&none, |s| &s.reports);
-    let troubles = troubles(Sight { state, reports, levels: &levels, here: &Here::of_zone(zone, served), now_ms });
-    Look { levels, troubles }
+    let sight = Sight { state, reports, levels: &levels, here: &Here::of_zone(zone, served), now_ms };
+    let troubles = troubles(sight);
+    Look { brief: brief(sight, &troubles), levels, troubles }
 }
 
 /// The sentences of `concerns` in JSON. Scripts take an empty list for good news, so newer kinds are not added to it.
@@ -43,26 +46,44 @@ fn concerns(troubles: &[Trouble]) -> Vec<String> {
         matches!(
             kind,
             Level(_) | BackupLate { .. } | CommandFailed { .. } | ReleaseOlder { .. } | KitUnproved {} | KitOutdated {}
-        ) || kind.area() == Area::Notices
+        ) || matches!(kind, Kind::SourceLate { .. } | Kind::BacklogGrows { .. })
+            || kind.area() == Area::Notices
     };
     troubles.iter().filter(|t| !is_left_out(&t.kind)).map(|t| words::troubles::text(Lang::En, t)).collect()
 }
 
-/// The troubles that the lines of the levels have not shown.
-fn trouble_lines(out: &mut Vec<String>, troubles: &[Trouble], me: &str, lang: Lang) {
-    let rest: Vec<_> = troubles.iter().filter(|t| !matches!(t.kind, Kind::Level(_))).collect();
+/// The first lines, as on the console's Home: the cost of a loss, why, and at most three things to do.
+fn brief_lines(out: &mut Vec<String>, Look { levels, brief, .. }: &Look, me: &str, lang: Lang) {
+    out.push(words::headline(lang, brief.headline).to_owned());
+    out.push(format!("  {}", one_line(&words::cause(lang, &levels.reliability.reason))));
+    if !brief.to_do.is_empty() {
+        out.push(words::troubles::to_do(lang).to_owned());
+    }
+    brief.to_do.iter().for_each(|t| trouble_line(out, t, me, lang));
+    if brief.more > 0 {
+        out.push(format!("  {}", words::troubles::more(lang, brief.more)));
+    }
+    out.push(String::new());
+}
+
+/// The troubles that neither the first lines nor those of the levels have shown.
+fn trouble_lines(out: &mut Vec<String>, Look { troubles, brief, .. }: &Look, me: &str, lang: Lang) {
+    let rest: Vec<_> =
+        troubles.iter().filter(|t| !matches!(t.kind, Kind::Level(_)) && !brief.to_do.contains(t)).collect();
     if troubles.is_empty() {
         out.push(words::troubles::summary(lang, 0));
     } else if !rest.is_empty() {
         let colon = if lang == Lang::Zh { '：' } else { ':' };
         out.push(format!("{}{colon}", words::troubles::summary(lang, rest.len())));
     }
-    for trouble in rest {
-        let text = words::troubles::text(lang, trouble);
-        out.push(format!("  - {}", one_line(&text)));
-        let commands = words::troubles::commands(lang, trouble, me);
-        out.extend(commands.iter().filter(|c| !text.contains(*c)).map(|c| format!("      {}", one_line(c))));
-    }
+    rest.into_iter().for_each(|t| trouble_line(out, t, me, lang));
+}
+
+fn trouble_line(out: &mut Vec<String>, trouble: &Trouble, me: &str, lang: Lang) {
+    let text = words::troubles::text(lang, trouble);
+    out.push(format!("  - {}", one_line(&text)));
+    let commands = words::troubles::commands(lang, trouble, me);
+    out.extend(commands.iter().filter(|c| !text.contains(*c)).map(|c| format!("      {}", one_line(c))));
 }
 
 /// One running step as a line.
@@ -97,15 +118,17 @@ fn cluster_lines(out: &mut Vec<String>, zone: &Zone, status: &Status) {
     }
 }
 
-/// How the zone is, as lines for a person.
-fn lines(zone: &Zone, served: Option<&Status>, Look { levels, troubles }: &Look, lang: Lang) -> Vec<String> {
-    let state = zone.state();
-    let mut out = Vec::new();
+/// How the zone is, as lines for a person. With `all` every cause and trouble is named.
+fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: bool) -> Vec<String> {
+    let (state, levels) = (zone.state(), &look.levels);
+    let (mut out, me) = (Vec::new(), device_name(state, zone.node()));
+    brief_lines(&mut out, look, &me, lang);
     let name = state.zone.as_ref().map_or_else(String::new, |z| format!("zone {}  {}", z.name, z.id));
     out.push(name);
     out.push(format!("home {}", zone.home.dir().display()));
-    out.extend(words::lines(lang, Ladder::Reliability, &levels.reliability));
-    out.extend(words::lines(lang, Ladder::Availability, &levels.availability));
+    for (ladder, level) in [(Ladder::Reliability, &levels.reliability), (Ladder::Availability, &levels.availability)] {
+        out.extend(words::lines(lang, ladder, level).into_iter().take(if all { usize::MAX } else { 1 }));
+    }
     if let Some(s) = served {
         cluster_lines(&mut out, zone, s);
     }
@@ -158,7 +181,9 @@ fn lines(zone: &Zone, served: Option<&Status>, Look { levels, troubles }: &Look,
         None => out.push("not every stored byte has been read back yet: zoneward check --read-data".into()),
     }
     out.push(theft_line(is_encrypted(zone.home.dir())));
-    trouble_lines(&mut out, troubles, &device_name(state, zone.node()), lang);
+    if all {
+        trouble_lines(&mut out, look, &me, lang);
+    }
     out.iter().map(|line| local(line).into_owned()).collect()
 }
 
@@ -188,7 +213,7 @@ fn head_code(state: &State) -> Option<HeadCode> {
     state.head.as_ref().map(|h| HeadCode::of(h.n, &h.payload_hash))
 }
 
-fn json(zone: &Zone, served: Option<&Status>, Look { levels, troubles }: &Look) -> serde_json::Value {
+fn json(zone: &Zone, served: Option<&Status>, Look { levels, troubles, brief }: &Look) -> serde_json::Value {
     let state = zone.state();
     let last = state.complete().last().copied().map(|c| {
         let published = c.state == CheckpointState::Published;
@@ -207,25 +232,27 @@ fn json(zone: &Zone, served: Option<&Status>, Look { levels, troubles }: &Look) 
         "head": head_code(state).map(|c| c.to_string()), "running": state.running_on(zone.node()).next().map(|c| c.seq),
         "running_all": super::backup::running_all(state), "maintenance": super::rollback::maintenance(state),
         "home_encrypted": is_encrypted(zone.home.dir()),
+        "to_do": brief.to_do.iter().map(|t| &t.key).collect::<Vec<_>>(),
         "daemon": served, "troubles": troubles.iter().map(TroubleView::from).collect::<Vec<_>>(),
     })
 }
 
-pub fn status(g: &Global, out: Out) -> Result<i32, Failure> {
+/// A pipe gets all lines, since scripts search them.
+pub fn status(g: &Global, out: Out, all: bool) -> Result<i32, Failure> {
     let zone = open(g)?;
     let served = serving(g).map(|c| c.status()).transpose().map_err(node::client_failed)?;
     let now = look(&zone, served.as_ref(), &Places::load(zone.home.dir()));
     out.json(&json(&zone, served.as_ref(), &now));
-    lines(&zone, served.as_ref(), &now, Lang::chosen(g.lang)).iter().for_each(|l| out.answer(l));
+    let all = all || !std::io::stdout().is_terminal();
+    lines(&zone, served.as_ref(), &now, Lang::chosen(g.lang), all).iter().for_each(|l| out.answer(l));
     Ok(0)
 }
 
 /// Shows the status live, each second until Ctrl-C. Without a terminal it is printed once.
 pub fn top(g: &Global, out: Out) -> Result<i32, Failure> {
-    use std::io::{IsTerminal, Write};
     let mut screen = std::io::stdout();
     if out.json || !screen.is_terminal() {
-        return status(g, out);
+        return status(g, out, false);
     }
     let stop = crate::interrupt::stop();
     let mut zone = open(g)?;
@@ -237,7 +264,7 @@ pub fn top(g: &Global, out: Out) -> Result<i32, Failure> {
         let now = look(&zone, served.as_ref(), &places);
         // Overwrites the screen line by line and clears the rest, so that nothing flickers.
         let mut text = String::from("\x1b[H");
-        for line in lines(&zone, served.as_ref(), &now, Lang::chosen(g.lang)) {
+        for line in lines(&zone, served.as_ref(), &now, Lang::chosen(g.lang), false) {
             text.push_str(&line);
             text.push_str("\x1b[K\r\n");
         }

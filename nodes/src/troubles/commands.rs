@@ -44,6 +44,7 @@ impl Trouble {
             }
             Kind::ActorWaits { .. } | Kind::ChoreFails { .. } => "journalctl -e -t zoneward".into(),
             Kind::SourcePassed { .. } => "zoneward doctor".into(),
+            Kind::BacklogGrows { .. } => "zoneward top".into(),
             Kind::Searching {} => "zoneward status".into(),
             Kind::StateRepaired { .. } => "sudo smartctl -H DISK".into(),
             Kind::ClockWrong { .. } | Kind::DatesAhead { .. } => "sudo timedatectl set-ntp true".into(),
@@ -54,6 +55,7 @@ impl Trouble {
             Kind::TargetExpires { paid: true, .. } => format!("zoneward target set {name} --paid-until DATE"),
             Kind::TargetExpires { .. } => format!("zoneward target credentials {name} --credentials-file FILE"),
             Kind::BackupLate { path, .. }
+            | Kind::SourceLate { path, .. }
             | Kind::Backlog { path, .. }
             | Kind::CommandFailed { path, .. }
             | Kind::SourceUnopened { path, .. } => format!("zoneward backup {}", typed(path)),

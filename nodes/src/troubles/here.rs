@@ -16,6 +16,7 @@ use zoneward_consensus::terms::Outlook;
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_targets::ObjectName;
 
+use super::Notes;
 use crate::channels::book::{Book, Shelf};
 use crate::daemon::local::{Status, actors};
 use crate::kit::proof::Proof;
@@ -37,6 +38,7 @@ pub struct Here {
     /// The path of a recovery kit that lies in the home.
     pub(super) kit: Option<String>,
     pub(super) proof: Option<Proof>,
+    pub(super) notes: Notes,
     /// The channels through which notices do not arrive, and since when.
     pub(super) failing_channels: Vec<(String, u64)>,
     /// Why its list of channels cannot be read.
@@ -108,6 +110,7 @@ impl Here {
             rollback: Journal::read(home).map(|j| j.map(rollback)).map_err(|e| chain(&e)).transpose(),
             kit: Some(home.recovery_kit()).filter(|kit| kit.exists()).map(|kit| kit.display().to_string()),
             proof: Proof::read(home),
+            notes: Notes::read(home.dir()),
             ..Self::default()
         }
     }

@@ -84,6 +84,8 @@ kinds! {
     TargetFull { free_bytes: u64, days: u64 } = "target-full", Warning, Target;
 
     BackupLate { path: String, age_ms: u64, schedule: String } = "backup-late", Warning, Source;
+    SourceLate { path: String, late_ms: u64, off: Option<String> } = "source-late", Info, Source;
+    BacklogGrows { bytes: u64, before: u64 } = "backlog-grows", Info, Zone;
     Backlog { path: String, bytes: u64, files: u64, age_ms: u64 } = "backlog", Warning, Source;
     SourcePassed { node: String, why: String } = "source-passed", Info, Source;
     CommandFailed { path: String, failures: u64 } = "command-failed", Warning, Source;
@@ -140,6 +142,7 @@ impl Kind {
                 | Self::RollbackUnreported {}
                 | Self::ActorWaits { .. }
                 | Self::ChoreFails { .. }
+                | Self::BacklogGrows { .. }
                 | Self::Searching {}
                 | Self::StateRepaired { .. }
                 | Self::DatesAhead { .. }

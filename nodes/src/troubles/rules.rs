@@ -22,6 +22,8 @@ use crate::words::next::path_text;
 const CLOCK_OFF_MS: u64 = 300_000;
 /// A target that is full in more days than these is only mentioned.
 const FULL_DAYS: u64 = 14;
+/// A backup that is later than its schedule by less is not mentioned.
+const LATE_MS: u64 = 3 * 3_600_000;
 /// The time that the owner of a new zone has to print the kit and try it.
 const KIT_MS: u64 = 2 * DAY_MS;
 
@@ -34,6 +36,8 @@ pub(super) fn find(sight: Sight<'_>) -> Vec<Trouble> {
     sight.of_rollbacks(&mut all);
     sight.state.sources.values().for_each(|s| sight.of_source(s, &mut all));
     sight.of_checkpoints(&mut all);
+    let grows = |(bytes, before)| Trouble::new(Kind::BacklogGrows { bytes, before }, Subject::Zone);
+    all.extend(sight.here.notes.growing_backlog(sight.now_ms).map(grows));
     all.extend(sight.of_secret());
     all.extend(sight.of_kit());
     sight.of_notices(&mut all);
@@ -59,6 +63,13 @@ fn late_at(schedule: &Schedule, backed_up_ms: u64) -> Option<u64> {
     let moments = calendar::parse(&schedule.cron, schedule.time_zone.as_deref()).ok()?;
     let first = moments.after(backed_up_ms.max(schedule.since_ms))?;
     Some(moments.after(first)?.max(first + u64::from(schedule.idle_wait_min) * 60_000))
+}
+
+/// The first turn of a schedule after a backup, and the moment from which people are told that it has not come.
+fn due_at(schedule: &Schedule, backed_up_ms: u64) -> Option<(u64, u64)> {
+    let moments = calendar::parse(&schedule.cron, schedule.time_zone.as_deref()).ok()?;
+    let first = moments.after(backed_up_ms.max(schedule.since_ms))?;
+    Some((first, first + LATE_MS.max(moments.after(first)?.saturating_sub(first) / 10)))
 }
 
 impl Sight<'_> {
@@ -175,10 +186,17 @@ impl Sight<'_> {
 
         let covers = |x: &Schedule| !x.paused && (x.sources.is_empty() || x.sources.contains(&s.id));
         let schedules = self.state.policy.schedules.iter().filter(|(_, x)| covers(x));
-        let late = schedules.filter_map(|(name, x)| Some((late_at(x, backed_up)?, name))).min();
+        let late = schedules.clone().filter_map(|(name, x)| Some((late_at(x, backed_up)?, name))).min();
         let awake = s.nodes.is_empty() || s.nodes.iter().any(|n| self.is_awake(*n));
         if let Some((at, name)) = late.filter(|(at, _)| awake && *at <= self.now_ms) {
             all.push(self.on_source(s.id, Kind::BackupLate { path: path(), age_ms, schedule: name.clone() }).since(at));
+        }
+        let is_read = self.state.running_all().iter().any(|c| c.reads().any(|id| id == s.id));
+        let due = schedules.filter_map(|(_, x)| due_at(x, backed_up)).filter(|(_, told)| *told <= self.now_ms).min();
+        // Without a daemon no schedule runs, and nobody is heard.
+        if let Some((at, _)) = due.filter(|_| self.here.daemon.is_some() && !(is_read && awake)) {
+            let off = s.nodes.first().filter(|_| !awake).map(|id| device_name(self.state, *id));
+            all.push(self.on_source(s.id, Kind::SourceLate { path: path(), late_ms: self.now_ms - at, off }).since(at));
         }
 
         let found = self.reports.values().flat_map(|r| &r.backlog).filter(|b| b.source == s.id);

@@ -124,13 +124,24 @@ impl House {
     }
 
     pub fn at(&mut self, now_ms: u64) -> Vec<Trouble> {
+        self.look(now_ms).0
+    }
+
+    fn look(&mut self, now_ms: u64) -> (Vec<Trouble>, Brief) {
         self.reports.values_mut().filter(|r| !self.off.contains(&r.node)).for_each(|r| r.at_ms = now_ms);
         let Self { state, reports, here, off, unplugged } = &*self;
         let heard_ms = reports.values().map(|r| (r.node, r.at_ms)).collect();
         let cluster = Some(Cluster { leader: Some(node(0)), voters: reports.keys().copied().collect(), heard_ms });
         let targets = [(USB, if *unplugged || off.contains(&node(1)) { Answer::Away } else { Answer::Yes })].into();
         let levels = levels(state, &Seen { me: here.me, cluster, targets, ..Seen::default() }, now_ms);
-        troubles(Sight { state, reports, levels: &levels, here, now_ms })
+        let sight = Sight { state, reports, levels: &levels, here, now_ms };
+        let all = troubles(sight);
+        let first = brief(sight, &all);
+        (all, first)
+    }
+
+    fn to_do(&mut self, now_ms: u64) -> Vec<String> {
+        self.look(now_ms).1.to_do.into_iter().map(|t| t.key).collect()
     }
 
     /// The keys of warnings and errors.
@@ -179,6 +190,33 @@ fn a_laptop_may_sleep_for_a_week() {
     h.off = vec![node(2)];
     assert_eq!(h.alarms(7 * DAY_MS - 1), [""; 0]);
     assert_eq!(h.alarms(7 * DAY_MS), ["device-silent/laptop"]);
+}
+
+#[test]
+fn a_sleeping_laptop_is_named_three_hours_after_its_turn_and_can_be_put_off() {
+    let (mut h, late, key) = (House::new(), DAY_MS + 4 * HOUR_MS, "source-late//photos".to_owned());
+    h.report(2).habit = Some(Habit::Sleeps);
+    h.off = vec![node(2)];
+    assert!(!h.to_do(late - 1).contains(&key) && h.to_do(late).contains(&key));
+    let told = h.at(late).into_iter().find(|t| t.key == key).unwrap();
+    assert_eq!(words::troubles::text(Lang::En, &told), "the backup of /photos is 3 h 0 min late: laptop is off");
+    let more = h.look(late).1.more;
+    h.here.notes.put_off(&key, late);
+    assert!(!h.to_do(late).contains(&key));
+    assert_eq!(h.look(late).1.more, more + 1);
+}
+
+#[test]
+fn three_things_are_asked_for_and_none_is_put_off_while_important_files_are_in_danger() {
+    let mut h = House::new();
+    h.here.failing_channels = (0..5).map(|n| (n.to_string(), 0)).collect();
+    let (all, first) = h.look(30 * DAY_MS);
+    assert_eq!((first.headline, first.to_do.len(), first.may_put_off), (Headline::Level(5), 3, false));
+    assert!(matches!(first.to_do[0].kind, Kind::Level(_)) && first.more >= 3, "{first:?}");
+    all.iter().for_each(|t| h.here.notes.put_off(&t.key, 30 * DAY_MS));
+    assert_eq!(h.look(30 * DAY_MS).1.to_do, first.to_do);
+    h.state.checkpoints.clear();
+    assert_eq!(h.look(30 * DAY_MS).1.headline, Headline::Empty);
 }
 
 #[test]

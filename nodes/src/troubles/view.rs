@@ -19,6 +19,9 @@ pub struct TroubleView {
     pub facts: Value,
     pub severity: Severity,
     pub subject: Subject,
+    /// The id of the source, target or node. Only the REST API gives it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subject_id: Option<String>,
     /// When it began, if that is recorded.
     #[schema(format = DateTime)]
     pub since: Option<String>,
@@ -29,6 +32,9 @@ pub struct TroubleView {
     pub commands: Vec<String>,
     /// The device on which to type the first command; `null` means any.
     pub device: Option<String>,
+    /// For sentences in other languages.
+    #[serde(skip)]
+    pub trouble: Trouble,
 }
 
 impl From<&Trouble> for TroubleView {
@@ -44,6 +50,8 @@ impl From<&Trouble> for TroubleView {
             text: words::troubles::text(Lang::En, t),
             commands: t.commands(),
             device: t.device.clone(),
+            subject_id: None,
+            trouble: t.clone(),
         }
     }
 }

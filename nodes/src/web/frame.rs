@@ -6,6 +6,7 @@ use maud::{DOCTYPE, Markup, html};
 
 use super::parts::{Icon, Tone, icon};
 use super::{Visit, assets};
+use crate::api::Api;
 use crate::api::ask::top::Top;
 use crate::words::Lang;
 
@@ -61,6 +62,12 @@ impl Page {
     pub fn status(self, status: StatusCode) -> Self {
         Self { status, ..self }
     }
+}
+
+/// Answers a visitor who is signed in.
+pub fn show(api: &Api, v: &Visit, top: &Top, page: Page) -> HttpResponse {
+    api.marks.visit();
+    respond(v, Some(top), page)
 }
 
 /// `top` is `None` where the zone must not or cannot be shown.

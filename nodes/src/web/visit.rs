@@ -62,7 +62,7 @@ impl Visit {
     /// Answers with a page in its frame.
     pub async fn show(&self, api: &Data<Api>, page: Page) -> Answer {
         let top = ask::top::top(api).await?;
-        Ok(frame::respond(self, Some(&top), page))
+        Ok(frame::show(api, self, &top, page))
     }
 
     /// A number of things: `2 files`, `2 个文件`. `zh` begins with its measure word.

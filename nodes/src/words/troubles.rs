@@ -56,6 +56,22 @@ pub fn summary(lang: Lang, open: usize) -> String {
     }
 }
 
+/// The heading of the things to do.
+pub fn to_do(lang: Lang) -> &'static str {
+    match lang {
+        Lang::En => "to do:",
+        Lang::Zh => "需要处理：",
+    }
+}
+
+/// Points to the things to do that are not shown.
+pub fn more(lang: Lang, more: usize) -> String {
+    match lang {
+        Lang::En => format!("{more} more: zoneward status --all"),
+        Lang::Zh => format!("另有 {more} 项：zoneward status --all"),
+    }
+}
+
 /// Names with their sizes.
 fn sizes(all: &[(String, u64)]) -> String {
     all.iter().map(|(name, len)| format!("{name} {}", crate::units::bytes(*len))).collect::<Vec<_>>().join(", ")

@@ -1,5 +1,6 @@
 //! The REST API of a real daemon, over real connections.
 
+mod activity;
 mod backups;
 mod changes;
 mod events;

@@ -14,8 +14,8 @@ use zoneward_consensus::model::State;
 use zoneward_consensus::policy::{Schedule, Window};
 
 use super::Basis;
+use crate::api::act::backups::Kind;
 use crate::api::changes::change;
-use crate::api::writes::Kind;
 use crate::api::{Api, Problem};
 use crate::window::parse_window;
 

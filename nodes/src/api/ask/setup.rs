@@ -14,7 +14,7 @@ use crate::api::reads::id;
 use crate::api::schedules::{self, ScheduleView};
 use crate::api::views::{NodeView, SourceView, Stored, TargetView};
 use crate::api::{Api, Problem, Reports, troubles};
-use crate::troubles::{Subject, Trouble};
+use crate::troubles::Trouble;
 
 /// The lists of `/sources`, `/targets`, `/nodes`, `/schedules` and `/troubles` at one revision.
 #[derive(Debug, Default)]
@@ -44,15 +44,18 @@ impl Setup {
 pub async fn setup(api: &Data<Api>) -> Result<Setup, Problem> {
     let (reports, state) = (api.reports().await?, api.now());
     let found = troubles::find(api.clone(), state.clone(), reports.clone()).await?;
-    let stands = schedules::stands(&state, &reports);
     let mut nodes: Vec<_> = state.nodes.values().map(|n| NodeView::of(api, n, &reports)).collect();
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(Setup {
         sources: sources(api, &state),
         targets: targets(api, &state, &reports),
         nodes,
-        schedules: state.policy.schedules.iter().map(|(name, s)| schedules::view(name, s, stands.get(name))).collect(),
-        troubles: found.troubles.into_iter().filter_map(|t| Some((id_of(&state, &t.subject)?, t))).collect(),
+        schedules: schedules::all(&state, &reports),
+        troubles: found
+            .troubles
+            .into_iter()
+            .filter_map(|t| Some((troubles::subject_id(&state, &t.subject)?, t)))
+            .collect(),
     })
 }
 
@@ -69,17 +72,6 @@ pub fn targets(api: &Api, state: &State, reports: &Reports) -> Vec<TargetView> {
     let mut all: Vec<_> = state.targets.values().map(|t| TargetView::of(api, state, t, reports)).collect();
     all.sort_by(|a, b| a.name.cmp(&b.name));
     all
-}
-
-fn id_of(state: &State, subject: &Subject) -> Option<String> {
-    match subject {
-        Subject::Zone => None,
-        Subject::Device(name) => state.nodes.values().find(|n| n.name == *name).map(|n| n.id.to_string()),
-        Subject::Target(name) => state.targets.values().find(|t| t.name == *name).map(|t| t.id.to_string()),
-        Subject::Source(_) => {
-            state.sources.values().find(|s| Subject::source(state, s) == *subject).map(|s| s.id.to_string())
-        }
-    }
 }
 
 /// The consent of the answering node to a source.

@@ -2,6 +2,9 @@
 
 use actix_web::web::Data;
 
+use zoneward_consensus::levels::Levels;
+use zoneward_consensus::model::State;
+
 use crate::api::{Api, Problem, levels};
 
 #[derive(Clone, Debug)]
@@ -13,11 +16,17 @@ pub struct Top {
     pub restoring: usize,
 }
 
+impl Top {
+    pub fn of(api: &Data<Api>, state: &State, levels: &Levels) -> Self {
+        Self {
+            name: state.zone.as_ref().map(|z| z.name.clone()).unwrap_or_default(),
+            level: levels.reliability.number,
+            restoring: api.node.restores.open(),
+        }
+    }
+}
+
 pub async fn top(api: &Data<Api>) -> Result<Top, Problem> {
     let (state, reports) = (api.now(), api.reports().await?);
-    Ok(Top {
-        name: state.zone.as_ref().map(|z| z.name.clone()).unwrap_or_default(),
-        level: levels::of_now(api, &state, &reports).reliability.number,
-        restoring: api.node.restores.open(),
-    })
+    Ok(Top::of(api, &state, &levels::of_now(api, &state, &reports)))
 }

@@ -82,6 +82,13 @@ pub fn text(t: &Trouble) -> String {
         Kind::BackupLate { age_ms, schedule, .. } => {
             format!("{name} has had no backup for {}, and schedule {schedule} was due at least twice", age(*age_ms))
         }
+        Kind::SourceLate { late_ms, off, .. } => {
+            let why = off.as_ref().map(|device| format!(": {device} is off")).unwrap_or_default();
+            format!("the backup of {name} is {} late{why}", age(*late_ms))
+        }
+        Kind::BacklogGrows { bytes: len, before } => {
+            format!("more is left without a backup each day: {} now, {} three days ago", bytes(*len), bytes(*before))
+        }
         Kind::Backlog { path, bytes: len, files, age_ms } => format!(
             "{} of new data in {} not backed up, the last backup of it is {} old: zoneward backup {}",
             bytes(*len),

@@ -57,6 +57,13 @@ pub fn text(t: &Trouble) -> String {
         Kind::BackupLate { age_ms, schedule, .. } => {
             format!("{name} 已有 {}没有备份，计划 {schedule} 至少错过了两次", age(*age_ms))
         }
+        Kind::SourceLate { late_ms, off, .. } => {
+            let why = off.as_ref().map(|device| format!("：{device} 没有开机")).unwrap_or_default();
+            format!("{name} 的备份已经晚了 {}{why}", age(*late_ms))
+        }
+        Kind::BacklogGrows { bytes: len, before } => {
+            format!("尚未备份的数据每天都在增加：现在是 {}，三天前是 {}", bytes(*len), bytes(*before))
+        }
         Kind::Backlog { bytes: len, files, age_ms, .. } => {
             format!("{name} 有 {files} 个文件共 {} 新数据尚未备份，上次备份在 {}前", bytes(*len), age(*age_ms))
         }

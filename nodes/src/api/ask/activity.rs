@@ -1,0 +1,289 @@
+//! The work of the zone: now, next and past.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use actix_web::web::{self, Data};
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ToSpan};
+use serde::Serialize;
+use utoipa::ToSchema;
+use zoneward_actors::clock::now_ms;
+use zoneward_consensus::model::{Checkpoint, CheckpointState, State, TaskState};
+
+use crate::api::ask::restores::RestoreView;
+use crate::api::schedules::{self, ScheduleView};
+use crate::api::steps::{self, StepView};
+use crate::api::views::CheckpointView;
+use crate::api::waits::{self, WaitView};
+use crate::api::{Api, Problem};
+use crate::past::{Event, Line, Outcome};
+use crate::units::{show_path, utc_time};
+
+/// Days that are summed up unless more are asked for.
+pub const DAYS: u64 = 30;
+/// Lines of the past in one answer.
+const LINES: usize = 50;
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Activity)]
+pub struct ActivityView {
+    pub running: Vec<RunningView>,
+    /// Restores of this node that have not ended.
+    pub restoring: Vec<RestoreView>,
+    /// Steps outside running backups and restores: further copies, audits, repairs.
+    pub other_steps: Vec<StepView>,
+    pub schedules: Vec<ScheduleView>,
+    /// Oldest first, in the node's time zone.
+    pub days: Vec<DayView>,
+    /// This node's own list, newest first.
+    pub past: Vec<PastView>,
+    /// The `skip` that gives the lines before these; `null` with the oldest.
+    pub older: Option<usize>,
+}
+
+/// A backup that is being made.
+#[derive(Debug, Default, Serialize, ToSchema)]
+#[schema(as = RunningBackup)]
+pub struct RunningView {
+    /// The checkpoint.
+    pub id: String,
+    pub seq: u64,
+    #[schema(format = DateTime)]
+    pub started: String,
+    /// It rewrites stored data to free room, and reads no source.
+    pub prunes: bool,
+    pub sources: Vec<RunningSource>,
+    /// Sums over its steps.
+    pub done_bytes: u64,
+    /// `null` while files are still counted.
+    pub total_bytes: Option<u64>,
+    pub bytes_per_second: u64,
+    pub seconds_left: Option<u64>,
+    pub temporary_bytes: u64,
+    /// Seconds since any of its steps moved a byte.
+    pub still_seconds: u64,
+    pub waits_for: Vec<WaitView>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct RunningSource {
+    pub name: String,
+    /// `waiting`, `reading` or `done`.
+    pub state: &'static str,
+}
+
+/// The backups of one day.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+#[schema(as = Day)]
+pub struct DayView {
+    #[schema(format = Date)]
+    pub date: String,
+    /// The worst of the last results of the day's sources; `null` without a backup.
+    pub outcome: Option<Outcome>,
+    /// A backup could have been made: the zone had made its first, and the day is over.
+    pub due: bool,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Past)]
+pub struct PastView {
+    #[schema(format = DateTime)]
+    pub at: String,
+    pub event: Event,
+    /// The zone or this node still has the backup's or the restore's own record.
+    pub kept: bool,
+}
+
+/// Brings the list of the past up to date. It may write to the disk.
+pub fn catch_up(api: &Data<Api>, state: &State) {
+    api.past.catch_up(state);
+    let line = |r: RestoreView| {
+        let outcome = match r.state {
+            "done" => Outcome::Done,
+            "incomplete" => Outcome::Partial,
+            "stopped" => Outcome::Stopped,
+            _ => Outcome::Failed,
+        };
+        let at_ms = r.ended?.parse::<Timestamp>().ok()?.as_millisecond().try_into().ok()?;
+        Some(Line { at_ms, event: Event::Restore { id: r.id, outcome, files: r.files, bytes: r.done_bytes } })
+    };
+    api.past.note_all(super::restores::all(api).into_iter().filter_map(line).collect());
+}
+
+async fn read_past<T: Send + 'static>(
+    api: &Data<Api>,
+    state: &Arc<State>,
+    look: impl FnOnce(&[Line]) -> T + Send + 'static,
+) -> Result<T, Problem> {
+    let (api, state) = (api.clone(), state.clone());
+    let read = web::block(move || {
+        catch_up(&api, &state);
+        api.past.read(look)
+    });
+    read.await.map_err(|_| Problem::internal("the node stops"))
+}
+
+pub fn restoring(api: &Data<Api>) -> Vec<RestoreView> {
+    super::restores::all(api).into_iter().filter(|r| r.ended.is_none()).collect()
+}
+
+pub async fn days(api: &Data<Api>, state: &Arc<State>, count: u64) -> Result<Vec<DayView>, Problem> {
+    read_past(api, state, move |lines| sum_up(lines, count, now_ms(), &TimeZone::system())).await
+}
+
+fn sum_up(lines: &[Line], count: u64, now_ms: u64, zone: &TimeZone) -> Vec<DayView> {
+    let date = |ms: u64| Timestamp::from_millisecond(ms as i64).map_or(Date::MAX, |t| zone.to_datetime(t).date());
+    let (today, is_backup) = (date(now_ms), |line: &&Line| matches!(line.event, Event::Backup { .. }));
+    let from = today.saturating_sub((count as i64 - 1).days());
+    let first = lines.iter().find(is_backup).map(|line| date(line.at_ms));
+    // A later backup of the same sources mends an earlier one of that day. One that was stopped changes nothing.
+    let mut last: BTreeMap<(Date, &[String]), Outcome> = BTreeMap::new();
+    for line in &lines[lines.partition_point(|line| date(line.at_ms) < from)..] {
+        if let Event::Backup { outcome, sources, .. } = &line.event
+            && *outcome != Outcome::Stopped
+        {
+            last.insert((date(line.at_ms), sources), *outcome);
+        }
+    }
+    let day = |day: Date| DayView {
+        date: day.to_string(),
+        outcome: last.iter().filter(|((on, _), _)| *on == day).map(|(_, outcome)| *outcome).max(),
+        due: first.is_some_and(|first| first <= day) && day < today,
+    };
+    from.series(1.day()).take(count as usize).map(day).collect()
+}
+
+pub async fn running(api: &Data<Api>, state: &State, steps: &[StepView]) -> Result<Vec<RunningView>, Problem> {
+    let mut all = Vec::new();
+    for c in state.running_all() {
+        all.push(RunningView { waits_for: waits::of(api, state, c).await?, ..progress(api, state, c, steps) });
+    }
+    Ok(all)
+}
+
+fn progress(api: &Api, state: &State, c: &Checkpoint, steps: &[StepView]) -> RunningView {
+    let id = c.id.to_string();
+    let own: Vec<_> = steps.iter().filter(|s| s.kind == "pack" && s.checkpoint.as_ref() == Some(&id)).collect();
+    let is_read = |source: String| own.iter().flat_map(|s| &s.work).any(|w| w["source"] == *source);
+    let sources = c.tasks.iter().filter(|t| t.state != TaskState::Carried).map(|t| RunningSource {
+        name: state.source_ever(t.source).map(|s| show_path(&state.name_on(api.node.id(), s))).unwrap_or_default(),
+        state: match t.state {
+            TaskState::Running if is_read(t.source.to_string()) => "reading",
+            TaskState::Running => "waiting",
+            TaskState::Done | TaskState::Carried => "done",
+        },
+    });
+    let is_counted = !own.is_empty() && own.iter().all(|s| s.total_bytes > 0);
+    RunningView {
+        seq: c.seq,
+        started: utc_time(c.started_ms),
+        prunes: c.rewrite.is_some(),
+        sources: sources.collect(),
+        done_bytes: own.iter().map(|s| s.done_bytes).sum(),
+        total_bytes: is_counted.then(|| own.iter().map(|s| s.total_bytes).sum()),
+        bytes_per_second: own.iter().map(|s| s.bytes_per_second).sum(),
+        seconds_left: own
+            .iter()
+            .map(|s| s.seconds_left)
+            .collect::<Option<Vec<_>>>()
+            .and_then(|all| all.into_iter().max()),
+        temporary_bytes: steps.iter().filter(|s| s.checkpoint.as_ref() == Some(&id)).map(|s| s.temporary_bytes).sum(),
+        still_seconds: own.iter().map(|s| s.still_seconds).min().unwrap_or(0),
+        waits_for: Vec::new(),
+        id,
+    }
+}
+
+/// `skip`: lines of the past to leave out, counted from the newest.
+pub async fn activity(api: &Data<Api>, count: u64, skip: usize) -> Result<ActivityView, Problem> {
+    let (reports, state) = (api.reports().await?, api.now());
+    let mut other_steps = steps::of(api, &state, &reports);
+    let running = running(api, &state, &other_steps).await?;
+    other_steps.retain(|s| s.kind != "pack" && s.id != 0);
+    let (lines, all) = read_past(api, &state, move |lines| {
+        (lines.iter().rev().skip(skip).take(LINES).cloned().collect::<Vec<_>>(), lines.len())
+    })
+    .await?;
+    let restores = super::restores::all(api);
+    let view = |line: Line| PastView {
+        at: utc_time(line.at_ms),
+        kept: match &line.event {
+            Event::Backup { id, .. } => id.parse().is_ok_and(|id| state.checkpoints.contains_key(&id)),
+            Event::Restore { id, .. } => restores.iter().any(|r| r.id == *id),
+            Event::Level { .. } | Event::SignIn { .. } | Event::Lock { .. } => false,
+        },
+        event: line.event,
+    };
+    Ok(ActivityView {
+        running,
+        restoring: restoring(api),
+        other_steps,
+        schedules: schedules::all(&state, &reports),
+        days: days(api, &state, count).await?,
+        past: lines.into_iter().map(view).collect(),
+        older: skip.checked_add(LINES).filter(|next| *next < all),
+    })
+}
+
+/// One backup, with its figures while it runs.
+#[derive(Debug)]
+pub struct Backup {
+    pub checkpoint: CheckpointView,
+    pub running: Option<RunningView>,
+    /// `None` while it runs, and if it looked at no source.
+    pub outcome: Option<Outcome>,
+    /// The names of the sources that it refused or put off, by id.
+    pub names: BTreeMap<String, String>,
+}
+
+pub async fn backup(api: &Data<Api>, id: &str) -> Result<Backup, Problem> {
+    let (reports, state) = (api.reports().await?, api.now());
+    let c = state.find_checkpoint(id).ok().or_else(|| state.checkpoints.get(&id.parse().ok()?));
+    let c = c.ok_or_else(|| Problem::not_found("the zone no longer keeps this backup"))?;
+    let checkpoint = CheckpointView::of(api, &state, c, true).await?;
+    let figures = || progress(api, &state, c, &steps::of(api, &state, &reports));
+    let named = c.refused.iter().filter_map(|r| state.source_ever(r.source));
+    Ok(Backup {
+        running: (c.state == CheckpointState::Running)
+            .then(|| RunningView { waits_for: checkpoint.waits_for.clone(), ..figures() }),
+        outcome: match Event::of_checkpoint(&state, c) {
+            Some(Event::Backup { outcome, .. }) => Some(outcome),
+            _ => None,
+        },
+        names: named.map(|s| (s.id.to_string(), show_path(&state.name_on(api.node.id(), s)))).collect(),
+        checkpoint,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Outcome::{Done, Failed, Partial, Stopped};
+
+    #[test]
+    fn a_day_shows_the_last_result_of_each_source_in_the_local_calendar() {
+        let line = |(hour, source, outcome): (u64, &str, Outcome)| Line {
+            at_ms: hour * 3_600_000,
+            event: Event::Backup {
+                id: String::new(),
+                seq: 0,
+                outcome,
+                sources: vec![source.into()],
+                others: 0,
+                files: 0,
+                bytes: 0,
+                unread: 0,
+                refused: 0,
+            },
+        };
+        // Eight hours east, the day changes at hours 16, 40, 64 …
+        let lines =
+            [(17, "a", Failed), (20, "a", Done), (41, "a", Partial), (42, "b", Done), (65, "a", Stopped)].map(line);
+        let days = sum_up(&lines, 5, 90 * 3_600_000, &TimeZone::fixed(jiff::tz::offset(8)));
+        assert_eq!(days[0].date, "1970-01-01");
+        let days: Vec<_> = days.iter().map(|day| (day.outcome, day.due)).collect();
+        assert_eq!(days, [(None, false), (Some(Done), true), (Some(Partial), true), (None, true), (None, false)]);
+    }
+}

@@ -1,0 +1,95 @@
+//! The thread that keeps the list of the past, and keeps the nodes' reports fresh while somebody uses the console.
+
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::{Mutex, PoisonError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use actix_web::web::Data;
+use zoneward_actors::clock::now_ms;
+use zoneward_actors::home::is_being_wiped;
+use zoneward_actors::log::dropped;
+
+use super::ask::overview::BacklogView;
+use super::{Api, Reports, ask, levels};
+use crate::past::Event;
+use crate::shutdown;
+use crate::troubles::Notes;
+
+const TICK: Duration = Duration::from_secs(1);
+/// How often the past is brought up to date, and the level is looked at. A level counts once it was seen twice.
+const LOOK: Duration = Duration::from_secs(30);
+/// How long after a page the reports are kept fresh. An open page looks again within this time.
+const VISITED: Duration = Duration::from_secs(90);
+
+/// Moments that the watch and the handlers tell each other.
+#[derive(Default)]
+pub struct Marks {
+    visited: Mutex<Option<Instant>>,
+    mending: Mutex<Option<Instant>>,
+}
+
+impl Marks {
+    pub fn visit(&self) {
+        *self.visited.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    pub fn is_visited(&self) -> bool {
+        self.visited.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at.elapsed() < VISITED)
+    }
+
+    /// For how long availability has been at 4 or worse, given its level now.
+    pub fn mending(&self, availability: u8) -> Duration {
+        let mut since = self.mending.lock().unwrap_or_else(PoisonError::into_inner);
+        *since = (availability >= 4).then(|| since.unwrap_or_else(Instant::now));
+        since.map(|at| at.elapsed()).unwrap_or_default()
+    }
+}
+
+/// Dropping it stops it.
+pub struct Watch(Option<(Sender<()>, JoinHandle<()>)>);
+
+impl Watch {
+    pub fn start(api: Data<Api>) -> std::io::Result<Self> {
+        let (stop, stopped) = channel();
+        let thread = std::thread::Builder::new().name("past".into()).spawn(move || {
+            let (mut looked, mut level) = (Instant::now(), None);
+            while stopped.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
+                if api.marks.is_visited() {
+                    api.reports_within(Duration::ZERO);
+                }
+                if looked.elapsed() >= LOOK && api.node.parts.is_some() && !is_being_wiped(&api.home) {
+                    level = Some(look(&api, &api.reports_within(TICK), level));
+                    looked = Instant::now();
+                }
+            }
+        })?;
+        Ok(Self(Some((stop, thread))))
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.0.take() {
+            drop(stop);
+            shutdown::join(thread);
+        }
+    }
+}
+
+/// Notes all that is new, and returns the level of reliability.
+fn look(api: &Data<Api>, reports: &Reports, level_before: Option<u8>) -> u8 {
+    let state = api.node.cluster.view();
+    ask::activity::catch_up(api, &state);
+    let levels = levels::of_now(api, &state, reports);
+    api.marks.mending(levels.availability.number);
+    let to = levels.reliability.number;
+    let noted = |event: &Event| if let Event::Level { to, .. } = event { Some(*to) } else { None };
+    let from = api.past.read(|lines| lines.iter().rev().find_map(|line| noted(&line.event)));
+    if level_before == Some(to) && from != Some(to) {
+        api.past.note(Event::Level { from, to });
+    }
+    let waiting = BacklogView::of(&state, reports).bytes;
+    dropped("note the backlog", Notes::change(&api.home, |notes| notes.note_backlog(waiting, now_ms())));
+    to
+}

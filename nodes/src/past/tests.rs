@@ -1,0 +1,58 @@
+use std::fs;
+
+use zoneward_consensus::model::RefusedSource;
+use zoneward_sectors::ids::SourceId;
+
+use super::*;
+use crate::troubles::tests::{House, add_checkpoint};
+
+fn outcomes(past: &Past) -> Vec<Outcome> {
+    let outcome = |line: &Line| if let Event::Backup { outcome, .. } = line.event { Some(outcome) } else { None };
+    past.read(|lines| lines.iter().filter_map(outcome).collect())
+}
+
+#[test]
+fn each_backup_is_noted_once_and_outlives_its_checkpoint() {
+    let (home, mut state, now) = (tempfile::tempdir().unwrap(), House::new().state, now_ms());
+    let refused = |code| vec![RefusedSource { source: SourceId([2; 16]), code, why: String::new() }];
+    add_checkpoint(&mut state, now - 6);
+    add_checkpoint(&mut state, now - 5).tasks[0].stats.unread = 3;
+    add_checkpoint(&mut state, now - 4).state = CheckpointState::Abandoned;
+    for (at, code) in [(now - 3, RefusedSource::EMPTY), (now - 2, RefusedSource::AWAY)] {
+        let c = add_checkpoint(&mut state, at);
+        (c.tasks[0].state, c.refused) = (TaskState::Carried, refused(code));
+    }
+    add_checkpoint(&mut state, now - 1).state = CheckpointState::Running;
+    let expected = [Outcome::Done, Outcome::Partial, Outcome::Stopped, Outcome::Failed];
+    for _restart in 0..2 {
+        let past = Past::new(home.path());
+        past.catch_up(&state);
+        assert_eq!(outcomes(&past), expected);
+    }
+    let past = Past::new(home.path());
+    past.catch_up(&State::default());
+    assert_eq!(outcomes(&past), expected);
+}
+
+#[test]
+fn a_line_that_was_cut_costs_only_itself() {
+    let (home, event) = (tempfile::tempdir().unwrap(), |to| Event::Level { from: None, to });
+    Past::new(home.path()).note(event(1));
+    let file = home.path().join(FILE);
+    fs::write(&file, [fs::read(&file).unwrap(), b"{\"at_ms\":1".into()].concat()).unwrap();
+    Past::new(home.path()).note(event(2));
+    let events = Past::new(home.path()).read(|lines| lines.iter().map(|l| l.event.clone()).collect::<Vec<_>>());
+    assert_eq!(events, [event(1), event(2)]);
+}
+
+#[test]
+fn the_file_stays_within_its_size_and_keeps_the_newest() {
+    let (home, now) = (tempfile::tempdir().unwrap(), now_ms());
+    let past = Past { len_max: 2000, ..Past::new(home.path()) };
+    for n in 0..200 {
+        past.note_all(vec![Line { at_ms: now + n, event: Event::SignIn { browser: n.to_string() } }]);
+        assert!(fs::metadata(home.path().join(FILE)).unwrap().len() <= 2000);
+    }
+    let kept = Past::new(home.path()).read(|lines| lines.iter().map(|line| line.at_ms - now).collect::<Vec<_>>());
+    assert!(kept.len() > 20 && kept.iter().rev().copied().eq((0..200).rev().take(kept.len())), "{kept:?}");
+}

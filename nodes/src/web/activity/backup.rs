@@ -1,0 +1,124 @@
+//! One backup: did it take everything?
+
+use maud::{Markup, html};
+
+use super::stop_button;
+use crate::api::ask::activity::{Backup, RunningView};
+use crate::api::views::{RefusedView, TaskView};
+use crate::past::Outcome;
+use crate::units::{bytes, count};
+use crate::web::parts::{Tone, back, callout, english, heading, name, state};
+use crate::web::time::Moment;
+use crate::web::visit::encoded;
+use crate::web::{Entry, Page, Visit, work};
+
+/// Lines about single paths, over all sources.
+const WARNINGS_MAX: usize = 100;
+
+pub fn page(v: &Visit, b: &Backup) -> Page {
+    let c = &b.checkpoint;
+    let first = match b.outcome {
+        _ if b.running.is_some() => say!(v, "This backup is running", "此备份正在进行"),
+        Some(Outcome::Done) => say!(v, "This backup took everything", "此备份完整"),
+        Some(Outcome::Partial) => say!(v, "This backup left something out", "此备份有遗漏"),
+        Some(Outcome::Stopped) => say!(v, "This backup was stopped", "此备份已停止"),
+        Some(Outcome::Failed) => say!(v, "This backup failed", "此备份失败了"),
+        None => say!(v, "This backup read no files", "此备份没有读取文件"),
+    };
+    let (seq, at) = (c.seq, v.when(&c.started));
+    let second = match &c.finished {
+        Some(end) if c.complete => {
+            let took = v.span(end.ms().saturating_sub(c.started.ms()).div_ceil(1000));
+            say!(v, "Number {seq}. It began {at} and took {took}.", "第 {seq} 号，始于{at}，用时 {took}。")
+        }
+        _ if b.running.is_some() => {
+            say!(v, "Number {seq}. It began {at}. You may close this page.", "第 {seq} 号，始于{at}。您可以关闭此页。")
+        }
+        _ => say!(
+            v,
+            "Number {seq}. It began {at}. Earlier backups are untouched.",
+            "第 {seq} 号，始于{at}。以前的备份不受影响。"
+        ),
+    };
+    let read: Vec<_> = c.sources.iter().filter(|t| t.state == "done" && c.complete).collect();
+    let body = html! {
+        (back(v, "activity", say!(v, "Activity", "动态")))
+        (heading(first, second))
+        section #now data-live { @if let Some(running) = &b.running { (progress(v, running)) } }
+        section #left-out data-live { (left_out(v, b)) }
+        section #stored data-live { @if !read.is_empty() { (stored(v, &c.id, &read)) } }
+    };
+    Page::new(Entry::Activity, say!(v, "Backup {seq}", "备份 {seq}"), body).busy(b.running.is_some())
+}
+
+fn progress(v: &Visit, r: &RunningView) -> Markup {
+    html! {
+        (work::backup(v, r, stop_button(v, &r.id)))
+        table { tbody {
+            @for source in &r.sources {
+                tr {
+                    th scope="row" { (name(&source.name)) }
+                    td { @match source.state {
+                        "done" => (state(Tone::Good, say!(v, "Stored", "已存储"))),
+                        "reading" => (state(Tone::Plain, say!(v, "Being read", "正在读取"))),
+                        _ => (state(Tone::Plain, say!(v, "Waiting", "等待中"))),
+                    } }
+                }
+            }
+        } }
+        p.hush { (say!(v, "Temporary room in use: {len}", "占用的临时空间：{len}", len = bytes(r.temporary_bytes))) }
+    }
+}
+
+fn left_out(v: &Visit, b: &Backup) -> Markup {
+    let c = &b.checkpoint;
+    let source = |r: &RefusedView, tone, effect: String| {
+        let named = name(b.names.get(&r.source).unwrap_or(&r.source));
+        let link = html! { a href=(v.to(format!("sources/{}", r.source))) { (named) } };
+        callout(tone, html! { p { strong { (link) } " " (effect) } p { (english(v, &r.why)) } })
+    };
+    let read = c.sources.iter().filter(|t| t.state == "done");
+    let warnings: Vec<_> = read.clone().flat_map(|t| t.warnings.iter().flatten()).collect();
+    let unread: u64 = read.map(|t| t.unread).sum();
+    html! {
+        @for r in &c.refused { (source(r, Tone::Warn, say!(v, "was left out. Its last good backup is kept.", "未能备份，上一次完好的备份仍然保留。"))) }
+        @for r in &c.waiting { (source(r, Tone::Plain, say!(v, "follows in a backup of its own.", "将另行备份。"))) }
+        @if unread > 0 || !warnings.is_empty() {
+            (callout(if unread > 0 { Tone::Warn } else { Tone::Plain }, html! {
+                @if unread > 0 {
+                    p { strong { (say!(v, "{n} could not be read.", "{n}无法读取。", n = v.many(unread, "path", "paths", "个路径"))) } }
+                }
+                @for warning in warnings.iter().take(WARNINGS_MAX) { p translate="no" { (english(v, warning)) } }
+                @if warnings.len() > WARNINGS_MAX { p.hush { (say!(v, "and {n} more", "另有 {n} 项", n = warnings.len() - WARNINGS_MAX)) } }
+            }))
+        }
+    }
+}
+
+fn stored(v: &Visit, checkpoint: &str, tasks: &[&TaskView]) -> Markup {
+    html! {
+        h2 { (say!(v, "What it holds", "其中的内容")) }
+        table {
+            thead { tr {
+                th scope="col" { (say!(v, "Source", "备份源")) }
+                th.wide scope="col" { (say!(v, "New", "新增")) }
+                th.wide scope="col" { (say!(v, "Changed", "改动")) }
+                th.wide scope="col" { (say!(v, "Deleted", "删除")) }
+                th scope="col" { (say!(v, "Added", "新增数据")) }
+            } }
+            tbody {
+                @for t in tasks {
+                    @let path = t.name.as_ref().unwrap_or(&t.source);
+                    tr {
+                        th scope="row" {
+                            a href=(v.to(format!("files?at={}&on={checkpoint}", encoded(path)))) { (name(path)) }
+                            span.hush { (v.many(t.files, "file", "files", "个文件")) " · " (bytes(t.bytes)) }
+                        }
+                        @for n in [t.new_files, t.changed_files, t.removed] { td.wide.number { (count(n)) } }
+                        td.number { (bytes(t.new_bytes)) }
+                    }
+                }
+            }
+        }
+    }
+}

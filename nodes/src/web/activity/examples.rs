@@ -1,0 +1,142 @@
+//! Made-up work for Activity.
+
+use super::{backup, page};
+use crate::api::ask::activity::{ActivityView, Backup, PastView, RunningView};
+use crate::api::ask::restores::RestoreView;
+use crate::api::schedules::ScheduleView;
+use crate::api::steps::StepView;
+use crate::api::views::{CheckpointView, RefusedView, TaskView};
+use crate::api::waits::WaitView;
+use crate::past::{Event, Outcome};
+use crate::web::Example;
+use crate::web::home::examples::{days, running};
+use crate::web::tests::hours_ago;
+
+fn schedule(state: &str, hours: f64, why: Option<&str>) -> Vec<ScheduleView> {
+    vec![ScheduleView {
+        state: state.into(),
+        at: Some(hours_ago(hours)),
+        why: why.map(Into::into),
+        ..ScheduleView::default()
+    }]
+}
+
+fn past() -> Vec<PastView> {
+    let backup = |outcome, files, unread, refused| Event::Backup {
+        id: "1".into(),
+        seq: 1,
+        outcome,
+        sources: vec!["nas:/srv/photos".into(), "nas:/srv/music".into()],
+        others: 0,
+        files,
+        bytes: files * 3_400_000,
+        unread,
+        refused,
+    };
+    let events = [
+        (0.1, Event::SignIn { browser: "Firefox, Linux".into() }),
+        (7.5, backup(Outcome::Done, 212, 0, 0)),
+        (20.0, Event::Restore { id: "1".into(), outcome: Outcome::Done, files: 3, bytes: 9 << 20 }),
+        (31.5, backup(Outcome::Done, 0, 0, 0)),
+        (54.0, Event::Level { from: Some(2), to: 1 }),
+        (55.5, backup(Outcome::Partial, 40, 3, 0)),
+        (70.0, backup(Outcome::Stopped, 0, 0, 0)),
+        (79.5, backup(Outcome::Failed, 0, 0, 2)),
+    ];
+    events.map(|(hours, event)| PastView { at: hours_ago(hours), event, kept: hours < 60.0 }).into()
+}
+
+fn quiet() -> ActivityView {
+    ActivityView {
+        running: Vec::new(),
+        restoring: Vec::new(),
+        other_steps: Vec::new(),
+        schedules: schedule("next", -16.5, None),
+        days: days(0),
+        past: past(),
+        older: Some(50),
+    }
+}
+
+fn busy() -> ActivityView {
+    let (done_bytes, total_bytes, bytes_per_second, seconds_left) = (1 << 30, 4 << 30, 11 << 20, Some(280));
+    let (kind, target_name) = ("upload".into(), Some("bucket".into()));
+    let step = StepView {
+        id: 7,
+        kind,
+        target_name,
+        done_bytes,
+        total_bytes,
+        bytes_per_second,
+        seconds_left,
+        ..StepView::default()
+    };
+    let (id, to, state) = ("2".into(), "/srv/restored".into(), "running");
+    let restore = RestoreView {
+        id,
+        to,
+        state,
+        done_bytes,
+        total_bytes,
+        bytes_per_second,
+        seconds_left,
+        ..RestoreView::default()
+    };
+    ActivityView { running: vec![running()], restoring: vec![restore], other_steps: vec![step], ..quiet() }
+}
+
+fn stalled() -> ActivityView {
+    let waits_for =
+        vec![WaitView { reason: "target", id: Some("1".into()), why: "target usb cannot be reached".into() }];
+    let running = vec![RunningView { still_seconds: 250, waits_for, ..running() }];
+    ActivityView { running, schedules: schedule("waits", 0.5, Some("nodes")), ..quiet() }
+}
+
+fn one(outcome: Option<Outcome>) -> Backup {
+    let is_partial = outcome == Some(Outcome::Partial);
+    let task = TaskView {
+        name: Some("/srv/photos".into()),
+        state: "done".into(),
+        files: 58_123,
+        bytes: 412 << 30,
+        new_files: 200,
+        changed_files: 12,
+        removed: 4,
+        new_bytes: 690 << 20,
+        unread: is_partial.into(),
+        warnings: is_partial.then(|| vec!["/srv/photos/2026/IMG_0412.jpg: Permission denied".into()]),
+        ..TaskView::default()
+    };
+    let refused = RefusedView { source: "2".into(), result_code: 1401, why: "it held files and is empty now".into() };
+    let checkpoint = CheckpointView {
+        id: "1".into(),
+        seq: 214,
+        complete: outcome.is_some(),
+        started: hours_ago(0.2),
+        finished: outcome.map(|_| hours_ago(0.1)),
+        sources: vec![task],
+        refused: is_partial.then_some(refused).into_iter().collect(),
+        ..CheckpointView::default()
+    };
+    Backup {
+        checkpoint,
+        running: outcome.is_none().then(running),
+        outcome,
+        names: [("2".into(), "/srv/music".into())].into(),
+    }
+}
+
+pub fn all() -> Vec<Example> {
+    vec![
+        Example {
+            name: "activity-empty",
+            draw: |v| page(v, &ActivityView { past: Vec::new(), older: None, ..quiet() }),
+        },
+        Example { name: "activity-good", draw: |v| page(v, &quiet()) },
+        Example { name: "activity-busy", draw: |v| page(v, &busy()) },
+        Example { name: "activity-bad", draw: |v| page(v, &stalled()) },
+        Example { name: "backup-good", draw: |v| backup::page(v, &one(Some(Outcome::Done))) },
+        Example { name: "backup-busy", draw: |v| backup::page(v, &one(None)) },
+        Example { name: "backup-bad", draw: |v| backup::page(v, &one(Some(Outcome::Partial))) },
+    ]
+}

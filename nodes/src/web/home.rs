@@ -1,0 +1,180 @@
+//! Home: is all safe?
+
+use actix_web::web::Data;
+use actix_web::{get, post};
+use maud::{Markup, html};
+
+use super::form::Fields;
+use super::parts::{Icon, Tone, callout, figure, hero, name, post, state};
+use super::visit::encoded;
+use super::{Answer, Entry, Page, Visit, days, frame, to_do, work};
+use crate::api::ask::overview::OverviewView;
+use crate::api::views::SourceView;
+use crate::api::{Api, act, ask};
+use crate::troubles::{Headline, Kind};
+use crate::units::bytes;
+use crate::words::{self, Ladder};
+
+/// Sources that Home lists. Setup has all.
+const SOURCES_MAX: usize = 12;
+/// A paid time that ends within so many days matters more than room.
+const PAID_DAYS: i64 = 120;
+
+#[get("/")]
+pub async fn home(api: Data<Api>, v: Visit) -> Answer {
+    let (overview, top) = ask::overview::overview(&api).await?;
+    Ok(frame::show(&api, &v, &top, page(&v, &overview)))
+}
+
+#[post("/later")]
+pub async fn later(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
+    act::later::put_off(&api, fields.text("key")).await?;
+    Ok(v.redirect(""))
+}
+
+fn page(v: &Visit, o: &OverviewView) -> Page {
+    let level = o.reliability.number;
+    let title = words::headline(v.lang, if o.empty { Headline::Empty } else { Headline::Level(level) });
+    // On a bad day the cure stands in the first line, and not again below.
+    let is_reason = |kind: &Kind| matches!(kind, Kind::Level(cause) if *cause == o.reliability.cause);
+    let cured = o.to_do.first().filter(|t| is_reason(&t.trouble.kind) && !o.may_put_off);
+    let action = match cured.and_then(|t| to_do::button(v, t, false)) {
+        Some(cure) => cure,
+        None if cured.is_some() => {
+            html! { a.button href=(v.to("safety")) { (say!(v, "See what to do", "查看处理方法")) } }
+        }
+        None if o.can_back_up && o.running.is_empty() && !o.empty => {
+            post(v, "backups", say!(v, "Back up now", "立即备份"), true, &[])
+        }
+        None => html! {},
+    };
+    let second = html! {
+        (reason(v, o)) " "
+        a.nowrap href=(v.to("safety")) { (say!(v, "Level {level} of 7", "第 {level} 级，共 7 级")) }
+    };
+    let (tone, shape) =
+        if o.empty { (Tone::Plain, Icon::Shield) } else { (Tone::of_level(level), Icon::of_level(level)) };
+    let body = html! {
+        (hero(tone, shape, title, second, action))
+        div #to-do .stack data-live { (things_to_do(v, o, usize::from(cured.is_some()))) }
+        div #running .stack data-live {
+            @for backup in &o.running { (work::backup(v, backup, work::details(v, &format!("activity/{}", backup.id)))) }
+            @for restore in &o.restoring { (work::restore(v, restore)) }
+        }
+        div #find data-live {
+            @if !o.empty {
+                form.find role="search" action=(v.to("files")) {
+                    input name="q" type="search" required aria-label=(say!(v, "Find a file in all backups", "在所有备份中查找文件"))
+                        placeholder=(say!(v, "Find a file, deleted ones too", "查找文件，已删除的也能找到"));
+                    button { (say!(v, "Find", "查找")) }
+                }
+            }
+        }
+        div #figures data-live { @if !o.empty { (figures(v, o)) } }
+        section #days .days data-live { @if !o.empty { (days::strip(v, &o.days, true)) } }
+        section #sources data-live { @if !o.sources.is_empty() { (sources(v, &o.sources)) } }
+    };
+    Page::new(Entry::Home, title, body).busy(!o.running.is_empty() || !o.restoring.is_empty())
+}
+
+fn reason(v: &Visit, o: &OverviewView) -> Markup {
+    match o.empty {
+        true if !o.running.is_empty() => html! { (say!(v, "The first backup is running.", "第一次备份正在进行。")) },
+        true => {
+            html! { (say!(v, "A backup needs a folder to read and a place to go.", "备份需要一个要读取的文件夹，和一个存放的地方。")) }
+        }
+        false => to_do::sentence(v, &words::cause(v.lang, &o.reliability.cause), ""),
+    }
+}
+
+fn things_to_do(v: &Visit, o: &OverviewView, skipped: usize) -> Markup {
+    html! {
+        @if let Some(level) = &o.availability {
+            @let rung = words::rung(v.lang, Ladder::Availability, level.number);
+            (callout(Tone::of_level(level.number), html! { p { strong { (to_do::sentence(v, rung.consequence, "")) } } }))
+        }
+        @for trouble in o.to_do.iter().skip(skipped) { (to_do::short(v, trouble, o.may_put_off)) }
+        @if o.more_to_do > 0 {
+            @let more = v.many(o.more_to_do as u64, "more thing", "more things", "件事");
+            p.hush { a href=(v.to("safety")) { (say!(v, "{more} to look at", "另有 {more}需要查看")) } }
+        }
+    }
+}
+
+fn figures(v: &Visit, o: &OverviewView) -> Markup {
+    let unknown = || html! { (say!(v, "Unknown", "未知")) };
+    let b = &o.backlog;
+    let since = b.since.as_ref().map(|at| v.when(at)).unwrap_or_default();
+    let (waiting, note) = match (b.files, b.unmeasured) {
+        (0, 0) => {
+            (say!(v, "Nothing overdue", "没有积压"), say!(v, "only changes since {since}", "只有{since} 之后的改动"))
+        }
+        (0, _) => (say!(v, "Not measured", "尚未统计"), say!(v, "changes since {since}", "{since} 之后的改动")),
+        (n, _) => {
+            let files = v.many(n, "file", "files", "个文件");
+            (bytes(b.bytes), say!(v, "{files} since {since}", "{files}，始于{since}"))
+        }
+    };
+    let last = o.last_backup.as_ref();
+    html! {
+        dl.figures {
+            (figure(say!(v, "Last backup", "上次备份"), last.map_or_else(unknown, |at| v.moment(at)), last.map(|at| v.ago(at)).unwrap_or_default()))
+            (figure(say!(v, "Not backed up yet", "尚未备份"), waiting, note))
+            @match (o.paid.as_ref().filter(|paid| paid.days <= PAID_DAYS || o.room.is_none()), &o.room) {
+                (Some(paid), _) => {
+                    @let left = if paid.days < 0 { say!(v, "Expired", "已到期") } else { v.many(paid.days.unsigned_abs(), "day", "days", "天") };
+                    @let note = html! { (name(&paid.target)) (say!(v, ", until {day}", "，到 {day}", day = v.day(&paid.until))) };
+                    (figure(say!(v, "Paid for", "已付费"), left, note))
+                }
+                (None, Some(room)) => {
+                    @let note = html! { (say!(v, "free on ", "最满的备份目标：")) (name(&room.target)) (say!(v, ", the fullest target", "")) };
+                    (figure(say!(v, "Room for backups", "备份空间"), bytes(room.free_bytes), note))
+                }
+                (None, None) => (figure(say!(v, "Room for backups", "备份空间"), unknown(), say!(v, "no target tells its room", "备份目标都没有告知容量"))),
+            }
+        }
+    }
+}
+
+fn sources(v: &Visit, all: &[SourceView]) -> Markup {
+    html! {
+        h2 { (say!(v, "What is backed up", "备份的内容")) a href=(v.to("setup")) { (say!(v, "Change", "更改")) } }
+        table {
+            thead { tr {
+                th scope="col" { (say!(v, "Source", "备份源")) }
+                th.wide scope="col" { (say!(v, "Last backup", "上次备份")) }
+                th.wide scope="col" { (say!(v, "Copies", "副本")) }
+                th scope="col" { (say!(v, "Size", "大小")) }
+            } }
+            tbody { @for source in all.iter().take(SOURCES_MAX) { (row(v, source)) } }
+        }
+        @if all.len() > SOURCES_MAX {
+            p.hush { a href=(v.to("setup")) { (say!(v, "All {n} sources", "全部 {n} 个备份源", n = all.len())) } }
+        }
+    }
+}
+
+fn row(v: &Visit, s: &SourceView) -> Markup {
+    let last = html! {
+        @match &s.last_success {
+            Some(at) if s.refused.is_some() => (state(Tone::Warn, v.moment(at))),
+            Some(at) => (v.moment(at)),
+            None => (say!(v, "Not yet", "还没有")),
+        }
+    };
+    html! {
+        tr {
+            th scope="row" {
+                a href=(v.to(format!("files?at={}", encoded(&s.name)))) { (name(work::short_name(&s.name))) }
+                span.hush { (name(&s.name)) }
+                span.hush.narrow { (last) }
+            }
+            td.wide.number { (last) }
+            td.wide.number { (say!(v, "{n} of {of}", "{n} / {of}", n = s.copies_present.unwrap_or(0), of = s.copies_wanted)) }
+            td.number { @if let Some(len) = s.bytes { (bytes(len)) } @else { "–" } }
+        }
+    }
+}
+
+#[cfg(test)]
+pub mod examples;

@@ -1,0 +1,94 @@
+//! Work under way as cards, for Home and Activity.
+
+use maud::{Markup, html};
+use zoneward_actors::node::running_steps::STALLED_S;
+
+use super::Visit;
+use super::parts::{Progress, Tone, callout, english, name, running};
+use crate::api::ask::activity::RunningView;
+use crate::api::ask::restores::RestoreView;
+use crate::api::steps::StepView;
+use crate::api::waits::WaitView;
+
+/// The last name of a path.
+pub fn short_name(path: &str) -> &str {
+    path.rsplit('/').find(|part| !part.is_empty()).unwrap_or(path)
+}
+
+/// `photos, music and 2 more`
+pub fn names<'a>(v: &Visit, paths: impl Iterator<Item = &'a String>, others: u64) -> Markup {
+    let all: Vec<_> = paths.map(|path| short_name(path)).collect();
+    let (shown, rest) = all.split_at(all.len().min(3));
+    let more = others + rest.len() as u64;
+    html! { (name(shown.join(&say!(v, ", ", "、")))) @if more > 0 { (say!(v, " and {more} more", " 及另外 {more} 个")) } }
+}
+
+pub fn details(v: &Visit, page: &str) -> Markup {
+    html! { a.hush href=(v.to(page)) { (say!(v, "Details", "详情")) } }
+}
+
+/// A backup's card, and the reasons why it waits.
+pub fn backup(v: &Visit, b: &RunningView, action: Markup) -> Markup {
+    let sources = names(v, b.sources.iter().map(|s| &s.name), 0);
+    let label = html! {
+        @if b.prunes { (say!(v, "Freeing room on the targets", "正在释放备份目标上的空间")) }
+        @else { (say!(v, "Backing up ", "正在备份 ")) strong { (sources) } }
+    };
+    let stalled = b.still_seconds > STALLED_S;
+    let (bytes_per_second, seconds_left) = if stalled { (0, None) } else { (b.bytes_per_second, b.seconds_left) };
+    let progress = Progress { done: b.done_bytes, total: b.total_bytes, bytes_per_second, seconds_left };
+    let waits: Vec<_> = b.waits_for.iter().filter(|w| w.reason != "turn").collect();
+    html! {
+        (running(v, &format!("backup-{}", b.id), label, &progress, action))
+        @if stalled || !waits.is_empty() {
+            (callout(Tone::Warn, html! {
+                @if stalled { p { (say!(v, "Nothing has moved for {span}.", "已有 {span}没有进展。", span = v.span(b.still_seconds))) } }
+                @for reason in waits { (wait(v, reason)) }
+                p.hush { (say!(v, "The backup goes on by itself as soon as it can.", "一旦可以，备份会自动继续。")) }
+            }))
+        }
+    }
+}
+
+pub fn wait(v: &Visit, w: &WaitView) -> Markup {
+    let (lead, folder) = match w.reason {
+        "target" => (say!(v, "It waits for a target: ", "正在等待备份目标："), Some("targets")),
+        "device" => (say!(v, "It waits for a device: ", "正在等待设备："), Some("devices")),
+        "majority" => (say!(v, "Too few devices are on: ", "开着的设备太少："), None),
+        "retry" => (say!(v, "It is tried again: ", "将会重试："), None),
+        _ => (say!(v, "It waits for its turn: ", "正在排队："), None),
+    };
+    html! {
+        p {
+            (lead)
+            @match folder.zip(w.id.as_ref()) {
+                Some((folder, id)) => a href=(v.to(format!("{folder}/{id}"))) { (english(v, &w.why)) },
+                None => (english(v, &w.why)),
+            }
+        }
+    }
+}
+
+pub fn restore(v: &Visit, r: &RestoreView) -> Markup {
+    let label = html! { (say!(v, "Restoring into ", "正在恢复到 ")) strong { (name(&r.to)) } };
+    let total = (r.state == "running").then_some(r.total_bytes);
+    let progress =
+        Progress { done: r.done_bytes, total, bytes_per_second: r.bytes_per_second, seconds_left: r.seconds_left };
+    running(v, &format!("restore-{}", r.id), label, &progress, details(v, &format!("restores/{}", r.id)))
+}
+
+/// A step outside a backup.
+pub fn step(v: &Visit, s: &StepView) -> Markup {
+    let doing = match s.kind.as_str() {
+        "upload" | "stage" => say!(v, "Making a further copy", "正在制作其余副本"),
+        "rebuild" => say!(v, "Replacing a damaged copy", "正在重建损坏的副本"),
+        "audit" => say!(v, "Checking a stored copy", "正在抽查已存的副本"),
+        "tidy" => say!(v, "Removing what is no longer needed", "正在清除不再需要的数据"),
+        _ => say!(v, "Finishing a backup", "正在完成备份"),
+    };
+    let label = html! { (doing) @if let Some(target) = &s.target_name { " · " strong { (name(target)) } } };
+    let total = (s.total_bytes > 0).then_some(s.total_bytes);
+    let progress =
+        Progress { done: s.done_bytes, total, bytes_per_second: s.bytes_per_second, seconds_left: s.seconds_left };
+    running(v, &format!("step-{}", s.id), label, &progress, html! {})
+}

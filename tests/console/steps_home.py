@@ -1,0 +1,117 @@
+"""Home, Safety and Activity follow the zone."""
+
+import os
+import re
+import subprocess
+
+from browser import Browser
+from waiting import Failed, wait
+from zone import Zone
+
+
+def percent(browser: Browser) -> int:
+    return int(browser.run("return document.querySelector('progress')?.value ?? 0"))
+
+
+def test_first_backup_from_home(zone: Zone, browser: Browser) -> None:
+    nas = zone.start()
+    nas.sign_in(browser)
+    browser.see("Nothing is backed up yet", "h1")
+    browser.see("Choose a folder", "#to-do")
+    nas.run("source", "add", zone.write("photos/a.jpg", 1000).parent)
+    browser.press("Back up now", "#to-do")
+    headline = browser.see(re.compile("One broken d.*"), "h1")
+    browser.see("photos", "#sources")
+    browser.see("Today", "#figures")
+    status = subprocess.run([zone.program, "status"], env=nas.environment, capture_output=True, text=True, check=True)
+    if status.stdout.splitlines()[0] != headline:
+        raise Failed(f"status does not begin with {headline!r}: {status.stdout}")
+    browser.press("Level", "#heading")
+    browser.see("now", "[aria-current=step]")
+
+
+def test_a_thing_to_do_is_put_off(zone: Zone, browser: Browser) -> None:
+    nas = zone.start()
+    nas.sign_in(browser)
+    browser.see("recovery kit", "#to-do")
+    browser.click("button[value^=kit-in-home]")
+    browser.see("1 more thing", "#to-do")
+    browser.see_no("recovery kit", "#to-do")
+    browser.press("1 more thing")
+    browser.see("recovery kit", "#alarms")
+
+
+def test_figures_move_and_a_backup_is_stopped(zone: Zone, browser: Browser) -> None:
+    """Check 20."""
+    nas = zone.start()
+    nas.run("source", "add", zone.write("films/a.mkv", 128 << 20).parent)
+    zone.slow("2MiB")
+    nas.sign_in(browser, "activity")
+    browser.press("Back up now")
+    browser.see("Backing up films", "#running")
+    browser.press("Details", "#running")
+    for words in ("Being read", "iB/s", "left", "Temporary room"):
+        browser.see(words, "#now")
+    seen: set[str] = set()
+
+    def has_moved() -> bool:
+        seen.add(browser.text(".running .hush"))
+        return len(seen) > 3
+
+    wait("four sets of figures", has_moved)
+    browser.press("Stop")
+    browser.see("Stopped", "#past")
+    browser.see("Nothing is running", "h1")
+
+
+def test_a_killed_backup_goes_on(zone: Zone, browser: Browser) -> None:
+    """Check 16."""
+    nas = zone.start()
+    for n in range(64):
+        folder = zone.write(f"films/{n}.mkv", 1 << 20).parent
+    nas.run("source", "add", folder)
+    zone.slow("3MiB")
+    begun = nas.api("checkpoints", {})["id"]
+    nas.sign_in(browser, f"activity/{begun}")
+    wait("half of the backup", lambda: percent(browser) >= 50)
+    nas.kill()
+    browser.see("No answer from this device")
+    nas.up()
+    zone.slow(None)
+    browser.see("This backup took everything", "h1")
+    browser.see_no("No answer from this device")
+    if [c["id"] for c in nas.api("checkpoints")["items"]] != [begun]:
+        raise Failed("another checkpoint was begun")
+
+
+def test_a_file_that_cannot_be_read(zone: Zone, browser: Browser) -> None:
+    """Check 17."""
+    zone.write("papers/open.txt", "open")
+    closed = zone.write("papers/closed.txt", "closed")
+    closed.chmod(0)
+    if os.geteuid() == 0:
+        zone.first.launcher = ("setpriv", "--bounding-set=-dac_override,-dac_read_search")
+    nas = zone.start()
+    nas.run("backup", closed.parent, codes=(3,))
+    nas.sign_in(browser)
+    wait("a bar for the day", lambda: browser.run("return document.querySelectorAll('rect.partial').length"))
+    browser.press("All backups")
+    browser.see("1 file could not be read", "#past")
+    browser.press("Backup of papers")
+    browser.see("This backup left something out", "h1")
+    browser.see("closed.txt", "#left-out")
+
+
+def test_a_device_stops_and_returns(zone: Zone, browser: Browser) -> None:
+    """Check 12."""
+    nas = zone.start()
+    desk, laptop = zone.add("desk"), zone.add("laptop")
+    laptop.run("backup", zone.write("papers/a.txt", "a").parent)
+    wait("three voters", lambda: sum(n["voter"] for n in desk.api("nodes")["items"]) == 3)
+    nas.sign_in(browser, "safety")
+    browser.see_no("is not heard", "main")
+    laptop.kill()
+    browser.see("papers waits: node laptop is not heard", "main")
+    browser.see("A3", "[aria-current=step]")
+    laptop.up()
+    browser.see_no("is not heard", "main")
