@@ -1,4 +1,5 @@
-//! The REST API of a node, under `/api/v1`: HTTP/1.1 on the loopback interface, for programs and for people with a browser.
+//! The REST API of a node, under `/api/v1`: HTTP/1.1 on the loopback interface, and over TLS if that is asked for.
+//! The same servers carry the console's pages.
 //!
 //! A request passes [`front`] (host, headers, token, limits, and every failure as a problem), then [`envelope`], then its
 //! handler. [`document`] is the one list of handlers: what is not in it is not served, and what is served is described.
@@ -9,8 +10,9 @@ mod activity;
 pub(crate) mod ask;
 mod asker;
 mod backups;
+mod browsers;
 mod changes;
-mod connection;
+pub(crate) mod connection;
 mod difference;
 mod document;
 mod envelope;
@@ -36,6 +38,7 @@ pub(crate) mod steps;
 mod stream;
 mod targets;
 mod times;
+mod tls;
 pub(crate) mod token;
 mod troubles;
 pub(crate) mod views;
@@ -52,9 +55,13 @@ use zoneward_actors::node::{Node, NodeReport};
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::NodeId;
 
+use crate::door::Door;
+
 pub use document::document;
+pub(crate) use front::{ForPage, problem_of};
 pub use problem::{PROBLEM, Problem, ProblemBody};
-pub use serve::{Listener, Server, bind};
+pub use serve::{Listener, Listeners, Server, bind, bind_tls};
+pub(crate) use tls::OverTls;
 
 /// Bytes of a body.
 pub const BODY_LEN_MAX: usize = 1 << 20;
@@ -75,6 +82,7 @@ const WATCHED_AGE: Duration = Duration::from_millis(2500);
 pub struct Api {
     pub node: Arc<Node>,
     pub health: HealthBoard,
+    pub door: Arc<Door>,
     /// The path of the home. No response shows it.
     home: PathBuf,
     reports: Mutex<Option<(Instant, Reports)>>,
@@ -100,10 +108,11 @@ pub type Reports = Arc<BTreeMap<NodeId, NodeReport>>;
 type HttpResult = Result<actix_web::HttpResponse, Problem>;
 
 impl Api {
-    fn new(node: Arc<Node>, health: HealthBoard, home: PathBuf) -> Self {
+    fn new(node: Arc<Node>, health: HealthBoard, door: Arc<Door>, home: PathBuf) -> Self {
         Self {
             node,
             health,
+            door,
             past: crate::past::Past::new(&home),
             home,
             asking: Mutex::default(),
@@ -119,6 +128,11 @@ impl Api {
             checks: Default::default(),
             drafts: Default::default(),
         }
+    }
+
+    /// Whether the servers stop, and streams are to end.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.events.stopped()
     }
 
     /// The state for an answer. An event ends at its revision, so a listener hears of each change to what it has read.

@@ -1,5 +1,6 @@
 //! The command line: what can be typed. Words and shapes follow what users of restic, Garage and etcd expect.
 
+mod console;
 mod keep;
 mod node;
 mod notify;
@@ -19,6 +20,7 @@ use clap::{Args, Parser, Subcommand};
 use crate::log::{Format, Level};
 use crate::output::Out;
 
+pub use console::*;
 pub use keep::*;
 pub use node::*;
 pub use notify::*;
@@ -161,6 +163,12 @@ pub enum Command {
     Notify(NotifyCommand),
     /// Run this node until Ctrl-C. It makes scheduled backups and shares the work with other nodes
     Up(UpArgs),
+    /// Print a link that opens the web console of this device in a browser. It works once
+    Ui {
+        /// Print a link for another device, also as a QR code. The daemon must run with --tls
+        #[arg(long)]
+        phone: bool,
+    },
     /// Add this device to a zone. Needs a code from `node invite` on another node
     Join(JoinArgs),
     /// List, invite, replace and remove the nodes of the zone
@@ -583,9 +591,11 @@ pub struct UpArgs {
     /// Number of threads for packing and copying [default: one for each core]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=64))]
     pub threads: Option<u8>,
-    /// Address of the REST API, on this device only. Use off to turn it off [default: 127.0.0.1:7440]
+    /// Address of the console and the REST API, on this device only. Use off to turn them off [default: 127.0.0.1:7440]
     #[arg(long, value_name = "ADDR", env = "ZONEWARD_API")]
     pub api: Option<String>,
+    #[command(flatten)]
+    pub console: ConsoleArgs,
     /// Start nothing, and only check that this program can read the zone. Use it before an upgrade replaces the daemon
     #[arg(long)]
     pub check: bool,

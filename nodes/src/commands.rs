@@ -3,6 +3,7 @@
 mod backup;
 mod browse;
 mod check;
+mod console;
 mod dfs;
 mod doctor;
 mod find_zone;
@@ -29,6 +30,7 @@ mod target;
 mod target_place;
 mod token;
 mod trial;
+mod ui;
 mod up;
 mod user;
 
@@ -196,6 +198,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Notify(c) => notify::notify(g, out, c),
         Command::Up(a) if a.check => up::check(g, out),
         Command::Up(a) => up::up(g, out, &a),
+        Command::Ui { phone } => ui::ui(g, out, phone),
         Command::Join(a) => service::start(g, out, up::join(g, out, &a)?),
         Command::Zone(c) => quorum::zone(g, out, c),
         Command::Node(c) => node::node(g, out, c),
@@ -236,7 +239,7 @@ First steps
   zoneward checkpoints                        list the backups
   zoneward restore latest --to ~/restored     get the files back
 
-Look      status · checkpoints · ls · find · versions · diff · cat
+Look      status · ui · checkpoints · ls · find · versions · diff · cat
 Keep      backup · check · doctor · notify · source · target · sector · user · forget · prune · retention
 Recover   restore · rollback · mount · recover · key
 Programs  token (the REST API of zoneward up)

@@ -15,6 +15,7 @@
 //! | `notices` | when people are told of troubles, and by which device |
 //! | `troubles` | the list of what is wrong. `words` has its sentences |
 //! | [`daemon`] | a running node, and its socket for the command line |
+//! | [`door`] | who may use the console: codes, sign-ins, password, certificate |
 //! | [`channels`] | mail, ntfy and the other ways of notices, and the record of what they were told |
 //! | `translate` | a number and advice for each error of the other crates |
 //! | [`kit`] | the recovery kit |
@@ -29,6 +30,7 @@ pub mod channels;
 pub mod cli;
 mod commands;
 pub mod daemon;
+pub mod door;
 pub mod errors;
 mod full;
 mod homes;

@@ -16,11 +16,16 @@ macro_rules! say {
 
 mod activity;
 mod assets;
+mod browsers;
 mod days;
 mod failed;
 mod form;
 mod frame;
+mod front;
 mod home;
+mod language;
+mod live;
+mod login;
 mod parts;
 mod safety;
 mod setup;
@@ -31,19 +36,29 @@ mod to_do;
 mod visit;
 mod work;
 
-use actix_web::HttpResponse;
+use actix_web::middleware::from_fn;
 use actix_web::web::ServiceConfig;
+use actix_web::{HttpResponse, guard, web};
 
 use self::frame::{Entry, Page};
 use self::visit::Visit;
-use crate::api::Problem;
+use crate::api::{ForPage, Problem};
 
 /// A handler's response. A failure becomes a page of its own.
 type Answer = Result<HttpResponse, Problem>;
 
+/// Takes all requests for pages, and no other. However a path is spelled, a cookie reaches no handler of the API.
+pub fn mount(config: &mut ServiceConfig) {
+    let pages = web::scope("").guard(guard::fn_guard(|request| request.req_data().contains::<ForPage>()));
+    config.service(pages.configure(configure).default_service(web::to(front::nothing)).wrap(from_fn(front::front)));
+}
+
 /// Registers every page.
-pub fn configure(config: &mut ServiceConfig) {
+fn configure(config: &mut ServiceConfig) {
     config.service(assets::asset);
+    config.service((login::show, login::enter, language::chosen, live::listen, live::in_use));
+    config.service((browsers::show, browsers::set_password, browsers::remove_password));
+    config.service((browsers::lock, browsers::sign_out));
     setup::configure(config);
     config.service(home::home).service(home::later).service(safety::safety).configure(activity::configure);
 }
@@ -61,10 +76,12 @@ struct Example {
 fn examples() -> Vec<Example> {
     let all: [Vec<Example>; _] = [
         // One line for each page.
+        browsers::examples(),
         home::examples::all(),
         safety::examples(),
         activity::examples::all(),
         failed::examples(),
+        login::examples(),
         setup::examples(),
     ];
     all.into_iter().flatten().collect()

@@ -1,6 +1,7 @@
 //! Changes to the zone: one function each, with a typed request. REST and the console's forms both call them.
 
 pub mod backups;
+pub mod browsers;
 pub mod checks;
 pub mod drafts;
 pub mod later;

@@ -1,6 +1,7 @@
 //! Questions about the zone, each answered by a plain struct. REST sends it as JSON, and the console draws it.
 
 pub mod activity;
+pub mod browsers;
 pub mod estimate;
 pub mod folders;
 pub mod overview;

@@ -3,9 +3,12 @@
 
 use std::any::Any;
 use std::net::Shutdown;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use actix_web::HttpRequest;
+use actix_web::body::{BodySize, BoxBody, MessageBody};
 use actix_web::dev::{Extensions, ServiceRequest};
 use actix_web::web::Bytes;
 use socket2::{SockRef, Socket};
@@ -67,6 +70,24 @@ impl Serving {
 impl Drop for Serving {
     fn drop(&mut self) {
         self.0.send_modify(|n| *n -= 1);
+    }
+}
+
+/// The body of an answer, which keeps its connection open for as long as the client reads it.
+pub struct Served {
+    pub body: BoxBody,
+    pub _serving: Option<Serving>,
+}
+
+impl MessageBody for Served {
+    type Error = <BoxBody as MessageBody>::Error;
+
+    fn size(&self) -> BodySize {
+        self.body.size()
+    }
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Self::Error>>> {
+        Pin::new(&mut self.body).poll_next(cx)
     }
 }
 

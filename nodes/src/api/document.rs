@@ -9,8 +9,8 @@ use utoipa::OpenApi;
 use zoneward_consensus::model::Scope;
 
 use super::{
-    PROBLEM, Problem, ProblemBody, activity, backups, keep, levels, live, metrics, nodes, reads, restores, schedules,
-    sources, steps, stream, targets, troubles,
+    PROBLEM, Problem, ProblemBody, activity, backups, browsers, keep, levels, live, metrics, nodes, reads, restores,
+    schedules, sources, steps, stream, targets, troubles,
 };
 
 /// Registers handlers and describes them.
@@ -94,6 +94,8 @@ endpoints!(
     schedules::set_audits,
     schedules::limits,
     schedules::set_limits,
+    browsers::browsers,
+    browsers::sign_out,
     stream::events,
     metrics::metrics,
     own::openapi,

@@ -5,7 +5,7 @@ use std::time::Instant;
 use actix_web::body::{BoxBody, MessageBody};
 use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::Method;
-use actix_web::http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, HeaderValue};
+use actix_web::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, COOKIE, HOST, HeaderName, HeaderValue};
 use actix_web::middleware::Next;
 use actix_web::web::{Bytes, Data};
 use actix_web::{Error, HttpMessage};
@@ -16,11 +16,12 @@ use zoneward_consensus::model::Scope;
 use zoneward_sectors::ids::TokenId;
 use zoneward_sectors::repeats::count;
 
-use super::connection::{self, Serving};
+use super::connection::{self, Served, Serving};
 use super::document::{self, Need};
 use super::rate::{BURST, PER_SECOND, Rate};
 use super::token::{self, Secret};
 use super::{Api, HEADERS_LEN_MAX, Problem};
+use crate::door::Places;
 use crate::log::{REQUEST_ID, request_id};
 
 /// Milliseconds since this node last knew that it was up to date with a leader.
@@ -30,16 +31,38 @@ const HEARD: &str = "x-zoneward-heard-ms";
 const FORWARDED: [&str; 6] =
     ["forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip", "via"];
 
-/// A browser may be led here by a name that somebody else owns; it then says that name.
-fn host_ok(req: &ServiceRequest) -> bool {
-    let Some(host) = req.headers().get(HOST) else { return true };
-    let Ok(host) = host.to_str() else { return false };
-    let name = match host.rsplit_once(':') {
+/// Marks a request for a page of the console. Its own checks follow, and no token counts there.
+pub struct ForPage;
+
+/// The host that a request names, without its port.
+fn host(req: &ServiceRequest) -> &str {
+    let Some(host) = req.headers().get(HOST) else { return "localhost" };
+    let host = host.to_str().unwrap_or_default();
+    match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|b| b.is_ascii_digit()) => name,
         _ => host,
-    };
+    }
+}
+
+/// A browser may be led here by a name that somebody else owns; it then says that name.
+fn is_nobodys(name: &str) -> bool {
     let address = name.strip_prefix('[').and_then(|n| n.strip_suffix(']')).unwrap_or(name);
     name.eq_ignore_ascii_case("localhost") || address.parse::<std::net::IpAddr>().is_ok()
+}
+
+fn host_ok(name: &str, api: &Api) -> bool {
+    let is_named = |places: &Places| places.hosts.iter().any(|host| host.eq_ignore_ascii_case(name));
+    is_nobodys(name) || api.door.places.borrow().as_ref().is_some_and(is_named)
+}
+
+/// Whether a browser asks for a page. A program that asks outside the API gets the API's 404, as it always did.
+fn is_for_page(req: &ServiceRequest, api: &Api) -> bool {
+    let has = |name, part: &str| req.headers().get_all(name).any(|v| v.to_str().is_ok_and(|v| v.contains(part)));
+    match req.path().split('/').nth(1).unwrap_or_default() {
+        "api" | "metrics" | "livez" | "readyz" => false,
+        "login" | "assets" => true,
+        _ => has(ACCEPT, "text/html") || has(COOKIE, &api.door.cookie),
+    }
 }
 
 fn headers_len(req: &ServiceRequest) -> usize {
@@ -92,21 +115,25 @@ async fn login(req: &ServiceRequest, api: &Api, need: Need) -> Result<Option<Log
 /// Whether the request comes from this device, and not only from a proxy on it.
 fn from_here(req: &ServiceRequest) -> bool {
     req.peer_addr().is_some_and(|a| a.ip().is_loopback())
+        && is_nobodys(host(req))
         && !FORWARDED.iter().any(|name| req.headers().contains_key(*name))
 }
 
 /// The checks that every request must pass.
-async fn check(req: &mut ServiceRequest) -> Result<Option<Login>, Problem> {
-    if !host_ok(req) {
+async fn check(req: &mut ServiceRequest, api: &Api, for_page: bool) -> Result<Option<Login>, Problem> {
+    if !host_ok(host(req), api) {
         return Err(Problem::host());
     }
     if headers_len(req) > HEADERS_LEN_MAX {
         return Err(Problem::headers(HEADERS_LEN_MAX));
     }
+    if for_page {
+        req.extensions_mut().insert(ForPage);
+        return Ok(None);
+    }
     // A path that is not in the table never reaches the router, so the two cannot read it differently.
     let need = document::need(req.method(), req.path())?;
-    let api = req.app_data::<Data<Api>>().ok_or_else(|| Problem::internal("the node stops"))?.clone();
-    let login = login(req, &api, need).await?;
+    let login = login(req, api, need).await?;
     if req.method() != Method::GET {
         read_body(req).await?;
     }
@@ -126,29 +153,30 @@ async fn read_body(req: &mut ServiceRequest) -> Result<(), Problem> {
 
 /// The first and the last of every request. Its id is there before anything is done: all that is logged meanwhile has it.
 pub async fn front(
+    api: Data<Api>,
     req: ServiceRequest,
     next: Next<impl MessageBody + 'static>,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
     let id = request_id();
     // Lines of every level are to have it.
     let span = error_span!("request", request = id);
-    answer(req, next, id).instrument(span).await
+    answer(&api, req, next, id).instrument(span).await
 }
 
 async fn answer(
+    api: &Api,
     mut req: ServiceRequest,
     next: Next<impl MessageBody + 'static>,
     id: String,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
     let begun = Instant::now();
-    let _serving = Serving::begin(req.request());
+    let (_serving, for_page) = (Serving::begin(req.request()), is_for_page(&req, api));
     // The server sends no body in answer to HEAD, whoever made one. A stream would have nothing else to send.
-    if req.method() == Method::HEAD && req.path() != super::stream::PATH {
+    if req.method() == Method::HEAD && req.path() != super::stream::PATH && !for_page {
         req.head_mut().method = Method::GET;
     }
-    let (method, route) = (req.method().clone(), document::route(req.path()));
-    let api = req.app_data::<Data<Api>>().cloned();
-    let (res, rate) = match check(&mut req).await {
+    let (method, route) = (req.method().clone(), if for_page { Some("console") } else { document::route(req.path()) });
+    let (res, rate) = match check(&mut req, api, for_page).await {
         Ok(login) => {
             let rate = login.as_ref().map(|l| l.rate);
             if let Some(login) = login {
@@ -165,19 +193,20 @@ async fn answer(
     // The path may hold names: the route has none.
     let (status, ms) = (res.status().as_u16(), millis(begun.elapsed()));
     debug!(method = method.as_str(), route, status, ms, "answered");
-    if let Some(api) = api {
-        // An answer made from the state tells how old that may be.
-        let heard = api.node.cluster.heard().filter(|_| res.headers().contains_key(super::reply::REVISION));
-        if let Some(value) = heard.and_then(|age| HeaderValue::from_str(&age.as_millis().to_string()).ok()) {
-            res.headers_mut().insert(HeaderName::from_static(HEARD), value);
-        }
-        api.times.count(route, &method, res.status().as_u16(), begun.elapsed());
+    // An answer made from the state tells how old that may be.
+    let heard = api.node.cluster.heard().filter(|_| res.headers().contains_key(super::reply::REVISION));
+    if let Some(value) = heard.and_then(|age| HeaderValue::from_str(&age.as_millis().to_string()).ok()) {
+        res.headers_mut().insert(HeaderName::from_static(HEARD), value);
     }
-    Ok(res)
+    api.times.count(route, &method, status, begun.elapsed());
+    if !method.is_safe() && status < 400 {
+        api.door.watchers.changed();
+    }
+    Ok(res.map_body(|_, body| BoxBody::new(Served { body, _serving })))
 }
 
-/// Failures become problems; every answer gets the headers that all have.
-fn finish(res: ServiceResponse<BoxBody>, rate: Option<Rate>, id: String) -> ServiceResponse<BoxBody> {
+/// The failure of an answer. One of the server's own is logged.
+pub fn problem_of(res: &ServiceResponse<BoxBody>) -> Option<Problem> {
     if let Some(e) = res.response().error().filter(|_| res.status().is_server_error()) {
         // Outside no more than the number is told.
         debug!(error = %e, "request failed");
@@ -187,7 +216,12 @@ fn finish(res: ServiceResponse<BoxBody>, rate: Option<Rate>, id: String) -> Serv
             warn!(error = %format_args!("ZW-{code}"), more = count(more), "request failed");
         }
     }
-    let mut res = match res.response().error().map(Problem::of) {
+    res.response().error().map(Problem::of)
+}
+
+/// Failures become problems; every answer gets the headers that all have, unless it has its own.
+fn finish(res: ServiceResponse<BoxBody>, rate: Option<Rate>, id: String) -> ServiceResponse<BoxBody> {
+    let mut res = match problem_of(&res) {
         Some(problem) => {
             let (req, _) = res.into_parts();
             let answer = problem.response(req.path(), &id);
@@ -201,7 +235,9 @@ fn finish(res: ServiceResponse<BoxBody>, rate: Option<Rate>, id: String) -> Serv
         ("referrer-policy", "no-referrer"),
         ("content-security-policy", "default-src 'none'; frame-ancestors 'none'"),
     ] {
-        headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
+        if !headers.contains_key(name) {
+            headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
+        }
     }
     let mut put = |name: &'static str, value: String| {
         if let Ok(value) = HeaderValue::from_str(&value) {
@@ -223,7 +259,8 @@ mod tests {
 
     #[test]
     fn host_must_be_localhost_or_an_address() {
-        let ok = |host: &'static str| host_ok(&TestRequest::default().insert_header((HOST, host)).to_srv_request());
+        let ok =
+            |name: &'static str| is_nobodys(host(&TestRequest::default().insert_header((HOST, name)).to_srv_request()));
         for good in ["localhost", "LOCALHOST:7440", "127.0.0.1:7440", "127.0.0.1", "[::1]:7440", "[::1]"] {
             assert!(ok(good), "{good}");
         }

@@ -179,7 +179,7 @@ impl Problem {
             StatusCode::MISDIRECTED_REQUEST,
             Failure::new(table::WRONG_HOST, "this is not the host that was asked for")
                 .why("Host must be localhost or an address: a name that others own may lead a browser here")
-                .help("a proxy in front sets Host to localhost"),
+                .help("a proxy in front sets Host to localhost, or zoneward up --host NAME allows the name"),
         )
     }
 

@@ -1,18 +1,19 @@
 //! Where the API listens, and the server on a thread of its own.
 
+use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use actix_web::dev::ServerHandle;
+use actix_web::dev::{ServerHandle, ServiceFactory, ServiceRequest, ServiceResponse};
 use actix_web::middleware::from_fn;
 use actix_web::{App, HttpServer, web};
-use zoneward_actors::node::Node;
-use zoneward_actors::node::engine::HealthBoard;
 
-use super::{Api, BODY_LEN_MAX, Problem, connection, document, envelope, front};
+use super::{Api, BODY_LEN_MAX, Problem, connection, document, envelope, front, tls};
+use crate::daemon::Daemon;
+use crate::door::Places;
+use crate::door::certificate::Certificate;
 use crate::errors::{Failure, table};
 use crate::shutdown;
 
@@ -21,15 +22,15 @@ const LISTEN: &str = "127.0.0.1:7440";
 /// Threads that answer.
 const WORKERS: usize = 2;
 /// Requests of one thread that wait for other nodes at once; more queue.
-const BLOCKING_MAX: usize = 16;
+pub(super) const BLOCKING_MAX: usize = 16;
 /// Connections at once, of each thread; more wait.
-const CONNECTIONS_MAX: usize = 128;
+pub(super) const CONNECTIONS_MAX: usize = 128;
 /// Time for the head of a request.
-const HEAD_WAIT: Duration = Duration::from_secs(10);
+pub(super) const HEAD_WAIT: Duration = Duration::from_secs(10);
 /// Time that an idle connection is kept.
-const IDLE: Duration = Duration::from_secs(30);
+pub(super) const IDLE: Duration = Duration::from_secs(30);
 /// Seconds that requests under way get when the daemon stops.
-const STOP_S: u64 = 3;
+pub(super) const STOP_S: u64 = 3;
 
 /// A place to listen.
 #[derive(Debug)]
@@ -37,6 +38,25 @@ pub struct Listener {
     socket: TcpListener,
     pub address: SocketAddr,
 }
+
+impl Listener {
+    fn at(address: SocketAddr) -> io::Result<Self> {
+        let socket = TcpListener::bind(address)?;
+        socket.set_nonblocking(true)?;
+        Ok(Self { address: socket.local_addr()?, socket })
+    }
+}
+
+/// Everything that is listened to.
+pub struct Listeners {
+    pub local: Option<Listener>,
+    pub tls: Option<(Listener, Certificate)>,
+    /// Names that are answered besides `localhost` and addresses.
+    pub hosts: Vec<String>,
+}
+
+/// Registers the console's pages.
+pub(super) type Pages = fn(&mut web::ServiceConfig);
 
 /// Takes the place that `choice` names; `None` if there is to be no API. Where nothing was chosen, a place that another
 /// program holds is no reason to stop: the text says so.
@@ -52,13 +72,9 @@ pub fn bind(choice: Option<&str>) -> Result<(Option<Listener>, Option<String>), 
     if !address.ip().is_loopback() {
         return Err(Failure::new(table::API_NOT_LOCAL, format!("the API does not listen on {address}"))
             .why("without TLS, tokens would cross the network unencrypted")
-            .help("use 127.0.0.1 or [::1]; from elsewhere reach it through SSH (ssh -L 7440:127.0.0.1:7440) or a TLS proxy on this device"));
+            .help("use 127.0.0.1 or [::1]; from elsewhere reach it with --tls ADDR, through SSH (ssh -L 7440:127.0.0.1:7440) or a TLS proxy on this device"));
     }
-    let bound = TcpListener::bind(address).and_then(|socket| {
-        socket.set_nonblocking(true)?;
-        Ok(Listener { address: socket.local_addr()?, socket })
-    });
-    match bound {
+    match Listener::at(address) {
         Ok(l) => Ok((Some(l), None)),
         Err(e) if choice.is_none() => Ok((
             None,
@@ -70,76 +86,102 @@ pub fn bind(choice: Option<&str>) -> Result<(Option<Listener>, Option<String>), 
     }
 }
 
-/// A running API. Dropping it stops it.
+/// Takes the place of `--tls`, which may be open to the network.
+pub fn bind_tls(choice: Option<&str>) -> Result<Option<Listener>, Failure> {
+    let Some(text) = choice.filter(|c| !c.is_empty() && !c.eq_ignore_ascii_case("off")) else { return Ok(None) };
+    let address: SocketAddr = text.parse().map_err(|_| {
+        Failure::new(table::BAD_API_ADDRESS, format!("{text:?} is not an address for --tls"))
+            .help("an IP address and a port, as in 0.0.0.0:7443, or off")
+    })?;
+    Listener::at(address).map(Some).map_err(|e| {
+        Failure::new(table::API_CANNOT_LISTEN, format!("the API cannot listen on {address}"))
+            .why(e.to_string())
+            .help("is another program there? Give another --tls ADDR")
+    })
+}
+
+/// The running servers of the API and the console. Dropping it stops them.
 pub struct Server {
-    pub address: SocketAddr,
+    pub places: Places,
     api: web::Data<Api>,
-    running: Option<(ServerHandle, JoinHandle<std::io::Result<()>>)>,
+    running: Vec<(ServerHandle, JoinHandle<io::Result<()>>)>,
     follower: Option<JoinHandle<()>>,
-    _watch: super::watch::Watch,
+    watch: Option<super::watch::Watch>,
 }
 
 impl Server {
-    /// Serves a node's API.
-    pub fn start(listener: Listener, node: &Arc<Node>, health: HealthBoard, home: &Path) -> Result<Self, Failure> {
-        let failed = |why: String| Failure::new(table::API_NOT_STARTED, "the API cannot be started").why(why);
-        let api = web::Data::new(Api::new(node.clone(), health, home.to_owned()));
-        let Listener { socket, address } = listener;
-        let _watch = super::watch::Watch::start(api.clone()).map_err(|e| failed(e.to_string()))?;
-        let mut server = Self { address, api: api.clone(), running: None, follower: None, _watch };
-        server.follower = Some(follow(&api).map_err(|e| failed(e.to_string()))?);
-        let (ready, is_ready) = std::sync::mpsc::channel();
-        let thread = std::thread::Builder::new().name("api".into()).spawn(move || {
-            actix_web::rt::System::new().block_on(async move {
-                let server = HttpServer::new(move || {
-                    App::new()
-                        .app_data(api.clone())
-                        .app_data(json())
-                        .app_data(query())
-                        .app_data(web::PayloadConfig::new(BODY_LEN_MAX))
-                        .configure(document::configure)
-                        .wrap(from_fn(envelope::envelope))
-                        .wrap(from_fn(front::front))
-                })
-                .on_connect(|stream, data| connection::limit(stream, data, connection::PATIENCE))
-                .workers(WORKERS)
-                .worker_max_blocking_threads(BLOCKING_MAX)
-                .max_connections(CONNECTIONS_MAX)
-                .client_request_timeout(HEAD_WAIT)
-                .keep_alive(IDLE)
-                .disable_signals()
-                .shutdown_timeout(STOP_S)
-                .listen(socket)?
-                .run();
-                // If nobody waits for it any more, the server is dropped with this.
-                let _ = ready.send(server.handle());
-                server.await
-            })
-        });
-        let thread = thread.map_err(|e| failed(e.to_string()))?;
-        match is_ready.recv() {
-            Ok(handle) => {
-                server.running = Some((handle, thread));
-                Ok(server)
-            }
-            Err(_) => Err(failed(match thread.join() {
-                Ok(Err(e)) => e.to_string(),
-                _ => "the server ended at once".into(),
-            })),
+    /// Serves a node's API and these pages, and tells the daemon where.
+    pub fn start(listeners: Listeners, daemon: &Daemon, home: &Path, pages: Pages) -> Result<Self, Failure> {
+        let failed =
+            |e: io::Error| Failure::new(table::API_NOT_STARTED, "the API cannot be started").why(e.to_string());
+        let api = web::Data::new(Api::new(daemon.node.clone(), daemon.health(), daemon.door.clone(), home.to_owned()));
+        let Listeners { local, tls, hosts } = listeners;
+        let places = Places {
+            local: local.as_ref().map(|listener| listener.address),
+            tls: tls.as_ref().map(|(listener, _)| listener.address),
+            fingerprint: tls.as_ref().and_then(|(_, certificate)| certificate.fingerprint),
+            hosts,
+        };
+        daemon.door.places.send_replace(Some(places.clone()));
+        let mut server = Self { places, api: api.clone(), running: Vec::new(), follower: None, watch: None };
+        if local.is_some() || tls.is_some() {
+            server.follower = Some(follow(&api).map_err(failed)?);
+            server.watch = Some(super::watch::Watch::start(api.clone()).map_err(failed)?);
         }
+        if let Some(Listener { socket, .. }) = local {
+            let api = api.clone();
+            server.running.push(shutdown::start_server("api", move || plain(socket, api, pages)).map_err(failed)?);
+        }
+        if let Some((Listener { socket, .. }, certificate)) = tls {
+            let serve = move || tls::serve(socket, certificate, api, pages);
+            server.running.push(shutdown::start_server("tls", serve).map_err(failed)?);
+        }
+        Ok(server)
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
         self.api.events.stop();
-        if let Some((handle, thread)) = self.running.take() {
+        self.api.door.watchers.wake_all();
+        for (handle, thread) in self.running.drain(..) {
             shutdown::stop_server(&handle, thread);
         }
         if let Some(thread) = self.follower.take() {
             shutdown::join(thread);
         }
+        self.api.door.save_or_warn();
     }
+}
+
+pub(super) fn app(
+    api: web::Data<Api>,
+    pages: Pages,
+) -> App<
+    impl ServiceFactory<ServiceRequest, Config = (), Response = ServiceResponse, Error = actix_web::Error, InitError = ()>,
+> {
+    App::new()
+        .app_data(api)
+        .app_data(json())
+        .app_data(query())
+        .app_data(web::PayloadConfig::new(BODY_LEN_MAX))
+        .configure(pages)
+        .configure(document::configure)
+        .wrap(from_fn(envelope::envelope))
+        .wrap(from_fn(front::front))
+}
+
+fn plain(socket: TcpListener, api: web::Data<Api>, pages: Pages) -> io::Result<actix_web::dev::Server> {
+    let server = HttpServer::new(move || app(api.clone(), pages))
+        .on_connect(|stream, data| connection::limit(stream, data, connection::PATIENCE))
+        .workers(WORKERS)
+        .worker_max_blocking_threads(BLOCKING_MAX)
+        .max_connections(CONNECTIONS_MAX)
+        .client_request_timeout(HEAD_WAIT)
+        .keep_alive(IDLE)
+        .disable_signals()
+        .shutdown_timeout(STOP_S);
+    Ok(server.listen(socket)?.run())
 }
 
 /// Follows the state for the events.

@@ -15,7 +15,7 @@ use utoipa::IntoParams;
 use zoneward_actors::clock::now_ms;
 use zoneward_sectors::ids::TokenId;
 
-use super::connection::{PATIENCE, Serving};
+use super::connection::PATIENCE;
 use super::difference::Snapshot;
 use super::events::{Next, StreamSlot, TOPICS};
 use super::front::Login;
@@ -66,7 +66,7 @@ pub async fn events(api: web::Data<Api>, req: HttpRequest, q: web::Query<Listen>
     let place = api.events.enter(token, Snapshot::of(&api.node))?;
     let now = api.now().revision;
     let (to, pieces) = mpsc::channel(WAITING_MAX);
-    let feed = Feed { api: api.clone(), topics, token, to, _serving: Serving::begin(&req) };
+    let feed = Feed { api: api.clone(), topics, token, to };
     // It ends when the client goes, the token ends, or the node stops.
     actix_web::rt::spawn(async move { feed.run(last.unwrap_or(now)).await });
     let mut answer = HttpResponse::Ok();
@@ -98,7 +98,6 @@ struct Feed {
     topics: BTreeSet<&'static str>,
     token: TokenId,
     to: mpsc::Sender<Bytes>,
-    _serving: Option<Serving>,
 }
 
 impl Feed {

@@ -148,6 +148,7 @@ fn report(out: Out, zone: &Zone, kit: &Path) {
     );
     out.say("");
     out.say("To hear of troubles: zoneward notify add --help. A ping also tells you when all devices are dead.");
+    out.say("To use Zoneward in a browser while zoneward up runs: zoneward ui");
     out.say("");
     out.say("next: zoneward backup ~/Documents");
 }

@@ -16,9 +16,8 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::store::Store;
 use zoneward_transport::{Broken, Invite, InviteError, JoinError};
 
-use super::{home, serving, threads};
-use crate::api;
-use crate::cli::{Global, JoinArgs, UpArgs};
+use super::{console, home, serving, threads};
+use crate::cli::{ConsoleArgs, Global, JoinArgs, UpArgs};
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::presence::Presence;
 use crate::daemon::{Daemon, Settings, day, notify};
@@ -99,7 +98,7 @@ pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
     let may_wait = |since: Instant| since.elapsed() < LET_GO && !stop.load(Ordering::Relaxed);
     let is_held = |f: &Failure| f.is(table::HOME_BUSY) && Client::connect(&dir).is_err();
     loop {
-        let ended = match run(&dir, &settings, place.as_deref(), out, &stop, again.is_none()) {
+        let ended = match run(&dir, &settings, place.as_deref(), &a.console, out, &stop, again.is_none()) {
             // It could not even begin.
             Err(f) if again.is_some() && full::is_full(&dir) => {
                 Ended::Full { api: place.as_deref().and_then(|p| p.parse().ok()), why: f.to_string() }
@@ -135,12 +134,13 @@ fn run(
     dir: &Path,
     settings: &Settings,
     place: Option<&str>,
+    options: &ConsoleArgs,
     out: Out,
     stop: &AtomicBool,
     first: bool,
 ) -> Result<Ended, Failure> {
     let presence = announce(dir)?;
-    let (api, no_api) = api::bind(place)?;
+    let taken = console::Taken::take(place, options)?;
     let daemon = match Daemon::start(dir, settings, stop) {
         Err(f) if f.is(table::NO_ZONE) => {
             return Err(f.help(
@@ -150,7 +150,7 @@ fn run(
         }
         started => started?,
     };
-    let api = api.map(|l| api::Server::start(l, &daemon.node, daemon.health(), dir)).transpose()?;
+    let api = taken.serve(&daemon, dir, out)?;
     let teller = Teller::start(&daemon.node, daemon.health(), day::length_ms(day::OF_NOTICES)?)
         .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(e.to_string()))?;
     presence.iter().for_each(|p| p.started(notify::is_service()));
@@ -162,7 +162,8 @@ fn run(
     if first {
         out.json(&serde_json::json!({
             "schema": "zoneward.up/1", "node": node.id(), "name": name, "zone": zone, "address": node.cluster.address(),
-            "incarnation": node.incarnation, "home": dir, "api": api.as_ref().map(|a| a.address),
+            "incarnation": node.incarnation, "home": dir, "api": api.places.local, "tls": api.places.tls,
+            "console": super::ui::local_url(&api.places),
         }));
     }
     let (incarnation, repaired) = (node.incarnation, node.cluster.metrics().repaired);
@@ -174,10 +175,7 @@ fn run(
     if node.cluster.addresses().is_empty() {
         out.say("this device has no network yet; the node uses one as soon as it is there");
     }
-    no_api.iter().for_each(|why| out.warn(why));
-    if let Some(api) = &api {
-        out.say(format!("programs on this device reach it at http://{}/api/v1 (zoneward token create)", api.address));
-    }
+    console::tell(&api, &daemon.door, out);
     if view.nodes.len() == 1 {
         out.say("it is the only node: zoneward node invite lets another one in");
     }
@@ -186,7 +184,7 @@ fn run(
         if let Some(why) = daemon.ended() {
             error!(error = why, "this node can no longer take part");
             if full::is_full(dir) {
-                return Ok(Ended::Full { api: api.map(|a| a.address), why });
+                return Ok(Ended::Full { api: api.places.local, why });
             }
             return Err(Failure::new(table::NODE_CANNOT_TAKE_PART, "this node can no longer take part").why(why));
         }

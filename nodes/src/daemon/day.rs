@@ -7,6 +7,8 @@ use crate::errors::{Failure, table};
 /// The day by which a node judges whether it stays on.
 pub(super) const OF_HABITS: &str = "ZONEWARD_TEST_DAY_MS";
 pub(crate) const OF_NOTICES: &str = "ZONEWARD_TEST_NOTICE_DAY_MS";
+/// The day of which the console's lock waits a 96th.
+pub(super) const OF_LOCK: &str = "ZONEWARD_TEST_LOCK_DAY_MS";
 const DAY_MS_MIN: u64 = 1_000;
 
 pub(crate) fn length_ms(variable: &str) -> Result<u64, Failure> {

@@ -31,6 +31,7 @@ use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::Invite;
 
 use crate::channels::exchange;
+use crate::door::Door;
 use crate::log::{REQUEST_ID, is_request_id, request_id};
 
 /// How long a confirmed state waits for a leader.
@@ -40,6 +41,7 @@ const ELECTION_WAIT: Duration = Duration::from_secs(30);
 pub struct Shared {
     pub node: Arc<Node>,
     pub health: HealthBoard,
+    pub door: Arc<Door>,
 }
 
 /// How the node and the zone do.
@@ -120,6 +122,7 @@ pub fn routes(config: &mut web::ServiceConfig) {
         .route("/local/majority", web::get().to(majority))
         .route("/local/members", web::post().to(members))
         .route("/local/notices", web::post().to(notices))
+        .route("/local/console", web::post().to(console))
         .route("/local/stop", web::post().to(stop))
         .route("/local/invites", web::post().to(invite))
         .route("/local/invites/{token}", web::get().to(look_at_invite))
@@ -143,6 +146,14 @@ pub async fn known(
     }
     .instrument(span)
     .await
+}
+
+/// Makes a code for the console. The socket opens a moment before the console does.
+async fn console(shared: web::Data<Shared>) -> HttpResponse {
+    if shared.door.places.subscribe().wait_for(Option::is_some).await.is_err() {
+        return refused(&ZoneError::Interrupted);
+    }
+    HttpResponse::Ok().json(shared.door.invite(zoneward_actors::clock::now_ms()))
 }
 
 fn refused(e: &ZoneError) -> HttpResponse {

@@ -15,6 +15,7 @@ use zoneward_actors::node::Node;
 use zoneward_actors::node::engine::HealthBoard;
 
 use super::local;
+use crate::door::Door;
 
 /// Bytes of one request: a command, and room around it.
 const BODY_LEN_MAX: usize = zoneward_consensus::limits::COMMAND_LEN_MAX + (64 << 10);
@@ -26,35 +27,22 @@ pub fn serve(
     dir: &Path,
     node: &Arc<Node>,
     health: HealthBoard,
+    door: Arc<Door>,
 ) -> std::io::Result<(ServerHandle, JoinHandle<std::io::Result<()>>)> {
     let listener = listen(dir)?;
-    let shared = web::Data::new(local::Shared { node: node.clone(), health });
-    let (ready, is_ready) = std::sync::mpsc::channel();
-    let thread = std::thread::Builder::new().name("socket".into()).spawn(move || {
-        actix_web::rt::System::new().block_on(async move {
-            let app = move || {
-                App::new()
-                    .app_data(shared.clone())
-                    .app_data(web::PayloadConfig::new(BODY_LEN_MAX))
-                    .app_data(web::JsonConfig::default().limit(BODY_LEN_MAX))
-                    .configure(local::routes)
-                    .configure(super::through::routes)
-                    .wrap(from_fn(local::known))
-            };
-            let server = HttpServer::new(app).workers(1).disable_signals().shutdown_timeout(STOP_S);
-            let server = server.listen_uds(listener)?.run();
-            // If nobody waits for it any more, the server is dropped with this.
-            let _ = ready.send(server.handle());
-            server.await
-        })
-    })?;
-    match is_ready.recv() {
-        Ok(handle) => Ok((handle, thread)),
-        Err(_) => match thread.join() {
-            Ok(Err(e)) => Err(e),
-            _ => Err(std::io::Error::other("the server ended at once")),
-        },
-    }
+    let shared = web::Data::new(local::Shared { node: node.clone(), health, door });
+    let app = move || {
+        App::new()
+            .app_data(shared.clone())
+            .app_data(web::PayloadConfig::new(BODY_LEN_MAX))
+            .app_data(web::JsonConfig::default().limit(BODY_LEN_MAX))
+            .configure(local::routes)
+            .configure(super::through::routes)
+            .wrap(from_fn(local::known))
+    };
+    crate::shutdown::start_server("socket", move || {
+        Ok(HttpServer::new(app).workers(1).disable_signals().shutdown_timeout(STOP_S).listen_uds(listener)?.run())
+    })
 }
 
 /// Binds the socket. The home's lock is held, so a socket that lies there is a leftover.

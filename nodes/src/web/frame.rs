@@ -58,7 +58,7 @@ impl Page {
         Self { busy, ..self }
     }
 
-    /// A page with any status but 200 is not live. Give one to a form that is shown again with its fault.
+    /// A page with any status but 200 is not live, nor is the answer to a POST. Give one to a form that is shown again with its fault.
     pub fn status(self, status: StatusCode) -> Self {
         Self { status, ..self }
     }
@@ -76,7 +76,7 @@ pub fn respond(v: &Visit, top: Option<&Top>, page: Page) -> HttpResponse {
 }
 
 pub fn draw(v: &Visit, top: Option<&Top>, page: &Page) -> Markup {
-    let live = top.is_some() && page.status == StatusCode::OK;
+    let live = top.is_some() && page.status == StatusCode::OK && !v.posted;
     let zone = top.map(|top| format!(" · {}", top.name)).unwrap_or_default();
     html! {
         (DOCTYPE)
@@ -89,9 +89,9 @@ pub fn draw(v: &Visit, top: Option<&Top>, page: &Page) -> Markup {
                 link rel="icon" href=(v.to(assets::MARK.address()));
                 link rel="stylesheet" href=(v.to(assets::STYLE.address()));
                 script defer src=(v.to(assets::SCRIPT.address())) {}
-                @if live && page.busy { noscript { meta http-equiv="refresh" content=(RELOAD_S); } }
+                @if live && page.busy { noscript { meta http-equiv="refresh" content={ (RELOAD_S) "; url=?auto&" (v.query) }; } }
             }
-            body data-stream=[live.then(|| v.to("live"))] data-busy[live && page.busy] data-copied=(say!(v, "Copied", "已复制")) {
+            body data-stream=[top.map(|_| v.to("live"))] data-follow[live] data-busy[live && page.busy] data-copied=(say!(v, "Copied", "已复制")) {
                 header.top {
                     a.skip href="#main" { (say!(v, "Go to the content", "跳到正文")) }
                     div {

@@ -17,7 +17,15 @@ pub fn hours_ago(hours: f64) -> String {
 }
 
 pub fn visit(lang: Lang) -> Visit {
-    Visit { lang, now_ms: NOW_MS, time_zone: jiff::tz::TimeZone::UTC, path: String::new(), query: String::new() }
+    Visit {
+        lang,
+        now_ms: NOW_MS,
+        time_zone: jiff::tz::TimeZone::UTC,
+        path: String::new(),
+        query: String::new(),
+        posted: false,
+        is_automatic: false,
+    }
 }
 
 #[test]

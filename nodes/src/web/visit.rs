@@ -4,7 +4,8 @@ use std::convert::Infallible;
 use std::future::{Ready, ready};
 
 use actix_web::dev::Payload;
-use actix_web::http::header::{ACCEPT_LANGUAGE, COOKIE, LOCATION};
+use actix_web::http::Method;
+use actix_web::http::header::{COOKIE, LOCATION};
 use actix_web::web::Data;
 use actix_web::{FromRequest, HttpRequest, HttpResponse};
 use jiff::tz::TimeZone;
@@ -16,7 +17,7 @@ use crate::api::{Api, ask};
 use crate::words::Lang;
 
 /// The cookie that keeps the language that was last chosen.
-pub const LANG_COOKIE: &str = "zoneward-lang";
+const LANG_COOKIE: &str = "zoneward-lang";
 
 /// Everything about a request that a page is drawn by.
 #[derive(Clone, Debug)]
@@ -28,22 +29,34 @@ pub struct Visit {
     pub time_zone: TimeZone,
     /// The path below the console's own address, without a leading slash.
     pub path: String,
-    /// The query as it came, without `lang`.
+    /// The query as it came, without `lang` and `auto`.
     pub query: String,
+    /// The request is a form's POST.
+    pub posted: bool,
+    /// A page asks by itself, and says so with `auto`. That does not count as use.
+    pub is_automatic: bool,
 }
 
 impl Visit {
     pub fn of(req: &HttpRequest) -> Self {
-        let others = req.query_string().split('&').filter(|pair| !pair.is_empty() && !pair.starts_with("lang="));
+        let pairs = || req.query_string().split('&');
+        let others = pairs().filter(|pair| !["", "auto"].contains(pair) && !pair.starts_with("lang="));
         let kept = || cookies(req, LANG_COOKIE).find_map(|value| Lang::parse(value).ok());
-        let accepted = || req.headers().get(ACCEPT_LANGUAGE).and_then(|v| v.to_str().ok()).and_then(preferred);
+        let accepted = || header(req, "accept-language").and_then(preferred);
         Self {
             lang: asked_lang(req).or_else(kept).or_else(accepted).unwrap_or_default(),
             now_ms: now_ms(),
             time_zone: TimeZone::system(),
             path: req.path().strip_prefix('/').unwrap_or(req.path()).to_owned(),
             query: others.collect::<Vec<_>>().join("&"),
+            posted: req.method() == Method::POST,
+            is_automatic: pairs().any(|pair| pair == "auto"),
         }
+    }
+
+    /// This page with its query, for [`Self::to`].
+    pub fn address(&self) -> String {
+        if self.query.is_empty() { self.path.clone() } else { format!("{}?{}", self.path, self.query) }
     }
 
     /// The address of another page, such as `sources/new`; `""` is Home. It is relative, so it holds behind any proxy.
@@ -81,6 +94,17 @@ impl FromRequest for Visit {
     fn from_request(req: &HttpRequest, _: &mut Payload) -> Self::Future {
         ready(Ok(Self::of(req)))
     }
+}
+
+/// An address that a request gives, if it is that of a page of the console. Any other becomes Home.
+pub fn own_page(address: &str) -> &str {
+    let path = address.split('?').next().unwrap_or_default();
+    let is_plain = !path.starts_with('/') && path.bytes().all(|b| b.is_ascii_alphanumeric() || b"/-_".contains(&b));
+    if is_plain && address.bytes().all(|b| b.is_ascii_graphic()) { address } else { "" }
+}
+
+pub fn header<'a>(req: &'a HttpRequest, name: &str) -> Option<&'a str> {
+    req.headers().get(name)?.to_str().ok()
 }
 
 /// The language that `?lang=` names.
@@ -129,6 +153,14 @@ mod tests {
         assert_eq!(visit("/", &[("accept-language", "zh;q=0, fr")]).lang, Lang::En);
         assert_eq!(visit("/", &[browser, kept]).lang, Lang::En);
         assert_eq!(visit("/?lang=zh-CN", &[kept]).lang, Lang::Zh);
+    }
+
+    #[test]
+    fn nobody_is_led_out_of_the_console() {
+        assert_eq!(own_page("files/versions?of=/a/..%FF"), "files/versions?of=/a/..%FF");
+        for bad in ["//other.example", "https://other.example", "../up", "%2e%2e/up", "\\other", "a?b\r\nc: d"] {
+            assert_eq!(own_page(bad), "", "{bad}");
+        }
     }
 
     #[test]

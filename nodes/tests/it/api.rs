@@ -3,6 +3,7 @@
 mod activity;
 mod backups;
 mod changes;
+mod console;
 mod events;
 mod forget;
 mod manual;

@@ -1,0 +1,73 @@
+//! The part of `up` that serves the console and the REST API.
+
+use std::io::IsTerminal;
+use std::path::Path;
+
+use zoneward_actors::clock::now_ms;
+
+use super::ui::{link, local_url, tls_url};
+use crate::api::{self, Listener, Listeners};
+use crate::cli::ConsoleArgs;
+use crate::daemon::Daemon;
+use crate::door::Door;
+use crate::door::certificate::Certificate;
+use crate::errors::{Failure, table};
+use crate::output::Out;
+
+/// The addresses and files of the options. They are taken before the node starts, so that a mistake costs no start.
+pub struct Taken {
+    local: Option<Listener>,
+    tls: Option<Listener>,
+    given: Option<Certificate>,
+    hosts: Vec<String>,
+    /// Why the usual address is not served.
+    no_api: Option<String>,
+}
+
+fn host(name: &str) -> Result<String, Failure> {
+    let plain = name.trim().to_ascii_lowercase();
+    if !plain.is_empty() && plain.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b)) {
+        return Ok(plain);
+    }
+    Err(Failure::new(table::BAD_HOST_NAME, format!("{name:?} is not the name of a host"))
+        .help("give the name alone, without https://, port or path, as in backup.example.org"))
+}
+
+impl Taken {
+    /// `place` is the address of the API.
+    pub fn take(place: Option<&str>, a: &ConsoleArgs) -> Result<Self, Failure> {
+        let hosts = a.host.iter().filter(|name| !name.is_empty()).map(|name| host(name)).collect::<Result<_, _>>()?;
+        let (local, no_api) = api::bind(place)?;
+        let tls = api::bind_tls(a.tls.as_deref())?;
+        let files = a.tls_cert.as_ref().zip(a.tls_key.as_ref()).filter(|_| tls.is_some());
+        let given = files.map(|(chain, key)| Certificate::given(chain, key)).transpose()?;
+        Ok(Self { local, tls, given, hosts, no_api })
+    }
+
+    pub fn serve(self, daemon: &Daemon, home: &Path, out: Out) -> Result<api::Server, Failure> {
+        self.no_api.iter().for_each(|why| out.warn(why));
+        let tls = match self.tls {
+            Some(listener) => Some((listener, self.given.map_or_else(|| Certificate::own(home), Ok)?)),
+            None => None,
+        };
+        api::Server::start(Listeners { local: self.local, tls, hosts: self.hosts }, daemon, home, crate::web::mount)
+    }
+}
+
+/// Says where the console is. Only a terminal gets a link that signs in: other output ends up in logs.
+pub fn tell(server: &api::Server, door: &Door, out: Out) {
+    if let Some(url) = local_url(&server.places) {
+        if std::io::stdout().is_terminal() && !out.quiet && !out.json {
+            let link = link(&url, &door.invite(now_ms()).code);
+            out.say(format!("the console: {link} (this link works once; zoneward ui makes another)"));
+        } else {
+            out.say(format!("the console: {url} (zoneward ui signs a browser in)"));
+        }
+    }
+    if let Some(url) = tls_url(&server.places) {
+        out.say(format!("the console for other devices: {url} (zoneward ui --phone signs a browser in)"));
+    }
+    if let Some(address) = server.places.local {
+        out.say(format!("programs on this device reach it at http://{address}/api/v1 (zoneward token create)"));
+    }
+}

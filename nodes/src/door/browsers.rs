@@ -1,0 +1,280 @@
+//! The browsers that are signed in, and the password that locks them.
+
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+use zoneward_sectors::crypto::{Secret32, sha256};
+use zoneward_sectors::ids::{Digest, hex};
+
+use super::password::Password;
+
+/// The one that was used longest ago makes room for another.
+pub const BROWSERS_MAX: usize = 16;
+/// A sign-in ends after so long without use.
+const UNUSED_MS_MAX: u64 = 30 * 24 * 3_600_000;
+/// Use alone causes a write at most so often.
+const SAVE_USE_MS: u64 = 10 * 60_000;
+
+/// Marks in `User-Agent`, with the name that each stands for. Browsers name their forebears too, so the order counts.
+const PROGRAMS: [(&str, &str); 6] = [
+    ("Edg", "Edge"),
+    ("OPR/", "Opera"),
+    ("Firefox/", "Firefox"),
+    ("FxiOS/", "Firefox"),
+    ("Chrome/", "Chrome"),
+    ("CriOS/", "Chrome"),
+];
+const SYSTEMS: [(&str, &str); 7] = [
+    ("iPhone", "iPhone"),
+    ("iPad", "iPad"),
+    ("Android", "Android"),
+    ("CrOS", "ChromeOS"),
+    ("Windows", "Windows"),
+    ("Macintosh", "macOS"),
+    ("Linux", "Linux"),
+];
+
+/// A browser as a person knows it again. No text of its own is kept.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Visitor {
+    /// As in `Firefox, Linux`. Empty if neither is known.
+    pub name: String,
+    /// Behind a proxy, that of the proxy.
+    pub address: Option<IpAddr>,
+}
+
+impl Visitor {
+    pub fn new(user_agent: &str, address: Option<IpAddr>) -> Self {
+        let named = |known: &[(&str, &'static str)]| known.iter().find(|k| user_agent.contains(k.0)).map(|k| k.1);
+        let program = named(&PROGRAMS).or_else(|| named(&[("Safari/", "Safari")]));
+        let name = program.into_iter().chain(named(&SYSTEMS)).collect::<Vec<_>>().join(", ");
+        Self { name, address: address.map(|ip| ip.to_canonical()) }
+    }
+
+    /// Its name, or else its address.
+    pub fn label(&self) -> String {
+        self.address.filter(|_| self.name.is_empty()).map_or_else(|| self.name.clone(), |ip| ip.to_string())
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Browser {
+    /// Of its cookie.
+    hash: Digest,
+    pub visitor: Visitor,
+    pub since_ms: u64,
+    pub used_ms: u64,
+    /// It stays locked whatever the clock does later.
+    locked: bool,
+}
+
+impl Browser {
+    /// Not secret.
+    pub fn id(&self) -> String {
+        hex(&self.hash.0[..8])
+    }
+}
+
+/// How a request's cookie stands.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// With the browser's id.
+    In(String),
+    /// With the visitor if this request is the first to find it locked.
+    Locked(Option<Visitor>),
+    Out,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Browsers {
+    all: Vec<Browser>,
+    password: Option<Password>,
+    #[serde(skip)]
+    pub(super) lock_ms: u64,
+    #[serde(skip)]
+    unsaved: bool,
+    /// When [`Self::is_due`] last said yes.
+    #[serde(skip)]
+    due_ms: u64,
+}
+
+fn hash(secret: &str) -> Digest {
+    sha256(&[b"zoneward-console-cookie\0", secret.as_bytes()])
+}
+
+impl Browsers {
+    pub fn all(&mut self, now_ms: u64) -> &[Browser] {
+        self.retain(|browser| now_ms.saturating_sub(browser.used_ms) < UNUSED_MS_MAX);
+        &self.all
+    }
+
+    /// Signs a browser in, in the place of the cookies that it had. Returns its new cookie.
+    pub fn add<'a>(&mut self, visitor: Visitor, old: impl IntoIterator<Item = &'a str>, now_ms: u64) -> String {
+        let (secret, old): (_, Vec<_>) = (hex(&Secret32::random().0), old.into_iter().map(hash).collect());
+        self.retain(|browser| !old.contains(&browser.hash));
+        self.all.sort_by_key(|browser| std::cmp::Reverse(browser.used_ms));
+        self.all.truncate(BROWSERS_MAX - 1);
+        self.all.push(Browser { hash: hash(&secret), visitor, since_ms: now_ms, used_ms: now_ms, locked: false });
+        self.unsaved = true;
+        secret
+    }
+
+    /// `is_use`: a person asks, and not a page by itself.
+    pub fn admit<'a>(&mut self, cookies: impl IntoIterator<Item = &'a str>, now_ms: u64, is_use: bool) -> Standing {
+        let hashes: Vec<_> = cookies.into_iter().map(hash).collect();
+        let Some(found) = self.all(now_ms).iter().find(|b| hashes.contains(&b.hash)).cloned() else {
+            return Standing::Out;
+        };
+        if self.is_locked(&found, now_ms) {
+            return Standing::Locked(self.lock(&found.id()));
+        }
+        if is_use {
+            self.all.iter_mut().filter(|b| b.hash == found.hash).for_each(|b| b.used_ms = now_ms);
+            self.unsaved = true;
+        }
+        Standing::In(found.id())
+    }
+
+    /// A clock that is put back locks too: the time without use is not known then.
+    pub fn is_locked(&self, browser: &Browser, now_ms: u64) -> bool {
+        self.password.is_some() && (browser.locked || now_ms.abs_diff(browser.used_ms) >= self.lock_ms)
+    }
+
+    /// Returns the visitor if this locked it. Nothing locks without a password.
+    pub fn lock(&mut self, id: &str) -> Option<Visitor> {
+        self.password.as_ref()?;
+        let browser = self.all.iter_mut().find(|b| b.id() == id && !b.locked)?;
+        (browser.locked, self.unsaved) = (true, true);
+        Some(browser.visitor.clone())
+    }
+
+    /// False if there is no such browser.
+    pub fn remove(&mut self, id: &str) -> bool {
+        self.retain(|browser| browser.id() != id)
+    }
+
+    pub fn password(&self) -> Option<&Password> {
+        self.password.as_ref()
+    }
+
+    /// The end of a password signs out all browsers but `by`: they may have come in with it, or be locked by it.
+    pub fn set_password(&mut self, password: Option<Password>, by: &str) {
+        if std::mem::replace(&mut self.password, password).is_some() {
+            self.retain(|browser| browser.id() == by);
+        }
+        self.unsaved = true;
+    }
+
+    /// Whether it is time to write the times of use.
+    pub fn is_due(&mut self, now_ms: u64) -> bool {
+        let due = self.unsaved && now_ms.abs_diff(self.due_ms) >= SAVE_USE_MS;
+        if due {
+            self.due_ms = now_ms;
+        }
+        due
+    }
+
+    pub(super) fn take_unsaved(&mut self) -> serde_json::Result<Option<Vec<u8>>> {
+        std::mem::take(&mut self.unsaved).then(|| serde_json::to_vec(self)).transpose()
+    }
+
+    pub(super) fn mark_unsaved(&mut self) {
+        self.unsaved = true;
+    }
+
+    /// True if one went.
+    fn retain(&mut self, keep: impl Fn(&Browser) -> bool) -> bool {
+        let before = self.all.len();
+        self.all.retain(keep);
+        self.unsaved |= self.all.len() < before;
+        self.all.len() < before
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LOCK: u64 = 15 * 60_000;
+    const NOW: u64 = 100 * UNUSED_MS_MAX;
+
+    fn browsers() -> Browsers {
+        Browsers { lock_ms: LOCK, ..Browsers::default() }
+    }
+
+    fn id(all: &mut Browsers, secret: &str, now_ms: u64, is_use: bool) -> Option<String> {
+        match all.admit(["another console's", secret], now_ms, is_use) {
+            Standing::In(id) => Some(id),
+            _ => None,
+        }
+    }
+
+    #[test]
+    fn a_sign_in_ends_after_thirty_days_in_which_only_pages_looked() {
+        let mut all = browsers();
+        let secret = all.add(Visitor::default(), [], NOW);
+        let used = NOW + UNUSED_MS_MAX - 1;
+        assert!(id(&mut all, &secret, used, true).is_some());
+        assert!(id(&mut all, &secret, used + UNUSED_MS_MAX - 1, false).is_some());
+        assert_eq!(all.admit([&*secret], used + UNUSED_MS_MAX, true), Standing::Out);
+        assert_eq!(all.admit([&*secret], used, true), Standing::Out);
+    }
+
+    #[test]
+    fn the_seventeenth_browser_replaces_the_one_that_was_used_longest_ago() {
+        let mut all = browsers();
+        let secrets: Vec<_> = (0..16).map(|n| all.add(Visitor::default(), [], NOW + n)).collect();
+        id(&mut all, &secrets[0], NOW + 20, true);
+        all.add(Visitor::default(), [&*secrets[5]], NOW + 21);
+        all.add(Visitor::default(), [], NOW + 22);
+        let out: Vec<_> = (0..16).filter(|n| id(&mut all, &secrets[*n], NOW + 23, false).is_none()).collect();
+        assert_eq!(out, [1, 5]);
+    }
+
+    #[test]
+    fn the_lock_needs_a_password_ignores_looks_and_stays_closed() {
+        let mut all = browsers();
+        let [a, b, c] = [(); 3].map(|()| all.add(Visitor::default(), [], NOW));
+        let by = id(&mut all, &a, NOW + 2 * LOCK, true).unwrap();
+        assert_eq!(all.lock(&by), None);
+        all.set_password(Some(Password::default()), &by);
+        assert!(id(&mut all, &a, NOW + 3 * LOCK - 1, false).is_some());
+        assert_eq!(all.admit([&*a], NOW + 3 * LOCK, true), Standing::Locked(Some(Visitor::default())));
+        assert_eq!(all.admit([&*a], NOW + 2 * LOCK, true), Standing::Locked(None));
+        assert!(matches!(all.admit([&*b], NOW - LOCK, true), Standing::Locked(_)), "the clock was put back");
+        let by = id(&mut all, &c, NOW, true).unwrap();
+        all.set_password(None, &by);
+        assert_eq!([&a, &b, &c].map(|s| id(&mut all, s, NOW, true).is_some()), [false, false, true]);
+    }
+
+    #[test]
+    fn looks_write_nothing_and_use_at_most_every_ten_minutes() {
+        let mut all = browsers();
+        let secret = all.add(Visitor::default(), [], NOW);
+        let mut writes = |is_use| {
+            all.take_unsaved().unwrap();
+            let writes = (0..3600).filter(|s| {
+                id(&mut all, &secret, NOW + s * 1000, is_use);
+                all.is_due(NOW + s * 1000) && all.take_unsaved().unwrap().is_some()
+            });
+            writes.count()
+        };
+        assert_eq!((writes(false), writes(true)), (0, 6));
+    }
+
+    #[test]
+    fn browsers_get_names_of_our_own() {
+        for (agent, name) in [
+            ("Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0", "Firefox, Linux"),
+            (
+                "Mozilla/5.0 (Linux; Android 10; K) AppleWebKit/537.36 Chrome/140.0 Mobile Safari/537.36",
+                "Chrome, Android",
+            ),
+            ("Mozilla/5.0 (iPhone; CPU iPhone OS 18_0 like Mac OS X) Version/18.0 Safari/604.1", "Safari, iPhone"),
+            ("Mozilla/5.0 (Windows NT 10.0) Chrome/140.0 Safari/537.36 Edg/140.0", "Edge, Windows"),
+            ("curl/8.0", ""),
+        ] {
+            assert_eq!(Visitor::new(agent, None).name, name);
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! The codes of `zoneward ui`: 60 random bits, for one use. They end with the daemon.
+
+use std::collections::VecDeque;
+
+use zoneward_sectors::crypto::{fill_random, sha256};
+use zoneward_sectors::ids::Digest;
+
+pub const VALID_MS: u64 = 10 * 60_000;
+/// Codes that are remembered, also spent ones. The oldest goes first.
+const CODES_MAX: usize = 32;
+/// Without I, L, O and U, which people misread.
+const LETTERS: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
+
+/// Why a code that this device made is not taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Spent {
+    Used,
+    Expired,
+}
+
+struct Code {
+    hash: Digest,
+    made_ms: u64,
+    used: bool,
+}
+
+impl Code {
+    fn check(&self, now_ms: u64) -> Result<(), Spent> {
+        match self.used {
+            true => Err(Spent::Used),
+            // A clock that is put back does not lengthen it by more than its own time.
+            false if now_ms.abs_diff(self.made_ms) >= VALID_MS => Err(Spent::Expired),
+            false => Ok(()),
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct Codes(VecDeque<Code>);
+
+/// Case, dashes and spaces do not count, and letters that look like digits are these digits.
+fn hash(typed: &str) -> Digest {
+    let plain = typed.to_uppercase().replace(['-', ' '], "").replace('O', "0").replace(['I', 'L'], "1");
+    sha256(&[b"zoneward-console-code\0", plain.as_bytes()])
+}
+
+impl Codes {
+    /// A new code, as in `K7QF-2M9X-PT4C`.
+    pub fn make(&mut self, now_ms: u64) -> String {
+        let group = |()| {
+            let mut random = [0; 4];
+            fill_random(&mut random);
+            random.iter().map(|b| char::from(LETTERS[usize::from(b % 32)])).collect::<String>()
+        };
+        let code = [(); 3].map(group).join("-");
+        self.0.truncate(CODES_MAX - 1);
+        self.0.push_front(Code { hash: hash(&code), made_ms: now_ms, used: false });
+        code
+    }
+
+    /// Whether a code is spent. It tells a good code from an unknown one to nobody.
+    pub fn spent(&self, typed: &str, now_ms: u64) -> Option<Spent> {
+        let hash = hash(typed);
+        self.0.iter().find(|code| code.hash == hash)?.check(now_ms).err()
+    }
+
+    /// Uses a code up. `None` if it is none of this device's.
+    pub fn take(&mut self, typed: &str, now_ms: u64) -> Option<Result<(), Spent>> {
+        let hash = hash(typed);
+        let code = self.0.iter_mut().find(|code| code.hash == hash)?;
+        Some(code.check(now_ms).map(|()| code.used = true))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_code_works_once_and_for_ten_minutes_however_it_is_typed() {
+        let (mut codes, now) = (Codes::default(), 5 * VALID_MS);
+        let (first, second) = (codes.make(now), codes.make(now));
+        assert_eq!((codes.spent(&first, now), codes.spent("0000-0000-0000", now)), (None, None));
+        let sloppy = first.to_lowercase().replace('-', " ").replace('0', "o").replace('1', "l");
+        assert_eq!(codes.take(&sloppy, now + VALID_MS - 1), Some(Ok(())));
+        assert_eq!((codes.take(&first, now), codes.spent(&first, now)), (Some(Err(Spent::Used)), Some(Spent::Used)));
+        for late in [now + VALID_MS, now - VALID_MS] {
+            assert_eq!(codes.take(&second, late), Some(Err(Spent::Expired)));
+        }
+        assert_eq!(codes.take("", now), None);
+        (0..CODES_MAX).for_each(|_| drop(codes.make(now)));
+        assert_eq!((codes.take(&second, now), codes.0.len()), (None, CODES_MAX));
+    }
+}

@@ -1,0 +1,76 @@
+//! The open streams of live pages.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+
+use tokio::sync::Notify;
+
+use super::lock;
+
+/// Streams of one browser. It has only six connections to a server, and needs some for pages.
+const STREAMS_MAX: usize = 4;
+
+/// One stream. It counts until it is dropped.
+pub struct Watcher {
+    browser: String,
+    /// Tells it to check whether it is still wanted.
+    pub woken: Notify,
+}
+
+#[derive(Default)]
+pub struct Watchers {
+    /// The newest first.
+    all: Mutex<Vec<Weak<Watcher>>>,
+    changes: AtomicU64,
+}
+
+impl Watchers {
+    /// A browser's newest stream takes the place of its oldest: the server learns late that a page was closed.
+    pub fn enter(&self, browser: &str) -> Arc<Watcher> {
+        let new = Arc::new(Watcher { browser: browser.to_owned(), woken: Notify::new() });
+        let (mut all, mut own) = (lock(&self.all), 1);
+        all.retain(|old| match old.upgrade() {
+            Some(old) if old.browser == browser => {
+                old.woken.notify_one();
+                own += 1;
+                own <= STREAMS_MAX
+            }
+            other => other.is_some(),
+        });
+        all.insert(0, Arc::downgrade(&new));
+        new
+    }
+
+    pub fn has(&self, watcher: &Arc<Watcher>) -> bool {
+        lock(&self.all).iter().any(|one| one.as_ptr() == Arc::as_ptr(watcher))
+    }
+
+    pub fn wake_all(&self) {
+        lock(&self.all).iter().filter_map(Weak::upgrade).for_each(|one| one.woken.notify_one());
+    }
+
+    /// Makes all pages look again, after a change that the zone's state may not show.
+    pub fn changed(&self) {
+        self.changes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_browser_keeps_its_four_newest_streams_and_closed_ones_do_not_count() {
+        let all = Watchers::default();
+        let (other, first) = (all.enter("other"), all.enter("one"));
+        (0..100).for_each(|_| drop(all.enter("one")));
+        let mut open: Vec<_> = (1..STREAMS_MAX).map(|_| all.enter("one")).collect();
+        assert!(all.has(&first));
+        open.push(all.enter("one"));
+        assert!(!all.has(&first) && all.has(&other) && open.iter().all(|one| all.has(one)));
+    }
+}

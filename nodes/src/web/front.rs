@@ -1,0 +1,165 @@
+//! The checks before every page, and the headers after it. `api::front` has seen the request first.
+
+use std::rc::Rc;
+
+use actix_web::body::{BoxBody, MessageBody};
+use actix_web::dev::{Extensions, ServiceRequest, ServiceResponse};
+use actix_web::http::header::{CACHE_CONTROL, HeaderName, HeaderValue, RETRY_AFTER, SET_COOKIE};
+use actix_web::http::{Method, StatusCode};
+use actix_web::middleware::Next;
+use actix_web::web::{Data, PayloadConfig};
+use actix_web::{Error, HttpMessage, HttpRequest, HttpResponse};
+
+use super::visit::{asked_lang, cookies, header};
+use super::{Answer, Visit, failed, frame, language, live, login};
+use crate::api::act::browsers::admit;
+use crate::api::{Api, BODY_LEN_MAX, Problem, ask, connection, problem_of};
+use crate::door::browsers::Standing;
+use crate::errors::{Failure, table};
+
+/// The tests in the browser read this file too.
+const HEADERS: &str = include_str!("assets/headers.txt");
+
+/// The browser of a request that is signed in.
+#[derive(Clone, Debug)]
+pub struct SignedIn {
+    pub id: String,
+}
+
+/// The values of this console's cookie in a request.
+pub fn secrets(api: &Api, req: &HttpRequest) -> Vec<String> {
+    cookies(req, &api.door.cookie).map(str::to_owned).collect()
+}
+
+/// Whether a form was sent by a page of the console. A page on another port of this host has the cookie sent too.
+fn is_own_form(req: &HttpRequest) -> bool {
+    match (header(req, "sec-fetch-site"), header(req, "origin").and_then(|origin| origin.split_once("://"))) {
+        (Some(site), _) => site == "same-origin",
+        (None, Some((_, host))) => header(req, "host").is_some_and(|own| own.eq_ignore_ascii_case(host)),
+        (None, None) => false,
+    }
+}
+
+fn foreign_form() -> Problem {
+    let failure = Failure::new(table::FOREIGN_FORM, "this form was not sent from the console")
+        .why("the browser did not say that it came from this address, so nothing was done")
+        .help("open the console and do it there. A proxy must pass on Sec-Fetch-Site, or else Origin and Host");
+    Problem::new(StatusCode::FORBIDDEN, failure)
+}
+
+fn body_len_max(path: &str) -> usize {
+    match path {
+        "login" => 4 << 10,
+        // 960 × 960 grey pixels, also as Base64.
+        "targets/picture" => 2 * BODY_LEN_MAX,
+        _ => BODY_LEN_MAX,
+    }
+}
+
+/// Reads the body for the handler, which has no time limit.
+async fn read_body(req: &mut ServiceRequest, len_max: usize) -> Result<(), Problem> {
+    let mut limit = Extensions::new();
+    limit.insert(PayloadConfig::new(len_max));
+    req.add_data_container(Rc::new(limit));
+    let body = connection::body(req).await.map_err(|problem| match problem.status {
+        StatusCode::PAYLOAD_TOO_LARGE => Problem::too_large(len_max),
+        _ => problem,
+    })?;
+    req.set_payload(body.into());
+    Ok(())
+}
+
+/// `Some` is the answer, in the place of the handler's.
+async fn check(req: &mut ServiceRequest, api: &Data<Api>, v: &Visit) -> Result<Option<HttpResponse>, Problem> {
+    let is_open = v.path == "login" || v.path.starts_with("assets/");
+    match *req.method() {
+        Method::POST if !is_own_form(req.request()) => return Err(foreign_form()),
+        Method::GET | Method::POST => {}
+        // A download or a stream would be made for nobody, so only these take HEAD.
+        Method::HEAD if is_open => req.head_mut().method = Method::GET,
+        _ => return Err(Problem::method("GET, POST".into())),
+    }
+    if !is_open {
+        if !req.resource_map().has_resource(req.path()) {
+            return Err(failed::no_page());
+        }
+        let is_stream = v.path == "live" && !v.posted;
+        match admit(api, &secrets(api, req.request()), !is_stream && !v.is_automatic) {
+            Standing::In(id) => drop(req.extensions_mut().insert(SignedIn { id })),
+            _ if is_stream => return Ok(Some(live::out())),
+            _ => return Ok(Some(login::ask_to_sign_in(v))),
+        }
+    }
+    if v.posted {
+        read_body(req, body_len_max(&v.path)).await?;
+    }
+    Ok(chooses_language(req.request(), v).then(|| language::detour(v)).flatten())
+}
+
+fn chooses_language(req: &HttpRequest, v: &Visit) -> bool {
+    asked_lang(req).is_some() && !v.is_automatic && !v.posted
+}
+
+pub async fn front(
+    api: Data<Api>,
+    mut req: ServiceRequest,
+    next: Next<impl MessageBody + 'static>,
+) -> Result<ServiceResponse<BoxBody>, Error> {
+    let v = Visit::of(req.request());
+    let mut res = match check(&mut req, &api, &v).await {
+        Ok(None) => next.call(req).await?.map_into_boxed_body(),
+        Ok(Some(answer)) => req.into_response(answer),
+        Err(problem) => req.error_response(problem),
+    };
+    if let Some(problem) = problem_of(&res) {
+        let is_in = res.request().extensions().contains::<SignedIn>();
+        res = res.into_response(failure(&api, &v, &problem, is_in).await);
+    }
+    if let Some(cookie) = language::cookie(&v).filter(|_| chooses_language(res.request(), &v)) {
+        res.headers_mut().append(SET_COOKIE, HeaderValue::from_static(cookie));
+    }
+    let headers = res.headers_mut();
+    for (name, value) in HEADERS.lines().filter_map(|line| line.split_once(": ")) {
+        headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
+    }
+    if !headers.contains_key(CACHE_CONTROL) {
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    }
+    Ok(res)
+}
+
+async fn failure(api: &Data<Api>, v: &Visit, problem: &Problem, is_in: bool) -> HttpResponse {
+    // The page names the first failure, also if the zone cannot be asked.
+    let top = if is_in { ask::top::top(api).await.ok() } else { None };
+    let mut answer = frame::respond(v, top.as_ref(), failed::page(v, problem));
+    if let Some(seconds) = problem.retry_after_s {
+        answer.headers_mut().insert(RETRY_AFTER, seconds.into());
+    }
+    answer
+}
+
+/// The answer where no handler takes a request.
+pub async fn nothing() -> Answer {
+    Err(failed::no_page())
+}
+
+#[cfg(test)]
+mod tests {
+    use actix_web::test::TestRequest;
+
+    use super::*;
+
+    #[test]
+    fn a_form_counts_only_if_the_browser_says_that_it_is_from_this_address() {
+        let own = |headers: &[(&'static str, &'static str)]| {
+            let req = TestRequest::post().insert_header(("host", "127.0.0.1:7440"));
+            is_own_form(&headers.iter().fold(req, |req, header| req.insert_header(*header)).to_http_request())
+        };
+        assert!(own(&[("sec-fetch-site", "same-origin"), ("origin", "https://proxy.example")]));
+        assert!(own(&[("origin", "http://127.0.0.1:7440")]));
+        for site in ["same-site", "cross-site", "none"] {
+            assert!(!own(&[("sec-fetch-site", site), ("origin", "http://127.0.0.1:7440")]), "{site}");
+        }
+        assert!(!own(&[("origin", "http://127.0.0.1:7441")]) && !own(&[("origin", "null")]) && !own(&[]));
+    }
+}
