@@ -165,7 +165,7 @@ pub enum Command {
     Up(UpArgs),
     /// Print a link that opens the web console of this device in a browser. It works once
     Ui {
-        /// Print a link for another device, also as a QR code. The daemon must run with --tls
+        /// Print a link for another device, also as a QR code. The daemon must serve TLS
         #[arg(long)]
         phone: bool,
     },

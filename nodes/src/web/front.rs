@@ -47,13 +47,9 @@ fn foreign_form() -> Problem {
     Problem::new(StatusCode::FORBIDDEN, failure)
 }
 
+/// The largest body is the picture of `targets/picture`, 960 × 960 bytes. Strangers reach only `login`.
 fn body_len_max(path: &str) -> usize {
-    match path {
-        "login" => 4 << 10,
-        // 960 × 960 grey pixels, also as Base64.
-        "targets/picture" => 2 * BODY_LEN_MAX,
-        _ => BODY_LEN_MAX,
-    }
+    if path == "login" { 4 << 10 } else { BODY_LEN_MAX }
 }
 
 /// Reads the body for the handler, which has no time limit.
