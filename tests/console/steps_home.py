@@ -1,7 +1,6 @@
 """Home, Safety and Activity follow the zone."""
 
 import os
-import re
 import subprocess
 
 from browser import Browser
@@ -17,10 +16,10 @@ def test_first_backup_from_home(zone: Zone, browser: Browser) -> None:
     nas = zone.start()
     nas.sign_in(browser)
     browser.see("Nothing is backed up yet", "h1")
-    browser.see("Choose a folder", "#to-do")
+    browser.see("Choose a folder", "#heading")
     nas.run("source", "add", zone.write("photos/a.jpg", 1000).parent)
-    browser.press("Back up now", "#to-do")
-    headline = browser.see(re.compile("One broken d.*"), "h1")
+    browser.press("Back up now", "#heading")
+    headline = browser.see("One broken disk would lose important files", "h1")
     browser.see("photos", "#sources")
     browser.see("Today", "#figures")
     status = subprocess.run([zone.program, "status"], env=nas.environment, capture_output=True, text=True, check=True)

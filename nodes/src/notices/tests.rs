@@ -173,7 +173,7 @@ fn a_target_that_stays_away_gives_one_notice_its_reminders_and_one_resolved_whoe
         if !dying {
             let hours: Vec<_> = told.iter().map(|line| line.split_once(':').unwrap().0).collect();
             assert_eq!(hours, ["24", "48", "96", "192", "360", "385"]);
-            assert!(last.starts_with("Resolved after 16 d 0 h: "), "{last}");
+            assert!(last.starts_with("Resolved after 16 days: "), "{last}");
         }
         assert_eq!(senders.len() > 1, dying);
     }

@@ -199,7 +199,7 @@ fn a_sleeping_laptop_is_named_three_hours_after_its_turn_and_can_be_put_off() {
     h.off = vec![node(2)];
     assert!(!h.to_do(late - 1).contains(&key) && h.to_do(late).contains(&key));
     let told = h.at(late).into_iter().find(|t| t.key == key).unwrap();
-    assert_eq!(words::troubles::text(Lang::En, &told), "the backup of /photos is 3 h 0 min late: laptop is off");
+    assert_eq!(words::troubles::text(Lang::En, &told), "the backup of /photos is 3 hours late: laptop is off");
     let more = h.look(late).1.more;
     h.here.notes.put_off(&key, late);
     assert!(!h.to_do(late).contains(&key));

@@ -11,7 +11,7 @@ use super::{Answer, Entry, Page, Visit, days, frame, to_do, work};
 use crate::api::ask::overview::OverviewView;
 use crate::api::views::SourceView;
 use crate::api::{Api, act, ask};
-use crate::troubles::{Headline, Kind};
+use crate::troubles::{Headline, Kind, TroubleView};
 use crate::units::bytes;
 use crate::words::{self, Ladder};
 
@@ -35,10 +35,12 @@ pub async fn later(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
 fn page(v: &Visit, o: &OverviewView) -> Page {
     let level = o.reliability.number;
     let title = words::headline(v.lang, if o.empty { Headline::Empty } else { Headline::Level(level) });
-    // On a bad day the cure stands in the first line, and not again below.
+    // On a bad day, and before the first backup, the cure stands in the first line, and not again below.
     let is_reason = |kind: &Kind| matches!(kind, Kind::Level(cause) if *cause == o.reliability.cause);
-    let cured = o.to_do.first().filter(|t| is_reason(&t.trouble.kind) && !o.may_put_off);
-    let action = match cured.and_then(|t| to_do::button(v, t, false)) {
+    let cured = o.to_do.first().filter(|t| is_reason(&t.trouble.kind) && (o.empty || !o.may_put_off));
+    // No backup helps while none can be made.
+    let helps = |t: &&TroubleView| o.availability.is_none() || !to_do::is_cured_by_backup(v, t);
+    let action = match cured.filter(helps).and_then(|t| to_do::button(v, t, false)) {
         Some(cure) => cure,
         None if cured.is_some() => {
             html! { a.button href=(v.to("safety")) { (say!(v, "See what to do", "查看处理方法")) } }

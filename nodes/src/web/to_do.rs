@@ -56,6 +56,10 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
     open(&format!("{folder}/{}", t.subject_id.as_ref().filter(|_| has_page)?), label)
 }
 
+pub fn is_cured_by_backup(v: &Visit, t: &TroubleView) -> bool {
+    matches!(cure(v, t), Some(Cure::BackUp))
+}
+
 /// The button for a trouble, if the console can do or show something.
 pub fn button(v: &Visit, t: &TroubleView, quiet: bool) -> Option<Markup> {
     Some(match cure(v, t)? {
@@ -66,7 +70,12 @@ pub fn button(v: &Visit, t: &TroubleView, quiet: bool) -> Option<Markup> {
 
 /// A sentence of [`words`], which holds names and paths. One that begins with a name keeps its small letter.
 pub fn sentence(v: &Visit, text: &str, name: &str) -> Markup {
-    let text = if !name.is_empty() && text.starts_with(name) { text.to_owned() } else { capital(text) };
+    let text = if !name.is_empty() && text.starts_with(name) || text.split(' ').next().is_some_and(|w| w.contains(":/"))
+    {
+        text.to_owned()
+    } else {
+        capital(text)
+    };
     let end = if text.ends_with(['.', '。', '?', '？']) { String::new() } else { say!(v, ".", "。") };
     html! { span.told translate="no" { (text) (end) } }
 }

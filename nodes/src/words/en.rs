@@ -52,7 +52,11 @@ fn is(s: &About) -> &'static str {
 }
 
 pub fn age(ms: u64) -> String {
-    duration(ms as f64 / 1000.0)
+    match ms / 3_600_000 {
+        0..=1 => duration(ms as f64 / 1000.0),
+        hours @ 2..=47 => format!("{hours} hours"),
+        hours => format!("{} days", hours / 24),
+    }
 }
 
 fn down(node: &str, standing: Standing) -> String {

@@ -72,7 +72,7 @@ pub fn cause(c: &Cause) -> String {
         Cause::NoTargets => "没有备份目标".into(),
         Cause::NeverStored { source: s } => format!("{} 还不在任何检查点里", source(s)),
         Cause::StoredInPart { source: s } => format!("{} 存储的内容不完整：有副本损坏或丢失", source(s)),
-        Cause::Stale { source: s, age_ms } => format!("{} 最新的完整检查点是 {} 前的", source(s), age(*age_ms)),
+        Cause::Stale { source: s, age_ms } => format!("{} 最新的完整检查点是 {}前的", source(s), age(*age_ms)),
         Cause::OneDisk { source: s, target } => {
             format!("{} 无法读取，而全部副本可能都在一块磁盘上（备份目标 {target}）", source(s))
         }

@@ -15,12 +15,15 @@ fn the_overview_asks_for_the_same_things_as_status() {
 
     let source = d.source("papers");
     assert!(d.run(&["backup", &source]).status.success());
-    let after = d.get(&token, "/api/v1/zone/overview").ok(200);
+    // A daemon finds out in the background on which disk a new source lies.
+    let shown = last_json(&d.run(&["--json", "status"]));
+    let same_level = |o: &serde_json::Value| o["reliability"]["number"] == shown["reliability"]["number"];
+    let after = d.when(&token, "/api/v1/zone/overview", same_level);
     assert_eq!((&after["empty"], &after["days"][29]["outcome"]), (&json!(false), &json!("done")));
     assert_eq!((&after["sources"][0]["path"], &after["backlog"]["files"]), (&json!(source), &json!(0)));
     let keys: Vec<_> = after["to_do"].as_array().unwrap().iter().map(|t| &t["key"]).collect();
     assert!((1..=3).contains(&keys.len()), "{after}");
-    assert_eq!(json!(keys), last_json(&d.run(&["--json", "status"]))["to_do"]);
+    assert_eq!(json!(keys), shown["to_do"]);
 }
 
 #[test]
