@@ -15,12 +15,15 @@ mod changes;
 pub(crate) mod connection;
 mod difference;
 mod document;
+pub(crate) mod download;
 mod envelope;
 mod events;
+mod files;
 mod front;
 mod keep;
 pub(crate) mod levels;
 mod live;
+mod looks;
 mod metrics;
 mod names;
 mod nodes;
@@ -29,6 +32,7 @@ mod page;
 mod problem;
 mod rate;
 mod reads;
+mod recovery;
 mod reply;
 mod restores;
 pub(crate) mod schedules;
@@ -95,6 +99,8 @@ pub struct Api {
     times: times::Times,
     tally: metrics::tally::Tally,
     events: Arc<events::Events>,
+    looks: looks::Looks,
+    downloads: download::Downloads,
     noticed: noticed::Noticed,
     counts: ask::estimate::Counts,
     checks: act::checks::Checks,
@@ -123,6 +129,8 @@ impl Api {
             times: times::Times::default(),
             tally: metrics::tally::Tally::default(),
             events: Arc::default(),
+            looks: looks::Looks::default(),
+            downloads: download::Downloads::default(),
             noticed: noticed::Noticed::default(),
             counts: Default::default(),
             checks: Default::default(),

@@ -1,7 +1,7 @@
 //! The commands. Each opens the zone, calls the steps and prints the result.
 
 mod backup;
-mod browse;
+pub(crate) mod browse;
 mod check;
 mod console;
 mod dfs;
@@ -24,7 +24,7 @@ mod schedule;
 mod sector;
 mod service;
 mod source;
-mod status;
+pub(crate) mod status;
 mod stored_names;
 mod target;
 mod target_place;

@@ -19,6 +19,7 @@ mod assets;
 mod browsers;
 mod days;
 mod failed;
+mod files;
 mod form;
 mod frame;
 mod front;
@@ -27,6 +28,8 @@ mod language;
 mod live;
 mod login;
 mod parts;
+mod recovery;
+mod restores;
 mod safety;
 mod setup;
 #[cfg(test)]
@@ -61,6 +64,8 @@ fn configure(config: &mut ServiceConfig) {
     config.service((browsers::lock, browsers::sign_out));
     setup::configure(config);
     config.service(home::home).service(home::later).service(safety::safety).configure(activity::configure);
+    config.service((files::files, files::content, files::versions::versions, recovery::show, recovery::sheet::show));
+    config.service((restores::new::show, restores::new::start, restores::show, restores::stop, restores::retry));
 }
 
 /// One page in one state, drawn from made-up data.
@@ -83,6 +88,9 @@ fn examples() -> Vec<Example> {
         failed::examples(),
         login::examples(),
         setup::examples(),
+        files::examples(),
+        restores::examples(),
+        recovery::examples(),
     ];
     all.into_iter().flatten().collect()
 }

@@ -3,8 +3,10 @@
 pub mod activity;
 pub mod browsers;
 pub mod estimate;
+pub mod files;
 pub mod folders;
 pub mod overview;
+pub mod recovery;
 pub mod restores;
 pub mod setup;
 pub mod top;

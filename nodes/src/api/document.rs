@@ -9,8 +9,8 @@ use utoipa::OpenApi;
 use zoneward_consensus::model::Scope;
 
 use super::{
-    PROBLEM, Problem, ProblemBody, activity, backups, browsers, keep, levels, live, metrics, nodes, reads, restores,
-    schedules, sources, steps, stream, targets, troubles,
+    PROBLEM, Problem, ProblemBody, activity, backups, browsers, files, keep, levels, live, metrics, nodes, reads,
+    recovery, restores, schedules, sources, steps, stream, targets, troubles,
 };
 
 /// Registers handlers and describes them.
@@ -44,6 +44,7 @@ endpoints!(
     reads::zone,
     levels::levels,
     troubles::troubles,
+    recovery::recovery,
     activity::overview,
     activity::activity,
     reads::nodes,
@@ -79,6 +80,11 @@ endpoints!(
     keep::set_tags,
     keep::retention,
     keep::set_retention,
+    files::folder,
+    files::search,
+    files::versions,
+    files::content,
+    restores::preview_restore,
     restores::make_restore,
     restores::restores,
     restores::restore,

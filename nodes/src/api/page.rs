@@ -41,15 +41,18 @@ pub struct List<T: ToSchema> {
 }
 
 impl Page {
+    /// The number of items that were asked for.
+    pub fn limit(&self) -> Result<usize, Problem> {
+        let limit = Some(self.limit.unwrap_or(PAGE)).filter(|limit| (1..=PAGE_MAX).contains(limit));
+        limit.ok_or_else(|| Problem::malformed("limit is out of range").at("limit", format!("1 … {PAGE_MAX}")))
+    }
+
     /// The items of this page and the next cursor. `from` gives all items after a key, in order, each with its own key.
     pub fn of<K: FromStr + ToString, V, I: Iterator<Item = (K, V)>>(
         &self,
         from: impl FnOnce(Option<K>) -> I,
     ) -> Result<(Vec<V>, Option<String>), Problem> {
-        let limit = self.limit.unwrap_or(PAGE);
-        if !(1..=PAGE_MAX).contains(&limit) {
-            return Err(Problem::malformed("limit is out of range").at("limit", format!("1 … {PAGE_MAX}")));
-        }
+        let limit = self.limit()?;
         let parse = |c: &String| {
             c.parse::<K>().map_err(|_| {
                 Problem::malformed("cursor is not valid")

@@ -8,17 +8,18 @@ use actix_web::{HttpRequest, delete, get, post, web};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use zoneward_actors::node::Node;
-use zoneward_actors::node::restore_queue::{Ask, PATHS_MAX, folder_around, held_paths};
+use zoneward_actors::node::restore_queue::{Ask, PATHS_MAX, check_new, folder_around, held_paths};
 use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::names::SCHEME;
 use zoneward_sectors::ids::{NodeId, RestoreId};
 use zoneward_sectors::place::Overwrite;
 
+use super::ask::files::preview::{PreviewView, preview};
 use super::ask::restores::RestoreView;
 use super::changes::{Before, Once};
 use super::names::{on_this_device, unescaped};
 use super::page::{List, Page};
-use super::{Api, HttpResult, Problem, act, ask, reply};
+use super::{Api, HttpResult, Problem, act, ask, files, reply};
 use crate::sources::devices::{device_and_path, held, listed};
 
 /// A restore to be made.
@@ -66,9 +67,7 @@ pub enum Replace {
 #[post("/api/v1/restores")]
 pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewRestore>) -> HttpResult {
     let once = Once::of(&req, &*body)?;
-    if body.paths.len() > PATHS_MAX {
-        return Err(Problem::value("/paths", format!("at most {PATHS_MAX}")));
-    }
+    few_enough(&body)?;
     let state = api.view(None).await?;
     let made = RestoreId(once.id(|| RestoreId::random().0));
     if let Before::Other = once.before(&api.node.restores.all(), RestoreId) {
@@ -76,6 +75,25 @@ pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json
     }
     let revision = state.revision;
     begun(&req, revision, &act::restores::start(&api, made, move |node| ask_of(node, &state, &body)).await?)
+}
+
+/// Checks a restore and counts its files, without starting it.
+#[utoipa::path(tag = "restores", security(("token" = ["admin"])), request_body = NewRestore,
+    responses((status = 200, body = PreviewView), (status = 202, body = PreviewView, description = "Its files are being counted: ask again")))]
+#[post("/api/v1/restore-previews")]
+pub async fn preview_restore(api: web::Data<Api>, body: web::Json<NewRestore>) -> HttpResult {
+    few_enough(&body)?;
+    let state = api.now();
+    let checked = move |node: &Arc<Node>| {
+        let ask = ask_of(node, &state, &body)?;
+        check_new(node, &ask).map(|_| ask).map_err(act::restores::refused)
+    };
+    let view = preview(&api, checked, files::PATIENCE).await?;
+    files::whole_or_later(view.reading, &view)
+}
+
+fn few_enough(new: &NewRestore) -> Result<(), Problem> {
+    if new.paths.len() > PATHS_MAX { Err(Problem::value("/paths", format!("at most {PATHS_MAX}"))) } else { Ok(()) }
 }
 
 /// Reads a request. This may wait for disks and targets.

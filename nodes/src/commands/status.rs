@@ -203,13 +203,13 @@ fn stored(state: &State) -> (u64, u64) {
 }
 
 /// The oldest time of a copy's last full read; `None` if some copy was never read.
-fn all_read(state: &State) -> Option<u64> {
+pub(crate) fn all_read(state: &State) -> Option<u64> {
     let read = state.copies.values().filter(|c| c.is_stored()).map(|c| c.read_ms.unwrap_or(0)).min();
     read.filter(|t| *t > 0)
 }
 
 /// The newest head, to be kept outside the zone.
-fn head_code(state: &State) -> Option<HeadCode> {
+pub(crate) fn head_code(state: &State) -> Option<HeadCode> {
     state.head.as_ref().map(|h| HeadCode::of(h.n, &h.payload_hash))
 }
 

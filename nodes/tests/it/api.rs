@@ -5,6 +5,7 @@ mod backups;
 mod changes;
 mod console;
 mod events;
+mod files;
 mod forget;
 mod manual;
 mod names;

@@ -1,4 +1,4 @@
-//! Restores into a new folder, and restores that repeat what another one left undone.
+//! Restores into a new folder, restores that repeat what another one left undone, and the facts for a recovery.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -32,6 +32,22 @@ fn a_new_folder_may_lie_in_a_source_holds_the_files_directly_and_is_never_one_th
     assert!(refused(&source).contains("source"), "a backup would find half of the source");
     let retry = format!("/api/v1/restores/{}/retry", done["id"].as_str().unwrap());
     d.post(&t, &retry, &json!({})).problem(409, 3006);
+}
+
+#[test]
+fn the_facts_for_a_recovery_follow_the_kit_the_heads_and_the_checks() {
+    let d = Daemon::new();
+    let t = d.token(&["status:read"]);
+    let facts = || d.get(&t, "/api/v1/recovery").ok(200);
+    assert_eq!(facts()["kit"], "on_device");
+    d.ok(&["backup", &d.source("a")]);
+    d.ok(&["check", "--read-data"]);
+    fs::remove_file(d.home().join("recovery-kit.html")).unwrap();
+    let now = d.when(&t, "/api/v1/recovery", |r| r["targets"][0]["newest"] == true && r["all_read"].is_string());
+    assert_eq!((&now["kit"], &now["damage"]), (&json!("unproved"), &json!([])));
+    assert!(now["targets"][0]["command"].as_str().unwrap().ends_with("/target --state-only"), "{now}");
+    d.ok(&["rollback", "1", "--apply"]);
+    assert_eq!(facts()["rollbacks"][0]["facts"], json!({"checkpoint": 1, "phase": "swapped"}));
 }
 
 #[test]

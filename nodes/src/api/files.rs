@@ -1,0 +1,131 @@
+//! `/files`: stored names and content. Only `admin` may ask, as for restores (decision 0099).
+
+use std::time::Duration;
+
+use actix_web::http::StatusCode;
+use actix_web::http::header::{HeaderValue, RETRY_AFTER};
+use actix_web::{HttpRequest, get, web};
+use serde::{Deserialize, Serialize};
+use utoipa::IntoParams;
+
+use super::ask::files::versions::VersionsView;
+use super::ask::files::{self as ask, FilesView, Manner, Reading};
+use super::page::Page;
+use super::{Api, HttpResult, Problem, download, reply};
+
+/// How long a request waits before it is told that the answer is not there yet.
+pub const PATIENCE: Duration = Duration::from_secs(5);
+
+/// A folder at one moment.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct Folder {
+    /// The folder's path as answers show it; `/` if nothing is said.
+    at: Option<String>,
+    /// `latest`, a checkpoint's number, or its id.
+    on: Option<String>,
+    /// Without `on`: the last checkpoint that began before this time, or else the first one.
+    #[param(format = DateTime)]
+    before: Option<String>,
+    /// Entries that only earlier checkpoints hold are listed too.
+    deleted: Option<bool>,
+    /// Items of one answer.
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    limit: Option<usize>,
+    /// `next` of the page before. Send `on` with it.
+    cursor: Option<String>,
+}
+
+/// A search.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct Search {
+    /// Words that a file's name contains, in any case. With `*` or `/`, a pattern as for `zoneward find`.
+    q: String,
+    /// `latest`, a checkpoint's number, or its id.
+    on: Option<String>,
+    /// All earlier checkpoints are searched too.
+    deleted: Option<bool>,
+}
+
+/// The versions of a path.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct Versions {
+    /// The path as answers show it.
+    of: String,
+    /// Items of one answer.
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    limit: Option<usize>,
+    /// `next` of the page before.
+    cursor: Option<String>,
+}
+
+/// A file at one moment.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct Content {
+    /// The path as answers show it.
+    of: String,
+    /// `latest`, a checkpoint's number, or its id.
+    on: Option<String>,
+}
+
+/// 202 while the answer is not whole, so that no program takes it for an empty one.
+pub fn whole_or_later(reading: Option<Reading>, view: &impl Serialize) -> HttpResult {
+    let mut answer = reply::of_now(view)?;
+    if reading.is_some() {
+        *answer.status_mut() = StatusCode::ACCEPTED;
+        answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+    }
+    Ok(answer)
+}
+
+fn manner(on: Option<String>, deleted: Option<bool>) -> Manner {
+    Manner { on, before_ms: None, deleted: deleted.unwrap_or(false), patience: (PATIENCE, PATIENCE) }
+}
+
+/// The entries directly in a folder of a checkpoint.
+#[utoipa::path(tag = "files", security(("token" = ["admin"])), params(Folder),
+    responses((status = 200, body = FilesView), (status = 202, body = FilesView, description = "It is being read: ask again")))]
+#[get("/api/v1/files")]
+pub async fn folder(api: web::Data<Api>, q: web::Query<Folder>) -> HttpResult {
+    let Folder { at, on, before, deleted, limit, cursor } = q.into_inner();
+    let before = before.map(|text| text.parse::<jiff::Timestamp>()).transpose();
+    let before = before.map_err(|_| Problem::value("before", "a time as in 2026-12-18T09:30:00Z"))?;
+    let manner = Manner { before_ms: before.map(|t| t.as_millisecond().max(0).unsigned_abs()), ..manner(on, deleted) };
+    let page = (cursor.as_deref(), Page { limit, ..Page::default() }.limit()?);
+    let view = ask::folder(&api, at.as_deref().unwrap_or("/"), page, &manner).await?;
+    whole_or_later(view.reading, &view)
+}
+
+/// The first 200 names that fit.
+#[utoipa::path(tag = "files", security(("token" = ["admin"])), params(Search),
+    responses((status = 200, body = FilesView), (status = 202, body = FilesView, description = "It is being read: ask again")))]
+#[get("/api/v1/files/search")]
+pub async fn search(api: web::Data<Api>, q: web::Query<Search>) -> HttpResult {
+    let view = ask::search(&api, &q.q, &manner(q.on.clone(), q.deleted)).await?;
+    whole_or_later(view.reading, &view)
+}
+
+/// Each content that a path has had, the newest first.
+#[utoipa::path(tag = "files", security(("token" = ["admin"])), params(Versions),
+    responses((status = 200, body = VersionsView), (status = 202, body = VersionsView, description = "It is being read: ask again")))]
+#[get("/api/v1/files/versions")]
+pub async fn versions(api: web::Data<Api>, q: web::Query<Versions>) -> HttpResult {
+    let page = (q.cursor.as_deref(), Page { limit: q.limit, ..Page::default() }.limit()?);
+    let view = ask::versions::versions(&api, &q.of, page, PATIENCE).await?;
+    whole_or_later(view.reading, &view)
+}
+
+/// The bytes of a file. If they cannot all be read, the connection ends before `Content-Length` is reached.
+#[utoipa::path(tag = "files", security(("token" = ["admin"])), params(Content),
+    responses((status = 200, description = "An attachment", content_type = "application/octet-stream", body = String)))]
+#[get("/api/v1/files/content")]
+pub async fn content(api: web::Data<Api>, req: HttpRequest, q: web::Query<Content>) -> HttpResult {
+    download::download(&api, &req, &q.of, q.on.as_deref()).await
+}

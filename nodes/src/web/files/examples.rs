@@ -1,0 +1,152 @@
+use super::{Asked, page, versions};
+use crate::api::ask::files::versions::{VersionView, VersionsView};
+use crate::api::ask::files::{FileView, FilesView, MomentView, Reading};
+use crate::web::tests::{hours_ago, visit};
+use crate::web::{Example, Page, Visit};
+use crate::words::Lang;
+
+const AT: &str = "/home/ann/Documents";
+
+/// One checkpoint each night; number 40 is the newest.
+fn moment(seq: u64) -> MomentView {
+    MomentView { id: String::new(), seq, started: hours_ago(7.5 + 24.0 * (40 - seq) as f64) }
+}
+
+fn file(name: &str, size: Option<u64>, hours: f64, versions: usize) -> FileView {
+    let (path, kind) = (format!("{AT}/{name}"), if size.is_some() { "file" } else { "dir" });
+    let (changed, versions) = (Some(hours_ago(hours)), size.map(|_| versions));
+    FileView { cursor: path.clone(), path, kind, size, changed, versions, ..FileView::default() }
+}
+
+fn newest(items: Vec<FileView>) -> FilesView {
+    FilesView { on: Some(moment(40)), earlier: Some(moment(39)), items, ..FilesView::default() }
+}
+
+fn folder(v: &Visit, view: &FilesView) -> Page {
+    page(v, &Asked { at: AT.into(), ..Asked::default() }, view)
+}
+
+fn search(v: &Visit, deleted: bool, view: &FilesView) -> Page {
+    page(v, &Asked { at: "/".into(), q: "thesis".into(), deleted, ..Asked::default() }, view)
+}
+
+fn documents() -> Vec<FileView> {
+    vec![
+        file("Letters", None, 300.0, 0),
+        file("Scans/2026/December", None, 50.0, 0),
+        file("budget 2027.ods", Some(48_211), 15.2, 12),
+        FileView { kind: "symlink", size: None, link: Some("thesis.odt".into()), ..file("current", Some(0), 900.0, 1) },
+        file("taxes", None, 4000.0, 0),
+        file("thesis.odt", Some(3_412_880), 11.4, 4),
+        file("旅行计划.md", Some(2_113), 10_000.0, 1),
+    ]
+}
+
+fn gone(name: &str) -> FileView {
+    FileView { last_seen: Some(moment(26)), ..file(name, Some(2_950_000), 400.0, 3) }
+}
+
+/// The first of a million photos with long names.
+fn many(count: usize) -> FilesView {
+    let items = (0..count).map(|i| file(&format!("二〇二六年夏天的旅行照片 {i:07}.jpg"), Some(4_000_000), 3000.0, 1));
+    FilesView { counting: true, next: Some(format!("{AT}/z")), ..newest(items.collect()) }
+}
+
+fn version(first: u64, last: u64, size: Option<u64>) -> VersionView {
+    let file = size.map(|size| file("thesis.odt", Some(size), 11.4 + 24.0 * (40 - first) as f64, 0));
+    VersionView { file, first: moment(first), last: moment(last), ..VersionView::default() }
+}
+
+fn of_thesis(v: &Visit, items: Vec<VersionView>) -> Page {
+    let count = items.iter().filter(|version| version.file.is_some()).count();
+    versions::page(
+        v,
+        &VersionsView { path: format!("{AT}/thesis.odt"), versions: count, items, ..VersionsView::default() },
+    )
+}
+
+type Draw = fn(&Visit) -> Page;
+
+pub fn examples() -> Vec<Example> {
+    let all: [(_, Draw); _] = [
+        ("files-empty", |v| {
+            page(
+                v,
+                &Asked { at: "/".into(), ..Asked::default() },
+                &FilesView { backing_up: true, ..FilesView::default() },
+            )
+        }),
+        ("files-busy", |v| {
+            search(v, false, &FilesView { reading: Some(Reading { percent: Some(40) }), ..newest(Vec::new()) })
+        }),
+        ("files-good", |v| folder(v, &newest(documents()))),
+        ("files-deleted", |v| {
+            let items = [documents(), vec![gone("thesis draft.odt")]].concat();
+            let view =
+                FilesView { on: Some(moment(39)), earlier: Some(moment(38)), later: Some(moment(40)), ..newest(items) };
+            page(v, &Asked { at: AT.into(), on: Some(39), deleted: true, ..Asked::default() }, &view)
+        }),
+        ("files-many", |v| folder(v, &many(100))),
+        ("files-bad", |v| folder(v, &FilesView { owner_only: vec![AT.into()], ..newest(Vec::new()) })),
+        ("search-good", |v| {
+            search(
+                v,
+                true,
+                &newest(vec![file("thesis.odt", Some(3_412_880), 11.4, 4), gone("Letters/thesis draft.odt")]),
+            )
+        }),
+        ("search-empty", |v| {
+            search(v, true, &FilesView { owner_only: vec!["/srv/private".into()], ..newest(Vec::new()) })
+        }),
+        ("versions-empty", |v| of_thesis(v, vec![version(1, 40, Some(3_412_880))])),
+        ("versions-good", |v| {
+            let forgotten = VersionView { kept_until: Some(hours_ago(-96.0)), ..version(3, 9, Some(1_200_000)) };
+            let unsteady = VersionView { unsteady: true, ..version(31, 39, Some(3_390_000)) };
+            of_thesis(
+                v,
+                vec![
+                    version(40, 40, Some(3_412_880)),
+                    unsteady,
+                    version(29, 30, None),
+                    version(10, 28, Some(2_800_000)),
+                    forgotten,
+                ],
+            )
+        }),
+        ("versions-bad", |v| {
+            let away = VersionView {
+                hindrance: Some("away"),
+                targets: vec!["usb".into()],
+                ..version(10, 39, Some(2_800_000))
+            };
+            let lost = VersionView { hindrance: Some("lost"), ..version(3, 9, Some(1_200_000)) };
+            of_thesis(v, vec![version(40, 40, Some(3_412_880)), away, lost])
+        }),
+    ];
+    all.into_iter().map(|(name, draw)| Example { name, draw }).collect()
+}
+
+#[test]
+fn a_page_that_is_cut_short_goes_on_after_its_last_row() {
+    let (v, view) = (visit(Lang::En), many(100));
+    let html = folder(&v, &view).body.into_string();
+    let shown = html.matches("type=\"checkbox\"").count();
+    assert!((20..100).contains(&shown), "{shown}");
+    assert!(html.contains(&format!("after={}\"", crate::web::visit::encoded(&view.items[shown - 1].cursor))));
+    assert!(search(&v, false, &FilesView { next: None, ..many(200) }).body.into_string().len() < 55_000);
+}
+
+#[test]
+fn every_kind_of_name_has_a_folder_around_it() {
+    let all = ["/a/b", "/a", "laptop:/a", "laptop:", "dfs://pool/a", "dfs://pool", "/"].map(super::parted);
+    let parts = [
+        ("/a", "b"),
+        ("/", "a"),
+        ("laptop:", "a"),
+        ("/", "laptop:"),
+        ("dfs://pool", "a"),
+        ("/", "dfs://pool"),
+        ("/", "/"),
+    ];
+    assert_eq!(all, parts);
+}

@@ -1,0 +1,115 @@
+//! The table of a folder or a search. It ends where the page would grow too large.
+
+use maud::{Markup, html};
+use zoneward_sectors::crypto::sha256;
+
+use super::{Asked, parted, versions};
+use crate::api::ask::files::{FileView, FilesView};
+use crate::units::bytes;
+use crate::web::Visit;
+use crate::web::parts::{Icon, icon, name};
+use crate::web::restores::new_address;
+use crate::web::visit::encoded;
+
+/// Bytes of a page's content, so that it stays under 60 KB with its frame.
+const CONTENT_MAX: usize = 52_000;
+
+/// As many rows as fit beside `taken` bytes, and at least one.
+pub fn fitting(rows: impl Iterator<Item = Markup>, mut taken: usize) -> Vec<Markup> {
+    let fits = |(i, row): &(usize, Markup)| {
+        taken += row.0.len();
+        *i == 0 || taken <= CONTENT_MAX
+    };
+    rows.enumerate().take_while(fits).map(|(_, row)| row).collect()
+}
+
+pub fn list(v: &Visit, a: &Asked, f: &FilesView, seq: u64, taken: usize) -> Markup {
+    // The links below the table name the folder up to four times.
+    let rows = fitting(f.items.iter().map(|file| row(v, a, f, file, seq)), taken + 4 * encoded(&a.at).len());
+    let last_shown = f.items.get(rows.len().wrapping_sub(1)).filter(|_| rows.len() < f.items.len());
+    let next = last_shown.map(|file| &file.cursor).or(f.next.as_ref());
+    let mut rows: Vec<_> = f.items.iter().zip(rows).collect();
+    // Only a folder that fits on one page can be sorted as people expect it.
+    if a.q.is_empty() && next.is_none() && !a.is_further {
+        rows.sort_by_cached_key(|(file, _)| (!file.is_folder(), file.path.to_lowercase()));
+    }
+    let can_restore = f.owner_only.is_empty() || !a.q.is_empty();
+    html! {
+        @if rows.is_empty() { (nothing(v, a, f)) } @else {
+            form.stack action=(v.to("restores/new")) {
+                table.files {
+                    thead { tr {
+                        td {}
+                        th scope="col" { (say!(v, "Name", "名称")) }
+                        th scope="col" { (say!(v, "Size", "大小")) }
+                        th.wide scope="col" { (say!(v, "Changed", "修改时间")) }
+                        th.wide scope="col" { (say!(v, "Versions", "版本数")) }
+                        td.wide {}
+                    } }
+                    tbody { @for (_, row) in &rows { (row) } }
+                }
+                input type="hidden" name="on" value=(seq);
+                input type="hidden" name="in" value=(a.prefix());
+                @if can_restore && rows.iter().any(|(file, _)| file.last_seen.is_none()) {
+                    div.row.ticked {
+                        button { (say!(v, "Restore what is ticked", "恢复勾选的内容")) }
+                        @if a.q.is_empty() && a.at != "/" {
+                            a.button.quiet href=(v.to(new_address(seq, &a.at))) { (say!(v, "Restore the whole folder", "恢复整个文件夹")) }
+                        }
+                    }
+                }
+            }
+        }
+        @if !a.q.is_empty() && (f.more || next.is_some()) {
+            p.hush { (say!(v, "These are the first {n}. Type more of the name to see others.", "这里只列出前 {n} 个。输入更完整的名称可以找到其他文件。", n = rows.len())) }
+        } @else if next.is_some() || a.is_further {
+            @let here = a.with_on(Some(seq)).address();
+            nav.row aria-label=(say!(v, "Pages of this folder", "此文件夹的分页")) {
+                @if a.is_further { a href=(v.to(&here)) { (say!(v, "‹ First page", "‹ 第一页")) } }
+                @if let Some(next) = next { a href=(v.to(format!("{here}&after={}", encoded(next)))) { (say!(v, "Next page ›", "下一页 ›")) } }
+            }
+        }
+    }
+}
+
+fn nothing(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
+    html! {
+        @if !a.q.is_empty() {
+            p.card { (say!(v, "Try a shorter part of the name. Upper and lower case do not matter.", "请试试名称中更短的一部分。不区分大小写。")) }
+        } @else if f.this.is_some() && f.owner_only.is_empty() {
+            p.card { (say!(v, "This folder is empty.", "这个文件夹是空的。")) }
+        } @else if f.owner_only.is_empty() {
+            p.card { (say!(v, "This backup does not hold this folder.", "这次备份中没有这个文件夹。")) }
+        }
+    }
+}
+
+fn row(v: &Visit, a: &Asked, f: &FilesView, file: &FileView, seq: u64) -> Markup {
+    let (inside, (above, last)) = (file.path.strip_prefix(&a.prefix()).unwrap_or(&file.path), parted(&file.path));
+    let then = file.last_seen.as_ref().map_or_else(|| a.clone(), |seen| a.with_on(Some(seen.seq)));
+    let address = if file.is_folder() { then.folder(&file.path).address() } else { versions::address(&file.path) };
+    let is_open = f.owner_only.is_empty() || !a.q.is_empty();
+    let count_id = format!("n{:.8}", sha256(&[file.path.as_bytes()]).to_string());
+    html! {
+        tr class=[file.last_seen.as_ref().map(|_| "gone")] {
+            td { @if is_open && file.last_seen.is_none() { input type="checkbox" name="path" value=(inside) aria-label=(inside) translate="no"; } }
+            th scope="row" {
+                a class=[file.is_folder().then_some("folder")] href=(v.to(address)) translate="no" {
+                    (icon(if file.is_folder() { Icon::Folder } else { Icon::File }))
+                    @if a.q.is_empty() { (inside) } @else { (last) }
+                }
+                @if !a.q.is_empty() { span.hush { a href=(v.to(then.folder(above).address())) translate="no" { (above) } } }
+                @if let Some(link) = &file.link { span.hush { "→ " (name(link)) } }
+                @if let Some(seen) = &file.last_seen { span.hush { (say!(v, "Deleted, last seen {day}", "已删除，最后见于{day}", day = v.day(&seen.started))) } }
+            }
+            td { @if let Some(size) = file.size { (bytes(size)) } }
+            td.wide { @if let Some(changed) = &file.changed { (v.moment(changed)) } }
+            td.wide id=(count_id) data-live[f.counting] { @if let Some(n) = file.versions { (n) } @else if f.counting && !file.is_folder() { "…" } }
+            td.wide { @if is_open && file.kind == "file" { (download(v, &file.path, file.last_seen.as_ref().map_or(seq, |seen| seen.seq))) } }
+        }
+    }
+}
+
+fn download(v: &Visit, path: &str, seq: u64) -> Markup {
+    html! { a href=(v.to(versions::download_address(path, seq))) { (say!(v, "Download", "下载")) } }
+}

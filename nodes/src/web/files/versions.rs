@@ -1,0 +1,130 @@
+//! `files/versions`: each content that one file has had.
+
+use actix_web::get;
+use actix_web::web::Data;
+use maud::{Markup, html};
+
+use super::rows::fitting;
+use super::{PATIENCE, being_read, exact, owner_only, parted, restore_command};
+use crate::api::ask::files::versions::{self as ask, VersionView, VersionsView};
+use crate::api::{Api, PAGE};
+use crate::errors::typed;
+use crate::units::bytes;
+use crate::web::form::Fields;
+use crate::web::parts::{Tone, back, heading, name, state};
+use crate::web::restores::new_address;
+use crate::web::visit::encoded;
+use crate::web::{Answer, Entry, Page, Visit};
+
+pub fn address(path: &str) -> String {
+    format!("files/versions?of={}", encoded(path))
+}
+
+pub fn download_address(path: &str, seq: u64) -> String {
+    format!("files/content?of={}&on={seq}", encoded(path))
+}
+
+#[get("/files/versions")]
+pub async fn versions(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
+    let (of, cursor) = (exact(&fields, "of").unwrap_or_default(), exact(&fields, "before"));
+    let view = ask::versions(&api, &of, (cursor.as_deref(), PAGE), PATIENCE).await?;
+    v.show(&api, page(&v, &view)).await
+}
+
+pub fn page(v: &Visit, f: &VersionsView) -> Page {
+    let (above, last) = parted(&f.path);
+    let first = html! {
+        (name(last))
+        @match (f.reading, f.versions) {
+            (Some(_), _) | (_, 0) => {},
+            (_, 1) => (say!(v, " has one version", " 只有一个版本")),
+            (_, n) => (say!(v, " has {n} versions", " 有 {n} 个版本")),
+        }
+    };
+    let second = say!(
+        v,
+        "Download one, or restore it into a new folder. The file on your disk stays as it is.",
+        "可以下载某个版本，或把它恢复到新文件夹。磁盘上现有的文件保持不变。"
+    );
+    let top = html! { (back(v, &format!("files?at={}", encoded(above)), name(above))) (heading(first, second)) };
+    let list = f.reading.map_or_else(|| list(v, f, top.0.len()), |reading| being_read(v, reading));
+    Page::new(Entry::Files, last, html! { (top) section #list data-live { (list) } }).busy(f.reading.is_some())
+}
+
+fn list(v: &Visit, f: &VersionsView, taken: usize) -> Markup {
+    let rows = fitting(f.items.iter().map(|version| row(v, &f.path, version)), taken + 2 * encoded(&f.path).len());
+    let last_shown = f.items.get(rows.len().wrapping_sub(1)).filter(|_| rows.len() < f.items.len());
+    let next = last_shown.map(|version| version.first.seq.to_string()).or_else(|| f.next.clone());
+    let shut = f.items.iter().find(|version| version.hindrance == Some("owner_only"));
+    html! {
+        @if let Some(version) = shut {
+            (owner_only(v, say!(v, "Only the owner’s key opens this file", "只有所有者密钥才能打开这个文件"), &restore_command(version.last.seq, &f.path)))
+        } @else if f.closed > 0 {
+            @let backups = v.many(f.closed as u64, "backup", "backups", "次备份");
+            (owner_only(v, say!(v, "Only the owner’s key opens the names in {backups}", "有 {backups}中的名称只有所有者密钥才能打开"),
+                &format!("zoneward --with-owner-key versions {}", typed(&f.path))))
+        }
+        @if !rows.is_empty() {
+            table.versions {
+                thead { tr {
+                    th scope="col" { (say!(v, "Changed", "修改时间")) }
+                    th.wide scope="col" { (say!(v, "In the backups", "所在的备份")) }
+                    th.wide scope="col" { (say!(v, "Size", "大小")) }
+                    td {}
+                } }
+                tbody { @for row in rows { (row) } }
+            }
+        }
+        @if let Some(next) = next { p { a href=(v.to(format!("{}&before={next}", address(&f.path)))) { (say!(v, "Older versions ›", "更早的版本 ›")) } } }
+    }
+}
+
+fn row(v: &Visit, path: &str, version: &VersionView) -> Markup {
+    let (from, to) = (v.when(&version.first.started), v.when(&version.last.started));
+    let span =
+        if from == to { crate::words::capital(&from) } else { say!(v, "From {from} to {to}", "{from} 至 {to}") };
+    let Some(file) = &version.file else {
+        return html! { tr.gone { th scope="row" { (say!(v, "Deleted", "已删除")) span.hush.narrow { (span) } } td.wide { (span) } td.wide {} td {} } };
+    };
+    let size = match (file.size, &file.link) {
+        (Some(size), _) => html! { (bytes(size)) },
+        (_, Some(link)) => html! { "→ " (name(link)) },
+        _ if file.is_folder() => html! { (say!(v, "Folder", "文件夹")) },
+        _ => html! {},
+    };
+    html! {
+        tr {
+            th scope="row" {
+                @if let Some(changed) = &file.changed { strong { (v.moment(changed)) } }
+                span.hush.narrow { (size) " · " (span) }
+                @if let Some(until) = &version.kept_until { span.hush { (say!(v, "Kept until {day}", "保留到{day}", day = v.day(until))) } }
+                @if version.unsteady { span.hush { (say!(v, "It changed while it was read", "读取期间文件发生了变化")) } }
+            }
+            td.wide { (span) }
+            td.wide { (size) }
+            td { (actions(v, path, version, file.kind == "file")) }
+        }
+    }
+}
+
+fn actions(v: &Visit, path: &str, version: &VersionView, is_file: bool) -> Markup {
+    let seq = version.last.seq;
+    match version.hindrance {
+        Some("away") => state(
+            Tone::Warn,
+            html! {
+                (say!(v, "No copy of this version answers: ", "此版本的副本都无法访问："))
+                (name(version.targets.join(", ")))
+                @if version.targets.len() == 1 { (say!(v, " is away", " 不在线")) } @else { (say!(v, " are away", " 不在线")) }
+            },
+        ),
+        Some("lost") => state(Tone::Bad, say!(v, "No whole copy of this version is left", "此版本已没有完好的副本")),
+        Some(_) => html! {},
+        None => html! {
+            div.row {
+                @if is_file { a.button.quiet.small href=(v.to(download_address(path, seq))) { (say!(v, "Download", "下载")) } }
+                a.button.quiet.small href=(v.to(new_address(seq, path))) { (say!(v, "Restore", "恢复")) }
+            }
+        },
+    }
+}

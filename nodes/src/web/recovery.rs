@@ -1,0 +1,184 @@
+//! `recovery`: the repairs under way, the steps after a loss, and going back to a moment. It never has the kit's words.
+
+#[cfg(test)]
+mod examples;
+pub mod sheet;
+
+use actix_web::get;
+use actix_web::web::Data;
+use maud::{Markup, html};
+use zoneward_consensus::levels::Cause;
+
+#[cfg(test)]
+pub use self::examples::examples;
+use super::parts::{Icon, Tone, callout, command, hero, name, state};
+use super::{Answer, Entry, Page, Visit, to_do, work};
+use crate::api::Api;
+use crate::api::ask::recovery::{self as ask, RecoveryView};
+use crate::troubles::Kind;
+
+const PRINT_AGAIN: &str = "zoneward key show-recovery --same-words";
+
+#[get("/recovery")]
+pub async fn show(api: Data<Api>, v: Visit) -> Answer {
+    v.show(&api, page(&v, &ask::recovery(&api).await?)).await
+}
+
+fn page(v: &Visit, r: &RecoveryView) -> Page {
+    let (tone, first, second) = summary(v, r);
+    let sheet = html! {
+        @if !r.targets.is_empty() { a.button.quiet href=(v.to("recovery/sheet")) { (say!(v, "Print the steps", "打印恢复步骤")) } }
+    };
+    let body = html! {
+        (hero(tone, if tone == Tone::Good { Icon::ShieldTick } else { tone.icon() }, first, second, sheet))
+        section #repairs data-live { (repairs(v, r)) }
+        section #kit data-live { (kit(v, r)) }
+        section #loss data-live { (loss(v, r)) }
+        section #rollback data-live { (rollback(v, r)) }
+    };
+    Page::new(Entry::Recovery, say!(v, "Recovery", "恢复"), body).busy(!r.repairs.is_empty() || !r.rollbacks.is_empty())
+}
+
+/// The worst thing first.
+fn summary(v: &Visit, r: &RecoveryView) -> (Tone, String, String) {
+    let any =
+        |is: fn(&Cause) -> bool| r.damage.iter().any(|t| matches!(&t.trouble.kind, Kind::Level(cause) if is(cause)));
+    let (tone, first) = if any(|cause| !matches!(cause, Cause::CopiesDamaged { .. } | Cause::CopiesMissing { .. })) {
+        (Tone::Bad, say!(v, "Some stored data has no whole copy left", "部分已存数据没有完好的副本了"))
+    } else if any(|cause| matches!(cause, Cause::CopiesMissing { short: true, .. }))
+        && any(|cause| matches!(cause, Cause::CopiesDamaged { .. }))
+    {
+        (Tone::Warn, say!(v, "Damaged copies wait for a target", "损坏的副本正在等待可用的备份目标"))
+    } else if any(|cause| matches!(cause, Cause::CopiesDamaged { .. })) {
+        (Tone::Warn, say!(v, "Damaged copies are being replaced", "正在重建损坏的副本"))
+    } else if r.targets.is_empty() {
+        let why = say!(v, "No target holds a backup yet.", "还没有任何备份目标存有备份。");
+        return (Tone::Plain, say!(v, "There is nothing to recover yet", "还没有可以恢复的内容"), why);
+    } else if r.kit == Some("on_device") {
+        (Tone::Warn, say!(v, "The recovery kit lies only on this device", "恢复套件只存在于本设备上"))
+    } else if r.kit.is_some() {
+        (Tone::Warn, say!(v, "Check your recovery kit", "请核对您的恢复套件"))
+    } else {
+        (Tone::Good, say!(v, "You can recover after a loss", "即使设备全部丢失也能恢复"))
+    };
+    let second = match (tone, r.damage.is_empty()) {
+        (_, false) => say!(
+            v,
+            "Zoneward repairs what it can by itself. The details are below.",
+            "能修复的部分 Zoneward 会自动修复，详情见下。"
+        ),
+        _ => say!(
+            v,
+            "If all devices are lost, you need the printed kit and one target.",
+            "如果所有设备都丢失了，您需要打印好的恢复套件和任意一个备份目标。"
+        ),
+    };
+    (tone, first, second)
+}
+
+fn repairs(v: &Visit, r: &RecoveryView) -> Markup {
+    html! {
+        h2 { (say!(v, "Repairs", "自动修复")) }
+        @for trouble in &r.damage { (to_do::full(v, trouble)) }
+        @for step in &r.repairs { (work::step(v, step)) }
+        div.card {
+            @if r.damage.is_empty() { p { (state(Tone::Good, say!(v, "No copy is known to be damaged or missing.", "没有发现损坏或缺失的副本。"))) } }
+            @match &r.all_read {
+                Some(at) => p { (state(Tone::Good, say!(v, "Every stored byte was read back and found whole, the oldest on {day}.",
+                    "所有已存数据都已读回并确认完好，最早的一次是在{day}。", day = v.day(at)))) },
+                None if r.targets.is_empty() => {},
+                None => {
+                    p { (state(Tone::Plain, say!(v, "Not every stored byte has been read back yet. To do that now:", "尚未读回全部已存数据。如需立即进行："))) }
+                    (command(v, "zoneward check --read-data"))
+                },
+            }
+        }
+    }
+}
+
+fn kit(v: &Visit, r: &RecoveryView) -> Markup {
+    let on_device = html! { (say!(v, "On ", "在 ")) (name(&r.device)) };
+    let what = say!(
+        v,
+        "Its 24 words open your backups when all devices are gone. Without them, nobody can. This page never shows them.",
+        "所有设备都丢失时，要靠套件上的 24 个单词打开备份；没有它们，谁也打不开。此页面绝不会显示这些单词。"
+    );
+    html! {
+        h2 { (say!(v, "The recovery kit", "恢复套件")) }
+        @match r.kit {
+            Some("on_device") => (callout(Tone::Warn, html! {
+                p { strong { (say!(v, "Print it, and keep it away from your computers", "请把它打印出来，存放在远离电脑的地方")) } }
+                p { (what) }
+                ol.steps {
+                    li {
+                        p { (on_device) (say!(v, ", this command names the kit’s file:", " 上运行此命令，它会给出套件文件的位置：")) }
+                        (command(v, "zoneward status"))
+                    }
+                    li { (say!(v, "Open the file in a browser, and print its three sheets.", "用浏览器打开该文件，打印全部三页。")) }
+                    li { (say!(v, "Delete the file. This page notices that by itself.", "删除该文件。此页面会自动更新。")) }
+                }
+            })),
+            Some(flaw) => (callout(Tone::Warn, html! {
+                p { strong { @if flaw == "outdated" {
+                    (say!(v, "Your targets have changed since it was printed", "打印套件之后，备份目标有了变化"))
+                } @else {
+                    (say!(v, "Make sure that your printed kit works", "请确认打印的套件确实可用"))
+                } } }
+                p { (what) }
+                p { (on_device) (say!(v, ", this command asks for the words and writes the kit again, with today’s targets:",
+                    " 上运行此命令，它会询问这些单词，并按现在的备份目标重新生成套件：")) }
+                (command(v, PRINT_AGAIN))
+            })),
+            None => div.card {
+                p { (what) }
+                p.hush { (say!(v, "To test the paper, or to print it again:", "如需验证纸上的单词，或重新打印：")) }
+                (command(v, PRINT_AGAIN))
+            },
+        }
+    }
+}
+
+fn loss(v: &Visit, r: &RecoveryView) -> Markup {
+    html! {
+        h2 { (say!(v, "After a loss", "发生损失之后")) }
+        div.card { dl.facts {
+            dt { (say!(v, "A file is gone", "丢了文件")) }
+            dd { a href=(v.to("files")) { (say!(v, "Find it under Files", "在“文件”中找回")) } }
+            dt { (say!(v, "A device is gone", "丢了一台设备")) }
+            dd { a href=(v.to("devices/new")) { (say!(v, "Add a new one, and let it take the place", "添加新设备，让它接替旧设备")) } }
+            dt { (say!(v, "A disk is gone", "坏了一块备份磁盘")) }
+            dd { a href=(v.to("targets/new")) { (say!(v, "Add a new target", "添加新的备份目标")) } }
+        } }
+        @if !r.targets.is_empty() {
+            div.card {
+                h3 { (say!(v, "All devices are gone", "所有设备都丢了")) }
+                p { (say!(v, "Install Zoneward on any Linux computer, and begin with a target that is left. You are asked for the 24 words.",
+                    "在任意一台 Linux 电脑上安装 Zoneward，从任何一个还在的备份目标开始。程序会询问那 24 个单词。")) }
+                (sheet::starts(v, r))
+                p { a href=(v.to("recovery/sheet")) { (say!(v, "All steps on one sheet", "在一页纸上查看全部步骤")) } }
+            }
+        }
+    }
+}
+
+fn rollback(v: &Visit, r: &RecoveryView) -> Markup {
+    html! {
+        @if let Some(seq) = r.last_checkpoint {
+            h2 { (say!(v, "Going back to a moment", "回滚到某个时刻")) }
+            @for trouble in &r.rollbacks { (to_do::full(v, trouble)) }
+            @if r.rollbacks.is_empty() {
+                div.card {
+                    p { (say!(v, "After ransomware or a bad mistake, a device can put all its files back as one backup has them. The present files are kept, so it can be undone.",
+                        "遭遇勒索软件或严重误操作后，可以让一台设备的全部文件回到某次备份时的样子。现有文件会被保留，因此可以撤销。")) }
+                    ol.steps {
+                        li { p { (say!(v, "Find the number of the last good backup.", "找到最后一次完好备份的编号。")) } (command(v, "zoneward checkpoints")) }
+                        li {
+                            p { (say!(v, "See what would go back. This changes nothing, and names the next command.", "查看哪些内容会被回滚。这一步不做任何更改，并会给出下一条命令。")) }
+                            (command(v, &format!("zoneward rollback {seq}")))
+                        }
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! `restores/new`: the chosen files, their size, and the folder that they go into.
+
+use actix_web::web::Data;
+use actix_web::{get, post};
+use maud::{Markup, html};
+use zoneward_actors::node::Node;
+use zoneward_actors::node::restore_queue::Ask;
+use zoneward_sectors::ids::RestoreId;
+
+use super::paths;
+use crate::api::ask::files::preview::{PreviewView, into_new_folder, preview};
+use crate::api::{Api, Problem, act};
+use crate::units::bytes;
+use crate::web::files::{PATIENCE, exact, owner_only, parted, restore_command};
+use crate::web::form::{Field, Fields};
+use crate::web::parts::{Tone, back, callout, english, heading, name};
+use crate::web::visit::encoded;
+use crate::web::{Answer, Entry, Page, Visit, failed};
+
+/// The choice, which stays in the address also when the form is sent.
+#[derive(Clone)]
+struct Chosen {
+    on: Option<String>,
+    paths: Vec<String>,
+}
+
+impl Chosen {
+    fn of(v: &Visit) -> Self {
+        let query = Fields::parse(v.query.as_bytes());
+        let prefix = exact(&query, "in").unwrap_or_default();
+        let paths = query.all("path").map(|path| format!("{prefix}{}", String::from_utf8_lossy(path))).collect();
+        Self { on: exact(&query, "on"), paths }
+    }
+
+    fn ask(&self, node: &Node, to: Option<&str>) -> Result<Ask, Problem> {
+        into_new_folder(node, self.on.as_deref(), &self.paths, to)
+    }
+
+    async fn preview(self, api: &Data<Api>, to: Option<String>) -> Result<PreviewView, Problem> {
+        preview(api, move |node| self.ask(node, to.as_deref()), PATIENCE).await
+    }
+}
+
+#[get("/restores/new")]
+pub async fn show(api: Data<Api>, v: Visit) -> Answer {
+    let chosen = Chosen::of(&v);
+    let page = if chosen.paths.is_empty() { nothing(&v) } else { page(&v, &chosen.preview(&api, None).await?, None) };
+    v.show(&api, page).await
+}
+
+#[post("/restores/new")]
+pub async fn start(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
+    let (chosen, to) = (Chosen::of(&v), fields.text("to"));
+    // The form brings the id, so a second click starts nothing.
+    let id = fields.text("id").parse().unwrap_or_else(|_| RestoreId::random());
+    let sent = (chosen.clone(), to.clone());
+    match act::restores::start(&api, id, move |node| sent.0.ask(node, Some(&sent.1))).await {
+        Ok(restore) => Ok(v.redirect(format!("restores/{}", restore.id))),
+        Err(problem) => {
+            let view = chosen.preview(&api, Some(to)).await?;
+            v.show(&api, page(&v, &view, Some(&problem)).status(problem.status)).await
+        }
+    }
+}
+
+pub fn nothing(v: &Visit) -> Page {
+    let first = say!(v, "Nothing is ticked", "还没有勾选任何内容");
+    let second =
+        say!(v, "Go back, and tick the files and folders that you want.", "请返回，勾选您想要恢复的文件和文件夹。");
+    let query = Fields::parse(v.query.as_bytes());
+    let on = exact(&query, "on").map(|on| format!("&on={}", encoded(on))).unwrap_or_default();
+    let folder = format!("files?at={}{on}", encoded(exact(&query, "in").unwrap_or_default()));
+    let body = html! { (heading(&first, second)) p { a.button href=(v.to(folder)) { (say!(v, "Choose files", "选择文件")) } } };
+    Page::new(Entry::Files, first, body)
+}
+
+pub fn page(v: &Visit, p: &PreviewView, problem: Option<&Problem>) -> Page {
+    let (files, size) = (v.many(p.files, "file", "files", "个文件"), bytes(p.bytes));
+    let first = match p.reading {
+        Some(_) => say!(v, "Counting the files …", "正在清点文件……"),
+        None if p.files + p.dirs == 0 => say!(v, "There is nothing here to restore", "这里没有可以恢复的内容"),
+        None => say!(v, "Restore {files}, {size}", "恢复 {files}，共 {size}"),
+    };
+    let second = say!(
+        v,
+        "From the backup of {when}, into a new folder. Nothing on your disk is replaced.",
+        "从{when} 的备份恢复到一个新文件夹，不会覆盖磁盘上的任何内容。",
+        when = v.when(&p.on.started)
+    );
+    let fault = problem.and_then(|p| p.errors.iter().find(|e| e.pointer == "/to")).map(|e| english(v, &e.detail));
+    let hint = html! {
+        (say!(v, "It is made on ", "将在 ")) (name(&p.device))
+        (say!(v, ", and must not exist yet.", " 上新建，不能是已有的文件夹。"))
+    };
+    let above = parted(p.paths.first().map_or("/", String::as_str)).0;
+    let body = html! {
+        (back(v, &format!("files?at={}&on={}", encoded(above), p.on.seq), name(above)))
+        (heading(first, second))
+        @if let Some(problem) = problem.filter(|_| fault.is_none()) { (failed::notice(v, problem)) }
+        div #warnings .stack data-live { (warnings(v, p)) }
+        form.card method="post" {
+            div.field { strong { (say!(v, "Files and folders", "文件和文件夹")) } (paths(v, &p.paths)) }
+            (Field::new("to", say!(v, "New folder", "新文件夹")).hint(hint).fault(fault).input("text", &p.to))
+            input type="hidden" name="id" value=(RestoreId::random());
+            div { button { (say!(v, "Start the restore", "开始恢复")) } }
+        }
+    };
+    Page::new(Entry::Files, say!(v, "Restore files", "恢复文件"), body).busy(p.reading.is_some())
+}
+
+fn warnings(v: &Visit, p: &PreviewView) -> Markup {
+    html! {
+        @if let Some(free) = p.free_bytes.filter(|free| *free < p.bytes) {
+            (callout(Tone::Warn, html! { p {
+                (say!(v, "The disk of ", "")) (name(parted(&p.to).0))
+                (say!(v, " has only {free} free. Choose a folder on another disk.", " 所在的磁盘只剩 {free} 可用空间，请选择其他磁盘上的文件夹。", free = bytes(free)))
+            } }))
+        }
+        @if let Some(source) = p.owner_only.first() {
+            @let first = html! { (say!(v, "Only the owner’s key opens ", "只有所有者密钥才能打开 ")) (name(p.owner_only.join(", "))) };
+            (owner_only(v, first, &restore_command(p.on.seq, source)))
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! Stored files over the API: folders, searches, versions and downloads.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
+
+use super::{Answer, Daemon, bearer};
+use crate::support::{flip_at, json_lines, largest_sector, noise, until};
+
+fn address(what: &str, query: &[(&str, &str)]) -> String {
+    let pair = |(key, value): &(&str, &str)| format!("{key}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
+    format!("/api/v1/files{what}?{}", query.iter().map(pair).collect::<Vec<_>>().join("&"))
+}
+
+/// Asks until the answer is whole.
+fn look(d: &Daemon, token: &str, what: &str, query: &[(&str, &str)]) -> Value {
+    let ask = || Some(d.get(token, &address(what, query))).filter(|answer| answer.status != 202);
+    until("a whole answer", || Some(ask()?.ok(200)).filter(|view| view["counting"] != true))
+}
+
+fn content(d: &Daemon, token: &str, of: &str, on: &str) -> Answer {
+    d.get(token, &address("/content", &[("of", of), ("on", on)]))
+}
+
+/// Each item's path below a folder, its number of versions, and the last checkpoint of a deleted one.
+fn rows(view: &Value, below: &str) -> Value {
+    let row =
+        |i: &Value| json!([i["path"].as_str().unwrap().strip_prefix(below), i["versions"], i["last_seen"]["seq"]]);
+    view["items"].as_array().unwrap().iter().map(row).collect()
+}
+
+fn write(folder: &str, name: &[u8], content: impl AsRef<[u8]>) {
+    let path = Path::new(folder).join(OsStr::from_bytes(name));
+    fs::create_dir_all(path.parent().unwrap()).and_then(|()| fs::write(path, content)).unwrap();
+}
+
+#[test]
+fn folders_searches_and_versions_show_each_moment_and_only_to_an_admin() {
+    let d = Daemon::new();
+    let (t, a) = (d.token(&["admin"]), d.source("a"));
+    assert!(look(&d, &t, "", &[])["on"].is_null(), "no checkpoint yet");
+    for name in [&b"Old Thesis"[..], b"one/two/three/thesis.txt", b"\xff\n"] {
+        write(&a, name, "first");
+    }
+    d.ok(&["backup", &a]);
+    fs::remove_file(format!("{a}/Old Thesis")).unwrap();
+    write(&a, b"file", "second");
+    (0..2).for_each(|_| d.ok(&["backup"]));
+
+    assert_eq!(rows(&look(&d, &t, "", &[]), ""), json!([[a, null, null]]), "the folders above a source are joined");
+    let now = json!([["/file", 2, null], ["/one/two/three", null, null], [r"/\xff\n", 1, null]]);
+    let folder = |more: &[(&str, &str)]| look(&d, &t, "", &[&[("at", &*a)], more].concat());
+    assert_eq!(rows(&folder(&[]), &a), now);
+    assert_eq!(rows(&folder(&[("deleted", "true")]), &a)[0], json!(["/Old Thesis", 1, 1]));
+    let first = folder(&[("before", "2000-01-01T00:00:00Z")]);
+    assert_eq!((&rows(&first, &a)[0], &first["later"]["seq"]), (&json!(["/Old Thesis", 1, null]), &json!(2)));
+    let further = |page: &Value| Some(folder(&[("limit", "1"), ("cursor", page["next"].as_str()?)]));
+    let pages = std::iter::successors(Some(folder(&[("limit", "1")])), further);
+    assert_eq!(pages.map(|page| rows(&page, &a)[0].clone()).collect::<Value>(), now);
+
+    let found = |q, deleted| rows(&look(&d, &t, "/search", &[("q", q), ("deleted", deleted)]), &a);
+    let thesis = json!(["/one/two/three/thesis.txt", 1, null]);
+    assert_eq!((found("THESIS", "false"), found("three/*.txt", "false")), (json!([thesis]), json!([thesis])));
+    assert_eq!(found("THESIS", "true"), json!([thesis, ["/Old Thesis", 1, 1]]));
+    assert_eq!(found("thes old", "true"), json!([["/Old Thesis", 1, 1]]));
+
+    for name in ["file", "Old Thesis"] {
+        let path = format!("{a}/{name}");
+        let told = json_lines(&d.run(&["--json", "versions", &path]));
+        let told: Vec<_> = told.iter().rev().skip(1).map(|v| json!([v["first"], v["last"], v["size"]])).collect();
+        let items = look(&d, &t, "/versions", &[("of", &path)])["items"].as_array().unwrap().clone();
+        assert_eq!(items.iter().map(|v| json!([v["first"], v["last"], v["file"]["size"]])).collect::<Vec<_>>(), told);
+    }
+    let second_page = look(&d, &t, "/versions", &[("of", &format!("{a}/file")), ("limit", "1"), ("cursor", "2")]);
+    assert!(second_page["items"][0]["last"]["seq"] == 1 && second_page["next"].is_null(), "{second_page}");
+    assert_eq!(content(&d, &t, &format!("{a}/file"), "1").body, b"the content of a");
+    let odd = content(&d, &t, &format!(r"{a}/\xff\n"), "latest");
+    let attachment = "attachment; filename=\"__\"; filename*=UTF-8''%EF%BF%BD_";
+    assert_eq!((&odd.body[..], odd.header("content-disposition")), (&b"first"[..], Some(attachment)));
+
+    let ask = json!({"checkpoint": "1", "paths": [a], "to": format!("{a}/new"), "new_folder": true});
+    let preview =
+        until("the preview", || Some(d.post(&t, "/api/v1/restore-previews", &ask)).filter(|a| a.status != 202));
+    let (preview, done) = (preview.ok(200), d.restore(&t, &ask));
+    assert_eq!((&preview["files"], &preview["bytes"]), (&done["total_files"], &done["total_bytes"]));
+    d.post(&t, "/api/v1/restore-previews", &ask).problem(422, 3010);
+
+    let others = d.token(&["status:read", "config:write", "backup:run", "node:write", "target:write", "delete"]);
+    for what in ["", "/search", "/versions", "/content"] {
+        d.get(&others, &address(what, &[])).problem(403, 3003);
+    }
+    d.post(&others, "/api/v1/restore-previews", &ask).problem(403, 3003);
+    for (what, key, value) in [("", "at", "a"), ("", "at", "/a/../b"), ("/search", "q", " "), ("/search", "q", "*[")] {
+        d.get(&t, &address(what, &[(key, value)])).problem(422, 3010);
+    }
+    d.get(&t, &address("", &[("at", &a), ("cursor", "/elsewhere")])).problem(422, 3010);
+    d.get(&t, &address("/versions", &[("of", "/never")])).problem(404, 3004);
+    content(&d, &t, &a, "1").problem(422, 3010);
+    content(&d, &t, &format!("{a}/Old Thesis"), "2").problem(404, 3004);
+}
+
+#[test]
+fn a_download_is_whole_or_visibly_broken_and_four_run_at_once() {
+    let d = Daemon::new();
+    let (t, a, bytes) = (d.token(&["admin"]), d.source("a"), noise(1, 24 << 20));
+    write(&a, b"large", &bytes);
+    write(&a, b"empty", "");
+    fs::File::create(format!("{a}/holes")).unwrap().write_all_at(b"end", 32 << 20).unwrap();
+    d.ok(&["backup", &a]);
+    let get = |name: &str| content(&d, &t, &format!("{a}/{name}"), "1");
+    for name in ["large", "empty", "holes"] {
+        let whole = get(name);
+        assert!(whole.status == 200 && whole.body == fs::read(format!("{a}/{name}")).unwrap(), "{name}");
+        assert_eq!(whole.header("content-type"), Some("application/octet-stream"));
+    }
+
+    let line = format!("GET {} HTTP/1.1", address("/content", &[("of", &format!("{a}/holes"))]));
+    let begin = || {
+        let (mut client, mut status) = (TcpStream::connect(d.api).unwrap(), [0; 12]);
+        write!(client, "{line}\r\nHost: localhost\r\nAuthorization: {}\r\n\r\n", bearer(&t)).unwrap();
+        client.read_exact(&mut status).unwrap();
+        status.ends_with(b"200").then_some(client)
+    };
+    let unread: Vec<_> = (0..4).map(|_| until("a place", begin)).collect();
+    assert!(begin().is_none(), "a fifth download");
+    drop(unread);
+
+    let sector = largest_sector(&d.dir.path().join("target"));
+    flip_at(&sector, fs::metadata(&sector).unwrap().len() * 3 / 4);
+    let part = get("large");
+    assert_eq!((part.status, part.header("content-length")), (200, Some(&*bytes.len().to_string())));
+    assert!(part.body.len() < bytes.len() && bytes.starts_with(&part.body));
+
+    fs::rename(d.dir.path().join("target"), d.dir.path().join("drawer")).unwrap();
+    let version = || look(&d, &t, "/versions", &[("of", &format!("{a}/file"))])["items"][0].clone();
+    let away = until("the target is missed", || Some(version()).filter(|v| v["hindrance"] == "away"));
+    assert_eq!((&away["targets"], get("file").status), (&json!(["first"]), 503));
+}
+
+#[test]
+fn another_device_shows_the_same_path_by_its_label_and_no_name_of_a_write_only_source() {
+    let d = Daemon::new();
+    let laptop = d.join("laptop");
+    let (t, a, private) = (d.token(&["admin"]), d.source("a"), d.source("private"));
+    d.ok(&["backup", &a]);
+    until("both devices keep one path apart", || laptop.run(&["source", "add", &a]).status.success().then_some(()));
+    laptop.ok(&["source", "add", &private, "--write-only"]);
+    write(&a, b"file", "from the laptop");
+    laptop.ok(&["backup", &a, &private]);
+
+    let inside = || look(&d, &t, "", &[("at", &private)]);
+    let closed = until("the zone forgets the keys", || Some(inside()).filter(|v| v["owner_only"] == json!([private])));
+    assert_eq!(closed["items"], json!([]));
+    let around = d.dir.path().canonicalize().unwrap();
+    assert_eq!(rows(&look(&d, &t, "", &[]), ""), json!([[around, null, null], [format!("laptop:{a}"), null, null]]));
+    let found = look(&d, &t, "/search", &[("q", "file")]);
+    assert_eq!(rows(&found, ""), json!([[format!("{a}/file"), 1, null], [format!("laptop:{a}/file"), 1, null]]));
+    assert_eq!(found["owner_only"], json!([private]));
+    assert_eq!(content(&d, &t, &format!("laptop:{a}/file"), "latest").body, b"from the laptop");
+    for node in [&d, &laptop] {
+        until("no key is left", || {
+            (content(node, &t, &format!("{private}/file"), "latest").status == 403).then_some(())
+        });
+    }
+    let (path, to) = (format!("laptop:{a}/file"), around.join("out"));
+    d.restore(&t, &json!({"checkpoint": "latest", "paths": [path], "to": to, "new_folder": true}));
+    assert_eq!(fs::read(to.join("file")).unwrap(), b"from the laptop");
+}
