@@ -67,7 +67,7 @@ pub fn new_page(v: &Visit, setup: &Setup) -> Page {
             let (tone, second) = match n.up {
                 true => (
                     Tone::Good,
-                    say!(v, "It is on. Next, choose what it shall back up.", "它已在线。接下来请选择它要备份的内容。"),
+                    say!(v, "It is on. Next, choose what it backs up.", "它已在线。接下来请选择它要备份的内容。"),
                 ),
                 false => (
                     Tone::Plain,
@@ -100,7 +100,7 @@ pub fn new_page(v: &Visit, setup: &Setup) -> Page {
                 (command(v, "zoneward node invite"))
             }
             li {
-                p { (say!(v, "Install Zoneward on the new device, and type this there, with that code.", "在新设备上安装 Zoneward，然后在那里输入下面的命令，并填入邀请码。")) }
+                p { (say!(v, "Install Zoneward on the new device, and type this there, with that code. Both devices then show three words: say yes only if they are the same.", "在新设备上安装 Zoneward，然后在那里输入下面的命令，并填入邀请码。两台设备随后会各显示三个词：只有一致时才确认。")) }
                 (command(v, "zoneward join CODE"))
             }
             li {
@@ -176,7 +176,7 @@ fn facts(v: &Visit, n: &NodeView) -> Markup {
         dl.facts {
             dt { (say!(v, "Free room", "可用空间")) }
             dd { @match n.free_bytes { Some(free) => (bytes(free)), None => (say!(v, "Unknown", "未知")) } }
-            @if let Some(battery) = n.on_battery {
+            @if let Some(battery) = n.on_battery.filter(|_| n.up) {
                 dt { (say!(v, "Power", "电源")) }
                 dd { @if battery { (say!(v, "On battery", "使用电池")) } @else { (say!(v, "Plugged in", "已接通电源")) } }
             }

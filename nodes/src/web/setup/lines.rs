@@ -13,7 +13,7 @@ pub fn lines(v: &Visit, check: &Check) -> Markup {
             @for line in &check.lines { li data-step=(format!("{:?}", line.step).to_lowercase()) {
                 @match line.state {
                     Outcome::Running => (state(Tone::Plain, say!(v, "{step}…", "{step}……", step = trying(v, line.step)))),
-                    Outcome::Passed => (state(Tone::Good, passed(v, line))),
+                    Outcome::Passed => (state(tone(line), passed(v, line))),
                     Outcome::Failed => {
                         (state(Tone::Bad, html! { strong { (failed(v, line.step)) } }))
                         @for why in line.why.iter().flat_map(|why| why.lines()) { p.hush { (english(v, why)) } }
@@ -23,6 +23,11 @@ pub fn lines(v: &Visit, check: &Check) -> Markup {
             @if let Some(caveat) = &check.caveat { li { (state(Tone::Warn, english(v, caveat))) } }
         }
     }
+}
+
+/// A step that had nothing to try gets no tick.
+fn tone(line: &Line) -> Tone {
+    if line.step == Step::Read && line.bytes_per_second.is_none() { Tone::Plain } else { Tone::Good }
 }
 
 fn trying(v: &Visit, step: Step) -> String {

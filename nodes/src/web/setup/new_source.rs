@@ -85,21 +85,27 @@ pub fn choose(v: &Visit, setup: &Setup, folders: &Folders, retry: &Retry) -> Pag
     let devices: Vec<_> = members.map(|n| (n.id.clone(), n.name.clone())).collect();
     let me = setup.nodes.iter().find(|n| n.this);
     let on = named(say!(v, "Folders on @", "@ 上的文件夹"), &[me.map_or("", |n| &n.name)]);
-    let body = html! {
-        (up(v))
-        (heading(say!(v, "Which folder shall be backed up?", "要备份哪个文件夹？"), say!(v, "Everything below it is included. The next page shows its size, and lets you leave things out.", "其中的所有内容都会包含在内。下一页会显示它的大小，您也可以排除一些内容。")))
-        (retry.notice(v, &["at"]))
+    let fault = retry.fault(v, "at", say!(v, "This folder cannot be opened.", "无法打开此文件夹。"));
+    let typed_first = fault.is_some();
+    let typed = html! {
         form.card method="get" action=(v.to("sources/new")) {
-            (Field::new("path", say!(v, "Type its path, or choose it below", "输入路径，或在下方选择"))
-                .fault(retry.fault(v, "at", say!(v, "This folder cannot be opened.", "无法打开此文件夹。")))
+            (Field::new("path", say!(v, "Or type its path", "或者输入路径"))
+                .fault(fault)
                 .input("text", &retry.value("path", retry.value("at", ""))))
             @if devices.len() > 1 {
                 div translate="no" { (Field::new("device", say!(v, "On the device", "所在设备")).select(&devices, &retry.value("device", me.map_or("", |n| &n.id)))) }
             }
             div { button.quiet { (say!(v, "Go on", "继续")) } }
         }
+    };
+    let body = html! {
+        (up(v))
+        (heading(say!(v, "Which folder do you want to back up?", "要备份哪个文件夹？"), say!(v, "Everything below it is included. The next page shows its size, and lets you leave things out.", "其中的所有内容都会包含在内。下一页会显示它的大小，您也可以排除一些内容。")))
+        (retry.notice(v, &["at"]))
+        @if typed_first { (typed) }
         (suggestions(v, folders))
         section #folders { h2 { span { (on) } } (browser(v, folders)) }
+        @if !typed_first { (typed) }
     };
     retry.finish(Page::new(Entry::Setup, title, body))
 }

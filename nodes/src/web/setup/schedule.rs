@@ -124,7 +124,7 @@ fn typed(fields: &Fields, old: Option<ScheduleView>) -> Result<NewSchedule, Prob
 }
 
 pub fn page(v: &Visit, schedule: &str, old: Option<&ScheduleView>, retry: &Retry) -> Page {
-    let title = say!(v, "When shall backups run?", "什么时候备份？");
+    let title = say!(v, "When should backups run?", "什么时候备份？");
     let (every, at) = match old.map(|s| (s.paused, Usual::of(&s.cron))) {
         None => ("day", (1, 0)),
         Some((paused, Some(Usual::Daily { hour, minute }))) => (if paused { "never" } else { "day" }, (hour, minute)),

@@ -11,7 +11,8 @@ use crate::troubles::{Kind, Severity, Trouble};
 use crate::units::bytes;
 use crate::web::Visit;
 use crate::web::parts::{Tone, callout, command, hero, name};
-use crate::words::{self, capital};
+use crate::web::to_do::sentence;
+use crate::words;
 
 /// Days of room or of paid time from which a target needs a look.
 const SOON_DAYS: u64 = 30;
@@ -72,8 +73,8 @@ pub fn troubles(v: &Visit, setup: &Setup, id: &str) -> Markup {
         @for trouble in others(setup, id) {
             @let (text, advice) = words::troubles::parts(v.lang, trouble);
             (callout(tone(trouble), html! {
-                p.told { (capital(&text)) }
-                @if let Some(advice) = advice { p.told { (capital(&advice)) } }
+                p { (sentence(v, &text, trouble.subject.name())) }
+                @if let Some(advice) = advice { p { (sentence(v, &advice, "")) } }
                 @if let Some(line) = words::troubles::commands(v.lang, trouble, me).first() { (command(v, line)) }
             }))
         }
