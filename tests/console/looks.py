@@ -28,7 +28,7 @@ return all.filter((e) => !all.some((other) => other !== e && e.contains(other)))
     .map((e) => `<${e.localName} class="${e.getAttribute('class') ?? ''}"> ${e.textContent.slice(0, 40)}`);
 """
 OWN_TEXTS = """
-const own = (e) => !e.closest('[translate=no], code, textarea, noscript, body [lang]');
+const own = (e) => !e.closest('[translate=no], code, textarea, noscript, style, body [lang]');
 const texts = [];
 for (const walk = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT); walk.nextNode();) {
     if (own(walk.currentNode.parentElement)) texts.push(walk.currentNode);

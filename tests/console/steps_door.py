@@ -7,8 +7,9 @@ import subprocess
 from pathlib import Path
 
 import looks
-from browser import ENTER, Browser
+from browser import ENTER, SPACE, Browser
 from servers import fetch, free_port, serve
+from steps_files import folder_page, with_server
 from waiting import wait
 from zone import Device, Zone
 
@@ -133,6 +134,96 @@ def test_39_the_keyboard_alone_signs_in_and_sets_a_password(zone: Zone, browser:
         browser.keys(keys)
     browser.see("The password is saved")
     assert list(looks.faults(browser)) == []
+
+
+def test_39_the_keyboard_alone_adds_the_first_target_and_restores(zone: Zone, browser: Browser) -> None:
+    def reach(words: str, keys: str = ENTER) -> None:
+        browser.tab_to(words)
+        browser.keys(keys)
+
+    nas, file = zone.start(target=False), zone.write("Documents/letter.txt", "Dear Bo")
+    browser.resize(320)
+    nas.sign_in(browser)
+    reach("Add a target")
+    browser.arrive("targets/new")
+    reach("Address or code", str(zone.target) + ENTER)
+    browser.see("Test and add")
+    reach("Test and add")
+    browser.see("is added", "h1")
+    nas.run("backup", file.parent)
+    browser.open(nas.url + folder_page(file.parent))
+    browser.see(file.name, "table")
+    reach(file.name, SPACE)
+    reach("Restore what is ticked")
+    to = Path(browser.value("New folder"))
+    reach("Start the restore")
+    browser.see("Your files are back")
+    assert (to / file.name).read_text() == "Dear Bo"
+
+
+def test_38_the_lock_hides_a_restore_that_goes_on(zone: Zone, browser: Browser) -> None:
+    zone.first.environment["ZONEWARD_TEST_LOCK_DAY_MS"] = str(96 * 20_000)
+    nas, line = with_server(zone)
+    film, to = zone.write("films/summer.mkv", 96 << 20), zone.folder / "back"
+    nas.run("backup", film.parent)
+    line.slow = True
+    restore = "restores/" + nas.api("restores", {"checkpoint": "latest", "to": str(to)})["id"]
+    nas.sign_in(browser, "browsers")
+    set_password(browser)
+    browser.open(nas.url + restore)
+    browser.see("You may close this page")
+    # The page is busy and looks every two seconds, and yet it locks.
+    browser.see("home is locked", "h1")
+    assert "films" not in browser.run("return document.documentElement.outerHTML")
+    assert nas.api(restore)["ended"] is None
+    line.slow = False
+    wait("the end of the restore", lambda: nas.api(restore)["ended"])
+    assert (to / film.relative_to("/")).read_bytes() == film.read_bytes()
+    unlock(browser)
+    browser.arrive(nas.url + restore)
+    browser.press("Activity", "nav")
+    browser.see("A browser was locked")
+    assert browser.text().count("A browser signed in") == 2
+
+
+def test_the_checks_of_pages_find_planted_faults(zone: Zone, browser: Browser) -> None:
+    page = """<!doctype html><html lang="zh-CN"><meta charset="utf-8"><title>页</title><main><h1>标题 Forgotten</h1>
+        <p translate="no">Name</p><p>3 GiB</p><input><p style="width: 350px">宽</p>
+        <p style="width: 11em; white-space: nowrap; overflow: hidden">一二三四五六七八九十</p>
+        <style>@media (prefers-color-scheme: dark) { h1 { color: #eee } }</style></main>"""
+    browser.open(serve(zone.stack, lambda _: ({"content-type": "text/html"}, page.encode())))
+    faults = list(looks.faults(browser))
+    assert [fault for fault in faults if fault.startswith("English")] == ["English: '标题 Forgotten'"]
+    for start in ("390 px, light: label", "1280 px, dark: color-contrast", "320 px: too", "1280 px, longer texts: too"):
+        assert any(fault.startswith(start) for fault in faults), (start, faults)
+    assert not any(fault.startswith(("390 px: too", "1280 px, light: color")) for fault in faults), faults
+
+
+def test_the_console_in_use_costs_less_than_10_mib(zone: Zone, browser: Browser) -> None:
+    for n in range(5000):
+        zone.write(f"Documents/{n % 50}/{n}.txt", str(n))
+    zone.init().run("backup", zone.files / "Documents")
+    nas = zone.first
+    nas.up()
+
+    def own_kib() -> int:
+        """Without the program's code, which the kernel can drop."""
+        assert nas.daemon
+        return int(Path(f"/proc/{nas.daemon.process.pid}/status").read_text().split("RssAnon:")[1].split()[0])
+
+    nas.api("zone")
+    before = own_kib()
+    nas.sign_in(browser, "browsers")
+    set_password(browser)
+    browser.press("Lock now")
+    unlock(browser)
+    browser.arrive(nas.url)
+    for _ in range(3):
+        walk_the_menu(browser, nas.url)
+    browser.open(nas.url + "files?q=49")
+    browser.see("49.txt", "table")
+    print(f"the daemon's own memory: {before} KiB, and {own_kib()} KiB with the console in use")
+    assert own_kib() - before < 10 << 10
 
 
 def start_nginx(zone: Zone, nas: Device) -> str:

@@ -78,7 +78,8 @@ class Scripted:
 
     def answer(self, path: str) -> tuple[dict[str, str], bytes] | None:
         if path != "/":
-            return ({"content-type": "text/javascript"}, self.script) if path == "/app.js" else None
+            others = {"/app.js": ("text/javascript", self.script), "/stop": ("text/plain", b"stopped")}
+            return ({"content-type": others[path][0]}, others[path][1]) if path in others else None
         self.looks += 1
         rows = "".join(
             f"<li><details><summary>{self.looks} left out of {row}</summary>inside {row}</details>"

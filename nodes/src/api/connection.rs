@@ -104,6 +104,7 @@ mod tests {
     use std::net::{SocketAddr, TcpListener, TcpStream};
 
     use actix_web::{App, HttpResponse, HttpServer};
+    use futures_util::FutureExt;
 
     use super::*;
 
@@ -118,6 +119,13 @@ mod tests {
             "/stream" => {
                 std::mem::forget(serving);
                 len = 64 << 20;
+            }
+            "/trickle" => {
+                let late =
+                    tokio::time::sleep(SHORT * 3).map(|()| Ok::<_, std::io::Error>(Bytes::from_static(b"the end")));
+                let answer = HttpResponse::Ok().force_close().streaming(late.into_stream());
+                let answer = answer.map_body(|_, body| BoxBody::new(Served { body, _serving: serving }));
+                return Ok(req.into_response(answer));
             }
             _ => {}
         }
@@ -154,6 +162,12 @@ mod tests {
             read.ok().map(|()| (client, String::from_utf8_lossy(&line[9..]).into_owned()))
         };
         (0..5).find_map(once).expect(text)
+    }
+
+    #[test]
+    fn a_long_answer_keeps_its_connection_after_its_handler_has_returned() {
+        let (mut client, _) = send(server(), "GET /trickle HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        assert!(std::io::read_to_string(&mut client).unwrap().contains("the end"));
     }
 
     #[test]

@@ -8,10 +8,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use actix_web::HttpResponse;
 use actix_web::body::{BodySize, MessageBody};
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION};
 use actix_web::web::{Bytes, Data};
-use actix_web::{HttpRequest, HttpResponse};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::warn;
 use zoneward_actors::history::{History, content};
@@ -20,7 +20,6 @@ use zoneward_sectors::entry::{Extent, Kind};
 use zoneward_sectors::ids::CheckpointId;
 
 use super::ask::files::{checkpoint, stored_name};
-use super::connection::Serving;
 use super::looks::unread;
 use super::names::segment;
 use super::{Api, HttpResult, Problem};
@@ -39,7 +38,7 @@ impl Default for Downloads {
 /// Bytes of the file, with the length of all of it.
 type Piece = Result<(Bytes, u64), Problem>;
 
-pub async fn download(api: &Data<Api>, req: &HttpRequest, of: &str, on: Option<&str>) -> HttpResult {
+pub async fn download(api: &Data<Api>, of: &str, on: Option<&str>) -> HttpResult {
     let (name, checkpoint) = (stored_name("of", of)?, checkpoint(&api.now(), on)?.id);
     let busy = |_| Problem::too_many(&format!("{AT_ONCE} downloads are running on this node"), 5);
     let place = Arc::new(api.downloads.0.clone().try_acquire_owned().map_err(busy)?);
@@ -57,7 +56,7 @@ pub async fn download(api: &Data<Api>, req: &HttpRequest, of: &str, on: Option<&
     answer.content_type("application/octet-stream").insert_header((CONTENT_DISPOSITION, attachment));
     // A proxy must not put the file on its own disk.
     answer.insert_header((CACHE_CONTROL, "no-store")).insert_header(("X-Accel-Buffering", "no"));
-    Ok(answer.body(Body { len, left: len, first, pieces, _held: (place, Serving::begin(req)) }))
+    Ok(answer.body(Body { len, left: len, first, pieces, _place: place }))
 }
 
 /// Sends at least one piece, until the file ends or nobody takes it.
@@ -91,7 +90,7 @@ struct Body {
     left: u64,
     first: Option<Bytes>,
     pieces: mpsc::Receiver<Piece>,
-    _held: (Arc<OwnedSemaphorePermit>, Option<Serving>),
+    _place: Arc<OwnedSemaphorePermit>,
 }
 
 impl MessageBody for Body {

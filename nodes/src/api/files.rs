@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::{HeaderValue, RETRY_AFTER};
-use actix_web::{HttpRequest, get, web};
+use actix_web::{get, web};
 use serde::{Deserialize, Serialize};
 use utoipa::IntoParams;
 
@@ -126,6 +126,6 @@ pub async fn versions(api: web::Data<Api>, q: web::Query<Versions>) -> HttpResul
 #[utoipa::path(tag = "files", security(("token" = ["admin"])), params(Content),
     responses((status = 200, description = "An attachment", content_type = "application/octet-stream", body = String)))]
 #[get("/api/v1/files/content")]
-pub async fn content(api: web::Data<Api>, req: HttpRequest, q: web::Query<Content>) -> HttpResult {
-    download::download(&api, &req, &q.of, q.on.as_deref()).await
+pub async fn content(api: web::Data<Api>, q: web::Query<Content>) -> HttpResult {
+    download::download(&api, &q.of, q.on.as_deref()).await
 }

@@ -140,8 +140,12 @@ fn another(v: &Visit, has_tls: bool) -> Markup {
             @if !has_tls {
                 p { (say!(v, "The console listens only on this device. To open it to your network, start the daemon with this option:", "控制台目前只在本设备上监听。要向您的网络开放，请带上这个选项启动守护进程：")) }
                 (command(v, "zoneward up --tls 0.0.0.0:7443"))
+                p.hush {
+                    (say!(v, "For the service, put ", "如果作为服务运行，请把 ")) code { "ZONEWARD_TLS=0.0.0.0:7443" }
+                    (say!(v, " into ", " 写入 ")) code { "/etc/default/zoneward" } (say!(v, " and restart it.", " 并重启服务。"))
+                }
             }
-            p { (say!(v, "Type this on the device, and scan the picture that it shows:", "在本设备上输入以下命令，再扫描显示的二维码：")) }
+            p { (say!(v, "Type this on the device, and scan the QR code that it shows:", "在本设备上输入以下命令，再扫描显示的二维码：")) }
             (command(v, "zoneward ui --phone"))
         }
     }

@@ -9,7 +9,7 @@ use crate::api::Problem;
 use crate::words::{Lang, capital, translated};
 
 pub fn no_page() -> Problem {
-    Problem::not_found("page")
+    Problem::not_found("no page has this address")
 }
 
 /// The failure in one line. The API's own texts have no Chinese: there the status gives the line.

@@ -9,8 +9,8 @@ pub mod versions;
 
 use std::time::Duration;
 
+use actix_web::get;
 use actix_web::web::Data;
-use actix_web::{HttpRequest, get};
 use maud::{Markup, html};
 
 #[cfg(test)]
@@ -121,8 +121,8 @@ async fn search(api: &Data<Api>, q: &str, manner: &mut Manner) -> Result<FilesVi
 }
 
 #[get("/files/content")]
-pub async fn content(api: Data<Api>, req: HttpRequest, fields: Fields) -> Answer {
-    download(&api, &req, &exact(&fields, "of").unwrap_or_default(), exact(&fields, "on").as_deref()).await
+pub async fn content(api: Data<Api>, fields: Fields) -> Answer {
+    download(&api, &exact(&fields, "of").unwrap_or_default(), exact(&fields, "on").as_deref()).await
 }
 
 fn page(v: &Visit, a: &Asked, f: &FilesView) -> Page {

@@ -68,6 +68,16 @@ async fn read_body(req: &mut ServiceRequest, len_max: usize) -> Result<(), Probl
 /// `Some` is the answer, in the place of the handler's.
 async fn check(req: &mut ServiceRequest, api: &Data<Api>, v: &Visit) -> Result<Option<HttpResponse>, Problem> {
     let is_open = v.path == "login" || v.path.starts_with("assets/");
+    let is_stream = v.path == "live" && !v.posted;
+    // Another page can make a browser ask here, and must not keep the lock open by that.
+    let is_foreign = matches!(header(req.request(), "sec-fetch-site"), Some("same-site" | "cross-site"));
+    let is_use = !is_stream && !v.is_automatic && !is_foreign;
+    if !is_open && let Standing::In(id) = admit(api, &secrets(api, req.request()), is_use) {
+        req.extensions_mut().insert(SignedIn { id });
+    }
+    if !req.resource_map().has_resource(req.path()) {
+        return Err(failed::no_page());
+    }
     match *req.method() {
         Method::POST if !is_own_form(req.request()) => return Err(foreign_form()),
         Method::GET | Method::POST => {}
@@ -75,16 +85,8 @@ async fn check(req: &mut ServiceRequest, api: &Data<Api>, v: &Visit) -> Result<O
         Method::HEAD if is_open => req.head_mut().method = Method::GET,
         _ => return Err(Problem::method("GET, POST".into())),
     }
-    if !is_open {
-        if !req.resource_map().has_resource(req.path()) {
-            return Err(failed::no_page());
-        }
-        let is_stream = v.path == "live" && !v.posted;
-        match admit(api, &secrets(api, req.request()), !is_stream && !v.is_automatic) {
-            Standing::In(id) => drop(req.extensions_mut().insert(SignedIn { id })),
-            _ if is_stream => return Ok(Some(live::out())),
-            _ => return Ok(Some(login::ask_to_sign_in(v))),
-        }
+    if !is_open && !req.extensions().contains::<SignedIn>() {
+        return Ok(Some(if is_stream { live::out() } else { login::ask_to_sign_in(v) }));
     }
     if v.posted {
         read_body(req, body_len_max(&v.path)).await?;

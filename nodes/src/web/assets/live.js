@@ -5,7 +5,7 @@
   const address = body.dataset.stream;
   if (!address) return;
   const CONTROLS = 'a, button, summary, details, input, select, textarea';
-  let stream, timer, request, waiting, pressed, wanted;
+  let stream, timer, request, waiting, pressed, releasing, wanted;
   let earliest = 0, failures = 0, leaving = 0;
   let told = performance.now();
 
@@ -95,7 +95,7 @@
     stream.onerror = () => plan(stream.readyState === EventSource.CLOSED ? 5000 : 0);
   }
 
-  // A button that went between press and release would lose its click.
+  // A button that went between press and release would lose its click, which a touch sends a little later.
   function release() {
     pressed = false;
     if (waiting) show(waiting);
@@ -103,14 +103,20 @@
   }
 
   function use({ type, key, button }) {
-    if ((type === 'pointerdown' && !button) || key === ' ') pressed = true;
+    if ((type === 'pointerdown' && !button) || key === ' ') {
+      clearTimeout(releasing);
+      pressed = true;
+    }
     if (performance.now() - told < 60000) return;
     told = performance.now();
     navigator.sendBeacon(address);
   }
 
   for (const type of ['pointerdown', 'keydown', 'wheel']) addEventListener(type, use, { capture: true, passive: true });
-  for (const type of ['pointerup', 'pointercancel', 'keyup', 'blur']) addEventListener(type, () => setTimeout(release));
+  for (const type of ['pointerup', 'pointercancel', 'keyup', 'blur']) addEventListener(type, () => {
+    clearTimeout(releasing);
+    releasing = setTimeout(release, 300);
+  });
   addEventListener('beforeunload', () => { leaving = performance.now() + 10000; });
   document.addEventListener('visibilitychange', () => { listen(); plan(1000); });
   listen();
