@@ -9,8 +9,10 @@ use actix_web::web::Data;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::home::is_being_wiped;
 use zoneward_actors::log::dropped;
+use zoneward_sectors::ids::TargetId;
 
 use super::ask::overview::BacklogView;
+use super::views::is_up;
 use super::{Api, Reports, ask, levels};
 use crate::past::Event;
 use crate::shutdown;
@@ -53,10 +55,13 @@ impl Watch {
     pub fn start(api: Data<Api>) -> std::io::Result<Self> {
         let (stop, stopped) = channel();
         let thread = std::thread::Builder::new().name("past".into()).spawn(move || {
-            let (mut looked, mut level) = (Instant::now(), None);
+            let (mut looked, mut level, mut shown) = (Instant::now(), None, Vec::new());
             while stopped.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
                 if api.marks.is_visited() {
-                    api.reports_within(Duration::ZERO);
+                    let now = outline(&api.reports_within(Duration::ZERO));
+                    if std::mem::replace(&mut shown, now) != shown {
+                        api.door.watchers.changed();
+                    }
                 }
                 if looked.elapsed() >= LOOK && api.node.parts.is_some() && !is_being_wiped(&api.home) {
                     level = Some(look(&api, &api.reports_within(TICK), level));
@@ -75,6 +80,11 @@ impl Drop for Watch {
             shutdown::join(thread);
         }
     }
+}
+
+/// The part of the reports that pages must show at once: for each node, whether it is heard, and the targets that it misses.
+fn outline(reports: &Reports) -> Vec<(bool, Vec<TargetId>)> {
+    reports.values().map(|r| (is_up(reports, r.node), r.away.keys().copied().collect())).collect()
 }
 
 /// Notes all that is new, and returns the level of reliability.
