@@ -59,7 +59,7 @@ class Browser:
         self.downloads.mkdir()
         said = folder / "driver.log"
         with said.open("w") as log:
-            environment = os.environ | {"TMPDIR": str(folder), "XDG_CONFIG_HOME": str(folder)}
+            environment = os.environ | {"TMPDIR": str(folder), "XDG_CONFIG_HOME": str(folder), "LC_ALL": "C.UTF-8"}
             driver = subprocess.Popen(
                 ["chromedriver", "--port=0"], stdout=log, stderr=log, env=environment, process_group=0
             )

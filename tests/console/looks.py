@@ -9,7 +9,7 @@ from pathlib import Path
 from browser import Browser
 
 #: Latin words that Chinese texts use too.
-SHARED = re.compile(r"[KMGTPE]i?B|Zoneward|USB|NAS|WebDAV|SFTP|SSH|TLS|HTTPS?|URL|API|REST|UTC|ID|IP|CPU|UDP|VPN")
+SHARED = re.compile(r"[KMGTPE]i?B|Zoneward|Linux|USB|NAS|WebDAV|SFTP|SSH|TLS|HTTPS?|URL|API|REST|UTC|ID|IP|CPU|UDP|VPN")
 #: A theme changes only colours, so the dark one gets only these rules.
 OF_COLOURS = ["color-contrast", "link-in-text-block"]
 

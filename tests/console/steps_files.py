@@ -47,14 +47,14 @@ class Line:
 
 def with_server(zone: Zone) -> tuple[Device, Line]:
     """A running zone whose only target is a server behind a line."""
-    nas, data, port = zone.init(target=False), zone.folder / "server", free_port()
+    nas, data, port = zone.first, zone.folder / "server", free_port()
     credentials = zone.folder / "credentials"
     credentials.touch(0o600)
     token = nas.run("target", "token", "add", "--data", data, "--account", "ann")["token"]
     credentials.write_text(json.dumps({"token": token}))
     url = nas.begin("target", "serve", "--data", data, "--listen", f"127.0.0.1:{port}", "--host", "127.0.0.1").first()
     line = Line(zone, port)
-    nas.run("target", "add", url["url"].replace(f":{port}", f":{line.port}"), "--credentials-file", credentials)
+    nas.run("init", "--target", url["url"].replace(f":{port}", f":{line.port}"), "--credentials-file", credentials)
     nas.up()
     return nas, line
 
@@ -154,7 +154,7 @@ def test_25_a_newer_file_stays_and_the_old_one_comes_back_beside_it(zone: Zone, 
     browser.keys(SPACE)
     browser.tab_to("Restore what is ticked")
     browser.keys(ENTER)
-    browser.see("Restore 2 files, 6 B")
+    browser.see("Restore 2 files")
     suggested = Path(browser.value("New folder"))
     browser.fill("New folder", str(file.parent) + ENTER)
     browser.see("must be new", ".fault")
@@ -241,7 +241,7 @@ def test_the_printed_steps_recover_the_zone_and_no_page_has_the_words(zone: Zone
     kit = nas.home / "recovery-kit.html"
     words = re.findall(r"<li><span>\d+</span>(\w+)</li>", kit.read_text())[:24]
     nas.sign_in(browser, "recovery#kit")
-    browser.see("The recovery kit lies only on this device")
+    browser.see("The kit still lies on this device")
     shown = browser.text()
     kit.unlink()
     browser.see("Make sure that your printed kit works", "#kit")

@@ -212,6 +212,8 @@ fn moments(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
     } else {
         say!(v, "Show deleted files", "显示已删除的文件")
     };
+    let started = f.on.as_ref().and_then(|on| on.started.parse::<jiff::Timestamp>().ok());
+    let day = started.map(|at| at.to_zoned(v.time_zone.clone()).date().to_string());
     // A search without hits in this backup would go on in the earlier ones again.
     let may_toggle = !a.deleted || a.q.is_empty() || f.items.iter().any(|file| file.last_seen.is_none());
     html! {
@@ -225,7 +227,7 @@ fn moments(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
                 form.row action=(v.to("files")) {
                     @if a.q.is_empty() { input type="hidden" name="at" value=(a.at); } @else { input type="hidden" name="q" value=(a.q); }
                     @if a.deleted { input type="hidden" name="deleted"; }
-                    input.small type="date" name="day" required aria-label=(say!(v, "Day", "日期"));
+                    input.small type="date" name="day" value=[day] required aria-label=(say!(v, "Day", "日期"));
                     button.quiet.small { (say!(v, "Go to this day", "转到这一天")) }
                 }
                 @if may_toggle { (link(Asked { deleted: !a.deleted, ..a.clone() }, toggle)) }
@@ -257,7 +259,7 @@ pub fn restore_command(seq: u64, path: &str) -> String {
 /// Tells of a write-only source, with the command that opens it.
 pub fn owner_only(v: &Visit, first: impl maud::Render, typed: &str) -> Markup {
     callout(
-        Tone::Plain,
+        Tone::Warn,
         html! {
             p { strong { (first) } }
             p { (say!(v, "The source is write-only, and the passphrase never goes through a browser. Type this on a device of the zone:",

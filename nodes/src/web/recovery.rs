@@ -39,38 +39,33 @@ fn page(v: &Visit, r: &RecoveryView) -> Page {
     Page::new(Entry::Recovery, say!(v, "Recovery", "恢复"), body).busy(!r.repairs.is_empty() || !r.rollbacks.is_empty())
 }
 
+fn causes(r: &RecoveryView) -> impl Iterator<Item = &Cause> {
+    r.damage.iter().filter_map(|t| if let Kind::Level(cause) = &t.trouble.kind { Some(cause) } else { None })
+}
+
+/// A copy that is still to be made is no damage.
+fn is_damaged(r: &RecoveryView) -> bool {
+    causes(r).any(|cause| !matches!(cause, Cause::CopiesMissing { .. }))
+}
+
 /// The worst thing first.
 fn summary(v: &Visit, r: &RecoveryView) -> (Tone, String, String) {
-    let any =
-        |is: fn(&Cause) -> bool| r.damage.iter().any(|t| matches!(&t.trouble.kind, Kind::Level(cause) if is(cause)));
-    let (tone, first) = if any(|cause| !matches!(cause, Cause::CopiesDamaged { .. } | Cause::CopiesMissing { .. })) {
-        (Tone::Bad, say!(v, "Some stored data has no whole copy left", "部分已存数据没有完好的副本了"))
-    } else if any(|cause| matches!(cause, Cause::CopiesMissing { short: true, .. }))
-        && any(|cause| matches!(cause, Cause::CopiesDamaged { .. }))
-    {
-        (Tone::Warn, say!(v, "Damaged copies wait for a target", "损坏的副本正在等待可用的备份目标"))
-    } else if any(|cause| matches!(cause, Cause::CopiesDamaged { .. })) {
-        (Tone::Warn, say!(v, "Damaged copies are being replaced", "正在重建损坏的副本"))
-    } else if r.targets.is_empty() {
-        let why = say!(v, "No target holds a backup yet.", "还没有任何备份目标存有备份。");
-        return (Tone::Plain, say!(v, "There is nothing to recover yet", "还没有可以恢复的内容"), why);
-    } else if r.kit == Some("on_device") {
-        (Tone::Warn, say!(v, "The recovery kit lies only on this device", "恢复套件只存在于本设备上"))
-    } else if r.kit.is_some() {
-        (Tone::Warn, say!(v, "Check your recovery kit", "请核对您的恢复套件"))
-    } else {
-        (Tone::Good, say!(v, "You can recover after a loss", "即使设备全部丢失也能恢复"))
+    let is_lost = causes(r).any(|cause| !matches!(cause, Cause::CopiesDamaged { .. } | Cause::CopiesMissing { .. }));
+    let (tone, first) = match (is_damaged(r), r.kit) {
+        _ if is_lost => (Tone::Bad, say!(v, "Some stored data has no whole copy left", "部分已存数据没有完好的副本了")),
+        (true, _) if r.repairs.is_empty() => (Tone::Warn, say!(v, "Some copies are damaged", "部分副本已损坏")),
+        (true, _) => (Tone::Warn, say!(v, "Damaged copies are being replaced", "正在重建损坏的副本")),
+        _ if r.targets.is_empty() => (Tone::Plain, say!(v, "There is nothing to recover yet", "还没有可以恢复的内容")),
+        (_, Some("on_device")) => (Tone::Warn, say!(v, "The kit still lies on this device", "恢复套件还留在本设备上")),
+        (_, Some(_)) => (Tone::Warn, say!(v, "Check your recovery kit", "请核对您的恢复套件")),
+        (_, None) => (Tone::Good, say!(v, "Nothing needs repair", "没有需要修复的内容")),
     };
-    let second = match (tone, r.damage.is_empty()) {
-        (_, false) => say!(
+    let second = match is_damaged(r) {
+        true => say!(v, "Zoneward repairs what it can by itself.", "能修复的部分，Zoneward 会自动修复。"),
+        false => say!(
             v,
-            "Zoneward repairs what it can by itself. The details are below.",
-            "能修复的部分 Zoneward 会自动修复，详情见下。"
-        ),
-        _ => say!(
-            v,
-            "If all devices are lost, you need the printed kit and one target.",
-            "如果所有设备都丢失了，您需要打印好的恢复套件和任意一个备份目标。"
+            "If all devices are lost, you need the printed recovery kit and a target that is left.",
+            "如果所有设备都丢失了，您需要打印好的恢复套件和一个还在的备份目标。"
         ),
     };
     (tone, first, second)
@@ -79,20 +74,26 @@ fn summary(v: &Visit, r: &RecoveryView) -> (Tone, String, String) {
 fn repairs(v: &Visit, r: &RecoveryView) -> Markup {
     html! {
         h2 { (say!(v, "Repairs", "自动修复")) }
-        @for trouble in &r.damage { (to_do::full(v, trouble)) }
+        @for trouble in &r.damage { @match &trouble.trouble.kind {
+            Kind::Level(Cause::CopiesDamaged { copies, targets }) => (callout(Tone::Warn, html! {
+                p { (say!(v, "Damaged or gone: {n} on ", "已损坏或丢失：{n}，位于 ", n = v.many(*copies, "copy", "copies", "个副本"))) strong { (name(targets.join(", "))) } }
+                p.hush { (say!(v, "A whole copy is made from another one, as soon as a target takes it.", "只要有备份目标可用，就会根据其他副本重建。")) }
+            })),
+            _ => (to_do::full(v, trouble)),
+        } }
         @for step in &r.repairs { (work::step(v, step)) }
-        div.card {
-            @if r.damage.is_empty() { p { (state(Tone::Good, say!(v, "No copy is known to be damaged or missing.", "没有发现损坏或缺失的副本。"))) } }
+        @if !is_damaged(r) { div.card {
+            p { (state(Tone::Good, say!(v, "No copy is known to be damaged.", "没有发现损坏的副本。"))) }
             @match &r.all_read {
-                Some(at) => p { (state(Tone::Good, say!(v, "Every stored byte was read back and found whole, the oldest on {day}.",
-                    "所有已存数据都已读回并确认完好，最早的一次是在{day}。", day = v.day(at)))) },
+                Some(at) => p { (state(Tone::Good, say!(v, "Every stored byte has been read back and found whole since {day}.",
+                    "自{day}以来，所有已存数据都已读回并确认完好。", day = v.day(at)))) },
                 None if r.targets.is_empty() => {},
                 None => {
                     p { (state(Tone::Plain, say!(v, "Not every stored byte has been read back yet. To do that now:", "尚未读回全部已存数据。如需立即进行："))) }
                     (command(v, "zoneward check --read-data"))
                 },
             }
-        }
+        } }
     }
 }
 

@@ -63,8 +63,8 @@ fn page(v: &Visit, r: &RestoreView) -> Page {
         (back(v, "activity", say!(v, "Activity", "动态")))
         (hero(tone, tone.icon(), &first, second, action))
         div #progress data-live { @if r.ended.is_none() { (progress(v, r)) } }
-        section #facts data-live { (facts(v, r)) (notes(v, r)) }
         section #failed data-live { (failures(v, r)) }
+        section #facts data-live { (facts(v, r)) (notes(v, r)) }
     };
     Page::new(Entry::Activity, first, body).busy(r.ended.is_none())
 }

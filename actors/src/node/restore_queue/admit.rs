@@ -43,13 +43,13 @@ pub enum Refused {
 
 /// Checks a restore that is asked for now. Returns the bytes of its whole checkpoint.
 pub fn check_new(node: &Node, ask: &Ask) -> Result<u64, Refused> {
-    let bytes = check(node, ask)?;
-    match ask.to.ancestors().find(|p| p.symlink_metadata().is_ok()).filter(|_| ask.new_folder_for.is_some()) {
+    let is_new = ask.new_folder_for.is_some() && ask.to.is_absolute();
+    match ask.to.ancestors().find(|p| is_new && p.symlink_metadata().is_ok()) {
         Some(there) if there == ask.to => Err(Refused::NotNew),
         Some(above) if !above.is_dir() || rustix::fs::access(above, Access::WRITE_OK | Access::EXEC_OK).is_err() => {
             Err(Refused::NotWritable(above.display().to_string()))
         }
-        _ => Ok(bytes),
+        _ => check(node, ask),
     }
 }
 

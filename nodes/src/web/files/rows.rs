@@ -96,7 +96,7 @@ fn row(v: &Visit, a: &Asked, f: &FilesView, file: &FileView, seq: u64) -> Markup
             th scope="row" {
                 a class=[file.is_folder().then_some("folder")] href=(v.to(address)) translate="no" {
                     (icon(if file.is_folder() { Icon::Folder } else { Icon::File }))
-                    @if a.q.is_empty() { (inside) } @else { (last) }
+                    span { @for part in (if a.q.is_empty() { inside } else { last }).split_inclusive('/') { (part) @if part.ends_with('/') { wbr; } } }
                 }
                 @if !a.q.is_empty() { span.hush { a href=(v.to(then.folder(above).address())) translate="no" { (above) } } }
                 @if let Some(link) = &file.link { span.hush { "→ " (name(link)) } }

@@ -101,7 +101,7 @@ fn row(v: &Visit, path: &str, version: &VersionView) -> Markup {
                 @if version.unsteady { span.hush { (say!(v, "It changed while it was read", "读取期间文件发生了变化")) } }
             }
             td.wide { (span) }
-            td.wide { (size) }
+            td.wide.number[file.size.is_some()] { (size) }
             td { (actions(v, path, version, file.kind == "file")) }
         }
     }

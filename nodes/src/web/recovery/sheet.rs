@@ -37,13 +37,13 @@ pub fn page(v: &Visit, r: &RecoveryView) -> Page {
         (say!(v, "For the zone ", "适用于区域 ")) strong { (name(&r.zone)) }
         (say!(v, ", as of {day}. This sheet has no secret. Keep it with the recovery kit.", "，截至 {day}。本页不含任何机密，请与恢复套件放在一起。",
             day = crate::units::local_time(v.now_ms).split(' ').next().unwrap_or_default()))
+        span.unprinted { (say!(v, " Your browser’s menu prints it.", "可通过浏览器菜单打印。")) }
     };
     let body = html! {
         (back(v, "recovery", say!(v, "Recovery", "恢复")))
         (heading(&title, about))
-        p.hush.unprinted { (say!(v, "Print it from your browser’s menu.", "请通过浏览器菜单打印本页。")) }
         div.card { ol.steps {
-            li { p { (say!(v, "Install Zoneward on a Linux computer. Do not make a new zone there.", "在一台 Linux 电脑上安装 Zoneward。不要在上面新建区域。")) } }
+            li { p { (say!(v, "Install Zoneward on a Linux computer. Do not make a new zone there. With the package, begin each command with sudo.", "在一台 Linux 电脑上安装 Zoneward，不要在上面新建区域。如果用的是软件包，请以管理员身份运行每条命令。")) } }
             li {
                 p { (say!(v, "Type one of these, for a target that is left. A disk may have another path there. You are asked for the kit’s 24 words.",
                     "任选一个还在的备份目标，输入对应的命令。磁盘在新电脑上的路径可能不同。程序会询问套件上的 24 个单词。")) }
@@ -57,7 +57,7 @@ pub fn page(v: &Visit, r: &RecoveryView) -> Page {
                 p { (say!(v, "Bring the files back. The most important come first. After an interruption, type it again.", "恢复文件，最重要的先恢复。如果中断，再输入一次即可。")) }
                 (command(v, "zoneward recover --in-place"))
             }
-            li { p { (say!(v, "Back up again. Never use the old devices’ zone again.", "重新开始备份。不要再使用旧设备上的区域。")) } (command(v, "zoneward backup")) }
+            li { p { (say!(v, "Back up again. If an old device turns up, do not start Zoneward on it.", "重新开始备份。即使找回了旧设备，也不要在上面启动 Zoneward。")) } (command(v, "zoneward backup")) }
         } }
     };
     Page::new(Entry::Recovery, title, body)

@@ -16,6 +16,7 @@ use crate::web::form::{Field, Fields};
 use crate::web::parts::{Tone, back, callout, english, heading, name};
 use crate::web::visit::encoded;
 use crate::web::{Answer, Entry, Page, Visit, failed};
+use crate::words::{Lang, capital};
 
 /// The choice, which stays in the address also when the form is sent.
 #[derive(Clone)]
@@ -75,19 +76,21 @@ pub fn nothing(v: &Visit) -> Page {
 }
 
 pub fn page(v: &Visit, p: &PreviewView, problem: Option<&Problem>) -> Page {
-    let (files, size) = (v.many(p.files, "file", "files", "个文件"), bytes(p.bytes));
+    let files = v.many(p.files, "file", "files", "个文件");
+    let size =
+        if p.reading.is_some() { String::new() } else { say!(v, "{n} in all. ", "共 {n}。", n = bytes(p.bytes)) };
     let first = match p.reading {
         Some(_) => say!(v, "Counting the files …", "正在清点文件……"),
         None if p.files + p.dirs == 0 => say!(v, "There is nothing here to restore", "这里没有可以恢复的内容"),
-        None => say!(v, "Restore {files}, {size}", "恢复 {files}，共 {size}"),
+        None => say!(v, "Restore {files}", "恢复 {files}"),
     };
     let second = say!(
         v,
-        "From the backup of {when}, into a new folder. Nothing on your disk is replaced.",
-        "从{when} 的备份恢复到一个新文件夹，不会覆盖磁盘上的任何内容。",
+        "{size}From the backup of {when}, into a new folder. Nothing on your disk is replaced.",
+        "{size}从{when} 的备份恢复到一个新文件夹，不会覆盖磁盘上的任何内容。",
         when = v.when(&p.on.started)
     );
-    let fault = problem.and_then(|p| p.errors.iter().find(|e| e.pointer == "/to")).map(|e| english(v, &e.detail));
+    let fault = problem.and_then(|p| p.errors.iter().find(|e| e.pointer == "/to")).map(|e| sentence(v, &e.detail));
     let hint = html! {
         (say!(v, "It is made on ", "将在 ")) (name(&p.device))
         (say!(v, ", and must not exist yet.", " 上新建，不能是已有的文件夹。"))
@@ -106,6 +109,14 @@ pub fn page(v: &Visit, p: &PreviewView, problem: Option<&Problem>) -> Page {
         }
     };
     Page::new(Entry::Files, say!(v, "Restore files", "恢复文件"), body).busy(p.reading.is_some())
+}
+
+fn sentence(v: &Visit, text: &str) -> Markup {
+    if v.lang == Lang::En {
+        html! { (capital(text)) }
+    } else {
+        english(v, text)
+    }
 }
 
 fn warnings(v: &Visit, p: &PreviewView) -> Markup {

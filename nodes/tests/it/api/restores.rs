@@ -44,7 +44,7 @@ fn the_facts_for_a_recovery_follow_the_kit_the_heads_and_the_checks() {
     d.ok(&["check", "--read-data"]);
     fs::remove_file(d.home().join("recovery-kit.html")).unwrap();
     let now = d.when(&t, "/api/v1/recovery", |r| r["targets"][0]["newest"] == true && r["all_read"].is_string());
-    assert_eq!((&now["kit"], &now["damage"]), (&json!("unproved"), &json!([])));
+    assert_eq!((&now["kit"], &now["damage"][0]["kind"]), (&json!("unproved"), &json!("copies-missing")));
     assert!(now["targets"][0]["command"].as_str().unwrap().ends_with("/target --state-only"), "{now}");
     d.ok(&["rollback", "1", "--apply"]);
     assert_eq!(facts()["rollbacks"][0]["facts"], json!({"checkpoint": 1, "phase": "swapped"}));
