@@ -136,17 +136,17 @@ def test_39_the_keyboard_alone_signs_in_and_sets_a_password(zone: Zone, browser:
     assert list(looks.faults(browser)) == []
 
 
-def test_39_the_keyboard_alone_adds_the_first_target_and_restores(zone: Zone, browser: Browser) -> None:
+def test_39_the_keyboard_alone_adds_a_target_and_restores(zone: Zone, browser: Browser) -> None:
     def reach(words: str, keys: str = ENTER) -> None:
         browser.tab_to(words)
         browser.keys(keys)
 
-    nas, file = zone.start(target=False), zone.write("Documents/letter.txt", "Dear Bo")
+    nas, file = zone.start(), zone.write("Documents/letter.txt", "Dear Bo")
     browser.resize(320)
-    nas.sign_in(browser)
+    nas.sign_in(browser, "setup")
     reach("Add a target")
     browser.arrive("targets/new")
-    reach("Address or code", str(zone.target) + ENTER)
+    reach("Address or code", str(zone.folder / "disk") + ENTER)
     browser.see("Test and add")
     reach("Test and add")
     browser.see("is added", "h1")
