@@ -220,8 +220,8 @@ def test_the_console_in_use_costs_less_than_10_mib(zone: Zone, browser: Browser)
     browser.arrive(nas.url)
     for _ in range(3):
         walk_the_menu(browser, nas.url)
-    browser.open(nas.url + "files?q=49")
-    browser.see("49.txt", "table")
+    browser.open(nas.url + "files?q=4999")
+    browser.see("4999.txt", "table")
     print(f"the daemon's own memory: {before} KiB, and {own_kib()} KiB with the console in use")
     assert own_kib() - before < 10 << 10
 
