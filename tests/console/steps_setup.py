@@ -15,22 +15,11 @@ from waiting import wait
 from zone import Device, Zone
 
 
-def server(zone: Zone) -> tuple[Any, Any]:
-    """Starts a target server. Returns what it printed, and a token for it with its code."""
+def server(zone: Zone) -> tuple[Running, Any]:
+    """Starts a target server. Returns it, and a token for it with its code."""
     keeper, data = Device(zone, "keeper"), zone.folder / "server"
-    told = keeper.begin(
-        "target",
-        "serve",
-        "--data",
-        data,
-        "--listen",
-        "127.0.0.1:0",
-        "--host",
-        "127.0.0.1",
-    ).first()
-    return told, keeper.run(
-        "target", "token", "add", "--data", data, "--account", "ann"
-    )
+    serving = keeper.begin("target", "serve", "--data", data, "--listen", "127.0.0.1:0", "--host", "127.0.0.1").first()
+    return told, keeper.run("target", "token", "add", "--data", data, "--account", "ann")
 
 
 def photo(rows: list[list[bool]], file: Path) -> Path:
@@ -38,43 +27,23 @@ def photo(rows: list[list[bool]], file: Path) -> Path:
     scale = 900 / len(rows)
 
     def grey(x: int, y: int) -> int:
-        row, column = (
-            int((y - 150 - (x - 800) * 0.08) // scale),
-            int((x - 350 + (y - 600) * 0.08) // scale),
-        )
-        is_light = (
-            not (0 <= row < len(rows) and 0 <= column < len(rows[row]))
-            or rows[row][column]
-        )
+        row, column = (int((y - 150 - (x - 800) * 0.08) // scale), int((x - 350 + (y - 600) * 0.08) // scale))
+        is_light = not (0 <= row < len(rows) and 0 <= column < len(rows[row])) or rows[row][column]
         return (170 if is_light else 30) + x // 30
 
     def chunk(kind: bytes, content: bytes) -> bytes:
-        return (
-            struct.pack(">I", len(content))
-            + kind
-            + content
-            + struct.pack(">I", zlib.crc32(kind + content))
-        )
+        return struct.pack(">I", len(content)) + kind + content + struct.pack(">I", zlib.crc32(kind + content))
 
-    lines = b"".join(
-        bytes([0, *(grey(x, y) for x in range(1600))]) for y in range(1200)
-    )
+    lines = b"".join(bytes([0, *(grey(x, y) for x in range(1600))]) for y in range(1200))
     head = chunk(b"IHDR", struct.pack(">IIBBBBB", 1600, 1200, 8, 0, 0, 0, 0))
-    file.write_bytes(
-        b"\x89PNG\r\n\x1a\n"
-        + head
-        + chunk(b"IDAT", zlib.compress(lines))
-        + chunk(b"IEND", b"")
-    )
+    file.write_bytes(b"\x89PNG\r\n\x1a\n" + head + chunk(b"IDAT", zlib.compress(lines)) + chunk(b"IEND", b""))
     return file
 
 
 def shown_code(device: Device, target: str) -> list[list[bool]]:
     """The squares of the QR code that `target qr` draws, true where they are light."""
     line = [str(device.zone.program), "target", "qr", target, "--with-credentials"]
-    done = subprocess.run(
-        line, env=device.environment, capture_output=True, text=True, check=True
-    )
+    done = subprocess.run(line, env=device.environment, capture_output=True, text=True, check=True)
     drawn = [line for line in (done.stdout + done.stderr).splitlines() if "█" in line]
     return [[sign in half for sign in line] for line in drawn for half in ("█▀", "█▄")]
 
@@ -83,9 +52,7 @@ def targets(device: Device) -> dict[str, Any]:
     return {target["name"]: target for target in device.api("targets")["items"]}
 
 
-def test_a_source_is_chosen_counted_added_changed_and_removed(
-    zone: Zone, browser: Browser
-) -> None:
+def test_a_source_is_chosen_counted_added_changed_and_removed(zone: Zone, browser: Browser) -> None:
     for name in ("a.txt", "b.txt", "c.tmp"):
         zone.write(f"work & play/{name}", 1024)
     nas = zone.start()
@@ -105,11 +72,7 @@ def test_a_source_is_chosen_counted_added_changed_and_removed(
     browser.press("Add this source")
     browser.see("work & play is not backed up yet", "h1")
     page, [source] = browser.url(), nas.api("sources")["items"]
-    assert (source["priority"], source["excludes"], source["warnings"]) == (
-        10,
-        ["*.tmp"],
-        [],
-    )
+    assert (source["priority"], source["excludes"], source["warnings"]) == (10, ["*.tmp"], [])
 
     browser.press("Back up now")
     wait("the backup", lambda: nas.api(f"sources/{source['id']}")["files"] == 2)
@@ -125,11 +88,7 @@ def test_a_source_is_chosen_counted_added_changed_and_removed(
     browser.press("Save")
     browser.see("Saved")
     [source] = nas.api("sources")["items"]
-    assert (source["priority"], source["copies"], source["excludes"]) == (
-        7,
-        1,
-        ["*.tmp"],
-    )
+    assert (source["priority"], source["copies"], source["excludes"]) == (7, 1, ["*.tmp"])
 
     nas.run("source", "disallow", source["path"])
     browser.open(page)
@@ -142,9 +101,7 @@ def test_a_source_is_chosen_counted_added_changed_and_removed(
     assert not nas.api("sources")["items"]
 
 
-def test_a_pasted_address_is_tested_line_by_line_and_its_token_is_never_shown(
-    zone: Zone, browser: Browser
-) -> None:
+def test_a_pasted_address_is_tested_line_by_line_and_its_token_is_never_shown(zone: Zone, browser: Browser) -> None:
     nas, (told, access) = zone.init(), server(zone)
     nas.environment["ZONEWARD_LOG"] = "trace"
     nas.up()
@@ -152,9 +109,7 @@ def test_a_pasted_address_is_tested_line_by_line_and_its_token_is_never_shown(
     pages: list[str] = []
 
     def note() -> None:
-        pages.append(
-            browser.url() + browser.run("return document.documentElement.outerHTML")
-        )
+        pages.append(browser.url() + browser.run("return document.documentElement.outerHTML"))
 
     nas.sign_in(browser, "targets/new")
     browser.fill("Address or code", access["code"][:-3])
@@ -180,23 +135,12 @@ def test_a_pasted_address_is_tested_line_by_line_and_its_token_is_never_shown(
     browser.see("mei is added", "h1")
     note()
     browser.see("It is added", "#test")
-    lines = [
-        "answers",
-        "right fingerprint",
-        "takes the credentials",
-        "is new",
-        "free",
-        "lists",
-        "delete",
-        "a second",
-    ]
+    lines = ["answers", "right fingerprint", "takes the credentials", "is new", "free", "lists", "delete", "a second"]
     browser.see(re.compile(".*".join(lines), re.DOTALL), "#test")
     assert "mei" in targets(nas)
 
     assert nas.daemon
-    told_anywhere = (
-        "".join(pages) + nas.daemon.err.read_text() + nas.daemon.out.read_text()
-    )
+    told_anywhere = "".join(pages) + nas.daemon.err.read_text() + nas.daemon.out.read_text()
     assert token[-24:-8] not in told_anywhere
     assert access["code"][-60:-30] not in told_anywhere
 
@@ -205,40 +149,21 @@ def ssh_server(zone: Zone) -> tuple[int, str, str]:
     """Starts OpenSSH for this user. Returns its port, its public key, and a private key that it takes."""
     port, host, own = free_port(), zone.folder / "host-key", zone.folder / "own-key"
     for key in (host, own):
-        subprocess.run(
-            ["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True
-        )
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
     if os.geteuid() == 0:
         Path("/run/sshd").mkdir(exist_ok=True)
-    options = [
-        f"ListenAddress=127.0.0.1:{port}",
-        f"HostKey={host}",
-        f"AuthorizedKeysFile={own}.pub",
-        "StrictModes=no",
-    ]
+    options = [f"ListenAddress=127.0.0.1:{port}", f"HostKey={host}", f"AuthorizedKeysFile={own}.pub", "StrictModes=no"]
     options += ["PidFile=none", "UsePAM=no", "Subsystem=sftp internal-sftp"]
     log = zone.logs / "sshd"
     log.touch()
-    sshd = subprocess.Popen(
-        [
-            "/usr/sbin/sshd",
-            "-D",
-            "-E",
-            str(log),
-            "-f",
-            "/dev/null",
-            *(f"-o{o}" for o in options),
-        ]
-    )
+    sshd = subprocess.Popen(["/usr/sbin/sshd", "-D", "-E", str(log), "-f", "/dev/null", *(f"-o{o}" for o in options)])
     zone.stack.callback(sshd.wait)
     zone.stack.callback(sshd.kill)
     wait("sshd", lambda: "listening" in log.read_text())
     return port, Path(f"{host}.pub").read_text(), own.read_text()
 
 
-def test_a_nas_is_added_with_pasted_keys_after_its_own_is_corrected(
-    zone: Zone, browser: Browser
-) -> None:
+def test_a_nas_is_added_with_pasted_keys_after_its_own_is_corrected(zone: Zone, browser: Browser) -> None:
     nas, (port, host_key, private_key) = zone.start(), ssh_server(zone)
     nas.sign_in(browser, "targets/new")
     browser.fill("Address or code", f"sftp://127.0.0.1:{port}{zone.folder}/remote")
@@ -249,9 +174,7 @@ def test_a_nas_is_added_with_pasted_keys_after_its_own_is_corrected(
     browser.press("Test and add")
     browser.press("Change the credentials")
     browser.see("fingerprint is not the expected one", "#host_key-about")
-    printed = subprocess.check_output(
-        ["ssh-keygen", "-lf", zone.folder / "own-key.pub"], text=True
-    )
+    printed = subprocess.check_output(["ssh-keygen", "-lf", zone.folder / "own-key.pub"], text=True)
     assert browser.text("#fingerprint code") == printed.split()[1]
     assert browser.value("Private key") == ""
     browser.fill("The server's key", host_key)
@@ -271,9 +194,7 @@ def test_a_nas_is_added_with_pasted_keys_after_its_own_is_corrected(
     browser.see("a second", "#test")
 
 
-def test_a_photo_of_a_code_fills_the_form_on_a_phone(
-    zone: Zone, browser: Browser
-) -> None:
+def test_a_photo_of_a_code_fills_the_form_on_a_phone(zone: Zone, browser: Browser) -> None:
     nas, (told, access) = zone.start(), server(zone)
     friend, secret = Device(zone, "friend"), zone.folder / "token"
     secret.touch(0o600)
@@ -283,10 +204,7 @@ def test_a_photo_of_a_code_fills_the_form_on_a_phone(
     nas.sign_in(browser, "targets/new")
     browser.fill("photo of its QR code", str(photo([[True]], zone.folder / "wall.png")))
     browser.see("No QR code can be read")
-    browser.fill(
-        "photo of its QR code",
-        str(photo(shown_code(friend, "first"), zone.folder / "code.png")),
-    )
+    browser.fill("photo of its QR code", str(photo(shown_code(friend, "first"), zone.folder / "code.png")))
     browser.see("Keep backups here?", "h1")
     browser.see(told["listening"], "#heading")
     assert browser.text("#fingerprint code").replace(" ", "") == told["fingerprint"]
@@ -294,9 +212,7 @@ def test_a_photo_of_a_code_fills_the_form_on_a_phone(
     assert browser.value("Token") == ""
 
 
-def test_without_script_a_disk_is_added_priced_and_replaces_the_first(
-    zone: Zone, browser: Browser
-) -> None:
+def test_without_script_a_disk_is_added_priced_and_replaces_the_first(zone: Zone, browser: Browser) -> None:
     nas = zone.start()
     nas.run("backup", zone.write("letters/a.txt", 1024).parent)
     nas.sign_in(browser)
@@ -318,11 +234,7 @@ def test_without_script_a_disk_is_added_priced_and_replaces_the_first(
         browser.see("disk is", "h1")
         reload_until("disk is added")
         browser.press("Open it")
-        for label, value in (
-            ("Price", "4,50"),
-            ("Currency", "eur"),
-            ("Use at most", "1500 GiB"),
-        ):
+        for label, value in (("Price", "4,50"), ("Currency", "eur"), ("Use at most", "1500 GiB")):
             browser.fill(label, value)
         browser.choose("Where it is", "Somewhere else")
         browser.press("Save")
@@ -353,9 +265,7 @@ def test_without_script_a_disk_is_added_priced_and_replaces_the_first(
     )
 
 
-def test_a_new_device_appears_by_itself_and_its_absence_is_explained(
-    zone: Zone, browser: Browser
-) -> None:
+def test_a_new_device_appears_by_itself_and_its_absence_is_explained(zone: Zone, browser: Browser) -> None:
     folder = zone.write("letters/a.txt", 1024).parent
     nas = zone.start()
     nas.sign_in(browser, "setup")
@@ -392,15 +302,7 @@ def test_a_new_device_appears_by_itself_and_its_absence_is_explained(
 
 def test_the_time_of_backups_is_changed(zone: Zone, browser: Browser) -> None:
     nas = zone.start()
-    nas.run(
-        "schedule",
-        "set",
-        "daily",
-        "--cron",
-        "30 2 * * *",
-        "--time-zone",
-        "Asia/Shanghai",
-    )
+    nas.run("schedule", "set", "daily", "--cron", "30 2 * * *", "--time-zone", "Asia/Shanghai")
     nas.sign_in(browser, "setup")
     browser.see("Every day at 02:30", "#schedules")
     for option, words in (
@@ -413,8 +315,4 @@ def test_the_time_of_backups_is_changed(zone: Zone, browser: Browser) -> None:
         browser.press("Save")
         browser.see(words, "#schedules")
     daily = nas.api("schedules/daily")
-    assert (daily["cron"], daily["time_zone"], daily["idle_wait_minutes"]) == (
-        "0 * * * *",
-        "Asia/Shanghai",
-        360,
-    )
+    assert (daily["cron"], daily["time_zone"], daily["idle_wait_minutes"]) == ("0 * * * *", "Asia/Shanghai", 360)

@@ -108,8 +108,11 @@ impl TargetView {
         let seen = crate::seen::of_node(&api.node, state, reports, now);
         let up = seen.targets.get(&t.id) == Some(&Answer::Yes);
         let heard = reports.values().filter(|r| !up && is_up(reports, r.node));
+        // This node's own report may be a second older than `up`.
+        let own = api.node.away();
         let away = |r: &NodeReport| {
-            Some(AwayView { device: device_name(state, r.node), why: api.outside(r.away.get(&t.id)?) })
+            let why = if r.node == seen.me { &own } else { &r.away }.get(&t.id)?;
+            Some(AwayView { device: device_name(state, r.node), why: api.outside(why) })
         };
         let stored = state.copies.values().filter(|c| c.target == t.id && c.is_stored());
         let price = |p: &Price| PriceView {
