@@ -3,6 +3,7 @@
 import getpass
 import os
 import re
+import signal
 import struct
 import subprocess
 import zlib
@@ -12,14 +13,15 @@ from typing import Any
 from browser import Browser
 from servers import free_port
 from waiting import wait
-from zone import Device, Zone
+from zone import Device, Running, Zone
 
 
 def server(zone: Zone) -> tuple[Running, Any]:
     """Starts a target server. Returns it, and a token for it with its code."""
     keeper, data = Device(zone, "keeper"), zone.folder / "server"
-    serving = keeper.begin("target", "serve", "--data", data, "--listen", "127.0.0.1:0", "--host", "127.0.0.1").first()
-    return told, keeper.run("target", "token", "add", "--data", data, "--account", "ann")
+    serving = keeper.begin("target", "serve", "--data", data, "--listen", "127.0.0.1:0", "--host", "127.0.0.1")
+    serving.first()
+    return serving, keeper.run("target", "token", "add", "--data", data, "--account", "ann")
 
 
 def photo(rows: list[list[bool]], file: Path) -> Path:
@@ -102,7 +104,7 @@ def test_a_source_is_chosen_counted_added_changed_and_removed(zone: Zone, browse
 
 
 def test_a_pasted_address_is_tested_line_by_line_and_its_token_is_never_shown(zone: Zone, browser: Browser) -> None:
-    nas, (told, access) = zone.init(), server(zone)
+    nas, (serving, access) = zone.init(), server(zone)
     nas.environment["ZONEWARD_LOG"] = "trace"
     nas.up()
     token = access["token"]
@@ -116,7 +118,7 @@ def test_a_pasted_address_is_tested_line_by_line_and_its_token_is_never_shown(zo
     browser.press("Go on")
     browser.see("This address cannot be used")
     note()
-    browser.fill("Address or code", told["url"])
+    browser.fill("Address or code", serving.first()["url"])
     browser.press("Go on")
     browser.fill("Token", token[:-8] + "A" * 8)
     browser.fill("Name", "mei")
@@ -131,7 +133,10 @@ def test_a_pasted_address_is_tested_line_by_line_and_its_token_is_never_shown(zo
     browser.see("Choose a name that no other target has")
     note()
     browser.fill("Name", "mei")
+    serving.process.send_signal(signal.SIGSTOP)
     browser.press("Test and add")
+    browser.see("Calling it", "#test")
+    serving.process.send_signal(signal.SIGCONT)
     browser.see("mei is added", "h1")
     note()
     browser.see("It is added", "#test")
@@ -195,7 +200,8 @@ def test_a_nas_is_added_with_pasted_keys_after_its_own_is_corrected(zone: Zone, 
 
 
 def test_a_photo_of_a_code_fills_the_form_on_a_phone(zone: Zone, browser: Browser) -> None:
-    nas, (told, access) = zone.start(), server(zone)
+    nas, (serving, access) = zone.start(), server(zone)
+    told = serving.first()
     friend, secret = Device(zone, "friend"), zone.folder / "token"
     secret.touch(0o600)
     secret.write_text(access["token"])

@@ -51,7 +51,7 @@ fn bad() -> Setup {
     let mut all = good();
     all.sources[1] =
         made::refused(all.sources[1].clone(), 1401, "the source /srv/photos is empty, and held 221,190 entries");
-    let why = "cannot open the target file:///media/usb/backup: the target is not there (it has no marker)";
+    let why = "cannot open the target file:///media/usb/backup: the target is not there (there is no such directory). Plug in or mount its disk, then try again";
     all.targets[1] = made::away(all.targets[1].clone(), "nas", why);
     all.nodes[0] = NodeView { up: false, silent_since: Some(hours_ago(7.0)), ..all.nodes[0].clone() };
     all.troubles

@@ -256,7 +256,11 @@ fn about(v: &Visit, name: &str) -> (String, Option<Markup>, Option<Step>) {
         "host_key" => {
             (say!(v, "The server's key", "服务器的公钥"), printed("ssh-keyscan HOST"), Some(Step::Fingerprint))
         }
-        "ca" => (say!(v, "Certificate (PEM)", "证书（PEM）"), None, None),
+        "ca" => (
+            say!(v, "Certificate", "证书"),
+            Some(html! { code translate="no" { "-----BEGIN CERTIFICATE-----" } }),
+            None,
+        ),
         _ => (say!(v, "User", "用户名"), None, None),
     }
 }
