@@ -104,7 +104,8 @@ pub fn name(text: impl Render) -> Markup {
 pub fn english(v: &Visit, text: &str) -> Markup {
     let local = translated(v.lang, text);
     let foreign = v.lang != Lang::En && local == text;
-    html! { span.told lang=[foreign.then_some("en")] { (local) } }
+    // A translated text still holds names and paths.
+    html! { span.told lang=[foreign.then_some("en")] translate=[(local != text).then_some("no")] { (local) } }
 }
 
 /// The first line of a page, which answers its question, and the sentence under it. It is live.
