@@ -25,10 +25,21 @@ libraries() {
 root=$work/root
 debian=$top/deploy/package/debian
 libraries=$(libraries)
+# For dpkg, 1.0.0~rc.1 comes before 1.0.0.
+version=${version/-/\~}-$revision
+maintainer="${DEBFULLNAME:-The Zoneward authors} <${DEBEMAIL:-zoneward@example.org}>"
 stage "$root/usr"
 # Debian's zsh looks only here.
 mv "$root"/usr/share/zsh/{site-functions,vendor-completions}
 install -m 644 -t "$root/usr/share/doc/zoneward" "$debian/copyright"
+gzip -9n <"$top/CHANGELOG.md" >"$root/usr/share/doc/zoneward/changelog.gz"
+gzip -9n >"$root/usr/share/doc/zoneward/changelog.Debian.gz" <<END
+zoneward ($version) unstable; urgency=medium
+
+  * Package of the upstream release. changelog.gz lists its changes.
+
+ -- $maintainer  $(date -uR -d "@${SOURCE_DATE_EPOCH:-$(stat -c %Y "$program")}")
+END
 install -D -m 644 -t "$root/etc/default" "$top"/deploy/default/*
 size=$(du -sk --apparent-size "$root" | cut -f1)
 
@@ -36,12 +47,10 @@ mkdir "$root/DEBIAN"
 for script in postinst prerm postrm; do install -m 755 "$debian/$script.sh" "$root/DEBIAN/$script"; done
 (cd "$root" && find etc -type f -printf '/%p\n' | sort >DEBIAN/conffiles)
 (cd "$root" && find usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
-# For dpkg, 1.0.0~rc.1 comes before 1.0.0.
-version=${version/-/\~}-$revision
 control=$(<"$debian/control")
 control=${control/@VERSION@/"$version"}
 control=${control/@ARCHITECTURE@/"$architecture"}
-control=${control/@MAINTAINER@/"${DEBFULLNAME:-The Zoneward authors} <${DEBEMAIL:-zoneward@example.org}>"}
+control=${control/@MAINTAINER@/"$maintainer"}
 control=${control/@SIZE@/"$size"}
 echo "${control/@LIBRARIES@/"$libraries"}" >"$root/DEBIAN/control"
 

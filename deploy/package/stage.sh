@@ -64,6 +64,7 @@ stage() { # FOLDER
   mkdir -p "$share/doc/zoneward"
   tar -C "$top" -c --exclude=__pycache__ --exclude=deploy/package README.md README.zh.md CHANGELOG.md docs deploy |
     tar -C "$share/doc/zoneward" -x --no-same-owner --no-same-permissions
+  install -m 644 -t "$share/doc/zoneward" "$top/deploy/package/LICENSES.txt"
 }
 
 # Adds a file in the output folder to the checksums there, and prints its path.

@@ -8,6 +8,8 @@ try_it() {
   [ ! -s /tmp/said ] || fail "$(cat /tmp/said)"
   expect "the package's files" dpkg --verify zoneward
   expect "a man page" zgrep -q listen /usr/share/man/man1/zoneward-up.1.gz
+  expect "the libraries' notices" grep -q aws-lc-sys /usr/share/doc/zoneward/LICENSES.txt
+  expect "the changelog" zgrep -qF "zoneward ($(dpkg-query -Wf '${Version}' zoneward))" /usr/share/doc/zoneward/changelog.Debian.gz
   expect "completions" bash -c 'source /usr/share/bash-completion/completions/zoneward && complete -p zoneward'
   expect "try" zoneward try /usr/share/doc/zoneward
   [ -z "$(ls -A /var/lib/zoneward)" ] || fail "try wrote into the service's home"
