@@ -195,7 +195,7 @@ impl Endpoint {
 
     /// Closes an invite.
     pub fn close_invite(&self, token: &TokenHash) {
-        self.0.core.desk.close(token);
+        self.0.core.desk.close(token, (self.0.core.clock)());
     }
 
     /// Number of unfinished handshakes with strangers.

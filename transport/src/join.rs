@@ -24,7 +24,8 @@ use crate::error::{Broken, Refusal};
 use crate::hints::plain;
 use crate::invite::{Invite, Role, TokenHash, zone_fingerprint};
 use crate::limits::{
-    HANDSHAKE_MS_MAX, INVITES_MAX, JOIN_CONFIRM_MS_MAX, JOIN_FAILED_MAX, JOIN_MS_MAX, JOIN_PAYLOAD_MAX, JOINS_MAX,
+    HANDSHAKE_MS_MAX, INVITE_REMEMBERED_S, INVITES_MAX, JOIN_CONFIRM_MS_MAX, JOIN_FAILED_MAX, JOIN_MS_MAX,
+    JOIN_PAYLOAD_MAX, JOINS_MAX,
 };
 use crate::members::close;
 use crate::rpc::{Boxed, ReadError, read_array, read_response, response_bytes};
@@ -68,6 +69,10 @@ pub trait JoinHost: Send + Sync + 'static {
     fn consume(&self, token: TokenHash, joiner: Joiner) -> Boxed<'_, Result<(), Refusal>>;
     /// The connection of a node ended while its [`JoinHost::consume`] was running.
     fn left(&self, _token: TokenHash, _joiner: Joiner) {}
+    /// Names the node with this key and the time when it joined, for one that comes with the same invite later.
+    fn user(&self, _key: &[u8; 32]) -> Option<(String, String)> {
+        None
+    }
     /// The data that the node gets afterwards: at most [`JOIN_PAYLOAD_MAX`] bytes.
     fn payload(&self, joiner: Joiner) -> Boxed<'_, Result<Vec<u8>, Refusal>>;
 }
@@ -83,7 +88,21 @@ struct Open {
     role: Role,
     failed: u32,
     used_by: Option<[u8; 32]>,
+    closed: bool,
     host: Arc<dyn JoinHost>,
+}
+
+impl Open {
+    fn is_remembered(&self, now: u64) -> bool {
+        now.saturating_sub(self.expires_unix) < INVITE_REMEMBERED_S
+    }
+
+    fn used_text(&self, by: &[u8; 32]) -> String {
+        match self.host.user(by) {
+            Some((name, time)) => format!("the invite was used by node {name} at {time}: ask for a new one"),
+            None => "the invite was used by another node: ask for a new one".into(),
+        }
+    }
 }
 
 /// The invites that are open on this node.
@@ -101,22 +120,31 @@ impl Default for Desk {
 impl Desk {
     pub fn open(&self, invite: &Invite, host: Arc<dyn JoinHost>, now: u64) -> Result<(), DeskFull> {
         let mut open = self.lock();
-        open.retain(|_, o| o.expires_unix > now || open_soon(o, now));
+        open.retain(|_, o| o.is_remembered(now));
+        if open.len() >= INVITES_MAX {
+            open.retain(|_, o| o.expires_unix > now);
+        }
         if open.len() >= INVITES_MAX {
             return Err(DeskFull);
         }
         let Invite { secret, expires_unix, role, .. } = invite.clone();
-        open.entry(invite.token_hash()).or_insert(Open { secret, expires_unix, role, failed: 0, used_by: None, host });
+        let new = Open { secret, expires_unix, role, failed: 0, used_by: None, closed: false, host };
+        open.entry(invite.token_hash()).or_insert(new);
         Ok(())
     }
 
-    pub fn close(&self, token: &TokenHash) {
-        self.lock().remove(token);
+    /// An invite that has expired stays, and lets nobody in whatever the clock does.
+    pub fn close(&self, token: &TokenHash, now: u64) {
+        let mut open = self.lock();
+        match open.get_mut(token).filter(|o| o.expires_unix <= now) {
+            Some(expired) => expired.closed = true,
+            None => drop(open.remove(token)),
+        }
     }
 
-    /// True if a node can join now.
+    /// True if a node can join now, or be told why it is too late.
     pub fn any_open(&self, now: u64) -> bool {
-        self.lock().values().any(|o| o.expires_unix > now)
+        self.lock().values().any(|o| o.is_remembered(now))
     }
 
     /// Checks a proof. `transcript` computes the bytes that it covers from the invite's expiry and role.
@@ -137,9 +165,6 @@ impl Desk {
             )
         };
         let Some(found) = open.get_mut(token) else { return Err(unknown()) };
-        if found.expires_unix <= now {
-            return Err(refuse(Status::InviteExpired, "the invite has expired: ask for a new one"));
-        }
         let transcript = transcript(found.expires_unix, found.role);
         let secret = hmac::Key::new(hmac::HMAC_SHA256, &*found.secret);
         // This comparison takes constant time.
@@ -150,8 +175,12 @@ impl Desk {
             }
             return Err(refuse(Status::InviteProof, "the proof does not stand under the invite's secret"));
         }
-        if found.used_by.is_some_and(|by| by != *key) {
-            return Err(refuse(Status::InviteUsed, "the invite was used by another node: ask for a new one"));
+        // Only the holder of the secret learns the name of a node.
+        if let Some(by) = found.used_by.filter(|by| by != key) {
+            return Err(refuse(Status::InviteUsed, &found.used_text(&by)));
+        }
+        if found.closed || found.expires_unix <= now {
+            return Err(refuse(Status::InviteExpired, "the invite has expired: ask for a new one"));
         }
         let proof = hmac::sign(&secret, &[LABEL_HOST, &transcript].concat()).as_ref().to_vec();
         Ok(Accepted { proof, session: sha256(&[LABEL_WORDS, &transcript]), role: found.role, host: found.host.clone() })
@@ -167,11 +196,6 @@ impl Desk {
         // Each change is one assignment, so a panic cannot leave the table half changed.
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Expired invites are kept for an hour, so that late nodes are told that theirs has expired.
-fn open_soon(open: &Open, now: u64) -> bool {
-    now.saturating_sub(open.expires_unix) < 3600
 }
 
 struct Accepted {

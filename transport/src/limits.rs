@@ -100,6 +100,8 @@ pub const LAST_WORD_MS_MAX: u64 = 1_000;
 
 /// Open invites on one node.
 pub const INVITES_MAX: usize = 16;
+/// For so long after its end, the holder of an invite is told that it has expired, or who used it. Seconds.
+pub const INVITE_REMEMBERED_S: u64 = 3600;
 /// Characters of an invite: twice as many as all addresses need, and few enough for a QR code.
 pub const INVITE_TEXT_MAX: usize = 512;
 /// Addresses in an invite.

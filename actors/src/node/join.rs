@@ -298,6 +298,13 @@ impl JoinHost for Host {
         });
     }
 
+    fn user(&self, key: &[u8; 32]) -> Option<(String, String)> {
+        let (view, key) = (self.node().ok()?.cluster.view(), STANDARD.encode(key));
+        let node = view.nodes.values().find(|n| n.public_key == key)?;
+        let time = jiff::Timestamp::from_second((node.joined_ms / 1000).try_into().ok()?).ok()?;
+        Some((node.name.clone(), time.to_string()))
+    }
+
     fn payload(&self, joiner: Joiner) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
         Box::pin(async move {
             let node = self.node()?;

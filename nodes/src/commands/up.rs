@@ -250,9 +250,9 @@ fn join_failed(e: JoinFailed) -> Failure {
         }
         // The member answered, so the network is not to blame.
         JoinFailed::Join(JoinError::Broken { source: Broken::NoJoins, .. }) => {
-            Failure::new(table::NO_MEMBER_REACHED, "no member of the zone let this node in")
-                .why(why)
-                .help("the code has expired or was cancelled. Get a new one: zoneward node invite on a member")
+            Failure::new(table::JOIN_REFUSED, "the zone did not let this node in").why(why).help(
+                "the code was used, has expired or was cancelled. Get a new one: zoneward node invite on a member",
+            )
         }
         JoinFailed::Join(_) => Failure::new(table::NO_MEMBER_REACHED, "no member of the zone let this node in")
             .why(why)

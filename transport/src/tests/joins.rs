@@ -23,6 +23,10 @@ impl JoinHost for Desk {
         })
     }
 
+    fn user(&self, key: &[u8; 32]) -> Option<(String, String)> {
+        (*key == joiner(8).public_key()).then(|| ("eight".into(), "noon".into()))
+    }
+
     fn payload(&self, joiner: Joiner) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
         Box::pin(async move { Ok([b"welcome ".as_slice(), &joiner.node.0, &[joiner.role as u8]].concat()) })
     }
@@ -69,6 +73,11 @@ async fn an_invite_lets_one_node_in_and_no_second() {
     assert_eq!(status(&invite, 9).await, Status::InviteUsed);
     // The same node may come back for data that it did not receive.
     assert_eq!(within(join(&invite, id(8), joiner(8), drop)).await.unwrap().payload, joined.payload);
+    node.now.store(2000, Ordering::SeqCst);
+    let late = within(join(&invite, id(9), joiner(9), drop)).await.unwrap_err();
+    assert!(late.to_string().contains("used by node eight at noon"), "{late}");
+    assert_eq!(status(&invite, 8).await, Status::InviteExpired);
+    assert_eq!(status(&Invite { role: Role::Witness, ..invite }, 9).await, Status::InviteProof);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -104,7 +113,14 @@ async fn expired_and_withdrawn_invites_are_refused() {
     longer.expires_unix += 1; // A guest cannot extend an invite.
     assert_eq!(status(&longer, 8).await, Status::InviteProof);
     node.endpoint.close_invite(&longer.token_hash());
-    // No invite is open any more, so the protocol itself is refused.
+    assert_eq!(status(&longer, 8).await, Status::InviteUnknown);
+    node.endpoint.close_invite(&invite.token_hash());
+    for now in [2000, 1000] {
+        node.now.store(now, Ordering::SeqCst);
+        assert_eq!(status(&invite, 8).await, Status::InviteExpired);
+    }
+    node.now.store(2000 + limits::INVITE_REMEMBERED_S, Ordering::SeqCst);
+    // No invite is known any more, so the protocol itself is refused.
     let e = within(join(&invite, id(8), joiner(8), drop)).await.unwrap_err();
     assert!(matches!(e, JoinError::Broken { source: Broken::NoJoins, .. }), "{e}");
     assert!(desk.used.lock().unwrap().is_empty());
@@ -274,4 +290,6 @@ async fn too_many_open_invites_are_refused() {
         node.endpoint.open_invite(&invite(&node), Arc::new(Desk::default())).unwrap();
     }
     assert_eq!(node.endpoint.open_invite(&invite(&node), Arc::new(Desk::default())), Err(DeskFull));
+    node.now.store(2000, Ordering::SeqCst);
+    node.endpoint.open_invite(&invite_until(&node, 3000), Arc::new(Desk::default())).unwrap();
 }
