@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
+use tracing::debug;
 use zoneward_consensus::model::{Standing, State, Target};
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::raft::Role;
@@ -27,6 +28,8 @@ use crate::zone::ways::{Way, device_name};
 const LOOK_TIME: Duration = Duration::from_secs(2);
 /// Looks in a row without an answer, after which a node counts as off.
 const MISSES_MAX: u32 = 3;
+/// Such looks that a waiting person sits through, if the node answers other calls.
+const SLOW_MISSES_MAX: u32 = 10;
 /// Calls under way at once. The link keeps room for commands and reports.
 const CALLS_MAX: usize = 6;
 /// How often a waiting call looks whether this node stops.
@@ -35,13 +38,22 @@ const STOP_LOOK: Duration = Duration::from_millis(100);
 /// This node's routes to targets that it cannot open.
 pub(super) struct Routes {
     ways: Mutex<BTreeMap<TargetId, Way>>,
-    /// Looks in a row that a node did not answer, and the number of its start then.
-    misses: Mutex<BTreeMap<(TargetId, NodeId), (u32, u64)>>,
+    misses: Mutex<BTreeMap<(TargetId, NodeId), Misses>>,
     /// On the leader: the targets that nodes without one of their own use through others.
     of_others: Mutex<BTreeMap<NodeId, BTreeSet<TargetId>>>,
     /// The node that lent each target last. It may have died before the state learnt that it had the target.
     last_lender: Mutex<BTreeMap<TargetId, NodeId>>,
     calls: Semaphore,
+}
+
+/// Looks in a row that a node did not answer.
+#[derive(Clone, Copy)]
+struct Misses {
+    count: u32,
+    /// The last one ran out of time.
+    late: bool,
+    /// The number of the node's start then.
+    start: u64,
 }
 
 impl Default for Routes {
@@ -169,7 +181,24 @@ impl Node {
         if t.url.starts_with("file:") && self.look_at(t).is_some() {
             return Way::Closed { hint: None };
         }
-        self.search(&view, t, false)
+        let mut way = self.search(&view, t, false);
+        for _ in 0..SLOW_MISSES_MAX {
+            if way.lender().is_some() || self.stopping() || !self.has_slow_holder(t) {
+                break;
+            }
+            debug!(target = t.name, "the device with the target is slow, and is asked again");
+            way = self.search(&view, t, true);
+        }
+        way
+    }
+
+    /// Whether a node has the target and is on, but was late to say so: its disk has to spin up, or it is busy.
+    fn has_slow_holder(&self, t: &Target) -> bool {
+        let is_late = |id: &NodeId| {
+            lock(&self.routes.misses).get(&(t.id, *id)).is_some_and(|m| m.late && m.count < SLOW_MISSES_MAX)
+        };
+        let late: Vec<NodeId> = t.reached_by.iter().copied().filter(is_late).collect();
+        !late.is_empty() && self.answers(&late)
     }
 
     /// Asks who has a target, and remembers the result. `patient`: a node that had it is asked even if it seems off.
@@ -178,7 +207,7 @@ impl Node {
         let (before, is_disk) = (known.as_ref().and_then(Way::lender), t.url.starts_with("file:"));
         let start = |id: &NodeId| state.nodes.get(id).map_or(0, |n| n.incarnation);
         let misses = |id: &NodeId| {
-            lock(&self.routes.misses).get(&(t.id, *id)).filter(|(_, then)| *then == start(id)).map_or(0, |(n, _)| *n)
+            lock(&self.routes.misses).get(&(t.id, *id)).filter(|m| m.start == start(id)).map_or(0, |m| m.count)
         };
         let is_worth = |id: &NodeId| match t.reached_by.contains(id) || before == Some(*id) {
             true => patient || misses(id) < MISSES_MAX,
@@ -191,12 +220,13 @@ impl Node {
         let purpose = if is_disk || before.is_none() { Purpose::Look } else { Purpose::Recall };
         let (mut found, mut errors) = (BTreeMap::new(), BTreeMap::new());
         for (id, answer) in self.cluster.ask_all(&nodes, kind::TARGET, &purpose.body(t.id, &[]), LOOK_TIME) {
-            let missed = match &answer {
+            let count = match &answer {
                 Err(e) if is_late(e) => misses(&id).saturating_add(1),
                 Ok(_) | Err(CallError::Refused { .. }) => 0,
                 Err(_) => MISSES_MAX,
             };
-            lock(&self.routes.misses).insert((t.id, id), (missed, start(&id)));
+            let late = answer.as_ref().is_err_and(is_late);
+            lock(&self.routes.misses).insert((t.id, id), Misses { count, late, start: start(&id) });
             match answer {
                 Ok(can) => found.extend(serde_json::from_slice::<Capabilities>(&can).ok().map(|can| (id, can))),
                 Err(e) => drop(errors.insert(id, e)),

@@ -196,3 +196,30 @@ fn a_full_disk_of_another_device_is_named_and_used_again_when_it_has_room() {
     fs::remove_file(disk.path().join("film")).unwrap();
     until("it is backed up by itself", || reads(&zone, 1, &dir.join("a")));
 }
+
+#[test]
+fn the_first_backup_of_a_new_device_waits_for_a_disk_that_is_slow_to_answer() {
+    let zone = with_one_disk(&[]);
+    let (code, mut stays) = zone.invite(0, "laptop", &[]);
+    zone.ok(1, &["join", &code]);
+    assert!(stays.wait().unwrap().success());
+    // The disk does not answer for as long as strace runs.
+    let holder = zone.up[0].as_ref().unwrap().id().to_string();
+    let mut strace = Command::new("strace");
+    strace.args(["-f", "-p", &holder, "-P", "/proc/self/cwd/usb", "-e", "inject=open,openat:delay_enter=300s"]);
+    strace.current_dir(zone.path("own0")).stderr(fs::File::create(zone.path("trace")).unwrap());
+    let spinning = rustix::process::geteuid().is_root().then(|| strace.spawn().ok()).flatten().map(Running);
+    let Some(spinning) = spinning else { return println!("skipped: it needs root and strace") };
+    let has = |file: &str, text: &str| fs::read_to_string(zone.path(file)).unwrap().contains(text).then_some(());
+    until("strace is attached", || has("trace", "attached"));
+
+    let mut up = zone.command(1, &["--json", "--log", "debug", "up", "--listen", "127.0.0.1:0", "--api", "off"]);
+    let _up = first_line(up.stderr(fs::File::create(zone.path("log")).unwrap()));
+    fs::write(zone.path("own1/a"), "a").unwrap();
+    let mut backup = zone.command(1, &["backup", zone.path("own1").to_str().unwrap(), "--copies", "1"]);
+    let mut backup = Running(backup.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
+    until("a look was too late", || has("log", "is asked again").or(backup.try_wait().unwrap().map(drop)));
+    drop(spinning);
+    let done = backup.wait_with_output();
+    assert!(done.status.success() && has("log", "is asked again").is_some(), "{}", text(&done));
+}
