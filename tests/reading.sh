@@ -223,6 +223,9 @@ backup "with a folder for the share" 0 disk/src
 [ "$(dead disk/src/share disk/src)" = 1 ] || fail "a dead share inside"
 grep -q ZW-1420 err || fail "the reason is not named"
 grep -q disk/src/share err || fail "the share is not named"
+code=0
+unshare -m python3 dead.py disk/src/share timeout --preserve-status -s INT 3 "$zoneward" backup disk/src >out 2>err || code=$?
+[ "$code" = 130 ] || fail "Ctrl-C while a dead share is asked: exit $code"
 [ "$(dead disk/src/share disk/src maps)" = 3 ] || fail "a dead share inside one of two sources"
 # A recovery kit was written there, and a pattern names something in it.
 echo "\"$work/disk/src/share/kit.html\"" >>home/kits

@@ -36,13 +36,13 @@ use crate::backup::sector_provider::{Group, Provider};
 use crate::backup::survey::{Compare, Survey, scan, source_path, telling};
 use crate::backup::unread::{Lacking, Unread};
 use crate::clock::now_ms;
-use crate::log::chain;
+use crate::log::{chain, dropped};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
 use plan_source::{Manner, Planned, Surveyed, plan_source};
 pub use source_report::SourceReport;
-use source_report::report_of;
+use source_report::{recount, report_of};
 
 /// The result of packing.
 #[derive(Debug, Default)]
@@ -173,6 +173,8 @@ fn pack_all(
     for p in &planned {
         raise_copies(zone, &p.base, &p.survey.relies_on, p.group.copies)?;
     }
+    let is_own = |l: &LayerId| zone.state().layers.get(l).is_some_and(|l| l.checkpoint == checkpoint);
+    let resumed: Vec<SourceId> = planned.iter().filter(|p| p.base.iter().any(is_own)).map(|p| p.source.id).collect();
     // One group after another: the content of one sector has the same number of copies and expires together.
     let mut groups: BTreeMap<std::cmp::Reverse<Group>, Vec<Planned>> = BTreeMap::new();
     for p in planned {
@@ -185,7 +187,12 @@ fn pack_all(
         packed.sectors += sectors;
         packed.stored_bytes += bytes;
     }
-    for r in &packed.sources {
+    for r in &mut packed.sources {
+        if resumed.contains(&r.source) {
+            // The old catalog may be closed or out of reach. Figures are not worth the backup.
+            let counted = recount(zone, checkpoint, r.source);
+            dropped("count the changes of a resumed backup", counted.map(|whole| r.whole = Some(whole)));
+        }
         finish_task(zone, checkpoint, r)?;
     }
     Ok(packed)

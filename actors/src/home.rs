@@ -44,6 +44,9 @@ use zoneward_targets::Url;
 
 use self::fresh::{Fresh, missing, remove_empty};
 
+/// Bytes of [`Home::notices`].
+pub const NOTICES_LEN_MAX: u64 = 4 << 20;
+
 /// The folder of the chunk index. Temporary files of a backup lie there too.
 pub(crate) const INDEX: &str = "index";
 /// The zone's state in a home.
@@ -130,6 +133,11 @@ impl Home {
     pub fn guest(dir: &Path) -> Self {
         fsx::heir::follow(dir, STATE);
         Self { dir: dir.to_owned(), fresh: None, _lock: None }
+    }
+
+    /// Whether another process may be working here.
+    pub fn is_guest(&self) -> bool {
+        self._lock.is_none()
     }
 
     /// Where the daemon that serves this home listens.
@@ -263,6 +271,11 @@ impl Home {
 
     pub fn zone_secret(&self) -> PathBuf {
         self.dir.join("secrets/zone-secret")
+    }
+
+    /// The channels for notices, and what they were told. This crate only carries the file through a recovery.
+    pub fn notices(&self) -> PathBuf {
+        self.secrets().join("notices.json")
     }
 
     pub fn owner_key(&self) -> PathBuf {

@@ -14,6 +14,7 @@ pub mod size;
 mod strays;
 pub mod tree;
 pub mod users;
+mod way_in;
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -46,6 +47,7 @@ use crate::zone::errors::ZoneError;
 use newest::WithNewest;
 use plan::Plan;
 use strays::{in_use, strays_of};
+use way_in::WayIn;
 
 /// Decides by name whether an entry is wanted; true for directories above what is wanted too.
 pub type Wanted<'a> = &'a (dyn Fn(&[u8], bool) -> bool + Sync);
@@ -156,12 +158,16 @@ pub fn restore_checkpoint(
         folders.for_each(|folder| *folder = below(work.dir, folder));
         each(&report);
     };
-    let mut restored = Vec::new();
+    let (mut restored, mut ways) = (Vec::new(), Vec::new());
     for branch in &plan.branches {
         let mut report = RestoreReport::default();
-        let done = work.restore(branch, progress, &mut report);
+        let done = work.restore(branch, progress, &mut report, &mut ways);
         tell(report);
         restored.extend(done?.filter(|_| request.delete).map(|place| (branch, place)));
+    }
+    // A later way may begin in a folder of an earlier one, which has to be the user's by then.
+    for way in &ways {
+        way.hand_over();
     }
     // Only now all links are known that lead to something: that stays, in whichever source it lies.
     for (branch, place) in &restored {
@@ -232,14 +238,16 @@ impl<'a> Work<'a> {
         branch: &Branch,
         progress: &Progress,
         report: &mut RestoreReport,
+        ways: &mut Vec<WayIn>,
     ) -> Result<Option<Place>, ZoneError> {
         let (zone, request, top) = (self.zone, self.request, &branch.top[..]);
         let catalogs = zone.catalogs(self.opener);
         let wanted = by_name(branch, request.wanted);
         let mut entries = self.wishes(branch, &wanted)?.peekable();
-        if entries.peek().is_none() {
-            return Ok(None);
-        }
+        let Some(first) = entries.peek() else { return Ok(None) };
+        // With `CP:FILE` the destination stands for the folder around the file, which is not restored.
+        let is_stored = !top.is_empty() || !first.as_ref().is_ok_and(|w| w.above || !w.entry.path.is_empty());
+        ways.extend(request.to.as_deref().and_then(|to| WayIn::to(to, top, is_stored)));
         // A disk may take the name of one source for another's.
         let fresh = self.was_empty && is_empty_dir(&self.dir.join(OsStr::from_bytes(top)));
         let place = self.over(Place::open(self.dir).map_err(RestoreError::from)?, branch);

@@ -153,8 +153,7 @@ pub enum Command {
         bundle: Option<PathBuf>,
     },
     /// Be told of troubles by mail, ntfy, Gotify, a webhook, a ping or a command
-    #[command(subcommand)]
-    Notify(NotifyCommand),
+    Notify(NotifyArgs),
     /// Run this node until Ctrl-C. It makes scheduled backups and shares the work with other nodes
     Up(UpArgs),
     /// Add this device to a zone. Needs a code from `node invite` on another node
@@ -207,8 +206,8 @@ pub enum Command {
 #[derive(Debug, Args)]
 pub struct InitArgs {
     /// Place for the backups: a path, file:///path, s3://host/bucket/folder, … Use - to read a target's code from
-    /// standard input (repeatable)
-    #[arg(long, value_name = "URL", required = true)]
+    /// standard input (repeatable) [default: none yet; `target add` adds one]
+    #[arg(long, value_name = "URL")]
     pub target: Vec<String>,
     /// JSON file with the credentials of targets on the network. It must be readable by you only (docs/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
@@ -229,7 +228,7 @@ pub struct InitArgs {
     #[arg(long, value_name = "FILE")]
     pub kit: Option<PathBuf>,
     /// Store the owner's key on targets under the passphrase too. Without this, only the 24 words open it there
-    #[arg(long)]
+    #[arg(long, requires = "target")]
     pub passphrase_on_targets: bool,
 }
 

@@ -70,6 +70,9 @@ pub(crate) fn open(g: &Global) -> Result<Zone, Failure> {
 /// Whether this run's command only looks, or restores.
 static READS: AtomicBool = AtomicBool::new(false);
 
+/// Whether it is `status`. That works beside another command, but must not hide a home that cannot be written.
+static REPORTS: AtomicBool = AtomicBool::new(false);
+
 fn only_reads(command: &Command) -> bool {
     use Command::{Cat, Checkpoints, Diff, Find, Ls, Mount, Restore, Versions};
     matches!(command, Checkpoints(_) | Ls(_) | Find(_) | Versions(_) | Diff(_) | Cat(_) | Restore(_) | Mount(_))
@@ -105,6 +108,10 @@ fn open_home(g: &Global) -> Result<Zone, Failure> {
                 .help("start it, so that it gets the zone's state: zoneward up"))
         }
         Err(e) if READS.load(Ordering::Relaxed) && is_in_the_way(&e) => Ok(Zone::glance(&dir).map_err(|_| e)?),
+        Err(e @ ZoneError::Home(HomeError::Busy { .. })) if REPORTS.load(Ordering::Relaxed) => {
+            let busy = e.to_string();
+            Ok(Zone::glance(&dir).inspect(|_| g.out().warn(busy)).map_err(|_| e)?)
+        }
         opened => {
             let zone = opened?;
             // A change of keys may have been interrupted. Trouble with the kit's disk must not stop the zone's work.
@@ -166,6 +173,7 @@ pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure>
 pub fn run(cli: Cli) -> Result<i32, Failure> {
     let (g, out) = (&cli.global, cli.global.out());
     READS.store(only_reads(&cli.command), Ordering::Relaxed);
+    REPORTS.store(matches!(cli.command, Command::Status), Ordering::Relaxed);
     majority::before(g, &cli.command)?;
     match cli.command {
         Command::Init(a) => service::start(g, out, init::init(g, out, &a)?),

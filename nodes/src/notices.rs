@@ -2,7 +2,7 @@
 //!
 //! A round has two pure steps. [`cases`] enters the troubles into the book, and [`letters`] finds what each channel is
 //! owed. Nothing is queued: a message that did not arrive is made anew from the book. [`Teller`] runs the rounds of a
-//! daemon.
+//! daemon, and [`Watch`] those of a target server.
 
 mod cases;
 mod clock;
@@ -10,10 +10,12 @@ mod letters;
 mod message;
 mod pace;
 mod round;
+mod server;
 mod teller;
 #[cfg(test)]
 mod tests;
 
-pub use self::message::test_message;
+pub use self::message::{Sender, test_message};
 pub use self::round::without_daemon;
+pub use self::server::Watch;
 pub use self::teller::Teller;

@@ -1,15 +1,16 @@
 //! Progress: one line with rate and time left on a terminal, one JSON object a second with --json, nothing in a pipe.
 
-use std::collections::VecDeque;
+mod rate;
+
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use zoneward_actors::backup::Event;
-use zoneward_actors::node::running_steps::STALLED_S;
 use zoneward_sectors::pack::Progress;
 
+use self::rate::Rate;
 use crate::cli::Global;
 use crate::output::cut;
 use crate::units;
@@ -50,13 +51,8 @@ impl Meter {
     }
 }
 
-/// The rate is the mean over at most so long.
-const WINDOW: Duration = Duration::from_secs(30);
 /// The time left is shown after measuring for so long.
 const SETTLED: Duration = Duration::from_secs(3);
-/// Work that is partly done and stands still for this long is called stalled. Before the first byte and after the last,
-/// it takes longer: scanning and copying move no byte that is counted here.
-const STALLED_MIDWAY: Duration = Duration::from_secs(20);
 
 /// A running display; it ends when dropped.
 pub struct Display {
@@ -86,6 +82,10 @@ impl Display {
             t.spawn(move || show(style, &meter, &refresh, &stop)).ok()
         });
         Self { stop, thread }
+    }
+
+    pub fn is_seen(&self) -> bool {
+        self.thread.is_some()
     }
 }
 
@@ -125,60 +125,6 @@ pub fn while_packing<T>(g: &Global, work: impl FnOnce(&Arc<Progress>, &mut dyn F
     })
 }
 
-/// The pace of the work.
-struct Rate {
-    at: Instant,
-    done: u64,
-    /// When the first bytes were seen. The time before that was spent on scanning.
-    begun: Option<Instant>,
-    moved: Instant,
-    /// The recent moments at which `done` rose, with its value.
-    steps: VecDeque<(Instant, u64)>,
-}
-
-impl Rate {
-    fn new(now: Instant) -> Self {
-        Self { at: now, done: 0, begun: None, moved: now, steps: VecDeque::new() }
-    }
-
-    fn update(&mut self, done: u64, now: Instant) {
-        if done < self.done {
-            // Another piece of work has begun.
-            *self = Self::new(now);
-        }
-        if done > self.done {
-            self.begun.get_or_insert(now);
-            self.steps.push_back((now, done));
-            self.moved = now;
-        }
-        (self.at, self.done) = (now, done);
-        // The first bytes only fill buffers, and are much faster than the rest. So the older half never counts.
-        let window = (self.measured() / 2).min(WINDOW);
-        while self.steps.len() > 2 && self.steps.get(1).is_some_and(|(at, _)| now.duration_since(*at) >= window) {
-            self.steps.pop_front();
-        }
-    }
-
-    fn measured(&self) -> Duration {
-        self.begun.map_or(Duration::ZERO, |begun| self.at.duration_since(begun))
-    }
-
-    fn per_second(&self) -> Option<f64> {
-        let ((first_at, first), (last_at, last)) = (self.steps.front()?, self.steps.back()?);
-        let span = last_at.duration_since(*first_at);
-        // Bytes come in steps. A pause slows the pace only once it is longer than those between them.
-        let usual = span.checked_div(self.steps.len() as u32 - 1).filter(|usual| !usual.is_zero())?;
-        let late = self.at.duration_since(*last_at).saturating_sub(usual);
-        Some((last - first) as f64 / (span + late).as_secs_f64())
-    }
-
-    /// For how long nothing has moved, if that is long enough to say so.
-    fn stalled(&self, total: u64) -> Option<Duration> {
-        let limit = if (1..total).contains(&self.done) { STALLED_MIDWAY } else { Duration::from_secs(STALLED_S) };
-        Some(self.at.duration_since(self.moved)).filter(|still| *still > limit)
-    }
-}
-
 fn show(style: Style, meter: &Meter, refresh: &dyn Fn(&Meter), stop: &(Mutex<bool>, Condvar)) {
     let period = Duration::from_millis(if style == Style::Json { 1000 } else { 200 });
     let mut rate = Rate::new(Instant::now());
@@ -201,9 +147,7 @@ fn show(style: Style, meter: &Meter, refresh: &dyn Fn(&Meter), stop: &(Mutex<boo
 }
 
 fn seconds_left(meter: &Meter, rate: &Rate) -> Option<f64> {
-    let (done, total) = (meter.done.load(Ordering::Relaxed), meter.total.load(Ordering::Relaxed));
-    let r = rate.per_second().filter(|r| *r > 0.0)?;
-    (total > done).then(|| (total - done) as f64 / r)
+    rate.seconds_left(meter.total.load(Ordering::Relaxed))
 }
 
 fn json_line(meter: &Meter, rate: &Rate) -> serde_json::Value {
@@ -277,17 +221,16 @@ mod tests {
     }
 
     #[test]
-    fn the_time_left_is_right_after_a_fifth_of_steady_work() {
-        // Four seconds of scanning, a second in which buffers fill, then 1,000 bytes a second in steps of 500.
-        let done = |s: f64| ((s - 4.0).clamp(0.0, 1.0) * 3_000.0) as u64 + ((s - 4.0) * 2.0) as u64 * 500;
-        watch(43_000, 200, done, |seconds, meter, rate| {
-            let is_shown = text_line(meter, rate).contains("left");
-            assert!(is_shown || seconds < 7.5, "no time after {seconds} s");
-            if done(seconds) >= 43_000 / 5 {
-                let error = seconds_left(meter, rate).unwrap() / (44.0 - seconds) - 1.0;
-                assert!(error.abs() <= 0.2, "off by {error} after {seconds} s");
-            }
-        });
+    fn the_time_left_is_shown_a_few_seconds_after_the_scan() {
+        watch(
+            43_000,
+            200,
+            |s| ((s - 4.0) * 2.0) as u64 * 500,
+            |seconds, meter, rate| {
+                let is_shown = text_line(meter, rate).contains("left");
+                assert!(if is_shown { seconds > 7.0 } else { seconds < 8.0 }, "after {seconds} s");
+            },
+        );
     }
 
     #[test]

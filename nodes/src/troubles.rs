@@ -27,6 +27,9 @@ pub use self::kind::{Area, Kind};
 pub use self::view::TroubleView;
 use crate::units::show_path;
 
+/// The tag by which a person says that a checkpoint's sudden changes were their own. It ends the alarm and frees nothing.
+const THAT_WAS_ME: &str = "that-was-me";
+
 /// How much a trouble matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]

@@ -125,6 +125,39 @@ pub(crate) fn unchanged(now: &Meta, then: &Meta, kind: Kind) -> bool {
         && (now.nlink == then.nlink || kind == Kind::Dir)
 }
 
+/// The entries by which two catalogs differ.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Difference {
+    pub new: u64,
+    pub changed: u64,
+    pub gone: u64,
+}
+
+impl Difference {
+    /// Counts as a scan that found `now` would. Both are in path order.
+    pub fn between(
+        mut then: impl Iterator<Item = Result<Entry, CatalogError>>,
+        now: impl Iterator<Item = Result<Entry, CatalogError>>,
+    ) -> Result<Self, CatalogError> {
+        let (mut found, mut next) = (Self::default(), then.next().transpose()?);
+        for entry in now {
+            let entry = entry?;
+            while next.as_ref().is_some_and(|old| path_cmp(&old.path, &entry.path).is_lt()) {
+                found.gone += 1;
+                next = then.next().transpose()?;
+            }
+            let Some(old) = next.take_if(|old| old.path == entry.path) else {
+                found.new += 1;
+                continue;
+            };
+            found.changed += u64::from(old.link != entry.link || !unchanged(&entry.meta, &old.meta, entry.meta.kind));
+            next = then.next().transpose()?;
+        }
+        found.gone += u64::from(next.is_some()) + then.try_fold(0, |n, old| old.map(|_| n + 1))?;
+        Ok(found)
+    }
+}
+
 impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>> Differ<W, B> {
     /// With `all`, every entry is put again, as for a full backup; with `whole`, unchanged ones are named too.
     pub fn new(walk: W, base: B, all: bool, whole: bool) -> Self {

@@ -16,6 +16,7 @@ mod room;
 #[cfg(test)]
 pub(crate) mod tests;
 mod unmake;
+mod written;
 
 use std::fmt;
 use std::fs::File;

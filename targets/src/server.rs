@@ -8,6 +8,7 @@
 //! server/tokens.json                        tokens (hashed) and accounts
 //! server/url                                its URL at its last start
 //! server/clock.json                         credited time
+//! server/notices.json                       channels for notices to its operator; the program keeps it
 //! server/scrub.json                         what the last scrub found
 //! server/zones/<alias>/account.json         whose zone it is
 //! server/zones/<alias>/hashes/<copy>        hashes of what was received
@@ -29,6 +30,7 @@ pub(crate) mod tests;
 mod tokens;
 mod uploads;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -59,6 +61,11 @@ use crate::protocol::{Code, Price};
 
 /// The server's own folder in its data directory.
 const OWN: &str = "server";
+
+/// The server's own folder in a data directory. It is there once a server has started, or a token was made.
+pub fn own_folder(data: &Path) -> PathBuf {
+    data.join(OWN)
+}
 
 /// How a server is to serve.
 #[derive(Clone, Debug)]
@@ -159,7 +166,7 @@ impl Server {
     pub fn open(data: &Path, settings: Settings, tell: Tell) -> Result<Arc<Self>, ServeError> {
         let target = DirectoryTarget::create(data, TargetId::random(), Existing::Adopt)?;
         fsx::heir::follow(data, ".");
-        let own = data.join(OWN);
+        let own = own_folder(data);
         fsx::create_dir_all(&own, 0o700).map_err(ServeError::at(&own))?;
         let lock = own.join("serving.lock");
         let alone = fsx::open_rw(&lock, 0o600).map_err(ServeError::at(&lock))?;
@@ -191,6 +198,21 @@ impl Server {
     /// SHA-256 of the public key that the server shows: what clients pin.
     pub fn fingerprint(&self) -> Digest {
         self.identity.fingerprint
+    }
+
+    /// When each account that has a token last stored something, in ms since 1970. One that has stored nothing counts from
+    /// its oldest token.
+    pub fn last_stored(&self) -> Result<BTreeMap<String, u64>, TargetError> {
+        let tokens = self.tokens.read().unwrap_or_else(PoisonError::into_inner).tokens.clone();
+        let mut all = BTreeMap::new();
+        for token in tokens {
+            all.entry(token.account).and_modify(|ms| *ms = token.created_ms.min(*ms)).or_insert(token.created_ms);
+        }
+        for (account, ms) in &mut all {
+            let times = self.places.zones_of(account).into_iter().map(|alias| self.target.written_ms(alias));
+            *ms = times.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().max().unwrap_or(*ms);
+        }
+        Ok(all)
     }
 
     fn clock(&self) -> MutexGuard<'_, Clock> {

@@ -5,13 +5,16 @@ use std::path::PathBuf;
 
 use zoneward_consensus::limits;
 use zoneward_consensus::model::{Ground, TaskStats};
-use zoneward_sectors::diff::{Counts, Trouble};
-use zoneward_sectors::ids::SourceId;
+use zoneward_sectors::diff::{Counts, Difference, Trouble};
+use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::pack::PackReport;
 
 use super::plan_source::Planned;
 use crate::backup::path_warnings::{shorten, told};
 use crate::backup::survey::{LeftOut, source_path};
+use crate::zone::Zone;
+use crate::zone::catalogs::CatalogsError;
+use crate::zone::errors::ZoneError;
 
 /// The result of one source.
 #[derive(Debug)]
@@ -23,6 +26,8 @@ pub struct SourceReport {
     /// Its path on this node.
     pub live: PathBuf,
     pub counts: Counts,
+    /// The changes of the whole checkpoint, if an earlier run stored a part of them. `counts` has those of this run.
+    pub(super) whole: Option<Difference>,
     pub troubles: Vec<Trouble>,
     /// The amount that each pattern excludes, for a dry run.
     pub left_out: Vec<LeftOut>,
@@ -71,6 +76,7 @@ pub(super) fn report_of(mut p: Planned, packed: PackReport) -> SourceReport {
         ground: p.survey.ground,
         live: p.live,
         counts: p.survey.scanned.counts,
+        whole: None,
         troubles: p.survey.scanned.troubles,
         left_out: p.survey.left_out,
         packed,
@@ -80,16 +86,30 @@ pub(super) fn report_of(mut p: Planned, packed: PackReport) -> SourceReport {
     }
 }
 
+/// Compares a packed source with the checkpoint's base. A resumed scan takes what was stored before the cut for
+/// unchanged, and would hide a sudden change.
+pub(super) fn recount(zone: &Zone, checkpoint: CheckpointId, source: SourceId) -> Result<Difference, ZoneError> {
+    let (state, opener) = (zone.state(), zone.opener());
+    let known = state.checkpoints.get(&checkpoint);
+    let known = known.and_then(|c| Some((c.kind, c.tasks.iter().find(|t| t.source == source)?)));
+    let (kind, task) = known.ok_or(ZoneError::State { what: "a checkpoint that is being made" })?;
+    let catalogs = zone.catalogs(&opener);
+    let (then, now) = (catalogs.entries(&state.base_chain(source, kind))?, catalogs.entries(&task.layers)?);
+    Ok(Difference::between(then, now).map_err(CatalogsError::from)?)
+}
+
 fn stats_of(r: &SourceReport) -> TaskStats {
     let (counts, packed) = (&r.counts, &r.packed);
+    let seen = Difference { new: counts.new.saturating_sub(packed.absent), changed: counts.changed, gone: counts.gone };
+    let difference = r.whole.unwrap_or(seen);
     TaskStats {
         files: counts.files.saturating_sub(packed.absent),
         dirs: counts.dirs,
         others: counts.others,
         bytes: counts.bytes.saturating_sub(packed.absent_bytes),
-        new_files: counts.new.saturating_sub(packed.absent),
-        changed_files: counts.changed,
-        removed: counts.gone,
+        new_files: difference.new,
+        changed_files: difference.changed,
+        removed: difference.gone,
         new_bytes: packed.new_bytes,
         unread: counts.unread + packed.unread_count,
         sockets: counts.sockets,

@@ -36,6 +36,10 @@ pub(crate) fn first_target_but(
         .ok_or_else(|| {
             let why: Vec<String> =
                 zone.unreachable().iter().map(|u| format!("{}: {}", u.name, crate::log::chain(&u.error))).collect();
-            ZoneError::NoTarget(if why.is_empty() { "all are paused".into() } else { why.join("; ") })
+            ZoneError::NoTarget(match why.is_empty() {
+                true if zone.state().targets.is_empty() => "the zone has no target yet".into(),
+                true => "all are paused".into(),
+                false => why.join("; "),
+            })
         })
 }

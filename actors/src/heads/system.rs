@@ -25,6 +25,7 @@ use crate::copies::first_target::first_target;
 use crate::copies::new_copy::{mint_copy, record_stripes};
 use crate::heads::freshness::{older_home, read_head, unknown_head};
 use crate::heads::headchain::{Chain, HeadCopy, HeadPayload, Pointer};
+use crate::home::NOTICES_LEN_MAX;
 use crate::zone::errors::ZoneError;
 use crate::zone::{Zone, sealed_key};
 
@@ -40,6 +41,9 @@ pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<
     let mut tar = Vec::with_capacity(state.len() + 8192);
     let state_at = add_member(&mut tar, ".zoneward/system/state.json", &state);
     let secret_at = add_member(&mut tar, ".zoneward/system/zone-secret.json", &secret);
+    // A file that cannot be read is a trouble of its own, and stops no backup.
+    let notices = fsx::read_limited(&zone.home.notices(), NOTICES_LEN_MAX).ok().map(zeroize::Zeroizing::new);
+    let notices = notices.map(|bytes| add_member(&mut tar, ".zoneward/system/notices.json", &bytes));
     let target = first_target(zone)?;
     let sector = SectorId::random();
     let min = zone.state().zone.as_ref().map_or(31, |z| z.sector_min_log2);
@@ -69,7 +73,7 @@ pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<
         let mut frames = FrameWriter::new(3).map_err(zoneward_sectors::sector_writer::SectorWriteError::Io)?;
         let mut w = SectorWriter::begin(facts, &minted.header, minted.keys, minted.out.clone(), None)?;
         w.add_tar(&mut frames, &tar)?;
-        let system = Some(IndexSystem { state: state_at, secret: secret_at });
+        let system = Some(IndexSystem { state: state_at, secret: secret_at, notices });
         let index = IndexJson { format: 1, sector, catalogs: Vec::new(), system };
         let json = serde_json::to_vec(&index).map_err(|_| ZoneError::State { what: "the index cannot be written" })?;
         let done = w.finish(&mut frames, &json)?;

@@ -172,7 +172,7 @@ pub(crate) fn clear_unfinished(home: &Home) -> Result<(), ZoneError> {
             }
         }
     }
-    for path in keys.into_iter().chain([home.unfinished_state()]) {
+    for path in keys.into_iter().chain([home.notices(), home.unfinished_state()]) {
         fsx::remove_file(&path).map_err(io_at("remove", &path))?;
     }
     Ok(())

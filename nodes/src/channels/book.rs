@@ -10,13 +10,12 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zeroize::Zeroizing;
-use zoneward_actors::home::Home;
+use zoneward_actors::home::{Home, NOTICES_LEN_MAX};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 
-use super::Channel;
+use super::{Channel, Way};
 
-const FILE_LEN_MAX: u64 = 4 << 20;
 /// Removed channels and closed cases that are remembered, so that an old copy cannot bring them back.
 const GONE_MAX: usize = 128;
 
@@ -202,6 +201,18 @@ impl Book {
         self.sleepers.merge(other.sleepers);
     }
 
+    /// The book of a recovered zone: the channels that any device can use. Returns the others too.
+    pub fn after_loss(&self, now_ms: u64) -> (Self, Vec<Channel>) {
+        let (mut book, mut left) = (Self::default(), Vec::new());
+        for (id, channel) in self.live() {
+            match channel.way {
+                Way::Command { .. } => left.push(channel.clone()),
+                _ => book.channels.put(id, Some(channel.clone()), now_ms),
+            }
+        }
+        (book, left)
+    }
+
     /// Drops what nothing needs any more.
     pub fn tidy(&mut self) {
         self.channels.forget_oldest(Option::is_none);
@@ -226,24 +237,37 @@ pub struct BookError {
 
 /// The file that holds a book.
 #[derive(Clone, Debug)]
-pub struct Shelf(PathBuf);
+pub struct Shelf {
+    path: PathBuf,
+    home: Option<PathBuf>,
+}
 
 impl Shelf {
     pub fn of_home(home: &Path) -> Self {
-        Self(Home::guest(home).secrets())
+        Self { path: Home::guest(home).notices(), home: Some(home.to_owned()) }
     }
 
-    fn path(&self) -> PathBuf {
-        self.0.join("notices.json")
+    /// The book of the target server with this data folder.
+    pub fn of_server(data: &Path) -> Self {
+        Self { path: zoneward_targets::server::own_folder(data).join("notices.json"), home: None }
+    }
+
+    /// The home that says which commands may run. A server has none: others talk to it, and root may read its book.
+    pub fn home(&self) -> Option<&Path> {
+        self.home.as_deref()
+    }
+
+    pub fn folder(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
     }
 
     fn failed(&self) -> impl FnOnce(io::Error) -> BookError {
-        |source| BookError { path: self.path(), source }
+        |source| BookError { path: self.path.clone(), source }
     }
 
     /// The book; an empty one if there is no file.
     pub fn read(&self) -> Result<Book, BookError> {
-        let bytes = match fsx::read_limited(&self.path(), FILE_LEN_MAX) {
+        let bytes = match fsx::read_limited(&self.path, NOTICES_LEN_MAX) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Book::default()),
             read => Zeroizing::new(read.map_err(self.failed())?),
         };
@@ -254,14 +278,15 @@ impl Shelf {
 
     /// Changes the book. Commands and the daemon take turns by a lock on its folder.
     pub fn edit<T>(&self, change: impl FnOnce(&mut Book) -> T) -> Result<T, BookError> {
-        let _turn = File::open(&self.0).and_then(|folder| folder.lock().map(|()| folder)).map_err(self.failed())?;
+        let _turn =
+            File::open(self.folder()).and_then(|folder| folder.lock().map(|()| folder)).map_err(self.failed())?;
         let before = self.read()?;
         let mut book = before.clone();
         let answer = change(&mut book);
         book.tidy();
         if book != before {
             let bytes = Zeroizing::new(serde_json::to_vec(&book).map_err(io::Error::other).map_err(self.failed())?);
-            fsx::write_durably(&self.path(), &bytes, 0o600).map_err(self.failed())?;
+            fsx::write_durably(&self.path, &bytes, 0o600).map_err(self.failed())?;
         }
         Ok(answer)
     }

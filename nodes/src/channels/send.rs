@@ -39,7 +39,7 @@ pub struct Message {
 }
 
 /// Sends a message. Returns the other side's answer or the cause of the failure, as one line without secrets.
-pub fn send(way: &Way, home: &Path, message: &Message, stop: &AtomicBool) -> Result<String, String> {
+pub fn send(way: &Way, home: Option<&Path>, message: &Message, stop: &AtomicBool) -> Result<String, String> {
     let said = match way {
         Way::Command { words } => command(words, home, message, stop),
         _ => {
@@ -77,8 +77,9 @@ fn within_limit(
     Err("interrupted".into())
 }
 
-fn command(words: &[String], home: &Path, message: &Message, stop: &AtomicBool) -> Result<String, String> {
-    let is_allowed = allowed::is_allowed_for_notices(home, words).map_err(|e| chain(&e))?;
+fn command(words: &[String], home: Option<&Path>, message: &Message, stop: &AtomicBool) -> Result<String, String> {
+    let is_allowed =
+        home.map_or(Ok(false), |home| allowed::is_allowed_for_notices(home, words)).map_err(|e| chain(&e))?;
     let Some((program, args)) = words.split_first().filter(|_| is_allowed) else {
         return Err("the command is not allowed on this device: add the channel here again".into());
     };

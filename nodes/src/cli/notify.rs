@@ -6,6 +6,15 @@ use clap::{Args, Subcommand};
 
 use crate::channels::Tls;
 
+#[derive(Debug, Args)]
+pub struct NotifyArgs {
+    /// Data folder of a target server. The channels are then the server's, and tell of accounts that fall silent
+    #[arg(long, global = true, value_name = "DIR", help_heading = "Global options")]
+    pub data: Option<PathBuf>,
+    #[command(subcommand)]
+    pub command: NotifyCommand,
+}
+
 #[derive(Debug, Subcommand)]
 pub enum NotifyCommand {
     /// Add a channel, and send a test through it. Its notices are in the language of this command

@@ -145,6 +145,10 @@ pub struct ServeArgs {
     /// Bytes per second that the server reads to check its data
     #[arg(long, value_name = "SIZE", default_value = "128MiB", value_parser = crate::units::parse_rate)]
     pub scrub_rate: u64,
+    /// Send a notice when an account has stored nothing for so many days. `notify add --data DIR` says to whom
+    /// [default: 3]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=366))]
+    pub silent_days: Option<u32>,
 }
 
 #[derive(Debug, Subcommand)]

@@ -139,6 +139,10 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     zone.borrowed_lines().into_iter().for_each(|line| out.say(line));
     super::forget::tags_ok(&a.tag)?;
     if !a.dry_run {
+        if zone.state().targets.is_empty() {
+            return Err(Failure::new(table::NO_USABLE_TARGET, "the zone has no target yet")
+                .help("add one: zoneward target add URL"));
+        }
         via_daemon::need_majority(g, &mut zone)?;
         via_daemon::pass_rollbacks(g, &mut zone)?;
         super::rollback::refuse_in_maintenance(&mut zone)?;

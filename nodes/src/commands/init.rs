@@ -149,7 +149,14 @@ fn report(out: Out, zone: &Zone, kit: &Path) {
     out.say("");
     out.say("To hear of troubles: zoneward notify add --help. A ping also tells you when all devices are dead.");
     out.say("");
-    out.say("next: zoneward backup ~/Documents");
+    if zone.state().targets.is_empty() {
+        out.say(
+            "The zone has no target yet, so the kit names none. Write its address on the kit once you have added it.",
+        );
+        out.say("next: zoneward target add /mnt/usb/backup");
+    } else {
+        out.say("next: zoneward backup ~/Documents");
+    }
 }
 
 pub(crate) fn host_name() -> String {

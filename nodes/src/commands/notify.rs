@@ -1,7 +1,10 @@
 //! `notify`: the channels by which people are told of troubles.
 
+mod recovered;
+mod server;
 mod settings;
 
+use std::collections::BTreeMap;
 use std::io::IsTerminal;
 
 use hyper::Method;
@@ -14,15 +17,18 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::secrets::keepers;
 use zoneward_sectors::ids::NodeId;
 
+pub(super) use self::recovered::inherit;
+pub(super) use self::server::watch;
 use self::settings::Settings;
+use super::init::host_name;
 use super::{home, node, open, serving, status};
 use crate::channels::book::{Book, BookError, Post, Shelf};
 use crate::channels::send::send;
 use crate::channels::{CHANNELS_MAX, Channel, Way};
-use crate::cli::{BackupArgs, Global, NotifyAdd, NotifyCommand};
+use crate::cli::{BackupArgs, Global, NotifyAdd, NotifyArgs, NotifyCommand};
 use crate::daemon::client::ClientError;
 use crate::errors::{Failure, exit, table, typed};
-use crate::notices;
+use crate::notices::{self, Sender};
 use crate::output::{Out, one_line};
 use crate::troubles::{Kind, Subject, Trouble, device_name};
 use crate::units::{local_time, utc_time};
@@ -39,13 +45,24 @@ impl From<BookError> for Failure {
     }
 }
 
-pub fn notify(g: &Global, out: Out, command: NotifyCommand) -> Result<i32, Failure> {
-    let zone = open(g)?;
-    let run = Run { g, out, zone: &zone, shelf: Shelf::of_home(zone.home.dir()) };
+pub fn notify(g: &Global, out: Out, a: NotifyArgs) -> Result<i32, Failure> {
+    let (opened, host, accounts);
+    let run = match &a.data {
+        Some(data) => {
+            (host, accounts) = (host_name(), BTreeMap::new());
+            let sender = Sender::Server { host: &host, accounts: &accounts };
+            Run { g, out, zone: None, sender, shelf: server::shelf(data)? }
+        }
+        None => {
+            opened = open(g)?;
+            let sender = Sender::Node { state: opened.state(), me: opened.node() };
+            Run { g, out, zone: Some(&opened), sender, shelf: Shelf::of_home(opened.home.dir()) }
+        }
+    };
     run.shelf.read()?;
     // Another device may have changed the channels a moment ago.
     run.exchange()?;
-    match command {
+    match a.command {
         NotifyCommand::Add(what) => run.add(&what),
         NotifyCommand::Ls => run.ls(),
         NotifyCommand::Remove { name } => run.remove(&name),
@@ -90,7 +107,9 @@ enum Reach {
 struct Run<'a> {
     g: &'a Global,
     out: Out,
-    zone: &'a Zone,
+    /// `None` for a target server.
+    zone: Option<&'a Zone>,
+    sender: Sender<'a>,
     shelf: Shelf,
 }
 
@@ -126,7 +145,7 @@ fn enter(book: &mut Book, channel: &mut Channel, name: Option<&str>) -> Result<(
 
 impl Run<'_> {
     fn exchange(&self) -> Result<Reach, Failure> {
-        let Some(daemon) = serving(self.g) else { return Ok(Reach::NoDaemon) };
+        let Some(daemon) = self.zone.and_then(|_| serving(self.g)) else { return Ok(Reach::NoDaemon) };
         match daemon.send(Method::POST, "/local/notices", &()) {
             Err(ClientError::NotFound) => Ok(Reach::OlderDaemon),
             answer => {
@@ -139,7 +158,11 @@ impl Run<'_> {
 
     /// Hands a change to the other devices, and says who will not tell.
     fn spread(&self) -> Result<(), Failure> {
-        let (state, out) = (self.zone.state(), self.out);
+        let Some(zone) = self.zone else {
+            self.out.say("while the server runs, it tells of accounts that store nothing for 3 days (target serve --silent-days)");
+            return Ok(());
+        };
+        let (state, out) = (zone.state(), self.out);
         match self.exchange()? {
             Reach::NoDaemon if state.nodes.len() == 1 => out.say(
                 "no daemon runs, so notices go out only at the end of each backup. If backups stop, only a ping tells",
@@ -147,7 +170,7 @@ impl Run<'_> {
             Reach::NoDaemon => out.warn("no daemon runs here, so no other device learns of this until: zoneward up"),
             Reach::OlderDaemon => out.warn("the daemon here runs a release that sends no notices: restart it"),
             Reach::Also(others) => {
-                let behind = keepers(state).into_iter().filter(|id| *id != self.zone.node() && !others.contains(id));
+                let behind = keepers(state).into_iter().filter(|id| *id != zone.node() && !others.contains(id));
                 for name in behind.map(|id| device_name(state, id)) {
                     out.say(format!("{name} learns of this when it is heard and runs this release"));
                 }
@@ -158,7 +181,7 @@ impl Run<'_> {
 
     /// Fails on a device whose book the others no longer take.
     fn must_keep_data(&self) -> Result<(), Failure> {
-        if keepers(self.zone.state()).contains(&self.zone.node()) {
+        if self.zone.is_none_or(|zone| keepers(zone.state()).contains(&zone.node())) {
             return Ok(());
         }
         Err(Failure::new(table::BAD_CHANNEL, "a device that is on standby or marked faulty cannot change channels")
@@ -166,8 +189,8 @@ impl Run<'_> {
     }
 
     fn send_test(&self, channel: &Channel) -> Result<String, String> {
-        let message = notices::test_message(self.zone.state(), self.zone.node(), channel.lang(), now_ms());
-        send(&channel.way, self.zone.home.dir(), &message, &crate::interrupt::stop())
+        let message = notices::test_message(self.sender, channel.lang(), now_ms());
+        send(&channel.way, self.shelf.home(), &message, &crate::interrupt::stop())
     }
 
     fn add(&self, what: &NotifyAdd) -> Result<i32, Failure> {
@@ -179,11 +202,12 @@ impl Run<'_> {
             return Err(settings::bad(format!("a name has 1 to {NAME_LEN_MAX} letters, digits, dots, - or _")));
         }
         let language = if Lang::chosen(self.g.lang) == Lang::Zh { "zh" } else { "en" }.to_owned();
-        let mut channel = Channel { name: String::new(), language, device: self.zone.node(), added_ms: now_ms(), way };
+        let mut channel = Channel { name: String::new(), language, device: self.sender.id(), added_ms: now_ms(), way };
         // A trial on a copy, so that no test goes out for a channel that is refused.
         enter(&mut self.shelf.read()?, &mut channel, name)?;
         if let Way::Command { words } = &channel.way {
-            allowed::allow_for_notices(self.zone.home.dir(), words)?;
+            let home = self.shelf.home().ok_or_else(|| settings::bad("a target server runs no commands"))?;
+            allowed::allow_for_notices(home, words)?;
         }
         let answer = (!args.no_test).then(|| self.send_test(&channel)).transpose().map_err(|why| {
             Failure::new(table::NOTICE_UNDELIVERED, "the test did not arrive, so the channel was not added")
@@ -209,7 +233,7 @@ impl Run<'_> {
             out.answer(local(&line));
         }
         self.spread()?;
-        if !self.shelf.read()?.live().any(|(_, c)| matches!(c.way, Way::Ping(_))) {
+        if self.zone.is_some() && !self.shelf.read()?.live().any(|(_, c)| matches!(c.way, Way::Ping(_))) {
             out.say(
                 "if all devices fail at once, none can tell you. A monitor elsewhere can: zoneward notify add ping URL",
             );
@@ -220,7 +244,7 @@ impl Run<'_> {
     fn json(&self, channel: &Channel, post: &Post) -> Value {
         json!({
             "name": channel.name, "kind": channel.way.kind(), "to": channel.way.destination(),
-            "language": channel.language, "device": device_name(self.zone.state(), channel.device),
+            "language": channel.language, "device": self.sender.name_of(channel.device),
             "added": utc_time(channel.added_ms), "last_arrived": post.arrived_ms.map(utc_time),
             "failing_since": post.failing_ms.map(utc_time),
         })
@@ -249,7 +273,7 @@ impl Run<'_> {
             };
             let mut to = channel.way.destination();
             if matches!(channel.way, Way::Command { .. }) {
-                to = format!("{}:{to}", device_name(self.zone.state(), channel.device));
+                to = format!("{}:{to}", self.sender.name_of(channel.device));
             }
             self.out.answer(one_line(&format!("{name:<12}  {kind:<7}  {}  {to}  {}", channel.language, local(&how))));
         }
@@ -263,7 +287,7 @@ impl Run<'_> {
         })??;
         self.list_json(&self.shelf.read()?);
         self.out.say(format!("channel {name} is removed"));
-        if self.zone.state().nodes.len() > 1 {
+        if self.zone.is_some_and(|zone| zone.state().nodes.len() > 1) {
             self.spread()?;
         }
         Ok(exit::OK)
@@ -277,8 +301,8 @@ impl Run<'_> {
         let (mut results, mut failed) = (Vec::new(), false);
         for (id, channel) in &channels {
             let name = &channel.name;
-            if !channel.can_be_used_by(self.zone.node()) {
-                let device = device_name(self.zone.state(), channel.device);
+            if !channel.can_be_used_by(self.sender.id()) {
+                let device = self.sender.name_of(channel.device);
                 self.out
                     .warn(format!("only {device} runs that command. Type there: zoneward notify test {}", typed(name)));
                 continue;

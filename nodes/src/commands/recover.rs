@@ -185,7 +185,8 @@ fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(Own
     if dir.join("zone.redb").exists() {
         return Err(ZoneError::from(HomeError::Exists(dir.to_owned())).into());
     }
-    let Seen { target, place, chosen, found } = look(g, out, a, url, dir)?;
+    let Seen { target, place, chosen, mut found } = look(g, out, a, url, dir)?;
+    let channels = super::notify::inherit(&mut found);
     let Chosen { file, keys: owner, fresh, .. } = chosen;
     let doubt = found.doubt();
     let lacking = if fresh { lacking(&found.state, &owner) } else { None };
@@ -194,7 +195,7 @@ fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(Own
     let name = a.node_name.clone().or(inherited).unwrap_or_else(host_name);
     let waiting = replaces.map(|id| waiting(&found.state, id)).unwrap_or_default();
     take_over(dir, found, &owner, &file, (target.id(), &place), &name, replaces).map_err(failed)?;
-    waiting.iter().for_each(|line| out.say(line));
+    waiting.iter().chain(&channels).for_each(|line| out.say(line));
     match lacking {
         Some(key) => out.warn(format!(
             "some copies are sealed for an owner key that was not given, {}: the key files on the targets stay as they are. The \

@@ -4,13 +4,15 @@ pub(super) mod limits;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use rustix::fs::Access;
 use zoneward_actors::history::{History, Order};
 use zoneward_actors::home::{real, target_around};
+use zoneward_actors::log::dropped;
 use zoneward_actors::paths::is_within as within;
+use zoneward_actors::restore::size::wanted_bytes;
 use zoneward_actors::restore::{RestoreRequest, foresee_checkpoint, in_place, restore_checkpoint, sources_of};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
@@ -250,18 +252,22 @@ pub(crate) fn run(g: &Global, zone: &Zone, request: &RestoreRequest<'_>) -> Resu
     let progress = Arc::new(Progress { stop: crate::interrupt::stop(), ..Progress::default() });
     let meter = Arc::new(Meter::default());
     meter.bytes.store(true, Ordering::Relaxed);
-    let all: u64 =
-        zone.state().checkpoints.get(&request.checkpoint).map_or(0, |c| c.tasks.iter().map(|t| t.stats.bytes).sum());
-    meter.total.store(all, Ordering::Relaxed);
     let shown = {
         let progress = progress.clone();
-        Display::start(g, meter, move |m| {
+        Display::start(g, meter.clone(), move |m| {
             m.done.store(progress.bytes.load(Ordering::Relaxed), Ordering::Relaxed);
             m.file(&progress.current.ask());
         })
     };
     let mut total = RestoreReport::default();
-    let done = restore_checkpoint(zone, request, &progress, &mut |r| total.add(r));
+    let (is_watched, ended) = (shown.is_seen(), AtomicBool::new(false));
+    let done = std::thread::scope(|scope| {
+        let counting = is_watched.then(|| scope.spawn(|| count(zone, request, &progress, &meter, &ended)));
+        let done = restore_checkpoint(zone, request, &progress, &mut |r| total.add(r));
+        ended.store(true, Ordering::Relaxed);
+        counting.iter().for_each(|counting| counting.thread().unpark());
+        done
+    });
     drop(shown);
     match done {
         Ok(()) => Ok(total),
@@ -277,6 +283,21 @@ pub(crate) fn run(g: &Global, zone: &Zone, request: &RestoreRequest<'_>) -> Resu
                 out.json(&serde_json::json!({"type": "item", "path": folder, "action": "left_by_cut", "kept": folder}));
             }
             Err(not_restored(e))
+        }
+    }
+}
+
+/// Gives the progress line its total. It waits for the first bytes: by then the catalog is at hand, and a short restore
+/// is over.
+fn count(zone: &Zone, request: &RestoreRequest<'_>, progress: &Progress, meter: &Meter, ended: &AtomicBool) {
+    loop {
+        std::thread::park_timeout(Duration::from_millis(100));
+        if ended.load(Ordering::Relaxed) {
+            return;
+        }
+        if progress.bytes.load(Ordering::Relaxed) > 0 {
+            let counted = wanted_bytes(zone, request, ended).map(|all| meter.total.store(all, Ordering::Relaxed));
+            return dropped("count the bytes of a restore", counted);
         }
     }
 }

@@ -7,7 +7,6 @@ pub(super) mod probe;
 pub(super) mod serve;
 pub(super) mod token;
 
-use zoneward_actors::places::Places;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::init::{Edit, add_target, edit_target, set_credentials};
 use zoneward_consensus::command::Command;
@@ -157,11 +156,7 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
             let name = name.unwrap_or_else(|| free_name(zone.state()));
             let id = add_target(&mut zone, &place, &name, domain, shared)?;
             super::target_place::warn_of_caveat(out, &place);
-            let known = Places::load(zone.home.dir());
-            known.look(zone.state(), zone.node(), |t| t == id);
-            if let Some(t) = zone.state().targets.get(&id) {
-                out.say(format!("target {name} {}", place::text(zone.state(), &known.all(), t)));
-            }
+            place::tell(out, &zone, id);
             Some(format!("target {name} added: {url}; the next backup makes the missing copies there"))
         }
         TargetCommand::Pause { target } => {
@@ -172,7 +167,14 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
             pause(&mut zone, &target, false)?;
             Some(format!("target {target} takes sectors again"))
         }
-        TargetCommand::Set(a) => Some(set(&mut zone, a)?),
+        TargetCommand::Set(a) => {
+            let (id, moves) = (find_target(zone.state(), &a.target)?, a.domain.is_some() || a.url.is_some());
+            let said = set(&mut zone, a)?;
+            if moves {
+                place::tell(out, &zone, id);
+            }
+            Some(said)
+        }
         TargetCommand::Test { target, size } => return probe::test(&zone, out, &target, size),
         TargetCommand::Qr { target, with_credentials } => {
             return code::show(&zone, out, &target, with_credentials);

@@ -1,5 +1,7 @@
 //! Puts a letter into words, and into JSON.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 use zoneward_consensus::model::{State, TaskState};
 use zoneward_sectors::ids::NodeId;
@@ -15,21 +17,56 @@ use crate::words::{Lang, troubles::on_device};
 
 /// Bytes of troubles in one text. With the rest it stays below ntfy's limit of 4,096.
 const TROUBLES_LEN_MAX: usize = 2800;
+/// Accounts that a server's proof of life names, for the same reason.
+const ACCOUNTS_MAX: usize = 10;
+
+#[derive(Clone, Copy)]
+pub enum Sender<'a> {
+    Node {
+        state: &'a State,
+        me: NodeId,
+    },
+    /// A target server, with the time at which each account last stored something.
+    Server {
+        host: &'a str,
+        accounts: &'a BTreeMap<String, u64>,
+    },
+}
+
+impl Sender<'_> {
+    /// Its id in the book. A server is the only one that uses its book.
+    pub fn id(self) -> NodeId {
+        match self {
+            Self::Node { me, .. } => me,
+            Self::Server { .. } => NodeId([0; 16]),
+        }
+    }
+
+    pub fn name_of(self, device: NodeId) -> String {
+        match self {
+            Self::Node { state, .. } => device_name(state, device),
+            Self::Server { host, .. } => host.to_owned(),
+        }
+    }
+}
 
 /// Who writes, and when.
 #[derive(Clone, Copy)]
 pub struct From<'a> {
-    pub state: &'a State,
-    pub me: NodeId,
+    pub sender: Sender<'a>,
     pub lang: Lang,
     pub now_ms: u64,
 }
 
 impl From<'_> {
     fn message(self, kind: &str, summary: &str, mut paragraphs: Vec<String>, troubles: Vec<Value>) -> Message {
-        let (zone, me) = (self.state.zone.as_ref().map_or("", |z| &z.name), device_name(self.state, self.me));
+        let me = self.sender.name_of(self.sender.id());
+        let zone = match self.sender {
+            Sender::Node { state, .. } => Some(state.zone.as_ref().map_or("", |z| &z.name)),
+            Sender::Server { .. } => None,
+        };
         paragraphs.push(words::sent_by(self.lang, &me));
-        let (title, text) = (words::title(self.lang, zone, summary), paragraphs.join("\n\n"));
+        let (title, text) = (words::title(self.lang, zone.unwrap_or(&me), summary), paragraphs.join("\n\n"));
         let json = json!({
             "schema": "zoneward.notice/1", "id": NodeId::random(), "type": kind, "time": utc_time(self.now_ms),
             "zone": zone, "sender": me, "title": title, "text": text, "troubles": troubles,
@@ -37,9 +74,21 @@ impl From<'_> {
         Message { title, text, urgency: Urgency::Low, well: true, json }
     }
 
-    /// Each device with the age of its stalest source, and the size of all copies.
     fn proof(self) -> String {
-        let (state, complete) = (self.state, self.state.complete());
+        match self.sender {
+            Sender::Node { state, .. } => self.proof_of_zone(state),
+            Sender::Server { accounts, .. } => {
+                let line =
+                    |(name, ms): (&String, &u64)| words::account(self.lang, name, self.now_ms.saturating_sub(*ms));
+                let more = accounts.len().checked_sub(ACCOUNTS_MAX).filter(|n| *n > 0).map(|n| format!("… +{n}"));
+                accounts.iter().take(ACCOUNTS_MAX).map(line).chain(more).collect::<Vec<_>>().join("\n")
+            }
+        }
+    }
+
+    /// Each device with the age of its stalest source, and the size of all copies.
+    fn proof_of_zone(self, state: &State) -> String {
+        let complete = state.complete();
         let newest = |source| {
             let tasks = complete.iter().flat_map(|c| &c.tasks);
             tasks.filter(|t| t.source == source && t.state == TaskState::Done).map(|t| t.as_of_ms).max()
@@ -58,7 +107,7 @@ impl From<'_> {
     fn paragraph(self, news: News, case: &Case) -> String {
         let (what, advice) = if self.lang == Lang::Zh { &case.line.zh } else { &case.line.en };
         // Such a sentence says "here" or "this node".
-        let seen_by = case.owner.map(|id| format!("[{}] ", device_name(self.state, id))).unwrap_or_default();
+        let seen_by = case.owner.map(|id| format!("[{}] ", self.sender.name_of(id))).unwrap_or_default();
         let what = format!("{seen_by}{what}");
         let mut lines = match (news, case.stage) {
             (_, Stage::Over(ms)) => {
@@ -109,10 +158,10 @@ pub fn of_letter(letter: &Letter, from: From<'_>) -> Message {
     Message { urgency, well: letter.well, ..message }
 }
 
-pub fn test_message(state: &State, me: NodeId, lang: Lang, now_ms: u64) -> Message {
+pub fn test_message(sender: Sender<'_>, lang: Lang, now_ms: u64) -> Message {
     let (summary, text) = words::test(lang);
     Message {
         urgency: Urgency::Usual,
-        ..From { state, me, lang, now_ms }.message("test", summary, vec![text.into()], vec![])
+        ..From { sender, lang, now_ms }.message("test", summary, vec![text.into()], vec![])
     }
 }

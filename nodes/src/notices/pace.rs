@@ -39,6 +39,7 @@ pub fn of(t: &Trouble, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, 
         | Kind::Maintenance { .. } => (DAY_MS, Often),
         // A device that has just woken up needs time for its backup and its clock.
         Kind::BackupLate { .. }
+        | Kind::AccountSilent { .. }
         | Kind::Backlog { .. }
         | Kind::ClockWrong { .. }
         | Kind::DatesAhead { .. }

@@ -1,16 +1,16 @@
 //! The part of a round that is the same with and without a daemon.
 
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tracing::{info, warn};
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::zone::Zone;
+use zoneward_consensus::model::State;
 
 use super::cases::{View, judge};
 use super::clock::{Clock, HOUR_MS};
 use super::letters;
-use super::message::{From, of_letter};
+use super::message::{From, Sender, of_letter};
 use crate::channels::book::{BookError, Shelf};
 use crate::channels::send::send;
 use crate::troubles::Trouble;
@@ -20,19 +20,20 @@ const TIMER_SLACK_MS: u64 = 4 * HOUR_MS;
 
 /// Sends what this device owes. Returns the channels that failed, with the causes.
 pub(super) fn deliver(
-    home: &Path,
+    shelf: &Shelf,
+    sender: Sender<'_>,
     view: &View<'_>,
     clock: &Clock,
     stop: &AtomicBool,
 ) -> Result<Vec<(String, String)>, BookError> {
-    let (shelf, now_ms, mut failed) = (Shelf::of_home(home), clock.now_ms, Vec::new());
+    let (now_ms, mut failed) = (clock.now_ms, Vec::new());
     for (id, channel) in shelf.read()?.live().take_while(|_| !stop.load(Ordering::Relaxed)) {
         // If the book cannot be written, nothing is sent: it would be sent again in every round.
         let begun =
             shelf.edit(|book| letters::owed(book, id, view, clock).inspect(|_| letters::begin(book, id, now_ms)));
         let Some(letter) = begun? else { continue };
-        let message = of_letter(&letter, From { state: view.state, me: view.me, lang: channel.lang(), now_ms });
-        match send(&channel.way, home, &message, stop) {
+        let message = of_letter(&letter, From { sender, lang: channel.lang(), now_ms });
+        match send(&channel.way, shelf.home(), &message, stop) {
             Ok(_) => {
                 shelf.edit(|book| letters::arrived(book, id, &letter, now_ms))?;
                 info!(channel = channel.name, troubles = letter.cases.len(), "notice sent");
@@ -54,9 +55,22 @@ pub fn without_daemon(
     troubles: &[Trouble],
     stop: &AtomicBool,
 ) -> Result<Vec<(String, String)>, BookError> {
-    let (me, home) = (zone.node(), zone.home.dir());
-    let view = View { state: zone.state(), troubles, me, heard: &[me], ready: vec![me] };
     let clock = Clock { early_ms: TIMER_SLACK_MS, ..Clock::at(now_ms()) };
-    Shelf::of_home(home).edit(|book| judge(book, &view, &clock))?;
-    deliver(home, &view, &clock, stop)
+    let sender = Sender::Node { state: zone.state(), me: zone.node() };
+    alone(&Shelf::of_home(zone.home.dir()), sender, troubles, &clock, stop)
+}
+
+/// One round of a sender that shares its book with nobody.
+pub(super) fn alone(
+    shelf: &Shelf,
+    sender: Sender<'_>,
+    troubles: &[Trouble],
+    clock: &Clock,
+    stop: &AtomicBool,
+) -> Result<Vec<(String, String)>, BookError> {
+    let (me, no_zone) = (sender.id(), State::default());
+    let state = if let Sender::Node { state, .. } = sender { state } else { &no_zone };
+    let view = View { state, troubles, me, heard: &[me], ready: vec![me] };
+    shelf.edit(|book| judge(book, &view, clock))?;
+    deliver(shelf, sender, &view, clock, stop)
 }

@@ -17,16 +17,17 @@ use zoneward_sectors::ids::NodeId;
 
 use super::cases::{View, judge};
 use super::clock::{Clock, MINUTE_MS};
+use super::message::Sender;
 use super::{letters, round};
 use crate::channels::book::BookError;
 use crate::channels::exchange::{self, Desk, Peer};
 use crate::troubles::{Here, Sight, troubles};
 
-const ROUND_MS: u64 = MINUTE_MS;
+pub(super) const ROUND_MS: u64 = MINUTE_MS;
 /// A device that has just started or woken up has not found its network, targets and peers yet.
 const SETTLE_MS: u64 = 2 * MINUTE_MS;
 /// The shortest round and the shortest time to settle, on the short days of tests.
-const SHORTEST_MS: (u64, u64) = (250, 2_000);
+pub(super) const SHORTEST_MS: (u64, u64) = (250, 2_000);
 
 /// Tells people for as long as it is not dropped.
 pub struct Teller {
@@ -98,7 +99,7 @@ impl Rounds {
 
     fn round(&self) -> Result<(), BookError> {
         let (node, me) = (&*self.node, self.node.id());
-        let Some((shelf, parts)) = exchange::shelf(node).zip(node.parts.as_ref()) else { return Ok(()) };
+        let Some(shelf) = exchange::shelf(node) else { return Ok(()) };
         // Whoever has a channel brings it here.
         if shelf.read()?.channels.iter().next().is_none() {
             return Ok(());
@@ -135,7 +136,7 @@ impl Rounds {
         self.desk.sending.store(true, Ordering::SeqCst);
         let sent = exchange::with(node, &others).and_then(|peers| match peers.values().any(|peer| peer.sending) {
             true => Ok(Vec::new()),
-            false => round::deliver(parts.home.dir(), &view, &clock, &self.stop),
+            false => round::deliver(&shelf, Sender::Node { state: &state, me }, &view, &clock, &self.stop),
         });
         self.desk.sending.store(false, Ordering::SeqCst);
         sent.and_then(|_| exchange::with(node, &others)).map(drop)

@@ -7,7 +7,7 @@ use zoneward_consensus::model::RefusedSource;
 use super::cases::{self, View};
 use super::clock::{Clock, HOUR_MS, MINUTE_MS};
 use super::letters;
-use super::message::{From, of_letter};
+use super::message::{From, Sender, of_letter};
 use crate::channels::book::{Book, Stage};
 use crate::channels::send::{Message, Urgency};
 use crate::channels::{Channel, Way, Web};
@@ -98,7 +98,7 @@ impl World {
                 book.note("c", false, now_ms);
             } else {
                 letters::arrived(book, "c", &letter, now_ms);
-                let from = From { state: view.state, me: view.me, lang: Lang::En, now_ms };
+                let from = From { sender: Sender::Node { state: view.state, me: view.me }, lang: Lang::En, now_ms };
                 self.sent.push((now_ms, of_letter(&letter, from)));
             }
         }
@@ -419,8 +419,9 @@ fn many_troubles_fit_into_one_push_message_and_the_book_stays_small() {
 
 #[test]
 fn no_notice_holds_an_errors_words_or_the_name_of_a_file() {
-    // These name sources, devices, targets, or things of Zoneward itself.
-    let harmless = "path node target device targets devices actor chore version schedule channel standing phase showed";
+    // These name sources, devices, targets, accounts, or things of Zoneward itself.
+    let harmless =
+        "path node target device targets devices actor chore version schedule channel standing phase showed account";
     for kind in kinds() {
         let trouble = Trouble::new(kind, Subject::Zone).without_details("");
         let is_in_the_list = !include_str!("../../../docs/troubles.md")

@@ -2,7 +2,7 @@
 
 use zoneward_actors::restore::rollback::Phase;
 
-use super::{Kind, Trouble};
+use super::{Kind, THAT_WAS_ME, Trouble};
 use crate::errors::typed;
 use crate::homes::{OWN, SERVICE};
 
@@ -57,10 +57,13 @@ impl Trouble {
             | Kind::Backlog { path, .. }
             | Kind::CommandFailed { path, .. }
             | Kind::SourceUnopened { path, .. } => format!("zoneward backup {}", typed(path)),
-            Kind::SuddenChange { checkpoint, before: Some(before), .. } => {
-                format!("zoneward diff {before} {checkpoint}")
+            Kind::SuddenChange { checkpoint, before, .. } => {
+                let look = match before {
+                    Some(before) => format!("zoneward diff {before} {checkpoint}"),
+                    None => format!("zoneward ls {checkpoint}"),
+                };
+                return vec![look, format!("zoneward tag {checkpoint} --add {THAT_WAS_ME}")];
             }
-            Kind::SuddenChange { checkpoint, .. } => format!("zoneward ls {checkpoint}"),
             // Not `rm`: the file may be the only place where the words are.
             Kind::KitInHome { path } => format!("xdg-open {}", typed(path)),
             Kind::KitUnproved {} | Kind::KitOutdated {} => "zoneward key show-recovery --same-words".into(),
@@ -70,6 +73,7 @@ impl Trouble {
             }
             Kind::NoticeUndelivered { channel } => format!("zoneward notify test {}", typed(channel)),
             Kind::ChannelsUnreadable { .. } => "zoneward notify ls".into(),
+            Kind::AccountSilent { .. } => "zoneward target token ls --data DIR".into(),
             Kind::NobodyTold {} => "zoneward notify add mail ADDRESS --server HOST --user USER".into(),
             Kind::ServiceStopped { unit, user } => systemctl(*user, "restart", unit),
             Kind::ServiceNeedsLogin { .. } => "loginctl enable-linger".into(),

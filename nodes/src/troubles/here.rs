@@ -26,6 +26,8 @@ pub struct Here {
     pub me: NodeId,
     pub outlooks: BTreeMap<TargetId, Outlook>,
     pub(super) daemon: Option<Daemon>,
+    /// Another process holds the home, so a running backup may be alive.
+    pub(super) is_guest: bool,
     /// Targets that it cannot use, not even through another device, and why.
     pub(super) unusable: BTreeMap<TargetId, String>,
     /// Target servers that run an older release.
@@ -103,6 +105,7 @@ impl Here {
             book.live().filter_map(|(id, channel)| Some((channel.name.clone(), book.post(id).failing_ms?))).collect()
         };
         Self {
+            is_guest: home.is_guest(),
             failing_channels: book.as_ref().map(failing).unwrap_or_default(),
             channels_unreadable: book.err().map(|e| chain(&e)),
             rollback: Journal::read(home).map(|j| j.map(rollback)).map_err(|e| chain(&e)).transpose(),

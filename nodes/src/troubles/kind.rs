@@ -99,6 +99,9 @@ kinds! {
     // Only a notice at the end of a backup without a daemon has this one: the state keeps no trace of it.
     BackupFailed { code: u16 } = "backup-failed", Warning, Zone;
 
+    // Only a target server has this one.
+    AccountSilent { account: String, age_ms: u64 } = "account-silent", Warning, Target;
+
     // Only `doctor` looks for the rest.
     ZoneUnopened { code: u16, why: String } = "zone-unopened", Error, Zone;
     NoService { user: bool, elsewhere: Option<String> } = "no-service", Warning, Service;

@@ -14,7 +14,7 @@ use zoneward_consensus::time::SLACK_MS;
 use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::here::Rollback;
-use super::{Kind, Severity, Sight, Subject, Trouble, device_name, reader};
+use super::{Kind, Severity, Sight, Subject, THAT_WAS_ME, Trouble, device_name, reader};
 use crate::kit::proof::Proof;
 use crate::words::next::path_text;
 
@@ -98,7 +98,7 @@ impl Sight<'_> {
     fn of_daemon(&self, all: &mut Vec<Trouble>) {
         let here = |kind| self.on_device(self.here.me, kind);
         let Some(daemon) = &self.here.daemon else {
-            let cut = self.state.running_on(self.here.me).map(|c| c.started_ms).min();
+            let cut = self.state.running_on(self.here.me).map(|c| c.started_ms).min().filter(|_| !self.here.is_guest);
             return all.extend(cut.map(|ms| here(Kind::BackupCut {}).since(ms)));
         };
         all.extend(daemon.repaired.clone().map(|what| here(Kind::StateRepaired { what })));
@@ -205,9 +205,9 @@ impl Sight<'_> {
         let complete = self.state.complete();
         for Sudden { source, seq, files, of } in sudden(self.state) {
             let before = complete.iter().rev().map(|c| c.seq).find(|n| *n < seq);
-            let since = complete.iter().find(|c| c.seq == seq).map(|c| c.started_ms);
+            let Some(c) = complete.iter().find(|c| c.seq == seq && !c.tags.contains(THAT_WAS_ME)) else { continue };
             let kind = Kind::SuddenChange { checkpoint: seq, before, files, of };
-            all.push(self.on_source(source, kind).part(seq).since(since));
+            all.push(self.on_source(source, kind).part(seq).since(c.started_ms));
         }
         let Some(newest) = complete.last() else { return };
         let files = newest.tasks.iter().map(|t| t.stats.unsteady).sum();

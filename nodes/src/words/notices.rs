@@ -63,6 +63,12 @@ pub fn device(lang: Lang, name: &str, sources: u64, age_ms: Option<u64>) -> Stri
     either(lang, format!("{name}: {sources_en}, {english}"), format!("{name}：{sources} 个备份源，{chinese}"))
 }
 
+/// An account of a target server in the proof of life.
+pub fn account(lang: Lang, name: &str, age_ms: u64) -> String {
+    let english = format!("account {name}: silent for {}", en::age(age_ms));
+    either(lang, english, format!("账户 {name}：已有 {}没有新数据", zh::age(age_ms)))
+}
+
 pub fn stored(lang: Lang, checkpoints: u64, len: u64, targets: u64) -> String {
     let (len, on) = (bytes(len), plural(targets, "target", "targets"));
     either(

@@ -327,4 +327,7 @@ fn a_database_from_a_snapshot_is_restored_with_its_log_and_without_its_index() {
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(names(&b.restored("out")), ["app.db", "app.db-wal"]);
     assert_eq!(count(&b.restored("out").join("app.db")), 3);
+    if b.rescue("target", "rescued") {
+        assert_eq!(names(&b.restored("rescued")), ["app.db", "app.db-wal"]);
+    }
 }

@@ -358,3 +358,37 @@ fn a_hard_link_to_a_damaged_file_is_reported_as_damaged() {
     let summary: serde_json::Value = serde_json::from_str(said.lines().last().unwrap()).unwrap();
     assert_eq!((&summary["failed"], &summary["damaged"]), (&2.into(), &2.into()), "{said}");
 }
+
+#[test]
+fn a_resumed_backup_counts_what_was_stored_before_the_cut() {
+    let b = Bench::new();
+    b.init();
+    let write = |name: String, seed| fs::write(b.path("src").join(name), noise(seed, 100 << 10)).unwrap();
+    (0..30).for_each(|i| write(format!("{i:02}"), i));
+    b.expect(0, &["backup", "src"]);
+    fs::remove_file(b.path("src/00")).unwrap();
+    (1..26).for_each(|i| write(format!("{i:02}"), 100 + i));
+    (1..26).for_each(|i| write(format!("{i:02}-new"), 200 + i));
+    let mut cut = b.command(&["backup"]);
+    assert_eq!(cut.env("ZONEWARD_POINT", "seal-recorded:after:1").output().unwrap().status.code(), None);
+    // One that is stored already changes again, and counts once.
+    write("01".into(), 300);
+    let made = b.json(&["backup"]);
+    let counted = ["new", "changed", "gone"].map(|key| made["sources"][0][key].as_u64().unwrap());
+    // The folder itself has changed too.
+    assert_eq!((&made["resumed"], counted), (&true.into(), [25, 26, 1]), "{made}");
+    assert!(made["sources"][0]["new_bytes"].as_u64().unwrap() < 40 * (100 << 10), "nothing was kept: {made}");
+    assert!(b.status()["troubles"].as_array().unwrap().iter().any(|t| t["kind"] == "sudden-change"));
+}
+
+#[test]
+fn status_calls_a_backup_cut_only_if_nobody_works_in_the_home() {
+    let b = Bench::new();
+    b.init();
+    fs::write(b.path("src/a"), "a").unwrap();
+    b.command(&["backup", "src"]).env("ZONEWARD_POINT", "seal:before:1").output().unwrap();
+    let is_cut = || b.status()["troubles"].as_array().unwrap().iter().any(|t| t["kind"] == "backup-cut");
+    assert!(is_cut());
+    let _working = zoneward_actors::home::Home::open(&b.path("zone")).unwrap();
+    assert_eq!((is_cut(), &b.status()["running"]), (false, &1.into()));
+}

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::Read;
 use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
 use crate::support::{ANN, Bench, Disk, Running, admit_ann, all_below, as_ann, give, noise, start, text, until};
@@ -169,6 +170,8 @@ fn files_come_back_while_a_backup_runs() {
     assert_eq!(b.expect(0, &["cat", "latest", "src/a"]), "a");
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(fs::read(b.restored("out").join("a")).unwrap(), b"a");
+    assert!(b.expect(0, &["status"]).contains(&running.id().to_string()), "it names the process that works");
+    assert_eq!(b.status()["checkpoints"], 1);
     assert!(b.expect(11, &["source", "remove", "src"]).contains("ZW-1003"));
     fs::write(&gate, "").unwrap();
     assert!(running.0.wait().unwrap().success());
@@ -210,5 +213,39 @@ fn ls_shows_dates_before_1970_and_a_closed_pipe_is_no_error() {
         child.stdout.take().unwrap().read_exact(&mut first).unwrap();
         let o = child.wait_with_output().unwrap();
         assert!(o.status.success() && o.stderr.is_empty(), "{args:?}: {}", text(&o));
+    }
+}
+
+#[test]
+fn a_person_can_read_their_own_files_that_root_restored_into_their_folder_and_no_others() {
+    let b = Bench::new();
+    let Some(()) = admit_ann(&b) else { return };
+    for folder in ["src/ann/letters", "ann/there", "second"] {
+        fs::create_dir_all(b.path(folder)).unwrap();
+    }
+    for file in ["src/ann/letters/one", "src/roots", "second/two"] {
+        fs::write(b.path(file), "dear").unwrap();
+    }
+    ["src/ann", "ann", "second"].iter().for_each(|folder| give(&b.path(folder), ANN));
+    b.init();
+    b.expect(0, &["backup", "src", "second"]);
+    let (one, two, roots) = (b.arg("src/ann/letters/one"), b.arg("second/two"), b.arg("src/roots"));
+    let (file, folder) = (format!("latest:{one}"), format!("latest:{}", b.arg("src/ann/letters")));
+    let whole = |path: &str| path[1..].to_owned();
+    for (what, to, path, may) in [
+        (&[&*file][..], "ann/new", "one".to_owned(), true),
+        (&[&*file], "ann/deep/er", "one".into(), true),
+        (&[&*folder], "ann/other/letters", "one".into(), true),
+        (&["latest", &one], "ann/whole", whole(&one), true),
+        (&["latest", &one, &two], "ann/there", whole(&two), true),
+        (&["latest", &one, &two], "ann/both", whole(&one), true),
+        (&[&*format!("latest:{roots}")], "ann/roots", "roots".into(), false),
+        (&["latest"], "ann/all", whole(&roots), false),
+        (&[&*file], "elsewhere", "one".into(), false),
+    ] {
+        b.expect(0, &[&["restore", "--to", to], what].concat());
+        let path = b.path(to).join(path);
+        let read = Command::new("cat").arg(&path).uid(ANN).gid(ANN).output().unwrap();
+        assert_eq!((path.exists(), read.status.success()), (true, may), "{what:?} to {to}");
     }
 }

@@ -246,3 +246,25 @@ fn a_backup_after_prune_stores_only_changed_chunks() {
     let new = told["sources"][0]["new_bytes"].as_u64().unwrap();
     assert!(new > 0 && new < 5_000_000, "{new} of 9,000,000 bytes were stored anew");
 }
+
+#[test]
+fn that_was_me_ends_the_alarm_of_one_sudden_change_and_frees_nothing() {
+    let b = Bench::new();
+    b.init();
+    for content in ["plain", "sorted anew", "encrypted by a stranger"] {
+        (0..30).for_each(|i| fs::write(b.path(&format!("src/{i}")), content).unwrap());
+        b.expect(0, &["backup", "src"]);
+    }
+    let alarms = || {
+        let all = b.status()["troubles"].as_array().unwrap().clone();
+        all.into_iter().filter(|t| t["kind"] == "sudden-change").collect::<Vec<_>>()
+    };
+    let before = alarms();
+    assert_eq!(before.len(), 2);
+    b.expect(0, &before[0]["commands"][1].as_str().unwrap().split(' ').skip(1).collect::<Vec<_>>());
+    assert_eq!(alarms(), before[1..]);
+    b.expect(0, &["tag", "3", "--add", "that-was-me"]);
+    assert!(alarms().is_empty());
+    assert!(b.expect(4, &["forget", "1", "--apply"]).contains("the owner must confirm"));
+    assert!(b.json(&["forget", "2"])["needs_owner"].is_string());
+}

@@ -97,8 +97,27 @@ fn a_second_process_is_refused_and_told_who_works() {
     b.init();
     let lock = fs::OpenOptions::new().read(true).write(true).open(b.path("zone/home.lock")).unwrap();
     lock.lock().unwrap();
-    let said = b.expect(11, &["status"]);
+    let said = b.expect(11, &["check"]);
     assert!(said.contains("ZW-1003"), "{said}");
     lock.unlock().unwrap();
     b.expect(0, &["status"]);
+}
+
+#[test]
+fn a_home_on_a_disk_without_modes_is_refused_before_any_key_is_made() {
+    use std::os::unix::fs::PermissionsExt;
+
+    let b = Bench::new();
+    // As on FAT: the file is open to all, and that cannot be changed.
+    fs::create_dir(b.path("zone")).unwrap();
+    fs::write(b.path("zone/home.lock"), "").unwrap();
+    fs::set_permissions(b.path("zone/home.lock"), fs::Permissions::from_mode(0o755)).unwrap();
+    let mut init = std::process::Command::new("strace");
+    init.args(["-fo", "trace", "-e", "inject=fchmod:error=EPERM", env!("CARGO_BIN_EXE_zoneward")]);
+    init.args(["--home", "zone", "--lang", "en", "init", "--target", "target"]).current_dir(b.path(""));
+    let Ok(done) = init.env("ZONEWARD_PASSPHRASE", crate::support::PASSPHRASE).output() else {
+        return println!("skipped: there is no strace");
+    };
+    assert!(!done.status.success() && crate::support::text(&done).contains("FAT"), "{done:?}");
+    assert_eq!((fs::read_dir(b.path("zone")).unwrap().count(), b.path("target").exists()), (1, false));
 }

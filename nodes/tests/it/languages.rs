@@ -5,11 +5,11 @@ mod sources;
 
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 
-use serde_json::Value;
 use zoneward::words::catalog::Piece;
 
+use crate::json::lasting;
 use crate::support::{Bench, Running, Zone, daemon, fill, json_lines, text};
 use sources::is_han;
 
@@ -178,7 +178,7 @@ fn errors_are_chinese_for_people_and_the_same_in_json() {
         let args: Vec<_> = ["--json"].into_iter().chain(line.split(' ')).collect();
         let (english, chinese) = (b.run(&args), in_chinese(b.command(&args)).output().unwrap());
         assert!(!english.status.success() && english.status == chinese.status, "{line}: {}", text(&english));
-        assert_eq!(lasting(&english), lasting(&chinese), "{line}");
+        assert_eq!(lasting(&english.stdout), lasting(&chinese.stdout), "{line}");
         assert_chinese(&String::from_utf8_lossy(&chinese.stderr));
         let error = json_lines(&english).pop().unwrap();
         assert!(text(&chinese).contains(&format!("错误 [{}]", error["code"].as_str().unwrap())), "{line}");
@@ -230,77 +230,4 @@ fn mistakes_in_the_command_line_are_told_in_chinese() {
     }
     let english = in_chinese(b.command(&["--lang", "en", "statos"])).output().unwrap();
     assert!(!text(&english).contains(is_han));
-}
-
-#[test]
-fn json_does_not_depend_on_the_language() {
-    let b = Bench::new();
-    fs::write(b.path("src/a"), "a").unwrap();
-    let run = |line: &str, is_chinese: bool| {
-        let command = b.command(&["--json"].into_iter().chain(line.split(' ')).collect::<Vec<_>>());
-        let done = if is_chinese { in_chinese(command) } else { command }.output().unwrap();
-        assert!(done.status.success(), "{line}: {}", text(&done));
-        done
-    };
-    // These change something, so a second run would answer otherwise. Nothing in this zone has a Chinese name.
-    for line in [
-        "init --target target",
-        "backup src",
-        "backup --full",
-        "restore latest --to out",
-        "target add second --name second",
-        "target pause second",
-        "target resume second",
-        "source set src --priority 5",
-        "dfs map photos /photos",
-        "schedule remove daily",
-        "retention set --keep-last 5",
-        "forget 1 --apply --owner",
-        "undelete 1",
-        "prune",
-        "user add ann",
-        "token create --label script",
-        "key show-recovery",
-        "--home new --passphrase-file words recover --target target --list",
-        "--home new --passphrase-file words recover --target target --to recovered",
-    ] {
-        if line.contains("recover ") {
-            fs::write(b.path("words"), b.words()).unwrap();
-        }
-        let said = lasting(&run(line, true)).concat();
-        assert!(said.contains("\"schema\":\"zoneward.") && !said.contains(is_han), "{line}: {said}");
-    }
-    for line in [
-        "status",
-        "checkpoints",
-        "ls latest",
-        "find a",
-        "versions src/a",
-        "diff 1 2",
-        "backup --dry-run",
-        "restore latest --to out --dry-run",
-        "forget --keep-last 1",
-        "retention show",
-        "source ls",
-        "dfs ls",
-        "sector ls",
-        "node ls",
-        "schedule ls",
-        "user ls",
-        "token ls",
-        "up --check",
-        "completions bash",
-    ] {
-        assert_eq!(lasting(&run(line, false)), lasting(&run(line, true)), "{line}");
-    }
-}
-
-/// Standard output, without lines of progress and without the seconds that it took.
-fn lasting(done: &Output) -> Vec<String> {
-    let lines = String::from_utf8(done.stdout.clone()).unwrap();
-    let without_time = |line: &str| match serde_json::from_str::<Value>(line).unwrap().get("seconds") {
-        Some(seconds) => line.replace(&format!("\"seconds\":{seconds}"), ""),
-        None => line.to_owned(),
-    };
-    lines.lines().filter(|line| !line.contains("zoneward.progress/1")).map(without_time).collect()
 }

@@ -26,6 +26,7 @@ mod homes;
 mod hooks_and_snapshots;
 mod in_place;
 mod join_words;
+mod json;
 mod keys;
 mod languages;
 mod leaving_nodes;

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::{Bench, Running, Zone, daemon, noise, text, until};
+use crate::support::{Bench, Running, Zone, assert_same, daemon, first_line, last_json, noise, text, until};
 
 #[test]
 fn ctrl_c_leaves_a_daemons_backup_running_and_says_how_to_cancel_it() {
@@ -38,8 +38,46 @@ fn a_code_that_no_longer_counts_is_not_blamed_on_the_network() {
     until("the invite waits", || is_caught().then_some(()));
     kill_process(Pid::from_child(&stays), Signal::INT).unwrap();
     assert_eq!(stays.wait().unwrap().code(), Some(130));
-    let said = text(&z.run(1, &["join", &code]));
-    assert!(said.contains("the code has expired or was cancelled") && !said.contains("firewall"), "{said}");
+    let refused = z.run(1, &["join", &code]);
+    let said = text(&refused);
+    assert_eq!(refused.status.code(), Some(13), "{said}");
+    assert!(said.contains("has expired or was cancelled") && !said.contains("firewall"), "{said}");
+}
+
+#[test]
+fn a_used_code_names_its_node_and_the_time_to_the_newcomer_and_in_the_log() {
+    let mut z = Zone::new();
+    z.kill(0);
+    let mut up = z.command(0, &["--json", "up", "--listen", "127.0.0.1:0", "--api", "off"]);
+    z.up[0] = Some(first_line(up.stderr(fs::File::create(z.path("log")).unwrap())).0);
+    let before = jiff::Timestamp::now().as_second();
+    let code = z.join(1, "attic");
+    let refused = z.run(2, &["--json", "join", &code]);
+    assert_eq!(refused.status.code(), Some(13), "{}", text(&refused));
+    let why = last_json(&refused)["why"].as_str().unwrap().to_owned();
+    let time = why.split_once("used by node attic at ").unwrap().1.split_once(": ").unwrap().0;
+    let second = time.parse::<jiff::Timestamp>().unwrap().as_second();
+    assert!((before..=jiff::Timestamp::now().as_second()).contains(&second), "{why}");
+    let is_event = |line: &str| line.contains("a node was not let in") && line.contains(&format!("attic at {time}"));
+    until("the log has it", || fs::read_to_string(z.path("log")).unwrap().lines().any(is_event).then_some(()));
+}
+
+#[test]
+fn a_zone_begins_without_a_target_and_each_command_leads_to_the_next() {
+    let b = Bench::new();
+    fs::write(b.path("src/a"), "a").unwrap();
+    b.expect(2, &["init", "--passphrase-on-targets"]);
+    let said = b.expect(0, &["init", "--name", "home"]);
+    assert!(said.contains("recovery-kit.html") && said.contains("next: zoneward target add"), "{said}");
+    assert!(b.expect(0, &["status"]).contains("zoneward target add"));
+    assert!(b.expect(7, &["backup", "src"]).contains("zoneward target add"));
+    let _up = daemon(&b);
+    assert!(b.expect(7, &["backup", "src"]).contains("zoneward target add"));
+    b.expect(0, &["target", "add", "target"]);
+    b.expect(0, &["backup", "src"]);
+    fs::write(b.path("words"), b.words()).unwrap();
+    b.expect(0, &["--home", "new", "--passphrase-file", "words", "recover", "--target", "target", "--to", "out"]);
+    assert_same(&b.path("src"), &b.restored("out"));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod channels;
 mod servers;
+mod silent_accounts;
 
 use std::fs;
 

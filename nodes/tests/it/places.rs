@@ -100,3 +100,13 @@ fn a_public_address_is_not_elsewhere_if_it_is_close_or_a_nodes_own() {
         }
     }
 }
+
+#[test]
+fn a_folder_of_this_device_that_is_declared_elsewhere_gets_the_same_warning_from_add_and_set() {
+    let b = Bench::new();
+    b.init();
+    for line in ["target add second --domain office", "target set first --domain office"] {
+        let said = b.expect(0, &line.split(' ').collect::<Vec<_>>());
+        assert!(said.contains("counts as elsewhere only because of its domain"), "{said}");
+    }
+}

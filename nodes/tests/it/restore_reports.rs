@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::PathBuf;
-use std::process::{Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 
@@ -271,4 +272,27 @@ fn a_second_name_on_another_disk_gets_a_copy() {
     assert!(look.contains("b/two: same"), "{look}");
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(at.join("two").metadata().unwrap().ino(), made);
+}
+
+#[test]
+fn the_progress_of_a_partial_restore_counts_only_the_wanted_files() {
+    let b = Bench::new();
+    fs::write(b.path("src/wanted"), noise(1, 5000)).unwrap();
+    fs::write(b.path("src/other"), noise(2, 70_000)).unwrap();
+    b.init();
+    b.expect(0, &["backup", "src"]);
+    // The restore stands still at its last step, for as long as the test takes.
+    let restore = b.command(&["--json", "restore", "latest", "--to", "out", "--include", "wanted"]);
+    let mut held = Command::new("strace");
+    held.args(["-fqqo", "/dev/null", "-e", "trace=syncfs", "-e", "inject=syncfs:delay_enter=300s"]);
+    held.arg(restore.get_program()).args(restore.get_args()).current_dir(b.path(""));
+    held.env("ZONEWARD_HOME", b.path("zone")).stdout(Stdio::piped());
+    let Ok(mut held) = held.spawn().map(Running) else { return println!("skipped: there is no strace") };
+    let lines = BufReader::new(held.stdout.take().unwrap()).lines();
+    let mut lines = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+    let shown = lines.find(|line| line["total"] != 0).unwrap();
+    assert_eq!(shown["total"], 5000, "{shown}");
+    // Without strace it goes on.
+    drop(held);
+    assert_eq!(lines.last().unwrap()["files"], 1);
 }

@@ -53,6 +53,9 @@ pub struct IndexPart {
 pub struct IndexSystem {
     pub state: (u64, u64),
     pub secret: (u64, u64),
+    /// The channels for notices, if the zone has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub notices: Option<(u64, u64)>,
 }
 
 struct Open {

@@ -49,6 +49,8 @@ pub struct Found {
     /// When it was written.
     pub time_ms: u64,
     pub notes: Vec<Note>,
+    /// The content for [`crate::home::Home::notices`].
+    pub notices: Option<zeroize::Zeroizing<Vec<u8>>>,
     pub(super) head_text: Option<String>,
     pub(super) secret: ZoneSecrets,
 }

@@ -92,6 +92,7 @@ pub fn take_over(
     let mut store = Store::seed(&home.unfinished_state(), state, node).map_err(ZoneError::from)?;
     write(&home.zone_secret(), &found.secret.to_json()).map_err(ZoneError::from)?;
     write(&home.owner_key(), &keyfile.to_bytes()).map_err(ZoneError::from)?;
+    found.notices.iter().try_for_each(|bytes| write(&home.notices(), bytes)).map_err(ZoneError::from)?;
     let identity =
         NodeIdentity::create(&home.secrets(), node, zone.secret_epoch, owner.signing_key()).map_err(ZoneError::from)?;
     let generation = zone.generation.saturating_add(1);

@@ -108,7 +108,7 @@ pub fn find(
     }
     let time_ms = head.as_ref().map_or(system.time_ms, |h| h.payload.time_ms);
     let (head_text, head) = head.map_or((None, None), |h| (Some(h.text), Some(h.payload)));
-    Ok(Found { state: system.state, head, time_ms, notes, head_text, secret: system.secret })
+    Ok(Found { state: system.state, head, time_ms, notes, head_text, secret: system.secret, notices: system.notices })
 }
 
 /// Compares each target's head with the newest. An older one is reported; another of the same number is an error.

@@ -21,6 +21,7 @@ use zoneward_targets::Target;
 
 use super::RecoverError;
 use crate::heads::headchain::HeadPayload;
+use crate::home::NOTICES_LEN_MAX;
 use crate::log::chain;
 use crate::zone::copy_reader::{OnTarget, to_io};
 use crate::zone::errors::ZoneError;
@@ -53,6 +54,7 @@ pub(super) type Opened = BTreeMap<TargetId, Open>;
 pub(super) struct System {
     pub state: State,
     pub secret: ZoneSecrets,
+    pub notices: Option<zeroize::Zeroizing<Vec<u8>>>,
     pub time_ms: u64,
 }
 
@@ -172,7 +174,9 @@ fn contents(
             None => bad("it belongs to another place"),
         });
     }
-    Ok(System { state, secret, time_ms: reader.trailer().created_ms })
+    // A recovery does not fail over its channels. No bytes tell the caller that they are lost.
+    let read = |(offset, len)| reader.read_tar(offset, len, NOTICES_LEN_MAX).unwrap_or_default().into();
+    Ok(System { state, secret, notices: at.notices.map(read), time_ms: reader.trailer().created_ms })
 }
 
 pub(super) fn keys_of(system: &System) -> Result<ZoneKeys, RecoverError> {

@@ -1,9 +1,22 @@
-//! The place of a target in words, for `target ls` and `target add`.
+//! The place of a target in words, for `target ls`, `target add` and `target set`.
 
+use zoneward_actors::places::Places;
+use zoneward_actors::zone::Zone;
 use zoneward_consensus::levels::{AllFindings, Distance, Place};
 use zoneward_consensus::model::{State, Target};
+use zoneward_sectors::ids::TargetId;
 
 use crate::errors::typed;
+use crate::output::Out;
+
+/// Looks where a new or changed target lies, and says so.
+pub(super) fn tell(out: Out, zone: &Zone, id: TargetId) {
+    let known = Places::load(zone.home.dir());
+    known.look(zone.state(), zone.node(), |t| t == id);
+    if let Some(t) = zone.state().targets.get(&id) {
+        out.say(format!("target {} {}", t.name, text(zone.state(), &known.all(), t)));
+    }
+}
 
 /// Says where a target counts as being, and how to correct that where it is in doubt.
 pub(super) fn text(state: &State, all: &AllFindings, t: &Target) -> String {

@@ -103,6 +103,7 @@ pub fn serve(out: Out, a: &ServeArgs) -> Result<i32, Failure> {
         failed(format!("cannot listen at {}", a.listen), &e).help("give a free address and port: --listen ADDR:PORT")
     })?;
     let server = Server::open(&a.data, settings, Box::new(|event| tell(&event)))?;
+    let mut watch = crate::commands::notify::watch(out, a)?;
     let stop = crate::interrupt::stop();
     let running = server.start(listener)?;
     let host = a.host.clone().unwrap_or_else(|| own_host(running.address.ip())).to_lowercase();
@@ -124,6 +125,7 @@ pub fn serve(out: Out, a: &ServeArgs) -> Result<i32, Failure> {
     let data = a.data.to_string_lossy();
     out.say(format!("to let a zone in: zoneward target token add --data {} --account NAME --code", typed(&data)));
     while !stop.load(Ordering::Relaxed) {
+        watch.look(&server, &stop);
         std::thread::sleep(LOOK);
     }
     info!("stopping");

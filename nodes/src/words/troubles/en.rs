@@ -109,6 +109,11 @@ pub fn text(t: &Trouble) -> String {
         Kind::NoticeUndelivered { channel } => format!("notices do not arrive through channel {channel}"),
         Kind::ChannelsUnreadable { why } => format!("this device cannot send notices: {why}"),
         Kind::BackupFailed { code } => format!("the last backup failed (ZW-{code})"),
+        Kind::AccountSilent { account, age_ms } => format!(
+            "account {account} has stored nothing for {}: ask its owner whether their backups still run. Removing its \
+             tokens ends these notices",
+            age(*age_ms)
+        ),
         Kind::NobodyTold {} => "nobody is told when the backups need attention".into(),
         Kind::ZoneUnopened { code, why } => format!("the zone cannot be opened (ZW-{code}): {why}"),
         Kind::NoService { .. } => {

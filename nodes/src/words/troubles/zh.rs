@@ -72,6 +72,10 @@ pub fn text(t: &Trouble) -> String {
         Kind::NoticeUndelivered { channel } => format!("通知无法通过渠道 {channel} 送达"),
         Kind::ChannelsUnreadable { why } => format!("本机无法发送通知：{why}"),
         Kind::BackupFailed { code } => format!("上次备份失败（ZW-{code}）"),
+        Kind::AccountSilent { account, age_ms } => format!(
+            "账户 {account} 已有 {}没有存入任何数据：请询问其所有者备份是否仍在运行。删除它的令牌即可停止这些通知",
+            age(*age_ms)
+        ),
         Kind::NobodyTold {} => "备份需要处理时，没有人会收到通知".into(),
         Kind::ZoneUnopened { code, why } => format!("无法打开区域（ZW-{code}）：{why}"),
         Kind::NoService { .. } => {

@@ -36,7 +36,8 @@ fn status_the_api_and_the_metrics_report_the_same_troubles() {
     let all = until_or_tell("the same list", same, || format!("{:?}", shown()));
     let sudden = all.iter().find(|t| t["key"] == format!("sudden-change/{c}#2")).unwrap();
     assert_eq!(sudden["facts"], json!({"checkpoint": 2, "before": 1, "files": 30, "of": 31}));
-    assert_eq!((&sudden["severity"], &sudden["commands"]), (&json!("error"), &json!(["zoneward diff 1 2"])));
+    let commands = json!(["zoneward diff 1 2", "zoneward tag 2 --add that-was-me"]);
+    assert_eq!((&sudden["severity"], &sudden["commands"]), (&json!("error"), &commands));
     let whole = json!(all).to_string();
     assert!(whole.contains("(home)/recovery-kit.html") && !whole.contains(d.home().to_str().unwrap()), "{whole}");
 

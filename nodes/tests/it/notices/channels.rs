@@ -102,7 +102,7 @@ fn a_line_with_a_single_dot_does_not_end_a_mail() {
         well: true,
         json: json!({"id": "1"}),
     };
-    assert_eq!(send(&way, folder.path(), &message, &false.into()).unwrap(), "250 queued");
+    assert_eq!(send(&way, None, &message, &false.into()).unwrap(), "250 queued");
     assert_eq!(server.mails()[0]["text"].as_str().unwrap().trim_end(), text.trim_end());
 }
 
@@ -220,4 +220,22 @@ fn channels_are_replaced_and_removed_and_a_damaged_list_stops_no_backup() {
     assert!(b.expect(1, &["notify", "ls"]).contains("ZW-2204"));
     assert!(b.expect(0, &["backup"]).contains("no notice was sent"));
     assert!(b.expect(3, &["doctor"]).contains("cannot send notices"));
+}
+
+#[test]
+fn channels_come_back_with_a_recovery_and_tell_again_but_no_command_does() {
+    let (b, hook) = (bench(), Recorder::start());
+    add(&b, 0, &format!("webhook {}", hook.url("/planted-path")));
+    add(&b, 0, "command /bin/true");
+    b.expect(0, &["backup"]);
+    let words = b.words();
+    fs::remove_dir_all(b.path("zone")).unwrap();
+    secret(&b, &words);
+    let said = b.expect(0, &["--passphrase-file", "secret", "recover", "--target", "target", "--in-place"]);
+    assert!(said.contains("channel webhook is back") && said.contains("channel command ran a command"), "{said}");
+    assert_eq!(names(&b), [json!("webhook")]);
+    assert_eq!(fs::metadata(b.path("zone/secrets/notices.json")).unwrap().permissions().mode() & 0o777, 0o600);
+    b.expect(0, &["backup"]);
+    fail_backup(&b);
+    assert_eq!((&*hook.last().line, hook.told("backup-failed").len()), ("POST /planted-path", 1));
 }

@@ -96,9 +96,14 @@ pub fn stop_when(running: &mut Running, ready: impl Fn() -> bool) {
     }
 }
 
+/// Waits until this test may run daemons. Call it on the test's own thread.
+pub fn take_seat() {
+    SEAT.with(|_| ());
+}
+
 /// Starts a process that stays, and reads its first line. Call it on the test's own thread, which holds the [`Seat`].
 pub fn first_line(command: &mut Command) -> (Running, String) {
-    SEAT.with(|_| ());
+    take_seat();
     let mut running = Running(command.stdout(Stdio::piped()).spawn().unwrap());
     let mut line = String::new();
     BufReader::new(running.stdout.take().unwrap()).read_line(&mut line).unwrap();

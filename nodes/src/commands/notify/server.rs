@@ -1,0 +1,40 @@
+//! The channels of a target server.
+
+use std::path::Path;
+
+use zoneward_sectors::fsx;
+
+use crate::channels::book::Shelf;
+use crate::cli::ServeArgs;
+use crate::commands::init::host_name;
+use crate::daemon::day;
+use crate::errors::{Failure, table, typed};
+use crate::notices::Watch;
+use crate::output::Out;
+
+/// A weekend without a backup is no reason to worry.
+const SILENT_DAYS: u32 = 3;
+
+pub(super) fn shelf(data: &Path) -> Result<Shelf, Failure> {
+    let shelf = Shelf::of_server(data);
+    if matches!(shelf.folder().try_exists(), Ok(false)) {
+        return Err(Failure::new(
+            table::NO_SERVER_DATA,
+            format!("no target server keeps its data in {}", data.display()),
+        )
+        .help("name the folder that zoneward target serve has as --data, and start the server once"));
+    }
+    // The server's user must be able to read what root adds.
+    fsx::heir::follow(data, ".");
+    Ok(shelf)
+}
+
+/// Prepares the rounds of `target serve`.
+pub fn watch(out: Out, a: &ServeArgs) -> Result<Watch, Failure> {
+    let shelf = Shelf::of_server(&a.data);
+    if a.silent_days.is_some() && shelf.read().is_ok_and(|book| book.live().next().is_none()) {
+        let data = typed(&a.data.to_string_lossy());
+        out.warn(format!("nobody is told of silent accounts yet: zoneward notify --data {data} add --help"));
+    }
+    Ok(Watch::new(shelf, host_name(), a.silent_days.unwrap_or(SILENT_DAYS), day::length_ms(day::OF_NOTICES)?))
+}
