@@ -155,7 +155,7 @@ fn json_line(meter: &Meter, rate: &Rate) -> serde_json::Value {
         "type": "status", "schema": "zoneward.progress/1",
         "done": meter.done.load(Ordering::Relaxed), "total": meter.total.load(Ordering::Relaxed),
         "unit": if meter.bytes.load(Ordering::Relaxed) { "bytes" } else { "items" },
-        "per_second": rate.per_second().map(|r| r as u64), "seconds_left": seconds_left(meter, rate).map(|s| s as u64),
+        "per_second": rate.per_second().map(|r| r as u64), "seconds_left": seconds_left(meter, rate).map(|s| s.round() as u64),
         "current": meter.now(),
     })
 }
