@@ -175,7 +175,7 @@ pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure>
 pub fn run(cli: Cli) -> Result<i32, Failure> {
     let (g, out) = (&cli.global, cli.global.out());
     READS.store(only_reads(&cli.command), Ordering::Relaxed);
-    REPORTS.store(matches!(cli.command, Command::Status), Ordering::Relaxed);
+    REPORTS.store(matches!(cli.command, Command::Status { .. }), Ordering::Relaxed);
     majority::before(g, &cli.command)?;
     match cli.command {
         Command::Init(a) => service::start(g, out, init::init(g, out, &a)?),

@@ -1,6 +1,7 @@
 """Home, Safety and Activity follow the zone."""
 
 import os
+import re
 import subprocess
 
 from browser import Browser
@@ -114,3 +115,14 @@ def test_a_device_stops_and_returns(zone: Zone, browser: Browser) -> None:
     browser.see("A3", "[aria-current=step]")
     laptop.up()
     browser.see_no("is not heard", "main")
+
+
+def test_a_zone_without_a_target_is_asked_for_one(zone: Zone, browser: Browser) -> None:
+    """Check 9."""
+    nas = zone.start(target=False)
+    nas.run("source", "add", zone.write("letters/a.txt", 1024).parent)
+    nas.sign_in(browser)
+    browser.see("Nothing is backed up yet", "h1")
+    browser.see(re.compile("Level [345] of 7"), "#heading")
+    browser.press("Add a target", "#heading")
+    browser.arrive("targets/new")

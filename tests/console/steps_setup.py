@@ -322,3 +322,18 @@ def test_the_time_of_backups_is_changed(zone: Zone, browser: Browser) -> None:
         browser.see(words, "#schedules")
     daily = nas.api("schedules/daily")
     assert (daily["cron"], daily["time_zone"], daily["idle_wait_minutes"]) == ("0 * * * *", "Asia/Shanghai", 360)
+
+
+def test_a_zone_without_a_target_is_led_to_its_first(zone: Zone, browser: Browser) -> None:
+    nas = zone.start(target=False)
+    nas.run("source", "add", zone.write("letters/a.txt", 1024).parent)
+    nas.sign_in(browser, "setup")
+    browser.see("Backups need a place", "h1")
+    browser.press("Add a target")
+    browser.fill("Address or code", str(zone.target))
+    browser.press("Go on")
+    browser.press("Test and add")
+    browser.see("is added", "h1")
+    nas.run("backup")
+    browser.press("Setup", "nav")
+    browser.see("Everything is set up", "h1")

@@ -139,15 +139,15 @@ class Zone:
             folder.mkdir()
         self.first = Device(self, "nas")
 
-    def init(self) -> Device:
+    def init(self, target: bool = True) -> Device:
         """Makes the zone `home` on the device `nas`. No daemon runs yet."""
-        self.first.run("init", "--name", "home", "--sector-min", "1MiB", "--target", self.target)
+        self.first.run("init", "--name", "home", "--sector-min", "1MiB", *(("--target", self.target) if target else ()))
         self.first.run("node", "rename", socket.gethostname(), self.first.name)
         return self.first
 
-    def start(self, *options: str | Path) -> Device:
+    def start(self, *options: str | Path, target: bool = True) -> Device:
         """Makes the zone, and starts its daemon with these options."""
-        self.init().up(*options)
+        self.init(target).up(*options)
         return self.first
 
     def add(self, name: str) -> Device:

@@ -12,7 +12,7 @@ use zoneward_actors::history::{History, Order};
 use zoneward_actors::home::{real, target_around};
 use zoneward_actors::log::dropped;
 use zoneward_actors::paths::is_within as within;
-use zoneward_actors::restore::size::wanted_bytes;
+use zoneward_actors::restore::size::wanted_size;
 use zoneward_actors::restore::{RestoreRequest, foresee_checkpoint, in_place, restore_checkpoint, sources_of};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
@@ -296,7 +296,7 @@ fn count(zone: &Zone, request: &RestoreRequest<'_>, progress: &Progress, meter: 
             return;
         }
         if progress.bytes.load(Ordering::Relaxed) > 0 {
-            let counted = wanted_bytes(zone, request, ended).map(|all| meter.total.store(all, Ordering::Relaxed));
+            let counted = wanted_size(zone, request, ended).map(|all| meter.total.store(all.bytes, Ordering::Relaxed));
             return dropped("count the bytes of a restore", counted);
         }
     }

@@ -140,7 +140,7 @@ impl House {
         (all, first)
     }
 
-    fn to_do(&mut self, now_ms: u64) -> Vec<String> {
+    fn asked(&mut self, now_ms: u64) -> Vec<String> {
         self.look(now_ms).1.to_do.into_iter().map(|t| t.key).collect()
     }
 
@@ -197,12 +197,12 @@ fn a_sleeping_laptop_is_named_three_hours_after_its_turn_and_can_be_put_off() {
     let (mut h, late, key) = (House::new(), DAY_MS + 4 * HOUR_MS, "source-late//photos".to_owned());
     h.report(2).habit = Some(Habit::Sleeps);
     h.off = vec![node(2)];
-    assert!(!h.to_do(late - 1).contains(&key) && h.to_do(late).contains(&key));
+    assert!(!h.asked(late - 1).contains(&key) && h.asked(late).contains(&key));
     let told = h.at(late).into_iter().find(|t| t.key == key).unwrap();
     assert_eq!(words::troubles::text(Lang::En, &told), "the backup of /photos is 3 hours late: laptop is off");
     let more = h.look(late).1.more;
     h.here.notes.put_off(&key, late);
-    assert!(!h.to_do(late).contains(&key));
+    assert!(!h.asked(late).contains(&key));
     assert_eq!(h.look(late).1.more, more + 1);
 }
 

@@ -1,0 +1,190 @@
+//! Commands that look into backups and bring files back.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::Args;
+
+#[derive(Debug, Args)]
+pub struct CheckpointsArgs {
+    /// Show only the newest N
+    #[arg(long, value_name = "N")]
+    pub last: Option<usize>,
+    /// Show only checkpoints that hold this source
+    #[arg(long, value_name = "PATH")]
+    pub source: Option<PathBuf>,
+    /// Show only checkpoints with this tag
+    #[arg(long, value_name = "TAG")]
+    pub tag: Option<String>,
+    /// Show the forgotten checkpoints that `undelete` can still bring back
+    #[arg(long)]
+    pub forgotten: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct LsArgs {
+    /// Checkpoint: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
+    #[arg(default_value = "latest")]
+    pub checkpoint: OsString,
+    /// Absolute path to list, with everything below it [default: everything]
+    pub path: Option<PathBuf>,
+    /// Show mode, owner, size and time too
+    #[arg(short, long)]
+    pub long: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct FindArgs {
+    /// Pattern for a name, as in '*.jpg'. With a / in it, it is for the whole path
+    pub pattern: String,
+    /// Checkpoint to search [default: all]
+    #[arg(long, value_name = "CP")]
+    pub checkpoint: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct VersionsArgs {
+    /// Path of the file. It need not exist any more
+    pub path: PathBuf,
+}
+
+#[derive(Debug, Args)]
+pub struct DiffArgs {
+    /// First checkpoint: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
+    pub from: OsString,
+    /// Second checkpoint, named in the same way. Two different paths are compared with each other
+    pub to: OsString,
+    /// Absolute path to compare, with everything below it [default: everything]
+    pub path: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub struct CatArgs {
+    /// Checkpoint: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
+    pub checkpoint: OsString,
+    /// Absolute path of the file, unless it is given as CP:PATH
+    pub path: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    /// Checkpoint: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
+    pub checkpoint: OsString,
+    /// Absolute paths to restore, with everything below them [default: everything]
+    pub paths: Vec<PathBuf>,
+    /// Restore into this folder. Each file gets its full original path there; with CP:PATH, only the part below PATH
+    #[arg(long, value_name = "DIR", required_unless_present = "in_place", conflicts_with = "in_place")]
+    pub to: Option<PathBuf>,
+    /// Restore to the original places. Files that are already right are left alone
+    #[arg(long)]
+    pub in_place: bool,
+    /// Restore only what matches this pattern (repeatable)
+    #[arg(long, value_name = "GLOB")]
+    pub include: Vec<String>,
+    /// Leave out what matches this pattern (repeatable)
+    #[arg(long, value_name = "GLOB")]
+    pub exclude: Vec<String>,
+    /// Condition for replacing a file that is there [default: its content differs]
+    #[arg(long, value_name = "WHEN")]
+    pub overwrite: Option<OverwriteWhen>,
+    /// Put aside what is in the restored folders but not in the checkpoint
+    #[arg(long)]
+    pub delete: bool,
+    /// Restore to the system's disk what was on another disk, although that one is not mounted. Without this, the
+    /// restore is refused
+    #[arg(long, requires = "in_place")]
+    pub allow_other_disk: bool,
+    /// Keep set-uid bits, capabilities and devices in the files of other devices too
+    #[arg(long)]
+    pub as_stored: bool,
+    /// Read the restored files again and compare them
+    #[arg(long)]
+    pub verify: bool,
+    /// Show for each path what would happen. Changes nothing
+    #[arg(short = 'n', long)]
+    pub dry_run: bool,
+}
+
+/// When a restore replaces a file that is there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum OverwriteWhen {
+    /// If the content differs. The old file is not kept. Use this on a full disk
+    Always,
+    /// If the size or time differs. The content is not compared
+    IfChanged,
+    /// If the stored file is newer
+    IfNewer,
+    /// Never. Only missing files are restored
+    Never,
+}
+
+#[derive(Debug, Args)]
+pub struct MountArgs {
+    /// Empty folder to mount on
+    pub dir: PathBuf,
+    /// Show only this checkpoint, directly in the folder: latest, its number, its id or the beginning of its id
+    /// [default: all]
+    #[arg(long, value_name = "CP")]
+    pub checkpoint: Option<String>,
+    /// Let other users of this machine in. Each sees what modes and ACLs allow
+    #[arg(long)]
+    pub allow_other: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct RecoverArgs {
+    /// Target of the lost zone: a path, file:///path, s3://host/bucket/folder, … Leave it out to continue an
+    /// interrupted recovery
+    #[arg(long, value_name = "URL")]
+    pub target: Option<String>,
+    /// JSON file with the target's credentials. It must be readable by you only (docs/targets.md)
+    #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
+    pub credentials_file: Option<PathBuf>,
+    /// File with the owner's key, or with the text from the third sheet of the recovery kit. Use it if no target has a
+    /// whole key file [default: the target's]
+    #[arg(long, value_name = "FILE")]
+    pub key: Option<PathBuf>,
+    /// Zone to recover: the beginning of its folder's name in zones/. Use it if your keys open several zones on the
+    /// target
+    #[arg(long, value_name = "ALIAS")]
+    pub zone: Option<String>,
+    /// Name of this node [default: the one given with --as, else the machine's name]
+    #[arg(long, value_name = "NAME")]
+    pub node_name: Option<String>,
+    /// Lost device whose sources this one takes. Needed if several devices had the same path
+    #[arg(long = "as", value_name = "DEVICE")]
+    pub replaces: Option<String>,
+    /// Newest head code that you noted from `zoneward status`. An older state or another history is refused
+    #[arg(long, value_name = "CODE")]
+    pub head: Option<String>,
+    /// Take the state that this target shows, whatever other targets show
+    #[arg(long)]
+    pub only_this_target: bool,
+    /// Restore the files into this folder
+    #[arg(long, value_name = "DIR", conflicts_with = "in_place")]
+    pub to: Option<PathBuf>,
+    /// Restore the files to their original places. Files that are already right are left alone
+    #[arg(long)]
+    pub in_place: bool,
+    /// Only show what can be recovered: the zone, its devices and sources, and how long it takes. Nothing is written
+    #[arg(long, requires = "target", conflicts_with_all = ["to", "in_place", "state_only", "only", "finish"])]
+    pub list: bool,
+    /// Bring back only the zone's state. Use this to look around before you restore files
+    #[arg(long, conflicts_with_all = ["to", "in_place"])]
+    pub state_only: bool,
+    /// Absolute path to restore in this run, with everything below it (repeatable). Use this for what you need first
+    #[arg(long, value_name = "PATH")]
+    pub only: Vec<PathBuf>,
+    /// Checkpoint to restore: latest, its number, its id or the beginning of its id
+    #[arg(long, value_name = "CP", default_value = "latest")]
+    pub checkpoint: String,
+    /// Read the restored files again and compare them
+    #[arg(long)]
+    pub verify: bool,
+    /// Keep set-uid bits, capabilities and devices in the files of other devices too
+    #[arg(long)]
+    pub as_stored: bool,
+    /// End the recovery, so that backups run again. Use this when the files are in their places
+    #[arg(long, conflicts_with_all = ["target", "to", "in_place", "state_only", "only"])]
+    pub finish: bool,
+}
