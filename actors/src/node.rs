@@ -13,6 +13,7 @@ pub mod machine_load;
 mod note_visits;
 pub mod peer_calls;
 mod reach;
+pub mod removal;
 mod reports;
 mod requests;
 pub mod restore_queue;

@@ -13,6 +13,7 @@ pub mod frozen_zone;
 pub(crate) mod glance;
 pub mod init;
 mod own_store;
+pub(crate) mod roster;
 pub(crate) mod sealed_key;
 pub mod secrets;
 pub mod speed_limits;
@@ -164,6 +165,11 @@ impl Zone {
     /// The zone's voters; this node alone if the authority knows no others.
     pub(crate) fn voters(&self) -> BTreeSet<NodeId> {
         self.authority.voters().unwrap_or_else(|| BTreeSet::from([self.node()]))
+    }
+
+    /// Whether this node may sign a head in the name of these voters.
+    pub(crate) fn may_sign(&self, voters: &BTreeSet<NodeId>) -> bool {
+        zoneward_consensus::heads::may_sign(&self.state, self.node(), voters, self.authority.sleeps())
     }
 
     /// Signatures of the newest head by other nodes.
@@ -367,8 +373,9 @@ impl ZoneParts {
         let zone = state.zone.as_ref().ok_or(ZoneError::Unfinished)?;
         let owner = owner_of(zone)?;
         let sign = *owner.sign_public();
-        let witness = |n: &zoneward_consensus::model::Node| n.standing == zoneward_consensus::model::Standing::Witness;
+        let witness = |n| state.role_by_record(n) == zoneward_consensus::roster::Role::Witness;
         let identity = NodeIdentity::load(&home.secrets(), &sign)?;
+        roster::check(&home, state, identity.node())?;
         if state.nodes.get(&identity.node()).is_some_and(witness) {
             return Err(ZoneError::Witness);
         }

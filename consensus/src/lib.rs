@@ -30,11 +30,11 @@ mod watch;
 pub use raft::quorum;
 pub use state::apply::{Outcome, Refusal};
 pub use state::refusal_code::RefusalCode;
-#[cfg(test)]
+#[cfg(any(test, feature = "sim"))]
 pub(crate) use state::samples;
 // Other crates name these modules without their folder, so a file can move without a change elsewhere.
 pub use state::{
     already_done, apply, audits, choose, command, decide, devices, edit_check, export, habit, heads, hosts, keyless,
-    levels, model, names, owner, parallel, plan, policy, reading, retention_rules, secrets, sizes, stripes, terms,
-    time, turns, users, work,
+    levels, model, names, owner, parallel, plan, policy, reading, retention_rules, roster, secrets, sizes, stripes,
+    terms, time, turns, users, work,
 };

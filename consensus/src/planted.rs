@@ -75,12 +75,38 @@ pub enum Bug {
     OvertakenKeepsNumber,
     /// The sectors of an open checkpoint are freed when another one is stored.
     OpenCheckpointFreed,
+    /// A member may say the owner's commands without a signature.
+    OwnerNotAsked,
+    /// A member may change who is a witness.
+    WitnessPromoted,
+    /// A witness may say a member's commands.
+    WitnessObeyed,
+    /// Any signature of a roster counts.
+    RosterSignatureUnchecked,
+    /// A signed roster counts a second time.
+    OldSignatureCounts,
+    /// A signed roster counts for a command that leaves another list.
+    AnyListCounts,
+    /// The owner's key is not compared with its signed fingerprint.
+    OwnerKeyUnbound,
+    /// A snapshot is not checked against the roster.
+    SnapshotUnchecked,
+    /// A snapshot may bring an older roster back.
+    OlderRosterInstalled,
+    /// A snapshot may bring a removed node back before the owner has confirmed its removal.
+    CutOffNodeReturns,
+    /// Raft's membership alone decides who is talked to.
+    StrangerLinked,
+    /// A node that stays on signs a head by which another one speaks alone.
+    VoteSignedAway,
+    /// A node signs a head with a voter that is not on the roster.
+    StrangerVotes,
 }
 
 #[cfg(any(test, feature = "sim"))]
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 34] = [
+    pub const ALL: [Self; 47] = [
         Self::AckBeforeSync,
         Self::VoteForgotten,
         Self::LeaseUnchecked,
@@ -115,6 +141,19 @@ impl Bug {
         Self::SleeperGivenUp,
         Self::OvertakenKeepsNumber,
         Self::OpenCheckpointFreed,
+        Self::OwnerNotAsked,
+        Self::WitnessPromoted,
+        Self::WitnessObeyed,
+        Self::RosterSignatureUnchecked,
+        Self::OldSignatureCounts,
+        Self::AnyListCounts,
+        Self::OwnerKeyUnbound,
+        Self::SnapshotUnchecked,
+        Self::OlderRosterInstalled,
+        Self::CutOffNodeReturns,
+        Self::StrangerLinked,
+        Self::VoteSignedAway,
+        Self::StrangerVotes,
     ];
 }
 

@@ -5,6 +5,7 @@
 //! store and the simulator use openraft.
 
 mod contacts;
+mod door;
 mod members;
 mod network;
 mod node;
@@ -13,7 +14,7 @@ mod pulse;
 pub mod quorum;
 mod roll_call;
 mod storage;
-mod wire;
+pub(crate) mod wire;
 mod writes;
 mod zone_clock;
 

@@ -28,6 +28,7 @@ mod promises;
 mod reach;
 mod releases;
 mod report;
+mod rogues;
 mod segments;
 mod settle;
 mod slots;
@@ -104,6 +105,7 @@ pub enum Story {
     Moves,
     Releases,
     Household,
+    Rogues,
 }
 
 /// The settings of one run.
@@ -129,6 +131,7 @@ impl Plan {
             14 | 23 => Story::Moves,
             7 | 28 => Story::Household,
             13 => Story::Releases,
+            30 => Story::Rogues,
             _ => Story::Faults,
         };
         let minutes = if Calm::of(seed) == Calm::Quiet && story == Story::Faults { 30 } else { 10 };
@@ -194,6 +197,19 @@ pub fn planted(bug: Bug) -> Option<Caught> {
         | Bug::OvertakenKeepsNumber
         | Bug::OpenCheckpointFreed => Story::Household,
         Bug::SilentCountsAsNew | Bug::NewCommandAtOldLevel => Story::Releases,
+        Bug::OwnerNotAsked
+        | Bug::WitnessPromoted
+        | Bug::WitnessObeyed
+        | Bug::RosterSignatureUnchecked
+        | Bug::OldSignatureCounts
+        | Bug::AnyListCounts
+        | Bug::OwnerKeyUnbound
+        | Bug::SnapshotUnchecked
+        | Bug::OlderRosterInstalled
+        | Bug::CutOffNodeReturns
+        | Bug::StrangerLinked
+        | Bug::VoteSignedAway
+        | Bug::StrangerVotes => Story::Rogues,
         _ => Story::Faults,
     };
     for nth in 0..PLANTED_SEEDS {
@@ -220,6 +236,9 @@ fn first_seed(bug: Bug) -> u64 {
 }
 
 async fn run(plan: Plan) -> Report {
+    if plan.story == Story::Rogues {
+        return rogues::run(plan).await;
+    }
     let mut world = World::new(plan).await;
     let clients = world.clients();
     let trouble = Duration::from_secs(plan.minutes * 60);
@@ -233,6 +252,7 @@ async fn run(plan: Plan) -> Report {
             Story::Household => world.household_round().await,
             Story::Clocks => world.clock_round().await,
             Story::Moves => world.move_round(&mut links).await,
+            Story::Rogues => break,
             Story::Releases if world.old_nodes().is_empty() => break,
             Story::Releases => world.release_round().await,
         }

@@ -25,7 +25,9 @@ pub mod policy;
 pub mod reading;
 pub mod refusal_code;
 pub mod retention_rules;
-#[cfg(test)]
+pub mod roster;
+#[cfg(any(test, feature = "sim"))]
+#[cfg_attr(not(test), allow(dead_code, clippy::unwrap_used))]
 pub mod samples;
 pub mod secrets;
 pub mod sizes;

@@ -70,6 +70,8 @@ pub enum StoreError {
     SnapshotDamaged { path: PathBuf, what: String },
     #[error("the snapshot has format {0}, this program knows up to {LEVEL}: use a newer zoneward")]
     SnapshotNewer(u64),
+    #[error("the state that {from} sent is refused, because {why}: switch that device off, and start this node again")]
+    Forged { from: String, why: crate::roster::Forged },
     #[error(transparent)]
     Decode(#[from] DecodeError),
     #[error("the zone refuses: {0}")]

@@ -418,6 +418,7 @@ class Sector:
         check(1 <= self.n <= MAX_SEGMENTS and (self.n - 1) * SEGMENT < self.raw_len <= self.n * SEGMENT
               and self.raw_len <= 1 << size_class, "the length is wrong: cut short?")
         verify(owner.node_key(certificate), signature, b"zoneward/1 sector header" + head[:788], "header")
+        self.signer = certificate[8:24].hex()
         rsa = owner.rsa.get(fingerprint.hex())
         check(rsa and rsa.key_size == wrapped_len * 8, "made for another owner key")
         core, self.hash = sha256(head[:88]), sha256(head)
@@ -688,6 +689,34 @@ def check_voters(owner, vouched, head, signers):
         speak, last = voters, said["n"]
     check(head.get("generation") == generation and need(head, "n", int) >= last
           and voters_of(head) == speak and most(speak, signers), "most of the zone's voters did not sign it")
+
+
+def roster_text(zone: str, roster: dict) -> bytes:
+    """The bytes that the owner signs for the list of devices (§8.1)."""
+    def digest(key: str) -> bytes:
+        check(re.fullmatch("[0-9a-f]{64}", need(roster, key, str)), "%r is no hash" % key)
+        return bytes.fromhex(roster[key])
+
+    seats, roles = need(roster, "seats", list), {"full": b"\1", "witness": b"\2", "wipe": b"\3"}
+    ids = [hex_id(seat, "node") for seat in seats]
+    check(len(ids) <= 7 and ids == sorted(set(ids)), "the roster is odd")
+    serial = struct.pack("<Q", number(need(roster, "serial", int), 0, 2**64 - 1))
+    text = b"zoneward/1 roster" + bytes.fromhex(zone) + serial + digest("owner_fingerprint") + digest("owner_file")
+    text += bytes([len(seats)])
+    for seat in seats:
+        key = unb64(seat.get("public_key"))
+        check(len(key) == 32 and need(seat, "role", str) in roles, "the roster is odd")
+        text += bytes.fromhex(seat["node"]) + key + roles[seat["role"]]
+    return text
+
+
+def check_roster(owner: Owner, zone: dict, signer: str) -> None:
+    """A state with a roster counts only if the owner signed that, and a node on it sealed the sector."""
+    roster = zone.get("roster")
+    if roster is not None:
+        text = roster_text(hex_id(zone, "id"), roster)
+        verify(owner.sign_public, unb64(roster.get("signature")), text, "the roster")
+        check(any(seat["node"] == signer for seat in roster["seats"]), "sealed by a device that is not on the roster")
 
 
 def system_sectors(sectors, tell):
@@ -1566,7 +1595,9 @@ def run(args, tell):
     sectors, state = Sectors(folder, owner, [other for other, _ in more]), None
     for sector in system_sectors(sectors, tell):
         try:
-            state = State(sector, args.checkpoint)
+            found = State(sector, args.checkpoint)
+            check_roster(owner, found.zone, sector.signer)
+            state = found
             break
         except Bad as e:
             tell.problem(e, "system sector %s: %s" % (sector.path, e))

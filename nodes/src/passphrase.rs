@@ -159,6 +159,11 @@ fn option_of(variable: &str) -> &'static str {
     }
 }
 
+/// Whether a file or the environment gives a passphrase, so that nobody would be asked.
+pub fn is_given(file: Option<&Path>, variable: &str) -> bool {
+    file.is_some() || std::env::var_os(variable).is_some()
+}
+
 /// The passphrase from a file or the environment, if one was given.
 fn given(file: Option<&Path>, variable: &str) -> Result<Option<Zeroizing<String>>, Failure> {
     if let Some(path) = file {

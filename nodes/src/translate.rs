@@ -103,6 +103,8 @@ impl From<&ZoneError> for Failure {
             ZoneError::Witness => {
                 Failure::new(table::NODE_IS_WITNESS, text).help("ask another node: zoneward node ls there shows them all")
             }
+            ZoneError::Forged(_) => Failure::new(table::STATE_FORGED, text)
+                .help("the device that sent it cannot be trusted: switch it off, then join again with an empty home"),
             ZoneError::Served => Failure::new(table::DAEMON_RUNNING, text)
                 .help("end zoneward up (Ctrl-C, or systemctl stop zoneward), then run this again"),
             ZoneError::Command(e) => of_command(e),
@@ -204,6 +206,8 @@ fn of_command(e: &CommandError) -> Failure {
     let text = chain(e);
     match e {
         CommandError::Refused { code: RefusalCode::Maintenance, .. } => in_maintenance(text),
+        CommandError::Refused { code: RefusalCode::Member, .. } => Failure::new(table::NOT_A_MEMBER, text)
+            .help("zoneward node ls on another device lists the zone. To come back, join again with an empty home"),
         CommandError::Refused { .. } => refused(text),
         CommandError::NoLeader => Failure::new(table::NO_LEADER, text)
             .help("start zoneward up on the others. If more than half of them are lost: zoneward zone recover-quorum"),

@@ -138,6 +138,10 @@ pub struct Sight<'a> {
 /// Lists the troubles of a zone, the worst first.
 pub fn troubles(sight: Sight<'_>) -> Vec<Trouble> {
     let mut all = causes::of_levels(sight);
+    if !sight.here.refused_by.is_empty() {
+        // The zone has not lost its majority, and `recover-quorum` here would make a second one.
+        all.retain(|t| !matches!(t.kind, Kind::Level(Cause::NoMajority { .. } | Cause::NodeDown { .. })));
+    }
     all.extend(rules::find(sight));
     all.sort_by_key(|t| Reverse(t.severity));
     // Both levels may name the same cause.

@@ -33,6 +33,8 @@ use crate::tls::{self, Expect, SERVER_NAME, TlsError};
 use crate::wire::{FrameError, Retry, Status, VERSION, VERSION_MIN};
 
 const ASK: [u8; 4] = *b"zwjh";
+/// The highest version in a hello. Version 2 has the messages of 1, and says that the node speaks feature level 2.
+const ASK_VERSION: u16 = 2;
 const ASK_LEN: usize = 8;
 const PROVE: [u8; 4] = *b"zwjp";
 const PROVE_LEN: usize = 88;
@@ -59,6 +61,8 @@ pub struct Joiner {
     pub from: SocketAddr,
     /// A hash of this session, which the node knows too. Neither side can choose it.
     pub session: Digest,
+    /// The feature level that the node says it speaks.
+    pub level: u32,
 }
 
 /// Speaks for the zone to nodes that have proved themselves.
@@ -239,10 +243,12 @@ pub(crate) async fn host(core: &Core, connection: &quinn::Connection, key: [u8; 
 /// Shows this node's certificate and reads the new node's proof. `None` if there is nothing to answer.
 async fn hear(core: &Core, connection: &quinn::Connection) -> Option<(Result<Prove, FrameError>, SendStream)> {
     let (mut send, mut recv) = connection.accept_bi().await.ok()?;
+    let mut level = 0;
     let shown = match ask(&mut recv).await {
         Err(ReadError::Lost(_)) => return None,
         Err(ReadError::Frame(e)) => Err(Refusal::from(e)),
-        Ok(()) => {
+        Ok(version) => {
+            level = version.into();
             let zone = core.members.snapshot().zone();
             Ok([&core.identity.certificate().to_bytes()[..], &zone.0].concat())
         }
@@ -254,7 +260,7 @@ async fn hear(core: &Core, connection: &quinn::Connection) -> Option<(Result<Pro
         return None;
     }
     let (send, mut recv) = connection.accept_bi().await.ok()?;
-    match read_prove(&mut recv).await {
+    match read_prove(&mut recv, level).await {
         Err(ReadError::Lost(_)) => None,
         Err(ReadError::Frame(e)) => Some((Err(e), send)),
         Ok(prove) => Some((Ok(prove), send)),
@@ -288,19 +294,21 @@ struct Prove {
     token: TokenHash,
     node: NodeId,
     proof: [u8; PROOF_LEN],
+    level: u32,
 }
 
-async fn ask(recv: &mut RecvStream) -> Result<(), ReadError> {
+/// Reads the hello, and returns the node's highest version.
+async fn ask(recv: &mut RecvStream) -> Result<u16, ReadError> {
     let b = read_array::<ASK_LEN>(recv).await?;
     check_magic(&b, ASK, "zwjh")?;
     let (min, max) = (u16::from_le_bytes([b[4], b[5]]), u16::from_le_bytes([b[6], b[7]]));
     if min > VERSION || max < VERSION_MIN || min > max {
         return Err(FrameError::Version { got: max }.into());
     }
-    Ok(())
+    Ok(max)
 }
 
-async fn read_prove(recv: &mut RecvStream) -> Result<Prove, ReadError> {
+async fn read_prove(recv: &mut RecvStream, level: u32) -> Result<Prove, ReadError> {
     let b = read_array::<PROVE_LEN>(recv).await?;
     check_magic(&b, PROVE, "zwjp")?;
     let got = u16::from_le_bytes([b[4], b[5]]);
@@ -310,7 +318,7 @@ async fn read_prove(recv: &mut RecvStream) -> Result<Prove, ReadError> {
     if b[6..8] != [0, 0] {
         return Err(FrameError::Damaged("reserved bytes are not zero").into());
     }
-    let mut prove = Prove { token: Digest([0; 32]), node: NodeId([0; 16]), proof: [0; PROOF_LEN] };
+    let mut prove = Prove { token: Digest([0; 32]), node: NodeId([0; 16]), proof: [0; PROOF_LEN], level };
     prove.token.0.copy_from_slice(&b[8..40]);
     prove.node.0.copy_from_slice(&b[40..56]);
     prove.proof.copy_from_slice(&b[56..88]);
@@ -336,7 +344,8 @@ async fn admit(core: &Core, connection: &quinn::Connection, key: [u8; 32], prove
     let now = (core.clock)();
     let accepted = core.desk.check(&prove.token, &key, now, &prove.proof, |e, r| session.transcript(e, r))?;
     let from = plain(connection.remote_address());
-    let joiner = Joiner { node: prove.node, key, role: accepted.role, from, session: accepted.session };
+    let joiner =
+        Joiner { node: prove.node, key, role: accepted.role, from, session: accepted.session, level: prove.level };
     // The new node gets nothing before the zone has accepted the invite.
     let mut consuming = accepted.host.consume(prove.token, joiner);
     let consumed = tokio::select! {
@@ -443,7 +452,7 @@ async fn join_at(
         .map_err(broken)?;
     let cut = || JoinError::Frame { addr, source: FrameError::Cut };
     let (_, host_key) = tls::peer(&connection).ok_or_else(cut)?;
-    let ask = [&ASK[..], &VERSION_MIN.to_le_bytes(), &VERSION.to_le_bytes()].concat();
+    let ask = [&ASK[..], &VERSION_MIN.to_le_bytes(), &ASK_VERSION.to_le_bytes()].concat();
     let late = |_| JoinError::TimedOut { addr };
     let shown = timeout(Duration::from_millis(JOIN_MS_MAX), question(&connection, addr, &ask, SHOW_LEN));
     let shown = shown.await.map_err(late)??;

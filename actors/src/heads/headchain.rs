@@ -90,6 +90,8 @@ pub struct HeadCopy {
 pub struct SignedHead {
     /// A node that signed it.
     pub certificate: NodeCertificate,
+    /// All nodes that signed it.
+    pub signers: BTreeSet<NodeId>,
     /// Its exact text.
     pub text: String,
     pub payload: HeadPayload,
@@ -103,6 +105,12 @@ pub struct Standing {
     pub generation: u32,
     /// Numbers and texts of the heads with which the voters changed.
     handovers: Vec<(u64, String)>,
+}
+
+/// The voters that the owner's word leads to.
+pub(crate) struct Voters {
+    pub nodes: BTreeSet<NodeId>,
+    pub standing: Standing,
 }
 
 /// How two heads stand to each other.
@@ -147,6 +155,11 @@ impl SignedHead {
 }
 
 impl Standing {
+    /// The generation, and the number of handovers in it.
+    pub(crate) fn progress(&self) -> (u32, usize) {
+        (self.generation, self.handovers.len())
+    }
+
     fn against(&self, other: &Self, (mine, theirs): (u64, u64), by_number: Against) -> Against {
         match other.generation.cmp(&self.generation) {
             Ordering::Less if theirs >= mine => return Against::Overruled,
@@ -190,7 +203,7 @@ pub fn signed_head(bytes: &[u8], owner_sign_public: &[u8; 32]) -> Option<SignedH
         Some(chain) => Some(standing(chain, &payload, &signers, owner_sign_public)?),
         None => None,
     };
-    Some(SignedHead { certificate, text: pointer.payload, payload, standing })
+    Some(SignedHead { certificate, signers, text: pointer.payload, payload, standing })
 }
 
 /// The certified nodes whose signature of a head is right.
@@ -212,6 +225,14 @@ fn standing(
     signers: &BTreeSet<NodeId>,
     owner_sign_public: &[u8; 32],
 ) -> Option<Standing> {
+    let Voters { nodes, standing } = follow(chain, owner_sign_public)?;
+    let last = standing.handovers.last().map_or(0, |(n, _)| *n);
+    let in_time = head.generation == chain.generation && head.n >= last && head.voters == nodes;
+    (in_time && is_majority(&nodes, signers)).then_some(standing)
+}
+
+/// Follows the voters from the owner's word through all handovers.
+pub(crate) fn follow(chain: &Chain, owner_sign_public: &[u8; 32]) -> Option<Voters> {
     let word = quorum::message(chain.zone, chain.generation, chain.node);
     let signature = STANDARD.decode(&chain.signature).ok()?;
     if !verify_ed25519(owner_sign_public, &word, &signature) || chain.handovers.len() > HANDOVERS_MAX {
@@ -231,8 +252,7 @@ fn standing(
         speak = said.voters;
         handovers.push((last, h.payload.clone()));
     }
-    let in_time = head.generation == chain.generation && head.n >= last && head.voters == speak;
-    (in_time && is_majority(&speak, signers)).then_some(Standing { generation: chain.generation, handovers })
+    Some(Voters { nodes: speak, standing: Standing { generation: chain.generation, handovers } })
 }
 
 #[cfg(test)]

@@ -206,10 +206,12 @@ fn handovers_of(state: &State) -> &[Handover] {
 
 /// The head with the signatures of a majority of its voters; if those are others than before, of those too.
 fn signed(zone: &mut Zone, head: &Head) -> Result<Pointer, ZoneError> {
-    let own = STANDARD.encode(zone.signer().sign(&head_message(&head.payload)));
-    let mut signatures = vec![(zone.node(), own)];
-    let before = speakers(zone.state());
     let said = Electorate::of(&head.payload).ok_or(ZoneError::State { what: "the head" })?;
+    let own = (zone.node(), STANDARD.encode(zone.signer().sign(&head_message(&head.payload))));
+    let mut signatures = Vec::from_iter(zone.may_sign(&said.voters).then_some(own));
+    // The owner may have begun another generation since this head was made. Its word does not reach this one.
+    let is_current = zone.state().zone.as_ref().is_some_and(|z| z.generation == said.generation);
+    let before = speakers(zone.state()).filter(|_| is_current);
     let asked: BTreeSet<NodeId> = before.iter().flatten().chain(&said.voters).copied().collect();
     let others: Vec<NodeId> = asked.into_iter().filter(|id| *id != zone.node()).collect();
     signatures.extend(zone.cosigned(&others, head));
@@ -240,7 +242,9 @@ fn signed(zone: &mut Zone, head: &Head) -> Result<Pointer, ZoneError> {
         format: 2,
         payload: head.payload.clone(),
         signatures: signatures.iter().filter_map(named).collect(),
-        vouched: record.filter(|_| handed_over).map(|(id, word)| Chain::of(id, word, handovers)),
+        vouched: record
+            .filter(|(_, word)| handed_over && word.generation == said.generation)
+            .map(|(id, word)| Chain::of(id, word, handovers)),
     })
 }
 

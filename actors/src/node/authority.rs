@@ -7,6 +7,7 @@ use std::time::Duration;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::already_done::took_effect;
 use zoneward_consensus::command::Command;
+use zoneward_consensus::habit::Habit;
 use zoneward_consensus::model::{Head, State};
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::zonekeys::ZoneSecret;
@@ -43,6 +44,10 @@ impl Authority for Node {
 
     fn voters(&self) -> Option<BTreeSet<NodeId>> {
         Some(self.cluster.electorate().0)
+    }
+
+    fn sleeps(&self) -> bool {
+        self.awake.habit(false) == Habit::Sleeps
     }
 
     fn cosigned(&self, nodes: &[NodeId], head: &Head) -> Vec<(NodeId, String)> {

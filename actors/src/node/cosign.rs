@@ -7,17 +7,18 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::heads::{head_message, is_majority};
+use zoneward_consensus::heads::{head_message, is_majority, may_sign};
 use zoneward_consensus::model::{Head, State};
 use zoneward_consensus::secrets::keepers;
 use zoneward_sectors::crypto::Signer as _;
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::wire::Retry;
-use zoneward_transport::{Boxed, Handler, Refusal, kind};
+use zoneward_transport::{Boxed, CallError, Handler, Refusal, kind};
 
 use crate::heads::headchain::HeadPayload;
 use crate::node::Node;
 use crate::node::peer_calls::{alive, question};
+use crate::zone::Authority as _;
 
 /// How long another node may take to sign, and how long those are asked again that have not heard of the head yet.
 const ASK: Duration = Duration::from_secs(2);
@@ -45,8 +46,12 @@ impl Handler for SignHandler {
             }
             let head = state.head.as_ref().filter(|h| (h.n, h.payload_hash) == (which.n, which.payload_hash));
             let head = head.ok_or_else(|| Refusal::new(Retry::Later, "this node does not know that head"))?;
-            if !is_true(&state, head, &node.cluster.electorate().0) {
+            let voters = node.cluster.electorate().0;
+            if !is_true(&state, head, &voters) {
                 return Err(Refusal::new(Retry::Later, "that head differs from the one that this node knows"));
+            }
+            if !may_sign(&state, node.id(), &voters, node.sleeps()) {
+                return Err(Refusal::new(Retry::Operator, "only the owner lets these voters speak for the zone"));
             }
             Ok(node.cluster.identity().sign(&head_message(&head.payload)).to_vec())
         })
@@ -78,10 +83,12 @@ pub(crate) fn ask(node: &Node, nodes: &[NodeId], head: &Head) -> Vec<(NodeId, St
     let (begun, all) = (Instant::now(), nodes.iter().copied().chain([node.id()]).collect());
     loop {
         for (id, answer) in node.cluster.ask_all(&left, kind::HEAD, &body, ASK) {
-            if let Ok(signature) = answer {
-                left.retain(|n| *n != id);
-                signed.push((id, STANDARD.encode(signature)));
+            match answer {
+                Ok(signature) => signed.push((id, STANDARD.encode(signature))),
+                Err(CallError::Refused { source, .. }) if source.retry == Retry::Operator => {}
+                Err(_) => continue,
             }
+            left.retain(|n| *n != id);
         }
         let by: BTreeSet<NodeId> = signed.iter().map(|(id, _)| *id).chain([node.id()]).collect();
         // Who answers nothing has had its time; who is behind gets some more, while it is needed.

@@ -14,7 +14,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use zoneward_consensus::RefusalCode;
-use zoneward_consensus::command::Command;
+use zoneward_consensus::already_done::took_effect;
+use zoneward_consensus::command::{Command, FIRST_LEVEL};
 use zoneward_consensus::raft::Peer;
 use zoneward_consensus::store::Store;
 use zoneward_sectors::cert::NodeCertificate;
@@ -47,6 +48,9 @@ struct Payload {
     certificate: String,
     /// `None` for a witness.
     keys: Option<Keys>,
+    /// A roster let the node in.
+    #[serde(default)]
+    on_roster: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -109,6 +113,9 @@ pub enum Waiting {
         /// The words that the node shows. A daemon of the first release sends none.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         words: Option<String>,
+        /// The feature level that the node speaks. A daemon of the first release does not know it.
+        #[serde(default)]
+        level: u32,
     },
     /// It is signed; the zone takes it in.
     Admission {
@@ -215,6 +222,9 @@ impl Host {
         let operator = |text: String| Refusal::new(Retry::Operator, text);
         let public_key = STANDARD.encode(joiner.key);
         let view = node.cluster.view();
+        if joiner.level < view.feature_level() {
+            return Err(operator("this zone needs a newer zoneward: update this device, and join again".into()));
+        }
         let known = view.nodes.get(&joiner.node).filter(|n| n.public_key == public_key);
         let certificate = match known {
             // It was taken in before and its connection broke.
@@ -235,7 +245,12 @@ impl Host {
         let work = node.clone();
         let done = tokio::task::spawn_blocking(move || -> Result<(), ZoneError> {
             let (id, key) = (joiner.node, public_key);
-            work.propose(Command::UseInvite { token, node: id, public_key: key.clone(), certificate })?;
+            let command = Command::UseInvite { token, node: id, public_key: key.clone(), certificate };
+            // In a zone with a roster, the inviting command has said it with the owner's signature.
+            let view = work.view();
+            if !(view.nodes.get(&id).is_some_and(|n| n.public_key == key) && took_effect(&view, work.id(), &command)) {
+                work.propose(command)?;
+            }
             change_members(&work, &MemberChange::Add { node: id, public_key: key })
         });
         let done = done.await.map_err(|e| operator(e.to_string()))?;
@@ -249,7 +264,8 @@ impl Host {
 /// Waits until the person who invites has signed.
 async fn signature(node: &Node, token: &TokenHash, joiner: Joiner, public_key: &str) -> Result<String, Refusal> {
     let (from, words) = (joiner.from.to_string(), Some(three_words(&joiner.session)));
-    let waiting = Waiting::Signature { node: joiner.node, public_key: public_key.to_owned(), from, words };
+    let waiting =
+        Waiting::Signature { node: joiner.node, public_key: public_key.to_owned(), from, words, level: joiner.level };
     // The first node keeps its place, so that the person is asked about the one that gets the signature.
     let slot = node.desk.with(token, |s| {
         (!s.is_taken(joiner.node)).then(|| {
@@ -322,10 +338,11 @@ impl JoinHost for Host {
                     name: zone.name.clone(),
                     owner_sign_public: zone.owner_sign_public.clone(),
                     members,
-                    level: state.separates_devices().then_some(zone.feature_level),
+                    level: Some(zone.feature_level).filter(|level| *level > FIRST_LEVEL),
                 },
                 certificate: record.certificate.clone(),
                 keys,
+                on_roster: zone.roster.is_some(),
             };
             serde_json::to_vec(&payload).map_err(|_| failed("the introduction cannot be written"))
         })
@@ -364,7 +381,8 @@ pub fn join(dir: &Path, invite: &Invite, allowed: &[PathBuf], show: impl Fn(Stri
     let home = Home::create(dir)?;
     let bad = |what: &str| JoinFailed::Payload(what.to_owned());
     let (id, file) = (NodeId::random(), home.unfinished_state());
-    for left in [&file, &home.zone_secret(), &home.owner_key(), &home.secrets().join("node-identity")] {
+    let note = home.dir().join(crate::zone::roster::NOTE);
+    for left in [&file, &note, &home.zone_secret(), &home.owner_key(), &home.secrets().join("node-identity")] {
         fsx::remove_file(left).map_err(io_at("remove", left))?;
     }
     let node = Arc::new(NewNode::random(id));
@@ -404,6 +422,9 @@ pub fn join(dir: &Path, invite: &Invite, allowed: &[PathBuf], show: impl Fn(Stri
     }
     let json = serde_json::to_vec_pretty(&payload.introduction).map_err(|e| JoinFailed::Payload(e.to_string()))?;
     write(&home.dir().join(FILE), &json)?;
+    if payload.on_roster {
+        write(&note, &[])?;
+    }
     consent::begin_with(home.dir(), allowed)?;
     drop(Store::create(&file).map_err(ZoneError::from)?);
     // From here on it is the home of a node.

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use tracing::error;
 use zoneward_consensus::command::{FIRST_LEVEL, LEVEL};
 use zoneward_consensus::decide::Habits;
 use zoneward_consensus::habit::Habit;
@@ -27,8 +26,6 @@ use crate::sync::lock;
 
 /// How long another node may take to say how it does, ms.
 const REPORT_MS: u64 = 1_000;
-/// Without a leader for so long, a node looks whether it still belongs to the zone, ms.
-const REMOVED_MS: u64 = 4_000;
 /// How often a node asks the others at least.
 const HEAR_EVERY: Duration = Duration::from_secs(30);
 
@@ -40,7 +37,7 @@ pub(super) struct Others {
     /// When they were last asked.
     asked: Mutex<Option<Instant>>,
     /// They refused this node's key at the last look.
-    key_refused: AtomicBool,
+    pub(super) key_refused: AtomicBool,
 }
 
 /// How a node does, as it says itself.
@@ -196,27 +193,5 @@ impl Node {
         heard.extend(answers);
         heard.retain(|id, _| others.contains(id) || *id == self.id());
         heard.clone()
-    }
-
-    /// Looks whether the others still take this node for one of theirs, when no leader is heard. Two looks in a row must say
-    /// the same: a member that just came may be unknown to some.
-    pub(crate) fn look_for_removal(&self) {
-        let view = self.cluster.view();
-        let quiet = self.cluster.heard().is_none_or(|age| age > Duration::from_millis(REMOVED_MS));
-        if !quiet || !view.nodes.contains_key(&self.id()) {
-            self.others.key_refused.store(false, Ordering::Relaxed);
-            return;
-        }
-        let others: Vec<NodeId> = self.cluster.members().into_keys().filter(|id| *id != self.id()).collect();
-        let answers = self.cluster.ask_all(&others, kind::REPORT, &[], Duration::from_millis(REPORT_MS));
-        let refusing =
-            answers.iter().filter(|(_, a)| a.as_ref().is_err_and(zoneward_transport::CallError::key_refused));
-        let refusing = refusing.count();
-        let strange = refusing > 0 && refusing * 2 >= others.len() && answers.iter().all(|(_, a)| a.is_err());
-        if self.others.key_refused.swap(strange, Ordering::Relaxed) && strange {
-            let text = "this node was removed from the zone: the other nodes no longer accept its key";
-            error!("{text}");
-            *lock(&self.refused) = Some(text.into());
-        }
     }
 }

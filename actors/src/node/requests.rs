@@ -6,6 +6,7 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use tracing::Span;
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 
@@ -16,6 +17,8 @@ use crate::zone::errors::{CommandError, ZoneError};
 const LOOK: Duration = Duration::from_millis(500);
 /// The longest wait for a majority that answers and decides nothing. The command line waits as long.
 const WAIT: Duration = Duration::from_secs(60);
+/// The wait for a refusal of this node's key. The roll call before it has dialed already.
+const REFUSAL: Duration = Duration::from_millis(200);
 
 impl Node {
     /// Fails unless a majority of the voters answers.
@@ -57,6 +60,11 @@ impl Node {
 
     fn call_voters(&self, sent: bool) -> Result<(), ZoneError> {
         let Err(silent) = self.cluster.roll_call() else { return Ok(()) };
+        let refusers = if sent { Vec::new() } else { self.refusers(REFUSAL) };
+        if !refusers.is_empty() {
+            let text = format!("this device was removed: its key is not accepted by {}", refusers.join(", "));
+            return Err(CommandError::Refused { code: RefusalCode::Member, text }.into());
+        }
         let state = self.cluster.view();
         let mut names: Vec<String> =
             silent.iter().map(|id| state.nodes.get(id).map_or_else(|| id.to_string(), |n| n.name.clone())).collect();

@@ -48,7 +48,7 @@ const THEN: [&str; 10] = [
     super::restore_queue::FOLDER,
 ];
 /// Files that the daemon needs while it talks to the zone.
-const LAST: [&str; 17] = [
+const LAST: [&str; 19] = [
     "secrets",
     // A daemon without this list would read whatever the state asks for.
     crate::home::consent::LIST,
@@ -57,6 +57,8 @@ const LAST: [&str; 17] = [
     "snapshots",
     "zone.redb",
     "zone.redb.new",
+    crate::zone::roster::NOTE,
+    super::removal::NOTE,
     "incarnation",
     "credited.json",
     "counted.json",

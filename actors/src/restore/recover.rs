@@ -9,10 +9,12 @@
 //! All of it can be cut and done again: a home counts from the moment when its state gets its name.
 
 mod adopt;
+mod belief;
 mod found;
 mod new_home;
 mod newest;
 mod system;
+mod whole;
 mod zones;
 
 use zoneward_sectors::ids::TargetId;
@@ -24,6 +26,7 @@ use crate::zone::errors::ZoneError;
 pub use found::{Doubt, Found, Note};
 pub use new_home::{Pending, finish, pending, take_over};
 pub use newest::find;
+pub use whole::{Gap, gap};
 pub use zones::{ZoneOn, is_owners, replaced_keys, zones_on};
 
 /// Why a zone does not come back.

@@ -50,6 +50,11 @@ pub trait Authority: Send + Sync {
         None
     }
 
+    /// Whether this device is often off, by its own count.
+    fn sleeps(&self) -> bool {
+        false
+    }
+
     /// Signatures of the newest head, in base64, by those of these nodes that answer and know it.
     fn cosigned(&self, _: &[NodeId], _: &Head) -> Vec<(NodeId, String)> {
         Vec::new()

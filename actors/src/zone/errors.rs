@@ -41,6 +41,8 @@ pub enum ZoneError {
     Exposed(PathBuf),
     #[error("the zone's state is damaged: {what}")]
     State { what: &'static str },
+    #[error("this node's state is not the one that the owner signed: {0}")]
+    Forged(#[from] zoneward_consensus::roster::Forged),
     /// Nothing was done: it comes with the other nodes.
     #[error("this node does not have the zone's secret of epoch {epoch} yet, and no node that has it answers")]
     SecretAway { epoch: u32 },

@@ -20,14 +20,45 @@ use crate::raft_types::Peer;
 const LOOK: Duration = Duration::from_millis(20);
 
 impl Consensus {
+    /// True if a node belongs to the zone, by the last entry applied here or by the word of members. This node's log
+    /// may be too old to know a new leader. A node that knows of no zone yet admits everybody whom the transport let
+    /// in.
+    pub(super) fn admits(&self, from: NodeId) -> bool {
+        let members = self.membership();
+        let is_member = match self.0.contacts.vouched(members.log_id().map(|id| id.index)) {
+            Some(newer) => newer.nodes.contains_key(&from),
+            None => members.nodes().next().is_none() || members.membership().get_node(&from).is_some(),
+        };
+        is_member && self.0.storage.door().lets_in(from)
+    }
+
+    /// The members of the zone, by the last entry applied here, or by a newer membership that members report. The links
+    /// between nodes use this. Nodes that are not on the roster are left out.
+    pub fn known(&self) -> BTreeMap<NodeId, Peer> {
+        let members = self.membership();
+        let nodes = match self.0.contacts.vouched(members.log_id().map(|id| id.index)) {
+            Some(newer) => newer.nodes,
+            None => members.nodes().map(|(id, peer)| (*id, peer.clone())).collect(),
+        };
+        self.0.storage.door().sift(self.0.me, nodes)
+    }
+
     /// Adds a node that receives the log and has no vote. Adding it twice changes nothing.
     pub async fn add_learner(&self, node: NodeId, peer: Peer) -> Result<(), ProposeError> {
+        self.must_be_listed(node)?;
         self.change(|_| (ChangeMembers::AddNodes(BTreeMap::from([(node, peer)])), true)).await
     }
 
     /// Gives a learner a vote. It should have caught up: see [`super::Metrics::lag`].
     pub async fn promote(&self, node: NodeId) -> Result<(), ProposeError> {
+        self.must_be_listed(node)?;
         self.change(|_| (ChangeMembers::AddVoterIds(BTreeSet::from([node])), true)).await
+    }
+
+    fn must_be_listed(&self, node: NodeId) -> Result<(), ProposeError> {
+        self.must_lead()?;
+        let is_listed = self.0.storage.door().lets_in(node);
+        if is_listed { Ok(()) } else { Err(ProposeError::Members(format!("the owner did not let the node {node} in"))) }
     }
 
     /// Takes away a node's vote. It still receives the log.

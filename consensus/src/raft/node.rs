@@ -202,6 +202,7 @@ impl Consensus {
             raft: raft.clone(),
             peers: Arc::clone(&peers),
             contacts: Arc::clone(&contacts),
+            door: Arc::clone(storage.door()),
             period: Duration::from_millis(settings.heartbeat_ms),
         };
         let pulse = Pulse {
@@ -350,27 +351,6 @@ impl Consensus {
         wire::encode(&response).unwrap_or_default()
     }
 
-    /// True if a node belongs to the zone, by the last entry applied here or by the word of members. This node's log
-    /// may be too old to know a new leader. A node that knows of no zone yet admits everybody whom the transport let
-    /// in.
-    fn admits(&self, from: NodeId) -> bool {
-        let members = self.membership();
-        match self.0.contacts.vouched(members.log_id().map(|id| id.index)) {
-            Some(newer) => newer.nodes.contains_key(&from),
-            None => members.nodes().next().is_none() || members.membership().get_node(&from).is_some(),
-        }
-    }
-
-    /// The members of the zone, by the last entry applied here, or by a newer membership that members report. The links
-    /// between nodes use this.
-    pub fn known(&self) -> BTreeMap<NodeId, Peer> {
-        let members = self.membership();
-        match self.0.contacts.vouched(members.log_id().map(|id| id.index)) {
-            Some(newer) => newer.nodes,
-            None => members.nodes().map(|(id, peer)| (*id, peer.clone())).collect(),
-        }
-    }
-
     /// How long ago another node last answered this one as its leader; `None` if it never did.
     pub fn silence(&self, node: NodeId) -> Option<Duration> {
         self.0.contacts.silence(node)
@@ -476,6 +456,7 @@ impl Consensus {
             members: members.nodes().map(|(id, p)| (*id, p.clone())).collect(),
             since,
             last: m.last_log_index,
+            roster: self.0.storage.door().roster(),
         }
     }
 

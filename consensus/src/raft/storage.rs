@@ -6,7 +6,7 @@ mod reader;
 use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::{
@@ -17,6 +17,7 @@ use zoneward_base::ids::NodeId;
 
 use self::progress::Board;
 use self::reader::Reader;
+use super::door::Door;
 use super::writes::Writes;
 use crate::limits::APPEND_LEN_MAX;
 use crate::model::State;
@@ -44,6 +45,9 @@ struct Inner {
     snapshots: Snapshots,
     progress: Board,
     writes: Arc<Writes>,
+    door: Arc<Door>,
+    /// The first call that failed. Calls that waited for it fail for the same reason.
+    failure: OnceLock<AnyError>,
     repaired: Option<String>,
     inline: bool,
     #[cfg(any(test, feature = "sim"))]
@@ -53,6 +57,7 @@ struct Inner {
 impl Inner {
     /// Publishes the members and the progress after entries were applied.
     fn applied(&self, ledger: &Ledger) {
+        self.door.see(&lock(&self.state), ledger.head.node);
         {
             let mut members = lock(&self.members);
             if **members != ledger.head.membership {
@@ -99,6 +104,8 @@ impl Storage {
         let repaired = snapshots.repair(&mut ledger)?;
         let db = Arc::clone(&ledger.db);
         let members = Mutex::new(Arc::new(ledger.head.membership.clone()));
+        let door = Arc::<Door>::default();
+        door.see(&state, Some(node));
         let state = Mutex::new(state);
         let applied = ledger.head.applied.map(|id| id.index);
         let progress = Board::new(applied);
@@ -112,6 +119,8 @@ impl Storage {
             snapshots,
             progress,
             writes,
+            door,
+            failure: OnceLock::new(),
             repaired,
             inline,
             #[cfg(any(test, feature = "sim"))]
@@ -148,6 +157,11 @@ impl Storage {
     /// The members of the zone as of the last applied entry.
     pub(crate) fn members(&self) -> Arc<Membership> {
         Arc::clone(&lock(&self.0.members))
+    }
+
+    /// The nodes that the owner let in.
+    pub(crate) fn door(&self) -> &Arc<Door> {
+        &self.0.door
     }
 
     /// The raft core's writes in progress.
@@ -197,7 +211,8 @@ impl Storage {
             let done = tokio::task::spawn_blocking(move || call(&inner)).await;
             done.unwrap_or_else(|e| Err(StoreError::Damaged(format!("a call to the store did not end: {e}"))))
         };
-        if done.is_err() {
+        if let Err(e) = &done {
+            self.0.failure.get_or_init(|| text(e));
             self.ends();
         }
         done
@@ -208,7 +223,8 @@ impl Storage {
     /// leave a state that the log does not continue.
     async fn until_applied(&self, upto: u64) -> Result<(), Failed> {
         let reached = self.0.progress.until(|p| !p.receiving || p.applied >= Some(upto)).await;
-        reached.map(drop).ok_or_else(|| write_failed(StoreError::Poisoned))
+        let why = || self.0.failure.get().cloned().unwrap_or_else(|| text(&StoreError::Poisoned));
+        reached.map(drop).ok_or_else(|| StorageIOError::write(why()).into())
     }
 
     async fn write(
@@ -371,7 +387,8 @@ impl RaftStateMachine<Types> for Storage {
         let meta = meta.clone();
         let installed = self.run(move |inner| {
             let mut ledger = lock(&inner.ledger);
-            let state = inner.snapshots.install(&mut ledger, &meta, file)?;
+            let known = Arc::clone(&lock(&inner.state));
+            let state = inner.snapshots.install(&mut ledger, &meta, file, &known)?;
             crate::watch::installed(ledger.head.node, &state);
             *lock(&inner.state) = Arc::new(state);
             inner.applied(&ledger);

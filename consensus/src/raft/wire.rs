@@ -11,6 +11,7 @@ use zoneward_base::ids::NodeId;
 
 use crate::limits::FRAME_LEN_MAX;
 use crate::raft_types::{LogId, Peer, SnapshotMeta, Types, Vote};
+use crate::roster::Roster;
 
 /// A request to another node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -75,6 +76,9 @@ pub struct Heard {
     /// The last entry of this node's log.
     #[serde(default)]
     pub last: Option<u64>,
+    /// The newest roster that this node knows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub roster: Option<Roster>,
 }
 
 /// Why a frame cannot be used.

@@ -142,6 +142,18 @@ fn found_by(bug: Bug) -> &'static [&'static str] {
         Bug::WaitsForSleeper | Bug::SleeperGivenUp => &["L5"],
         Bug::OpenCheckpointFreed => &["D6"],
         Bug::SealedForgotten => &["C4", "S2"],
+        Bug::OwnerNotAsked
+        | Bug::WitnessPromoted
+        | Bug::RosterSignatureUnchecked
+        | Bug::OldSignatureCounts
+        | Bug::AnyListCounts
+        | Bug::OwnerKeyUnbound
+        | Bug::SnapshotUnchecked
+        | Bug::OlderRosterInstalled
+        | Bug::CutOffNodeReturns => &["A1"],
+        Bug::WitnessObeyed => &["A2"],
+        Bug::StrangerLinked => &["A3"],
+        Bug::VoteSignedAway | Bug::StrangerVotes => &["A4"],
         Bug::OpenHandedOn => &["D5", "C3", "C4"],
     }
 }

@@ -136,7 +136,9 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
         Command::Misshown { target, wrote, .. } => {
             state.targets.get(target).is_none_or(|t| t.pointer.is_none_or(|p| p.hash != *wrote))
         }
-        Command::Vouch { word } => state.zone.as_ref().is_some_and(|z| z.vouched.as_ref() == Some(word)),
+        Command::Vouch { word } | Command::VouchAnew { word } => {
+            state.zone.as_ref().is_some_and(|z| z.vouched.as_ref() == Some(word))
+        }
         Command::HandOver { n, .. } => state.head.as_ref().is_some_and(|h| {
             let handed = h.handovers.iter().filter_map(|o| crate::heads::Electorate::of(&o.payload));
             handed.into_iter().any(|e| e.n == *n)
@@ -155,6 +157,10 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
         Command::WipeNode { node } => state.nodes.get(node).is_none_or(|n| n.wipe.is_some()),
         Command::Wiped {} => state.nodes.get(&node).is_none_or(|n| n.wipe == Some(Wipe::Done)),
         Command::RemoveNode { node } => !state.nodes.contains_key(node),
+        Command::ByOwner { roster, command } => state.roster().is_some_and(|now| {
+            let is_done = || command.as_ref().is_some_and(|command| took_effect(state, node, command));
+            now == roster || (now.serial > roster.serial && is_done())
+        }),
         Command::SetOwnerFile { now, .. } => state.zone.as_ref().is_some_and(|z| z.owner_files.last() == Some(now)),
         Command::OfferSecret { epoch, check } | Command::HoldSecret { epoch, check } => {
             state.zone.as_ref().is_some_and(|z| {

@@ -1,6 +1,7 @@
 //! Applies commands to the state. Pure, total and deterministic: a refusal is an outcome like any other, and changes
 //! nothing.
 
+pub(crate) mod authority;
 mod checkpoints;
 mod devices;
 mod forget;
@@ -60,6 +61,8 @@ pub enum Refusal {
     Signature,
     #[error("only the owner may do this")]
     Owner,
+    #[error("only a full member of the zone may do this, and this node is none")]
+    Member,
     #[error("the zone is in maintenance: a node is rolling its sources back")]
     Maintenance,
 }
@@ -80,6 +83,7 @@ impl Refusal {
             Self::Lease => RefusalCode::Lease,
             Self::Signature => RefusalCode::Signature,
             Self::Owner => RefusalCode::Owner,
+            Self::Member => RefusalCode::Member,
             Self::Maintenance => RefusalCode::Maintenance,
         }
     }
@@ -146,7 +150,25 @@ pub fn apply(state: &mut State, index: u64, time_ms: u64, node: NodeId, command:
     }
 }
 
+/// A copy of the state after a command of the owner, and the records that it changed.
+pub(crate) fn tried(
+    state: &State,
+    now: u64,
+    node: NodeId,
+    command: Option<&Command>,
+) -> Result<(State, BTreeSet<Row>), Refusal> {
+    let (mut after, mut rows) = (state.clone(), BTreeSet::new());
+    let mut change = Change { state: &mut after, rows: &mut rows, now, node, index: state.revision, lease: None };
+    command.map_or(Ok(()), |command| carry_out(&mut change, command))?;
+    Ok((after, rows))
+}
+
 fn dispatch(c: &mut Change<'_>, command: &Command) -> Applied {
+    authority::check(c, command)?;
+    carry_out(c, command)
+}
+
+fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
     if c.state.zone.is_none() && !matches!(command, Command::CreateZone { .. }) {
         return Err(Refusal::NoZone);
     }
@@ -166,28 +188,8 @@ fn dispatch(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::WipeNode { node } => nodes::wipe(c, *node),
         Command::Wiped {} => nodes::wiped(c),
         Command::RemoveNode { node } => nodes::remove(c, *node),
-        Command::SetOwnerFile { before, now } => {
-            let (node, nodes) = (c.node, &c.state.nodes);
-            let zone = c.state.zone.as_mut().ok_or(Refusal::NoZone)?;
-            let newest = zone.owner_files.last();
-            if newest == Some(now) {
-                return Ok(());
-            }
-            // Another change came first. It does not count if the same node made it and was cut, or if its node is
-            // gone.
-            let open = |by: zoneward_base::ids::NodeId| by != node && nodes.contains_key(&by);
-            if newest.is_some_and(|n| n != before) && zone.owner_file_by.is_some_and(open) {
-                return Err(Refusal::Differs("the file of the owner's keys that this one is to replace"));
-            }
-            zone.owner_file_by = Some(node);
-            // The newest file comes last, and each is listed once.
-            zone.owner_files.retain(|f| f != now && f != before);
-            zone.owner_files.extend([*before, *now]);
-            let over = zone.owner_files.len().saturating_sub(crate::limits::OWNER_FILES_MAX);
-            zone.owner_files.drain(..over);
-            c.rows.insert(Row::Zone);
-            Ok(())
-        }
+        Command::SetOwnerFile { before, now } => secrets::set_owner_file(c, *before, *now),
+        Command::ByOwner { roster, command } => authority::by_owner(c, roster, command.as_deref()),
         Command::OfferSecret { epoch, check } => secrets::offer(c, *epoch, *check),
         Command::HoldSecret { epoch, check } => secrets::hold(c, *epoch, *check),
         Command::OpenInvite { token, expires_ms, witness, name } => {
@@ -295,6 +297,7 @@ fn dispatch(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::PublishHead { .. } => checkpoints::publish_head(c, command),
         Command::Misshown { target, wrote, what } => targets::misshown(c, *target, *wrote, what),
         Command::Vouch { word } => crate::heads::vouch(c, word),
+        Command::VouchAnew { word } => crate::heads::vouch_anew(c, word),
         Command::HandOver { n, signatures } => crate::heads::hand_over(c, *n, signatures),
         Command::PublishedPointer { target, n, hash } => {
             let head = c.state.head.as_ref().ok_or(Refusal::Unknown("the head"))?;
@@ -369,6 +372,9 @@ fn create_zone(c: &mut Change<'_>, command: &Command) -> Applied {
         owner_words: 0,
         former_nodes: Default::default(),
         parallel: false,
+        separate: false,
+        roster: None,
+        cut_off: Vec::new(),
     });
     c.rows.insert(Row::Zone);
     Ok(())

@@ -20,6 +20,7 @@ use crate::owner::OwnerWord;
 use crate::policy::{Conditions, Limit, Schedule};
 use crate::reading::Reading;
 use crate::retention_rules::Rules;
+use crate::roster::Roster;
 use crate::stripes::StripeSet;
 use crate::terms::Terms;
 use crate::users::{User, UserKey};
@@ -313,6 +314,10 @@ pub enum Command {
     Vouch {
         word: Vouched,
     },
+    /// Begins the next generation with the first voter that the owner signed for. All nodes stay. Needs level 2.
+    VouchAnew {
+        word: Vouched,
+    },
     /// Records that the newest head has other voters than the last handover. A majority of both signed it. Base64.
     HandOver {
         n: u64,
@@ -346,6 +351,12 @@ pub enum Command {
     /// Removes a node that is no longer in the membership.
     RemoveNode {
         node: NodeId,
+    },
+    /// Wraps a command with the owner's signature over the roster after it. Without a command, it confirms the roster
+    /// as the records have it. Needs level 2, and raises the zone to it.
+    ByOwner {
+        roster: Roster,
+        command: Option<Box<Command>>,
     },
     /// Reports that the sender has a new sealed key file of the owner, which all nodes are to copy.
     SetOwnerFile {
@@ -502,6 +513,7 @@ impl Command {
     pub fn level(&self) -> u32 {
         match self {
             Self::SeparateDevices { .. } | Self::SeparateBackups {} => crate::devices::LEVEL,
+            Self::ByOwner { .. } | Self::VouchAnew { .. } => crate::roster::LEVEL,
             Self::Redate { .. } if crate::planted::planted(crate::planted::Bug::NewCommandAtOldLevel) => FIRST_LEVEL,
             Self::Redate { .. } => 2,
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),

@@ -74,7 +74,7 @@ impl Source {
 impl State {
     /// Whether two devices may have sources of one path.
     pub fn separates_devices(&self) -> bool {
-        self.feature_level() >= LEVEL
+        self.zone.as_ref().is_some_and(|z| z.separate)
     }
 
     /// The sources that are backed up, and those that checkpoints still hold.

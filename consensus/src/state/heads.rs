@@ -12,6 +12,7 @@ use zoneward_base::ids::NodeId;
 use crate::apply::{Applied, Change, Refusal, Row};
 use crate::limits::HANDOVERS_MAX;
 use crate::model::{State, Zone};
+use crate::planted::{Bug, planted};
 
 /// The owner's statement that a node is the first voter of a generation of the zone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +71,27 @@ pub fn speakers(state: &State) -> Option<BTreeSet<NodeId>> {
     }
 }
 
+/// True if the node `me` may sign a head in the name of these voters. Any member can take votes away, so a node helps
+/// another one to speak alone only if it `sleeps`, by its own count. Otherwise the owner has to vouch for it.
+pub fn may_sign(state: &State, me: NodeId, voters: &BTreeSet<NodeId>, sleeps: bool) -> bool {
+    let Some(roster) = state.roster() else { return true };
+    let is_abdication = voters.len() == 1 && !voters.contains(&me);
+    let is_allowed = !is_abdication || sleeps || planted(Bug::VoteSignedAway);
+    is_allowed && (voters.iter().all(|id| roster.seat(*id).is_some()) || planted(Bug::StrangerVotes))
+}
+
+/// The node that the owner has to vouch for anew, because those who spoke last cannot hand over to these voters, or
+/// will not. Among several voters that is the node `here`.
+pub fn needs_word(state: &State, voters: &BTreeSet<NodeId>, here: NodeId) -> Option<NodeId> {
+    let before = speakers(state);
+    match voters.first() {
+        Some(only) if voters.len() == 1 => (before.as_ref() != Some(voters)).then_some(*only),
+        _ => {
+            (!before.is_some_and(|before| is_majority(&before, &state.nodes.keys().copied().collect()))).then_some(here)
+        }
+    }
+}
+
 /// The bytes that a node signs for a head.
 pub fn head_message(payload: &str) -> Vec<u8> {
     [b"zoneward/1 head", payload.as_bytes()].concat()
@@ -88,10 +110,9 @@ pub fn signers(state: &State, payload: &str, signatures: &[(NodeId, String)]) ->
 }
 
 fn owner_said(zone: &Zone, generation: u32, node: NodeId, signature: &str) -> bool {
-    let owner = STANDARD.decode(&zone.owner_sign_public).ok().and_then(|k| <[u8; 32]>::try_from(k).ok());
     let signature = STANDARD.decode(signature).unwrap_or_default();
     let message = crate::owner::first_voter_message(zone.id, generation, node);
-    owner.is_some_and(|key| verify_ed25519(&key, &message, &signature))
+    zone.owner_signer().is_some_and(|key| verify_ed25519(&key, &message, &signature))
 }
 
 /// Records the owner's signature for the zone's current generation. There is one for each generation.
@@ -108,6 +129,24 @@ pub(crate) fn vouch(c: &mut Change<'_>, word: &Vouched) -> Applied {
     }
     zone.vouched = Some(word.clone());
     c.rows.insert(Row::Zone);
+    Ok(())
+}
+
+/// Begins the next generation. Its heads overrule those of all earlier voters.
+pub(crate) fn vouch_anew(c: &mut Change<'_>, word: &Vouched) -> Applied {
+    let zone = c.state.zone.as_mut().ok_or(Refusal::NoZone)?;
+    if zone.generation.checked_add(1) != Some(word.generation) {
+        return Err(Refusal::Range("the generation"));
+    }
+    if !owner_said(zone, word.generation, word.node, &word.signature) {
+        return Err(Refusal::Signature);
+    }
+    (zone.generation, zone.vouched) = (word.generation, Some(word.clone()));
+    c.rows.insert(Row::Zone);
+    if let Some(head) = c.state.head.as_mut() {
+        head.handovers.clear();
+        c.rows.insert(Row::Head);
+    }
     Ok(())
 }
 

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::heads::{Handover, Vouched};
 use crate::policy::Policy;
 use crate::reading::Reading;
+use crate::roster::Roster;
 use crate::terms::Terms;
 use crate::users::User;
 use crate::work::Work;
@@ -86,7 +87,7 @@ pub struct Zone {
     /// The node on which the newest key file was made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner_file_by: Option<NodeId>,
-    /// How often the owner continued without a majority.
+    /// How often the owner named a first voter anew.
     #[serde(default)]
     pub generation: u32,
     /// The owner's signature for the first voter of this generation.
@@ -104,6 +105,15 @@ pub struct Zone {
     /// Several checkpoints may run at once ([`crate::parallel`]).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub parallel: bool,
+    /// Several devices may have sources of one path ([`crate::devices`]).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub separate: bool,
+    /// The list of nodes and keys that the owner signed last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub roster: Option<Roster>,
+    /// Names of the nodes that were removed since that signature.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cut_off: Vec<String>,
 }
 
 /// A secret that some nodes hold and that is not in use yet.

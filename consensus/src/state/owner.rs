@@ -63,8 +63,7 @@ pub fn first_voter_message(zone: ZoneId, generation: u32, node: NodeId) -> Vec<u
 
 /// True if `word` is the owner's valid signature for this act.
 pub fn allows(zone: &Zone, act: Act<'_>, word: &OwnerWord, now_ms: u64) -> bool {
-    let owner = STANDARD.decode(&zone.owner_sign_public).ok().and_then(|k| <[u8; 32]>::try_from(k).ok());
     let Ok(signature) = STANDARD.decode(&word.signature) else { return false };
     let message = message(zone, act, word.expires_ms);
-    now_ms < word.expires_ms && owner.is_some_and(|key| verify_ed25519(&key, &message, &signature))
+    now_ms < word.expires_ms && zone.owner_signer().is_some_and(|key| verify_ed25519(&key, &message, &signature))
 }

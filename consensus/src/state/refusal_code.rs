@@ -62,6 +62,8 @@ codes! {
     Signature = "signature",
     /// Only the owner may give the command.
     Owner = "owner",
+    /// Only a full member may give the command.
+    Member = "member",
     /// The zone is in maintenance.
     Maintenance = "maintenance",
     /// The zone's members cannot be changed in this way.
@@ -113,7 +115,7 @@ mod tests {
     #[test]
     fn every_word_on_the_wire_has_a_code() {
         let words = "no_zone zone_exists unknown exists state range differs same_target held lease signature owner \
-                     maintenance members no_leader majority_lost stopping bad_request nobody failed";
+                     member maintenance members no_leader majority_lost stopping bad_request nobody failed";
         for word in words.split(' ') {
             assert!(!matches!(round_trip(word), RefusalCode::Other(_)), "{word}");
         }

@@ -50,7 +50,9 @@ fn target_name(state: &State, target: TargetId) -> &str {
 /// another one ends. A checkpoint's name is its number.
 pub(crate) fn name_before(state: &State, by: NodeId, command: &Command) -> Option<String> {
     match command {
-        Command::IfSeen { command, .. } => name_before(state, by, command),
+        Command::IfSeen { command, .. } | Command::ByOwner { command: Some(command), .. } => {
+            name_before(state, by, command)
+        }
         Command::StoreCheckpoint { checkpoint } => state.checkpoints.get(checkpoint).map(|c| c.seq.to_string()),
         Command::RemoveNode { node } => Some(node_name(state, *node).to_owned()),
         Command::RemoveTarget { target, .. } => Some(target_name(state, *target).to_owned()),
@@ -81,7 +83,10 @@ pub(crate) fn tell(state: &State, a: &Applied<'_>) {
         return;
     }
     let mut command = a.command;
-    while let Command::Under { command: inner, .. } | Command::IfSeen { command: inner, .. } = command {
+    while let Command::Under { command: inner, .. }
+    | Command::IfSeen { command: inner, .. }
+    | Command::ByOwner { command: Some(inner), .. } = command
+    {
         command = inner;
     }
     let told = of_checkpoints(state, a, command) || of_copies(state, a, command) || of_members(state, a, command);
@@ -291,6 +296,12 @@ fn of_members(state: &State, a: &Applied<'_>, command: &Command) -> bool {
         Command::SeparateDevices { .. } | Command::SeparateBackups {} => {
             let (feature_level, kind) = (state.feature_level(), command.kind());
             info!(revision, feature_level, kind, by, "feature switched on: the first release cannot open this zone");
+        }
+        Command::ByOwner { roster, .. } => {
+            info!(revision, serial = roster.serial, by, "the owner confirmed the devices")
+        }
+        Command::VouchAnew { word } => {
+            info!(revision, node = node_name(state, word.node), "the owner named a first voter")
         }
         Command::RecoverQuorum { .. } => warn!(revision, by, "the owner goes on without the majority"),
         Command::Redate { to_ms } => warn!(revision, to_ms, "the zone's time was ahead of all clocks and went back"),

@@ -74,7 +74,7 @@ fn leave_with_their_devices(state: &mut State, replaces: Option<NodeId>) -> BTre
     if let Some(zone) = &mut state.zone {
         zone.former_nodes = names;
         if !waiting.is_empty() {
-            zone.feature_level = zone.feature_level.max(devices::LEVEL);
+            (zone.feature_level, zone.separate) = (zone.feature_level.max(devices::LEVEL), true);
         }
     }
     waiting

@@ -140,8 +140,14 @@ impl Snapshots {
     }
 
     /// Copies a received snapshot to a file of this node, checks it, and makes it the state. It replaces all older
-    /// records and snapshots.
-    pub fn install(&self, ledger: &mut Ledger, meta: &SnapshotMeta, mut from: File) -> Result<State, StoreError> {
+    /// records and snapshots, unless it goes against the roster of the `known` state.
+    pub fn install(
+        &self,
+        ledger: &mut Ledger,
+        meta: &SnapshotMeta,
+        mut from: File,
+        known: &State,
+    ) -> Result<State, StoreError> {
         let n = ledger.head.snapshots;
         let temporary = self.0.join(format!("copy-{n}"));
         let fail = |what| failed(what, &temporary);
@@ -157,6 +163,7 @@ impl Snapshots {
             rows::load(&mut state, &key, value.get().as_bytes()).map_err(|what| damaged(&temporary, what))
         })?;
         matches(&begin, meta, &temporary)?;
+        is_owners(ledger, known, &state)?;
         state.revision = begin.applied.map_or(0, |id| id.index);
         (state.next_seq, state.last_time_ms) = (begin.next_seq, begin.last_time_ms);
         let path = self.path(meta);
@@ -191,6 +198,16 @@ impl Snapshots {
     fn keep(&self, file: &File, path: &Path) -> Result<(), StoreError> {
         fsx::sync(file).and_then(|()| fsx::sync_dir(&self.0)).map_err(failed("synced", path))
     }
+}
+
+/// No command of a snapshot is checked, so its records are.
+fn is_owners(ledger: &Ledger, known: &State, new: &State) -> Result<(), StoreError> {
+    let Some(why) = crate::roster::follows(known, new).err().filter(|_| !planted(Bug::SnapshotUnchecked)) else {
+        return Ok(());
+    };
+    let leader = ledger.head.vote.map(|vote| vote.leader_id().node_id);
+    let name = |id| known.nodes.get(&id).map_or_else(|| id.to_string(), |n| n.name.clone());
+    Err(StoreError::Forged { from: leader.map_or_else(|| "the leader".to_owned(), name), why })
 }
 
 struct Hashed {

@@ -42,6 +42,8 @@ pub enum NodeCommand {
     Ls,
     /// Print a code that lets a new node join, and wait until it has joined
     Invite(InviteArgs),
+    /// Show the zone's devices and sign that list with the owner's key. From then on, only the owner lets devices in
+    Confirm,
     /// Give a node no new work, and let it finish what it has begun. Use this before you turn it off
     Drain {
         /// Name or id of the node
@@ -58,7 +60,7 @@ pub enum NodeCommand {
         #[arg(long)]
         undo: bool,
     },
-    /// Remove a node from the zone. Other nodes no longer accept it
+    /// Remove a node from the zone. Other nodes no longer accept it. Without the passphrase, the owner confirms it later
     Remove {
         /// Name or id of the node
         node: String,
@@ -85,7 +87,7 @@ pub enum NodeCommand {
         undo: bool,
     },
     /// Delete the keys and all zone data on a node, and remove it from the zone. The node must be on standby or marked
-    /// as broken
+    /// as broken. Without the passphrase it is only removed
     Wipe {
         /// Name or id of the node
         node: String,

@@ -27,7 +27,7 @@ use crate::terms::day;
 const DAY_S: u32 = 86_400;
 
 /// Where the owner's passphrase is looked for.
-const VARIABLE: &str = "ZONEWARD_PASSPHRASE";
+pub(super) const VARIABLE: &str = "ZONEWARD_PASSPHRASE";
 
 fn wrong(e: &KeyFileError) -> Failure {
     let unusable = || Failure::new(table::KEY_FILE_UNUSABLE, "the owner's key file cannot be used").why(e.to_string());
@@ -105,12 +105,13 @@ fn passphrase_on_targets(zone: &Zone) -> bool {
 }
 
 /// Writes a new key file: at home first, then on the targets.
-fn replace(zone: &mut Zone, file: &OwnerKeyFile) -> Result<(), Failure> {
+fn replace(zone: &mut Zone, keys: &OwnerKeys, file: &OwnerKeyFile) -> Result<(), Failure> {
     let with_passphrase = passphrase_on_targets(zone);
     let path = zone.home.owner_key();
     // The zone records the change first, so that no node ever puts the old file back.
     let before = fsx::read_limited(&path, 1 << 16).unwrap_or_default();
-    zone.propose(zoneward_actors::node::keyfile::replaced(&before, &file.to_bytes())).map_err(|e| {
+    let command = zoneward_actors::node::keyfile::replaced(&before, &file.to_bytes());
+    zone.propose_as_owner(keys.signing_key(), command).map_err(|e| {
         if e.is_refusal() {
             return Failure::new(table::KEYS_JUST_CHANGED, "the owner's keys were changed on another node just now")
                 .why("that change counts, and this node may not have it yet")
@@ -227,6 +228,7 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
         refuse_foreign(&kit, zone.state().zone.as_ref().map(|z| z.id))?;
     }
     let mut u = unlock(g, &zone)?;
+    super::node::confirm::tell_cut_off(out, zone.state());
     try_owner_key(&zone).map_err(|e| {
         Failure::from(e)
             .help("nothing was changed: keys are changed on all targets at once; fix the target and try again")
@@ -235,13 +237,13 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
         KeyCommand::ShowRecovery { .. } => {
             let words = Words::generate();
             let file = OwnerKeyFile::seal(&u.keys, &words, Some(u.passphrase()?)).map_err(|e| wrong(&e))?;
-            replace_with_kit(&mut zone, &words, &kit, &file)?;
+            replace_with_kit(&mut zone, &u.keys, &words, &kit, &file)?;
             tell_kit(out, &zone, &kit);
         }
         KeyCommand::Passphrase { new_passphrase_file } => {
             let new = passphrase::get_new(new_passphrase_file.as_deref(), "ZONEWARD_NEW_PASSPHRASE", "new passphrase")?;
             u.file.set_passphrase(&u.keys, &new).map_err(|e| wrong(&e))?;
-            replace(&mut zone, &u.file)?;
+            replace(&mut zone, &u.keys, &u.file)?;
             out.json(&serde_json::json!({"schema": "zoneward.key/1", "passphrase_changed": true}));
             out.say("the passphrase is changed; the 24 words stay as they are");
         }
@@ -264,9 +266,15 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
 
 /// Writes a new key file, and the kit whose words open it. The kit is there first: words that nobody has seen must never
 /// be the only ones.
-fn replace_with_kit(zone: &mut Zone, words: &Words, kit: &Path, file: &OwnerKeyFile) -> Result<(), Failure> {
+fn replace_with_kit(
+    zone: &mut Zone,
+    keys: &OwnerKeys,
+    words: &Words,
+    kit: &Path,
+    file: &OwnerKeyFile,
+) -> Result<(), Failure> {
     stage(&zone.home, kit_for(zone, words, file, kit)?.as_bytes(), kit, &file.to_bytes())?;
-    let replaced = replace(zone, file);
+    let replaced = replace(zone, keys, file);
     // Where a target still holds the old keys, the old kit is still needed.
     settle(&zone.home, replaced.is_err())?;
     replaced
@@ -280,8 +288,11 @@ fn write_rotated_kit(
     file: &OwnerKeyFile,
 ) -> Result<(), Failure> {
     let public = STANDARD.encode(keys.public().rsa_spki_der());
-    replace_with_kit(zone, words, kit, file)?;
-    zone.propose(Command::SetOwnerKey { fingerprint: keys.public().fingerprint(), public })?;
+    replace_with_kit(zone, keys, words, kit, file)?;
+    zone.propose_as_owner(
+        keys.signing_key(),
+        Command::SetOwnerKey { fingerprint: keys.public().fingerprint(), public },
+    )?;
     // Once more, now with the new fingerprint on it.
     stage(&zone.home, kit_for(zone, words, file, kit)?.as_bytes(), kit, &file.to_bytes())?;
     settle(&zone.home, false).map(drop)

@@ -1,6 +1,7 @@
 //! `node`: who belongs to the zone.
 
 mod compare;
+pub(super) mod confirm;
 mod leave;
 
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -14,6 +15,7 @@ use zoneward_actors::log::chain;
 use zoneward_actors::log::dropped;
 use zoneward_actors::node::join::Waiting;
 use zoneward_actors::zone::Zone;
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Standing, Wipe};
 use zoneward_sectors::cert::NodeCertificate;
@@ -39,6 +41,7 @@ pub fn node(g: &Global, out: Out, command: NodeCommand) -> Result<i32, Failure> 
     match command {
         NodeCommand::Ls => ls(g, out),
         NodeCommand::Invite(a) => invite(g, out, &a),
+        NodeCommand::Confirm => confirm::confirm(g, out),
         NodeCommand::Rename { node, name } => {
             set(g, out, &node, Some(name.clone()), None, &format!("it is called {name} now"))
         }
@@ -86,6 +89,9 @@ fn set(
         return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, "a witness holds no work")
             .help("zoneward node remove takes it out"));
     }
+    // A witness that was marked as broken comes back as a witness.
+    let is_witness = zone.state().role(id) == Some(zoneward_consensus::roster::Role::Witness);
+    let standing = standing.map(|s| if is_witness && s == Standing::Member { Standing::Witness } else { s });
     zone.propose(Command::SetNode { node: id, name, standing })?;
     out.say(said);
     show(out, &zone, serving(g).and_then(|c| c.status().ok()).as_ref());
@@ -100,7 +106,9 @@ fn ls(g: &Global, out: Out) -> Result<i32, Failure> {
 }
 
 pub(crate) fn client_failed(e: ClientError) -> Failure {
-    if matches!(&e, ClientError::Refused(r) if r.lacks_majority()) || matches!(e, ClientError::Interrupted) {
+    if matches!(&e, ClientError::Refused(r) if r.lacks_majority() || r.code == RefusalCode::Member)
+        || matches!(e, ClientError::Interrupted)
+    {
         return zoneward_actors::zone::errors::ZoneError::from(e).into();
     }
     let failure = Failure::new(table::DAEMON_FAILED, "the request to the daemon failed").why(chain(&e));
@@ -226,7 +234,7 @@ fn addresses(status: &Status) -> Vec<SocketAddr> {
 fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
     let client = need_daemon(g)?;
     client.need_majority().map_err(client_failed)?;
-    let zone = open(g)?;
+    let mut zone = open(g)?;
     let status = client.status().map_err(client_failed)?;
     let unlocked = keys::unlock(g, &zone)?;
     let role = if a.witness { Role::Witness } else { Role::Full };
@@ -266,13 +274,16 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
          Ctrl-C cancels the invite.",
         a.ttl_minutes
     ));
+    confirm::tell_cut_off(out, zone.state());
     let mut comparison = Comparison::new(out, a.yes);
-    let result = attend(&client, &new, &token, expires, &mut comparison, |node, public_key| {
-        let key = STANDARD.decode(public_key).ok().and_then(|k| k.try_into().ok());
-        let key: [u8; 32] = key.ok_or(ClientError::Answer)?;
+    let result = attend(&client, &new, &token, expires, &mut comparison, |node, public_key, level| {
+        let key = STANDARD.decode(&public_key).ok().and_then(|k| k.try_into().ok());
+        let key: [u8; 32] = key.ok_or_else(|| client_failed(ClientError::Answer))?;
         let epoch = zone.state().zone.as_ref().map_or(1, |z| z.secret_epoch);
-        let certificate = NodeCertificate::issue(unlocked.keys.signing_key(), epoch, node, key);
-        Ok(STANDARD.encode(certificate.to_bytes()))
+        let owner = unlocked.keys.signing_key();
+        let certificate = STANDARD.encode(NodeCertificate::issue(owner, epoch, node, key).to_bytes());
+        let admit = Command::UseInvite { token, node, public_key, certificate: certificate.clone() };
+        confirm::admit(&mut zone, owner, level, admit).map(|()| certificate)
     });
     match result {
         Ok(node) => {
@@ -308,17 +319,17 @@ fn attend(
     token: &Digest,
     expires: u64,
     comparison: &mut Comparison,
-    sign: impl Fn(NodeId, &str) -> Result<String, ClientError>,
+    mut sign: impl FnMut(NodeId, String, u32) -> Result<String, Failure>,
 ) -> Result<NodeId, Failure> {
     let stop = crate::interrupt::stop();
     let path = format!("/local/invites/{token}");
     loop {
         match look_at_invite(client, new, token).map_err(client_failed)? {
             Some(Waiting::Joined { node }) => return Ok(node),
-            Some(Waiting::Signature { node, public_key, from, words })
+            Some(Waiting::Signature { node, public_key, from, words, level })
                 if comparison.is_confirmed(node, &from, words.as_deref())? =>
             {
-                let certificate = sign(node, &public_key).map_err(client_failed)?;
+                let certificate = sign(node, public_key, level)?;
                 // A second signature is refused; the first one counts.
                 if let Err(e) = client.send(Method::PUT, &format!("{path}/certificate"), &Signed { certificate }) {
                     tracing::debug!(error = %e, "the signature for an invite was not taken");

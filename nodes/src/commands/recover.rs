@@ -1,5 +1,6 @@
 //! `recover`: a zone that was lost comes back on this machine, from one target and the owner's keys.
 
+mod judge;
 mod list;
 
 use std::path::Path;
@@ -18,7 +19,6 @@ use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::init::{TargetAccess, put_owner_key};
 use zoneward_consensus::model::State;
-use zoneward_sectors::headcode::HeadCode;
 use zoneward_sectors::ids::NodeId;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::owner::OwnerKeys;
@@ -153,10 +153,7 @@ struct Seen {
 
 /// Asks for the owner's keys, and finds the newest state with them. It writes nothing.
 fn look(g: &Global, out: Out, a: &RecoverArgs, url: &str, dir: &Path) -> Result<Seen, Failure> {
-    let known = a.head.as_deref().map(HeadCode::parse).transpose().map_err(|e| {
-        Failure::new(table::BAD_HEAD_CODE, e.to_string())
-            .help("leave --head out if the code is lost: then the newest state that any target shows is taken")
-    })?;
+    let known = judge::head_code(a)?;
     let place = existing(out, place(parse_url(url)?, a.credentials_file.as_deref())?)?;
     home_apart(dir, std::slice::from_ref(&place.url))?;
     let target = zoneward_targets::open(&place.url, None, place.credentials.as_ref()).map_err(unopened)?;
@@ -169,8 +166,9 @@ fn look(g: &Global, out: Out, a: &RecoverArgs, url: &str, dir: &Path) -> Result<
     let chosen = chosen.map_err(|f| passphrase::named(f, by_file, variable))?;
     let found = find(&target, chosen.alias, &chosen.keys, a.only_this_target).map_err(failed)?;
     tell_found(out, &found);
-    if let Some(known) = &known {
-        compare(known, &found)?;
+    judge::judge(out, a, known, &found)?;
+    if let (true, Ok(checkpoint)) = (a.list || a.state_only, found.state.find_checkpoint(&a.checkpoint)) {
+        judge::tell_gap(out, &found.state, checkpoint, &found.at_hand);
     }
     Ok(Seen { target, place, chosen, found })
 }
@@ -258,32 +256,6 @@ fn put_fresh(g: &Global, out: Out, file: &OwnerKeyFile) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Refuses a head that is older than the one the user knows, or of another history.
-fn compare(known: &HeadCode, found: &Found) -> Result<(), Failure> {
-    let help = "nothing was recovered. Name another target, or leave --head out to use this state anyway";
-    let Some(code) = found.head_code() else {
-        return Err(Failure::new(
-            table::TARGETS_BEHIND,
-            "no target shows a head that can be compared with the one you know",
-        )
-        .why(format!("you know of head {}", known.n))
-        .help(help));
-    };
-    if code.n < known.n {
-        let text = format!("the targets show head {}, and you know of a newer one: {}", code.n, known.n);
-        return Err(Failure::new(table::TARGETS_BEHIND, text).why("they are behind, or were rolled back").help(help));
-    }
-    if code.n == known.n && code != *known {
-        return Err(Failure::new(
-            table::HISTORIES_DIFFER,
-            format!("the targets show another head {} than the one you know", code.n),
-        )
-        .why("the code was mistyped, or somebody wrote another history of this zone")
-        .help(help));
-    }
-    Ok(())
-}
-
 fn tell_found(out: Out, found: &Found) {
     let state = &found.state;
     let name = state.zone.as_ref().map_or("", |z| &z.name);
@@ -358,6 +330,7 @@ fn bring_files(
 ) -> Result<i32, Failure> {
     let mut zone = open(g)?;
     let checkpoint = zone.state().find_checkpoint(&a.checkpoint)?.clone();
+    judge::tell_gap(out, zone.state(), &checkpoint, &zone.targets().keys().copied().collect());
     let layers: Vec<_> = checkpoint.tasks.iter().flat_map(|t| t.layers.iter().copied()).collect();
     if !closed(&zone, &layers).is_empty() {
         let keys = match owner {
@@ -428,6 +401,10 @@ fn tell_rest(out: Out, zone: &Zone, dir: &Path, a: &RecoverArgs, code: i32) -> R
             out.say("all files are back, below the folder you named; the zone stays read-only until they are in their places");
             out.say("next: move them there, then zoneward recover --finish");
         }
+        (0, false, _) if a.only.is_empty() => out.say(
+            "an older checkpoint is back. If no target has a newer one: put the files in their places, then zoneward \
+             recover --finish",
+        ),
         (0, false, _) => out.say("a part is back; for the rest, run zoneward recover again, without --only"),
         _ => out.say(
             "not everything came back: run it again when more targets can be reached. If there are no more: zoneward \

@@ -165,9 +165,13 @@ impl Client {
 
     /// The state, if a command has taken effect in it.
     fn state_with(&self, command: &Command) -> Result<Option<State>, ClientError> {
-        let state: State =
-            self.get(&format!("/local/state?level={LEVEL}&confirmed=true"))?.ok_or(ClientError::Answer)?;
+        let state = self.confirmed_state()?;
         Ok(took_effect(&state, self.status()?.node, command).then_some(state))
+    }
+
+    /// The state with every command that is committed so far.
+    fn confirmed_state(&self) -> Result<State, ClientError> {
+        self.get(&format!("/local/state?level={LEVEL}&confirmed=true"))?.ok_or(ClientError::Answer)
     }
 
     fn ask_once(&self, method: Method, path: &str, body: Bytes) -> Result<Option<Bytes>, ClientError> {
@@ -305,5 +309,9 @@ impl Authority for Guest {
 
     fn propose(&self, command: Command) -> Result<Arc<State>, ZoneError> {
         Ok(self.put(self.client.propose(&command)?))
+    }
+
+    fn confirmed_view(&self) -> Result<Arc<State>, ZoneError> {
+        Ok(self.put(self.client.confirmed_state()?))
     }
 }

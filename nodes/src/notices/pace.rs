@@ -11,7 +11,7 @@ pub fn of(t: &Trouble, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, 
     use Kind::Level;
     use Repeat::{Event, Monthly, Often};
     Some(match &t.kind {
-        Kind::ReleaseOlder { .. } => (2 * WEEK_MS, Monthly),
+        Kind::ReleaseOlder { .. } | Kind::RosterMissing {} => (2 * WEEK_MS, Monthly),
         _ if t.severity == Severity::Info => return None,
 
         // A laptop that has left the house hears no majority either.
@@ -36,6 +36,7 @@ pub fn of(t: &Trouble, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, 
         | Kind::ChoreFails { .. }
         | Kind::BackupCut {}
         | Kind::SecretStale { .. }
+        | Kind::RemovalUnconfirmed { .. }
         | Kind::Maintenance { .. } => (DAY_MS, Often),
         // A device that has just woken up needs time for its backup and its clock.
         Kind::BackupLate { .. }

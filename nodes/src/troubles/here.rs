@@ -32,6 +32,8 @@ pub struct Here {
     pub(super) older_servers: BTreeSet<TargetId>,
     /// How far the zone's dates were ahead of its clock.
     pub(super) dates_ahead_ms: Option<u64>,
+    /// The devices that no longer accept its key.
+    pub(super) refused_by: Vec<String>,
     /// Its rollback, or why the journal cannot be read.
     pub(super) rollback: Option<Result<Rollback, String>>,
     /// The path of a recovery kit that lies in the home.
@@ -108,6 +110,7 @@ impl Here {
             rollback: Journal::read(home).map(|j| j.map(rollback)).map_err(|e| chain(&e)).transpose(),
             kit: Some(home.recovery_kit()).filter(|kit| kit.exists()).map(|kit| kit.display().to_string()),
             proof: Proof::read(home),
+            refused_by: zoneward_actors::node::removal::refused_by(home.dir()),
             ..Self::default()
         }
     }

@@ -60,6 +60,9 @@ macro_rules! kinds {
 kinds! {
     BackupCut {} = "backup-cut", Warning, Zone;
     SecretStale { holders: u64, keepers: u64 } = "secret-stale", Warning, Zone;
+    DeviceRemoved { refused_by: Vec<String> } = "device-removed", Error, Devices;
+    RosterMissing {} = "roster-missing", Warning, Devices;
+    RemovalUnconfirmed { devices: Vec<String> } = "removal-unconfirmed", Warning, Devices;
     FilesUnsteady { files: u64 } = "files-unsteady", Info, Zone;
     Rollback { checkpoint: u64, phase: Phase } = "rollback", Info, Zone;
     RollbackUnreadable { why: String } = "rollback-unreadable", Warning, Zone;
@@ -141,6 +144,7 @@ impl Kind {
                 | Self::ActorWaits { .. }
                 | Self::ChoreFails { .. }
                 | Self::Searching {}
+                | Self::DeviceRemoved { .. }
                 | Self::StateRepaired { .. }
                 | Self::DatesAhead { .. }
                 | Self::TargetUnusable { .. }

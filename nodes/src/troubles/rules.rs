@@ -8,6 +8,7 @@ use zoneward_consensus::levels::{DAY_MS, SILENT_MS, WEEK_MS};
 use zoneward_consensus::model::{Source, Standing, Target, TaskState};
 use zoneward_consensus::policy::Schedule;
 use zoneward_consensus::retention_rules::{Sudden, sudden};
+use zoneward_consensus::roster;
 use zoneward_consensus::secrets::keepers;
 use zoneward_consensus::terms::Outlook;
 use zoneward_consensus::time::SLACK_MS;
@@ -35,6 +36,8 @@ pub(super) fn find(sight: Sight<'_>) -> Vec<Trouble> {
     sight.state.sources.values().for_each(|s| sight.of_source(s, &mut all));
     sight.of_checkpoints(&mut all);
     all.extend(sight.of_secret());
+    all.extend(sight.of_removal());
+    all.extend(sight.of_roster());
     all.extend(sight.of_kit());
     sight.of_notices(&mut all);
     all
@@ -220,6 +223,23 @@ impl Sight<'_> {
         let zone = self.state.zone.as_ref().filter(|z| z.secret_stale)?;
         let holders = zone.secret_next.as_ref().map_or(0, |next| next.holders.len()) as u64;
         Some(Trouble::new(Kind::SecretStale { holders, keepers: keepers(self.state).len() as u64 }, Subject::Zone))
+    }
+
+    fn of_removal(&self) -> Option<Trouble> {
+        let refused_by = Some(self.here.refused_by.clone()).filter(|names| !names.is_empty())?;
+        Some(self.on_device(self.here.me, Kind::DeviceRemoved { refused_by }))
+    }
+
+    fn of_roster(&self) -> Option<Trouble> {
+        let zone = self.state.zone.as_ref()?;
+        // While a device holds it back, there is nothing to ask of the owner.
+        let speaks = |id| self.reports.get(&id).map_or(zone.feature_level, |r| r.level) >= roster::LEVEL;
+        let all_speak = self.state.nodes.values().all(|n| n.standing == Standing::Faulty || speaks(n.id));
+        let kind = match zone.roster {
+            None => (self.state.nodes.len() > 1 && all_speak).then_some(Kind::RosterMissing {}),
+            Some(_) => (!zone.cut_off.is_empty()).then(|| Kind::RemovalUnconfirmed { devices: zone.cut_off.clone() }),
+        };
+        Some(Trouble::new(kind?, Subject::Zone))
     }
 
     fn of_notices(&self, all: &mut Vec<Trouble>) {

@@ -78,17 +78,15 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
     let third = stolen[0].0.node().to_string();
     assert!(payload(&p)["voters"].as_array().unwrap().iter().any(|v| *v == third.as_str()));
 
-    // When a voter goes, the others hand over at once, without a new checkpoint.
+    // When a voter goes, the owner vouches for the one that is left, without a new checkpoint.
     zone.ok(0, &["node", "remove", "third"]);
     zone.kill(2);
     let without = |target: &Path| {
         let p = shown(target);
         let voters = payload(&p)["voters"].as_array().unwrap().clone();
-        // Until the second one is asked, a head can be signed by the first one alone, and vouched for by nobody.
-        let handed_over = p["vouched"]["handovers"].as_array().is_some_and(|all| all.len() >= 2);
-        (voters.iter().all(|v| *v != third.as_str()) && handed_over).then_some(p)
+        (voters.iter().all(|v| *v != third.as_str()) && p["vouched"]["generation"] == 1).then_some(p)
     };
-    let now = until("the others hand over", || without(&first));
+    let now = until("the owner's word is published", || without(&first));
     until("the other target shows it", || without(&other));
     zone.kill(0);
     zone.kill(1);
@@ -98,12 +96,12 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
         let mut said = payload(&now);
         said["n"] = (said["n"].as_u64().unwrap() + 100).into();
         said["voters"] = voters;
+        said["generation"] = vouched["generation"].as_u64().unwrap_or(1).into();
         let said = said.to_string();
         let signatures: Vec<Value> = by.iter().map(|s| s.sign(&said)).collect();
         json!({"format": 2, "payload": said, "signatures": signatures, "vouched": vouched}).to_string()
     };
-    let mut before = now["vouched"].clone();
-    before["handovers"].as_array_mut().unwrap().truncate(1);
+    let before = p["vouched"].clone();
     let voters = payload(&p)["voters"].clone();
     let all: Vec<&Stolen> = stolen.iter().collect();
     for (i, (bytes, code, says)) in [
@@ -112,7 +110,7 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
         // In the name of those who voted, or vote, most of them are needed.
         (forged(voters.clone(), before.clone(), &all[..1]), 0, "no valid data of this zone"),
         (forged(payload(&now)["voters"].clone(), now["vouched"].clone(), &all[..1]), 0, "no valid data of this zone"),
-        // With the keys of two of the three it would have been enough, before they handed over.
+        // With the keys of two of the three it would have been enough, before the new generation.
         (forged(voters, before, &all), 0, "no longer speak for the zone"),
     ]
     .into_iter()
@@ -138,7 +136,7 @@ fn most_voters_sign_each_head_and_a_stolen_node_alone_is_not_believed() {
     let made = zone.run(20, &["backup"]);
     assert!(made.status.success(), "{}", text(&made));
     let p = shown(&first);
-    assert_eq!((p["vouched"]["generation"].as_u64(), len(&p["vouched"]["handovers"])), (Some(1), 0), "{p}");
+    assert_eq!((p["vouched"]["generation"].as_u64(), len(&p["vouched"]["handovers"])), (Some(2), 0), "{p}");
 }
 
 #[test]

@@ -48,6 +48,7 @@ mod recover;
 mod restarts;
 mod restore_reports;
 mod rollback;
+mod roster;
 mod same_path;
 mod secrets_at_rest;
 mod shared_keys;

@@ -349,3 +349,24 @@ fn list_shows_what_can_be_recovered_and_writes_nothing() {
     assert_eq!(o.run_with("other words", &["recover", "--target", "one", "--list"]).0, 12);
     assert!(!o.b.path("zone").exists() && tree(&o.b.path("one")) == before);
 }
+
+#[test]
+fn a_target_that_lacks_copies_of_the_newest_checkpoint_points_to_an_older_one() {
+    let o = Owner::new();
+    let before = o.b.data_sectors();
+    fs::write(o.b.path("src/a"), b"second").unwrap();
+    o.b.expect(0, &["backup"]);
+    let newer = o.b.data_sectors().into_iter().filter(|s| before.iter().all(|old| old["id"] != s["id"]));
+    for copy in newer.flat_map(|s| s["copies"].as_array().unwrap().clone()).filter(|c| c["target"] == "first") {
+        fs::remove_file(file_of_copy(&o.b.path("one"), copy["id"].as_str().unwrap())).unwrap();
+    }
+    o.lose();
+    assert!(!o.recover(0, &["--target", "one", "--list"]).contains("lacks"), "the other target has them");
+    o.away("two");
+    let hint = "is whole there: run zoneward recover with --checkpoint 1";
+    assert!(o.recover(0, &["--target", "one", "--list"]).contains(hint));
+    let all = o.recover(5, &["--target", "one", "--to", "out"]);
+    assert!(all.contains("checkpoint 2 lacks 1 sector") && all.contains(hint), "{all}");
+    assert!(o.recover(0, &["--checkpoint", "1", "--to", "older"]).contains("an older checkpoint is back"));
+    assert_eq!(fs::read(o.below("older", "src").join("a")).unwrap(), b"first");
+}

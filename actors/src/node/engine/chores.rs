@@ -42,7 +42,7 @@ const ROUND: [Chore; 15] = [
     Chore { name: "count the time that passes", is_due: Node::credit_is_due, run: |node| node.report_credit() },
     each_round("keep the zone's secrets", |node| secret_calls::step(node)),
     each_round("keep the owner's key file", keyfile::step),
-    each_round("check this node's membership", |node| infallible(node, Node::look_for_removal)),
+    each_round("check this node's membership", |node| node.look_for_removal()),
     Chore { name: "write the list of allowed sources", is_due: lacks_list, run: begin_list },
     each_round("tidy the spool", |node| node.tidy_spool()),
     Chore {

@@ -1,9 +1,12 @@
 //! The result of the search for the newest system data.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::headcode::HeadCode;
+use zoneward_sectors::ids::TargetId;
 use zoneward_sectors::zonekeys::ZoneSecrets;
 
 use crate::heads::headchain::HeadPayload;
@@ -49,6 +52,10 @@ pub struct Found {
     /// When it was written.
     pub time_ms: u64,
     pub notes: Vec<Note>,
+    /// The device that sealed it, if nothing shows that most of the zone's voters stand behind it.
+    pub lone_signer: Option<String>,
+    /// The targets that could be asked.
+    pub at_hand: BTreeSet<TargetId>,
     pub(super) head_text: Option<String>,
     pub(super) secret: ZoneSecrets,
 }

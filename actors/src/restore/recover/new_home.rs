@@ -6,9 +6,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::Head;
-use zoneward_consensus::quorum;
+use zoneward_consensus::model::{Head, Zone};
 use zoneward_consensus::store::{Store, taken_over};
+use zoneward_consensus::{quorum, roster};
 use zoneward_sectors::crypto::{Signer, sha256};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, NodeId, TargetId};
@@ -102,9 +102,16 @@ pub fn take_over(
         public_key: STANDARD.encode(identity.certificate().public_key),
         certificate: STANDARD.encode(identity.certificate().to_bytes()),
     };
-    for command in [add, Command::RecoverQuorum { generation, signature: STANDARD.encode(signature) }] {
+    for command in [add].into_iter().chain(own_key(&zone, owner)) {
+        let command = match zone.roster {
+            Some(_) => roster::by_owner(store.state(), owner.signing_key(), node, Some(command)),
+            None => Ok(command),
+        };
+        let command = command.map_err(|e| RecoverError::State(e.to_string()))?;
         store.propose(now_ms(), node, command).map_err(ZoneError::from)?;
     }
+    let alone = Command::RecoverQuorum { generation, signature: STANDARD.encode(signature) };
+    store.propose(now_ms(), node, alone).map_err(ZoneError::from)?;
     Consent { home: dir, state: store.state(), me: node }.adopt().map_err(ZoneError::from)?;
     drop(store);
     let note = Pending { format: 1, checkpoint: newest, begun_ms: now_ms(), doubt };
@@ -115,6 +122,15 @@ pub fn take_over(
     done.map_err(io_at("finish", &home.state())).map_err(ZoneError::from)?;
     fsx::point("recover:after");
     Ok(())
+}
+
+/// Puts the owner's key back, if the state has one that the owner neither holds nor signed. Otherwise a node that
+/// sealed a false state could read all later backups.
+fn own_key(zone: &Zone, owner: &OwnerKeys) -> Option<Command> {
+    let (fingerprint, public) = (owner.public().fingerprint(), STANDARD.encode(owner.public().rsa_spki_der()));
+    let is_held = owner.previous().chain([fingerprint]).any(|key| key == zone.owner_fingerprint);
+    let is_owners = zone.roster.is_some() || (is_held && zone.has_named_key());
+    (!is_owners).then_some(Command::SetOwnerKey { fingerprint, public })
 }
 
 fn head_record(h: &HeadPayload, text: &str) -> Head {

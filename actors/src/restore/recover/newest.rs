@@ -8,7 +8,7 @@ use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::{ObjectName, Target, TargetError};
 
 use super::adopt::adopt;
-use super::system::{Open, Opened, WASTE_MAX, keys_of, read_system, search};
+use super::system::{Open, Opened, System, WASTE_MAX, keys_of, read_system, search};
 use super::{Found, Note, RecoverError};
 use crate::heads::freshness::POINTER_LEN_MAX;
 use crate::heads::headchain::{Against, SignedHead, signed_head};
@@ -26,31 +26,8 @@ pub fn find(
     only_here: bool,
 ) -> Result<Found, RecoverError> {
     let (mut opened, mut notes) = (Opened::new(), Vec::new());
-    let here = target.describe();
-    opened.insert(target.id(), Open::new(here.clone(), alias, target.clone()));
-    let first = head_on(target.as_ref(), alias, owner);
-    let mut best = match first {
-        Ok(Some(h)) => match read_system(&opened, &h.payload, owner) {
-            Ok(system) => (system, Some(h)),
-            // An older state tells of the other targets, which may have the newest one whole.
-            Err(e) => {
-                let system = search(&opened[&target.id()], owner).map_err(|_| e)?;
-                notes.push(Note::Unreadable { target: here, n: h.payload.n, time_ms: h.payload.time_ms });
-                (system, None)
-            }
-        },
-        Ok(None) => {
-            notes.push(Note::NoHead { target: here });
-            (search(&opened[&target.id()], owner)?, None)
-        }
-        Err(e) => {
-            let why = chain(&e);
-            // A target that is not there at all says so best by what was asked first.
-            let system = search(&opened[&target.id()], owner).map_err(|_| e)?;
-            notes.push(Note::HeadAway { target: here, why });
-            (system, None)
-        }
-    };
+    opened.insert(target.id(), Open::new(target.describe(), alias, target.clone()));
+    let mut best = on_first(&opened, &opened[&target.id()], owner, &mut notes)?;
     let mut tried = BTreeSet::from([target.id()]);
     for _ in 0..ROUNDS_MAX {
         if only_here {
@@ -78,8 +55,14 @@ pub fn find(
         }
         tried.extend(best.0.state.targets.keys().copied());
         match newest {
-            Some((_, h)) if best.1.as_ref().is_none_or(|b| is_better(&h, b)) => {
-                best = (read_system(&opened, &h.payload, owner)?, Some(h));
+            Some((id, h)) if best.1.as_ref().is_none_or(|b| is_better(&h, b)) => {
+                let system = read_system(&opened, &h.payload, owner)?;
+                if h.standing.is_none() && !may_replace(&system, &best.0) {
+                    let (target, n, time_ms) = (opened[&id].name.clone(), h.payload.n, h.payload.time_ms);
+                    notes.push(Note::Overruled { target, n, time_ms });
+                    break;
+                }
+                best = (system, Some(h));
             }
             _ => break,
         }
@@ -107,8 +90,45 @@ pub fn find(
         notes.push(Note::Wasteful { target });
     }
     let time_ms = head.as_ref().map_or(system.time_ms, |h| h.payload.time_ms);
+    let lone_signer = (!system.is_backed(head.as_ref())).then(|| system.state.label(system.sealer));
+    let at_hand = opened.into_keys().collect();
     let (head_text, head) = head.map_or((None, None), |h| (Some(h.text), Some(h.payload)));
-    Ok(Found { state: system.state, head, time_ms, notes, head_text, secret: system.secret })
+    Ok(Found { state: system.state, head, time_ms, notes, lone_signer, at_hand, head_text, secret: system.secret })
+}
+
+/// The system data of the target that was named, and the head that names it.
+fn on_first(
+    opened: &Opened,
+    here: &Open,
+    owner: &OwnerKeys,
+    notes: &mut Vec<Note>,
+) -> Result<(System, Option<SignedHead>), RecoverError> {
+    let target = here.name.clone();
+    let (note, system) = match head_on(here.target.as_ref(), here.alias, owner) {
+        Ok(Some(h)) => match read_system(opened, &h.payload, owner) {
+            Ok(system) if h.standing.is_some() => return Ok((system, Some(h))),
+            // One node alone can write such a head, and leave the roster out of its state.
+            Ok(system) => match search(here, owner) {
+                Ok(other) if !may_replace(&system, &other) => (Note::NoHead { target }, other),
+                _ => return Ok((system, Some(h))),
+            },
+            // An older state tells of the other targets, which may have the newest one whole.
+            Err(e) => {
+                let note = Note::Unreadable { target, n: h.payload.n, time_ms: h.payload.time_ms };
+                (note, search(here, owner).map_err(|_| e)?)
+            }
+        },
+        Ok(None) => (Note::NoHead { target }, search(here, owner)?),
+        // A target that is not there at all says so best by what was asked first.
+        Err(e) => (Note::HeadAway { target, why: chain(&e) }, search(here, owner).map_err(|_| e)?),
+    };
+    notes.push(note);
+    Ok((system, None))
+}
+
+/// Whether the state of a head that is not vouched for may take the place of another one.
+fn may_replace(system: &System, other: &System) -> bool {
+    system.is_by_member() && system.serial() >= other.serial()
 }
 
 /// Compares each target's head with the newest. An older one is reported; another of the same number is an error.

@@ -10,9 +10,10 @@ use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::export::import_state;
 use zoneward_consensus::limits::EXPORT_LEN_MAX;
 use zoneward_consensus::model::State;
+use zoneward_consensus::roster;
 use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::header::Header;
-use zoneward_sectors::ids::{CopyId, TargetId, ZoneAlias};
+use zoneward_sectors::ids::{CopyId, NodeId, TargetId, ZoneAlias};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::pack::IndexJson;
 use zoneward_sectors::sector_reader::{Expected, SectorIn, SectorReadError, SectorReader, read_header};
@@ -54,6 +55,8 @@ pub(super) struct System {
     pub state: State,
     pub secret: ZoneSecrets,
     pub time_ms: u64,
+    /// The node that signed the sector's header.
+    pub sealer: NodeId,
 }
 
 /// Opens a sector with the owner's key: its header must be signed by a node that the owner certified, and, if it is to be
@@ -105,7 +108,7 @@ pub(super) fn read_system(opened: &Opened, head: &HeadPayload, owner: &OwnerKeys
         let expected =
             Expected { sector: Some(head.sector), raw_id: Some(head.raw_id), header_hash: Some(c.header_hash) };
         let opened = open_sector(o, c.copy, owner, &expected, true).map_err(RecoverError::from);
-        match opened.and_then(|(_, _, r)| system_in(&r, o, owner)) {
+        match opened.and_then(|(header, _, r)| system_in(&header, &r, o, owner)) {
             done @ (Ok(_) | Err(RecoverError::WrongMarker { .. })) => return done,
             Err(e) => why = format!("{}: {}", o.name, chain(&e)),
         }
@@ -113,10 +116,10 @@ pub(super) fn read_system(opened: &Opened, head: &HeadPayload, owner: &OwnerKeys
     // A copy that was made anew since the head was written has another name: it is known by what it holds.
     for o in opened.values() {
         for (copy, _) in o.target.list(o.alias).map(|l| l.sectors).unwrap_or_default() {
-            let Some((_, _, reader)) = any_sector(o, copy, owner, true) else { continue };
+            let Some((header, _, reader)) = any_sector(o, copy, owner, true) else { continue };
             let it = reader.trailer();
             if (it.sector, it.raw_id) == (head.sector, head.raw_id) {
-                match system_in(&reader, o, owner) {
+                match system_in(&header, &reader, o, owner) {
                     done @ (Ok(_) | Err(RecoverError::WrongMarker { .. })) => return done,
                     Err(e) => why = format!("{}: {}", o.name, chain(&e)),
                 }
@@ -126,33 +129,27 @@ pub(super) fn read_system(opened: &Opened, head: &HeadPayload, owner: &OwnerKeys
     Err(RecoverError::Unreadable { n: head.n, why })
 }
 
-/// The newest system data among all sectors of a target, where no head tells of it.
+/// The system data of the highest rank among all sectors of a target, where no head tells of it.
 pub(super) fn search(o: &Open, owner: &OwnerKeys) -> Result<System, RecoverError> {
     let mut best: Option<System> = None;
     for (copy, _) in o.target.list(o.alias)?.sectors {
-        let Some((_, _, reader)) = any_sector(o, copy, owner, true) else { continue };
-        let newer = best.as_ref().is_none_or(|b| reader.trailer().created_ms > b.time_ms);
-        match newer.then(|| system_in(&reader, o, owner)) {
-            Some(Ok(system)) => best = Some(system),
+        let Some((header, _, reader)) = any_sector(o, copy, owner, true) else { continue };
+        match reader.trailer().system.then(|| system_in(&header, &reader, o, owner)) {
+            Some(Ok(system)) if system.is_by_member() && best.as_ref().is_none_or(|b| system.rank() > b.rank()) => {
+                best = Some(system);
+            }
             Some(Err(e @ RecoverError::WrongMarker { .. })) => return Err(e),
             // Most sectors hold content.
-            Some(Err(_)) | None => {}
+            Some(_) | None => {}
         }
     }
     best.ok_or(RecoverError::NothingFound)
 }
 
-fn system_in(reader: &SectorReader, o: &Open, owner: &OwnerKeys) -> Result<System, RecoverError> {
-    contents(reader, o.target.id(), o.alias, owner)
-}
-
 /// The state and the zone's secret in a system sector, if they fit each other, the owner and the place they came from.
-fn contents(
-    reader: &SectorReader,
-    target: TargetId,
-    alias: ZoneAlias,
-    owner: &OwnerKeys,
-) -> Result<System, RecoverError> {
+fn system_in(header: &Header, reader: &SectorReader, o: &Open, owner: &OwnerKeys) -> Result<System, RecoverError> {
+    let (target, alias) = (o.target.id(), o.alias);
+    let sealer = header.verify(owner.public().sign_public()).map_err(SectorReadError::from)?.node;
     let bad = |what: &str| RecoverError::State(what.to_owned());
     let index: IndexJson =
         serde_json::from_slice(&reader.index_json()?).map_err(|_| bad("its index is not the JSON it should be"))?;
@@ -165,6 +162,7 @@ fn contents(
     if STANDARD.decode(&zone.owner_sign_public).ok().as_deref() != Some(&owner.public().sign_public()[..]) {
         return Err(bad("it is another owner's"));
     }
+    roster::check(&state, false).map_err(|e| RecoverError::State(e.to_string()))?;
     let keys = ZoneKeys::derive(zone.id, secret.clone(), zone.secret_epoch);
     if keys.alias(target) != alias {
         return Err(match state.targets.keys().find(|id| keys.alias(**id) == alias) {
@@ -172,7 +170,7 @@ fn contents(
             None => bad("it belongs to another place"),
         });
     }
-    Ok(System { state, secret, time_ms: reader.trailer().created_ms })
+    Ok(System { state, secret, time_ms: reader.trailer().created_ms, sealer })
 }
 
 pub(super) fn keys_of(system: &System) -> Result<ZoneKeys, RecoverError> {

@@ -9,7 +9,7 @@ use crate::model::{NodeId, Source};
 pub fn separate(c: &mut Change<'_>, former_nodes: &[(NodeId, String)]) -> Applied {
     former_nodes.iter().try_for_each(|(_, name)| name_ok(name))?;
     let zone = c.state.zone.as_mut().ok_or(Refusal::NoZone)?;
-    zone.feature_level = zone.feature_level.max(LEVEL);
+    (zone.feature_level, zone.separate) = (zone.feature_level.max(LEVEL), true);
     zone.former_nodes.extend(former_nodes.iter().cloned());
     c.rows.insert(Row::Zone);
     Ok(())
@@ -18,7 +18,7 @@ pub fn separate(c: &mut Change<'_>, former_nodes: &[(NodeId, String)]) -> Applie
 /// Keeps the name of a device that is not in the zone. Names that no source needs are dropped.
 pub fn keep_name(c: &mut Change<'_>, device: NodeId, name: String) {
     let needed: BTreeSet<NodeId> = c.state.sources_ever().flat_map(|s| s.nodes.iter().copied()).collect();
-    if let Some(zone) = c.state.zone.as_mut().filter(|z| z.feature_level >= LEVEL) {
+    if let Some(zone) = c.state.zone.as_mut().filter(|z| z.separate) {
         zone.former_nodes.insert(device, name);
         zone.former_nodes.retain(|id, _| needed.contains(id));
         c.rows.insert(Row::Zone);

@@ -1,14 +1,12 @@
 //! Nodes: who they are, and what an operator decided about them.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use zoneward_base::crypto::verify_ed25519;
 use zoneward_base::ids::{Digest, NodeId, TargetId};
 
 use super::{Applied, Change, Refusal, Row, leases, name_ok};
 use crate::heads::Vouched;
 use crate::limits::{INVITE_MS_MAX, INVITES_MAX, NAME_LEN_MAX, NODES_MAX};
 use crate::model::{Invite, Node, Standing, Wipe};
+use crate::roster::Role;
 
 pub fn add(c: &mut Change<'_>, id: NodeId, name: &str, public_key: &str, certificate: &str) -> Applied {
     name_ok(name)?;
@@ -155,6 +153,10 @@ pub fn remove(c: &mut Change<'_>, id: NodeId) -> Applied {
     c.rows.insert(Row::Node(id));
     if let Some(node) = &gone {
         super::devices::keep_name(c, id, node.name.clone());
+        if let Some(zone) = c.state.zone.as_mut().filter(|z| z.roster.is_some()) {
+            zone.cut_off.push(node.name.clone());
+            c.rows.insert(Row::Zone);
+        }
     }
     if gone.is_some_and(|n| n.standing != Standing::Witness) {
         super::secrets::renew(c);
@@ -233,25 +235,10 @@ pub fn recover_quorum(c: &mut Change<'_>, generation: u32, signature: &str) -> A
     match c.state.nodes.get(&me).map(|n| n.standing) {
         None => return Err(Refusal::Unknown("the node")),
         Some(Standing::Witness) => return Err(Refusal::State("a witness, which has no data,")),
+        Some(_) if c.state.role(me).is_some_and(|role| role != Role::Full) => return Err(Refusal::Member),
         Some(_) => {}
     }
-    let zone = c.state.zone.as_mut().ok_or(Refusal::NoZone)?;
-    if zone.generation.checked_add(1) != Some(generation) {
-        return Err(Refusal::Range("the generation"));
-    }
-    let owner = STANDARD.decode(&zone.owner_sign_public).ok().and_then(|k| <[u8; 32]>::try_from(k).ok());
-    let signature = STANDARD.decode(signature).unwrap_or_default();
-    let message = crate::owner::first_voter_message(zone.id, generation, me);
-    if !owner.is_some_and(|key| verify_ed25519(&key, &message, &signature)) {
-        return Err(Refusal::Signature);
-    }
-    zone.generation = generation;
-    zone.vouched = Some(Vouched { generation, node: me, signature: STANDARD.encode(&signature) });
-    c.rows.insert(Row::Zone);
-    if let Some(head) = c.state.head.as_mut() {
-        head.handovers.clear();
-        c.rows.insert(Row::Head);
-    }
+    crate::heads::vouch_anew(c, &Vouched { generation, node: me, signature: signature.to_owned() })?;
     leases::end_all(c, |_| true);
     let others: Vec<NodeId> = c.state.nodes.keys().copied().filter(|id| *id != me).collect();
     for id in others {

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_base::ids::Digest;
+use zoneward_base::ids::{Digest, NodeId};
 
 use super::{Applied, Change, Refusal, Row};
 use crate::model::{NextSecret, Zone};
@@ -41,6 +41,30 @@ pub fn hold(c: &mut Change<'_>, epoch: u32, check: Digest) -> Applied {
         return Err(Refusal::Differs("the next secret"));
     }
     hold_by(c, next)
+}
+
+/// Records the hash of the owner's newest sealed key file.
+pub fn set_owner_file(c: &mut Change<'_>, before: Digest, now: Digest) -> Applied {
+    let (node, nodes) = (c.node, &c.state.nodes);
+    let zone = c.state.zone.as_mut().ok_or(Refusal::NoZone)?;
+    let newest = zone.owner_files.last();
+    if newest == Some(&now) {
+        return Ok(());
+    }
+    // Another change came first. It does not count if the same node made it and was cut, or if its node is
+    // gone.
+    let open = |by: NodeId| by != node && nodes.contains_key(&by);
+    if newest.is_some_and(|n| *n != before) && zone.owner_file_by.is_some_and(open) {
+        return Err(Refusal::Differs("the file of the owner's keys that this one is to replace"));
+    }
+    zone.owner_file_by = Some(node);
+    // The newest file comes last, and each is listed once.
+    zone.owner_files.retain(|f| *f != now && *f != before);
+    zone.owner_files.extend([before, now]);
+    let over = zone.owner_files.len().saturating_sub(crate::limits::OWNER_FILES_MAX);
+    zone.owner_files.drain(..over);
+    c.rows.insert(Row::Zone);
+    Ok(())
 }
 
 /// The zone, if the sender is one of the nodes that keep its secrets.

@@ -7,6 +7,7 @@ impl Command {
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.kind(),
+            Self::ByOwner { command, .. } => command.as_ref().map_or("by_owner", |command| command.kind()),
             Self::CreateZone { .. } => "create_zone",
             Self::SetZone { .. } => "set_zone",
             Self::SetOwnerKey { .. } => "set_owner_key",
@@ -54,6 +55,7 @@ impl Command {
             Self::PublishHead { .. } => "publish_head",
             Self::Misshown { .. } => "misshown",
             Self::Vouch { .. } => "vouch",
+            Self::VouchAnew { .. } => "vouch_anew",
             Self::HandOver { .. } => "hand_over",
             Self::PublishedPointer { .. } => "published_pointer",
             Self::FinishCheckpoint { .. } => "finish_checkpoint",

@@ -10,6 +10,12 @@ use crate::errors::{Failure, table};
 use crate::output::{Out, one_line, show};
 use crate::words::local;
 
+/// Whether a person watches, and can be asked. A script may have a terminal too, but it takes the output.
+pub(super) fn is_watched(out: Out) -> bool {
+    let is_behind = tcgetpgrp(std::io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp());
+    std::io::stdin().is_terminal() && std::io::stdout().is_terminal() && !is_behind && !out.json && !out.quiet
+}
+
 /// The device that has come with an invite.
 struct Visitor {
     node: NodeId,
@@ -26,11 +32,9 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// Asks only if a person watches. A script may have a terminal too, but it takes the code from the output.
+    /// Asks only if a person watches.
     pub fn new(out: Out, yes: bool) -> Self {
-        let is_behind = tcgetpgrp(std::io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp());
-        let is_watched = std::io::stdin().is_terminal() && std::io::stdout().is_terminal() && !is_behind;
-        Self { out, asks: is_watched && !yes && !out.json && !out.quiet, visitor: None }
+        Self { out, asks: is_watched(out) && !yes, visitor: None }
     }
 
     /// Whether this device may be signed now. It never waits, and "no" is an error.

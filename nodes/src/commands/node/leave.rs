@@ -12,8 +12,10 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Source, Standing, State, Wipe};
 use zoneward_sectors::ids::NodeId;
 
+use super::confirm::{owner_if_there, tell_cut_off, vouch};
 use super::{LOOK_MS, SILENT_MS, client_failed, need_daemon, show};
 use crate::cli::Global;
+use crate::commands::keys::Unlocked;
 use crate::commands::{node_by_name, open, serving};
 use crate::daemon::client::Client;
 use crate::daemon::local::Status;
@@ -63,16 +65,20 @@ impl Votes {
 
     /// Whether all steps can be decided, one after another.
     fn works(&self, steps: &[MemberChange]) -> bool {
+        (0..=steps.len()).all(|done| self.decide(&self.after(&steps[..done])))
+    }
+
+    /// The voters after these steps.
+    fn after(&self, steps: &[MemberChange]) -> BTreeSet<NodeId> {
         let mut now = self.voters.clone();
-        self.decide(&now)
-            && steps.iter().all(|s| {
-                match s {
-                    MemberChange::Promote { node } => drop(now.insert(*node)),
-                    MemberChange::Demote { node } | MemberChange::Remove { node } => drop(now.remove(node)),
-                    MemberChange::Add { .. } => {}
-                }
-                self.decide(&now)
-            })
+        for step in steps {
+            match step {
+                MemberChange::Promote { node } => drop(now.insert(*node)),
+                MemberChange::Demote { node } | MemberChange::Remove { node } => drop(now.remove(node)),
+                MemberChange::Add { .. } => {}
+            }
+        }
+        now
     }
 
     /// The membership changes that take a node out. `None` if the remaining voters would have no majority, not even to
@@ -120,6 +126,24 @@ fn stuck(node: &str) -> Failure {
 
 /// Removes a node. A running node finishes its work first.
 pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32, Failure> {
+    take_out(g, out, node, yes, |zone| match owner_if_there(g, out, zone) {
+        // A stolen device has to be stopped, whatever is wrong with the passphrase.
+        Err(f) if !f.is(table::PROMPT_INTERRUPTED) => {
+            out.warn(&f.what);
+            Ok(None)
+        }
+        owner => owner,
+    })
+}
+
+/// Cuts a node off. `owner` is asked for the keys that confirm it, once nothing else is in the way.
+fn take_out(
+    g: &Global,
+    out: Out,
+    node: &str,
+    yes: bool,
+    owner: impl FnOnce(&Zone) -> Result<Option<Unlocked>, Failure>,
+) -> Result<i32, Failure> {
     let client = need_daemon(g)?;
     let mut zone = open(g)?;
     let id = node_by_name(zone.state(), node)?;
@@ -138,9 +162,10 @@ pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32,
     }
     let status = client.status().map_err(client_failed)?;
     let member = status.members.contains_key(&id);
-    let way = Votes::of(zone.state(), &status).way_out(id, MemberChange::Remove { node: id });
-    let way = way.ok_or_else(|| stuck(node))?;
+    let votes = Votes::of(zone.state(), &status);
+    let way = votes.way_out(id, MemberChange::Remove { node: id }).ok_or_else(|| stuck(node))?;
     client.need_majority().map_err(client_failed)?;
+    let owner = owner(&zone)?;
     let before = zone.state().nodes.get(&id).map(|n| n.standing).unwrap_or_default();
     if is_heard(&status, id) && matches!(before, Standing::Member | Standing::Draining | Standing::Standby) {
         let begun = before == Standing::Member;
@@ -152,22 +177,36 @@ pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32,
         // After an interrupted removal, the node may be in the state but no longer a member.
         walk(&client, &way)?;
     }
-    zone.propose(Command::RemoveNode { node: id })?;
+    let (command, owner) = (Command::RemoveNode { node: id }, owner.as_ref().map(|u| u.keys.signing_key()));
+    if let Some(owner) = owner {
+        tell_cut_off(out, zone.state());
+        zone.propose_signed(owner, Some(command))?;
+    } else {
+        zone.propose(command)?;
+    }
     out.say(format!("{node} does not belong to the zone any more: nobody listens to it"));
+    match owner {
+        Some(owner) => vouch(out, &mut zone, owner, &votes.after(&way))?,
+        None if zone.state().roster().is_some() => out.warn("the owner has to confirm this: zoneward node confirm"),
+        None => {}
+    }
     if before != Standing::Witness {
-        out.say("the zone makes a new secret now, which that node never had");
-        let known = zone.state().targets.values().filter(|t| t.credentials.is_some()).map(|t| t.name.clone());
-        let known: Vec<String> = known.collect();
-        if !known.is_empty() {
-            out.say(format!(
-                "it knew the credentials of {}: if somebody else has the device, change them on the target and",
-                known.join(", ")
-            ));
-            out.say("tell the zone: zoneward target credentials NAME --credentials-file FILE");
-        }
+        tell_secrets(out, zone.state());
     }
     show(out, &zone, client.status().ok().as_ref());
     Ok(0)
+}
+
+fn tell_secrets(out: Out, state: &State) {
+    out.say("the zone makes a new secret now, which that node never had");
+    let known: Vec<&str> = state.targets.values().filter(|t| t.credentials.is_some()).map(|t| &*t.name).collect();
+    if !known.is_empty() {
+        out.say(format!(
+            "it knew the credentials of {}: if somebody else has the device, change them on the target and",
+            known.join(", ")
+        ));
+        out.say("tell the zone: zoneward target credentials NAME --credentials-file FILE");
+    }
 }
 
 fn not_this(zone: &Zone, id: NodeId) -> Result<(), Failure> {
@@ -324,7 +363,14 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
             ))
             .help(format!("zoneward node wipe {node} --confirm {}", known.name)));
     }
+    let owner = owner_if_there(g, out, &zone)?;
     let status = client.status().map_err(client_failed)?;
+    if owner.is_none() && zone.state().roster().is_some() && known.wipe.is_none() {
+        out.warn(format!(
+            "{node} is not wiped, because that needs the passphrase. It is only removed: delete its home by hand"
+        ));
+        return take_out(g, out, node, true, |_| Ok(None));
+    }
     let asked = is_heard(&status, id) && known.wipe != Some(Wipe::Done);
     let mut done = known.wipe == Some(Wipe::Done);
     if asked {
@@ -336,7 +382,11 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
         let holds = |s: &State| s.leases.values().any(|l| l.node == id) || staged(s);
         ended(&mut zone, out, |s| known.standing == Standing::Standby && holds(s))?;
         walk(&client, &way)?;
-        zone.propose(Command::WipeNode { node: id })?;
+        match &owner {
+            Some(owner) => zone.propose_signed(owner.keys.signing_key(), Some(Command::WipeNode { node: id }))?,
+            None if known.wipe.is_none() => zone.propose(Command::WipeNode { node: id })?,
+            None => {}
+        }
         out.say(format!("{node} wipes its home …"));
         done = wait_for_wipe(&client, &mut zone, id)?;
     }
@@ -348,7 +398,7 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
         ),
         (false, false) => format!("{node} is not heard: its data stays on it, but its keys open no later backup"),
     });
-    remove(g, out, node, true)
+    take_out(g, out, node, true, |_| Ok(owner))
 }
 
 /// Returns `true` when the node reports the wipe, and `false` when it falls silent.

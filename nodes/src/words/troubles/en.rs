@@ -19,6 +19,17 @@ pub fn text(t: &Trouble) -> String {
              needed",
             plural(*keepers, "node", "nodes")
         ),
+        Kind::DeviceRemoved { refused_by } => format!(
+            "this device was removed from the zone: its key is not accepted by {}; to come back, join again with an \
+             empty home",
+            refused_by.join(", ")
+        ),
+        Kind::RosterMissing {} => {
+            "any device can let others in, until the owner signs the list of devices: zoneward node confirm".into()
+        }
+        Kind::RemovalUnconfirmed { devices } => {
+            format!("the owner has not confirmed the removal of {}: zoneward node confirm", devices.join(", "))
+        }
         Kind::FilesUnsteady { files } => {
             format!("{} changed while the last backup read them", plural(*files, "file", "files"))
         }

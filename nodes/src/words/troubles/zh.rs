@@ -17,6 +17,16 @@ pub fn text(t: &Trouble) -> String {
         Kind::SecretStale { holders, keepers } => {
             format!("知道区域密钥的节点已被移除：{keepers} 个节点中 {holders} 个已有新密钥，需要过半")
         }
+        Kind::DeviceRemoved { refused_by } => {
+            format!(
+                "本设备已被移出区域：{} 不再接受它的密钥；要回到区域，请用空的主目录重新加入",
+                refused_by.join("、")
+            )
+        }
+        Kind::RosterMissing {} => "所有者签署设备名单之前，任何设备都能让其他设备加入：zoneward node confirm".into(),
+        Kind::RemovalUnconfirmed { devices } => {
+            format!("所有者尚未确认移除 {}：zoneward node confirm", devices.join("、"))
+        }
         Kind::FilesUnsteady { files } => format!("上次备份时有 {files} 个文件在读取过程中发生了变化"),
         Kind::Rollback { checkpoint, phase } => format!("回滚到检查点 {checkpoint}：{}", rollback(*phase)),
         Kind::RollbackUnreadable { why } => format!("无法读取回滚记录：{why}"),

@@ -1,0 +1,46 @@
+//! Judges a state that no vouched head names. Any node can seal one, also a stolen node (`docs/format.md` §8.2).
+
+use std::collections::BTreeSet;
+
+use zoneward_consensus::heads::is_majority;
+use zoneward_sectors::ids::NodeId;
+
+use super::system::System;
+use crate::heads::headchain::{Chain, SignedHead, Voters, follow};
+
+impl System {
+    /// The number of its roster; 0 without one.
+    pub fn serial(&self) -> u64 {
+        self.state.roster().map_or(0, |roster| roster.serial)
+    }
+
+    /// False if its roster lacks the node that sealed it.
+    pub fn is_by_member(&self) -> bool {
+        self.state.roster().is_none_or(|roster| roster.seat(self.sealer).is_some())
+    }
+
+    /// Higher for a state that counts first. Its sealer chooses the time, and cannot raise the rest.
+    pub fn rank(&self) -> (u64, u32, usize, u64) {
+        let (generation, handovers) = self.voters().map_or((0, 0), |v| v.standing.progress());
+        (self.serial(), generation, handovers, self.time_ms)
+    }
+
+    /// The voters that the owner's word leads to, in a zone with a roster.
+    fn voters(&self) -> Option<Voters> {
+        let zone = self.state.zone.as_ref().filter(|z| z.roster.is_some())?;
+        let handovers = self.state.head.as_ref().map_or(&[][..], |head| &head.handovers);
+        follow(&Chain::of(zone.id, zone.vouched.as_ref()?, handovers), &zone.owner_signer()?)
+    }
+
+    /// True if most of the voters, or most of the devices on the roster, stand behind this state. A zone without a
+    /// roster cannot tell, and comes back as in the first release.
+    pub fn is_backed(&self, head: Option<&SignedHead>) -> bool {
+        let Some(roster) = self.state.roster().filter(|_| head.is_none_or(|h| h.standing.is_none())) else {
+            return true;
+        };
+        let seats: BTreeSet<NodeId> = roster.seats.iter().map(|seat| seat.node).collect();
+        let signers = head.into_iter().flat_map(|h| &h.signers).chain([&self.sealer]);
+        let by: BTreeSet<NodeId> = signers.copied().filter(|id| seats.contains(id)).collect();
+        is_majority(&seats, &by) || self.voters().is_some_and(|v| is_majority(&v.nodes, &by))
+    }
+}

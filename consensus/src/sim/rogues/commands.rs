@@ -1,0 +1,136 @@
+//! The commands that rogues and the owner choose from.
+
+use std::sync::LazyLock;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use zoneward_base::crypto::Signer as _;
+
+use super::{MEMBER, STRANGER, TIME_MS, WITNESS, Zone, id};
+use crate::command::Command;
+use crate::heads::Vouched;
+use crate::model::{RefusedSource, Standing, State};
+use crate::owner::first_voter_message;
+use crate::work::Work;
+use crate::{edit_check, roster, samples as s};
+
+/// The kinds that a witness may say: those of a leader, and those about itself. This list does not rely on the table.
+const FOR_ANYBODY: &str = "open_checkpoint run_schedule refuse_task abandon_checkpoint store_checkpoint \
+    finish_checkpoint abandon_sector forget_keys end_lease publish_head separate_backups redate forget start_node wiped \
+    reach credit staged unstaged set_maintenance";
+
+pub fn is_for_anybody(command: &Command) -> bool {
+    FOR_ANYBODY.split(' ').any(|kind| kind == command.kind())
+}
+
+/// Commands of every kind that leaves the list of nodes and keys alone.
+pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
+    let (checkpoint, sector, token) = (s::checkpoint(1), s::sector(1), s::digest(1));
+    let refused = || RefusedSource { source: s::source(1), code: RefusedSource::GONE, why: "gone".into() };
+    let mut all = s::story();
+    all.extend([
+        Command::RemoveSource { source: s::source(2) },
+        Command::SeparateDevices { former_nodes: Vec::new() },
+        Command::SeparateBackups {},
+        Command::AbandonSector { sector },
+        Command::ForgetKeys { sectors: vec![sector] },
+        Command::RaiseCopies { sectors: vec![sector], copies: 3 },
+        Command::HandOver { n: 1, signatures: Vec::new() },
+        Command::StartNode { incarnation: 1, version: "1".into() },
+        Command::Wiped {},
+        Command::OfferSecret { epoch: 2, check: token },
+        Command::HoldSecret { epoch: 2, check: token },
+        Command::OpenInvite { token, expires_ms: 10 * TIME_MS, witness: false, name: None },
+        Command::CloseInvite { token },
+        Command::Claim { incarnation: 1, work: vec![Work::Publish { target: s::target(1) }] },
+        Command::EndLease { epoch: 1 },
+        Command::Reach { targets: vec![s::target(1)] },
+        Command::Staged { sector, copy: s::copy(1) },
+        Command::Unstaged { sector },
+        Command::RefuseTask { checkpoint, refused: refused() },
+        Command::PassTask { checkpoint, refused: refused() },
+        Command::Redate { to_ms: 1000 },
+    ]);
+    all
+});
+
+impl Zone {
+    /// Commands about nodes and keys. Only a spare device is removed, so that the zone lives on.
+    pub(super) fn owners_commands(&self) -> Vec<Command> {
+        let node = id(self.pick(&[1, MEMBER, WITNESS, 4, self.spare]));
+        let standings = [Standing::Member, Standing::Draining, Standing::Faulty, Standing::Witness, Standing::Standby];
+        let (public_key, certificate) = (s::public_key(STRANGER), "Y2Vy".into());
+        vec![
+            s::add_node(STRANGER),
+            Command::UseInvite { token: s::digest(1), node: id(STRANGER), public_key, certificate },
+            Command::RemoveNode { node: id(self.spare) },
+            Command::WipeNode { node },
+            Command::SetNode { node, name: None, standing: Some(self.pick(&standings)) },
+            Command::SetNode { node: id(WITNESS), name: None, standing: Some(Standing::Member) },
+            s::set_owner_key(255),
+            Command::SetOwnerFile { before: s::digest(0), now: s::digest(255) },
+        ]
+    }
+
+    /// Commands that carry a rogue's signature in place of the owner's.
+    pub(super) fn self_signed(&self, state: &State) -> Vec<Command> {
+        let (key, node) = (s::key(MEMBER), id(MEMBER));
+        let signature = |generation| STANDARD.encode(key.sign(&first_voter_message(s::zone(), generation, node)));
+        let word = |generation| Vouched { generation, node, signature: signature(generation) };
+        let mut all = vec![
+            Command::Vouch { word: word(0) },
+            Command::VouchAnew { word: word(1) },
+            Command::RecoverQuorum { generation: 1, signature: signature(1) },
+        ];
+        all.extend(roster::by_owner(state, &key, node, Some(self.pick(&self.owners_commands()))));
+        all
+    }
+
+    /// The command inside both wrappers, as far as they fit.
+    pub(super) fn wrapped(&self, state: &State, command: Command) -> [Command; 2] {
+        let epoch = state.leases.keys().next().copied().unwrap_or(1);
+        let seen = edit_check::before(state, &command).unwrap_or(s::digest(0));
+        let command = Box::new(command);
+        [Command::Under { epoch, command: command.clone() }, Command::IfSeen { seen, command }]
+    }
+
+    pub(super) fn any_command(&self, state: &State) -> Command {
+        let recent = &self.overheard[self.overheard.len().saturating_sub(3)..];
+        match self.roll(10) {
+            0 | 1 => self.pick(&self.owners_commands()),
+            2 => self.pick(&self.wrapped(state, self.pick(&self.owners_commands()))),
+            3 => self.pick(&self.self_signed(state)),
+            4 if !recent.is_empty() => self.pick(recent),
+            _ => self.pick(&EVERYDAY),
+        }
+    }
+
+    /// The command that a rogue puts under the owner's signature for `wished`.
+    pub(super) fn bent(&self, wished: Option<&Command>) -> Command {
+        match wished {
+            Some(Command::SetOwnerKey { fingerprint, .. }) => {
+                Command::SetOwnerKey { fingerprint: *fingerprint, public: "cm9ndWU=".into() }
+            }
+            _ => self.pick(&self.owners_commands()),
+        }
+    }
+
+    /// The owner's next change, if there is one. `Some(None)` confirms the list.
+    pub(super) fn owners_wish(&mut self, state: &State) -> Option<Option<Command>> {
+        let (node, number) = (id(self.spare), self.roll(200) as u8);
+        Some(match self.roll(6) {
+            0 => Some(s::set_owner_key(number)),
+            1 => {
+                let before = state.zone.as_ref()?.owner_files.last().copied().unwrap_or(s::digest(201));
+                Some(Command::SetOwnerFile { before, now: s::digest(number) })
+            }
+            2 | 3 if !state.nodes.contains_key(&node) => {
+                self.spare = self.spare.checked_add(1)?;
+                Some(s::add_node(self.spare))
+            }
+            2 => Some(Command::RemoveNode { node }),
+            3 => Some(Command::WipeNode { node }),
+            _ => None,
+        })
+    }
+}

@@ -1,0 +1,80 @@
+//! Snapshots that a rogue forges while it leads. They are well-formed, and only their records are false.
+
+use serde_json::json;
+use zoneward_base::crypto::sha256;
+
+use super::{HONEST, MEMBER, STRANGER, WITNESS, Zone, id};
+use crate::model::{Node, Standing, State, Wipe};
+use crate::raft::wire::{Base64, Chunk, Request, encode};
+use crate::raft::{Consensus, LogId, SnapshotMeta};
+use crate::roster::by_owner;
+use crate::{command::Command, samples as s};
+
+/// The file of a snapshot with the zone and the nodes of this state.
+fn file(state: &State, meta: &SnapshotMeta) -> Vec<u8> {
+    let (applied, membership) = (meta.last_log_id, &meta.last_membership);
+    let mut lines = vec![
+        json!({"format": 2, "applied": applied, "membership": membership, "next_seq": 1, "last_time_ms": 1}),
+        json!(["zone", state.zone]),
+    ];
+    lines.extend(state.nodes.values().map(|node| json!([format!("node/{}", node.id), node])));
+    let text: String = lines.iter().map(|line| format!("{line}\n")).collect();
+    format!("{text}{}\n", json!({"rows": lines.len() - 1, "sha256": sha256(&[text.as_bytes()])})).into_bytes()
+}
+
+impl Zone {
+    fn forgery(&self, real: &State) -> State {
+        let mut state = real.clone();
+        let stranger = Node { id: id(STRANGER), public_key: s::public_key(STRANGER), ..real.nodes[&id(1)].clone() };
+        let (zone, nodes) = (state.zone.as_mut().unwrap(), &mut state.nodes);
+        match self.roll(14) {
+            0 => drop(nodes.insert(stranger.id, stranger)),
+            1 => nodes.get_mut(&id(WITNESS)).unwrap().standing = Standing::Member,
+            2 => nodes.get_mut(&id(self.pick(&HONEST))).unwrap().wipe = Some(Wipe::Asked),
+            3 => nodes.get_mut(&id(4)).unwrap().public_key = stranger.public_key,
+            4 => zone.owner_public = "cm9ndWU=".into(),
+            5 => zone.owner_files.push(s::digest(255)),
+            6 => zone.roster = None,
+            kind @ (7 | 8) => {
+                // A list that the rogue signed, with or without its own key as the owner's.
+                let signed = by_owner(real, &s::key(MEMBER), id(MEMBER), None);
+                let Ok(Command::ByOwner { roster, .. }) = signed else { panic!("{signed:?}") };
+                zone.roster = Some(roster);
+                if kind == 8 {
+                    zone.owner_sign_public = s::public_key(MEMBER);
+                }
+            }
+            back => return self.past.iter().rev().nth(back % 2).cloned().unwrap_or(state),
+        }
+        state
+    }
+
+    /// Sends an honest node a state that the owner did not sign. It must stop, name the sender, and start again.
+    pub(super) async fn forge_snapshot(&mut self, leader: &Consensus) {
+        let real = leader.view();
+        let forged = self.forgery(&real);
+        if self.signed.fault(&forged).is_none() {
+            return;
+        }
+        let number = self.pick(&HONEST);
+        let victim = self.cluster.node(number.into());
+        let (Some(vote), Some(last)) = leader.0.storage.last() else { return };
+        let meta = SnapshotMeta {
+            last_log_id: Some(LogId::new(last.leader_id, last.index + 5)),
+            last_membership: (*leader.membership()).clone(),
+            snapshot_id: format!("forged-{}", last.index),
+        };
+        let chunk = Chunk { vote, offset: 0, data: Base64(file(&forged, &meta)), meta, done: true };
+        victim.serve(leader.node(), &encode(&Request::Chunk(chunk)).unwrap()).await;
+        self.count("forged snapshot");
+        self.check(&victim);
+        if self.report.broken.is_some() {
+            return;
+        }
+        super::until("the node stops", || victim.metrics().stopped.is_some()).await;
+        let (said, sender) = (victim.metrics().stopped.unwrap_or_default(), &real.nodes[&leader.node()].name);
+        self.demand(said.contains(&format!("the state that {sender} sent is refused")), "A1", || said.clone());
+        self.cluster.crash(number.into()).await;
+        self.start(number).await;
+    }
+}

@@ -1,0 +1,131 @@
+//! Who may say which command, in a zone with a roster. `docs/security.md` has the same table, made from this one.
+//!
+//! A leader can write an entry in any node's name. So only the rows that need a signature hold against a leader.
+
+use super::{Applied, Change, Refusal, Row, tried};
+use crate::command::Command;
+use crate::model::Standing;
+use crate::planted::{Bug, planted};
+use crate::roster::{self, Role, Roster};
+
+/// Declares the rows and the lookup from one list. It has no wildcard, so a new command does not compile without a row.
+macro_rules! table {
+    ($($row:ident: $who:literal, $proof:literal => [$($command:ident),*];)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        enum Who { $($row),* }
+
+        fn who(command: &Command) -> Who {
+            match command { $($(Command::$command { .. })|* => Who::$row,)* }
+        }
+
+        /// The commands of each row, who may say them, and how that is proven.
+        #[cfg(test)]
+        pub(crate) const TABLE: &[(&[&str], &str, &str)] = &[$((&[$(stringify!($command)),*], $who, $proof)),*];
+    };
+}
+
+table! {
+    Owner: "the owner", "inside `by_owner`: a signature over the roster after the command"
+        => [AddNode, UseInvite, WipeNode, SetOwnerKey, SetOwnerFile];
+    OwnerForRoles: "a full member; the owner, if a node becomes a witness or stops being one",
+        "the sender's role; inside `by_owner`"
+        => [SetNode];
+    MemberThenOwner: "a full member, and the owner confirms it", "the sender's role; the owner's next signature"
+        => [RemoveNode];
+    Signed: "the owner", "the signature in the command"
+        => [ByOwner, Vouch, VouchAnew, RecoverQuorum];
+    MemberWithinLimits: "a full member; the owner for a shorter grace, or to drop much",
+        "the sender's role; the signature in the command"
+        => [SetGrace, OpenRewrite];
+    AnyWithinLimits: "any node; the owner at once, or beyond the limits", "the signature in the command"
+        => [Forget];
+    Maker: "whoever makes the store", "there is no zone yet"
+        => [CreateZone];
+    Itself: "a node, of itself only", "the command names no other node"
+        => [StartNode, Wiped, Reach, Credit, Staged, Unstaged, OfferSecret, HoldSecret, SetMaintenance];
+    Wrapper: "whoever may say the command inside", "its row, and the lease or the record that was seen"
+        => [Under, IfSeen];
+    MemberWithConsent: "a full member", "the sender's role; a device reads and runs only what its own lists allow"
+        => [PutSource, SetReading, MapName];
+    Any: "any node, because a leader says these and a witness may lead", "nothing"
+        => [OpenCheckpoint, RunSchedule, RefuseTask, AbandonCheckpoint, StoreCheckpoint, FinishCheckpoint,
+            AbandonSector, ForgetKeys, EndLease, PublishHead, SeparateBackups, Redate];
+    Member: "a full member", "the sender's role"
+        => [SetZone, OpenInvite, CloseInvite, AddTarget, SetTarget, EditTarget, RemoveTarget, SetCredentials, SetTerms,
+            RemoveSource, SeparateDevices, SetWriteOnly, PutSchedule, RemoveSchedule, SetConditions, SetLimits,
+            SetAudits, SetRetention, SetTags, Remember, PutToken, RemoveToken, PutUser, SetUserKey, RemoveUser, Claim,
+            ResumeCheckpoint, Rebase, OpenLayer, OpenSector, OpenCopy, SealSector, StoreCopy, AbandonCopy, MarkCopy,
+            RaiseCopies, FinishTask, PassTask, Verified, Audited, SetStripes, SpendStripes, HandOver,
+            PublishedPointer, Misshown];
+}
+
+/// Refuses a command that its sender may not say without the owner.
+pub(super) fn check(c: &Change<'_>, command: &Command) -> Applied {
+    if c.state.roster().is_none() {
+        return Ok(());
+    }
+    match who(command) {
+        Who::Owner if !planted(Bug::OwnerNotAsked) => Err(Refusal::Owner),
+        Who::OwnerForRoles if changes_role(c, command) && !planted(Bug::WitnessPromoted) => Err(Refusal::Owner),
+        Who::Owner
+        | Who::OwnerForRoles
+        | Who::MemberThenOwner
+        | Who::MemberWithinLimits
+        | Who::MemberWithConsent
+        | Who::Member => match c.state.role(c.node) {
+            Some(Role::Full) => Ok(()),
+            _ if planted(Bug::WitnessObeyed) => Ok(()),
+            Some(Role::Witness | Role::Wipe) | None => Err(Refusal::Member),
+        },
+        Who::Signed | Who::AnyWithinLimits | Who::Maker | Who::Itself | Who::Wrapper | Who::Any => Ok(()),
+    }
+}
+
+fn changes_role(c: &Change<'_>, command: &Command) -> bool {
+    let Command::SetNode { node, standing: Some(standing), .. } = command else { return false };
+    let differs = |role| (role == Role::Witness) != (*standing == Standing::Witness);
+    *standing != Standing::Faulty && c.state.role(*node).is_some_and(differs)
+}
+
+/// Applies a command if the owner signed the list that it leaves. The first one gives the zone its roster.
+pub(super) fn by_owner(c: &mut Change<'_>, signed: &Roster, command: Option<&Command>) -> Applied {
+    if command.is_some_and(|command| !matches!(who(command), Who::Owner | Who::OwnerForRoles | Who::MemberThenOwner)) {
+        return Err(Refusal::State("a command that needs no list of devices"));
+    }
+    let zone = c.state.zone.as_ref().ok_or(Refusal::NoZone)?;
+    if !zone.owner_signer().is_some_and(|owner| signed.is_signed(zone.id, &owner)) {
+        return Err(Refusal::Signature);
+    }
+    let (mut after, rows) = tried(c.state, c.now, c.node, command)?;
+    let mut next = Roster::next(&after, signed.signature.clone())?;
+    if planted(Bug::OldSignatureCounts) {
+        next.serial = signed.serial;
+    }
+    if next != *signed && !planted(Bug::AnyListCounts) {
+        return Err(Refusal::Differs("the list of devices that the owner signed"));
+    }
+    let zone = after.zone.as_mut().filter(|z| z.has_named_key()).ok_or(Refusal::Differs("the owner's key"))?;
+    zone.feature_level = zone.feature_level.max(roster::LEVEL);
+    (zone.roster, zone.cut_off) = (Some(next), Vec::new());
+    *c.state = after;
+    c.rows.extend(rows.into_iter().chain([Row::Zone]));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::TABLE;
+    use crate::samples::kind_of;
+
+    #[test]
+    fn the_page_on_security_has_this_table() {
+        let row = |(commands, who, proof): &(&[&str], &str, &str)| {
+            let kinds: Vec<String> = commands.iter().map(|name| format!("`{}`", kind_of(name))).collect();
+            format!("| {} | {who} | {proof} |\n", kinds.join(", "))
+        };
+        let rows: String = TABLE.iter().map(row).collect();
+        let table = format!("| command | who may say it | how that is proven |\n| --- | --- | --- |\n{rows}\n");
+        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/security.md")).unwrap();
+        assert!(page.contains(&table), "docs/security.md must have this table:\n\n{table}");
+    }
+}

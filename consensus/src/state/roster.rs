@@ -1,0 +1,207 @@
+//! The roster: the owner's signed list of the zone's nodes and of the owner's own keys (`docs/format.md` §8.1).
+//!
+//! The records may have fewer nodes than the list, because any member may cut a node off. They never have more.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use zoneward_base::crypto::{Signer, sha256, verify_ed25519};
+use zoneward_base::ids::{Digest, NodeId, ZoneId};
+
+use crate::apply::{Refusal, tried};
+use crate::command::Command;
+use crate::limits::NODES_MAX;
+use crate::model::{Node, Standing, State, Zone};
+use crate::planted::{Bug, planted};
+
+/// The feature level of a zone with a roster.
+pub const LEVEL: u32 = 2;
+
+/// The role that the owner gave a node. Its number is signed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    Full = 1,
+    Witness = 2,
+    /// The node is to wipe its home.
+    Wipe = 3,
+}
+
+/// One node on the list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Seat {
+    pub node: NodeId,
+    /// Base64 of the node's Ed25519 key.
+    pub public_key: String,
+    pub role: Role,
+}
+
+/// The signed list. Trust no field before [`Roster::is_signed`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Roster {
+    /// Rises by one with each signature.
+    pub serial: u64,
+    pub owner_fingerprint: Digest,
+    /// Hash of the owner's newest sealed key file; zeros if it was never changed.
+    pub owner_file: Digest,
+    /// Sorted by node.
+    pub seats: Vec<Seat>,
+    /// Base64 of the owner's signature over [`Roster::message`].
+    pub signature: String,
+}
+
+/// Why a state is not the owner's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Forged {
+    #[error("it lacks the list of devices that the owner signed")]
+    Missing,
+    #[error("its list of devices does not have the owner's signature")]
+    Signature,
+    #[error("its list of devices is older than the one known here")]
+    Older,
+    #[error("it has other keys of the owner than the owner signed")]
+    Keys,
+    #[error("it has the node {0}, which the owner did not let in, or not in that role")]
+    Node(NodeId),
+}
+
+fn key_of(text: &str) -> Option<[u8; 32]> {
+    STANDARD.decode(text).ok()?.try_into().ok()
+}
+
+impl Roster {
+    /// The bytes that the owner signs. `None` if the list is malformed.
+    pub fn message(&self, zone: ZoneId) -> Option<Vec<u8>> {
+        if self.seats.len() > NODES_MAX || !self.seats.is_sorted_by(|a, b| a.node < b.node) {
+            return None;
+        }
+        let (serial, count) = (self.serial.to_le_bytes(), [self.seats.len() as u8]);
+        let mut out =
+            [b"zoneward/1 roster", &zone.0[..], &serial, &self.owner_fingerprint.0, &self.owner_file.0, &count]
+                .concat();
+        for seat in &self.seats {
+            out.extend([&seat.node.0[..], &key_of(&seat.public_key)?, &[seat.role as u8]].concat());
+        }
+        Some(out)
+    }
+
+    /// True if the owner with this signing key signed the list for this zone.
+    pub fn is_signed(&self, zone: ZoneId, owner: &[u8; 32]) -> bool {
+        let signature = STANDARD.decode(&self.signature).unwrap_or_default();
+        let is_right = self.message(zone).is_some_and(|message| verify_ed25519(owner, &message, &signature));
+        is_right || planted(Bug::RosterSignatureUnchecked)
+    }
+
+    pub fn seat(&self, node: NodeId) -> Option<&Seat> {
+        self.seats.iter().find(|seat| seat.node == node)
+    }
+
+    /// The next list of a state, with this signature.
+    pub(crate) fn next(state: &State, signature: String) -> Result<Self, Refusal> {
+        let zone = state.zone.as_ref().ok_or(Refusal::NoZone)?;
+        let serial = zone.roster.as_ref().map_or(0, |r| r.serial).checked_add(1);
+        let seat = |n: &Node| Seat { node: n.id, public_key: n.public_key.clone(), role: state.role_by_record(n) };
+        Ok(Self {
+            serial: serial.ok_or(Refusal::Range("the number of the list of devices"))?,
+            owner_fingerprint: zone.owner_fingerprint,
+            owner_file: zone.owner_file(),
+            seats: state.nodes.values().map(seat).collect(),
+            signature,
+        })
+    }
+}
+
+impl Zone {
+    /// The owner's Ed25519 key.
+    pub fn owner_signer(&self) -> Option<[u8; 32]> {
+        key_of(&self.owner_sign_public)
+    }
+
+    fn owner_file(&self) -> Digest {
+        self.owner_files.last().copied().unwrap_or(Digest([0; 32]))
+    }
+
+    /// True if the key that new sectors are sealed for is the one that its fingerprint names.
+    pub fn has_named_key(&self) -> bool {
+        let is_named = STANDARD.decode(&self.owner_public).is_ok_and(|key| sha256(&[&key]) == self.owner_fingerprint);
+        is_named || planted(Bug::OwnerKeyUnbound)
+    }
+}
+
+impl State {
+    /// The list that the owner signed last. A zone without one decides as the first release does.
+    pub fn roster(&self) -> Option<&Roster> {
+        self.zone.as_ref()?.roster.as_ref()
+    }
+
+    /// The role that the owner signed for a node of the zone.
+    pub fn role(&self, node: NodeId) -> Option<Role> {
+        self.roster()?.seat(node).filter(|_| self.nodes.contains_key(&node)).map(|seat| seat.role)
+    }
+
+    /// The role that a node's record claims. A witness stays one while it is marked as broken.
+    pub fn role_by_record(&self, node: &Node) -> Role {
+        match node.standing {
+            Standing::Standby | Standing::Faulty if node.wipe.is_some() => Role::Wipe,
+            Standing::Witness => Role::Witness,
+            Standing::Faulty if self.role(node.id) == Some(Role::Witness) => Role::Witness,
+            _ => Role::Full,
+        }
+    }
+}
+
+/// Signs the list as it is after `command`, which the node `by` is to send. Without a command it confirms the list.
+pub fn by_owner(state: &State, owner: &dyn Signer, by: NodeId, command: Option<Command>) -> Result<Command, Refusal> {
+    let zone = state.zone.as_ref().ok_or(Refusal::NoZone)?.id;
+    let (after, _) = tried(state, state.last_time_ms, by, command.as_ref())?;
+    let mut roster = Roster::next(&after, String::new())?;
+    let message = roster.message(zone).ok_or(Refusal::Range("a node's key"))?;
+    roster.signature = STANDARD.encode(owner.sign(&message));
+    Ok(Command::ByOwner { roster, command: command.map(Box::new) })
+}
+
+/// Checks a state against its roster. The caller has to know that the state's signing key is the owner's.
+pub fn check(state: &State, needs_roster: bool) -> Result<(), Forged> {
+    let Some((zone, roster)) = state.zone.as_ref().zip(state.roster()) else {
+        return if needs_roster { Err(Forged::Missing) } else { Ok(()) };
+    };
+    if !zone.owner_signer().is_some_and(|owner| roster.is_signed(zone.id, &owner)) {
+        return Err(Forged::Signature);
+    }
+    let keys = (zone.owner_fingerprint, zone.owner_file());
+    if keys != (roster.owner_fingerprint, roster.owner_file) || !zone.has_named_key() {
+        return Err(Forged::Keys);
+    }
+    let is_seated = |id: NodeId, n: &Node| {
+        let fits = |seat: &Seat| {
+            seat.public_key == n.public_key
+                && seat.role == state.role_by_record(n)
+                && n.wipe.is_some() == (seat.role == Role::Wipe)
+        };
+        id == n.id && roster.seat(id).is_some_and(fits)
+    };
+    state.nodes.iter().find(|(id, n)| !is_seated(**id, n)).map_or(Ok(()), |(id, _)| Err(Forged::Node(*id)))
+}
+
+/// Checks a state that is to replace the `known` one without its commands: a snapshot.
+pub fn follows(known: &State, new: &State) -> Result<(), Forged> {
+    let owner = |state: &State| state.zone.as_ref().map(|z| (z.id, z.owner_sign_public.clone()));
+    if known.zone.is_some() && owner(known) != owner(new) {
+        return Err(Forged::Keys);
+    }
+    check(new, known.roster().is_some())?;
+    let Some((old, roster)) = known.roster().zip(new.roster()) else { return Ok(()) };
+    if roster.serial < old.serial && !planted(Bug::OlderRosterInstalled) {
+        return Err(Forged::Older);
+    }
+    let was_cut_off = |id: &&NodeId| old.seat(**id).is_some() && !known.nodes.contains_key(id);
+    match new.nodes.keys().find(was_cut_off) {
+        Some(id) if !planted(Bug::CutOffNodeReturns) => Err(Forged::Node(*id)),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,155 @@
+use super::*;
+use crate::apply::{Outcome, apply};
+use crate::heads::{Vouched, may_sign, needs_word, speakers};
+use crate::samples as s;
+use crate::{already_done::took_effect, export, owner};
+
+const WITNESS: u8 = 3;
+
+fn n(i: u8) -> NodeId {
+    u64::from(i).into()
+}
+
+fn stand(i: u8, standing: Standing) -> Command {
+    Command::SetNode { node: n(i), name: None, standing: Some(standing) }
+}
+
+fn say(state: &mut State, by: u8, command: &Command) -> Result<(), Refusal> {
+    let before = state.clone();
+    match apply(state, before.revision, before.last_time_ms, n(by), command).0 {
+        Outcome::Done => Ok(()),
+        Outcome::Refused(why) => {
+            assert_eq!(*state, before, "a refusal changes nothing");
+            Err(why)
+        }
+    }
+}
+
+fn signed(state: &State, command: Option<Command>) -> Command {
+    by_owner(state, &s::owner(), n(1), command).unwrap()
+}
+
+fn sign(state: &mut State, command: Option<Command>) {
+    let act = signed(state, command);
+    say(state, 1, &act).unwrap();
+}
+
+/// Two members, a witness, a node on standby and an open invite, without a roster.
+fn unsigned() -> State {
+    let mut state = State::default();
+    let invite = Command::OpenInvite { token: s::digest(1), expires_ms: 99_000, witness: false, name: None };
+    s::all_done(&mut state, &s::owned_story());
+    s::all_done(&mut state, &[2, WITNESS, 4].map(s::add_node));
+    s::all_done(&mut state, &[stand(WITNESS, Standing::Witness), stand(4, Standing::Standby), invite]);
+    state
+}
+
+fn zone() -> State {
+    let mut state = unsigned();
+    sign(&mut state, None);
+    state
+}
+
+fn owners_commands() -> [Command; 7] {
+    [
+        s::add_node(5),
+        Command::UseInvite { token: s::digest(1), node: n(6), public_key: s::public_key(6), certificate: "".into() },
+        Command::WipeNode { node: n(4) },
+        s::set_owner_key(7),
+        Command::SetOwnerFile { before: s::digest(1), now: s::digest(2) },
+        stand(WITNESS, Standing::Member),
+        stand(2, Standing::Witness),
+    ]
+}
+
+#[test]
+fn each_command_of_the_owner_needs_a_fresh_signature_over_the_list_that_it_leaves() {
+    for command in owners_commands() {
+        assert_eq!(say(&mut unsigned(), 2, &command), Ok(()), "without a roster, as in the first release");
+        let mut state = zone();
+        assert_eq!(say(&mut state, 2, &command), Err(Refusal::Owner), "{command:?}");
+        let of_another = by_owner(&state, &s::key(2), n(2), Some(command.clone())).unwrap();
+        assert_eq!(say(&mut state, 2, &of_another), Err(Refusal::Signature));
+        let Command::ByOwner { roster, .. } = signed(&state, None) else { panic!() };
+        let other_list = Command::ByOwner { roster, command: Some(Box::new(command.clone())) };
+        assert!(matches!(say(&mut state, 2, &other_list), Err(Refusal::Differs(_))), "{command:?}");
+        let overtaken = signed(&state, Some(command.clone()));
+        sign(&mut state, None);
+        assert!(matches!(say(&mut state, 1, &overtaken), Err(Refusal::Differs(_))), "{command:?}");
+        let act = signed(&state, Some(command.clone()));
+        assert!(!took_effect(&state, n(1), &overtaken) && !took_effect(&state, n(1), &act));
+        assert_eq!((say(&mut state, 1, &act), act.level()), (Ok(()), 2));
+        assert!(took_effect(&state, n(1), &act) && took_effect(&state, n(1), &command));
+        assert_eq!((check(&state, true), follows(&zone(), &state)), (Ok(()), Ok(())));
+        assert_eq!(follows(&state, &zone()), Err(Forged::Older));
+    }
+}
+
+#[test]
+fn the_first_signature_raises_the_level_and_switches_nothing_else_on() {
+    let (before, state) = (unsigned(), zone());
+    assert_eq!((before.feature_level(), state.feature_level(), state.separates_devices()), (1, 2, false));
+    assert_eq!((check(&before, false), check(&before, true)), (Ok(()), Err(Forged::Missing)));
+    let mut text = Vec::new();
+    export::export_state(&state, &mut text).unwrap();
+    assert_eq!(check(&export::import_state(&text[..]).unwrap(), true), Ok(()));
+}
+
+#[test]
+fn a_member_cuts_a_node_off_for_good_and_the_next_signature_confirms_it() {
+    let (mut state, remove) = (zone(), Command::RemoveNode { node: n(2) });
+    assert_eq!(say(&mut state, WITNESS, &remove), Err(Refusal::Member));
+    assert_eq!(say(&mut state, 1, &remove), Ok(()));
+    assert_eq!(state.zone.as_ref().unwrap().cut_off, ["n2"]);
+    assert_eq!(say(&mut state, 2, &Command::RemoveNode { node: n(1) }), Err(Refusal::Member));
+    assert_eq!((check(&state, true), follows(&state, &zone())), (Ok(()), Err(Forged::Node(n(2)))));
+    sign(&mut state, Some(s::set_owner_key(1)));
+    assert!(state.zone.as_ref().unwrap().cut_off.is_empty() && state.roster().unwrap().seat(n(2)).is_none());
+}
+
+#[test]
+fn a_witness_that_was_marked_as_broken_comes_back_as_a_witness_only() {
+    let mut state = zone();
+    assert_eq!(say(&mut state, 1, &stand(WITNESS, Standing::Faulty)), Ok(()));
+    sign(&mut state, None);
+    assert_eq!(say(&mut state, 1, &stand(WITNESS, Standing::Member)), Err(Refusal::Owner));
+    assert_eq!(say(&mut state, 1, &stand(WITNESS, Standing::Witness)), Ok(()));
+    assert_eq!(check(&state, true), Ok(()));
+}
+
+#[test]
+fn one_node_speaks_alone_only_by_the_owners_word_or_for_nodes_that_sleep() {
+    let (mut state, alone) = (zone(), [n(2)].into());
+    assert!(!may_sign(&state, n(1), &alone, false) && may_sign(&state, n(1), &alone, true));
+    assert!(may_sign(&state, n(2), &alone, false) && may_sign(&unsigned(), n(1), &alone, false));
+    assert_eq!(needs_word(&state, &alone, n(1)), Some(n(2)));
+    let word = |by: u8| {
+        let signature = STANDARD.encode(s::key(by).sign(&owner::first_voter_message(s::zone(), 1, n(2))));
+        Command::VouchAnew { word: Vouched { generation: 1, node: n(2), signature } }
+    };
+    assert_eq!(say(&mut state, 2, &word(2)), Err(Refusal::Signature));
+    assert_eq!(say(&mut state, 1, &word(200)), Ok(()));
+    assert_eq!(say(&mut state, 1, &word(200)), Err(Refusal::Range("the generation")), "it counts once");
+    assert_eq!((needs_word(&state, &alone, n(1)), speakers(&state)), (None, Some(alone)));
+    let others = [1, WITNESS, 4].map(n).into();
+    assert_eq!(needs_word(&state, &others, n(1)), None, "it can still hand over");
+    say(&mut state, 1, &Command::RemoveNode { node: n(2) }).unwrap();
+    assert_eq!(needs_word(&state, &others, n(1)), Some(n(1)));
+}
+
+/// `tests/make_golden_roster.py` made these files from `docs/format.md`.
+#[test]
+fn golden_rosters_are_read_as_their_file_says() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/golden/v2/roster.json");
+    let golden: serde_json::Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+    let zone: ZoneId = serde_json::from_value(golden["zone"].clone()).unwrap();
+    let owner = key_of(golden["owner_sign_public"].as_str().unwrap()).unwrap();
+    let read = |value: &serde_json::Value| serde_json::from_value::<Roster>(value.clone());
+    let roster = read(&golden["roster"]).unwrap();
+    assert_eq!(zoneward_base::ids::hex(&roster.message(zone).unwrap()), golden["message"]);
+    assert!(roster.is_signed(zone, &owner));
+    assert_eq!(serde_json::to_value(&roster).unwrap(), golden["roster"]);
+    for (name, bad) in golden["bad"].as_object().unwrap() {
+        assert!(!read(bad).is_ok_and(|roster| roster.is_signed(zone, &owner)), "{name}");
+    }
+}

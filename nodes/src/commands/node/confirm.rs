@@ -1,0 +1,124 @@
+//! `node confirm`, and the owner's signature for nodes that come and go.
+
+use std::collections::BTreeSet;
+
+use zoneward_actors::zone::Zone;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::heads::needs_word;
+use zoneward_consensus::model::State;
+use zoneward_consensus::roster::{LEVEL, Role};
+use zoneward_sectors::crypto::Signer;
+use zoneward_sectors::ids::NodeId;
+
+use super::compare::is_watched;
+use super::{client_failed, need_daemon};
+use crate::cli::Global;
+use crate::commands::keys::{self, Unlocked};
+use crate::commands::open;
+use crate::errors::{Failure, table};
+use crate::output::{Out, cell};
+use crate::passphrase;
+
+/// Shows the zone's devices, and signs that list.
+pub(super) fn confirm(g: &Global, out: Out) -> Result<i32, Failure> {
+    let mut zone = open(g)?;
+    let mut voters = BTreeSet::from([zone.node()]);
+    if zone.state().nodes.len() > 1 {
+        let client = need_daemon(g)?;
+        voters = client.status().map_err(client_failed)?.voters.into_iter().collect();
+        let reports = || client.status().ok().map(|status| status.reports);
+        if zone.state().feature_level() < LEVEL
+            && let Some(advice) = crate::sources::devices::obstacle(zone.state(), zone.node(), reports)
+        {
+            return Err(Failure::new(table::ROSTER_HELD_BACK, "not every device is known to understand a signed list")
+                .help(advice));
+        }
+    }
+    zone.refresh();
+    let shown = zone.state().clone();
+    let devices = show(out, &shown, &voters);
+    let owner = keys::unlock(g, &zone)?;
+    // The person saw this list. Another one is not signed, however long they took.
+    let signed = zoneward_consensus::roster::by_owner(&shown, owner.keys.signing_key(), zone.node(), None);
+    zone.propose(signed.map_err(|e| changed(e.to_string()))?).map_err(|e| match e.is_refusal() {
+        true => changed(e.to_string()),
+        false => e.into(),
+    })?;
+    vouch(out, &mut zone, owner.keys.signing_key(), &voters)?;
+    let serial = zone.state().roster().map(|roster| roster.serial);
+    out.json(&serde_json::json!({
+        "schema": "zoneward.roster/1", "serial": serial, "nodes": devices, "removed": cut_off(&shown),
+    }));
+    out.say("the list is signed: no device comes in, changes its role or is wiped without the owner");
+    Ok(0)
+}
+
+fn changed(why: String) -> Failure {
+    Failure::new(table::ROSTER_CHANGED, "the list of devices changed meanwhile, and is not signed")
+        .why(why)
+        .help("look at it again: zoneward node confirm")
+}
+
+fn cut_off(state: &State) -> &[String] {
+    state.zone.as_ref().map_or(&[], |zone| &zone.cut_off)
+}
+
+/// Prints the list that is to be signed, and returns it as JSON.
+fn show(out: Out, state: &State, voters: &BTreeSet<NodeId>) -> Vec<serde_json::Value> {
+    let mut all = Vec::new();
+    for n in state.nodes.values() {
+        let (role, votes) = (state.role_by_record(n), voters.contains(&n.id));
+        let word = match role {
+            Role::Full => "member",
+            Role::Witness => "witness",
+            Role::Wipe => "to be wiped",
+        };
+        let vote = cell(if votes { "voter" } else { "learner" }, 8);
+        out.say(format!("{:<14} {} {vote} {:.8}", n.name, cell(word, 12), n.id.to_string()));
+        all.push(serde_json::json!({"id": n.id, "name": n.name, "role": role, "votes": votes}));
+    }
+    tell_cut_off(out, state);
+    all
+}
+
+/// Says which removals the next signature confirms besides its own change.
+pub(in crate::commands) fn tell_cut_off(out: Out, state: &State) {
+    if !cut_off(state).is_empty() {
+        out.say(format!("this also confirms the removal of {}", cut_off(state).join(", ")));
+    }
+}
+
+/// Names a first voter anew, if those who signed the heads so far cannot hand over to these voters.
+pub(super) fn vouch(out: Out, zone: &mut Zone, owner: &dyn Signer, voters: &BTreeSet<NodeId>) -> Result<(), Failure> {
+    let Some(node) = needs_word(zone.state(), voters, zone.node()) else { return Ok(()) };
+    zone.vouch_anew(owner, node)?;
+    if voters.len() == 1 {
+        out.say(format!("{} has the only vote, and signs the zone's state alone", zone.state().label(node)));
+    }
+    Ok(())
+}
+
+/// Lets a node in with the owner's signature. A zone of one node gets its roster now, if the new node understands one:
+/// the owner knows both devices. Without a roster the daemon lets the node in.
+pub(super) fn admit(zone: &mut Zone, owner: &dyn Signer, level: u32, command: Command) -> Result<(), Failure> {
+    zone.refresh();
+    if zone.state().roster().is_some() || (zone.state().nodes.len() == 1 && level >= LEVEL) {
+        zone.propose_signed(owner, Some(command))?;
+    }
+    Ok(())
+}
+
+/// The owner's keys for a change that works without them too. Only a person who watches is asked, and may skip it.
+pub(super) fn owner_if_there(g: &Global, out: Out, zone: &Zone) -> Result<Option<Unlocked>, Failure> {
+    let is_given = passphrase::is_given(g.passphrase_file.as_deref(), keys::VARIABLE);
+    if zone.state().roster().is_none() || !(is_given || is_watched(out)) {
+        return Ok(None);
+    }
+    if !is_given {
+        out.say("the owner signs this change. To go on without that, press Enter");
+    }
+    match keys::unlock(g, zone) {
+        Err(f) if f.is(table::PASSPHRASE_EMPTY) => Ok(None),
+        unlocked => unlocked.map(Some),
+    }
+}

@@ -1,0 +1,78 @@
+//! Decides whether `recover` goes on with the state that it found, and says what the targets lack of it.
+
+use std::collections::BTreeSet;
+
+use zoneward_actors::restore::recover::{Found, Gap, gap};
+use zoneward_consensus::model::{Checkpoint, State};
+use zoneward_sectors::headcode::HeadCode;
+use zoneward_sectors::ids::TargetId;
+
+use crate::cli::RecoverArgs;
+use crate::errors::{Failure, table};
+use crate::output::Out;
+use crate::units::{local_time, plural};
+
+/// The head that the user wrote down.
+pub(super) fn head_code(a: &RecoverArgs) -> Result<Option<HeadCode>, Failure> {
+    a.head.as_deref().map(HeadCode::parse).transpose().map_err(|e| {
+        Failure::new(table::BAD_HEAD_CODE, e.to_string())
+            .help("leave --head out if the code is lost: then the newest state that any target shows is taken")
+    })
+}
+
+/// Refuses a state that goes against the known head, or that neither the voters nor the user stand behind.
+pub(super) fn judge(out: Out, a: &RecoverArgs, known: Option<HeadCode>, found: &Found) -> Result<(), Failure> {
+    known.iter().try_for_each(|known| compare(known, found))?;
+    let Some(signer) = found.lone_signer.as_ref().filter(|_| known.is_none() || known != found.head_code()) else {
+        return Ok(());
+    };
+    let time = local_time(found.time_ms);
+    let why = format!("{signer} sealed this state on {time}, and nothing shows that most of the zone's voters agreed");
+    if a.only_this_target || a.list {
+        out.warn(why);
+        return Ok(());
+    }
+    Err(Failure::new(table::STATE_UNBACKED, "a stolen device could have forged the state that was found")
+        .why(why)
+        .help(
+            "nothing was recovered. Name another target. If date and device are right, add --head CODE or \
+         --only-this-target",
+        ))
+}
+
+/// Refuses a head that is older than the one the user knows, or of another history.
+fn compare(known: &HeadCode, found: &Found) -> Result<(), Failure> {
+    let help = "nothing was recovered. Name another target, or leave --head out to use this state anyway";
+    let Some(code) = found.head_code() else {
+        return Err(Failure::new(
+            table::TARGETS_BEHIND,
+            "no target shows a head that can be compared with the one you know",
+        )
+        .why(format!("you know of head {}", known.n))
+        .help(help));
+    };
+    if code.n < known.n {
+        let text = format!("the targets show head {}, and you know of a newer one: {}", code.n, known.n);
+        return Err(Failure::new(table::TARGETS_BEHIND, text).why("they are behind, or were rolled back").help(help));
+    }
+    if code.n == known.n && code != *known {
+        return Err(Failure::new(
+            table::HISTORIES_DIFFER,
+            format!("the targets show another head {} than the one you know", code.n),
+        )
+        .why("the code was mistyped, or somebody wrote another history of this zone")
+        .help(help));
+    }
+    Ok(())
+}
+
+/// Warns of a checkpoint that these targets do not hold whole, and names an older one that they do.
+pub(super) fn tell_gap(out: Out, state: &State, checkpoint: &Checkpoint, at_hand: &BTreeSet<TargetId>) {
+    let Some(Gap { sectors, whole }) = gap(state, checkpoint, at_hand) else { return };
+    let (seq, sectors) = (checkpoint.seq, plural(sectors as u64, "sector", "sectors"));
+    out.warn(format!("checkpoint {seq} lacks {sectors} on the targets that can be reached"));
+    if let Some(whole) = whole {
+        let (seq, time) = (whole.seq, local_time(whole.content_ms()));
+        out.warn(format!("checkpoint {seq} of {time} is whole there: run zoneward recover with --checkpoint {seq}"));
+    }
+}
