@@ -91,6 +91,10 @@ pub fn find(
     }
     let time_ms = head.as_ref().map_or(system.time_ms, |h| h.payload.time_ms);
     let lone_signer = (!system.is_backed(head.as_ref())).then(|| system.state.label(system.sealer));
+    // The owner may have begun a generation since the state was written. The new node's must come after that one.
+    if let Some((zone, head)) = system.state.zone.as_mut().zip(head.as_ref().and_then(|h| h.standing.as_ref())) {
+        zone.generation = zone.generation.max(head.generation);
+    }
     let at_hand = opened.into_keys().collect();
     let (head_text, head) = head.map_or((None, None), |h| (Some(h.text), Some(h.payload)));
     Ok(Found { state: system.state, head, time_ms, notes, lone_signer, at_hand, head_text, secret: system.secret })
