@@ -1,9 +1,12 @@
 //! The result of the search for the newest system data.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::headcode::HeadCode;
+use zoneward_sectors::ids::TargetId;
 use zoneward_sectors::zonekeys::ZoneSecrets;
 
 use crate::heads::headchain::HeadPayload;
@@ -51,6 +54,10 @@ pub struct Found {
     pub notes: Vec<Note>,
     /// The content for [`crate::home::Home::notices`].
     pub notices: Option<zeroize::Zeroizing<Vec<u8>>>,
+    /// The device that sealed it, if nothing shows that most of the zone's voters stand behind it.
+    pub lone_signer: Option<String>,
+    /// The targets that could be asked.
+    pub at_hand: BTreeSet<TargetId>,
     pub(super) head_text: Option<String>,
     pub(super) secret: ZoneSecrets,
 }
