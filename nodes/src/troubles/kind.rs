@@ -60,7 +60,7 @@ macro_rules! kinds {
 kinds! {
     BackupCut {} = "backup-cut", Warning, Zone;
     SecretStale { holders: u64, keepers: u64 } = "secret-stale", Warning, Zone;
-    DeviceRemoved { refused_by: Vec<String> } = "device-removed", Error, Devices;
+    DeviceRemoved { devices: Vec<String> } = "device-removed", Error, Devices;
     RosterMissing {} = "roster-missing", Warning, Devices;
     RemovalUnconfirmed { devices: Vec<String> } = "removal-unconfirmed", Warning, Devices;
     FilesUnsteady { files: u64 } = "files-unsteady", Info, Zone;

@@ -226,8 +226,8 @@ impl Sight<'_> {
     }
 
     fn of_removal(&self) -> Option<Trouble> {
-        let refused_by = Some(self.here.refused_by.clone()).filter(|names| !names.is_empty())?;
-        Some(self.on_device(self.here.me, Kind::DeviceRemoved { refused_by }))
+        let devices = Some(self.here.refused_by.clone()).filter(|names| !names.is_empty())?;
+        Some(self.on_device(self.here.me, Kind::DeviceRemoved { devices }))
     }
 
     fn of_roster(&self) -> Option<Trouble> {

@@ -19,10 +19,10 @@ pub fn text(t: &Trouble) -> String {
              needed",
             plural(*keepers, "node", "nodes")
         ),
-        Kind::DeviceRemoved { refused_by } => format!(
+        Kind::DeviceRemoved { devices } => format!(
             "this device was removed from the zone: its key is not accepted by {}; to come back, join again with an \
              empty home",
-            refused_by.join(", ")
+            devices.join(", ")
         ),
         Kind::RosterMissing {} => {
             "any device can let others in, until the owner signs the list of devices: zoneward node confirm".into()
