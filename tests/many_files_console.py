@@ -18,7 +18,7 @@ import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import parse_qs, urlencode, urlsplit
 from urllib.request import HTTPCookieProcessor, ProxyHandler, Request, build_opener
 
 from many_files import environment, files, name_of
@@ -28,11 +28,21 @@ QUESTIONS = 20
 
 
 class Console:
-    def __init__(self, link: str) -> None:
+    def __init__(self, link: str, daemon: int) -> None:
+        self.proc = Path(f"/proc/{daemon}")
         parts = urlsplit(link)
         self.top, self.largest = f"http://{parts.netloc}/", 0
         self.browser = build_opener(HTTPCookieProcessor(), ProxyHandler({}))
-        self.browser.open(Request(self.top + "login", parts.query.encode(), {"Sec-Fetch-Site": "same-origin"})).read()
+        form = urlencode({"secret": parse_qs(parts.query)["code"][0]}).encode()
+        self.browser.open(Request(self.top + "login", form, {"Sec-Fetch-Site": "same-origin"})).read()
+
+    def cpu_milliseconds(self) -> float:
+        user, system = (self.proc / "stat").read_text().rpartition(")")[2].split()[11:13]
+        return (int(user) + int(system)) * 1000 / os.sysconf("SC_CLK_TCK")
+
+    def memory(self) -> str:
+        status = dict(line.split(":", 1) for line in (self.proc / "status").read_text().splitlines())
+        return f"{int(status['RssAnon'].split()[0]) >> 10} MiB"
 
     def milliseconds(self, page: str, query: dict[str, object], expected: str) -> float:
         start = time.monotonic()
@@ -60,19 +70,22 @@ def ask(console: Console, work: Path, count: int, per_folder: int) -> bool:
         ("a page of folders", 50, lambda n: ("files", {"at": source, "after": source / f"e{n}"}, "folder-")),
         ("versions", 50, lambda n: ("files/versions", {"of": path_of(n)}, name_of(n))),
         ("search", 300, lambda n: ("files", {"q": name_of(n)[3:14].upper()}, name_of(n))),
-        ("search, 200 hits", 300, lambda n: ("files", {"q": f"{name_of(n)[:2]} txt"}, ".txt")),
+        ("search, 200 hits", 300, lambda n: ("files", {"q": f"{name_of(n)[0]} {name_of(n)[1]} txt {n % 10}"}, ".txt")),
         ("search with deleted", 300, lambda n: ("files", {"q": name_of(n)[2:], "deleted": ""}, name_of(n))),
     ]
     numbers, within = [1 + n * (count - 2) // QUESTIONS for n in range(QUESTIONS + 1)], True
+    print(f"the daemon begins with {console.memory()} of its own")
     for turn, (name, goal, question) in enumerate(kinds):
         for index in (work / "home" / "catalogs").glob("*.idx"):
             index.unlink()
         first = console.milliseconds(*question(numbers[0]))
         # A search leaves the whole index behind.
         console.milliseconds("files", {"q": name_of(2 + turn)}, ".txt")
+        cpu = console.cpu_milliseconds()
         later = sorted(console.milliseconds(*question(n)) for n in numbers[1:])
-        median = statistics.median(later)
-        print(f"{name:>20}  first {first:6.0f} ms, then {median:4.0f} ms, at most {later[-1]:4.0f} ms; goal {goal} ms")
+        median, cpu = statistics.median(later), (console.cpu_milliseconds() - cpu) / QUESTIONS
+        times = f"first {first:5.0f} ms, then {median:4.0f} ms, at most {later[-1]:4.0f} ms, goal {goal:3} ms"
+        print(f"{name:>20}  {times}; {cpu:4.0f} ms of CPU, {console.memory()} afterwards", flush=True)
         within &= median <= goal
     print(f"the largest page has {console.largest:,} bytes")
     return within and console.largest <= PAGE_MAX
@@ -80,7 +93,9 @@ def ask(console: Console, work: Path, count: int, per_folder: int) -> bool:
 
 def run(program: Path, work: Path, count: int, per_folder: int, checkpoints: int) -> bool:
     def zoneward(*args: str | Path) -> bytes:
-        return subprocess.run([program, "--json", *args], env=environment(work), stdout=subprocess.PIPE, check=True).stdout
+        return subprocess.run(
+            [program, "--json", *args], env=environment(work), stdout=subprocess.PIPE, check=True
+        ).stdout
 
     source = work / "source"
     for folder, name, content in files(source, count, per_folder, distinct=False):
@@ -91,14 +106,20 @@ def run(program: Path, work: Path, count: int, per_folder: int, checkpoints: int
     for number in range(checkpoints):
         (source / "folder-00000000" / name_of(1)).write_text(f"version {number}")
         zoneward("backup", source)
-    up: list[str | Path] = [program, "--json", "up", "--no-discovery", "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"]
+    up: list[str | Path] = [
+        program,
+        "--json",
+        "up",
+        "--no-discovery",
+        "--listen",
+        "127.0.0.1:0",
+        "--api",
+        "127.0.0.1:0",
+    ]
     with subprocess.Popen(up, env=environment(work), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as daemon:
         try:
             assert daemon.stdout and daemon.stdout.readline()
-            within = ask(Console(json.loads(zoneward("ui"))["link"]), work, count, per_folder)
-            status = Path(f"/proc/{daemon.pid}/status").read_text().splitlines()
-            print("the daemon:", *(" ".join(line.split()) for line in status if line.startswith(("VmHWM", "VmRSS"))))
-            return within
+            return ask(Console(json.loads(zoneward("ui"))["link"], daemon.pid), work, count, per_folder)
         finally:
             daemon.terminate()
 

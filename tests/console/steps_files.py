@@ -1,6 +1,7 @@
 """Finding files, getting them back, and watching a zone repair itself."""
 
 import json
+import math
 import os
 import re
 import shlex
@@ -19,10 +20,10 @@ from zone import Device, Zone
 
 
 class Line:
-    """The way to a target server. While it is slow, it carries half a MiB a second."""
+    """The way to a target server. Once the `quick` bytes are used up, it carries half a MiB a second."""
 
     def __init__(self, zone: Zone, port: int) -> None:
-        self.slow = False
+        self.quick = math.inf
         listener = zone.stack.enter_context(socket.create_server(("127.0.0.1", 0)))
         self.port = listener.getsockname()[1]
         threading.Thread(target=self.accept, args=(listener, port), daemon=True).start()
@@ -39,7 +40,8 @@ class Line:
         with suppress(OSError), source:
             while data := source.recv(1 << 16):
                 with turn:
-                    time.sleep(len(data) / (1 << 19) if self.slow else 0)
+                    self.quick -= len(data)
+                    time.sleep(len(data) / (1 << 19) if self.quick < 0 else 0)
                 sink.sendall(data)
         with suppress(OSError):
             sink.shutdown(socket.SHUT_RDWR)
@@ -171,17 +173,17 @@ def test_26_31_a_restore_outlives_its_page_and_a_restart_and_brings_the_importan
 ) -> None:
     nas, line = with_server(zone)
     important = zone.write("papers/will.pdf", 200_000)
-    films = [zone.write(f"films/{n}.mkv", 16 << 20) for n in range(4)]
+    films = [zone.write(f"films/{n}.mkv", 16 << 20) for n in range(6)]
     for folder, priority in ((films[0].parent, "5"), (important.parent, "17")):
         nas.run("source", "add", folder, "--priority", priority)
     nas.run("backup")
-    line.slow = True
+    line.quick = 24 << 20
     nas.sign_in(browser, folder_page(zone.files))
     browser.press("Restore the whole folder")
     to = Path(browser.value("New folder")) / zone.files.name
     browser.press("Start the restore")
     browser.see("You may close this page")
-    browser.see(re.compile(r"left[\s\S]*of 64\.2 MiB · .*/s"), ".running")
+    browser.see(re.compile(r"left[\s\S]*of 96\.2 MiB · .*/s"), ".running")
     page = browser.url()
 
     def percent() -> int:
@@ -192,18 +194,22 @@ def test_26_31_a_restore_outlives_its_page_and_a_restart_and_brings_the_importan
     browser.open(nas.url + "setup")
     browser.see("Files are being restored", "header")
     browser.open("about:blank")
+    line.quick = 8 << 20
     wait("more bytes", lambda: (r := nas.api("restores")["items"][0])["done_bytes"] * 100 // r["total_bytes"] > before)
     browser.open(page)
     further = wait("the page", percent)
     assert further > before
+    line.quick = 8 << 20
     nas.stop()
     nas.up()
     browser.open(page)
     assert percent() >= further
 
     browser.press("Stop")
+    browser.see(re.compile("The restore (is stopping|was stopped)"))
+    line.quick = 16 << 20
     browser.see("The restore was stopped")
-    line.slow = False
+    line.quick = math.inf
     browser.press("Restore the rest")
     browser.see("Your files are back")
     assert all((to / "films" / film.name).read_bytes() == film.read_bytes() for film in films)

@@ -55,13 +55,15 @@ impl Sought {
 
     /// The positions of the names that may match. A zero byte follows each name.
     fn candidates(&self, names: &[u8]) -> Vec<usize> {
-        let word = match self {
+        let words = match self {
             Self::Patterns(patterns) => return patterns.candidates(names),
-            Self::Words(words) => words.iter().max_by_key(|word| word.len()),
+            Self::Words(words) => words,
         };
-        let text = lower_case(names);
-        let Some(word) = word.filter(|word| text.contains(*word)) else { return Vec::new() };
-        text.split_terminator('\0').enumerate().filter(|(_, name)| name.contains(word)).map(|(i, _)| i).collect()
+        let (text, has_all) = (lower_case(names), |text: &str| words.iter().all(|word| text.contains(word)));
+        if !has_all(&text) {
+            return Vec::new();
+        }
+        text.split_terminator('\0').enumerate().filter(|(_, name)| has_all(name)).map(|(i, _)| i).collect()
     }
 
     fn fits(&self, item: &Item) -> bool {
@@ -79,6 +81,8 @@ impl Sought {
 pub struct Search<'a> {
     history: &'a History,
     threads: usize,
+    /// No part is scanned ahead once so many candidates are known.
+    enough: usize,
     scanner: Arc<Scanner>,
 }
 
@@ -98,7 +102,7 @@ struct Known {
 impl History {
     pub fn search(&self, sought: impl Into<Sought>, threads: usize) -> Search<'_> {
         let scanner = Arc::new(Scanner { parts: self.parts.clone(), sought: sought.into(), known: Mutex::default() });
-        Search { history: self, threads: threads.clamp(1, THREADS_MAX), scanner }
+        Search { history: self, threads: threads.clamp(1, THREADS_MAX), enough: usize::MAX, scanner }
     }
 }
 
@@ -116,7 +120,8 @@ impl Search<'_> {
 
     /// The first `limit` names that match in these checkpoints, each with the first of them that holds it. Sources that
     /// only the owner's key opens are left out.
-    pub fn first(&self, checkpoints: &[Moment], limit: usize) -> Result<Vec<(Moment, Item)>, ZoneError> {
+    pub fn first(mut self, checkpoints: &[Moment], limit: usize) -> Result<Vec<(Moment, Item)>, ZoneError> {
+        self.enough = limit;
         let (parts, held) =
             (&self.history.parts, |at: &Moment| held_by(self.history.state(), self.history.me, at.checkpoint));
         let layers: BTreeSet<LayerId> = checkpoints.iter().flat_map(held).flat_map(|source| source.layers).collect();
@@ -144,7 +149,7 @@ impl Search<'_> {
 
     fn walk(&self, branch: Branch) -> Result<Walk<'_>, ZoneError> {
         let sides = sides(self.history, &branch)?;
-        self.scanner.scan_ahead(&sides, self.threads)?;
+        self.scanner.scan_ahead(&sides, self.threads, self.enough)?;
         let entries = match self.context(&sides)? {
             Some(context) => merge((&branch, &sides), &branch.top, &context, |side| Ok(self.candidates(side)))?,
             None => everything(&branch, &sides)?,
@@ -209,13 +214,16 @@ impl Scanner {
     }
 
     /// Scans new parts side by side, as long as their candidates can be remembered.
-    fn scan_ahead(&self, sides: &[Side], threads: usize) -> Result<(), CatalogError> {
+    fn scan_ahead(&self, sides: &[Side], threads: usize, enough: usize) -> Result<(), CatalogError> {
         let layers = sides.iter().flat_map(|side| &side.chain.layers);
         let parts = layers.flat_map(|&layer| (0..self.parts.count(layer)).map(move |part| (layer, part)));
         let todo: Vec<PartId> = parts.filter(|part| !lock(&self.known).lines.contains_key(part)).collect();
         let (next, failed) = (AtomicUsize::new(0), Mutex::new(None));
+        let wants_more = || lock(&self.known).lines.values().map(|lines| lines.len()).sum::<usize>() < enough;
         let work = || {
-            while let Some(part) = todo.get(next.fetch_add(1, Ordering::Relaxed)).filter(|_| self.has_room()) {
+            while let Some(part) =
+                todo.get(next.fetch_add(1, Ordering::Relaxed)).filter(|_| self.has_room() && wants_more())
+            {
                 if let Err(e) = self.scan(*part) {
                     next.store(todo.len(), Ordering::Relaxed);
                     lock(&failed).get_or_insert(e);

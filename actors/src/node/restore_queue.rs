@@ -191,6 +191,11 @@ impl Job {
         if self.stage == Stage::Done { total } else { self.reached.0.min(total) }
     }
 
+    /// Whether it was asked to stop, and still waits for a target's answer.
+    pub fn is_stopping(&self) -> bool {
+        self.cancelled && !self.ended()
+    }
+
     /// Its speed and time left, while it runs.
     pub fn step(&self) -> Option<StepReport> {
         self.running.as_ref().map(|running| running.report(Instant::now()))

@@ -77,6 +77,11 @@ fn summary(v: &Visit, r: &RestoreView) -> (Tone, String, Markup) {
         "您可以关闭此页面。恢复会继续进行，设备重启后也不例外。"
     );
     let (tone, first, second) = match r.state {
+        _ if r.stopping => (
+            Tone::Plain,
+            say!(v, "The restore is stopping", "正在停止恢复"),
+            say!(v, "On a slow line that takes a moment.", "线路较慢时需要稍等片刻。"),
+        ),
         "waiting" => (Tone::Plain, say!(v, "The restore begins soon", "恢复即将开始"), may_close),
         "running" => (Tone::Plain, say!(v, "Your files are being restored", "正在恢复您的文件"), may_close),
         "done" => {
@@ -130,7 +135,7 @@ fn progress(v: &Visit, r: &RestoreView) -> Markup {
     let figures =
         Progress { done: r.done_bytes, total, bytes_per_second: r.bytes_per_second, seconds_left: r.seconds_left };
     let stop_it = html! {
-        form method="post" action=(v.to(format!("restores/{}/stop", r.id))) { button.quiet.small.danger { (say!(v, "Stop", "停止")) } }
+        form method="post" action=(v.to(format!("restores/{}/stop", r.id))) { button.quiet.small.danger disabled[r.stopping] { (say!(v, "Stop", "停止")) } }
     };
     running(v, "restoring", label, &figures, stop_it)
 }

@@ -37,6 +37,8 @@ pub struct RestoreView {
     pub to: String,
     /// `waiting`, `running`, `done`, `incomplete`, `failed`, `stopped`
     pub state: &'static str,
+    /// It was asked to stop, and has not ended yet.
+    pub stopping: bool,
     /// RFC 3339
     #[schema(format = DateTime)]
     pub asked: String,
@@ -107,6 +109,7 @@ impl RestoreView {
             paths: j.ask.paths.iter().map(|p| show_path(p)).collect(),
             to: show_path(j.ask.to.as_os_str().as_bytes()),
             state,
+            stopping: j.is_stopping(),
             asked: utc_time(j.asked_ms),
             ended: j.ended_ms.map(utc_time),
             waits_for: api.node.restores.waits_for(j),
