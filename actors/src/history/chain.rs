@@ -6,6 +6,7 @@ use zoneward_sectors::catalog::{CatalogError, Line, Merge};
 use zoneward_sectors::entry::{Entry, is_at_or_below, path_cmp};
 use zoneward_sectors::ids::LayerId;
 
+use super::index::Rows;
 use super::or_error;
 use super::parts::{PartId, Parts};
 use crate::zone::catalogs::CatalogsError;
@@ -51,7 +52,7 @@ impl Chain {
     fn layer_from(&self, layer: LayerId, path: &[u8]) -> Result<LayerCursor, CatalogError> {
         let (part, block) = self.seek(layer, path)?;
         let (parts, from) = (self.parts.clone(), path.to_vec());
-        Ok(LayerCursor { parts, part: (layer, part), block, from, lines: Arc::default(), row: 0 })
+        Ok(LayerCursor { parts, part: (layer, part), block, from, rows: Rows::default() })
     }
 
     /// The entries from `path` on, as long as they lie in `top`.
@@ -126,23 +127,20 @@ struct LayerCursor {
     part: PartId,
     block: usize,
     from: Vec<u8>,
-    lines: Arc<Vec<Line>>,
-    row: usize,
+    rows: Rows,
 }
 
 impl LayerCursor {
     fn step(&mut self) -> Result<Option<Line>, CatalogError> {
         while self.part.1 < self.parts.count(self.part.0) {
-            if let Some(line) = self.lines.get(self.row) {
-                self.row += 1;
-                return Ok(Some(line.clone()));
+            if let Some(line) = self.rows.next_from(&self.from)? {
+                return Ok(Some(line));
             }
             if self.block == self.parts.index(self.part)?.block_count() {
                 (self.part.1, self.block) = (self.part.1 + 1, 0);
                 continue;
             }
-            self.lines = self.parts.block(self.part, self.block)?;
-            self.row = self.lines.partition_point(|line| path_cmp(line.path(), &self.from).is_lt());
+            self.rows = Rows::new(self.parts.block(self.part, self.block)?, &self.from);
             self.block += 1;
         }
         Ok(None)

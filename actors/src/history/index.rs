@@ -13,6 +13,7 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 
 use zoneward_sectors::catalog::{CatalogError, Line};
 use zoneward_sectors::entry::{Entry, Extent, Kind, Meta, Stamp, path_cmp};
@@ -20,6 +21,8 @@ use zoneward_sectors::limits::CATALOG_PART_MAX;
 
 /// Lines in a block. Unit tests take few, so that small trees have many borders.
 const ROWS: usize = if cfg!(test) { 3 } else { 256 };
+/// Rows between two places of an unpacked block at which reading can begin.
+const STEP: usize = if cfg!(test) { 2 } else { 16 };
 /// Part of the checksum. A new layout gets a new text, and old files are then made again.
 const LAYOUT: &[u8] = b"zoneward history 1";
 const SUM_LEN: usize = 32;
@@ -137,8 +140,8 @@ impl Index {
         self.unpack(&self.names).ok_or_else(unreadable)
     }
 
-    pub fn block(&self, block: usize) -> Result<Vec<Line>, CatalogError> {
-        self.decode(block, 0..ROWS).ok_or_else(unreadable)
+    pub fn block(&self, block: usize) -> Result<Block, CatalogError> {
+        self.blocks.get(block).and_then(|(_, rows)| Block::of(self.unpack(rows)?)).ok_or_else(unreadable)
     }
 
     /// The lines at these rising positions of the part.
@@ -159,15 +162,68 @@ impl Index {
         let (mut input, mut last, mut lines) = (Input { bytes: &rows, at: 0 }, Last::default(), Vec::new());
         let (mut wanted, mut row) = (wanted.peekable(), 0);
         while input.at < rows.len() && wanted.peek().is_some() {
-            last.read(&mut input, wanted.next_if_eq(&row).map(|_| &mut lines))?;
+            lines.extend(last.read(&mut input, |_| wanted.next_if_eq(&row).is_some())?);
             row += 1;
         }
         Some(lines)
     }
 }
 
-/// The row before, against which the next one is coded.
+/// The unpacked rows of a block. Only those that are asked for become lines: a page of folders needs few of each block.
 #[derive(Default)]
+pub(super) struct Block {
+    rows: Vec<u8>,
+    starts: Vec<(usize, Last)>,
+}
+
+impl Block {
+    fn of(rows: Vec<u8>) -> Option<Self> {
+        let (mut input, mut last, mut starts) = (Input { bytes: &rows, at: 0 }, Last::default(), Vec::new());
+        for row in 0.. {
+            if input.at == rows.len() {
+                break;
+            }
+            if row > 0 && row % STEP == 0 {
+                starts.push((input.at, last.clone()));
+            }
+            last.read(&mut input, |_| false)?;
+        }
+        Some(Self { rows, starts })
+    }
+
+    /// The memory that it takes, roughly.
+    pub fn weight(&self) -> usize {
+        self.rows.len() + self.starts.iter().map(|start| size_of_val(start) + start.1.path.len()).sum::<usize>()
+    }
+}
+
+/// Reads the lines of a block from a path on.
+#[derive(Default)]
+pub(super) struct Rows {
+    block: Arc<Block>,
+    at: usize,
+    last: Last,
+}
+
+impl Rows {
+    pub fn new(block: Arc<Block>, from: &[u8]) -> Self {
+        let before = block.starts.partition_point(|(_, last)| path_cmp(&last.path, from).is_lt());
+        let (at, last) = block.starts[..before].last().cloned().unwrap_or_default();
+        Self { block, at, last }
+    }
+
+    pub fn next_from(&mut self, from: &[u8]) -> Result<Option<Line>, CatalogError> {
+        let (mut input, mut line) = (Input { bytes: &self.block.rows, at: self.at }, None);
+        while line.is_none() && input.at < input.bytes.len() {
+            line = self.last.read(&mut input, |path| path_cmp(path, from).is_ge()).ok_or_else(unreadable)?;
+        }
+        self.at = input.at;
+        Ok(line)
+    }
+}
+
+/// The row before, against which the next one is coded.
+#[derive(Clone, Default)]
 struct Last {
     path: Vec<u8>,
     numbers: Numbers,
@@ -196,13 +252,12 @@ impl Last {
         put_bytes(out, if entry.extents.is_empty() { &[] } else { &mark });
     }
 
-    /// Passes a row, and adds its line to `out` if that is given.
-    fn read(&mut self, input: &mut Input<'_>, out: Option<&mut Vec<Line>>) -> Option<()> {
+    /// Passes a row, and gives its line if its path is wanted. `None`: it cannot be decoded.
+    fn read(&mut self, input: &mut Input<'_>, is_wanted: impl FnOnce(&[u8]) -> bool) -> Option<Option<Line>> {
         self.path.truncate(input.size()?);
         self.path.extend_from_slice(input.slice()?);
         let Some(kind) = input.size()?.checked_sub(1) else {
-            out.into_iter().for_each(|out| out.push(Line::Gone(self.path.clone())));
-            return Some(());
+            return Some(is_wanted(&self.path).then(|| Line::Gone(self.path.clone())));
         };
         for last in &mut self.numbers {
             let step = input.number()?;
@@ -213,14 +268,15 @@ impl Last {
             xattrs.push((input.slice()?.to_vec(), input.slice()?.to_vec()));
         }
         let mark = input.slice()?;
-        let Some(out) = out else { return Some(()) };
+        if !is_wanted(&self.path) {
+            return Some(None);
+        }
         let (meta, unsteady) = meta_of(*KINDS.get(kind)?, self.numbers);
         let mut fingerprint = [0; 32];
         fingerprint.get_mut(..mark.len())?.copy_from_slice(mark);
         let extent = Extent::Data { sector: u32::MAX, offset: 0, len: meta.size, fingerprint };
         let extents = if mark.is_empty() { Vec::new() } else { vec![extent] };
-        out.push(Line::Entry(Entry { path: self.path.clone(), meta, xattrs, link: link.to_vec(), extents, unsteady }));
-        Some(())
+        Some(Some(Line::Entry(Entry { path: self.path.clone(), meta, xattrs, link: link.to_vec(), extents, unsteady })))
     }
 }
 

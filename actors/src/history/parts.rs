@@ -17,7 +17,7 @@ use zoneward_sectors::ids::{LayerId, SectorId};
 use zoneward_sectors::limits::CATALOG_PART_MAX;
 
 use super::Watch;
-use super::index::Index;
+use super::index::{Block, Index};
 use crate::home::{Home, is_being_wiped};
 use crate::log::{chain, dropped};
 use crate::sync::lock;
@@ -45,7 +45,7 @@ pub(super) struct Parts {
     opener: OnceLock<Result<Opener, String>>,
     starts: Cache<PartId, Option<Vec<u8>>>,
     indexes: Cache<PartId, Index>,
-    blocks: Cache<(PartId, usize), Vec<Line>>,
+    blocks: Cache<(PartId, usize), Block>,
 }
 
 impl Parts {
@@ -114,8 +114,8 @@ impl Parts {
         self.indexes.get(id, || self.load(id).map(|index| (index.bytes().len(), index)))
     }
 
-    pub fn block(&self, id: PartId, block: usize) -> Result<Arc<Vec<Line>>, CatalogError> {
-        self.blocks.get((id, block), || self.index(id)?.block(block).map(|lines| (weight(&lines), lines)))
+    pub fn block(&self, id: PartId, block: usize) -> Result<Arc<Block>, CatalogError> {
+        self.blocks.get((id, block), || self.index(id)?.block(block).map(|block| (block.weight(), block)))
     }
 
     /// Like [`Self::index`], for an index that is used once.
