@@ -1,6 +1,7 @@
 """The way into the console: links, cookies, the lock, proxies and TLS."""
 
 import hashlib
+import math
 import shutil
 import ssl
 import subprocess
@@ -166,7 +167,7 @@ def test_38_the_lock_hides_a_restore_that_goes_on(zone: Zone, browser: Browser) 
     nas, line = with_server(zone)
     film, to = zone.write("films/summer.mkv", 96 << 20), zone.folder / "back"
     nas.run("backup", film.parent)
-    line.slow = True
+    line.quick = 0
     restore = "restores/" + nas.api("restores", {"checkpoint": "latest", "to": str(to)})["id"]
     nas.sign_in(browser, "browsers")
     set_password(browser)
@@ -176,7 +177,7 @@ def test_38_the_lock_hides_a_restore_that_goes_on(zone: Zone, browser: Browser) 
     browser.see("home is locked", "h1")
     assert "films" not in browser.run("return document.documentElement.outerHTML")
     assert nas.api(restore)["ended"] is None
-    line.slow = False
+    line.quick = math.inf
     wait("the end of the restore", lambda: nas.api(restore)["ended"])
     assert (to / film.relative_to("/")).read_bytes() == film.read_bytes()
     unlock(browser)
