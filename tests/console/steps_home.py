@@ -126,3 +126,30 @@ def test_a_zone_without_a_target_is_asked_for_one(zone: Zone, browser: Browser) 
     browser.see(re.compile("Level [345] of 7"), "#heading")
     browser.press("Add a target", "#heading")
     browser.arrive("targets/new")
+
+
+def test_a_deleted_file_is_found_beside_a_present_one(zone: Zone, browser: Browser) -> None:
+    nas = zone.start()
+    gone = zone.write("birds/star.txt", "a")
+    zone.write("birds/starling.txt", "b")
+    nas.run("backup", gone.parent)
+    gone.unlink()
+    nas.run("backup")
+    nas.sign_in(browser)
+    browser.fill("Find a file in all backups", "star")
+    browser.press("Find", "#find")
+    browser.see("starling.txt", "main table")
+    browser.see("star.txt", "tr.gone")
+
+
+def test_a_removed_source_has_no_link_in_its_old_backup(zone: Zone, browser: Browser) -> None:
+    nas = zone.start()
+    kept, emptied = zone.write("music/a.ogg", "a"), zone.write("papers/a.txt", "a")
+    nas.run("backup", kept.parent, emptied.parent)
+    emptied.unlink()
+    nas.run("backup", codes=(3, 4))
+    nas.sign_in(browser, "activity/2")
+    browser.see("papers", "#left-out a")
+    nas.run("source", "remove", emptied.parent)
+    browser.see_no("papers", "#left-out a")
+    browser.see("papers", "#left-out")

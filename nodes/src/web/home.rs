@@ -68,6 +68,7 @@ fn page(v: &Visit, o: &OverviewView) -> Page {
                 form.find role="search" action=(v.to("files")) {
                     input name="q" type="search" required aria-label=(say!(v, "Find a file in all backups", "在所有备份中查找文件"))
                         placeholder=(say!(v, "Find a file, deleted ones too", "查找文件，已删除的也能找到"));
+                    input type="hidden" name="deleted" value="1";
                     button { (say!(v, "Find", "查找")) }
                 }
             }

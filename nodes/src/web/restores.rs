@@ -104,8 +104,13 @@ fn summary(v: &Visit, r: &RestoreView) -> (Tone, String, Markup) {
                 ),
                 _ => say!(v, "The reasons are listed below.", "原因见下方列表。"),
             };
-            let first = say!(v, "{failed} did not come back", "有 {failed}未能恢复", failed = files(r.failed));
-            (Tone::Bad, first, say!(v, "All others are there. {why}", "其余文件都已恢复。{why}"))
+            let first = say!(v, "Some files did not come back", "有文件未能恢复");
+            // A failed path may be a whole folder or source, so only the files that came back are counted.
+            (
+                Tone::Bad,
+                first,
+                say!(v, "{back} came back. {why}", "已恢复 {back}。{why}", back = files(r.files + r.kept)),
+            )
         }
         "stopped" => (
             Tone::Warn,

@@ -32,7 +32,7 @@ pub struct NewCheckpoint {
     pub allow_empty: bool,
 }
 
-/// What a checkpoint is compared with.
+/// The base that a checkpoint is compared with.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {

@@ -13,7 +13,7 @@ use super::Basis;
 use crate::api::ask::setup::known_node;
 use crate::api::{Api, Problem, changes};
 
-/// What changes of a node; what is not named stays.
+/// Changes to a node. Fields that are not named stay.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NodePatch {

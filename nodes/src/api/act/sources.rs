@@ -58,7 +58,7 @@ pub struct NewSource {
     pub nodes: Option<Vec<String>>,
 }
 
-/// What changes of a source; what is not named stays.
+/// Changes to a source. Fields that are not named stay.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SourcePatch {

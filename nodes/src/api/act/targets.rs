@@ -47,7 +47,7 @@ pub struct NewTarget {
     pub domain: Option<String>,
 }
 
-/// What changes of a target; what is not named stays. An empty text takes a value away.
+/// Changes to a target. Fields that are not named stay. An empty text takes a value away.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TargetPatch {

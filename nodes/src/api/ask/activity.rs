@@ -236,6 +236,8 @@ pub struct Backup {
     pub outcome: Option<Outcome>,
     /// The names of the sources that it refused or put off, by id.
     pub names: BTreeMap<String, String>,
+    /// Those of them that the zone no longer has.
+    pub removed: Vec<String>,
 }
 
 pub async fn backup(api: &Data<Api>, id: &str) -> Result<Backup, Problem> {
@@ -252,6 +254,12 @@ pub async fn backup(api: &Data<Api>, id: &str) -> Result<Backup, Problem> {
             Some(Event::Backup { outcome, .. }) => Some(outcome),
             _ => None,
         },
+        removed: c
+            .refused
+            .iter()
+            .filter(|r| !state.sources.contains_key(&r.source))
+            .map(|r| r.source.to_string())
+            .collect(),
         names: named.map(|s| (s.id.to_string(), show_path(&state.name_on(api.node.id(), s)))).collect(),
         checkpoint,
     })

@@ -69,7 +69,7 @@ pub struct RestoreView {
     /// Those of them whose stored bytes are out of reach for now.
     pub unreachable: u64,
     pub warnings: u64,
-    /// What was there and stays, because `overwrite` says so.
+    /// Entries that were there and stay, because `overwrite` says so.
     pub stayed: u64,
     /// Entries from other devices that lost special rights or were left out, because `as_stored` was not set.
     pub withheld: u64,

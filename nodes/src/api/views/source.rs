@@ -36,7 +36,7 @@ pub struct SourceView {
     pub one_file_system: bool,
     /// From what it is read: `auto`, `off`, `btrfs`, `zfs`, `lvm`, `reflink`, `command`.
     pub snapshot: String,
-    /// What is stored of it only the owner's key opens. It is set on the command line only.
+    /// Only the owner's key opens its backups. It is set on the command line only.
     pub write_only: bool,
     /// For what it has commands: `before`, `after`, `snapshot`. They are shown and set on the command line only.
     pub commands: Vec<String>,

@@ -45,7 +45,7 @@ pub struct TargetView {
     pub full_in_days: Option<u64>,
     /// As a person said, else as its operator does.
     pub price: Option<PriceView>,
-    /// What a month costs with what lies there now.
+    /// The cost of a month with its present content.
     pub cost_per_month: Option<MoneyView>,
     /// Until when it is paid for.
     #[schema(format = DateTime)]

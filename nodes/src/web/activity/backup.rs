@@ -74,14 +74,19 @@ fn left_out(v: &Visit, b: &Backup) -> Markup {
     let c = &b.checkpoint;
     let source = |r: &RefusedView, tone, effect: String| {
         let named = name(b.names.get(&r.source).unwrap_or(&r.source));
-        let link = html! { a href=(v.to(format!("sources/{}", r.source))) { (named) } };
+        let page = v.to(format!("sources/{}", r.source));
+        let link = if b.removed.contains(&r.source) {
+            named
+        } else {
+            html! { a href=(page) { (named) } }
+        };
         callout(tone, html! { p { strong { (link) } " " (effect) } p { (english(v, &r.why)) } })
     };
     let read = c.sources.iter().filter(|t| t.state == "done");
     let warnings: Vec<_> = read.clone().flat_map(|t| t.warnings.iter().flatten()).collect();
     let unread: u64 = read.map(|t| t.unread).sum();
     html! {
-        @for r in &c.refused { (source(r, Tone::Warn, say!(v, "was left out. Its last good backup is kept.", "未能备份，上一次完好的备份仍然保留。"))) }
+        @for r in &c.refused { (source(r, Tone::Warn, say!(v, "was left out. Earlier backups are untouched.", "未能备份，以前的备份不受影响。"))) }
         @for r in &c.waiting { (source(r, Tone::Plain, say!(v, "follows in a backup of its own.", "将另行备份。"))) }
         @if unread > 0 || !warnings.is_empty() {
             (callout(if unread > 0 { Tone::Warn } else { Tone::Plain }, html! {

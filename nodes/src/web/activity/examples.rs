@@ -122,6 +122,7 @@ fn one(outcome: Option<Outcome>) -> Backup {
         checkpoint,
         running: outcome.is_none().then(running),
         outcome,
+        removed: Vec::new(),
         names: [("2".into(), "/srv/music".into())].into(),
     }
 }

@@ -74,7 +74,9 @@ pub fn list(v: &Visit, a: &Asked, f: &FilesView, seq: u64, taken: usize) -> Mark
 
 fn nothing(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
     html! {
-        @if !a.q.is_empty() {
+        @if a.q.contains(['*', '/']) {
+            p.card { (say!(v, "A pattern tells upper from lower case. Plain words do not.", "模式区分大小写，普通的词则不区分。")) }
+        } @else if !a.q.is_empty() {
             p.card { (say!(v, "Try a shorter part of the name. Upper and lower case do not matter.", "请试试名称中更短的一部分。不区分大小写。")) }
         } @else if f.this.is_some() && f.owner_only.is_empty() {
             p.card { (say!(v, "This folder is empty.", "这个文件夹是空的。")) }

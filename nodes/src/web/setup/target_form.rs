@@ -72,7 +72,7 @@ impl Shown {
         let (name, price) = (fields.text("name"), ["price", "currency", "per"].map(|field| fields.text(field)));
         let [amount, currency, per] = &price;
         let price_text =
-            if amount.is_empty() { String::new() } else { format!("{}{currency}/{per}", amount.replace(',', ".")) };
+            if amount.is_empty() { String::new() } else { format!("{}{currency}/{per}", with_point(amount)) };
         TargetPatch {
             domain: changed("place", self.place).map(|place| domain(&place, &name)),
             name: Some(name),
@@ -81,6 +81,14 @@ impl Shown {
             quota: changed("quota", &self.quota),
             ..TargetPatch::default()
         }
+    }
+}
+
+/// Reads `4,50` as `4.50`. `1,000` may mean one or a thousand, so it stays as it is, and is refused.
+fn with_point(amount: &str) -> String {
+    match amount.split_once(',') {
+        Some((whole, part)) if part.len() != 3 || whole == "0" => format!("{whole}.{part}"),
+        _ => amount.to_owned(),
     }
 }
 
@@ -262,5 +270,18 @@ fn about(v: &Visit, name: &str) -> (String, Option<Markup>, Option<Step>) {
             None,
         ),
         _ => (say!(v, "User", "用户名"), None, None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::with_point;
+    use crate::terms::parse_price;
+
+    #[test]
+    fn a_comma_that_may_group_thousands_is_refused() {
+        let micros = |typed| Some(parse_price(&format!("{}CNY/month", with_point(typed))).ok()?.0?.micros);
+        let read = ["4,50", "0,004", "1000", "1,000", "1,000.50"].map(micros);
+        assert_eq!(read, [Some(4_500_000), Some(4_000), Some(1_000_000_000), None, None]);
     }
 }
