@@ -74,7 +74,6 @@ class Browser:
             "timeouts": {"script": PATIENCE * 1000, "pageLoad": PATIENCE * 1000},
         }
         self.session = "/" + self.call("", {"capabilities": {"alwaysMatch": wanted}})["sessionId"]
-        self.cdp("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(self.downloads))
         self.resize(1280)
 
     def call(self, path: str, body: object = None, method: str | None = None) -> Any:
@@ -109,6 +108,8 @@ class Browser:
         self.forget_cookies()
         self.resize(1280)
         self.complaints()
+        # This setting ends with the tab through which it was made.
+        self.cdp("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(self.downloads))
         for file in self.downloads.iterdir():
             file.unlink()
 

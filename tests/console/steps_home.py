@@ -124,6 +124,7 @@ def test_a_zone_without_a_target_is_asked_for_one(zone: Zone, browser: Browser) 
     nas.sign_in(browser)
     browser.see("Nothing is backed up yet", "h1")
     browser.see(re.compile("Level [345] of 7"), "#heading")
+    browser.see_no("existing backups can be restored")
     browser.press("Add a target", "#heading")
     browser.arrive("targets/new")
 

@@ -38,9 +38,10 @@ fn page(v: &Visit, o: &OverviewView) -> Page {
     // On a bad day, and before the first backup, the cure stands in the first line, and not again below.
     let is_reason = |kind: &Kind| matches!(kind, Kind::Level(cause) if *cause == o.reliability.cause);
     let cured = o.to_do.first().filter(|t| is_reason(&t.trouble.kind) && (o.empty || !o.may_put_off));
-    // No backup helps while none can be made.
+    // No backup helps while none can be made. The button is then that of the cause which hinders it.
     let helps = |t: &&TroubleView| o.availability.is_none() || !to_do::is_cured_by_backup(v, t);
-    let action = match cured.filter(helps).and_then(|t| to_do::button(v, t, false)) {
+    let mut causes = o.to_do.iter().filter(|t| matches!(t.trouble.kind, Kind::Level(_)));
+    let action = match cured.and(causes.find(helps)).and_then(|t| to_do::button(v, t, false)) {
         Some(cure) => cure,
         None if cured.is_some() => {
             html! { a.button href=(v.to("safety")) { (say!(v, "See what to do", "查看处理方法")) } }
@@ -92,7 +93,7 @@ fn reason(v: &Visit, o: &OverviewView) -> Markup {
 
 fn things_to_do(v: &Visit, o: &OverviewView, skipped: usize) -> Markup {
     html! {
-        @if let Some(level) = &o.availability {
+        @if let Some(level) = o.availability.as_ref().filter(|_| !o.empty) {
             @let rung = words::rung(v.lang, Ladder::Availability, level.number);
             (callout(Tone::of_level(level.number), html! { p { strong { (to_do::sentence(v, rung.consequence, "")) } } }))
         }
