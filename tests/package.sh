@@ -64,8 +64,15 @@ desktop() {
   check desktop homes own_zones_from_before service_beside_a_users home_of_a_user_moves home_in_another_place
 }
 
+signed_tarball() {
+  ssh-keygen -q -t ed25519 -N '' -f "$work/key"
+  deploy/package/tarball.sh --sign "$work/key" "$zoneward" "$files" >/dev/null
+  echo "builder $(cat "$work/key.pub")" >"$work/signers"
+  ssh-keygen -Y verify -f "$work/signers" -I builder -n zoneward -s "$files/SHA256SUMS.sig" <"$files/SHA256SUMS"
+}
+
 tarball() {
-  deploy/package/tarball.sh "$zoneward" "$files" >/dev/null
+  signed_tarball
   machine old --volume /mnt/disk
   check old tarball install_tarball first_backup
   reboot_machine old

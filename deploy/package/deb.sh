@@ -1,9 +1,10 @@
 #!/bin/bash
 # Makes the Debian package of a built program. It needs dpkg-deb and binutils, and no special rights.
-usage='usage: deb.sh [--revision N] [--native PROGRAM] PROGRAM FOLDER
+usage='usage: deb.sh [--revision N] [--native PROGRAM] [--sign KEY] PROGRAM FOLDER
 Writes FOLDER/zoneward_VERSION-N_ARCHITECTURE.deb, and prints that path.
   --revision N        raise it to pack the same version again [default: 1]
-  --native PROGRAM    if PROGRAM is for another processor: the same version for this one, to write the man pages'
+  --native PROGRAM    if PROGRAM is for another processor: the same version for this one, to write the man pages
+  --sign KEY          sign FOLDER/SHA256SUMS with this SSH key'
 # shellcheck source=deploy/package/stage.sh
 source "$(dirname "$(realpath "$0")")/stage.sh"
 read_options "$usage" "$@"

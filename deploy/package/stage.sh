@@ -10,15 +10,16 @@ die() {
   exit "${2:-1}"
 }
 
-# Sets program, native, out, revision, version, architecture and work.
+# Sets program, native, out, revision, key, version, architecture and work.
 read_options() { # USAGE ARGUMENT…
   local usage=$1 names=()
   shift
-  native='' revision=1
+  native='' revision=1 key=''
   while [ $# -gt 0 ]; do
     case $1 in
       --native) native=${2:?needs a program} && shift ;;
       --revision) revision=${2:?needs a number} && shift ;;
+      --sign) key=$(realpath -e "${2:?needs a key file}") && shift ;;
       -h | --help) echo "$usage" && exit ;;
       -*) die "unknown option $1"$'\n'"$usage" 2 ;;
       *) names+=("$1") ;;
@@ -67,13 +68,18 @@ stage() { # FOLDER
   install -m 644 -t "$share/doc/zoneward" "$top/deploy/package/LICENSES.txt"
 }
 
-# Adds a file in the output folder to the checksums there, and prints its path.
+# Adds a file in the output folder to the checksums there, signs them if there is a key, and prints the file's path.
 finish() { # NAME
   (
     cd "$out"
     touch SHA256SUMS
     { awk -v name="$1" '$2 != name' SHA256SUMS && sha256sum "$1"; } | sort -k2 >"$work/sums"
     cp "$work/sums" SHA256SUMS
+    if [ -e SHA256SUMS.sig ]; then
+      rm SHA256SUMS.sig
+      [ -n "$key" ] || echo "warning: the checksums have changed, so their signature is deleted. Use --sign" >&2
+    fi
+    [ -z "$key" ] || ssh-keygen -q -Y sign -n zoneward -f "$key" SHA256SUMS || die "cannot sign with $key"
   )
   echo "$out/$1"
 }

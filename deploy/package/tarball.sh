@@ -1,8 +1,9 @@
 #!/bin/bash
 # Makes the tarball of a built program, for Linux without the Debian package. It needs binutils, and no special rights.
-usage='usage: tarball.sh [--native PROGRAM] PROGRAM FOLDER
+usage='usage: tarball.sh [--native PROGRAM] [--sign KEY] PROGRAM FOLDER
 Writes FOLDER/zoneward-VERSION-linux-ARCHITECTURE.tar.gz, and prints that path.
-  --native PROGRAM    if PROGRAM is for another processor: the same version for this one, to write the man pages'
+  --native PROGRAM    if PROGRAM is for another processor: the same version for this one, to write the man pages
+  --sign KEY          sign FOLDER/SHA256SUMS with this SSH key'
 # shellcheck source=deploy/package/stage.sh
 source "$(dirname "$(realpath "$0")")/stage.sh"
 read_options "$usage" "$@"
