@@ -4,10 +4,12 @@
 Written from docs/format.md alone; "§" below are its sections. Order of this file: small checks, the owner key (§7),
 one sector (§3, §4), all sectors of a folder, the head and the state (§6, §8), the catalog (§5), writing files, main.
 Whatever is read is taken for hostile until a signature or a GCM tag has spoken, and is checked against §9 even then.
-Exit codes: 0 done, 1 failed, 2 usage, 3 done but entries are missing, 5 damage found, 12 wrong words or passphrase.
+Exit codes: 0 done, 1 failed, 2 usage, 3 done but entries are missing or renamed, 5 damage found, 12 wrong words or
+passphrase.
 """
-import argparse, array, base64, bisect, codecs, collections, copy, errno, getpass, hashlib, heapq, itertools, json, os, re
-import stat, struct, sys, time
+import argparse, array, base64, bisect, codecs, collections, contextlib, copy, errno, getpass, hashlib, heapq, itertools
+import json, os, re, stat, struct, sys, time
+from collections.abc import Callable, Iterator
 
 import zstandard
 from cryptography.exceptions import InvalidSignature, InvalidTag
@@ -20,10 +22,12 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 MIB = 1 << 20
 BLOCK, SEGMENT, MAX_SEGMENTS, MAX_FRAMES, MAX_FRAME = 4096, MIB, 65536, MIB, 8 * MIB
 MAX_INDEX, MAX_PART, MAX_LINE, MAX_PATH, MAX_XATTR, MAX_STATE = 16 * MIB, 64 * MIB, 4 * MIB, 65535, MIB, 1024 * MIB
-MAX_EXTENT = 8 * MIB
+MAX_EXTENT, PART, MAX_NAMES = 8 * MIB, 8 * MIB, 10000
 HEADER = struct.Struct("<8sHHIB3sI16s16s32sH2s512s32s152s64s3244s")
 DIR = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 ROOT = os.geteuid() == 0
+PLAIN = 0o755  # the mode of a folder of which no catalog tells
+FULL = errno.ENOSPC, errno.EDQUOT, errno.EROFS
 
 
 class Bad(Exception):
@@ -117,6 +121,13 @@ def small_file(path, limit=MIB):
         data = file.read(limit + 1)
     check(len(data) <= limit, path + " is too long")
     return data
+
+
+def versions(place: str, pattern: str) -> "list[str]":
+    """The files in a folder whose names fit, the highest first group of the pattern first."""
+    names = os.listdir(place) if os.path.isdir(place) else []
+    marked = [(m[1], name) for name in names for m in [re.fullmatch(pattern, name)] if m]
+    return [os.path.join(place, name) for _, name in sorted(marked, reverse=True)]
 
 
 def shown(path):
@@ -370,6 +381,13 @@ SEEN = set()                           # (file, segment) whose tags were good; f
 VERIFY = [False]
 
 
+SEAL = r"([0-9a-f]{32})\.([0-9]{1,12})\.([0-9a-f]{16})\.zws"  # of a sector that lies in parts, on WebDAV (§1)
+
+
+def copy_id(path: str) -> str:
+    return os.path.basename(path).split(".")[0]
+
+
 class Sector:
     """A backup sector whose header, leaf table and trailer were good; segments are opened as they are needed. `instead`
     gives those that are wrong in it. With `known` only its key must open: that is a header and a length as the state has
@@ -377,6 +395,7 @@ class Sector:
 
     def __init__(self, path, owner, known=None):
         self.path, self.table, self.instead, self.id, self.zone, self.trailer = path, None, None, None, None, None
+        self.seal = re.fullmatch(SEAL, os.path.basename(path))
         try:
             self.fd = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
         except FileNotFoundError:
@@ -396,16 +415,26 @@ class Sector:
 
     def bytes_at(self, offset, length):
         try:
-            data = os.pread(self.fd, length, offset)
+            data = self.from_parts(offset, length) if self.seal else os.pread(self.fd, length, offset)
         except OSError as e:
             raise Bad("cannot read: %s" % e.strerror) from None
         check(len(data) == length, "the file is cut short")
         return data
 
+    def from_parts(self, offset: int, length: int) -> bytes:
+        folder, data = os.path.join(os.path.dirname(self.path), "%s.%s" % self.seal.group(1, 3)), b""
+        for i in range(offset // PART, (offset + length - 1) // PART + 1):
+            fd = os.open(os.path.join(folder, "%05d" % i), os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+            try:
+                data += os.pread(fd, length - len(data), max(offset - i * PART, 0))
+            finally:
+                os.close(fd)
+        return data
+
     def open(self, owner, head, size):
         info = os.fstat(self.fd)
         check(stat.S_ISREG(info.st_mode), "no plain file")
-        head, self.size = head or self.bytes_at(0, BLOCK), size or info.st_size
+        head, self.size = head or self.bytes_at(0, BLOCK), size or (int(self.seal[2]) if self.seal else info.st_size)
         (magic, version, suite, segment, size_class, zero_a, _epoch, _alias, _copy, fingerprint, wrapped_len, zero_b,
          wrapped, commitment, certificate, signature, zero_c) = HEADER.unpack(head)
         check(magic == b"\x89ZWS\r\n\x1a\n", "no backup sector")
@@ -535,11 +564,15 @@ class Sectors:
     def __init__(self, folder, owner, more=()):
         self.folder, self.folders, self.owner, self.zone = folder, [folder, *more], owner, None
         self.copies, self.opened, self.broken, self.found = {}, Cache(32), {}, None
-        self.known, self.torn, self.wrong, self.gone = {}, Cache(32), {}, set()
+        self.known, self.torn, self.wrong, self.gone, self.places = {}, Cache(32), {}, set(), Cache(4096)
 
     def path(self, copy):
+        return self.places.get_or(copy, lambda: self.find(copy))
+
+    def find(self, copy: str) -> str:
         paths = [os.path.join(folder, "sectors", copy[:2], copy + ".zws") for folder in self.folders]
-        return next(filter(os.path.lexists, paths), paths[0])
+        seals = (seal for path in paths for seal in versions(os.path.dirname(path), SEAL) if copy_id(seal) == copy)
+        return next(itertools.chain(filter(os.path.lexists, paths), seals), paths[0])
 
     def files(self):
         for folder in self.folders:
@@ -581,7 +614,7 @@ class Sectors:
 
     def part(self, path, sector):
         """A copy of which segments can be read, whatever else of it is wrong."""
-        name = os.path.basename(path)[:-4]
+        name = copy_id(path)
         try:
             copy = self.open(path)
         except Absent:
@@ -719,11 +752,17 @@ def check_roster(owner: Owner, zone: dict, signer: str) -> None:
         check(any(seat["node"] == signer for seat in roster["seats"]), "sealed by a device that is not on the roster")
 
 
+def head_file(folder: str) -> str:
+    """pointer.json; on WebDAV its highest version whose bytes fit its name."""
+    path = os.path.join(folder, "pointer.json")
+    others = [] if os.path.lexists(path) else versions(folder, r"pointer\.json\.([0-9]{20})\.[0-9a-f]{64}")
+    return next((other for other in others if sha256(small_file(other)).hex() == other[-64:]), path)
+
+
 def system_sectors(sectors, tell):
     """System sectors to try, best first: the one that the signed head names, then all others by their time."""
-    path = os.path.join(sectors.folder, "pointer.json")
     try:
-        head = parse(small_file(path))
+        head = parse(small_file(head_file(sectors.folder)))
         check(head.get("format") in (1, 2), "unknown format")
         text = need(head, "payload", str).encode()
         signed = [head] if head["format"] == 1 else need(head, "signatures", list)
@@ -830,8 +869,18 @@ def unread(task):
     return tuple(str(w) for w in (task.get("warnings") or [])[:(task.get("stats") or {}).get("unread", 0)])
 
 
+ESCAPES = {c: "\\u{%x}" % c for c in (*range(32), *range(127, 160), *range(0x202A, 0x202F), *range(0x2066, 0x206A))}
+ESCAPES.update({0xDC00 + b: "\\x%02x" % b for b in range(128, 256)})
+ESCAPES.update({9: "\\t", 10: "\\n", 13: "\\r", 92: "\\\\"})
+
+
+def in_warning(path: bytes) -> str:
+    """A path as a task's warnings spell it (§6)."""
+    return path.decode("utf-8", "surrogateescape").translate(ESCAPES)
+
+
 def paths_of(warnings):
-    """The paths that warnings begin with, as they are shown, and whether each was seen itself. A path may hold what ends it."""
+    """The paths that warnings begin with, as they are spelled, and whether each was seen itself. A path may hold what ends it."""
     out = {}
     for text in warnings:
         for end in re.finditer(": ", text):
@@ -842,7 +891,7 @@ def paths_of(warnings):
 
 def names_unread(told, path):
     """Whether a path, or something above it, is among those."""
-    path = shown(path) if told else ""
+    path = in_warning(path) if told else ""
     above = [path[:end.start()] for end in re.finditer("/", path)] + [""] * bool(path)
     return told.get(path) is False or any(folder in told for folder in above)
 
@@ -1015,16 +1064,17 @@ def layer_entries(sectors, layer, rank, tell, lost=None):
                 if "k" in row:
                     known[number(row["k"], 1, 2**32)] = hex_id(row, "sector")
                 else:
-                    entry = Entry(row, known)
-                    check(last is None or entry.key > last, "entries are out of order")
+                    found = Entry(row, known)
+                    check(last is None or found.key > last, "entries are out of order")
+                    entry = found
         except (Bad, AttributeError, UnicodeError) as e:
-            entry = None  # it may lack extents
             if lost is not None:
                 lost.append(i)
             tell.problem(e if isinstance(e, Bad) else Bad(), "part %d of catalog layer %s is lost (%s): what only it"
                          " names is lost, other files may come back in an older state" % (i, layer["id"], e))
-    if entry is not None:
-        yield entry.key, -rank, entry
+        if entry is not None:  # if it lacks extents, its size tells
+            yield entry.key, -rank, entry
+            last, entry = entry.key, None
 
 
 def merged(sectors, chain, tell, lost):
@@ -1216,13 +1266,41 @@ def speaker(path, words, voices):
     return None
 
 
+def widest(path: bytes, speaks: Voice, holders: "list[Voice]") -> Voice:
+    """For a file with several names the outermost source that saw the same file speaks: it knows most of the names."""
+    seen = speaks.head
+
+    def saw_it(voice: Voice) -> bool:
+        a, b = voice.head.line, seen.line
+        if a.get("w") or any(a.get(key) != b.get(key) for key in ("ct", "mt")):
+            return False
+        if a.get("i") and b.get("i"):
+            return a["i"] == b["i"]
+        if voice.saw(path) is not None and voice.saw(path) == speaks.saw(path) and voice.reads_with(speaks):
+            return True
+        equal = all(a.get(key) == b.get(key) for key in "t m u g n s r l l64 x x64".split())
+        return equal and seen.type != "h" and voice.head.extents == seen.extents
+
+    if seen.type == "d" or (seen.type != "h" and seen.line.get("n", 1) == 1):
+        return speaks
+    return min((v for v in holders if v is speaks or saw_it(v)), key=lambda v: len(v.at))
+
+
 def one_tree(voices, top):
-    """(voice, entry) for what sources that lie in each other hold at `top` and below: each path once, in order."""
-    voices = sorted(voices, key=lambda v: v.rank())
+    """(voice, entry) for what sources that lie in each other hold at `top` and below, and for the folders above it: each
+    path once, in order."""
+    voices, above = sorted(voices, key=lambda v: v.rank()), []
     while any(v.head for v in voices):
         first = min((v for v in voices if v.head), key=lambda v: v.path.replace(b"/", b"\0"))
         path, words = first.path, [v.word(first.path, first.head.type == "d") for v in voices]
-        speaks = speaker(path, words, voices) if is_in(path, top) else None
+        speaks = speaker(path, words, voices) if is_in(path, top) or is_in(top, path) else None
+        if speaks and not is_in(path, top):
+            above += [(speaks, speaks.head)] * (speaks.head.type == "d")
+            speaks = None
+        if speaks:
+            speaks = widest(path, speaks, [v for v, word in zip(voices, words) if word == HOLDS])
+            yield from above
+            above = []
         for voice, word in zip(voices, words):
             if word == HOLDS:
                 entry = voice.head
@@ -1252,87 +1330,169 @@ def components(path):
     return parts
 
 
+def numbered(name: bytes, n: int) -> bytes:
+    """`notes (2).txt`, in at most 255 bytes."""
+    dot = name.rfind(b".")
+    stem, ending = (name[:dot], name[dot:]) if dot > 0 and len(name) - dot <= 16 else (name, b"")
+    rest = b" (%d)%s" % (n, ending)
+    if len(stem + rest) > 255:
+        stem = stem[:255 - len(rest)].decode("utf-8", "ignore").encode()
+    return stem + rest
+
+
+def content_of(fd: int, size: int) -> "Iterator[bytes | int]":
+    """The pieces of a file on the disk; a number stands for so many zeros."""
+    for offset in range(0, size, MIB):
+        data = os.pread(fd, MIB, offset)
+        if len(data) != min(MIB, size - offset):
+            raise OSError(errno.EIO, "its first name cannot be read whole")
+        yield data if data.strip(b"\0") else len(data)
+
+
 class Output:
     """Makes entries below one folder and nowhere else: every parent is opened by name, one after the other, and a
-    symbolic link among them is refused. `sectors` gives the content. With no folder nothing is written, only read."""
+    symbolic link among them is refused. `sectors` gives the content. With no folder nothing is written, only read.
+
+    The folder was empty, and each path comes once. So a name that is taken belongs to another entry: the disk takes two
+    names for one (`README` and `readme`, or é written in two ways)."""
 
     def __init__(self, folder, sectors, tell):
         self.sectors, self.tell, self.dirs, self.links, self.at, self.fd = sectors, tell, [], [], None, None
         self.root = None if folder is None else os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+        self.folders = set()  # paths of the folders that may still get entries
+        self.other = {}       # by path: the name that it has here, if that is not its own
+        self.missing = set()  # paths that could not be made
+        self.leaf = None      # the last path that is no folder
+        self.copies = 0       # further names that became copies
 
-    def parent(self, parts):
-        """An open folder, made where it is missing."""
+    def claim(self, parts: "list[bytes]", make: "Callable[[bytes], object]") -> bytes:
+        """Makes an entry under its name, or under the first free one with a number, and returns that name."""
+        name, database = parts[-1], re.fullmatch(b"(.+)(-wal|-journal|-shm)", parts[-1], re.S)
+        if database and (*parts[:-1], database[1]) in self.other:  # SQLite would lay this log over the other database
+            name = self.other[(*parts[:-1], database[1])] + database[2]
+        for n in range(1, MAX_NAMES):
+            here = numbered(name, n) if n > 1 else name
+            try:
+                make(here)
+            except FileExistsError:
+                continue
+            if here != parts[-1]:
+                self.other[tuple(parts)] = here
+            return here
+        raise OSError(errno.EEXIST, "this disk has no name left for it")
+
+    def name(self, parts: "list[bytes]") -> bytes:
+        return self.other.get(tuple(parts), parts[-1])
+
+    def tell_name(self, parts: "list[bytes]") -> None:
+        if tuple(parts) in self.other:
+            self.tell.renamed(b"/".join(parts), b"/".join(self.name(parts[:i + 1]) for i in range(len(parts))))
+
+    def folder(self, at: int, parts: "list[bytes]", mode: int) -> None:
+        """Makes a folder, unless this very one was made before."""
+        if tuple(parts) not in self.folders:
+            name = self.claim(parts, lambda name: os.mkdir(name, mode, dir_fd=at))
+            self.folders.add(tuple(parts))
+            self.tell_name(parts)
+            if mode == PLAIN:
+                with contextlib.suppress(OSError):  # a disk without modes
+                    os.chmod(name, mode, dir_fd=at)
+
+    def walk(self, parts: "list[bytes]", make: bool = False) -> int:
+        """Opens a folder. `make` makes those on the way of which no catalog tells."""
+        fd = os.dup(self.root)
+        for i, name in enumerate(parts):
+            try:
+                if make:
+                    self.folder(fd, parts[:i + 1], PLAIN)
+                inner = os.open(self.name(parts[:i + 1]), DIR, dir_fd=fd)
+            except OSError as e:
+                if e.errno in (errno.ELOOP, errno.ENOTDIR):
+                    raise Bad("%s, on its way, is no folder: refused" % shown(name)) from None
+                raise
+            finally:
+                os.close(fd)
+            fd = inner
+        return fd
+
+    def parent(self, parts: "list[bytes]", make: bool = False) -> int:
+        """An open folder; it stays open until another one is asked for."""
         if self.at != parts:
-            fd = os.dup(self.root)
-            for name in parts:
-                try:
-                    try:
-                        inner = os.open(name, DIR, dir_fd=fd)
-                    except FileNotFoundError:
-                        os.mkdir(name, 0o755, dir_fd=fd)
-                        inner = os.open(name, DIR, dir_fd=fd)
-                except OSError as e:
-                    if e.errno in (errno.ELOOP, errno.ENOTDIR):
-                        raise Bad("%s, on its way, is no folder: refused" % shown(name)) from None
-                    raise
-                finally:
-                    os.close(fd)
-                fd = inner
+            fd = self.walk(parts, make)
             if self.fd is not None:
                 os.close(self.fd)
             self.at, self.fd = parts, fd
         return self.fd
 
-    def put(self, base, entry):
+    def put(self, base, entry, doubt=False):
+        """`doubt`: a part of the catalog is lost, so the first name of a further name may never have come."""
         parts = base + components(entry.path)
         link = base + components(entry.link) if entry.type == "h" else None
         check(entry.type in ("f", "d", "l", "h", "p", "c", "b"), "unknown kind of entry: get a newer rescue.py")
         if entry.type == "f":
             check(sum(e[2] for e in entry.extents) == entry.size, "extents and size differ")
         if self.root is None:
-            for sector, offset, length in entry.extents:
-                for data in self.sectors.read(sector, offset, length) if sector else ():
-                    self.tell.bytes(len(data))
+            collections.deque(self.content(entry), maxlen=0)
             return
         self.leave(parts)
         if not parts:
             check(entry.type == "d", "the root of a source is no folder")
             return
-        at, name = self.parent(parts[:-1]), parts[-1]
+        if self.leaf and parts[:len(self.leaf)] == self.leaf:
+            raise Bad("%s, on its way, is no folder: refused" % shown(self.leaf[-1]))
+        at = self.parent(parts[:-1], make=True)
         if entry.type == "d":
-            try:
-                os.mkdir(name, 0o700, dir_fd=at)
-            except FileExistsError:
-                os.close(os.open(name, DIR, dir_fd=at))
+            self.folder(at, parts, 0o700)
             self.dirs.append((parts, entry))
+            return
+        self.leaf = parts
+        if entry.type == "h" and link > parts:
+            self.links.append((link, parts, entry))
         elif entry.type == "h":
-            if not self.hard_link(link, parts):
-                self.links.append((link, parts))
+            self.hard_link(link, parts, entry, doubt)
         else:
-            self.make(at, name, entry)
-            if name.endswith(b"-shm") and entry.type == "f" and self.is_index(at, name):
+            name = self.claim(parts, lambda name: self.make(at, name, entry))
+            if parts[-1].endswith(b"-shm") and entry.type == "f" and self.is_index(at, name):
                 os.unlink(name, dir_fd=at)
+                self.missing.add(tuple(parts))
                 return
             self.attributes(at, name, entry)
+            self.tell_name(parts)
+
+    def lost(self, parts: "list[bytes]", why: Exception) -> None:
+        if getattr(why, "errno", None) in FULL:
+            raise Stop("cannot write (%s): make room and start again in an empty folder" % why.strerror)
+        self.missing.add(tuple(parts))
+        self.tell.lost(b"/".join(parts), why)
+
+    def content(self, entry: Entry) -> "Iterator[bytes | int]":
+        """The pieces of a stored file; a number is a hole."""
+        for sector, offset, length in entry.extents:
+            if sector is None:
+                yield length
+            for data in self.sectors.read(sector, offset, length) if sector else ():
+                self.tell.bytes(len(data))
+                yield data
+
+    def write(self, at: int, name: bytes, pieces: "Iterator[bytes | int]", size: int) -> None:
+        fd = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=at)
+        try:
+            for data in pieces:
+                if isinstance(data, int):
+                    os.lseek(fd, data, os.SEEK_CUR)
+                    continue
+                while data:
+                    data = data[os.write(fd, data):]
+            os.ftruncate(fd, size)
+        except BaseException:
+            os.unlink(name, dir_fd=at)  # half a file is not kept
+            raise
+        finally:
+            os.close(fd)
 
     def make(self, at, name, entry):
         if entry.type == "f":
-            fd = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=at)
-            try:
-                for sector, offset, length in entry.extents:
-                    if sector is None:
-                        os.lseek(fd, length, os.SEEK_CUR)
-                        continue
-                    for data in self.sectors.read(sector, offset, length):
-                        self.tell.bytes(len(data))
-                        while data:
-                            data = data[os.write(fd, data):]
-                os.ftruncate(fd, entry.size)
-            except BaseException:
-                os.unlink(name, dir_fd=at)  # half a file is not kept
-                raise
-            finally:
-                os.close(fd)
+            self.write(at, name, self.content(entry), entry.size)
         elif entry.type == "l":
             os.symlink(entry.link, name, dir_fd=at)
         elif entry.type == "p":
@@ -1388,36 +1548,76 @@ class Output:
         """Gives folders their mode and time once nothing more goes into them."""
         while self.dirs and parts[:len(self.dirs[-1][0])] != self.dirs[-1][0]:
             done, entry = self.dirs.pop()
+            self.folders.discard(tuple(done))
             try:
-                self.attributes(self.parent(done[:-1]), done[-1], entry)
+                self.attributes(self.parent(done[:-1]), self.name(done), entry)
             except (OSError, Bad):
                 self.tell.attributes_unset += 1
 
-    def hard_link(self, link, parts):
-        """False if what it links to is not there (yet)."""
-        source = os.dup(self.parent(link[:-1])) if link else self.root
-        try:
-            at = self.parent(parts[:-1])
-            before = os.fstat(at)
-            os.link(link[-1], parts[-1], src_dir_fd=source, dst_dir_fd=at, follow_symlinks=False)
-            os.utime(at, ns=(before.st_atime_ns, before.st_mtime_ns))
-            return True
-        except (FileNotFoundError, IndexError):
-            return False
-        finally:
-            if link:
-                os.close(source)
+    def is_listed(self, parts: "list[bytes]") -> bool:
+        """Whether a path is there under its very names, and not only under those of another entry."""
+        for i in range(len(parts)):
+            fd = self.walk(parts[:i])
+            try:
+                if os.fsdecode(self.name(parts[:i + 1])) not in os.listdir(fd):
+                    return False
+            finally:
+                os.close(fd)
+        return True
 
-    def finish(self):
+    def hard_link(self, link: "list[bytes]", parts: "list[bytes]", entry: Entry, doubt: bool) -> None:
+        """Makes a further name. Where the disk makes none, or no more, it becomes a copy."""
+        def make(name: bytes) -> None:
+            try:
+                os.link(first, name, src_dir_fd=source, dst_dir_fd=at, follow_symlinks=False)
+            except OSError as e:
+                if e.errno in (errno.EEXIST, errno.ENOENT, *FULL):
+                    raise
+                self.copy(source, first, at, name, entry)
+                self.copies += 1
+
+        gone = Absent("its content, %s, is lost" % shown(b"/".join(link)))
+        if not link or tuple(link) in self.missing or (doubt and not self.is_listed(link)):
+            raise gone
+        at, first, source = self.parent(parts[:-1]), self.name(link), None
+        try:
+            source, before = self.walk(link[:-1]), os.fstat(at)
+            self.claim(parts, make)
+        except FileNotFoundError:
+            raise gone from None
+        finally:
+            if source is not None:
+                os.close(source)
+        self.tell_name(parts)
+        try:
+            os.utime(at, ns=(before.st_atime_ns, before.st_mtime_ns))
+        except OSError:
+            self.tell.attributes_unset += 1
+
+    def copy(self, source: int, first: bytes, at: int, name: bytes, entry: Entry) -> None:
+        info, entry = os.stat(first, dir_fd=source, follow_symlinks=False), copy.copy(entry)
+        check(not stat.S_ISDIR(info.st_mode), "it is a further name of a folder: refused")
+        if stat.S_ISREG(info.st_mode):
+            fd = os.open(first, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=source)
+            try:
+                self.write(at, name, content_of(fd, info.st_size), info.st_size)
+            finally:
+                os.close(fd)
+        elif stat.S_ISLNK(info.st_mode):
+            os.symlink(os.readlink(first, dir_fd=source), name, dir_fd=at)
+            entry.type = "l"
+        else:
+            os.mknod(name, 0o600 | stat.S_IFMT(info.st_mode), info.st_rdev, dir_fd=at)
+        self.attributes(at, name, entry)
+
+    def finish(self, doubt: bool) -> None:
         self.leave([None])
         links, self.links = self.links, []
-        for link, parts in links:
+        for link, parts, entry in links:
             try:
-                made = self.hard_link(link, parts)
-            except (OSError, Bad):
-                made = False
-            if not made:
-                self.tell.lost(b"/".join(parts), Absent("its content, %s, is lost" % shown(b"/".join(link))))
+                self.hard_link(link, parts, entry, doubt)
+            except (OSError, Bad) as e:
+                self.lost(parts, e)
 
 
 # ---- telling, and main ------------------------------------------------------------------------------------------
@@ -1428,6 +1628,7 @@ class Tell:
     def __init__(self, as_json):
         self.code, self.entries, self.read, self.attributes_unset, self.as_json = 0, 0, 0, 0, as_json
         self.lost_entries, self.warnings, self.started, self.spoke = [], [], time.monotonic(), time.monotonic()
+        self.renamed_entries = []
 
     def say(self, text):
         print(text, file=sys.stderr if self.as_json else sys.stdout, flush=True)
@@ -1445,6 +1646,11 @@ class Tell:
         text = getattr(why, "strerror", None) or str(why)
         self.lost_entries.append({"path": os.fsdecode(path), "why": text})
         print("LOST: %s: %s" % (shown(path), text), file=sys.stderr, flush=True)
+
+    def renamed(self, path: "bytes", here: "bytes") -> None:
+        self.code = max(self.code, 3)
+        self.renamed_entries.append({"path": os.fsdecode(path), "as": os.fsdecode(here)})
+        print("RENAMED: %s is %s: its name is taken on this disk" % (shown(path), shown(here)), file=sys.stderr, flush=True)
 
     def bytes(self, count):
         self.read += count
@@ -1477,15 +1683,10 @@ def arguments(argv):
 
 def key_files(folder: str) -> "list[list[str]]":
     """Where the sealed key may lie: both files, then what was replaced, the newest first."""
-    def beside(place: str, pattern: str) -> "list[str]":
-        names = os.listdir(place) if os.path.isdir(place) else []
-        marked = [(m[1], name) for name in names for m in [re.fullmatch(pattern, name)] if m]
-        return [os.path.join(place, name) for _, name in sorted(marked, reverse=True)]
-
     now = [os.path.join(folder, name) for name in ("owner-key.json", "owner-key.2.json")]
-    numbered = beside(folder, r"owner-key(?:\.2)?\.json\.([0-9]{20})\.[0-9a-f]{64}")
-    removed = beside(os.path.join(folder, "removed"), r"owner-key(?:\.2)?\.json\.([0-9a-f]{16})")
-    return [[path for path in now if os.path.lexists(path)] + numbered, removed]
+    on_webdav = versions(folder, r"owner-key(?:\.2)?\.json\.([0-9]{20})\.[0-9a-f]{64}")
+    removed = versions(os.path.join(folder, "removed"), r"owner-key(?:\.2)?\.json\.([0-9a-f]{16})")
+    return [[path for path in now if os.path.lexists(path)] + on_webdav, removed]
 
 
 def find_owner(folder: str, words: "str | None", passphrase: "str | None") -> Owner:
@@ -1576,13 +1777,11 @@ def restore_group(voices, top, out, tell):
     for voice, entry in one_tree(voices, top):
         tell.entries += 1
         try:
-            out.put(voice.base, entry)
+            out.put(voice.base, entry, bool(voice.lost))
             voice.changing += entry.line.get("w") == 1
         except (Bad, OSError) as e:
-            if getattr(e, "errno", None) in (errno.ENOSPC, errno.EDQUOT, errno.EROFS):
-                raise Stop("cannot write (%s): make room and start again in an empty folder" % e.strerror)
-            tell.lost(b"/".join(voice.base + [entry.path]), e)
-    out.finish()
+            out.lost(voice.base + entry.path.split(b"/") * bool(entry.path), e)
+    out.finish(any(voice.lost for voice in voices))
     for voice in voices:
         if voice.changing:
             tell.warn("%d files of %s changed while they were backed up: look at them" % (voice.changing, voice.shown))
@@ -1616,7 +1815,7 @@ def run(args, tell):
     if state.chosen is None:
         raise Stop("there is no checkpoint %s here: look with --list" % (args.checkpoint or ""))
     layers, sectors.copies, sectors.known = state.layers_and_copies({alias, *(other for _, other in more)})
-    sectors.copies.setdefault(sector.id, []).append(os.path.basename(sector.path)[:-4])
+    sectors.copies.setdefault(sector.id, []).append(copy_id(sector.path))
     later = [c[0] for c in state.checkpoints if c[0] > state.chosen["seq"]]
     tell.say("checkpoint %d, %s%s" % (state.chosen["seq"], state.chosen["id"],
                                       "; there are later ones: %s" % later if later else ""))
@@ -1628,6 +1827,8 @@ def run(args, tell):
     voices, top = choose_sources(args, state, layers, sectors, tell)
     for group in groups(voices):
         restore_group(group, top, out, tell)
+    if out.copies:
+        tell.warn("%d further names of files became copies: this disk makes no hard links, or no more" % out.copies)
     if args.verify_only:
         verify_rest(sectors, tell)
     for error in {**sectors.wrong, **sectors.broken}.values():
@@ -1679,7 +1880,7 @@ def main(argv=None):
         return 130
     if args.json:
         result.update(exit=tell.code, entries=tell.entries, bytes=tell.read, lost=tell.lost_entries,
-                      warnings=tell.warnings, attributes_unset=tell.attributes_unset)
+                      renamed=tell.renamed_entries, warnings=tell.warnings, attributes_unset=tell.attributes_unset)
         print(json.dumps(result))
     return tell.code
 

@@ -4,7 +4,7 @@
 The leaf table holds BLAKE3 only where the `blake3` package is installed (rescue.py needs none: it compares the leaf
 table with the raw id and lets GCM speak for the segments); elsewhere SHA-256 stands in for it.
 """
-import base64, contextlib, hashlib, io, json, os, random, shutil, struct, tarfile, tempfile, unittest
+import base64, contextlib, hashlib, io, json, os, pathlib, random, shutil, struct, tarfile, tempfile, unittest
 
 import zstandard
 from cryptography.hazmat.primitives import hashes, serialization
@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.argon2 import Argon2id
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
+import poor_disk
 import rescue
 
 try:
@@ -349,17 +350,98 @@ class Rescue(unittest.TestCase):
         self.assertEqual(self.content(), {b"a": CUT, b"z": CUT})
         self.assertEqual(os.stat(self.home()).st_mtime_ns, 1_600_000_000 * 10**9 + NS)
 
+    # -- poorer disks
+
+    def on_poor_disk(self, *sources: "tuple[str, list[tuple]]", links: bool = True) -> "tuple[int, dict, dict[str, bytes]]":
+        """Restores sources with rows of (path, type, fields) to a disk that takes `A` for `a`. A file holds its own path,
+        or `data`. A row `None` begins a part of the catalog that is lost. Gives the exit code, the JSON and the files."""
+        zone, tar, tasks, records = Zone(tempfile.mkdtemp(dir=self.tmp)), Tar(), [], []
+        for path, rows in sources:
+            source, layer, parts = os.urandom(16).hex(), os.urandom(16).hex(), [[row("", "d")]]
+            for one in rows:
+                if one is None:
+                    parts += [None, []]
+                    continue
+                name, kind, more = (*one, {})[:3]
+                data = more.pop("data", (path + "/" + name).encode())
+                content = {"s": len(data), "e": [extent(0, tar.add("x", data))]} if kind == "f" else {}
+                parts[-1].append(row(name, kind, **{**content, **more}))
+            parts = [{"sector": "00" * 16, "offset": 0, "length": 9} if part is None else tar.part(layer, part, i)
+                     for i, part in enumerate(parts)]
+            zone.layers.append({"id": layer, "source": SOURCE, "full": True, "parts": parts})
+            records.append({"id": source, "path": path})
+            tasks.append({"source": source, "layers": [layer]})
+        zone.seal(tar, CHECK1)
+        zone.checkpoint(CHECK1, 1, [], tasks=tasks, sources=records)
+        self.disk, place = tempfile.mkdtemp(dir=self.tmp), tempfile.mkdtemp(dir=self.tmp)
+        with poor_disk.mounted(self.disk, place, links):
+            code, _, result = self.run_it("--to", place, write=False, root=zone.root)
+        files = (p for p in pathlib.Path(self.disk).rglob("*") if p.is_file() and not p.is_symlink())
+        return code, result, {str(p.relative_to(self.disk)): p.read_bytes() for p in files}
+
+    def test_names_that_a_disk_takes_for_one_get_a_number(self) -> None:
+        long = "x" + "\xe9" * 127
+        rows = [("A.txt", "f"), ("Docs", "d"), ("Docs/a", "f"), ("L", "l", {"l": "Docs"}), ("N", "d"), (long.upper(), "f"),
+                ("a (2).txt", "f"), ("a.txt", "f"), ("docs", "d", {"m": 0o750}), ("docs/a", "f"), ("docs/b", "f"),
+                ("docs (2)", "f"), ("e\u0301", "f"), ("l", "d"), ("l/c", "f"), ("n", "f"), (long, "f"), ("\xe9", "f")]
+        code, result, files = self.on_poor_disk(("/s", rows))
+        renamed = {"a.txt": "a (3).txt", "docs": "docs (2)", "docs (2)": "docs (2) (2)", "l": "l (2)", "n": "n (2)",
+                   long: long[:126] + " (2)", "\xe9": "\xe9 (2)"}
+        self.assertEqual((code, result["lost"]), (3, []))
+        self.assertEqual(result["renamed"], [{"path": "s/" + a, "as": "s/" + b} for a, b in renamed.items()])
+        here = {r[0]: renamed.get(top, top) + slash + rest for r in rows if r[1] == "f"
+                for top, slash, rest in [r[0].partition("/")]}
+        self.assertEqual(files, {"s/" + b: ("/s/" + a).encode() for a, b in here.items()})
+        self.assertEqual([os.stat(self.disk + n).st_mode & 0o777 for n in ("/s/Docs", "/s/docs (2)")], [0o755, 0o750])
+
+    def test_sources_that_a_disk_takes_for_one_stay_apart(self) -> None:
+        code, _, files = self.on_poor_disk(*((path, [("a", "f")]) for path in ("/H/x", "/h/X", "/h/x", "/h/y")))
+        self.assertEqual((code, files), (3, {"H/x/a": b"/H/x/a", "h (2)/X/a": b"/h/X/a", "h (2)/x (2)/a": b"/h/x/a",
+                                             "h (2)/y/a": b"/h/y/a"}))
+
+    def test_a_further_name_never_gets_the_content_of_another_file(self) -> None:
+        rows = [("B", "f"), ("D", "d"), ("D/a", "f"), ("Z", "f"), ("a", "h", {"l": "z"}), ("b", "h", {"l": "D/a"}),
+                ("d", "d"), ("d/a", "f"), ("e", "h", {"l": "d/a"}), ("z", "f")]
+        for links in (True, False):
+            _, result, files = self.on_poor_disk(("/s", rows), links=links)
+            self.assertEqual([files.get("s/" + n) for n in ("B", "a", "b (2)", "e")], [b"/s/B", b"/s/z", b"/s/D/a", b"/s/d/a"])
+            self.assertEqual(result["lost"], [])
+        for damaged in (("a", "f", {"s": 1}), None):
+            _, result, files = self.on_poor_disk(("/s", [("A", "f"), damaged, ("b", "h", {"l": "a"})]))
+            self.assertEqual((files, result["lost"][-1]["path"]), ({"s/A": b"/s/A"}, "s/b"))
+
+    def test_further_names_become_copies_where_a_disk_makes_no_hard_links(self) -> None:
+        data = CUT + bytes(3 * SEG) + CUT
+        rows = [("a", "f", {"data": data}), ("b", "h", {"l": "a", "m": 0o604}), ("l", "l", {"l": "a"}),
+                ("m", "h", {"l": "l", "m": 0o777}), ("p", "p"), ("q", "h", {"l": "p"})]
+        code, result, files = self.on_poor_disk(("/s", rows), links=False)
+        self.assertEqual((code, result["lost"], files), (0, [], {"s/a": data, "s/b": data}))
+        self.assertEqual([text[:15] for text in result["warnings"]], ["3 further names"])
+        first, info = os.stat(self.disk + "/s/a"), os.stat(self.disk + "/s/b")
+        self.assertEqual((first.st_mode & 0o777, info.st_mode & 0o777, info.st_nlink), (0o640, 0o604, 1))
+        self.assertEqual(info.st_mtime_ns, 1_600_000_000 * 10**9 + NS)
+        self.assertLess(info.st_blocks * 512, 2 * SEG)
+        self.assertEqual((os.readlink(self.disk + "/s/m"), pathlib.Path(self.disk, "s/q").is_fifo()), ("a", True))
+
+    def test_a_log_stays_beside_its_own_database_and_its_index_stays_away(self) -> None:
+        rows = [("App.db", "f"), ("app.db", "f"), ("app.db-shm", "f", {"data": struct.pack("<I", 3007000)}),
+                ("app.db-wal", "f"), ("notes-shm", "f")]
+        _, result, files = self.on_poor_disk(("/s", rows))
+        self.assertEqual(files, {"s/App.db": b"/s/App.db", "s/app (2).db": b"/s/app.db", "s/app (2).db-wal": b"/s/app.db-wal",
+                                 "s/notes-shm": b"/s/notes-shm"})
+        self.assertEqual([e["path"] for e in result["renamed"]], ["s/app.db", "s/app.db-wal"])
+
     # -- sources that lie in each other
 
-    def nested(self, outer, inner, **more):
+    def nested(self, outer, inner, top=None, **more):
         """A zone with /x, read last, and /x/in, read before; each file holds CUT and its source's name."""
         zone, tar, tasks, sources = Zone(tempfile.mkdtemp(dir=self.tmp)), Tar(), [], []
         for at, path, rows in ((2, "/x", outer), (1, "/x/in", inner)):
             source, layer = os.urandom(16).hex(), os.urandom(16).hex()
             data = path.encode()
             place = tar.add("x", data)
-            rows = [row("", "d")] + [row(n, k, **(dict(s=len(data), e=[extent(0, place)]) if k == "f" else {}), **m)
-                                     for n, k, m in ((*r, {})[:3] for r in rows)]
+            rows = [row(n, k, **(dict(s=len(data), e=[extent(0, place)]) if k == "f" else {}), **m)
+                    for n, k, m in ((*r, {})[:3] for r in [("", "d", top or {}), *rows])]
             zone.layers.append({"id": layer, "source": SOURCE, "full": True, "parts": [tar.part(layer, rows)]})
             sources.append({"id": source, "path": path, "priority": 5 if path == "/x/in" else 0,
                             **(more if path == "/x" else {})})
@@ -424,6 +506,35 @@ class Rescue(unittest.TestCase):
     def test_a_further_name_takes_the_content_of_a_file_that_is_gone(self):
         zone = self.nested([("in", "d")], [("a", "f", {"n": 2}), ("b.log", "h", {"l": "a", "s": 5})], excludes=["*.log"])
         self.assertEqual(self.nested_files(zone), {"x/in/b.log": "/x/in"})
+
+    def test_unread_paths_are_known_by_their_spelling_in_warnings(self) -> None:
+        for name, spelled in ((b"a\\b", r"a\\b"), (b"a\x1b\n\x7f", r"a\u{1b}\n\u{7f}"), (b"a\xff", r"a\xff"),
+                              ("a\u3000\xa0b".encode(), "a\u3000\xa0b"), ("a\u202e\x85".encode(), r"a\u{202e}\u{85}")):
+            zone = self.nested([("in", "d"), (b"in/" + name, "f")], [(name, "f")])
+            outer, inner = (dict(task, stats={}) for task in zone.checkpoints.pop()["tasks"])
+            outer.update(stats={"unread": 1}, warnings=["in/%s: permission denied" % spelled])
+            zone.checkpoint(CHECK1, 1, [], tasks=[outer, inner], sources=zone.sources)
+            self.assertEqual(self.nested_files(zone), {"x/in/" + os.fsdecode(name): "/x/in"})
+
+    def test_names_of_one_file_stay_one_file_across_sources(self) -> None:
+        for inode, same in ((7, True), (8, False)):
+            outer = [("a", "f", {"n": 2}), ("in", "d"), ("in/b", "h", {"n": 2, "l": "a", "s": 2})]
+            zone = self.nested(outer, [("b", "f", {"n": 2, "i": inode})])
+            first, second = zone.checkpoints.pop()["tasks"]
+            zone.checkpoint(CHECK1, 1, [], tasks=[first, dict(second, as_of_ms=3)], sources=zone.sources)
+            self.assertEqual(self.nested_files(zone), {"x/a": "/x", "x/in/b": "/x" if same else "/x/in"})
+            self.assertEqual(os.path.samefile(self.out + "/x/a", self.out + "/x/in/b"), same)
+
+    def test_a_folder_above_the_chosen_source_comes_back_as_it_was(self) -> None:
+        zone = self.nested([("in", "d"), ("in/a", "f"), ("z", "f")], [("a", "f")], top={"m": 0o710})
+        self.assertEqual(self.nested_files(zone, "--source", "/x/in"), {"x/in/a": "/x"})
+        info = os.stat(self.out + "/x")
+        self.assertEqual((info.st_mode & 0o7777, info.st_mtime_ns), (0o710, 1_600_000_000 * 10**9 + NS))
+
+    def test_everybody_may_pass_a_folder_above_all_sources(self) -> None:
+        self.addCleanup(os.umask, os.umask(0o077))
+        self.run_it()
+        self.assertEqual([os.stat(self.out + name).st_mode & 0o7777 for name in ("", "/home")], [0o700, 0o755])
 
     def test_patterns_fit_as_the_program_has_them(self):
         for text, yes, no in (
@@ -597,6 +708,33 @@ class Rescue(unittest.TestCase):
         self.assertEqual((code, self.content()), (5, {}), err)
         code, err, result = self.run_it("--target", other, root=zone.root)
         self.assertEqual((code, result["lost"], self.content()), (5, [], {b"big": BIG, b"cut": CUT}), err)
+
+    def test_the_folder_of_a_webdav_server(self) -> None:
+        zone, tar, layer = Zone(tempfile.mkdtemp(dir=self.tmp)), Tar(), os.urandom(16).hex()
+        data = random.Random(3).randbytes(9 * SEG)
+        rows = [row("", "d"), row("a", "f", s=len(data), e=[extent(0, tar.add("a", data[i:][:5 * SEG])) for i in (0, 5 * SEG)])]
+        zone.layers.append({"id": layer, "source": SOURCE, "full": True, "parts": [tar.part(layer, rows)]})
+        big = zone.seal(tar, CHECK1)[0]
+        zone.checkpoint(CHECK1, 1, [layer])
+        for file in list(pathlib.Path(zone.dir).rglob("*.zws")):
+            whole, parts = file.read_bytes(), file.with_suffix("." + "ab" * 8)
+            parts.mkdir()
+            for i in range(0, len(whole), 8 * SEG):
+                (parts / ("%05d" % (i // (8 * SEG)))).write_bytes(whole[i:i + 8 * SEG])
+            file.with_suffix(".%d.%s.zws" % (len(whole), "ab" * 8)).touch()
+            file.unlink()
+        for file in list(pathlib.Path(zone.dir).glob("*.json")):
+            text = file.read_bytes()
+            for n, held in ((9, b"{}"), (10, text), (11, text[:20])):  # replaced, right, cut off while it was written
+                digest = hashlib.sha256(held if n == 9 else text).hexdigest()
+                file.with_suffix(".json.%020d.%s" % (n, digest)).write_bytes(held)
+            file.unlink()
+        code, err, result = self.run_it(root=zone.root)
+        self.assertEqual((code, result["warnings"]), (0, []), err)
+        self.assertTrue(self.content() == {b"a": data})
+        self.assertEqual(self.run_it("--verify-only", write=False, root=zone.root)[0], 0)
+        os.unlink(zone.file(big)[:-3] + "ab" * 8 + "/00001")
+        self.assertEqual((self.run_it(root=zone.root)[0], self.content()), (5, {}))
 
     # -- the head
 
