@@ -1007,6 +1007,7 @@ class Entry:
 
     def __init__(self, line, known):
         self.path, self.type, self.line, self.extents = path_or_text(line, "p"), need(line, "t", str), line, []
+        self.newer = None  # of what is named like a log: the file that took the place of the one that it was read with
         self.key = self.path.replace(b"/", b"\0")  # the order of §5: `/` below every other byte
         if self.type != "-":
             self.mode = number(line.get("m"), 0, 0o7777)
@@ -1178,7 +1179,7 @@ class Voice:
         except (Bad, re.error):
             self.patterns, self.blind = [], True
         self.entries, self.held = merged(sectors, chain, tell, self.lost), {}
-        self.last, self.head, self.path = None, None, None
+        self.last, self.head, self.path, self.replaced = None, None, None, {}
         self.advance()
 
     def advance(self):
@@ -1237,8 +1238,12 @@ class Voice:
         """Whether one disk was read for both."""
         return self.apart == other.apart and not (self.nodes and other.nodes and self.nodes.isdisjoint(other.nodes))
 
-    def keep_back(self, entry):
-        """Another source speaks for its path. A further name of the file takes the content."""
+    def keep_back(self, entry, instead):
+        """Another source speaks for its path, with the entry `instead` or none. A further name of the file takes the
+        content."""
+        if instead and entry.type == instead.type == "f" and (entry.mtime_ns, entry.size) != (instead.mtime_ns, instead.size):
+            self.replaced = {path: e for path, e in self.replaced.items() if entry.path.startswith(path)}
+            self.replaced[entry.path] = instead
         if entry.type not in "dh" and entry.line.get("n", 1) != 1:
             self.held[entry.path] = entry
 
@@ -1251,6 +1256,8 @@ class Voice:
             entry.path, entry.key = path, key
         elif holder is not None:
             entry.link = holder
+        if entry.path.endswith((b"-wal", b"-journal")):
+            entry.newer = self.replaced.get(entry.path.rpartition(b"-")[0])
         return entry
 
 
@@ -1301,13 +1308,14 @@ def one_tree(voices, top):
             speaks = widest(path, speaks, [v for v, word in zip(voices, words) if word == HOLDS])
             yield from above
             above = []
+        instead = speaks and speaks.head
         for voice, word in zip(voices, words):
             if word == HOLDS:
                 entry = voice.head
                 if voice is speaks:
                     yield voice, voice.let_through(entry)
                 else:
-                    voice.keep_back(entry)
+                    voice.keep_back(entry, instead)
                 voice.advance()
 
 
@@ -1501,6 +1509,10 @@ class Output:
             check(len(need(entry.line, "r", list)) == 2, "a device has no number")
             device = os.makedev(*(number(x, 0, 2**32 - 1) for x in entry.line["r"]))
             os.mknod(name, 0o600 | (stat.S_IFCHR if entry.type == "c" else stat.S_IFBLK), device, dir_fd=at)
+
+    def is_database(self, entry: Entry) -> bool:
+        sector, offset, length = (entry.extents or [(None, 0, 0)])[0]
+        return bool(sector) and b"".join(self.sectors.read(sector, offset, min(length, 16))) == b"SQLite format 3\0"
 
     def is_index(self, at, name):
         """The index of an SQLite log: SQLite makes it anew, and one of another time only misleads."""
@@ -1777,6 +1789,10 @@ def restore_group(voices, top, out, tell):
     for voice, entry in one_tree(voices, top):
         tell.entries += 1
         try:
+            if entry.newer and out.is_database(entry.newer):
+                tell.warn("%s is left out: it is the log of an older state of its database, and would undo changes"
+                          % shown(b"/".join(voice.base + [entry.path])))
+                continue
             out.put(voice.base, entry, bool(voice.lost))
             voice.changing += entry.line.get("w") == 1
         except (Bad, OSError) as e:

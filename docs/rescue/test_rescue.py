@@ -433,14 +433,14 @@ class Rescue(unittest.TestCase):
 
     # -- sources that lie in each other
 
-    def nested(self, outer, inner, top=None, **more):
+    def nested(self, outer, inner, top=None, begins=b"", **more):
         """A zone with /x, read last, and /x/in, read before; each file holds CUT and its source's name."""
         zone, tar, tasks, sources = Zone(tempfile.mkdtemp(dir=self.tmp)), Tar(), [], []
         for at, path, rows in ((2, "/x", outer), (1, "/x/in", inner)):
             source, layer = os.urandom(16).hex(), os.urandom(16).hex()
-            data = path.encode()
+            data = begins + path.encode()
             place = tar.add("x", data)
-            rows = [row(n, k, **(dict(s=len(data), e=[extent(0, place)]) if k == "f" else {}), **m)
+            rows = [row(n, k, **{**(dict(s=len(data), e=[extent(0, place)]) if k == "f" else {}), **m})
                     for n, k, m in ((*r, {})[:3] for r in [("", "d", top or {}), *rows])]
             zone.layers.append({"id": layer, "source": SOURCE, "full": True, "parts": [tar.part(layer, rows)]})
             sources.append({"id": source, "path": path, "priority": 5 if path == "/x/in" else 0,
@@ -524,6 +524,15 @@ class Rescue(unittest.TestCase):
             zone.checkpoint(CHECK1, 1, [], tasks=[first, dict(second, as_of_ms=3)], sources=zone.sources)
             self.assertEqual(self.nested_files(zone), {"x/a": "/x", "x/in/b": "/x" if same else "/x/in"})
             self.assertEqual(os.path.samefile(self.out + "/x/a", self.out + "/x/in/b"), same)
+
+    def test_the_log_of_an_older_reading_is_not_laid_beside_a_newer_database(self) -> None:
+        magic, logs = b"SQLite format 3\0", ["a.db-journal", "a.db-wal"]
+        for begins, changed, kept in ((magic, 1, []), (magic, 0, logs), (b"", 1, logs)):
+            size = {"s": len(begins) + 2, "e": [[len(begins) + 2]]}
+            inner = [("a.db", "f", dict(size, mt=[1_600_000_000 - changed, NS])), ("a.db-copy", "f"), *((n, "f") for n in logs)]
+            zone = self.nested([("in", "d"), ("in/a.db", "f"), ("in/a.db-copy", "f")], inner, begins=begins,
+                               excludes=["*-wal", "*-journal"])
+            self.assertEqual(sorted(self.nested_files(zone)), ["x/in/" + n for n in ("a.db", "a.db-copy", *kept)])
 
     def test_a_folder_above_the_chosen_source_comes_back_as_it_was(self) -> None:
         zone = self.nested([("in", "d"), ("in/a", "f"), ("z", "f")], [("a", "f")], top={"m": 0o710})
