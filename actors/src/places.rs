@@ -133,6 +133,12 @@ pub fn is_encrypted(folder: &Path) -> Option<bool> {
     Disks { sys: Path::new("/sys"), mounts: &mounts }.is_encrypted(&mount_of(&mounts, &folder.canonicalize().ok()?)?)
 }
 
+/// Those of `others` that lie on a disk of `folder`, as far as the kernel tells. No file system that may hang is touched.
+pub fn on_disk_of<'p>(folder: &Path, others: &'p [PathBuf]) -> Vec<&'p PathBuf> {
+    let machine = Machine::read(Default::default());
+    others.iter().filter(|other| machine.share_a_disk(folder, other)).collect()
+}
+
 fn find(state: &State, subjects: &Subjects, before: &Findings) -> Findings {
     let machine = Machine::read(state.zone.as_ref().map(|z| z.id).unwrap_or_default());
     let of_nodes = LazyCell::new(|| {

@@ -134,8 +134,32 @@ pub fn restore_checkpoint(
     progress: &Progress,
     each: &mut dyn FnMut(&RestoreReport),
 ) -> Result<(), ZoneError> {
+    restore_by_source(zone, request, progress, each, &mut |_, _| {})
+}
+
+/// How far a restore is with some sources.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    Begun,
+    /// Their files can be used. `failed` entries are not among them.
+    Ended {
+        failed: u64,
+    },
+}
+
+/// Like [`restore_checkpoint`]. `reached` hears of each group of sources when it begins and ends.
+pub fn restore_by_source(
+    zone: &Zone,
+    request: &RestoreRequest<'_>,
+    progress: &Progress,
+    each: &mut dyn FnMut(&RestoreReport),
+    reached: &mut dyn FnMut(&[SourceId], Stage),
+) -> Result<(), ZoneError> {
     let opener = zone.opener();
     let plan = Plan::new(zone, &opener, request)?;
+    for held in plan.closed.iter().chain(plan.stay.iter().map(|(held, _)| held)) {
+        reached(&[held.source], Stage::Ended { failed: 1 });
+    }
     for held in &plan.closed {
         // The others are restored all the same.
         let mut report = RestoreReport::default();
@@ -161,7 +185,12 @@ pub fn restore_checkpoint(
     let (mut restored, mut ways) = (Vec::new(), Vec::new());
     for branch in &plan.branches {
         let mut report = RestoreReport::default();
+        let sources: Vec<_> = branch.sources().map(|held| held.source).collect();
+        reached(&sources, Stage::Begun);
         let done = work.restore(branch, progress, &mut report, &mut ways);
+        if done.is_ok() {
+            reached(&sources, Stage::Ended { failed: report.failed_count });
+        }
         tell(report);
         restored.extend(done?.filter(|_| request.delete).map(|place| (branch, place)));
     }

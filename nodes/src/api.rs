@@ -62,7 +62,7 @@ use zoneward_sectors::ids::NodeId;
 use crate::door::Door;
 
 pub use document::document;
-pub(crate) use front::{ForPage, problem_of};
+pub(crate) use front::{ForPage, names_no_host, problem_of};
 pub use problem::{PROBLEM, Problem, ProblemBody};
 pub use serve::{Listener, Listeners, Server, bind, bind_tls};
 pub(crate) use tls::OverTls;

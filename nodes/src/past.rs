@@ -22,6 +22,7 @@ use zoneward_sectors::fsx;
 use crate::units::show_path;
 
 const FILE: &str = "past.jsonl";
+/// Days that are kept. Only those with a line count, so a clock that jumps costs one day.
 pub const DAYS_MAX: u64 = 400;
 const LEN_MAX: usize = 8 << 20;
 /// Sources that the line of a backup names.
@@ -151,6 +152,14 @@ struct List {
     revision: Option<u64>,
 }
 
+impl List {
+    /// The beginning of the day that lies so many days with lines before the newest.
+    fn day_back(&self, days: u64) -> Option<u64> {
+        let mut all = self.lines.chunk_by(|a, b| a.at_ms / DAY_MS == b.at_ms / DAY_MS);
+        Some(all.nth_back(days as usize)?.first()?.at_ms / DAY_MS * DAY_MS)
+    }
+}
+
 impl Past {
     pub fn new(home: &Path) -> Self {
         Self { home: home.to_owned(), len_max: LEN_MAX, list: Mutex::default() }
@@ -185,7 +194,7 @@ impl Past {
     }
 
     pub fn note_all(&self, lines: Vec<Line>) {
-        self.with(|list| self.add(list, lines, now_ms()));
+        self.with(|list| self.add(list, lines));
     }
 
     /// Notes the checkpoints that have ended since the last call, also those made without a daemon.
@@ -196,14 +205,13 @@ impl Past {
                 let new = new.filter(|c| !list.ids.contains(&c.id.to_string()));
                 let line = |c: &Checkpoint| Some(Line { at_ms: c.started_ms, event: Event::of_checkpoint(state, c)? });
                 let lines = new.filter_map(line).collect();
-                self.add(list, lines, now_ms());
+                self.add(list, lines);
             }
         });
     }
 
-    fn add(&self, list: &mut List, mut new: Vec<Line>, now_ms: u64) {
-        let oldest_ms = now_ms.saturating_sub(DAYS_MAX * DAY_MS).max(list.floor_ms);
-        new.retain(|line| line.at_ms >= oldest_ms && line.event.id().is_none_or(|id| list.ids.insert(id.clone())));
+    fn add(&self, list: &mut List, mut new: Vec<Line>) {
+        new.retain(|line| line.at_ms >= list.floor_ms && line.event.id().is_none_or(|id| list.ids.insert(id.clone())));
         if new.is_empty() || is_being_wiped(&self.home) {
             return;
         }
@@ -211,10 +219,10 @@ impl Past {
         list.lines.extend(new);
         list.lines.sort_by_key(|line| line.at_ms);
         // Old lines go a week's worth at a time, so that the file is seldom written anew.
-        let is_stale = list.lines.first().is_some_and(|line| line.at_ms < oldest_ms.saturating_sub(7 * DAY_MS));
+        let is_stale = list.day_back(DAYS_MAX + 7).is_some();
         let written = match list.len.map(|len| len + text.len()).filter(|len| *len <= self.len_max && !is_stale) {
             Some(len) => self.append(&text).map(|()| len),
-            None => self.rewrite(list, oldest_ms),
+            None => self.rewrite(list),
         };
         list.len = written.as_ref().ok().copied();
         if let Err(e) = written
@@ -229,8 +237,8 @@ impl Past {
     }
 
     /// Keeps the newest lines that fill three quarters of the room.
-    fn rewrite(&self, list: &mut List, oldest_ms: u64) -> std::io::Result<usize> {
-        let mut len = 0;
+    fn rewrite(&self, list: &mut List) -> std::io::Result<usize> {
+        let (mut len, oldest_ms) = (0, list.day_back(DAYS_MAX - 1).unwrap_or(0));
         let fits = |line: &&Line| {
             len += line.text().len();
             len <= self.len_max / 4 * 3 && line.at_ms >= oldest_ms

@@ -1,6 +1,7 @@
 //! Progress: one line with rate and time left on a terminal, one JSON object a second with --json, nothing in a pipe.
 
 mod rate;
+pub mod recovery;
 
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use zoneward_actors::node::{Node, NodeReport};
 use zoneward_actors::places::Places;
 use zoneward_actors::zone::Zone;
-use zoneward_consensus::levels::{AllFindings, Answer, Cluster, DAY_MS, SILENT_MS, Seen};
+use zoneward_consensus::levels::{AllFindings, Answer, Cluster, DAY_MS, Distance, SILENT_MS, Seen, Spot};
 use zoneward_consensus::model::{Standing, State};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 use zoneward_targets::TargetError;
@@ -48,7 +48,10 @@ pub fn seen(zone: &Zone, status: Option<&Status>, known: &Places, now_ms: u64) -
         cluster,
         targets: state.targets.keys().map(|t| (*t, answer(t))).collect(),
         unsaved: status.map(|s| unsaved(&s.reports, now_ms)).unwrap_or_default(),
-        places: places(known, zone, status),
+        places: match (places(known, zone, status), status) {
+            (found, Some(daemon)) => with_unplaced(state, found, daemon.node),
+            (found, None) => found,
+        },
     }
 }
 
@@ -69,8 +72,30 @@ pub fn of_node(node: &Node, state: &State, reports: &BTreeMap<NodeId, NodeReport
         cluster: Some(cluster),
         targets: state.targets.keys().map(|t| (*t, answer(t))).collect(),
         unsaved: unsaved(reports, now_ms),
-        places: node.places.all(),
+        places: with_unplaced(state, node.places.all(), node.id()),
     }
+}
+
+/// A node finds the place of a new source or folder target some seconds later. Until then it may lie on any disk of that
+/// node. A node of the first release never reports places, and is left as it is.
+fn with_unplaced(state: &State, mut all: AllFindings, me: NodeId) -> AllFindings {
+    all.entry(me).or_default();
+    let unknown = Spot { distance: Distance::Device, ..Spot::default() };
+    for s in state.sources.values() {
+        if all.values().all(|found| !found.sources.contains_key(&s.id)) {
+            for (_, found) in all.iter_mut().filter(|(node, _)| state.can_read(**node, s)) {
+                found.sources.insert(s.id, unknown.clone());
+            }
+        }
+    }
+    for t in state.targets.values().filter(|t| t.url.starts_with("file:") && t.reached_by.len() <= 1) {
+        if all.values().all(|found| found.of_target(t).is_none())
+            && let Some(found) = all.get_mut(t.reached_by.first().unwrap_or(&me))
+        {
+            found.targets.insert(t.id, (t.url.clone(), unknown.clone()));
+        }
+    }
+    all
 }
 
 /// The unsaved bytes of each source that a node scanned within the last day. A new file without content waits too.
@@ -95,4 +120,33 @@ fn others_say(
         let fresh = r.node != me && now_ms.saturating_sub(r.at_ms) < SILENT_MS;
         able && fresh && t.reached_by.contains(&r.node) && !r.away.contains_key(&target)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use zoneward_consensus::levels::{Findings, Place};
+
+    use super::*;
+    use crate::troubles::tests::{House, node};
+
+    #[test]
+    fn a_folder_that_its_node_has_not_looked_at_may_lie_on_any_of_its_disks() {
+        let state = House::new().state;
+        let (usb, photos) = (state.targets.values().next().unwrap(), SourceId([2; 16]));
+        let unknown = Spot { distance: Distance::Device, ..Spot::default() };
+        let nothing: AllFindings = [1, 2].map(|n| (node(n), Findings::default())).into();
+        let all = with_unplaced(&state, nothing, node(0));
+        assert_eq!(
+            (all[&node(1)].of_target(usb), all[&node(2)].sources.get(&photos)),
+            (Some(&unknown), Some(&unknown))
+        );
+        assert_eq!(all[&node(0)], Findings::default());
+
+        let mut found = all;
+        found.get_mut(&node(2)).unwrap().sources.get_mut(&photos).unwrap().disks.insert("sda".into());
+        assert_eq!(with_unplaced(&state, found.clone(), node(2)), found);
+        let of_older_nodes = with_unplaced(&state, AllFindings::new(), node(0));
+        assert_eq!(Place::found(&state, &of_older_nodes, usb), Place::found(&state, &AllFindings::new(), usb));
+        assert_eq!(with_unplaced(&state, AllFindings::new(), node(2))[&node(2)].sources[&photos], unknown);
+    }
 }

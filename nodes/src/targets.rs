@@ -1,5 +1,6 @@
 //! Names, addresses and tests of targets, for the command line and the API.
 
+pub mod folder;
 pub mod place;
 pub mod probe;
 

@@ -77,6 +77,11 @@ pub fn parse_quota(text: &str) -> Result<Said<u64>, String> {
     }
 }
 
+/// Whether a size is a bare number. That means bytes, and people mean more.
+pub fn lacks_unit(size: &str) -> bool {
+    size.trim().parse::<u64>().is_ok()
+}
+
 /// An amount with at least two places, and no more than it needs: `4.99`.
 pub fn amount(micros: u64) -> String {
     let text = format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000);

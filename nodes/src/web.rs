@@ -44,6 +44,7 @@ use actix_web::web::ServiceConfig;
 use actix_web::{HttpResponse, guard, web};
 
 use self::frame::{Entry, Page};
+pub use self::recovery::server::RecoveryServer;
 use self::visit::Visit;
 use crate::api::{ForPage, Problem};
 

@@ -17,6 +17,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
+import stopwatch
 from waiting import PATIENCE, Failed, NotYet, wait
 
 TAB, ENTER, SPACE = "\ue004", "\ue007", "\ue00d"
@@ -78,6 +79,8 @@ class Browser:
 
     def call(self, path: str, body: object = None, method: str | None = None) -> Any:
         """One call of WebDriver: POST with a body, GET without."""
+        if body is not None and path.endswith(("/click", "/value", "/actions", "/url")):
+            stopwatch.start()
         line = http.client.HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE * 2)
         try:
             sent = None if body is None else json.dumps(body)

@@ -15,6 +15,8 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+import stopwatch
+import waiting
 from browser import Browser
 from waiting import Failed
 from zone import Zone
@@ -62,7 +64,10 @@ def main() -> int:
         "names", nargs="*", help="only steps with one of these in their name, such as door. or eight_tabs"
     )
     parser.add_argument("--shots", type=Path, metavar="FOLDER", help="save a screenshot of each step that fails there")
-    a = parser.parse_args()
+    parser.add_argument("--times", action="store_true", help="print the time of each acceptance check beside its limit")
+    a = parser.parse_intermixed_args()
+    if a.times:
+        waiting.pause_max = 0.02
     chosen = [(name, step) for name, step in steps() if not a.names or any(part in name for part in a.names)]
     if not chosen:
         parser.error("no such step")
@@ -76,6 +81,8 @@ def main() -> int:
             passed = passes(name, step, a.program.resolve(), browser, a.shots)
             failed += not passed
             print(f"{name}: {'passed' if passed else 'FAILED'} in {time.monotonic() - begun:.0f} s", flush=True)
+    if a.times:
+        print(stopwatch.report())
     print(f"{len(chosen)} steps, {failed} failed")
     return 1 if failed else 0
 

@@ -11,6 +11,7 @@ import looks
 from browser import ENTER, SPACE, Browser
 from servers import fetch, free_port, serve
 from steps_files import folder_page, with_server
+from stopwatch import within
 from waiting import wait
 from zone import Device, Zone
 
@@ -56,10 +57,18 @@ def test_04_the_link_opens_in_chinese_and_only_once(zone: Zone, browser: Browser
     browser.open(link)
     browser.press("登录", "main")
     browser.see("首页", "nav")
+    within(4, 1, "the link leads to a Chinese page")
+    assert looks.english(browser) == []
+    browser.press("设置", "nav")
+    browser.see("请选择要备份的内容", "h1")
+    assert looks.english(browser) == []
+    browser.open(nas.url + "nowhere")
+    browser.see("没有这个地址的页面")
     assert looks.english(browser) == []
     browser.forget_cookies()
     browser.open(link)
     browser.see("已经用过")
+    within(4, 1, "the link is refused the second time")
     browser.press("English")
     browser.see("already used")
 
@@ -142,13 +151,14 @@ def test_39_the_keyboard_alone_adds_a_target_and_restores(zone: Zone, browser: B
         browser.tab_to(words)
         browser.keys(keys)
 
-    nas, file = zone.start(), zone.write("Documents/letter.txt", "Dear Bo")
+    nas, file = zone.start(target=False), zone.write("Documents/letter.txt", "Dear Bo")
     browser.resize(320)
     nas.sign_in(browser, "setup")
     reach("Add a target")
     browser.arrive("targets/new")
     reach("Address or code", str(zone.folder / "disk") + ENTER)
     browser.see("Test and add")
+    reach("Use this folder all the same", SPACE)
     reach("Test and add")
     browser.see("is added", "h1")
     nas.run("backup", file.parent)
@@ -173,7 +183,7 @@ def test_38_the_lock_hides_a_restore_that_goes_on(zone: Zone, browser: Browser) 
     set_password(browser)
     browser.open(nas.url + restore)
     browser.see("You may close this page")
-    # The page is busy and looks every two seconds, and yet it locks.
+    # The page is busy and looks all the time, and yet it locks.
     browser.see("home is locked", "h1")
     assert "films" not in browser.run("return document.documentElement.outerHTML")
     assert nas.api(restore)["ended"] is None
@@ -182,6 +192,7 @@ def test_38_the_lock_hides_a_restore_that_goes_on(zone: Zone, browser: Browser) 
     assert (to / film.relative_to("/")).read_bytes() == film.read_bytes()
     unlock(browser)
     browser.arrive(nas.url + restore)
+    within(38, 1, "unlocking leads back")
     browser.press("Activity", "nav")
     browser.see("A browser was locked")
     assert browser.text().count("A browser signed in") == 2
@@ -189,12 +200,17 @@ def test_38_the_lock_hides_a_restore_that_goes_on(zone: Zone, browser: Browser) 
 
 def test_the_checks_of_pages_find_planted_faults(zone: Zone, browser: Browser) -> None:
     page = """<!doctype html><html lang="zh-CN"><meta charset="utf-8"><title>页</title><main><h1>标题 Forgotten</h1>
-        <p translate="no">Name</p><p>3 GiB</p><input><p style="width: 350px">宽</p>
+        <p translate="no">Name</p><p>3 GiB</p>
+        <p class="told" translate="no">无法读取 /a/my files：<span lang="en">Permission denied (os error 13)</span></p>
+        <p class="told" translate="no">请输入 zoneward node confirm</p>
+        <p class="told" translate="no">原因：it is empty</p><p class="told" lang="en">not found</p>
+        <p class="told" translate="no">Is a directory (os error 21)</p><input><p style="width: 350px">宽</p>
         <p style="width: 11em; white-space: nowrap; overflow: hidden">一二三四五六七八九十</p>
         <style>@media (prefers-color-scheme: dark) { h1 { color: #eee } }</style></main>"""
     browser.open(serve(zone.stack, lambda _: ({"content-type": "text/html"}, page.encode())))
     faults = list(looks.faults(browser))
-    assert [fault for fault in faults if fault.startswith("English")] == ["English: '标题 Forgotten'"]
+    planted = ["标题 Forgotten", "原因：it is empty", "not found", "Is a directory (os error 21)"]
+    assert [fault for fault in faults if fault.startswith("English")] == [f"English: {text!r}" for text in planted]
     for start in ("390 px, light: label", "1280 px, dark: color-contrast", "320 px: too", "1280 px, longer texts: too"):
         assert any(fault.startswith(start) for fault in faults), (start, faults)
     assert not any(fault.startswith(("390 px: too", "1280 px, light: color")) for fault in faults), faults

@@ -15,6 +15,7 @@ from urllib.parse import quote
 
 from browser import ENTER, SPACE, Browser
 from servers import free_port
+from stopwatch import within
 from waiting import wait
 from zone import Device, Zone
 
@@ -84,6 +85,7 @@ def test_22_23_24_a_search_leads_to_folders_and_to_each_version(zone: Zone, brow
     browser.press(str(documents))
     browser.press("study/2026/spring")
     browser.see(re.compile(r"Thesis\.odt\s+13 B\s+Today, \d\d:\d\d\s+3\s"), "table")
+    within(23, 0.3, "a folder opens, in a small backup")
     browser.press("Earlier")
     browser.see(re.compile(r"Thesis\.odt\s+7 B"), "table")
     browser.press("Documents", "nav.crumbs")
@@ -91,9 +93,11 @@ def test_22_23_24_a_search_leads_to_folders_and_to_each_version(zone: Zone, brow
     browser.see("Draft of a letter.txt", "tr.gone")
     browser.fill("q", "THESIS" + ENTER)
     browser.see("1 name fits")
+    within(22, 2, "a search, in a small backup")
     browser.see(str(thesis.parent), "table")
     browser.press("Thesis.odt")
     browser.see("Thesis.odt has 3 versions")
+    within(24, 1, "the versions of a file")
     browser.see("No copy of this version answers: first is away")
     (zone.folder / "drawer").rename(zone.target)
 
@@ -162,6 +166,7 @@ def test_25_a_newer_file_stays_and_the_old_one_comes_back_beside_it(zone: Zone, 
     browser.see("must be new", ".fault")
     browser.fill("New folder", str(suggested) + ENTER)
     browser.see("Your files are back")
+    within(25, 10, "a file is restored")
     back = suggested / file.name
     assert (file.read_text(), back.read_text(), (suggested / odd.name).read_text()) == ("newer", "old", "odd")
     assert (back.stat().st_mode, back.stat().st_uid, back.stat().st_mtime) == (stored.st_mode, stored.st_uid, 1e9)
@@ -198,6 +203,7 @@ def test_26_31_a_restore_outlives_its_page_and_a_restart_and_brings_the_importan
     wait("more bytes", lambda: (r := nas.api("restores")["items"][0])["done_bytes"] * 100 // r["total_bytes"] > before)
     browser.open(page)
     further = wait("the page", percent)
+    within(26, 2, "the page of a restore opens again")
     assert further > before
     line.quick = 8 << 20
     nas.stop()
@@ -231,7 +237,9 @@ def test_35_a_wrong_byte_lowers_the_level_until_the_zone_has_repaired_it(zone: Z
         wrong = os.pread(sector.fileno(), 1, 3 << 20)[0] ^ 1
         os.pwrite(sector.fileno(), bytes([wrong]), 3 << 20)
     zone.slow("32KiB")
-    nas.run("check", "--read-data", codes=(5,))
+    found = nas.run("check", "--read-data", codes=(5,))
+    assert {f["target"] for f in found["findings"] if f["damage"] and f["sector"]} == {"office"}, found
+    assert [file["path"] for file in found["files"]] == [str(photo)], found
     browser.see("Damaged copies are being replaced")
     browser.see("Replacing a damaged copy · office", ".running")
     wait("a worse level", lambda: level() > 1)

@@ -4,9 +4,11 @@ import os
 import re
 import subprocess
 
+import looks
 from browser import Browser
-from waiting import Failed, wait
-from zone import Zone
+from stopwatch import start, within
+from waiting import Failed, NotYet, wait
+from zone import OnTerminal, Zone
 
 
 def percent(browser: Browser) -> int:
@@ -20,14 +22,52 @@ def test_first_backup_from_home(zone: Zone, browser: Browser) -> None:
     browser.see("Choose a folder", "#heading")
     nas.run("source", "add", zone.write("photos/a.jpg", 1000).parent)
     browser.press("Back up now", "#heading")
-    headline = browser.see("One broken disk would lose important files", "h1")
+    browser.see("One broken disk would lose important files", "h1")
     browser.see("photos", "#sources")
     browser.see("Today", "#figures")
-    status = subprocess.run([zone.program, "status"], env=nas.environment, capture_output=True, text=True, check=True)
-    if status.stdout.splitlines()[0] != headline:
-        raise Failed(f"status does not begin with {headline!r}: {status.stdout}")
     browser.press("Level", "#heading")
     browser.see("now", "[aria-current=step]")
+
+
+def test_home_top_and_status_begin_with_the_same_sentences(zone: Zone, browser: Browser) -> None:
+    nas = zone.start()
+    emptied = zone.write("papers/a.txt", "a")
+    nas.run("backup", emptied.parent, zone.write("music/a.ogg", "a").parent)
+    emptied.unlink()
+    nas.run("backup", codes=(3, 4))
+    nas.run("target", "set", "first", "--paid-until", "2020-01-01", "--quota", "1")
+    nas.sign_in(browser)
+
+    def plain(text: str) -> str:
+        return re.sub(r"\W", "", text).lower()
+
+    def first_lines(text: str) -> list[str]:
+        """The headline, its reason and the things to do."""
+        head = text.replace("\x1b[H", "").replace("\x1b[K", "").replace("\r", "").split("\n\ndetails:\n")[0].splitlines()
+        return [plain(line) for line in head[:2] + [line for line in head if line.startswith("  - ")]]
+
+    def pipe() -> str:
+        return subprocess.check_output([zone.program, "status"], env=nas.environment, text=True)
+
+    top = OnTerminal(nas, "top")
+
+    def agree() -> bool:
+        headline, reason, cure, *others = first_lines(pipe())
+        # On a bad day the first thing to do is the reason, with its button beside it.
+        home = [plain(text) for text in browser.texts("h1, #reason, #to-do .callout > div > p")]
+        screens = [screen for screen in top.text().split("\x1b[H") if "details:" in screen]
+        shown = [*screens[-1:], OnTerminal(nas, "status").end()]
+        if home != [headline, reason, *others] or not cure.startswith(reason):
+            raise NotYet(f"Home has {home}, status has {pipe()}")
+        return [first_lines(text) for text in shown] == [[headline, reason, cure, *others]] * 2 and len(others) == 2
+
+    wait("the same sentences", agree)
+    assert pipe().index("more below") < pipe().index("\ndetails:\n") < pipe().index("to look at:")
+
+    for page in ("?lang=zh-CN", "safety", f"sources/{nas.api('sources')['items'][0]['id']}", "activity/2"):
+        browser.open(nas.url + page)
+        assert looks.english(browser) == [], page
+    browser.see("现在却是空的")
 
 
 def test_a_thing_to_do_is_put_off(zone: Zone, browser: Browser) -> None:
@@ -45,13 +85,16 @@ def test_figures_move_and_a_backup_is_stopped(zone: Zone, browser: Browser) -> N
     """Check 20."""
     nas = zone.start()
     nas.run("source", "add", zone.write("films/a.mkv", 128 << 20).parent)
+    nas.run("source", "add", zone.write("music/a.ogg", 1 << 20).parent, "--priority", "-20")
     zone.slow("2MiB")
     nas.sign_in(browser, "activity")
     browser.press("Back up now")
     browser.see("Backing up films", "#running")
     browser.press("Details", "#running")
-    for words in ("Being read", "iB/s", "left", "Temporary room"):
-        browser.see(words, "#now")
+    browser.see(re.compile(r"films\s+.* of 128 MiB · .*iB/s · .* left\s+Being read"), "#now table")
+    browser.see(re.compile(r"music\s+Waiting"), "#now table")
+    browser.see(re.compile(r"Temporary room in use: [\d.]+ \w*B"), "#now")
+    start()
     seen: set[str] = set()
 
     def has_moved() -> bool:
@@ -59,6 +102,7 @@ def test_figures_move_and_a_backup_is_stopped(zone: Zone, browser: Browser) -> N
         return len(seen) > 3
 
     wait("four sets of figures", has_moved)
+    within(20, 5, "the figures change three times")
     browser.press("Stop")
     browser.see("Stopped", "#past")
     browser.see("Nothing is running", "h1")
@@ -76,7 +120,11 @@ def test_a_killed_backup_goes_on(zone: Zone, browser: Browser) -> None:
     wait("half of the backup", lambda: percent(browser) >= 50)
     nas.kill()
     browser.see("No answer from this device")
+    start()
     nas.up()
+    browser.see_no("No answer from this device")
+    browser.see("Backing up films")
+    within(16, 20, "a killed backup goes on")
     zone.slow(None)
     browser.see("This backup took everything", "h1")
     browser.see_no("No answer from this device")
@@ -110,11 +158,17 @@ def test_a_device_stops_and_returns(zone: Zone, browser: Browser) -> None:
     wait("three voters", lambda: sum(n["voter"] for n in desk.api("nodes")["items"]) == 3)
     nas.sign_in(browser, "safety")
     browser.see_no("is not heard", "main")
+    browser.see(re.compile("A[12]"), "[aria-current=step]")
+    start()
     laptop.kill()
     browser.see("papers waits: node laptop is not heard", "main")
     browser.see("A3", "[aria-current=step]")
+    within(12, 15, "a device that stops is named")
+    start()
     laptop.up()
     browser.see_no("is not heard", "main")
+    browser.see(re.compile("A[12]"), "[aria-current=step]")
+    within(12, 15, "its return is shown")
 
 
 def test_a_zone_without_a_target_is_asked_for_one(zone: Zone, browser: Browser) -> None:
@@ -123,6 +177,7 @@ def test_a_zone_without_a_target_is_asked_for_one(zone: Zone, browser: Browser) 
     nas.run("source", "add", zone.write("letters/a.txt", 1024).parent)
     nas.sign_in(browser)
     browser.see("Nothing is backed up yet", "h1")
+    within(9, 1, "Home opens without a target")
     browser.see(re.compile("Level [345] of 7"), "#heading")
     browser.see_no("existing backups can be restored")
     browser.press("Add a target", "#heading")

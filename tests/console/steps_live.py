@@ -5,6 +5,7 @@ import re
 from browser import ENTER, Browser
 from servers import fetch, serve
 from steps_door import sign_in_elsewhere
+from stopwatch import within
 from waiting import wait
 from zone import Device, Zone
 
@@ -27,6 +28,7 @@ def test_21_eight_tabs_load_and_hold_one_stream(zone: Zone, browser: Browser) ->
         browser.cdp("Page.addScriptToEvaluateOnNewDocument", source=COUNT_STREAMS)
         browser.open(nas.url + "browsers")
         browser.see("Only this browser is signed in")
+        within(21, 2, "each of eight tabs loads")
     wait("one stream", lambda: browser.run("return localStorage.length") == 1)
     sign_in_elsewhere(nas)
     for tab in reversed(tabs):

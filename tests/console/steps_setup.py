@@ -12,6 +12,7 @@ from typing import Any
 
 from browser import Browser
 from servers import free_port
+from stopwatch import start, within
 from waiting import wait
 from zone import Device, Running, Zone
 
@@ -137,10 +138,13 @@ def test_a_pasted_address_is_tested_line_by_line_and_its_token_is_never_shown(zo
     browser.press("Test and add")
     browser.see("Calling it", "#test")
     serving.process.send_signal(signal.SIGCONT)
+    start()
     browser.see("mei is added", "h1")
+    within(6, 10, "a target is tested and added")
     note()
     browser.see("It is added", "#test")
     lines = ["answers", "right fingerprint", "takes the credentials", "is new", "free", "lists", "delete", "a second"]
+    lines += ["gives back a range"]
     browser.see(re.compile(".*".join(lines), re.DOTALL), "#test")
     assert "mei" in targets(nas)
 
@@ -212,10 +216,14 @@ def test_a_photo_of_a_code_fills_the_form_on_a_phone(zone: Zone, browser: Browse
     browser.see("No QR code can be read")
     browser.fill("photo of its QR code", str(photo(shown_code(friend, "first"), zone.folder / "code.png")))
     browser.see("Keep backups here?", "h1")
+    within(7, 2, "a photo fills the form")
     browser.see(told["listening"], "#heading")
     assert browser.text("#fingerprint code").replace(" ", "") == told["fingerprint"]
     browser.see("It is known already", "#token-about")
     assert browser.value("Token") == ""
+    browser.press("Test and add")
+    browser.see("is added", "h1")
+    browser.see(re.compile(r"also holds 1 other zone.*\([0-9a-f]{8}\)"), "#test")
 
 
 def test_without_script_a_disk_is_added_priced_and_replaces_the_first(zone: Zone, browser: Browser) -> None:
@@ -236,6 +244,7 @@ def test_without_script_a_disk_is_added_priced_and_replaces_the_first(zone: Zone
         browser.fill("Address or code", str(zone.folder / "disk"))
         browser.press("Go on")
         browser.fill("Name", "disk")
+        browser.tick("Use this folder all the same")
         browser.press("Test and add")
         browser.see("disk is", "h1")
         reload_until("disk is added")
@@ -244,7 +253,15 @@ def test_without_script_a_disk_is_added_priced_and_replaces_the_first(zone: Zone
             browser.fill(label, value)
         browser.choose("Where it is", "Somewhere else")
         browser.press("Save")
+        browser.see("A fire would take it too", "#place-about")
+        browser.tick("kept in another building")
+        browser.fill("Use at most", "500")
+        browser.press("Save")
+        browser.see("needs its unit", "#quota-about")
+        browser.fill("Use at most", "1500 GiB")
+        browser.press("Save")
         browser.see("4.50 EUR", "#facts")
+        browser.see("only on your word", "#asks")
         assert browser.value("Use at most") == "1500 GiB"
         browser.press("Pause")
         browser.see("disk is paused", "h1")
@@ -271,6 +288,56 @@ def test_without_script_a_disk_is_added_priced_and_replaces_the_first(zone: Zone
     )
 
 
+def test_a_folder_on_the_wrong_disk_is_made_only_after_a_yes(zone: Zone, browser: Browser) -> None:
+    nas, letters, disk = zone.start(), zone.write("letters/a.txt", 1024).parent, zone.folder / "disk"
+    nas.run("backup", letters)
+
+    def give(folder: Path) -> None:
+        browser.open(nas.url + "targets/new")
+        browser.fill("Address or code", str(folder))
+        browser.press("Go on")
+
+    nas.sign_in(browser)
+    give(disk / "backup")
+    browser.see(f"Neither the folder nor {disk} above it exists", "#doubts")
+    browser.see(f"same disk as the source {letters}", "#doubts")
+    browser.fill("Name", "disk")
+    browser.press("Test and add")
+    browser.see("Nothing was made", "#doubts")
+    assert not disk.exists()
+
+    # A yes covers only the doubts that were shown.
+    browser.tick("Use this folder all the same")
+    disk.mkdir()
+    browser.press("Test and add")
+    browser.see("The folder does not exist", "#doubts")
+    browser.tick("Use this folder all the same")
+    browser.choose("Where it is", "Somewhere else")
+    browser.press("Test and add")
+    browser.see("A fire would take it too", "#place-about")
+    assert list(disk.iterdir()) == []
+    browser.tick("kept in another building")
+    browser.press("Test and add")
+    browser.see("disk is added", "h1")
+    browser.see("same disk as the source", "#test")
+    nas.run("backup")
+    browser.press("Home", "nav")
+    browser.see("Your files are safe", "h1")
+    browser.see("Somewhere else only on your word: disk", "#heading")
+
+    for folder in (disk, disk / "backup/zones"):
+        browser.open(f"{nas.url}sources/new?path={folder}")
+        browser.see("It holds files of the target disk", "#estimate")
+
+    Device(zone, "friend").run("init", "--target", zone.folder / "theirs")
+    Device(zone, "friend").run("backup", letters)
+    give(zone.folder / "theirs")
+    browser.tick("Use this folder all the same")
+    browser.press("Test and add")
+    [theirs] = (zone.folder / "theirs/zones").iterdir()
+    browser.see(f"It holds the zone {theirs.name[:8]}", "#test")
+
+
 def test_a_new_device_appears_by_itself_and_its_absence_is_explained(zone: Zone, browser: Browser) -> None:
     folder = zone.write("letters/a.txt", 1024).parent
     nas = zone.start()
@@ -278,9 +345,11 @@ def test_a_new_device_appears_by_itself_and_its_absence_is_explained(zone: Zone,
     browser.see("This is the only device")
     browser.press("Add a device")
     browser.see("zoneward node invite")
+    start()
     laptop = zone.add("laptop")
     browser.see("laptop has joined", "h1")
     browser.see("It is on", "#heading")
+    within(10, 10, "a device is invited, joins and is shown")
     assert {node["name"] for node in laptop.api("nodes")["items"]} == {"nas", "laptop"}
     browser.press("Open it")
     browser.fill("Name", "travel")
@@ -332,6 +401,7 @@ def test_a_zone_without_a_target_is_led_to_its_first(zone: Zone, browser: Browse
     browser.press("Add a target")
     browser.fill("Address or code", str(zone.target))
     browser.press("Go on")
+    browser.tick("Use this folder all the same")
     browser.press("Test and add")
     browser.see("is added", "h1")
     nas.run("backup")

@@ -7,6 +7,8 @@ from typing import TypeVar
 T = TypeVar("T")
 #: Bounds each wait, in seconds. Only a step that fails waits so long.
 PATIENCE = 90
+#: The longest pause between two looks. `run.py --times` shortens it.
+pause_max = 0.5
 
 
 class Failed(Exception):
@@ -19,7 +21,7 @@ class NotYet(Failed):
 
 def wait(what: str, condition: Callable[[], T | None], patience: float = PATIENCE) -> T:
     """Asks until the answer is true, and returns it."""
-    end, pause = time.monotonic() + patience, 0.05
+    end, pause = time.monotonic() + patience, min(0.05, pause_max)
     while True:
         last = ""
         try:
@@ -30,4 +32,4 @@ def wait(what: str, condition: Callable[[], T | None], patience: float = PATIENC
         if time.monotonic() > end:
             raise Failed(f"waited {patience} s for {what}{last}")
         time.sleep(pause)
-        pause = min(pause * 1.5, 0.5)
+        pause = min(pause * 1.5, pause_max)

@@ -2,11 +2,13 @@
 
 import json
 import os
+import pty
 import random
 import socket
 import subprocess
 import tempfile
-from contextlib import ExitStack
+import threading
+from contextlib import ExitStack, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -55,6 +57,38 @@ class Running:
     def kill(self) -> None:
         self.process.kill()
         self.process.wait()
+
+
+class OnTerminal:
+    """A command in the background whose output is a terminal."""
+
+    def __init__(self, device: "Device", *words: str | Path) -> None:
+        self.screen, own = pty.openpty()
+        self.output = b""
+        line = [device.zone.program, *words]
+        self.process = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=own, stderr=own, env=device.environment)
+        os.close(own)
+        self.reader = threading.Thread(target=self.read, daemon=True)
+        self.reader.start()
+        device.zone.stack.callback(self.process.wait)
+        device.zone.stack.callback(self.process.kill)
+
+    def read(self) -> None:
+        with suppress(OSError):
+            while data := os.read(self.screen, 1 << 16):
+                self.output += data
+        os.close(self.screen)
+
+    def text(self) -> str:
+        return self.output.decode(errors="replace").replace("\r\n", "\n")
+
+    def end(self) -> str:
+        """Waits for its end with the exit code 0. Returns all that it printed."""
+        code = self.process.wait(PATIENCE * 2)
+        self.reader.join()
+        if code:
+            raise Failed(f"{self.process.args!r} ended with {code}: {self.text()}")
+        return self.text()
 
 
 class Device:

@@ -8,6 +8,8 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::plan::Work;
 
+use crate::sync::lock;
+
 /// One running step as others see it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StepReport {
@@ -29,6 +31,18 @@ pub struct StepReport {
     pub still_seconds: u64,
     /// Bytes on this node's disks that the step takes while it runs.
     pub temporary_bytes: u64,
+    /// The sources that it has begun to pack, in that order. An older node reports none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sources: Vec<SourceProgress>,
+}
+
+/// The share of one source in a step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceProgress {
+    /// As the source has it, with odd bytes replaced.
+    pub path: String,
+    pub done_bytes: u64,
+    pub total_bytes: u64,
 }
 
 /// A running step as its worker sees it.
@@ -45,6 +59,8 @@ pub struct Running {
     /// Set it to stop the step.
     pub stop: Arc<AtomicBool>,
     speed: Mutex<Speed>,
+    /// All but the last are read. The number is `done` when the last began.
+    sources: Mutex<(Vec<SourceProgress>, u64)>,
 }
 
 #[derive(Debug)]
@@ -72,11 +88,30 @@ impl Running {
             spooled: AtomicU64::new(0),
             stop: Arc::default(),
             speed: Mutex::new(Speed { begun: now, seen: (now, 0), moved: now, per_second: 0.0 }),
+            sources: Mutex::default(),
         })
     }
 
     pub fn say(&self, label: String) {
         *self.label.lock().unwrap_or_else(|e| e.into_inner()) = label;
+    }
+
+    /// Notes that the next source is packed, after `done` bytes of the others.
+    pub(crate) fn begin_source(&self, path: String, total_bytes: u64, done: u64) {
+        let (all, before) = &mut *lock(&self.sources);
+        // A source is packed again if it did not fit.
+        all.retain(|source| source.path != path);
+        all.iter_mut().for_each(|source| source.done_bytes = source.total_bytes);
+        all.push(SourceProgress { path, done_bytes: 0, total_bytes });
+        *before = done;
+    }
+
+    fn sources(&self, done: u64) -> Vec<SourceProgress> {
+        let (mut all, before) = lock(&self.sources).clone();
+        if let Some(last) = all.last_mut() {
+            last.done_bytes = done.saturating_sub(before).min(last.total_bytes);
+        }
+        all
     }
 
     fn speed(&self) -> MutexGuard<'_, Speed> {
@@ -120,6 +155,7 @@ impl Running {
             running_seconds: now.duration_since(s.begun).as_secs(),
             still_seconds: still,
             temporary_bytes: self.spooled.load(Ordering::Relaxed),
+            sources: self.sources(done),
         }
     }
 }

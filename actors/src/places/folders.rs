@@ -60,6 +60,13 @@ impl Machine {
         Some(Spot { distance: Distance::Device, disks, ..Spot::default() })
     }
 
+    /// Whether two folders lie in one file system, or on one disk.
+    pub fn share_a_disk(&self, a: &Path, b: &Path) -> bool {
+        let number = |path| Some(mount_of(&self.mounts, &self.resolved(path, LINKS_MAX)?)?.number);
+        let disks = |path| self.folder(path).map(|spot| spot.disks).unwrap_or_default();
+        number(a).is_some_and(|own| number(b) == Some(own)) || !disks(a).is_disjoint(&disks(b))
+    }
+
     /// A path with its links followed, except those on file systems that may hang.
     fn resolved(&self, path: &Path, links: usize) -> Option<PathBuf> {
         let (mut real, mut rest) = (PathBuf::new(), path.components());

@@ -50,6 +50,11 @@ fn is_nobodys(name: &str) -> bool {
     name.eq_ignore_ascii_case("localhost") || address.parse::<std::net::IpAddr>().is_ok()
 }
 
+/// Whether a request names `localhost` or an address.
+pub fn names_no_host(req: &ServiceRequest) -> bool {
+    is_nobodys(host(req))
+}
+
 fn host_ok(name: &str, api: &Api) -> bool {
     let is_named = |places: &Places| places.hosts.iter().any(|host| host.eq_ignore_ascii_case(name));
     is_nobodys(name) || api.door.places.borrow().as_ref().is_some_and(is_named)
@@ -115,7 +120,7 @@ async fn login(req: &ServiceRequest, api: &Api, need: Need) -> Result<Option<Log
 /// Whether the request comes from this device, and not only from a proxy on it.
 fn from_here(req: &ServiceRequest) -> bool {
     req.peer_addr().is_some_and(|a| a.ip().is_loopback())
-        && is_nobodys(host(req))
+        && names_no_host(req)
         && !FORWARDED.iter().any(|name| req.headers().contains_key(*name))
 }
 

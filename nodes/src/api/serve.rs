@@ -35,7 +35,7 @@ pub(super) const STOP_S: u64 = 3;
 /// A place to listen.
 #[derive(Debug)]
 pub struct Listener {
-    socket: TcpListener,
+    pub(crate) socket: TcpListener,
     pub address: SocketAddr,
 }
 

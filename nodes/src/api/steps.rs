@@ -4,7 +4,7 @@
 use actix_web::{get, web};
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::node::running_steps::StepReport;
+use zoneward_actors::node::running_steps::{SourceProgress, StepReport};
 use zoneward_consensus::model::{Lease, State};
 use zoneward_consensus::plan::Work;
 use zoneward_sectors::ids::NodeId;
@@ -41,6 +41,9 @@ pub struct StepView {
     /// The pieces of work, each an object with `kind` and the ids that it names.
     #[schema(value_type = Vec<Object>)]
     pub work: Vec<serde_json::Value>,
+    /// `/activity` has these with their backup.
+    #[serde(skip)]
+    pub sources: Vec<SourceProgress>,
 }
 
 impl StepView {
@@ -57,6 +60,7 @@ impl StepView {
             running_seconds: s.running_seconds,
             still_seconds: s.still_seconds,
             temporary_bytes: s.temporary_bytes,
+            sources: s.sources.clone(),
             ..doing(state, &s.work)
         }
     }

@@ -97,13 +97,14 @@ impl Waits<'_> {
 
     /// Adds a target that `node` cannot use.
     fn target(&mut self, target: &Target, node: NodeId) {
-        let how = match self.reports.get(&node).and_then(|r| r.away.get(&target.id)) {
-            _ if target.paused => "is paused".to_owned(),
-            _ if target.leaving => "is being emptied".to_owned(),
-            Some(why) => format!("cannot be reached: {why}"),
-            None => "cannot be reached".to_owned(),
+        let name = &target.name;
+        let why = match self.reports.get(&node).and_then(|r| r.away.get(&target.id)) {
+            _ if target.paused => format!("target {name} is paused"),
+            _ if target.leaving => format!("target {name} is being emptied"),
+            Some(why) => format!("target {name} cannot be reached: {why}"),
+            None => format!("target {name} cannot be reached"),
         };
-        self.add("target", Some(target.id.to_string()), &format!("target {} {how}", target.name));
+        self.add("target", Some(target.id.to_string()), &why);
     }
 
     /// Adds the failure after which an actor of this node rests. `false`: it does not rest.

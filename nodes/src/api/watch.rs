@@ -55,10 +55,10 @@ impl Watch {
     pub fn start(api: Data<Api>) -> std::io::Result<Self> {
         let (stop, stopped) = channel();
         let thread = std::thread::Builder::new().name("past".into()).spawn(move || {
-            let (mut looked, mut level, mut shown) = (Instant::now(), None, Vec::new());
+            let (mut looked, mut level, mut shown) = (Instant::now(), None, Default::default());
             while stopped.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
                 if api.marks.is_visited() {
-                    let now = outline(&api.reports_within(Duration::ZERO));
+                    let now = (outline(&api.reports_within(Duration::ZERO)), api.node.places.all());
                     if std::mem::replace(&mut shown, now) != shown {
                         api.door.watchers.changed();
                     }

@@ -184,6 +184,10 @@ pub struct RecoverArgs {
     /// Keep set-uid bits, capabilities and devices in the files of other devices too
     #[arg(long)]
     pub as_stored: bool,
+    /// Address of the page that shows the progress, on this device only. It is served if the output is a terminal. Use off
+    /// to turn it off [default: 127.0.0.1:7440, or any free port]
+    #[arg(long, value_name = "ADDR", env = "ZONEWARD_API")]
+    pub api: Option<String>,
     /// End the recovery, so that backups run again. Use this when the files are in their places
     #[arg(long, conflicts_with_all = ["target", "to", "in_place", "state_only", "only"])]
     pub finish: bool,

@@ -54,10 +54,15 @@ impl Taken {
     }
 }
 
-/// Says where the console is. Only a terminal gets a link that signs in: other output ends up in logs.
+/// Only a terminal gets a link that signs in: other output ends up in logs.
+pub(super) fn may_show_link(out: Out) -> bool {
+    std::io::stdout().is_terminal() && !out.quiet && !out.json
+}
+
+/// Says where the console is.
 pub fn tell(server: &api::Server, door: &Door, out: Out) {
     if let Some(url) = local_url(&server.places) {
-        if std::io::stdout().is_terminal() && !out.quiet && !out.json {
+        if may_show_link(out) {
             let link = link(&url, &door.invite(now_ms()).code);
             out.say(format!("the console: {link} (this link works once; zoneward ui makes another)"));
         } else {

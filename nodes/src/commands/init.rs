@@ -14,7 +14,7 @@ use zoneward_targets::Url;
 
 use super::home;
 use super::target::code::given;
-use super::target_place::{apart, separate, warn_of_caveat};
+use super::target_place::{apart, separate, warn_of_caveat, warn_of_folder};
 use crate::cli::{Global, InitArgs};
 use crate::errors::{Failure, table};
 use crate::kit::file::refuse_foreign;
@@ -106,6 +106,7 @@ pub fn init(g: &Global, out: Out, a: &InitArgs) -> Result<i32, Failure> {
         kit_is_apart(kit, &urls)?;
         refuse_foreign(kit, None)?;
     }
+    urls.iter().for_each(|url| warn_of_folder(out, url));
     let new = NewZone {
         name: a.name.clone(),
         node_name: host_name(),

@@ -2,6 +2,7 @@
 
 mod judge;
 mod list;
+mod page;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ use zoneward_targets::Target;
 use super::find_zone::{Chosen, choose, lacking};
 use super::init::host_name;
 use super::keys::unlock;
-use super::restore::{Selection, check_devices, missing, run, tell};
+use super::restore::{Selection, check_devices, missing, tell};
 use super::target_place::{apart as home_apart, existing, parse_url, place, unopened, write_marker};
 use super::{absolute, home, open, threads};
 use crate::cli::{Global, RecoverArgs};
@@ -374,7 +375,7 @@ fn bring_files(
         verify: a.verify,
         threads: threads(),
     };
-    let total = run(g, &zone, &request)?;
+    let total = page::run(g, a.api.as_deref(), &zone, &request)?;
     let code = tell(out, &total, to.as_deref(), started.elapsed().as_secs_f64());
     match doubt {
         Some(Doubt::Older) => out.warn("these files are from an older state: the newest one could not be read"),

@@ -13,14 +13,14 @@ use zoneward_actors::home::{real, target_around};
 use zoneward_actors::log::dropped;
 use zoneward_actors::paths::is_within as within;
 use zoneward_actors::restore::size::wanted_size;
-use zoneward_actors::restore::{RestoreRequest, foresee_checkpoint, in_place, restore_checkpoint, sources_of};
+use zoneward_actors::restore::{RestoreRequest, Stage, foresee_checkpoint, in_place, restore_by_source, sources_of};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::{bare, split};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::homes::around;
-use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::place::{Moved, Overwrite, PlaceError};
 use zoneward_sectors::restore::{Fate, Progress, RestoreError, RestoreReport};
 use zoneward_targets::Url;
@@ -250,6 +250,17 @@ fn not_to(to: &Path, why: impl Into<String>) -> Failure {
 /// Runs a restore with its progress shown.
 pub(crate) fn run(g: &Global, zone: &Zone, request: &RestoreRequest<'_>) -> Result<RestoreReport, Failure> {
     let progress = Arc::new(Progress { stop: crate::interrupt::stop(), ..Progress::default() });
+    run_by_source(g, zone, request, progress, &mut |_, _| {})
+}
+
+/// The same for a caller that follows it too.
+pub(super) fn run_by_source(
+    g: &Global,
+    zone: &Zone,
+    request: &RestoreRequest<'_>,
+    progress: Arc<Progress>,
+    reached: &mut dyn FnMut(&[SourceId], Stage),
+) -> Result<RestoreReport, Failure> {
     let meter = Arc::new(Meter::default());
     meter.bytes.store(true, Ordering::Relaxed);
     let shown = {
@@ -263,7 +274,7 @@ pub(crate) fn run(g: &Global, zone: &Zone, request: &RestoreRequest<'_>) -> Resu
     let (is_watched, ended) = (shown.is_seen(), AtomicBool::new(false));
     let done = std::thread::scope(|scope| {
         let counting = is_watched.then(|| scope.spawn(|| count(zone, request, &progress, &meter, &ended)));
-        let done = restore_checkpoint(zone, request, &progress, &mut |r| total.add(r));
+        let done = restore_by_source(zone, request, &progress, &mut |r| total.add(r), reached);
         ended.store(true, Ordering::Relaxed);
         counting.iter().for_each(|counting| counting.thread().unpark());
         done

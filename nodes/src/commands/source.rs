@@ -14,18 +14,16 @@ use zoneward_actors::backup::permitted::{is_permitted, note_share};
 use zoneward_actors::backup::prepare_source::allowed;
 use zoneward_actors::backup::source_mount::share_of;
 use zoneward_actors::backup::survey::own_place;
-use zoneward_actors::home::real;
 use zoneward_actors::work::foreground::forget_keys;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::{CommandError, ZoneError};
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Checkpoint, CheckpointState, Source, Standing, State, Target, TaskState};
+use zoneward_consensus::model::{Checkpoint, CheckpointState, Source, Standing, State, TaskState};
 use zoneward_consensus::names;
 use zoneward_consensus::reading::{Reading, SnapshotKind};
 use zoneward_sectors::glob::{Excludes, PatternError};
 use zoneward_sectors::ids::{NodeId, SectorId, SourceId};
-use zoneward_targets::Url;
 
 use super::{PATTERNS, open, stored_names};
 use crate::cli::{Global, ReadingArgs, RuleArgs, SourceArgs, SourceCommand};
@@ -230,18 +228,12 @@ fn path_here(zone: &Zone, typed: &Path) -> Result<PathBuf, Failure> {
     if let Some(why) = own_place(zone.home.dir(), &path)? {
         return Err(ZoneError::OwnSource { path, why }.into());
     }
-    // An unreachable target may lie on a share that never answers.
-    let here = |t: &&Target| !zone.not_at_hand().any(|u| u.target == t.id);
-    for t in zone.state().targets.values().filter(here) {
-        let Ok(Url::File(dir)) = Url::parse_or_path(&t.url) else { continue };
-        if dir.canonicalize().is_ok_and(|d| d.starts_with(real(&path))) {
-            crate::output::tell(&format!(
-                "note: {} holds the target {}: each backup stores the earlier backups again; leave it out with \
-                 --exclude",
-                path.display(),
-                t.name
-            ));
-        }
+    for target in paths::targets_met(zone.state(), &path, |t| !zone.not_at_hand().any(|u| u.target == t)) {
+        crate::output::tell(&format!(
+            "note: {} holds files of the target {target}: each backup stores the earlier backups again; leave it out with \
+             --exclude",
+            path.display()
+        ));
     }
     Ok(path)
 }

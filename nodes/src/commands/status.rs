@@ -53,7 +53,7 @@ fn concerns(troubles: &[Trouble]) -> Vec<String> {
 }
 
 /// The first lines, as on the console's Home: the cost of a loss, why, and at most three things to do.
-fn brief_lines(out: &mut Vec<String>, Look { levels, brief, .. }: &Look, me: &str, lang: Lang) {
+fn brief_lines(out: &mut Vec<String>, Look { levels, brief, .. }: &Look, me: &str, lang: Lang, all: bool) {
     out.push(words::headline(lang, brief.headline).to_owned());
     out.push(format!("  {}", one_line(&words::cause(lang, &levels.reliability.reason))));
     if !brief.to_do.is_empty() {
@@ -61,9 +61,9 @@ fn brief_lines(out: &mut Vec<String>, Look { levels, brief, .. }: &Look, me: &st
     }
     brief.to_do.iter().for_each(|t| trouble_line(out, t, me, lang));
     if brief.more > 0 {
-        out.push(format!("  {}", words::troubles::more(lang, brief.more)));
+        out.push(format!("  {}", words::troubles::more(lang, brief.more, all)));
     }
-    out.push(String::new());
+    out.extend([String::new(), words::troubles::details(lang).to_owned()]);
 }
 
 /// The troubles that neither the first lines nor those of the levels have shown.
@@ -122,7 +122,7 @@ fn cluster_lines(out: &mut Vec<String>, zone: &Zone, status: &Status) {
 fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: bool) -> Vec<String> {
     let (state, levels) = (zone.state(), &look.levels);
     let (mut out, me) = (Vec::new(), device_name(state, zone.node()));
-    brief_lines(&mut out, look, &me, lang);
+    brief_lines(&mut out, look, &me, lang, all);
     let name = state.zone.as_ref().map_or_else(String::new, |z| format!("zone {}  {}", z.name, z.id));
     out.push(name);
     out.push(format!("home {}", zone.home.dir().display()));

@@ -23,7 +23,7 @@ use crate::output::Out;
 use crate::targets::place::is_free;
 use crate::targets::{free_name, name_fits};
 use crate::terms::Said;
-use crate::units::plural;
+use crate::units::{bytes, plural};
 use code::{Given, given};
 
 pub(super) fn find_target(state: &State, name: &str) -> Result<TargetId, Failure> {
@@ -128,6 +128,7 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
             is_free(zone.home.dir(), zone.state(), url, None)?;
             name.as_deref().map_or(Ok(()), name_fits)?;
             let name = name.unwrap_or_else(|| free_name(zone.state()));
+            super::target_place::warn_of_folder(out, url);
             let id = add_target(&mut zone, &place, &name, domain, shared)?;
             super::target_place::warn_of_caveat(out, &place);
             place::tell(out, &zone, id);
@@ -143,7 +144,11 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
         }
         TargetCommand::Set(a) => {
             let (id, moves) = (find_target(zone.state(), &a.target)?, a.domain.is_some() || a.url.is_some());
+            let tiny = a.quota.as_ref().and_then(|quota| quota.0).filter(|len| *len < 1 << 20);
             let said = set(&mut zone, a)?;
+            if let Some(len) = tiny {
+                out.warn(format!("a quota of {} holds no backup: give it a unit, as in --quota 500GiB", bytes(len)));
+            }
             if moves {
                 place::tell(out, &zone, id);
             }

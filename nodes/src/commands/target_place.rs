@@ -8,6 +8,7 @@ use zoneward_targets::{Credentials, DirectoryTarget, TargetError, Url, marker_te
 
 use crate::errors::{Failure, table};
 use crate::output::Out;
+use crate::targets::folder;
 pub(crate) use crate::targets::place::{apart, parse_url, separate};
 
 /// Pairs a URL with its credentials. A network target needs the file; a directory ignores it.
@@ -33,6 +34,14 @@ fn credentials_form(url: &Url) -> &'static str {
         Url::WebDav(_) => r#"{"user": "…", "password": "…"}"#,
         Url::Sftp(_) => r#"{"user": "…", "host_key": "…", "private_key": "…"}"#,
         Url::Server(_) | Url::File(_) => "the token or the code from zoneward target token add",
+    }
+}
+
+/// Warns if the disk of a folder that is about to be made does not seem to be there.
+pub(super) fn warn_of_folder(out: Out, url: &Url) {
+    let Url::File(at) = url else { return };
+    for doubt in folder::of_place(at).iter().filter(|doubt| doubt.is_grave()) {
+        out.warn(format!("target {url}: {}", doubt.text()));
     }
 }
 

@@ -14,6 +14,7 @@ fn outcomes(past: &Past) -> Vec<Outcome> {
 #[test]
 fn each_backup_is_noted_once_and_outlives_its_checkpoint() {
     let (home, mut state, now) = (tempfile::tempdir().unwrap(), House::new().state, now_ms());
+    state.checkpoints.clear();
     let refused = |code| vec![RefusedSource { source: SourceId([2; 16]), code, why: String::new() }];
     add_checkpoint(&mut state, now - 6);
     add_checkpoint(&mut state, now - 5).tasks[0].stats.unread = 3;
@@ -55,4 +56,21 @@ fn the_file_stays_within_its_size_and_keeps_the_newest() {
     }
     let kept = Past::new(home.path()).read(|lines| lines.iter().map(|line| line.at_ms - now).collect::<Vec<_>>());
     assert!(kept.len() > 20 && kept.iter().rev().copied().eq((0..200).rev().take(kept.len())), "{kept:?}");
+}
+
+#[test]
+fn a_clock_that_jumps_costs_one_day_and_old_days_still_go() {
+    let (home, now) = (tempfile::tempdir().unwrap(), now_ms());
+    let line = |at_ms| Line { at_ms, event: Event::Level { from: None, to: 1 } };
+    let kept = || Past::new(home.path()).read(|lines| lines.iter().map(|line| line.at_ms).collect::<Vec<_>>());
+    // These were noted before the clock jumped three years ahead.
+    let before: Vec<_> = (0..DAYS_MAX + 7).map(|day| now - 1600 * DAY_MS + day * DAY_MS).collect();
+    fs::write(home.path().join(FILE), before.iter().flat_map(|at| line(*at).text()).collect::<Vec<_>>()).unwrap();
+    let past = Past::new(home.path());
+    past.note_all(vec![line(now)]);
+    assert_eq!(kept(), [&before[8..], &[now]].concat());
+
+    let put_right = before.last().unwrap() + 1;
+    past.note_all(vec![line(put_right)]);
+    assert_eq!(kept(), [&before[8..], &[put_right, now]].concat());
 }

@@ -6,11 +6,13 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use zoneward_actors::backup::survey::link::follow;
+use zoneward_actors::home::real;
 use zoneward_actors::log::chain;
 use zoneward_actors::mounts::probe::refuse_silent;
 use zoneward_actors::zone::errors::ZoneError;
-use zoneward_consensus::model::{Source, State};
-use zoneward_sectors::ids::NodeId;
+use zoneward_consensus::model::{Source, State, Target};
+use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_targets::Url;
 
 use crate::errors::{Failure, table};
 
@@ -44,6 +46,17 @@ pub(crate) fn kept(state: &State, me: NodeId, path: &Path) -> Result<(PathBuf, O
             (real, Some(note))
         }
     })
+}
+
+/// The folder targets that lie in a source at this path, or around it. Only those `at_hand` are touched: another may lie on a
+/// share that never answers.
+pub(crate) fn targets_met(state: &State, path: &Path, at_hand: impl Fn(TargetId) -> bool) -> Vec<String> {
+    let source = real(path);
+    let meets = |t: &&Target| match Url::parse_or_path(&t.url) {
+        Ok(Url::File(dir)) => dir.canonicalize().is_ok_and(|dir| dir.starts_with(&source) || source.starts_with(&dir)),
+        _ => false,
+    };
+    state.targets.values().filter(|t| at_hand(t.id)).filter(meets).map(|t| t.name.clone()).collect()
 }
 
 /// The link that a path itself is, with the links above it followed. Those of `/proc` are of the moment.

@@ -91,6 +91,44 @@ impl<'a> Probe<'a> {
             (Step::Reads, None) => Finding::NothingToRead,
         })
     }
+
+    /// Reads from the middle of a sector, as a restore does. A target without one gets a small one for a moment. Returns
+    /// `false` if that cannot be done, because it could not be removed again.
+    pub fn range(&self) -> Result<bool, TargetError> {
+        let Self { target, alias, largest, .. } = *self;
+        if let Some(copy) = largest {
+            let reader = target.reader(alias, copy)?;
+            let mut start = vec![0; reader.len().min(SAMPLE as u64) as usize];
+            reader.read_at(&mut start, 0)?;
+            return has_middle(target, alias, copy, &start).map(|()| true);
+        }
+        let copy = CopyId::random();
+        // A token may lack the right to remove.
+        if bucket_locks::known(target)?.locks == Some(true) || target.remove(alias, copy).is_err() {
+            return Ok(false);
+        }
+        let mut noise = vec![0; SAMPLE];
+        fill_random(&mut noise);
+        let read = target.open(alias, copy).and_then(|sector| {
+            sector.write_at(0, &noise)?;
+            sector.seal(SAMPLE as u64)?;
+            has_middle(target, alias, copy, &noise)
+        });
+        let cleared = target.remove(alias, copy).and(target.discard_incoming(alias, copy));
+        read.and(cleared).map(|()| true)
+    }
+}
+
+/// Compares the middle of `start` with that range of a sector which begins so.
+fn has_middle(target: &dyn Target, alias: ZoneAlias, copy: CopyId, start: &[u8]) -> Result<(), TargetError> {
+    let third = start.len() / 3;
+    let mut middle = vec![0; third];
+    target.read_at(alias, copy, third as u64, &mut middle)?;
+    if middle == start[third..2 * third] {
+        return Ok(());
+    }
+    let source = std::io::Error::other("other bytes came back than were asked for");
+    Err(TargetError::Io { op: Op::Read, what: "a test sector".into(), source })
 }
 
 /// Begins a sector and discards it. Returns whether the bytes arrived: a writer sends so few only when it is dropped.

@@ -45,13 +45,15 @@ pub struct Page {
     /// It has one `h1`. Elements with an `id` and `data-live` follow the zone; a field to type in stands outside them.
     pub body: Markup,
     pub status: StatusCode,
-    /// Something on it moves by itself, so it is looked at again every two seconds.
+    /// Something on it moves by itself, so it is looked at again every second and a half.
     pub busy: bool,
+    /// It is live although no daemon stands behind it.
+    pub alone: bool,
 }
 
 impl Page {
     pub fn new(entry: impl Into<Option<Entry>>, title: impl Into<String>, body: Markup) -> Self {
-        Self { entry: entry.into(), title: title.into(), body, status: StatusCode::OK, busy: false }
+        Self { entry: entry.into(), title: title.into(), body, status: StatusCode::OK, busy: false, alone: false }
     }
 
     pub fn busy(self, busy: bool) -> Self {
@@ -76,7 +78,8 @@ pub fn respond(v: &Visit, top: Option<&Top>, page: Page) -> HttpResponse {
 }
 
 pub fn draw(v: &Visit, top: Option<&Top>, page: &Page) -> Markup {
-    let live = top.is_some() && page.status == StatusCode::OK && !v.posted;
+    let listens = top.is_some() || page.alone;
+    let live = listens && page.status == StatusCode::OK && !v.posted;
     let zone = top.map(|top| format!(" · {}", top.name)).unwrap_or_default();
     html! {
         (DOCTYPE)
@@ -91,7 +94,7 @@ pub fn draw(v: &Visit, top: Option<&Top>, page: &Page) -> Markup {
                 script defer src=(v.to(assets::SCRIPT.address())) {}
                 @if live && page.busy { noscript { meta http-equiv="refresh" content={ (RELOAD_S) "; url=?auto&" (v.query) }; } }
             }
-            body data-stream=[top.map(|_| v.to("live"))] data-follow[live] data-busy[live && page.busy] data-copied=(say!(v, "Copied", "已复制")) {
+            body data-stream=[listens.then(|| v.to("live"))] data-follow[live] data-busy[live && page.busy] data-copied=(say!(v, "Copied", "已复制")) {
                 header.top {
                     a.skip href="#main" { (say!(v, "Go to the content", "跳到正文")) }
                     div {

@@ -32,7 +32,7 @@ pub fn secrets(api: &Api, req: &HttpRequest) -> Vec<String> {
 }
 
 /// Whether a form was sent by a page of the console. A page on another port of this host has the cookie sent too.
-fn is_own_form(req: &HttpRequest) -> bool {
+pub fn is_own_form(req: &HttpRequest) -> bool {
     match (header(req, "sec-fetch-site"), header(req, "origin").and_then(|origin| origin.split_once("://"))) {
         (Some(site), _) => site == "same-origin",
         (None, Some((_, host))) => header(req, "host").is_some_and(|own| own.eq_ignore_ascii_case(host)),
@@ -40,7 +40,7 @@ fn is_own_form(req: &HttpRequest) -> bool {
     }
 }
 
-fn foreign_form() -> Problem {
+pub fn foreign_form() -> Problem {
     let failure = Failure::new(table::FOREIGN_FORM, "this form was not sent from the console")
         .why("the browser did not say that it came from this address, so nothing was done")
         .help("open the console and do it there. A proxy must pass on Sec-Fetch-Site, or else Origin and Host");
@@ -48,12 +48,12 @@ fn foreign_form() -> Problem {
 }
 
 /// The largest body is the picture of `targets/picture`, 960 × 960 bytes. Strangers reach only `login`.
-fn body_len_max(path: &str) -> usize {
+pub fn body_len_max(path: &str) -> usize {
     if path == "login" { 4 << 10 } else { BODY_LEN_MAX }
 }
 
 /// Reads the body for the handler, which has no time limit.
-async fn read_body(req: &mut ServiceRequest, len_max: usize) -> Result<(), Problem> {
+pub async fn read_body(req: &mut ServiceRequest, len_max: usize) -> Result<(), Problem> {
     let mut limit = Extensions::new();
     limit.insert(PayloadConfig::new(len_max));
     req.add_data_container(Rc::new(limit));
@@ -113,7 +113,12 @@ pub async fn front(
         let is_in = res.request().extensions().contains::<SignedIn>();
         res = res.into_response(failure(&api, &v, &problem, is_in).await);
     }
-    if let Some(cookie) = language::cookie(&v).filter(|_| chooses_language(res.request(), &v)) {
+    Ok(with_headers(res, &v))
+}
+
+/// Adds the headers that every page has.
+pub fn with_headers(mut res: ServiceResponse<BoxBody>, v: &Visit) -> ServiceResponse<BoxBody> {
+    if let Some(cookie) = language::cookie(v).filter(|_| chooses_language(res.request(), v)) {
         res.headers_mut().append(SET_COOKIE, HeaderValue::from_static(cookie));
     }
     let headers = res.headers_mut();
@@ -123,7 +128,7 @@ pub async fn front(
     if !headers.contains_key(CACHE_CONTROL) {
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }
-    Ok(res)
+    res
 }
 
 async fn failure(api: &Data<Api>, v: &Visit, problem: &Problem, is_in: bool) -> HttpResponse {

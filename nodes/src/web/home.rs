@@ -82,12 +82,17 @@ fn page(v: &Visit, o: &OverviewView) -> Page {
 }
 
 fn reason(v: &Visit, o: &OverviewView) -> Markup {
-    match o.empty {
-        true if !o.running.is_empty() => html! { (say!(v, "The first backup is running.", "第一次备份正在进行。")) },
-        true => {
-            html! { (say!(v, "A backup needs a folder to read and a place to go.", "备份需要一个要读取的文件夹，和一个存放的地方。")) }
+    html! {
+        span #reason { (to_do::sentence(v, &words::cause(v.lang, &o.reliability.cause), "")) }
+        @if o.empty && !o.running.is_empty() {
+            " " (say!(v, "The first backup is running.", "第一次备份正在进行。"))
+        } @else if o.empty && !o.can_back_up {
+            " " (say!(v, "A backup needs a folder to read and a place to go.", "备份需要一个要读取的文件夹，和一个存放的地方。"))
+        } @else if o.reliability.number <= 2 && !o.on_trust.is_empty() {
+            " " (say!(v, "Somewhere else only on your word: ", "仅凭您的说法算作在别处："))
+            a href=(v.to("setup#targets")) { (name(o.on_trust.join(", "))) }
+            (say!(v, ".", "。"))
         }
-        false => to_do::sentence(v, &words::cause(v.lang, &o.reliability.cause), ""),
     }
 }
 

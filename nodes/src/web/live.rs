@@ -27,7 +27,7 @@ const OUT: &str = "data: out\n\n";
 const LATER: &str = "retry: 10000\n\n";
 const NOTHING: &str = ":\n\n";
 
-fn events() -> HttpResponseBuilder {
+pub fn events() -> HttpResponseBuilder {
     let mut answer = HttpResponse::Ok();
     answer.content_type("text/event-stream").insert_header(("x-accel-buffering", "no")).force_close();
     answer

@@ -15,6 +15,7 @@ use super::{Answer, Page, Visit, frame};
 use crate::api::act::browsers::{Refusal, admit, sign_in};
 use crate::api::ask::browsers::{Entrance, entrance};
 use crate::api::{Api, OverTls};
+use crate::door::Door;
 use crate::door::browsers::{Standing, Visitor};
 use crate::door::codes::Spent;
 
@@ -24,7 +25,7 @@ const COOKIE_S: u32 = 400 * 24 * 3600;
 const NEXT_LEN_MAX: usize = 2000;
 
 #[derive(Default)]
-struct Form {
+pub struct Form {
     /// From the link.
     code: String,
     /// The page that was asked for.
@@ -33,18 +34,30 @@ struct Form {
     /// Another form came here in the place of being done.
     unsent: bool,
     refusal: Option<Refusal>,
+    /// No daemon runs: `recover` prints the links.
+    pub is_of_recovery: bool,
 }
 
 impl Form {
-    fn of(req: &HttpRequest, standing: &Standing) -> Self {
+    pub fn of(req: &HttpRequest, standing: &Standing) -> Self {
         let query = Fields::parse(req.query_string().as_bytes());
         Self {
             code: query.text("code"),
             next: own_page(&query.text("next")).to_owned(),
             locked: matches!(standing, Standing::Locked(_)),
             unsent: query.has("unsent"),
-            refusal: None,
+            ..Self::default()
         }
+    }
+
+    /// Says so at once if the link's code is spent.
+    pub fn checked(self, door: &Door, v: &Visit) -> Self {
+        let spent = door.codes().spent(&self.code, v.now_ms);
+        if let Some(spent) = spent { self.refused(Refusal::Spent(spent)) } else { self }
+    }
+
+    pub fn refused(self, refusal: Refusal) -> Self {
+        Self { code: String::new(), refusal: Some(refusal), ..self }
     }
 }
 
@@ -61,36 +74,35 @@ pub fn ask_to_sign_in(v: &Visit) -> HttpResponse {
 #[get("/login")]
 pub async fn show(api: Data<Api>, req: HttpRequest, v: Visit) -> HttpResponse {
     let standing = admit(&api, &secrets(&api, &req), false);
-    let mut form = Form::of(&req, &standing);
+    let form = Form::of(&req, &standing);
     if matches!(standing, Standing::In(_)) {
         return v.redirect(form.next);
     }
-    if let Some(spent) = api.door.codes().spent(&form.code, v.now_ms) {
-        (form.code, form.refusal) = (String::new(), Some(Refusal::Spent(spent)));
-    }
-    frame::respond(&v, None, page(&v, &entrance(&api), &form))
+    frame::respond(&v, None, page(&v, &entrance(&api), &form.checked(&api.door, &v)))
 }
 
 #[post("/login")]
 pub async fn enter(api: Data<Api>, req: HttpRequest, v: Visit, fields: Fields) -> Answer {
     let old = secrets(&api, &req);
-    let form = Form { code: String::new(), ..Form::of(&req, &admit(&api, &old, false)) };
+    let form = Form::of(&req, &admit(&api, &old, false));
     let visitor = Visitor::new(header(&req, "user-agent").unwrap_or_default(), req.peer_addr().map(|peer| peer.ip()));
     Ok(match sign_in(&api, Zeroizing::new(fields.text("secret")), visitor, &old).await? {
-        Ok(secret) => {
-            // Behind a proxy only the browser knows that it uses TLS.
-            let by_origin = header(&req, "origin").is_some_and(|origin| origin.starts_with("https:"));
-            let secure = if by_origin || req.conn_data::<OverTls>().is_some() { "; Secure" } else { "" };
-            let cookie = format!("{}={secret}; Max-Age={COOKIE_S}; HttpOnly; SameSite=Lax{secure}", api.door.cookie);
-            let mut answer = HttpResponse::SeeOther();
-            answer.insert_header((LOCATION, v.to(form.next))).insert_header((SET_COOKIE, cookie)).finish()
-        }
+        Ok(secret) => welcome(&req, &api.door, &secret, v.to(form.next)),
         Err(refusal) => {
             let waits = matches!(refusal, Refusal::Wait { .. });
             let status = if waits { StatusCode::TOO_MANY_REQUESTS } else { StatusCode::FORBIDDEN };
-            frame::respond(&v, None, page(&v, &entrance(&api), &Form { refusal: Some(refusal), ..form }).status(status))
+            frame::respond(&v, None, page(&v, &entrance(&api), &form.refused(refusal)).status(status))
         }
     })
+}
+
+/// Gives a browser its cookie, and sends it on.
+pub fn welcome(req: &HttpRequest, door: &Door, secret: &str, to: String) -> HttpResponse {
+    // Behind a proxy only the browser knows that it uses TLS.
+    let by_origin = header(req, "origin").is_some_and(|origin| origin.starts_with("https:"));
+    let secure = if by_origin || req.conn_data::<OverTls>().is_some() { "; Secure" } else { "" };
+    let cookie = format!("{}={secret}; Max-Age={COOKIE_S}; HttpOnly; SameSite=Lax{secure}", door.cookie);
+    HttpResponse::SeeOther().insert_header((LOCATION, to)).insert_header((SET_COOKIE, cookie)).finish()
 }
 
 fn fault(v: &Visit, refusal: Refusal, password: bool) -> String {
@@ -125,7 +137,7 @@ fn field(v: &Visit, entrance: &Entrance, form: &Form) -> Markup {
     }
 }
 
-fn page(v: &Visit, entrance: &Entrance, form: &Form) -> Page {
+pub fn page(v: &Visit, entrance: &Entrance, form: &Form) -> Page {
     let zone = name(&entrance.zone);
     let title = if form.locked { say!(v, "Locked", "已锁定") } else { say!(v, "Sign in", "登录") };
     let action = if form.next.is_empty() { "login".to_owned() } else { format!("login?next={}", encoded(&form.next)) };
@@ -146,7 +158,9 @@ fn page(v: &Visit, entrance: &Entrance, form: &Form) -> Page {
                 (field(v, entrance, form))
                 button { @if form.locked { (say!(v, "Unlock", "解锁")) } @else { (title) } }
             }
-            @if form.code.is_empty() {
+            @if form.code.is_empty() && form.is_of_recovery {
+                p.hush { (say!(v, "The terminal of the recovery shows a new link.", "正在运行恢复的终端里显示着一个新链接。")) }
+            } @else if form.code.is_empty() {
                 div.stack {
                     p.hush { (say!(v, "For a new code, type this on the device:", "要获取新的登录码，请在该设备上输入：")) }
                     (command(v, "zoneward ui"))

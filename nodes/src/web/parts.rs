@@ -102,10 +102,40 @@ pub fn name(text: impl Render) -> Markup {
 
 /// An English text of the program, from the catalog if the visitor reads Chinese. If it is not there, it is marked as English.
 pub fn english(v: &Visit, text: &str) -> Markup {
-    let local = translated(v.lang, text);
-    let foreign = v.lang != Lang::En && local == text;
-    // A translated text still holds names and paths.
-    html! { span.told lang=[foreign.then_some("en")] translate=[(local != text).then_some("no")] { (local) } }
+    told(v, &translated(v.lang, text))
+}
+
+/// The same as a sentence of its own.
+pub fn english_sentence(v: &Visit, text: &str) -> Markup {
+    super::to_do::sentence(v, &translated(v.lang, text), "")
+}
+
+/// A text in the visitor's language that holds names and paths. In a Chinese one, the words of the system or of a server
+/// are marked as English.
+pub fn told(v: &Visit, text: &str) -> Markup {
+    let is_latin = |c: char| c < '\u{2e80}';
+    let mut pieces: Vec<String> = Vec::new();
+    for c in text.chars() {
+        match pieces.last_mut().filter(|piece| piece.starts_with(is_latin) == is_latin(c)) {
+            Some(piece) => piece.push(c),
+            None => pieces.push(c.into()),
+        }
+    }
+    html! {
+        span.told translate="no" {
+            @for piece in pieces { @if v.lang != Lang::En && is_prose(&piece) { span lang="en" { (piece) } } @else { (piece) } }
+        }
+    }
+}
+
+/// Whether a text is English, and no name, path or command.
+fn is_prose(text: &str) -> bool {
+    let is_word = |word: &&str| {
+        let letters = word.trim_matches(|c| "(),.:;".contains(c));
+        letters.len() > 1 && letters.bytes().all(|b| b.is_ascii_alphabetic())
+    };
+    let words: Vec<_> = text.split(' ').take_while(|word| *word != "zoneward").collect();
+    words.windows(2).any(|pair| pair.iter().all(is_word))
 }
 
 /// The first line of a page, which answers its question, and the sentence under it. It is live.

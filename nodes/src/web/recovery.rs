@@ -2,6 +2,8 @@
 
 #[cfg(test)]
 mod examples;
+mod running;
+pub mod server;
 pub mod sheet;
 
 use actix_web::get;

@@ -74,11 +74,13 @@ fn ladder(v: &Visit, which: Ladder, current: u8) -> Markup {
 
 #[cfg(test)]
 pub fn examples() -> Vec<super::Example> {
+    use std::collections::BTreeMap;
+
     use zoneward_consensus::levels::Cause;
 
     use super::home::examples::{level, stale, troubles_of_a_bad_day};
     use crate::api::levels::LevelsView;
-    use crate::troubles::{Kind, Subject, Trouble, TroubleView};
+    use crate::troubles::{Area, Kind, Subject, Trouble, TroubleView};
 
     fn draw(v: &Visit, r: (u8, Cause), a: (u8, Cause), troubles: Vec<TroubleView>) -> Page {
         let levels = LevelsView { reliability: level(r.0, r.1), availability: level(a.0, a.1) };
@@ -86,6 +88,18 @@ pub fn examples() -> Vec<super::Example> {
     }
     fn one(cause: Cause) -> Vec<TroubleView> {
         vec![TroubleView::from(&Trouble::new(Kind::Level(cause), Subject::Zone))]
+    }
+    /// A quarter of all kinds of trouble, with a real reason where they have one.
+    fn kinds<const N: usize>(v: &Visit) -> Page {
+        const WHY: &str = "the source /srv/photos cannot be read: Permission denied (os error 13)";
+        let by_name: BTreeMap<_, _> = crate::troubles::tests::kinds().into_iter().map(|k| (k.name(), k)).collect();
+        let view = |kind: Kind| {
+            let trouble = Trouble::new(kind, Subject::Device("nas".into()));
+            TroubleView::from(&if trouble.kind.area() == Area::Kit { trouble } else { trouble.without_details(WHY) })
+        };
+        let some: Vec<_> = by_name.into_values().skip(N).step_by(4).map(view).collect();
+        assert!(some.len() <= SHOWN_MAX, "the kinds need a further page");
+        draw(v, (5, stale()), (5, Cause::OneNode), some)
     }
     const MISSING: Cause = Cause::CopiesMissing { copies: 12, short: false };
     vec![
@@ -98,5 +112,9 @@ pub fn examples() -> Vec<super::Example> {
             name: "safety-bad",
             draw: |v| draw(v, (5, stale()), (5, Cause::OneNode), troubles_of_a_bad_day()),
         },
+        super::Example { name: "safety-kinds-1-bad", draw: kinds::<0> },
+        super::Example { name: "safety-kinds-2-bad", draw: kinds::<1> },
+        super::Example { name: "safety-kinds-3-bad", draw: kinds::<2> },
+        super::Example { name: "safety-kinds-4-bad", draw: kinds::<3> },
     ]
 }

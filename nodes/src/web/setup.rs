@@ -91,8 +91,9 @@ fn page(v: &Visit, setup: &Setup) -> Page {
         (list(v, "targets", [say!(v, "Targets", "备份目标"), say!(v, "Add a target", "添加备份目标")], targets.is_empty().then_some(no_target), targets))
         (list(v, "devices", [say!(v, "Devices", "设备"), say!(v, "Add a device", "添加设备")], (devices.len() < 2).then_some(one_device), devices))
         (schedule::list(v, setup))
-        section {
+        section #browsers data-live {
             h2 { (say!(v, "Signing in", "登录")) }
+            @if !setup.browsers.is_empty() { p { (say!(v, "Signed in: ", "已登录：")) (name(setup.browsers.join(" · "))) } }
             p { a href=(v.to("browsers")) { (say!(v, "Browsers that are signed in, and the password", "已登录的浏览器和密码")) } }
         }
     };

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use zoneward_consensus::levels::Next;
 
 use super::Visit;
-use super::parts::{Tone, callout, command, post};
+use super::parts::{Tone, callout, command, post, told};
 use super::visit::encoded;
 use crate::troubles::{Area, Kind, Severity, Subject, TroubleView};
 use crate::words::{self, capital};
@@ -77,7 +77,7 @@ pub fn sentence(v: &Visit, text: &str, name: &str) -> Markup {
         capital(text)
     };
     let end = if text.ends_with(['.', '。', '?', '？']) { String::new() } else { say!(v, ".", "。") };
-    html! { span.told translate="no" { (text) (end) } }
+    told(v, &(text + &end))
 }
 
 pub fn tone(t: &TroubleView) -> Tone {

@@ -4,11 +4,12 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// The files of the catalog, by name.
-pub const FILES: [(&str, &str); 8] = [
+pub const FILES: [(&str, &str); 9] = [
     ("actors.txt", include_str!("catalog/actors.txt")),
     ("clap.txt", include_str!("catalog/clap.txt")),
     ("commands.txt", include_str!("catalog/commands.txt")),
     ("consensus.txt", include_str!("catalog/consensus.txt")),
+    ("console.txt", include_str!("catalog/console.txt")),
     ("nodes.txt", include_str!("catalog/nodes.txt")),
     ("sectors.txt", include_str!("catalog/sectors.txt")),
     ("targets.txt", include_str!("catalog/targets.txt")),

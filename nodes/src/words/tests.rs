@@ -9,7 +9,7 @@ use crate::cli::Cli;
 pub fn causes() -> Vec<Cause> {
     let source = || About { path: b"/home/ann/my files".to_vec(), others: 2 };
     let node = || "nas".to_owned();
-    let target = || "usb disk".to_owned();
+    let target = || "usb 2".to_owned();
     let mut all = vec![
         Cause::AllSurvives,
         Cause::NoSources,

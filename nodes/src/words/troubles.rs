@@ -64,9 +64,19 @@ pub fn to_do(lang: Lang) -> &'static str {
     }
 }
 
-/// Points to the things to do that are not shown.
-pub fn more(lang: Lang, more: usize) -> String {
+/// The heading of all that follows the things to do.
+pub fn details(lang: Lang) -> &'static str {
     match lang {
+        Lang::En => "details:",
+        Lang::Zh => "详情：",
+    }
+}
+
+/// Points to the other things to do.
+pub fn more(lang: Lang, more: usize, are_below: bool) -> String {
+    match lang {
+        Lang::En if are_below => format!("{more} more below"),
+        Lang::Zh if are_below => format!("另有 {more} 项，见下文"),
         Lang::En => format!("{more} more: zoneward status --all"),
         Lang::Zh => format!("另有 {more} 项：zoneward status --all"),
     }

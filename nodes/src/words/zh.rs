@@ -1,5 +1,7 @@
 //! Chinese.
 
+use std::borrow::Cow;
+
 use zoneward_consensus::levels::{About, Cause, Next};
 use zoneward_consensus::model::Standing;
 
@@ -38,6 +40,11 @@ pub const AVAILABILITY: [(&str, &str); 7] = [
     ("错误", "已存储的数据中有一部分现在不能恢复"),
     ("失效", "不能做任何决定，也不能恢复任何数据"),
 ];
+
+/// A detail that another part of the program wrote in English.
+pub fn told(english: &str) -> Cow<'_, str> {
+    super::translated(super::Lang::Zh, english)
+}
 
 fn source(s: &About) -> String {
     match s.others {
@@ -90,7 +97,7 @@ pub fn cause(c: &Cause) -> String {
         }
         Cause::OneSite { source: s } => format!("场所之外没有任何备份目标持有 {} 的全部内容", source(s)),
         Cause::Unread { source: s, paths, first } => {
-            format!("{} 中有 {} 个路径无法读取，因此不能按现在的样子恢复：{first}", source(s), count(*paths))
+            format!("{} 中有 {} 个路径无法读取，因此不能按现在的样子恢复：{}", source(s), count(*paths), told(first))
         }
         Cause::Lost { source: s } => format!("{} 已随节点丢失，而存储的内容不完整", source(s)),
         Cause::AllLost => "全部备份源都已丢失，并且没有任何一个留有完整的检查点".into(),
@@ -111,7 +118,7 @@ pub fn cause(c: &Cause) -> String {
             format!("节点 {node} 已不在，{} 也随之不在：只剩下已存储的内容", source(s))
         }
         Cause::Refused { source: s, code, why } => {
-            format!("上次备份没有更新 {}（ZW-{code}）：{why}", source(s))
+            format!("上次备份没有更新 {}（ZW-{code}）：{}", source(s), told(why))
         }
         Cause::WrongTarget { target } => format!("备份目标 {target} 的位置上是别的东西：它的副本不算数"),
         Cause::AllWorks => "所需的一切都有应答，并且还多出一个节点".into(),

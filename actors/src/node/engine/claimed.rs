@@ -69,7 +69,7 @@ impl Step<'_> {
                     self.count(pack, copy);
                 }
             });
-            let (threads, tell) = (self.node.threads_now(), &mut |event: Event<'_>| self.show(event));
+            let (threads, tell) = (self.node.threads_now(), &mut |event: Event<'_>| self.show(event, pack));
             let (surveyed, unfinished) = (Surveyed::new(), Unfinished::Keep);
             let cx = Context { threads, pack, copy, tell, surveyed, unfinished, daemon: Some(self) };
             run_one(zone, &self.running.work, cx).map(drop)
@@ -87,7 +87,10 @@ impl Step<'_> {
         }
     }
 
-    fn show(&self, event: Event<'_>) {
+    fn show(&self, event: Event<'_>, pack: &Progress) {
+        if let Event::Packing { path, bytes } = event {
+            self.running.begin_source(path.to_string_lossy().into_owned(), bytes, pack.read.load(Relaxed));
+        }
         self.running.total.fetch_add(event.bytes_found(), Relaxed);
         if let Some(label) = event.label() {
             self.running.say(label);

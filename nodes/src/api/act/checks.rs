@@ -10,7 +10,7 @@ use zoneward_actors::clock::now_ms;
 use zoneward_actors::mounts::probe::refuse_silent;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
-use zoneward_actors::zone::init::{add_target, credentials_of, try_target};
+use zoneward_actors::zone::init::{TargetAccess, add_target, credentials_of, try_target};
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_targets::{Target, TargetError, Url};
 
@@ -18,6 +18,7 @@ use super::targets::Candidate;
 use crate::api::ask::setup::known_target;
 use crate::api::{Api, Problem};
 use crate::errors::Failure;
+use crate::targets::folder::{self, Doubt};
 use crate::targets::probe::{self, Finding, Probe};
 use crate::units::utc_time;
 
@@ -27,6 +28,8 @@ const RUNNING_MAX: usize = 4;
 const KEPT_MAX: usize = 32;
 /// Bytes that are written, and read.
 const SIZE: u64 = 4 << 20;
+/// Other zones that a line names.
+const ZONES_MAX: usize = 8;
 
 /// The test of a target.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -44,6 +47,8 @@ pub struct Check {
     pub lines: Vec<Line>,
     /// A warning about a server that works, but lacks something.
     pub caveat: Option<String>,
+    /// Doubts about a new folder: it is missing, its disk does not seem to be mounted, or it shares one with a source.
+    pub warnings: Vec<String>,
 }
 
 /// How a test or one of its steps stands.
@@ -74,6 +79,8 @@ pub enum Step {
     /// Whether it keeps what is deleted.
     Keep,
     Write,
+    /// A piece from the middle of a sector comes back right.
+    Range,
     Read,
     Add,
 }
@@ -86,6 +93,10 @@ pub struct Line {
     pub state: Outcome,
     /// `content`: other zones that have a folder there.
     pub other_zones: Option<u64>,
+    /// `content`: the beginnings of their folders' names, at most 8. A zone's own name is encrypted.
+    pub zones: Vec<String>,
+    /// `range`: `false` if there was no sector to read, and none could be stored and removed again.
+    pub tried: Option<bool>,
     /// `room`, where the target tells.
     pub free_bytes: Option<u64>,
     /// `list`: sectors of this zone.
@@ -129,16 +140,16 @@ pub fn last_of(api: &Api, target: &str) -> Option<Check> {
 pub fn of_new(api: &Data<Api>, new: Candidate, add: bool) -> Result<Check, Problem> {
     begin(api, new.access.url.to_string(), None, move |run| {
         let (zone, url) = (run.api.node.zone(None)?, &new.access.url);
+        let warnings = doubts(&run.api, url)?.iter().map(Doubt::text).collect();
+        run.edit(|check| check.warnings = warnings);
         let tried = try_target(zone.keys(), &new.access, new.shared, |target| {
             run.opened(url);
             run.step(Step::Content, || {
-                let own = zone.keys().alias(target.id());
-                let others = target.list_zones()?.iter().filter(|alias| **alias != own).count();
-                Ok(Line { other_zones: new.shared.then_some(others as u64), ..Line::passed(Step::Content) })
+                if new.shared { content(&zone, &**target) } else { Ok(Line::passed(Step::Content)) }
             })?;
             run.probe(&zone, &**target)
         });
-        tried.inspect_err(|e| run.unopened(url, e))??;
+        tried.inspect_err(|e| run.not_made(&zone, &new.access, e))??;
         let caveat = zoneward_targets::caveat(url, new.access.credentials.as_ref());
         run.edit(|check| check.caveat = caveat.map(str::to_owned));
         if add { run.step(Step::Add, || run.add(new)) } else { Ok(()) }
@@ -163,6 +174,21 @@ pub fn of_known(api: &Data<Api>, id: &str) -> Result<Check, Problem> {
     })
 }
 
+/// The other zones on a target.
+fn content(zone: &Zone, target: &dyn Target) -> Result<Line, ZoneError> {
+    let (own, mut others) = (zone.keys().alias(target.id()), target.list_zones()?);
+    others.retain(|alias| *alias != own);
+    let zones = others.iter().take(ZONES_MAX).map(|alias| format!("{:.8}", alias.to_string())).collect();
+    Ok(Line { other_zones: Some(others.len() as u64), zones, ..Line::passed(Step::Content) })
+}
+
+/// The doubts about a new target, if it is a folder. This may wait for a disk.
+pub(super) fn doubts(api: &Api, url: &Url) -> Result<Vec<Doubt>, ZoneError> {
+    let Url::File(at) = url else { return Ok(Vec::new()) };
+    answers(api, url)?;
+    Ok(folder::doubts(at, &api.home, &api.now(), api.node.id()))
+}
+
 /// Refuses a folder on a share that does not answer: whoever touched it would wait for ever.
 pub(super) fn answers(api: &Api, url: &Url) -> Result<(), ZoneError> {
     let Url::File(folder) = url else { return Ok(()) };
@@ -184,7 +210,8 @@ fn begin(
         return Err(Problem::too_many("other targets are being tested", 5));
     }
     let (id, target, started) = (CopyId::random().to_string(), target.map(|t| t.to_string()), utc_time(now_ms()));
-    let check = Check { id, url, target, state: Outcome::Running, started, lines: vec![Line::default()], caveat: None };
+    let (state, lines) = (Outcome::Running, vec![Line::default()]);
+    let check = Check { id, url, target, state, started, lines, caveat: None, warnings: Vec::new() };
     let run = Run { api: api.clone(), id: check.id.clone() };
     let thread = std::thread::Builder::new().name("target-test".into()).spawn(move || run.end(work(&run)));
     thread.map_err(|e| Problem::internal(e.to_string()))?;
@@ -243,6 +270,18 @@ impl Run {
         }
     }
 
+    /// Names the step at which a new target failed, and the zones that are in its way.
+    fn not_made(&self, zone: &Zone, TargetAccess { url, credentials }: &TargetAccess, e: &ZoneError) {
+        self.unopened(url, e);
+        // The test fails either way: without the names it only says less.
+        if matches!(e, ZoneError::Target(TargetError::OtherTarget { .. }))
+            && let Ok(other) = zoneward_targets::open(url, None, credentials.as_ref())
+            && let Ok(line) = content(zone, &*other)
+        {
+            self.put(Line { state: Outcome::Running, ..line });
+        }
+    }
+
     /// Names the step at which opening failed.
     fn unopened(&self, url: &Url, e: &ZoneError) {
         let ZoneError::Target(e) = e else { return };
@@ -272,6 +311,9 @@ impl Run {
                 probe::Step::Writes => Step::Write,
                 probe::Step::Reads => Step::Read,
             };
+            if step == Step::Read {
+                self.step(Step::Range, || Ok(Line { tried: Some(probe.range()?), ..Line::passed(Step::Range) }))?;
+            }
             self.step(step, || Ok(line(step, probe.run(tried)?)))
         })
     }

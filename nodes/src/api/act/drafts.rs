@@ -9,6 +9,7 @@ use actix_web::web::Data;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use zeroize::Zeroizing;
+use zoneward_consensus::hosts::is_site_domain;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::CopyId;
 use zoneward_targets::{Credentials, Url};
@@ -17,6 +18,7 @@ use super::checks::{self, Check, Outcome};
 use super::targets::{Candidate, NewTarget};
 use crate::api::changes::aside;
 use crate::api::{Api, Problem};
+use crate::targets::folder::Doubt;
 
 /// Drafts that are kept. A further one ends the oldest.
 const KEPT_MAX: usize = 8;
@@ -31,6 +33,8 @@ struct Draft {
     new: Candidate,
     /// Its newest test.
     check: Option<String>,
+    /// As of the last [`look`].
+    doubts: Vec<Doubt>,
 }
 
 #[derive(Default)]
@@ -63,13 +67,37 @@ pub struct DraftView {
     /// The keys that its server must have, as the server's own tools print them.
     pub fingerprints: Vec<String>,
     pub check: Option<Check>,
+    pub doubts: Vec<Doubt>,
+}
+
+impl DraftView {
+    /// The value by which a person confirms the grave doubts, if there are any. It does not cover one that comes later.
+    pub fn consent(&self) -> Option<String> {
+        consent(&self.doubts)
+    }
+}
+
+fn consent(doubts: &[Doubt]) -> Option<String> {
+    let grave: Vec<_> = doubts.iter().filter(|doubt| doubt.is_grave()).map(Doubt::text).collect();
+    (!grave.is_empty()).then(|| sha256(&[grave.join("\n").as_bytes()]).to_string())
+}
+
+/// The answers to the form of a draft.
+pub struct Answers {
+    pub credentials: Credentials,
+    pub name: String,
+    pub domain: String,
+    /// The value of [`DraftView::consent`], if it was ticked.
+    pub consent: String,
+    /// The person confirms that a folder of this device is kept in another building.
+    pub is_kept_away: bool,
 }
 
 /// Keeps the place that an address or a code names. Returns the draft's id.
 pub async fn begin(api: &Data<Api>, address: String) -> Result<String, Problem> {
     let new = Candidate::of(api, NewTarget { address, credentials: None, name: None, domain: None }).await?;
     let (mut all, id) = (api.drafts.all(), CopyId::random().to_string());
-    all.push_front(Draft { id: id.clone(), used: Instant::now(), new, check: None });
+    all.push_front(Draft { id: id.clone(), used: Instant::now(), new, check: None, doubts: Vec::new() });
     all.truncate(KEPT_MAX);
     Ok(id)
 }
@@ -78,6 +106,17 @@ pub async fn begin(api: &Data<Api>, address: String) -> Result<String, Problem> 
 pub async fn begin_with_picture(api: &Data<Api>, grey: Zeroizing<Vec<u8>>) -> Result<String, Problem> {
     let text = aside(move || crate::qr::read(&grey, PICTURE_SIDE)).await?;
     begin(api, text.ok_or_else(|| Problem::value("/picture", "no QR code can be read in it"))?).await
+}
+
+/// Looks at the place of a draft again: its disk may have come or gone.
+pub async fn look(api: &Data<Api>, id: &str) -> Result<(), Problem> {
+    let (own, url) = (api.clone(), api.drafts.with(id, |draft| Ok(draft.new.access.url.clone()))?);
+    let found = aside(move || checks::doubts(&own, &url)).await?;
+    let found = found.map_err(|e| super::targets::refused(api, "/address", e.into()))?;
+    api.drafts.with(id, |draft| {
+        draft.doubts = found;
+        Ok(())
+    })
 }
 
 pub fn draft(api: &Api, id: &str) -> Result<DraftView, Problem> {
@@ -94,16 +133,25 @@ pub fn draft(api: &Api, id: &str) -> Result<DraftView, Problem> {
             name: draft.new.name.clone(),
             domain: draft.new.domain.clone(),
             check,
+            doubts: draft.doubts.clone(),
         })
     })
 }
 
 /// Completes a draft, and begins to test and add it. A form that is sent twice begins one test.
-pub fn add(api: &Data<Api>, id: &str, credentials: Credentials, name: String, domain: String) -> Result<(), Problem> {
+pub async fn add(api: &Data<Api>, id: &str, answers: Answers) -> Result<(), Problem> {
+    look(api, id).await?;
     api.drafts.with(id, |draft| {
         let last = draft.check.as_ref().and_then(|id| checks::check(api, id).ok());
         if last.is_none_or(|check| check.state == Outcome::Failed) {
-            draft.new.take(api, Some(credentials), Some(name), Some(domain))?;
+            draft.new.take(api, Some(answers.credentials), Some(answers.name), Some(answers.domain))?;
+            if consent(&draft.doubts).is_some_and(|needed| needed != answers.consent) {
+                return Err(Problem::value("/consent", "the doubts about the folder are not confirmed"));
+            }
+            let is_elsewhere = draft.new.domain.as_deref().is_some_and(|domain| !is_site_domain(domain));
+            if is_elsewhere && matches!(draft.new.access.url, Url::File(_)) && !answers.is_kept_away {
+                return Err(super::targets::found_here());
+            }
             draft.check = Some(checks::of_new(api, draft.new.clone(), true)?.id);
         }
         Ok(())

@@ -25,7 +25,7 @@ use crate::api::changes::{self, aside, commit};
 use crate::api::names::{on_this_device, unescaped};
 use crate::api::{Api, Problem};
 use crate::sources::devices;
-use crate::sources::paths::kept;
+use crate::sources::paths::{kept, targets_met};
 use crate::sources::patterns::Refused;
 use crate::sources::typed_patterns::Meant;
 
@@ -236,13 +236,29 @@ async fn new_source(
     };
     check(&source)?;
     if let Some(s) = state.sources_at(&source.path).into_iter().find(|s| !s.clashes(&source)) {
-        let of = if s.nodes.is_empty() { String::new() } else { format!(": {} reads it", devices_of(state, s)) };
+        let what = match s.nodes.is_empty() {
+            true => "there is a source of this path".to_owned(),
+            false => format!("there is a source of this path: {} reads it", devices_of(state, s)),
+        };
         let note = note.map_or_else(String::new, |note| format!("; {note}"));
-        return Err(Problem::conflict(format!("there is a source of this path{of}{note}")));
+        return Err(Problem::conflict(what + &note));
     }
     let (excludes, notes) = excludes_of(api, source.excludes.clone(), &source, &[]).await?;
     let mixed = make_way(api, state, &source).await?;
-    Ok((Source { excludes, ..source }, note.into_iter().chain(notes).chain(mixed).collect()))
+    let is_mine = !named && source.is_on(api.node.id());
+    let met = if is_mine { targets_in(api, OsStr::from_bytes(&source.path).into()).await? } else { Vec::new() };
+    let met = met.into_iter().map(|target| {
+        format!(
+            "it holds files of the target {target}: unless they are left out, each backup stores the earlier ones again"
+        )
+    });
+    Ok((Source { excludes, ..source }, note.into_iter().chain(met).chain(notes).chain(mixed).collect()))
+}
+
+/// The names of the targets whose files a source at this path of this device would hold.
+pub async fn targets_in(api: &web::Data<Api>, path: PathBuf) -> Result<Vec<String>, Problem> {
+    let (node, state) = (api.node.clone(), api.now());
+    aside(move || targets_met(&state, &path, |target| node.reaches(target))).await
 }
 
 /// Raises the zone's level if a source is the first that clashes with another device's. Returns a warning, if any.

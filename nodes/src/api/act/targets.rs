@@ -68,7 +68,7 @@ pub struct TargetPatch {
     /// A day, as in `2027-03-01`.
     #[serde(default)]
     pub paid_until: Option<String>,
-    /// As in `2TiB`.
+    /// With its unit, as in `2TiB`.
     #[serde(default)]
     pub quota: Option<String>,
     /// They are taken only if they open the target. This needs a token made with `--setup`.
@@ -144,10 +144,15 @@ fn place(api: &Api, state: &State, text: &str) -> Result<(TargetAccess, bool), P
 }
 
 /// A failure of the command line's own checks, as the fault of one field. Its advice is about options, and is left out.
-fn refused(api: &Api, pointer: &str, failure: Failure) -> Problem {
+pub(super) fn refused(api: &Api, pointer: &str, failure: Failure) -> Problem {
     let (what, why) = (api.outside(&failure.what), failure.why.as_ref().map(|why| api.outside(why)));
     let detail = why.clone().unwrap_or_else(|| what.clone());
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, Failure { what, why, help: None, ..failure }).at(pointer, detail)
+}
+
+/// The fault of a form that puts a target elsewhere although it was found in this house, and does not confirm that.
+pub fn found_here() -> Problem {
+    Problem::value("/place", "the target was found in this house")
 }
 
 fn check_name(state: &State, name: &str, of: Option<TargetId>) -> Result<(), Problem> {
@@ -209,6 +214,9 @@ fn commands(state: &State, old: &Target, patch: TargetPatch) -> Result<Vec<Comma
     }
     if name.is_some() || domain.is_some() || leaving.is_some() {
         all.push(Command::EditTarget { target, name, url: None, domain, leaving });
+    }
+    if quota.as_deref().is_some_and(terms::lacks_unit) {
+        return Err(Problem::value("/quota", "a size needs its unit, as in 500GiB"));
     }
     let price = said(price, "/price", terms::parse_price)?;
     let (day, quota) = (said(paid_until, "/paid_until", terms::parse_day)?, said(quota, "/quota", terms::parse_quota)?);

@@ -67,11 +67,37 @@ pub struct RunningView {
     pub waits_for: Vec<WaitView>,
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize, ToSchema)]
 pub struct RunningSource {
     pub name: String,
-    /// `waiting`, `reading` or `done`.
+    /// `waiting`, `reading`, `storing` once it is read, or `done`.
     pub state: &'static str,
+    pub done_bytes: u64,
+    /// Its new and changed bytes; `null` until they are read.
+    pub total_bytes: Option<u64>,
+    pub bytes_per_second: u64,
+    pub seconds_left: Option<u64>,
+}
+
+impl RunningSource {
+    /// A source at this path, without its name, as the step that has it shows it.
+    fn of(step: &StepView, path: &str) -> Self {
+        let Some(at) = step.sources.iter().position(|source| source.path == path) else {
+            // Until the first one is packed, all of them are scanned.
+            return Self { state: if step.sources.is_empty() { "reading" } else { "waiting" }, ..Self::default() };
+        };
+        let (done_bytes, total) = (step.sources[at].done_bytes, step.sources[at].total_bytes);
+        let is_read = at + 1 < step.sources.len() || done_bytes >= total;
+        let bytes_per_second = if is_read || step.seconds_left.is_none() { 0 } else { step.bytes_per_second };
+        Self {
+            name: String::new(),
+            state: if is_read { "storing" } else { "reading" },
+            done_bytes,
+            total_bytes: Some(total),
+            bytes_per_second,
+            seconds_left: (bytes_per_second > 0).then(|| (total - done_bytes).div_ceil(bytes_per_second)),
+        }
+    }
 }
 
 /// The backups of one day.
@@ -166,14 +192,16 @@ pub async fn running(api: &Data<Api>, state: &State, steps: &[StepView]) -> Resu
 fn progress(api: &Api, state: &State, c: &Checkpoint, steps: &[StepView]) -> RunningView {
     let id = c.id.to_string();
     let own: Vec<_> = steps.iter().filter(|s| s.kind == "pack" && s.checkpoint.as_ref() == Some(&id)).collect();
-    let is_read = |source: String| own.iter().flat_map(|s| &s.work).any(|w| w["source"] == *source);
-    let sources = c.tasks.iter().filter(|t| t.state != TaskState::Carried).map(|t| RunningSource {
-        name: state.source_ever(t.source).map(|s| show_path(&state.name_on(api.node.id(), s))).unwrap_or_default(),
-        state: match t.state {
-            TaskState::Running if is_read(t.source.to_string()) => "reading",
-            TaskState::Running => "waiting",
-            TaskState::Done | TaskState::Carried => "done",
-        },
+    let step_of = |source: String| own.iter().find(|s| s.work.iter().any(|w| w["source"] == *source));
+    let sources = c.tasks.iter().filter(|t| t.state != TaskState::Carried).map(|t| {
+        let source = state.source_ever(t.source);
+        let figures = match (t.state, step_of(t.source.to_string()).zip(source)) {
+            (TaskState::Running, Some((step, s))) => RunningSource::of(step, &String::from_utf8_lossy(&s.path)),
+            (TaskState::Running, None) => RunningSource { state: "waiting", ..RunningSource::default() },
+            (TaskState::Done | TaskState::Carried, _) => RunningSource { state: "done", ..RunningSource::default() },
+        };
+        let name = source.map(|s| show_path(&state.name_on(api.node.id(), s))).unwrap_or_default();
+        RunningSource { name, ..figures }
     });
     let is_counted = !own.is_empty() && own.iter().all(|s| s.total_bytes > 0);
     RunningView {

@@ -16,7 +16,7 @@ use zoneward_actors::mounts::probe::refuse_silent;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::ids::SourceId;
 
-use crate::api::act::sources::plain;
+use crate::api::act::sources::{plain, targets_in};
 use crate::api::changes::aside;
 use crate::api::{Api, Problem};
 
@@ -39,6 +39,8 @@ pub struct Estimate {
     pub unread: u64,
     /// Why it `failed`.
     pub why: Option<String>,
+    /// The names of the targets whose files it holds. Each backup would store the earlier ones again.
+    pub targets: Vec<String>,
 }
 
 /// How far a count is.
@@ -86,10 +88,11 @@ impl Counts {
 pub async fn estimate(api: &Data<Api>, at: &str) -> Result<Estimate, Problem> {
     let (own, at) = (api.clone(), at.to_owned());
     let path = aside(move || super::folders::place(&own, &at)).await??;
+    let targets = targets_in(api, path.clone()).await?;
     let (mut all, now) = (api.counts.wanted(), Instant::now());
     if let Some(count) = all.iter_mut().find(|c| c.path == path) {
         count.asked = now;
-        return Ok(count.estimate.clone());
+        return Ok(Estimate { targets, ..count.estimate.clone() });
     }
     if Arc::strong_count(&api.counts.threads) > THREADS_MAX {
         return Err(Problem::too_many("other folders are still being counted", 5));
@@ -104,7 +107,7 @@ pub async fn estimate(api: &Data<Api>, at: &str) -> Result<Estimate, Problem> {
     std::thread::Builder::new().name("estimate".into()).spawn(work).map_err(|e| Problem::internal(e.to_string()))?;
     all.push_front(Count { path, asked: now, estimate: Estimate::default(), begun: now });
     all.truncate(KEPT_MAX);
-    Ok(Estimate::default())
+    Ok(Estimate { targets, ..Estimate::default() })
 }
 
 fn count(api: &Api, path: &Path, begun: Instant) -> Result<Estimate, ZoneError> {

@@ -30,6 +30,8 @@ pub struct OverviewView {
     pub reliability: LevelView,
     /// `null` unless backups or restores are hindered: from level 5 on, or after a minute at level 4.
     pub availability: Option<LevelView>,
+    /// Targets that count as elsewhere only because a person said so: they were found in the house.
+    pub on_trust: Vec<String>,
     /// At most three things to do, the worst first.
     pub to_do: Vec<TroubleView>,
     /// Further things to do, those that were put off included.
@@ -117,6 +119,7 @@ pub async fn overview(api: &Data<Api>) -> Result<(OverviewView, Top), Problem> {
         empty: brief.headline == Headline::Empty,
         reliability,
         availability: hindered.then_some(availability),
+        on_trust: super::setup::on_trust(api, &state),
         to_do: brief.to_do.iter().map(|t| troubles::view(api, t)).collect(),
         more_to_do: brief.more,
         may_put_off: brief.may_put_off,

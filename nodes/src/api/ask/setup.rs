@@ -6,7 +6,9 @@ use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::backup::permitted::is_permitted;
+use zoneward_actors::clock::now_ms;
 use zoneward_actors::log::chain;
+use zoneward_consensus::levels::{Distance, Place};
 use zoneward_consensus::model::{Node, Source, State, Target};
 
 use crate::api::changes::aside;
@@ -23,6 +25,8 @@ pub struct Setup {
     pub targets: Vec<TargetView>,
     pub nodes: Vec<NodeView>,
     pub schedules: Vec<ScheduleView>,
+    /// The names of the browsers that are signed in to this node, as in `/browsers`.
+    pub browsers: Vec<String>,
     /// Each with the id of the source, target or node that it is about.
     pub troubles: Vec<(String, Trouble)>,
 }
@@ -51,6 +55,7 @@ pub async fn setup(api: &Data<Api>) -> Result<Setup, Problem> {
         targets: targets(api, &state, &reports),
         nodes,
         schedules: schedules::all(&state, &reports),
+        browsers: api.door.browsers().all(now_ms()).iter().map(|browser| browser.visitor.label()).collect(),
         troubles: found
             .troubles
             .into_iter()
@@ -72,6 +77,14 @@ pub fn targets(api: &Api, state: &State, reports: &Reports) -> Vec<TargetView> {
     let mut all: Vec<_> = state.targets.values().map(|t| TargetView::of(api, state, t, reports)).collect();
     all.sort_by(|a, b| a.name.cmp(&b.name));
     all
+}
+
+/// The names of the targets that count as elsewhere only by their domain: they were found in the house.
+pub fn on_trust(api: &Api, state: &State) -> Vec<String> {
+    let all = api.node.places.all();
+    let is_said = |t: &&Target| Place::of_target(state, &all, t).distance == Distance::Elsewhere;
+    let is_near = |t: &&Target| Place::found(state, &all, t).distance <= Distance::Site;
+    state.targets.values().filter(is_said).filter(is_near).map(|t| t.name.clone()).collect()
 }
 
 /// The consent of the answering node to a source.

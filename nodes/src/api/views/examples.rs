@@ -78,6 +78,7 @@ pub fn target(name: &str, url: &str, used_bytes: u64) -> TargetView {
         up: true,
         away: Vec::new(),
         place: if rented { "elsewhere" } else { "device" }.into(),
+        found_place: if rented { "elsewhere" } else { "device" }.into(),
         last_audit: Some(hours_ago(30.0)),
         left_to_copy: None,
         seen: String::new(),

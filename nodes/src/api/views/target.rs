@@ -62,6 +62,8 @@ pub struct TargetView {
     pub away: Vec<AwayView>,
     /// Where it counts as being: `device`, `site`, `unknown` or `elsewhere`.
     pub place: String,
+    /// Where the nodes found it, whatever its `domain` says.
+    pub found_place: String,
     /// When a copy there was last read and found right, in part or whole.
     #[schema(format = DateTime)]
     pub last_audit: Option<String>,
@@ -102,6 +104,11 @@ pub struct MoneyView {
 }
 
 impl TargetView {
+    /// Whether it was found on a device of the zone, or in the same house.
+    pub fn is_found_near(&self) -> bool {
+        matches!(self.found_place.as_str(), "device" | "site")
+    }
+
     pub fn of(api: &Api, state: &State, t: &Target, reports: &Reports) -> Self {
         let now = zoneward_actors::clock::now_ms();
         let o = outlook(state, t, terms::heard(reports, t.id), now);
@@ -146,6 +153,7 @@ impl TargetView {
             up,
             away: heard.filter_map(away).collect(),
             place: word(Place::of_target(state, &seen.places, t).distance),
+            found_place: word(Place::found(state, &seen.places, t).distance),
             last_audit: stored.filter_map(|c| c.audited_ms.max(c.read_ms)).max().map(utc_time),
             left_to_copy: t.leaving.then(|| state.left_on(t.id) as u64),
             seen: edit_check::of_target(t).to_string(),

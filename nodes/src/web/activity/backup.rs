@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::stop_button;
-use crate::api::ask::activity::{Backup, RunningView};
+use crate::api::ask::activity::{Backup, RunningSource, RunningView};
 use crate::api::views::{RefusedView, TaskView};
 use crate::past::Outcome;
 use crate::units::{bytes, count};
@@ -57,16 +57,27 @@ fn progress(v: &Visit, r: &RunningView) -> Markup {
         table { tbody {
             @for source in &r.sources {
                 tr {
-                    th scope="row" { (name(&source.name)) }
+                    th scope="row" { (name(&source.name)) (figures(v, source)) }
                     td { @match source.state {
                         "done" => (state(Tone::Good, say!(v, "Stored", "已存储"))),
                         "reading" => (state(Tone::Plain, say!(v, "Being read", "正在读取"))),
+                        "storing" => (state(Tone::Plain, say!(v, "Being stored", "正在存储"))),
                         _ => (state(Tone::Plain, say!(v, "Waiting", "等待中"))),
                     } }
                 }
             }
         } }
         p.hush { (say!(v, "Temporary room in use: {len}", "占用的临时空间：{len}", len = bytes(r.temporary_bytes))) }
+    }
+}
+
+fn figures(v: &Visit, s: &RunningSource) -> Markup {
+    html! {
+        @if let Some(total) = s.total_bytes { span.hush.number {
+            (say!(v, "{done} of {total}", "已完成 {done}，共 {total}", done = bytes(s.done_bytes), total = bytes(total)))
+            @if s.bytes_per_second > 0 { " · " (bytes(s.bytes_per_second)) "/s" }
+            @if let Some(left) = s.seconds_left { " · " (say!(v, "{left} left", "还需 {left}", left = v.span(left))) }
+        } }
     }
 }
 

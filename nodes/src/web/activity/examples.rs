@@ -104,10 +104,14 @@ fn one(outcome: Option<Outcome>) -> Backup {
         removed: 4,
         new_bytes: 690 << 20,
         unread: is_partial.into(),
-        warnings: is_partial.then(|| vec!["/srv/photos/2026/IMG_0412.jpg: Permission denied".into()]),
+        warnings: is_partial.then(|| vec!["/srv/photos/2026/IMG_0412.jpg: Permission denied (os error 13)".into()]),
         ..TaskView::default()
     };
-    let refused = RefusedView { source: "2".into(), result_code: 1401, why: "it held files and is empty now".into() };
+    let refused = RefusedView {
+        source: "2".into(),
+        result_code: 1401,
+        why: "/srv/music held 4100 entries and is empty now".into(),
+    };
     let checkpoint = CheckpointView {
         id: "1".into(),
         seq: 214,

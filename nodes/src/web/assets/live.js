@@ -5,7 +5,7 @@
   const address = body.dataset.stream;
   if (!address) return;
   const CONTROLS = 'a, button, summary, details, input, select, textarea';
-  let stream, timer, request, waiting, pressed, releasing, wanted;
+  let stream, timer, request, waiting, pressed, releasing, wanted, ended;
   let earliest = 0, failures = 0, leaving = 0;
   let told = performance.now();
 
@@ -53,6 +53,12 @@
     plan(5000);
   }
 
+  function end(page) {
+    show(page);
+    ended = true;
+    stream?.close();
+  }
+
   function answered(asked, took) {
     const { status, response, responseURL } = request;
     request = null;
@@ -63,9 +69,11 @@
     const good = status === 200 && response?.body;
     failures = good ? 0 : failures + 1;
     root.dataset.line = failures > 1 ? 'lost' : 'live';
+    // The last page of a recovery: its server ends now.
+    if (good && !response.body.dataset.stream) return end(response);
     if (good && pressed) waiting = response;
     else if (good) show(response);
-    plan(wanted ? 0 : failures === 1 || (good && 'busy' in body.dataset) ? 2000 : good && stream?.readyState === 1 ? 30000 : 5000);
+    plan(wanted ? 0 : failures === 1 || (good && 'busy' in body.dataset) ? 1500 : good && stream?.readyState === 1 ? 30000 : 5000);
   }
 
   // The parameter `auto` keeps a look from counting as use.
@@ -83,12 +91,12 @@
   function plan(ms) {
     clearTimeout(timer);
     if (request) wanted = true;
-    else if (!document.hidden) timer = setTimeout(look, Math.max(ms, earliest - performance.now()));
+    else if (!document.hidden && !ended) timer = setTimeout(look, Math.max(ms, earliest - performance.now()));
   }
 
   // A browser has six connections to a server, so a hidden page gives its own back.
   function listen() {
-    if (document.hidden) return stream?.close();
+    if (document.hidden || ended) return stream?.close();
     if (stream && stream.readyState !== EventSource.CLOSED) return;
     stream = new EventSource(address);
     stream.onmessage = ({ data }) => (data === 'out' ? go() : plan(0));

@@ -62,12 +62,15 @@ pub fn days(missed: usize) -> Vec<DayView> {
 }
 
 pub fn running() -> RunningView {
-    let source = |(name, state): (&str, _)| RunningSource { name: name.into(), state };
+    let source = |name: &str, state| RunningSource { name: name.into(), state, ..RunningSource::default() };
+    let (done_bytes, total_bytes, bytes_per_second, seconds_left) = (29 << 30, Some(48 << 30), 48 << 20, Some(405));
+    let photos =
+        RunningSource { done_bytes, total_bytes, bytes_per_second, seconds_left, ..source("/srv/photos", "reading") };
     RunningView {
         id: "1".into(),
         seq: 214,
         started: hours_ago(0.2),
-        sources: [("/srv/documents", "done"), ("/srv/photos", "reading")].map(source).into(),
+        sources: vec![source("/srv/documents", "done"), photos],
         done_bytes: 31 << 30,
         total_bytes: Some(50 << 30),
         bytes_per_second: 48 << 20,
@@ -94,6 +97,7 @@ fn good() -> OverviewView {
         empty: false,
         reliability: level(1, Cause::AllSurvives),
         availability: None,
+        on_trust: Vec::new(),
         to_do: Vec::new(),
         more_to_do: 0,
         may_put_off: true,
@@ -123,7 +127,7 @@ fn empty() -> OverviewView {
 
 fn busy() -> OverviewView {
     let paid = Some(PaidView { target: "bucket".into(), until: hours_ago(-94.0 * 24.0), days: 94 });
-    OverviewView { running: vec![running()], to_do: vec![kit()], paid, ..good() }
+    OverviewView { running: vec![running()], to_do: vec![kit()], on_trust: vec!["usb".into()], paid, ..good() }
 }
 
 fn bad() -> OverviewView {

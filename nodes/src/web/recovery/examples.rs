@@ -1,9 +1,11 @@
+use zoneward_actors::restore::Stage;
 use zoneward_actors::restore::rollback::Phase;
 use zoneward_consensus::levels::Cause;
 
-use super::{page, sheet};
+use super::{page, running, sheet};
 use crate::api::ask::recovery::{RecoveryView, StartView};
 use crate::api::steps::StepView;
+use crate::progress::recovery::{Coming, Recovering};
 use crate::troubles::{Kind, Subject, Trouble, TroubleView};
 use crate::web::tests::hours_ago;
 use crate::web::{Example, Page, Visit};
@@ -40,6 +42,32 @@ fn trouble(kind: Kind, subject: Subject) -> Vec<TroubleView> {
     vec![(&Trouble::new(kind, subject)).into()]
 }
 
+fn recovering(ended: Option<bool>) -> Recovering {
+    let source = |(name, priority, gib, stage): (&str, _, u64, _)| Coming {
+        name: name.into(),
+        priority,
+        bytes: Some(gib << 30),
+        stage,
+        ..Coming::default()
+    };
+    let sources = [
+        ("/home/ann/Documents", 17, 3, Some(Stage::Ended { failed: 0 })),
+        ("/srv/mail", 10, 8, Some(Stage::Ended { failed: 2 })),
+        ("/srv/photos", 5, 412, Some(Stage::Begun)),
+        ("/srv/music", 0, 62, None),
+    ];
+    Recovering {
+        zone: "home".into(),
+        to: ended.map(|_| "/mnt/new".into()),
+        sources: sources.map(source).into(),
+        done_bytes: 96 << 30,
+        total_bytes: Some(412 << 30),
+        bytes_per_second: 48 << 20,
+        seconds_left: Some(6741),
+        ended,
+    }
+}
+
 type Draw = fn(&Visit) -> Page;
 
 pub fn examples() -> Vec<Example> {
@@ -65,6 +93,8 @@ pub fn examples() -> Vec<Example> {
             page(v, &RecoveryView { damage, repairs: vec![step], rollbacks, ..ready() })
         }),
         ("recovery-bad", |v| page(v, &RecoveryView { kit: Some("on_device"), all_read: None, ..ready() })),
+        ("recovering-busy", |v| running::page(v, &recovering(None))),
+        ("recovering-bad", |v| running::page(v, &recovering(Some(false)))),
         ("recovery-sheet", |v| sheet::page(v, &ready())),
     ];
     all.into_iter().map(|(name, draw)| Example { name, draw }).collect()

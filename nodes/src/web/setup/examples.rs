@@ -11,6 +11,7 @@ use crate::api::ask::setup::{Allowed, Setup};
 use crate::api::schedules::ScheduleView;
 use crate::api::views::examples::{self as made, id};
 use crate::api::views::{NodeView, TargetView};
+use crate::targets::folder::Doubt;
 use crate::troubles::{Kind, Subject, Trouble};
 use crate::web::form::Fields;
 use crate::web::tests::hours_ago;
@@ -32,7 +33,12 @@ fn empty() -> Setup {
         why: None,
         seen: String::new(),
     };
-    Setup { nodes: vec![made::node("nas")], schedules: vec![daily], ..Setup::default() }
+    Setup {
+        nodes: vec![made::node("nas")],
+        schedules: vec![daily],
+        browsers: vec!["Firefox, Linux".into()],
+        ..Setup::default()
+    }
 }
 
 fn good() -> Setup {
@@ -49,8 +55,7 @@ fn good() -> Setup {
 
 fn bad() -> Setup {
     let mut all = good();
-    all.sources[1] =
-        made::refused(all.sources[1].clone(), 1401, "the source /srv/photos is empty, and held 221,190 entries");
+    all.sources[1] = made::refused(all.sources[1].clone(), 1401, "/srv/photos held 221190 entries and is empty now");
     let why = "cannot open the target file:///media/usb/backup: the target is not there (there is no such directory). Plug in or mount its disk, then try again";
     all.targets[1] = made::away(all.targets[1].clone(), "nas", why);
     all.nodes[0] = NodeView { up: false, silent_since: Some(hours_ago(7.0)), ..all.nodes[0].clone() };
@@ -85,7 +90,14 @@ fn folders() -> Folders {
 }
 
 fn counted(v: &Visit, state: Counting, unread: u64) -> Page {
-    let estimate = Estimate { state, files: 12_400, bytes: 9 << 30, unread, why: None };
+    let estimate = Estimate {
+        state,
+        files: 12_400,
+        bytes: 9 << 30,
+        unread,
+        why: None,
+        targets: Vec::from_iter((unread > 0).then(|| "usb".into())),
+    };
     new_source::confirm(v, "/home/ann", &made::node("nas"), Some(&estimate), &Retry::default())
 }
 
@@ -93,18 +105,22 @@ fn failed(typed: &str, pointer: &str, detail: &str) -> Retry {
     Retry::of(Fields::parse(typed.as_bytes()), Problem::value(pointer, detail))
 }
 
+const WHY: &str = "cannot open the target zoneward://nas.example.org:7450/: its credentials are refused (the token is not \
+                   known, or is over). Give it the right ones";
+
 /// A test that has come to this step.
 fn check(last: Step, state: Outcome) -> Check {
-    use Step::{Add, Content, Fingerprint, Keep, List, Login, Reach, Read, Room, Write};
-    let before =
-        [Reach, Fingerprint, Login, Content, Room, List, Keep, Write, Read, Add].into_iter().take_while(|s| *s != last);
+    use Step::{Add, Content, Fingerprint, Keep, List, Login, Range, Reach, Read, Room, Write};
+    let before = [Reach, Fingerprint, Login, Content, Room, List, Keep, Write, Range, Read, Add]
+        .into_iter()
+        .take_while(|s| *s != last);
     let found = |step| Line {
         free_bytes: Some(1800 << 30),
         keeps: Some(true),
         bytes_per_second: (step == Write).then_some(11 << 20),
         ..Line::passed(step)
     };
-    let why = (state == Outcome::Failed).then(|| "its credentials are refused (the token is unknown)".into());
+    let why = (state == Outcome::Failed).then(|| WHY.into());
     let lines = before.map(found).chain([Line { state, why, ..found(last) }]).collect();
     Check {
         id: id("test"),
@@ -114,6 +130,7 @@ fn check(last: Step, state: Outcome) -> Check {
         started: hours_ago(0.0),
         lines,
         caveat: None,
+        warnings: Vec::new(),
     }
 }
 
@@ -128,7 +145,18 @@ fn draft(url: &str, check: Option<Check>) -> DraftView {
         has: vec!["token".into()],
         fingerprints: Vec::from_iter(is_server.then_some(pin)),
         check,
+        doubts: Vec::new(),
     }
+}
+
+/// A folder with every doubt, in a form that was sent without confirming them.
+fn doubted(v: &Visit) -> Page {
+    use Doubt::{DiskOfHome, DiskOfSource, InSource, Missing, NoDisk, NoParent, NotMounted};
+    let named = [NotMounted, NoDisk, NoParent, InSource, DiskOfSource].map(|doubt| doubt("/media/usb".into()));
+    let doubts = named.into_iter().chain([DiskOfHome, Missing]).collect();
+    let problem = crate::api::act::targets::found_here().at("/consent", "");
+    let draft = DraftView { doubts, ..draft("file:///media/usb/backup", None) };
+    new_target::form_page(v, &draft, &Retry::of(Fields::parse(b"place=elsewhere"), problem))
 }
 
 const SERVER: &str = "zoneward://nas.example.org:7450/";
@@ -143,7 +171,8 @@ fn of_target(v: &Visit, setup: Setup, n: usize, check: Option<Check>) -> Page {
 
 fn evacuated() -> Setup {
     let mut all = good();
-    all.targets[1] = TargetView { evacuating: true, left_to_copy: Some(12), ..all.targets[1].clone() };
+    all.targets[1] =
+        TargetView { place: "elsewhere".into(), evacuating: true, left_to_copy: Some(12), ..all.targets[1].clone() };
     all
 }
 
@@ -166,7 +195,12 @@ pub fn examples() -> Vec<Example> {
         one("schedule-good", |v| schedule::page(v, "daily", good().schedules.first(), &Retry::default())),
         one("source-new-empty", |v| new_source::choose(v, &good(), &folders(), &Retry::default())),
         one("source-new-bad", |v| {
-            new_source::choose(v, &empty(), &folders(), &failed("path=/hme", "at", "No such file or directory"))
+            new_source::choose(
+                v,
+                &empty(),
+                &folders(),
+                &failed("path=/hme", "at", "No such file or directory (os error 2)"),
+            )
         }),
         one("source-new-busy", |v| counted(v, Counting::Running, 0)),
         one("source-new-good", |v| counted(v, Counting::Done, 3)),
@@ -182,6 +216,7 @@ pub fn examples() -> Vec<Example> {
                 &Retry::default(),
             )
         }),
+        one("target-form-folder-bad", doubted),
         one("target-new-busy", |v| tested(v, Step::Write, Outcome::Running)),
         one("target-new-good", |v| tested(v, Step::Add, Outcome::Passed)),
         one("target-new-bad", |v| tested(v, Step::Login, Outcome::Failed)),

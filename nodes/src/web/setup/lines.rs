@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use crate::api::act::checks::{Check, Line, Outcome, Step};
 use crate::units::bytes;
 use crate::web::Visit;
-use crate::web::parts::{Tone, english, state};
+use crate::web::parts::{Tone, english, english_sentence, name, state};
 
 pub fn lines(v: &Visit, check: &Check) -> Markup {
     html! {
@@ -13,21 +13,25 @@ pub fn lines(v: &Visit, check: &Check) -> Markup {
             @for line in &check.lines { li data-step=(format!("{:?}", line.step).to_lowercase()) {
                 @match line.state {
                     Outcome::Running => (state(Tone::Plain, say!(v, "{step}…", "{step}……", step = trying(v, line.step)))),
-                    Outcome::Passed => (state(tone(line), passed(v, line))),
+                    Outcome::Passed => (state(tone(line), html! {
+                        (passed(v, line)) @if !line.zones.is_empty() { " " (name(format!("({})", line.zones.join(", ")))) }
+                    })),
                     Outcome::Failed => {
                         (state(Tone::Bad, html! { strong { (failed(v, line.step)) } }))
+                        @if !line.zones.is_empty() { p { (say!(v, "It holds the zone ", "其中已有区域 ")) (name(line.zones.join(", "))) } }
                         @for why in line.why.iter().flat_map(|why| why.lines()) { p.hush { (english(v, why)) } }
                     }
                 }
             } }
-            @if let Some(caveat) = &check.caveat { li { (state(Tone::Warn, english(v, caveat))) } }
+            @for warning in check.warnings.iter().chain(&check.caveat) { li { (state(Tone::Warn, english_sentence(v, warning))) } }
         }
     }
 }
 
 /// A step that had nothing to try gets no tick.
 fn tone(line: &Line) -> Tone {
-    if line.step == Step::Read && line.bytes_per_second.is_none() { Tone::Plain } else { Tone::Good }
+    let is_untried = line.tried == Some(false) || line.step == Step::Read && line.bytes_per_second.is_none();
+    if is_untried { Tone::Plain } else { Tone::Good }
 }
 
 fn trying(v: &Visit, step: Step) -> String {
@@ -36,7 +40,7 @@ fn trying(v: &Visit, step: Step) -> String {
         Step::Content | Step::List => say!(v, "Looking at what it holds", "正在查看其中的内容"),
         Step::Room | Step::Keep => say!(v, "Asking what it can do", "正在询问它的能力"),
         Step::Write => say!(v, "Writing", "正在写入"),
-        Step::Read => say!(v, "Reading", "正在读取"),
+        Step::Range | Step::Read => say!(v, "Reading", "正在读取"),
         Step::Add => say!(v, "Adding it to the zone", "正在加入区域"),
     }
 }
@@ -67,9 +71,15 @@ fn passed(v: &Visit, line: &Line) -> String {
             None => say!(v, "It does not tell whether it keeps what is deleted", "它不告知是否保留删除的内容"),
         },
         Step::Write => say!(v, "It takes {n} a second", "写入速度 {n}/秒", n = speed.unwrap_or_default()),
+        Step::Range if line.tried == Some(false) => {
+            say!(v, "Reading a range can be tested after its first backup", "首次备份后才能测试按范围读取")
+        }
+        Step::Range => say!(v, "It gives back a range from the middle of a file", "可以从文件中间按范围读取"),
         Step::Read => match speed {
             Some(n) => say!(v, "It gives {n} a second", "读取速度 {n}/秒"),
-            None => say!(v, "Reading can be tested after its first backup", "首次备份后才能测试读取"),
+            None => {
+                say!(v, "Its speed of reading can be measured after its first backup", "首次备份后才能测量读取速度")
+            }
         },
         Step::Add => say!(v, "It is added to the zone", "已加入区域"),
     }
@@ -84,6 +94,7 @@ pub fn failed(v: &Visit, step: Step) -> String {
         Step::Room | Step::Keep => say!(v, "It does not say what it can do", "它没有回答自己的能力"),
         Step::List => say!(v, "It does not list its files", "无法列出文件"),
         Step::Write => say!(v, "Nothing can be written to it", "无法写入"),
+        Step::Range => say!(v, "It does not give back a range of a file", "无法按范围读取文件"),
         Step::Read => say!(v, "A backup on it cannot be read", "无法读取其中的备份"),
         Step::Add => say!(v, "Adding it did not finish", "添加未能完成"),
     }

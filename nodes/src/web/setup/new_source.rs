@@ -194,7 +194,13 @@ fn size(v: &Visit, e: &Estimate) -> String {
 
 fn doubts(v: &Visit, e: &Estimate) -> Markup {
     let paths = v.many(e.unread, "path", "paths", "个路径");
+    let again = say!(
+        v,
+        "It holds files of the target @. Each backup would store the earlier backups again, until the disk is full. Choose another folder, or leave the target's folder out below.",
+        "其中有备份目标 @ 的文件。每次备份都会把以前的备份再存一遍，直到磁盘写满。请另选一个文件夹，或在下方排除备份目标的文件夹。"
+    );
     html! {
+        @if !e.targets.is_empty() { (callout(Tone::Warn, html! { p { (named(again, &[&e.targets.join(", ")])) } })) }
         @if let Some(why) = &e.why { (callout(Tone::Bad, html! { p { (english(v, why)) } })) }
         @else if e.unread > 0 {
             (callout(Tone::Warn, html! { p { (say!(v, "Zoneward may not read {paths} in it. Backups will leave out what they cannot read, and say so.", "Zoneward 无权读取其中的 {paths}。备份会跳过无法读取的内容并予以说明。")) } }))

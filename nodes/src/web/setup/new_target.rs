@@ -9,18 +9,23 @@ use zoneward_targets::Url;
 use super::lines::{failed, lines};
 use super::retry::Retry;
 use super::states::named;
-use super::target_form::{self, domain, name_field, place_field, secret_fields};
+use super::target_form::{self, KEPT_AWAY, domain, name_field, place_field, secret_fields};
 use super::up;
 use crate::api::act::checks::{Check, Outcome, Step};
-use crate::api::act::drafts::{self, DraftView, PICTURE_SIDE};
+use crate::api::act::drafts::{self, Answers, DraftView, PICTURE_SIDE};
 use crate::api::{Api, Problem};
 use crate::web::form::{Field, Fields};
-use crate::web::parts::{Icon, Tone, back, callout, heading, hero, name};
+use crate::web::parts::{Icon, Tone, back, callout, english_sentence, heading, hero, name};
 use crate::web::{Answer, Entry, Page, Visit};
 
 #[get("/targets/new")]
 pub async fn show(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
-    let page = match fields.has("draft").then(|| drafts::draft(&api, &fields.text("draft"))) {
+    let id = fields.text("draft");
+    let is_form = |draft: DraftView| draft.check.is_none() || fields.has("edit");
+    if !v.is_automatic && drafts::draft(&api, &id).is_ok_and(is_form) {
+        drafts::look(&api, &id).await?;
+    }
+    let page = match fields.has("draft").then(|| drafts::draft(&api, &id)) {
         None => address_page(&v, &Retry::default(), None),
         Some(Err(_)) => address_page(&v, &Retry::default(), Some(expired(&v))),
         Some(Ok(draft)) => match &draft.check {
@@ -80,7 +85,8 @@ pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     let Ok(draft) = drafts::draft(&api, &id) else { return Ok(v.redirect("targets/new?draft=")) };
     let (name, credentials) = (fields.text("name"), target_form::typed_secrets(&fields, &draft.url));
     let domain = domain(&fields.text("place"), &name);
-    match drafts::add(&api, &id, credentials, name, domain) {
+    let (consent, is_kept_away) = (fields.text("consent"), fields.has(KEPT_AWAY));
+    match drafts::add(&api, &id, Answers { credentials, name, domain, consent, is_kept_away }).await {
         Ok(()) => Ok(v.redirect(format!("targets/new?draft={id}"))),
         Err(problem) => {
             let draft = DraftView { check: None, ..drafts::draft(&api, &id)? };
@@ -144,10 +150,11 @@ pub fn form_page(v: &Visit, draft: &DraftView, retry: &Retry) -> Page {
     let body = html! {
         (back(v, "targets/new", say!(v, "Another address", "换一个地址")))
         (heading(say!(v, "Keep backups here?", "把备份存放在这里？"), name(address(&draft.url))))
-        (retry.notice(v, &["name"]))
+        (retry.notice(v, &["name", "consent", "place"]))
         (fingerprint(v, draft))
         form.card method="post" action=(v.to("targets/add")) autocomplete="off" {
             input type="hidden" name="draft" value=(draft.id);
+            (doubts(v, draft, retry))
             (secret_fields(v, &draft.url, &draft.has, fault))
             (name_field(v, retry, &draft.name))
             (place_field(v, retry, place))
@@ -156,6 +163,37 @@ pub fn form_page(v: &Visit, draft: &DraftView, retry: &Retry) -> Page {
         @if let Some(check) = &draft.check { section { h2 { (say!(v, "The last test", "上次测试")) } (lines(v, check)) } }
     };
     retry.finish(Page::new(Entry::Setup, title, body))
+}
+
+/// The findings about a folder, and the box that confirms them.
+fn doubts(v: &Visit, draft: &DraftView, retry: &Retry) -> Markup {
+    let found = html! { @for doubt in &draft.doubts { p { (english_sentence(v, &doubt.text())) } } };
+    let Some(consent) = draft.consent() else {
+        return html! { @if !draft.doubts.is_empty() { div #doubts { (callout(Tone::Plain, found)) } } };
+    };
+    let fault = retry.plain_fault(
+        "consent",
+        say!(
+            v,
+            "Nothing was made. Tick this box, or choose another folder.",
+            "尚未创建任何内容。请勾选此项，或另选一个文件夹。"
+        ),
+    );
+    let content = html! {
+        p { strong { (say!(v, "Is this the disk that you mean?", "这是您想用的那块磁盘吗？")) } }
+        (found)
+        p {
+            (say!(v, "If its disk is not mounted yet, mount it and ", "如果磁盘还没有挂载，请先挂载，然后"))
+            a href=(v.to(format!("targets/new?draft={}&edit", draft.id))) { (say!(v, "look again", "重新检查")) }
+            (say!(v, ".", "。"))
+        }
+        label.tick {
+            input type="checkbox" name="consent" value=(consent) checked[retry.value("consent", "") == consent];
+            (say!(v, "Use this folder all the same", "仍然使用此文件夹"))
+        }
+        @if let Some(fault) = fault { p.fault role="alert" { (fault) } }
+    };
+    html! { div #doubts { (callout(Tone::Warn, content)) } }
 }
 
 fn fingerprint(v: &Visit, draft: &DraftView) -> Markup {

@@ -84,8 +84,8 @@ pub fn page(v: &Visit, setup: &Setup, t: &TargetView, check: Option<&Check>, ret
     let body = html! {
         (up(v))
         (states::target(v, setup, t).hero(&t.name, action(v, t, testing)))
-        (retry.notice(v, &["name", "price", "paid_until", "quota", "credentials"]))
-        div #asks .stack data-live { (away(v, t)) (states::troubles(v, setup, &t.id)) }
+        (retry.notice(v, &["name", "price", "paid_until", "quota", "place", "credentials"]))
+        div #asks .stack data-live { (away(v, t)) (on_trust(v, t)) (states::troubles(v, setup, &t.id)) }
         section #test data-live {
             @if let Some(check) = check { h2 { (say!(v, "Test", "测试")) span.hush { (v.moment(&check.started)) } } (lines(v, check)) }
         }
@@ -111,6 +111,15 @@ fn away(v: &Visit, t: &TargetView) -> Markup {
             (callout(Tone::Bad, html! { @for away in &t.away { p { strong { (name(&away.device)) } (say!(v, ": ", "：")) (english(v, &away.why)) } } }))
         }
     }
+}
+
+fn on_trust(v: &Visit, t: &TargetView) -> Markup {
+    let text = say!(
+        v,
+        "It counts as somewhere else only on your word: it was found in this house. If it stays here, change its place below.",
+        "它算作在别处，只是因为您这样说：实际发现它就在家里。如果它一直放在这里，请在下方更改它的位置。"
+    );
+    html! { @if t.is_found_near() && t.place == "elsewhere" { (callout(Tone::Warn, html! { p { (text) } })) } }
 }
 
 fn figures(v: &Visit, t: &TargetView) -> Markup {

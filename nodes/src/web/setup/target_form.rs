@@ -17,10 +17,17 @@ use crate::api::{Api, ask};
 use crate::web::form::{Field, Fields};
 use crate::web::{Answer, Visit};
 
+/// The box that confirms a place in another building.
+pub const KEPT_AWAY: &str = "kept_away";
+
 #[post("/targets/{id}")]
 pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> Answer {
     let saved = async {
-        let old = Shown::of(ask::setup::setup(&api).await?.target(&id)?);
+        let setup = ask::setup::setup(&api).await?;
+        let (old, is_near) = setup.target(&id).map(|t| (Shown::of(t), t.is_found_near()))?;
+        if is_near && old.place != "elsewhere" && fields.text("place") == "elsewhere" && !fields.has(KEPT_AWAY) {
+            return Err(act::targets::found_here());
+        }
         act::targets::change(&api, &id, Basis::Form(&fields.text("seen")), old.patch(&fields)).await
     };
     match saved.await {
@@ -183,13 +190,31 @@ pub fn place_field(v: &Visit, retry: &Retry, stored: &str) -> Markup {
         ("site".into(), say!(v, "In this house", "在家里")),
         ("elsewhere".into(), say!(v, "Somewhere else", "在别处")),
     ];
-    Field::new("place", say!(v, "Where it is", "位置"))
+    let fault = retry.plain_fault(
+        "place",
+        say!(
+            v,
+            "It is on one of your devices or in this house now. A fire would take it too, and Home would still call your files safe.",
+            "它现在就在您的设备上或在家里。失火时它也会被烧毁，而首页仍会说您的文件是安全的。"
+        ),
+    );
+    let is_confirmed = retry.is_ticked(KEPT_AWAY, "place", false);
+    let asks = fault.is_some() || is_confirmed;
+    let select = Field::new("place", say!(v, "Where it is", "位置"))
+        .fault(fault)
         .hint(say!(
             v,
             "Only a target somewhere else survives a fire. Say so only if it really is: Zoneward takes your word.",
             "只有在别处的备份目标才能躲过火灾。请如实选择：Zoneward 会以您的说法为准。"
         ))
-        .select(&places, &retry.value("place", stored))
+        .select(&places, &retry.value("place", stored));
+    html! {
+        (select)
+        @if asks { label.tick {
+            input type="checkbox" name=(KEPT_AWAY) checked[is_confirmed];
+            (say!(v, "Between backups it is kept in another building", "不备份的时候，它存放在另一栋建筑里"))
+        } }
+    }
 }
 
 /// The names of the credentials that a kind of target takes.

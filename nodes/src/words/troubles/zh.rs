@@ -1,11 +1,11 @@
-//! Troubles in Chinese. The details of errors stay English.
+//! Troubles in Chinese. Their details are English texts of the program, and come from the catalog.
 
 use zoneward_actors::restore::rollback::Phase;
 
 use crate::terms::day;
 use crate::troubles::{Area, Kind, Trouble};
 use crate::units::{bytes, local_time};
-use crate::words::zh::{age, cause, next};
+use crate::words::zh::{age, cause, next, told};
 
 const MORE_ROOM: &str = "请扩容、清理空间，或添加其他备份目标";
 
@@ -26,16 +26,24 @@ pub fn text(t: &Trouble) -> String {
         }
         Kind::FilesUnsteady { files } => format!("上次备份时有 {files} 个文件在读取过程中发生了变化"),
         Kind::Rollback { checkpoint, phase } => format!("回滚到检查点 {checkpoint}：{}", rollback(*phase)),
-        Kind::RollbackUnreadable { why } => format!("无法读取回滚记录：{why}"),
+        Kind::RollbackUnreadable { why } => format!("无法读取回滚记录：{why}", why = told(why)),
         Kind::RollbackUnreported {} => "本机的回滚已结束，但在通知区域之前被中断，备份仍处于暂停状态".into(),
         Kind::Maintenance { reason, whole_zone } => {
-            format!("{name} 正在维护（{reason}），{}备份自 {since} 起暂停", if *whole_zone { "所有" } else { "它的" })
+            format!(
+                "{name} 正在维护（{reason}），{}备份自 {since} 起暂停",
+                if *whole_zone { "所有" } else { "它的" },
+                reason = told(reason)
+            )
         }
-        Kind::ActorWaits { actor, why } => format!("本节点的 {actor} 稍后会重试：{why}"),
-        Kind::ChoreFails { chore, why } => format!("本节点的例行任务失败（{chore}）：{why}"),
+        Kind::ActorWaits { actor, why } => {
+            format!("本节点的 {actor} 稍后会重试：{why}", actor = told(actor), why = told(why))
+        }
+        Kind::ChoreFails { chore, why } => {
+            format!("本节点的例行任务失败（{chore}）：{why}", chore = told(chore), why = told(why))
+        }
         Kind::Searching {} => "本节点仍在新地址上寻找其他节点：请先等待 30 秒".into(),
         Kind::ReleaseOlder { version } => format!("{name} 的版本（{version}）比其他设备旧：请升级"),
-        Kind::StateRepaired { what } => format!("请检查本节点的磁盘：{what}"),
+        Kind::StateRepaired { what } => format!("请检查本节点的磁盘：{what}", what = told(what)),
         Kind::ClockWrong { ahead_ms } => {
             let way = if *ahead_ms > 0 { "快" } else { "慢" };
             format!("{name} 的时钟比区域时间{way} {}：请校准", age(ahead_ms.unsigned_abs()))
@@ -46,8 +54,10 @@ pub fn text(t: &Trouble) -> String {
         Kind::DatesStuck { ahead_ms, devices } => {
             format!("区域的日期快了 {}，所有设备升级后才能纠正：请升级 {}", age(*ahead_ms), devices.join("、"))
         }
-        Kind::TargetUnusable { why } => format!("本机无法使用备份目标 {name}：{why}"),
-        Kind::TargetRolledBack { showed } => format!("备份目标 {name} 被回退或丢失了数据（{since}：{showed}）"),
+        Kind::TargetUnusable { why } => format!("本机无法使用备份目标 {name}：{why}", why = told(why)),
+        Kind::TargetRolledBack { showed } => {
+            format!("备份目标 {name} 被回退或丢失了数据（{since}：{showed}）", showed = told(showed))
+        }
         Kind::TargetServerOlder {} => {
             format!("备份目标 {name} 的服务器版本较旧，只保存一份所有者密钥，且任何令牌都能替换它：请升级")
         }
@@ -74,7 +84,9 @@ pub fn text(t: &Trouble) -> String {
         Kind::Backlog { bytes: len, files, age_ms, .. } => {
             format!("{name} 有 {files} 个文件共 {} 新数据尚未备份，上次备份在 {}前", bytes(*len), age(*age_ms))
         }
-        Kind::SourcePassed { node, why } => format!("上次备份时 {node} 无法读取 {name}，已由其他节点代为读取：{why}"),
+        Kind::SourcePassed { node, why } => {
+            format!("上次备份时 {node} 无法读取 {name}，已由其他节点代为读取：{why}", why = told(why))
+        }
         Kind::CommandFailed { .. } => format!("上次备份 {name} 之后，命令执行失败或快照未能删除"),
         Kind::SuddenChange { checkpoint, files, of, .. } => format!(
             "在检查点 {checkpoint} 中，{name} 的 {of} 个文件里有 {files} 个同时改变或消失：是你本人操作的吗？\
@@ -84,14 +96,14 @@ pub fn text(t: &Trouble) -> String {
         Kind::KitUnproved {} => "密钥生成或更改后，还没有在本机验证过恢复套件：请输入上面的 24 个单词".into(),
         Kind::KitOutdated {} => "生成恢复套件之后备份目标有变化：请重新打印".into(),
         Kind::NoticeUndelivered { channel } => format!("通知无法通过渠道 {channel} 送达"),
-        Kind::ChannelsUnreadable { why } => format!("本机无法发送通知：{why}"),
+        Kind::ChannelsUnreadable { why } => format!("本机无法发送通知：{why}", why = told(why)),
         Kind::BackupFailed { code } => format!("上次备份失败（ZW-{code}）"),
         Kind::AccountSilent { account, age_ms } => format!(
             "账户 {account} 已有 {}没有存入任何数据：请询问其所有者备份是否仍在运行。删除它的令牌即可停止这些通知",
             age(*age_ms)
         ),
         Kind::NobodyTold {} => "备份需要处理时，没有人会收到通知".into(),
-        Kind::ZoneUnopened { code, why } => format!("无法打开区域（ZW-{code}）：{why}"),
+        Kind::ZoneUnopened { code, why } => format!("无法打开区域（ZW-{code}）：{why}", why = told(why)),
         Kind::NoService { .. } => {
             "没有 systemd 单元在开机时启动本区域的备份。如果尚未安装该单元，请看 docs/install.md".into()
         }
@@ -107,8 +119,8 @@ pub fn text(t: &Trouble) -> String {
             "告知其他设备的地址 {address} 不是本机在其网络中的地址。\
              若没有路由器转发，请修改 --address 或 ZONEWARD_ADDRESS"
         ),
-        Kind::TargetFails { why, .. } => format!("备份目标 {name} 未通过读写测试：{why}"),
-        Kind::SourceUnopened { why, .. } => format!("无法打开 {name}：{why}"),
+        Kind::TargetFails { why, .. } => format!("备份目标 {name} 未通过读写测试：{why}", why = told(why)),
+        Kind::SourceUnopened { why, .. } => format!("无法打开 {name}：{why}", why = told(why)),
         Kind::SnapshotToolMissing { tool, .. } => format!("无法为 {name} 创建快照：没有安装 {tool}"),
         Kind::SnapshotNeedsRoot { .. } => format!("为 {name} 创建快照通常需要 root：请以 root 运行节点，或关闭快照"),
         Kind::HomeFull { free_bytes, largest, .. } => format!(
@@ -120,7 +132,7 @@ pub fn text(t: &Trouble) -> String {
         Kind::HomeUnfit { file_system } => {
             format!("主目录位于 {file_system}，权限、锁或同步可能不可靠：请停止节点，把它移到本地 Linux 磁盘")
         }
-        Kind::HomeUnchecked { why } => format!("无法检查主目录，请检查磁盘和权限：{why}"),
+        Kind::HomeUnchecked { why } => format!("无法检查主目录，请检查磁盘和权限：{why}", why = told(why)),
     }
 }
 

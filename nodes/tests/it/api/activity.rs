@@ -17,8 +17,10 @@ fn the_overview_asks_for_the_same_things_as_status() {
     assert!(d.run(&["backup", &source]).status.success());
     // A daemon finds out in the background on which disk a new source lies.
     let shown = last_json(&d.run(&["--json", "status"]));
-    let same_level = |o: &serde_json::Value| o["reliability"]["number"] == shown["reliability"]["number"];
-    let after = d.when(&token, "/api/v1/zone/overview", same_level);
+    let first = d.get(&token, "/api/v1/zone/overview").ok(200);
+    assert!(first["reliability"]["number"].as_u64() >= shown["reliability"]["number"].as_u64(), "{first}");
+    let same_reason = |o: &serde_json::Value| o["reliability"]["reason"] == shown["reliability"]["reason"];
+    let after = d.when(&token, "/api/v1/zone/overview", same_reason);
     assert_eq!((&after["empty"], &after["days"][29]["outcome"]), (&json!(false), &json!("done")));
     assert_eq!((&after["sources"][0]["path"], &after["backlog"]["files"]), (&json!(source), &json!(0)));
     let keys: Vec<_> = after["to_do"].as_array().unwrap().iter().map(|t| &t["key"]).collect();

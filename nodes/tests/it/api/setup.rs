@@ -89,7 +89,7 @@ fn folders_are_listed_by_name_and_counted_without_the_home() {
     assert_eq!(above["names"], json!(["target", "top"]));
     let counted = d.when(&t, &format!("/api/v1/folders/estimate?at={top}"), |e| e["state"] != "running");
     let bytes: u64 = files_below(Path::new(&top)).iter().map(|file| file.metadata().unwrap().len()).sum();
-    assert_eq!(counted, json!({"state": "done", "files": 5, "bytes": bytes, "unread": 0, "why": null}));
+    assert_eq!(counted, json!({"state": "done", "files": 5, "bytes": bytes, "unread": 0, "why": null, "targets": []}));
     std::os::unix::fs::symlink(d.home(), format!("{top}/link")).unwrap();
     for bad in ["top".into(), format!("{top}/.."), format!("{top}/none"), format!("{top}/link/secrets")] {
         for route in ["folders", "folders/estimate"] {
@@ -139,7 +139,11 @@ fn a_folder_is_tested_added_changed_and_takes_over_from_one_that_is_removed() {
     d.change("DELETE", &t, &first, &d.etag(&t, &first), None).problem(409, 3006);
 
     let new = json!({"address": place, "name": "usb"});
-    assert_eq!(steps(&d.tested(&t, "/api/v1/target-tests", &new)), "reach content room list keep write read");
+    let tried = d.tested(&t, "/api/v1/target-tests", &new);
+    assert_eq!(steps(&tried), "reach content room list keep write range read");
+    assert_eq!(tried["lines"][6]["tried"], true, "{tried}");
+    assert!(tried["warnings"][0].as_str().unwrap().contains("same disk as the source"), "{tried}");
+    assert_eq!(tried["warnings"][1], "the folder does not exist, and is made");
     assert!(!place.exists(), "a test leaves nothing");
     for (bad, status, pointer) in [
         (json!({"address": "usb"}), 422, "/address"),
@@ -154,7 +158,13 @@ fn a_folder_is_tested_added_changed_and_takes_over_from_one_that_is_removed() {
     let added = d.tested(&t, "/api/v1/targets", &new);
     let usb = format!("/api/v1/targets/{}", added["target"].as_str().unwrap_or_else(|| panic!("{added}")));
 
+    crate::support::until("the new target is open", || (d.get(&t, &usb).ok(200)["up"] == true).then_some(()));
     d.patch(&t, &usb, json!({"name": "never", "quota": "much"})).problem(422, 3010);
+    d.patch(&t, &usb, json!({"quota": "500"})).problem(422, 3010);
+    assert!(text(&d.run(&["target", "set", "usb", "--quota", "500"])).contains("500 B holds no backup"));
+    let inside = d.post(&t, "/api/v1/sources", &json!({"path": place.join("zones")})).ok(201);
+    assert!(inside["warnings"][0].as_str().unwrap().contains("files of the target usb"), "{inside}");
+    d.ok(&["source", "remove", inside["path"].as_str().unwrap()]);
     d.patch(&t, &usb, json!({})).problem(422, 3010);
     let terms = json!({"price": "4.99EUR/month", "paid_until": "2099-03-01", "quota": "2TiB", "domain": "office"});
     let set = d.patch(&t, &usb, terms).ok(200);
@@ -175,7 +185,10 @@ fn a_folder_is_tested_added_changed_and_takes_over_from_one_that_is_removed() {
     fs::remove_dir_all(d.dir.path().join("target")).unwrap();
     assert_eq!(d.restore(&t, &json!({"checkpoint": "1", "to": d.dir.path().join("out")}))["state"], "done");
     let again = d.tested(&t, &format!("{usb}/test"), &json!({}));
-    assert!(again["lines"][5]["bytes_per_second"].as_u64() > Some(0), "{again}");
+    assert!(again["lines"][6]["bytes_per_second"].as_u64() > Some(0), "{again}");
+
+    let mistyped = d.run(&["target", "add", d.dir.path().join("ubs/backup").to_str().unwrap()]);
+    assert!(mistyped.status.success() && text(&mistyped).contains("neither the folder nor"), "{}", text(&mistyped));
 
     fs::rename(&place, d.dir.path().join("unplugged")).unwrap();
     let away = d.when(&t, &usb, |t| t["up"] == false);
@@ -193,7 +206,7 @@ fn the_test_of_a_server_names_the_step_that_fails_and_no_answer_has_a_secret() {
     for (address, token, wanted) in [
         (&other_pin, &token, "fingerprint!"),
         (&url, &wrong, "login!"),
-        (&url, &token, "reach fingerprint login content room list keep write read add"),
+        (&url, &token, "reach fingerprint login content room list keep write range read add"),
     ] {
         let test = d.tested(
             &t,

@@ -4,7 +4,16 @@ use std::fs;
 use std::path::Path;
 
 /// The folders of the program's code, with the file of the catalog that has their texts.
-const CODE: [(&str, &str); 9] = [
+const CODE: [(&str, &str); 17] = [
+    // The parts of the API whose failures and reasons a page shows.
+    ("nodes/src/api/act", "console.txt"),
+    ("nodes/src/api/ask", "console.txt"),
+    ("nodes/src/api/changes.rs", "console.txt"),
+    ("nodes/src/api/download.rs", "console.txt"),
+    ("nodes/src/api/looks.rs", "console.txt"),
+    ("nodes/src/api/problem.rs", "console.txt"),
+    ("nodes/src/api/waits.rs", "console.txt"),
+    (PAGES, "console.txt"),
     ("nodes/src/commands", "commands.txt"),
     ("nodes/src", "nodes.txt"),
     ("actors/src", "actors.txt"),
@@ -16,8 +25,13 @@ const CODE: [(&str, &str); 9] = [
     ("nodes/src/commands.rs", "commands.txt"),
 ];
 
+/// Pages have their own texts in both languages. Only their failures come from the catalog.
+const PAGES: &str = "nodes/src/web";
+/// The functions that make a failure.
+const OF_FAILURES: [&str; 7] = ["new", "why", "help", "not_found", "conflict", "value", "malformed"];
+
 /// Files and folders of these names are for tests.
-const FOR_TESTS: [&str; 6] = ["tests", "testing", "samples", "sim", "conformance", "served"];
+const FOR_TESTS: [&str; 7] = ["examples", "tests", "testing", "samples", "sim", "conformance", "served"];
 
 /// Code that speaks to programs only, or has each text in both languages itself.
 const NOT_TRANSLATED: &[&str] = &[
@@ -25,7 +39,6 @@ const NOT_TRANSLATED: &[&str] = &[
     "nodes/src/kit.rs",
     "nodes/src/log/recent.rs",
     "nodes/src/troubles",
-    "nodes/src/web",
     "nodes/src/words/catalog",
     "nodes/src/words/en.rs",
     "nodes/src/words/matching.rs",
@@ -110,7 +123,8 @@ fn walk(root: &Path, path: &Path, file: &'static str, all: &mut Vec<Text>) {
         names.sort();
         names.iter().for_each(|name| walk(root, &path.join(name), file, all));
     } else if path.extension().is_some_and(|e| e == "rs") {
-        for (line, string) in strings(&fs::read_to_string(root.join(path)).unwrap()) {
+        let is_told = |called: &str| !path.starts_with(PAGES) || OF_FAILURES.contains(&called);
+        for (line, string) in strings_of_calls(&fs::read_to_string(root.join(path)).unwrap(), is_told) {
             let place = format!("{}:{line}", path.display());
             let text = |line: &str| Text { template: template(line.trim()), place: place.clone(), file };
             all.extend(string.lines().map(text));
@@ -120,6 +134,11 @@ fn walk(root: &Path, path: &Path, file: &'static str, all: &mut Vec<Text>) {
 
 /// The strings of some code, with their line numbers. The words that `plural` gets come with a hole for the number.
 pub fn strings(code: &str) -> Vec<(usize, String)> {
+    strings_of_calls(code, |_| true)
+}
+
+/// The same, of those that are given to certain functions, as they are or through `format!`.
+fn strings_of_calls(code: &str, is_wanted: impl Fn(&str) -> bool) -> Vec<(usize, String)> {
     // For each open bracket: what was called, and whether strings in it are silent.
     let mut open: Vec<(&str, bool)> = Vec::new();
     // The depth of an item that is for tests only, until it ends.
@@ -137,7 +156,7 @@ pub fn strings(code: &str) -> Vec<(usize, String)> {
                 open.push((name, is_silent || is_attribute || SILENT.contains(&name)));
             }
             ')' | ']' | '}' => drop(open.pop()),
-            '"' if !is_silent => {
+            '"' if !is_silent && is_wanted(open.iter().rfind(|call| call.0 != "format!").map_or("", |call| call.0)) => {
                 let hole = if open.last().is_some_and(|(called, _)| *called == "plural") { "{} " } else { "" };
                 found.push((line, format!("{hole}{}", unescaped(&token[1..token.len() - 1]))));
             }

@@ -1,0 +1,56 @@
+//! The page that shows a recovery while it runs. Nothing here can fail the recovery.
+
+use std::sync::Arc;
+
+use zoneward_actors::restore::RestoreRequest;
+use zoneward_actors::zone::Zone;
+use zoneward_sectors::restore::RestoreReport;
+
+use crate::api::{self, Listener};
+use crate::cli::Global;
+use crate::commands::console::may_show_link;
+use crate::commands::{restore, ui};
+use crate::errors::{Failure, table};
+use crate::output;
+use crate::progress::recovery::Course;
+use crate::web::RecoveryServer;
+
+/// Restores the files of a recovery. The page is served only where its link can be shown: nobody could sign in otherwise.
+pub fn run(
+    g: &Global,
+    place: Option<&str>,
+    zone: &Zone,
+    request: &RestoreRequest<'_>,
+) -> Result<RestoreReport, Failure> {
+    let course = Arc::new(Course::of(zone, request));
+    let served = if may_show_link(g.out()) { serve(g, place, zone, &course) } else { Ok(None) };
+    let server = served.unwrap_or_else(|why| {
+        g.out().warn(format!("the recovery goes on without its page: {why}"));
+        None
+    });
+    let reached = &mut |sources: &[_], stage| course.reached(sources, stage);
+    let done = restore::run_by_source(g, zone, request, course.progress.clone(), reached);
+    course.end(done.as_ref().is_ok_and(|report| report.failed_count == 0));
+    drop(server);
+    done
+}
+
+fn serve(g: &Global, place: Option<&str>, zone: &Zone, course: &Arc<Course>) -> Result<Option<RecoveryServer>, String> {
+    let Some(listener) = listen(place).map_err(|failure| failure.what)? else { return Ok(None) };
+    let (url, out) = (format!("http://{}/", listener.address), g.out());
+    let invite = move |code: &str| {
+        // The line of progress may stand there.
+        output::put("\r\x1b[K");
+        out.say(format!("follow it in a browser: {} (this link works once)", ui::link(&url, code)));
+    };
+    RecoveryServer::start(listener, zone, course.clone(), Box::new(invite)).map(Some).map_err(|e| e.to_string())
+}
+
+/// Takes the console's place, or any free port if another program has that.
+fn listen(place: Option<&str>) -> Result<Option<Listener>, Failure> {
+    match api::bind(place) {
+        Ok((listener, None)) => Ok(listener),
+        Err(failure) if failure.code != table::API_CANNOT_LISTEN.number => Err(failure),
+        _ => Ok(api::bind(Some("127.0.0.1:0"))?.0),
+    }
+}
