@@ -76,6 +76,7 @@ def main() -> int:
     failed = 0
     with ExitStack() as stack:
         browser = Browser(stack)
+        browser.reset()
         for name, step in chosen:
             begun = time.monotonic()
             passed = passes(name, step, a.program.resolve(), browser, a.shots)

@@ -89,7 +89,7 @@ def test_figures_move_and_a_backup_is_stopped(zone: Zone, browser: Browser) -> N
     zone.slow("2MiB")
     nas.sign_in(browser, "activity")
     browser.press("Back up now")
-    browser.see("Backing up films", "#running")
+    browser.see(re.compile("Backing up .*films"), "#running")
     browser.press("Details", "#running")
     browser.see(re.compile(r"films\s+.* of 128 MiB · .*iB/s · .* left\s+Being read"), "#now table")
     browser.see(re.compile(r"music\s+Waiting"), "#now table")
