@@ -1,5 +1,6 @@
 //! Heads and the system sector: how a lost zone finds its newest state on a target.
 
+pub(crate) mod alone;
 pub mod freshness;
 pub mod headchain;
 pub mod system;

@@ -4,8 +4,10 @@
 //! home.lock          held by the one process that works here; holds its process id
 //! up.lock            held by a daemon from its start to its end
 //! zone.redb          the zone's state
-//! secrets/           zone secret, node key and channels for notices, 0600
+//! secrets/           zone secret, node key, the key that seals both, and channels for notices, 0600
 //! owner-key.json     the owner's sealed keys
+//! former-keys.json   hashes of the key files that the owner replaced
+//! went-alone.json    where this node went on alone without having asked all targets
 //! catalogs/          local copies of catalog parts, and their indexes
 //! index/             the chunk index (a cache)
 //! short-targets.json targets that take no long sectors, as they were seen last

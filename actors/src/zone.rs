@@ -3,6 +3,7 @@
 //! An [`Authority`] keeps the state: the home's own store, the cluster of this node, or the daemon that serves the home.
 //! Work on the zone is the same with each of them.
 
+pub mod at_rest;
 mod authority;
 pub mod catalogs;
 pub mod copy_reader;
@@ -14,7 +15,7 @@ pub(crate) mod glance;
 pub mod init;
 mod own_store;
 pub(crate) mod roster;
-pub(crate) mod sealed_key;
+pub mod sealed_key;
 pub mod secrets;
 pub mod speed_limits;
 pub mod ways;
@@ -30,17 +31,16 @@ use zoneward_consensus::model::{Checkpoint, Head, State};
 use zoneward_consensus::store::Store;
 use zoneward_sectors::catalog::SectorTable;
 use zoneward_sectors::crypto::Signer;
-use zoneward_sectors::fsx;
 use zoneward_sectors::ids::Digest;
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_sectors::owner::{OwnerKeys, OwnerPublic};
-use zoneward_sectors::zonekeys::{FILE_LEN_MAX, ZoneKeys, ZoneSecrets};
+use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecrets};
 use zoneward_targets::{Credentials, Op, Target, TargetError, Url};
 use zoneward_transport::identity::NodeIdentity;
 
 use self::own_store::OwnStore;
+use crate::home::Home;
 use crate::home::consent::Consent;
-use crate::home::{Home, io_at};
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::{Opener, Targets};
 use crate::zone::errors::ZoneError;
@@ -81,16 +81,6 @@ impl std::fmt::Debug for Zone {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Zone({})", self.home.dir().display())
     }
-}
-
-/// A secret file must not be readable by others.
-fn read_secret(path: &Path) -> Result<Vec<u8>, ZoneError> {
-    use std::os::unix::fs::PermissionsExt;
-    let meta = std::fs::metadata(path).map_err(io_at("look at", path))?;
-    if meta.permissions().mode() & 0o077 != 0 {
-        return Err(ZoneError::Exposed(path.to_owned()));
-    }
-    Ok(fsx::read_limited(path, FILE_LEN_MAX as u64).map_err(io_at("read", path))?)
 }
 
 impl Zone {
@@ -374,13 +364,13 @@ impl ZoneParts {
         let owner = owner_of(zone)?;
         let sign = *owner.sign_public();
         let witness = |n| state.role_by_record(n) == zoneward_consensus::roster::Role::Witness;
-        let identity = NodeIdentity::load(&home.secrets(), &sign)?;
+        let identity = at_rest::identity(&home, &sign)?;
         roster::check(&home, state, identity.node())?;
         if state.nodes.get(&identity.node()).is_some_and(witness) {
             return Err(ZoneError::Witness);
         }
         let identity = Arc::new(identity);
-        let secrets = ZoneSecrets::from_json(&read_secret(&home.zone_secret())?)?;
+        let secrets = ZoneSecrets::from_json(&at_rest::read(&home, &home.zone_secret())?)?;
         let keys = Arc::new(ZoneKeys::derive(zone.id, secrets, zone.secret_epoch));
         let (owner, table) = (Arc::new(owner), SectorTable::default());
         let pace = Arc::new(Pace::default());

@@ -353,6 +353,12 @@ pub enum ZoneCommand {
         /// Name of the zone. It confirms that all other nodes are off and stay off. Without it, nothing is changed
         #[arg(long, value_name = "ZONE")]
         confirm: Option<String>,
+        /// Continue with this device's state, even if it is older or the device was removed. Newer backups are lost
+        #[arg(long)]
+        allow_older_home: bool,
+        /// Take the state of the lost devices from the targets, even if this device's own backups since are lost
+        #[arg(long, conflicts_with = "allow_older_home")]
+        drop_own_backups: bool,
     },
 }
 
@@ -366,6 +372,9 @@ pub enum KeyCommand {
         /// Write the kit with the same words and today's targets. Asks for the 24 words and changes nothing
         #[arg(long)]
         same_words: bool,
+        /// File whose first line is a new passphrase. With the 24 words, ZONEWARD_NEW_PASSPHRASE works too, or you are asked
+        #[arg(long, value_name = "FILE", conflicts_with = "same_words")]
+        new_passphrase_file: Option<PathBuf>,
     },
     /// Change the passphrase. Stored data stays as it is
     Passphrase {
@@ -373,6 +382,10 @@ pub enum KeyCommand {
         #[arg(long, value_name = "FILE")]
         new_passphrase_file: Option<PathBuf>,
     },
+    /// Seal this device's secrets to its TPM, so that its disk alone opens no backup
+    Seal,
+    /// Take that seal off. Asks for the passphrase if the TPM is gone
+    Unseal,
     /// Create a new RSA key for new sectors, and a new recovery kit. The new kit opens old sectors too
     Rotate {
         /// Size of the new RSA key in bits
@@ -381,6 +394,9 @@ pub enum KeyCommand {
         /// File for the new recovery kit [default: recovery-kit.html in the home]
         #[arg(long, value_name = "FILE")]
         kit: Option<PathBuf>,
+        /// File whose first line is a new passphrase. With the 24 words, ZONEWARD_NEW_PASSPHRASE works too, or you are asked
+        #[arg(long, value_name = "FILE")]
+        new_passphrase_file: Option<PathBuf>,
     },
 }
 

@@ -21,6 +21,7 @@ mod recover;
 mod restore;
 mod rollback;
 mod schedule;
+mod seal;
 mod sector;
 mod service;
 mod source;
@@ -48,12 +49,13 @@ use zoneward_consensus::model::State;
 use zoneward_consensus::store::StoreError;
 use zoneward_sectors::ids::NodeId;
 
-use crate::cli::{Cli, Command, Global, TargetCommand};
+use crate::cli::{Cli, Command, Global, KeyCommand, TargetCommand};
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::presence::is_expected;
 use crate::errors::{Failure, exit, table};
 use crate::kit::file::Settled;
 use crate::machine::threads;
+use crate::output::Out;
 
 /// Help for a pattern that cannot be used.
 const PATTERNS: &str = "docs/excludes.md explains patterns; nothing was changed";
@@ -178,11 +180,11 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
     REPORTS.store(matches!(cli.command, Command::Status { .. }), Ordering::Relaxed);
     majority::before(g, &cli.command)?;
     match cli.command {
-        Command::Init(a) => service::start(g, out, init::init(g, out, &a)?),
+        Command::Init(a) => begin(g, out, init::init(g, out, &a)?),
         Command::Backup(a) => {
             let done = backup::backup(g, out, &a);
             notify::after_backup(g, out, &a, done.as_ref().err());
-            done
+            done.inspect_err(|f| seal::tell_failure(g, out, f))
         }
         Command::Checkpoints(a) => browse::checkpoints(g, out, &a),
         Command::Ls(a) => browse::ls(g, out, &a),
@@ -193,7 +195,7 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Restore(a) => restore::restore(g, out, &a),
         Command::Rollback(a) => rollback::rollback(g, out, &a),
         Command::Mount(a) => mount::mount(g, out, &a),
-        Command::Recover(a) => service::start(g, out, recover::recover(g, out, &a)?),
+        Command::Recover(a) => begin(g, out, recover::recover(g, out, &a)?),
         Command::Check(a) => check::check(g, out, &a),
         Command::Forget(a) => forget::forget(g, out, &a),
         Command::Undelete(a) => forget::undelete(g, out, &a),
@@ -205,9 +207,9 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Doctor { bundle } => doctor::doctor(g, out, bundle.as_deref()),
         Command::Notify(c) => notify::notify(g, out, c),
         Command::Up(a) if a.check => up::check(g, out),
-        Command::Up(a) => up::up(g, out, &a),
+        Command::Up(a) => up::up(g, out, &a).inspect_err(|f| seal::tell_failure(g, out, f)),
         Command::Ui { phone } => ui::ui(g, out, phone),
-        Command::Join(a) => service::start(g, out, up::join(g, out, &a)?),
+        Command::Join(a) => begin(g, out, up::join(g, out, &a)?),
         Command::Zone(c) => quorum::zone(g, out, c),
         Command::Node(c) => node::node(g, out, c),
         Command::Sector(c) => sector::sector(g, out, c),
@@ -217,6 +219,8 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Target(TargetCommand::Token(c)) => target::token::token(out, c),
         Command::Target(c) => target::target(g, out, c),
         Command::Schedule(c) => schedule::schedule(g, out, c),
+        Command::Key(KeyCommand::Seal) => service::start(g, out, seal::seal(g, out)?),
+        Command::Key(KeyCommand::Unseal) => service::start(g, out, seal::unseal(g, out)?),
         Command::Key(c) => keys::key(g, out, c),
         Command::User(c) => user::user(g, out, c),
         Command::Token(c) => token::token(g, out, c),
@@ -233,6 +237,12 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         }
         Command::Man { dir } => man::man(out, dir.as_deref()),
     }
+}
+
+/// Follows a command that has put a zone into the home.
+fn begin(g: &Global, out: Out, code: i32) -> Result<i32, Failure> {
+    seal::offer(g, out);
+    service::start(g, out, code)
 }
 
 /// Prints the first steps, for `zoneward` without arguments.

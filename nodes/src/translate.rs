@@ -134,11 +134,17 @@ impl From<&ZoneError> for Failure {
             | ZoneError::Unmapped { .. }
             | ZoneError::SourceSilent { .. } => of_source(e),
             ZoneError::OwnerOnly(_) => Failure::new(table::OWNER_KEY_NEEDED, text).help(OWNER_KEY),
+            ZoneError::Sealed(_) => Failure::new(table::SEALED_ELSEWHERE, text).help(
+                "no backup runs until this is mended. This user must be able to open /dev/tpmrm0. If the board or its \
+                 TPM is another one: zoneward key unseal",
+            ),
+            ZoneError::NoTpm(_) => Failure::new(table::NO_TPM, text)
+                .help("nothing was changed. It needs systemd 250, a TPM 2.0, and the right to open /dev/tpmrm0"),
             ZoneError::Exposed(_) => Failure::new(table::SECRET_EXPOSED, text),
             ZoneError::OlderHome { .. } => Failure::new(table::OLDER_HOME, text).help(
                 "nothing was changed on the target. Is there a newer copy of this home? Put it back. Is it lost? zoneward \
                  --home DIR recover --target URL brings the newest state. To go on with this older one: zoneward backup \
-                 --allow-older-home",
+                 --allow-older-home. After zoneward zone recover-quorum, run that again",
             ),
             ZoneError::KeysWithoutState(_) => Failure::new(table::KEYS_WITHOUT_STATE, text).help(ANEW),
             ZoneError::Unfinished => Failure::new(table::ZONE_UNFINISHED, text)

@@ -86,12 +86,15 @@ impl NodeIdentity {
     /// its certificate.
     pub fn put(dir: &Path, issued: &[u8], trusted_owner_sign_public: &[u8; 32]) -> Result<Self, IdentityError> {
         let path = dir.join(FILE_NAME);
-        let Ok(bytes) = <&[u8; FILE_LEN]>::try_from(issued) else {
-            return Err(IdentityError::Damaged { path, what: "it has the wrong length" });
-        };
-        let identity = Self::decode(&path, bytes, trusted_owner_sign_public)?;
-        write_once(&path, bytes)?;
+        let identity = Self::from_bytes(&path, issued, trusted_owner_sign_public)?;
+        write_once(&path, issued)?;
         Ok(identity)
+    }
+
+    /// Reads the content of the file at `path`, like [`Self::load`].
+    pub fn from_bytes(path: &Path, bytes: &[u8], trusted_owner_sign_public: &[u8; 32]) -> Result<Self, IdentityError> {
+        let wrong = |_| IdentityError::Damaged { path: path.to_owned(), what: "it has the wrong length" };
+        Self::decode(path, bytes.try_into().map_err(wrong)?, trusted_owner_sign_public)
     }
 
     /// Reads the identity from `dir`. The trusted owner's signing key must have signed its certificate.

@@ -9,7 +9,8 @@ use zoneward_sectors::ids::{Digest, TargetId, ZoneAlias};
 use zoneward_targets::{ObjectName, Target, TargetError};
 
 use crate::at_once;
-use crate::heads::headchain::signed_head;
+use crate::heads::alone;
+use crate::heads::headchain::{SignedHead, signed_head};
 use crate::zone::errors::ZoneError;
 use crate::zone::{Authority, Published, Zone};
 
@@ -17,22 +18,18 @@ use crate::zone::{Authority, Published, Zone};
 pub(crate) const POINTER_LEN_MAX: u64 = 1 << 20;
 
 /// A target's answer when it was asked for its head.
-type ReadHead = Result<Vec<u8>, TargetError>;
+pub(crate) type ReadHead = Result<Vec<u8>, TargetError>;
 
 pub(crate) fn read_head(target: &dyn Target, alias: ZoneAlias) -> ReadHead {
     target.get_object(alias, ObjectName::Pointer, POINTER_LEN_MAX)
 }
 
 /// The head that a target shows, if it is readable and a node of this zone signed it.
-fn shown(zone: &Zone, read: &ReadHead) -> Option<(Published, String)> {
+pub(crate) fn shown(zone: &Zone, read: &ReadHead) -> Option<SignedHead> {
     let head = signed_head(read.as_ref().ok()?, zone.owner().sign_public())?;
     // Ignore a head whose node this home knows under another key. An unknown node may have joined since.
     let known = zone.state().nodes.get(&head.certificate.node);
-    if known.is_some_and(|n| n.public_key != STANDARD.encode(head.certificate.public_key)) {
-        return None;
-    }
-    let payload_hash = sha256(&[head.text.as_bytes()]);
-    Some((Published { n: head.payload.n, payload_hash, time_ms: head.payload.time_ms }, head.text))
+    known.is_none_or(|n| n.public_key == STANDARD.encode(head.certificate.public_key)).then_some(head)
 }
 
 /// A target showed a head that is missing, invalid, or older than the last one written there.
@@ -87,16 +84,30 @@ fn misshown(state: &State, id: TargetId, read: &ReadHead) -> Option<Misshown> {
     Some(Misshown { target: id, wrote: wrote.hash, what })
 }
 
-/// A head on this target that this home does not know: newer than its own, or another of the same number.
+/// Whether this home does not know a head: it is newer than its own, another of the same number, or one that the lost
+/// nodes wrote before this one went on alone.
+pub(crate) fn is_unknown(zone: &Zone, head: &SignedHead) -> bool {
+    let (own, n) = (zone.state().head.as_ref(), head.payload.n);
+    n > own.map_or(0, |h| h.n)
+        || own.is_some_and(|h| h.n == n && h.payload != head.text)
+        || alone::read(&zone.home).iter().any(|start| start.missed(&head.payload))
+}
+
+/// A head on this target that this home does not know.
 pub(crate) fn unknown_head(zone: &Zone, read: &ReadHead) -> Option<Published> {
-    let (head, text) = shown(zone, read)?;
-    let own = zone.state().head.as_ref();
-    let newer = head.n > own.map_or(0, |h| h.n);
-    (newer || own.is_some_and(|h| h.n == head.n && h.payload != text)).then_some(head)
+    let SignedHead { payload, text, .. } = shown(zone, read).filter(|head| is_unknown(zone, head))?;
+    Some(Published { n: payload.n, payload_hash: sha256(&[text.as_bytes()]), time_ms: payload.time_ms })
+}
+
+/// Fails if a target shows that the zone went on without this home.
+pub fn demand_newest(zone: &mut Zone) -> Result<(), ZoneError> {
+    let heads = Heads::read(zone);
+    zone.chore(|authority| authority.confirmed_view())?;
+    heads.refuse_older_home(zone, false)
 }
 
 /// The heads of all targets that are open.
-pub(crate) struct Heads(Vec<(TargetId, ReadHead)>);
+pub(crate) struct Heads(pub Vec<(TargetId, ReadHead)>);
 
 impl Heads {
     pub fn read(zone: &Zone) -> Self {
@@ -126,5 +137,9 @@ impl Heads {
 pub(crate) fn older_home(zone: &Zone, id: TargetId, head: Published) -> ZoneError {
     let target = zone.state().targets.get(&id).map_or_else(|| id.to_string(), |t| t.name.clone());
     let own = zone.state().head.as_ref().map_or(0, |h| h.n);
+    // A node that went on alone may have reached this number by itself.
+    let forked_at =
+        alone::read(&zone.home).iter().map(|start| start.head).filter(|n| *n < head.n && head.n <= own).min();
+    let own = forked_at.unwrap_or(own);
     ZoneError::OlderHome { target, theirs: head.n, own }
 }

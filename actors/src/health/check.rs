@@ -199,7 +199,12 @@ const HEAD_WAIT: Duration = Duration::from_secs(3);
 const HEAD_LOOK: Duration = Duration::from_millis(100);
 
 /// Compares a target's head and key files with those written. Returns each problem, and whether it is damage.
-fn odd_objects(target: &dyn Target, alias: ZoneAlias, t: &TargetRecord) -> Vec<(String, bool)> {
+fn odd_objects(
+    target: &dyn Target,
+    alias: ZoneAlias,
+    t: &TargetRecord,
+    kept: Option<ObjectName>,
+) -> Vec<(String, bool)> {
     let wanted = [
         (ObjectName::Pointer, t.pointer.as_ref().map(|p| p.hash), "the head (pointer.json)"),
         (ObjectName::OwnerKey, t.owner_key_hash, "the owner's sealed key (owner-key.json)"),
@@ -212,7 +217,7 @@ fn odd_objects(target: &dyn Target, alias: ZoneAlias, t: &TargetRecord) -> Vec<(
         found.push((what.to_owned(), false));
     }
     for (name, hash, what) in wanted {
-        let Some(hash) = hash else { continue };
+        let Some(hash) = hash.filter(|_| kept != Some(name)) else { continue };
         match target.get_object(alias, name, 1 << 20) {
             Ok(bytes) if sha256(&[&bytes]) == hash => {}
             // Targets that an earlier release filled get it with the next backup.
@@ -272,7 +277,8 @@ impl Checker<'_> {
         for mut t in records {
             let Some(target) = self.zone.target(t.id) else { continue };
             let alias = self.zone.keys().alias(t.id);
-            let mut found = odd_objects(target.as_ref(), alias, &t);
+            let kept = crate::zone::sealed_key::kept_beside(self.zone, t.id, target.as_ref());
+            let mut found = odd_objects(target.as_ref(), alias, &t, kept);
             // A head lies on the target a moment before the state says so, and others write heads meanwhile.
             let begun = Instant::now();
             while found.iter().any(|(_, damage)| *damage) && begun.elapsed() < HEAD_WAIT {
@@ -280,9 +286,10 @@ impl Checker<'_> {
                 std::thread::sleep(HEAD_LOOK);
                 let Some(now) = state.targets.get(&t.id).cloned() else { break };
                 t = now;
-                found = odd_objects(target.as_ref(), alias, &t);
+                found = odd_objects(target.as_ref(), alias, &t, kept);
             }
             found.into_iter().for_each(|(what, damage)| self.find(Some(t.id), None, None, what, damage));
+            kept.into_iter().for_each(|_| self.warn(t.id, crate::zone::sealed_key::KEPT.into()));
         }
     }
 

@@ -6,6 +6,7 @@
 
 mod forward;
 mod peers;
+pub(super) mod probe;
 mod search;
 
 use std::collections::{BTreeMap, BTreeSet};

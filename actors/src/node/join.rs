@@ -443,5 +443,5 @@ pub fn join(dir: &Path, invite: &Invite, allowed: &[PathBuf], show: impl Fn(Stri
 
 /// The identity in a home, which the owner certified.
 pub fn identity(home: &Home, owner: &[u8; 32]) -> Result<NodeIdentity, ZoneError> {
-    Ok(NodeIdentity::load(&home.secrets(), owner)?)
+    crate::zone::at_rest::identity(home, owner)
 }

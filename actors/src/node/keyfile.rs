@@ -6,7 +6,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use zoneward_consensus::secrets::keepers;
+use zoneward_consensus::model::{Standing, State};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
@@ -18,7 +18,7 @@ use crate::home::{Home, io_at};
 use crate::node::Node;
 use crate::node::peer_calls::alive;
 use crate::zone::errors::ZoneError;
-use crate::zone::sealed_key::newer;
+use crate::zone::sealed_key::{newer, retire};
 
 /// Bytes of such a file at most.
 const FILE_LEN_MAX: u64 = 1 << 16;
@@ -30,19 +30,20 @@ fn read(home: &Home) -> Result<Vec<u8>, ZoneError> {
     Ok(fsx::read_limited(&path, FILE_LEN_MAX).map_err(io_at("read", &path))?)
 }
 
-/// The command that tells the zone that this home's key file replaced another.
-pub fn replaced(before: &[u8], now: &[u8]) -> zoneward_consensus::command::Command {
-    zoneward_consensus::command::Command::SetOwnerFile { before: sha256(&[before]), now: sha256(&[now]) }
+/// The nodes that have the owner's key file. The owner may change it on one that is on standby.
+fn holders(state: &State) -> Vec<NodeId> {
+    let holds = |standing| matches!(standing, Standing::Member | Standing::Draining | Standing::Standby);
+    state.nodes.values().filter(|n| holds(n.standing) && n.wipe.is_none()).map(|n| n.id).collect()
 }
 
-/// Hands the sealed keys to the nodes that keep the zone's data.
+/// Hands the sealed keys to the nodes that hold them.
 pub struct KeyFileHandler(pub Weak<Node>);
 
 impl Handler for KeyFileHandler {
     fn handle(&self, from: NodeId, _: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
         Box::pin(async move {
             let node = alive(&self.0)?;
-            if !keepers(&node.cluster.view()).contains(&from) {
+            if !holders(&node.cluster.view()).contains(&from) {
                 return Err(Refusal::new(Retry::Operator, "only a node that keeps the zone's data may ask for this"));
             }
             let home = node.parts.as_ref().map(|p| p.home.clone());
@@ -59,13 +60,15 @@ pub(crate) fn step(node: &Arc<Node>) -> Result<(), ZoneError> {
     let Some(parts) = &node.parts else { return Ok(()) };
     let state = node.cluster.view();
     let Some(zone) = state.zone.as_ref().filter(|z| z.owner_files.len() > 1) else { return Ok(()) };
-    let Some(wanted) = newer(zone, sha256(&[&read(&parts.home)?])) else { return Ok(()) };
-    let others: Vec<NodeId> = keepers(&state).into_iter().filter(|id| *id != node.id()).collect();
+    let own = read(&parts.home)?;
+    let Some(wanted) = newer(zone, sha256(&[&own])) else { return Ok(()) };
+    let others: Vec<NodeId> = holders(&state).into_iter().filter(|id| *id != node.id()).collect();
     for (_, answer) in node.cluster.ask_all(&others, kind::OWNER_KEY, &[], Duration::from_millis(ASK_MS)) {
         let Ok(bytes) = answer else { continue };
         let right = sha256(&[&bytes]) == wanted
             && OwnerKeyFile::from_bytes(&bytes).is_ok_and(|f| f.public().sign_public() == parts.owner().sign_public());
         if right {
+            retire(&parts.home, &[own])?;
             let path = parts.home.owner_key();
             return Ok(fsx::write_durably(&path, &bytes, 0o600).map_err(io_at("write", &path))?);
         }

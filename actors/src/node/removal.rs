@@ -5,12 +5,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tracing::error;
+use zoneward_consensus::model::State;
+use zoneward_consensus::store::Store;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{CallError, kind};
 
-use crate::home::io_at;
+use crate::home::{Home, io_at, next_incarnation};
 use crate::node::Node;
+use crate::node::cluster::probe;
+use crate::node::join::identity;
 use crate::sync::lock;
 use crate::zone::errors::ZoneError;
 
@@ -27,30 +31,56 @@ pub fn refused_by(home: &Path) -> Vec<String> {
     serde_json::from_slice(&bytes).unwrap_or_default()
 }
 
+/// How the other nodes met a call of this one, by their names.
+#[derive(Debug, Default)]
+pub struct Peers {
+    pub answering: Vec<String>,
+    /// Empty if any node answers.
+    pub refusing: Vec<String>,
+}
+
+/// Calls the other nodes of a home that no daemon serves. If none is there, the daemon's last look counts.
+pub fn ask_peers(dir: &Path) -> Result<Peers, ZoneError> {
+    let home = Home::open(dir)?;
+    let store = Store::open(&home.state())?;
+    let state = store.state();
+    let zone = state.zone.as_ref().ok_or(ZoneError::Unfinished)?;
+    let owner = zone.owner_signer().ok_or(ZoneError::State { what: "the owner's signing key" })?;
+    let answers = probe::call(&store, zone.id, identity(&home, &owner)?, next_incarnation(dir)?)?;
+    let answering: Vec<String> = answers.iter().filter(|(_, a)| a.is_ok()).map(|(id, _)| state.label(*id)).collect();
+    let refusing = Some(refusing(state, &answers)).filter(|names| !names.is_empty() || !answering.is_empty());
+    Ok(Peers { answering, refusing: refusing.unwrap_or_else(|| refused_by(dir)) })
+}
+
+/// The names of the nodes that refused this one's key. Empty if any node answered: the others may only be behind.
+fn refusing(state: &State, answers: &[probe::Answer]) -> Vec<String> {
+    let is_alone = answers.iter().all(|(_, answer)| answer.is_err());
+    let refusing = answers.iter().filter(|(_, a)| is_alone && a.as_ref().is_err_and(CallError::key_refused));
+    let mut names: Vec<String> = refusing.map(|(id, _)| state.label(*id)).collect();
+    names.sort();
+    names
+}
+
 impl Node {
     fn peers(&self) -> Vec<NodeId> {
         self.cluster.members().into_keys().filter(|id| *id != self.id()).collect()
     }
 
-    /// The names of the nodes that refuse this one's key now. Empty if any node answers: the others may only be behind.
+    /// The names of the nodes that refuse this one's key now.
     pub(super) fn refusers(&self, wait: Duration) -> Vec<String> {
-        let (answers, state) = (self.cluster.ask_all(&self.peers(), kind::REPORT, &[], wait), self.cluster.view());
-        let is_alone = answers.iter().all(|(_, answer)| answer.is_err());
-        let refusing = answers.iter().filter(|(_, a)| is_alone && a.as_ref().is_err_and(CallError::key_refused));
-        let mut names: Vec<String> = refusing.map(|(id, _)| state.label(*id)).collect();
-        names.sort();
-        names
+        let answers = self.cluster.ask_all(&self.peers(), kind::REPORT, &[], wait);
+        refusing(&self.cluster.view(), &answers)
     }
 
-    /// Looks whether the others still take this node for one of theirs, when no leader is heard. Two looks in a row
-    /// must say the same: a member that just came may be unknown to some. The node ends if half of them refuse it.
+    /// Looks whether the others still take this node for one of theirs, when no leader is heard. The node ends if half
+    /// of them refuse it in two looks in a row: a member that just came may be unknown to some.
     pub(crate) fn look_for_removal(&self) -> Result<(), ZoneError> {
         let is_quiet = self.cluster.heard().is_none_or(|age| age > QUIET);
         let is_member = self.cluster.view().nodes.contains_key(&self.id());
         let refusers = if is_quiet && is_member { self.refusers(ASK) } else { Vec::new() };
         let is_sure = self.others.key_refused.swap(!refusers.is_empty(), Ordering::Relaxed) && !refusers.is_empty();
         // Away from home nobody answers, and that says nothing new.
-        let noted = if is_sure || !is_quiet { self.note_refusers(&refusers) } else { Ok(()) };
+        let noted = if !refusers.is_empty() || !is_quiet { self.note_refusers(&refusers) } else { Ok(()) };
         if is_sure && refusers.len() * 2 >= self.peers().len() {
             let text = "this node was removed from the zone: the other nodes no longer accept its key";
             error!("{text}");

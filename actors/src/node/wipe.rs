@@ -20,12 +20,14 @@ use crate::home::WIPE_NOTE;
 use crate::home::{Home, HomeError, io_at};
 
 /// Files that open the zone or its owner's keys.
-const FIRST: [&str; 11] = [
+const FIRST: [&str; 13] = [
     "recovery-kit.html",
     "recovery-kit.html.old",
     "recovery-kit.html.new",
     "kit-pending.json",
     "secrets/zone-secret",
+    "secrets/machine-key",
+    "secrets/machine-key.owner",
     "secrets/notices.json",
     "owner-key.json",
     "allowed-commands",
@@ -35,8 +37,10 @@ const FIRST: [&str; 11] = [
     "exports",
 ];
 /// Files that a daemon does not need in order to talk to the zone.
-const THEN: [&str; 10] = [
+const THEN: [&str; 12] = [
     "databases",
+    crate::zone::sealed_key::FORMER,
+    crate::heads::alone::NOTE,
     "catalogs",
     "index",
     "short-targets.json",

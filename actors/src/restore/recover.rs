@@ -9,6 +9,7 @@
 //! All of it can be cut and done again: a home counts from the moment when its state gets its name.
 
 mod adopt;
+mod alone;
 mod belief;
 mod found;
 mod new_home;
@@ -23,6 +24,7 @@ use zoneward_targets::TargetError;
 
 use crate::zone::errors::ZoneError;
 
+pub use alone::{History, Obstacle, WentOn, go_on_alone};
 pub use found::{Doubt, Found, Note};
 pub use new_home::{Pending, finish, pending, take_over};
 pub use newest::find;

@@ -46,6 +46,10 @@ pub enum ZoneError {
     /// Nothing was done: it comes with the other nodes.
     #[error("this node does not have the zone's secret of epoch {epoch} yet, and no node that has it answers")]
     SecretAway { epoch: u32 },
+    #[error("this device's secrets are sealed to a TPM, and cannot be opened: {0}")]
+    Sealed(String),
+    #[error("no secret can be sealed to this machine: {0}")]
+    NoTpm(String),
     #[error("the zone's secret is damaged")]
     Secret(#[from] ZoneSecretError),
     #[error("this node's identity cannot be used")]

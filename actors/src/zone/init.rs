@@ -295,7 +295,7 @@ pub fn put_owner_key(zone: &mut Zone, keyfile: &OwnerKeyFile, with_passphrase: b
         // Record the new hash first, so that nobody puts the old key back meanwhile. If the write fails, a check
         // reports it, and the next backup writes the key.
         zone.propose(Command::SetTarget { target: id, paused: None, owner_key_hash: Some(hash) })?;
-        refused = refused.or(crate::zone::sealed_key::put(target.as_ref(), zone.keys().alias(id), &bytes).err());
+        refused = refused.or(crate::zone::sealed_key::put(zone, id, target.as_ref(), &bytes).err());
     }
     refused.map_or(Ok(()), |e| Err(e.into()))
 }

@@ -1,5 +1,8 @@
 //! The owner's sealed keys, as two equal files on each target. The recovery words open nothing else, so the files are
-//! checked and repaired each hour and with each head.
+//! checked and repaired each hour and with each head. A repair never destroys a file that may be newer than this device
+//! knows: it stays, and the known one lies beside it.
+
+mod unknown;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,20 +15,98 @@ use zoneward_sectors::ids::{Digest, TargetId, ZoneAlias};
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_targets::{ObjectName, Target, TargetError};
 
+use self::unknown::{Resealed, former, resealed};
 use crate::home::Home;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
+pub(crate) use self::unknown::FORMER;
+pub use self::unknown::retire;
+
 /// Bytes of such a file at most.
 pub(crate) const KEY_LEN_MAX: u64 = 1 << 16;
+/// The warning for a file that is kept.
+pub const KEPT: &str = "a key file that this device does not know is kept, because newer 24 words may open it. Run \
+    zoneward key passphrase with the newest words. If nobody changed the keys: zoneward key show-recovery";
 /// Another writer gets ten seconds, which is enough for a slow disk.
 const BUSY_TRIES: u32 = 100;
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Puts both files. If one cannot be put, the other one is all the same.
-pub(crate) fn put(target: &dyn Target, alias: ZoneAlias, bytes: &[u8]) -> Result<(), TargetError> {
-    let names = ObjectName::KEYS.into_iter().filter(|name| target.keeps(*name));
-    names.map(|name| when_free(BUSY_PAUSE, || target.put_object(alias, name, bytes))).fold(Ok(()), Result::and)
+/// One of a target's two key files.
+struct Slot {
+    name: ObjectName,
+    /// Empty if it is too large, or no file.
+    bytes: Option<Vec<u8>>,
+}
+
+/// Reads the key files of a target. An older server keeps only one.
+fn read(target: &dyn Target, alias: ZoneAlias) -> Result<Vec<Slot>, TargetError> {
+    let slot = |name| match target.get_object(alias, name, KEY_LEN_MAX) {
+        Ok(bytes) => Ok(Slot { name, bytes: Some(bytes) }),
+        Err(e) if e.is_not_found() => Ok(Slot { name, bytes: None }),
+        Err(TargetError::TooLarge { .. } | TargetError::Foreign { .. }) => Ok(Slot { name, bytes: Some(Vec::new()) }),
+        Err(e) => Err(e),
+    };
+    crate::at_once::each(ObjectName::KEYS.into_iter().filter(|name| target.keeps(*name)), slot).into_iter().collect()
+}
+
+/// The hashes of the key files that are known to be old.
+fn retired(home: Option<&Home>, state: &State) -> Vec<Digest> {
+    let older = state.zone.as_ref().and_then(|z| z.owner_files.split_last()).map_or(&[][..], |(_, older)| older);
+    [older, &home.map(former).unwrap_or_default()].concat()
+}
+
+/// The files that `bytes` must not replace. Of two equal ones, that which every reader knows stays.
+fn kept<'a>(slots: &'a [Slot], bytes: &[u8], retired: &[Digest]) -> Vec<&'a Slot> {
+    let may_be_newer = |held: &Vec<u8>| resealed(bytes, held).is_some() && !retired.contains(&sha256(&[held]));
+    let mut kept: Vec<&Slot> = slots.iter().filter(|slot| slot.bytes.as_ref().is_some_and(may_be_newer)).collect();
+    if matches!(kept[..], [one, other] if one.bytes == other.bytes) {
+        kept.retain(|slot| slot.name == ObjectName::OwnerKey);
+    }
+    kept
+}
+
+/// Writes the files that differ and are not kept. If one cannot be put, the other one is all the same.
+fn mend(
+    target: &dyn Target,
+    alias: ZoneAlias,
+    slots: &[Slot],
+    bytes: &[u8],
+    retired: &[Digest],
+) -> Result<(), TargetError> {
+    let kept = kept(slots, bytes, retired);
+    let wrong = slots.iter().filter(|s| s.bytes.as_deref() != Some(bytes) && kept.iter().all(|k| k.name != s.name));
+    wrong.map(|s| when_free(BUSY_PAUSE, || target.put_object(alias, s.name, bytes))).fold(Ok(()), Result::and)
+}
+
+/// Puts both files.
+pub(crate) fn put(zone: &Zone, id: TargetId, target: &dyn Target, bytes: &[u8]) -> Result<(), TargetError> {
+    let alias = zone.keys().alias(id);
+    mend(target, alias, &read(target, alias)?, bytes, &retired(Some(&zone.home), zone.state()))
+}
+
+/// The key files on the targets that answer, each once, without those that are known to be old.
+pub fn shown(zone: &Zone) -> Vec<Vec<u8>> {
+    let all = crate::at_once::each(zone.targets(), |(id, t)| read(t.as_ref(), zone.keys().alias(*id)));
+    let mut files: Vec<Vec<u8>> = all.into_iter().flatten().flatten().filter_map(|slot| slot.bytes).collect();
+    files.sort();
+    files.dedup();
+    let retired = retired(Some(&zone.home), zone.state());
+    files.retain(|bytes| !retired.contains(&sha256(&[bytes])));
+    files
+}
+
+/// The key files on the targets that newer words than those of `file` may open.
+pub fn of_other_words(zone: &Zone, file: &OwnerKeyFile) -> Vec<Vec<u8>> {
+    let (mut files, bytes) = (shown(zone), file.to_bytes());
+    files.retain(|other| resealed(&bytes, other) == Some(Resealed::Words));
+    files
+}
+
+/// The name of a file that is kept on a target, beside the right one.
+pub(crate) fn kept_beside(zone: &Zone, id: TargetId, target: &dyn Target) -> Option<ObjectName> {
+    let Wrong { right, slots } = faults(zone, id, target)?;
+    Some(kept(&slots, &right?, &retired(Some(&zone.home), zone.state())).first()?.name)
 }
 
 /// Waits for another writer of the same file. A daemon fills a new target as soon as the state knows it.
@@ -39,43 +120,39 @@ fn when_free(pause: Duration, mut put: impl FnMut() -> Result<(), TargetError>) 
     put()
 }
 
-/// The faults in a target's two key files.
+/// A target's key files, of which one at least is not the right one.
 pub(crate) struct Wrong {
     /// The right bytes, if one of the two has them.
     right: Option<Vec<u8>>,
-    names: Vec<ObjectName>,
+    slots: Vec<Slot>,
+}
+
+impl Wrong {
     /// The message for the user, if there is one.
-    told: Option<String>,
-    /// One of them has a passphrase's seal too.
-    with_passphrase: bool,
+    fn told(&self) -> Option<String> {
+        self.slots.iter().rev().find_map(|slot| {
+            let what = match &slot.bytes {
+                Some(_) if slot.bytes == self.right => return None,
+                Some(bytes) if bytes.is_empty() => "something else in place of the owner's sealed key",
+                Some(_) => "another sealed key of the owner than was written there",
+                // Targets that an earlier release filled have one file.
+                None if slot.name == ObjectName::SecondOwnerKey => return None,
+                None => "no sealed key of the owner",
+            };
+            Some(format!("{what} ({})", slot.name.file_name()))
+        })
+    }
+}
+
+fn has_passphrase(bytes: &[u8]) -> bool {
+    OwnerKeyFile::from_bytes(bytes).is_ok_and(|file| file.has_passphrase())
 }
 
 /// Compares both files; `None` if they are right, or one of them cannot be read now: that says nothing.
 fn wrong(target: &dyn Target, alias: ZoneAlias, wanted: Digest) -> Option<Wrong> {
-    let mut found = Wrong { right: None, names: Vec::new(), told: None, with_passphrase: false };
-    let names = ObjectName::KEYS.into_iter().filter(|name| target.keeps(*name));
-    for (name, read) in crate::at_once::each(names, |name| (name, target.get_object(alias, name, KEY_LEN_MAX))) {
-        let what = match read {
-            Ok(bytes) if sha256(&[&bytes]) == wanted => {
-                found.right = Some(bytes);
-                continue;
-            }
-            Ok(bytes) => {
-                found.with_passphrase |= OwnerKeyFile::from_bytes(&bytes).is_ok_and(|f| f.has_passphrase());
-                Some("another sealed key of the owner than was written there")
-            }
-            // Targets that an earlier release filled have one file.
-            Err(e) if e.is_not_found() && name == ObjectName::SecondOwnerKey => None,
-            Err(e) if e.is_not_found() => Some("no sealed key of the owner"),
-            Err(TargetError::TooLarge { .. } | TargetError::Foreign { .. }) => {
-                Some("something else in place of the owner's sealed key")
-            }
-            Err(_) => return None,
-        };
-        found.names.push(name);
-        found.told = what.map(|what| format!("{what} ({})", name.file_name())).or(found.told);
-    }
-    (!found.names.is_empty()).then_some(found)
+    let slots = read(target, alias).ok()?;
+    let right = |slot: &Slot| slot.bytes.clone().filter(|bytes| sha256(&[bytes]) == wanted);
+    slots.iter().any(|slot| right(slot).is_none()).then(|| Wrong { right: slots.iter().find_map(right), slots })
 }
 
 /// The forms of this home's key file that a target may hold: with the words' seal only, and whole. None if the zone knows
@@ -98,18 +175,17 @@ fn like_others(state: &State, but: TargetId, forms: &[Vec<u8>; 2]) -> Option<Vec
 fn first(zone: &Zone, id: TargetId) -> Option<Vec<u8>> {
     let state = zone.state();
     let own = forms(&zone.home, state);
-    let read = |(other, target): (&TargetId, &Arc<dyn Target>)| {
+    let of = |(other, target): (&TargetId, &Arc<dyn Target>)| {
         let wanted = state.targets.get(other).filter(|t| t.id != id)?.owner_key_hash?;
         let get = |name| target.get_object(zone.keys().alias(*other), name, KEY_LEN_MAX).ok();
         ObjectName::KEYS.into_iter().filter_map(get).find(|bytes| sha256(&[bytes]) == wanted)
     };
     let known = own.as_ref().and_then(|(_, forms)| like_others(state, id, forms));
-    let theirs = known.or_else(|| zone.targets().iter().find_map(read));
+    let theirs = known.or_else(|| zone.targets().iter().find_map(of));
     let newest = state.zone.as_ref().and_then(|z| z.owner_files.last().copied());
     match own {
         Some((hash, [by_words, whole])) if theirs.is_none() || newest == Some(hash) => {
-            let with_passphrase = |bytes: Vec<u8>| OwnerKeyFile::from_bytes(&bytes).is_ok_and(|f| f.has_passphrase());
-            Some(if theirs.is_some_and(with_passphrase) { whole } else { by_words })
+            Some(if theirs.as_deref().is_some_and(has_passphrase) { whole } else { by_words })
         }
         _ => theirs,
     }
@@ -120,11 +196,12 @@ pub(crate) fn put_first(zone: &mut Zone, id: TargetId, target: &dyn Target) -> R
     let Some(bytes) = first(zone, id) else { return Ok(()) };
     let owner_key_hash = Some(sha256(&[&bytes]));
     zone.propose(Command::SetTarget { target: id, paused: None, owner_key_hash })?;
-    Ok(put(target, zone.keys().alias(id), &bytes)?)
-}
-
-fn mend(target: &dyn Target, alias: ZoneAlias, names: &[ObjectName], bytes: &[u8]) -> Result<(), TargetError> {
-    names.iter().map(|name| target.put_object(alias, *name, bytes)).fold(Ok(()), Result::and)
+    // The newest words must open this target too, whichever they are.
+    let unknown = OwnerKeyFile::from_bytes(&bytes).ok().and_then(|file| of_other_words(zone, &file).pop());
+    if let Some(unknown) = unknown.filter(|_| target.keeps(ObjectName::SecondOwnerKey)) {
+        put(zone, id, target, &unknown)?;
+    }
+    Ok(put(zone, id, target, &bytes)?)
 }
 
 /// The hourly look: puts right what is not, from the other file or from this home, and tells what the target showed. `now`
@@ -141,11 +218,11 @@ pub(crate) fn look(
         // It was added, and that was cut.
         let (_, forms) = home.and_then(|home| forms(home, state))?;
         let bytes = like_others(state, id, &forms).filter(|_| now().is_none())?;
-        put(target, t.alias, &bytes).ok()?;
+        mend(target, t.alias, &read(target, t.alias).ok()?, &bytes, &retired(home, state)).ok()?;
         return Some(Command::SetTarget { target: id, paused: None, owner_key_hash: Some(sha256(&[&bytes])) });
     };
     let found = wrong(target, t.alias, wanted)?;
-    let right = found.right.or_else(|| {
+    let right = found.right.clone().or_else(|| {
         let (_, forms) = home.and_then(|home| forms(home, state))?;
         forms.into_iter().find(|form| sha256(&[form]) == wanted)
     });
@@ -154,9 +231,10 @@ pub(crate) fn look(
     }
     if let Some(bytes) = right {
         // A failed write is tried again at the next look, and with the next head.
-        crate::log::dropped("put the owner's key back on a target", mend(target, t.alias, &found.names, &bytes));
+        let mended = mend(target, t.alias, &found.slots, &bytes, &retired(home, state));
+        crate::log::dropped("put the owner's key back on a target", mended);
     }
-    Some(Command::Misshown { target: id, wrote: t.pointer?.hash, what: found.told? })
+    Some(Command::Misshown { target: id, wrote: t.pointer?.hash, what: found.told()? })
 }
 
 /// Reads both files for [`put_back`].
@@ -177,17 +255,20 @@ pub(crate) fn put_back(
     };
     let alias = zone.keys().alias(id);
     let Some(found) = faults else { return Ok(()) };
+    let retired = retired(Some(&zone.home), zone.state());
+    let write = |bytes: &[u8]| mend(target, alias, &found.slots, bytes, &retired);
     if let Some(bytes) = &found.right {
-        return Ok(mend(target, alias, &found.names, bytes)?);
+        return Ok(write(bytes)?);
     }
     let Some((own, forms)) = forms(&zone.home, zone.state()) else { return Ok(()) };
     let newest = zone.state().zone.as_ref().and_then(|z| z.owner_files.last().copied());
     match forms.iter().find(|form| sha256(&[form]) == wanted) {
-        Some(bytes) => put(target, alias, bytes)?,
+        Some(bytes) => write(bytes)?,
         // The change of keys was cut before this target had its turn. A file that nobody knows may be a damaged one.
         None if newest == Some(own) => {
-            let bytes = &forms[usize::from(found.with_passphrase)];
-            put(target, alias, bytes)?;
+            let with_passphrase = found.slots.iter().any(|slot| slot.bytes.as_deref().is_some_and(has_passphrase));
+            let bytes = &forms[usize::from(with_passphrase)];
+            write(bytes)?;
             let owner_key_hash = Some(sha256(&[bytes]));
             zone.propose(Command::SetTarget { target: id, paused: None, owner_key_hash })?;
         }
@@ -203,7 +284,7 @@ pub(crate) fn newer(zone: &zoneward_consensus::model::Zone, own: Digest) -> Opti
 }
 
 /// Whether the zone knows that another file took the place of this one.
-fn is_outdated(zone: &zoneward_consensus::model::Zone, file: Digest) -> bool {
+pub fn is_outdated(zone: &zoneward_consensus::model::Zone, file: Digest) -> bool {
     newer(zone, file).is_some()
 }
 

@@ -6,11 +6,10 @@
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_consensus::secrets::{Want, want};
-use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, NodeId};
-use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecret};
+use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecret, ZoneSecrets};
 
-use crate::home::{Home, io_at};
+use crate::home::Home;
 use crate::zone::errors::ZoneError;
 use crate::zone::{Authority, Zone};
 
@@ -19,12 +18,16 @@ pub(crate) fn held(keys: &ZoneKeys, epoch: u32, check: Digest) -> Option<ZoneSec
     keys.secrets().get(epoch).filter(|s| s.check(keys.zone()) == check).cloned()
 }
 
+/// Writes a home's secrets, durably.
+pub(crate) fn store(home: &Home, all: &ZoneSecrets) -> Result<(), ZoneError> {
+    super::at_rest::replace(home, &home.zone_secret(), &all.to_json())
+}
+
 /// Keeps a secret: it is on disk when this returns.
 fn keep(home: &Home, keys: &ZoneKeys, secret: ZoneSecret) -> Result<(), ZoneError> {
     let mut all = keys.secrets();
     all.put(secret)?;
-    let path = home.zone_secret();
-    fsx::write_durably(&path, &all.to_json(), 0o600).map_err(io_at("write", &path))?;
+    store(home, &all)?;
     keys.learn(all);
     Ok(())
 }

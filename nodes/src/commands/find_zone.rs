@@ -90,6 +90,13 @@ pub(super) fn choose(
         let (opened, fresh) = by_file(path, &mut opener, words.as_ref().ok())?;
         tell(out, &opened);
         let alias = whose(target, &zones, &opened.keys)?;
+        // The target's own file is as good as one that is made now, and has to stay.
+        let on_target = zones.iter().filter(|z| fresh && z.alias == alias).flat_map(|z| &z.keys);
+        let is_same =
+            |o: &Opened| o.keys.public() == opened.keys.public() && o.keys.previous().eq(opened.keys.previous());
+        if let Some(same) = on_target.filter_map(|bytes| opener.whole(bytes).ok()).find(is_same) {
+            return Ok(Chosen { alias, file: same.file, keys: same.keys, fresh: false });
+        }
         return Ok(Chosen { alias, file: opened.file, keys: opened.keys, fresh });
     }
     // Each try may take up to 1 GiB of memory, and a target can show any number of files.

@@ -6,10 +6,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 use zoneward_actors::clock::now_ms;
+use zoneward_actors::heads::freshness::demand_newest;
 use zoneward_actors::log::chain;
-use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::init::{put_owner_key, try_owner_key};
+use zoneward_actors::zone::{Zone, sealed_key};
 use zoneward_consensus::command::Command;
+use zoneward_consensus::model::Standing;
+use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::keyfile::{KeyFileError, Opened, Opener, OwnerKeyFile, Secret, Words};
 use zoneward_sectors::owner::OwnerKeys;
@@ -28,12 +31,17 @@ const DAY_S: u32 = 86_400;
 
 /// Where the owner's passphrase is looked for.
 pub(super) const VARIABLE: &str = "ZONEWARD_PASSPHRASE";
+const NEW_VARIABLE: &str = "ZONEWARD_NEW_PASSPHRASE";
+
+/// Said where a home's key file has only the words' seal.
+pub(super) const NO_PASSPHRASE: &str =
+    "this home's owner key is sealed under the 24 words alone: zoneward key passphrase sets a passphrase";
 
 fn wrong(e: &KeyFileError) -> Failure {
     let unusable = || Failure::new(table::KEY_FILE_UNUSABLE, "the owner's key file cannot be used").why(e.to_string());
     match e {
         KeyFileError::WrongPassphrase(_) => Failure::new(table::WRONG_PASSPHRASE, "this is not the passphrase")
-            .help("the 24 words of the recovery kit work too. Nothing was changed"),
+            .help("the 24 words of the recovery kit work too, and zoneward key passphrase sets a new one with them. Nothing was changed"),
         KeyFileError::NoPassphrase => unusable()
             .help("give the 24 words of the recovery kit; with them zoneward key passphrase sets a passphrase"),
         _ => unusable().help(OTHER_KEY_FILE),
@@ -45,26 +53,32 @@ pub(super) const OTHER_KEY_FILE: &str =
     "each target has a copy, owner-key.json. Copy it here: at least the 24 words open it";
 
 pub(crate) struct Unlocked {
-    file: OwnerKeyFile,
+    pub file: OwnerKeyFile,
     pub keys: OwnerKeys,
     /// The passphrase that opened the keys; `None` if the 24 words did.
     passphrase: Option<Zeroizing<String>>,
-}
-
-impl Unlocked {
-    /// The passphrase, to seal the keys anew under it.
-    fn passphrase(&self) -> Result<&str, Failure> {
-        self.passphrase.as_ref().map(|p| p.as_str()).ok_or_else(|| {
-            Failure::new(table::WRONG_PASSPHRASE, "this needs the passphrase, not the 24 words")
-                .help("if you forgot it, set a new one with the words: zoneward key passphrase")
-        })
-    }
+    /// The file is a target's. The words did not open this home's, which is older.
+    pub is_from_target: bool,
 }
 
 /// Opens the owner's keys with the passphrase, or with the 24 words in its place.
 pub(crate) fn unlock(g: &Global, zone: &Zone) -> Result<Unlocked, Failure> {
-    let path = zone.home.owner_key();
-    let bytes = fsx::read_limited(&path, 1 << 16).map_err(|e| {
+    let unlocked = unlock_file(g, &zone.home.owner_key(), || sealed_key::shown(zone))?;
+    if unlocked.keys.public().sign_public() != zone.owner().sign_public() {
+        return Err(
+            Failure::new(table::KEY_FILE_OF_OTHER_ZONE, "the owner's key file is another zone's").help(OTHER_KEY_FILE)
+        );
+    }
+    Ok(unlocked)
+}
+
+/// Opens a home's key file. Words that do not open it are tried on the files of the targets.
+pub(super) fn unlock_file(
+    g: &Global,
+    path: &Path,
+    on_targets: impl FnOnce() -> Vec<Vec<u8>>,
+) -> Result<Unlocked, Failure> {
+    let bytes = fsx::read_limited(path, 1 << 16).map_err(|e| {
         Failure::new(table::KEY_FILE_UNUSABLE, format!("{} cannot be read", path.display()))
             .why(e.to_string())
             .help(OTHER_KEY_FILE)
@@ -73,10 +87,14 @@ pub(crate) fn unlock(g: &Global, zone: &Zone) -> Result<Unlocked, Failure> {
     let passphrase = passphrase::get(file, VARIABLE, "passphrase, or the 24 words")?;
     // Somebody's passphrase may look like words.
     let words = Words::parse(&passphrase).ok();
-    let by_words = words.as_ref().and_then(|words| Opener::new(Secret::Words(words)).open(&bytes).ok());
-    let (opened, passphrase) = match by_words {
+    let mut opener = words.as_ref().map(|words| Opener::new(Secret::Words(words)));
+    let (opened, passphrase) = match opener.as_mut().and_then(|opener| opener.open(&bytes).ok()) {
         Some(opened) => (opened, None),
         None => {
+            let newer = opener.and_then(|mut opener| on_targets().iter().find_map(|bytes| opener.whole(bytes).ok()));
+            if let Some(Opened { file, keys, .. }) = newer {
+                return Ok(Unlocked { file, keys, passphrase: None, is_from_target: true });
+            }
             let opened = Opener::new(Secret::Passphrase(&passphrase)).open(&bytes);
             (opened.map_err(|e| passphrase::named(wrong(&e), file, VARIABLE))?, Some(passphrase))
         }
@@ -84,14 +102,93 @@ pub(crate) fn unlock(g: &Global, zone: &Zone) -> Result<Unlocked, Failure> {
     let Opened { file, keys, mended, words_in_doubt } = opened;
     if mended && !words_in_doubt && file.has_passphrase() {
         // Saves the repaired file. If that fails, the next reader repairs it again.
-        zoneward_actors::log::dropped("save the repaired key file", fsx::write_durably(&path, &file.to_bytes(), 0o600));
+        zoneward_actors::log::dropped("save the repaired key file", fsx::write_durably(path, &file.to_bytes(), 0o600));
     }
-    if keys.public().sign_public() != zone.owner().sign_public() {
-        return Err(
-            Failure::new(table::KEY_FILE_OF_OTHER_ZONE, "the owner's key file is another zone's").help(OTHER_KEY_FILE)
-        );
+    Ok(Unlocked { file, keys, passphrase, is_from_target: false })
+}
+
+/// The passphrase for a file with new words. After the old words, a script that gives no new one gets none.
+fn next_passphrase(out: Out, u: &Unlocked, file: Option<&Path>) -> Result<Option<Zeroizing<String>>, Failure> {
+    match &u.passphrase {
+        Some(same) if file.is_none() => Ok(Some(same.clone())),
+        None if !passphrase::is_given(file, NEW_VARIABLE) && !super::node::is_watched(out) => Ok(None),
+        _ => passphrase::get_new(file, NEW_VARIABLE, "new passphrase").map(Some),
     }
-    Ok(Unlocked { file, keys, passphrase })
+}
+
+/// Whether these keys open what is sealed for the zone's present key.
+fn holds_zones_key(zone: &Zone, keys: &OwnerKeys) -> bool {
+    keys.previous().chain([keys.public().fingerprint()]).any(|key| key == zone.owner().fingerprint())
+}
+
+/// Whether the zone's newest key file is still to come from the node that made it.
+fn is_on_its_way(zone: &Zone) -> bool {
+    let (state, own) = (zone.state(), fsx::read_limited(&zone.home.owner_key(), 1 << 16).unwrap_or_default());
+    let Some(record) = &state.zone else { return false };
+    let maker = record.owner_file_by.and_then(|id| state.nodes.get(&id));
+    sealed_key::is_outdated(record, sha256(&[&own]))
+        && maker.is_some_and(|n| n.id != zone.node() && n.standing != Standing::Faulty)
+}
+
+/// The key files on the targets that may be newer than the unlocked one.
+pub(super) fn newer_files(zone: &Zone, u: &Unlocked) -> Vec<Vec<u8>> {
+    let mut files = sealed_key::of_other_words(zone, &u.file);
+    // A recovered zone may name an older file than that which its words opened.
+    let forms = [u.file.to_bytes(), u.file.without_passphrase().to_bytes()];
+    if !files.is_empty() && sealed_key::shown(zone).iter().any(|shown| forms.contains(shown)) {
+        files.retain(|file| zone.state().targets.values().all(|t| t.owner_key_hash != Some(sha256(&[file]))));
+    }
+    files
+}
+
+pub(super) fn needs_newest_words() -> Failure {
+    Failure::new(table::NEWER_KEYS, "the owner's keys were changed without this device")
+        .why("its key file is older than that of the zone or of a target")
+        .help(
+            "give the newest 24 words in place of the passphrase. If nobody changed the keys, a target's file is \
+             forged: zoneward key show-recovery replaces it. Nothing was changed",
+        )
+}
+
+/// Refuses a change that would destroy newer keys. New words may replace a file that no backup needs.
+fn refuse_older_keys(out: Out, zone: &mut Zone, u: &Unlocked, keeps_words: bool) -> Result<(), Failure> {
+    if !u.is_from_target && is_on_its_way(zone) {
+        return Err(just_changed());
+    }
+    let is_behind = !newer_files(zone, u).is_empty();
+    if !holds_zones_key(zone, &u.keys) || (is_behind && keeps_words) {
+        return Err(needs_newest_words());
+    }
+    if is_behind {
+        demand_newest(zone)?;
+        out.warn("a target holds a key file that this device does not know: the new words replace it too");
+    }
+    Ok(())
+}
+
+fn just_changed() -> Failure {
+    Failure::new(table::KEYS_JUST_CHANGED, "the owner's keys were changed on another node just now")
+        .why("that change counts, and this node may not have it yet")
+        .help(
+            "nothing was changed, and a kit from this run is useless. Wait some seconds, check the other \
+             node, then run it again",
+        )
+}
+
+/// Makes a target's newer key file the zone's.
+pub(super) fn adopt(zone: &mut Zone, u: &Unlocked) -> Result<(), Failure> {
+    let _one = zone.home.lock_keys()?;
+    replace(zone, &u.keys, &u.file)?;
+    use_key(zone, &u.keys)
+}
+
+/// Has new sectors sealed for the newest of these keys.
+fn use_key(zone: &mut Zone, keys: &OwnerKeys) -> Result<(), Failure> {
+    let (fingerprint, public) = (keys.public().fingerprint(), STANDARD.encode(keys.public().rsa_spki_der()));
+    if zone.state().zone.as_ref().is_some_and(|z| keys.previous().any(|key| key == z.owner_fingerprint)) {
+        zone.propose_as_owner(keys.signing_key(), Command::SetOwnerKey { fingerprint, public })?;
+    }
+    Ok(())
 }
 
 /// Whether targets hold the passphrase's seal too, as the owner chose at the beginning.
@@ -109,19 +206,16 @@ fn replace(zone: &mut Zone, keys: &OwnerKeys, file: &OwnerKeyFile) -> Result<(),
     let with_passphrase = passphrase_on_targets(zone);
     let path = zone.home.owner_key();
     // The zone records the change first, so that no node ever puts the old file back.
-    let before = fsx::read_limited(&path, 1 << 16).unwrap_or_default();
-    let command = zoneward_actors::node::keyfile::replaced(&before, &file.to_bytes());
-    zone.propose_as_owner(keys.signing_key(), command).map_err(|e| {
-        if e.is_refusal() {
-            return Failure::new(table::KEYS_JUST_CHANGED, "the owner's keys were changed on another node just now")
-                .why("that change counts, and this node may not have it yet")
-                .help(
-                    "nothing was changed, and a kit from this run is useless. Wait some seconds, check the other \
-                     node, then run it again",
-                );
-        }
-        Failure::from(e)
-    })?;
+    let own = fsx::read_limited(&path, 1 << 16).unwrap_or_default();
+    let record = zone.state().zone.as_ref();
+    // The file of another node is replaced as this command saw it. A change that came in between makes the zone refuse.
+    let is_others = |by| by != zone.node() && zone.state().nodes.contains_key(&by);
+    let theirs = record.filter(|z| z.owner_file_by.is_some_and(is_others)).and_then(|z| z.owner_files.last().copied());
+    let (before, now) = (theirs.unwrap_or_else(|| sha256(&[&own])), sha256(&[&file.to_bytes()]));
+    let mut replaced = sealed_key::shown(zone);
+    replaced.push(own);
+    let recorded = zone.propose_as_owner(keys.signing_key(), Command::SetOwnerFile { before, now });
+    recorded.map_err(|e| if e.is_refusal() { just_changed() } else { Failure::from(e) })?;
     fsx::write_durably(&path, &file.to_bytes(), 0o600).map_err(|e| {
         Failure::new(
             table::KEY_FILE_UNWRITABLE,
@@ -130,7 +224,10 @@ fn replace(zone: &mut Zone, keys: &OwnerKeys, file: &OwnerKeyFile) -> Result<(),
         .why(e.to_string())
         .help("the old passphrase and kit still work; make room or fix the permissions, then run it again")
     })?;
-    put_owner_key(zone, file, with_passphrase).map_err(|e| {
+    let forms = [file.to_bytes(), file.without_passphrase().to_bytes()];
+    replaced.retain(|bytes| !forms.contains(bytes));
+    let retired = sealed_key::retire(&zone.home, &replaced).map_err(Into::into);
+    retired.and_then(|()| put_owner_key(zone, file, with_passphrase)).map_err(|e| {
         Failure::from(e).help(
             "the keys are changed here, but a target still holds the old ones. Keep the old kit and passphrase until \
              the next backup has put the new ones there (zoneward check names the target)",
@@ -207,7 +304,7 @@ fn same_words(g: &Global, out: Out, kit: Option<&Path>) -> Result<i32, Failure> 
 }
 
 pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
-    if let KeyCommand::ShowRecovery { kit, same_words: true } = &command {
+    if let KeyCommand::ShowRecovery { kit, same_words: true, .. } = &command {
         return same_words(g, out, kit.as_deref());
     }
     let mut zone = open(g)?;
@@ -222,7 +319,7 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
     settle(&zone.home, true)?;
     let kit = match &command {
         KeyCommand::ShowRecovery { kit, .. } | KeyCommand::Rotate { kit, .. } => kit_path(&zone, kit.as_deref()),
-        KeyCommand::Passphrase { .. } => zone.home.recovery_kit(),
+        _ => zone.home.recovery_kit(),
     };
     if !matches!(command, KeyCommand::Passphrase { .. }) {
         refuse_foreign(&kit, zone.state().zone.as_ref().map(|z| z.id))?;
@@ -233,35 +330,51 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
         Failure::from(e)
             .help("nothing was changed: keys are changed on all targets at once; fix the target and try again")
     })?;
-    match command {
-        KeyCommand::ShowRecovery { .. } => {
-            let words = Words::generate();
-            let file = OwnerKeyFile::seal(&u.keys, &words, Some(u.passphrase()?)).map_err(|e| wrong(&e))?;
-            replace_with_kit(&mut zone, &u.keys, &words, &kit, &file)?;
-            tell_kit(out, &zone, &kit);
+    refuse_older_keys(out, &mut zone, &u, matches!(command, KeyCommand::Passphrase { .. }))?;
+    let serial = |zone: &Zone| zone.state().roster().map(|roster| roster.serial);
+    let before = serial(&zone);
+    let changed = change(out, &mut zone, &mut u, &command, &kit);
+    // The signature has ended the reminder of a removal, also if a target failed afterwards.
+    let is_signed = serial(&zone) != before;
+    let confirmed = if is_signed { super::node::signed(g, out, &mut zone, u.keys.signing_key()) } else { Ok(()) };
+    changed.and(confirmed).map(|()| 0)
+}
+
+fn change(out: Out, zone: &mut Zone, u: &mut Unlocked, command: &KeyCommand, kit: &Path) -> Result<(), Failure> {
+    let passphrase = match command {
+        KeyCommand::Passphrase { new_passphrase_file: file } => {
+            Some(passphrase::get_new(file.as_deref(), NEW_VARIABLE, "new passphrase")?)
         }
-        KeyCommand::Passphrase { new_passphrase_file } => {
-            let new = passphrase::get_new(new_passphrase_file.as_deref(), "ZONEWARD_NEW_PASSPHRASE", "new passphrase")?;
-            u.file.set_passphrase(&u.keys, &new).map_err(|e| wrong(&e))?;
-            replace(&mut zone, &u.keys, &u.file)?;
-            out.json(&serde_json::json!({"schema": "zoneward.key/1", "passphrase_changed": true}));
-            out.say("the passphrase is changed; the 24 words stay as they are");
-        }
-        KeyCommand::Rotate { rsa_bits, .. } => {
-            let passphrase = Zeroizing::new(u.passphrase()?.to_owned());
-            u.keys
-                .rotate(rsa_size(&rsa_bits))
-                .map_err(|e| Failure::new(table::KEY_NOT_MADE, "no new key could be made").why(e.to_string()))?;
-            let words = Words::generate();
-            let file = OwnerKeyFile::seal(&u.keys, &words, Some(&passphrase)).map_err(|e| wrong(&e))?;
-            // The file that opens old and new sectors is everywhere before the first sector needs the new key.
-            write_rotated_kit(&mut zone, &u.keys, &words, &kit, &file)?;
-            tell_kit(out, &zone, &kit);
-            let old = zone.state().copies.values().filter(|c| !c.is_open()).count();
-            out.say(format!("{old} stored copies still open with the old key; the new kit holds both"));
-        }
+        KeyCommand::ShowRecovery { new_passphrase_file: file, .. }
+        | KeyCommand::Rotate { new_passphrase_file: file, .. } => next_passphrase(out, u, file.as_deref())?,
+        KeyCommand::Seal | KeyCommand::Unseal => return Ok(()),
+    };
+    let passphrase = passphrase.as_ref().map(|text| text.as_str());
+    if let (KeyCommand::Passphrase { .. }, Some(new)) = (command, passphrase) {
+        u.file.set_passphrase(&u.keys, new).map_err(|e| wrong(&e))?;
+        replace(zone, &u.keys, &u.file)?;
+        use_key(zone, &u.keys)?;
+        out.json(&serde_json::json!({"schema": "zoneward.key/1", "passphrase_changed": true}));
+        out.say("the passphrase is changed; the 24 words stay as they are");
+        return Ok(());
     }
-    Ok(0)
+    if let KeyCommand::Rotate { rsa_bits, .. } = command {
+        let rotated = u.keys.rotate(rsa_size(rsa_bits));
+        rotated.map_err(|e| Failure::new(table::KEY_NOT_MADE, "no new key could be made").why(e.to_string()))?;
+    }
+    let words = Words::generate();
+    let file = OwnerKeyFile::seal(&u.keys, &words, passphrase).map_err(|e| wrong(&e))?;
+    // The file that opens old and new sectors is everywhere before the first sector needs the new key.
+    write_new_kit(zone, &u.keys, &words, kit, &file)?;
+    tell_kit(out, zone, kit);
+    if let KeyCommand::Rotate { .. } = command {
+        let old = zone.state().copies.values().filter(|c| !c.is_open()).count();
+        out.say(format!("{old} stored copies still open with the old key; the new kit holds both"));
+    }
+    if passphrase.is_none() {
+        out.warn(NO_PASSPHRASE);
+    }
+    Ok(())
 }
 
 /// Writes a new key file, and the kit whose words open it. The kit is there first: words that nobody has seen must never
@@ -280,19 +393,19 @@ fn replace_with_kit(
     replaced
 }
 
-fn write_rotated_kit(
+/// Replaces key file and kit, and then the key for new sectors if that is another one.
+fn write_new_kit(
     zone: &mut Zone,
     keys: &OwnerKeys,
     words: &Words,
     kit: &Path,
     file: &OwnerKeyFile,
 ) -> Result<(), Failure> {
-    let public = STANDARD.encode(keys.public().rsa_spki_der());
     replace_with_kit(zone, keys, words, kit, file)?;
-    zone.propose_as_owner(
-        keys.signing_key(),
-        Command::SetOwnerKey { fingerprint: keys.public().fingerprint(), public },
-    )?;
+    if keys.public().fingerprint() == zone.owner().fingerprint() {
+        return Ok(());
+    }
+    use_key(zone, keys)?;
     // Once more, now with the new fingerprint on it.
     stage(&zone.home, kit_for(zone, words, file, kit)?.as_bytes(), kit, &file.to_bytes())?;
     settle(&zone.home, false).map(drop)

@@ -33,7 +33,9 @@ fn changes_the_zone(command: &Command) -> bool {
         Command::Dfs(c) => !matches!(c, DfsCommand::Ls),
         Command::Token(c) => matches!(c, TokenCommand::Create { .. } | TokenCommand::Revoke { .. }),
         Command::Source(c) => !matches!(c, SourceCommand::Ls | SourceCommand::Allow { .. }),
-        Command::Key(c) => !matches!(c, KeyCommand::ShowRecovery { same_words: true, .. }),
+        Command::Key(c) => {
+            !matches!(c, KeyCommand::ShowRecovery { same_words: true, .. } | KeyCommand::Seal | KeyCommand::Unseal)
+        }
         Command::Target(c) => !matches!(c, T::Ls | T::Qr { .. } | T::Test { .. } | T::Serve(_) | T::Token(_)),
         // `invite`, `remove` and `wipe` ask by themselves.
         Command::Node(c) => !matches!(c, N::Ls | N::Invite(_) | N::Remove { .. } | N::Wipe { .. }),

@@ -19,11 +19,13 @@ use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Standing, Wipe};
 use zoneward_sectors::cert::NodeCertificate;
+use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::limits::INVITE_ADDRESSES_MAX;
 use zoneward_transport::{Invite, Role, zone_fingerprint};
 
 use self::compare::Comparison;
+pub(super) use self::compare::is_watched;
 use super::{keys, node_by_name, open, serving};
 use crate::cli::{Global, InviteArgs, NodeCommand};
 use crate::daemon::client::{Client, ClientError};
@@ -36,6 +38,15 @@ use crate::units::duration;
 pub(super) const LOOK_MS: u64 = 200;
 /// A node that was not heard for this long is shown as silent, ms.
 pub(crate) const SILENT_MS: u64 = zoneward_consensus::levels::SILENT_MS;
+
+/// Makes a signature over the roster count wholly, for a command that signed it in passing.
+pub(super) fn signed(g: &Global, out: Out, zone: &mut Zone, owner: &dyn Signer) -> Result<(), Failure> {
+    let voters = match serving(g) {
+        Some(client) => client.status().map_err(client_failed)?.voters.into_iter().collect(),
+        None => [zone.node()].into(),
+    };
+    confirm::vouch(out, zone, owner, &voters)
+}
 
 pub fn node(g: &Global, out: Out, command: NodeCommand) -> Result<i32, Failure> {
     match command {

@@ -1,24 +1,29 @@
 //! `zone recover-quorum`: the owner goes on with one node when the majority is lost for good.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::quorum;
-use zoneward_sectors::crypto::Signer;
+use zoneward_actors::node::removal::ask_peers;
+use zoneward_actors::restore::recover::{History, Obstacle, WentOn, go_on_alone};
+use zoneward_actors::zone::{Zone, sealed_key};
 
-use super::keys::unlock;
-use super::{open, serving};
+use super::keys::{NO_PASSPHRASE, adopt, needs_newest_words, newer_files, unlock};
+use super::{home, open, serving};
 use crate::cli::{Global, ZoneCommand};
 use crate::errors::{Failure, table};
 use crate::output::Out;
 
 pub fn zone(g: &Global, out: Out, command: ZoneCommand) -> Result<i32, Failure> {
     match command {
-        ZoneCommand::RecoverQuorum { confirm } => recover_quorum(g, out, confirm.as_deref()),
+        ZoneCommand::RecoverQuorum { confirm, allow_older_home, drop_own_backups } => {
+            let history = match (allow_older_home, drop_own_backups) {
+                (true, _) => History::Own,
+                (_, true) => History::Targets,
+                _ => History::Newest,
+            };
+            recover_quorum(g, out, confirm.as_deref(), history)
+        }
     }
 }
 
-fn recover_quorum(g: &Global, out: Out, confirm: Option<&str>) -> Result<i32, Failure> {
+fn recover_quorum(g: &Global, out: Out, confirm: Option<&str>, history: History) -> Result<i32, Failure> {
     if serving(g).is_some() {
         return Err(Failure::new(
             table::DAEMON_RUNNING,
@@ -26,15 +31,16 @@ fn recover_quorum(g: &Global, out: Out, confirm: Option<&str>) -> Result<i32, Fa
         )
         .help("stop it first, then run this command again"));
     }
-    let mut zone = open(g)?;
-    let me = zone.node();
+    let zone = open(g)?;
+    let (me, others) = (zone.node(), others_of(&zone));
     let record =
         zone.state().zone.clone().ok_or_else(|| Failure::new(table::ZONE_UNFINISHED, "this home has no zone"))?;
-    let others: Vec<String> = zone.state().nodes.values().filter(|n| n.id != me).map(|n| n.name.clone()).collect();
     if others.is_empty() {
         return Err(Failure::new(table::NO_OTHER_NODE, "this node is the zone's only one, and decides alone already")
             .help("zoneward status says what it waits for"));
     }
+    drop(zone);
+    refuse_removed(g, out, history)?;
     if confirm != Some(record.name.as_str()) {
         return Err(Failure::new(table::LOSS_NOT_CONFIRMED,
             format!("this gives up {} as lost for good, and goes on with this node alone", others.join(", ")),
@@ -49,14 +55,97 @@ fn recover_quorum(g: &Global, out: Out, confirm: Option<&str>) -> Result<i32, Fa
             record.name
         )));
     }
+    let zone = open(g)?;
     let unlocked = unlock(g, &zone)?;
-    let generation = record.generation + 1;
-    let signature = unlocked.keys.signing_key().sign(&quorum::message(record.id, generation, me));
-    zone.recover_quorum(Command::RecoverQuorum { generation, signature: STANDARD.encode(signature) })?;
+    let lacks_words = !unlocked.is_from_target && !newer_files(&zone, &unlocked).is_empty();
+    let went = go_on_alone(zone, &unlocked.keys, history).map_err(|e| stopped(e, lacks_words))?;
+    let mut zone = open(g)?;
+    if unlocked.is_from_target {
+        adopt(&mut zone, &unlocked)?;
+    }
+    let (generation, others) = (zone.state().zone.as_ref().map(|z| z.generation), others_of(&zone));
+    let unasked: Vec<String> = went.unasked.iter().map(super::recover::note).collect();
     out.json(&serde_json::json!({
         "schema": "zoneward.recover-quorum/1", "zone": record.id, "node": me, "generation": generation, "lost": others,
+        "took_over": went.took_over, "notes": unasked,
     }));
+    tell(out, &zone, &went, &unasked);
+    if lacks_words {
+        out.warn(sealed_key::KEPT);
+    } else if !unlocked.file.has_passphrase() {
+        out.warn(NO_PASSPHRASE);
+    }
     out.say(format!("the zone goes on with this node alone; {} count as broken", others.join(", ")));
     out.say("next: zoneward up; zoneward node invite for each new device; zoneward node replace OLD NEW");
     Ok(0)
+}
+
+fn others_of(zone: &Zone) -> Vec<String> {
+    zone.state().nodes.values().filter(|n| n.id != zone.node()).map(|n| n.name.clone()).collect()
+}
+
+/// Calls the other devices. A removed one knows no more than that nobody answers it.
+fn refuse_removed(g: &Global, out: Out, history: History) -> Result<(), Failure> {
+    let peers = ask_peers(&home(g)?)?;
+    if !peers.answering.is_empty() {
+        out.warn(format!("these devices still answer, so they are not lost: {}", peers.answering.join(", ")));
+    }
+    if peers.refusing.is_empty() {
+        return Ok(());
+    }
+    let text = format!("this device was removed: its key is not accepted by {}", peers.refusing.join(", "));
+    if history != History::Own {
+        return Err(removed(text));
+    }
+    out.warn(text);
+    Ok(())
+}
+
+fn removed(text: String) -> Failure {
+    Failure::new(table::NOT_A_MEMBER, text).help(
+        "nothing was changed. Join again with an empty home. If all other devices are lost: zoneward --home DIR \
+         recover --target URL",
+    )
+}
+
+/// `lacks_words`: a target has a key file that the given secret does not open.
+fn stopped(obstacle: Obstacle, lacks_words: bool) -> Failure {
+    match obstacle {
+        Obstacle::Zone(e) => e.into(),
+        Obstacle::Removed => removed("this device was removed: the zone's newest backup no longer lists it".into()),
+        Obstacle::Forked(target) => {
+            Failure::new(table::HISTORIES_DIFFER, "the zone has two histories: you must choose which one counts")
+                .why(format!("target {target} has backups of the lost devices, and this one has gone on without them"))
+                .help(
+                    "nothing was changed. First restore the files that you need of the other history. Then keep this \
+                     device's with --allow-older-home, or the target's with --drop-own-backups",
+                )
+        }
+        Obstacle::Unreadable { .. } if lacks_words => needs_newest_words(),
+        Obstacle::Unreadable { target, why } => {
+            let text = format!("target {target} has a newer state than this device, and it cannot be read");
+            let failure = Failure::new(table::SYSTEM_DATA_UNREADABLE, text).help(
+                "nothing was changed. Make the other targets reachable. To give that state up: --allow-older-home",
+            );
+            why.into_iter().fold(failure, Failure::why)
+        }
+        Obstacle::Unbacked(signer) => {
+            Failure::new(table::STATE_UNBACKED, "a stolen device could have forged the state that was found")
+                .why(format!("{signer} sealed a newer state, and nothing shows that most of the zone's voters agreed"))
+                .help("nothing was changed. To take it: --drop-own-backups. To give it up: --allow-older-home")
+        }
+    }
+}
+
+fn tell(out: Out, zone: &Zone, went: &WentOn, unasked: &[String]) {
+    if let Some(newest) = zone.state().complete().last().filter(|_| went.took_over) {
+        out.say(format!("this device took over the newer state from the targets, up to checkpoint {}", newest.seq));
+    }
+    if went.may_be_removed {
+        out.warn("the others chose voters without this device since their last backup: they may have removed it");
+    }
+    unasked.iter().for_each(|note| out.warn(note));
+    if !unasked.is_empty() {
+        out.warn("run this command again when the target is back, if possible before the next backup");
+    }
 }

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
 
 use zoneward_actors::clock::now_ms;
+use zoneward_actors::home::Home;
 use zoneward_actors::node::running_steps::{STALLED_S, StepReport};
 use zoneward_actors::places::{Places, is_encrypted};
-use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::{Zone, at_rest};
 use zoneward_consensus::keyless::with_keys;
 use zoneward_consensus::levels::{Levels, levels};
 use zoneward_consensus::model::{CheckpointState, State, TaskState};
@@ -180,7 +181,7 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
         Some(t) => out.push(format!("every stored byte was last read and found whole on {}", local_time(t))),
         None => out.push("not every stored byte has been read back yet: zoneward check --read-data".into()),
     }
-    out.push(theft_line(is_encrypted(zone.home.dir())));
+    out.push(theft_line(is_encrypted(zone.home.dir()), &zone.home));
     if all {
         trouble_lines(&mut out, look, &me, lang);
     }
@@ -188,8 +189,11 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
 }
 
 /// Says what a thief gets from the disk with the zone's keys.
-fn theft_line(is_encrypted: Option<bool>) -> String {
+fn theft_line(is_encrypted: Option<bool>, home: &Home) -> String {
+    let is_sealed = at_rest::is_sealed(home);
     match is_encrypted {
+        _ if is_sealed && home.recovery_kit().exists() => "the zone's keys are sealed to this machine, but the recovery kit in the home opens all backups",
+        _ if is_sealed => "the zone's keys are sealed to this machine: its disk alone shows names of files, and opens no backup without the passphrase. The whole machine opens all",
         Some(true) => "the zone's keys lie on an encrypted disk: a thief needs its key too",
         Some(false) => "the zone's keys lie on a disk without encryption: whoever takes it can read all backups that are not write-only",
         None => "the zone's keys lie on a disk whose encryption is unknown: without any, whoever takes it can read the backups",
@@ -231,7 +235,7 @@ fn json(zone: &Zone, served: Option<&Status>, Look { levels, troubles, brief }: 
         "availability": words::json(Ladder::Availability, &levels.availability), "stored_bytes": stored_bytes, "all_read": all_read(state).map(utc_time), "concerns": concerns(troubles),
         "head": head_code(state).map(|c| c.to_string()), "running": state.running_on(zone.node()).next().map(|c| c.seq),
         "running_all": super::backup::running_all(state), "maintenance": super::rollback::maintenance(state),
-        "home_encrypted": is_encrypted(zone.home.dir()),
+        "home_encrypted": is_encrypted(zone.home.dir()), "home_sealed": at_rest::is_sealed(&zone.home),
         "to_do": brief.to_do.iter().map(|t| &t.key).collect::<Vec<_>>(),
         "daemon": served, "troubles": troubles.iter().map(TroubleView::from).collect::<Vec<_>>(),
     })

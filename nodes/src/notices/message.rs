@@ -7,10 +7,10 @@ use zoneward_consensus::model::{State, TaskState};
 use zoneward_sectors::ids::NodeId;
 
 use super::letters::{Letter, News};
-use crate::channels::book::{Case, Stage};
+use crate::channels::book::{Case, Line, Stage};
 use crate::channels::send::{Message, Urgency};
 use crate::output::one_line;
-use crate::troubles::device_name;
+use crate::troubles::{Kind, Subject, Trouble, device_name};
 use crate::units::utc_time;
 use crate::words::notices as words;
 use crate::words::{Lang, troubles::on_device};
@@ -123,11 +123,10 @@ impl From<'_> {
     }
 }
 
-fn trouble_json((news, key, case): &(News, String, Case)) -> Value {
-    let line = &case.line;
+fn line_json(news: News, key: &str, line: &Line, since_ms: u64) -> Value {
     json!({
         "state": news, "key": key, "kind": line.kind, "severity": line.severity, "subject": line.subject,
-        "since": utc_time(case.since_ms), "text": line.en.0, "commands": line.commands, "device": line.device,
+        "since": utc_time(since_ms), "text": line.en.0, "commands": line.commands, "device": line.device,
     })
 }
 
@@ -153,9 +152,20 @@ pub fn of_letter(letter: &Letter, from: From<'_>) -> Message {
         _ => Urgency::Usual,
     };
     let summary = words::summary(from.lang, new, still, count(News::Resolved));
-    let troubles = letter.cases.iter().map(trouble_json).collect();
+    let troubles =
+        letter.cases.iter().map(|(news, key, case)| line_json(*news, key, &case.line, case.since_ms)).collect();
     let message = from.message(if letter.proof { "proof" } else { "troubles" }, &summary, paragraphs, troubles);
     Message { urgency, well: letter.well, ..message }
+}
+
+/// The one trouble of a device whose zone does not open, so that it can make no round.
+pub fn failure_message(sender: Sender<'_>, lang: Lang, now_ms: u64, code: u16) -> Message {
+    let trouble = Trouble::new(Kind::BackupFailed { code }, Subject::Zone);
+    let (line, text) = (super::cases::line(&trouble), crate::words::troubles::text(lang, &trouble));
+    let json = line_json(News::New, &trouble.key, &line, now_ms);
+    let from = From { sender, lang, now_ms };
+    let message = from.message("troubles", &words::summary(lang, 1, 0, 0), vec![text], vec![json]);
+    Message { urgency: Urgency::High, well: false, ..message }
 }
 
 pub fn test_message(sender: Sender<'_>, lang: Lang, now_ms: u64) -> Message {

@@ -207,7 +207,9 @@ fn the_script_runs_every_command() {
     let script = script();
     let done: BTreeSet<_> =
         steps(&script).filter(|step| [0, 3].contains(&step.exit)).filter_map(|s| command_of(&s)).collect();
-    let lacking: Vec<_> = leaves(&zoneward::command_tree()).into_iter().filter(|name| !done.contains(name)).collect();
+    // `key seal` succeeds only with a TPM, in sealing.rs.
+    let is_lacking = |name: &String| !done.contains(name) && name != "key seal";
+    let lacking: Vec<_> = leaves(&zoneward::command_tree()).into_iter().filter(is_lacking).collect();
     assert!(lacking.is_empty(), "add a line to nodes/tests/it/json/commands.txt for each of {lacking:?}");
 }
 

@@ -9,7 +9,7 @@ use std::process::Stdio;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, tcgetattr};
 
-use crate::support::{Bench, PASSPHRASE, fill, tree};
+use crate::support::{Bench, PASSPHRASE, fill, text, tree};
 
 #[test]
 fn keys_are_kept_away_from_targets() {
@@ -165,12 +165,27 @@ fn the_24_words_set_a_new_passphrase() {
             .status
             .code()
     };
-    assert_eq!(with_words(&["key", "show-recovery"]), Some(12), "a kit needs the passphrase that it is sealed beside");
     assert_eq!(with_words(&["key", "passphrase"]), Some(0));
     b.expect(12, &["key", "show-recovery"]);
     fs::write(b.path("new"), "another one\n").unwrap();
     b.expect(0, &["--passphrase-file", "new", "key", "show-recovery"]);
     assert_ne!(PASSPHRASE, "another one");
+}
+
+#[test]
+fn the_24_words_make_new_keys_with_a_new_passphrase_or_with_none() {
+    let b = Bench::new();
+    b.init();
+    let with_words = |args: &[&str]| {
+        let o = b.command(args).env("ZONEWARD_PASSPHRASE", b.words()).output().unwrap();
+        assert!(o.status.success(), "{args:?}: {}", text(&o));
+        text(&o)
+    };
+    assert!(with_words(&["key", "show-recovery"]).contains("zoneward key passphrase sets a passphrase"));
+    assert!(b.expect(1, &["node", "confirm"]).contains("give the 24 words"));
+    fs::write(b.path("new"), PASSPHRASE).unwrap();
+    assert!(!with_words(&["key", "rotate", "--new-passphrase-file", "new"]).contains("words alone"));
+    b.expect(0, &["node", "confirm"]);
 }
 
 #[test]

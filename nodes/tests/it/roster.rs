@@ -183,7 +183,7 @@ fn without_a_head_recover_goes_on_by_itself_only_with_a_state_of_the_only_voter(
     zone.ok(0, &["node", "remove", "second"]);
     back_up(&zone, 0, 3, &[]);
     (0..2).for_each(|i| zone.kill(i));
-    zone.ok(5, &["zone", "recover-quorum", "--confirm", "home"]);
+    zone.ok(5, &["zone", "recover-quorum", "--confirm", "home", "--allow-older-home"]);
     back_up(&zone, 5, 4, &["--allow-older-home"]);
     back_up(&zone, 5, 5, &[]);
     fs::remove_file(&path).unwrap();

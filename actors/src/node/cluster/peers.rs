@@ -44,7 +44,7 @@ fn starts(state: &State) -> BTreeMap<NodeId, u64> {
 
 /// Fills in missing keys from the state. A snapshot from before a node's first `up` has no key in its membership, as
 /// after a recovery. A node that joins through that snapshot must still accept its leader.
-fn with_keys(mut nodes: BTreeMap<NodeId, Peer>, state: &State) -> BTreeMap<NodeId, Peer> {
+pub(super) fn with_keys(mut nodes: BTreeMap<NodeId, Peer>, state: &State) -> BTreeMap<NodeId, Peer> {
     for (id, peer) in nodes.iter_mut().filter(|(_, peer)| peer.public_key.is_empty()) {
         peer.public_key = state.nodes.get(id).map(|n| n.public_key.clone()).unwrap_or_default();
     }

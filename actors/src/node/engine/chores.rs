@@ -32,6 +32,7 @@ struct Chore {
 /// One round, in order. The other nodes come first: the zone's time is unknown until they answer, and a target may be slow.
 const ROUND: [Chore; 15] = [
     each_round("hear the other nodes", |node| infallible(node, Node::hear_others)),
+    each_round("check this node's membership", |node| node.look_for_removal()),
     each_round("measure the machine's load", |node| infallible(node, Node::look_around)),
     each_round("look at the targets", |node| infallible(node, Node::look_at_targets)),
     each_round("report the targets within reach", |node| node.report_reach()),
@@ -42,7 +43,6 @@ const ROUND: [Chore; 15] = [
     Chore { name: "count the time that passes", is_due: Node::credit_is_due, run: |node| node.report_credit() },
     each_round("keep the zone's secrets", |node| secret_calls::step(node)),
     each_round("keep the owner's key file", keyfile::step),
-    each_round("check this node's membership", |node| node.look_for_removal()),
     Chore { name: "write the list of allowed sources", is_due: lacks_list, run: begin_list },
     each_round("tidy the spool", |node| node.tidy_spool()),
     Chore {

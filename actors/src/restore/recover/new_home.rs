@@ -134,7 +134,7 @@ fn own_key(zone: &Zone, owner: &OwnerKeys) -> Option<Command> {
     (!is_owners).then_some(Command::SetOwnerKey { fingerprint, public })
 }
 
-fn head_record(h: &HeadPayload, text: &str) -> Head {
+pub(super) fn head_record(h: &HeadPayload, text: &str) -> Head {
     let payload_hash: Digest = sha256(&[text.as_bytes()]);
     Head {
         n: h.n,

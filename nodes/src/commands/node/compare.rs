@@ -11,7 +11,7 @@ use crate::output::{Out, one_line, show};
 use crate::words::local;
 
 /// Whether a person watches, and can be asked. A script may have a terminal too, but it takes the output.
-pub(super) fn is_watched(out: Out) -> bool {
+pub(in crate::commands) fn is_watched(out: Out) -> bool {
     let is_behind = tcgetpgrp(std::io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp());
     std::io::stdin().is_terminal() && std::io::stdout().is_terminal() && !is_behind && !out.json && !out.quiet
 }

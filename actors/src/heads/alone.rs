@@ -1,0 +1,56 @@
+//! Remembers where a node went on alone while a target could not be asked. That target may show newer heads of the lost
+//! nodes, and their numbers no longer tell once this node has written as many.
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::State;
+use zoneward_sectors::fsx;
+
+use crate::heads::headchain::HeadPayload;
+use crate::home::{Home, HomeError, io_at};
+
+pub(crate) const NOTE: &str = "went-alone.json";
+const STARTS_MAX: usize = 64;
+
+/// The state with which a node went on alone.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Start {
+    /// The generation that it began.
+    generation: u32,
+    /// The number of the newest head that it knew.
+    pub head: u64,
+    next_seq: u64,
+    roster: Option<u64>,
+}
+
+impl Start {
+    pub fn of(state: &State, generation: u32) -> Self {
+        let head = state.head.as_ref().map_or(0, |h| h.n);
+        Self { generation, head, next_seq: state.next_seq, roster: state.roster().map(|r| r.serial) }
+    }
+
+    /// Whether the lost nodes wrote this head, and the node went on without it.
+    pub fn missed(&self, head: &HeadPayload) -> bool {
+        head.generation < self.generation && head.n > self.head
+    }
+
+    /// Whether the state has got no checkpoint, device or key since.
+    pub fn is_all_of(&self, state: &State) -> bool {
+        (self.next_seq, self.roster) == (state.next_seq, state.roster().map(|r| r.serial))
+    }
+}
+
+/// Most homes have no such note.
+pub(crate) fn read(home: &Home) -> Vec<Start> {
+    let bytes = fsx::read_limited(&home.dir().join(NOTE), 1 << 16).unwrap_or_default();
+    serde_json::from_slice(&bytes).unwrap_or_default()
+}
+
+pub(crate) fn write(home: &Home, starts: &[Start]) -> Result<(), HomeError> {
+    let path = home.dir().join(NOTE);
+    if starts.is_empty() {
+        return fsx::remove_file(&path).map_err(io_at("remove", &path));
+    }
+    let newest = starts.get(starts.len().saturating_sub(STARTS_MAX)..).unwrap_or_default();
+    let json = serde_json::to_vec(newest).map_err(std::io::Error::other);
+    json.and_then(|json| fsx::write_durably(&path, &json, 0o600)).map_err(io_at("write", &path))
+}

@@ -1,0 +1,66 @@
+//! Seals a key to this machine's TPM, through `systemd-creds`. The key travels in pipes.
+
+use std::io::Write;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use zeroize::Zeroizing;
+use zoneward_sectors::crypto::{Secret32, same_secret};
+use zoneward_sectors::fsx;
+
+/// The credential's name, also in `$CREDENTIALS_DIRECTORY`.
+const NAME: &str = "zoneward-home";
+/// The register for debugging. It holds zeros after each boot.
+const IDLE_PCR: &str = "16";
+
+/// Returns its output, or the last line of its complaint.
+fn creds(verb: &str, more: &[&str], input: &[u8]) -> Result<Zeroizing<Vec<u8>>, String> {
+    let failed = |e: std::io::Error| format!("systemd-creds: {e}");
+    let mut command = Command::new("systemd-creds");
+    command.arg(verb).arg(format!("--name={NAME}")).args(more).args(["-", "-"]);
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(failed)?;
+    // The input fits a pipe. If it is not taken, the exit code says why.
+    let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input));
+    let done = child.wait_with_output().map_err(failed)?;
+    let output = Zeroizing::new(done.stdout);
+    if done.status.success() {
+        return Ok(output);
+    }
+    let said = String::from_utf8_lossy(&done.stderr);
+    Err(format!("systemd-creds: {}", said.lines().last().map_or_else(|| done.status.to_string(), str::to_owned)))
+}
+
+fn key_of(bytes: &[u8]) -> Option<Secret32> {
+    bytes.try_into().ok().map(Secret32)
+}
+
+/// The key that systemd has opened for a unit that may not use the TPM itself.
+pub fn given() -> Option<Secret32> {
+    let dir = std::env::var_os("CREDENTIALS_DIRECTORY")?;
+    key_of(&Zeroizing::new(fsx::read_limited(&Path::new(&dir).join(NAME), 64).ok()?))
+}
+
+pub fn open(credential: &[u8]) -> Result<Secret32, String> {
+    key_of(&creds("decrypt", &[], credential)?).ok_or_else(|| "the credential holds no key".to_owned())
+}
+
+/// Makes a credential, and proves that it opens. It depends on no measurement of the boot, which an update would change.
+pub fn seal(key: &Secret32) -> Result<Vec<u8>, String> {
+    let make = |pcrs: &str| creds("encrypt", &["--with-key=tpm2", &format!("--tpm2-pcrs={pcrs}")], &key.0);
+    let prove = |credential: Zeroizing<Vec<u8>>| match same_secret(&open(&credential)?.0, &key.0) {
+        true => Ok(credential.to_vec()),
+        false => Err("the credential holds no key".to_owned()),
+    };
+    match prove(make("")?) {
+        // systemd 252 cannot open a credential that is bound to no register.
+        Err(_) if is_idle() => prove(make(IDLE_PCR)?),
+        proved => proved,
+    }
+}
+
+/// False if the kernel shows that somebody uses the register: it would have another value after a boot.
+fn is_idle() -> bool {
+    let shown = std::fs::read_to_string(format!("/sys/class/tpm/tpm0/pcr-sha256/{IDLE_PCR}"));
+    shown.map_or(true, |hex| hex.trim().bytes().all(|digit| digit == b'0'))
+}

@@ -1,0 +1,125 @@
+//! `key seal` and `key unseal`: this device's secrets, sealed to its TPM.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use zoneward_actors::clock::now_ms;
+use zoneward_actors::home::{Home, HomeError};
+use zoneward_actors::zone::errors::ZoneError;
+use zoneward_actors::zone::{Zone, at_rest};
+use zoneward_consensus::store::Store;
+use zoneward_sectors::fsx;
+use zoneward_sectors::keyfile::OwnerKeyFile;
+
+use super::keys::{OTHER_KEY_FILE, VARIABLE, unlock_file};
+use super::{home, node, serving};
+use crate::channels::book::Shelf;
+use crate::channels::send::send;
+use crate::cli::Global;
+use crate::errors::{Failure, table};
+use crate::notices::{Sender, failure_message};
+use crate::output::{Out, show};
+use crate::passphrase;
+use crate::words::local;
+
+/// The pause between two notices of a home that does not open. Its service tries again every few seconds.
+const NOTICE_PAUSE: Duration = Duration::from_secs(24 * 3600);
+
+/// A daemon must prove by its start that it can open the secrets, and not at some boot months later.
+fn refuse_daemon(g: &Global) -> Result<(), Failure> {
+    serving(g).map_or(Ok(()), |_| {
+        Err(Failure::new(table::DAEMON_RUNNING, "a daemon serves this home")
+            .help("stop it first, then run this command again"))
+    })
+}
+
+pub(super) fn seal(g: &Global, out: Out) -> Result<i32, Failure> {
+    refuse_daemon(g)?;
+    let zone = Zone::open(&home(g)?)?;
+    // `key unseal` opens this file, so its key counts, and not the zone's newest.
+    let bytes = fsx::read_limited(&zone.home.owner_key(), 1 << 16).unwrap_or_default();
+    let file = OwnerKeyFile::from_bytes(&bytes).map_err(|e| {
+        Failure::new(table::KEY_FILE_UNUSABLE, "the owner's key file cannot be used")
+            .why(e.to_string())
+            .help(OTHER_KEY_FILE)
+    })?;
+    at_rest::seal(&zone.home, zone.node(), file.public())?;
+    out.json(&serde_json::json!({"schema": "zoneward.key/1", "sealed": true}));
+    out.say("this device's secrets are sealed to its TPM. If the board is exchanged or its TPM cleared: zoneward key unseal");
+    if zone.home.recovery_kit().exists() {
+        out.warn("the recovery kit in the home still opens everything: print it, and delete the file");
+    }
+    Ok(0)
+}
+
+pub(super) fn unseal(g: &Global, out: Out) -> Result<i32, Failure> {
+    refuse_daemon(g)?;
+    let home = Home::open(&home(g)?)?;
+    match at_rest::unseal(&home, None) {
+        Err(ZoneError::Sealed(why)) => {
+            out.warn(format!("the TPM does not open this device's secrets, so the owner's key has to: {why}"));
+            let owner = unlock_file(g, &home.owner_key(), Vec::new)?;
+            at_rest::unseal(&home, Some(&owner.keys))?;
+        }
+        done => done?,
+    }
+    out.json(&serde_json::json!({"schema": "zoneward.key/1", "sealed": false}));
+    out.say("this device's secrets are not sealed: file modes alone protect them");
+    Ok(0)
+}
+
+/// Asks a person whether a new home is to be sealed, where that works. A failure leaves the home as it is.
+pub(super) fn offer(g: &Global, out: Out) {
+    let is_script = !node::is_watched(out) || passphrase::is_given(g.passphrase_file.as_deref(), VARIABLE);
+    let is_open = |dir: std::path::PathBuf| {
+        let home = Home::guest(&dir);
+        home.zone_secret().exists() && !at_rest::is_sealed(&home)
+    };
+    if is_script || !home(g).is_ok_and(is_open) || !at_rest::can_seal() {
+        return;
+    }
+    show(&format!(
+        "{} ",
+        local("Seal this device's secrets to its TPM, so that its disk alone opens no backup? [y/N]")
+    ));
+    let mut answer = String::new();
+    if std::io::stdin().read_line(&mut answer).is_ok()
+        && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes" | "是")
+        && let Err(f) = seal(g, out)
+    {
+        out.warn(format!("zoneward key seal failed: {}", f.why.unwrap_or(f.what)));
+    }
+}
+
+/// Tells the zone's channels, once a day, that backups have stopped because the secrets do not open.
+pub(super) fn tell_failure(g: &Global, out: Out, failure: &Failure) {
+    if !failure.is(table::SEALED_ELSEWHERE) || std::io::stderr().is_terminal() {
+        return;
+    }
+    let tell = || -> Result<(), Failure> {
+        let home = Home::guest(&home(g)?);
+        let (shelf, told) = (Shelf::of_home(home.dir()), home.secrets().join("machine-key.told"));
+        let age = std::fs::metadata(&told).and_then(|meta| meta.modified()).ok().and_then(|at| at.elapsed().ok());
+        let Some(me) = at_rest::node(&home).filter(|_| age.is_none_or(|age| age > NOTICE_PAUSE)) else { return Ok(()) };
+        let state = Store::glance(&home.state()).map_err(ZoneError::from)?;
+        let (book, mut arrived) = (shelf.read()?, false);
+        for (_, channel) in book.live().filter(|(_, channel)| channel.can_be_used_by(me)) {
+            let message = failure_message(Sender::Node { state: &state, me }, channel.lang(), now_ms(), failure.code);
+            match send(&channel.way, shelf.home(), &message, &crate::interrupt::stop()) {
+                Ok(_) => arrived = true,
+                Err(why) => out.warn(format!("a notice did not arrive through {}: {why}", channel.name)),
+            }
+        }
+        if arrived {
+            fsx::write_durably(&told, b"", 0o600).map_err(|source| HomeError::Io {
+                what: "write",
+                path: told,
+                source,
+            })?;
+        }
+        Ok(())
+    };
+    if let Err(f) = tell() {
+        out.warn(format!("no notice was sent: {}", f.why.unwrap_or(f.what)));
+    }
+}

@@ -1,0 +1,137 @@
+//! Secrets that are sealed to a TPM: the real `systemd-creds`, with a software TPM in the place of the chip.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use crate::support::{Bench, Terminal, copy_all, start, text};
+
+/// Starts the TPM for each call, because only the kernel's driver would free its sessions. It runs on a copy of the
+/// chip, which would otherwise count each end as a power cut, and lock.
+const WITH_TPM: &str = r#"#!/bin/sh
+chip=$(dirname "$0")/chip
+run=$(mktemp -d)
+cp -r "$chip" "$run/chip" || exit 99
+swtpm socket --tpm2 --tpmstate "dir=$run/chip" --flags not-need-init,startup-clear --daemon --pid "file=$run/pid" \
+  --server "type=unixio,path=$run/s" --ctrl "type=unixio,path=$run/s.ctrl" >/dev/null 2>&1 </dev/null || exit 99
+cp -n "$run"/chip/* "$chip"
+PATH=${PATH#*:} systemd-creds --tpm2-device="swtpm:path=$run/s" "$@"
+code=$?
+kill "$(cat "$run/pid")"
+rm -rf "$run"
+exit $code
+"#;
+
+/// A machine with a TPM. `None` where the tools are missing.
+fn machine() -> Option<Bench> {
+    if ["swtpm", "systemd-creds"].iter().any(|tool| Command::new(tool).arg("--version").output().is_err()) {
+        eprintln!("left out: swtpm or systemd-creds is not installed");
+        return None;
+    }
+    let mut b = Bench::new();
+    fs::create_dir_all(b.path("tools/chip")).unwrap();
+    fs::write(b.path("script"), WITH_TPM).unwrap();
+    // Another thread's child could still hold a file open that this process wrote, and it would not run.
+    assert!(Command::new("cp").arg(b.path("script")).arg(b.path("tools/systemd-creds")).status().unwrap().success());
+    fs::set_permissions(b.path("tools/systemd-creds"), fs::Permissions::from_mode(0o755)).unwrap();
+    b.tools = Some(b.path("tools"));
+    fs::write(b.path("src/a"), "a").unwrap();
+    Some(b)
+}
+
+fn exchange_board(b: &Bench) {
+    fs::remove_dir_all(b.path("tools/chip")).and_then(|()| fs::create_dir(b.path("tools/chip"))).unwrap();
+}
+
+fn secrets(b: &Bench) -> [Vec<u8>; 2] {
+    ["zone-secret", "node-identity"].map(|name| fs::read(b.path("zone/secrets").join(name)).unwrap())
+}
+
+#[test]
+fn a_sealed_disk_opens_only_in_its_machine_or_with_the_passphrase() {
+    let Some(b) = machine() else { return };
+    b.init();
+    let (plain, told) = (secrets(&b), b.path("told"));
+    b.expect(0, &["notify", "add", "command", "/bin/sh", "--", "-c", &format!("cat >>{}", told.display())]);
+    b.expect(0, &["key", "seal"]);
+    assert!(secrets(&b).iter().all(|file| file.starts_with(b"zwsealed")));
+    assert!(b.expect(0, &["status"]).contains("sealed to this machine, but the recovery kit"));
+    b.expect(0, &["key", "rotate"]);
+    let (up, _) = start(b.command(&["--json", "up", "--listen", "127.0.0.1:0", "--api", "off"]));
+    b.expect(0, &["backup", "src"]);
+    b.restores("out", &[]);
+    b.expect(4, &["key", "unseal"]);
+    drop(up);
+
+    exchange_board(&b);
+    fs::write(&told, "").unwrap();
+    for args in [&["up", "--listen", "127.0.0.1:0", "--api", "off"][..], &["backup"], &["ls", "latest"]] {
+        assert!(b.expect(1, args).contains("ZW-1116"), "{args:?}");
+    }
+    let notices = fs::read_to_string(&told).unwrap();
+    assert!(notices.contains("ZW-1116") && notices.matches("zoneward.notice/1").count() == 1, "{notices}");
+    let wrong = b.command(&["key", "unseal"]).env("ZONEWARD_PASSPHRASE", "wrong").output().unwrap();
+    assert_eq!(wrong.status.code(), Some(12), "{}", text(&wrong));
+    b.expect(0, &["key", "unseal"]);
+    assert!(secrets(&b) == plain && b.status()["home_sealed"] == false);
+
+    fs::remove_dir_all(b.path("tools/chip")).unwrap();
+    assert!(b.expect(1, &["key", "seal"]).contains("ZW-1114"));
+    assert!(secrets(&b) == plain && !b.path("zone/secrets/machine-key").exists());
+}
+
+#[test]
+fn sealing_and_unsealing_that_are_killed_at_any_call_lose_nothing() {
+    let Some(b) = machine() else { return };
+    b.init();
+    let plain = secrets(&b);
+    for command in ["seal", "unseal"] {
+        let before = b.path(command);
+        copy_all(&b.path("zone/secrets"), &before);
+        let mut seen = std::collections::BTreeSet::new();
+        let mut call = 0;
+        loop {
+            // The first calls only open the home.
+            call += if seen.len() < 2 { 4 } else { 1 };
+            fs::remove_dir_all(b.path("zone/secrets")).unwrap();
+            copy_all(&before, &b.path("zone/secrets"));
+            let cut = b.command(&["key", command]).env("ZONEWARD_FAULT", format!("{call}:kill")).output().unwrap();
+            if cut.status.success() {
+                break;
+            }
+            assert_eq!(cut.status.code(), None, "{}", text(&cut));
+            let names = fs::read_dir(b.path("zone/secrets")).unwrap().map(|entry| entry.unwrap().file_name());
+            let sealed = secrets(&b).map(|file| file.starts_with(b"zwsealed"));
+            if seen.insert((names.collect::<std::collections::BTreeSet<_>>(), sealed)) {
+                // The home works as it is, the command can be finished, and the owner's copy of the key is right.
+                b.expect(0, &["source", "ls"]);
+                b.expect(0, &["key", "seal"]);
+                fs::remove_file(b.path("zone/secrets/machine-key")).unwrap();
+                b.expect(0, &["key", "unseal"]);
+                assert!(secrets(&b) == plain, "{command}, call {call}");
+            }
+        }
+        assert!(seen.iter().any(|(_, [one, other])| one != other), "{command} was never cut between the two files");
+    }
+}
+
+#[test]
+fn a_person_is_offered_the_seal_and_a_new_secret_stays_under_it() {
+    let Some(b) = machine() else { return };
+    b.init();
+    b.expect(0, &["backup", "src"]);
+    let words = b.words();
+    fs::remove_dir_all(b.path("zone")).unwrap();
+    let mut recover = b.command(&["recover", "--target", "target", "--in-place"]);
+    recover.env_remove("ZONEWARD_PASSPHRASE");
+    let mut person = Terminal::start(recover);
+    person.type_secret("24 words", &words);
+    person.between("to its TPM", "[y/N]");
+    person.type_line("y");
+    assert_eq!(person.exit_code(), Some(0));
+    // The first backup after a recovery makes a new secret.
+    let before = secrets(&b);
+    b.expect(0, &["backup"]);
+    assert!(secrets(&b)[0] != before[0] && b.status()["home_sealed"] == true);
+    b.restores("out", &[]);
+}
