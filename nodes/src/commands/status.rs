@@ -127,8 +127,10 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
     let name = state.zone.as_ref().map_or_else(String::new, |z| format!("zone {}  {}", z.name, z.id));
     out.push(name);
     out.push(format!("home {}", zone.home.dir().display()));
+    // The levels would advise a removed device to go on without the others.
+    let explains = all && !look.troubles.iter().any(|t| matches!(t.kind, Kind::DeviceRemoved { .. }));
     for (ladder, level) in [(Ladder::Reliability, &levels.reliability), (Ladder::Availability, &levels.availability)] {
-        out.extend(words::lines(lang, ladder, level).into_iter().take(if all { usize::MAX } else { 1 }));
+        out.extend(words::lines(lang, ladder, level).into_iter().take(if explains { usize::MAX } else { 1 }));
     }
     if let Some(s) = served {
         cluster_lines(&mut out, zone, s);

@@ -147,6 +147,18 @@ fn a_removed_device_is_told_so_by_the_others_or_by_the_targets() {
 }
 
 #[test]
+fn the_daemon_of_a_removed_device_does_not_advise_to_go_on_alone() {
+    let mut zone = Zone::new();
+    zone.join(1, "second");
+    zone.catch_up(1, 0);
+    zone.kill(1);
+    zone.ok(0, &["node", "remove", "second"]);
+    zone.start(1);
+    let said = until("it is told", || Some(text(&zone.run(1, &["status"]))).filter(|s| s.contains("was removed")));
+    assert!(!said.contains("recover-quorum"), "{said}");
+}
+
+#[test]
 fn a_home_from_a_disk_image_destroys_no_newer_key_file() {
     let b = Bench::new();
     fs::write(b.path("src/a"), "a").unwrap();
