@@ -1,5 +1,6 @@
 //! The kernel's list of mounts (`proc_pid_mountinfo(5)`).
 
+pub(crate) mod birth;
 pub mod probe;
 
 use std::ffi::OsString;

@@ -8,7 +8,7 @@ use zoneward_sectors::diff::Counts;
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::walk::Filter;
 
-use crate::backup::source_mount::{away, emptied, files_of, holds};
+use crate::backup::source_mount::{away, emptied, files_of, holds, with_mounts};
 use crate::backup::survey::source_path;
 use crate::mounts::probe::is_read;
 use crate::zone::Zone;
@@ -29,11 +29,10 @@ impl Before {
     /// A mount inside counts if it is read now and held something. All others may come and go.
     pub fn of(zone: &Zone, source: &Source, live: &Path, now: &Ground, left_out: &Filter) -> Self {
         let ground = source.grounds.get(&zone.node()).map(|was| {
-            let read = |b: &&String| is_read(live, &live.join(b), &|inside| left_out(inside, true));
-            let was = Ground { below: was.below.iter().filter(read).cloned().collect(), ..was.clone() };
+            let was = with_mounts(was, |b| is_read(live, &live.join(b), &|inside| left_out(inside, true)));
             let lost: BTreeSet<String> = emptied(live, &was, now).cloned().collect();
             let bare = bare(zone, source.id, lost);
-            Ground { below: was.below.into_iter().filter(|b| !bare.contains(b)).collect(), ..was }
+            with_mounts(&was, |b| !bare.contains(b))
         });
         let files = files_of(zone.state(), source.id);
         Self { path: source_path(source), ground, files, entries: source.last_entries }

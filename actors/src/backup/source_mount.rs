@@ -18,6 +18,7 @@ use zoneward_sectors::entry::Kind;
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::walk::{Found, OWN_MOUNTS, Walk, WalkOptions};
 
+use crate::mounts::birth::Birth;
 use crate::mounts::probe::silent_in;
 use crate::mounts::{Mount, mounts};
 use crate::zone::errors::ZoneError;
@@ -52,9 +53,18 @@ fn is_remote(m: &Mount) -> bool {
 pub fn ground_of(path: &Path, one_file_system: bool) -> Result<Ground, ZoneError> {
     // Without such a list (another system, a jail), file systems have no identity, and only their edges are compared.
     let mounts = mounts().unwrap_or_default();
-    let mount = mount_of(path, &mounts)?;
-    let below = if one_file_system { Vec::new() } else { below(path, &mounts) };
+    let (mount, birth) = mount_of(path, &mounts)?;
+    let mut below = if one_file_system { Vec::new() } else { below(path, &mounts) };
+    // Older releases compare the whole text of `mount`, so the birth cannot stand there.
+    below.extend(birth.map(Birth::to_text));
+    below.sort_unstable();
     Ok(Ground { mount, below })
+}
+
+/// A ground with only those of its inner mounts that count.
+pub(crate) fn with_mounts(ground: &Ground, counts: impl Fn(&String) -> bool) -> Ground {
+    let below = ground.below.iter().filter(|b| Birth::parse(b).is_some() || counts(b));
+    Ground { mount: ground.mount.clone(), below: below.cloned().collect() }
 }
 
 /// The network share that a path lies on, if any. Other devices may see the same folder there.
@@ -64,7 +74,7 @@ pub fn share_of(path: &Path) -> Option<String> {
     let from = |m: &Mount| m.device.as_os_str().as_bytes().to_vec();
     let network = |m: &&Mount| m.id == here && (from(m).contains(&b':') || from(m).starts_with(b"//"));
     mounts.iter().find(network)?;
-    mount_of(path, &mounts).ok()
+    mount_of(path, &mounts).ok().map(|(mount, _)| mount)
 }
 
 /// Whether a ground lies on a share, as [`share_of`] names it.
@@ -79,7 +89,7 @@ pub(crate) fn mounts_in(dir: &Path, and_on: bool) -> io::Result<Vec<PathBuf>> {
     Ok(points.filter(|p| p.starts_with(dir) && (and_on || p != dir)).collect())
 }
 
-fn mount_of(path: &Path, mounts: &[Mount]) -> Result<String, ZoneError> {
+fn mount_of(path: &Path, mounts: &[Mount]) -> Result<(String, Option<Birth>), ZoneError> {
     let mount_id = |p: &Path| {
         let s = statx(CWD, p, AtFlags::empty(), StatxFlags::MNT_ID);
         s.map(|s| s.stx_mnt_id).map_err(|e| ZoneError::Source { path: path.to_owned(), source: e.into() })
@@ -91,10 +101,11 @@ fn mount_of(path: &Path, mounts: &[Mount]) -> Result<String, ZoneError> {
         None => true,
     };
     let kind = if is_mount { "a mounted file system" } else { "a plain directory" };
-    Ok(match mount.and_then(|m| identity(path, m, mounts)) {
+    let text = match mount.and_then(|m| identity(path, m, mounts)) {
         Some(identity) => format!("{kind} ({identity})"),
         None => kind.into(),
-    })
+    };
+    Ok((text, mount.and_then(|m| Birth::of(path, m, mounts))))
 }
 
 /// Tells a file system from any other that may be mounted in its place, and stays the same across restarts.
@@ -186,9 +197,23 @@ fn parts(g: &Ground) -> (&str, Option<&str>) {
     g.mount.split_once(" (").map_or((&g.mount, None), |(kind, i)| (kind, Some(i.trim_end_matches(')'))))
 }
 
+/// Whether two grounds lie on one file system; `None` if nothing tells.
+pub(crate) fn is_same_disk(a: &Ground, b: &Ground) -> Option<bool> {
+    let known = |g| (parts(g).1, g.below.iter().find_map(|b| Birth::parse(b)));
+    match (known(a), known(b)) {
+        ((Some(a), _), (Some(b), _)) => Some(is_same(a, b)),
+        ((_, Some(a)), (_, Some(b))) => a.is_same_disk(b),
+        // Only XFS has a birth.
+        ((Some(identity), None), (None, Some(_))) | ((None, Some(_)), (Some(identity), None)) => {
+            (!identity.starts_with("xfs ")).then_some(false)
+        }
+        _ => None,
+    }
+}
+
 /// Whether the file system is another one. One that has no identity is taken for the same.
 pub(crate) fn on_other(was: &Ground, now: &Ground) -> bool {
-    matches!((parts(was).1, parts(now).1), (Some(a), Some(b)) if !is_same(a, b))
+    is_same_disk(was, now) == Some(false)
 }
 
 /// Where the file system in memory was mounted that a source lay on.
@@ -205,6 +230,7 @@ pub(crate) fn in_words(was: &Ground, now: &Ground) -> (String, String) {
     }
     let on = |identity: Option<&str>| identity.map_or_else(|| "on another file system".into(), |i| format!("on {i}"));
     match (identity, identity_now) {
+        (None, None) if on_other(was, now) => (on(None), on(Some("xfs"))),
         (None, None) => (on(None), "on the one around it".into()),
         (was, now) => (on(was), on(now)),
     }
@@ -213,13 +239,8 @@ pub(crate) fn in_words(was: &Ground, now: &Ground) -> (String, String) {
 /// Finds a file system that changed: its path, and descriptions of before and now. One without an identity counts as
 /// unchanged.
 pub fn moved(path: &Path, was: &Ground, now: &Ground) -> Option<(PathBuf, String, String)> {
-    let ((kind, identity), (kind_now, identity_now)) = (parts(was), parts(now));
-    let other = match (identity, identity_now) {
-        // The same disk may be mounted whole or in parts: a service sees it otherwise than a person does.
-        (Some(a), Some(b)) => !is_same(a, b),
-        _ => kind != kind_now,
-    };
-    if other {
+    // The same disk may be mounted whole or in parts: a service sees it otherwise than a person does.
+    if !is_same_disk(was, now).unwrap_or(parts(was).0 == parts(now).0) {
         let (was, now) = in_words(was, now);
         return Some((path.to_owned(), was, now));
     }
@@ -350,6 +371,30 @@ broken line
             let told = moved(at, &ground(was, &[]), &ground(now, &[]));
             assert_eq!(told.is_some(), is_moved, "{was} → {now}");
             assert!(told.is_none_or(|(_, was, now)| was != now), "{was} → {now}: the words say what differs");
+        }
+    }
+
+    #[test]
+    fn xfs_is_known_by_the_birth_of_its_folders_where_its_uuid_is_not_seen() {
+        let (uuid, plain, mounted) = ("a plain directory (xfs 1)", "a plain directory", "a mounted file system");
+        let (person, service) = (ground(uuid, &["/born 7 5/"]), ground(plain, &["/born 7 5/"]));
+        let container = ground(mounted, &["/born 7 -/"]);
+        for (a, b, same) in [
+            (&person, service.clone(), Some(true)),
+            (&person, container.clone(), Some(true)),
+            // The folder was made anew; another disk has such a folder; a clone has a UUID of its own.
+            (&service, ground(plain, &["/born 8 5/"]), Some(true)),
+            (&service, ground(plain, &["/born 7 6/"]), Some(false)),
+            (&person, ground("a plain directory (xfs 2)", &["/born 7 5/"]), Some(false)),
+            (&container, ground(mounted, &["/born 8 -/"]), None),
+            (&container, ground(EXT_BY_ID, &[]), Some(false)),
+            // As an older release saw it.
+            (&service, ground(uuid, &[]), None),
+            (&service, ground(plain, &[]), None),
+        ] {
+            assert_eq!((is_same_disk(a, &b), is_same_disk(&b, a)), (same, same), "{a:?}, {b:?}");
+            let told = moved(Path::new("/nowhere"), &with_mounts(a, |_| false), &b);
+            assert_eq!(told.is_some_and(|(_, was, now)| was != now), same == Some(false), "{a:?}, {b:?}");
         }
     }
 

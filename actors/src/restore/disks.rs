@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 use zoneward_consensus::model::{Ground, Source};
 use zoneward_sectors::ids::SourceId;
 
-use crate::backup::source_mount::{away, files_of, ground_of, in_words, is_mounted, memory_at, on_other, point};
+use crate::backup::source_mount::{
+    away, files_of, ground_of, in_words, is_mounted, is_same_disk, memory_at, point, with_mounts,
+};
 use crate::backup::survey::located;
 use crate::home::real;
 use crate::mounts::mounts;
@@ -43,8 +45,10 @@ fn is_always_known(identity: &str) -> bool {
 
 /// Whether a source lay on another disk than the one that is `now` where it goes. `there`: its place is there.
 fn is_other(was: &Ground, now: &Ground, there: bool) -> bool {
+    if let Some(same) = is_same_disk(was, now) {
+        return !same;
+    }
     match (identity(was), identity(now)) {
-        (Some(_), Some(_)) => on_other(was, now),
         // A stick that was pulled out took its folder along.
         (Some(_), None) if !there => true,
         (Some(known), None) if is_always_known(known) => true,
@@ -66,7 +70,7 @@ pub(super) fn missing(zone: &Zone, source: SourceId, place: &Path) -> Vec<Missin
     let Ok(now) = ground_of(above, false) else { return Vec::new() };
     let device = |p: &Path| std::fs::metadata(p).ok().map(|m| m.dev());
     // One disk may show several devices: parts of a btrfs do.
-    let is_one = |g: Ground| identity(&g).is_some() && identity(&now).is_some() && !on_other(&g, &now);
+    let is_one = |g: Ground| is_same_disk(&g, &now) == Some(true);
     let is_here = |p: &Path| device(p) == device(above) || ground_of(p, true).is_ok_and(is_one);
     let is_systems = || SYSTEMS.map(Path::new).into_iter().chain([&*home]).any(is_here);
     // In memory the place is known: if nothing is mounted there, this is what lies below.
@@ -74,7 +78,7 @@ pub(super) fn missing(zone: &Zone, source: SourceId, place: &Path) -> Vec<Missin
     // A source on the home's disk has moved with the home to another disk.
     let with_home = || {
         let around = |s: &&Source| located(state, zone.node(), s).is_ok_and(|p| home.starts_with(real(&p)));
-        let beside = |g: Ground| identity(&g).is_some() && identity(&was).is_some() && !on_other(&g, &was);
+        let beside = |g: Ground| is_same_disk(&g, &was) == Some(true);
         state.sources.values().filter(around).any(|s| s.id == source || ground(s).is_some_and(beside))
     };
     if is_other(&was, &now, above == place) && (is_below() || is_systems()) && !with_home() {
@@ -82,7 +86,7 @@ pub(super) fn missing(zone: &Zone, source: SourceId, place: &Path) -> Vec<Missin
         return vec![Missing { at: place.to_owned(), inside: Vec::new(), was, now }];
     }
     // The disk is there, and a part of it that was mounted here may not be.
-    let itself = Ground { below: Vec::new(), ..was.clone() };
+    let itself = with_mounts(&was, |_| false);
     if above == place
         && is_one(itself.clone())
         && let Some((at, was, now)) = away(place, &itself, &now, files_of(state, source))

@@ -50,6 +50,7 @@ mod restarts;
 mod restore_reports;
 mod rollback;
 mod roster;
+mod same_disk;
 mod same_path;
 mod secrets_at_rest;
 mod shared_keys;
