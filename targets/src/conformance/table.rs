@@ -24,6 +24,7 @@ const FURTHER_SERVERS: &[(&str, Run)] = &[
     ("S3 (rclone)", s3::tests::others::over_rclone),
     ("WebDAV (lighttpd)", webdav::tests::over_lighttpd),
     ("WebDAV (rclone)", webdav::tests::over_rclone),
+    ("WebDAV (sabre/dav)", webdav::tests::over_sabre),
     ("SFTP (rclone)", sftp::tests::over_rclone),
 ];
 

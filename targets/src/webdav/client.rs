@@ -151,13 +151,14 @@ impl Client {
             wanted: range.end - range.start,
             have,
         };
-        let asked = format!("bytes={}-{}", range.start, range.end.saturating_sub(1));
+        // sabre/dav takes `0-0` for the whole file, so the first byte is asked for with the second.
+        let asked = format!("bytes={}-{}", range.start, range.end.max(2) - 1);
         let answer = match self.ask("GET", path, &[(header::RANGE, &asked)], Bytes::new(), PART_LEN).await {
             Ok(answer) => answer,
             Err(WireError::Status { status, .. }) if status.as_u16() == 416 => return Err(cut(range.start)),
             Err(e) => return Err(e.to_target(op, what)),
         };
-        let bytes = if answer.status.as_u16() == 206 {
+        let bytes = if answer.status.as_u16() == 206 && range.end > 1 {
             answer.body
         } else {
             let have = answer.body.len();
@@ -180,7 +181,8 @@ impl Client {
             // If the folder was deleted, nginx answers 500, which looks like a passing error.
             match self.wire.ask_doubting(&put, Some(StatusCode::INTERNAL_SERVER_ERROR)).await {
                 Ok(_) => return Ok(()),
-                Err(WireError::Status { status, .. }) if matches!(status.as_u16(), 404 | 409 | 500) => {}
+                // Nextcloud answers 400 if a proxy before it cut the body.
+                Err(WireError::Status { status, .. }) if matches!(status.as_u16(), 400 | 404 | 409 | 500) => {}
                 Err(e) => return Err(e.to_target(op, what)),
             }
             self.made().clear();

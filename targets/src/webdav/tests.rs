@@ -105,6 +105,10 @@ pub(crate) fn over_rclone() -> Option<Vec<conformance::CheckResult>> {
     Some(Dav::of(servers::rclone()?, PASSWORD).results())
 }
 
+pub(crate) fn over_sabre() -> Option<Vec<conformance::CheckResult>> {
+    Some(Dav::of(servers::sabre()?, PASSWORD).results())
+}
+
 pub(crate) fn over_nginx() -> Option<Vec<conformance::CheckResult>> {
     Dav::nginx().map(|dav| dav.results())
 }
@@ -174,6 +178,25 @@ fn a_listing_that_broke_off_in_good_form_is_asked_for_again() {
         false => r.pass_on(port),
     });
     assert_eq!(dav.open(server.port).list_zones().unwrap(), [alias]);
+}
+
+#[test]
+fn a_file_that_nextcloud_got_only_in_part_is_sent_once_more() {
+    let Some(dav) = Dav::nginx() else { return };
+    let (port, alias, refusals) = (dav.port, ZoneAlias::random(), Arc::new(AtomicU32::new(1)));
+    dav.create(port);
+    let left = refusals.clone();
+    let server = Served::start(move |r| {
+        match r.method == "PUT" && left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1)).is_ok() {
+            true => answer(400, &[], r"<d:error><s:exception>Sabre\DAV\Exception\BadRequest</s:exception></d:error>"),
+            false => r.pass_on(port),
+        }
+    });
+    let target = dav.open(server.port);
+    target.put_object(alias, ObjectName::Pointer, b"head").unwrap();
+    refusals.store(3, Ordering::SeqCst);
+    assert!(target.put_object(alias, ObjectName::Pointer, b"next").is_err());
+    assert_eq!(refusals.load(Ordering::SeqCst), 1);
 }
 
 /// A sector of two parts.

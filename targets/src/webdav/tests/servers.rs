@@ -9,6 +9,7 @@ use crate::conformance::program::{Program, installed};
 
 const APACHE_MODULES: &str = "/usr/lib/apache2/modules";
 const NGINX_MODULE: &str = "/usr/lib/nginx/modules/ngx_http_dav_ext_module.so";
+const SABRE: &str = "/usr/share/php/Sabre/autoload.php";
 pub const USER: &str = "ann";
 pub const PASSWORD: &str = "pass:word ü";
 /// For files of plain passwords, in which a colon ends the password.
@@ -87,6 +88,25 @@ pub fn lighttpd() -> Option<Program> {
         );
         fs::write(root.join("conf"), conf).unwrap();
         command.args(["-D", "-f", "conf"]);
+    })
+}
+
+/// The library that answers WebDAV in Nextcloud and ownCloud, over plain files.
+pub fn sabre() -> Option<Program> {
+    installed(SABRE)?;
+    Program::start("php", |command, root, port| {
+        let script = format!(
+            "<?php require '{SABRE}';
+            class Login extends Sabre\\DAV\\Auth\\Backend\\AbstractBasic {{
+                protected function validateUserPass($user, $word) {{ return $user === '{USER}' && $word === '{PASSWORD}'; }}
+            }}
+            $server = new Sabre\\DAV\\Server(new Sabre\\DAV\\FS\\Directory('files'));
+            $server->setBaseUri('/');
+            $server->addPlugin(new Sabre\\DAV\\Auth\\Plugin(new Login(), 'test'));
+            $server->exec();"
+        );
+        fs::write(root.join("dav.php"), script).unwrap();
+        command.args(["-q", "-S", &format!("127.0.0.1:{port}"), "dav.php"]);
     })
 }
 
