@@ -9,6 +9,7 @@
 //! catalogs/          local copies of catalog parts, and their indexes
 //! index/             the chunk index (a cache)
 //! short-targets.json targets that take no long sectors, as they were seen last
+//! lessons/           how each bucket wants to be asked (a cache)
 //! places.json        where the nodes last found targets and sources
 //! pieces/            hashes of the pieces of copies that the zone has no key to (a cache)
 //! spool/             sectors held for another node until all their copies are made: sealed bytes
@@ -293,6 +294,11 @@ impl Home {
     /// Which targets take no long sectors.
     pub(crate) fn short_targets(&self) -> PathBuf {
         self.dir.join("short-targets.json")
+    }
+
+    /// How each target wants to be asked.
+    pub(crate) fn lessons(&self) -> PathBuf {
+        self.dir.join("lessons")
     }
 
     pub fn catalogs(&self) -> PathBuf {

@@ -12,6 +12,7 @@ pub mod failure_log;
 pub mod frozen_zone;
 pub(crate) mod glance;
 pub mod init;
+mod lessons;
 mod own_store;
 pub(crate) mod roster;
 pub(crate) mod sealed_key;
@@ -118,7 +119,7 @@ impl Zone {
 
     fn build(parts: &ZoneParts, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
         let zone = parts.handle(authority, None, Targets::new())?;
-        let (targets, unreachable) = open_targets(zone.state(), zone.keys())?;
+        let (targets, unreachable) = open_targets(zone.state(), zone.keys(), &zone.home)?;
         let mut zone = Self { targets, ..zone };
         zone.borrow_targets(unreachable);
         Ok(zone)
@@ -298,9 +299,9 @@ impl Zone {
 }
 
 /// Opens the targets of a state.
-fn open_targets(state: &State, keys: &ZoneKeys) -> Result<(Targets, Vec<Unreachable>), ZoneError> {
+fn open_targets(state: &State, keys: &ZoneKeys, home: &Home) -> Result<(Targets, Vec<Unreachable>), ZoneError> {
     let (mut targets, mut unreachable) = (Targets::new(), Vec::new());
-    for (t, opened) in crate::at_once::each(state.targets.values(), |t| (t, open_target(t, keys))) {
+    for (t, opened) in crate::at_once::each(state.targets.values(), |t| (t, open_target(t, keys, Some(home)))) {
         match opened {
             Ok(target) => {
                 targets.insert(t.id, target);
@@ -318,6 +319,7 @@ fn open_targets(state: &State, keys: &ZoneKeys) -> Result<(Targets, Vec<Unreacha
 pub(crate) fn open_target(
     t: &zoneward_consensus::model::Target,
     keys: &ZoneKeys,
+    home: Option<&Home>,
 ) -> Result<Arc<dyn Target>, ZoneError> {
     let url = Url::parse_or_path(&t.url).map_err(|e| ZoneError::TargetUrl(e.to_string()))?;
     if let Url::File(dir) = &url
@@ -330,7 +332,10 @@ pub(crate) fn open_target(
         Some(sealed) => Some(open_credentials(keys, t.id, sealed)?),
         None => None,
     };
-    Ok(Arc::from(zoneward_targets::open(&url, Some(t.id), credentials.as_ref())?))
+    Ok(Arc::from(match home {
+        Some(home) => lessons::open(home, &url, t.id, credentials.as_ref())?,
+        None => zoneward_targets::open(&url, Some(t.id), credentials.as_ref())?,
+    }))
 }
 
 /// Seals a target's credentials for the zone's state.

@@ -62,6 +62,19 @@ pub fn open(
     }
 }
 
+/// Like [`open`], with the [`Target::lessons`] of an earlier handle. Outdated ones are dropped.
+pub fn open_knowing(
+    url: &Url,
+    id: Option<TargetId>,
+    credentials: Option<&Credentials>,
+    lessons: Option<&str>,
+) -> Result<Box<dyn Target>, TargetError> {
+    match (url, lessons) {
+        (Url::S3(url), Some(lessons)) => Ok(named(S3Target::open_knowing(url, id, credentials, lessons)?)),
+        _ => open(url, id, credentials),
+    }
+}
+
 /// Makes the place that a URL names a target. Ask the result for its [`Target::id`]: with [`Existing::Adopt`] it may
 /// be another than the one offered. A target server has its id already, and is only ever adopted.
 pub fn create(

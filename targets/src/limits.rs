@@ -46,8 +46,9 @@ pub const QUICK_PARTS_IN_FLIGHT: usize = 6;
 pub const PARTS_OPEN_MAX: usize = 4;
 /// Bytes that OpenSSH lets one session have in flight in each direction.
 pub const SSH_WINDOW: u64 = 2 << 20;
-/// SSH sessions to one target during a large transfer. Hosted storage often allows a user ten.
-pub const SSH_SESSIONS_MAX: usize = 4;
+/// SSH sessions to one target during a large transfer. Hosted storage often allows a user ten, and `ufw limit` refuses the
+/// sixth connection within 30 s.
+pub const SSH_SESSIONS_MAX: usize = 5;
 /// Bytes of an answer that is no content: a page of a listing has about 400 KiB, of a target server's 1 MB.
 pub const ANSWER_LEN_MAX: u64 = 4 << 20;
 /// Time for a connection to be made, ms.

@@ -48,6 +48,14 @@ impl Target for Named<dyn Target> {
         self.inner.offer()
     }
 
+    fn prepare_for(&self, bytes: u64) {
+        self.inner.prepare_for(bytes);
+    }
+
+    fn lessons(&self) -> Option<String> {
+        self.inner.lessons()
+    }
+
     fn open(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn Incoming>, TargetError> {
         Ok(self.with(self.say(self.inner.open(alias, copy))?))
     }

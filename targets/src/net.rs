@@ -23,10 +23,11 @@ use std::sync::{Arc, OnceLock};
 use tokio::runtime::{Builder, Runtime};
 
 pub(crate) use buffers::Buffers;
+pub(crate) use cadence::Cadence;
 pub(crate) use held::Held;
 pub(crate) use patience::{Patience, Pauses};
 pub(crate) use turn::wait_for_turn;
-pub(crate) use wire::{Ask, HttpAnswer, Wire, WireError, code_of, request_ms};
+pub(crate) use wire::{Ask, HttpAnswer, Wire, WireError, code_of, is_name, request_ms};
 pub(crate) use writer::{PartWriter, Start};
 
 use crate::errors::{Op, TargetError};

@@ -72,7 +72,27 @@ impl S3Target {
 
     /// Opens a target. With an id, another target's marker is refused; without, the marker tells the id.
     pub fn open(url: &S3Url, id: Option<TargetId>, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
-        let client = Arc::new(Client::new(url, credentials)?);
+        Self::open_by(Client::new(url, credentials)?, id)
+    }
+
+    /// Like [`Self::open`], with the [`Target::lessons`] of an earlier handle. If the bucket refuses them, it is asked anew.
+    pub(crate) fn open_knowing(
+        url: &S3Url,
+        id: Option<TargetId>,
+        credentials: Option<&Credentials>,
+        lessons: &str,
+    ) -> Result<Self, TargetError> {
+        let client = Client::new(url, credentials)?;
+        let recalled = client.door.recall(client.url(), lessons);
+        match Self::open_by(client, id) {
+            // Waiting twice for a silent server would double the time to open a zone.
+            Err(e) if recalled && !matches!(e, TargetError::Unreachable { .. }) => Self::open(url, id, credentials),
+            opened => opened,
+        }
+    }
+
+    fn open_by(client: Client, id: Option<TargetId>) -> Result<Self, TargetError> {
+        let client = Arc::new(client);
         let id = marker::opened(client.url(), read_marker(&client, Op::OpenTarget)?, id)?;
         Ok(Self { client, id })
     }
@@ -172,6 +192,10 @@ impl Target for S3Target {
 
     fn describe(&self) -> String {
         self.client.url().to_owned()
+    }
+
+    fn lessons(&self) -> Option<String> {
+        self.client.door.lessons(self.client.url())
     }
 
     fn capabilities(&self) -> Capabilities {

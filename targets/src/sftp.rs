@@ -18,17 +18,15 @@ pub(crate) mod tests;
 mod wire;
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 use zoneward_base::limits::CLASS_LOG2_MAX;
 
-use self::folder::RemoteFolder;
+use self::folder::{Disk, RemoteFolder};
 use self::handles::Handles;
 use self::incoming::SftpIncoming;
 use self::line::{Line, give_up, lock};
 use self::packet::SftpError;
-use self::session::Session;
 use self::wire::{Entries, READ};
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
@@ -42,14 +40,11 @@ use crate::url::SftpUrl;
 
 /// Directories that are listed side by side. Each takes one of the server's handles.
 const LISTED_AT_ONCE: usize = 32;
-/// How long [`Target::capabilities`] are taken for true.
-const FRESH: Duration = Duration::from_secs(2);
 
 /// A directory behind an SSH server that keeps sectors.
 pub struct SftpTarget {
     place: Arc<RemoteFolder>,
     id: TargetId,
-    known: Mutex<Option<(Instant, Capabilities)>>,
 }
 
 /// A warning about a usable server that lacks a feature.
@@ -86,14 +81,14 @@ impl SftpTarget {
             }
         }
         let id = marker::created(what, place.read_marker(op)?, id, existing)?;
-        Ok(Self { place, id, known: Mutex::default() })
+        Ok(Self { place, id })
     }
 
     /// Opens a target. With an id, another target's marker is refused; without, the marker tells the id.
     pub fn open(url: &SftpUrl, id: Option<TargetId>, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
         let place = Arc::new(RemoteFolder::new(url, credentials)?);
         let id = marker::opened(place.line.url(), place.read_marker(Op::OpenTarget)?, id)?;
-        Ok(Self { place, id, known: Mutex::default() })
+        Ok(Self { place, id })
     }
 
     fn names(&self, folder: &str) -> Result<Entries, TargetError> {
@@ -116,26 +111,20 @@ impl Target for SftpTarget {
     }
 
     fn capabilities(&self) -> Capabilities {
-        if let Some((_, known)) = lock(&self.known).filter(|(at, _)| at.elapsed() < FRESH) {
-            return known;
-        }
-        let (line, mut real_files) = (&self.place.line, false);
-        // A server that is away has no room, and is asked again when it is back.
-        let free = line.with(Op::OpenTarget, line.url(), |s| {
-            real_files = s.can_sync();
-            s.free(&self.place.root)
-        });
-        let found = Capabilities {
+        let Disk { real_files, free_bytes } = self.place.disk();
+        Capabilities {
             fixed_sectors: false,
             max_class_log2: CLASS_LOG2_MAX,
             resume: real_files,
             direct_write: real_files,
             ordered_write: true,
-            free_bytes: free.ok().flatten(),
+            free_bytes,
             proves: false,
-        };
-        *lock(&self.known) = Some((Instant::now(), found));
-        found
+        }
+    }
+
+    fn prepare_for(&self, bytes: u64) {
+        self.place.line.prepare_for(bytes);
     }
 
     fn open(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn Incoming>, TargetError> {
@@ -241,18 +230,16 @@ impl SectorReader for SftpReader {
             return Ok(());
         }
         let path = self.place.sector(self.which);
-        let mut read_in = |session: &Arc<Session>| {
-            let handle = lock(&self.open).open(session, &path, READ)?;
-            session.read(&handle, offset, buf)
-        };
         let read = self.place.line.with(op, &what, |main| {
-            if let Some(extra) = self.place.line.less_busy_than(main) {
-                match read_in(&extra) {
+            let other = lock(&self.open).less_busy(&self.place.line, main, &path, READ);
+            if let Some((extra, handle)) = other {
+                match extra.read(&handle, offset, buf) {
                     done @ (Ok(()) | Err(SftpError::End(_))) => return done,
                     Err(e) => give_up(&extra, e),
                 }
             }
-            read_in(main)
+            let handle = lock(&self.open).open(main, &path, READ)?;
+            main.read(&handle, offset, buf)
         });
         read.map_err(|e| match e {
             TargetError::Truncated { have, .. } => TargetError::Truncated { op, what, offset, wanted, have },

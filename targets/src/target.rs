@@ -156,6 +156,14 @@ pub trait Target: Send + Sync {
         Offer::default()
     }
 
+    /// Says that first copies of about so many bytes are about to be written. It does not wait.
+    fn prepare_for(&self, _bytes: u64) {}
+
+    /// The lessons that the store gave about how to ask it, as a text for [`crate::open_knowing`]; `None` if it gave none.
+    fn lessons(&self) -> Option<String> {
+        None
+    }
+
     /// Begins a sector, or goes on with one that was begun and not sealed. There is one writer of a sector at a time:
     /// a second one is [`TargetError::Busy`]. A sector that is sealed already may be begun again: sealing it with the
     /// same length then changes nothing.

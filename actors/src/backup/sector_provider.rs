@@ -242,6 +242,9 @@ impl Sectors for Provider<'_> {
         if class > 36 {
             return Err(PackError::Provider("no class is large enough".into(), None));
         }
+        if let Some(target) = self.zone.target(self.target) {
+            target.prepare_for(estimate);
+        }
         self.open_sector(class).map_err(|e| failed("a sector cannot be opened", e))
     }
 

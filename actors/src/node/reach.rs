@@ -83,7 +83,7 @@ impl Node {
                 next.asked.insert(t.id, Instant::now());
             }
             let kept = known.filter(|x| x.mend().and_then(|_| x.list_zones()).is_ok());
-            match kept.cloned().map_or_else(|| open_target(t, &parts.keys), Ok) {
+            match kept.cloned().map_or_else(|| open_target(t, &parts.keys, Some(&parts.home)), Ok) {
                 Ok(target) => {
                     if away.contains_key(&t.id) {
                         failure_log::target_back(t.id, &t.name);
@@ -118,7 +118,7 @@ impl Node {
             return kept;
         }
         // Opening does not wait for a dead mount. The old handle stays, because it has learnt the limits of its disk.
-        let opened = open_target(t, keys).map(|new| kept().unwrap_or(new));
+        let opened = open_target(t, keys, None).map(|new| kept().unwrap_or(new));
         let mut reach = lock(&self.reach);
         match &opened {
             Ok(target) => {

@@ -35,11 +35,12 @@ const FIRST: [&str; 11] = [
     "exports",
 ];
 /// Files that a daemon does not need in order to talk to the zone.
-const THEN: [&str; 10] = [
+const THEN: [&str; 11] = [
     "databases",
     "catalogs",
     "index",
     "short-targets.json",
+    "lessons",
     "pieces",
     "spool",
     "source-snapshots",

@@ -119,7 +119,7 @@ impl Still {
         }
         // Without the lock: it may take long to hear nothing.
         let through = || self.ways.as_ref().and_then(|w| w.find(id).open(&self.state, id, w.line(id)));
-        if let Some(opened) = open_target(target, &self.keys).ok().or_else(through) {
+        if let Some(opened) = open_target(target, &self.keys, Some(&self.home)).ok().or_else(through) {
             let mut reach = self.reach();
             reach.targets.insert(id, opened);
             reach.opener = self.opener_of(reach.targets.clone());

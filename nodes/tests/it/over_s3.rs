@@ -6,7 +6,8 @@ pub mod server;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use server::{KEY_ID, SECRET, Server};
 
@@ -86,20 +87,45 @@ fn restore_check_and_copy_read_each_byte_once_in_few_requests() {
         let back = b.path(to).join(b.path("src").strip_prefix("/").unwrap());
         files.iter().for_each(|(name, bytes)| assert!(fs::read(back.join(name)).unwrap() == *bytes, "{name}"));
     };
-    costs(&["restore", "latest", "--to", "back"], 14);
+    costs(&["restore", "latest", "--to", "back"], 7);
     restored("back");
     costs(&["check", "--read-data"], 40);
-    // Header, trailer and seek table come first. Then each long answer breaks off in its middle.
+    // The sector's end comes first. Then each long answer breaks off in its middle.
     let mut reads = 0;
     server.rule(move |method, path| {
         let is_read = method == "GET" && path.contains("/sectors/");
         reads += u32::from(is_read);
-        (is_read && (4..=7).contains(&reads)).then_some(server::Break::Half)
+        (is_read && (2..=5).contains(&reads)).then_some(server::Break::Half)
     });
     b.expect(0, &["restore", "latest", "--to", "again"]);
     restored("again");
     b.expect(0, &["target", "add", "disk", "--name", "disk"]);
     costs(&["backup", "src", "--copies", "2"], 45);
+}
+
+#[test]
+fn a_buckets_ways_are_kept_in_the_home() {
+    let (b, server) = (with_credentials(), Server::start());
+    fs::write(b.path("src/x"), b"x").unwrap();
+    b.expect(0, &["init", "--target", &server.url("z"), "--credentials-file", "right"]);
+    let kept = || crate::support::files_below(&b.path("zone/lessons"));
+    let mut first = true;
+    let refusal = server::Break::Answer { status: 403, code: "SecondLevelDomainForbidden", retry_after: None };
+    server.rule(move |_, _| std::mem::take(&mut first).then(|| refusal.clone()));
+    b.expect(0, &["backup", "src"]);
+    assert_eq!(kept().len(), 1);
+    // From the first request on, the bucket's name is not in the path.
+    let in_path = Arc::new(AtomicBool::new(false));
+    let seen = in_path.clone();
+    server.rule(move |_, path| {
+        seen.fetch_or(path.starts_with(&format!("/{}", server::BUCKET)), Ordering::Relaxed);
+        None
+    });
+    b.expect(0, &["backup", "src"]);
+    assert!(!in_path.load(Ordering::Relaxed));
+    fs::write(&kept()[0], b"\xff{").unwrap();
+    b.expect(0, &["backup", "src"]);
+    assert!(in_path.load(Ordering::Relaxed) && kept().is_empty());
 }
 
 #[test]

@@ -21,7 +21,7 @@ use crate::limits::{
     APPEND_LEN_MAX, APPENDS_IN_FLIGHT, LINK_TRIES, REQUEST_TIME, SECTOR_LEN_MAX, SHORT_APPEND_LEN, TRY_PAUSE,
     WRITER_HOLD,
 };
-use crate::net::{Buffers, wait_for_turn};
+use crate::net::{Buffers, Cadence, wait_for_turn};
 use crate::protocol::{AHEAD, Document, PARTIAL_UPLOAD, ROOT, UPLOAD_COMPLETE, UPLOAD_OFFSET};
 use crate::target::Incoming;
 
@@ -67,6 +67,7 @@ struct State {
     buffers: Buffers,
     /// The oldest first.
     in_flight: VecDeque<Append>,
+    cadence: Cadence,
     /// The last append was acknowledged quickly.
     quick: bool,
     /// A write failed: the sector cannot be sealed through this handle.
@@ -272,6 +273,7 @@ impl ServerIncoming {
         while let Some(oldest) = state.in_flight.front().filter(|_| state.in_flight.len() > keep) {
             let sent = oldest.task.wait(patience).unwrap_or_else(|e| Err(Failed::Refused(named(e))));
             state.quick = sent.as_ref().is_ok_and(|took| *took < self.way.link().timing().request / QUICK_PART);
+            sent.iter().for_each(|took| state.cadence.finished(*took));
             if let Err(failed) = sent {
                 let (way, appends) = (self.way.clone(), state.in_flight.drain(..).map(|a| (a.at, a.bytes)).collect());
                 let again = Task::start(async move { way.recover(appends, failed).await });
@@ -292,8 +294,14 @@ impl ServerIncoming {
         self.settle(state, if self.overlaps && state.quick { APPENDS_IN_FLIGHT - 1 } else { 0 })?;
         let bytes = state.buffers.share(std::mem::replace(&mut state.gathered, state.buffers.take()));
         let at = state.end - bytes.len() as u64;
-        let (way, body, ahead, begun) = (self.way.clone(), bytes.clone(), !state.in_flight.is_empty(), Instant::now());
-        let task = Task::start(async move { way.append(at, body, ahead).await.map(|()| begun.elapsed()) });
+        let (way, body, ahead, now) = (self.way.clone(), bytes.clone(), !state.in_flight.is_empty(), Instant::now());
+        let begun = if ahead { state.cadence.next_start(now, APPENDS_IN_FLIGHT) } else { now };
+        let task = Task::start(async move {
+            if begun > now {
+                tokio::time::sleep_until(begun.into()).await;
+            }
+            way.append(at, body, ahead).await.map(|()| begun.elapsed())
+        });
         state.in_flight.push_back(Append { at, bytes, task: task.map_err(|e| e.named(Op::Write, &self.way.what))? });
         Ok(())
     }

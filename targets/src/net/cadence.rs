@@ -1,4 +1,4 @@
-//! When the parts of an upload start.
+//! When the parts of an upload start, or its appends.
 //!
 //! Parts that start together share the line, and end together. Then the line idles while the store answers them all.
 //! Spread out, some parts send while another one waits.
@@ -13,7 +13,7 @@ const QUICK: Duration = Duration::from_secs(10);
 const GAP_MAX: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
-pub(super) struct Cadence {
+pub(crate) struct Cadence {
     /// The time from the start of the latest finished part to its answer.
     took: Option<Duration>,
     last_start: Option<Instant>,
@@ -25,9 +25,10 @@ impl Cadence {
         if self.took.is_some_and(|took| took < QUICK) { QUICK_PARTS_IN_FLIGHT } else { PARTS_IN_FLIGHT }
     }
 
-    /// The start of the next part. The gaps of all parts in flight are shorter than one part's time, so they set no limit.
-    pub fn next_start(&mut self, now: Instant) -> Instant {
-        let gap = (self.took.unwrap_or_default() / (self.width() as u32 + 1)).min(GAP_MAX);
+    /// The start of the next of `width` parts in flight. Their gaps together are shorter than one part's time, so they set
+    /// no limit.
+    pub fn next_start(&mut self, now: Instant, width: usize) -> Instant {
+        let gap = (self.took.unwrap_or_default() / (width as u32 + 1)).min(GAP_MAX);
         *self.last_start.insert(self.last_start.map_or(now, |last| now.max(last + gap)))
     }
 
@@ -43,7 +44,7 @@ mod tests {
     #[test]
     fn parts_that_are_ready_together_start_apart_and_a_slow_line_gets_fewer() {
         let (mut cadence, now, ms) = (Cadence::default(), Instant::now(), Duration::from_millis);
-        let starts = |cadence: &mut Cadence, at| [(); 3].map(|()| cadence.next_start(at) - at);
+        let starts = |cadence: &mut Cadence, at| [(); 3].map(|()| cadence.next_start(at, cadence.width()) - at);
         assert_eq!((starts(&mut cadence, now), cadence.width()), ([ms(0); 3], 4));
         cadence.finished(ms(700));
         assert_eq!((starts(&mut cadence, now + ms(700)), cadence.width()), ([0, 100, 200].map(ms), 6));

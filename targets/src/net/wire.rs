@@ -407,7 +407,7 @@ fn element(body: &[u8], name: &str) -> Option<String> {
     rest.split_once(&format!("</{name}>")).map(|(inner, _)| inner.trim().to_owned())
 }
 
-fn is_name(text: &str) -> bool {
+pub(crate) fn is_name(text: &str) -> bool {
     (1..=CODE_LEN_MAX).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
 }
 

@@ -149,7 +149,8 @@ impl PartWriter {
         let upload = self.upload()?;
         let mut state = shared.wait_until(shared.lock(), |s| s.in_flight < s.cadence.width());
         state.in_flight += 1;
-        let start = state.cadence.next_start(Instant::now());
+        let width = state.cadence.width();
+        let start = state.cadence.next_start(Instant::now(), width);
         drop(state);
         let task = shared.clone();
         let spawned = runtime().map(|runtime| {

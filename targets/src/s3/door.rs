@@ -17,9 +17,10 @@ use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
 };
+use serde::{Deserialize, Serialize};
 
 use crate::limits::ANSWER_LEN_MAX;
-use crate::net::{Ask, HttpAnswer, Wire, WireError};
+use crate::net::{Ask, HttpAnswer, Wire, WireError, is_name};
 use crate::url::S3Url;
 
 const CONTENT_MD5: HeaderName = HeaderName::from_static("content-md5");
@@ -35,7 +36,7 @@ const AMAZON: [&str; 2] = [".amazonaws.com", ".amazonaws.com.cn"];
 pub(super) struct AnswerMax(pub u64);
 
 /// How a bucket wants to be asked.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Ways {
     /// The server, perhaps with a port.
     host: String,
@@ -46,6 +47,13 @@ struct Ways {
     plain_puts: bool,
 }
 
+/// The ways that were learnt, and the URL that they are for.
+#[derive(Serialize, Deserialize)]
+struct Lessons {
+    url: String,
+    ways: Ways,
+}
+
 #[derive(Debug)]
 pub(super) struct Door {
     pub wire: Wire,
@@ -53,6 +61,8 @@ pub(super) struct Door {
     tls: bool,
     /// The bucket's name.
     pub bucket: String,
+    /// The ways that the URL alone suggests.
+    first: Ways,
     ways: Mutex<Ways>,
 }
 
@@ -69,8 +79,24 @@ pub(super) struct Knock {
 impl Door {
     pub fn new(url: &S3Url, wire: Wire, credential: AwsCredential) -> Self {
         let (host, region) = (url.server.host.clone(), url.region().to_owned());
-        let ways = Mutex::new(Ways { host, region, named_host: false, plain_puts: false });
-        Self { wire, credential, tls: url.server.tls, bucket: url.bucket.clone(), ways }
+        let first = Ways { host, region, named_host: false, plain_puts: false };
+        let ways = Mutex::new(first.clone());
+        Self { wire, credential, tls: url.server.tls, bucket: url.bucket.clone(), first, ways }
+    }
+
+    /// The ways as a text, if the bucket corrected them.
+    pub fn lessons(&self, url: &str) -> Option<String> {
+        let ways = Some(self.ways().clone()).filter(|ways| *ways != self.first)?;
+        serde_json::to_string(&Lessons { url: url.to_owned(), ways }).ok()
+    }
+
+    /// Takes up such a text if it is about this URL. It cannot lead to a host that no answer could lead to.
+    pub fn recall(&self, url: &str, lessons: &str) -> bool {
+        let may_be =
+            |w: &Ways| w.host == self.first.host || Some(&w.host) == host_in(&self.first.host, &w.region).as_ref();
+        let known = serde_json::from_str::<Lessons>(lessons).ok();
+        let known = known.filter(|l| l.url == url && is_name(&l.ways.region) && may_be(&l.ways));
+        known.map(|l| *self.ways() = l.ways).is_some()
     }
 
     fn ways(&self) -> MutexGuard<'_, Ways> {
@@ -165,6 +191,11 @@ fn named_host(bucket: &str, host: &str) -> String {
     if is_nameless(host) { format!("{bucket}.localhost{port}") } else { format!("{bucket}.{host}") }
 }
 
+/// The store's host for a region, if it has one for each.
+fn host_in(host: &str, region: &str) -> Option<String> {
+    AMAZON.iter().find(|tail| split(host).0.ends_with(*tail)).map(|tail| format!("s3.{region}{tail}"))
+}
+
 /// Better ways, if an answer names them.
 fn learn(ways: &Ways, knock: &Knock, e: &WireError) -> Option<Ways> {
     let WireError::Status { status, code, region, .. } = e else { return None };
@@ -175,8 +206,8 @@ fn learn(ways: &Ways, knock: &Knock, e: &WireError) -> Option<Ways> {
         better.region.clone_from(region);
         // A mere refusal names the region too. It must not lead away from a private or an IPv6 endpoint.
         let elsewhere = status.is_redirection() || *region != ways.region;
-        if let Some(tail) = AMAZON.iter().find(|tail| elsewhere && split(&ways.host).0.ends_with(*tail)) {
-            better.host = format!("s3.{region}{tail}");
+        if let Some(host) = host_in(&ways.host, region).filter(|_| elsewhere) {
+            better.host = host;
         }
     }
     better.named_host |= NAMED_HOST.contains(&code.as_str());

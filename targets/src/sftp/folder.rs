@@ -2,10 +2,13 @@
 //!
 //! Links above the folder are the operator's own, and are followed. Nothing is written or removed through a link below it.
 
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
 use zoneward_base::crypto::fill_random;
 use zoneward_base::ids::{TargetId, hex};
 
-use super::line::Line;
+use super::line::{Line, lock};
 use super::packet::{Attrs, NO_SUCH_FILE, SftpError};
 use super::session::{Pending, Session};
 use super::wire::{CREATE, READ, TRUNCATE, WRITE, unless, wait_all};
@@ -19,16 +22,47 @@ use crate::url::SftpUrl;
 
 /// A disk with no more free bytes than this counts as full when a write fails.
 const FULL_BELOW: u64 = 2 << 20;
+/// How long [`Disk`] is taken for true.
+const FRESH: Duration = Duration::from_secs(2);
+
+/// The disk that the folder lies on. A server that is away has no room.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Disk {
+    pub real_files: bool,
+    pub free_bytes: Option<u64>,
+}
 
 /// The line and where the target's folder lies.
 pub(super) struct RemoteFolder {
     pub line: Line,
     pub root: String,
+    disk: Mutex<Option<(Instant, Disk)>>,
 }
 
 impl RemoteFolder {
     pub fn new(url: &SftpUrl, credentials: Option<&Credentials>) -> Result<Self, TargetError> {
-        Ok(Self { line: Line::new(url, credentials)?, root: url.path.clone() })
+        Ok(Self { line: Line::new(url, credentials)?, root: url.path.clone(), disk: Mutex::default() })
+    }
+
+    pub fn disk(&self) -> Disk {
+        if let Some((_, known)) = lock(&self.disk).filter(|(at, _)| at.elapsed() < FRESH) {
+            return known;
+        }
+        let mut real_files = false;
+        let free = self.line.with(Op::OpenTarget, self.line.url(), |s| {
+            real_files = s.can_sync();
+            self.free(s)
+        });
+        self.note(Disk { real_files, free_bytes: free.ok().flatten() })
+    }
+
+    /// Spares the next callers of [`Self::disk`] their round trip.
+    pub fn note(&self, disk: Disk) -> Disk {
+        lock(&self.disk).insert((Instant::now(), disk)).1
+    }
+
+    fn free(&self, s: &Session) -> Result<Option<u64>, SftpError> {
+        s.free(&self.root).map(Pending::wait).transpose()
     }
 
     pub fn path(&self, name: &str) -> String {
@@ -88,7 +122,7 @@ impl RemoteFolder {
     /// Tells a full disk from other failures of a write. The protocol has one answer for both.
     pub fn or_full(&self, e: TargetError) -> TargetError {
         let TargetError::Io { op, what, source } = e else { return e };
-        match self.line.with(op, &what, |s| s.free(&self.root)) {
+        match self.line.with(op, &what, |s| self.free(s)) {
             Ok(Some(free)) if free <= FULL_BELOW => TargetError::Full { op, what, source },
             _ => TargetError::Io { op, what, source },
         }

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
+use super::line::{Line, give_up};
 use super::packet::SftpError;
 use super::session::Session;
 use super::wire::Handle;
@@ -21,9 +22,29 @@ impl Handles {
             return Ok(handle);
         }
         let handle = session.open(path, flags).wait()?;
-        self.0.retain(|(s, _)| s.strong_count() > 0);
-        self.0.push((Arc::downgrade(session), handle.clone()));
+        self.keep(session, handle.clone());
         Ok(handle)
+    }
+
+    fn keep(&mut self, session: &Arc<Session>, handle: Handle) {
+        self.0.retain(|(s, _)| s.strong_count() > 0);
+        self.0.push((Arc::downgrade(session), handle));
+    }
+
+    /// An extra session that is less busy than the main one, and the file's handle in it. The file is opened in all extra
+    /// sessions together, because the transfer stands still meanwhile.
+    pub fn less_busy(&mut self, line: &Line, main: &Session, path: &str, flags: u32) -> Option<(Arc<Session>, Handle)> {
+        let extra = line.less_busy_than(main)?;
+        if self.get(&extra).is_none() {
+            let lacking = line.extra_sessions().into_iter().filter(|s| self.get(s).is_none());
+            for (answer, session) in lacking.map(|s| (s.open(path, flags), s)).collect::<Vec<_>>() {
+                match answer.wait() {
+                    Ok(handle) => self.keep(&session, handle),
+                    Err(e) => give_up(&session, e),
+                }
+            }
+        }
+        self.get(&extra).map(|handle| (extra, handle))
     }
 
     /// Hands over the handles of living sessions. The caller closes them.

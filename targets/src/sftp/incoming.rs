@@ -7,11 +7,11 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex};
 
-use super::folder::{RemoteFolder, file_len};
+use super::folder::{Disk, Parents, RemoteFolder, file_len};
 use super::gaps::{self, Written};
 use super::handles::Handles;
 use super::line::{give_up, lock};
-use super::packet::{NO_SUCH_FILE, SftpError};
+use super::packet::{Attrs, NO_SUCH_FILE, SftpError};
 use super::session::{Pending, Session};
 use super::wire::{CREATE, Handle, TRUNCATE, WRITE, unless, wait_all};
 use crate::errors::{Op, TargetError};
@@ -82,6 +82,15 @@ enum Found {
     Poisoned,
 }
 
+/// The first round trip of a seal.
+struct Asked<'a> {
+    sealed: Pending<Option<Attrs>>,
+    parents: Parents<'a>,
+    unsealed: Pending<Option<Attrs>>,
+    /// The file's sync and close in each session.
+    synced: Result<Vec<Pending<()>>, SftpError>,
+}
+
 impl SftpIncoming {
     pub fn open(place: &Arc<RemoteFolder>, which: Which) -> Result<Self, TargetError> {
         let (op, what) = (Op::Open, which.incoming());
@@ -126,15 +135,10 @@ impl SftpIncoming {
     fn route(&self, main: &Arc<Session>, state: &mut State) -> Result<(Arc<Session>, Handle), SftpError> {
         let in_main = self.main_handle(main, state)?;
         if state.spread
-            && let Some(extra) = self.place.line.less_busy_than(main)
+            && let Some(extra) = state.handles.less_busy(&self.place.line, main, &self.path, WRITE)
         {
-            match state.handles.open(&extra, &self.path, WRITE) {
-                Ok(handle) => {
-                    state.scattered = true;
-                    return Ok((extra, handle));
-                }
-                Err(e) => give_up(&extra, e),
-            }
+            state.scattered = true;
+            return Ok(extra);
         }
         Ok((main.clone(), in_main))
     }
@@ -190,14 +194,19 @@ impl SftpIncoming {
         Err(e)
     }
 
-    /// Makes the file durable and closes it in all sessions. If the server fails to, the file is removed.
-    fn make_durable(&self, main: &Arc<Session>, state: &mut State) -> Result<(), SftpError> {
+    /// Asks to make the file durable and to close it, in all sessions.
+    fn sync(&self, main: &Arc<Session>, state: &mut State) -> Result<Vec<Pending<()>>, SftpError> {
         // Without a sync there is no reason to open it again.
         let own = if self.real_files { Some(self.main_handle(main, state)?) } else { state.handles.get(main) };
         let own = own.map(|handle| main.sync_and_close(&handle, state.end));
         let extra = state.handles.take().filter(|(s, _)| !Arc::ptr_eq(s, main));
-        let extra: Vec<_> = extra.flat_map(|(s, handle)| s.sync_and_close(&handle, state.end)).collect();
-        let synced = wait_all(own.into_iter().flatten().chain(extra));
+        let extra = extra.flat_map(|(s, handle)| s.sync_and_close(&handle, state.end));
+        Ok(own.into_iter().flatten().chain(extra).collect())
+    }
+
+    /// Waits until the file is durable. If the server fails to make it so, the file is removed.
+    fn wait_durable(&self, main: &Session, synced: Result<Vec<Pending<()>>, SftpError>) -> Result<(), SftpError> {
+        let synced = wait_all(synced?);
         if let Err(SftpError::Status(_)) = synced {
             // The first failure tells more.
             let _ = main.remove(&self.path).wait();
@@ -205,10 +214,23 @@ impl SftpIncoming {
         synced
     }
 
-    fn seal_in(&self, s: &Arc<Session>, state: &mut State, len: u64) -> Result<Found, SftpError> {
+    fn ask<'a>(&self, s: &'a Arc<Session>, state: &mut State, to: &'a str) -> Asked<'a> {
+        let (sealed, parents, unsealed) = (s.stat(to), self.place.parents(s, to), s.stat(&self.path));
+        Asked { sealed, parents, unsealed, synced: if state.failed { Ok(Vec::new()) } else { self.sync(s, state) } }
+    }
+
+    /// The session that carries all writes in flight, if no other one had any. Its sync may follow them without a wait: a
+    /// server keeps the order of requests about one file.
+    fn only_session(&self, state: &State) -> Option<Arc<Session>> {
+        let (session, _) = state.in_flight.front()?.sent.as_ref()?;
+        let all = state.in_flight.iter().all(|c| c.sent.as_ref().is_some_and(|(s, _)| Arc::ptr_eq(s, session)));
+        (all && self.real_files && !state.scattered && !session.is_broken()).then(|| session.clone())
+    }
+
+    fn seal_in(&self, s: &Arc<Session>, state: &mut State, asked: Asked<'_>, len: u64) -> Result<Found, SftpError> {
         let to = self.place.sector(self.which);
-        let (before, parents, early) = (s.stat(&to), self.place.parents(s, &to), s.stat(&self.path));
-        let durable = if state.failed { Ok(()) } else { self.make_durable(s, state) };
+        let Asked { sealed: before, parents, unsealed: early, synced } = asked;
+        let durable = self.wait_durable(s, synced);
         parents.make()?;
         // This also finds a seal of our own whose answer was lost.
         if let Some(found) = file_len(before)? {
@@ -233,8 +255,12 @@ impl SftpIncoming {
             s.remove(&self.path).wait()?;
             return Err(SftpError::Nonsense(LOST));
         }
-        let (renamed, after) = (s.rename_new(&self.path, &to), s.stat(&to));
+        let (renamed, after, free) = (s.rename_new(&self.path, &to), s.stat(&to), s.free(&self.place.root));
         let (renamed, mut after) = (renamed.wait(), file_len(after)?);
+        // Whoever places the next sector asks for the room.
+        if let Some(Ok(free)) = free.map(Pending::wait) {
+            self.place.note(Disk { real_files: self.real_files, free_bytes: Some(free) });
+        }
         if after != Some(len) {
             renamed?;
             // The server may have looked before it renamed.
@@ -280,8 +306,19 @@ impl Incoming for SftpIncoming {
     fn seal(self: Box<Self>, len: u64) -> Result<(), TargetError> {
         let (op, what) = (Op::Seal, self.which.incoming());
         let mut state = lock(&self.state);
-        self.flush(Op::Write, &mut state, 0)?;
-        let found = self.place.line.with(op, &what, |s| self.seal_in(s, &mut state, len));
+        let (to, only) = (self.place.sector(self.which), self.only_session(&state));
+        let mut ahead = only.as_ref().map(|s| (s, self.ask(s, &mut state, &to)));
+        if let Err(e) = self.flush(Op::Write, &mut state, 0) {
+            // A disk reports a failed sync only once, so the next writer must not find this file. The write's error tells more.
+            let _ = ahead.map(|(s, asked)| self.wait_durable(s, asked.synced));
+            return Err(e);
+        }
+        let found = self.place.line.with(op, &what, |s| {
+            // After a break the writes were sent again, and need another sync.
+            let ahead = ahead.take().filter(|(only, _)| Arc::ptr_eq(only, s));
+            let asked = ahead.map_or_else(|| self.ask(s, &mut state, &to), |(_, asked)| asked);
+            self.seal_in(s, &mut state, asked, len)
+        });
         match found.map_err(|e| self.place.or_full(e))? {
             Found::Sealed(Some(found)) | Found::SealedBefore(found) if found == len => Ok(()),
             Found::Sealed(found) => {

@@ -17,6 +17,8 @@ use crate::url::SftpUrl;
 
 /// Bytes that the main session moves alone: a small transfer ends before another login would.
 const ALONE_LEN: u64 = 8 << 20;
+/// Bytes for which extra sessions start before the transfer: the main session needs longer for them than a login takes.
+const LARGE_LEN: u64 = 16 * SSH_WINDOW;
 /// Time between two attempts to start extra sessions. Firewalls count logins.
 const EXTRA_PAUSE: Duration = Duration::from_secs(90);
 /// An extra session that was idle for so long ends with the next call. Servers limit a user's sessions.
@@ -110,11 +112,24 @@ impl Line {
         let lighter = extra.sessions.iter().filter(|s| !s.is_broken() && s.load() < main.load());
         let best = lighter.min_by_key(|s| s.load()).cloned();
         let full = best.as_deref().unwrap_or(main).load() >= SSH_WINDOW && main.total() >= ALONE_LEN;
-        if full && extra.started.is_none_or(|at| at.elapsed() >= EXTRA_PAUSE) {
+        if full {
+            self.widen(&mut extra);
+        }
+        best
+    }
+
+    /// Starts extra sessions at once if so many bytes are worth them.
+    pub fn prepare_for(&self, bytes: u64) {
+        if bytes >= LARGE_LEN && lock(&self.main).as_ref().is_some_and(|s| s.can_sync()) {
+            self.widen(&mut lock(&self.extra));
+        }
+    }
+
+    fn widen(&self, extra: &mut Extra) {
+        if extra.started.is_none_or(|at| at.elapsed() >= EXTRA_PAUSE) {
             extra.started = Some(Instant::now());
             (1 + extra.sessions.len()..SSH_SESSIONS_MAX).for_each(|_| self.start_extra());
         }
-        best
     }
 
     fn start_extra(&self) {
@@ -130,6 +145,11 @@ impl Line {
 
     pub fn extra_sessions(&self) -> Vec<Arc<Session>> {
         lock(&self.extra).sessions.clone()
+    }
+
+    #[cfg(test)]
+    pub fn has_widened(&self) -> bool {
+        lock(&self.extra).started.is_some()
     }
 
     /// The main session breaks, as when a network does.

@@ -185,15 +185,9 @@ impl Session {
     }
 
     /// Bytes that are free where a path lies, if the server tells.
-    pub fn free(&self, path: &str) -> Result<Option<u64>, SftpError> {
-        if !self.knows(b"statvfs@openssh.com") {
-            return Ok(None);
-        }
+    pub fn free(&self, path: &str) -> Option<Pending<u64>> {
         let request = about(200, "statvfs@openssh.com").string(path.as_bytes());
-        let body = self.ask(request, |kind, body| expect(EXTENDED, kind, body)).wait()?;
-        let mut p = In(&body);
-        let (_, unit, _, _, free) = (p.u64()?, p.u64()?, p.u64()?, p.u64()?, p.u64()?);
-        Ok(Some(unit.saturating_mul(free)))
+        self.knows(b"statvfs@openssh.com").then(|| self.ask(request, free_bytes))
     }
 
     /// The entries of some directories, which are read side by side. A missing one has none.
@@ -250,6 +244,13 @@ fn attrs(kind: u8, body: Bytes) -> Result<Attrs, SftpError> {
 
 fn attrs_if_there(kind: u8, body: Bytes) -> Result<Option<Attrs>, SftpError> {
     unless(NO_SUCH_FILE, attrs(kind, body))
+}
+
+fn free_bytes(kind: u8, body: Bytes) -> Result<u64, SftpError> {
+    let body = expect(EXTENDED, kind, body)?;
+    let mut p = In(&body);
+    let (_, unit, _, _, free) = (p.u64()?, p.u64()?, p.u64()?, p.u64()?, p.u64()?);
+    Ok(unit.saturating_mul(free))
 }
 
 fn names(kind: u8, body: Bytes) -> Result<Entries, SftpError> {

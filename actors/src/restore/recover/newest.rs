@@ -37,7 +37,7 @@ pub fn find(
         let mut newest: Option<(TargetId, SignedHead)> = None;
         for t in best.0.state.targets.values().filter(|t| !tried.contains(&t.id)) {
             let away = |why: String| Note::Away { target: t.name.clone(), why };
-            match open_target(t, &keys) {
+            match open_target(t, &keys, None) {
                 Ok(target) => {
                     let open = Open::new(t.name.clone(), keys.alias(t.id), target);
                     match head_on(open.target.as_ref(), open.alias, owner) {

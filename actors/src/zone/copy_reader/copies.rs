@@ -48,9 +48,17 @@ pub(super) struct Known {
     /// Base64 of its header.
     header: Box<str>,
     stored_len: u64,
+    /// Each request to its target has a price.
+    in_bucket: bool,
 }
 
 impl Known {
+    /// The copy's header as the zone's state has it.
+    fn minted_header(&self) -> Option<Header> {
+        let header = Header::from_used(&STANDARD.decode(&*self.header).ok()?).ok()?;
+        (self.expected.header_hash == Some(header.hash())).then_some(header)
+    }
+
     /// Reads the copy's header: it names this copy, or the one whose bytes this copy repeats.
     fn read_header(&self, input: &dyn SectorIn) -> Result<Header, SectorReadError> {
         let header = read_header(input)?;
@@ -127,13 +135,17 @@ fn trailer_of(zone: ZoneId, s: &RawSector) -> Option<Trailer> {
     })
 }
 
-/// Announces what opening a sector reads: header, seek table and trailer. `known` is what the trailer should say.
-fn announce_opening(input: &dyn SectorIn, known: &Trailer) -> Announced {
+/// Announces what opening a sector reads: perhaps its header, then seek table and trailer. `known` is what the trailer
+/// should say.
+fn announce_opening(input: &dyn SectorIn, k: &Known, known: &Trailer, with_header: bool) -> Announced {
     let (layout, (at, len)) = (Layout::of_raw(known.raw_len)?, known.seek_table);
     let table = at / SEGMENT_LEN as u64..at.saturating_add(len).div_ceil(SEGMENT_LEN as u64).min(layout.segments());
     // The first piece is the header.
-    let pieces = std::iter::once(0).chain(table.map(|i| i + 1)).map(|k| layout.piece(k));
-    input.announce(&mut pieces.chain(std::iter::once(layout.trailer_at()..layout.file_len())), SEGMENTS_AHEAD)
+    let pieces = with_header.then_some(0).into_iter().chain(table.map(|i| i + 1)).map(|i| layout.piece(i));
+    // Nobody reads the leaves, but they join seek table and trailer to one request.
+    let leaves = (k.in_bucket && layout.leaves_len() <= SEGMENT_LEN).then(|| layout.leaves_at()..layout.trailer_at());
+    let trailer = std::iter::once(layout.trailer_at()..layout.file_len());
+    input.announce(&mut pieces.chain(leaves).chain(trailer), SEGMENTS_AHEAD)
 }
 
 impl Copies {
@@ -160,6 +172,7 @@ impl Copies {
                 expected: Expected { sector: Some(c.sector), raw_id: sector.raw_id, header_hash: Some(c.header_hash) },
                 header: c.header.as_str().into(),
                 stored_len: c.stored_len,
+                in_bucket: state.targets.get(&c.target).is_some_and(|t| t.url.starts_with("s3")),
             });
         }
         // A directory is read before what lies behind a network, and both before another device's target. A copy that
@@ -251,8 +264,10 @@ impl Copies {
         }
         let input = self.input(k, read)?;
         let known = k.expected.sector.and_then(|sector| self.sectors.get(&sector)?.trailer.as_ref());
-        let _ahead = known.map(|trailer| announce_opening(&*input, trailer));
-        let header = k.read_header(&*input)?;
+        // Checks and audits read the stored header. Whoever only wants the content does not pay for that.
+        let minted = (k.in_bucket && read != Asked::Always).then(|| k.minted_header()).flatten();
+        let _ahead = known.map(|trailer| announce_opening(&*input, k, trailer, minted.is_none()));
+        let header = minted.map_or_else(|| k.read_header(&*input), Ok)?;
         let dek = self.dek(k, &header)?;
         let reader = SectorReader::open(input, &header, &self.owner_sign_public, &dek, &k.expected)?;
         Ok((header, reader))
@@ -260,8 +275,7 @@ impl Copies {
 
     /// The readable records of one copy, even if others are damaged.
     pub fn records(&self, k: &Known, read: Asked) -> Result<Records, SectorReadError> {
-        let known = STANDARD.decode(&*k.header).ok().and_then(|used| Header::from_used(&used).ok());
-        let (input, header) = match known.filter(|h| k.expected.header_hash == Some(h.hash())) {
+        let (input, header) = match k.minted_header() {
             Some(header) => (self.input(k, read)?, header),
             None => self.begin(k, read)?,
         };

@@ -122,7 +122,40 @@ fn in_all_32_settings_each_way_costs_one_refusal_and_is_then_kept() {
         target.remove(alias, copy).unwrap();
         let lessons: u32 = [ways.named_host, ways.region, ways.plain_puts].map(u32::from).iter().sum();
         assert_eq!(refusals.load(Ordering::SeqCst), lessons, "{ways:?}");
+        // Another process is refused no more.
+        let told = target.lessons();
+        let again = crate::open_knowing(&Url::S3(url), None, Some(&credentials()), told.as_deref()).unwrap();
+        assert_eq!(again.get_object(alias, ObjectName::Pointer, 10).unwrap(), b"head");
+        assert_eq!((refusals.load(Ordering::SeqCst), told.is_some()), (lessons, lessons > 0), "{ways:?}");
+        assert_eq!(again.lessons(), told);
     }
+}
+
+#[test]
+fn lessons_that_are_outdated_foreign_or_damaged_are_dropped() {
+    let server = Server::start();
+    let (port, named) = (server.port, Arc::new(AtomicU32::new(1)));
+    let wanted = named.clone();
+    let served =
+        Served::start(move |r| match (wanted.load(Ordering::SeqCst), r.header("host").unwrap().starts_with(BUCKET)) {
+            (1, false) => no(403, "SecondLevelDomainForbidden").unwrap(),
+            (0, true) => no(404, "NoSuchBucket").unwrap(),
+            _ => r.pass_on(port),
+        });
+    let (place, keys) = (url(&served, "x"), credentials());
+    let told = S3Target::create(&place, TargetId::random(), Existing::Refuse, Some(&keys)).unwrap().lessons().unwrap();
+    let open = |lessons: &str| S3Target::open_knowing(&place, None, Some(&keys), lessons).unwrap().lessons();
+    // The server takes both forms.
+    named.store(2, Ordering::SeqCst);
+    assert_eq!(open(&told).as_ref(), Some(&told));
+    let host = format!("\"127.0.0.1:{}\"", served.port);
+    for bad in
+        [told.replace("/x", "/y"), told.replace(&host, &host.replace("127.0.0.1", "localhost")), told[..9].into()]
+    {
+        assert_eq!(open(&bad), None, "{bad}");
+    }
+    named.store(0, Ordering::SeqCst);
+    assert_eq!(open(&told), None);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use crate::errors::Op;
 use crate::limits::SSH_SESSIONS_MAX;
 use crate::net::parts::Which;
 use crate::server::tests::bytes;
+use crate::sftp::folder::Disk;
 use crate::sftp::incoming::IN_FLIGHT;
 use crate::sftp::packet::SftpError;
 use crate::target::Incoming;
@@ -42,10 +43,58 @@ fn each_call_takes_few_round_trips() {
     within(&t, 2, || t.get_object(alias, ObjectName::Pointer, 1 << 20));
     let writer = within(&t, 2, || t.open(alias, copy));
     within(&t, data.len() as u64 / IN_FLIGHT, || writer.write_at(0, &data));
-    within(&t, 3, || writer.seal(data.len() as u64));
+    within(&t, 2, || writer.seal(data.len() as u64));
     let mut back = vec![0; data.len()];
     within(&t, 5, || t.read_at(alias, copy, 0, &mut back));
     assert!(back == data);
+}
+
+#[test]
+fn a_seal_brings_the_room_that_is_left() {
+    let Some(server) = Sshd::start() else { return };
+    let (target, alias, copy) = begin(&server);
+    target.place.note(Disk::default());
+    target.open(alias, copy).unwrap().seal(0).unwrap();
+    assert!(target.capabilities().free_bytes.is_some());
+}
+
+#[test]
+fn a_large_sector_logs_in_before_its_first_byte_and_opens_its_file_in_all_sessions_together() {
+    let Some(server) = Sshd::start() else { return };
+    let (target, alias, copy) = begin(&server);
+    let (line, begun) = (&target.place.line, Instant::now());
+    target.prepare_for(8 * MIB as u64);
+    assert!(!line.has_widened());
+    target.prepare_for(100 * MIB as u64);
+    while line.extra_sessions().len() < SSH_SESSIONS_MAX - 1 {
+        assert!(begun.elapsed() < Duration::from_secs(120));
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    let writer = target.open(alias, copy).unwrap();
+    writer.never_resumed();
+    // Two chunks: at most one of them goes to an extra session.
+    write_until(&*writer, &bytes(MIB), || line.extra_sessions().iter().any(|s| s.total() > 0));
+    // The greeting, and the file.
+    assert!(line.extra_sessions().iter().all(|s| s.round_trips() == 2));
+}
+
+#[test]
+fn a_server_that_cannot_sync_gets_no_extra_logins_for_writes() {
+    let Some(server) = Sshd::without("fsync") else { return };
+    let (target, ..) = begin(&server);
+    target.prepare_for(u64::MAX);
+    assert!(!target.place.line.has_widened());
+}
+
+#[test]
+fn a_write_that_is_refused_while_the_seal_is_asked_for_seals_nothing() {
+    let Some(server) = Sshd::start() else { return };
+    let Some(_mount) = Mount::tmpfs(server.dir.path().join("a b"), "1300k") else { return };
+    let ((target, alias, copy), data) = (begin(&server), bytes(2 * MIB));
+    let writer = target.open(alias, copy).unwrap();
+    writer.write_at(0, &data).unwrap();
+    assert!(matches!(err(writer.seal(data.len() as u64)), TargetError::Full { .. }));
+    assert_eq!(target.len(alias, copy).unwrap(), None);
 }
 
 /// Writes the same bytes again and again, until something holds.
