@@ -37,13 +37,14 @@ const FIRST: [&str; 13] = [
     "exports",
 ];
 /// Files that a daemon does not need in order to talk to the zone.
-const THEN: [&str; 12] = [
+const THEN: [&str; 13] = [
     "databases",
     crate::zone::sealed_key::FORMER,
     crate::heads::alone::NOTE,
     "catalogs",
     "index",
     "short-targets.json",
+    "lessons",
     "pieces",
     "spool",
     "source-snapshots",

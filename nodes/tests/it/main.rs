@@ -51,6 +51,7 @@ mod restarts;
 mod restore_reports;
 mod rollback;
 mod roster;
+mod same_disk;
 mod same_path;
 mod sealing;
 mod secrets_at_rest;
