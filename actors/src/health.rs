@@ -2,4 +2,5 @@
 
 pub mod audit;
 pub mod check;
+pub mod suspects;
 pub(crate) mod verify_copy;

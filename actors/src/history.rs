@@ -13,17 +13,19 @@ mod parts;
 mod search;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod versions;
 mod walk;
 
-use std::sync::Arc;
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, Mutex};
 
 use zoneward_consensus::devices::{labelled, split};
 use zoneward_consensus::model::State;
 use zoneward_consensus::names;
 use zoneward_sectors::entry::{Entry, Kind, Meta, Xattrs, is_at_or_below, path_cmp};
-use zoneward_sectors::ids::{CheckpointId, NodeId};
+use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::shown::show_path;
 
 use self::chain::Chain;
@@ -32,6 +34,7 @@ use self::walk::Walk;
 use crate::paths::is_within;
 use crate::restore::tree::{Branch, Placed, Told, below, branches, tree_of};
 use crate::restore::{Held, held_by};
+use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -39,6 +42,7 @@ pub use self::content::content;
 pub use self::folder::{Gone, Page};
 pub use self::parts::sweep;
 pub use self::search::{Search, Sought};
+pub use self::threads::aside;
 pub use self::versions::{Moment, Past, Version, Versions};
 
 /// A file, folder or link in a checkpoint.
@@ -94,7 +98,7 @@ pub enum Order {
 /// Lets another thread follow a question that takes long, and end it.
 #[derive(Debug, Default)]
 pub struct Watch {
-    pub stop: AtomicBool,
+    pub stop: Arc<AtomicBool>,
     /// Parts of catalogs that a search has read, and has to read. Other questions leave both at 0.
     pub done: AtomicUsize,
     pub total: AtomicUsize,
@@ -104,20 +108,55 @@ pub struct Watch {
 pub struct History {
     parts: Arc<Parts>,
     me: NodeId,
+    last: Mutex<Option<Arc<Sources>>>,
+}
+
+/// The sources of the checkpoint that was asked last. Each row of a page needs them, and a branch of nested sources
+/// costs a pass over all checkpoints.
+struct Sources {
+    checkpoint: CheckpointId,
+    held: Vec<Held>,
+    /// The branches of the sources around a name.
+    around: Mutex<HashMap<Vec<SourceId>, Arc<Vec<Branch>>>>,
 }
 
 impl History {
     /// Also deletes the indexes that the home must not keep any more. Targets are opened only when one is needed.
     pub fn new(zone: &Zone) -> Self {
+        sweep(&zone.home, zone.state());
         Self::watched(zone, Arc::default())
     }
 
+    /// For a daemon. It deletes old indexes by itself, so a question does not list all local catalogs.
     pub fn watched(zone: &Zone, watch: Arc<Watch>) -> Self {
-        sweep(&zone.home, zone.state());
         let (home, table) = (zone.home.clone(), zone.table().clone());
         let mut parts = Parts::new(home, zone.shared_state(), table, zone.has_owner_keys(), zone.late_opener());
         parts.watch = watch;
-        Self { parts: Arc::new(parts), me: zone.node() }
+        Self { parts: Arc::new(parts), me: zone.node(), last: Mutex::default() }
+    }
+
+    fn sources(&self, checkpoint: CheckpointId) -> Arc<Sources> {
+        let mut last = lock(&self.last);
+        last.take_if(|last| last.checkpoint != checkpoint);
+        let held = || held_by(self.state(), self.me, checkpoint);
+        last.get_or_insert_with(|| Arc::new(Sources { checkpoint, held: held(), around: Mutex::default() })).clone()
+    }
+
+    /// The branches of the sources around a name. Those that are not `open` are left out.
+    fn around(&self, checkpoint: CheckpointId, name: &[u8], open: impl Fn(&Held) -> bool) -> Arc<Vec<Branch>> {
+        let sources = self.sources(checkpoint);
+        let chosen: Vec<&Held> = sources.held.iter().filter(|h| is_within(name, &h.name) && open(h)).collect();
+        let placed = || chosen.iter().map(|held| Placed::by_name((*held).clone())).collect();
+        let mut known = lock(&sources.around);
+        let entry = known.entry(chosen.iter().map(|held| held.source).collect());
+        entry.or_insert_with(|| Arc::new(branches(self.state(), checkpoint, placed()))).clone()
+    }
+
+    /// Whether a source of the checkpoint holds this name, or would by its patterns. If not, a file of that name may be
+    /// on its disk though the checkpoint lacks it.
+    pub fn covers(&self, checkpoint: CheckpointId, name: &[u8], is_dir: bool) -> bool {
+        let at = names::inside(name);
+        self.around(checkpoint, name, |_| true).iter().any(|branch| branch.covers(&at, is_dir))
     }
 
     fn state(&self) -> &State {
@@ -205,18 +244,16 @@ impl History {
 
     /// The source that speaks for a name, and its entry from the index.
     fn locate(&self, checkpoint: CheckpointId, name: &[u8]) -> Result<Option<(Held, Entry)>, ZoneError> {
-        let around = held_by(self.state(), self.me, checkpoint).into_iter().filter(|h| is_within(name, &h.name));
-        let (open, closed): (Vec<Held>, Vec<Held>) = around.partition(|h| self.parts.are_open(&h.layers));
-        let at = names::inside(name);
-        for branch in branches(self.state(), checkpoint, open.into_iter().map(Placed::by_name).collect()) {
-            if let Some(Told { by, entry }) = walk::one(self, &branch, &at)? {
+        let (at, is_open) = (names::inside(name), |h: &Held| self.parts.are_open(&h.layers));
+        for branch in self.around(checkpoint, name, is_open).iter() {
+            if let Some(Told { by, entry }) = walk::one(self, branch, &at)? {
                 return Ok(branch.sources().nth(by).map(|held| (held.clone(), entry)));
             }
         }
-        match closed.is_empty() {
-            true => Ok(None),
-            false => Err(ZoneError::OwnerOnly(closed.iter().map(|h| show_path(&h.name)).collect())),
-        }
+        let sources = self.sources(checkpoint);
+        let closed = sources.held.iter().filter(|h| is_within(name, &h.name) && !is_open(h));
+        let closed: Vec<String> = closed.map(|h| show_path(&h.name)).collect();
+        if closed.is_empty() { Ok(None) } else { Err(ZoneError::OwnerOnly(closed)) }
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod claims;
 mod disks;
+pub mod foreseen;
 pub mod in_place;
 pub mod mount;
 mod newest;

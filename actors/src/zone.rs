@@ -42,7 +42,7 @@ use self::own_store::OwnStore;
 use crate::home::consent::Consent;
 use crate::home::{Home, io_at};
 use crate::zone::catalogs::Catalogs;
-use crate::zone::copy_reader::{Opener, Targets};
+use crate::zone::copy_reader::{Means, Opener, Suspects, Targets};
 use crate::zone::errors::ZoneError;
 use crate::zone::speed_limits::Pace;
 
@@ -72,6 +72,7 @@ pub struct Zone {
     /// Targets that are used through another device, and why they could not be opened here.
     borrowed: Vec<Unreachable>,
     table: SectorTable,
+    suspects: Arc<Suspects>,
     left_behind: Option<Published>,
     /// The owner's private keys, if a person gave them for this command.
     owner_keys: Option<Arc<OwnerKeys>>,
@@ -253,9 +254,27 @@ impl Zone {
 
     /// An opener that knows the copies of this moment.
     pub fn opener(&self) -> Opener {
-        let (sign, owner) = (*self.owner.sign_public(), self.owner_keys.clone());
-        let (home, keys) = (self.home.clone(), self.keys.clone());
-        Opener::new(self.state(), self.targets.clone(), home, keys, sign, owner, self.table.clone())
+        self.opener_with(self.owner_keys())
+    }
+
+    pub(crate) fn opener_with(&self, owner: Option<Arc<OwnerKeys>>) -> Opener {
+        Opener::new(self.state(), self.targets.clone(), Means { owner, ..self.means() })
+    }
+
+    fn means(&self) -> Means {
+        Means {
+            home: self.home.clone(),
+            keys: self.keys.clone(),
+            owner_sign_public: *self.owner.sign_public(),
+            owner: self.owner_keys(),
+            table: self.table.clone(),
+            suspects: self.suspects.clone(),
+        }
+    }
+
+    /// The copies that readers found damaged. All handles of a daemon share them.
+    pub fn suspects(&self) -> &Arc<Suspects> {
+        &self.suspects
     }
 
     /// Lets this handle read data that only the owner's key opens.
@@ -365,6 +384,7 @@ pub struct ZoneParts {
     owner: Arc<OwnerPublic>,
     pub pace: Arc<Pace>,
     table: SectorTable,
+    pub(crate) suspects: Arc<Suspects>,
 }
 
 impl ZoneParts {
@@ -385,7 +405,7 @@ impl ZoneParts {
         let (owner, table) = (Arc::new(owner), SectorTable::default());
         let pace = Arc::new(Pace::default());
         pace.set(&state.policy);
-        Ok(Self { home, keys, identity, owner, pace, table })
+        Ok(Self { home, keys, identity, owner, pace, table, suspects: Arc::default() })
     }
 
     /// A handle that works under a lease, or under none, with these targets.
@@ -415,6 +435,7 @@ impl ZoneParts {
             targets,
             unreachable: Arc::default(),
             borrowed: Vec::new(),
+            suspects: self.suspects.clone(),
             table: self.table.clone(),
         })
     }

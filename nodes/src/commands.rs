@@ -4,6 +4,7 @@ mod backup;
 pub(crate) mod browse;
 mod check;
 mod console;
+mod damage;
 mod dfs;
 mod doctor;
 mod find_zone;

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use zoneward_consensus::audits::{Audited, Found, may_be_away, reads_all};
 use zoneward_consensus::command::Command;
@@ -65,7 +65,7 @@ pub(crate) fn audit(
                 if let Found::Silent { .. } = &found {
                     doubt(c.target);
                 }
-                let Some(found) = weigh(zone, &c, found, progress) else {
+                let Some(found) = weigh(zone, &c, found, &progress.stop) else {
                     stopped = true;
                     break;
                 };
@@ -100,13 +100,13 @@ pub(crate) fn audit(
 /// Judges a damaged copy when all others were given up before. While the copies are whole together, this one still
 /// stands for its sector, and whole ones are made from them. It counts as silent, so it is audited again, and given up
 /// if it is still there after a day. `None`: the audit was stopped.
-fn weigh(zone: &Zone, copy: &BackupCopy, found: Found, p: &CopyProgress) -> Option<Found> {
+pub(super) fn weigh(zone: &Zone, copy: &BackupCopy, found: Found, stop: &AtomicBool) -> Option<Found> {
     let Found::Wrong { why } = found else { return Some(found) };
     let state = zone.state();
     let others = || state.copies.values().filter(|c| c.sector == copy.sector && c.id != copy.id);
     let is_last = others().any(|c| c.state == CopyState::Damaged) && !others().any(BackupCopy::is_stored);
     let wants_more = state.sectors.get(&copy.sector).is_some_and(|s| s.copies_wanted > 1);
-    match is_last && wants_more && are_whole_together(zone, copy.sector, &p.stop)? {
+    match is_last && wants_more && are_whole_together(zone, copy.sector, stop)? {
         true => Some(Found::Silent { why }),
         false => Some(Found::Wrong { why }),
     }
@@ -198,26 +198,29 @@ fn look(
         Ok(Read::All) => Some(Found::Whole { all: true }),
         // That is this zone's own trouble.
         Err(e @ SectorReadError::Key) => return Err(e.into()),
+        Err(e) => judge(zone, copy, &e),
+    })
+}
+
+/// The verdict on a copy that could not be read. `None`: the failure says nothing about the copy.
+pub(super) fn judge(zone: &Zone, copy: &BackupCopy, e: &SectorReadError) -> Option<Found> {
+    let (target, why) = (zone.state().targets.get(&copy.target)?, in_short(&chain(e)));
+    match e {
         // The zone can neither open this copy nor compare its bytes.
-        Err(SectorReadError::OwnerOnly) => return Ok(None),
-        Err(e) => {
-            let why = in_short(&chain(&e));
-            match &e {
-                // A disk that is not mounted behind a server has no sector and no marker either: that is no loss.
-                SectorReadError::Io(io) if io.kind() == io::ErrorKind::NotFound => {
-                    match zone.target(copy.target).map(|t| t.mend()) {
-                        Some(Err(_)) if may_be_away(target) => None,
-                        Some(Err(e)) => Some(Found::Silent { why: in_short(&chain(&e)) }),
-                        _ => Some(Found::Gone { why }),
-                    }
-                }
-                e if e.is_damage() => Some(Found::Wrong { why }),
-                // A disk that was taken out meanwhile is looked at when it is back.
-                _ if may_be_away(target) => None,
-                _ => Some(Found::Silent { why }),
+        SectorReadError::Key | SectorReadError::OwnerOnly => None,
+        // A disk that is not mounted behind a server has no sector and no marker either: that is no loss.
+        SectorReadError::Io(io) if io.kind() == io::ErrorKind::NotFound => {
+            match zone.target(copy.target).map(|t| t.mend()) {
+                Some(Err(_)) if may_be_away(target) => None,
+                Some(Err(e)) => Some(Found::Silent { why: in_short(&chain(&e)) }),
+                _ => Some(Found::Gone { why }),
             }
         }
-    })
+        e if e.is_damage() => Some(Found::Wrong { why }),
+        // A disk that was taken out meanwhile is looked at when it is back.
+        _ if may_be_away(target) => None,
+        _ => Some(Found::Silent { why }),
+    }
 }
 
 /// How much was read.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use zoneward_sectors::catalog::{CatalogError, Line, Merge};
-use zoneward_sectors::entry::{Entry, is_at_or_below, path_cmp};
+use zoneward_sectors::entry::{Entry, Kind, is_at_or_below, path_cmp};
 use zoneward_sectors::ids::LayerId;
 
 use super::index::Rows;
@@ -106,16 +106,21 @@ impl Chain {
 
     /// Up to `limit` paths directly in a folder that come after the path `after`.
     pub fn children(&self, dir: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<Vec<u8>>, CatalogError> {
-        let mut all: Vec<Vec<u8>> = Vec::new();
+        let (mut all, mut ahead) = (Vec::<Vec<u8>>::new(), None);
         while all.len() < limit {
             // A zero byte sorts right after the slash, so this skips all that lies below the last child.
-            let from = all.last().map(Vec::as_slice).or(after).map_or_else(|| dir.to_vec(), |p| [p, b"\0"].concat());
-            let next = self.range(&from, dir)?.find(|e| !e.as_ref().is_ok_and(|e| e.path == dir)).transpose()?;
-            let Some(Entry { mut path, .. }) = next else { break };
+            let from = || all.last().map(Vec::as_slice).or(after).map_or_else(|| dir.to_vec(), |p| [p, b"\0"].concat());
+            let mut entries = ahead.take().map_or_else(|| self.range(&from(), dir), Ok)?;
+            let next = entries.find(|e| !e.as_ref().is_ok_and(|e| e.path == dir)).transpose()?;
+            let Some(Entry { mut path, meta, .. }) = next else { break };
             // A layer by itself may have a file without the folders above it.
             let slash = path.iter().skip(dir.len() + 1).position(|b| *b == b'/');
             path.truncate(slash.map_or(path.len(), |at| dir.len() + 1 + at));
-            all.push(path);
+            // Files follow each other. Only the content of a folder is worth a new search in each layer.
+            ahead = (slash.is_none() && meta.kind != Kind::Dir).then_some(entries);
+            if all.last() != Some(&path) {
+                all.push(path);
+            }
         }
         Ok(all)
     }

@@ -1,5 +1,6 @@
 //! The entries directly in a folder, page by page, also those that are gone.
 
+use std::borrow::Borrow;
 use std::collections::HashSet;
 
 use zoneward_sectors::entry::path_cmp;
@@ -52,8 +53,14 @@ impl History {
         after: Option<&[u8]>,
         limit: usize,
     ) -> Result<Page, ZoneError> {
-        let held = held_by(self.state(), self.me, checkpoint);
-        Ok(self.page(checkpoint, (name, after), limit, held.into_iter())?.0)
+        let names = self.names((name, after), limit, self.sources(checkpoint).held.iter())?;
+        Ok(self.page(checkpoint, name, limit, names)?.0)
+    }
+
+    /// The page of a folder that has one entry at most; `None` if it has more.
+    pub fn lone(&self, checkpoint: CheckpointId, name: &[u8]) -> Result<Option<Page>, ZoneError> {
+        let names = self.names((name, None), 1, self.sources(checkpoint).held.iter())?;
+        (names.len() < 2).then(|| Ok(self.page(checkpoint, name, 1, names)?.0)).transpose()
     }
 
     /// Like [`Self::folder`], with the entries that only earlier checkpoints hold.
@@ -72,7 +79,7 @@ impl History {
             let new: Vec<_> = source.layers.iter().copied().filter(|layer| seen.insert(*layer)).collect();
             new.into_iter().map(move |layer| Held { layers: vec![layer], ..source.clone() })
         });
-        let (mut page, others) = self.page(checkpoint, (name, after), limit, layers)?;
+        let (mut page, others) = self.page(checkpoint, name, limit, self.names((name, after), limit, layers)?)?;
         let up_to = past.first().map_or(0, |at| at.seq);
         for (child, told) in others.iter().zip(self.pasts(&others, up_to)?) {
             let led = |at: &&Moment| held(at).iter().any(|source| way(name, &source.name).as_ref() == Some(child));
@@ -82,27 +89,36 @@ impl History {
         Ok(page)
     }
 
-    /// The page of the names that these chains have, and those of them that the checkpoint lacks.
-    fn page(
+    /// The names that these chains have for a page, and one more if there is a next page.
+    fn names(
         &self,
-        checkpoint: CheckpointId,
         from: From<'_>,
         limit: usize,
-        chains: impl Iterator<Item = Held>,
-    ) -> Result<(Page, Vec<Vec<u8>>), ZoneError> {
+        chains: impl Iterator<Item = impl Borrow<Held>>,
+    ) -> Result<Vec<Vec<u8>>, ZoneError> {
         let (mut all, enough) = (Vec::new(), limit.saturating_add(1));
         for held in chains {
-            all.extend(self.names_in(&held, from, enough)?);
+            all.extend(self.names_in(held.borrow(), from, enough)?);
             all.sort_by(|a, b| path_cmp(a, b));
             all.dedup();
             all.truncate(enough);
         }
+        Ok(all)
+    }
+
+    /// The page of these names of a folder, and those of them that the checkpoint lacks.
+    fn page(
+        &self,
+        checkpoint: CheckpointId,
+        folder: &[u8],
+        limit: usize,
+        mut all: Vec<Vec<u8>>,
+    ) -> Result<(Page, Vec<Vec<u8>>), ZoneError> {
         let has_more = all.len() > limit;
         all.truncate(limit);
         let (mut page, mut others) =
             (Page { next: all.last().filter(|_| has_more).cloned(), ..Page::default() }, Vec::new());
-        let ways: Vec<_> =
-            held_by(self.state(), self.me, checkpoint).iter().filter_map(|h| way(from.0, &h.name)).collect();
+        let ways: Vec<_> = self.sources(checkpoint).held.iter().filter_map(|h| way(folder, &h.name)).collect();
         for child in all {
             match self.item(checkpoint, &child) {
                 Ok(Some(item)) => page.items.push(item),

@@ -21,13 +21,17 @@ use super::index::{Block, Index};
 use crate::home::{Home, is_being_wiped};
 use crate::log::{chain, dropped};
 use crate::sync::lock;
-use crate::zone::catalogs::{fetch_part, local_part};
+use crate::zone::catalogs::{fetch_part, local_part_in};
 use crate::zone::copy_reader::Opener;
 use crate::zone::glance::LateOpener;
 
 const EXTENSION: &str = "idx";
 /// Bytes that each cache in memory holds at most.
 const CACHE_MAX: usize = 16 << 20;
+/// A cache is full with these bytes already, once it has room for a value of each layer of a chain. The blocks of a page
+/// of large folders take two thirds of it.
+const CACHE_USUAL: usize = 3 << 20;
+const VALUES_MIN: usize = 20;
 /// No index is saved on a disk with fewer free bytes. The zone's state needs them more.
 const ROOM_MIN: u64 = 64 << 20;
 
@@ -68,6 +72,9 @@ impl Parts {
 
     /// Whether the keys at hand, or local copies, open these layers.
     pub fn are_open(&self, layers: &[LayerId]) -> bool {
+        if self.closed.is_empty() {
+            return true;
+        }
         let is_open = |l: &Layer, p: &Part| !self.closed.contains(&p.sector) || is_local(&self.home, l, p);
         layers.iter().filter_map(|l| self.state.layers.get(l)).all(|l| l.parts.iter().all(|p| is_open(l, p)))
     }
@@ -83,7 +90,7 @@ impl Parts {
     /// Reads the part itself.
     pub fn lines(&self, id: PartId) -> Result<PartReader<'static>, CatalogError> {
         let (layer, part) = self.record(id)?;
-        let bytes = match local_part(&self.home.catalog_part(layer.id, part.part), part) {
+        let bytes = match local_part_in(&self.home.catalog_part(layer.id, part.part), part, room_for(part)) {
             Some(bytes) => bytes,
             None => {
                 let opener = self.opener.get_or_init(|| (self.connect)().map_err(|e| chain(&e)));
@@ -154,6 +161,16 @@ impl Parts {
     }
 }
 
+/// Room for a part's bytes. glibc keeps freed blocks of up to 32 MiB for each thread that had one, so a daemon would grow
+/// with each look. A larger block goes back to the system, and only the pages that are written count meanwhile.
+fn room_for(part: &Part) -> Vec<u8> {
+    let (len, mut room) = (part.length.min(CATALOG_PART_MAX) as usize, Vec::new());
+    if len < 128 << 10 || room.try_reserve_exact(len.max(33 << 20)).is_err() {
+        room.reserve_exact(len);
+    }
+    room
+}
+
 fn is_local(home: &Home, layer: &Layer, part: &Part) -> bool {
     home.catalog_part(layer.id, part.part).exists()
 }
@@ -192,7 +209,7 @@ pub(super) fn weight(lines: &[Line]) -> usize {
     lines.iter().map(|line| size_of::<Line>() + OVERHEAD + line.path().len() + rest(line)).sum()
 }
 
-/// A map that is emptied when its values weigh more than [`CACHE_MAX`].
+/// A map that is emptied when it is full.
 struct Cache<K, V>(Mutex<(HashMap<K, Arc<V>>, usize)>);
 
 impl<K: Hash + Eq, V> Cache<K, V> {
@@ -207,7 +224,7 @@ impl<K: Hash + Eq, V> Cache<K, V> {
         }
         let (weight, value) = make().map(|(weight, value)| (weight + OVERHEAD, Arc::new(value)))?;
         let (values, total) = &mut *lock(&self.0);
-        if *total + weight > CACHE_MAX {
+        if *total + weight > if values.len() < VALUES_MIN { CACHE_MAX } else { CACHE_USUAL } {
             values.clear();
             *total = 0;
         }

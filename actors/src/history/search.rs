@@ -2,25 +2,30 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 
 use zoneward_consensus::devices::bare;
 use zoneward_sectors::catalog::{CatalogError, Line, Merge};
 use zoneward_sectors::entry::Kind;
-use zoneward_sectors::glob::Excludes;
+use zoneward_sectors::glob::{Excludes, PatternError};
 use zoneward_sectors::ids::{CheckpointId, LayerId};
 
 use super::chain::Run;
 use super::parts::{PartId, Parts, weight};
 use super::walk::{Context, Side, Walk, everything, merge, overlap, sides};
-use super::{History, Item, Moment, or_error};
-use crate::restore::held_by;
+use super::{History, Item, Moment, aside, or_error};
+use crate::log::dropped;
+use crate::paths::absolute;
 use crate::restore::tree::{Branch, join, tree_of};
+use crate::restore::{Held, held_by};
 use crate::sync::lock;
 use crate::zone::errors::ZoneError;
 
 /// Bytes of candidates that are remembered. Further parts are searched again for each checkpoint.
 const REMEMBERED_MAX: usize = if cfg!(test) { 4 << 10 } else { 32 << 20 };
+/// Candidates of a part that are decoded at once. A page of hits needs no more.
+const AT_ONCE: usize = if cfg!(test) { 2 } else { 256 };
 /// Folders of context at most. With more of them it is quicker to read all entries.
 const CONTEXT_MAX: usize = if cfg!(test) { 8 } else { 4096 };
 /// Threads at most. Each may hold one part of a catalog.
@@ -30,6 +35,8 @@ const THREADS_MAX: usize = 8;
 #[derive(Debug)]
 pub enum Sought {
     Patterns(Excludes),
+    /// A pattern in lower case, for names in any case.
+    AnyCase(Excludes),
     /// The file name has each of these words. They are in lower case.
     Words(Vec<String>),
 }
@@ -53,10 +60,16 @@ impl Sought {
         Self::Words(lower_case(text.as_bytes()).split_whitespace().map(str::to_owned).collect())
     }
 
+    /// Paths that match a pattern, in any case.
+    pub fn any_case(pattern: &str) -> Result<Self, PatternError> {
+        Excludes::new(&[lower_case(pattern.as_bytes())], false).map(Self::AnyCase)
+    }
+
     /// The positions of the names that may match. A zero byte follows each name.
     fn candidates(&self, names: &[u8]) -> Vec<usize> {
         let words = match self {
             Self::Patterns(patterns) => return patterns.candidates(names),
+            Self::AnyCase(pattern) => return pattern.candidates(lower_case(names).as_bytes()),
             Self::Words(words) => words,
         };
         let (text, has_all) = (lower_case(names), |text: &str| words.iter().all(|word| text.contains(word)));
@@ -66,11 +79,12 @@ impl Sought {
         text.split_terminator('\0').enumerate().filter(|(_, name)| has_all(name)).map(|(i, _)| i).collect()
     }
 
-    fn fits(&self, item: &Item) -> bool {
+    fn fits(&self, name: &[u8], kind: Kind) -> bool {
         match self {
-            Self::Patterns(patterns) => matches(patterns, item),
+            Self::Patterns(patterns) => matches(patterns, name, kind),
+            Self::AnyCase(pattern) => matches(pattern, lower_case(name).as_bytes(), kind),
             Self::Words(words) => {
-                let name = lower_case(item.name.rsplit(|b| *b == b'/').next().unwrap_or_default());
+                let name = lower_case(name.rsplit(|b| *b == b'/').next().unwrap_or_default());
                 words.iter().all(|word| name.contains(word))
             }
         }
@@ -95,7 +109,14 @@ struct Scanner {
 
 #[derive(Default)]
 struct Known {
-    lines: HashMap<PartId, Arc<Vec<Line>>>,
+    found: HashMap<PartId, Arc<Found>>,
+    weight: usize,
+}
+
+/// The candidates of a part: the first ones, and the positions of the others.
+struct Found {
+    lines: Vec<Line>,
+    rest: Vec<usize>,
     weight: usize,
 }
 
@@ -106,10 +127,10 @@ impl History {
     }
 }
 
-/// Whether a pattern matches an item's name, with or without its device.
-pub(super) fn matches(patterns: &Excludes, item: &Item) -> bool {
-    let fits = |path: &[u8]| patterns.matches(path.get(1..).unwrap_or_default(), path, item.meta.kind == Kind::Dir);
-    fits(&item.name) || (bare(&item.name) != item.name && fits(bare(&item.name)))
+/// Whether a pattern matches a name, with or without its device.
+pub(super) fn matches(patterns: &Excludes, name: &[u8], kind: Kind) -> bool {
+    let fits = |path: &[u8]| patterns.matches(path.get(1..).unwrap_or_default(), path, kind == Kind::Dir);
+    fits(name) || (bare(name) != name && fits(bare(name)))
 }
 
 impl Search<'_> {
@@ -126,8 +147,11 @@ impl Search<'_> {
             (&self.history.parts, |at: &Moment| held_by(self.history.state(), self.history.me, at.checkpoint));
         let layers: BTreeSet<LayerId> = checkpoints.iter().flat_map(held).flat_map(|source| source.layers).collect();
         parts.watch.total.store(layers.iter().map(|layer| parts.count(*layer)).sum(), Ordering::Relaxed);
-        let (mut all, mut seen) = (Vec::new(), HashSet::new());
-        for at in checkpoints {
+        let (mut all, mut seen, mut spent) = (Vec::new(), HashSet::new(), HashSet::new());
+        for (i, at) in checkpoints.iter().enumerate() {
+            if i > 0 && !self.has_news(&held(at), &seen, &mut spent)? {
+                continue;
+            }
             for item in self.among(self.history.open_tree(at.checkpoint)) {
                 let item = item?;
                 all.extend(seen.insert(item.name.clone()).then_some((*at, item)));
@@ -139,32 +163,49 @@ impl Search<'_> {
         Ok(all)
     }
 
+    /// Whether these sources may have a match that was not `seen`. Most checkpoints have none, and need no merge then.
+    /// `spent` gets the layers that have none.
+    fn has_news(&self, all: &[Held], seen: &HashSet<Vec<u8>>, spent: &mut HashSet<LayerId>) -> Result<bool, ZoneError> {
+        let (scanner, parts) = (&self.scanner, &self.history.parts);
+        let open = all.iter().filter(|held| parts.are_open(&held.layers));
+        let layers = open.flat_map(|held| held.layers.iter().map(move |layer| (held, *layer)));
+        let new: Vec<_> = layers.filter(|(_, layer)| !spent.contains(layer)).collect();
+        if !new.is_empty() {
+            scanner.keep_only(all.iter());
+            scanner.scan_ahead(new.iter().map(|(_, layer)| *layer), self.threads, self.enough)?;
+        }
+        for (held, layer) in new {
+            for line in scanner.candidates(layer) {
+                let Line::Entry(entry) = line? else { continue };
+                let name = absolute(&held.name, &entry.path);
+                if !seen.contains(&name) && scanner.sought.fits(&name, entry.meta.kind) {
+                    return Ok(true);
+                }
+            }
+            spent.insert(layer);
+        }
+        Ok(false)
+    }
+
     fn among(&self, branches: Vec<Branch>) -> impl Iterator<Item = Result<Item, ZoneError>> {
-        let known = &mut *lock(&self.scanner.known);
-        let layers: Vec<_> = branches.iter().flat_map(Branch::sources).flat_map(|held| &held.layers).collect();
-        known.lines.retain(|(layer, _), _| layers.contains(&layer));
-        known.weight = known.lines.values().map(|lines| weight(lines)).sum();
+        self.scanner.keep_only(branches.iter().flat_map(Branch::sources));
         branches.into_iter().flat_map(|branch| or_error(self.walk(branch)))
     }
 
     fn walk(&self, branch: Branch) -> Result<Walk<'_>, ZoneError> {
         let sides = sides(self.history, &branch)?;
-        self.scanner.scan_ahead(&sides, self.threads, self.enough)?;
+        let layers = sides.iter().flat_map(|side| side.chain.layers.iter().copied());
+        self.scanner.scan_ahead(layers, self.threads, self.enough)?;
         let entries = match self.context(&sides)? {
             Some(context) => merge((&branch, &sides), &branch.top, &context, |side| Ok(self.candidates(side)))?,
             None => everything(&branch, &sides)?,
         };
-        Ok(Walk::new(branch, sides, entries, Box::new(|_, item| self.scanner.sought.fits(item))))
+        Ok(Walk::new(branch, sides, entries, Box::new(|_, item| self.scanner.sought.fits(&item.name, item.meta.kind))))
     }
 
     /// One run for each layer.
     fn candidates(&self, side: &Side) -> Vec<Run> {
-        let run = |&layer: &LayerId| -> Run {
-            let scanner = self.scanner.clone();
-            let parts = 0..scanner.parts.count(layer);
-            Box::new(parts.flat_map(move |part| or_error(scanner.scan((layer, part)).map(copies))))
-        };
-        side.chain.layers.iter().map(run).collect()
+        side.chain.layers.iter().map(|layer| self.scanner.candidates(*layer)).collect()
     }
 
     /// The context of the candidates that lie in several sources; `None` if it is too large.
@@ -185,18 +226,39 @@ impl Search<'_> {
     }
 }
 
-fn copies(lines: Arc<Vec<Line>>) -> impl Iterator<Item = Result<Line, CatalogError>> {
-    (0..lines.len()).map(move |i| Ok(lines[i].clone()))
+impl Found {
+    fn all(self: Arc<Self>, parts: Arc<Parts>, part: PartId) -> impl Iterator<Item = Result<Line, CatalogError>> {
+        let (first, chunks) = (self.clone(), (0..self.rest.len()).step_by(AT_ONCE));
+        let decode = move |from: usize| {
+            let lines = parts.index(part)?.lines_at(&self.rest[from..self.rest.len().min(from + AT_ONCE)])?;
+            Ok(lines.into_iter().map(Ok))
+        };
+        let rest = chunks.flat_map(move |from| or_error(decode(from)));
+        (0..first.lines.len()).map(move |i| Ok(first.lines[i].clone())).chain(rest)
+    }
 }
 
 impl Scanner {
+    fn candidates(self: &Arc<Self>, layer: LayerId) -> Run {
+        let scanner = self.clone();
+        let of = move |part: PartId| scanner.scan(part).map(|found| found.all(scanner.parts.clone(), part));
+        Box::new((0..self.parts.count(layer)).flat_map(move |part| or_error(of((layer, part)))))
+    }
+
+    /// Forgets the candidates of all other layers.
+    fn keep_only<'a>(&self, sources: impl Iterator<Item = &'a Held>) {
+        let (layers, known) = (sources.flat_map(|held| &held.layers).collect::<Vec<_>>(), &mut *lock(&self.known));
+        known.found.retain(|(layer, _), _| layers.contains(&layer));
+        known.weight = known.found.values().map(|found| found.weight).sum();
+    }
+
     fn has_room(&self) -> bool {
         lock(&self.known).weight < REMEMBERED_MAX
     }
 
-    fn scan(&self, part: PartId) -> Result<Arc<Vec<Line>>, CatalogError> {
-        if let Some(lines) = lock(&self.known).lines.get(&part) {
-            return Ok(lines.clone());
+    fn scan(&self, part: PartId) -> Result<Arc<Found>, CatalogError> {
+        if let Some(found) = lock(&self.known).found.get(&part) {
+            return Ok(found.clone());
         }
         let index = self.parts.load(part)?;
         let mut positions = self.sought.candidates(&index.names()?);
@@ -204,38 +266,48 @@ impl Scanner {
         if index.first_path().is_some_and(<[u8]>::is_empty) && positions.first() != Some(&0) {
             positions.insert(0, 0);
         }
-        let lines = Arc::new(index.lines_at(&positions)?);
+        let rest = positions.split_off(positions.len().min(AT_ONCE));
+        let lines = index.lines_at(&positions)?;
+        let found = Arc::new(Found { weight: weight(&lines) + size_of_val(&rest[..]), lines, rest });
         if self.has_room() {
             let mut known = lock(&self.known);
-            known.weight += weight(&lines);
-            known.lines.insert(part, lines.clone());
+            known.weight += found.weight;
+            known.found.insert(part, found.clone());
         }
-        Ok(lines)
+        Ok(found)
     }
 
     /// Scans new parts side by side, as long as their candidates can be remembered.
-    fn scan_ahead(&self, sides: &[Side], threads: usize, enough: usize) -> Result<(), CatalogError> {
-        let layers = sides.iter().flat_map(|side| &side.chain.layers);
-        let parts = layers.flat_map(|&layer| (0..self.parts.count(layer)).map(move |part| (layer, part)));
-        let todo: Vec<PartId> = parts.filter(|part| !lock(&self.known).lines.contains_key(part)).collect();
-        let (next, failed) = (AtomicUsize::new(0), Mutex::new(None));
-        let wants_more = || lock(&self.known).lines.values().map(|lines| lines.len()).sum::<usize>() < enough;
-        let work = || {
-            while let Some(part) =
-                todo.get(next.fetch_add(1, Ordering::Relaxed)).filter(|_| self.has_room() && wants_more())
-            {
-                if let Err(e) = self.scan(*part) {
-                    next.store(todo.len(), Ordering::Relaxed);
-                    lock(&failed).get_or_insert(e);
-                }
-            }
-        };
-        std::thread::scope(|scope| {
-            for _ in 1..threads.min(todo.len()) {
-                scope.spawn(work);
-            }
-            work();
-        });
-        lock(&failed).take().map_or(Ok(()), Err)
+    fn scan_ahead(
+        self: &Arc<Self>,
+        layers: impl Iterator<Item = LayerId>,
+        threads: usize,
+        enough: usize,
+    ) -> Result<(), CatalogError> {
+        let parts = layers.flat_map(|layer| (0..self.parts.count(layer)).map(move |part| (layer, part)));
+        let todo: Vec<PartId> = parts.filter(|part| !lock(&self.known).found.contains_key(part)).collect();
+        let (helpers, (tell, told)) = (threads.min(todo.len()).saturating_sub(1), channel());
+        let shared = Arc::new((todo, AtomicUsize::new(0)));
+        for _ in 0..helpers {
+            let (scanner, shared, tell) = (self.clone(), shared.clone(), tell.clone());
+            let help = move || drop(tell.send(scanner.scan_some(&shared, enough)));
+            // Without it the others do its share.
+            dropped("start a thread for a search", aside(help));
+        }
+        drop(tell);
+        let own = self.scan_some(&shared, enough);
+        let others: Vec<_> = told.into_iter().collect();
+        own.and(others.into_iter().collect())
+    }
+
+    /// Takes parts from a list that other threads take from too. A failure ends the list for all.
+    fn scan_some(&self, (todo, next): &(Vec<PartId>, AtomicUsize), enough: usize) -> Result<(), CatalogError> {
+        let wants_more = || lock(&self.known).found.values().map(|found| found.lines.len()).sum::<usize>() < enough;
+        while let Some(part) =
+            todo.get(next.fetch_add(1, Ordering::Relaxed)).filter(|_| self.has_room() && wants_more())
+        {
+            self.scan(*part).inspect_err(|_| next.store(todo.len(), Ordering::Relaxed))?;
+        }
+        Ok(())
     }
 }

@@ -95,7 +95,7 @@ impl World {
         sweep(&self.home(), &self.state);
         let no_target = Box::new(|| Err(ZoneError::Unfinished));
         let parts = Parts::new(self.home().into(), self.state.clone().into(), self.table.clone(), false, no_target);
-        History { parts: Arc::new(parts), me: ME }
+        History { parts: Arc::new(parts), me: ME, last: Mutex::default() }
     }
 
     fn files(&self, extension: &str) -> Vec<PathBuf> {
@@ -255,6 +255,17 @@ fn compare_gone(world: &World, history: &History, checkpoint: CheckpointId, name
     assert_eq!(told, last, "{}", show_path(name));
 }
 
+/// A search with deleted files gives each name with the last checkpoint that holds it.
+fn compare_first(world: &World, history: &History, checkpoint: CheckpointId) {
+    let (past, mut last) = (history.back_from(checkpoint), BTreeMap::new());
+    for at in past.iter().rev() {
+        let fitting = world.truth(at.checkpoint).into_iter().filter(|item| item.name.ends_with(b"/b"));
+        last.extend(fitting.map(|item| (item.name, at.seq)));
+    }
+    let found = history.search(Sought::words("b"), 1).first(&past, 999).unwrap();
+    assert_eq!(found.into_iter().map(|(at, item)| (item.name, at.seq)).collect::<BTreeMap<_, _>>(), last);
+}
+
 fn compare(world: &World, paths: &[Vec<u8>]) {
     let history = world.history();
     let patterns = PATTERNS.map(|p| Excludes::new(&[p.to_owned()], false).unwrap());
@@ -264,12 +275,24 @@ fn compare(world: &World, paths: &[Vec<u8>]) {
         let such = |is: &dyn Fn(&Item) -> bool| truth.iter().filter(|item| is(item)).cloned().collect::<Vec<_>>();
         for (pattern, search) in patterns.iter().zip(&searches) {
             let found: Vec<Item> = search.within(c.id).map(Result::unwrap).collect();
-            assert_eq!(found, such(&|item| search::matches(pattern, item)), "{pattern:?} in {}", c.seq);
+            assert_eq!(
+                found,
+                such(&|item| search::matches(pattern, &item.name, item.meta.kind)),
+                "{pattern:?} in {}",
+                c.seq
+            );
         }
         for (text, part) in [("É", "é"), (" a TAG ", "CACHEDIR.TAG")] {
             let found = history.search(Sought::words(text), 1).within(c.id).map(Result::unwrap).collect::<Vec<_>>();
             assert_eq!(found, such(&|item| item.name.ends_with(part.as_bytes())), "{text} in {}", c.seq);
         }
+        let found = history
+            .search(Sought::any_case("/X/**/c*.T?g").unwrap(), 1)
+            .within(c.id)
+            .map(Result::unwrap)
+            .collect::<Vec<_>>();
+        assert_eq!(found, such(&|item| item.name.ends_with(b"TAG")), "any case in {}", c.seq);
+        compare_first(world, &history, c.id);
         let places = paths.iter().map(Vec::as_slice).chain([&b""[..], b"a", b"b", b"a/b", b"b/a"]);
         for name in places.flat_map(|path| history.on_each_device(c.id, &join(b"/x", path))) {
             let case = format!("{} in {}", show_path(&name), c.seq);

@@ -55,6 +55,8 @@ pub struct Past {
 enum Seen {
     Open(Option<Item>),
     Closed,
+    /// As in the checkpoint before, which was open.
+    Same,
 }
 
 /// The lines that layers have for each of the names that are followed.
@@ -68,13 +70,20 @@ impl Moment {
 
 impl Versions {
     fn add(&mut self, now: Moment, seen: Seen, kept_until_ms: Option<u64>) {
-        let Seen::Open(item) = seen else { return self.closed.push(now) };
+        let go_on = |v: &mut Version| {
+            (v.last, v.kept_until_ms) = (now, v.kept_until_ms.zip(kept_until_ms).map(|(a, b)| a.max(b)));
+        };
+        let item = match seen {
+            Seen::Open(item) => item,
+            Seen::Closed => return self.closed.push(now),
+            Seen::Same => return self.all.last_mut().map_or((), go_on),
+        };
         let is_unbroken = |v: &Version| self.closed.last().is_none_or(|closed| closed.seq < v.last.seq);
         match self.all.last_mut() {
             None if item.is_none() => {}
             Some(v) if is_same(v.item.as_ref(), item.as_ref()) && is_unbroken(v) => {
-                let kept_until_ms = v.kept_until_ms.zip(kept_until_ms).map(|(a, b)| a.max(b));
-                *v = Version { item, first: v.first, last: now, kept_until_ms };
+                go_on(v);
+                v.item = item;
             }
             _ => self.all.push(Version { item, first: now, last: now, kept_until_ms }),
         }
@@ -94,16 +103,21 @@ impl History {
         let mut all = vec![(Past::default(), Versions::default()); names.len()];
         self.follow(names, |i, c, seen| {
             let ((past, newest), now) = (&mut all[i], Moment::of(c));
-            if let Seen::Open(Some(item)) = &seen
-                && c.seq <= up_to
-            {
-                past.last = Some((now, item.clone()));
+            match (&seen, &mut past.last) {
+                _ if c.seq > up_to => {}
+                (Seen::Open(Some(item)), last) => *last = Some((now, item.clone())),
+                (Seen::Same, Some((at, _))) if newest.all.last().is_some_and(|v| v.item.is_some()) => *at = now,
+                _ => {}
             }
             newest.add(now, seen, None);
             past.versions += usize::from(newest.all.last().is_some_and(|v| v.first == now && v.item.is_some()));
             // The next checkpoint is compared with the last one only.
-            newest.all.drain(..newest.all.len().saturating_sub(1));
-            newest.closed.drain(..newest.closed.len().saturating_sub(1));
+            if newest.all.len() > 1 {
+                newest.all.remove(0);
+            }
+            if newest.closed.len() > 1 {
+                newest.closed.remove(0);
+            }
         })?;
         Ok(all.into_iter().map(|(past, _)| past).collect())
     }
@@ -111,6 +125,7 @@ impl History {
     /// Tells each checkpoint's word on each name, the oldest first. A layer is asked once, however many checkpoints share it.
     fn follow(&self, names: &[Vec<u8>], mut each: impl FnMut(usize, &Checkpoint, Seen)) -> Result<(), ZoneError> {
         let (mut lines, places): (Lines, Vec<_>) = (Lines::new(), names.iter().map(|name| inside(name)).collect());
+        let (mut before, mut was_agreed) = (Vec::new(), vec![false; names.len()]);
         for c in self.state().complete().into_iter().filter(|_| !names.is_empty()) {
             let mut sources = held_by(self.state(), self.me, c.id);
             sources.retain(|held| names.iter().any(|name| is_within(name, &held.name)));
@@ -124,12 +139,20 @@ impl History {
                     }
                 }
             }
+            let added = added(&before, &sources, &lines);
             for (i, name) in names.iter().enumerate() {
-                match agreed(&sources, &lines, i, name).map_or_else(|| self.item(c.id, name), Ok) {
+                if was_agreed[i] && added.as_ref().is_some_and(|added| added.iter().all(|of| of[i].is_none())) {
+                    each(i, c, Seen::Same);
+                    continue;
+                }
+                let word = agreed(&sources, &lines, i, name);
+                was_agreed[i] = word.is_some();
+                match word.map_or_else(|| self.item(c.id, name), Ok) {
                     Err(ZoneError::OwnerOnly(_)) => each(i, c, Seen::Closed),
                     item => each(i, c, Seen::Open(item?)),
                 }
             }
+            before = sources;
         }
         Ok(())
     }
@@ -138,6 +161,17 @@ impl History {
         let grace_ms = u64::from(self.state().policy.grace_s) * 1000;
         c.forgotten.map(|f| f.at_ms.saturating_add(if f.now { 0 } else { grace_ms }))
     }
+}
+
+/// The lines of the layers that a checkpoint adds to the chains of the one before; `None` if it changes more.
+fn added<'a>(before: &[Held], now: &[Held], lines: &'a Lines) -> Option<Vec<&'a [Option<Line>]>> {
+    let mut all = Vec::new();
+    for (before, now) in before.iter().zip(now) {
+        for layer in now.layers.strip_prefix(&before.layers[..]).filter(|_| before.source == now.source)? {
+            all.push(lines.get(layer)?.as_slice());
+        }
+    }
+    (before.len() == now.len()).then_some(all)
 }
 
 /// The word of all sources around name number `i`, if it is the same. Otherwise, and for a hard link, the merge decides.

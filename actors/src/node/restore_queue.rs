@@ -27,8 +27,8 @@ use zoneward_sectors::shown::show_path;
 
 pub use admit::{Refused, check_new};
 pub(crate) use files::FOLDER;
-pub use work::held_paths;
 pub(crate) use work::run;
+pub use work::{foresee, held_paths};
 
 use crate::clock::now_ms;
 use crate::node::Node;
@@ -58,6 +58,9 @@ pub struct Ask {
     /// The rule for existing files.
     #[serde(with = "files::StoredOverwrite")]
     pub overwrite: Overwrite,
+    /// Puts aside what lies in the wanted folders, and not in the checkpoint.
+    #[serde(default)]
+    pub delete: bool,
     /// Reads everything back and compares.
     pub verify: bool,
     /// Files of other devices keep their special rights too.
@@ -79,13 +82,17 @@ pub fn folder_around(names: &[Vec<u8>]) -> Vec<u8> {
 }
 
 impl Ask {
+    fn wants(&self, name: &[u8]) -> bool {
+        self.paths.is_empty() || self.paths.iter().any(|path| is_within(name, path))
+    }
+
     /// The name of something that a report of this restore tells by its place below `to`, if it was asked for.
     fn name_at(&self, state: &State, me: NodeId, at: &[u8]) -> Option<Vec<u8>> {
         let place = join(&self.new_folder_for.as_deref().map(inside).unwrap_or_default(), at);
         let held = held_by(state, me, self.checkpoint);
         let (source, top) = held.iter().map(|h| (h, inside(&h.name))).find(|(_, top)| is_at_or_below(&place, top))?;
         let name = absolute(&source.name, below(&place, &top));
-        (self.paths.is_empty() || self.paths.iter().any(|path| is_within(&name, path))).then_some(name)
+        self.wants(&name).then_some(name)
     }
 }
 

@@ -20,7 +20,6 @@ use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::entry::path_cmp;
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId};
 use zoneward_sectors::shown::show_path;
-use zoneward_sectors::walk::Filter;
 
 use crate::copies::keyless::closed;
 use crate::paths::absolute;
@@ -79,6 +78,12 @@ struct Speaker {
 }
 
 impl Speaker {
+    /// Whether its patterns let a path inside it in.
+    fn admits(&self, path: &[u8], is_dir: bool) -> bool {
+        let mut above = path.iter().enumerate().filter(|(_, b)| **b == b'/').filter_map(|(i, _)| path.get(..i));
+        self.looked.left_out.as_ref().is_some_and(|out| !above.any(|dir| out(dir, true)) && !out(path, is_dir))
+    }
+
     /// Of those that tell of a path, the greatest looked at it last; of two that looked in one checkpoint, it is the deeper one.
     fn rank(&self, saw: Option<Moment>) -> (Option<Moment>, usize, i32, SourceId) {
         (saw, self.at.len(), self.held.priority, self.held.source)
@@ -136,7 +141,7 @@ pub fn branches(state: &State, checkpoint: CheckpointId, sources: Vec<Placed>) -
     groups.sort_by_key(|(_, group)| std::cmp::Reverse(group.iter().map(|s| s.held.priority).max()));
     let branch = |(top, mut group): (Vec<u8>, Vec<Speaker>)| {
         if group.len() > 1 {
-            group.iter_mut().for_each(|s| s.looked.recall(state, up_to, s.held.source));
+            group.iter_mut().for_each(|s| s.looked.recall(state, (checkpoint, up_to), s.held.source));
         }
         group.sort_by_key(|s| std::cmp::Reverse(s.rank(Some(s.looked.last()))));
         Branch { top, base: Vec::new(), speakers: Arc::new(group) }
@@ -254,14 +259,17 @@ impl Branch {
         let path = self.in_tree(path);
         let looks = |s: &Speaker| {
             let rest = below(&path, &s.at);
-            let mut above = rest.iter().enumerate().filter(|(_, b)| **b == b'/').filter_map(|(i, _)| rest.get(..i));
-            let may = |out: &Filter| !above.any(|dir| out(dir, true)) && !out(rest, is_dir);
-            if s.looked.unknown || !s.looked.left_out.as_ref().is_some_and(may) {
+            if s.looked.unknown || !s.admits(rest, is_dir) {
                 return false;
             }
             !(s.looked.could_not_read(rest) || s.looked.caches && in_cache())
         };
         !self.speakers.iter().any(|s| is_at_or_below(&path, &s.at) && looks(s))
+    }
+
+    /// Whether a place of the whole tree lies in one of the sources, and that one's patterns let it in.
+    pub(crate) fn covers(&self, at: &[u8], is_dir: bool) -> bool {
+        self.speakers.iter().any(|s| is_at_or_below(at, &s.at) && s.admits(below(at, &s.at), is_dir))
     }
 
     /// Where its sources lie in the whole tree.

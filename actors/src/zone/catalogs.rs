@@ -1,7 +1,7 @@
 //! Catalogs of the zone: read from the local copies, or from the sectors where a copy is missing or damaged.
 
 use std::collections::BTreeSet;
-use std::io::{Cursor, Read};
+use std::io::Cursor;
 
 use zoneward_consensus::model::{Layer, Part, State};
 use zoneward_sectors::catalog::{CatalogError, Merge, PartReader, SectorTable};
@@ -112,15 +112,15 @@ impl LazyPart {
 }
 
 /// The local copy, if it is whole: its length must be the part's. It is a cache, so damage only costs a fetch.
-pub(crate) fn local_part(path: &std::path::Path, part: &Part) -> Option<Vec<u8>> {
-    let packed = fsx::read_limited(path, CATALOG_PART_MAX).ok()?;
-    let mut plain = Vec::with_capacity(part.length.min(CATALOG_PART_MAX) as usize);
-    let limit = part.length + 1;
-    zstd::Decoder::new(&packed[..]).ok()?.take(limit).read_to_end(&mut plain).ok()?;
-    if plain.len() as u64 != part.length || !local_is_whole(&packed) {
-        return None;
-    }
-    Some(plain)
+fn local_part(path: &std::path::Path, part: &Part) -> Option<Vec<u8>> {
+    local_part_in(path, part, Vec::with_capacity(part.length.min(CATALOG_PART_MAX) as usize))
+}
+
+/// Like [`local_part`], unpacked into the capacity of `plain`.
+pub(crate) fn local_part_in(path: &std::path::Path, part: &Part, mut plain: Vec<u8>) -> Option<Vec<u8>> {
+    let packed = fsx::read_limited(path, CATALOG_PART_MAX).ok().filter(|packed| local_is_whole(packed))?;
+    zstd::bulk::Decompressor::new().ok()?.decompress_to_buffer(&packed, &mut plain).ok()?;
+    (plain.len() as u64 == part.length).then_some(plain)
 }
 
 /// Reads a part from a copy of its sector.

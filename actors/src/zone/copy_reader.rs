@@ -21,9 +21,11 @@ use crate::log::chain;
 
 mod copies;
 mod patience;
+mod suspects;
 
 use copies::Copies;
 use patience::Asked;
+pub use suspects::Suspects;
 
 /// The targets of the zone that are open.
 pub type Targets = HashMap<TargetId, Arc<dyn Target>>;
@@ -83,6 +85,19 @@ impl SectorIn for Staged {
     }
 }
 
+/// All that an opener needs besides a state and targets.
+#[derive(Clone)]
+pub(crate) struct Means {
+    /// Where copies are staged.
+    pub home: Arc<Home>,
+    pub keys: Arc<ZoneKeys>,
+    pub owner_sign_public: [u8; 32],
+    /// The owner's keys, if they are at hand: they open what the zone cannot.
+    pub owner: Option<Arc<OwnerKeys>>,
+    pub table: SectorTable,
+    pub suspects: Arc<Suspects>,
+}
+
 struct Inner {
     copies: Arc<Copies>,
     table: SectorTable,
@@ -104,16 +119,8 @@ impl std::fmt::Debug for Opener {
 const OPEN_MAX: usize = 64;
 
 impl Opener {
-    pub fn new(
-        state: &State,
-        targets: Targets,
-        home: Arc<Home>,
-        keys: Arc<ZoneKeys>,
-        owner_sign_public: [u8; 32],
-        owner: Option<Arc<OwnerKeys>>,
-        table: SectorTable,
-    ) -> Self {
-        let copies = Arc::new(Copies::new(state, targets, home, keys, owner_sign_public, owner));
+    pub(crate) fn new(state: &State, targets: Targets, means: Means) -> Self {
+        let (table, copies) = (means.table.clone(), Arc::new(Copies::new(state, targets, means)));
         Self(Arc::new(Inner { copies, table, open: Mutex::default(), opening: Mutex::default() }))
     }
 
@@ -140,11 +147,11 @@ impl Opener {
     }
 
     pub(crate) fn home(&self) -> &Home {
-        &self.0.copies.home
+        &self.0.copies.means.home
     }
 
     pub(crate) fn has_owner(&self) -> bool {
-        self.0.copies.owner.is_some()
+        self.0.copies.means.owner.is_some()
     }
 
     /// Whether some copy of a sector can be opened, as far as keys go.

@@ -7,15 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use zoneward_consensus::model::{Copy as BackupCopy, CopyState, State};
-use zoneward_sectors::catalog::{Merge, SectorTable};
+use zoneward_sectors::catalog::Merge;
 use zoneward_sectors::ids::{LayerId, NodeId, SectorId, TargetId};
-use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
-use zoneward_sectors::zonekeys::ZoneKeys;
 
 use crate::home::Home;
 use crate::zone::catalogs::Catalogs;
-use crate::zone::copy_reader::{Opener, Targets};
+use crate::zone::copy_reader::{Means, Opener, Targets};
 use crate::zone::errors::ZoneError;
 use crate::zone::ways::Ways;
 use crate::zone::{Zone, open_target};
@@ -27,12 +25,8 @@ const AGAIN: Duration = Duration::from_secs(10);
 pub struct Still {
     /// The node whose home it is.
     pub(crate) node: NodeId,
-    home: Arc<Home>,
     state: Arc<State>,
-    keys: Arc<ZoneKeys>,
-    owner_sign: [u8; 32],
-    owner: Option<Arc<OwnerKeys>>,
-    table: SectorTable,
+    means: Means,
     reach: Mutex<Reach>,
     ways: Option<Arc<dyn Ways>>,
     copies: HashMap<SectorId, Vec<BackupCopy>>,
@@ -55,13 +49,9 @@ impl std::fmt::Debug for Still {
 impl Zone {
     /// A frozen view of the zone, for reading after the home is released.
     pub fn still(&self) -> Still {
-        let home = Arc::new(Home::guest(self.home.dir()));
-        let (keys, owner_sign, state) =
-            (self.keys().clone(), *self.owner().sign_public(), Arc::new(self.state().clone()));
-        let (table, targets) = (self.table().clone(), self.targets().clone());
-        let owner = self.owner_keys();
-        let (open_on, sign, by) = (targets.clone(), owner_sign, owner.clone());
-        let opener = Opener::new(&state, open_on, home.clone(), keys.clone(), sign, by, table.clone());
+        let means = Means { home: Arc::new(Home::guest(self.home.dir())), ..self.means() };
+        let (state, targets) = (self.shared_state(), self.targets().clone());
+        let opener = Opener::new(&state, targets.clone(), means.clone());
         let mut copies: HashMap<SectorId, Vec<BackupCopy>> = HashMap::new();
         for c in state.copies.values().filter(|c| c.state != CopyState::Open) {
             copies.entry(c.sector).or_default().push(c.clone());
@@ -70,18 +60,7 @@ impl Zone {
         // One that is known to be damaged comes last: some of it may still be read.
         copies.values_mut().for_each(|all| all.sort_by_key(|c| (c.state != CopyState::Stored, borrowed(c))));
         let reach = Mutex::new(Reach { targets, tried: HashMap::new(), opener });
-        Still {
-            node: self.node(),
-            home,
-            state,
-            keys,
-            owner_sign,
-            owner,
-            table,
-            reach,
-            ways: self.authority.ways(),
-            copies,
-        }
+        Still { node: self.node(), state, means, reach, ways: self.authority.ways(), copies }
     }
 }
 
@@ -91,11 +70,11 @@ impl Still {
     }
 
     pub fn home(&self) -> &Home {
-        &self.home
+        &self.means.home
     }
 
     pub fn fingerprint_key(&self) -> &[u8; 32] {
-        self.keys.fingerprint_key()
+        self.means.keys.fingerprint_key()
     }
 
     fn reach(&self) -> MutexGuard<'_, Reach> {
@@ -103,8 +82,7 @@ impl Still {
     }
 
     fn opener_of(&self, targets: Targets) -> Opener {
-        let (home, keys, owner) = (self.home.clone(), self.keys.clone(), self.owner.clone());
-        Opener::new(&self.state, targets, home, keys, self.owner_sign, owner, self.table.clone())
+        Opener::new(&self.state, targets, self.means.clone())
     }
 
     /// Tries a target that is not open, if it was left alone for a while.
@@ -119,7 +97,7 @@ impl Still {
         }
         // Without the lock: it may take long to hear nothing.
         let through = || self.ways.as_ref().and_then(|w| w.find(id).open(&self.state, id, w.line(id)));
-        if let Some(opened) = open_target(target, &self.keys).ok().or_else(through) {
+        if let Some(opened) = open_target(target, &self.means.keys).ok().or_else(through) {
             let mut reach = self.reach();
             reach.targets.insert(id, opened);
             reach.opener = self.opener_of(reach.targets.clone());
@@ -130,12 +108,12 @@ impl Still {
     pub(crate) fn entries(&self, layers: &[LayerId]) -> Result<Merge, ZoneError> {
         self.state.targets.keys().for_each(|id| self.reach_again(*id));
         let opener = self.opener_of(self.reach().targets.clone());
-        Ok(Catalogs { home: &self.home, state: &self.state, opener: &opener }.entries(layers)?)
+        Ok(Catalogs { home: self.home(), state: &self.state, opener: &opener }.entries(layers)?)
     }
 
     /// The copies of a sector by its process-wide number, those that count first.
     pub(crate) fn copies(&self, number: u32) -> &[BackupCopy] {
-        let id = self.table.id(number);
+        let id = self.means.table.id(number);
         id.and_then(|id| self.copies.get(&id)).map_or(&[], Vec::as_slice)
     }
 

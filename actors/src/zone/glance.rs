@@ -63,8 +63,9 @@ impl Zone {
     /// An opener for later. If this handle has not tried its targets, they are opened then.
     pub(crate) fn late_opener(&self) -> LateOpener {
         if !self.targets.is_empty() || !self.unreachable.is_empty() {
-            let opener = self.opener();
-            return Box::new(move || Ok(opener.clone()));
+            // An opener lists all copies of the zone, and most looks need none.
+            let (state, targets, means) = (self.shared_state(), self.targets.clone(), self.means());
+            return Box::new(move || Ok(Opener::new(&state, targets.clone(), means.clone())));
         }
         let (home, authority, owner_keys) = (self.home.clone(), self.authority.clone(), self.owner_keys());
         Box::new(move || {

@@ -63,7 +63,7 @@ pub async fn download(api: &Data<Api>, of: &str, on: Option<&str>) -> HttpResult
 fn read(api: &Api, checkpoint: CheckpointId, name: &[u8], to: &mpsc::Sender<Piece>) -> Result<(), Problem> {
     let failed = |e: ZoneError| unread(api, e);
     let zone = api.node.zone(None).map_err(failed)?;
-    let entry = History::new(&zone).entry(checkpoint, name).map_err(failed)?;
+    let entry = History::watched(&zone, Arc::default()).entry(checkpoint, name).map_err(failed)?;
     let file = entry.ok_or_else(|| Problem::not_found("the checkpoint does not hold this path"))?;
     if file.meta.kind != Kind::File {
         return Err(Problem::value("of", "only a file can be downloaded: restore a folder or a link"));

@@ -42,7 +42,7 @@ pub struct Folder {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct Search {
-    /// Words that a file's name contains, in any case. With `*` or `/`, a pattern as for `zoneward find`.
+    /// Words that a file's name contains, in any case. With `*` or `/`, a pattern as for `zoneward find`, in any case too.
     q: String,
     /// `latest`, a checkpoint's number, or its id.
     on: Option<String>,

@@ -1,12 +1,15 @@
 //! How safe the zone's data is and what can be done now: `/zone/levels`. Same numbers and words as `zoneward status`.
 
+mod kept;
+
 use actix_web::{HttpRequest, get, web};
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::clock::now_ms;
-use zoneward_consensus::levels::{self as rules, Cause, Level, Levels};
+use zoneward_consensus::levels::{Cause, Level, Levels};
 use zoneward_consensus::model::State;
 
+pub use self::kept::Kept;
 use super::page::Look;
 use super::{Api, HttpResult, Reports, reply};
 use crate::troubles::Kind;
@@ -71,7 +74,7 @@ pub struct FindingView {
 /// The levels as this node computes them now.
 pub fn of_now(api: &Api, state: &State, reports: &Reports) -> Levels {
     let now = now_ms();
-    rules::levels(state, &crate::seen::of_node(&api.node, state, reports, now), now)
+    api.levels.of(state, crate::seen::of_node(&api.node, state, reports, now), now)
 }
 
 fn view(api: &Api, ladder: Ladder, level: &Level) -> LevelView {

@@ -17,7 +17,7 @@ use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
-use zoneward_actors::history::{History, Watch};
+use zoneward_actors::history::{History, Watch, aside};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::State;
@@ -122,7 +122,7 @@ impl Looks {
             drop(place);
             tell.send_replace(Some(found));
         };
-        std::thread::Builder::new().name("look".into()).spawn(run).map_err(|e| Problem::internal(e.to_string()))?;
+        aside(run).map_err(|e| Problem::internal(e.to_string()))?;
         let oldest = asked.iter().filter(|(_, (look, _))| !look.runs()).min_by_key(|(_, (_, at))| *at);
         if let Some(oldest) = oldest.filter(|_| asked.len() >= KEPT_MAX).map(|(key, _)| key.clone()) {
             asked.remove(&oldest);
@@ -165,7 +165,7 @@ fn edition(state: &State) -> u64 {
     for c in state.checkpoints.values().filter(|c| c.is_complete()) {
         (c.id, c.forgotten.map(|f| (f.at_ms, f.now))).hash(&mut hash);
     }
-    state.sources_ever().for_each(|s| (s.id, &s.nodes, s.write_only).hash(&mut hash));
+    state.sources_ever().for_each(|s| (s.id, &s.nodes, s.write_only, &s.excludes).hash(&mut hash));
     state.nodes.values().for_each(|n| n.name.hash(&mut hash));
     let keyless = state.copies.values().filter(|c| c.is_keyless()).count();
     (state.layers.len(), state.policy.grace_s, keyless).hash(&mut hash);
@@ -179,14 +179,29 @@ pub async fn look<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'static>(
     question: Q,
     work: fn(&Zone, &History, Q) -> Result<T, ZoneError>,
 ) -> Result<Result<T, Reading>, Problem> {
-    let whole = format!("{} {lane:?} {} {question:?}", edition(&api.node.cluster.view()), std::any::type_name::<T>());
-    let key = sha256(&[whole.as_bytes()]).to_string();
-    let own = api.clone();
+    let (key, own) = (key_of::<T>(api, lane, &question), api.clone());
     let work = move |watch| {
         let answer = own.node.zone(None).and_then(|zone| work(&zone, &History::watched(&zone, watch), question));
         answer.map_err(|e| unread(&own, e))
     };
     api.looks.ask((lane, &key), patience, work).await
+}
+
+/// Like [`look`], for a question whose answer depends on a disk too. So it is given once, and not kept.
+pub async fn look_once<Q: Debug + Send + 'static, T: Clone + Send + Sync + 'static>(
+    api: &Data<Api>,
+    (lane, patience): (Lane, Duration),
+    question: Q,
+    work: fn(&Api, &Watch, Q) -> Result<T, ZoneError>,
+) -> Result<Result<T, Reading>, Problem> {
+    let (key, own) = (key_of::<T>(api, lane, &question), api.clone());
+    let work = move |watch: Arc<Watch>| work(&own, &watch, question).map_err(|e| unread(&own, e));
+    Ok(api.looks.ask((lane, &key), patience, work).await?.inspect(|_| drop(api.looks.asked().remove(&key))))
+}
+
+fn key_of<T>(api: &Api, lane: Lane, question: &impl Debug) -> String {
+    let whole = format!("{} {lane:?} {} {question:?}", edition(&api.node.cluster.view()), std::any::type_name::<T>());
+    sha256(&[whole.as_bytes()]).to_string()
 }
 
 /// Stored names or bytes that cannot be read, with the number that a command gives that.

@@ -14,9 +14,10 @@ use zoneward_consensus::names::SCHEME;
 use zoneward_sectors::ids::{NodeId, RestoreId};
 use zoneward_sectors::place::Overwrite;
 
+use super::ask::files::dry_run::{DryRunView, dry_run};
 use super::ask::files::preview::{PreviewView, preview};
 use super::ask::restores::RestoreView;
-use super::changes::{Before, Once};
+use super::changes::{Before, Once, aside};
 use super::names::{on_this_device, unescaped};
 use super::page::{List, Page};
 use super::{Api, HttpResult, Problem, act, ask, files, reply};
@@ -48,6 +49,12 @@ pub struct NewRestore {
     /// directly in it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub new_folder: bool,
+    /// Entries in the wanted folders below `to` that the checkpoint does not hold are put aside. Not with `new_folder`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub delete: bool,
+    /// Nothing is started or changed. The answer is 200, and tells what would happen to each path.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 /// When a file that is there is replaced.
@@ -63,12 +70,18 @@ pub enum Replace {
 /// Restores into a folder of the answering node. The answer comes at once; the restore shows how far it is.
 #[utoipa::path(tag = "restores", security(("token" = ["admin"])), request_body = NewRestore,
     params(("Idempotency-Key" = Option<String>, Header, description = "The same request sent again with the same key makes nothing new")),
-    responses((status = 202, body = RestoreView, description = "It waits for its turn; Location names it", headers(("Location" = String)))))]
+    responses((status = 200, body = DryRunView, description = "Only with dry_run"),
+        (status = 202, body = RestoreView, description = "It waits for its turn; Location names it", headers(("Location" = String)))))]
 #[post("/api/v1/restores")]
 pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewRestore>) -> HttpResult {
     let once = Once::of(&req, &*body)?;
     few_enough(&body)?;
     let state = api.view(None).await?;
+    if body.dry_run {
+        let node = api.node.clone();
+        let ask = aside(move || checked(&node, &state, &body)).await??;
+        return reply::of_now(&dry_run(&api, ask).await?);
+    }
     let made = RestoreId(once.id(|| RestoreId::random().0));
     if let Before::Other = once.before(&api.node.restores.all(), RestoreId) {
         return Err(Problem::key_reused());
@@ -84,11 +97,7 @@ pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json
 pub async fn preview_restore(api: web::Data<Api>, body: web::Json<NewRestore>) -> HttpResult {
     few_enough(&body)?;
     let state = api.now();
-    let checked = move |node: &Arc<Node>| {
-        let ask = ask_of(node, &state, &body)?;
-        check_new(node, &ask).map(|_| ask).map_err(act::restores::refused)
-    };
-    let view = preview(&api, checked, files::PATIENCE).await?;
+    let view = preview(&api, move |node| checked(node, &state, &body), files::PATIENCE).await?;
     files::whole_or_later(view.reading, &view)
 }
 
@@ -96,11 +105,20 @@ fn few_enough(new: &NewRestore) -> Result<(), Problem> {
     if new.paths.len() > PATHS_MAX { Err(Problem::value("/paths", format!("at most {PATHS_MAX}"))) } else { Ok(()) }
 }
 
+/// Reads a request that starts nothing, and refuses it as a real one would be. This may wait for disks and targets.
+fn checked(node: &Arc<Node>, state: &State, new: &NewRestore) -> Result<Ask, Problem> {
+    let ask = ask_of(node, state, new)?;
+    check_new(node, &ask).map(|_| ask).map_err(act::restores::refused)
+}
+
 /// Reads a request. This may wait for disks and targets.
 fn ask_of(node: &Arc<Node>, state: &State, new: &NewRestore) -> Result<Ask, Problem> {
     let found = state.find_checkpoint(&new.checkpoint).map_err(|e| Problem::value("/checkpoint", e.to_string()))?;
     if new.to.contains('\0') {
         return Err(Problem::value("/to", "a path must not contain a zero byte"));
+    }
+    if new.delete && new.new_folder {
+        return Err(Problem::value("/delete", "a new folder holds nothing to delete"));
     }
     let sources = held(state, &[found.id]);
     let names = |i: usize, text: &[u8]| {
@@ -120,6 +138,7 @@ fn ask_of(node: &Arc<Node>, state: &State, new: &NewRestore) -> Result<Ask, Prob
             Some(Replace::IfNewer) => Overwrite::IfNewer,
             Some(Replace::Never) => Overwrite::Never,
         },
+        delete: new.delete,
         verify: new.verify,
         new_folder_for: None,
     };

@@ -91,6 +91,8 @@ fn outline(reports: &Reports) -> Vec<(bool, Vec<TargetId>)> {
 fn look(api: &Data<Api>, reports: &Reports, level_before: Option<u8>) -> u8 {
     let state = api.node.cluster.view();
     ask::activity::catch_up(api, &state);
+    // So a page seldom has to compute them.
+    api.levels.forget();
     let levels = levels::of_now(api, &state, reports);
     api.marks.mending(levels.availability.number);
     let to = levels.reliability.number;

@@ -266,14 +266,20 @@ pub fn cat(g: &Global, a: &CatArgs) -> Result<i32, Failure> {
     if a.path.is_none() && !a.checkpoint.as_encoded_bytes().contains(&b':') {
         return Err(no_path());
     }
-    let zone = open(g)?;
+    let mut zone = open(g)?;
     let spot = Spot::new(&zone, &a.checkpoint)?.with(&a.path)?;
-    let (history, checkpoint) = (History::new(&zone), spot.checkpoint);
-    let wanted = meant(&zone, &[checkpoint], spot.path.as_ref().ok_or_else(no_path)?)?;
+    let done = print_file(&zone, &spot, spot.path.as_ref().ok_or_else(no_path)?);
+    super::damage::record(g, &mut zone);
+    done
+}
+
+fn print_file(zone: &Zone, spot: &Spot, path: &std::path::Path) -> Result<i32, Failure> {
+    let (history, checkpoint) = (History::new(zone), spot.checkpoint);
+    let wanted = meant(zone, &[checkpoint], path)?;
     let wanted = wanted.into_iter().next().unwrap_or_default();
     let found = match history.entry(checkpoint, &wanted)? {
         None => {
-            let name = other_name(&zone, &[checkpoint], &wanted)?;
+            let name = other_name(zone, &[checkpoint], &wanted)?;
             name.map(|n| history.entry(checkpoint, &n)).transpose()?.flatten()
         }
         found => found,
@@ -293,7 +299,7 @@ pub fn cat(g: &Global, a: &CatArgs) -> Result<i32, Failure> {
             .why(e.to_string())
             .help("is the disk full? zoneward restore --to DIR writes the file to another disk")),
     };
-    for piece in content(&zone, &e) {
+    for piece in content(zone, &e) {
         if !told(stdout.write_all(&piece.map_err(ZoneError::from)?))? {
             return Ok(0);
         }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fuser::{Config, MountOption, Session, SessionACL};
 use rustix::mount::{UnmountFlags, unmount};
@@ -21,7 +21,7 @@ use zoneward_consensus::model::Checkpoint;
 use zoneward_sectors::entry::Stamp;
 use zoneward_targets::Url;
 
-use super::{absolute, open};
+use super::{absolute, damage, open};
 use crate::cli::{Global, MountArgs};
 use crate::errors::{Failure, table};
 use crate::output::Out;
@@ -32,6 +32,9 @@ use fs::{Fs, Teller};
 
 /// How often the stop flag is checked.
 const LOOK: Duration = Duration::from_millis(200);
+
+/// The least pause between two reports of damage. Each opens the zone.
+const REPORT_PAUSE: Duration = Duration::from_secs(60);
 
 /// The name in lists of mounts. A backup skips mounts of this name.
 const CALLED: &str = zoneward_sectors::walk::OWN_MOUNTS;
@@ -108,7 +111,7 @@ pub fn mount(g: &Global, out: Out, a: &MountArgs) -> Result<i32, Failure> {
     if !closed(&zone, &layers).is_empty() {
         out.warn(format!("files of write-only sources cannot be read here: {OWNER_KEY}"));
     }
-    let still = zone.still();
+    let (still, suspects) = (zone.still(), zone.suspects().clone());
     // Lets go of the home: from here on backups go on beside this.
     drop(zone);
     let teller = Arc::new(Teller::default());
@@ -127,7 +130,17 @@ pub fn mount(g: &Global, out: Out, a: &MountArgs) -> Result<i32, Failure> {
         config.acl = SessionACL::All;
     }
     let session = Session::new(fs, &dir, &config).map_err(|e| cannot(&e))?;
-    serve(out, session, &dir, &shown_all, &stop)
+    let mut reported = None::<Instant>;
+    let ended = serve(out, session, &dir, &shown_all, &stop, &mut || {
+        if !suspects.is_empty() && reported.is_none_or(|at| at.elapsed() > REPORT_PAUSE) {
+            damage::record_later(g, &suspects);
+            reported = Some(Instant::now());
+        }
+    });
+    // Ctrl-C has ended the mount. Only a second one is meant for the last report.
+    stop.store(false, Ordering::Relaxed);
+    damage::record_later(g, &suspects);
+    ended
 }
 
 /// The checkpoints that are shown, oldest first, and how much the newest of them holds.
@@ -146,7 +159,14 @@ fn what_is_shown(zone: &Zone, one: Option<&str>) -> Result<(Vec<Shown>, u64), Fa
 }
 
 /// Serves the mount until it is unmounted, or Ctrl-C.
-fn serve(out: Out, mut session: Session<Fs>, dir: &Path, all: &[Shown], stop: &AtomicBool) -> Result<i32, Failure> {
+fn serve(
+    out: Out,
+    mut session: Session<Fs>,
+    dir: &Path,
+    all: &[Shown],
+    stop: &AtomicBool,
+    meanwhile: &mut dyn FnMut(),
+) -> Result<i32, Failure> {
     let ended = |e: &io::Error| Failure::new(table::MOUNT_FAILED, "the mount has ended").why(chain(e));
     let mut away = session.unmount_callable();
     let (done, ends) = channel();
@@ -166,7 +186,7 @@ fn serve(out: Out, mut session: Session<Fs>, dir: &Path, all: &[Shown], stop: &A
             Ok(Ok(())) => break,
             Ok(Err(e)) => return Err(ended(&e)),
             Err(RecvTimeoutError::Disconnected) => return Err(ended(&io::Error::other("its thread ended"))),
-            Err(RecvTimeoutError::Timeout) if !stop.load(Ordering::Relaxed) => {}
+            Err(RecvTimeoutError::Timeout) if !stop.load(Ordering::Relaxed) => meanwhile(),
             Err(RecvTimeoutError::Timeout) => {
                 if let Err(e) = away.unmount() {
                     // A program still uses the mount. Detaching frees the folder at once; the program gets errors when

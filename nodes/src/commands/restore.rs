@@ -12,6 +12,7 @@ use zoneward_actors::history::{History, Order};
 use zoneward_actors::home::{real, target_around};
 use zoneward_actors::log::dropped;
 use zoneward_actors::paths::is_within as within;
+use zoneward_actors::restore::foreseen::{Foreseen, Sums};
 use zoneward_actors::restore::size::wanted_size;
 use zoneward_actors::restore::{RestoreRequest, foresee_checkpoint, in_place, restore_checkpoint, sources_of};
 use zoneward_actors::zone::Zone;
@@ -22,12 +23,12 @@ use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::homes::around;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::place::{Moved, Overwrite, PlaceError};
-use zoneward_sectors::restore::{Fate, Progress, RestoreError, RestoreReport};
+use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport};
 use zoneward_targets::Url;
 
 use super::browse::WAS_IT_EVER;
 use super::stored_names::{Spot, meant, name, one_name, patterns};
-use super::{PATTERNS, absolute, open, threads};
+use super::{PATTERNS, absolute, damage, open, threads};
 use crate::cli::{Global, OverwriteWhen, RestoreArgs};
 use crate::errors::{Failure, exit, table};
 use crate::output::Out;
@@ -105,20 +106,29 @@ fn rule(when: OverwriteWhen) -> Overwrite {
 }
 
 pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
-    let zone = open(g)?;
-    let spot = Spot::new(&zone, &a.checkpoint)?;
-    let (checkpoint, selection) = (spot.checkpoint, Selection::new(&zone, &spot, a)?);
-    if let Some(gone) = missing(&zone, checkpoint, &selection)? {
+    let mut zone = open(g)?;
+    let done = restore_from(g, out, &zone, a);
+    // A dry run changes nothing.
+    if !a.dry_run && !damage::record(g, &mut zone) && matches!(done, Ok(exit::DAMAGE)) {
+        out.say("next: zoneward check records the damage; then zoneward backup repairs it where it can");
+    }
+    done
+}
+
+fn restore_from(g: &Global, out: Out, zone: &Zone, a: &RestoreArgs) -> Result<i32, Failure> {
+    let spot = Spot::new(zone, &a.checkpoint)?;
+    let (checkpoint, selection) = (spot.checkpoint, Selection::new(zone, &spot, a)?);
+    if let Some(gone) = missing(zone, checkpoint, &selection)? {
         return Err(spot.lacks(&show_path(&gone)).help(WAS_IT_EVER));
     }
-    let base = spot.path.as_deref().filter(|_| a.to.is_some()).map(|path| base(&zone, checkpoint, path)).transpose()?;
+    let base = spot.path.as_deref().filter(|_| a.to.is_some()).map(|path| base(zone, checkpoint, path)).transpose()?;
     let to = a.to.as_deref().map(absolute).transpose()?;
     match &to {
-        Some(to) => apart(&zone, to)?,
-        None => check_devices(out, &zone, checkpoint, &selection)?,
+        Some(to) => apart(zone, to)?,
+        None => check_devices(out, zone, checkpoint, &selection)?,
     }
     if let (Some(to), Some(base)) = (&to, &base) {
-        spares_targets(&zone, checkpoint, &selection, base, to)?;
+        spares_targets(zone, checkpoint, &selection, base, to)?;
     }
     let started = Instant::now();
     let request = RestoreRequest {
@@ -138,9 +148,9 @@ pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
         if let Some(to) = &to {
             can_be_made(to)?;
         }
-        return dry_run(&zone, out, &request);
+        return dry_run(zone, out, &request);
     }
-    let total = run(g, &zone, &request)?;
+    let total = run(g, zone, &request)?;
     if !a.include.is_empty() && total.files + total.dirs + total.others + total.failed_count == 0 {
         let text = format!("nothing in checkpoint {} matches these patterns", spot.text);
         return Err(Failure::new(table::NO_SUCH_PATH, text).help(PATTERNS));
@@ -148,9 +158,6 @@ pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
     let code = tell(out, &total, to.as_deref(), started.elapsed().as_secs_f64());
     if total.no_room && a.overwrite != Some(OverwriteWhen::Always) {
         out.say("next: make room, and run it again; --overwrite always removes a file before the new one is written");
-    }
-    if total.damage_count > 0 {
-        out.say("next: zoneward check records the damage; then zoneward backup repairs it where it can");
     }
     Ok(code)
 }
@@ -353,29 +360,11 @@ pub(super) fn missing(zone: &Zone, checkpoint: CheckpointId, s: &Selection) -> R
     Ok(None)
 }
 
-/// The word for what happens to a path, where it is kept, and why it cannot be restored.
-fn in_words(fate: &Fate) -> (&'static str, Option<&[u8]>, Option<&str>) {
-    match fate {
-        Fate::New => ("new", None, None),
-        Fate::Same => ("same", None, None),
-        Fate::Replaces { kept } => ("replaces", kept.as_deref(), None),
-        Fate::Stays => ("stays", None, None),
-        Fate::Goes { kept } => ("goes", Some(kept), None),
-        Fate::Cannot(why) => ("cannot", None, Some(why)),
-    }
-}
-
 fn dry_run(zone: &Zone, out: Out, request: &RestoreRequest<'_>) -> Result<i32, Failure> {
-    let (mut entries, mut size, mut kept_count, mut impossible) = (0u64, 0u64, 0u64, 0u64);
+    let mut sums = Sums::default();
     let progress = Progress { stop: crate::interrupt::stop(), ..Progress::default() };
     let left = foresee_checkpoint(zone, request, &progress, &mut |path, fate, wish| {
-        if let Some(wish) = wish {
-            entries += 1;
-            size += if wish.entry.meta.kind == Kind::File { wish.entry.meta.size } else { 0 };
-        }
-        let (word, kept, why) = in_words(&fate);
-        kept_count += u64::from(kept.is_some());
-        impossible += u64::from(why.is_some());
+        let Foreseen { action: word, kept, why } = sums.add(&fate, wish);
         let (plain, path) = (show_path(bare(path)), show_path(path));
         out.json(&serde_json::json!({
             "type": "item", "path": plain, "name": path, "action": word, "kept": kept.map(show_path), "why": why,
@@ -390,6 +379,7 @@ fn dry_run(zone: &Zone, out: Out, request: &RestoreRequest<'_>) -> Result<i32, F
     })
     .map_err(not_restored)?;
     left.iter().for_each(|folder| tell_left(out, folder));
+    let Sums { entries, bytes: size, put_aside: kept_count, impossible } = sums;
     out.json(&serde_json::json!({
         "type": "summary", "schema": "zoneward.restore/1", "dry_run": true, "entries": entries, "bytes": size,
         "put_aside_count": kept_count, "impossible": impossible,

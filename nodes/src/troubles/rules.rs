@@ -209,8 +209,10 @@ impl Sight<'_> {
             all.push(self.on_source(s.id, kind).since(backed_up + OVERDUE_MS));
         }
 
-        let mut tasks = self.state.complete().into_iter().rev().flat_map(|c| &c.tasks);
-        let Some(last) = tasks.find(|t| t.source == s.id && t.state == TaskState::Done) else { return };
+        let complete = self.state.checkpoints.values().filter(|c| c.is_complete());
+        let tasks = complete.flat_map(|c| c.tasks.iter().map(move |t| (c.seq, t)));
+        let reads = tasks.filter(|(_, t)| t.source == s.id && t.state == TaskState::Done);
+        let Some((_, last)) = reads.max_by_key(|(seq, _)| *seq) else { return };
         if last.stats.hooks_failed > 0 {
             let kind = Kind::CommandFailed { path: path(), failures: last.stats.hooks_failed };
             all.push(self.on_source(s.id, kind).since(last.as_of_ms));

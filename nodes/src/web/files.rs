@@ -17,13 +17,14 @@ use maud::{Markup, html};
 pub use self::examples::examples;
 pub use self::rows::fitting;
 use super::form::Fields;
-use super::parts::{Tone, callout, command, name};
+use super::parts::{Tone, callout, command, english, name};
 use super::visit::encoded;
 use super::{Answer, Entry, Page, Visit};
 use crate::api::ask::files::{self as ask, FilesView, Manner, Reading};
 use crate::api::download::download;
 use crate::api::{Api, PAGE, Problem};
 use crate::errors::typed;
+use crate::words::capital;
 
 /// How long a page waits for its list, before it says that this is being read.
 pub const PATIENCE: Duration = Duration::from_millis(1000);
@@ -101,7 +102,14 @@ pub async fn files(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     let at = ask::shown_here(&api, &exact(&fields, "at").unwrap_or_else(|| "/".into()))?;
     let view = match q.as_str() {
         "" => ask::folder(&api, &at, (cursor.as_deref(), PAGE), &manner).await?,
-        q => search(&api, q, &mut manner).await?,
+        q if q.bytes().all(|b| b == b'/') => return Ok(v.redirect("files")),
+        q => match search(&api, q, &mut manner).await {
+            Err(problem) if problem.errors.iter().any(|e| e.pointer == "q") => {
+                let asked = Asked { q: q.to_owned(), ..Asked::default() };
+                return v.show(&api, unsearchable(&v, &asked, &problem).status(problem.status)).await;
+            }
+            view => view?,
+        },
     };
     if view.this.as_ref().is_some_and(|this| !this.is_folder()) {
         return Ok(v.redirect(versions::address(&at)));
@@ -153,6 +161,19 @@ fn page(v: &Visit, a: &Asked, f: &FilesView) -> Page {
     Page::new(Entry::Files, title, body).busy(f.reading.is_some() || f.counting || (waits && f.backing_up))
 }
 
+/// A search that is too long, or whose pattern has a mistake. The field keeps the text.
+fn unsearchable(v: &Visit, a: &Asked, problem: &Problem) -> Page {
+    let first = say!(v, "This cannot be searched for", "无法按此内容查找");
+    let second = say!(v, "Type words of a name, or a pattern such as ", "请输入名称中的词，或输入模式，例如 ");
+    let body = html! {
+        (super::parts::back(v, "files", say!(v, "All files", "全部文件")))
+        (super::parts::heading(&first, html! { (second) (name("*.jpg")) }))
+        (search_field(v, a))
+        @for e in &problem.errors { p.card { (english(v, &capital(&e.detail))) } }
+    };
+    Page::new(Entry::Files, first, body)
+}
+
 fn heading(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
     let Some(on) = &f.on else {
         return html! {
@@ -174,6 +195,7 @@ fn heading(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
             },
         } }
         p { @match (a.deleted, f.later.is_none()) {
+            _ if f.too_early => (say!(v, "No backup is that old. This is the oldest one, made {when}.", "没有那么早的备份。这是最早的一次（{when}）。")),
             (true, _) => (say!(v, "In the backup of {when}, and deleted ones from all earlier backups.", "来自{when} 的备份，也包括更早的备份中已删除的文件。")),
             (false, true) => (say!(v, "In the newest backup, made {when}.", "来自最新的备份（{when}）。")),
             (false, false) => (say!(v, "In the backup of {when}. There are newer ones.", "来自{when} 的备份，之后还有更新的备份。")),

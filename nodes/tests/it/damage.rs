@@ -89,6 +89,11 @@ fn check(b: &Bench) -> (Names, Names) {
 
 /// The files that cannot be read in a mount; `None` if this user may not mount.
 fn mounted(b: &Bench) -> Option<Names> {
+    mounted_until(b, "")
+}
+
+/// Like [`mounted`]. The mount ends once it has said this.
+fn mounted_until(b: &Bench, said: &str) -> Option<Names> {
     if !rustix::process::geteuid().is_root() {
         std::io::stderr().write_all(b"NOT TRIED: a mount needs root\n").unwrap();
         return None;
@@ -99,7 +104,11 @@ fn mounted(b: &Bench) -> Option<Names> {
     let mut line = String::new();
     BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
     let shown = b.path("mnt/latest").join(b.path("src").strip_prefix("/").unwrap());
-    let found = std::panic::catch_unwind(|| missing(&shown));
+    let errors = b.path("mnt.stderr");
+    let found = std::panic::catch_unwind(|| {
+        let found = missing(&shown);
+        until(said, || fs::read_to_string(&errors).unwrap().contains(said).then_some(found.clone()))
+    });
     child.kill().unwrap();
     child.wait().unwrap();
     let _ = Command::new("umount").arg("-l").arg(b.path("mnt")).stderr(Stdio::null()).status();
@@ -185,6 +194,7 @@ fn is_whole_twice(b: &Bench) {
 fn a_backup_makes_whole_copies_of_two_that_are_wrong_at_different_places() {
     let b = two_halves();
     assert_eq!(restore(&b, "before").0, Names::new());
+    assert!(copies(&b).iter().any(|(_, state)| state == "stored"), "one stands for the sector");
     let (lost, whole) = check(&b);
     assert!(lost.is_empty() && !whole.is_empty(), "{lost:?}");
     b.expect(0, &["backup"]);
@@ -204,6 +214,49 @@ fn a_zone_heals_copies_that_are_wrong_at_different_places() {
     });
     b.expect(0, &["check", "--read-data"]);
     drop(up);
+    is_whole_twice(&b);
+}
+
+#[test]
+fn a_reader_records_damage_also_if_another_copy_saves_it_but_not_a_target_that_is_away() {
+    const RECORDED: &str = "the damage is recorded";
+    let b = zone(2);
+    // Of two folders, the copy with the lower id is read.
+    let id = copies(&b).into_iter().map(|(id, _)| id).min().unwrap();
+    let (file, large) = (file_of_copy(b.dir.path(), &id), b.arg("src/large"));
+    let state = || copies(&b).into_iter().find(|(other, _)| *other == id).unwrap().1;
+    let restore = |to: &str| b.expect(0, &["restore", "latest", "--to", to]);
+
+    let target = file.ancestors().find(|folder| folder.parent() == Some(b.dir.path())).unwrap();
+    fs::rename(target, b.path("away")).unwrap();
+    assert!(!restore("while-away").contains(RECORDED));
+    fs::rename(b.path("away"), target).unwrap();
+    assert_eq!(state(), "stored");
+
+    let spoil = || flip_at(&file, HEADER + 6 * SEGMENT + 77);
+    spoil();
+    let busy = fs::File::open(b.path("zone/home.lock")).unwrap();
+    busy.lock().unwrap();
+    assert!(restore("while-busy").contains("the damage cannot be recorded now"));
+    assert_eq!(missing(&b.restored("while-busy")), Names::new());
+    busy.unlock().unwrap();
+    assert_eq!(state(), "stored");
+
+    let cat = || b.run(&["cat", "latest", &large]).stdout == content(SMALL);
+    let readers: [&dyn Fn() -> bool; 3] = [&|| restore("saved").contains(RECORDED), &cat, &|| {
+        mounted_until(&b, RECORDED).map_or_else(cat, |lost| lost.is_empty())
+    }];
+    for (i, reads) in readers.iter().enumerate() {
+        assert!(reads() && state() == "damaged", "reader {i}: {}", state());
+        spoil();
+        b.expect(0, &["check", "--read-data"]);
+        assert_eq!(state(), "stored");
+        spoil();
+    }
+
+    fs::remove_file(&file).unwrap();
+    assert!(cat() && state() == "lost");
+    b.expect(0, &["backup"]);
     is_whole_twice(&b);
 }
 

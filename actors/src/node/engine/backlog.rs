@@ -34,7 +34,7 @@ pub struct Backlog {
 
 /// When a source was last looked at by a complete checkpoint; before that, when it was added.
 pub fn backed_up_ms(state: &State, source: &Source) -> u64 {
-    let tasks = state.complete().into_iter().flat_map(|c| &c.tasks);
+    let tasks = state.checkpoints.values().filter(|c| c.is_complete()).flat_map(|c| &c.tasks);
     tasks
         .filter(|t| t.source == source.id && t.state == TaskState::Done)
         .map(|t| t.as_of_ms)

@@ -1,4 +1,5 @@
-//! The health checker's work without a lease: it compares the lists of targets with the state, and measures backlogs.
+//! The health checker's work without a lease: it compares the lists of targets with the state, looks at copies that
+//! readers found damaged, and measures backlogs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +28,11 @@ const CHECK_EVERY_MS: u64 = 3_600_000;
 
 /// Whether this node should look after something now.
 pub fn check_is_due(state: &State, node: &Arc<Node>) -> bool {
-    !copies_are_due(state, node).is_empty() || waiting_source(state, node).is_some()
+    has_suspects(node) || !copies_are_due(state, node).is_empty() || waiting_source(state, node).is_some()
+}
+
+fn has_suspects(node: &Node) -> bool {
+    node.parts.as_ref().is_some_and(|parts| !parts.suspects.is_empty())
 }
 
 /// Targets whose copies are to be looked after: the leader does it, each hour.
@@ -49,6 +54,11 @@ fn waiting_source(state: &State, node: &Arc<Node>) -> Option<SourceId> {
 /// Compares the lists of reachable targets with the state. A copy that is missing or has another length is marked as
 /// lost. A lost copy that is back counts again.
 pub fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
+    if has_suspects(node) {
+        let mut zone = node.zone(None)?;
+        let suspects = zone.suspects().clone();
+        crate::health::suspects::examine(&mut zone, &suspects, &node.stop)?;
+    }
     let state = node.view();
     if let Some(source) = waiting_source(&state, node) {
         let unknown = backlog::Backlog { source, bytes: None, files: 0, at_ms: now_ms() };

@@ -1,7 +1,7 @@
 //! Runs the next restore of the queue.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ use crate::node::engine::claimed::METER_MS;
 use crate::node::running_steps::Running;
 use crate::paths::is_within;
 use crate::restore::size::wanted_size;
-use crate::restore::{RestoreRequest, Wanted, restore_checkpoint};
+use crate::restore::{Foretold, RestoreRequest, Wanted, foresee_checkpoint, restore_checkpoint};
 use crate::sync::lock;
 use crate::zone::errors::ZoneError;
 use crate::zone::failure_log::{Shown, whole};
@@ -146,7 +146,7 @@ fn request<'a>(node: &Node, ask: &'a Ask, wanted: Wanted<'a>) -> RestoreRequest<
         within: &ask.paths,
         wanted,
         overwrite: ask.overwrite,
-        delete: false,
+        delete: ask.delete,
         as_stored: ask.as_stored,
         other_disk: false,
         verify: ask.verify,
@@ -161,8 +161,7 @@ fn restore(
     running: &Running,
     total: &mut RestoreReport,
 ) -> Result<(), ZoneError> {
-    let (zone, paths) = (node.zone(None)?, &job.ask.paths);
-    let wanted = |path: &[u8], _| paths.is_empty() || paths.iter().any(|p| is_within(path, p));
+    let (zone, wanted) = (node.zone(None)?, |name: &[u8], _| job.ask.wants(name));
     let to = folder.map_or_else(|| job.ask.to.clone(), NewFolder::path);
     let request = RestoreRequest { to: Some(to), ..request(node, &job.ask, &wanted) };
     running.say(format!("restoring to {}", job.ask.to.display()));
@@ -193,6 +192,18 @@ fn meter(node: &Node, job: &Job, running: &Running, progress: &Progress, ended: 
             saved = Instant::now();
         }
     }
+}
+
+/// Tells what a restore would do with each path, and changes nothing. Returns the folders in which an earlier restore
+/// that was cut has put files aside.
+pub fn foresee(
+    node: &Arc<Node>,
+    ask: &Ask,
+    stop: Arc<AtomicBool>,
+    each: &mut Foretold<'_>,
+) -> Result<BTreeSet<Vec<u8>>, ZoneError> {
+    let (wanted, progress) = (|name: &[u8], _| ask.wants(name), Progress { stop, ..Progress::default() });
+    foresee_checkpoint(&node.zone(None)?, &request(node, ask, &wanted), &progress, each)
 }
 
 /// Those of a request's paths under which its checkpoint holds something. This reads catalogs.

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use zoneward_consensus::model::{Checkpoint, Source, State, Task, TaskState};
 use zoneward_consensus::names;
-use zoneward_sectors::ids::{NodeId, SourceId};
+use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::shown::show_path;
 use zoneward_sectors::walk::Filter;
 
@@ -95,8 +95,15 @@ impl Looked {
 
     /// Learns from the checkpoints up to this one which of them read it, and when it saw what it could not read the last time:
     /// its catalog holds that as it was then.
-    pub fn recall(&mut self, state: &State, up_to: u64, source: SourceId) {
-        self.last.at.1 = last_read(state, up_to, source);
+    pub fn recall(&mut self, state: &State, (id, up_to): (CheckpointId, u64), source: SourceId) {
+        // Mostly this checkpoint tells all, and the others need not be sorted.
+        let this = state.checkpoints.get(&id).filter(|c| c.is_complete());
+        let task = this.and_then(|c| c.tasks.iter().find(|t| t.source == source));
+        let was_read = task.is_some_and(|t| t.state == TaskState::Done);
+        self.last.at.1 = if was_read { Some(up_to) } else { last_read(state, up_to, source) };
+        if task.is_some_and(|t| t.stats.unread == 0) {
+            return;
+        }
         let complete = state.complete();
         let all = complete.iter().rev().filter(|c| c.seq <= up_to);
         let mut all = all.filter_map(|c| Some((c.seq, c.tasks.iter().find(|t| t.source == source)?)));

@@ -16,18 +16,15 @@ use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{CopyId, NodeId, SectorId, TargetId, ZoneAlias, ZoneId};
 use zoneward_sectors::limits::SEGMENT_LEN;
-use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::restore::NoCopy;
 use zoneward_sectors::sector_reader::{
     Announced, Expected, OtherCopies, ReadRecords, Records, SEGMENTS_AHEAD, SectorIn, SectorReadError, SectorReader,
     read_header,
 };
 use zoneward_sectors::stream::{Layout, Trailer};
-use zoneward_sectors::zonekeys::ZoneKeys;
 
 use super::patience::{Asked, Patience, Patient};
-use super::{OPEN_MAX, OnTarget, Targets, chain, staged, to_io};
-use crate::home::Home;
+use super::{Means, OPEN_MAX, OnTarget, Targets, chain, staged, to_io};
 
 /// Copies that could not be read and are told of at most.
 const TOLD_MAX: usize = 100;
@@ -94,12 +91,7 @@ enum Spare {
 pub(super) struct Copies {
     targets: Targets,
     patience: HashMap<TargetId, Arc<Patience>>,
-    /// Where copies are staged.
-    pub home: Arc<Home>,
-    keys: Arc<ZoneKeys>,
-    owner_sign_public: [u8; 32],
-    /// The owner's keys, if they are at hand: they open what the zone cannot.
-    pub owner: Option<Arc<OwnerKeys>>,
+    pub means: Means,
     /// The targets' names.
     names: HashMap<TargetId, String>,
     sectors: HashMap<SectorId, Held>,
@@ -137,14 +129,7 @@ fn announce_opening(input: &dyn SectorIn, known: &Trailer) -> Announced {
 }
 
 impl Copies {
-    pub fn new(
-        state: &State,
-        targets: Targets,
-        home: Arc<Home>,
-        keys: Arc<ZoneKeys>,
-        owner_sign_public: [u8; 32],
-        owner: Option<Arc<OwnerKeys>>,
-    ) -> Self {
+    pub fn new(state: &State, targets: Targets, means: Means) -> Self {
         let zone = state.zone.as_ref().map(|z| z.id).unwrap_or_default();
         let mut sectors: HashMap<SectorId, Held> = HashMap::new();
         for c in state.copies.values() {
@@ -171,7 +156,7 @@ impl Copies {
         let patience = targets.keys().map(|id| (*id, Arc::default())).collect();
         let names = state.targets.values().map(|t| (t.id, t.name.clone())).collect();
         let (spare, troubles) = Default::default();
-        Self { targets, patience, home, keys, owner_sign_public, owner, names, sectors, spare, troubles }
+        Self { targets, patience, means, names, sectors, spare, troubles }
     }
 
     pub fn of(&self, sector: SectorId) -> Option<&[Known]> {
@@ -199,7 +184,8 @@ impl Copies {
     /// A copy's stored bytes, `read` in this way once it is opened.
     fn input(&self, k: &Known, read: Asked) -> Result<Arc<dyn SectorIn>, SectorReadError> {
         let Some(target) = self.targets.get(&k.target) else {
-            let staged = staged(&self.home, k.copy).ok_or_else(|| io::Error::other("its target is not reachable"))?;
+            let staged =
+                staged(&self.means.home, k.copy).ok_or_else(|| io::Error::other("its target is not reachable"))?;
             return Ok(Arc::new(staged));
         };
         let open = || target.reader(k.alias, k.copy).map(OnTarget::new).map_err(to_io);
@@ -222,7 +208,7 @@ impl Copies {
     /// The stored bytes of one copy, whose header is the one that was minted. Nothing else of it is looked at.
     pub fn sealed(&self, k: &Known) -> Result<Arc<dyn SectorIn>, SectorReadError> {
         let (input, header) = self.begin(k, Asked::Always)?;
-        header.verify(&self.owner_sign_public)?;
+        header.verify(&self.means.owner_sign_public)?;
         if k.expected.header_hash.is_some_and(|h| h != header.hash()) {
             return Err(SectorReadError::Other("its header is not the one that was minted"));
         }
@@ -230,23 +216,23 @@ impl Copies {
     }
 
     fn dek(&self, k: &Known, header: &Header) -> Result<Secret32, SectorReadError> {
-        match (&self.owner, k.sealed_dek.is_empty()) {
+        match (&self.means.owner, k.sealed_dek.is_empty()) {
             (None, true) => Err(SectorReadError::OwnerOnly),
             (Some(owner), true) => {
                 // Before the private key meets it: whoever has the public one could have made it.
-                header.verify(&self.owner_sign_public)?;
+                header.verify(&self.means.owner_sign_public)?;
                 let core = header.core();
                 owner
                     .unwrap(&core.owner_fingerprint, header.wrapped(), &core.label().0)
                     .map_err(|_| SectorReadError::Other("its key is not wrapped for this owner"))
             }
-            (_, false) => self.keys.open_dek(k.copy, &k.sealed_dek).map_err(|_| SectorReadError::Key),
+            (_, false) => self.means.keys.open_dek(k.copy, &k.sealed_dek).map_err(|_| SectorReadError::Key),
         }
     }
 
     /// Opens one copy that is whole as far as that shows: header, key, trailer and seek table are right.
     pub fn open(&self, k: &Known, read: Asked) -> Result<(Header, SectorReader), SectorReadError> {
-        if k.sealed_dek.is_empty() && self.owner.is_none() {
+        if k.sealed_dek.is_empty() && self.means.owner.is_none() {
             return Err(SectorReadError::OwnerOnly);
         }
         let input = self.input(k, read)?;
@@ -254,7 +240,7 @@ impl Copies {
         let _ahead = known.map(|trailer| announce_opening(&*input, trailer));
         let header = k.read_header(&*input)?;
         let dek = self.dek(k, &header)?;
-        let reader = SectorReader::open(input, &header, &self.owner_sign_public, &dek, &k.expected)?;
+        let reader = SectorReader::open(input, &header, &self.means.owner_sign_public, &dek, &k.expected)?;
         Ok((header, reader))
     }
 
@@ -337,6 +323,9 @@ impl Copies {
     fn note(&self, k: &Known, e: &SectorReadError) {
         let target = self.names.get(&k.target).map_or("", |name| name);
         let why = format!("copy {} on target {target}: {}", k.copy, chain(e));
+        if k.state == CopyState::Stored {
+            self.means.suspects.note(k.copy, e);
+        }
         let damage = e.is_damage();
         let wrong = match e {
             SectorReadError::Io(e) => e.kind() == io::ErrorKind::UnexpectedEof,

@@ -1,25 +1,25 @@
 //! Stored files: a folder at one moment, and the names that fit a search. They come from [`zoneward_actors::history`],
 //! as those of `ls` and `find` do.
 
+pub mod dry_run;
 pub mod preview;
 pub mod versions;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::copies::keyless;
 use zoneward_actors::history::{History, Item, Moment, Page, Sought};
 use zoneward_actors::paths::is_within;
-use zoneward_actors::restore::sources_of;
+use zoneward_actors::restore::{Held, sources_of};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::split;
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_sectors::entry::{Kind, path_cmp};
-use zoneward_sectors::glob::Excludes;
-use zoneward_sectors::ids::CheckpointId;
+use zoneward_sectors::ids::{CheckpointId, SectorId};
 
 pub use crate::api::looks::Reading;
 use crate::api::looks::{Lane, look};
@@ -68,8 +68,12 @@ pub struct FileView {
     pub link: Option<String>,
     /// Its different contents in all checkpoints. `null` for a folder, and while they are counted.
     pub versions: Option<usize>,
-    /// If it is deleted: the last checkpoint that holds it.
+    /// If this checkpoint lacks it: the last one that holds it.
     pub last_seen: Option<MomentView>,
+    /// With `last_seen`: its source was removed, or leaves it out. So it need not be deleted.
+    pub left_out: bool,
+    /// Only the owner's key opens its content.
+    pub owner_only: bool,
     /// The cursor of a page that begins after it.
     #[serde(skip)]
     pub cursor: String,
@@ -77,7 +81,6 @@ pub struct FileView {
 
 impl FileView {
     fn of(name: &[u8], item: Option<&Item>) -> Self {
-        // A search finds further names of a file as such, without its size.
         let kind = item.map_or(Kind::Dir, |i| if i.meta.kind == Kind::HardLink { Kind::File } else { i.meta.kind });
         Self {
             path: show_path(name),
@@ -88,6 +91,12 @@ impl FileView {
             cursor: show_path(name),
             ..Self::default()
         }
+    }
+
+    /// An entry that the checkpoint `on` lacks.
+    fn gone(history: &History, on: CheckpointId, last: Moment, name: &[u8], item: Option<&Item>) -> Self {
+        let view = Self::of(name, item);
+        Self { last_seen: Some(last.into()), left_out: !history.covers(on, name, view.is_folder()), ..view }
     }
 
     pub fn is_folder(&self) -> bool {
@@ -104,6 +113,8 @@ pub struct FilesView {
     /// Its neighbours, of those that are not forgotten.
     pub earlier: Option<MomentView>,
     pub later: Option<MomentView>,
+    /// No checkpoint is as old as was asked for, so `on` is the first one.
+    pub too_early: bool,
     /// A backup is running.
     pub backing_up: bool,
     /// Set while the list of files is being read. `items` is empty then.
@@ -168,7 +179,8 @@ fn frame(state: &State, manner: &Manner) -> Result<(FilesView, Option<Moment>), 
     let Some(on) = on else { return Ok((view, None)) };
     let earlier = kept.iter().rfind(|c| c.seq < on.seq).map(|c| (*c).into());
     let later = kept.iter().find(|c| c.seq > on.seq).map(|c| (*c).into());
-    Ok((FilesView { on: Some(on.into()), earlier, later, ..view }, Some(on)))
+    let too_early = manner.on.is_none() && manner.before_ms.is_some_and(|ms| on.time_ms >= ms);
+    Ok((FilesView { on: Some(on.into()), too_early, earlier, later, ..view }, Some(on)))
 }
 
 /// Completes a view with its entries, and those with their numbers of versions.
@@ -223,20 +235,22 @@ pub async fn folder(
 fn list(zone: &Zone, history: &History, q: Folder) -> Result<FilesView, ZoneError> {
     let read = if q.deleted { History::folder_ever } else { History::folder };
     let Page { items, ways, next, gone } = read(history, q.checkpoint, &q.at, q.after.as_deref(), q.limit)?;
-    let mut all = Vec::new();
+    let (mut all, mut shut) = (Vec::new(), Shut::of(zone));
     for (name, item) in items.into_iter().map(|i| (i.name.clone(), Some(i))).chain(ways.into_iter().map(|w| (w, None)))
     {
-        all.push((joined(history, &q, &name, item)?, name));
+        let owner_only = shut.holds(q.checkpoint, &name);
+        all.push((FileView { owner_only, ..joined(history, &q, &name, item)? }, name));
     }
     for g in gone {
-        all.push((FileView { last_seen: Some(g.last.into()), ..FileView::of(&g.name, g.item.as_ref()) }, g.name));
+        let view = FileView::gone(history, q.checkpoint, g.last, &g.name, g.item.as_ref());
+        all.push((FileView { owner_only: shut.holds(g.last.checkpoint, &g.name), ..view }, g.name));
     }
     all.sort_by(|a, b| path_cmp(&a.1, &b.1));
     let this = match history.item(q.checkpoint, &q.at) {
         Err(ZoneError::OwnerOnly(_)) => None,
         item => item?.map(|item| FileView::of(&q.at, Some(&item))),
     };
-    let owner_only = owner_only(zone, q.checkpoint, |source| is_within(&q.at, source));
+    let owner_only = shut.among(q.checkpoint, |source| is_within(&q.at, source));
     let (items, next) = (all.into_iter().map(|(view, _)| view).collect(), next.as_deref().map(show_path));
     Ok(FilesView { this, owner_only, items, next, ..FilesView::default() })
 }
@@ -249,32 +263,52 @@ fn joined(history: &History, q: &Folder, first: &[u8], mut item: Option<Item>) -
         if item.as_ref().is_some_and(|item| item.meta.kind != Kind::Dir || q.deleted) {
             break;
         }
-        let mut page = history.folder(q.checkpoint, &name, None, 1)?;
-        match (page.next, page.items.pop(), page.ways.pop()) {
-            (None, Some(only), _) if only.meta.kind == Kind::Dir => (name, item) = (only.name.clone(), Some(only)),
-            (None, None, Some(way)) => (name, item) = (way, None),
+        let Some(mut page) = history.lone(q.checkpoint, &name)? else { break };
+        match (page.items.pop(), page.ways.pop()) {
+            (Some(only), _) if only.meta.kind == Kind::Dir => (name, item) = (only.name.clone(), Some(only)),
+            (None, Some(way)) => (name, item) = (way, None),
             _ => break,
         }
     }
     Ok(FileView { cursor: show_path(first), ..FileView::of(&name, item.as_ref()) })
 }
 
-/// The chosen sources of a checkpoint whose content, or a part of it, only the owner's key opens.
-fn owner_only(zone: &Zone, checkpoint: CheckpointId, is_chosen: impl Fn(&[u8]) -> bool) -> Vec<String> {
-    let has_keyless = zone.state().copies.values().any(|copy| copy.is_keyless());
-    let chosen = sources_of(zone, checkpoint).into_iter().filter(|held| has_keyless && is_chosen(&held.name));
-    chosen.filter(|held| !keyless::closed(zone, &held.layers).is_empty()).map(|held| show_path(&held.name)).collect()
+/// The sources of each checkpoint whose content, or a part of it, only the owner's key opens.
+struct Shut<'a> {
+    zone: &'a Zone,
+    keyless: BTreeSet<SectorId>,
+    known: BTreeMap<CheckpointId, Vec<Vec<u8>>>,
 }
 
-/// The first [`HITS_MAX`] names that contain each word of a text. A text with `*` or `/` is a pattern, as for `find`.
+impl<'a> Shut<'a> {
+    fn of(zone: &'a Zone) -> Self {
+        Self { zone, keyless: zone.state().keyless(), known: BTreeMap::new() }
+    }
+
+    fn sources(&mut self, checkpoint: CheckpointId) -> &[Vec<u8>] {
+        let (zone, keyless) = (self.zone, &self.keyless);
+        let is_shut = |held: &Held| !keyless.is_empty() && !zone.state().needed_by(&held.layers).0.is_disjoint(keyless);
+        let find = || sources_of(zone, checkpoint).into_iter().filter(is_shut).map(|held| held.name).collect();
+        self.known.entry(checkpoint).or_insert_with(find)
+    }
+
+    fn holds(&mut self, checkpoint: CheckpointId, name: &[u8]) -> bool {
+        self.sources(checkpoint).iter().any(|source| is_within(name, source))
+    }
+
+    fn among(&mut self, checkpoint: CheckpointId, is_chosen: impl Fn(&[u8]) -> bool) -> Vec<String> {
+        self.sources(checkpoint).iter().filter(|name| is_chosen(name)).map(|name| show_path(name)).collect()
+    }
+}
+
+/// The first [`HITS_MAX`] names that contain each word of a text. A text with `*` or `/` is a pattern. Case
+/// does not matter.
 pub async fn search(api: &Data<Api>, text: &str, manner: &Manner) -> Result<FilesView, Problem> {
     let sought = match text.trim() {
         text if text.is_empty() || text.len() > QUERY_LEN_MAX || text.contains('\0') => {
             return Err(Problem::value("q", format!("1 … {QUERY_LEN_MAX} bytes, without a zero byte")));
         }
-        text if text.contains(['*', '/']) => {
-            Excludes::new(&[text.to_owned()], false).map_err(|e| Problem::value("q", e.to_string()))?.into()
-        }
+        text if text.contains(['*', '/']) => Sought::any_case(text).map_err(|e| Problem::value("q", e.to_string()))?,
         text => Sought::words(text),
     };
     let (view, on) = frame(&api.now(), manner)?;
@@ -283,17 +317,25 @@ pub async fn search(api: &Data<Api>, text: &str, manner: &Manner) -> Result<File
     fill(api, view, look(api, (Lane::Search, manner.patience.0), question, find).await?, manner.patience.1).await
 }
 
-fn find(_: &Zone, history: &History, question: (Moment, Sought, bool, usize)) -> Result<FilesView, ZoneError> {
+fn find(zone: &Zone, history: &History, question: (Moment, Sought, bool, usize)) -> Result<FilesView, ZoneError> {
     let (on, sought, deleted, threads) = question;
     let checkpoints = if deleted { history.back_from(on.checkpoint) } else { vec![on] };
     let mut hits = history.search(sought, threads).first(&checkpoints, HITS_MAX + 1)?;
     let more = hits.len() > HITS_MAX;
     hits.truncate(HITS_MAX);
     hits.sort_by(|a, b| b.0.seq.cmp(&a.0.seq).then_with(|| path_cmp(&a.1.name, &b.1.name)));
-    let hit = |(at, item): &(Moment, Item)| FileView {
-        last_seen: (*at != on).then(|| (*at).into()),
-        ..FileView::of(&item.name, Some(item))
-    };
+    let (mut items, mut shut) = (Vec::new(), Shut::of(zone));
+    for (at, mut item) in hits {
+        // A further name of a file is stored without its size.
+        if item.meta.kind == Kind::HardLink {
+            item = history.item(at.checkpoint, &item.name)?.unwrap_or(item);
+        }
+        let view = match at == on {
+            true => FileView::of(&item.name, Some(&item)),
+            false => FileView::gone(history, on.checkpoint, at, &item.name, Some(&item)),
+        };
+        items.push(FileView { owner_only: shut.holds(at.checkpoint, &item.name), ..view });
+    }
     let owner_only = history.closed(on.checkpoint).iter().map(|held| show_path(&held.name)).collect();
-    Ok(FilesView { items: hits.iter().map(hit).collect(), more, owner_only, ..FilesView::default() })
+    Ok(FilesView { items, more, owner_only, ..FilesView::default() })
 }

@@ -81,7 +81,8 @@ pub fn examples() -> Vec<Example> {
         }),
         ("files-good", |v| folder(v, &newest(documents()))),
         ("files-deleted", |v| {
-            let items = [documents(), vec![gone("thesis draft.odt")]].concat();
+            let items =
+                [documents(), vec![gone("thesis draft.odt"), FileView { left_out: true, ..gone("trip.mkv") }]].concat();
             let view =
                 FilesView { on: Some(moment(39)), earlier: Some(moment(38)), later: Some(moment(40)), ..newest(items) };
             page(v, &Asked { at: AT.into(), on: Some(39), deleted: true, ..Asked::default() }, &view)
@@ -94,6 +95,10 @@ pub fn examples() -> Vec<Example> {
                 true,
                 &newest(vec![file("thesis.odt", Some(3_412_880), 11.4, 4), gone("Letters/thesis draft.odt")]),
             )
+        }),
+        ("search-bad", |v| {
+            let problem = crate::api::Problem::value("q", "the pattern \"*[\" has a [ without its ]");
+            super::unsearchable(v, &Asked { q: "*[".into(), ..Asked::default() }, &problem)
         }),
         ("search-empty", |v| {
             search(v, true, &FilesView { owner_only: vec!["/srv/private".into()], ..newest(Vec::new()) })
@@ -134,6 +139,19 @@ fn a_page_that_is_cut_short_goes_on_after_its_last_row() {
     assert!((20..100).contains(&shown), "{shown}");
     assert!(html.contains(&format!("after={}\"", crate::web::visit::encoded(&view.items[shown - 1].cursor))));
     assert!(search(&v, false, &FilesView { next: None, ..many(200) }).body.into_string().len() < 55_000);
+}
+
+#[test]
+fn a_row_and_a_heading_say_why_something_is_not_there() {
+    let v = visit(Lang::En);
+    let hit = |file| search(&v, true, &newest(vec![file])).body.into_string();
+    let (deleted, left_out) = (hit(gone("a")), hit(FileView { left_out: true, ..gone("a") }));
+    assert!(
+        deleted.contains("Deleted, last") && left_out.contains("No longer backed up") && !left_out.contains("Deleted,")
+    );
+    let shut = hit(FileView { owner_only: true, ..file("a", Some(1), 1.0, 1) });
+    assert!(deleted.contains("Download") && !shut.contains("Download") && !shut.contains("checkbox"), "{shut}");
+    assert!(folder(&v, &FilesView { too_early: true, ..newest(documents()) }).body.0.contains("No backup is that old"));
 }
 
 #[test]

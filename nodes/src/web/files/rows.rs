@@ -50,7 +50,7 @@ pub fn list(v: &Visit, a: &Asked, f: &FilesView, seq: u64, taken: usize) -> Mark
                 }
                 input type="hidden" name="on" value=(seq);
                 input type="hidden" name="in" value=(a.prefix());
-                @if can_restore && rows.iter().any(|(file, _)| file.last_seen.is_none()) {
+                @if can_restore && rows.iter().any(|(file, _)| file.last_seen.is_none() && !file.owner_only) {
                     div.row.ticked {
                         button { (say!(v, "Restore what is ticked", "恢复勾选的内容")) }
                         @if a.q.is_empty() && a.at != "/" {
@@ -75,7 +75,7 @@ pub fn list(v: &Visit, a: &Asked, f: &FilesView, seq: u64, taken: usize) -> Mark
 fn nothing(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
     html! {
         @if a.q.contains(['*', '/']) {
-            p.card { (say!(v, "A pattern tells upper from lower case. Plain words do not.", "模式区分大小写，普通的词则不区分。")) }
+            p.card { (say!(v, "A pattern must fit a whole name. Try a * at each end.", "模式必须与整个名称相符。请试试在两端各加一个 *。")) }
         } @else if !a.q.is_empty() {
             p.card { (say!(v, "Try a shorter part of the name. Upper and lower case do not matter.", "请试试名称中更短的一部分。不区分大小写。")) }
         } @else if f.this.is_some() && f.owner_only.is_empty() {
@@ -90,7 +90,7 @@ fn row(v: &Visit, a: &Asked, f: &FilesView, file: &FileView, seq: u64) -> Markup
     let (inside, (above, last)) = (file.path.strip_prefix(&a.prefix()).unwrap_or(&file.path), parted(&file.path));
     let then = file.last_seen.as_ref().map_or_else(|| a.clone(), |seen| a.with_on(Some(seen.seq)));
     let address = if file.is_folder() { then.folder(&file.path).address() } else { versions::address(&file.path) };
-    let is_open = f.owner_only.is_empty() || !a.q.is_empty();
+    let is_open = !file.owner_only;
     let count_id = format!("n{:.8}", sha256(&[file.path.as_bytes()]).to_string());
     html! {
         tr class=[file.last_seen.as_ref().map(|_| "gone")] {
@@ -102,7 +102,13 @@ fn row(v: &Visit, a: &Asked, f: &FilesView, file: &FileView, seq: u64) -> Markup
                 }
                 @if !a.q.is_empty() { span.hush { a href=(v.to(then.folder(above).address())) translate="no" { (above) } } }
                 @if let Some(link) = &file.link { span.hush { "→ " (name(link)) } }
-                @if let Some(seen) = &file.last_seen { span.hush { (say!(v, "Deleted, last seen {day}", "已删除，最后见于{day}", day = v.day(&seen.started))) } }
+                @if let Some(day) = file.last_seen.as_ref().map(|seen| v.day(&seen.started)) {
+                    span.hush {
+                        @if file.left_out { (say!(v, "No longer backed up, last seen {day}", "已不再备份，最后见于{day}")) }
+                        @else { (say!(v, "Deleted, last seen {day}", "已删除，最后见于{day}")) }
+                    }
+                }
+                @if file.owner_only && (f.owner_only.is_empty() || !a.q.is_empty()) { span.hush { (say!(v, "Needs the owner’s key", "需要所有者密钥")) } }
             }
             td { @if let Some(size) = file.size { (bytes(size)) } }
             td.wide { @if let Some(changed) = &file.changed { (v.moment(changed)) } }

@@ -84,7 +84,9 @@ fn row(v: &Visit, path: &str, version: &VersionView) -> Markup {
     let span =
         if from == to { crate::words::capital(&from) } else { say!(v, "From {from} to {to}", "{from} 至 {to}") };
     let Some(file) = &version.file else {
-        return html! { tr.gone { th scope="row" { (say!(v, "Deleted", "已删除")) span.hush.narrow { (span) } } td.wide { (span) } td.wide {} td {} } };
+        let why =
+            if version.left_out { say!(v, "Not backed up", "未备份") } else { say!(v, "Deleted", "已删除") };
+        return html! { tr.gone { th scope="row" { (why) span.hush.narrow { (span) } } td.wide { (span) } td.wide {} td {} } };
     };
     let size = match (file.size, &file.link) {
         (Some(size), _) => html! { (bytes(size)) },
@@ -109,6 +111,12 @@ fn row(v: &Visit, path: &str, version: &VersionView) -> Markup {
 
 fn actions(v: &Visit, path: &str, version: &VersionView, is_file: bool) -> Markup {
     let seq = version.last.seq;
+    let buttons = html! {
+        div.row {
+            @if is_file { a.button.quiet.small href=(v.to(download_address(path, seq))) { (say!(v, "Download", "下载")) } }
+            a.button.quiet.small href=(v.to(new_address(seq, path))) { (say!(v, "Restore", "恢复")) }
+        }
+    };
     match version.hindrance {
         Some("away") => state(
             Tone::Warn,
@@ -118,13 +126,12 @@ fn actions(v: &Visit, path: &str, version: &VersionView, is_file: bool) -> Marku
                 @if version.targets.len() == 1 { (say!(v, " is away", " 不在线")) } @else { (say!(v, " are away", " 不在线")) }
             },
         ),
-        Some("lost") => state(Tone::Bad, say!(v, "No whole copy of this version is left", "此版本已没有完好的副本")),
-        Some(_) => html! {},
-        None => html! {
-            div.row {
-                @if is_file { a.button.quiet.small href=(v.to(download_address(path, seq))) { (say!(v, "Download", "下载")) } }
-                a.button.quiet.small href=(v.to(new_address(seq, path))) { (say!(v, "Restore", "恢复")) }
-            }
+        // One wrong byte spoils a copy, but only the files next to it.
+        Some("lost") => html! {
+            (state(Tone::Bad, say!(v, "Its copies are damaged or lost, so it may not come back", "其副本已损坏或丢失，可能无法取回")))
+            (buttons)
         },
+        Some(_) => html! {},
+        None => buttons,
     }
 }

@@ -31,11 +31,11 @@ impl Daemon {
     }
 
     /// Signs in with a new code, and returns the cookie.
-    fn cookie(&self) -> String {
+    pub(super) fn cookie(&self) -> String {
         cookie_of(&self.enter(self.ui()["code"].as_str().unwrap()))
     }
 
-    fn page(&self, cookie: &str, path: &str) -> Answer {
+    pub(super) fn page(&self, cookie: &str, path: &str) -> Answer {
         self.send("GET", path, &[PAGE, ("Cookie", cookie)], None)
     }
 

@@ -12,7 +12,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use super::{Answer, Daemon, bearer};
-use crate::support::{flip_at, json_lines, largest_sector, noise, until};
+use crate::support::{file_of_copy, flip, flip_at, json_lines, largest_sector, noise, until};
 
 fn address(what: &str, query: &[(&str, &str)]) -> String {
     let pair = |(key, value): &(&str, &str)| format!("{key}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
@@ -70,6 +70,8 @@ fn folders_searches_and_versions_show_each_moment_and_only_to_an_admin() {
     assert_eq!((found("THESIS", "false"), found("three/*.txt", "false")), (json!([thesis]), json!([thesis])));
     assert_eq!(found("THESIS", "true"), json!([thesis, ["/Old Thesis", 1, 1]]));
     assert_eq!(found("thes old", "true"), json!([["/Old Thesis", 1, 1]]));
+    assert_eq!((found("THREE/*.Txt", "false"), found("old*", "true")[0][2].clone()), (json!([thesis]), json!(1)));
+    assert!(first["too_early"] == true && folder(&[("before", "2999-01-01T00:00:00Z")])["too_early"] == false);
 
     for name in ["file", "Old Thesis"] {
         let path = format!("{a}/{name}");
@@ -104,6 +106,66 @@ fn folders_searches_and_versions_show_each_moment_and_only_to_an_admin() {
     d.get(&t, &address("/versions", &[("of", "/never")])).problem(404, 3004);
     content(&d, &t, &a, "1").problem(422, 3010);
     content(&d, &t, &format!("{a}/Old Thesis"), "2").problem(404, 3004);
+}
+
+#[test]
+fn files_that_are_no_longer_backed_up_are_not_called_deleted_and_a_hard_link_has_its_size() {
+    let d = Daemon::new();
+    let (t, a, b) = (d.token(&["admin"]), d.source("a"), d.source("b"));
+    ["file-deleted", "file-excluded"].iter().for_each(|name| write(&a, name.as_bytes(), ""));
+    ["link-1", "link-2"].iter().for_each(|name| fs::hard_link(format!("{a}/file"), format!("{a}/{name}")).unwrap());
+    d.ok(&["backup", &a, &b]);
+    fs::remove_file(format!("{a}/file-deleted")).unwrap();
+    d.ok(&["source", "remove", &b]);
+    d.ok(&["backup", &a, "--exclude", "*-excluded"]);
+
+    let hits = look(&d, &t, "/search", &[("q", "file"), ("deleted", "true")]);
+    let left_out: Vec<_> = hits["items"].as_array().unwrap().iter().map(|hit| hit["left_out"] == true).collect();
+    assert_eq!(left_out, [false, false, true, true], "{hits}");
+    assert_eq!(look(&d, &t, "", &[("at", &b), ("deleted", "true")])["items"][0]["left_out"], true);
+    let newest = |of: String| look(&d, &t, "/versions", &[("of", &of)])["items"][0]["left_out"] == true;
+    assert!(newest(format!("{b}/file")) && !newest(format!("{a}/file-deleted")));
+
+    let size = "the content of a".len();
+    assert_eq!(look(&d, &t, "/search", &[("q", "link-2")])["items"][0]["size"], size);
+    for names in [&["link-1"][..], &["link-1", "link-2"], &["file", "link-2"]] {
+        let paths: Vec<_> = names.iter().map(|name| format!("{a}/{name}")).collect();
+        let ask = json!({"checkpoint": "2", "paths": paths, "to": format!("{a}/new"), "new_folder": true});
+        let preview =
+            until("a preview", || Some(d.post(&t, "/api/v1/restore-previews", &ask)).filter(|a| a.status != 202));
+        assert_eq!(preview.ok(200)["bytes"], size, "{names:?}");
+    }
+
+    let cookie = d.cookie();
+    assert_eq!(d.page(&cookie, "/files?q=%2F").status, 303);
+    let wrong = d.page(&cookie, "/files?q=*%5B");
+    assert!(wrong.status == 422 && String::from_utf8_lossy(&wrong.body).contains(r#"name="q" value="*[""#));
+}
+
+#[test]
+fn a_copy_is_replaced_once_a_download_or_a_restore_has_met_damage_in_it() {
+    let d = Daemon::new();
+    let (t, a, bytes) = (d.token(&["admin"]), d.source("a"), noise(1, 600_000));
+    write(&a, b"large", &bytes);
+    d.ok(&["target", "add", d.dir.path().join("second").to_str().unwrap()]);
+    d.ok(&["backup", &a, "--copies", "2"]);
+    let stored = || {
+        let listed = json_lines(&d.run(&["--json", "sector", "ls"])).remove(0);
+        let sectors = listed["sectors"].as_array().unwrap().iter();
+        let copies = sectors.max_by_key(|s| s["raw_bytes"].as_u64()).unwrap()["copies"].as_array().unwrap().iter();
+        let ids: Vec<_> =
+            copies.filter(|c| c["state"] == "stored").map(|c| c["id"].as_str().unwrap().to_owned()).collect();
+        Some(ids).filter(|ids| ids.len() == 2)
+    };
+    let download = || content(&d, &t, &format!("{a}/large"), "1").body == bytes;
+    let restore = || d.restore(&t, &json!({"checkpoint": "1", "to": d.dir.path().join("out")}))["state"] == "done";
+    for reads in [&download as &dyn Fn() -> bool, &restore] {
+        // Of two folders, the copy with the lower id is read.
+        let spoilt = until("two copies", stored).into_iter().min().unwrap();
+        flip(&file_of_copy(d.dir.path(), &spoilt));
+        assert!(reads());
+        until("the copy is replaced", || stored().filter(|ids| !ids.contains(&spoilt)));
+    }
 }
 
 #[test]
@@ -164,6 +226,9 @@ fn another_device_shows_the_same_path_by_its_label_and_no_name_of_a_write_only_s
     assert_eq!(rows(&found, ""), json!([[format!("{a}/file"), 1, null], [format!("laptop:{a}/file"), 1, null]]));
     assert_eq!(found["owner_only"], json!([private]));
     assert_eq!(content(&d, &t, &format!("laptop:{a}/file"), "latest").body, b"from the laptop");
+    let hit = || look(&laptop, &t, "/search", &[("q", &format!("{private}/file"))])["items"][0]["owner_only"] == true;
+    until("a hit that needs the key", || hit().then_some(()));
+    assert_eq!(found["items"][0]["owner_only"], false);
     for node in [&d, &laptop] {
         until("no key is left", || {
             (content(node, &t, &format!("{private}/file"), "latest").status == 403).then_some(())

@@ -1,5 +1,6 @@
 //! The size of a restore before it is started, and a new folder for it.
 
+use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -10,16 +11,17 @@ use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::clock::now_ms;
-use zoneward_actors::history::{History, Moment};
+use zoneward_actors::history::{History, Item, Moment};
 use zoneward_actors::node::Node;
 use zoneward_actors::node::restore_queue::{Ask, PATHS_MAX, Refused, check_new, folder_around};
+use zoneward_actors::paths::is_within;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::meet;
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::ids::CheckpointId;
 
-use super::{MomentView, Reading, checkpoint, owner_only, stored_name};
+use super::{MomentView, Reading, Shut, checkpoint, stored_name};
 use crate::api::changes::ask_zone;
 use crate::api::looks::{Lane, look};
 use crate::api::names::on_this_device;
@@ -103,10 +105,15 @@ pub async fn preview(
 }
 
 fn count(zone: &Zone, history: &History, (on, names): (CheckpointId, Vec<Vec<u8>>)) -> Result<PreviewView, ZoneError> {
-    let owner_only = owner_only(zone, on, |source| names.iter().any(|name| name == b"/" || meet(name, source)));
+    let owner_only = Shut::of(zone).among(on, |source| names.iter().any(|name| name == b"/" || meet(name, source)));
     let mut view = PreviewView { owner_only, ..PreviewView::default() };
+    let mut holders = HashSet::new();
     for item in history.list_open(on, &names) {
-        let meta = item?.meta;
+        let Item { name, meta, holder, .. } = item?;
+        // The first wanted name of a file gets its content.
+        if holder.is_some_and(|holder| !names.iter().any(|top| is_within(&holder, top)) && holders.insert(holder)) {
+            view.bytes += history.item(on, &name)?.map_or(0, |file| file.meta.size);
+        }
         *if meta.kind == Kind::Dir { &mut view.dirs } else { &mut view.files } += 1;
         view.bytes += if meta.kind == Kind::File { meta.size } else { 0 };
     }

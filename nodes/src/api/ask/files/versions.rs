@@ -23,6 +23,8 @@ use crate::units::{show_path, utc_time};
 pub struct VersionView {
     /// `null`: the path was gone.
     pub file: Option<FileView>,
+    /// Without `file`: its source was removed, or left it out. So it need not have been deleted.
+    pub left_out: bool,
     pub first: MomentView,
     pub last: MomentView,
     /// If all of them are forgotten: the earliest time at which it may be deleted.
@@ -121,8 +123,10 @@ fn view(zone: &Zone, history: &History, q: &Question, version: &Version) -> Vers
         Some(Hindrance::Away(targets)) => (Some("away"), targets),
         None => (None, BTreeSet::new()),
     };
+    let owner_only = hindrance == Some("owner_only");
     VersionView {
-        file: version.item.as_ref().map(|item| FileView::of(&q.name, Some(item))),
+        file: version.item.as_ref().map(|item| FileView { owner_only, ..FileView::of(&q.name, Some(item)) }),
+        left_out: version.item.is_none() && !history.covers(version.first.checkpoint, &q.name, false),
         first: version.first.into(),
         last: version.last.into(),
         kept_until: version.kept_until_ms.map(utc_time),
@@ -134,11 +138,14 @@ fn view(zone: &Zone, history: &History, q: &Question, version: &Version) -> Vers
 
 /// The worst hindrance among the sectors that a download of this version reads.
 fn hindrance(zone: &Zone, history: &History, q: &Question, version: &Version) -> Option<Hindrance> {
-    version.item.as_ref().filter(|_| !q.hindered.is_empty())?;
+    let item = version.item.as_ref().filter(|_| !q.hindered.is_empty())?;
     let of = |sector: SectorId| q.hindered.get(&sector);
     let tasks = &zone.state().checkpoints.get(&version.last.checkpoint)?.tasks;
-    let (needed, _) = zone.state().needed_by(tasks.iter().flat_map(|task| &task.layers));
-    let worst = needed.into_iter().filter_map(of).min()?;
+    let (needed, are_all) = zone.state().needed_by(tasks.iter().flat_map(|task| &task.layers));
+    let worst = needed.iter().copied().filter_map(of).min()?;
+    if are_all && item.content != 0 && needed.into_iter().all(|sector| of(sector) == Some(worst)) {
+        return Some(worst.clone());
+    }
     // Only the catalog itself tells where the content lies. If it cannot be read, it lies in such a sector too.
     let Ok(entry) = history.entry(version.last.checkpoint, &q.name) else { return Some(worst.clone()) };
     let sector =

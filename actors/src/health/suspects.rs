@@ -1,0 +1,67 @@
+//! Tells the zone of damage that a restore, a download or another reader met (decision 0113).
+//!
+//! The failed place is read once more, and judged as an audit judges it. So a fault on the line accuses nobody, and
+//! neither does a disk that was taken out.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use zoneward_consensus::audits::Found;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Copy as BackupCopy, CopyState};
+use zoneward_sectors::sector_reader::SectorReadError;
+
+use super::audit::{judge, weigh};
+use super::verify_copy::{Examined, Room};
+use crate::zone::Zone;
+use crate::zone::copy_reader::{Opener, Suspects};
+use crate::zone::errors::ZoneError;
+
+/// Marks the suspects that are damaged or lost, and returns their number. After an error the others stay suspects.
+pub fn examine(zone: &mut Zone, suspects: &Suspects, stop: &AtomicBool) -> Result<u64, ZoneError> {
+    // The reader's state may be hours old. A copy that was pruned since is not lost.
+    zone.refresh();
+    // An owner's key of another time would make a whole copy look wrong.
+    let opener = zone.opener_with(None);
+    let (mut marked, mut silent) = (0, BTreeSet::new());
+    for (id, segment) in suspects.all() {
+        let is_asked =
+            |c: &&BackupCopy| c.is_stored() && zone.target(c.target).is_some() && !silent.contains(&c.target);
+        if let Some(copy) = zone.state().copies.get(&id).filter(is_asked).cloned() {
+            let failure = read_again(&opener, &copy, segment, stop).err();
+            // Each further question to a silent target may cost a deadline.
+            silent.extend(failure.as_ref().is_some_and(|e| !e.is_damage()).then_some(copy.target));
+            let found = failure.and_then(|e| judge(zone, &copy, &e)).and_then(|found| weigh(zone, &copy, found, stop));
+            if stop.load(Ordering::Relaxed) {
+                return Err(ZoneError::Interrupted);
+            }
+            marked += u64::from(mark(zone, &copy, found)?);
+        }
+        suspects.clear(id);
+    }
+    Ok(marked)
+}
+
+fn read_again(
+    opener: &Opener,
+    copy: &BackupCopy,
+    segment: Option<u64>,
+    stop: &AtomicBool,
+) -> Result<(), SectorReadError> {
+    let examined = Examined::of(opener, copy)?;
+    let unit = segment.and_then(|i| (0..examined.units()).find(|unit| examined.segments(*unit).contains(&i)));
+    unit.map(|unit| examined.read(unit, &mut Room::new(), stop)).transpose().map(drop)
+}
+
+fn mark(zone: &mut Zone, copy: &BackupCopy, found: Option<Found>) -> Result<bool, ZoneError> {
+    let state = match found {
+        Some(Found::Wrong { .. }) => CopyState::Damaged,
+        Some(Found::Gone { .. }) => CopyState::Lost,
+        _ => return Ok(false),
+    };
+    match zone.propose(Command::MarkCopy { copy: copy.id, state }) {
+        // It has left the zone meanwhile.
+        Err(e) if e.is_refusal() => Ok(false),
+        done => done.map(|()| true),
+    }
+}

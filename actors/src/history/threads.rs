@@ -1,0 +1,33 @@
+//! The threads that answer questions. They stay, and the oldest idle one is taken.
+//!
+//! glibc gives each new thread the next of its heaps, eight for each core, and a heap keeps most of what was freed in it.
+//! With a new thread for each question, all those heaps of a daemon grow to the size that one question needs.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{Sender, channel};
+
+use crate::sync::lock;
+
+type Job = Box<dyn FnOnce() + Send>;
+
+static IDLE: Mutex<BTreeMap<usize, Sender<Job>>> = Mutex::new(BTreeMap::new());
+static STARTED: AtomicUsize = AtomicUsize::new(0);
+
+/// Runs a job on another thread, at once. Callers bound the number of their jobs, and so that of the threads.
+pub fn aside(job: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let idle = lock(&IDLE).pop_first();
+    if let Some((_, thread)) = idle {
+        return thread.send(Box::new(job)).map_err(|_| io::ErrorKind::BrokenPipe.into());
+    }
+    let (number, (to, jobs)) = (STARTED.fetch_add(1, Ordering::Relaxed), channel::<Job>());
+    let serve = move || {
+        for job in std::iter::once(Box::new(job) as Job).chain(jobs) {
+            job();
+            lock(&IDLE).insert(number, to.clone());
+        }
+    };
+    std::thread::Builder::new().name("look".into()).spawn(serve).map(drop)
+}

@@ -1,0 +1,40 @@
+//! Copies of which a reader found bytes wrong or missing. `health/suspects.rs` looks at them again, and tells the zone.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use zoneward_sectors::ids::CopyId;
+use zoneward_sectors::sector_reader::SectorReadError;
+
+use crate::sync::lock;
+
+/// Suspects at most. Further ones are found by the next read, or by their audit.
+const SUSPECTS_MAX: usize = 10_000;
+
+/// Each copy with one of its wrong segments, if the fault lies in a segment.
+#[derive(Debug, Default)]
+pub struct Suspects(Mutex<BTreeMap<CopyId, Option<u64>>>);
+
+impl Suspects {
+    pub(super) fn note(&self, copy: CopyId, failure: &SectorReadError) {
+        let mut all = lock(&self.0);
+        if failure.is_damage() && all.len() < SUSPECTS_MAX {
+            let segment = all.entry(copy).or_default();
+            if let SectorReadError::Segment(i) | SectorReadError::Leaf(i) = failure {
+                *segment = Some(*i);
+            }
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        lock(&self.0).is_empty()
+    }
+
+    pub(crate) fn all(&self) -> BTreeMap<CopyId, Option<u64>> {
+        lock(&self.0).clone()
+    }
+
+    pub(crate) fn clear(&self, copy: CopyId) {
+        lock(&self.0).remove(&copy);
+    }
+}

@@ -1,0 +1,39 @@
+//! Tells the zone of the damage that a command met while it read.
+
+use zoneward_actors::health::suspects::examine;
+use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::copy_reader::Suspects;
+
+use super::majority;
+use crate::cli::Global;
+use crate::errors::Failure;
+
+/// Records the damage that a zone's readers met, and returns whether there was any. A failure is only a warning: the
+/// files matter more, and the home may be read-only or busy.
+pub(super) fn record(g: &Global, zone: &mut Zone) -> bool {
+    let suspects = zone.suspects().clone();
+    !suspects.is_empty() && tell(g, mark(g, zone, &suspects))
+}
+
+/// Like [`record`], for a command that has let go of the home.
+pub(super) fn record_later(g: &Global, suspects: &Suspects) {
+    if !suspects.is_empty() {
+        tell(g, super::open_home(g).and_then(|mut zone| mark(g, &mut zone, suspects)));
+    }
+}
+
+fn mark(g: &Global, zone: &mut Zone, suspects: &Suspects) -> Result<u64, Failure> {
+    majority::need(g)?;
+    Ok(examine(zone, suspects, &crate::interrupt::stop())?)
+}
+
+fn tell(g: &Global, marked: Result<u64, Failure>) -> bool {
+    match &marked {
+        Ok(0) => {}
+        Ok(_) => g.out().warn("the damage is recorded: a running daemon or the next backup repairs it where it can"),
+        Err(e) => g
+            .out()
+            .warn(format!("the damage cannot be recorded now, so run zoneward check --read-data later: {}", e.what)),
+    }
+    marked.is_ok_and(|count| count > 0)
+}
