@@ -1,6 +1,7 @@
 //! All commands that can change a zone. A released command never changes its meaning: a change is a new command, at a
 //! new feature level.
 
+mod entry;
 mod kind;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +13,6 @@ use zoneward_base::ids::{
 
 use crate::audits::{Audited, Audits};
 use crate::heads::Vouched;
-use crate::limits::COMMAND_LEN_MAX;
 use crate::model::{
     CheckpointKind, CopyState, Ground, Part, Rebased, RefusedSource, Relayed, Scope, Source, Standing, TaskStats,
 };
@@ -25,6 +25,7 @@ use crate::stripes::StripeSet;
 use crate::terms::Terms;
 use crate::users::{User, UserKey};
 use crate::work::Work;
+pub use entry::{DecodeError, Entry};
 
 /// The highest feature level that this release speaks. Each entry carries the level that its command needs.
 pub const LEVEL: u32 = 2;
@@ -519,89 +520,5 @@ impl Command {
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),
             _ => FIRST_LEVEL,
         }
-    }
-}
-
-/// A command in the log. Its body stays opaque until it is applied.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Entry {
-    pub level: u32,
-    pub time_ms: u64,
-    pub node: NodeId,
-    pub body: Box<serde_json::value::RawValue>,
-}
-
-/// Why an entry cannot be applied by this release.
-#[derive(Debug, thiserror::Error)]
-pub enum DecodeError {
-    #[error("an entry has feature level {0}, this zoneward speaks up to {LEVEL}: use a newer one")]
-    Level(u32),
-    #[error("an entry of the log cannot be understood: {0}: is this zoneward older than the one that wrote it?")]
-    Body(String),
-    #[error("a command of {0} bytes is longer than the limit of {COMMAND_LEN_MAX}")]
-    TooLong(usize),
-}
-
-impl Entry {
-    pub fn new(time_ms: u64, node: NodeId, command: &Command) -> Result<Self, DecodeError> {
-        let text = serde_json::to_string(command).map_err(|e| DecodeError::Body(e.to_string()))?;
-        if text.len() > COMMAND_LEN_MAX {
-            return Err(DecodeError::TooLong(text.len()));
-        }
-        let body = serde_json::value::RawValue::from_string(text).map_err(|e| DecodeError::Body(e.to_string()))?;
-        Ok(Self { level: command.level(), time_ms, node, body })
-    }
-
-    pub fn command(&self) -> Result<Command, DecodeError> {
-        if self.level > LEVEL {
-            return Err(DecodeError::Level(self.level));
-        }
-        serde_json::from_str(self.body.get()).map_err(|e| DecodeError::Body(e.to_string()))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::samples;
-
-    fn entry(level: u32, body: &str) -> Entry {
-        let body = serde_json::value::RawValue::from_string(body.to_owned()).unwrap();
-        Entry { level, time_ms: 1, node: samples::node(), body }
-    }
-
-    #[test]
-    fn every_command_is_decoded_from_its_entry_unchanged() {
-        let more = [Command::WipeNode { node: samples::node() }, Command::Wiped {}];
-        for command in samples::story().into_iter().chain(more) {
-            let bytes = serde_json::to_vec(&Entry::new(5, samples::node(), &command).unwrap()).unwrap();
-            let entry: Entry = serde_json::from_slice(&bytes).unwrap();
-            assert_eq!((entry.level, entry.time_ms, entry.node), (FIRST_LEVEL, 5, samples::node()));
-            assert_eq!(entry.command().unwrap(), command);
-        }
-    }
-
-    #[test]
-    fn unknown_commands_fields_and_levels_are_errors() {
-        let body = r#"{"kind":"abandon_checkpoint","checkpoint":"00000000000000000000000000000001"}"#;
-        assert!(entry(LEVEL, body).command().is_ok());
-        assert!(matches!(entry(LEVEL + 1, body).command(), Err(DecodeError::Level(l)) if l == LEVEL + 1));
-        for bad in [
-            r#"{"kind":"invent_wheel"}"#,
-            r#"{}"#,
-            "null",
-            r#"{"kind":"abandon_checkpoint","checkpoint":"1"}"#,
-            r#"{"kind":"abandon_checkpoint","checkpoint":"00000000000000000000000000000001","more":1}"#,
-        ] {
-            assert!(matches!(entry(LEVEL, bad).command(), Err(DecodeError::Body(_))), "{bad}");
-        }
-    }
-
-    #[test]
-    fn a_command_over_the_length_limit_is_refused() {
-        let name = "x".repeat(COMMAND_LEN_MAX);
-        let command = Command::SetZone { name: Some(name), sector_min_log2: None, zstd_level: None };
-        assert!(matches!(Entry::new(1, samples::node(), &command), Err(DecodeError::TooLong(_))));
     }
 }

@@ -1,0 +1,220 @@
+//! The records of checkpoints: their tasks, and the layers of their catalogs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use zoneward_base::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CheckpointKind {
+    Full,
+    Incremental,
+    Differential,
+    /// Made of stored data, without reading a source.
+    Synthetic,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CheckpointState {
+    /// Being packed.
+    Running,
+    /// All data is sealed; the system data is still to be written and published.
+    Stored,
+    /// Complete. Any target that holds its head leads to it.
+    Published,
+    Abandoned,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Checkpoint {
+    pub id: CheckpointId,
+    pub seq: u64,
+    pub kind: CheckpointKind,
+    pub state: CheckpointState,
+    pub node: NodeId,
+    pub started_ms: u64,
+    pub finished_ms: Option<u64>,
+    pub tasks: Vec<Task>,
+    /// Sources that were not backed up, and why. They keep their content of the checkpoint before.
+    #[serde(default)]
+    pub refused: Vec<RefusedSource>,
+    #[serde(default)]
+    pub allow_empty: bool,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub tags: BTreeSet<String>,
+    /// Set once the checkpoint is marked for deletion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forgotten: Option<Forgotten>,
+    /// The zone's credited time when the checkpoint began.
+    #[serde(default)]
+    pub credit_ms: u64,
+    /// The time by which the checkpoint began, if that clock was ahead. Its dates were corrected afterwards, and may be
+    /// off by some days.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stamped_ms: Option<u64>,
+    /// How a synthetic checkpoint changes the chains of all checkpoints.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rewrite: Option<Rewrite>,
+    /// A packer stopped before its sources were done. Only recorded where several checkpoints may run at once.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub interrupted: bool,
+}
+
+/// When a checkpoint was forgotten. Until the grace is over, that can be undone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Forgotten {
+    pub at_ms: u64,
+    /// The zone's credited time when the checkpoint was forgotten.
+    pub credit_ms: u64,
+    /// The owner asked for no grace.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub now: bool,
+}
+
+/// Catalogs and content that a synthetic checkpoint writes again from stored data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rewrite {
+    /// Percent of the kept bytes that may be dead. `None` leaves all content where it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_waste: Option<u8>,
+    /// The owner allowed that much is dropped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub much: bool,
+    /// The chains to replace once the checkpoint is stored.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub chains: Vec<Rebased>,
+}
+
+/// A source's chain of layers, and another one with the same content.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Rebased {
+    pub source: SourceId,
+    pub old: Vec<LayerId>,
+    pub new: Vec<LayerId>,
+}
+
+/// A source that a checkpoint could not back up.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RefusedSource {
+    pub source: SourceId,
+    /// Number of the error in `docs/errors.md`: one of the constants of this type.
+    pub code: u16,
+    pub why: String,
+}
+
+impl RefusedSource {
+    /// The source held files and is empty now.
+    pub const EMPTY: u16 = 1401;
+    /// The source is on another file system than before.
+    pub const MOVED: u16 = 1402;
+    /// The source cannot be read, or no longer exists.
+    pub const GONE: u16 = 1403;
+    /// A command of the source failed or took too long.
+    pub const HOOK: u16 = 1410;
+    /// A snapshot of the source could not be made.
+    pub const SNAPSHOT: u16 = 1411;
+    /// A command of the source is not allowed on the node.
+    pub const NOT_ALLOWED: u16 = 1412;
+    /// The source's dfs name has no path on the node.
+    pub const UNMAPPED: u16 = 1415;
+    /// A pattern of the source is invalid, or excludes every stored file.
+    pub const PATTERN: u16 = 1416;
+    /// The source is the home of a zone, is inside one, or is a recovery kit.
+    pub const OWN: u16 = 1417;
+    /// The source, or a share mounted inside it, does not answer.
+    pub const SILENT: u16 = 1420;
+    /// Another device reads the source, and no daemon runs that could ask it.
+    pub const ELSEWHERE: u16 = 1423;
+    /// No node looked at the source: all devices that have it were away.
+    pub const AWAY: u16 = 1630;
+    /// No node looked at the source yet: its device comes after the one that this checkpoint reads.
+    pub const NEXT: u16 = 1631;
+
+    /// True if nobody looked at the source, so that it is still due.
+    pub fn was_away(&self) -> bool {
+        matches!(self.code, Self::AWAY | Self::NEXT)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TaskState {
+    Running,
+    Done,
+    /// Taken over unchanged from an earlier checkpoint, because this one did not look at the source.
+    Carried,
+}
+
+/// The content of one source in a checkpoint.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Task {
+    pub source: SourceId,
+    pub state: TaskState,
+    /// The layers of the catalog, oldest first.
+    pub layers: Vec<LayerId>,
+    /// The time at which the source had this content.
+    pub as_of_ms: u64,
+    pub stats: TaskStats,
+    pub warnings: Vec<String>,
+    /// Nodes that could not read the source for this checkpoint, and why. Other nodes try.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub passed: BTreeMap<NodeId, Passed>,
+}
+
+/// When and why a node could not read a source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Passed {
+    pub at_ms: u64,
+    pub why: String,
+}
+
+/// Figures of one task.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TaskStats {
+    pub files: u64,
+    pub dirs: u64,
+    pub others: u64,
+    pub bytes: u64,
+    pub new_files: u64,
+    pub changed_files: u64,
+    pub removed: u64,
+    /// Bytes of content that no earlier checkpoint had stored.
+    pub new_bytes: u64,
+    /// Paths that could not be read.
+    pub unread: u64,
+    pub sockets: u64,
+    pub excluded: u64,
+    /// Files that changed while they were read.
+    pub unsteady: u64,
+    pub vanished: u64,
+    /// Commands after the source that failed, and snapshots that could not be removed.
+    pub hooks_failed: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Layer {
+    pub id: LayerId,
+    pub source: SourceId,
+    pub checkpoint: CheckpointId,
+    /// The layer needs none before it.
+    pub full: bool,
+    pub parts: Vec<Part>,
+    /// Other sectors that hold content of the layer's entries, besides those with its parts. `None` if that was not
+    /// recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refs: Option<BTreeSet<SectorId>>,
+}
+
+/// A part of a layer: a range of a sector's tar stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Part {
+    pub sector: SectorId,
+    pub part: u32,
+    pub offset: u64,
+    pub length: u64,
+    pub entries: u64,
+}
