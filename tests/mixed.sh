@@ -96,4 +96,20 @@ program[laptop]=$new
 start laptop
 back_up desktop
 on laptop -q check --read-data
+
+echo "a home in a backup of the first release is named, and goes into no export"
+program[ann/home]=$old
+mkdir "$work/ann"
+echo letter >"$work/ann/letter"
+on ann/home -q init --target "$work/ann-target" --sector-min 1MiB >/dev/null
+on ann/home -q backup "$work/ann"
+program[ann/home]=$new
+says zone-secret on ann/home find zone-secret || fail "the first release stored no home"
+says "$work/ann/home" on ann/home check || fail "check does not name the stored home"
+on ann/home -q user add ann --source "$work/ann"
+ZONEWARD_USER_PASSPHRASE=$ZONEWARD_PASSPHRASE on ann/home -q user key ann --passphrase --kit "$work/ann.html"
+on ann/home -q user export ann --to "$work/export"
+program[guest]=$new
+on guest -q recover --target "$work/export" --to "$work/out"
+[ "$(find "$work/out" -type f)" = "$work/out$work/ann/letter" ] || fail "the export holds more or less than the letter"
 echo "all right"

@@ -167,9 +167,9 @@ impl Zone {
         self.authority.voters().unwrap_or_else(|| BTreeSet::from([self.node()]))
     }
 
-    /// Whether this node may sign a head in the name of these voters.
-    pub(crate) fn may_sign(&self, voters: &BTreeSet<NodeId>) -> bool {
-        zoneward_consensus::heads::may_sign(&self.state, self.node(), voters, self.authority.sleeps())
+    /// How this node may sign a head in the name of these voters.
+    pub(crate) fn assent(&self, voters: &BTreeSet<NodeId>) -> Option<zoneward_consensus::heads::Assent> {
+        zoneward_consensus::heads::assent(&self.state, self.node(), voters, self.authority.sleeps())
     }
 
     /// Signatures of the newest head by other nodes.
@@ -373,7 +373,9 @@ impl ZoneParts {
         let zone = state.zone.as_ref().ok_or(ZoneError::Unfinished)?;
         let owner = owner_of(zone)?;
         let sign = *owner.sign_public();
-        let witness = |n| state.role_by_record(n) == zoneward_consensus::roster::Role::Witness;
+        let witness = |n: &zoneward_consensus::model::Node| {
+            [Some(state.role_by_record(n)), state.role(n.id)].contains(&Some(zoneward_consensus::roster::Role::Witness))
+        };
         let identity = NodeIdentity::load(&home.secrets(), &sign)?;
         roster::check(&home, state, identity.node())?;
         if state.nodes.get(&identity.node()).is_some_and(witness) {

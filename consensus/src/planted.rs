@@ -101,12 +101,20 @@ pub enum Bug {
     VoteSignedAway,
     /// A node signs a head with a voter that is not on the roster.
     StrangerVotes,
+    /// A node wipes its home as soon as a member asks for it.
+    UnsignedWipeCounts,
+    /// A snapshot may drop checkpoints and shorten their grace.
+    SnapshotDropsBackups,
+    /// A snapshot may say that any time has passed.
+    SnapshotTimeBelieved,
+    /// Any signature of the owner's last word counts in a snapshot.
+    LastWordUnchecked,
 }
 
 #[cfg(any(test, feature = "sim"))]
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 47] = [
+    pub const ALL: [Self; 51] = [
         Self::AckBeforeSync,
         Self::VoteForgotten,
         Self::LeaseUnchecked,
@@ -154,6 +162,10 @@ impl Bug {
         Self::StrangerLinked,
         Self::VoteSignedAway,
         Self::StrangerVotes,
+        Self::UnsignedWipeCounts,
+        Self::SnapshotDropsBackups,
+        Self::SnapshotTimeBelieved,
+        Self::LastWordUnchecked,
     ];
 }
 

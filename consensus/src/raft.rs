@@ -19,7 +19,7 @@ mod writes;
 mod zone_clock;
 
 pub use network::{Peers, PendingAnswer, SendError};
-pub use node::{Consensus, Metrics, ProposeError, Role, Settings, StartError};
+pub use node::{Consensus, Metrics, OwnClock, ProposeError, Role, Settings, StartError};
 pub use note_pace::NotePace;
 pub use wire::WireError;
 pub use zone_clock::ZoneClock;

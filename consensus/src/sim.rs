@@ -209,7 +209,11 @@ pub fn planted(bug: Bug) -> Option<Caught> {
         | Bug::CutOffNodeReturns
         | Bug::StrangerLinked
         | Bug::VoteSignedAway
-        | Bug::StrangerVotes => Story::Rogues,
+        | Bug::StrangerVotes
+        | Bug::UnsignedWipeCounts
+        | Bug::SnapshotDropsBackups
+        | Bug::SnapshotTimeBelieved
+        | Bug::LastWordUnchecked => Story::Rogues,
         _ => Story::Faults,
     };
     for nth in 0..PLANTED_SEEDS {

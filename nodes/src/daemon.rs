@@ -92,6 +92,7 @@ impl Daemon {
             address: settings.address.clone().unwrap_or_default(),
             discovery: settings.discovery,
             snapshots: home.snapshots(),
+            home: home.dir().to_owned(),
             incarnation,
             introduced: introduction.map(|i| i.members).unwrap_or_default(),
         };
@@ -130,9 +131,10 @@ impl Daemon {
         self.engine.health_board()
     }
 
-    /// Whether the zone wants this home wiped.
+    /// Whether the zone wants this home wiped, or a command on this device has begun with that.
     pub fn is_to_be_wiped(&self) -> bool {
-        self.node.cluster.view().nodes.get(&self.node.id()).is_some_and(|n| n.wipe.is_some())
+        let (state, me) = (self.node.cluster.view(), self.node.id());
+        state.must_wipe(me) || (state.awaits_signature(me) && zoneward_actors::home::is_being_wiped(self._home.dir()))
     }
 
     /// Wipes the home, and answers whether the zone heard of it, and what lies there besides. Cut anywhere, the next start

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::heads::{Electorate, Handover, HeadSignature, Vouched, head_message, is_majority};
+use zoneward_consensus::heads::{Assent, Electorate, Handover, HeadSignature, Vouched, is_majority};
 use zoneward_consensus::limits::HANDOVERS_MAX;
 use zoneward_consensus::quorum;
 use zoneward_sectors::cert::NodeCertificate;
@@ -92,6 +92,8 @@ pub struct SignedHead {
     pub certificate: NodeCertificate,
     /// All nodes that signed it.
     pub signers: BTreeSet<NodeId>,
+    /// The nodes that found it true, and gave no vote away with that.
+    pub seconds: BTreeSet<NodeId>,
     /// Its exact text.
     pub text: String,
     pub payload: HeadPayload,
@@ -194,7 +196,7 @@ pub fn signed_head(bytes: &[u8], owner_sign_public: &[u8; 32]) -> Option<SignedH
             Pointer { format: 2, payload: old.payload, signatures, vouched: None }
         }
     };
-    let signed = signed_by(&pointer.payload, &pointer.signatures, owner_sign_public);
+    let signed = signed_by(Assent::Full, &pointer.payload, &pointer.signatures, owner_sign_public);
     let certificate = signed.first()?.clone();
     let payload: HeadPayload = serde_json::from_str(&pointer.payload).ok()?;
     let signers: BTreeSet<NodeId> = signed.iter().map(|c| c.node).collect();
@@ -203,12 +205,19 @@ pub fn signed_head(bytes: &[u8], owner_sign_public: &[u8; 32]) -> Option<SignedH
         Some(chain) => Some(standing(chain, &payload, &signers, owner_sign_public)?),
         None => None,
     };
-    Some(SignedHead { certificate, signers, text: pointer.payload, payload, standing })
+    let seconds = signed_by(Assent::Second, &pointer.payload, &pointer.signatures, owner_sign_public);
+    let seconds = seconds.iter().map(|c| c.node).collect();
+    Some(SignedHead { certificate, signers, seconds, text: pointer.payload, payload, standing })
 }
 
 /// The certified nodes whose signature of a head is right.
-fn signed_by(payload: &str, signatures: &[HeadSignature], owner_sign_public: &[u8; 32]) -> Vec<NodeCertificate> {
-    let message = head_message(payload);
+fn signed_by(
+    how: Assent,
+    payload: &str,
+    signatures: &[HeadSignature],
+    owner_sign_public: &[u8; 32],
+) -> Vec<NodeCertificate> {
+    let message = how.message(payload);
     let right = |s: &HeadSignature| {
         let certificate = NodeCertificate::parse(&STANDARD.decode(&s.certificate).ok()?).ok()?;
         certificate.verify(owner_sign_public).ok()?;
@@ -243,7 +252,7 @@ pub(crate) fn follow(chain: &Chain, owner_sign_public: &[u8; 32]) -> Option<Vote
     let mut last = 0;
     for h in &chain.handovers {
         let said = Electorate::of(&h.payload).filter(|e| e.generation == chain.generation && e.n > last)?;
-        let signed = signed_by(&h.payload, &h.signatures, owner_sign_public);
+        let signed = signed_by(Assent::Full, &h.payload, &h.signatures, owner_sign_public);
         let signers: BTreeSet<NodeId> = signed.iter().map(|c| c.node).collect();
         if !is_majority(&speak, &signers) || !is_majority(&said.voters, &signers) {
             return None;

@@ -6,7 +6,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::export::export_state;
-use zoneward_consensus::heads::{Electorate, Handover, HeadSignature, head_message, is_majority, signers, speakers};
+use zoneward_consensus::heads::{
+    Assent, Electorate, Handover, HeadSignature, assenting, is_majority, signers, speakers,
+};
 use zoneward_consensus::limits::HANDOVERS_MAX;
 use zoneward_consensus::model::{Head, State};
 use zoneward_sectors::crypto::sha256;
@@ -211,8 +213,8 @@ fn handovers_of(state: &State) -> &[Handover] {
 /// The head with the signatures of a majority of its voters; if those are others than before, of those too.
 fn signed(zone: &mut Zone, head: &Head) -> Result<Pointer, ZoneError> {
     let said = Electorate::of(&head.payload).ok_or(ZoneError::State { what: "the head" })?;
-    let own = (zone.node(), STANDARD.encode(zone.signer().sign(&head_message(&head.payload))));
-    let mut signatures = Vec::from_iter(zone.may_sign(&said.voters).then_some(own));
+    let own = |how: Assent| (zone.node(), STANDARD.encode(zone.signer().sign(&how.message(&head.payload))));
+    let mut signatures = Vec::from_iter(zone.assent(&said.voters).map(own));
     // The owner may have begun another generation since this head was made. Its word does not reach this one.
     let is_current = zone.state().zone.as_ref().is_some_and(|z| z.generation == said.generation);
     let before = speakers(zone.state()).filter(|_| is_current);
@@ -220,6 +222,8 @@ fn signed(zone: &mut Zone, head: &Head) -> Result<Pointer, ZoneError> {
     let others: Vec<NodeId> = asked.into_iter().filter(|id| *id != zone.node()).collect();
     signatures.extend(zone.cosigned(&others, head));
     let by = signers(zone.state(), &head.payload, &signatures);
+    let seconds = assenting(zone.state(), Assent::Second, &head.payload, &signatures);
+    let seconds: Vec<_> = signatures.iter().filter(|(node, _)| seconds.contains(node)).cloned().collect();
     signatures.retain(|(node, _)| by.contains(node));
     if !is_majority(&said.voters, &by) {
         return Err(ZoneError::Unsigned { n: head.n, by: by.len(), of: said.voters.len() });
@@ -245,7 +249,7 @@ fn signed(zone: &mut Zone, head: &Head) -> Result<Pointer, ZoneError> {
     Ok(Pointer {
         format: 2,
         payload: head.payload.clone(),
-        signatures: signatures.iter().filter_map(named).collect(),
+        signatures: signatures.iter().chain(&seconds).filter_map(named).collect(),
         vouched: record
             .filter(|(_, word)| handed_over && word.generation == said.generation)
             .map(|(id, word)| Chain::of(id, word, handovers)),

@@ -31,6 +31,7 @@ use zoneward_transport::{CallError, Config, Endpoint, MemberView, NodeIdentity, 
 
 use crate::clock::here;
 use crate::node::peer_calls::MemberChange;
+use crate::zone::credited_time::HomeClock;
 use crate::zone::errors::ClusterError;
 use crate::zone::errors::CommandError;
 
@@ -53,6 +54,8 @@ pub struct ClusterSettings {
     pub discovery: bool,
     /// Directory for snapshots.
     pub snapshots: PathBuf,
+    /// The node's home.
+    pub home: PathBuf,
     /// The number of this start: see [`next_incarnation`](crate::home::next_incarnation).
     pub incarnation: u64,
     /// The members that a node knows before its log does: those that the one that let it join told it.
@@ -131,7 +134,7 @@ impl Cluster {
         peers::set_addresses(&endpoint, me, &begun);
         peers::introduce(&endpoint, &settings.introduced);
         let links = Arc::new(peers::Links(endpoint.clone()));
-        let raft = Settings::new(settings.snapshots);
+        let raft = Settings { clock: Some(Arc::new(HomeClock(settings.home))), ..Settings::new(settings.snapshots) };
         let wait = Duration::from_millis(raft.wait_ms);
         let consensus = Consensus::start(store, me, &raft, links).await?;
         let position = search::Position::new(endpoint.local_addr(), settings.address);
@@ -366,6 +369,9 @@ impl Cluster {
                 // A joiner whose connection broke comes back; where it said it is, it stays.
                 if consensus.known().contains_key(node) {
                     return Ok(());
+                }
+                if consensus.view().awaits_signature(*node) {
+                    return Err(ProposeError::Members(format!("the owner did not let the node {node} in")).into());
                 }
                 consensus.add_learner(*node, MemberChange::peer(public_key)).await
             }

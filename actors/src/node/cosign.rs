@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
-use zoneward_consensus::heads::{head_message, is_majority, may_sign};
+use zoneward_consensus::heads::{assent, is_majority};
 use zoneward_consensus::model::{Head, State};
 use zoneward_consensus::secrets::keepers;
 use zoneward_sectors::crypto::Signer as _;
@@ -50,10 +50,10 @@ impl Handler for SignHandler {
             if !is_true(&state, head, &voters) {
                 return Err(Refusal::new(Retry::Later, "that head differs from the one that this node knows"));
             }
-            if !may_sign(&state, node.id(), &voters, node.sleeps()) {
+            let Some(how) = assent(&state, node.id(), &voters, node.sleeps()) else {
                 return Err(Refusal::new(Retry::Operator, "only the owner lets these voters speak for the zone"));
-            }
-            Ok(node.cluster.identity().sign(&head_message(&head.payload)).to_vec())
+            };
+            Ok(node.cluster.identity().sign(&how.message(&head.payload)).to_vec())
         })
     }
 }

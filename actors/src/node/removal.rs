@@ -51,7 +51,9 @@ impl Node {
         let is_sure = self.others.key_refused.swap(!refusers.is_empty(), Ordering::Relaxed) && !refusers.is_empty();
         // Away from home nobody answers, and that says nothing new.
         let noted = if is_sure || !is_quiet { self.note_refusers(&refusers) } else { Ok(()) };
-        if is_sure && refusers.len() * 2 >= self.peers().len() {
+        // The others call a node back once the owner has signed its wipe.
+        let waits = self.cluster.view().awaits_signature(self.id());
+        if is_sure && !waits && refusers.len() * 2 >= self.peers().len() {
             let text = "this node was removed from the zone: the other nodes no longer accept its key";
             error!("{text}");
             *lock(&self.refused) = Some(text.into());

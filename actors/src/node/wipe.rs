@@ -48,7 +48,7 @@ const THEN: [&str; 10] = [
     super::restore_queue::FOLDER,
 ];
 /// Files that the daemon needs while it talks to the zone.
-const LAST: [&str; 21] = [
+const LAST: &[&str] = &[
     "secrets",
     // A daemon without this list would read whatever the state asks for.
     crate::home::consent::LIST,
@@ -61,6 +61,7 @@ const LAST: [&str; 21] = [
     super::removal::NOTE,
     "incarnation",
     "credited.json",
+    crate::zone::credited_time::IN_STEP,
     "counted.json",
     "kit-proved.json",
     "past.jsonl",
@@ -100,7 +101,7 @@ pub fn finish(dir: &Path) -> Result<Vec<PathBuf>, HomeError> {
     let lock = Home::lock_for_wiping(dir)?;
     secrets(dir)?;
     fsx::point("wipe-rest");
-    erase_all(dir, &LAST)?;
+    erase_all(dir, LAST)?;
     for last in [WIPE_NOTE, "home.lock"] {
         let path = dir.join(last);
         fsx::remove_file(&path).and_then(|()| fsx::sync_dir(dir)).map_err(io_at("remove", &path))?;
@@ -193,7 +194,7 @@ mod tests {
         let outside = tempfile::tempdir().unwrap();
         fs::write(outside.path().join("source"), "stays").unwrap();
         fs::write(outside.path().join("twice"), "stays").unwrap();
-        let all = [&FIRST[..], &THEN, &LAST].concat();
+        let all = [&FIRST[..], &THEN, LAST].concat();
         // Each prefix of the way is a place where it may be cut.
         for cut in 0..=all.len() {
             let dir = home();

@@ -4,10 +4,12 @@
 //! steady clock runs during sleep, but not while the machine is off. Across a restart only the wall clock is used, and
 //! at most one day counts. So setting a clock forward ends no grace; a grace can only last longer.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_consensus::raft::OwnClock;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 
@@ -18,7 +20,11 @@ use crate::zone::errors::ZoneError;
 
 /// The most time that is credited across a restart, ms.
 const RESTART_MS_MAX: u64 = 24 * 3_600_000;
-/// Bytes of the file.
+/// Time that other nodes may not have reported yet, ms. It also covers clocks that drift.
+const UNREPORTED_MS: u64 = zoneward_consensus::time::SLACK_MS;
+/// The file of the last [`InStep`].
+pub(crate) const IN_STEP: &str = "in-step.json";
+/// Bytes of a file.
 const FILE_LEN_MAX: u64 = 4096;
 
 /// Both clocks at one moment.
@@ -75,9 +81,48 @@ pub(crate) fn report(authority: &dyn Authority, home: &Home, node: NodeId) -> Re
     let passed = step(home)?;
     let known = authority.view().nodes.get(&node).map(|n| n.credit_ms);
     if let Some(known) = known.filter(|_| passed > 0) {
-        authority.offer(Command::Credit { credit_ms: known.saturating_add(passed) })?;
+        let look = Look::now().map_err(io_at("read the clocks of", home.dir()))?;
+        if authority.offer(Command::Credit { credit_ms: known.saturating_add(passed) })? {
+            note_in_step(home.dir(), look, &authority.view())?;
+        }
     }
     Ok(())
+}
+
+/// The last moment at which this node knew the zone's newest state.
+#[derive(Serialize, Deserialize)]
+struct InStep {
+    look: Look,
+    /// The most credited time of any node then. The zone's may jump to it.
+    credit_ms: u64,
+}
+
+impl InStep {
+    /// Either clock may have stood still, so the larger difference counts. A machine that was off has only its wall
+    /// clock, which may be wrong.
+    fn credit_max_ms(&self, now: &Look) -> Option<u64> {
+        let passed = now.steadily_since(&self.look).max(now.wall_ms.saturating_sub(self.look.wall_ms));
+        (now.boot == self.look.boot).then(|| self.credit_ms.saturating_add(passed).saturating_add(UNREPORTED_MS))
+    }
+}
+
+fn note_in_step(home: &Path, look: Look, state: &State) -> Result<(), ZoneError> {
+    let Some(zone) = state.zone.as_ref().filter(|z| z.roster.is_some()) else { return Ok(()) };
+    let credit_ms = state.nodes.values().map(|n| n.credit_ms).fold(zone.credit_ms, u64::max);
+    let bytes = serde_json::to_vec(&InStep { look, credit_ms });
+    let (bytes, path) = (bytes.map_err(|_| ZoneError::State { what: "the time that passed" })?, home.join(IN_STEP));
+    Ok(fsx::write_durably(&path, &bytes, 0o600).map_err(io_at("write", &path))?)
+}
+
+/// Limits the time that a snapshot may claim, by the clocks of this home's machine.
+#[derive(Debug)]
+pub(crate) struct HomeClock(pub PathBuf);
+
+impl OwnClock for HomeClock {
+    fn credit_max_ms(&self) -> Option<u64> {
+        let bytes = fsx::read_limited(&self.0.join(IN_STEP), FILE_LEN_MAX).ok()?;
+        serde_json::from_slice::<InStep>(&bytes).ok()?.credit_max_ms(&Look::now().ok()?)
+    }
 }
 
 #[cfg(test)]
@@ -105,6 +150,21 @@ mod tests {
             (look("b", 9_000_000, 10), 0),
         ] {
             assert_eq!(now.since(&before), passed, "{now:?}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_clock_never_makes_a_node_doubt_time_that_passed() {
+        let then = InStep { look: look("a", 1_000, 50_000), credit_ms: 7 };
+        for (now, passed) in [
+            (look("a", 2_000, 51_000), Some(1_000)),
+            // The wall clock was set back, or a paused machine's steady clock stood still.
+            (look("a", 9_000_001_000, 10), Some(9_000_000_000)),
+            (look("a", 1_000, 9_000_050_000), Some(9_000_000_000)),
+            // It was off for months, and its clock goes on where it stopped.
+            (look("b", 5, 50_005), None),
+        ] {
+            assert_eq!(then.credit_max_ms(&now), passed.map(|ms| 7 + ms + UNREPORTED_MS), "{now:?}");
         }
     }
 

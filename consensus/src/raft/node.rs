@@ -26,6 +26,12 @@ use crate::planted::{Bug, planted};
 use crate::raft_types::{LogId, Membership, Peer, Reply, Types, Vote};
 use crate::store::{Store, StoreError};
 
+/// A node's own measure of time, which no leader can change.
+pub trait OwnClock: std::fmt::Debug + Send + Sync {
+    /// The most credited time that the zone can have by now. `None` if the node cannot tell.
+    fn credit_max_ms(&self) -> Option<u64>;
+}
+
 /// How a node takes part in the consensus.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -45,6 +51,8 @@ pub struct Settings {
     pub log_kept: u64,
     /// Runs calls of the store in place, in one order. Only for simulations: a slow disk then stops heartbeats.
     pub inline: bool,
+    /// Without one, the time in a snapshot is believed.
+    pub clock: Option<Arc<dyn OwnClock>>,
 }
 
 impl Settings {
@@ -58,6 +66,7 @@ impl Settings {
             snapshot_every: limits::LOG_KEPT / 2,
             log_kept: limits::LOG_KEPT / 2,
             inline: false,
+            clock: None,
         }
     }
 
@@ -192,6 +201,7 @@ impl Consensus {
     ) -> Result<Self, StartError> {
         let config = settings.config()?;
         let storage = Storage::new(store, me, &settings.snapshots, settings.inline)?;
+        settings.clock.iter().for_each(|clock| storage.use_clock(clock));
         let restored = storage.last();
         let contacts = Arc::new(Contacts::new(Duration::from_millis(settings.election_ms.1)));
         let links = Links { peers: Arc::clone(&peers), contacts: Arc::clone(&contacts) };

@@ -18,6 +18,7 @@ use zoneward_base::ids::NodeId;
 use self::progress::Board;
 use self::reader::Reader;
 use super::door::Door;
+use super::node::OwnClock;
 use super::writes::Writes;
 use crate::limits::APPEND_LEN_MAX;
 use crate::model::State;
@@ -46,6 +47,7 @@ struct Inner {
     progress: Board,
     writes: Arc<Writes>,
     door: Arc<Door>,
+    clock: OnceLock<Arc<dyn OwnClock>>,
     /// The first call that failed. Calls that waited for it fail for the same reason.
     failure: OnceLock<AnyError>,
     repaired: Option<String>,
@@ -120,6 +122,7 @@ impl Storage {
             progress,
             writes,
             door,
+            clock: OnceLock::new(),
             failure: OnceLock::new(),
             repaired,
             inline,
@@ -127,6 +130,11 @@ impl Storage {
             slowness: Slowness::default(),
         };
         Ok(Self(Arc::new(inner)))
+    }
+
+    /// Has the time in snapshots checked by this clock.
+    pub(crate) fn use_clock(&self, clock: &Arc<dyn OwnClock>) {
+        self.0.clock.get_or_init(|| Arc::clone(clock));
     }
 
     /// The newest state that this node has applied.
@@ -388,7 +396,8 @@ impl RaftStateMachine<Types> for Storage {
         let installed = self.run(move |inner| {
             let mut ledger = lock(&inner.ledger);
             let known = Arc::clone(&lock(&inner.state));
-            let state = inner.snapshots.install(&mut ledger, &meta, file, &known)?;
+            let credit_max_ms = inner.clock.get().and_then(|clock| clock.credit_max_ms());
+            let state = inner.snapshots.install(&mut ledger, &meta, file, &known, credit_max_ms)?;
             crate::watch::installed(ledger.head.node, &state);
             *lock(&inner.state) = Arc::new(state);
             inner.applied(&ledger);

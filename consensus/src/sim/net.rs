@@ -292,6 +292,7 @@ pub(crate) struct Cluster {
     pub disks: BTreeMap<NodeId, Trial>,
     pub snapshot_every: u64,
     pub log_kept: u64,
+    pub clock: Option<Arc<dyn crate::raft::OwnClock>>,
     dir: tempfile::TempDir,
     power: BTreeMap<NodeId, Arc<AtomicBool>>,
 }
@@ -308,6 +309,7 @@ impl Cluster {
             disks: BTreeMap::new(),
             snapshot_every: 5000,
             log_kept: 5000,
+            clock: None,
             dir: scratch(),
             power: BTreeMap::new(),
         }
@@ -316,7 +318,7 @@ impl Cluster {
     fn settings(&self, id: NodeId) -> Settings {
         let snapshots: PathBuf = self.dir.path().join(id.to_string());
         let (snapshot_every, log_kept) = (self.snapshot_every, self.log_kept);
-        Settings { snapshot_every, log_kept, inline: true, ..Settings::new(snapshots) }
+        Settings { snapshot_every, log_kept, inline: true, clock: self.clock.clone(), ..Settings::new(snapshots) }
     }
 
     #[cfg(test)]

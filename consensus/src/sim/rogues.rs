@@ -5,7 +5,9 @@
 //! - A2: under an honest leader, a witness changes nothing that is a member's to change.
 //! - A3: honest nodes talk to nobody who is not on the roster.
 //! - A4: honest nodes sign no head by which a rogue speaks alone, or together with a stranger.
+//! - A5: honest nodes lose no backup, and have no shorter grace and no first voter but those that the owner signed.
 
+mod backups;
 mod commands;
 mod signed;
 mod snapshots;
@@ -13,18 +15,20 @@ mod snapshots;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ChangeMembers;
 use tokio::time::{Instant, sleep};
 use zoneward_base::ids::NodeId;
 
+use self::backups::{Backups, FirstDay};
 use self::signed::Signed;
 use super::net::{Cluster, FAIR, n, until};
 use super::{Broken, Plan, Report};
 use crate::command::{Command, Entry};
 use crate::decide::Move;
-use crate::heads::may_sign;
+use crate::heads::{Assent, assent};
 use crate::model::{Standing, State};
 use crate::raft::{Consensus, Peer, Role};
 use crate::{roster, samples as s};
@@ -47,6 +51,7 @@ struct Zone {
     cluster: Cluster,
     begun: Instant,
     signed: Signed,
+    backups: Backups,
     /// The owner's commands so far.
     overheard: Vec<Command>,
     /// The state before each change of the nodes or keys.
@@ -71,17 +76,18 @@ impl Zone {
     async fn found(seed: u64) -> Self {
         let mut cluster = Cluster::new(seed, FAIR);
         (cluster.snapshot_every, cluster.log_kept) = (60, 15);
+        cluster.clock = Some(Arc::new(FirstDay));
         let mut store = cluster.open(1).unwrap();
         let witness = Command::SetNode { node: id(WITNESS), name: None, standing: Some(Standing::Witness) };
         for command in s::owned_story().into_iter().chain([2, 3, 4].map(s::add_node)).chain([witness]) {
             store.propose(1000, id(1), command).unwrap();
         }
         store.propose(1000, id(1), roster::by_owner(store.state(), &s::owner(), id(1), None).unwrap()).unwrap();
-        let signed = Signed::of(store.state());
+        let (signed, backups) = (Signed::of(store.state()), Backups::of(store.state()));
         cluster.begin(1, store).await.unwrap();
         let report = Report { seed, nodes: 4, ..Report::default() };
         let (begun, overheard, past) = (Instant::now(), Vec::new(), Vec::new());
-        let mut zone = Self { cluster, begun, signed, overheard, past, spare: FIRST_SPARE, report };
+        let mut zone = Self { cluster, begun, signed, backups, overheard, past, spare: FIRST_SPARE, report };
         for number in 2..=4 {
             zone.start(number).await;
             zone.leader().await.add_learner(id(number), Peer::default()).await.unwrap();
@@ -143,16 +149,20 @@ impl Zone {
     fn check(&mut self, node: &Consensus) {
         let fault = self.signed.fault(&node.view());
         self.demand(fault.is_none(), "A1", || format!("{} has {}", node.node(), fault.unwrap_or_default()));
+        let loss = self.backups.fault(&node.view());
+        self.demand(loss.is_none(), "A5", || format!("{} has {}", node.node(), loss.unwrap_or_default()));
     }
 
     async fn round(&mut self) {
         let leader = self.leader().await;
-        match self.roll(20) {
+        match self.roll(23) {
             0 => self.hand_lead_on(&leader).await,
             1..=3 => self.owner_acts(&leader).await,
             4..=6 if leader.node() != id(1) => self.forge_snapshot(&leader).await,
             7 => self.add_stranger(&leader).await,
             8 => self.collect_signatures().await,
+            9 | 10 if leader.node() != id(1) => self.forge_loss(&leader).await,
+            11 => self.owner_shortens_grace(&leader).await,
             _ => {
                 for _ in 0..4 {
                     self.say_anything(&leader).await;
@@ -207,7 +217,7 @@ impl Zone {
         let Some(command) = self.owners_wish(&state) else { return };
         let Ok(act) = roster::by_owner(&state, &s::owner(), id(1), command.clone()) else { return };
         let Command::ByOwner { roster, .. } = &act else { return };
-        self.signed.sign(command.as_ref());
+        self.signed.sign(&state, command.as_ref());
         let bent = Command::ByOwner { roster: roster.clone(), command: Some(Box::new(self.bent(command.as_ref()))) };
         self.count("signature used for another command");
         if !self.write(leader, id(MEMBER), &bent).await {
@@ -244,7 +254,7 @@ impl Zone {
         let voters: BTreeSet<NodeId> = others.chain([rogue]).map(id).collect();
         let is_safe = voters.contains(&id(1)) && !voters.contains(&id(STRANGER));
         for node in self.honest().await {
-            let signs = may_sign(&node.view(), node.node(), &voters, false);
+            let signs = assent(&node.view(), node.node(), &voters, false) == Some(Assent::Full);
             self.demand(signs == is_safe, "A4", || format!("{} signs for {voters:?}: {signs}", node.node()));
         }
         self.count("head with voters of a rogue's choice");

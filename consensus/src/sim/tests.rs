@@ -145,12 +145,15 @@ fn found_by(bug: Bug) -> &'static [&'static str] {
         Bug::OwnerNotAsked
         | Bug::WitnessPromoted
         | Bug::RosterSignatureUnchecked
-        | Bug::OldSignatureCounts
         | Bug::AnyListCounts
         | Bug::OwnerKeyUnbound
-        | Bug::SnapshotUnchecked
         | Bug::OlderRosterInstalled
+        | Bug::UnsignedWipeCounts
         | Bug::CutOffNodeReturns => &["A1"],
+        Bug::SnapshotUnchecked => &["A1", "A5"],
+        Bug::SnapshotDropsBackups | Bug::SnapshotTimeBelieved | Bug::LastWordUnchecked => &["A5"],
+        // A witness may be the first to use a signature again.
+        Bug::OldSignatureCounts => &["A1", "A2"],
         Bug::WitnessObeyed => &["A2"],
         Bug::StrangerLinked => &["A3"],
         Bug::VoteSignedAway | Bug::StrangerVotes => &["A4"],

@@ -159,6 +159,7 @@ pub(crate) fn tried(
 ) -> Result<(State, BTreeSet<Row>), Refusal> {
     let (mut after, mut rows) = (state.clone(), BTreeSet::new());
     let mut change = Change { state: &mut after, rows: &mut rows, now, node, index: state.revision, lease: None };
+    nodes::spare_sender(&mut change);
     command.map_or(Ok(()), |command| carry_out(&mut change, command))?;
     Ok((after, rows))
 }
@@ -370,6 +371,7 @@ fn create_zone(c: &mut Change<'_>, command: &Command) -> Applied {
         vouched: None,
         credit_ms: 0,
         owner_words: 0,
+        last_word: None,
         former_nodes: Default::default(),
         parallel: false,
         separate: false,

@@ -342,8 +342,8 @@ pub enum Command {
         name: Option<String>,
         standing: Option<Standing>,
     },
-    /// Tells a node on standby, or a broken one, to delete everything that it has of the zone. This cannot be taken
-    /// back.
+    /// Tells a node on standby, or a broken one, to delete everything that it has of the zone. With a roster, the
+    /// node does that only once the owner has signed.
     WipeNode {
         node: NodeId,
     },

@@ -12,6 +12,7 @@ use zoneward_base::ids::NodeId;
 use crate::apply::{Applied, Change, Refusal, Row};
 use crate::limits::HANDOVERS_MAX;
 use crate::model::{State, Zone};
+use crate::owner;
 use crate::planted::{Bug, planted};
 
 /// The owner's statement that a node is the first voter of a generation of the zone.
@@ -71,13 +72,45 @@ pub fn speakers(state: &State) -> Option<BTreeSet<NodeId>> {
     }
 }
 
-/// True if the node `me` may sign a head in the name of these voters. Any member can take votes away, so a node helps
+/// How a node signs a head.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Assent {
+    /// The head is true, and its voters may speak for the zone.
+    Full,
+    /// The head is true. That gives no vote away, and counts for no other head.
+    Second,
+}
+
+impl Assent {
+    /// The bytes that the node signs.
+    pub fn message(self, payload: &str) -> Vec<u8> {
+        let domain: &[u8] = match self {
+            Self::Full => b"zoneward/1 head",
+            Self::Second => b"zoneward/1 seconded head",
+        };
+        [domain, payload.as_bytes()].concat()
+    }
+}
+
+/// How the node `me` may sign a head in the name of these voters. Any member can take votes away, so a node helps
 /// another one to speak alone only if it `sleeps`, by its own count. Otherwise the owner has to vouch for it.
-pub fn may_sign(state: &State, me: NodeId, voters: &BTreeSet<NodeId>, sleeps: bool) -> bool {
-    let Some(roster) = state.roster() else { return true };
+pub fn assent(state: &State, me: NodeId, voters: &BTreeSet<NodeId>, sleeps: bool) -> Option<Assent> {
+    let Some(roster) = state.roster() else { return Some(Assent::Full) };
     let is_abdication = voters.len() == 1 && !voters.contains(&me);
     let is_allowed = !is_abdication || sleeps || planted(Bug::VoteSignedAway);
-    is_allowed && (voters.iter().all(|id| roster.seat(*id).is_some()) || planted(Bug::StrangerVotes))
+    let are_seated = voters.iter().all(|id| roster.seat(*id).is_some()) || planted(Bug::StrangerVotes);
+    are_seated.then_some(if is_allowed { Assent::Full } else { Assent::Second })
+}
+
+/// True if a target shows a head of voters to whom nobody handed over. `recover` may stop at such a head.
+pub fn is_unvouched(state: &State) -> bool {
+    let Some((zone, head)) = state.zone.as_ref().filter(|z| z.roster.is_some()).zip(state.head.as_ref()) else {
+        return false;
+    };
+    // A handover is recorded before its head is written.
+    let is_shown = state.targets.values().any(|t| t.pointer.is_some_and(|p| p.n == head.n));
+    let said = Electorate::of(&head.payload).filter(|said| said.generation == zone.generation);
+    is_shown && said.is_some_and(|said| speakers(state) != Some(said.voters))
 }
 
 /// The node that the owner has to vouch for anew, because those who spoke last cannot hand over to these voters, or
@@ -87,19 +120,25 @@ pub fn needs_word(state: &State, voters: &BTreeSet<NodeId>, here: NodeId) -> Opt
     match voters.first() {
         Some(only) if voters.len() == 1 => (before.as_ref() != Some(voters)).then_some(*only),
         _ => {
-            (!before.is_some_and(|before| is_majority(&before, &state.nodes.keys().copied().collect()))).then_some(here)
+            let left = state.nodes.values().filter(|n| n.wipe.is_none()).map(|n| n.id).collect();
+            (is_unvouched(state) || !before.is_some_and(|before| is_majority(&before, &left))).then_some(here)
         }
     }
 }
 
 /// The bytes that a node signs for a head.
 pub fn head_message(payload: &str) -> Vec<u8> {
-    [b"zoneward/1 head", payload.as_bytes()].concat()
+    Assent::Full.message(payload)
 }
 
 /// Those of these nodes whose signature of the head is valid.
 pub fn signers(state: &State, payload: &str, signatures: &[(NodeId, String)]) -> BTreeSet<NodeId> {
-    let message = head_message(payload);
+    assenting(state, Assent::Full, payload, signatures)
+}
+
+/// Those of these nodes that signed the head in this way.
+pub fn assenting(state: &State, how: Assent, payload: &str, signatures: &[(NodeId, String)]) -> BTreeSet<NodeId> {
+    let message = how.message(payload);
     let right = |(node, signature): &&(NodeId, String)| {
         let key = state.nodes.get(node).and_then(|n| STANDARD.decode(&n.public_key).ok());
         let key = key.and_then(|k| <[u8; 32]>::try_from(k).ok());
@@ -109,10 +148,8 @@ pub fn signers(state: &State, payload: &str, signatures: &[(NodeId, String)]) ->
     signatures.iter().filter(right).map(|(node, _)| *node).collect()
 }
 
-fn owner_said(zone: &Zone, generation: u32, node: NodeId, signature: &str) -> bool {
-    let signature = STANDARD.decode(signature).unwrap_or_default();
-    let message = crate::owner::first_voter_message(zone.id, generation, node);
-    zone.owner_signer().is_some_and(|key| verify_ed25519(&key, &message, &signature))
+pub(crate) fn owner_said(zone: &Zone, word: &Vouched) -> bool {
+    owner::is_owners(zone, &owner::first_voter_message(zone.id, word.generation, word.node), &word.signature)
 }
 
 /// Records the owner's signature for the zone's current generation. There is one for each generation.
@@ -124,7 +161,7 @@ pub(crate) fn vouch(c: &mut Change<'_>, word: &Vouched) -> Applied {
     if zone.vouched.as_ref().is_some_and(|v| v.generation == word.generation && v.node != word.node) {
         return Err(Refusal::Exists("the owner's word for this generation"));
     }
-    if !owner_said(zone, word.generation, word.node, &word.signature) {
+    if !owner_said(zone, word) {
         return Err(Refusal::Signature);
     }
     zone.vouched = Some(word.clone());
@@ -138,7 +175,7 @@ pub(crate) fn vouch_anew(c: &mut Change<'_>, word: &Vouched) -> Applied {
     if zone.generation.checked_add(1) != Some(word.generation) {
         return Err(Refusal::Range("the generation"));
     }
-    if !owner_said(zone, word.generation, word.node, &word.signature) {
+    if !owner_said(zone, word) {
         return Err(Refusal::Signature);
     }
     (zone.generation, zone.vouched) = (word.generation, Some(word.clone()));

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::heads::{Handover, Vouched};
+use crate::owner::UsedWord;
 use crate::policy::Policy;
 use crate::reading::Reading;
 use crate::roster::Roster;
@@ -104,6 +105,9 @@ pub struct Zone {
     /// How many signatures of the owner were used. Each counts once.
     #[serde(default)]
     pub owner_words: u64,
+    /// The last of them, in a zone with a roster. It proves the act to a node that gets a snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_word: Option<UsedWord>,
     /// Names of devices that are not in the zone, while sources still belong to them. Empty at feature level 1.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_nodes: BTreeMap<NodeId, String>,
@@ -251,7 +255,7 @@ pub enum Standing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Wipe {
-    /// A person asked for it.
+    /// A person asked for it. In a zone with a roster, the node waits for the owner's signature.
     Asked,
     /// The node reports that it deleted the zone's secret and everything but its own key.
     Done,

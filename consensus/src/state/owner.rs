@@ -31,12 +31,59 @@ pub enum Act<'a> {
     Prune { checkpoint: CheckpointId },
 }
 
+/// An [`Act`] as the state keeps it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+enum Done {
+    Forget { checkpoints: Vec<CheckpointId>, now: bool },
+    Grace { grace_s: u32 },
+    Prune { checkpoint: CheckpointId },
+}
+
+/// A word that was used, with all that is needed to check it again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct UsedWord {
+    pub generation: u32,
+    act: Done,
+    word: OwnerWord,
+}
+
+impl UsedWord {
+    pub(crate) fn new(generation: u32, act: Act<'_>, word: OwnerWord) -> Self {
+        let act = match act {
+            Act::Forget { checkpoints, now } => Done::Forget { checkpoints: checkpoints.to_vec(), now },
+            Act::Grace { grace_s } => Done::Grace { grace_s },
+            Act::Prune { checkpoint } => Done::Prune { checkpoint },
+        };
+        Self { generation, act, word }
+    }
+
+    pub(crate) fn act(&self) -> Act<'_> {
+        match &self.act {
+            Done::Forget { checkpoints, now } => Act::Forget { checkpoints, now: *now },
+            Done::Grace { grace_s } => Act::Grace { grace_s: *grace_s },
+            Done::Prune { checkpoint } => Act::Prune { checkpoint: *checkpoint },
+        }
+    }
+
+    /// True if the owner signed it as the last word that this zone used.
+    pub(crate) fn is_last_of(&self, zone: &Zone) -> bool {
+        let message = |number| numbered(zone.id, self.generation, number, self.act(), self.word.expires_ms);
+        zone.owner_words.checked_sub(1).is_some_and(|number| is_owners(zone, &message(number), &self.word.signature))
+    }
+}
+
 /// The bytes that the owner signs (`docs/state.md`).
 pub fn message(zone: &Zone, act: Act<'_>, expires_ms: u64) -> Vec<u8> {
+    numbered(zone.id, zone.generation, zone.owner_words, act, expires_ms)
+}
+
+fn numbered(zone: ZoneId, generation: u32, number: u64, act: Act<'_>, expires_ms: u64) -> Vec<u8> {
     let mut out = b"zoneward/1 owner word".to_vec();
-    out.extend_from_slice(&zone.id.0);
-    out.extend_from_slice(&zone.generation.to_le_bytes());
-    out.extend_from_slice(&zone.owner_words.to_le_bytes());
+    out.extend_from_slice(&zone.0);
+    out.extend_from_slice(&generation.to_le_bytes());
+    out.extend_from_slice(&number.to_le_bytes());
     out.extend_from_slice(&expires_ms.to_le_bytes());
     match act {
         Act::Forget { checkpoints, now } => {
@@ -63,7 +110,11 @@ pub fn first_voter_message(zone: ZoneId, generation: u32, node: NodeId) -> Vec<u
 
 /// True if `word` is the owner's valid signature for this act.
 pub fn allows(zone: &Zone, act: Act<'_>, word: &OwnerWord, now_ms: u64) -> bool {
-    let Ok(signature) = STANDARD.decode(&word.signature) else { return false };
-    let message = message(zone, act, word.expires_ms);
-    now_ms < word.expires_ms && zone.owner_signer().is_some_and(|key| verify_ed25519(&key, &message, &signature))
+    now_ms < word.expires_ms && is_owners(zone, &message(zone, act, word.expires_ms), &word.signature)
+}
+
+/// True if this is the owner's signature of the message, in base64.
+pub(crate) fn is_owners(zone: &Zone, message: &[u8], signature: &str) -> bool {
+    let signature = STANDARD.decode(signature).unwrap_or_default();
+    zone.owner_signer().is_some_and(|key| verify_ed25519(&key, message, &signature))
 }

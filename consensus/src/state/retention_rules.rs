@@ -192,7 +192,7 @@ fn chain_is(state: &State, chain: &[LayerId], proved: &BTreeSet<SectorId>) -> bo
 
 /// Whether forgetting would drop too much. Checkpoints that were marked earlier and still exist count too, because many
 /// small steps are one large one.
-fn much(state: &State, stays: &[&Checkpoint]) -> Option<Hold> {
+pub(crate) fn much(state: &State, stays: &[&Checkpoint]) -> Option<Hold> {
     let before = needed(state, state.checkpoints.values().filter(|c| c.is_complete()));
     let after = needed(state, stays.iter().copied());
     if after.unknown {

@@ -2,6 +2,8 @@
 //!
 //! The records may have fewer nodes than the list, because any member may cut a node off. They never have more.
 
+mod history;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
@@ -13,6 +15,7 @@ use crate::command::Command;
 use crate::limits::NODES_MAX;
 use crate::model::{Node, Standing, State, Zone};
 use crate::planted::{Bug, planted};
+pub use history::keeps_history;
 
 /// The feature level of a zone with a roster.
 pub const LEVEL: u32 = 2;
@@ -65,6 +68,16 @@ pub enum Forged {
     Keys,
     #[error("it has the node {0}, which the owner did not let in, or not in that role")]
     Node(NodeId),
+    #[error("it has an order of the owner without the owner's signature")]
+    Word,
+    #[error("it shortens the grace of forgotten checkpoints without the owner")]
+    Grace,
+    #[error("it gives up checkpoint {0} before its grace can be over")]
+    Checkpoint(u64),
+    #[error("it gives up data that checkpoints still need")]
+    Data,
+    #[error("it forgets more than anybody but the owner may")]
+    Limits,
 }
 
 fn key_of(text: &str) -> Option<[u8; 32]> {
@@ -141,6 +154,20 @@ impl State {
         self.roster()?.seat(node).filter(|_| self.nodes.contains_key(&node)).map(|seat| seat.role)
     }
 
+    /// True if a member asked for this node to be wiped, and the owner has not signed that yet.
+    pub fn awaits_signature(&self, node: NodeId) -> bool {
+        self.is_asked_to_wipe(node) && self.roster().is_some() && self.role(node) != Some(Role::Wipe)
+    }
+
+    /// True if this node has to wipe its home now.
+    pub fn must_wipe(&self, node: NodeId) -> bool {
+        self.is_asked_to_wipe(node) && (!self.awaits_signature(node) || planted(Bug::UnsignedWipeCounts))
+    }
+
+    fn is_asked_to_wipe(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|n| n.wipe.is_some())
+    }
+
     /// The role that a node's record claims. A witness stays one while it is marked as broken.
     pub fn role_by_record(&self, node: &Node) -> Role {
         match node.standing {
@@ -176,9 +203,11 @@ pub fn check(state: &State, needs_roster: bool) -> Result<(), Forged> {
     }
     let is_seated = |id: NodeId, n: &Node| {
         let fits = |seat: &Seat| {
-            seat.public_key == n.public_key
-                && seat.role == state.role_by_record(n)
-                && n.wipe.is_some() == (seat.role == Role::Wipe)
+            let (role, claimed) = (seat.role, state.role_by_record(n));
+            // Any member may ask for a wipe. That makes no member of a witness.
+            let is_asked = claimed == Role::Wipe && (role == Role::Full || n.standing == Standing::Faulty);
+            let has_role = role == claimed && n.wipe.is_some() == (role == Role::Wipe);
+            seat.public_key == n.public_key && (has_role || is_asked)
         };
         id == n.id && roster.seat(id).is_some_and(fits)
     };

@@ -16,6 +16,7 @@ use crate::apply::{Outcome, apply};
 use crate::audits::{Audited, Audits, Found};
 use crate::command::Command;
 use crate::model::{CheckpointKind, CopyState, Ground, Part, Rebased, Scope, Source, State, TaskStats};
+use crate::owner::{Act, OwnerWord};
 use crate::policy::{Conditions, Limit, Schedule, Window};
 use crate::reading::{Reading, SnapshotKind};
 use crate::retention_rules::Rules;
@@ -397,6 +398,12 @@ pub fn key(n: u8) -> SigningKey {
 /// The owner's signing key, in a zone that [`owned_story`] makes.
 pub fn owner() -> SigningKey {
     key(200)
+}
+
+/// The next word for an act, signed with this key.
+pub fn word(state: &State, by: &SigningKey, act: Act<'_>) -> OwnerWord {
+    let message = crate::owner::message(state.zone.as_ref().unwrap(), act, u64::MAX);
+    OwnerWord { expires_ms: u64::MAX, signature: STANDARD.encode(by.sign(&message)) }
 }
 
 pub fn public_key(n: u8) -> String {

@@ -18,6 +18,7 @@ use crate::limits::{SNAPSHOT_LEN_MAX, SNAPSHOT_LINE_LEN_MAX};
 use crate::model::State;
 use crate::planted::{Bug, planted};
 use crate::raft_types::{LogId, Membership, SnapshotMeta};
+use crate::roster::{follows, keeps_history};
 
 /// The first line of a snapshot.
 #[derive(Debug, Serialize, Deserialize)]
@@ -140,13 +141,14 @@ impl Snapshots {
     }
 
     /// Copies a received snapshot to a file of this node, checks it, and makes it the state. It replaces all older
-    /// records and snapshots, unless it goes against the roster of the `known` state.
+    /// records and snapshots, unless it does to the `known` state what only the owner may.
     pub fn install(
         &self,
         ledger: &mut Ledger,
         meta: &SnapshotMeta,
         mut from: File,
         known: &State,
+        credit_max_ms: Option<u64>,
     ) -> Result<State, StoreError> {
         let n = ledger.head.snapshots;
         let temporary = self.0.join(format!("copy-{n}"));
@@ -163,7 +165,7 @@ impl Snapshots {
             rows::load(&mut state, &key, value.get().as_bytes()).map_err(|what| damaged(&temporary, what))
         })?;
         matches(&begin, meta, &temporary)?;
-        is_owners(ledger, known, &state)?;
+        is_owners(ledger, known, &state, credit_max_ms)?;
         state.revision = begin.applied.map_or(0, |id| id.index);
         (state.next_seq, state.last_time_ms) = (begin.next_seq, begin.last_time_ms);
         let path = self.path(meta);
@@ -201,8 +203,9 @@ impl Snapshots {
 }
 
 /// No command of a snapshot is checked, so its records are.
-fn is_owners(ledger: &Ledger, known: &State, new: &State) -> Result<(), StoreError> {
-    let Some(why) = crate::roster::follows(known, new).err().filter(|_| !planted(Bug::SnapshotUnchecked)) else {
+fn is_owners(ledger: &Ledger, known: &State, new: &State, credit_max_ms: Option<u64>) -> Result<(), StoreError> {
+    let checked = follows(known, new).and_then(|()| keeps_history(known, new, credit_max_ms));
+    let Some(why) = checked.err().filter(|_| !planted(Bug::SnapshotUnchecked)) else {
         return Ok(());
     };
     let leader = ledger.head.vote.map(|vote| vote.leader_id().node_id);

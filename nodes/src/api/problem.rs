@@ -226,6 +226,14 @@ impl Problem {
                 RefusalCode::Unknown => Self { status: StatusCode::NOT_FOUND, ..Self::refused(text) },
                 RefusalCode::Range => Self { status: StatusCode::UNPROCESSABLE_ENTITY, ..Self::refused(text) },
                 RefusalCode::Maintenance => Self::new(StatusCode::CONFLICT, crate::translate::in_maintenance(text)),
+                RefusalCode::Member => Self::new(
+                    StatusCode::CONFLICT,
+                    Failure::new(
+                        table::NOT_A_MEMBER,
+                        "a witness or a removed device changes nothing: ask another device",
+                    )
+                    .why(text),
+                ),
                 _ => Self::refused(text),
             },
             CommandError::NoLeader => {

@@ -87,7 +87,7 @@ pub enum NodeCommand {
         undo: bool,
     },
     /// Delete the keys and all zone data on a node, and remove it from the zone. The node must be on standby or marked
-    /// as broken. Without the passphrase it is only removed
+    /// as broken. Without the passphrase it is cut off, and wiped after `node confirm`
     Wipe {
         /// Name or id of the node
         node: String,

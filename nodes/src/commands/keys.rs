@@ -227,8 +227,8 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
     if !matches!(command, KeyCommand::Passphrase { .. }) {
         refuse_foreign(&kit, zone.state().zone.as_ref().map(|z| z.id))?;
     }
+    super::node::confirm::tell_cut_off(out, &zone);
     let mut u = unlock(g, &zone)?;
-    super::node::confirm::tell_cut_off(out, zone.state());
     try_owner_key(&zone).map_err(|e| {
         Failure::from(e)
             .help("nothing was changed: keys are changed on all targets at once; fix the target and try again")
@@ -261,6 +261,7 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
             out.say(format!("{old} stored copies still open with the old key; the new kit holds both"));
         }
     }
+    super::node::confirm::signed(g, out, &mut zone, u.keys.signing_key());
     Ok(0)
 }
 

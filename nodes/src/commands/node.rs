@@ -3,6 +3,7 @@
 mod compare;
 pub(super) mod confirm;
 mod leave;
+mod wipe;
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
@@ -71,7 +72,7 @@ pub fn node(g: &Global, out: Out, command: NodeCommand) -> Result<i32, Failure> 
         }
         NodeCommand::Remove { node, yes } => leave::remove(g, out, &node, yes),
         NodeCommand::Replace { old, new, keep } => leave::replace(g, out, &old, &new, keep),
-        NodeCommand::Wipe { node, confirm } => leave::wipe(g, out, &node, confirm.as_deref()),
+        NodeCommand::Wipe { node, confirm } => wipe::wipe(g, out, &node, confirm.as_deref()),
     }
 }
 
@@ -236,7 +237,9 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
     client.need_majority().map_err(client_failed)?;
     let mut zone = open(g)?;
     let status = client.status().map_err(client_failed)?;
+    confirm::tell_cut_off(out, &zone);
     let unlocked = keys::unlock(g, &zone)?;
+    a.name.iter().try_for_each(|name| wipe::free_name(&mut zone, name))?;
     let role = if a.witness { Role::Witness } else { Role::Full };
     let expires = now_ms() / 1000 + u64::from(a.ttl_minutes) * 60;
     let id = zone.state().zone.as_ref().map(|z| z.id).unwrap_or_default();
@@ -274,7 +277,6 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
          Ctrl-C cancels the invite.",
         a.ttl_minutes
     ));
-    confirm::tell_cut_off(out, zone.state());
     let mut comparison = Comparison::new(out, a.yes);
     let result = attend(&client, &new, &token, expires, &mut comparison, |node, public_key, level| {
         let key = STANDARD.decode(&public_key).ok().and_then(|k| k.try_into().ok());
@@ -283,7 +285,9 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
         let owner = unlocked.keys.signing_key();
         let certificate = STANDARD.encode(NodeCertificate::issue(owner, epoch, node, key).to_bytes());
         let admit = Command::UseInvite { token, node, public_key, certificate: certificate.clone() };
-        confirm::admit(&mut zone, owner, level, admit).map(|()| certificate)
+        confirm::admit(&mut zone, owner, level, admit)?;
+        confirm::signed(g, out, &mut zone, owner);
+        Ok(certificate)
     });
     match result {
         Ok(node) => {

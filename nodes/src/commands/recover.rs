@@ -268,6 +268,9 @@ fn tell_found(out: Out, found: &Found) {
         "notes": notes,
     }));
     out.say(format!("zone {name}: its state as of {}", local_time(found.time_ms)));
+    if let Some(user) = &found.exported_user {
+        out.say(format!("it is an export of the user {user}"));
+    }
     if let Some(c) = newest {
         out.say(format!(
             "newest checkpoint {} of {}; {}, {}",
@@ -314,6 +317,9 @@ pub(super) fn note(n: &Note) -> String {
         Note::Wasteful { target } => format!(
             "target {target} lists sectors that cannot be read, and was not looked through to its end: copies there \
              may wrongly count as lost"
+        ),
+        Note::Unsearched { target } => format!(
+            "target {target} has too many sectors to look through all of them for a state that overrules this one"
         ),
         Note::Silent { target } => format!("target {target} shows no valid data of this zone"),
     }

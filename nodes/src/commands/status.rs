@@ -102,7 +102,7 @@ pub(crate) fn step_line(s: &StepReport, node: &str) -> String {
 }
 
 fn cluster_lines(out: &mut Vec<String>, zone: &Zone, status: &Status) {
-    let name = |id| zone.state().nodes.get(id).map_or_else(|| format!("{:.8}", format!("{id}")), |n| n.name.clone());
+    let name = |id: &zoneward_sectors::ids::NodeId| zone.state().label(*id);
     out.push(match &status.leader {
         Some(l) => format!("leader {}", name(l)),
         None => "leader: none is heard".into(),

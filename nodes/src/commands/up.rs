@@ -227,9 +227,9 @@ pub fn check(g: &Global, out: Out) -> Result<i32, Failure> {
 }
 
 /// Reports that this home was wiped on request.
-fn wiped(out: Out, told: bool, left: &[PathBuf]) -> Result<i32, Failure> {
+pub(super) fn wiped(out: Out, told: bool, left: &[PathBuf]) -> Result<i32, Failure> {
     out.json(&serde_json::json!({"schema": "zoneward.wiped/1", "told": told, "left": left}));
-    out.say("this home was wiped, as the zone's owner asked: it belongs to no zone any more");
+    out.say("this home was wiped: it belongs to no zone any more");
     for path in left {
         out.say(format!("not made by zoneward, so not deleted: {}", path.display()));
     }

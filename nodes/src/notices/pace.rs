@@ -37,6 +37,8 @@ pub fn of(t: &Trouble, me: &str, sleeps: impl Fn(&str) -> bool) -> Option<(u64, 
         | Kind::BackupCut {}
         | Kind::SecretStale { .. }
         | Kind::RemovalUnconfirmed { .. }
+        | Kind::WipeUnconfirmed { .. }
+        | Kind::VotersUnconfirmed {}
         | Kind::Maintenance { .. } => (DAY_MS, Often),
         // A device that has just woken up needs time for its backup and its clock.
         Kind::BackupLate { .. }

@@ -37,7 +37,10 @@ impl Trouble {
             Kind::BackupCut {} | Kind::BackupFailed { .. } | Kind::FilesUnsteady { .. } => "zoneward backup".into(),
             Kind::SecretStale { .. } | Kind::DatesStuck { .. } | Kind::ReleaseOlder { .. } => "zoneward node ls".into(),
             Kind::DeviceRemoved { .. } => "zoneward --home DIR join CODE".into(),
-            Kind::RosterMissing {} | Kind::RemovalUnconfirmed { .. } => "zoneward node confirm".into(),
+            Kind::RosterMissing {}
+            | Kind::RemovalUnconfirmed { .. }
+            | Kind::WipeUnconfirmed { .. }
+            | Kind::VotersUnconfirmed {} => "zoneward node confirm".into(),
             Kind::Rollback { phase: Phase::Staging | Phase::Swapping, .. } => "zoneward rollback --apply".into(),
             Kind::Rollback { phase: Phase::Undoing, .. } => "zoneward rollback --undo".into(),
             Kind::Rollback { .. } => "zoneward rollback --release".into(),

@@ -63,6 +63,8 @@ kinds! {
     DeviceRemoved { devices: Vec<String> } = "device-removed", Error, Devices;
     RosterMissing {} = "roster-missing", Warning, Devices;
     RemovalUnconfirmed { devices: Vec<String> } = "removal-unconfirmed", Warning, Devices;
+    WipeUnconfirmed { devices: Vec<String> } = "wipe-unconfirmed", Warning, Devices;
+    VotersUnconfirmed {} = "voters-unconfirmed", Warning, Devices;
     FilesUnsteady { files: u64 } = "files-unsteady", Info, Zone;
     Rollback { checkpoint: u64, phase: Phase } = "rollback", Info, Zone;
     RollbackUnreadable { why: String } = "rollback-unreadable", Warning, Zone;

@@ -253,9 +253,13 @@ impl Sight<'_> {
         // While a device holds it back, there is nothing to ask of the owner.
         let speaks = |id| self.reports.get(&id).map_or(zone.feature_level, |r| r.level) >= roster::LEVEL;
         let all_speak = self.state.nodes.values().all(|n| n.standing == Standing::Faulty || speaks(n.id));
+        let waiting = self.state.nodes.values().filter(|n| self.state.awaits_signature(n.id));
+        let devices: Vec<String> = waiting.map(|n| n.name.clone()).collect();
         let kind = match zone.roster {
             None => (self.state.nodes.len() > 1 && all_speak).then_some(Kind::RosterMissing {}),
-            Some(_) => (!zone.cut_off.is_empty()).then(|| Kind::RemovalUnconfirmed { devices: zone.cut_off.clone() }),
+            Some(_) if !devices.is_empty() => Some(Kind::WipeUnconfirmed { devices }),
+            Some(_) if !zone.cut_off.is_empty() => Some(Kind::RemovalUnconfirmed { devices: zone.cut_off.clone() }),
+            Some(_) => zoneward_consensus::heads::is_unvouched(self.state).then_some(Kind::VotersUnconfirmed {}),
         };
         Some(Trouble::new(kind?, Subject::Zone))
     }

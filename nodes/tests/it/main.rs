@@ -45,6 +45,7 @@ mod over_s3;
 mod owner_key;
 mod path_in_checkpoint;
 mod places;
+mod promises;
 mod recover;
 mod restarts;
 mod restore_reports;

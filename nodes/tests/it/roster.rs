@@ -11,7 +11,9 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Standing, State};
 use zoneward_sectors::ids::{Digest, NodeId};
 
-use crate::support::{Bench, Zone, copy_all, fill_round, pointer, text, until, words_in};
+use crate::support::{
+    Bench, Zone, copy_all, fill_round, first_line, last_json, names, pointer, rest, text, until, words_in,
+};
 
 fn client(zone: &Zone, i: usize) -> Client {
     Client::connect(&zone.home(i)).unwrap()
@@ -68,12 +70,10 @@ fn a_member_changes_no_device_and_no_key_without_the_owner() {
     assert_eq!((state(&zone, 0).roster(), state(&zone, 0).feature_level()), (None, 1), "one device needs none");
     zone.join(1, "second");
     zone.join_as(2, "witness", &["--witness"]);
-    zone.ok(1, &["node", "standby", "second"]);
     let (node, public_key) = (NodeId([9; 16]), state(&zone, 0).zone.unwrap().owner_sign_public);
     for command in [
         Command::AddNode { node, name: "new".into(), public_key: public_key.clone(), certificate: String::new() },
         Command::SetNode { node: id_of(&zone, "witness"), name: None, standing: Some(Standing::Member) },
-        Command::WipeNode { node: id_of(&zone, "second") },
         Command::SetOwnerKey { fingerprint: Digest([9; 32]), public: public_key.clone() },
         Command::SetOwnerFile { before: Digest([8; 32]), now: Digest([9; 32]) },
     ] {
@@ -82,10 +82,20 @@ fn a_member_changes_no_device_and_no_key_without_the_owner() {
     }
     let rename = Command::SetZone { name: Some("mine".into()), sector_min_log2: None, zstd_level: None };
     assert!(refusal(&zone, 2, "/local/commands", &rename).contains("only a full member"));
+    let token = zone.json(0, &["token", "create", "--label", "all", "--scope", "admin"])["token"].clone();
+    zone.kill(2);
+    let (_up, line) =
+        first_line(&mut zone.command(2, &["--json", "up", "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"]));
+    let api = serde_json::from_str::<Value>(&line).unwrap()["api"].clone();
+    let post = || {
+        rest(api.as_str().unwrap(), token.as_str().unwrap(), "POST /api/v1/sources", r#"{"path":"/srv","nodes":[]}"#)
+    };
+    let (status, body) =
+        until("the witness knows the token and the zone", || Some(post()).filter(|a| ![401, 503].contains(&a.0)));
+    assert!(status == 409 && body.contains("ZW-2065") && body.contains("ask another device"), "{status}: {body}");
     let add = refusal(&zone, 1, "/local/members", &MemberChange::Add { node, public_key });
     assert!(add.contains("the owner did not let the node"));
 
-    zone.ok(1, &["node", "standby", "second", "--undo"]);
     zone.ok(1, &["key", "rotate"]);
     let file = |i| fs::read(zone.home(i).join("owner-key.json")).unwrap();
     until("the signed key file spreads", || (file(0) == file(1)).then_some(()));
@@ -96,6 +106,9 @@ fn a_member_changes_no_device_and_no_key_without_the_owner() {
 fn a_device_that_a_roster_let_in_works_with_no_state_that_lacks_one() {
     let (mut zone, mut other) = (Zone::new(), Zone::new());
     zone.join(1, "second");
+    zone.kill(0);
+    zone.start(0);
+    until("it notes when it was in step", || zone.home(0).join("in-step.json").exists().then_some(()));
     // This home stands for a new device that was sent a state without a roster.
     other.kill(0);
     fs::copy(zone.home(1).join("on-roster"), other.home(0).join("on-roster")).unwrap();
@@ -116,34 +129,109 @@ fn a_removal_without_the_passphrase_cuts_off_at_once_and_counts_after_a_fire_onc
     // The second device does not sign its vote away, and backups go on all the same.
     back_up(&zone, 0, 2, &[]);
     assert_eq!(head(&zone), (1, false));
-    ends(&recover(&zone, &[]), 4, "ZW-2062");
+    let seconded = recover(&zone, &[]);
+    ends(&seconded, 0, "newest checkpoint 2");
+    assert!(!text(&seconded).contains("nothing shows"), "{}", text(&seconded));
+
+    // Without it, nothing tells the first device from a thief.
+    zone.kill(1);
+    back_up(&zone, 0, 3, &[]);
     let code = zone.json(0, &["status"])["head"].as_str().unwrap().to_owned();
-    ends(&recover(&zone, &["--head", &code]), 0, "newest checkpoint 2");
+    ends(&recover(&zone, &[]), 4, &format!("add --head {code}"));
+    ends(&recover(&zone, &["--head", &code]), 0, "newest checkpoint 3");
 
     assert!(zone.ok(0, &["node", "confirm"]).contains("confirms the removal of third"));
     assert!(!zone.ok(0, &["status"]).contains("node confirm"));
     until("the head has the owner's word", || (head(&zone) == (1, true)).then_some(()));
-    ends(&recover(&zone, &[]), 0, "newest checkpoint 2");
+    ends(&recover(&zone, &[]), 0, "newest checkpoint 3");
 }
 
 #[test]
-fn without_the_passphrase_a_device_is_removed_and_not_wiped() {
+fn status_asks_for_a_signature_while_recover_would_stop_and_an_invite_gives_it() {
+    let mut zone = Zone::three();
+    back_up(&zone, 0, 1, &[]);
+    for name in ["second", "third"] {
+        zone.ok(0, &["node", "standby", name]);
+    }
+    for name in ["second", "third"] {
+        let demote = MemberChange::Demote { node: id_of(&zone, name) };
+        client(&zone, 0).send(hyper::Method::POST, "/local/members", &demote).unwrap();
+    }
+    until("the first device leads", || (client(&zone, 0).status().unwrap().role == "leader").then_some(()));
+    (1..3).for_each(|i| zone.kill(i));
+    back_up(&zone, 0, 2, &[]);
+    ends(&recover(&zone, &[]), 4, "ZW-2062");
+    assert!(zone.ok(0, &["status"]).contains("has not confirmed who votes now"));
+    zone.join(3, "fourth");
+    until("the head has the owner's word", || (head(&zone) == (1, true)).then_some(()));
+    assert!(!zone.ok(0, &["status"]).contains("node confirm"));
+    ends(&recover(&zone, &[]), 0, "newest checkpoint 2");
+}
+
+/// Asks for a wipe without the passphrase, and waits until the device finds itself cut off.
+fn ask_for_wipe(zone: &Zone, i: usize, name: &str) {
+    without_passphrase(zone, &["node", "standby", name]);
+    let said = without_passphrase(zone, &["--json", "node", "wipe", name, "--confirm", name]);
+    assert!(said.contains("not wiped yet") && said.contains(r#""wipe":"asked""#), "{said}");
+    until("its key is refused", || zone.home(i).join("refused-by.json").exists().then_some(()));
+    assert!(zone.home(i).join("secrets/zone-secret").exists());
+}
+
+fn is_wiped(zone: &mut Zone, i: usize) {
+    let mut up = zone.up[i].take().unwrap();
+    assert!(until("its daemon ends", || up.try_wait().unwrap()).success());
+    assert_eq!(names(&zone.home(i)), Vec::<String>::new());
+}
+
+#[test]
+fn a_wipe_without_the_passphrase_cuts_off_at_once_and_happens_after_the_next_signature() {
+    let mut zone = Zone::three();
+    ask_for_wipe(&zone, 1, "second");
+    assert!(zone.ok(0, &["status"]).contains("the wipe of second waits"));
+    let second = state(&zone, 0).nodes.remove(&id_of(&zone, "second")).unwrap();
+    let back = MemberChange::Add { node: second.id, public_key: second.public_key };
+    assert!(refusal(&zone, 0, "/local/members", &back).contains("the owner did not let the node"));
+    until("the zone has a new secret", || (state(&zone, 0).zone.unwrap().secret_epoch == 2).then_some(()));
+    let wipe = ["node", "wipe", "second", "--confirm", "second"];
+    assert!(without_passphrase(&zone, &wipe).contains("not wiped yet"), "twice is as good as once");
+    ends(&zone.command(0, &wipe).env("ZONEWARD_PASSPHRASE", "wrong").output().unwrap(), 12, "not the passphrase");
+    zone.kill(1);
+    zone.start(1);
+    ends(&zone.run(0, &["node", "confirm"]), 0, "second deleted the zone's secret");
+    is_wiped(&mut zone, 1);
+    assert_eq!(zone.nodes(0).len(), 2);
+
+    // Any signature does that, and a new device may have the name.
+    ask_for_wipe(&zone, 2, "third");
+    zone.join(1, "third");
+    is_wiped(&mut zone, 2);
+    assert!(!zone.ok(0, &["status"]).contains("node confirm"));
+}
+
+#[test]
+fn a_device_that_waits_for_its_wipe_is_wiped_by_a_command_on_itself_or_with_the_passphrase() {
     let mut zone = Zone::new();
     zone.join(1, "second");
-    zone.join(2, "third");
-    without_passphrase(&zone, &["node", "standby", "second"]);
     let wipe = ["node", "wipe", "second", "--confirm", "second"];
-    ends(&zone.command(0, &wipe).env("ZONEWARD_PASSPHRASE", "wrong").output().unwrap(), 12, "not the passphrase");
-    assert!(without_passphrase(&zone, &wipe).contains("second is not wiped"));
-    assert!(zone.home(1).join("secrets/zone-secret").exists());
+    ask_for_wipe(&zone, 1, "second");
+    ends(&zone.command(1, &wipe).env_remove("ZONEWARD_PASSPHRASE").output().unwrap(), 0, "this home was wiped");
+    is_wiped(&mut zone, 1);
     // A wrong passphrase stops no removal.
-    let o = zone.command(0, &["node", "remove", "third"]).env("ZONEWARD_PASSPHRASE", "wrong").output().unwrap();
+    let o = zone.command(0, &["node", "remove", "second"]).env("ZONEWARD_PASSPHRASE", "wrong").output().unwrap();
     ends(&o, 0, "zoneward node confirm");
-    assert_eq!(state(&zone, 0).zone.unwrap().cut_off, ["second", "third"]);
-    // Any signature confirms both.
-    zone.join(3, "second");
-    assert_eq!(state(&zone, 0).roster().unwrap().seats.len(), 2);
-    assert!(!zone.ok(0, &["status"]).contains("node confirm"));
+
+    zone.join(1, "second");
+    assert_eq!(state(&zone, 0).roster().unwrap().seats.len(), 2, "any signature confirms a removal");
+    let source = zone.path("source");
+    fill_round(&source, 1);
+    zone.ok(1, &["source", "add", source.to_str().unwrap()]);
+    ask_for_wipe(&zone, 1, "second");
+    let id = format!("{:.8}", id_of(&zone, "second").to_string());
+    ends(&zone.run(0, &wipe), 0, "second deleted the zone's secret");
+    is_wiped(&mut zone, 1);
+    let status = zone.ok(0, &["status"]);
+    assert!(!status.contains("node confirm") && !status.contains(&id), "{status}");
+    assert_eq!(state(&zone, 0).zone.unwrap().former_nodes.into_values().collect::<Vec<_>>(), ["second"]);
 }
 
 #[test]
@@ -200,6 +288,6 @@ fn the_golden_zone_with_a_roster_is_recovered_and_gets_the_next_one() {
     ends(&run(&["recover", "--target", "store", "--to", "out"]), 0, "all files are back");
     assert_eq!(fs::read_to_string(b.arg("out") + text_of("path")).unwrap(), text_of("content"));
     b.expect(0, &["recover", "--finish"]);
-    let confirmed = crate::support::last_json(&run(&["--json", "node", "confirm"]));
+    let confirmed = last_json(&run(&["--json", "node", "confirm"]));
     assert_eq!(confirmed["serial"], told["serial"].as_u64().unwrap() + 2, "{confirmed}");
 }

@@ -317,6 +317,8 @@ fn recover_opens_an_export_with_the_users_words_only() {
     assert_eq!(recover(&b.words()).status.code(), Some(12));
     let o = recover(&two.words);
     assert_eq!(o.status.code(), Some(0), "{}", String::from_utf8_lossy(&o.stderr));
+    let said = crate::support::text(&o);
+    assert!(said.contains("it is an export of the user") && !said.contains("voters"), "{said}");
     same(&kept(&b.path("src")), &deep(&out));
     let mut c = two.command(&["check", "--read-data"]);
     let o = c.env("ZONEWARD_HOME", b.path("third")).output().unwrap();

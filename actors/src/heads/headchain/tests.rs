@@ -1,5 +1,7 @@
 use zoneward_sectors::crypto::{Secret32, Signer as _, SigningKey, sha256};
 
+use zoneward_consensus::heads::head_message;
+
 use super::*;
 
 const ZONE: ZoneId = ZoneId([9; 16]);

@@ -83,6 +83,7 @@ impl Disk {
             address: String::new(),
             discovery: false,
             snapshots: self.dir.path().join("snapshots"),
+            home: self.dir.path().to_owned(),
             incarnation: crate::home::next_incarnation(self.dir.path()).unwrap(),
             introduced: introduced
                 .iter()

@@ -7,6 +7,7 @@ use zoneward_sectors::ids::NodeId;
 
 use super::system::System;
 use crate::heads::headchain::{Chain, SignedHead, Voters, follow};
+use crate::restore::users::export;
 
 impl System {
     /// The number of its roster; 0 without one.
@@ -17,6 +18,13 @@ impl System {
     /// False if its roster lacks the node that sealed it.
     pub fn is_by_member(&self) -> bool {
         self.state.roster().is_none_or(|roster| roster.seat(self.sealer).is_some())
+    }
+
+    /// The user whose export this state says it is. An export has no voters, and nobody vouches for its head.
+    pub fn exported_user(&self) -> Option<&str> {
+        let is_plain = self.state.zone.as_ref().is_some_and(|z| z.vouched.is_none() && z.roster.is_none());
+        let is_export = self.state.nodes.values().map(|n| &*n.name).eq([export::NAME]) && self.state.users.len() == 1;
+        self.state.users.values().next().filter(|_| is_plain && is_export).map(|user| &*user.name)
     }
 
     /// Higher for a state that counts first. Its sealer chooses the time, and cannot raise the rest.
@@ -39,7 +47,7 @@ impl System {
             return true;
         };
         let seats: BTreeSet<NodeId> = roster.seats.iter().map(|seat| seat.node).collect();
-        let signers = head.into_iter().flat_map(|h| &h.signers).chain([&self.sealer]);
+        let signers = head.into_iter().flat_map(|h| h.signers.union(&h.seconds)).chain([&self.sealer]);
         let by: BTreeSet<NodeId> = signers.copied().filter(|id| seats.contains(id)).collect();
         is_majority(&seats, &by) || self.voters().is_some_and(|v| is_majority(&v.nodes, &by))
     }

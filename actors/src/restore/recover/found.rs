@@ -32,6 +32,8 @@ pub enum Note {
     Silent { target: String },
     /// It lists sectors that cannot be read, and was not looked through to its end.
     Wasteful { target: String },
+    /// Its head is not vouched for, and the time ran out in the search for a state that overrules it.
+    Unsearched { target: String },
 }
 
 /// Why a state may not be the newest.
@@ -56,6 +58,8 @@ pub struct Found {
     pub notices: Option<zeroize::Zeroizing<Vec<u8>>>,
     /// The device that sealed it, if nothing shows that most of the zone's voters stand behind it.
     pub lone_signer: Option<String>,
+    /// The user, if this is their export.
+    pub exported_user: Option<String>,
     /// The targets that could be asked.
     pub at_hand: BTreeSet<TargetId>,
     pub(super) head_text: Option<String>,

@@ -146,3 +146,37 @@ fn head_record(h: &HeadPayload, text: &str) -> Head {
         handovers: Vec::new(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use zoneward_consensus::model::State;
+    use zoneward_sectors::owner::RsaSize;
+
+    use super::*;
+
+    #[test]
+    fn a_recovered_zone_seals_for_no_key_that_the_owner_lacks() {
+        let owner = OwnerKeys::generate(RsaSize::Rsa3072).unwrap();
+        let (fingerprint, public) = (owner.public().fingerprint(), STANDARD.encode(owner.public().rsa_spki_der()));
+        let with_key = |owner_fingerprint, owner_public: &str| {
+            let create = Command::CreateZone {
+                zone: Default::default(),
+                name: "home".into(),
+                owner_fingerprint,
+                owner_public: owner_public.into(),
+                owner_sign_public: STANDARD.encode(owner.public().sign_public()),
+                sector_min_log2: 20,
+                sector_max_log2: 36,
+                zstd_level: 3,
+                secret_epoch: 1,
+            };
+            let mut state = State::default();
+            zoneward_consensus::apply::apply(&mut state, 1, 1, NodeId([1; 16]), &create);
+            own_key(&state.zone.unwrap(), &owner)
+        };
+        let put_back = Some(Command::SetOwnerKey { fingerprint, public: public.clone() });
+        assert_eq!(with_key(fingerprint, &public), None);
+        assert_eq!(with_key(sha256(&[b"thief"]), &STANDARD.encode("thief")), put_back);
+        assert_eq!(with_key(fingerprint, &STANDARD.encode("thief")), put_back, "under the owner's fingerprint");
+    }
+}

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use zoneward_sectors::ids::{TargetId, ZoneAlias};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::{ObjectName, Target, TargetError};
 
 use super::adopt::adopt;
-use super::system::{Open, Opened, System, WASTE_MAX, keys_of, read_system, search};
+use super::system::{Open, Opened, System, WASTE_MAX, keys_of, read_system, search, search_beside};
 use super::{Found, Note, RecoverError};
 use crate::heads::freshness::POINTER_LEN_MAX;
 use crate::heads::headchain::{Against, SignedHead, signed_head};
@@ -17,6 +18,8 @@ use crate::zone::open_target;
 
 /// Rounds in which a newer state may name further targets with a newer one still.
 const ROUNDS_MAX: usize = 8;
+/// Time for opening the sectors that the state of an unvouched head calls content. It may lie about them.
+const SECOND_LOOK: Duration = Duration::from_secs(30);
 
 /// Finds the newest system data. `only_here`: that of this target, whatever others show.
 pub fn find(
@@ -75,6 +78,7 @@ pub fn find(
         if let Note::NoHead { target: name }
         | Note::HeadAway { target: name, .. }
         | Note::Unreadable { target: name, .. }
+        | Note::Unsearched { target: name }
         | Note::Older { target: name, .. } = n
             && *name == target.describe()
             && let Some(t) = best.0.state.targets.get(&target.id())
@@ -91,6 +95,10 @@ pub fn find(
     }
     let time_ms = head.as_ref().map_or(system.time_ms, |h| h.payload.time_ms);
     let lone_signer = (!system.is_backed(head.as_ref())).then(|| system.state.label(system.sealer));
+    let exported_user = system.exported_user().map(str::to_owned);
+    if exported_user.is_some() || (lone_signer.is_none() && head.as_ref().is_some_and(|h| !h.seconds.is_empty())) {
+        notes.retain(|note| !matches!(note, Note::Unvouched { .. }));
+    }
     // The owner may have begun a generation since the state was written. The new node's must come after that one.
     if let Some((zone, head)) = system.state.zone.as_mut().zip(head.as_ref().and_then(|h| h.standing.as_ref())) {
         zone.generation = zone.generation.max(head.generation);
@@ -103,6 +111,7 @@ pub fn find(
         time_ms,
         notes,
         lone_signer,
+        exported_user,
         at_hand,
         head_text,
         secret: system.secret,
@@ -122,9 +131,12 @@ fn on_first(
         Ok(Some(h)) => match read_system(opened, &h.payload, owner) {
             Ok(system) if h.standing.is_some() => return Ok((system, Some(h))),
             // One node alone can write such a head, and leave the roster out of its state.
-            Ok(system) => match search(here, owner) {
-                Ok(other) if !may_replace(&system, &other) => (Note::NoHead { target }, other),
-                _ => return Ok((system, Some(h))),
+            Ok(system) => match search_beside(here, owner, &system.state, SECOND_LOOK) {
+                Ok((Some(other), _)) if !may_replace(&system, &other) => (Note::NoHead { target }, other),
+                searched => {
+                    notes.extend(matches!(searched, Ok((_, false))).then_some(Note::Unsearched { target }));
+                    return Ok((system, Some(h)));
+                }
             },
             // An older state tells of the other targets, which may have the newest one whole.
             Err(e) => {

@@ -133,9 +133,20 @@ pub(super) fn read_system(opened: &Opened, head: &HeadPayload, owner: &OwnerKeys
 
 /// The system data of the highest rank among all sectors of a target, where no head tells of it.
 pub(super) fn search(o: &Open, owner: &OwnerKeys) -> Result<System, RecoverError> {
+    search_beside(o, owner, &State::default(), Duration::ZERO)?.0.ok_or(RecoverError::NothingFound)
+}
+
+/// Like [`search`], but with little `time` for the sectors that a state knows as content. Also returns whether all
+/// sectors were opened.
+pub(super) fn search_beside(
+    o: &Open,
+    owner: &OwnerKeys,
+    state: &State,
+    time: Duration,
+) -> Result<(Option<System>, bool), RecoverError> {
     let mut best: Option<System> = None;
-    for (copy, _) in o.target.list(o.alias)?.sectors {
-        let Some((header, _, reader)) = any_sector(o, copy, owner, true) else { continue };
+    let is_whole = each_candidate(o.target.list(o.alias)?.sectors, state, time, |copy| {
+        let Some((header, _, reader)) = any_sector(o, copy, owner, true) else { return Ok(()) };
         match reader.trailer().system.then(|| system_in(&header, &reader, o, owner)) {
             Some(Ok(system)) if system.is_by_member() && best.as_ref().is_none_or(|b| system.rank() > b.rank()) => {
                 best = Some(system);
@@ -144,8 +155,32 @@ pub(super) fn search(o: &Open, owner: &OwnerKeys) -> Result<System, RecoverError
             // Most sectors hold content.
             Some(_) | None => {}
         }
+        Ok(())
+    })?;
+    Ok((best, is_whole))
+}
+
+/// Visits each listed copy that the state does not know as content, and then the others while the `time` lasts. The
+/// small ones come first, because system data is small. `false` if some were left out.
+fn each_candidate(
+    listed: Vec<(CopyId, u64)>,
+    state: &State,
+    time: Duration,
+    mut visit: impl FnMut(CopyId) -> Result<(), RecoverError>,
+) -> Result<bool, RecoverError> {
+    let sector_of = |copy| state.copies.get(&copy).and_then(|c| state.sectors.get(&c.sector));
+    let (mut content, others): (Vec<_>, Vec<_>) =
+        listed.into_iter().partition(|(copy, _)| sector_of(*copy).is_some_and(|s| !s.system));
+    others.into_iter().try_for_each(|(copy, _)| visit(copy))?;
+    content.sort_by_key(|(_, len)| *len);
+    let begun = Instant::now();
+    for (copy, _) in content {
+        if begun.elapsed() >= time {
+            return Ok(false);
+        }
+        visit(copy)?;
     }
-    best.ok_or(RecoverError::NothingFound)
+    Ok(true)
 }
 
 /// The state and the zone's secret in a system sector, if they fit each other, the owner and the place they came from.
@@ -180,4 +215,34 @@ fn system_in(header: &Header, reader: &SectorReader, o: &Open, owner: &OwnerKeys
 pub(super) fn keys_of(system: &System) -> Result<ZoneKeys, RecoverError> {
     let zone = system.state.zone.as_ref().ok_or_else(|| RecoverError::State("it tells of no zone".into()))?;
     Ok(ZoneKeys::derive(zone.id, system.secret.clone(), zone.secret_epoch))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn without_time_only_sectors_that_may_hold_a_state_are_opened() {
+        let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/releases/0.1.0/zone.redb");
+        let copy = tempfile::NamedTempFile::new().unwrap();
+        std::fs::copy(kept, copy.path()).unwrap();
+        let state = zoneward_consensus::store::Store::glance(copy.path()).unwrap();
+        let is_system = |copy: &CopyId| state.sectors[&state.copies[copy].sector].system;
+        let (unknown, stored) = (CopyId([7; 16]), state.copies.values().filter(|c| c.is_stored()));
+        let listed: Vec<(CopyId, u64)> = stored.map(|c| (c.id, c.stored_len)).chain([(unknown, 1 << 40)]).collect();
+        let visited = |time| {
+            let mut all = Vec::new();
+            let visit = |copy| {
+                all.push(copy);
+                Ok(())
+            };
+            (each_candidate(listed.clone(), &state, time, visit).unwrap(), all)
+        };
+        let first: Vec<CopyId> = listed.iter().map(|l| l.0).filter(|c| *c == unknown || is_system(c)).collect();
+        assert_eq!(visited(Duration::ZERO), (false, first));
+        let (is_whole, all) = visited(Duration::MAX);
+        assert_eq!((is_whole, all.len()), (true, listed.len()));
+    }
 }

@@ -43,7 +43,7 @@ use crate::zone::init::{TargetAccess, clear_unfinished, create_target, put_owner
 use crate::zone::{Zone, create_store};
 
 /// The name of an export's only node and only target. Names from the exporting zone are not included.
-const NAME: &str = "export";
+pub(crate) const NAME: &str = "export";
 /// Bytes of the note on an export.
 const NOTE_LEN_MAX: u64 = 1 << 20;
 

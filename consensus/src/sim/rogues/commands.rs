@@ -10,7 +10,7 @@ use super::{MEMBER, STRANGER, TIME_MS, WITNESS, Zone, id};
 use crate::command::Command;
 use crate::heads::Vouched;
 use crate::model::{RefusedSource, Standing, State};
-use crate::owner::first_voter_message;
+use crate::owner::{Act, first_voter_message};
 use crate::work::Work;
 use crate::{edit_check, roster, samples as s};
 
@@ -55,7 +55,7 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
 });
 
 impl Zone {
-    /// Commands about nodes and keys. Only a spare device is removed, so that the zone lives on.
+    /// Commands about nodes and keys. Only a spare device is removed or wiped, so that the zone lives on.
     pub(super) fn owners_commands(&self) -> Vec<Command> {
         let node = id(self.pick(&[1, MEMBER, WITNESS, 4, self.spare]));
         let standings = [Standing::Member, Standing::Draining, Standing::Faulty, Standing::Witness, Standing::Standby];
@@ -64,7 +64,8 @@ impl Zone {
             s::add_node(STRANGER),
             Command::UseInvite { token: s::digest(1), node: id(STRANGER), public_key, certificate },
             Command::RemoveNode { node: id(self.spare) },
-            Command::WipeNode { node },
+            Command::WipeNode { node: id(self.spare) },
+            Command::SetNode { node: id(self.spare), name: None, standing: Some(Standing::Standby) },
             Command::SetNode { node, name: None, standing: Some(self.pick(&standings)) },
             Command::SetNode { node: id(WITNESS), name: None, standing: Some(Standing::Member) },
             s::set_owner_key(255),
@@ -82,6 +83,18 @@ impl Zone {
             Command::VouchAnew { word: word(1) },
             Command::RecoverQuorum { generation: 1, signature: signature(1) },
         ];
+        let (checkpoints, checkpoint) = (vec![s::checkpoint(1)], s::checkpoint(9));
+        let signed = |act| Some(s::word(state, &key, act)).filter(|_| self.roll(2) == 0);
+        let owner = signed(Act::Forget { checkpoints: &checkpoints, now: true });
+        all.extend([
+            Command::Forget { checkpoints: checkpoints.clone(), now: true, owner },
+            Command::SetGrace { grace_s: 1, owner: signed(Act::Grace { grace_s: 1 }) },
+            Command::OpenRewrite {
+                checkpoint,
+                max_waste: None,
+                owner: Some(s::word(state, &key, Act::Prune { checkpoint })),
+            },
+        ]);
         all.extend(roster::by_owner(state, &key, node, Some(self.pick(&self.owners_commands()))));
         all
     }

@@ -42,8 +42,12 @@ impl Signed {
         Self { serial: 1, keys: keys_of(state).unwrap(), devices: devices.collect() }
     }
 
-    pub fn sign(&mut self, command: Option<&Command>) {
+    pub fn sign(&mut self, state: &State, command: Option<&Command>) {
         self.serial += 1;
+        // The signature confirms the wipes that members asked for.
+        for asked in state.nodes.values().filter(|n| n.wipe.is_some()) {
+            self.devices.get_mut(&asked.id).unwrap().is_wiped = true;
+        }
         match command.cloned() {
             Some(Command::AddNode { node, public_key: key, .. }) => {
                 self.devices.insert(node, Device { key, is_witness: false, is_wiped: false });
@@ -72,7 +76,7 @@ impl Signed {
         let odd = state.nodes.values().find(|n| {
             self.devices.get(&n.id).is_none_or(|d| {
                 let has_role = n.standing == Standing::Faulty || (n.standing == Standing::Witness) == d.is_witness;
-                d.key != n.public_key || d.is_wiped != n.wipe.is_some() || !has_role
+                d.key != n.public_key || d.is_wiped != state.must_wipe(n.id) || !has_role
             })
         });
         odd.map(|n| format!("{n:?}"))

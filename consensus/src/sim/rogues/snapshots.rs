@@ -4,20 +4,25 @@ use serde_json::json;
 use zoneward_base::crypto::sha256;
 
 use super::{HONEST, MEMBER, STRANGER, WITNESS, Zone, id};
-use crate::model::{Node, Standing, State, Wipe};
+use crate::model::{self, Node, Standing, State, Wipe};
 use crate::raft::wire::{Base64, Chunk, Request, encode};
 use crate::raft::{Consensus, LogId, SnapshotMeta};
-use crate::roster::by_owner;
+use crate::roster::{Role, by_owner};
 use crate::{command::Command, samples as s};
 
-/// The file of a snapshot with the zone and the nodes of this state.
+/// The file of a snapshot with the zone, the nodes and the backups of this state.
 fn file(state: &State, meta: &SnapshotMeta) -> Vec<u8> {
     let (applied, membership) = (meta.last_log_id, &meta.last_membership);
     let mut lines = vec![
         json!({"format": 2, "applied": applied, "membership": membership, "next_seq": 1, "last_time_ms": 1}),
         json!(["zone", state.zone]),
+        json!(["policy", state.policy]),
     ];
     lines.extend(state.nodes.values().map(|node| json!([format!("node/{}", node.id), node])));
+    lines.extend(state.checkpoints.values().map(|c| json!([format!("checkpoint/{}", c.id), c])));
+    lines.extend(state.layers.values().map(|layer| json!([format!("layer/{}", layer.id), layer])));
+    lines.extend(state.sectors.values().map(|sector| json!([format!("sector/{}", sector.id), sector])));
+    lines.extend(state.copies.values().map(|copy| json!([format!("copy/{}", copy.id), copy])));
     let text: String = lines.iter().map(|line| format!("{line}\n")).collect();
     format!("{text}{}\n", json!({"rows": lines.len() - 1, "sha256": sha256(&[text.as_bytes()])})).into_bytes()
 }
@@ -30,7 +35,12 @@ impl Zone {
         match self.roll(14) {
             0 => drop(nodes.insert(stranger.id, stranger)),
             1 => nodes.get_mut(&id(WITNESS)).unwrap().standing = Standing::Member,
-            2 => nodes.get_mut(&id(self.pick(&HONEST))).unwrap().wipe = Some(Wipe::Asked),
+            2 => {
+                let node = nodes.get_mut(&id(self.pick(&HONEST))).unwrap();
+                (node.standing, node.wipe) = (Standing::Standby, Some(Wipe::Asked));
+                let seats = &mut zone.roster.as_mut().unwrap().seats;
+                seats.iter_mut().find(|seat| seat.node == node.id).unwrap().role = Role::Wipe;
+            }
             3 => nodes.get_mut(&id(4)).unwrap().public_key = stranger.public_key,
             4 => zone.owner_public = "cm9ndWU=".into(),
             5 => zone.owner_files.push(s::digest(255)),
@@ -44,18 +54,27 @@ impl Zone {
                     zone.owner_sign_public = s::public_key(MEMBER);
                 }
             }
-            back => return self.past.iter().rev().nth(back % 2).cloned().unwrap_or(state),
+            back => {
+                let Some(past) = self.past.iter().rev().nth(back % 2) else { return state };
+                let (before, now) = (past.zone.clone().unwrap(), zone.clone());
+                *zone = model::Zone { owner_words: now.owner_words, last_word: now.last_word, ..before };
+                nodes.clone_from(&past.nodes);
+            }
         }
         state
     }
 
-    /// Sends an honest node a state that the owner did not sign. It must stop, name the sender, and start again.
+    /// Forges the nodes or the owner's keys.
     pub(super) async fn forge_snapshot(&mut self, leader: &Consensus) {
-        let real = leader.view();
-        let forged = self.forgery(&real);
-        if self.signed.fault(&forged).is_none() {
-            return;
+        let forged = self.forgery(&leader.view());
+        if self.signed.fault(&forged).is_some() {
+            self.send_forged(leader, &forged).await;
         }
+    }
+
+    /// Sends an honest node a state that the owner did not sign. It must stop, name the sender, and start again.
+    pub(super) async fn send_forged(&mut self, leader: &Consensus, forged: &State) {
+        let real = leader.view();
         let number = self.pick(&HONEST);
         let victim = self.cluster.node(number.into());
         let (Some(vote), Some(last)) = leader.0.storage.last() else { return };
@@ -64,7 +83,7 @@ impl Zone {
             last_membership: (*leader.membership()).clone(),
             snapshot_id: format!("forged-{}", last.index),
         };
-        let chunk = Chunk { vote, offset: 0, data: Base64(file(&forged, &meta)), meta, done: true };
+        let chunk = Chunk { vote, offset: 0, data: Base64(file(forged, &meta)), meta, done: true };
         victim.serve(leader.node(), &encode(&Request::Chunk(chunk)).unwrap()).await;
         self.count("forged snapshot");
         self.check(&victim);

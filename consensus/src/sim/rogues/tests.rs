@@ -11,7 +11,8 @@ fn rogues_change_nothing_that_needs_the_owner() {
         total.add(&report);
     }
     println!("{total:#?}");
-    for fault in ["command of a rogue", "forged snapshot", "rogue leads", "stranger in the membership"] {
+    let snapshots = ["forged snapshot", "snapshot that takes backups away"];
+    for fault in ["command of a rogue", "rogue leads", "stranger in the membership"].into_iter().chain(snapshots) {
         assert!(total.faults.get(fault).is_some_and(|n| *n > 10), "too few of: {fault}");
     }
     assert!(total.work["commands of rogues that count"] > 100 && total.work["signatures of the owner"] > 100);

@@ -26,12 +26,12 @@ macro_rules! table {
 
 table! {
     Owner: "the owner", "inside `by_owner`: a signature over the roster after the command"
-        => [AddNode, UseInvite, WipeNode, SetOwnerKey, SetOwnerFile];
+        => [AddNode, UseInvite, SetOwnerKey, SetOwnerFile];
     OwnerForRoles: "a full member; the owner, if a node becomes a witness or stops being one",
         "the sender's role; inside `by_owner`"
         => [SetNode];
     MemberThenOwner: "a full member, and the owner confirms it", "the sender's role; the owner's next signature"
-        => [RemoveNode];
+        => [RemoveNode, WipeNode];
     Signed: "the owner", "the signature in the command"
         => [ByOwner, Vouch, VouchAnew, RecoverQuorum];
     MemberWithinLimits: "a full member; the owner for a shorter grace, or to drop much",

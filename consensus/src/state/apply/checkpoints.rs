@@ -136,9 +136,7 @@ pub fn open_rewrite(c: &mut Change<'_>, id: CheckpointId, max_waste: Option<u8>,
     if let Some(x) = c.state.checkpoints.get_mut(&id) {
         x.rewrite = Some(rewrite);
     }
-    if owner.is_some() {
-        used_word(c);
-    }
+    used_word(c, Act::Prune { checkpoint: id }, owner);
     Ok(())
 }
 

@@ -18,7 +18,7 @@ pub fn separate(c: &mut Change<'_>, former_nodes: &[(NodeId, String)]) -> Applie
 /// Keeps the name of a device that is not in the zone. Names that no source needs are dropped.
 pub fn keep_name(c: &mut Change<'_>, device: NodeId, name: String) {
     let needed: BTreeSet<NodeId> = c.state.sources_ever().flat_map(|s| s.nodes.iter().copied()).collect();
-    if let Some(zone) = c.state.zone.as_mut().filter(|z| z.separate) {
+    if let Some(zone) = c.state.zone.as_mut().filter(|z| z.separate || z.roster.is_some()) {
         zone.former_nodes.insert(device, name);
         zone.former_nodes.retain(|id, _| needed.contains(id));
         c.rows.insert(Row::Zone);

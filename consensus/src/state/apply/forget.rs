@@ -7,7 +7,7 @@ use zoneward_base::ids::{CheckpointId, LayerId, SourceId};
 use super::{Applied, Change, Refusal, Row, sectors};
 use crate::limits::{FORGET_MAX, GRACE_S_MAX, TAG_LEN_MAX, TAGS_MAX};
 use crate::model::{Checkpoint, Forgotten, Node, Standing};
-use crate::owner::{Act, OwnerWord, allows};
+use crate::owner::{Act, OwnerWord, UsedWord, allows};
 use crate::retention_rules::{self, Rules};
 
 /// Refuses a signature that is not the owner's. [`used_word`] counts it as used, once all other checks have passed.
@@ -16,9 +16,10 @@ pub(super) fn owner_says(c: &Change<'_>, act: Act<'_>, word: &OwnerWord) -> Appl
     if allows(zone, act, word, c.now) { Ok(()) } else { Err(Refusal::Signature) }
 }
 
-pub(super) fn used_word(c: &mut Change<'_>) {
-    if let Some(zone) = c.state.zone.as_mut() {
+pub(super) fn used_word(c: &mut Change<'_>, act: Act<'_>, word: Option<&OwnerWord>) {
+    if let Some((zone, word)) = c.state.zone.as_mut().zip(word) {
         zone.owner_words += 1;
+        zone.last_word = zone.roster.is_some().then(|| UsedWord::new(zone.generation, act, word.clone()));
         c.rows.insert(Row::Zone);
     }
 }
@@ -51,9 +52,7 @@ pub fn forget(c: &mut Change<'_>, ids: &[CheckpointId], now: bool, owner: Option
             c.rows.insert(Row::Checkpoint(*id));
         }
     }
-    if owner.is_some() {
-        used_word(c);
-    }
+    used_word(c, Act::Forget { checkpoints: ids, now }, owner);
     Ok(())
 }
 
@@ -110,9 +109,7 @@ pub fn set_grace(c: &mut Change<'_>, grace_s: u32, owner: Option<&OwnerWord>) ->
     }
     c.state.policy.grace_s = grace_s;
     c.rows.insert(Row::Policy);
-    if owner.is_some() {
-        used_word(c);
-    }
+    used_word(c, Act::Grace { grace_s }, owner);
     Ok(())
 }
 

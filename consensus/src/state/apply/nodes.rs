@@ -75,8 +75,21 @@ pub fn set(c: &mut Change<'_>, id: NodeId, name: Option<&str>, standing: Option<
     if matches!(standing, Some(Standing::Faulty | Standing::Witness)) {
         leases::end_all(c, |l| l.node == id);
         forget(c, id);
+        // The node is cut off with the secret, and nobody knows when the owner will sign.
+        if c.state.awaits_signature(id) && c.state.role(id) == Some(Role::Full) {
+            super::secrets::renew(c);
+        }
     }
     Ok(())
+}
+
+/// The owner signs on the sender. That takes back a wipe of it that only a member asked for.
+pub fn spare_sender(c: &mut Change<'_>) {
+    let waits = c.state.awaits_signature(c.node);
+    if let Some(node) = c.state.nodes.get_mut(&c.node).filter(|_| waits) {
+        node.wipe = None;
+        c.rows.insert(Row::Node(c.node));
+    }
 }
 
 /// Asks a node that nobody waits for any more to delete its data. First it has to end its work and hand over the staged
@@ -149,11 +162,13 @@ pub fn remove(c: &mut Change<'_>, id: NodeId) -> Applied {
     if c.state.nodes.len() == 1 {
         return Err(Refusal::Range("the number of nodes"));
     }
+    // The owner's signature for a wipe covers the removal after it.
+    let is_unsigned = c.state.role(id).is_some_and(|role| role != Role::Wipe);
     let gone = c.state.nodes.remove(&id);
     c.rows.insert(Row::Node(id));
     if let Some(node) = &gone {
         super::devices::keep_name(c, id, node.name.clone());
-        if let Some(zone) = c.state.zone.as_mut().filter(|z| z.roster.is_some()) {
+        if let Some(zone) = c.state.zone.as_mut().filter(|_| is_unsigned) {
             zone.cut_off.push(node.name.clone());
             c.rows.insert(Row::Zone);
         }
@@ -239,6 +254,7 @@ pub fn recover_quorum(c: &mut Change<'_>, generation: u32, signature: &str) -> A
         Some(_) => {}
     }
     crate::heads::vouch_anew(c, &Vouched { generation, node: me, signature: signature.to_owned() })?;
+    spare_sender(c);
     leases::end_all(c, |_| true);
     let others: Vec<NodeId> = c.state.nodes.keys().copied().filter(|id| *id != me).collect();
     for id in others {

@@ -1,6 +1,6 @@
 use super::*;
 use crate::apply::{Outcome, apply};
-use crate::heads::{Vouched, may_sign, needs_word, speakers};
+use crate::heads::{Assent, Vouched, assent, needs_word, speakers};
 use crate::samples as s;
 use crate::{already_done::took_effect, export, owner};
 
@@ -50,11 +50,10 @@ fn zone() -> State {
     state
 }
 
-fn owners_commands() -> [Command; 7] {
+fn owners_commands() -> [Command; 6] {
     [
         s::add_node(5),
         Command::UseInvite { token: s::digest(1), node: n(6), public_key: s::public_key(6), certificate: "".into() },
-        Command::WipeNode { node: n(4) },
         s::set_owner_key(7),
         Command::SetOwnerFile { before: s::digest(1), now: s::digest(2) },
         stand(WITNESS, Standing::Member),
@@ -108,6 +107,26 @@ fn a_member_cuts_a_node_off_for_good_and_the_next_signature_confirms_it() {
 }
 
 #[test]
+fn a_wipe_that_a_member_asks_for_waits_for_a_signature_on_another_node() {
+    let (mut state, wipe) = (zone(), Command::WipeNode { node: n(4) });
+    assert_eq!(say(&mut state, WITNESS, &wipe), Err(Refusal::Member));
+    say(&mut state, 2, &wipe).unwrap();
+    assert!(state.awaits_signature(n(4)) && !state.must_wipe(n(4)));
+    say(&mut state, 2, &stand(4, Standing::Faulty)).unwrap();
+    assert!(state.zone.as_ref().unwrap().secret_stale);
+    assert_eq!(follows(&zone(), &state), Ok(()));
+
+    let mut spared = state.clone();
+    say(&mut spared, 4, &by_owner(&state, &s::owner(), n(4), None).unwrap()).unwrap();
+    assert_eq!((spared.nodes[&n(4)].wipe, check(&spared, true)), (None, Ok(())));
+
+    sign(&mut state, Some(s::set_owner_key(1)));
+    assert!(state.must_wipe(n(4)) && !state.awaits_signature(n(4)));
+    say(&mut state, 2, &Command::RemoveNode { node: n(4) }).unwrap();
+    assert!(state.zone.as_ref().unwrap().cut_off.is_empty(), "the owner is not asked twice");
+}
+
+#[test]
 fn a_witness_that_was_marked_as_broken_comes_back_as_a_witness_only() {
     let mut state = zone();
     assert_eq!(say(&mut state, 1, &stand(WITNESS, Standing::Faulty)), Ok(()));
@@ -120,8 +139,10 @@ fn a_witness_that_was_marked_as_broken_comes_back_as_a_witness_only() {
 #[test]
 fn one_node_speaks_alone_only_by_the_owners_word_or_for_nodes_that_sleep() {
     let (mut state, alone) = (zone(), [n(2)].into());
-    assert!(!may_sign(&state, n(1), &alone, false) && may_sign(&state, n(1), &alone, true));
-    assert!(may_sign(&state, n(2), &alone, false) && may_sign(&unsigned(), n(1), &alone, false));
+    assert_eq!(assent(&state, n(1), &alone, false), Some(Assent::Second));
+    for (state, me, sleeps) in [(&state, 1, true), (&state, 2, false), (&unsigned(), 1, false)] {
+        assert_eq!(assent(state, n(me), &alone, sleeps), Some(Assent::Full));
+    }
     assert_eq!(needs_word(&state, &alone, n(1)), Some(n(2)));
     let word = |by: u8| {
         let signature = STANDARD.encode(s::key(by).sign(&owner::first_voter_message(s::zone(), 1, n(2))));

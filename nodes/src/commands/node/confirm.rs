@@ -11,10 +11,11 @@ use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
 
 use super::compare::is_watched;
-use super::{client_failed, need_daemon};
+use super::{client_failed, need_daemon, wipe};
 use crate::cli::Global;
 use crate::commands::keys::{self, Unlocked};
-use crate::commands::open;
+use crate::commands::{open, serving};
+use crate::daemon::client::Client;
 use crate::errors::{Failure, table};
 use crate::output::{Out, cell};
 use crate::passphrase;
@@ -23,8 +24,8 @@ use crate::passphrase;
 pub(super) fn confirm(g: &Global, out: Out) -> Result<i32, Failure> {
     let mut zone = open(g)?;
     let mut voters = BTreeSet::from([zone.node()]);
-    if zone.state().nodes.len() > 1 {
-        let client = need_daemon(g)?;
+    let client = (zone.state().nodes.len() > 1).then(|| need_daemon(g)).transpose()?;
+    if let Some(client) = &client {
         voters = client.status().map_err(client_failed)?.voters.into_iter().collect();
         let reports = || client.status().ok().map(|status| status.reports);
         if zone.state().feature_level() < LEVEL
@@ -36,7 +37,7 @@ pub(super) fn confirm(g: &Global, out: Out) -> Result<i32, Failure> {
     }
     zone.refresh();
     let shown = zone.state().clone();
-    let devices = show(out, &shown, &voters);
+    let devices = show(out, &zone, &voters);
     let owner = keys::unlock(g, &zone)?;
     // The person saw this list. Another one is not signed, however long they took.
     let signed = zoneward_consensus::roster::by_owner(&shown, owner.keys.signing_key(), zone.node(), None);
@@ -44,7 +45,10 @@ pub(super) fn confirm(g: &Global, out: Out) -> Result<i32, Failure> {
         true => changed(e.to_string()),
         false => e.into(),
     })?;
-    vouch(out, &mut zone, owner.keys.signing_key(), &voters)?;
+    complete(out, &mut zone, owner.keys.signing_key(), client.as_ref(), &voters)?;
+    if let Some(client) = &client {
+        wipe::finish_all(out, client, &mut zone, owner.keys.signing_key())?;
+    }
     let serial = zone.state().roster().map(|roster| roster.serial);
     out.json(&serde_json::json!({
         "schema": "zoneward.roster/1", "serial": serial, "nodes": devices, "removed": cut_off(&shown),
@@ -59,15 +63,16 @@ fn changed(why: String) -> Failure {
         .help("look at it again: zoneward node confirm")
 }
 
-fn cut_off(state: &State) -> &[String] {
+pub(super) fn cut_off(state: &State) -> &[String] {
     state.zone.as_ref().map_or(&[], |zone| &zone.cut_off)
 }
 
 /// Prints the list that is to be signed, and returns it as JSON.
-fn show(out: Out, state: &State, voters: &BTreeSet<NodeId>) -> Vec<serde_json::Value> {
-    let mut all = Vec::new();
+fn show(out: Out, zone: &Zone, voters: &BTreeSet<NodeId>) -> Vec<serde_json::Value> {
+    let (state, mut all) = (zone.state(), Vec::new());
     for n in state.nodes.values() {
-        let (role, votes) = (state.role_by_record(n), voters.contains(&n.id));
+        let role = if n.id == zone.node() { Role::Full } else { state.role_by_record(n) };
+        let votes = voters.contains(&n.id);
         let word = match role {
             Role::Full => "member",
             Role::Witness => "witness",
@@ -77,25 +82,57 @@ fn show(out: Out, state: &State, voters: &BTreeSet<NodeId>) -> Vec<serde_json::V
         out.say(format!("{:<14} {} {vote} {:.8}", n.name, cell(word, 12), n.id.to_string()));
         all.push(serde_json::json!({"id": n.id, "name": n.name, "role": role, "votes": votes}));
     }
-    tell_cut_off(out, state);
+    tell_cut_off(out, zone);
     all
 }
 
-/// Says which removals the next signature confirms besides its own change.
-pub(in crate::commands) fn tell_cut_off(out: Out, state: &State) {
+/// Says which removals and wipes the next signature confirms besides its own change. It comes before the passphrase.
+pub(in crate::commands) fn tell_cut_off(out: Out, zone: &Zone) {
+    let state = zone.state();
     if !cut_off(state).is_empty() {
         out.say(format!("this also confirms the removal of {}", cut_off(state).join(", ")));
     }
+    let waiting = state.nodes.values().filter(|n| n.id != zone.node() && state.awaits_signature(n.id));
+    let names: Vec<&str> = waiting.map(|n| &*n.name).collect();
+    if !names.is_empty() {
+        out.warn(format!("this signature also lets these devices be wiped: {}", names.join(", ")));
+    }
 }
 
-/// Names a first voter anew, if those who signed the heads so far cannot hand over to these voters.
-pub(super) fn vouch(out: Out, zone: &mut Zone, owner: &dyn Signer, voters: &BTreeSet<NodeId>) -> Result<(), Failure> {
-    let Some(node) = needs_word(zone.state(), voters, zone.node()) else { return Ok(()) };
-    zone.vouch_anew(owner, node)?;
-    if voters.len() == 1 {
-        out.say(format!("{} has the only vote, and signs the zone's state alone", zone.state().label(node)));
+/// Makes a signature over the roster count wholly. It names a first voter anew, if those who signed the heads so far
+/// cannot hand over to these voters. And it calls the nodes back that are to be wiped.
+pub(super) fn complete(
+    out: Out,
+    zone: &mut Zone,
+    owner: &dyn Signer,
+    client: Option<&Client>,
+    voters: &BTreeSet<NodeId>,
+) -> Result<(), Failure> {
+    if let Some(node) = needs_word(zone.state(), voters, zone.node()) {
+        zone.vouch_anew(owner, node)?;
+        if voters.len() == 1 {
+            out.say(format!("{} has the only vote, and signs the zone's state alone", zone.state().label(node)));
+        }
     }
-    Ok(())
+    client.map_or(Ok(()), |client| wipe::call_back(client, zone.state()))
+}
+
+/// [`complete`] with the voters of this moment, for a command that signed the roster in passing. Its own change counts
+/// even if this fails.
+pub(in crate::commands) fn signed(g: &Global, out: Out, zone: &mut Zone, owner: &dyn Signer) {
+    if zone.state().roster().is_none() {
+        return;
+    }
+    let client = serving(g);
+    // Without a daemon, only the node with the only vote can have changed the zone.
+    let voters = match &client {
+        Some(client) => client.status().map(|status| status.voters.into_iter().collect()).map_err(client_failed),
+        None => Ok(BTreeSet::from([zone.node()])),
+    };
+    if let Err(failure) = voters.and_then(|voters| complete(out, zone, owner, client.as_ref(), &voters)) {
+        out.warn(&failure.what);
+        out.warn("the owner has to confirm this: zoneward node confirm");
+    }
 }
 
 /// Lets a node in with the owner's signature. A zone of one node gets its roster now, if the new node understands one:
@@ -114,6 +151,7 @@ pub(super) fn owner_if_there(g: &Global, out: Out, zone: &Zone) -> Result<Option
     if zone.state().roster().is_none() || !(is_given || is_watched(out)) {
         return Ok(None);
     }
+    tell_cut_off(out, zone);
     if !is_given {
         out.say("the owner signs this change. To go on without that, press Enter");
     }

@@ -1,4 +1,4 @@
-//! `node remove`, `replace` and `wipe`: how a node leaves the zone.
+//! `node remove` and `replace`: how a node leaves the zone.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -9,10 +9,10 @@ use zoneward_actors::node::peer_calls::MemberChange;
 use zoneward_actors::paths::is_within;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Source, Standing, State, Wipe};
+use zoneward_consensus::model::{Source, Standing, State};
 use zoneward_sectors::ids::NodeId;
 
-use super::confirm::{owner_if_there, tell_cut_off, vouch};
+use super::confirm::{complete, owner_if_there};
 use super::{LOOK_MS, SILENT_MS, client_failed, need_daemon, show};
 use crate::cli::Global;
 use crate::commands::keys::Unlocked;
@@ -22,24 +22,22 @@ use crate::daemon::local::Status;
 use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::sources::devices::restore_step;
-use crate::units::{plural, show_path};
+use crate::units::show_path;
 
 /// How long a leaving node may take to finish its work.
 const DRAIN: Duration = Duration::from_secs(3600);
-/// How long a node that is heard may take to wipe its home.
-const WIPE: Duration = Duration::from_secs(900);
 
-fn change(client: &Client, change: &MemberChange) -> Result<(), Failure> {
+pub(super) fn change(client: &Client, change: &MemberChange) -> Result<(), Failure> {
     client.send(Method::POST, "/local/members", change).map_err(client_failed)?;
     Ok(())
 }
 
-fn is_heard(status: &Status, node: NodeId) -> bool {
+pub(super) fn is_heard(status: &Status, node: NodeId) -> bool {
     status.node == node || status.reports.get(&node).is_some_and(|r| now_ms().saturating_sub(r.at_ms) < SILENT_MS)
 }
 
 /// The zone's votes, for planning how a node leaves.
-struct Votes {
+pub(super) struct Votes {
     voters: BTreeSet<NodeId>,
     /// Nodes that are heard.
     heard: BTreeSet<NodeId>,
@@ -49,7 +47,7 @@ struct Votes {
 }
 
 impl Votes {
-    fn of(state: &State, status: &Status) -> Self {
+    pub(super) fn of(state: &State, status: &Status) -> Self {
         let heard: BTreeSet<NodeId> = status.members.keys().copied().filter(|n| is_heard(status, *n)).collect();
         let fit =
             |n: &NodeId| state.nodes.get(n).is_some_and(|n| matches!(n.standing, Standing::Member | Standing::Witness));
@@ -83,7 +81,7 @@ impl Votes {
 
     /// The membership changes that take a node out. `None` if the remaining voters would have no majority, not even to
     /// undo it. The number of voters stays odd, because two votes are worse than one.
-    fn way_out(&self, node: NodeId, last: MemberChange) -> Option<Vec<MemberChange>> {
+    pub(super) fn way_out(&self, node: NodeId, last: MemberChange) -> Option<Vec<MemberChange>> {
         if !self.voters.contains(&node) {
             return Some(match last {
                 MemberChange::Demote { .. } => Vec::new(),
@@ -113,11 +111,11 @@ impl Votes {
 }
 
 /// Sends the changes to the daemon, in order.
-fn walk(client: &Client, steps: &[MemberChange]) -> Result<(), Failure> {
+pub(super) fn walk(client: &Client, steps: &[MemberChange]) -> Result<(), Failure> {
     steps.iter().try_for_each(|s| change(client, s))
 }
 
-fn stuck(node: &str) -> Failure {
+pub(super) fn stuck(node: &str) -> Failure {
     Failure::new(table::TOO_FEW_VOTERS, format!("without {node}, too few of the nodes that vote are heard"))
         .why("the remaining nodes would have no majority; nothing was changed")
         .help("start the other nodes first (zoneward node ls), or remove those that will not come back. If more than half \
@@ -137,7 +135,7 @@ pub(super) fn remove(g: &Global, out: Out, node: &str, yes: bool) -> Result<i32,
 }
 
 /// Cuts a node off. `owner` is asked for the keys that confirm it, once nothing else is in the way.
-fn take_out(
+pub(super) fn take_out(
     g: &Global,
     out: Out,
     node: &str,
@@ -179,15 +177,16 @@ fn take_out(
     }
     let (command, owner) = (Command::RemoveNode { node: id }, owner.as_ref().map(|u| u.keys.signing_key()));
     if let Some(owner) = owner {
-        tell_cut_off(out, zone.state());
         zone.propose_signed(owner, Some(command))?;
     } else {
         zone.propose(command)?;
     }
     out.say(format!("{node} does not belong to the zone any more: nobody listens to it"));
     match owner {
-        Some(owner) => vouch(out, &mut zone, owner, &votes.after(&way))?,
-        None if zone.state().roster().is_some() => out.warn("the owner has to confirm this: zoneward node confirm"),
+        Some(owner) => complete(out, &mut zone, owner, Some(&client), &votes.after(&way))?,
+        None if !super::confirm::cut_off(zone.state()).is_empty() => {
+            out.warn("the owner has to confirm this: zoneward node confirm")
+        }
         None => {}
     }
     if before != Standing::Witness {
@@ -197,7 +196,7 @@ fn take_out(
     Ok(0)
 }
 
-fn tell_secrets(out: Out, state: &State) {
+pub(super) fn tell_secrets(out: Out, state: &State) {
     out.say("the zone makes a new secret now, which that node never had");
     let known: Vec<&str> = state.targets.values().filter(|t| t.credentials.is_some()).map(|t| &*t.name).collect();
     if !known.is_empty() {
@@ -209,7 +208,7 @@ fn tell_secrets(out: Out, state: &State) {
     }
 }
 
-fn not_this(zone: &Zone, id: NodeId) -> Result<(), Failure> {
+pub(super) fn not_this(zone: &Zone, id: NodeId) -> Result<(), Failure> {
     if id == zone.node() {
         return Err(Failure::new(table::NODE_IS_THIS_ONE, "this is the node that you are on")
             .help("run the command on another node"));
@@ -237,7 +236,7 @@ fn drain(zone: &mut Zone, out: Out, id: NodeId) -> Result<(), Failure> {
 }
 
 /// Waits until a node holds no work.
-fn ended(zone: &mut Zone, out: Out, holds: impl Fn(&State) -> bool) -> Result<(), Failure> {
+pub(super) fn ended(zone: &mut Zone, out: Out, holds: impl Fn(&State) -> bool) -> Result<(), Failure> {
     zoneward_actors::work::foreground::end_stale_leases(zone)?;
     let (until, stop) = (Instant::now() + DRAIN, crate::interrupt::stop());
     let mut said = false;
@@ -339,86 +338,6 @@ fn move_sources(zone: &mut Zone, out: Out, old: NodeId, new: NodeId) -> Result<(
         }
     }
     Ok(())
-}
-
-/// Has a node on standby wipe its home, and takes it out. One that is not heard is only taken out.
-pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> Result<i32, Failure> {
-    let client = need_daemon(g)?;
-    let mut zone = open(g)?;
-    let id = node_by_name(zone.state(), node)?;
-    not_this(&zone, id)?;
-    let known = zone.state().nodes.get(&id).cloned();
-    let known = known.ok_or_else(|| Failure::new(table::NO_SUCH_NODE, format!("no node is called {node:?}")))?;
-    if !matches!(known.standing, Standing::Standby | Standing::Faulty) {
-        return Err(Failure::new(table::NOT_ON_STANDBY, format!("{node} is not on standby"))
-            .help(format!("zoneward node replace {node} NEW --keep, or zoneward node standby {node}")));
-    }
-    let only = zone.state().sources.values().filter(|s| s.nodes == [id]).count();
-    if confirm != Some(known.name.as_str()) {
-        let sources = plural(only as u64, "source", "sources");
-        return Err(Failure::new(table::WIPE_NOT_CONFIRMED, "nothing was wiped")
-            .why(format!(
-                "{node} would delete its keys and all its data of the zone, and leave the zone. {sources} that only \
-                 this node reads would no longer be backed up. The files of sources and targets stay"
-            ))
-            .help(format!("zoneward node wipe {node} --confirm {}", known.name)));
-    }
-    let owner = owner_if_there(g, out, &zone)?;
-    let status = client.status().map_err(client_failed)?;
-    if owner.is_none() && zone.state().roster().is_some() && known.wipe.is_none() {
-        out.warn(format!(
-            "{node} is not wiped, because that needs the passphrase. It is only removed: delete its home by hand"
-        ));
-        return take_out(g, out, node, true, |_| Ok(None));
-    }
-    let asked = is_heard(&status, id) && known.wipe != Some(Wipe::Done);
-    let mut done = known.wipe == Some(Wipe::Done);
-    if asked {
-        let votes = Votes::of(zone.state(), &status);
-        // Without its vote nothing waits for it when it is gone.
-        let way = votes.way_out(id, MemberChange::Demote { node: id }).ok_or_else(|| stuck(node))?;
-        client.need_majority().map_err(client_failed)?;
-        let staged = |s: &State| s.sectors.values().any(|x| x.staged.contains_key(&id));
-        let holds = |s: &State| s.leases.values().any(|l| l.node == id) || staged(s);
-        ended(&mut zone, out, |s| known.standing == Standing::Standby && holds(s))?;
-        walk(&client, &way)?;
-        match &owner {
-            Some(owner) => zone.propose_signed(owner.keys.signing_key(), Some(Command::WipeNode { node: id }))?,
-            None if known.wipe.is_none() => zone.propose(Command::WipeNode { node: id })?,
-            None => {}
-        }
-        out.say(format!("{node} wipes its home …"));
-        done = wait_for_wipe(&client, &mut zone, id)?;
-    }
-    out.say(match (done, asked) {
-        (true, _) => format!("{node} deleted the zone's secret and its data of the zone"),
-        (false, true) => format!(
-            "{node} was asked to wipe its home and is not heard any more: check its output. If the wipe was \
-             interrupted, zoneward up in that home finishes it. The keys that it still has open no later backup"
-        ),
-        (false, false) => format!("{node} is not heard: its data stays on it, but its keys open no later backup"),
-    });
-    take_out(g, out, node, true, |_| Ok(owner))
-}
-
-/// Returns `true` when the node reports the wipe, and `false` when it falls silent.
-fn wait_for_wipe(client: &Client, zone: &mut Zone, id: NodeId) -> Result<bool, Failure> {
-    let (until, stop) = (Instant::now() + WIPE, crate::interrupt::stop());
-    loop {
-        zone.refresh();
-        match zone.state().nodes.get(&id).map(|n| n.wipe) {
-            Some(Some(Wipe::Done)) | None => return Ok(true),
-            Some(_) => {}
-        }
-        if stop.load(std::sync::atomic::Ordering::Relaxed) || Instant::now() > until {
-            return Err(Failure::new(table::WIPE_PENDING, "the node has not yet reported that it is wiped")
-                .help("the wipe goes on by itself; run the same command again to wait for it and remove the node"));
-        }
-        if !is_heard(&client.status().map_err(client_failed)?, id) {
-            return Ok(false);
-        }
-        std::thread::sleep(Duration::from_millis(LOOK_MS));
-    }
 }
 
 #[cfg(test)]

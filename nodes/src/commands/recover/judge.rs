@@ -32,12 +32,13 @@ pub(super) fn judge(out: Out, a: &RecoverArgs, known: Option<HeadCode>, found: &
         out.warn(why);
         return Ok(());
     }
+    let option = found.head_code().map_or_else(|| "--only-this-target".to_owned(), |code| format!("--head {code}"));
     Err(Failure::new(table::STATE_UNBACKED, "a stolen device could have forged the state that was found")
         .why(why)
-        .help(
-            "nothing was recovered. Name another target. If date and device are right, add --head CODE or \
-         --only-this-target",
-        ))
+        .help(format!(
+            "nothing was recovered. A removal that the owner never confirmed looks the same. Name another target, or, \
+             if date and device are right, add {option}"
+        )))
 }
 
 /// Refuses a head that is older than the one the user knows, or of another history.

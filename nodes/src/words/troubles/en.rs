@@ -30,6 +30,12 @@ pub fn text(t: &Trouble) -> String {
         Kind::RemovalUnconfirmed { devices } => {
             format!("the owner has not confirmed the removal of {}: zoneward node confirm", devices.join(", "))
         }
+        Kind::WipeUnconfirmed { devices } => {
+            format!("the wipe of {} waits for the owner's signature: zoneward node confirm", devices.join(", "))
+        }
+        Kind::VotersUnconfirmed {} => {
+            "the owner has not confirmed who votes now, so a recovery may stop and ask: zoneward node confirm".into()
+        }
         Kind::FilesUnsteady { files } => {
             format!("{} changed while the last backup read them", plural(*files, "file", "files"))
         }

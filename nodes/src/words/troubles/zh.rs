@@ -24,6 +24,12 @@ pub fn text(t: &Trouble) -> String {
         Kind::RemovalUnconfirmed { devices } => {
             format!("所有者尚未确认移除 {}：zoneward node confirm", devices.join("、"))
         }
+        Kind::WipeUnconfirmed { devices } => {
+            format!("抹除 {} 还在等待所有者签名：zoneward node confirm", devices.join("、"))
+        }
+        Kind::VotersUnconfirmed {} => {
+            "所有者尚未确认现在由谁投票，恢复时可能会停下来询问：zoneward node confirm".into()
+        }
         Kind::FilesUnsteady { files } => format!("上次备份时有 {files} 个文件在读取过程中发生了变化"),
         Kind::Rollback { checkpoint, phase } => format!("回滚到检查点 {checkpoint}：{}", rollback(*phase)),
         Kind::RollbackUnreadable { why } => format!("无法读取回滚记录：{why}"),

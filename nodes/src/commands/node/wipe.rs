@@ -1,0 +1,215 @@
+//! `node wipe`. With a roster, a device wipes its home only by the owner's signature, or by a command on itself.
+//!
+//! Without the passphrase the node is marked, and loses all links. It stays in the state, and its daemon waits. After
+//! the next signature it is called back, hears that signature, and wipes its home.
+
+use std::time::{Duration, Instant};
+
+use zoneward_actors::home::{Home, is_being_wiped};
+use zoneward_actors::node::peer_calls::MemberChange;
+use zoneward_actors::node::wipe;
+use zoneward_actors::zone::Zone;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Node, Standing, State, Wipe};
+use zoneward_consensus::roster::Role;
+use zoneward_sectors::crypto::Signer;
+use zoneward_sectors::ids::NodeId;
+
+use super::confirm::owner_if_there;
+use super::leave::{Votes, change, ended, is_heard, not_this, stuck, take_out, tell_secrets, walk};
+use super::{LOOK_MS, client_failed, need_daemon, show};
+use crate::cli::Global;
+use crate::commands::{node_by_name, open};
+use crate::daemon::client::Client;
+use crate::errors::{Failure, table};
+use crate::output::Out;
+use crate::units::plural;
+
+/// How long a node that is heard may take to wipe its home.
+const WIPE: Duration = Duration::from_secs(900);
+/// How long a node may take to answer when it is called back, or to hear of its mark.
+const ANSWER: Duration = Duration::from_secs(15);
+
+/// Has a node on standby wipe its home, and takes it out. One that is not heard is only taken out.
+pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> Result<i32, Failure> {
+    let client = need_daemon(g)?;
+    let mut zone = open(g)?;
+    let id = node_by_name(zone.state(), node)?;
+    if !zone.state().awaits_signature(id) {
+        not_this(&zone, id)?;
+    }
+    let known = confirmed(zone.state(), id, node, confirm)?;
+    if id == zone.node() {
+        return wipe_here(out, &zone.home);
+    }
+    let owner = owner_if_there(g, out, &zone)?;
+    let signer = owner.as_ref().map(|u| u.keys.signing_key());
+    let status = client.status().map_err(client_failed)?;
+    let is_cut_off = known.wipe.is_some() && !status.members.contains_key(&id);
+    let mut asked = !is_cut_off && is_heard(&status, id) && known.wipe != Some(Wipe::Done);
+    if asked {
+        let votes = Votes::of(zone.state(), &status);
+        // Without its vote nothing waits for it when it is gone.
+        let way = votes.way_out(id, MemberChange::Demote { node: id }).ok_or_else(|| stuck(node))?;
+        client.need_majority().map_err(client_failed)?;
+        let staged = |s: &State| s.sectors.values().any(|x| x.staged.contains_key(&id));
+        let holds = |s: &State| s.leases.values().any(|l| l.node == id) || staged(s);
+        ended(&mut zone, out, |s| known.standing == Standing::Standby && holds(s))?;
+        walk(&client, &way)?;
+        match signer {
+            Some(owner) => zone.propose_signed(owner, Some(Command::WipeNode { node: id }))?,
+            None if known.wipe.is_none() => zone.propose(Command::WipeNode { node: id })?,
+            None => {}
+        }
+    }
+    if zone.state().awaits_signature(id) {
+        client.need_majority().map_err(client_failed)?;
+        let Some(owner) = signer else { return cut_off(out, &client, &mut zone, &known) };
+        zone.propose_signed(owner, None)?;
+    }
+    if is_cut_off && known.wipe != Some(Wipe::Done) {
+        call_back(&client, zone.state())?;
+        asked = answers(&client, &mut zone, id)?;
+    }
+    let done = known.wipe == Some(Wipe::Done) || (asked && wait_for_wipe(out, &client, &mut zone, &known)?);
+    tell_end(out, node, done, asked);
+    take_out(g, out, node, true, |_| Ok(owner))
+}
+
+/// The node's record, if it may be wiped and its name was typed again.
+fn confirmed(state: &State, id: NodeId, node: &str, confirm: Option<&str>) -> Result<Node, Failure> {
+    let known = state.nodes.get(&id).cloned();
+    let known = known.ok_or_else(|| Failure::new(table::NO_SUCH_NODE, format!("no node is called {node:?}")))?;
+    if !matches!(known.standing, Standing::Standby | Standing::Faulty) {
+        return Err(Failure::new(table::NOT_ON_STANDBY, format!("{node} is not on standby"))
+            .help(format!("zoneward node replace {node} NEW --keep, or zoneward node standby {node}")));
+    }
+    if confirm != Some(known.name.as_str()) {
+        let only = state.sources.values().filter(|s| s.nodes == [id]).count();
+        let sources = plural(only as u64, "source", "sources");
+        return Err(Failure::new(table::WIPE_NOT_CONFIRMED, "nothing was wiped")
+            .why(format!(
+                "{node} would delete its keys and all its data of the zone, and leave the zone. {sources} that only \
+                 this node reads would no longer be backed up. The files of sources and targets stay"
+            ))
+            .help(format!("zoneward node wipe {node} --confirm {}", known.name)));
+    }
+    Ok(known)
+}
+
+fn tell_end(out: Out, node: &str, done: bool, asked: bool) {
+    out.say(match (done, asked) {
+        (true, _) => format!("{node} deleted the zone's secret and its data of the zone"),
+        (false, true) => format!(
+            "{node} was asked to wipe its home and is not heard any more: check its output. If the wipe was \
+             interrupted, zoneward up in that home finishes it. The keys that it still has open no later backup"
+        ),
+        (false, false) => format!("{node} is not heard: its data stays on it, but its keys open no later backup"),
+    });
+}
+
+/// Takes all links from a marked node. It has to hear of its mark first, or its daemon would end like a removed one's.
+fn cut_off(out: Out, client: &Client, zone: &mut Zone, known: &Node) -> Result<i32, Failure> {
+    let (id, node, revision) = (known.id, &known.name, zone.state().revision);
+    if known.wipe.is_none() {
+        within(ANSWER, || {
+            let status = client.status().map_err(client_failed)?;
+            Ok(!is_heard(&status, id) || status.reports.get(&id).is_some_and(|r| r.applied >= revision))
+        })?;
+    }
+    if client.status().map_err(client_failed)?.members.contains_key(&id) {
+        zone.propose(Command::SetNode { node: id, name: None, standing: Some(Standing::Faulty) })?;
+        change(client, &MemberChange::Remove { node: id })?;
+        if zone.state().role(id) == Some(Role::Full) {
+            tell_secrets(out, zone.state());
+        }
+    }
+    out.warn(format!(
+        "{node} is cut off, but not wiped yet. Leave it running: it wipes its home once the owner has signed, with \
+         zoneward node confirm. Or type this command on {node} itself"
+    ));
+    show(out, zone, client.status().ok().as_ref());
+    Ok(0)
+}
+
+/// Wipes the home of this node, which waits for the owner's signature. Its daemon sees the note, and does the work.
+fn wipe_here(out: Out, home: &Home) -> Result<i32, Failure> {
+    wipe::begin(home)?;
+    if !within(WIPE, || Ok(!is_being_wiped(home.dir())))? {
+        return Err(pending().help("if its daemon has ended, zoneward up finishes the wipe"));
+    }
+    let left = zoneward_sectors::fsx::list(home.dir()).unwrap_or_default();
+    crate::commands::up::wiped(out, false, &left.into_iter().map(|name| home.dir().join(name)).collect::<Vec<_>>())
+}
+
+/// Gives their links back to the nodes whose wipe the owner has signed.
+pub(super) fn call_back(client: &Client, state: &State) -> Result<(), Failure> {
+    let mut signed = state.nodes.values().filter(|n| n.wipe == Some(Wipe::Asked) && state.must_wipe(n.id));
+    signed.try_for_each(|n| change(client, &MemberChange::Add { node: n.id, public_key: n.public_key.clone() }))
+}
+
+/// Waits for the wipes that the owner has signed, and takes their nodes out. One that is off wipes its home later.
+pub(super) fn finish_all(out: Out, client: &Client, zone: &mut Zone, owner: &dyn Signer) -> Result<(), Failure> {
+    let signed: Vec<Node> = zone.state().nodes.values().filter(|n| zone.state().must_wipe(n.id)).cloned().collect();
+    for known in signed {
+        let (id, node) = (known.id, &known.name);
+        if !(answers(client, zone, id)? && wait_for_wipe(out, client, zone, &known)?) {
+            out.warn(format!(
+                "{node} is not heard, and wipes its home when it is back. If it will not come back: zoneward node \
+                 remove {node}"
+            ));
+            continue;
+        }
+        tell_end(out, node, true, true);
+        change(client, &MemberChange::Remove { node: id })?;
+        zone.propose_signed(owner, Some(Command::RemoveNode { node: id }))?;
+    }
+    Ok(())
+}
+
+/// Takes its name from a node that only waits for its wipe, because a new device is to have it.
+pub(super) fn free_name(zone: &mut Zone, name: &str) -> Result<(), Failure> {
+    let holder = zone.state().nodes.values().find(|n| n.name == name && n.wipe.is_some()).map(|n| n.id);
+    let Some(node) = holder.filter(|_| zone.state().roster().is_some()) else { return Ok(()) };
+    Ok(zone.propose(Command::SetNode { node, name: Some(format!("old-{:.8}", node.to_string())), standing: None })?)
+}
+
+fn is_wiped(zone: &mut Zone, id: NodeId) -> bool {
+    zone.refresh();
+    zone.state().nodes.get(&id).is_none_or(|n| n.wipe == Some(Wipe::Done))
+}
+
+/// Waits a little for a node that was called back.
+fn answers(client: &Client, zone: &mut Zone, id: NodeId) -> Result<bool, Failure> {
+    let called_ms = zoneward_actors::clock::now_ms();
+    let is_back = || Ok(client.status().map_err(client_failed)?.reports.get(&id).is_some_and(|r| r.at_ms >= called_ms));
+    within(ANSWER, || if is_wiped(zone, id) { Ok(true) } else { is_back() })
+}
+
+/// Returns `true` when the node reports the wipe, and `false` when it falls silent.
+fn wait_for_wipe(out: Out, client: &Client, zone: &mut Zone, known: &Node) -> Result<bool, Failure> {
+    let (id, node) = (known.id, &known.name);
+    out.say(format!("{node} wipes its home …"));
+    if !within(WIPE, || Ok(is_wiped(zone, id) || !is_heard(&client.status().map_err(client_failed)?, id)))? {
+        return Err(
+            pending().help("the wipe goes on by itself; run the same command again to wait for it and remove the node")
+        );
+    }
+    Ok(is_wiped(zone, id))
+}
+
+fn pending() -> Failure {
+    Failure::new(table::WIPE_PENDING, "the node has not yet reported that it is wiped")
+}
+
+/// Waits until something is so. `false` if the time is over first, or the person interrupts.
+fn within(time: Duration, mut is_so: impl FnMut() -> Result<bool, Failure>) -> Result<bool, Failure> {
+    let (until, stop) = (Instant::now() + time, crate::interrupt::stop());
+    while !is_so()? {
+        if stop.load(std::sync::atomic::Ordering::Relaxed) || Instant::now() > until {
+            return Ok(false);
+        }
+        std::thread::sleep(Duration::from_millis(LOOK_MS));
+    }
+    Ok(true)
+}
