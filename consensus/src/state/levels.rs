@@ -446,7 +446,7 @@ fn is_gone(state: &State, source: &Source) -> bool {
 
 /// A node's name, or its id if the zone no longer knows it.
 fn node_name(state: &State, node: NodeId) -> String {
-    state.nodes.get(&node).map_or_else(|| node.to_string(), |n| n.name.clone())
+    state.device_name(node).map_or_else(|| node.to_string(), str::to_owned)
 }
 
 fn target_name(state: &State, target: TargetId) -> String {

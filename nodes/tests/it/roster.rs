@@ -168,12 +168,11 @@ fn status_asks_for_a_signature_while_recover_would_stop_and_an_invite_gives_it()
     ends(&recover(&zone, &[]), 0, "newest checkpoint 2");
 }
 
-/// Asks for a wipe without the passphrase, and waits until the device finds itself cut off.
+/// Asks for a wipe without the passphrase.
 fn ask_for_wipe(zone: &Zone, i: usize, name: &str) {
     without_passphrase(zone, &["node", "standby", name]);
     let said = without_passphrase(zone, &["--json", "node", "wipe", name, "--confirm", name]);
     assert!(said.contains("not wiped yet") && said.contains(r#""wipe":"asked""#), "{said}");
-    until("its key is refused", || zone.home(i).join("refused-by.json").exists().then_some(()));
     assert!(zone.home(i).join("secrets/zone-secret").exists());
 }
 
@@ -197,6 +196,7 @@ fn a_wipe_without_the_passphrase_cuts_off_at_once_and_happens_after_the_next_sig
     ends(&zone.command(0, &wipe).env("ZONEWARD_PASSPHRASE", "wrong").output().unwrap(), 12, "not the passphrase");
     zone.kill(1);
     zone.start(1);
+    until("its key is refused", || zone.home(1).join("refused-by.json").exists().then_some(()));
     ends(&zone.run(0, &["node", "confirm"]), 0, "second deleted the zone's secret");
     is_wiped(&mut zone, 1);
     assert_eq!(zone.nodes(0).len(), 2);
