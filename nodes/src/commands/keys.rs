@@ -324,8 +324,8 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
     if !matches!(command, KeyCommand::Passphrase { .. }) {
         refuse_foreign(&kit, zone.state().zone.as_ref().map(|z| z.id))?;
     }
+    super::node::confirm::tell_cut_off(out, &zone);
     let mut u = unlock(g, &zone)?;
-    super::node::confirm::tell_cut_off(out, zone.state());
     try_owner_key(&zone).map_err(|e| {
         Failure::from(e)
             .help("nothing was changed: keys are changed on all targets at once; fix the target and try again")
@@ -335,9 +335,10 @@ pub fn key(g: &Global, out: Out, command: KeyCommand) -> Result<i32, Failure> {
     let before = serial(&zone);
     let changed = change(out, &mut zone, &mut u, &command, &kit);
     // The signature has ended the reminder of a removal, also if a target failed afterwards.
-    let is_signed = serial(&zone) != before;
-    let confirmed = if is_signed { super::node::signed(g, out, &mut zone, u.keys.signing_key()) } else { Ok(()) };
-    changed.and(confirmed).map(|()| 0)
+    if serial(&zone) != before {
+        super::node::confirm::signed(g, out, &mut zone, u.keys.signing_key());
+    }
+    changed.map(|()| 0)
 }
 
 fn change(out: Out, zone: &mut Zone, u: &mut Unlocked, command: &KeyCommand, kit: &Path) -> Result<(), Failure> {
