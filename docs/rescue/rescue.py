@@ -1172,7 +1172,8 @@ class Voice:
         self.nodes, stats = set(source.get("nodes") or []), task.get("stats") or {}
         self.caches, self.one = source.get("exclude_caches") is True, source.get("one_file_system") is True
         excludes = source.get("excludes") or []
-        self.blind = stats.get("unread", 0) > len(task.get("warnings") or []) or (
+        cut = any("\u2026" in text and len(text.encode()) > 1000 for text in unread(task))
+        self.blind = cut or stats.get("unread", 0) > len(task.get("warnings") or []) or (
             stats.get("excluded", 0) > 0 and not (excludes or self.caches or self.one) and path != b"/")
         try:
             self.patterns = [pattern(text) for text in excludes]

@@ -20,7 +20,6 @@ use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Standing, Wipe};
 use zoneward_sectors::cert::NodeCertificate;
-use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::limits::INVITE_ADDRESSES_MAX;
 use zoneward_transport::{Invite, Role, zone_fingerprint};

@@ -8,6 +8,7 @@ use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use zoneward_sectors::shown::show_path;
 use zoneward_sectors::walk::Filter;
 
+use crate::backup::path_warnings::is_cut;
 use crate::backup::survey::left_out;
 
 /// When a source was read, and by which checkpoint: time stands still where a clock was ahead.
@@ -42,7 +43,7 @@ struct Reading {
 struct Unread {
     /// Paths as they are shown, and whether each was seen itself.
     told: HashMap<String, bool>,
-    /// There are more than were written down.
+    /// Some were not written down, or not whole.
     many: bool,
 }
 
@@ -56,13 +57,15 @@ impl Unread {
     fn new(task: &Task) -> Self {
         let (count, mut told) = (task.stats.unread, HashMap::new());
         // They come before all other warnings. A path may hold what ends it.
+        let mut many = count > task.warnings.len() as u64;
         for text in task.warnings.iter().take(usize::try_from(count).unwrap_or(usize::MAX)) {
+            many |= is_cut(text);
             for (path, why) in text.match_indices(": ").map(|(end, _)| text.split_at(end)) {
                 let was_seen = ONLY_BELOW.iter().any(|what| why.starts_with(what));
                 *told.entry(path.to_owned()).or_insert(true) &= was_seen;
             }
         }
-        Self { told, many: count > task.warnings.len() as u64 }
+        Self { told, many }
     }
 
     /// Whether a path, or something above it, is told to be among them.

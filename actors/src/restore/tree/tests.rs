@@ -212,6 +212,17 @@ fn an_unreadable_path_does_not_count_as_deleted() {
     }
 }
 
+#[test]
+fn an_unreadable_path_that_is_too_long_for_its_warning_does_not_count_as_deleted() {
+    let name = "\u{5907}".repeat(400);
+    let (mut held, outer) = nested(source("/x", &[]), vec![entry(&name, Kind::File, 1)]);
+    let tasks = &mut held.state.checkpoints.values_mut().next().unwrap().tasks;
+    let task = tasks.iter_mut().find(|t| t.source == outer.id).unwrap();
+    let warning = crate::backup::path_warnings::told(format!("in/{name}").as_bytes(), "cannot open it");
+    (task.stats.unread, task.warnings) = (1, vec![warning]);
+    assert!(held.sizes("").contains_key(&format!("x/in/{name}")));
+}
+
 /// `/x/in` was read by its own source at some time. At 3 the outer one could not read it, and kept what it had seen at 1.
 #[test]
 fn an_unreadable_path_keeps_the_time_of_its_last_read() {
