@@ -182,8 +182,10 @@ impl Now<'_> {
                 Standing::Draining | Standing::Standby => 1,
                 Standing::Witness | Standing::Faulty => 2,
             });
-            let node = best
-                .map_or_else(|| s.nodes.first().map_or_else(String::new, |n| node_name(state, *n)), |n| n.name.clone());
+            let node = best.map_or_else(
+                || s.nodes.first().map_or_else(String::new, |n| node_name(self.state, *n)),
+                |n| n.name.clone(),
+            );
             let standing = best.map(|n| n.standing);
             Finding { number: 3, cause: Cause::SourceWaits { source: about(self.state, s), node, standing } }
         };
