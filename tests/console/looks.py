@@ -27,6 +27,22 @@ const all = [...document.querySelectorAll('html, body, body *')]
 return all.filter((e) => !all.some((other) => other !== e && e.contains(other))).slice(0, 3)
     .map((e) => `<${e.localName} class="${e.getAttribute('class') ?? ''}"> ${e.textContent.slice(0, 40)}`);
 """
+#: The words of commands that run over two lines, though one would hold them.
+SPLIT_WORDS = r"""
+const split = [];
+for (const code of document.querySelectorAll('.command code')) {
+    for (const walk = document.createTreeWalker(code, NodeFilter.SHOW_TEXT); walk.nextNode();) {
+        for (const word of walk.currentNode.data.matchAll(/[!-~]*-[!-~]*/g)) {
+            const range = new Range();
+            range.setStart(walk.currentNode, word.index);
+            range.setEnd(walk.currentNode, word.index + word[0].length);
+            const lines = [...range.getClientRects()];
+            if (lines.length > 1 && lines.reduce((sum, line) => sum + line.width, 1) < code.clientWidth) split.push(word[0]);
+        }
+    }
+}
+return split;
+"""
 OWN_TEXTS = """
 const own = (e) => !e.closest('[translate=no], code, textarea, noscript, style, body [lang]');
 const texts = [];
@@ -66,6 +82,10 @@ def overflow(browser: Browser) -> list[str]:
     return [f"too wide: {element}" for element in browser.run(OVERFLOW)]
 
 
+def split_words(browser: Browser) -> list[str]:
+    return [f"a command is broken inside {word!r}" for word in browser.run(SPLIT_WORDS)]
+
+
 def english(browser: Browser) -> list[str]:
     """English words in a Chinese page."""
     if not browser.run("return document.documentElement.lang").startswith("zh"):
@@ -96,4 +116,4 @@ def faults(browser: Browser) -> Iterator[str]:
 def at_widths(browser: Browser, widths: tuple[int, ...], note: str) -> Iterator[str]:
     for width in widths:
         browser.resize(width)
-        yield from (f"{width} px{note}: {fault}" for fault in overflow(browser))
+        yield from (f"{width} px{note}: {fault}" for fault in overflow(browser) + split_words(browser))

@@ -146,8 +146,15 @@ pub fn figure(label: impl Render, value: impl Render, note: impl Render) -> Mark
 
 /// A command to type, with a button that copies it.
 pub fn command(v: &Visit, text: &str) -> Markup {
+    // A line must not end at a hyphen: on paper, nobody could tell whether a space follows.
+    let words = html! {
+        @for (n, word) in text.split(' ').enumerate() {
+            @if n > 0 { " " }
+            @if word.contains('-') { span { (word) } } @else { (word) }
+        }
+    };
     html! {
-        div.command { code translate="no" { (text) } button.quiet.small type="button" data-copy { (say!(v, "Copy", "复制")) } }
+        div.command { code translate="no" { (words) } button.quiet.small type="button" data-copy { (say!(v, "Copy", "复制")) } }
     }
 }
 
@@ -183,9 +190,9 @@ pub fn running(v: &Visit, id: &str, label: Markup, p: &Progress, action: Markup)
             span.hush.number {
                 @match p.total {
                     Some(total) => (say!(v, "{done} of {total}", "已完成 {done}，共 {total}", total = bytes(total))),
-                    None => (done),
+                    None => { @if p.done > 0 || p.bytes_per_second > 0 { (done) } }
                 }
-                @if p.bytes_per_second > 0 { " · " (speed) "/s" }
+                @if p.bytes_per_second > 0 { " · " span.nowrap { (speed) "/s" } }
             }
             div { (action) }
         }
