@@ -126,7 +126,7 @@ def test_a_killed_backup_goes_on(zone: Zone, browser: Browser) -> None:
     browser.see("Backing up films")
     within(16, 20, "a killed backup goes on")
     zone.slow(None)
-    browser.see("This backup took everything", "h1")
+    browser.see("This backup is complete", "h1")
     browser.see_no("No answer from this device")
     if [c["id"] for c in nas.api("checkpoints")["items"]] != [begun]:
         raise Failed("another checkpoint was begun")

@@ -75,6 +75,7 @@ fn page(v: &Visit, a: &ActivityView) -> Page {
         (0, 0) if busy => say!(v, "Copies are being looked after", "正在维护副本"),
         (0, 0) => say!(v, "Nothing is running", "现在没有任务在运行"),
         (0, _) => say!(v, "Files are being restored", "正在恢复文件"),
+        (1, _) if a.running.iter().all(work::is_stalled) => say!(v, "A backup is not moving", "备份没有进展"),
         (1, _) => say!(v, "A backup is running", "正在备份"),
         (n, _) => say!(v, "{n} backups are running", "正在进行 {n} 个备份"),
     };
@@ -117,7 +118,7 @@ fn next(v: &Visit, schedules: &[ScheduleView]) -> Markup {
         @if let Some(s) = first("unreadable") {
             (say!(v, "A schedule cannot be read: ", "有计划无法读取：")) (english(v, s.why.as_deref().unwrap_or_default()))
         } @else if let Some(s) = first("waits") {
-            (say!(v, "The backup that was due {at} waits {why}.", "原定{at} 的备份正在等待{why}。", at = when(s), why = waits_for(v, s)))
+            (say!(v, "A backup was due {at}. It waits {why}.", "原定{at} 的备份正在等待{why}。", at = when(s), why = waits_for(v, s)))
         } @else if first("begins").is_some() {
             (say!(v, "The next backup begins now.", "下一次备份即将开始。"))
         } @else if let Some(s) = first("next") {

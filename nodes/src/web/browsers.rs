@@ -121,7 +121,7 @@ fn password(v: &Visit, is_set: bool, outcome: Outcome) -> Markup {
                 div.row { (parts::post(v, "browsers/lock", say!(v, "Lock now", "立即锁定"), true, &[])) }
                 details open[matches!(outcome, Some(Err(_)))] {
                     summary { (say!(v, "Change or remove it", "更改或移除密码")) }
-                    p.hush { (say!(v, "Either signs out all other browsers.", "更改或移除密码后，其他浏览器都会退出登录。")) }
+                    p.hush { (say!(v, "Changing or removing it signs out all other browsers.", "更改或移除密码后，其他浏览器都会退出登录。")) }
                     (password_form(v, true, outcome))
                     form method="post" action=(v.to("browsers/no-password")) { button.quiet.danger { (say!(v, "Remove the password", "移除密码")) } }
                 }
@@ -158,7 +158,7 @@ fn page(v: &Visit, all: &BrowsersView, own: &str, outcome: Outcome) -> Page {
     };
     let second = say!(
         v,
-        "Each can read all backed-up files through this device. A sign-in ends after 30 days without use.",
+        "A signed-in browser can read all backed-up files through this device. A sign-in ends after 30 days without use.",
         "已登录的浏览器可以通过本设备读取所有备份的文件。30 天未使用，登录即失效。"
     );
     let body = html! {

@@ -196,7 +196,7 @@ fn heading(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
         } }
         p { @match (a.deleted, f.later.is_none()) {
             _ if f.too_early => (say!(v, "No backup is that old. This is the oldest one, made {when}.", "没有那么早的备份。这是最早的一次（{when}）。")),
-            (true, _) => (say!(v, "In the backup of {when}, and deleted ones from all earlier backups.", "来自{when} 的备份，也包括更早的备份中已删除的文件。")),
+            (true, _) => (say!(v, "In the backup of {when}, with deleted files from all earlier backups.", "来自{when} 的备份，也包括更早的备份中已删除的文件。")),
             (false, true) => (say!(v, "In the newest backup, made {when}.", "来自最新的备份（{when}）。")),
             (false, false) => (say!(v, "In the backup of {when}. There are newer ones.", "来自{when} 的备份，之后还有更新的备份。")),
         } }
@@ -262,7 +262,7 @@ fn closed(v: &Visit, a: &Asked, f: &FilesView, seq: u64) -> Markup {
     html! {
         @if !f.owner_only.is_empty() && a.q.is_empty() {
             @let first = match f.items.is_empty() {
-                true => say!(v, "Only the owner’s key opens these names", "只有所有者密钥才能打开这些名称"),
+                true => say!(v, "Only the owner’s key opens these names", "只有所有者密钥才能查看这些文件名"),
                 false => say!(v, "Only the owner’s key opens these files", "只有所有者密钥才能打开这些文件"),
             };
             (owner_only(v, first, &restore_command(seq, &a.at)))

@@ -136,10 +136,10 @@ fn figures(v: &Visit, o: &OverviewView) -> Markup {
                     (figure(say!(v, "Paid for", "已付费"), left, note))
                 }
                 (None, Some(room)) => {
-                    @let note = html! { (say!(v, "free on ", "最满的备份目标：")) (name(&room.target)) (say!(v, ", the fullest target", "")) };
+                    @let note = html! { (say!(v, "free on ", "剩余空间，位于最满的 ")) (name(&room.target)) (say!(v, ", the fullest target", "")) };
                     (figure(say!(v, "Room for backups", "备份空间"), bytes(room.free_bytes), note))
                 }
-                (None, None) => (figure(say!(v, "Room for backups", "备份空间"), unknown(), say!(v, "no target tells its room", "备份目标都没有告知容量"))),
+                (None, None) => (figure(say!(v, "Room for backups", "备份空间"), unknown(), say!(v, "no target reports its free room", "备份目标都没有告知容量"))),
             }
         }
     }

@@ -152,7 +152,7 @@ pub fn page(v: &Visit, entrance: &Entrance, form: &Form) -> Page {
                 }
             }
             @if form.unsent {
-                (callout(Tone::Warn, html! { p { (say!(v, "Your last step was not carried out. Do it again afterwards.", "您刚才的操作没有执行，请稍后重新操作。")) } }))
+                (callout(Tone::Warn, html! { p { (say!(v, "Your last step was not carried out. Do it again once you are in.", "您刚才的操作没有执行，请进入后重新操作。")) } }))
             }
             form.card method="post" action=(v.to(action)) {
                 (field(v, entrance, form))

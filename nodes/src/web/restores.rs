@@ -104,7 +104,10 @@ fn summary(v: &Visit, r: &RestoreView) -> (Tone, String, Markup) {
                 ),
                 _ => say!(v, "The reasons are listed below.", "原因见下方列表。"),
             };
-            let first = say!(v, "Some files did not come back", "有文件未能恢复");
+            let first = match r.files + r.kept {
+                0 => say!(v, "The files did not come back", "文件未能恢复"),
+                _ => say!(v, "Some files did not come back", "有文件未能恢复"),
+            };
             // A failed path may be a whole folder or source, so only the files that came back are counted.
             (
                 Tone::Bad,
@@ -140,7 +143,7 @@ fn progress(v: &Visit, r: &RestoreView) -> Markup {
     let figures =
         Progress { done: r.done_bytes, total, bytes_per_second: r.bytes_per_second, seconds_left: r.seconds_left };
     let stop_it = html! {
-        form method="post" action=(v.to(format!("restores/{}/stop", r.id))) { button.quiet.small.danger disabled[r.stopping] { (say!(v, "Stop", "停止")) } }
+        form method="post" action=(v.to(format!("restores/{}/stop", r.id))) { button.quiet.small disabled[r.stopping] { (say!(v, "Stop", "停止")) } }
     };
     running(v, "restoring", label, &figures, stop_it)
 }

@@ -82,8 +82,8 @@ fn page(v: &Visit, setup: &Setup) -> Page {
     );
     let one_device = say!(
         v,
-        "This is the only device. A second one keeps backups going while this one is off or broken.",
-        "目前只有这一台设备。再加一台，本设备关机或损坏时备份也能继续。"
+        "This is the only device. With three, backups go on while any one of them is off or broken.",
+        "目前只有这一台设备。有三台设备时，任何一台关机或损坏，备份都能继续。"
     );
     let body = html! {
         (heading(first, second))

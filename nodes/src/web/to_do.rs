@@ -119,7 +119,7 @@ pub fn full(v: &Visit, t: &TroubleView) -> Markup {
     let typed = html! {
         div.stack {
             @if let Some(device) = &t.device {
-                p.hush { (say!(v, "Type this on ", "请在此设备上输入：")) (super::parts::name(device)) }
+                p.hush { (say!(v, "Type this on ", "请在 ")) (super::parts::name(device)) (say!(v, ":", " 上输入：")) }
             }
             @for text in &commands { (command(v, text)) }
         }

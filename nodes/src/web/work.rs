@@ -27,6 +27,10 @@ pub fn details(v: &Visit, page: &str) -> Markup {
     html! { a.hush href=(v.to(page)) { (say!(v, "Details", "详情")) } }
 }
 
+pub fn is_stalled(b: &RunningView) -> bool {
+    b.still_seconds > STALLED_S
+}
+
 /// A backup's card, and the reasons why it waits.
 pub fn backup(v: &Visit, b: &RunningView, action: Markup) -> Markup {
     let sources = names(v, b.sources.iter().map(|s| &s.name), 0);
@@ -34,7 +38,7 @@ pub fn backup(v: &Visit, b: &RunningView, action: Markup) -> Markup {
         @if b.prunes { (say!(v, "Freeing room on the targets", "正在释放备份目标上的空间")) }
         @else { (say!(v, "Backing up ", "正在备份 ")) strong { (sources) } }
     };
-    let stalled = b.still_seconds > STALLED_S;
+    let stalled = is_stalled(b);
     let (bytes_per_second, seconds_left) = if stalled { (0, None) } else { (b.bytes_per_second, b.seconds_left) };
     let progress = Progress { done: b.done_bytes, total: b.total_bytes, bytes_per_second, seconds_left };
     let waits: Vec<_> = b.waits_for.iter().filter(|w| w.reason != "turn").collect();
@@ -44,7 +48,7 @@ pub fn backup(v: &Visit, b: &RunningView, action: Markup) -> Markup {
             (callout(Tone::Warn, html! {
                 @if stalled { p { (say!(v, "Nothing has moved for {span}.", "已有 {span}没有进展。", span = v.span(b.still_seconds))) } }
                 @for reason in waits { (wait(v, reason)) }
-                p.hush { (say!(v, "The backup goes on by itself as soon as it can.", "一旦可以，备份会自动继续。")) }
+                p.hush { (say!(v, "The backup goes on by itself as soon as it can.", "条件具备后，备份会自动继续。")) }
             }))
         }
     }

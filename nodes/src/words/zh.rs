@@ -145,7 +145,7 @@ pub fn cause(c: &Cause) -> String {
             down(node, *standing)
         ),
         Cause::AllPaused { target } => format!("全部备份目标都已暂停，包括 {target}"),
-        Cause::TargetAway { target, all: true } => format!("接受备份的备份目标都没有应答，包括 {target}"),
+        Cause::TargetAway { target, all: true } => format!("可写入的备份目标都没有应答，包括 {target}"),
         Cause::TargetAway { target, all: false } => format!("备份目标 {target} 没有应答"),
         Cause::Unreadable { source: s, target: Some(t), .. } => {
             format!("备份目标 {t} 没有应答，{} 现在不能完整恢复", source(s))
@@ -184,7 +184,7 @@ pub fn next(n: &Next) -> &'static str {
         Next::SaveWhatIsLeft { .. } => "尽可能让节点回来；否则查看丢失了什么，抢救剩余内容，再移除这个备份源",
         Next::SaveAllThatIsLeft => "查看还能读取什么并抢救出来；然后请专业的数据恢复人士介入",
         Next::StartDaemon => "运行守护进程",
-        Next::InviteNode => "增加一个节点或见证节点（--witness）：三个有投票权的节点可以少一个",
+        Next::InviteNode => "增加一个节点或见证节点（--witness）：有三个投票节点时，坏掉一个也能继续",
         Next::StartNode { .. } => "在那台设备上启动；如果它坏了，请标记",
         Next::StartVoter { .. } => "在那台设备上启动；如果超过半数的投票已永远丢失，由所有者决定让一个节点继续",
         Next::StartWitness { .. } => "在那台设备上启动；如果它坏了，请移除并另请一个",

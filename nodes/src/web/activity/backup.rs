@@ -19,7 +19,7 @@ pub fn page(v: &Visit, b: &Backup) -> Page {
     let c = &b.checkpoint;
     let first = match b.outcome {
         _ if b.running.is_some() => say!(v, "This backup is running", "此备份正在进行"),
-        Some(Outcome::Done) => say!(v, "This backup took everything", "此备份完整"),
+        Some(Outcome::Done) => say!(v, "This backup is complete", "此备份完整"),
         Some(Outcome::Partial) => say!(v, "This backup left something out", "此备份有遗漏"),
         Some(Outcome::Stopped) => say!(v, "This backup was stopped", "此备份已停止"),
         Some(Outcome::Failed) => say!(v, "This backup failed", "此备份失败了"),

@@ -43,7 +43,7 @@ pub fn page(v: &Visit, f: &VersionsView) -> Page {
     };
     let second = say!(
         v,
-        "Download one, or restore it into a new folder. The file on your disk stays as it is.",
+        "Download a version, or restore it into a new folder. The file on your disk stays as it is.",
         "可以下载某个版本，或把它恢复到新文件夹。磁盘上现有的文件保持不变。"
     );
     let top = html! { (back(v, &format!("files?at={}", encoded(above)), name(above))) (heading(first, second)) };

@@ -85,8 +85,8 @@ pub fn new_page(v: &Visit, setup: &Setup) -> Page {
         None => {
             let second = say!(
                 v,
-                "Another device keeps backups going while this one is off. It appears here by itself.",
-                "多一台设备，本设备关机时备份也能继续。新设备加入后会自动显示在这里。"
+                "With three devices, backups go on while any one is off. The new one appears here by itself.",
+                "有三台设备时，任何一台关机，备份都能继续。新设备加入后会自动显示在这里。"
             );
             hero(Tone::Plain, Icon::Device, &title, second, html! {})
         }

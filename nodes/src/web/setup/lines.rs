@@ -70,7 +70,7 @@ fn passed(v: &Visit, line: &Line) -> String {
             Some(false) => say!(v, "It deletes at once when it is asked to", "它会按要求立即删除"),
             None => say!(v, "It does not tell whether it keeps what is deleted", "它不告知是否保留删除的内容"),
         },
-        Step::Write => say!(v, "It takes {n} a second", "写入速度 {n}/秒", n = speed.unwrap_or_default()),
+        Step::Write => say!(v, "It stores {n} a second", "写入速度 {n}/秒", n = speed.unwrap_or_default()),
         Step::Range if line.tried == Some(false) => {
             say!(v, "Reading a range can be tested after its first backup", "首次备份后才能测试按范围读取")
         }
@@ -89,7 +89,7 @@ pub fn failed(v: &Visit, step: Step) -> String {
     match step {
         Step::Reach => say!(v, "It cannot be reached", "无法连接"),
         Step::Fingerprint => say!(v, "Its fingerprint is not the expected one", "它的指纹与预期不符"),
-        Step::Login => say!(v, "It does not let this device in", "它拒绝本设备登录"),
+        Step::Login => say!(v, "The target does not let this device in", "备份目标拒绝本设备登录"),
         Step::Content => say!(v, "Something else lies there already", "该位置已有其他内容"),
         Step::Room | Step::Keep => say!(v, "It does not say what it can do", "它没有回答自己的能力"),
         Step::List => say!(v, "It does not list its files", "无法列出文件"),

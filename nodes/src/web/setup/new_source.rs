@@ -89,7 +89,7 @@ pub fn choose(v: &Visit, setup: &Setup, folders: &Folders, retry: &Retry) -> Pag
     let typed_first = fault.is_some();
     let typed = html! {
         form.card method="get" action=(v.to("sources/new")) {
-            (Field::new("path", say!(v, "Or type its path", "或者输入路径"))
+            (Field::new("path", say!(v, "Path of the folder", "文件夹的路径"))
                 .fault(fault)
                 .input("text", &retry.value("path", retry.value("at", ""))))
             @if devices.len() > 1 {
@@ -203,7 +203,7 @@ fn doubts(v: &Visit, e: &Estimate) -> Markup {
         @if !e.targets.is_empty() { (callout(Tone::Warn, html! { p { (named(again, &[&e.targets.join(", ")])) } })) }
         @if let Some(why) = &e.why { (callout(Tone::Bad, html! { p { (english(v, why)) } })) }
         @else if e.unread > 0 {
-            (callout(Tone::Warn, html! { p { (say!(v, "Zoneward may not read {paths} in it. Backups will leave out what they cannot read, and say so.", "Zoneward 无权读取其中的 {paths}。备份会跳过无法读取的内容并予以说明。")) } }))
+            (callout(Tone::Warn, html! { p { (say!(v, "Zoneward is not allowed to read {paths} in it. Backups will leave out what they cannot read, and say so.", "Zoneward 无权读取其中的 {paths}。备份会跳过无法读取的内容并予以说明。")) } }))
         }
     }
 }

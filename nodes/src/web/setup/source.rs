@@ -141,7 +141,7 @@ fn figures(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
     let (Some(at), Some(size)) = (&s.last_success, s.bytes) else { return html! {} };
     let (present, wanted) = (s.copies_present.unwrap_or(0), u64::from(s.copies_wanted));
     let copies = match present {
-        _ if present >= wanted => say!(v, "Each on another target", "分别位于不同的备份目标"),
+        _ if present >= wanted => say!(v, "Each on a different target", "分别位于不同的备份目标"),
         _ if present < setup.targets.len() as u64 => say!(v, "The others are still to be made", "其余副本尚待生成"),
         _ => say!(v, "Another target would give one more", "再加一个备份目标即可多一份"),
     };

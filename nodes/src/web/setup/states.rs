@@ -282,7 +282,7 @@ pub fn device(v: &Visit, setup: &Setup, n: &NodeView) -> Standing {
 fn away(v: &Visit, n: &NodeView) -> Standing {
     let (short, since) = match &n.silent_since {
         Some(at) => (
-            say!(v, "Last heard {ago}", "{ago}最后在线", ago = v.ago(at)),
+            say!(v, "Last heard {ago}", "最后在线：{ago}", ago = v.ago(at)),
             say!(v, "Last heard: {at}.", "最后在线：{at}。", at = v.when(at)),
         ),
         None => (

@@ -126,7 +126,10 @@ fn figures(v: &Visit, t: &TargetView) -> Markup {
     let unknown = || say!(v, "Unknown", "未知");
     let growth =
         t.growth_bytes_per_day.filter(|n| *n > 0).map(|n| say!(v, "Grows by {n} a day", "每天增加 {n}", n = bytes(n)));
-    let full = t.full_in_days.map(|n| say!(v, "Full in about {n}", "约 {n}后存满", n = v.many(n, "day", "days", "天")));
+    let full = t
+        .free_bytes
+        .and(t.full_in_days)
+        .map(|n| say!(v, "Full in about {n}", "约 {n}后存满", n = v.many(n, "day", "days", "天")));
     let paid = t.paid_until.as_deref().and_then(|at| at.split('T').next()?.parse().ok()).map(|day| v.date(day));
     let cost = t.cost_per_month.as_ref().map(|c| name(format!("{} {}", c.amount, c.currency)));
     html! {
