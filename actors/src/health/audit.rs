@@ -148,7 +148,7 @@ fn ask(target: &dyn Target, copy: &BackupCopy, of: &Examined<'_>) -> Option<bool
 }
 
 /// Where a sector is gone, what lies beside the sectors may be gone too: the marker, the head, the owner's sealed key.
-fn beside(zone: &mut Zone, id: TargetId) -> Result<(), ZoneError> {
+pub(super) fn beside(zone: &mut Zone, id: TargetId) -> Result<(), ZoneError> {
     let Some(target) = zone.target(id).cloned() else { return Ok(()) };
     let alias = zone.keys().alias(id);
     let shown = zone.state().targets.get(&id).and_then(|t| t.pointer);

@@ -9,18 +9,56 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use zoneward_consensus::audits::Found;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Copy as BackupCopy, CopyState};
+use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_sectors::sector_reader::SectorReadError;
+use zoneward_targets::Listing;
 
-use super::audit::{judge, weigh};
+use super::audit::{beside, judge, weigh};
 use super::verify_copy::{Examined, Room};
 use crate::zone::Zone;
 use crate::zone::copy_reader::{Opener, Suspects};
 use crate::zone::errors::ZoneError;
+use crate::zone::failure_log;
 
 /// Marks the suspects that are damaged or lost, and returns their number. After an error the others stay suspects.
 pub fn examine(zone: &mut Zone, suspects: &Suspects, stop: &AtomicBool) -> Result<u64, ZoneError> {
     // The reader's state may be hours old. A copy that was pruned since is not lost.
     zone.refresh();
+    let mut lacking = BTreeSet::new();
+    let mut marked = examine_each(zone, suspects, &mut lacking, stop)?;
+    // Where one sector is gone, all may be. A zone that replaced only this one would look whole.
+    for &id in &lacking {
+        match zone.target(id).map(|target| target.list(zone.keys().alias(id))) {
+            Some(Ok(listing)) => unlisted(zone, id, &listing).for_each(|copy| suspects.unlisted(copy)),
+            Some(Err(e)) => failure_log::failed("list a target that lacks a sector", &ZoneError::from(e)),
+            None => {}
+        }
+    }
+    if !lacking.is_empty() {
+        marked += examine_each(zone, suspects, &mut lacking, stop)?;
+    }
+    for id in lacking {
+        if let Err(e) = beside(zone, id) {
+            failure_log::failed("put back what lies beside the sectors", &e);
+        }
+    }
+    Ok(marked)
+}
+
+/// The stored copies of a target that are missing from its list.
+pub fn unlisted<'a>(zone: &'a Zone, target: TargetId, listing: &'a Listing) -> impl Iterator<Item = CopyId> + 'a {
+    let stored = zone.state().copies.values().filter(move |c| c.target == target && c.is_stored());
+    let listed: BTreeSet<CopyId> = listing.sectors.iter().map(|(id, _)| *id).collect();
+    stored.map(|c| c.id).filter(move |id| !listed.contains(id))
+}
+
+/// `lacking` gets the targets on which a copy is gone.
+fn examine_each(
+    zone: &mut Zone,
+    suspects: &Suspects,
+    lacking: &mut BTreeSet<TargetId>,
+    stop: &AtomicBool,
+) -> Result<u64, ZoneError> {
     // An owner's key of another time would make a whole copy look wrong.
     let opener = zone.opener_with(None);
     let (mut marked, mut silent) = (0, BTreeSet::new());
@@ -35,6 +73,7 @@ pub fn examine(zone: &mut Zone, suspects: &Suspects, stop: &AtomicBool) -> Resul
             if stop.load(Ordering::Relaxed) {
                 return Err(ZoneError::Interrupted);
             }
+            lacking.extend(matches!(found, Some(Found::Gone { .. })).then_some(copy.target));
             marked += u64::from(mark(zone, &copy, found)?);
         }
         suspects.clear(id);

@@ -19,6 +19,8 @@ pub struct Recovering {
     pub zone: String,
     /// The folder that the files go to; `None`: their old places.
     pub to: Option<String>,
+    /// Only some paths were asked for.
+    pub is_part: bool,
     /// The most important first.
     pub sources: Vec<Coming>,
     /// Of the sources that are being restored. Those that lie in each other come together.
@@ -69,6 +71,7 @@ impl Course {
         let view = Recovering {
             zone: state.zone.as_ref().map(|z| z.name.clone()).unwrap_or_default(),
             to: request.to.as_deref().map(shown),
+            is_part: !asked.is_empty(),
             sources: sources_of(zone, request.checkpoint).into_iter().filter_map(coming).collect(),
             ..Recovering::default()
         };

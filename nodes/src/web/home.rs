@@ -88,7 +88,7 @@ fn reason(v: &Visit, o: &OverviewView) -> Markup {
             " " (say!(v, "The first backup is running.", "第一次备份正在进行。"))
         } @else if o.empty && !o.can_back_up {
             " " (say!(v, "A backup needs a folder to read and a place to go.", "备份需要一个要读取的文件夹，和一个存放的地方。"))
-        } @else if o.reliability.number <= 2 && !o.on_trust.is_empty() {
+        } @else if !o.empty && !o.on_trust.is_empty() {
             " " (say!(v, "Somewhere else only on your word: ", "仅凭您的说法算作在别处："))
             a href=(v.to("setup#targets")) { (name(o.on_trust.join(", "))) }
             (say!(v, ".", "。"))
@@ -115,6 +115,7 @@ fn figures(v: &Visit, o: &OverviewView) -> Markup {
     let b = &o.backlog;
     let since = b.since.as_ref().map(|at| v.when(at)).unwrap_or_default();
     let (waiting, note) = match (b.files, b.unmeasured) {
+        (0, 0) if b.since.is_none() => (say!(v, "Nothing overdue", "没有积压"), String::new()),
         (0, 0) => {
             (say!(v, "Nothing overdue", "没有积压"), say!(v, "only changes since {since}", "只有{since} 之后的改动"))
         }

@@ -99,8 +99,8 @@ fn summary(v: &Visit, r: &RestoreView) -> (Tone, String, Markup) {
                 }
                 (_, 1..) => say!(
                     v,
-                    "Stored data is damaged. An older version may be whole.",
-                    "存储的数据已损坏，较早的版本也许还完好。"
+                    "Stored data is damaged. If a target is away, connect it and try again. An older version may be whole.",
+                    "存储的数据已损坏。如有备份目标无法访问，请连接后重试。较早的版本也许还完好。"
                 ),
                 _ => say!(v, "The reasons are listed below.", "原因见下方列表。"),
             };

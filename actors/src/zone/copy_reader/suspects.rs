@@ -26,6 +26,14 @@ impl Suspects {
         }
     }
 
+    /// Notes a copy that its target does not list.
+    pub fn unlisted(&self, copy: CopyId) {
+        let mut all = lock(&self.0);
+        if all.len() < SUSPECTS_MAX {
+            all.entry(copy).or_default();
+        }
+    }
+
     pub fn is_empty(&self) -> bool {
         lock(&self.0).is_empty()
     }

@@ -7,6 +7,7 @@ use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::clock::now_ms;
+use zoneward_actors::health::suspects::unlisted;
 use zoneward_actors::mounts::probe::refuse_silent;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
@@ -174,6 +175,14 @@ pub fn of_known(api: &Data<Api>, id: &str) -> Result<Check, Problem> {
     })
 }
 
+/// Fails if a stored copy is gone. The daemon then examines all that the target does not list.
+fn holds_all(zone: &Zone, target: &dyn Target) -> Result<(), ZoneError> {
+    let alias = zone.keys().alias(target.id());
+    let missing: Vec<_> = unlisted(zone, target.id(), &target.list(alias)?).collect();
+    missing.iter().for_each(|copy| zone.suspects().unlisted(*copy));
+    Ok(missing.first().map(|copy| target.reader(alias, *copy)).transpose().map(drop)?)
+}
+
 /// The other zones on a target.
 fn content(zone: &Zone, target: &dyn Target) -> Result<Line, ZoneError> {
     let (own, mut others) = (zone.keys().alias(target.id()), target.list_zones()?);
@@ -314,7 +323,13 @@ impl Run {
             if step == Step::Read {
                 self.step(Step::Range, || Ok(Line { tried: Some(probe.range()?), ..Line::passed(Step::Range) }))?;
             }
-            self.step(step, || Ok(line(step, probe.run(tried)?)))
+            self.step(step, || {
+                let finding = probe.run(tried)?;
+                if step == Step::List {
+                    holds_all(zone, target)?;
+                }
+                Ok(line(step, finding))
+            })
         })
     }
 

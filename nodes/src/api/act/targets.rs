@@ -135,9 +135,11 @@ fn place(api: &Api, state: &State, text: &str) -> Result<(TargetAccess, bool), P
         _ => return Err(Problem::value("/address", "an absolute path, a URL or a code zwt1-… is expected")),
     };
     super::checks::answers(api, &url).map_err(|e| bad(e.into()))?;
-    is_free(&api.home, state, &url, None).map_err(bad)?;
+    // The field shows one sentence, and it must name what is in the way.
+    is_free(&api.home, state, &url, None).map_err(|failure| bad(Failure { why: None, ..failure }))?;
     if let Some(t) = state.targets.values().find(|t| t.url == url.to_string()) {
-        return Err(Problem::conflict("the zone has this target").at("/address", format!("it is called {}", t.name)));
+        let detail = format!("the zone has it already, as {}", t.name);
+        return Err(Problem::conflict("the zone has this target").at("/address", detail));
     }
     let credentials = (!matches!(url, Url::File(_))).then_some(credentials);
     Ok((TargetAccess { url, credentials }, is_code(text)))

@@ -59,6 +59,7 @@ fn recovering(ended: Option<bool>) -> Recovering {
     Recovering {
         zone: "home".into(),
         to: ended.map(|_| "/mnt/new".into()),
+        is_part: false,
         sources: sources.map(source).into(),
         done_bytes: 96 << 30,
         total_bytes: Some(412 << 30),

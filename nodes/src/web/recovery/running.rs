@@ -16,6 +16,9 @@ pub fn page(v: &Visit, r: &Recovering) -> Page {
     let all = v.many(r.sources.len() as u64, "source", "sources", "个备份源");
     let terminal = || say!(v, "The terminal names the next step.", "下一步请看终端里的提示。");
     let (tone, shape, first, second) = match r.ended {
+        Some(true) if r.is_part => {
+            (Tone::Plain, Icon::Tick, say!(v, "Only the chosen files are back", "只恢复了所选的文件"), terminal())
+        }
         Some(true) => (Tone::Good, Icon::Tick, say!(v, "Your files are back", "您的文件已恢复"), terminal()),
         Some(false) => (Tone::Bad, Icon::Octagon, say!(v, "Not everything came back", "有些内容未能恢复"), terminal()),
         None => (
@@ -77,6 +80,9 @@ fn sources(v: &Visit, r: &Recovering) -> Markup {
 
 fn standing(v: &Visit, source: &Coming, is_over: bool) -> Markup {
     match source.stage {
+        Some(Stage::Ended { failed: 0 }) if source.bytes.is_none() => {
+            state(Tone::Plain, say!(v, "The chosen part is back", "所选部分已恢复"))
+        }
         Some(Stage::Ended { failed: 0 }) => state(Tone::Good, say!(v, "Readable now", "现在可以使用")),
         Some(Stage::Ended { .. }) => state(Tone::Warn, say!(v, "Incomplete", "不完整")),
         _ if is_over => state(Tone::Bad, say!(v, "Not restored", "未恢复")),

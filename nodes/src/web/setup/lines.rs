@@ -92,7 +92,7 @@ pub fn failed(v: &Visit, step: Step) -> String {
         Step::Login => say!(v, "The target does not let this device in", "备份目标拒绝本设备登录"),
         Step::Content => say!(v, "Something else lies there already", "该位置已有其他内容"),
         Step::Room | Step::Keep => say!(v, "It does not say what it can do", "它没有回答自己的能力"),
-        Step::List => say!(v, "It does not list its files", "无法列出文件"),
+        Step::List => say!(v, "It does not list all of its files", "无法列出全部文件"),
         Step::Write => say!(v, "Nothing can be written to it", "无法写入"),
         Step::Range => say!(v, "It does not give back a range of a file", "无法按范围读取文件"),
         Step::Read => say!(v, "A backup on it cannot be read", "无法读取其中的备份"),

@@ -34,6 +34,15 @@ impl Standing {
         hero(self.tone, self.tone.icon(), named(self.first.clone(), &[of]), &self.second, action)
     }
 
+    /// A healthy target is not called so above a test that it has failed.
+    pub fn unless_failed(self, v: &Visit, has_failed: bool) -> Self {
+        if !has_failed || self.tone != Tone::Good {
+            return self;
+        }
+        let second = say!(v, "The failed step is shown below.", "未通过的步骤见下方。");
+        Self::new(Tone::Warn, self.short, say!(v, "@ failed its last test", "@ 未通过最近一次测试"), second)
+    }
+
     /// A healthy or waiting entry is not called so while the zone has a trouble with it.
     fn or_troubled(self, v: &Visit, setup: &Setup, id: &str) -> Self {
         let Some(worst) = others(setup, id).next().filter(|_| self.rank() >= 2) else { return self };

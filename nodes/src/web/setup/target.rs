@@ -81,9 +81,10 @@ pub fn place(v: &Visit, t: &TargetView) -> String {
 
 pub fn page(v: &Visit, setup: &Setup, t: &TargetView, check: Option<&Check>, retry: &Retry) -> Page {
     let testing = check.is_some_and(|c| c.state == Outcome::Running);
+    let has_failed = check.is_some_and(|c| c.state == Outcome::Failed);
     let body = html! {
         (up(v))
-        (states::target(v, setup, t).hero(&t.name, action(v, t, testing)))
+        (states::target(v, setup, t).unless_failed(v, has_failed).hero(&t.name, action(v, t, testing)))
         (retry.notice(v, &["name", "price", "paid_until", "quota", "place", "credentials"]))
         div #asks .stack data-live { (away(v, t)) (on_trust(v, t)) (states::troubles(v, setup, &t.id)) }
         section #test data-live {

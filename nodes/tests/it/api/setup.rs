@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::Daemon;
-use crate::support::{Bench, files_below, last_json, target_server, text};
+use crate::support::{Bench, files_below, last_json, target_server, text, until};
 
 impl Daemon {
     fn setup_token(&self) -> String {
@@ -194,6 +194,25 @@ fn a_folder_is_tested_added_changed_and_takes_over_from_one_that_is_removed() {
     let away = d.when(&t, &usb, |t| t["up"] == false);
     assert!(away["away"][0]["why"].as_str().unwrap().contains("is not there"), "{away}");
     assert_eq!(steps(&d.tested(&t, &format!("{usb}/test"), &json!({}))), "reach!");
+}
+
+#[test]
+fn an_emptied_target_fails_its_test_and_gets_all_of_its_files_again() {
+    let d = Daemon::new();
+    let (t, place) = (d.setup_token(), d.dir.path().join("second"));
+    d.ok(&["target", "add", place.to_str().unwrap()]);
+    d.ok(&["backup", &d.source("a"), "--copies", "2"]);
+    let targets = d.get(&t, "/api/v1/targets").ok(200);
+    let second = targets["items"].as_array().unwrap().iter().find(|t| t["name"] == "second").unwrap();
+    let test = format!("/api/v1/targets/{}/test", second["id"].as_str().unwrap());
+    let named = |name: &str| files_below(&place).iter().any(|file| file.ends_with(name));
+    until("the head is there", || named("pointer.json").then_some(()));
+
+    fs::rename(place.join("zones"), d.dir.path().join("gone")).unwrap();
+    assert_eq!(steps(&d.tested(&t, &test, &json!({}))), "reach room list!");
+    until("head and key are back", || (named("pointer.json") && named("owner-key.json")).then_some(()));
+    until("all copies are back", || (d.tested(&t, &test, &json!({}))["state"] == "passed").then_some(()));
+    d.ok(&["check"]);
 }
 
 #[test]
