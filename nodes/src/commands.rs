@@ -41,6 +41,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use clap::CommandFactory;
 use zoneward_actors::home::HomeError;
@@ -78,6 +79,12 @@ static READS: AtomicBool = AtomicBool::new(false);
 /// Whether it is `status`. That works beside another command, but must not hide a home that cannot be written.
 static REPORTS: AtomicBool = AtomicBool::new(false);
 
+/// Whether the command was typed while a daemon was expected.
+static AWAITED: AtomicBool = AtomicBool::new(false);
+
+/// How long such a command waits for another one that took the home when the daemon did not come.
+const TURN: Duration = Duration::from_secs(30);
+
 fn only_reads(command: &Command) -> bool {
     use Command::{Cat, Checkpoints, Diff, Find, Ls, Mount, Restore, Versions};
     matches!(command, Checkpoints(_) | Ls(_) | Find(_) | Versions(_) | Diff(_) | Cat(_) | Restore(_) | Mount(_))
@@ -94,6 +101,15 @@ fn is_in_the_way(e: &ZoneError) -> bool {
 
 fn open_home(g: &Global) -> Result<Zone, Failure> {
     let dir = home(g)?;
+    let mut since = None;
+    let mut waits_its_turn = || {
+        let [awaited, reads, reports] = [&AWAITED, &READS, &REPORTS].map(|flag| flag.load(Ordering::Relaxed));
+        let begin = || {
+            g.out().warn(format!("another command works in this home; waiting up to {} s", TURN.as_secs()));
+            Instant::now()
+        };
+        awaited && !reads && !reports && since.get_or_insert_with(begin).elapsed() < TURN
+    };
     let opened = loop {
         let daemon = find_daemon(g, &dir);
         if let Ok(client) = &daemon {
@@ -103,6 +119,9 @@ fn open_home(g: &Global) -> Result<Zone, Failure> {
         match (Zone::open(&dir), daemon) {
             // A daemon has taken the home since the look above.
             (Err(ZoneError::Home(HomeError::Busy { .. })), Err(ClientError::NoDaemon(_))) if is_expected(&dir) => {}
+            (Err(ZoneError::Home(HomeError::Busy { .. })), Err(ClientError::NoDaemon(_))) if waits_its_turn() => {
+                crate::daemon::patience::blink().map_err(ZoneError::from)?;
+            }
             (_, Err(ClientError::Interrupted)) => return Err(ZoneError::Interrupted.into()),
             (opened, _) => break opened,
         }
@@ -157,7 +176,10 @@ fn find_daemon(g: &Global, dir: &Path) -> Result<Client, ClientError> {
     static MET: OnceLock<(PathBuf, Client)> = OnceLock::new();
     match MET.get().filter(|(home, _)| home == dir) {
         Some((_, client)) => Ok(client.clone()),
-        None => Client::find(dir, g.quiet).inspect(|client| drop(MET.set((dir.to_owned(), client.clone())))),
+        None => {
+            AWAITED.fetch_or(is_expected(dir), Ordering::Relaxed);
+            Client::find(dir, g.quiet).inspect(|client| drop(MET.set((dir.to_owned(), client.clone()))))
+        }
     }
 }
 

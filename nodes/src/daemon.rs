@@ -4,7 +4,7 @@ pub mod client;
 pub(crate) mod day;
 pub mod local;
 pub(crate) mod notify;
-mod patience;
+pub(crate) mod patience;
 pub(crate) mod presence;
 mod socket;
 mod through;

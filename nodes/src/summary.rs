@@ -101,6 +101,8 @@ pub struct Summary {
     /// The newest checkpoint that was made, if any.
     pub checkpoint: Option<CheckpointId>,
     pub seq: u64,
+    /// The number of a checkpoint that the daemons go on with after the command has ended.
+    pub unfinished: Option<u64>,
     pub resumed: bool,
     pub sources: Vec<SourceSummary>,
     /// Sources that keep what the checkpoint before holds of them.
@@ -219,7 +221,10 @@ impl Summary {
         out.json(document);
         match self.checkpoint {
             None if self.dry_run => out.say("nothing was changed (dry run)"),
-            None => out.say("nothing was backed up now"),
+            None => match self.unfinished {
+                Some(seq) => out.say(format!("checkpoint {seq} is unfinished, and goes on by itself when it can")),
+                None => out.say("nothing was backed up now"),
+            },
             Some(id) => {
                 let made = if self.resumed { "finished what was cut" } else { "done" };
                 let (kind, layers) = match &self.rewritten {

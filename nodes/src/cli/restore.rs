@@ -67,13 +67,14 @@ pub struct CatArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(group(clap::ArgGroup::new("destination").required(true).args(["to", "in_place"])))]
 pub struct RestoreArgs {
     /// Checkpoint: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
     pub checkpoint: OsString,
     /// Absolute paths to restore, with everything below them [default: everything]
     pub paths: Vec<PathBuf>,
     /// Restore into this folder. Each file gets its full original path there; with CP:PATH, only the part below PATH
-    #[arg(long, value_name = "DIR", required_unless_present = "in_place", conflicts_with = "in_place")]
+    #[arg(long, value_name = "DIR", conflicts_with = "in_place")]
     pub to: Option<PathBuf>,
     /// Restore to the original places. Files that are already right are left alone
     #[arg(long)]

@@ -123,26 +123,31 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
         "files_count": r.files_count,
         "secrets": r.secrets.iter().map(|(path, seqs)| serde_json::json!({"path": show_path(path), "checkpoints": seqs})).collect::<Vec<_>>(),
     }));
+    // The words in capitals stay in every language: scripts look for them.
+    let finding = |line: String| out.answer(crate::words::local(&line));
     for f in &r.findings {
         let target = f.target.as_ref().map_or_else(String::new, |t| format!("target {}: ", name(t)));
         let sector = f.sector.map_or_else(String::new, |s| format!("sector {s}: "));
-        let kind = match (f.damage, f.warning) {
-            (true, _) => "DAMAGED",
-            (false, true) => "WARNING",
-            (false, false) => "NOT CHECKED",
-        };
-        out.answer(format!("{kind}  {target}{sector}{}", f.what));
+        let about = format!("{target}{sector}{}", f.what);
+        finding(match (f.damage, f.warning) {
+            (true, _) => format!("DAMAGED  {about}"),
+            (false, true) => format!("WARNING  {about}"),
+            (false, false) => format!("NOT CHECKED  {about}"),
+        });
     }
     for f in &r.files {
-        let other = if f.other_copy { "another copy holds it whole" } else { "NO other copy" };
-        out.answer(format!("  holds {} (checkpoints {}; {other})", show_path(&f.path), seq(&f.checkpoints)));
+        let (path, seqs) = (show_path(&f.path), seq(&f.checkpoints));
+        finding(match f.other_copy {
+            true => format!("  holds {path} (checkpoints {seqs}; another copy holds it whole)"),
+            false => format!("  holds {path} (checkpoints {seqs}; NO other copy)"),
+        });
     }
     if r.files_count > r.files.len() as u64 {
-        out.answer(format!("  and {} more files", count(r.files_count - r.files.len() as u64)));
+        finding(format!("  and {} more files", count(r.files_count - r.files.len() as u64)));
     }
     for (path, seqs) in &r.secrets {
         let seqs = seqs.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
-        out.answer(format!("KEYS  {} lies in checkpoints {seqs}: it holds the keys of a zone", show_path(path)));
+        finding(format!("KEYS  {} lies in checkpoints {seqs}: it holds the keys of a zone", show_path(path)));
     }
     if !r.secrets.is_empty() {
         out.say(

@@ -144,11 +144,10 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
         if let Some(h) = &hold {
             out.say(format!("the owner must confirm this (--owner): {}", hold_text(state, h)));
         }
-        if let Some(freed) = freed(state, &ids) {
-            out.say(format!(
-                "after the grace, zoneward prune can free at least {} on the targets",
-                crate::units::bytes(freed)
-            ));
+        // Sectors that are needed in part free room too, but only a prune reads the catalogs to count it.
+        match freed(state, &ids).filter(|freed| *freed > 0).map(crate::units::bytes) {
+            Some(freed) => out.say(format!("after the grace, zoneward prune can free at least {freed} on the targets")),
+            None => out.say("after the grace, zoneward prune shows how much room it can free"),
         }
         document(false, state);
         let n = plural(ids.len() as u64, "checkpoint", "checkpoints");

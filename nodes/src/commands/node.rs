@@ -114,10 +114,11 @@ pub(crate) fn client_failed(e: ClientError) -> Failure {
         return zoneward_actors::zone::errors::ZoneError::from(e).into();
     }
     let failure = Failure::new(table::DAEMON_FAILED, "the request to the daemon failed").why(chain(&e));
-    if matches!(e, ClientError::Gone) {
-        failure.help("start it, and work that has begun goes on: zoneward up")
-    } else {
-        failure
+    match e {
+        ClientError::Gone => failure.help("start it, and work that has begun goes on: zoneward up"),
+        ClientError::Late => failure
+            .help("it may hang. Restart it: sudo systemctl restart zoneward, or end its process and run zoneward up"),
+        _ => failure,
     }
 }
 

@@ -212,7 +212,10 @@ impl Run<'_> {
         let answer = (!args.no_test).then(|| self.send_test(&channel)).transpose().map_err(|why| {
             Failure::new(table::NOTICE_UNDELIVERED, "the test did not arrive, so the channel was not added")
                 .why(why)
-                .help("check the address and the password. --ca-file names your own certificate, and --no-test skips the test")
+                .help(match channel.way {
+                    Way::Command { .. } => "run the program by hand: it must end with exit code 0. --no-test skips the test",
+                    _ => "check the address and the password. --ca-file names your own certificate, and --no-test skips the test",
+                })
         })?;
         let (id, replaces) = self.shelf.edit(|book| {
             let entered = enter(book, &mut channel, name);

@@ -47,7 +47,7 @@ fn concerns(troubles: &[Trouble]) -> Vec<String> {
         matches!(
             kind,
             Level(_) | BackupLate { .. } | CommandFailed { .. } | ReleaseOlder { .. } | KitUnproved {} | KitOutdated {}
-        ) || matches!(kind, Kind::SourceLate { .. } | Kind::BacklogGrows { .. })
+        ) || matches!(kind, Kind::SourceLate { .. } | Kind::BacklogGrows { .. } | Kind::RecoveryUnfinished {})
             || kind.area() == Area::Notices
     };
     troubles.iter().filter(|t| !is_left_out(&t.kind)).map(|t| words::troubles::text(Lang::En, t)).collect()

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
@@ -26,7 +26,7 @@ use zoneward_consensus::limits::EXPORT_LEN_MAX;
 use zoneward_consensus::model::State;
 
 use super::local::{Refused, Status};
-use super::patience::{LIMIT, Patience};
+use super::patience::{LIMIT, Patience, blink};
 use super::presence::is_expected;
 use crate::log::{REQUEST_ID, request_id};
 
@@ -247,8 +247,24 @@ impl Client {
         self.get(&format!("/local/state?level={LEVEL}{after}"))
     }
 
-    /// Fails unless a majority of the voters answers.
+    /// Fails unless a majority of the voters answers. A typed command waits a while if the restart of one other daemon
+    /// would explain the silence.
     pub fn need_majority(&self) -> Result<(), ClientError> {
+        let Some(patience) = &self.patience else { return self.call_voters() };
+        let needs_one = || self.status().is_ok_and(|s| s.voters.iter().filter(|id| **id != s.node).count() == 1);
+        loop {
+            match self.call_voters() {
+                Err(ClientError::Refused(r))
+                    if r.lacks_majority() && needs_one() && patience.waits_for_voter(&r.text, Instant::now()) =>
+                {
+                    blink()?;
+                }
+                answer => return answer.inspect(|()| patience.renew_for_voter()),
+            }
+        }
+    }
+
+    fn call_voters(&self) -> Result<(), ClientError> {
         match self.ask(Method::GET, "/local/majority", Vec::new()) {
             // A daemon of the first release cannot tell. Its commands wait instead.
             Ok(_) | Err(ClientError::NotFound) => Ok(()),

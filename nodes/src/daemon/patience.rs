@@ -1,13 +1,15 @@
-//! A command's wait for a daemon that restarts. All its requests share one limit.
+//! A command's wait for a daemon that restarts: its own, or the one voter that it needs. Its requests share the limits.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::client::ClientError;
-use crate::output::tell;
+use crate::output::{one_line, tell};
 
 /// How long a command looks for its daemon.
 pub const LIMIT: Duration = Duration::from_secs(90);
+/// How long a command waits for the one voter that it needs.
+const VOTER_LIMIT: Duration = Duration::from_secs(30);
 /// A longer wait is explained on standard error.
 const UNNOTICED: Duration = Duration::from_secs(4);
 const LOOK: Duration = Duration::from_millis(50);
@@ -17,18 +19,35 @@ pub struct Patience {
     quiet: bool,
     /// The time at which the daemon was first missed, and whether the person knows.
     missed: Mutex<Option<(Instant, bool)>>,
+    /// The time at which the voter was first missed.
+    voter_missed: Mutex<Option<Instant>>,
 }
 
 impl Patience {
     pub fn new(quiet: bool) -> Self {
-        Self { quiet, missed: Mutex::default() }
+        Self { quiet, missed: Mutex::default(), voter_missed: Mutex::default() }
     }
 
     /// Waits before the next try. Fails once the limit is reached, or after Ctrl-C.
     pub fn pause(&self) -> Result<(), ClientError> {
         self.miss(Instant::now())?;
-        std::thread::sleep(LOOK);
-        if crate::interrupt::is_set() { Err(ClientError::Interrupted) } else { Ok(()) }
+        blink()
+    }
+
+    /// Whether to ask for the majority again. The first time it tells `why`, even under `--quiet`: a missing majority
+    /// is always named at once.
+    pub fn waits_for_voter(&self, why: &str, now: Instant) -> bool {
+        let mut missed = self.voter_missed.lock().unwrap_or_else(PoisonError::into_inner);
+        let since = missed.get_or_insert_with(|| {
+            tell(&format!("{}; waiting up to {} s in case it restarts", one_line(why), VOTER_LIMIT.as_secs()));
+            now
+        });
+        now.saturating_duration_since(*since) < VOTER_LIMIT
+    }
+
+    /// The majority has answered, so the voter's next restart gets the whole limit.
+    pub fn renew_for_voter(&self) {
+        *self.voter_missed.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     fn miss(&self, now: Instant) -> Result<(), ClientError> {
@@ -47,9 +66,24 @@ impl Patience {
     }
 }
 
+/// The pause between two tries. Fails after Ctrl-C.
+pub fn blink() -> Result<(), ClientError> {
+    std::thread::sleep(LOOK);
+    if crate::interrupt::is_set() { Err(ClientError::Interrupted) } else { Ok(()) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_wait_for_a_voter_ends_and_is_not_repeated_until_it_was_heard() {
+        let (patience, start) = (Patience::new(true), Instant::now());
+        let waits = |s| patience.waits_for_voter("no answer", start + Duration::from_secs(s));
+        assert_eq!([0, 29, 30, 40].map(waits), [true, true, false, false]);
+        patience.renew_for_voter();
+        assert_eq!([50, 80].map(waits), [true, false]);
+    }
 
     #[test]
     fn one_absence_is_waited_for_once_and_the_next_one_again() {

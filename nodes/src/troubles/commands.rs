@@ -32,9 +32,13 @@ impl Trouble {
                     format!("zoneward target credentials {name} --credentials-file FILE"),
                 ];
             }
+            Kind::RecoveryUnfinished {} => {
+                return vec!["zoneward recover --in-place".into(), "zoneward recover --finish".into()];
+            }
             // Their sentences say what to do.
             Kind::ZoneUnopened { .. } | Kind::HomeUnchecked { .. } => return Vec::new(),
             Kind::BackupCut {} | Kind::BackupFailed { .. } | Kind::FilesUnsteady { .. } => "zoneward backup".into(),
+            Kind::SecretStale { keepers: 1, .. } => "zoneward backup".into(),
             Kind::SecretStale { .. } | Kind::DatesStuck { .. } | Kind::ReleaseOlder { .. } => "zoneward node ls".into(),
             Kind::DeviceRemoved { .. } => "zoneward --home DIR join CODE".into(),
             Kind::RosterMissing {}

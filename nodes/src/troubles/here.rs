@@ -9,6 +9,7 @@ use zoneward_actors::log::chain;
 use zoneward_actors::node::Node;
 use zoneward_actors::node::engine::chores::ChoreReport;
 use zoneward_actors::node::engine::{Health, HealthBoard};
+use zoneward_actors::restore::recover::pending;
 use zoneward_actors::restore::rollback::{Journal, Phase};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::copy_reader::Targets;
@@ -39,6 +40,8 @@ pub struct Here {
     pub(super) refused_by: Vec<String>,
     /// Its rollback, or why the journal cannot be read.
     pub(super) rollback: Option<Result<Rollback, String>>,
+    /// Its recovery is unfinished, and when that began if the note can be read.
+    pub(super) recovery: Option<Option<u64>>,
     /// The path of a recovery kit that lies in the home.
     pub(super) kit: Option<String>,
     pub(super) proof: Option<Proof>,
@@ -113,6 +116,7 @@ impl Here {
             failing_channels: book.as_ref().map(failing).unwrap_or_default(),
             channels_unreadable: book.err().map(|e| chain(&e)),
             rollback: Journal::read(home).map(|j| j.map(rollback)).map_err(|e| chain(&e)).transpose(),
+            recovery: pending(home.dir()).transpose().map(|note| note.ok().map(|p| p.begun_ms)),
             kit: Some(home.recovery_kit()).filter(|kit| kit.exists()).map(|kit| kit.display().to_string()),
             proof: Proof::read(home),
             notes: Notes::read(home.dir()),

@@ -59,6 +59,7 @@ macro_rules! kinds {
 
 kinds! {
     BackupCut {} = "backup-cut", Warning, Zone;
+    RecoveryUnfinished {} = "recovery-unfinished", Error, Zone;
     SecretStale { holders: u64, keepers: u64 } = "secret-stale", Warning, Zone;
     DeviceRemoved { devices: Vec<String> } = "device-removed", Error, Devices;
     RosterMissing {} = "roster-missing", Warning, Devices;
@@ -145,6 +146,7 @@ impl Kind {
         matches!(
             self,
             Self::BackupCut {}
+                | Self::RecoveryUnfinished {}
                 | Self::Rollback { .. }
                 | Self::RollbackUnreadable { .. }
                 | Self::RollbackUnreported {}

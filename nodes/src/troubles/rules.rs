@@ -111,6 +111,7 @@ impl Sight<'_> {
 
     fn of_daemon(&self, all: &mut Vec<Trouble>) {
         let here = |kind| self.on_device(self.here.me, kind);
+        all.extend(self.here.recovery.map(|ms| here(Kind::RecoveryUnfinished {}).since(ms)));
         let Some(daemon) = &self.here.daemon else {
             let cut = self.state.running_on(self.here.me).map(|c| c.started_ms).min().filter(|_| !self.here.is_guest);
             return all.extend(cut.map(|ms| here(Kind::BackupCut {}).since(ms)));

@@ -12,6 +12,9 @@ const JOINTS: [(&str, &str); 7] =
     [(": ", "："), ("; ", "；"), (". ", "。"), (", ", "，"), ("? ", "？"), ("  ", "  "), ("：", "：")];
 /// What stands between names.
 const BETWEEN_NAMES: [(&str, &str); 3] = [(", ", "、"), (" and ", " 和 "), (" or ", " 或 ")];
+/// The beginnings of lines that say what kind of line it is. They belong to no name, and stay in front.
+const LABELS: [&str; 9] =
+    ["warning: ", "error: ", "error[ZW-", "note: ", "because: ", "help: ", "DAMAGED  ", "WARNING  ", "NOT CHECKED  "];
 const UNITS: [&str; 8] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB", "%"];
 
 /// The worth of one byte of a template. A joint is worth 1, so joints only decide between equals.
@@ -128,8 +131,12 @@ impl<'a> Reader<'a> {
 
     fn single(&mut self, part: &'a str) -> Option<Reading> {
         let mut best = None;
+        let has_label = LABELS.iter().any(|label| part.starts_with(label));
         for entry in self.entries {
             let (Some(first), Some(last)) = (entry.fixed.first(), entry.fixed.last()) else { continue };
+            if has_label && first.is_empty() {
+                continue;
+            }
             if let Some(rest) = part.strip_prefix(first).filter(|_| part.ends_with(last)) {
                 self.fill(entry, rest, &mut Vec::new(), &mut best);
             }

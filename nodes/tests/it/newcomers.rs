@@ -93,3 +93,19 @@ fn a_backup_counts_its_further_copies_and_forget_the_room_that_it_frees() {
     let said = b.expect(0, &["forget", "--keep-last", "1"]);
     assert!(said.contains("can free at least 1.0") && said.contains(" MiB on the targets"), "{said}");
 }
+
+#[test]
+fn advice_fits_what_was_typed() {
+    let b = Bench::new();
+    b.init();
+    fs::write(b.path("src/stays"), "the same").unwrap();
+    for seed in [1, 2] {
+        fs::write(b.path("src/a"), noise(seed, 4096)).unwrap();
+        b.expect(0, &["backup", "src"]);
+    }
+    let said = b.expect(0, &["forget", "--keep-last", "1"]);
+    assert!(said.contains("prune shows how much") && !said.contains("0 B"), "{said}");
+    assert!(b.expect(2, &["restore", "latest"]).contains("--in-place"));
+    let said = text(&b.run(&["notify", "add", "command", "/bin/false"]));
+    assert!(said.contains("exit code 0") && !said.contains("password"), "{said}");
+}

@@ -86,7 +86,12 @@ fn one_target_and_the_words_bring_all_of_it_back() {
         assert!(o.b.expect(4, refused).contains("ZW-1612"));
     }
     assert!(o.b.expect(0, &["ls", "latest"]).contains("src/b"));
+    let trouble = |kind: &str| o.b.status()["troubles"].as_array().unwrap().iter().find(|t| t["kind"] == kind).cloned();
+    assert_eq!(trouble("recovery-unfinished").unwrap()["commands"][1], "zoneward recover --finish");
+    assert!(o.b.expect(0, &["status"]).contains("the recovery is unfinished"));
     o.b.expect(0, &["recover", "--finish"]);
+    assert_eq!(trouble("recovery-unfinished"), None);
+    assert_eq!(trouble("secret-stale").unwrap()["commands"][0], "zoneward backup");
     assert!(o.b.expect(4, &["recover", "--finish"]).contains("ZW-1613"));
     // It goes on as the same zone: numbers, sources, what is stored.
     let said = o.b.run(&["--json", "backup"]);

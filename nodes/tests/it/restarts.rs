@@ -21,8 +21,12 @@ fn ends_with(code: i32, command: Running) {
 
 /// Waits until a command says that it misses its daemon.
 fn misses_it(command: &mut Running) {
+    says(command, "for the daemon");
+}
+
+fn says(command: &mut Running, words: &str) {
     let mut lines = BufReader::new(command.stderr.as_mut().unwrap()).lines();
-    assert!(lines.any(|line| line.unwrap().contains("for the daemon")), "it did not wait");
+    assert!(lines.any(|line| line.unwrap().contains(words)), "it did not wait");
 }
 
 #[test]
@@ -52,6 +56,32 @@ fn commands_pause_while_their_daemon_is_dead_or_starting() {
     zone.restores(0, "latest", "out", &source);
     until("the invite is open again", || zone.run(1, &["join", &code]).status.success().then_some(()));
     ends_with(0, invite);
+}
+
+#[test]
+fn a_command_names_the_only_voter_and_waits_while_it_restarts() {
+    let mut zone = Zone::new();
+    zone.join(1, "second");
+    zone.catch_up(1, 0);
+    let address = zone.nodes(0).iter().find(|n| n["name"] != "second").unwrap()["address"].as_str().unwrap().to_owned();
+    zone.kill(0);
+    let mut command = zone.command(1, &["retention", "set", "--keep-last", "3"]);
+    let mut command = Running(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
+    says(&mut command, "in case it restarts");
+    zone.start_at(0, &address);
+    ends_with(0, command);
+}
+
+#[test]
+fn a_command_between_two_daemons_waits_for_another_that_took_the_home() {
+    let mut zone = Zone::new();
+    zone.kill(0);
+    let other = File::open(zone.home(0).join("home.lock")).unwrap();
+    other.lock().unwrap();
+    let mut command = typed(&zone, &["retention", "set", "--keep-last", "3"]);
+    says(&mut command, "another command works in this home");
+    other.unlock().unwrap();
+    ends_with(0, command);
 }
 
 enum Fault {

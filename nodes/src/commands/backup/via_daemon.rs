@@ -62,6 +62,7 @@ pub fn backup(
     let mut summary = Summary::of_state(state, &checkpoints, &|source, c| took.get(&source) == Some(&c), waits);
     summary.refused.extend(missing);
     summary.waiting = waiting;
+    summary.unfinished = request.sources.iter().find_map(|source| state.reading(*source)).map(|c| c.seq);
     let code = summary.tell(out, state, started.elapsed().as_secs_f64());
     Ok(Made { code, checkpoints })
 }

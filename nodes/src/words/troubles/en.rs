@@ -14,6 +14,12 @@ pub fn text(t: &Trouble) -> String {
     match &t.kind {
         Kind::Level(c) => format!("{}; {}", cause(c), next(&c.next())),
         Kind::BackupCut {} => "a backup was cut: zoneward backup resumes it".into(),
+        Kind::RecoveryUnfinished {} => "the recovery is unfinished, so nothing is backed up: put the files in their \
+             places with zoneward recover --in-place. If they are there already: zoneward recover --finish"
+            .into(),
+        Kind::SecretStale { keepers: 1, .. } => {
+            "a node that knew the zone's secret was removed or lost: the next backup makes a new secret".into()
+        }
         Kind::SecretStale { holders, keepers } => format!(
             "a node that knew the zone's secret was removed: {holders} of {} have the new one, more than half are \
              needed",

@@ -14,6 +14,10 @@ pub fn text(t: &Trouble) -> String {
     match &t.kind {
         Kind::Level(c) => format!("{}；{}", cause(c), next(&c.next())),
         Kind::BackupCut {} => "有一次备份被中断，再次备份即可继续".into(),
+        Kind::RecoveryUnfinished {} => "灾难恢复尚未完成，因此不会做任何备份：请用 zoneward recover --in-place \
+             把文件放回原处。如果文件已在原处：zoneward recover --finish"
+            .into(),
+        Kind::SecretStale { keepers: 1, .. } => "知道区域密钥的节点已被移除或丢失：下一次备份会生成新密钥".into(),
         Kind::SecretStale { holders, keepers } => {
             format!("知道区域密钥的节点已被移除：{keepers} 个节点中 {holders} 个已有新密钥，需要过半")
         }
@@ -99,7 +103,7 @@ pub fn text(t: &Trouble) -> String {
              之前的文件会保留 30 天，除非所有者将其删除"
         ),
         Kind::KitInHome { path } => format!("恢复套件仍在本机（{path}）：请打印并存放到别处，然后删除文件"),
-        Kind::KitUnproved {} => "密钥生成或更改后，还没有在本机验证过恢复套件：请输入上面的 24 个单词".into(),
+        Kind::KitUnproved {} => "密钥生成或更改后，还没有在本机验证过恢复套件：请输入套件上的 24 个恢复单词".into(),
         Kind::KitOutdated {} => "生成恢复套件之后备份目标有变化：请重新打印".into(),
         Kind::NoticeUndelivered { channel } => format!("通知无法通过渠道 {channel} 送达"),
         Kind::ChannelsUnreadable { why } => format!("本机无法发送通知：{why}", why = told(why)),

@@ -139,6 +139,23 @@ fn every_entry_is_found_again() {
 }
 
 #[test]
+fn the_label_of_a_line_stays_in_front() {
+    for (label, wanted) in [
+        ("warning: ", "警告："),
+        ("error: ", "错误："),
+        ("error[ZW-1503] ", "错误 [ZW-1503] "),
+        ("note: ", "注意："),
+        ("  because: ", "  原因："),
+        ("  help: ", "  处理："),
+        ("DAMAGED  ", "DAMAGED  已损坏："),
+    ] {
+        for text in ["tmp/a cannot be read: the grace", "tmp/a cannot be read", "laptop reaches no target"] {
+            assert_eq!(chinese(&format!("{label}{text}")), format!("{wanted}{}", chinese(text)));
+        }
+    }
+}
+
+#[test]
 fn texts_are_found_inside_each_other() {
     for (english, wanted) in [
         ("there is no zone in /home/ann/.zoneward", "/home/ann/.zoneward 中没有区域"),
