@@ -14,7 +14,15 @@ pub fn no_page() -> Problem {
 
 /// The failure in one line.
 fn title(v: &Visit, problem: &Problem) -> String {
-    capital(&translated(v.lang, &problem.failure.what))
+    // These are worded for the callers of REST.
+    match problem.failure.what.as_str() {
+        "there is no such resource" => say!(v, "This was not found", "找不到所要的内容"),
+        "the request conflicts with the zone's state" => say!(v, "This cannot be done now", "现在不能这样做"),
+        "the resource has changed since you read it" => {
+            say!(v, "This was changed in the meantime", "其间已有人做了更改")
+        }
+        what => capital(&translated(v.lang, what)),
+    }
 }
 
 fn details(v: &Visit, problem: &Problem) -> Markup {

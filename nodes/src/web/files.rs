@@ -139,7 +139,7 @@ fn page(v: &Visit, a: &Asked, f: &FilesView) -> Page {
         @if a.q.is_empty() && a.at != "/" { (crumbs(v, a)) }
         @if !a.q.is_empty() { (super::parts::back(v, &a.folder("/").address(), say!(v, "All files", "全部文件"))) }
         div #heading .heading data-live[waits] { (heading(v, a, f)) }
-        (search_field(v, a))
+        div #find data-live[f.on.is_none()] { @if f.on.is_some() { (search_field(v, a)) } }
     };
     let list = match (&f.on, f.reading) {
         (None, _) if f.backing_up => {

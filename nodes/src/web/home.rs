@@ -5,7 +5,7 @@ use actix_web::{get, post};
 use maud::{Markup, html};
 
 use super::form::Fields;
-use super::parts::{Icon, Tone, callout, figure, hero, name, post, state};
+use super::parts::{Icon, Tone, callout, figure, gap, hero, name, post, state};
 use super::visit::encoded;
 use super::{Answer, Entry, Page, Visit, days, frame, to_do, work};
 use crate::api::ask::overview::OverviewView;
@@ -52,7 +52,7 @@ fn page(v: &Visit, o: &OverviewView) -> Page {
         None => html! {},
     };
     let second = html! {
-        (reason(v, o)) " "
+        (reason(v, o)) (gap(v))
         a.nowrap href=(v.to("safety")) { (say!(v, "Level {level} of 7", "第 {level} 级，共 7 级")) }
     };
     let (tone, shape) =
@@ -85,11 +85,11 @@ fn reason(v: &Visit, o: &OverviewView) -> Markup {
     html! {
         span #reason { (to_do::sentence(v, &words::cause(v.lang, &o.reliability.cause), "")) }
         @if o.empty && !o.running.is_empty() {
-            " " (say!(v, "The first backup is running.", "第一次备份正在进行。"))
+            (gap(v)) (say!(v, "The first backup is running.", "第一次备份正在进行。"))
         } @else if o.empty && !o.can_back_up {
-            " " (say!(v, "A backup needs a folder to read and a place to go.", "备份需要一个要读取的文件夹，和一个存放的地方。"))
+            (gap(v)) (say!(v, "A backup needs a folder to read and a place to go.", "备份需要一个要读取的文件夹，和一个存放的地方。"))
         } @else if o.reliability.number <= 2 && !o.on_trust.is_empty() {
-            " " (say!(v, "Somewhere else only on your word: ", "仅凭您的说法算作在别处："))
+            (gap(v)) (say!(v, "Somewhere else only on your word: ", "仅凭您的说法算作在别处："))
             a href=(v.to("setup#targets")) { (name(o.on_trust.join(", "))) }
             (say!(v, ".", "。"))
         }

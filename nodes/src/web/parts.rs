@@ -100,6 +100,11 @@ pub fn name(text: impl Render) -> Markup {
     html! { span.name translate="no" { (text) } }
 }
 
+/// The space between two sentences. Chinese has none.
+pub fn gap(v: &Visit) -> &'static str {
+    if v.lang == Lang::Zh { "" } else { " " }
+}
+
 /// An English text of the program, from the catalog if the visitor reads Chinese. If it is not there, it is marked as English.
 pub fn english(v: &Visit, text: &str) -> Markup {
     told(v, &translated(v.lang, text))

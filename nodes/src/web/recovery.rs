@@ -28,11 +28,15 @@ pub async fn show(api: Data<Api>, v: Visit) -> Answer {
 
 fn page(v: &Visit, r: &RecoveryView) -> Page {
     let (tone, first, second) = summary(v, r);
-    let sheet = html! {
-        @if !r.targets.is_empty() { a.button.quiet href=(v.to("recovery/sheet")) { (say!(v, "Print the steps", "打印恢复步骤")) } }
+    // The button fits the first line.
+    let action = html! {
+        @if !r.targets.is_empty() && !is_damaged(r) {
+            @if r.kit.is_some() { a.button.quiet href="#kit" { (say!(v, "Show me how", "查看方法")) } }
+            @else { a.button.quiet href=(v.to("recovery/sheet")) { (say!(v, "Print the steps", "打印恢复步骤")) } }
+        }
     };
     let body = html! {
-        (hero(tone, if tone == Tone::Good { Icon::ShieldTick } else { tone.icon() }, first, second, sheet))
+        (hero(tone, if tone == Tone::Good { Icon::ShieldTick } else { tone.icon() }, first, second, action))
         section #repairs data-live { (repairs(v, r)) }
         section #kit data-live { (kit(v, r)) }
         section #loss data-live { (loss(v, r)) }
@@ -158,7 +162,7 @@ fn loss(v: &Visit, r: &RecoveryView) -> Markup {
                 p { (say!(v, "Install Zoneward on any Linux computer, and begin with a target that is left. You are asked for the 24 words.",
                     "在任意一台 Linux 电脑上安装 Zoneward，从任何一个还在的备份目标开始。程序会询问那 24 个单词。")) }
                 (sheet::starts(v, r))
-                p { a href=(v.to("recovery/sheet")) { (say!(v, "All steps on one sheet", "在一页纸上查看全部步骤")) } }
+                p { a href=(v.to("recovery/sheet")) { (say!(v, "Print the steps", "打印恢复步骤")) } }
             }
         }
     }

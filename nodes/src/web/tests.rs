@@ -35,7 +35,13 @@ fn every_example_is_a_small_page_with_one_heading_and_relative_addresses() {
         for (lang, code) in [(Lang::En, "en"), (Lang::Zh, "zh")] {
             let (v, name) = (visit(lang), format!("{}.{code}.html", example.name));
             let page = (example.draw)(&v);
-            let top = Top { name: "home".into(), level: if name.contains("-bad") { 5 } else { 1 }, restoring: 0 };
+            let level = match example.name {
+                "home-empty" => 3,
+                "safety-busy" => 2,
+                bad if bad.contains("-bad") => 5,
+                _ => 1,
+            };
+            let top = Top { name: "home".into(), level, restoring: 0 };
             let html = frame::draw(&v, page.entry.and(Some(&top)), &page).into_string();
             assert!(html.len() <= 60_000, "{name} has {} bytes", html.len());
             assert_eq!(html.matches("<h1").count(), 1, "{name}");

@@ -1,12 +1,13 @@
 //! A trouble as a box: its sentence, and the button or the commands that mend it.
 
 use maud::{Markup, html};
+use zoneward_actors::restore::rollback::Phase;
 use zoneward_consensus::levels::Next;
 
 use super::Visit;
-use super::parts::{Tone, callout, command, post, told};
+use super::parts::{Tone, callout, command, gap, post, told};
 use super::visit::encoded;
-use crate::troubles::{Area, Kind, Severity, Subject, TroubleView};
+use crate::troubles::{Area, Kind, Severity, Subject, Trouble, TroubleView};
 use crate::words::{self, capital};
 
 /// How the console helps with a trouble.
@@ -88,9 +89,22 @@ pub fn tone(t: &TroubleView) -> Tone {
     }
 }
 
+/// A trouble's sentence, and its advice. Behind a page a daemon runs, so the advice for a zone without one is left out.
+pub fn said(v: &Visit, trouble: &Trouble) -> (String, Option<String>) {
+    let (what, advice) = words::troubles::parts(v.lang, trouble);
+    let Kind::Level(cause) = &trouble.kind else { return (what, advice) };
+    let advice = match cause.next() {
+        Next::MakeCopies => say!(v, "Zoneward makes the copies by itself", "Zoneward 会自动制作这些副本"),
+        Next::StoreAgain => say!(v, "Zoneward backs the source up again by itself", "Zoneward 会自动重新备份该备份源"),
+        Next::LookAtCopies => say!(v, "Zoneward reads a part of every copy by itself", "Zoneward 会自动抽查每个副本"),
+        _ => return (what, advice),
+    };
+    (what, Some(advice))
+}
+
 fn text(v: &Visit, t: &TroubleView) -> Markup {
-    let (what, advice) = words::troubles::parts(v.lang, &t.trouble);
-    html! { p { (sentence(v, &what, t.subject.name())) @if let Some(advice) = advice { " " (sentence(v, &advice, "")) } } }
+    let (what, advice) = said(v, &t.trouble);
+    html! { p { (sentence(v, &what, t.subject.name())) @if let Some(advice) = advice { (gap(v)) (sentence(v, &advice, "")) } } }
 }
 
 /// On Home: one button, and perhaps a way to put it off.
@@ -115,7 +129,10 @@ pub fn short(v: &Visit, t: &TroubleView, may_put_off: bool) -> Markup {
 
 /// With its commands.
 pub fn full(v: &Visit, t: &TroubleView) -> Markup {
-    let commands = t.trouble.commands();
+    let mut commands = t.trouble.commands();
+    if matches!(t.trouble.kind, Kind::Rollback { phase: Phase::Staging | Phase::Swapping | Phase::Swapped, .. }) {
+        commands.push("zoneward rollback --undo".into());
+    }
     let typed = html! {
         div.stack {
             @if let Some(device) = &t.device {

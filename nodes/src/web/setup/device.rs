@@ -62,7 +62,8 @@ pub fn new_page(v: &Visit, setup: &Setup) -> Page {
     let me = setup.nodes.iter().find(|n| n.this);
     let is_new =
         |n: &&NodeView| me.is_some_and(|me| n.joined.ms() > me.joined.ms()) && v.now_ms < n.joined.ms() + NEW_MS;
-    let first = match setup.nodes.iter().filter(is_new).max_by_key(|n| n.joined.ms()) {
+    let newest = setup.nodes.iter().filter(is_new).max_by_key(|n| n.joined.ms());
+    let first = match newest {
         Some(n) => {
             let (tone, second) = match n.up {
                 true => (
@@ -91,9 +92,7 @@ pub fn new_page(v: &Visit, setup: &Setup) -> Page {
             hero(Tone::Plain, Icon::Device, &title, second, html! {})
         }
     };
-    let body = html! {
-        (up(v))
-        (first)
+    let steps = html! {
         div.card { ol.steps {
             li {
                 p { (named(say!(v, "Type this on @. It asks for the owner's passphrase, prints a code, and waits.", "在 @ 上输入下面的命令。它会询问所有者口令，显示邀请码，然后等待。"), &[me.map_or("", |n| &n.name)])) }
@@ -108,6 +107,17 @@ pub fn new_page(v: &Visit, setup: &Setup) -> Page {
                 (command(v, "zoneward up"))
             }
         } }
+    };
+    let body = html! {
+        (up(v))
+        (first)
+        div #steps data-live {
+            @if newest.is_some_and(|n| n.up) {
+                details { summary { (say!(v, "Add another device", "再添加一台设备")) } (steps) }
+            } @else {
+                (steps)
+            }
+        }
     };
     // Nothing in the zone's records changes when a device is first heard.
     Page::new(Entry::Setup, title, body).busy(true)

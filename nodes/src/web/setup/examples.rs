@@ -176,6 +176,13 @@ fn evacuated() -> Setup {
     all
 }
 
+/// A folder has no fingerprint and no login, and the content of a known target is not looked at.
+fn check_of_usb() -> Check {
+    let mut running = check(Step::Write, Outcome::Running);
+    running.lines.retain(|line| !matches!(line.step, Step::Fingerprint | Step::Login | Step::Content));
+    running
+}
+
 fn joined() -> Setup {
     let mut all = good();
     all.nodes[0].joined = hours_ago(0.01);
@@ -221,7 +228,7 @@ pub fn examples() -> Vec<Example> {
         one("target-new-good", |v| tested(v, Step::Add, Outcome::Passed)),
         one("target-new-bad", |v| tested(v, Step::Login, Outcome::Failed)),
         one("target-good", |v| of_target(v, good(), 0, None)),
-        one("target-busy", |v| of_target(v, evacuated(), 1, Some(check(Step::Write, Outcome::Running)))),
+        one("target-busy", |v| of_target(v, evacuated(), 1, Some(check_of_usb()))),
         one("target-bad", |v| of_target(v, bad(), 1, None)),
         one("target-remove-good", |v| target::removal_page(v, &good().targets[1], &Retry::default())),
         one("device-new-empty", |v| device::new_page(v, &empty())),

@@ -11,7 +11,7 @@ use crate::troubles::{Kind, Severity, Trouble};
 use crate::units::bytes;
 use crate::web::Visit;
 use crate::web::parts::{Tone, callout, command, hero, name};
-use crate::web::to_do::sentence;
+use crate::web::to_do::{said, sentence};
 use crate::words;
 
 /// Days of room or of paid time from which a target needs a look.
@@ -71,7 +71,7 @@ pub fn troubles(v: &Visit, setup: &Setup, id: &str) -> Markup {
     let me = setup.nodes.iter().find(|n| n.this).map_or("", |n| &n.name);
     html! {
         @for trouble in others(setup, id) {
-            @let (text, advice) = words::troubles::parts(v.lang, trouble);
+            @let (text, advice) = said(v, trouble);
             (callout(tone(trouble), html! {
                 p { (sentence(v, &text, trouble.subject.name())) }
                 @if let Some(advice) = advice { p { (sentence(v, &advice, "")) } }

@@ -5,6 +5,7 @@ use zoneward_actors::restore::rollback::Phase;
 use crate::terms::day;
 use crate::troubles::{Area, Kind, Trouble};
 use crate::units::{bytes, local_time};
+use crate::words::rollback::how_on;
 use crate::words::zh::{age, cause, next, told};
 
 const MORE_ROOM: &str = "请扩容、清理空间，或添加其他备份目标";
@@ -31,7 +32,9 @@ pub fn text(t: &Trouble) -> String {
             "所有者尚未确认现在由谁投票，恢复时可能会停下来询问：zoneward node confirm".into()
         }
         Kind::FilesUnsteady { files } => format!("上次备份时有 {files} 个文件在读取过程中发生了变化"),
-        Kind::Rollback { checkpoint, phase } => format!("回滚到检查点 {checkpoint}：{}", rollback(*phase)),
+        Kind::Rollback { checkpoint, phase } => {
+            format!("回滚到检查点 {checkpoint}：{}。{}", rollback(*phase), told(how_on(*phase)))
+        }
         Kind::RollbackUnreadable { why } => format!("无法读取回滚记录：{why}", why = told(why)),
         Kind::RollbackUnreported {} => "本机的回滚已结束，但在通知区域之前被中断，备份仍处于暂停状态".into(),
         Kind::Maintenance { reason, whole_zone } => {
