@@ -138,7 +138,7 @@ fn another(v: &Visit, has_tls: bool) -> Markup {
         section {
             h2 { (say!(v, "Sign in on a phone", "在手机上登录")) }
             @if !has_tls {
-                p { (say!(v, "The console listens only on this device. To open it to your network, start the daemon with this option:", "控制台目前只在本设备上监听。要向您的网络开放，请带上这个选项启动守护进程：")) }
+                p { (say!(v, "The console listens only on this device. To open it to your network, start Zoneward with this option:", "控制台目前只在本设备上监听。要向您的网络开放，请带上这个选项启动 Zoneward：")) }
                 (command(v, "zoneward up --tls 0.0.0.0:7443"))
                 p.hush {
                     (say!(v, "For the service, put ", "如果作为服务运行，请把 ")) code { "ZONEWARD_TLS=0.0.0.0:7443" }

@@ -58,7 +58,7 @@ fn progress(v: &Visit, r: &RunningView) -> Markup {
             @for source in &r.sources {
                 tr {
                     th scope="row" { (name(&source.name)) (figures(v, source)) }
-                    td { @match source.state {
+                    td.nowrap { @match source.state {
                         "done" => (state(Tone::Good, say!(v, "Stored", "已存储"))),
                         "reading" => (state(Tone::Plain, say!(v, "Being read", "正在读取"))),
                         "storing" => (state(Tone::Plain, say!(v, "Being stored", "正在存储"))),
@@ -75,7 +75,7 @@ fn figures(v: &Visit, s: &RunningSource) -> Markup {
     html! {
         @if let Some(total) = s.total_bytes { span.hush.number {
             (say!(v, "{done} of {total}", "已完成 {done}，共 {total}", done = bytes(s.done_bytes), total = bytes(total)))
-            @if s.bytes_per_second > 0 { " · " (bytes(s.bytes_per_second)) "/s" }
+            @if s.bytes_per_second > 0 { " · " span.nowrap { (bytes(s.bytes_per_second)) "/s" } }
             @if let Some(left) = s.seconds_left { " · " (say!(v, "{left} left", "还需 {left}", left = v.span(left))) }
         } }
     }
