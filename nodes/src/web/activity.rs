@@ -118,7 +118,7 @@ fn next(v: &Visit, schedules: &[ScheduleView]) -> Markup {
         @if let Some(s) = first("unreadable") {
             (say!(v, "A schedule cannot be read: ", "有计划无法读取：")) (english(v, s.why.as_deref().unwrap_or_default()))
         } @else if let Some(s) = first("waits") {
-            (say!(v, "A backup was due {at}. It waits {why}.", "原定{at} 的备份正在等待{why}。", at = when(s), why = waits_for(v, s)))
+            (say!(v, "The next backup was due {at}. It waits {why}.", "下一次备份原定{at} 开始，正在等待{why}。", at = when(s), why = waits_for(v, s)))
         } @else if first("begins").is_some() {
             (say!(v, "The next backup begins now.", "下一次备份即将开始。"))
         } @else if let Some(s) = first("next") {
