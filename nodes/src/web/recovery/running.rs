@@ -62,7 +62,7 @@ fn sources(v: &Visit, r: &Recovering) -> Markup {
         table { tbody { @for source in r.sources.iter().skip(skipped).take(ROWS_MAX) {
             tr {
                 th scope="row" {
-                    (name(&source.name))
+                    (name(html! { @for part in source.name.split_inclusive('/') { (part) wbr; } }))
                     span.hush {
                         (say!(v, "Priority {n}", "优先级 {n}", n = source.priority))
                         @if let Some(len) = source.bytes { " · " (bytes(len)) }
