@@ -17,14 +17,13 @@ use maud::{Markup, html};
 pub use self::examples::examples;
 pub use self::rows::fitting;
 use super::form::Fields;
-use super::parts::{Tone, callout, command, english, name};
+use super::parts::{Tone, callout, command, english_sentence, name};
 use super::visit::encoded;
 use super::{Answer, Entry, Page, Visit};
 use crate::api::ask::files::{self as ask, FilesView, Manner, Reading};
 use crate::api::download::download;
 use crate::api::{Api, PAGE, Problem};
 use crate::errors::typed;
-use crate::words::capital;
 
 /// How long a page waits for its list, before it says that this is being read.
 pub const PATIENCE: Duration = Duration::from_millis(1000);
@@ -169,7 +168,7 @@ fn unsearchable(v: &Visit, a: &Asked, problem: &Problem) -> Page {
         (super::parts::back(v, "files", say!(v, "All files", "全部文件")))
         (super::parts::heading(&first, html! { (second) (name("*.jpg")) }))
         (search_field(v, a))
-        @for e in &problem.errors { p.card { (english(v, &capital(&e.detail))) } }
+        @for e in &problem.errors { p.card { (english_sentence(v, &e.detail)) } }
     };
     Page::new(Entry::Files, first, body)
 }

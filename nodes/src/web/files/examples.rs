@@ -97,7 +97,10 @@ pub fn examples() -> Vec<Example> {
             )
         }),
         ("search-bad", |v| {
-            let problem = crate::api::Problem::value("q", "the pattern \"*[\" has a [ without its ]");
+            let problem = crate::api::Problem::value(
+                "q",
+                r#"the pattern "*[" has a [ without its ]; write \[ for a name with ["#,
+            );
             super::unsearchable(v, &Asked { q: "*[".into(), ..Asked::default() }, &problem)
         }),
         ("search-empty", |v| {
