@@ -155,6 +155,22 @@ pub(crate) fn publish(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError
     Ok(())
 }
 
+/// Publishes a head after the owner began a generation, where no daemon does. Only targets that hold the newest system
+/// data can show it. Returns the names of the targets that did not get it.
+pub fn publish_all(zone: &mut Zone) -> Vec<String> {
+    let Some((sector, ..)) = newest_system_ids(zone.state()) else { return Vec::new() };
+    let mut behind = Vec::new();
+    for t in zone.state().targets.values().cloned().collect::<Vec<_>>() {
+        let has_copy = zone.state().copies.values().any(|c| c.sector == sector && c.target == t.id && c.is_stored());
+        let done = (has_copy && !t.paused).then(|| publish(zone, t.id));
+        if !matches!(done, Some(Ok(()))) {
+            behind.push(t.name);
+        }
+        crate::log::dropped("publish a head", done.unwrap_or(Ok(())));
+    }
+    behind
+}
+
 /// Whether the newest head speaks of another system sector, or in the name of others than those who vote now.
 fn is_behind(state: &State, sector: SectorId, voters: &BTreeSet<NodeId>) -> bool {
     let generation = state.zone.as_ref().map_or(0, |z| z.generation);

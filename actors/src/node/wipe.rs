@@ -37,9 +37,10 @@ const FIRST: [&str; 13] = [
     "exports",
 ];
 /// Files that a daemon does not need in order to talk to the zone.
-const THEN: [&str; 13] = [
+const THEN: [&str; 14] = [
     "databases",
     crate::zone::sealed_key::FORMER,
+    crate::zone::sealed_key::REMEMBERED,
     crate::heads::alone::NOTE,
     "catalogs",
     "index",

@@ -2,6 +2,7 @@
 //! checked and repaired each hour and with each head. A repair never destroys a file that may be newer than this device
 //! knows: it stays, and the known one lies beside it.
 
+mod remembered;
 mod unknown;
 
 use std::sync::Arc;
@@ -15,11 +16,14 @@ use zoneward_sectors::ids::{Digest, TargetId, ZoneAlias};
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_targets::{ObjectName, Target, TargetError};
 
+use self::remembered::remembered;
 use self::unknown::{Resealed, former, resealed};
 use crate::home::Home;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
+pub(crate) use self::remembered::REMEMBERED;
+pub use self::remembered::remember;
 pub(crate) use self::unknown::FORMER;
 pub use self::unknown::retire;
 
@@ -28,6 +32,8 @@ pub(crate) const KEY_LEN_MAX: u64 = 1 << 16;
 /// The warning for a file that is kept.
 pub const KEPT: &str = "a key file that this device does not know is kept, because newer 24 words may open it. Run \
     zoneward key passphrase with the newest words. If nobody changed the keys: zoneward key show-recovery";
+const NO_KEY_FILE: &str = "the 24 words would not open it, because this device lacks the owner's newest key file. Copy \
+    owner-key.json from another device or target into the home";
 /// Another writer gets ten seconds, which is enough for a slow disk.
 const BUSY_TRIES: u32 = 100;
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
@@ -85,10 +91,11 @@ pub(crate) fn put(zone: &Zone, id: TargetId, target: &dyn Target, bytes: &[u8]) 
     mend(target, alias, &read(target, alias)?, bytes, &retired(Some(&zone.home), zone.state()))
 }
 
-/// The key files on the targets that answer, each once, without those that are known to be old.
+/// The key files on the targets that answer and the remembered ones, each once, without those that are known to be old.
 pub fn shown(zone: &Zone) -> Vec<Vec<u8>> {
     let all = crate::at_once::each(zone.targets(), |(id, t)| read(t.as_ref(), zone.keys().alias(*id)));
     let mut files: Vec<Vec<u8>> = all.into_iter().flatten().flatten().filter_map(|slot| slot.bytes).collect();
+    files.extend(remembered(&zone.home));
     files.sort();
     files.dedup();
     let retired = retired(Some(&zone.home), zone.state());
@@ -165,7 +172,7 @@ fn forms(home: &Home, state: &State) -> Option<(Digest, [Vec<u8>; 2])> {
 }
 
 /// The key file that the state records for other targets, if this home has it too.
-fn like_others(state: &State, but: TargetId, forms: &[Vec<u8>; 2]) -> Option<Vec<u8>> {
+fn like_others(state: &State, but: TargetId, forms: &[Vec<u8>]) -> Option<Vec<u8>> {
     let held = |hash| state.targets.values().any(|t| t.id != but && t.owner_key_hash == Some(hash));
     forms.iter().find(|form| held(sha256(&[form]))).cloned()
 }
@@ -182,6 +189,7 @@ fn first(zone: &Zone, id: TargetId) -> Option<Vec<u8>> {
     };
     let known = own.as_ref().and_then(|(_, forms)| like_others(state, id, forms));
     let theirs = known.or_else(|| zone.targets().iter().find_map(of));
+    let theirs = theirs.or_else(|| like_others(state, id, &remembered(&zone.home)));
     let newest = state.zone.as_ref().and_then(|z| z.owner_files.last().copied());
     match own {
         Some((hash, [by_words, whole])) if theirs.is_none() || newest == Some(hash) => {
@@ -223,8 +231,8 @@ pub(crate) fn look(
     };
     let found = wrong(target, t.alias, wanted)?;
     let right = found.right.clone().or_else(|| {
-        let (_, forms) = home.and_then(|home| forms(home, state))?;
-        forms.into_iter().find(|form| sha256(&[form]) == wanted)
+        let own = forms(home?, state).into_iter().flat_map(|(_, forms)| forms);
+        own.chain(remembered(home?)).find(|form| sha256(&[form]) == wanted)
     });
     if now() != Some(wanted) {
         return None;
@@ -243,7 +251,7 @@ pub(crate) fn faults(zone: &Zone, id: TargetId, target: &dyn Target) -> Option<W
 }
 
 /// Puts both files right before a head is published: without them, words and target no longer open anything. What cannot be
-/// read now is left alone, and so is a target whose key this home does not have; a check names both.
+/// read now is left alone, and a check names it. Fails if the target is left without a key file.
 pub(crate) fn put_back(
     zone: &mut Zone,
     id: TargetId,
@@ -251,7 +259,9 @@ pub(crate) fn put_back(
     faults: Option<Wrong>,
 ) -> Result<(), ZoneError> {
     let Some(wanted) = zone.state().targets.get(&id).and_then(|t| t.owner_key_hash) else {
-        return put_first(zone, id, target);
+        put_first(zone, id, target)?;
+        let has_one = zone.state().targets.get(&id).is_some_and(|t| t.owner_key_hash.is_some());
+        return if has_one { Ok(()) } else { put_any(zone, id, target) };
     };
     let alias = zone.keys().alias(id);
     let Some(found) = faults else { return Ok(()) };
@@ -260,7 +270,11 @@ pub(crate) fn put_back(
     if let Some(bytes) = &found.right {
         return Ok(write(bytes)?);
     }
-    let Some((own, forms)) = forms(&zone.home, zone.state()) else { return Ok(()) };
+    let from_elsewhere = || match shown(zone).into_iter().find(|bytes| sha256(&[bytes]) == wanted) {
+        Some(bytes) => write(&bytes).map_err(ZoneError::from),
+        None => put_any(zone, id, target),
+    };
+    let Some((own, forms)) = forms(&zone.home, zone.state()) else { return from_elsewhere() };
     let newest = zone.state().zone.as_ref().and_then(|z| z.owner_files.last().copied());
     match forms.iter().find(|form| sha256(&[form]) == wanted) {
         Some(bytes) => write(bytes)?,
@@ -272,9 +286,26 @@ pub(crate) fn put_back(
             let owner_key_hash = Some(sha256(&[bytes]));
             zone.propose(Command::SetTarget { target: id, paused: None, owner_key_hash })?;
         }
-        None => {}
+        None => from_elsewhere()?,
     }
     Ok(())
+}
+
+/// The last resort where the right file cannot be had: any that holds the zone's key, because older words are better than
+/// none. The state does not record it, so a check names the target, and each head tries the right file again.
+fn put_any(zone: &Zone, id: TargetId, target: &dyn Target) -> Result<(), ZoneError> {
+    let (alias, owner) = (zone.keys().alias(id), zone.owner());
+    let slots = read(target, alias)?;
+    let mut held = slots.iter().filter_map(|slot| OwnerKeyFile::from_bytes(slot.bytes.as_ref()?).ok());
+    if held.any(|file| file.public().sign_public() == owner.sign_public()) {
+        return Ok(());
+    }
+    let own = fsx::read_limited(&zone.home.owner_key(), KEY_LEN_MAX).ok();
+    let files = remembered(&zone.home).into_iter().chain(own);
+    let mut files = files.filter_map(|bytes| OwnerKeyFile::from_bytes(&bytes).ok());
+    let file = files.find(|file| file.public().fingerprint() == owner.fingerprint());
+    let file = file.ok_or_else(|| ZoneError::NoTarget(NO_KEY_FILE.into()))?;
+    Ok(mend(target, alias, &slots, &file.without_passphrase().to_bytes(), &[])?)
 }
 
 /// The file that a node should get in place of its own: it knows that its own is an older one.

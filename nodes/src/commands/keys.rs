@@ -283,12 +283,26 @@ fn same_words(g: &Global, out: Out, kit: Option<&Path>) -> Result<i32, Failure> 
             .help("if you lost them: zoneward key show-recovery makes new ones");
         passphrase::named(f, file, VARIABLE)
     })?;
-    let opened = Opener::new(Secret::Words(&words)).open(&bytes).map_err(|e| match e.is_wrong_secret() {
-        true => Failure::new(table::WRONG_PASSPHRASE, "these words belong to another recovery kit, or an older one")
-            .why(e.to_string())
-            .help("use the newest kit; if it is lost: zoneward key show-recovery makes new words. Nothing was changed"),
-        false => unusable(e.to_string()),
-    })?;
+    let other_kit = |why: String| {
+        Failure::new(table::WRONG_PASSPHRASE, "these words belong to another recovery kit, or an older one")
+            .why(why)
+            .help("use the newest kit; if it is lost: zoneward key show-recovery makes new words. Nothing was changed")
+    };
+    // This device may have missed new words. After a fire, only the targets' files count.
+    let mut opener = Opener::new(Secret::Words(&words));
+    let at_home = opener.open(&bytes);
+    let is_in_doubt = !at_home.as_ref().is_ok_and(|own| sealed_key::of_other_words(&zone, &own.file).is_empty());
+    let shown = if is_in_doubt { sealed_key::shown(&zone) } else { Vec::new() };
+    let on_target = shown.iter().filter_map(|bytes| opener.whole(bytes).ok()).find(|o| holds_zones_key(&zone, &o.keys));
+    let opened = match (at_home, on_target) {
+        (Ok(_), None) if is_in_doubt => return Err(other_kit("the targets hold a key file for other words".into())),
+        (Ok(opened), _) | (Err(_), Some(opened)) => opened,
+        (Err(e), None) if e.is_wrong_secret() => return Err(other_kit(e.to_string())),
+        (Err(e), None) => return Err(unusable(e.to_string())),
+    };
+    if is_in_doubt {
+        out.warn(sealed_key::KEPT);
+    }
     stage(&zone.home, kit_for(&zone, &words, &opened.file, &kit)?.as_bytes(), &kit, &bytes)?;
     settle(&zone.home, false)?;
     if let Err(e) = crate::kit::proof::Proof::of(zone.state()).write(&zone.home) {
@@ -351,6 +365,12 @@ fn change(out: Out, zone: &mut Zone, u: &mut Unlocked, command: &KeyCommand, kit
         KeyCommand::Seal | KeyCommand::Unseal => return Ok(()),
     };
     let passphrase = passphrase.as_ref().map(|text| text.as_str());
+    // Only the targets' files record that choice, so it would end for good.
+    if passphrase.is_none() && passphrase_on_targets(zone) {
+        return Err(Failure::new(table::PASSPHRASE_NEEDED, "a passphrase is needed")
+            .why("the passphrase opens this zone's targets too, and new words need a new one")
+            .help("set ZONEWARD_NEW_PASSPHRASE, or give --new-passphrase-file FILE. Nothing was changed"));
+    }
     if let (KeyCommand::Passphrase { .. }, Some(new)) = (command, passphrase) {
         u.file.set_passphrase(&u.keys, new).map_err(|e| wrong(&e))?;
         replace(zone, &u.keys, &u.file)?;

@@ -63,6 +63,11 @@ fn recover_quorum(g: &Global, out: Out, confirm: Option<&str>, history: History)
     if unlocked.is_from_target {
         adopt(&mut zone, &unlocked)?;
     }
+    sealed_key::remember(&zone)?;
+    // The heads of the dropped history would overrule the chosen one.
+    if history == History::Targets && went.took_over {
+        super::node::confirm::publish(out, &mut zone);
+    }
     let (generation, others) = (zone.state().zone.as_ref().map(|z| z.generation), others_of(&zone));
     let unasked: Vec<String> = went.unasked.iter().map(super::recover::note).collect();
     out.json(&serde_json::json!({

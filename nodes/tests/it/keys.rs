@@ -189,6 +189,18 @@ fn the_24_words_make_new_keys_with_a_new_passphrase_or_with_none() {
 }
 
 #[test]
+fn new_words_need_a_passphrase_where_it_opens_the_targets() {
+    let b = Bench::new();
+    b.expect(0, &["init", "--target", "target", "--sector-min", "1MiB", "--passphrase-on-targets"]);
+    let words = b.words();
+    for command in ["show-recovery", "rotate"] {
+        let o = b.command(&["key", command]).env("ZONEWARD_PASSPHRASE", &words).output().unwrap();
+        assert!(o.status.code() == Some(2) && text(&o).contains("ZONEWARD_NEW_PASSPHRASE"), "{}", text(&o));
+    }
+    assert_eq!(b.words(), words);
+}
+
+#[test]
 fn the_passphrase_changes_and_keys_rotate_without_touching_sectors() {
     let b = Bench::new();
     fill(&b.path("src"));

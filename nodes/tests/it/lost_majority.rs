@@ -5,7 +5,7 @@ use std::process::Output;
 
 use serde_json::Value;
 
-use crate::support::{Bench, Zone, copy_all, fill_round, last_json, text, until, words_in, zone_of};
+use crate::support::{Bench, Zone, copy_all, fill_round, last_json, pointer, text, until, words_in, zone_of};
 
 const ALONE: [&str; 4] = ["zone", "recover-quorum", "--confirm", "home"];
 const FILES: [&str; 2] = ["owner-key.json", "owner-key.2.json"];
@@ -75,6 +75,54 @@ fn a_device_that_missed_new_words_keeps_their_key_file() {
 }
 
 #[test]
+fn the_newest_words_open_a_target_that_replaces_the_only_one_after_a_takeover() {
+    let mut zone = two();
+    let old = words(&zone);
+    zone.ok(0, &["key", "show-recovery"]);
+    ends(&backup(&zone, 0, 2), 0, "");
+    zone.kill(0);
+    let (words, same) = (words(&zone), ["key", "show-recovery", "--same-words"]);
+    ends(&zone.run(1, &ALONE), 0, "took over");
+    ends(&with(&zone, 1, &old, &same), 12, "an older one");
+    ends(&with(&zone, 1, &words, &same), 0, "The words are right");
+    fs::rename(zone.path("target"), zone.path("dead")).unwrap();
+    zone.ok(1, &["target", "add", zone.path("later").to_str().unwrap()]);
+    let full = || assert!(matches!(zone.run(1, &["backup", "--full"]).status.code(), Some(0 | 3)));
+    full();
+    assert_eq!(recovers(&zone, &words, "later"), 3);
+
+    // Without any copy of the newest file, the older words are better than none.
+    FILES.iter().for_each(|file| fs::remove_file(zone_of(&zone.path("later")).join(file)).unwrap());
+    fs::remove_file(zone.home(1).join("target-keys.json")).unwrap();
+    full();
+    assert_eq!(recovers(&zone, &old, "later"), 4);
+}
+
+#[test]
+fn backups_go_on_after_a_takeover_from_the_second_of_two_disks() {
+    let mut zone = Zone::new();
+    zone.join(1, "second");
+    zone.ok(0, &["target", "add", zone.path("disk").to_str().unwrap()]);
+    let source = zone.path("source");
+    let on_both = |zone: &Zone, i, round| {
+        fill_round(&source, round);
+        zone.run(i, &["backup", source.to_str().unwrap(), "--shared", "--copies", "2"])
+    };
+    ends(&on_both(&zone, 0, 1), 0, "");
+    zone.catch_up(1, 0);
+    zone.kill(1);
+    ends(&on_both(&zone, 0, 2), 0, "");
+    zone.kill(0);
+    fs::rename(zone.path("target"), zone.path("away")).unwrap();
+    ends(&zone.run(1, &ALONE), 0, "took over");
+    zone.restores(1, "2", "missed", &source);
+    let next = on_both(&zone, 1, 3);
+    assert!(matches!(next.status.code(), Some(0 | 3)), "{}", text(&next));
+    zone.restores(1, "latest", "next", &source);
+    ends(&zone.run(1, &["restore", "2", "--to", "again"]), 0, "");
+}
+
+#[test]
 fn a_device_takes_over_the_backups_and_keys_that_it_missed() {
     let mut zone = two();
     ends(&backup(&zone, 0, 2), 0, "");
@@ -130,7 +178,15 @@ fn a_target_that_was_away_keeps_its_newer_backups_until_the_owner_chooses() {
     // Without backups of its own it has nothing to lose.
     assert_eq!(zone.json(2, &ALONE)["took_over"], true);
 
-    ends(&zone.run(1, &[&ALONE[..], &["--drop-own-backups"]].concat()), 0, "up to checkpoint 2");
+    let dropped = zone.run(1, &[&["--json"][..], &ALONE[..], &["--drop-own-backups"]].concat());
+    ends(&dropped, 0, "target first learns of this only with its next backup");
+    assert_eq!(zone.json(1, &["checkpoints"])["checkpoints"].as_array().unwrap().len(), 2);
+    let shown: Value = serde_json::from_slice(&fs::read(pointer(&zone.path("disk"))).unwrap()).unwrap();
+    assert_eq!(
+        shown["vouched"]["generation"],
+        last_json(&dropped)["generation"],
+        "the chosen history has the newest head"
+    );
     zone.ok(1, &["target", "resume", "first"]);
     ends(&backup(&zone, 1, 8), 0, "");
     assert_eq!(recovers(&zone, &words(&zone), "target"), 3);

@@ -147,6 +147,21 @@ fn a_removal_without_the_passphrase_cuts_off_at_once_and_counts_after_a_fire_onc
 }
 
 #[test]
+fn a_removal_just_after_another_voter_went_off_leaves_a_majority_and_is_confirmed_without_a_daemon() {
+    let mut zone = Zone::three();
+    back_up(&zone, 0, 1, &[]);
+    zone.kill(1);
+    without_passphrase(&zone, &["node", "remove", "third"]);
+    zone.kill(2);
+    without_passphrase(&zone, &["node", "remove", "second"]);
+    back_up(&zone, 0, 2, &[]);
+    zone.kill(0);
+    ends(&recover(&zone, &[]), 4, "ZW-2062");
+    zone.ok(0, &["node", "confirm"]);
+    ends(&recover(&zone, &[]), 0, "newest checkpoint 2");
+}
+
+#[test]
 fn status_asks_for_a_signature_while_recover_would_stop_and_an_invite_gives_it() {
     let mut zone = Zone::three();
     back_up(&zone, 0, 1, &[]);

@@ -4,6 +4,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use zoneward_consensus::apply::{Row, apply};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
@@ -199,6 +200,25 @@ fn pass(state: &mut State, own: &State, heads: &[(TargetId, SignedHead)]) {
     state.targets.values_mut().for_each(|target| target.pointer = None);
 }
 
+/// Ends the work that was under way in a state. Nobody knows what became of its running backups. A target that is away
+/// may show a newer state that needs their sectors, so the files stay until this node has published a backup.
+fn end_work(state: &mut State, me: NodeId) {
+    // An export has no leases, but its sectors and copies still name them.
+    state.leases.clear();
+    state.sectors.values_mut().for_each(|sector| sector.lease = None);
+    state.copies.values_mut().for_each(|copy| copy.lease = None);
+    let running: Vec<_> = state.running_all().iter().map(|c| c.id).collect();
+    let (revision, time_ms, next) = (state.revision, state.last_time_ms, state.next_seq);
+    for checkpoint in running {
+        let (_, rows) = apply(state, revision, time_ms, me, &Command::AbandonCheckpoint { checkpoint });
+        state
+            .copies
+            .values_mut()
+            .filter(|c| rows.contains(&Row::Copy(c.id)))
+            .for_each(|c| c.unneeded = Some(next.saturating_add(1)));
+    }
+}
+
 /// Makes `state` this home's, with this node as its only voter.
 fn replace_store(
     zone: &Zone,
@@ -209,6 +229,7 @@ fn replace_store(
 ) -> Result<(), ZoneError> {
     let (home, me) = (&zone.home, zone.node());
     pass(&mut state, zone.state(), heads);
+    end_work(&mut state, me);
     // The home may be an older copy, which counts its starts from a lower number.
     if let Some((record, own)) = state.nodes.get_mut(&me).zip(zone.state().nodes.get(&me)) {
         record.incarnation = own.incarnation;
@@ -217,11 +238,6 @@ fn replace_store(
     fsx::remove_file(&new).map_err(io_at("remove", &new))?;
     let mut store = Store::seed(&new, state, me)?;
     store.propose(now_ms(), me, word(store.state(), owner, me)?)?;
-    // Nobody knows what became of the backups that were running then.
-    let running: Vec<_> = store.state().running_all().iter().map(|c| c.id).collect();
-    for checkpoint in running {
-        store.propose(now_ms(), me, Command::AbandonCheckpoint { checkpoint })?;
-    }
     let start = (!unasked.is_empty()).then(|| Start::of(store.state(), generation(store.state())));
     drop(store);
     alone::write(home, &[alone::read(home), Vec::from_iter(start)].concat())?;

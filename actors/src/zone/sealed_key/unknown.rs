@@ -32,7 +32,8 @@ pub fn retire(home: &Home, files: &[Vec<u8>]) -> Result<(), HomeError> {
     all.drain(..all.len().saturating_sub(FORMER_MAX));
     let path = home.dir().join(FORMER);
     let json = serde_json::to_vec(&all).map_err(std::io::Error::other);
-    json.and_then(|json| fsx::write_durably(&path, &json, 0o600)).map_err(io_at("write", &path))
+    json.and_then(|json| fsx::write_durably(&path, &json, 0o600)).map_err(io_at("write", &path))?;
+    super::remembered::forget(home)
 }
 
 /// The secret for which a file was sealed anew.

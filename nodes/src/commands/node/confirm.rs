@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use zoneward_actors::heads::system::publish_all;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::heads::needs_word;
@@ -113,8 +114,19 @@ pub(super) fn complete(
         if voters.len() == 1 {
             out.say(format!("{} has the only vote, and signs the zone's state alone", zone.state().label(node)));
         }
+        publish(out, zone);
     }
     client.map_or(Ok(()), |client| wipe::call_back(client, zone.state()))
+}
+
+/// Shows the owner's new word on the targets, unless a daemon does. `recover` knows nothing of it before.
+pub(in crate::commands) fn publish(out: Out, zone: &mut Zone) {
+    if zone.has_workers() {
+        return;
+    }
+    for name in publish_all(zone) {
+        out.warn(format!("target {name} learns of this only with its next backup: zoneward backup"));
+    }
 }
 
 /// [`complete`] with the voters of this moment, for a command that signed the roster in passing. Its own change counts

@@ -26,6 +26,8 @@ use crate::units::show_path;
 
 /// How long a leaving node may take to finish its work.
 const DRAIN: Duration = Duration::from_secs(3600);
+/// How often a node is asked before its vote is not counted on. The daemon waits a second each time.
+const ASK_TRIES: u32 = 3;
 
 pub(super) fn change(client: &Client, change: &MemberChange) -> Result<(), Failure> {
     client.send(Method::POST, "/local/members", change).map_err(client_failed)?;
@@ -47,7 +49,20 @@ pub(super) struct Votes {
 }
 
 impl Votes {
-    pub(super) fn of(state: &State, status: &Status) -> Self {
+    /// Counts only nodes that answer now. One that went off a moment ago is still heard, but decides nothing.
+    pub(super) fn ask(state: &State, client: &Client) -> Result<Self, Failure> {
+        let (asked_ms, mut tries) = (now_ms(), 1..ASK_TRIES);
+        loop {
+            let mut status = client.status().map_err(client_failed)?;
+            let is_late = status.reports.iter().any(|(id, r)| r.at_ms < asked_ms && is_heard(&status, *id));
+            if !is_late || tries.next().is_none() {
+                status.reports.retain(|_, r| r.at_ms >= asked_ms);
+                return Ok(Self::of(state, &status));
+            }
+        }
+    }
+
+    fn of(state: &State, status: &Status) -> Self {
         let heard: BTreeSet<NodeId> = status.members.keys().copied().filter(|n| is_heard(status, *n)).collect();
         let fit =
             |n: &NodeId| state.nodes.get(n).is_some_and(|n| matches!(n.standing, Standing::Member | Standing::Witness));
@@ -160,7 +175,7 @@ pub(super) fn take_out(
     }
     let status = client.status().map_err(client_failed)?;
     let member = status.members.contains_key(&id);
-    let votes = Votes::of(zone.state(), &status);
+    let votes = Votes::ask(zone.state(), &client)?;
     let way = votes.way_out(id, MemberChange::Remove { node: id }).ok_or_else(|| stuck(node))?;
     client.need_majority().map_err(client_failed)?;
     let owner = owner(&zone)?;

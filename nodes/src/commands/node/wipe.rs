@@ -48,7 +48,7 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
     let is_cut_off = known.wipe.is_some() && !status.members.contains_key(&id);
     let mut asked = !is_cut_off && is_heard(&status, id) && known.wipe != Some(Wipe::Done);
     if asked {
-        let votes = Votes::of(zone.state(), &status);
+        let votes = Votes::ask(zone.state(), &client)?;
         // Without its vote nothing waits for it when it is gone.
         let way = votes.way_out(id, MemberChange::Demote { node: id }).ok_or_else(|| stuck(node))?;
         client.need_majority().map_err(client_failed)?;
