@@ -203,7 +203,7 @@ fn an_emptied_target_fails_its_test_and_gets_all_of_its_files_again() {
     d.ok(&["target", "add", place.to_str().unwrap()]);
     d.ok(&["backup", &d.source("a"), "--copies", "2"]);
     let targets = d.get(&t, "/api/v1/targets").ok(200);
-    let second = targets["items"].as_array().unwrap().iter().find(|t| t["name"] == "second").unwrap();
+    let second = targets["items"].as_array().unwrap().iter().find(|t| t["name"] != "first").unwrap();
     let test = format!("/api/v1/targets/{}/test", second["id"].as_str().unwrap());
     let named = |name: &str| files_below(&place).iter().any(|file| file.ends_with(name));
     until("the head is there", || named("pointer.json").then_some(()));
