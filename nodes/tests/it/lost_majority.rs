@@ -158,7 +158,9 @@ fn a_target_that_was_away_keeps_its_newer_backups_until_the_owner_chooses() {
     zone.join(1, "second");
     let rename = |zone: &Zone, from: &str, to: &str| fs::rename(zone.path(from), zone.path(to)).unwrap();
     zone.ok(0, &["target", "add", zone.path("disk").to_str().unwrap(), "--name", "disk"]);
-    ends(&backup(&zone, 0, 1), 0, "");
+    // The first backup lies on both targets, so later ones can build on it while one is away.
+    fill_round(&zone.path("source"), 1);
+    zone.ok(0, &["backup", zone.path("source").to_str().unwrap(), "--shared", "--copies", "2"]);
     zone.catch_up(1, 0);
     zone.kill(1);
     // The first target gets nothing of the second backup.
@@ -170,7 +172,8 @@ fn a_target_that_was_away_keeps_its_newer_backups_until_the_owner_chooses() {
     copy_all(&zone.home(1), &zone.home(2));
     // The numbers of this device's heads pass those on the disk.
     for round in 3..7 {
-        assert!(matches!(backup(&zone, 1, round).status.code(), Some(0 | 3)));
+        let made = backup(&zone, 1, round);
+        assert!(matches!(made.status.code(), Some(0 | 3)), "round {round}: {}", text(&made));
     }
     rename(&zone, "away", "disk");
     ends(&backup(&zone, 1, 7), 4, "ZW-1206");
