@@ -295,8 +295,7 @@ fn pack_group(
             tell(Event::Packing { path: &path, bytes: p.survey.scanned.counts.changed_bytes });
             let prefix = names::inside(&p.source.path);
             let (root, clones, still) = (p.ready.root.clone(), p.ready.clones, p.ready.root != p.live);
-            // A snapshot of a file system is consistent already.
-            let copies = (!still).then(|| Arc::new(Copies::new(&home)));
+            let copies = survey::copies_databases(&root, !still).then(|| Arc::new(Copies::new(&home)));
             let databases = copies.clone().map(|c| c as Arc<dyn Databases>);
             let task = Task { source: p.source.id, layer, prefix, root, clones, still, databases, estimate: bytes };
             match packer.run(&task, changes, after, progress) {

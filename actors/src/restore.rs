@@ -407,7 +407,7 @@ pub fn foresee_checkpoint(
 
 /// The entries of a branch, with paths relative to its top.
 fn entries_of(catalogs: Catalogs<'_>, branch: &Branch) -> Result<Lines, ZoneError> {
-    let told = branch.entries(&branch.top, |layers| catalogs.entries(layers))?;
+    let told = branch.entries_to_restore(&branch.top, catalogs)?;
     // The destination stays a folder, even if an outer source holds a link on the way to an inner one there.
     let is_root = branch.top.is_empty();
     let replaces_root = move |e: &Entry| is_root && e.path.is_empty() && e.meta.kind != Kind::Dir;

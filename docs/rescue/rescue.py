@@ -1784,6 +1784,18 @@ def choose_sources(args, state, layers, sectors, tell):
     return voices, top or b""
 
 
+def mark_logs(voices: "list[Voice]") -> None:
+    """A source may be the log of another. Its database does not need it if that is a whole copy, or was written later."""
+    files = [v for v in voices if v.head and v.head.type == "f" and not v.head.path]
+    for log in (v for v in files if v.at.endswith((b"-wal", b"-journal"))):
+        for db in (v.head for v in files if v.at == log.at.rpartition(b"-")[0] and v.reads_with(log)):
+            changed = db.line.get("ct")
+            is_time = isinstance(changed, list) and all(isinstance(part, int) for part in changed)
+            is_copy = not db.line.get("i") and is_time and db.line["mt"] > changed
+            if is_copy or db.mtime_ns > log.head.mtime_ns:
+                log.head.newer = db
+
+
 def restore_group(voices, top, out, tell):
     for voice in voices:
         tell.say("source %s: %d layers" % (voice.shown, voice.layers))
@@ -1842,6 +1854,7 @@ def run(args, tell):
             raise Stop("%s is not empty: give a new folder" % args.to)
     out = Output(None if args.verify_only else args.to, sectors, tell)
     voices, top = choose_sources(args, state, layers, sectors, tell)
+    mark_logs(voices)
     for group in groups(voices):
         restore_group(group, top, out, tell)
     if out.copies:

@@ -25,8 +25,8 @@ use crate::mounts::{Mount, mounts};
 use crate::zone::errors::ZoneError;
 
 pub(crate) use lost::lost_in;
-pub(crate) use rules::left_out;
 pub use rules::{Rules, Watched, own_place};
+pub(crate) use rules::{copies_databases, left_out};
 pub use weigh::LeftOut;
 
 /// Changes kept from the survey; if there are more, the source is scanned a second time.

@@ -8,6 +8,7 @@
 //! undone.
 
 mod journal;
+mod logs;
 mod places;
 mod plan;
 mod remove;

@@ -6,6 +6,7 @@
 //! rules count for the rest. In doubt, the older file is shown (decision 0043).
 
 mod entries;
+mod logs;
 mod looked;
 #[cfg(test)]
 mod tests;
@@ -25,11 +26,13 @@ use crate::copies::keyless::closed;
 use crate::paths::absolute;
 use crate::restore::{Held, held_by};
 use crate::zone::Zone;
+use crate::zone::catalogs::{Catalogs, CatalogsError};
 use crate::zone::copy_reader::Opener;
 use crate::zone::errors::ZoneError;
 
 pub(crate) use entries::CACHE_TAG;
 pub use entries::{Entries, Links, Told};
+use logs::Logs;
 use looked::{Looked, Moment};
 
 /// A source's verdict on a path.
@@ -96,6 +99,7 @@ pub struct Branch {
     pub top: Vec<u8>,
     /// The folder of the whole tree from which `top` counts. Empty unless the branch is [`rebased`].
     base: Vec<u8>,
+    checkpoint: CheckpointId,
     /// The one that looked last comes first.
     speakers: Arc<Vec<Speaker>>,
 }
@@ -144,7 +148,7 @@ pub fn branches(state: &State, checkpoint: CheckpointId, sources: Vec<Placed>) -
             group.iter_mut().for_each(|s| s.looked.recall(state, (checkpoint, up_to), s.held.source));
         }
         group.sort_by_key(|s| std::cmp::Reverse(s.rank(Some(s.looked.last()))));
-        Branch { top, base: Vec::new(), speakers: Arc::new(group) }
+        Branch { top, base: Vec::new(), checkpoint, speakers: Arc::new(group) }
     };
     groups.into_iter().map(branch).collect()
 }
@@ -161,7 +165,7 @@ pub(crate) fn from_base(place: &[u8], base: &[u8]) -> Option<Vec<u8>> {
 
 /// The parts of these branches that lie in the folder `base`, with that folder as the root of their places.
 pub(crate) fn rebased(branches: Vec<Branch>, base: &[u8]) -> Vec<Branch> {
-    let part = |b: Branch| Some(Branch { top: from_base(&b.top, base)?, base: base.to_vec(), speakers: b.speakers });
+    let part = |b: Branch| Some(Branch { top: from_base(&b.top, base)?, base: base.to_vec(), ..b });
     branches.into_iter().filter_map(part).collect()
 }
 
@@ -199,7 +203,7 @@ pub(crate) fn region(
     let catalogs = zone.catalogs(opener);
     let mut all = Vec::new();
     for branch in branches(zone.state(), checkpoint, near) {
-        all.push(branch.entries(&top, |layers| catalogs.entries(layers))?);
+        all.push(branch.entries_to_restore(&top, catalogs)?);
     }
     Ok(all.into_iter().flatten())
 }
@@ -235,6 +239,13 @@ impl Branch {
     pub fn entries<E>(&self, top: &[u8], mut open: impl FnMut(&[LayerId]) -> Result<Merge, E>) -> Result<Entries, E> {
         let chains = self.speakers.iter().map(|s| open(&s.held.layers)).collect::<Result<_, E>>()?;
         Ok(Entries::new(self.speakers.clone(), &join(&self.base, top), chains))
+    }
+
+    /// Like [`Self::entries`], without the SQLite logs that do not fit the database beside them.
+    pub fn entries_to_restore(&self, top: &[u8], catalogs: Catalogs<'_>) -> Result<Entries, CatalogsError> {
+        let mut entries = self.entries(top, |layers| catalogs.entries(layers))?;
+        entries.logs = Logs::of(catalogs, self.checkpoint, &self.speakers);
+        Ok(entries)
     }
 
     /// A path from the branch's top on as a person knows it, by the name of the source that told of it.

@@ -16,7 +16,7 @@ use zoneward_sectors::ids::{Digest, TargetId, ZoneAlias};
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_targets::{ObjectName, Target, TargetError};
 
-use self::remembered::remembered;
+use self::remembered::{remembered, remembered_if_whole};
 use self::unknown::{Resealed, former, resealed};
 use crate::home::Home;
 use crate::zone::Zone;
@@ -95,7 +95,7 @@ pub(crate) fn put(zone: &Zone, id: TargetId, target: &dyn Target, bytes: &[u8]) 
 pub fn shown(zone: &Zone) -> Vec<Vec<u8>> {
     let all = crate::at_once::each(zone.targets(), |(id, t)| read(t.as_ref(), zone.keys().alias(*id)));
     let mut files: Vec<Vec<u8>> = all.into_iter().flatten().flatten().filter_map(|slot| slot.bytes).collect();
-    files.extend(remembered(&zone.home));
+    files.extend(remembered_if_whole(&zone.home));
     files.sort();
     files.dedup();
     let retired = retired(Some(&zone.home), zone.state());
@@ -179,7 +179,7 @@ fn like_others(state: &State, but: TargetId, forms: &[Vec<u8>]) -> Option<Vec<u8
 
 /// Chooses a target's first sealed key. It is that of the other targets, because this home's file may be older. This
 /// home's file is used if the owner last changed the keys here, or no other target can be asked.
-fn first(zone: &Zone, id: TargetId) -> Option<Vec<u8>> {
+fn first(zone: &Zone, id: TargetId, remembered: &[Vec<u8>]) -> Option<Vec<u8>> {
     let state = zone.state();
     let own = forms(&zone.home, state);
     let of = |(other, target): (&TargetId, &Arc<dyn Target>)| {
@@ -189,7 +189,7 @@ fn first(zone: &Zone, id: TargetId) -> Option<Vec<u8>> {
     };
     let known = own.as_ref().and_then(|(_, forms)| like_others(state, id, forms));
     let theirs = known.or_else(|| zone.targets().iter().find_map(of));
-    let theirs = theirs.or_else(|| like_others(state, id, &remembered(&zone.home)));
+    let theirs = theirs.or_else(|| like_others(state, id, remembered));
     let newest = state.zone.as_ref().and_then(|z| z.owner_files.last().copied());
     match own {
         Some((hash, [by_words, whole])) if theirs.is_none() || newest == Some(hash) => {
@@ -201,7 +201,7 @@ fn first(zone: &Zone, id: TargetId) -> Option<Vec<u8>> {
 
 /// Gives a target its first sealed key. Where nobody who has the right one can be asked, it gets it with a later head.
 pub(crate) fn put_first(zone: &mut Zone, id: TargetId, target: &dyn Target) -> Result<(), ZoneError> {
-    let Some(bytes) = first(zone, id) else { return Ok(()) };
+    let Some(bytes) = first(zone, id, &remembered(&zone.home)?) else { return Ok(()) };
     let owner_key_hash = Some(sha256(&[&bytes]));
     zone.propose(Command::SetTarget { target: id, paused: None, owner_key_hash })?;
     // The newest words must open this target too, whichever they are.
@@ -232,7 +232,7 @@ pub(crate) fn look(
     let found = wrong(target, t.alias, wanted)?;
     let right = found.right.clone().or_else(|| {
         let own = forms(home?, state).into_iter().flat_map(|(_, forms)| forms);
-        own.chain(remembered(home?)).find(|form| sha256(&[form]) == wanted)
+        own.chain(remembered_if_whole(home?)).find(|form| sha256(&[form]) == wanted)
     });
     if now() != Some(wanted) {
         return None;
@@ -301,7 +301,7 @@ fn put_any(zone: &Zone, id: TargetId, target: &dyn Target) -> Result<(), ZoneErr
         return Ok(());
     }
     let own = fsx::read_limited(&zone.home.owner_key(), KEY_LEN_MAX).ok();
-    let files = remembered(&zone.home).into_iter().chain(own);
+    let files = remembered(&zone.home)?.into_iter().chain(own);
     let mut files = files.filter_map(|bytes| OwnerKeyFile::from_bytes(&bytes).ok());
     let file = files.find(|file| file.public().fingerprint() == owner.fingerprint());
     let file = file.ok_or_else(|| ZoneError::NoTarget(NO_KEY_FILE.into()))?;

@@ -245,12 +245,12 @@ fn the_data_of_a_database_server_that_is_read_live_gets_one_line() {
 }
 
 /// Two states of one database: the first as it is stored, the second left beside it by a program that was killed.
-fn newer_than_its_backup(b: &Bench, mode: &str) {
+fn newer_than_its_backup(b: &Bench, mode: &str, source: &str) {
     fs::create_dir(b.path("work")).unwrap();
     let db = make(&b.path("work/app.db"), mode, 3000);
     drop(db);
     fs::copy(b.path("work/app.db"), b.path("src/app.db")).unwrap();
-    b.expect(0, &["backup", "src"]);
+    b.expect(0, &["backup", source]);
     let db = Connection::open(b.path("work/app.db")).unwrap();
     db.execute_batch("PRAGMA wal_autocheckpoint=0; PRAGMA cache_size=3").unwrap();
     (1..=5).for_each(|n| commit(&db, n));
@@ -266,7 +266,7 @@ fn a_restored_database_is_the_stored_one_and_what_was_there_is_kept_whole() {
     for mode in ["wal", "delete"] {
         let b = Bench::new();
         b.init();
-        newer_than_its_backup(&b, mode);
+        newer_than_its_backup(&b, mode, "src");
         let log = if mode == "wal" { "app.db-wal" } else { "app.db-journal" };
         let args = ["restore", "latest", &b.path("src").display().to_string(), "--in-place"];
         let told = b.expect(0, &[&args[..], &["-n"]].concat());
@@ -284,7 +284,7 @@ fn a_restored_database_is_the_stored_one_and_what_was_there_is_kept_whole() {
 fn a_log_beside_a_database_that_is_right_already_is_put_aside() {
     let b = Bench::new();
     b.init();
-    newer_than_its_backup(&b, "wal");
+    newer_than_its_backup(&b, "wal", "src");
     b.expect(0, &["restore", "latest", "--to", "out"]);
     // The log of a commit that reached nothing else.
     let path = b.restored("out").join("app.db");
@@ -329,5 +329,86 @@ fn a_database_from_a_snapshot_is_restored_with_its_log_and_without_its_index() {
     assert_eq!(count(&b.restored("out").join("app.db")), 3);
     if b.rescue("target", "rescued") {
         assert_eq!(names(&b.restored("rescued")), ["app.db", "app.db-wal"]);
+    }
+}
+
+/// A database with three commits in its log, and a source at or in `src` that is read from a snapshot.
+fn with_its_log(b: &Bench, path: &str) -> Connection {
+    let db = make(&b.path("src/app.db"), "wal", 3000);
+    db.execute_batch("PRAGMA wal_checkpoint(TRUNCATE); PRAGMA wal_autocheckpoint=0").unwrap();
+    (1..=3).for_each(|n| commit(&db, n));
+    let shot = format!(
+        "rm -rf {to}; cp -a {} {to}; echo {to}{}",
+        b.path("src").display(),
+        &path[3..],
+        to = b.path("shot").display()
+    );
+    b.expect(0, &["source", "add", path, "--snapshot", "command", "--snapshot-command", &shot]);
+    db
+}
+
+#[test]
+fn an_older_log_of_the_source_around_a_database_is_not_restored() {
+    let b = Bench::new();
+    b.init();
+    let db = with_its_log(&b, "src");
+    fs::write(b.path("src/app.db-journal"), "a diary").unwrap();
+    b.expect(0, &["backup", "src"]);
+    fs::remove_file(b.path("src/app.db-journal")).unwrap();
+    commit(&db, 4);
+    drop(db);
+    b.expect(0, &["backup", "src/app.db"]);
+    b.expect(0, &["restore", "latest", "--to", "out"]);
+    assert_eq!(names(&b.restored("out")), ["app.db", "app.db-journal"]);
+    assert_eq!(fs::read(b.restored("out").join("app.db-journal")).unwrap(), b"a diary");
+    assert_eq!(count(&b.restored("out").join("app.db")), 4);
+    b.expect(0, &["rollback", "2", "--apply"]);
+    assert_eq!(count(&b.path("src/app.db")), 4);
+    b.expect(0, &["restore", "1", "--to", "first"]);
+    assert_eq!(count(&b.restored("first").join("app.db")), 3);
+}
+
+#[test]
+fn a_log_that_is_a_source_beside_its_database_undoes_no_commit() {
+    let b = Bench::new();
+    b.init();
+    let db = make(&b.path("src/app.db"), "wal", 3000);
+    db.execute_batch("PRAGMA wal_checkpoint(TRUNCATE); PRAGMA wal_autocheckpoint=0").unwrap();
+    commit(&db, 1);
+    b.expect(0, &["backup", "src/app.db", "src/app.db-wal"]);
+    commit(&db, 2);
+    drop(db);
+    b.expect(0, &["backup", "src/app.db"]);
+    for n in [1, 2] {
+        let out = format!("out{n}");
+        b.expect(0, &["restore", &n.to_string(), "--to", &out]);
+        assert_eq!(count(&b.restored(&out).join("app.db")), n);
+    }
+    if b.rescue("target", "rescued") {
+        assert_eq!(count(&b.restored("rescued").join("app.db")), 2);
+    }
+}
+
+#[test]
+fn a_database_that_is_a_source_by_itself_is_whole_from_a_snapshot() {
+    let b = Bench::new();
+    b.init();
+    let _db = with_its_log(&b, "src/app.db");
+    b.expect(0, &["backup"]);
+    b.expect(0, &["restore", "latest", "--to", "out"]);
+    assert_eq!(count(&b.restored("out").join("app.db")), 3);
+}
+
+#[test]
+fn a_rollback_of_a_database_alone_takes_its_log_aside_and_back() {
+    for mode in ["wal", "delete"] {
+        let b = Bench::new();
+        b.init();
+        newer_than_its_backup(&b, mode, "src/app.db");
+        b.expect(0, &["rollback", "1", "--apply"]);
+        assert_eq!(names(&b.path("src")).iter().filter(|n| n.starts_with("app.db")).count(), 1, "{mode}");
+        assert_eq!(count(&b.path("src/app.db")), 0, "{mode}");
+        b.expect(0, &["rollback", "--undo"]);
+        assert_eq!(count(&b.path("src/app.db")), 5, "{mode}");
     }
 }

@@ -93,7 +93,12 @@ fn the_newest_words_open_a_target_that_replaces_the_only_one_after_a_takeover() 
 
     // Without any copy of the newest file, the older words are better than none.
     FILES.iter().for_each(|file| fs::remove_file(zone_of(&zone.path("later")).join(file)).unwrap());
-    fs::remove_file(zone.home(1).join("target-keys.json")).unwrap();
+    let remembered = zone.home(1).join("target-keys.json");
+    fs::write(&remembered, "[\"cut").unwrap();
+    let refused = zone.run(1, &["backup", "--full"]);
+    assert!(!refused.status.success() && text(&refused).contains("target-keys.json"), "{}", text(&refused));
+    assert!(FILES.iter().all(|file| !zone_of(&zone.path("later")).join(file).exists()));
+    fs::remove_file(remembered).unwrap();
     full();
     assert_eq!(recovers(&zone, &old, "later"), 4);
 }

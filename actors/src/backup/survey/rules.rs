@@ -148,7 +148,8 @@ impl Rules {
         let (one_file_system, skip_caches) = (self.one_file_system, self.caches);
         let silent = Arc::new(silent_in(root));
         let excludes = Some(out);
-        let options = WalkOptions { threads, one_file_system, excludes, skip_caches, silent, databases: live };
+        let databases = copies_databases(root, live);
+        let options = WalkOptions { threads, one_file_system, excludes, skip_caches, silent, databases };
         let walk = Walk::start_with(root, options, Some(self.spill.clone()))
             .map_err(|e| ZoneError::Source { path: root.to_owned(), source: std::io::Error::other(e) })?;
         Ok(Watched { walk, rules: self.clone() })
@@ -161,6 +162,12 @@ impl Rules {
     fn is_ours(&self, path: &[u8], is_dir: bool) -> bool {
         is_own(path, is_dir) || (!is_dir && self.kits.contains(path))
     }
+}
+
+/// Whether databases in use at `root` are stored as whole copies. A snapshot of a folder has them with their logs, of one
+/// moment. A source that is the database alone has no log.
+pub(crate) fn copies_databases(root: &Path, live: bool) -> bool {
+    live || !root.is_dir()
 }
 
 /// A scan that tells what is our own from what patterns leave out.

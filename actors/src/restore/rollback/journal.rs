@@ -147,6 +147,9 @@ pub struct Swap {
     /// The one name that does; without it all do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only: Option<Bytes>,
+    /// Where that name is an SQLite database: those of its logs, which must not stay beside another state of it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub logs: Vec<Bytes>,
     /// Names that stay as they are.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stay: Vec<Bytes>,
@@ -171,7 +174,7 @@ impl Swap {
     /// Whether a name in the directory changes places.
     pub fn moves(&self, name: &[u8]) -> bool {
         match &self.only {
-            Some(only) => only.0 == name,
+            Some(only) => only.0 == name || self.logs.iter().any(|log| log.0 == name),
             None => name != self.folder.as_bytes() && self.stay.iter().all(|s| s.0 != name),
         }
     }

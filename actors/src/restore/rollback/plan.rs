@@ -18,6 +18,7 @@ use zoneward_targets::Url;
 
 use super::RollbackError;
 use super::journal::{Bytes, Dress, Step, Swap};
+use super::logs::logs_of;
 use super::places::{Lying, Places};
 use super::room::{Needs, Short, short};
 use crate::backup::source_mount::{away, files_of, ground_of, in_words, mounts_in, on_other};
@@ -279,6 +280,7 @@ fn swap_of(zone: &Zone, seq: u64, c: &Candidate<'_>, root: &Entry, inner: &[&Can
         path: Bytes(c.source.path.clone()),
         dir: Bytes(dir.as_os_str().as_bytes().to_vec()),
         only,
+        logs: Vec::new(),
         stay: Vec::new(),
         folder,
         step: Step::Waiting,
@@ -306,7 +308,9 @@ fn swap_of(zone: &Zone, seq: u64, c: &Candidate<'_>, root: &Entry, inner: &[&Can
             }
             same_ground(zone, c, &dir, true)?;
             let id = c.source.id.to_string();
-            swap(&dir, Some(Bytes(name)), format!("{FOLDER_PREFIX}{seq}-{id:.8}"))
+            let mut logs = logs_of(&dir, &name);
+            logs.retain(|log| inner.iter().all(|other| other.real != dir.join(log.path())));
+            Swap { logs, ..swap(&dir, Some(Bytes(name)), format!("{FOLDER_PREFIX}{seq}-{id:.8}")) }
         }
     };
     let dir = swap.dir.path();

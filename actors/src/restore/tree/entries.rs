@@ -7,6 +7,7 @@ use zoneward_sectors::catalog::{CatalogError, Merge};
 use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::entry::{Entry, Extent, Kind, Meta, path_cmp};
 
+use super::logs::Logs;
 use super::{Speaker, Word, below, join, speaks_for};
 
 /// The file that marks a cache.
@@ -150,6 +151,8 @@ pub struct Entries {
     /// Directories that are not handed out by themselves, above the current path.
     above: Vec<Told>,
     ready: VecDeque<Told>,
+    /// Set where the entries become files that SQLite may open.
+    pub(super) logs: Option<Logs>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -170,7 +173,7 @@ impl Entries {
         let side = |entries| Side { entries, head: None, last: None, links: Links::default() };
         let sides = chains.into_iter().map(side).collect();
         let (above, ready) = Default::default();
-        Self { speakers, sides, top: top.to_vec(), stage: Stage::New, above, ready }
+        Self { speakers, sides, top: top.to_vec(), stage: Stage::New, above, ready, logs: None }
     }
 
     /// Which source speaks for a path. One that could not read it counts as of when it saw it.
@@ -204,6 +207,15 @@ impl Entries {
         all.min_by_key(|(_, (s, _))| s.at.len()).map_or(by, |(i, _)| i)
     }
 
+    /// Tells `logs` of the entries of this path that stay behind for that of source `speaks`.
+    fn note_replaced(&mut self, speaks: usize, words: &[Word]) {
+        let held = |by: usize| self.sides.get(by)?.head.as_ref().filter(|_| words.get(by) == Some(&Word::Holds));
+        let (Some(logs), Some((_, instead))) = (&mut self.logs, held(speaks)) else { return };
+        for (by, (_, own)) in (0..words.len()).filter_map(|by| Some((by, held(by)?))) {
+            logs.replace(by, own, instead);
+        }
+    }
+
     /// Goes past the next path of all sources; `false` behind the last.
     fn step(&mut self) -> Result<bool, CatalogError> {
         if self.stage == Stage::New {
@@ -220,8 +232,11 @@ impl Entries {
         let (path, is_dir) = (path.clone(), first.meta.kind == Kind::Dir);
         let words = self.sides.iter().zip(self.speakers.iter()).map(|(side, s)| side.word(s, &path, is_dir));
         let words: Vec<Word> = words.collect();
-        let speaks = self.speaks(&path, &words).filter(|_| is_at_or_below(&path, &self.top));
-        let speaks = speaks.map(|by| self.widest(by, &path, &words));
+        let speaks = self.speaks(&path, &words);
+        if let Some(by) = speaks {
+            self.note_replaced(by, &words);
+        }
+        let speaks = speaks.filter(|_| is_at_or_below(&path, &self.top)).map(|by| self.widest(by, &path, &words));
         self.above.retain(|dir| is_at_or_below(below(&path, &self.top), &dir.entry.path));
         for (by, (side, speaker)) in self.sides.iter_mut().zip(self.speakers.iter()).enumerate() {
             if words.get(by) != Some(&Word::Holds) {
@@ -232,6 +247,14 @@ impl Entries {
             if speaks != Some(by) || (speaker.mute && !is_dir) {
                 side.links.leave(entry);
                 continue;
+            }
+            if self.logs.as_ref().is_some_and(|logs| logs.is_unfit(by, &entry)) {
+                if !entry.path.is_empty() {
+                    side.links.leave(entry);
+                    continue;
+                }
+                // A source always has its root. An empty log does no harm.
+                (entry.meta.size, entry.extents) = (0, Vec::new());
             }
             side.links.mend(&mut entry);
             if entry.meta.kind == Kind::HardLink {
@@ -258,6 +281,7 @@ impl Iterator for Entries {
         if let ([side], [speaker]) = (&mut self.sides[..], &self.speakers[..])
             && speaker.at == self.top
             && !speaker.mute
+            && self.logs.is_none()
         {
             return side.entries.next().map(|e| e.map(|entry| Told { by: 0, entry }));
         }

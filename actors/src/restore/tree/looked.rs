@@ -136,8 +136,12 @@ impl Looked {
 
     /// Whether one disk was read for both.
     pub fn with(&self, other: &Self) -> bool {
-        let meet = |a: &[NodeId], b: &[NodeId]| a.is_empty() || b.is_empty() || a.iter().any(|n| b.contains(n));
-        self.apart == other.apart && meet(&self.nodes, &other.nodes)
+        self.apart == other.apart && self.is_read_by(&other.nodes)
+    }
+
+    /// Whether one of these nodes reads it. None stands for all.
+    pub fn is_read_by(&self, nodes: &[NodeId]) -> bool {
+        self.nodes.is_empty() || nodes.is_empty() || self.nodes.iter().any(|n| nodes.contains(n))
     }
 
     /// Whether something inside the source may be there though it is not stored: `path` is the first that is missing.

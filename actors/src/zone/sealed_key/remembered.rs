@@ -1,6 +1,8 @@
 //! The targets' key files that this home lacks, kept by a device that went on alone. It may be the last one that can pass
 //! them on. They do not replace the home's own file, because only that has the passphrase's seal.
 
+use std::io;
+
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::keyfile::OwnerKeyFile;
@@ -11,12 +13,29 @@ use crate::zone::Zone;
 
 pub(crate) const REMEMBERED: &str = "target-keys.json";
 const FILES_MAX: usize = 8;
+const DAMAGED: &str = "it is damaged, and held the key file for the newest 24 words. Run zoneward key show-recovery for new \
+    words. Or delete it: then only older words may open a new target";
 
 /// Most homes have none.
-pub(super) fn remembered(home: &Home) -> Vec<Vec<u8>> {
-    let bytes = fsx::read_limited(&home.dir().join(REMEMBERED), 2 * KEY_LEN_MAX * FILES_MAX as u64).unwrap_or_default();
-    let files: Vec<String> = serde_json::from_slice(&bytes).unwrap_or_default();
-    files.into_iter().map(String::into_bytes).collect()
+pub(super) fn remembered(home: &Home) -> Result<Vec<Vec<u8>>, HomeError> {
+    let path = home.dir().join(REMEMBERED);
+    let files = match fsx::read_limited(&path, 2 * KEY_LEN_MAX * FILES_MAX as u64) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(e) => Err(e),
+        Ok(bytes) => serde_json::from_slice::<Vec<String>>(&bytes)
+            .ok()
+            .filter(|files| files.iter().all(|file| OwnerKeyFile::from_bytes(file.as_bytes()).is_ok()))
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, DAMAGED)),
+    };
+    Ok(files.map_err(io_at("read", &path))?.into_iter().map(String::into_bytes).collect())
+}
+
+/// The same, for those who only look for one more file that may open.
+pub(super) fn remembered_if_whole(home: &Home) -> Vec<Vec<u8>> {
+    remembered(home).unwrap_or_else(|e| {
+        crate::log::dropped("read the remembered key files", Err::<(), _>(e));
+        Vec::new()
+    })
 }
 
 /// Keeps them in the home. Those that the state records come first.
@@ -31,7 +50,7 @@ pub fn remember(zone: &Zone) -> Result<(), HomeError> {
         return forget(&zone.home);
     }
     let path = zone.home.dir().join(REMEMBERED);
-    let json = serde_json::to_vec(&files).map_err(std::io::Error::other);
+    let json = serde_json::to_vec(&files).map_err(io::Error::other);
     json.and_then(|json| fsx::write_durably(&path, &json, 0o600)).map_err(io_at("write", &path))
 }
 

@@ -99,6 +99,7 @@ impl Bench {
             path: Bytes(b"/s".to_vec()),
             dir: Bytes(d.join(sub).into_os_string().into_encoded_bytes()),
             only: only.map(|n| Bytes(n.as_bytes().to_vec())),
+            logs: Vec::new(),
             stay: if only.is_none() { vec![Bytes(b"cache".to_vec())] } else { Vec::new() },
             folder: if only.is_none() { FOLDER.into() } else { format!("{FOLDER}-{i}") },
             step: Step::Waiting,
