@@ -112,4 +112,18 @@ on ann/home -q user export ann --to "$work/export"
 program[guest]=$new
 on guest -q recover --target "$work/export" --to "$work/out"
 [ "$(find "$work/out" -type f)" = "$work/out$work/ann/letter" ] || fail "the export holds more or less than the letter"
+
+echo "a target server of the first release goes on working, and status names it"
+"$old" --home "$work/server" --json target token add --data "$work/served" --account ann |
+  (umask 077; jq '{token}' >"$work/credentials")
+"$old" --home "$work/server" --json target serve --data "$work/served" --listen 127.0.0.1:0 --host 127.0.0.1 \
+  >"$work/server.up" 2>"$work/server.log" </dev/null &
+pid[server]=$!
+soon test -s "$work/server.up"
+program[client]=$new
+on client -q init --target "$(head -n 1 "$work/server.up" | jq -r .url)" --credentials-file "$work/credentials" \
+  --sector-min 1MiB >/dev/null
+on client -q backup "$work/source"
+on client -q check --read-data
+says "served by an older zoneward" on client status || fail "status does not name the older server"
 echo "all right"

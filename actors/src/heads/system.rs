@@ -10,7 +10,7 @@ use zoneward_consensus::heads::{
     Assent, Electorate, Handover, HeadSignature, assenting, is_majority, signers, speakers,
 };
 use zoneward_consensus::limits::HANDOVERS_MAX;
-use zoneward_consensus::model::{Head, State};
+use zoneward_consensus::model::{CheckpointState, Head, State};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::frames::FrameWriter;
 use zoneward_sectors::fsx;
@@ -126,10 +126,30 @@ fn newest_system_ids(state: &State) -> Option<(SectorId, Digest, CheckpointId)> 
     Some((newest.id, newest.raw_id?, newest.checkpoint))
 }
 
+/// A state that came from a target does not list the system sector that held it. A head for the newest one that it lists would
+/// hide the last backup. So this writes the system data anew. False if there was no need.
+fn catch_up(zone: &mut Zone) -> Result<bool, ZoneError> {
+    let state = zone.state();
+    let is_taken_over = state.head.as_ref().is_some_and(|head| !state.sectors.contains_key(&head.sector));
+    let written = newest_system_ids(state).map(|(.., checkpoint)| checkpoint);
+    let newest = state.complete().last().filter(|c| c.state == CheckpointState::Stored).map(|c| c.id);
+    let Some(newest) = newest.filter(|id| is_taken_over && written != Some(*id)) else { return Ok(false) };
+    write_system(zone, newest).map(|()| true)
+}
+
+fn has_copy(state: &State, sector: SectorId, target: TargetId) -> bool {
+    state.copies.values().any(|c| c.sector == sector && c.target == target && c.is_stored())
+}
+
 /// Publishes the newest head on one target, making the head first if it does not exist yet.
 pub(crate) fn publish(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError> {
+    let is_new = catch_up(zone)?;
     let (sector, raw_id, checkpoint) =
         newest_system_ids(zone.state()).ok_or_else(|| ZoneError::Sector("there is no system sector yet".into()))?;
+    if is_new && !has_copy(zone.state(), sector, target) {
+        // The copy is planned next, and then the head again.
+        return Ok(());
+    }
     let voters = zone.voters();
     if is_behind(zone.state(), sector, &voters) {
         let left = zone.left_behind().map(|l| (l.n, l.payload_hash));
@@ -158,11 +178,14 @@ pub(crate) fn publish(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError
 /// Publishes a head after the owner began a generation, where no daemon does. Only targets that hold the newest system
 /// data can show it. Returns the names of the targets that did not get it.
 pub fn publish_all(zone: &mut Zone) -> Vec<String> {
+    if let Err(e) = catch_up(zone) {
+        crate::zone::failure_log::failed("write the system data", &e);
+        return zone.state().targets.values().map(|t| t.name.clone()).collect();
+    }
     let Some((sector, ..)) = newest_system_ids(zone.state()) else { return Vec::new() };
     let mut behind = Vec::new();
     for t in zone.state().targets.values().cloned().collect::<Vec<_>>() {
-        let has_copy = zone.state().copies.values().any(|c| c.sector == sector && c.target == t.id && c.is_stored());
-        let done = (has_copy && !t.paused).then(|| publish(zone, t.id));
+        let done = (has_copy(zone.state(), sector, t.id) && !t.paused).then(|| publish(zone, t.id));
         if !matches!(done, Some(Ok(()))) {
             behind.push(t.name);
         }

@@ -18,7 +18,7 @@ use crate::home::{Home, io_at};
 use crate::node::Node;
 use crate::node::peer_calls::alive;
 use crate::zone::errors::ZoneError;
-use crate::zone::sealed_key::{newer, retire};
+use crate::zone::sealed_key::{has_new_words, newer, retire};
 
 /// Bytes of such a file at most.
 const FILE_LEN_MAX: u64 = 1 << 16;
@@ -55,6 +55,15 @@ impl Handler for KeyFileHandler {
     }
 }
 
+/// A kit with old words must not wait to be printed.
+fn retire_kit(home: &Home) -> Result<(), ZoneError> {
+    let kit = home.recovery_kit();
+    match fsx::rename(&kit, &kit.with_extension("html.old")) {
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        done => Ok(done.map_err(io_at("rename", &kit))?),
+    }
+}
+
 /// Gets the newest file, if this node's is known to be an older one.
 pub(crate) fn step(node: &Arc<Node>) -> Result<(), ZoneError> {
     let Some(parts) = &node.parts else { return Ok(()) };
@@ -68,6 +77,9 @@ pub(crate) fn step(node: &Arc<Node>) -> Result<(), ZoneError> {
         let right = sha256(&[&bytes]) == wanted
             && OwnerKeyFile::from_bytes(&bytes).is_ok_and(|f| f.public().sign_public() == parts.owner().sign_public());
         if right {
+            if has_new_words(&own, &bytes) {
+                retire_kit(&parts.home)?;
+            }
             retire(&parts.home, &[own])?;
             let path = parts.home.owner_key();
             return Ok(fsx::write_durably(&path, &bytes, 0o600).map_err(io_at("write", &path))?);

@@ -41,15 +41,21 @@ pub struct Peers {
 
 /// Calls the other nodes of a home that no daemon serves. If none is there, the daemon's last look counts.
 pub fn ask_peers(dir: &Path) -> Result<Peers, ZoneError> {
+    let (state, answers) = call_peers(dir, kind::REPORT, &[])?;
+    let answering: Vec<String> = answers.iter().filter(|(_, a)| a.is_ok()).map(|(id, _)| state.label(*id)).collect();
+    let refusing = Some(refusing(&state, &answers)).filter(|names| !names.is_empty() || !answering.is_empty());
+    Ok(Peers { answering, refusing: refusing.unwrap_or_else(|| refused_by(dir)) })
+}
+
+/// Makes one call to each other node, from a home without a daemon. Returns the home's state and the answers.
+pub fn call_peers(dir: &Path, kind: u16, body: &[u8]) -> Result<(State, Vec<probe::Answer>), ZoneError> {
     let home = Home::open(dir)?;
     let store = Store::open(&home.state())?;
-    let state = store.state();
+    let state = State::clone(store.state());
     let zone = state.zone.as_ref().ok_or(ZoneError::Unfinished)?;
     let owner = zone.owner_signer().ok_or(ZoneError::State { what: "the owner's signing key" })?;
-    let answers = probe::call(&store, zone.id, identity(&home, &owner)?, next_incarnation(dir)?)?;
-    let answering: Vec<String> = answers.iter().filter(|(_, a)| a.is_ok()).map(|(id, _)| state.label(*id)).collect();
-    let refusing = Some(refusing(state, &answers)).filter(|names| !names.is_empty() || !answering.is_empty());
-    Ok(Peers { answering, refusing: refusing.unwrap_or_else(|| refused_by(dir)) })
+    let answers = probe::call(&store, zone.id, identity(&home, &owner)?, next_incarnation(dir)?, (kind, body))?;
+    Ok((state, answers))
 }
 
 /// The names of the nodes that refused this one's key. Empty if any node answered: the others may only be behind.

@@ -16,8 +16,9 @@ pub(crate) fn foreign(zone: &Zone, among: impl Iterator<Item = SourceId>) -> Res
     let (state, me, allowed) = (zone.state(), zone.node(), zone.consent().paths()?);
     let is_own = |id: &SourceId| {
         let Some(source) = state.source_ever(*id) else { return false };
-        // A device that has left the zone counts as this one's predecessor.
-        let by_others = source.grounds.keys().any(|node| *node != me && state.nodes.contains_key(node));
+        // A device that has left the zone is this one's predecessor only if its source was handed over.
+        let is_heir = source.nodes == [me];
+        let by_others = source.grounds.keys().any(|node| *node != me && (!is_heir || state.nodes.contains_key(node)));
         let place = state.place_on(me, &source.path).map(|p| PathBuf::from(OsString::from_vec(p)));
         let is_mine = source.is_on(me) || source.grounds.contains_key(&me);
         is_mine && !by_others && place.is_some_and(|place| is_listed(&allowed, &place))

@@ -56,6 +56,17 @@ fn read(target: &dyn Target, alias: ZoneAlias) -> Result<Vec<Slot>, TargetError>
     crate::at_once::each(ObjectName::KEYS.into_iter().filter(|name| target.keeps(*name)), slot).into_iter().collect()
 }
 
+/// Whether this is one of the two files on a target.
+pub fn lies_on(target: &dyn Target, alias: ZoneAlias, file: &OwnerKeyFile) -> Result<bool, TargetError> {
+    let bytes = Some(file.to_bytes());
+    Ok(read(target, alias)?.iter().any(|slot| slot.bytes == bytes))
+}
+
+/// Whether other words than those of `old` open the key file `new`.
+pub(crate) fn has_new_words(old: &[u8], new: &[u8]) -> bool {
+    resealed(old, new) == Some(Resealed::Words)
+}
+
 /// The hashes of the key files that are known to be old.
 fn retired(home: Option<&Home>, state: &State) -> Vec<Digest> {
     let older = state.zone.as_ref().and_then(|z| z.owner_files.split_last()).map_or(&[][..], |(_, older)| older);

@@ -16,9 +16,9 @@ use zoneward_actors::restore::RestoreRequest;
 use zoneward_actors::restore::recover::{
     Doubt, Found, Note, Pending, RecoverError, find, finish, pending, take_over, zones_on,
 };
-use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::init::{TargetAccess, put_owner_key};
+use zoneward_actors::zone::{Zone, sealed_key};
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::NodeId;
 use zoneward_sectors::keyfile::OwnerKeyFile;
@@ -186,14 +186,15 @@ fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(Own
     }
     let Seen { target, place, chosen, mut found } = look(g, out, a, url, dir)?;
     let channels = super::notify::inherit(&mut found);
-    let Chosen { file, keys: owner, fresh, .. } = chosen;
+    let Chosen { alias, file, keys: owner, fresh } = chosen;
+    let is_shown = sealed_key::lies_on(target.as_ref(), alias, &file).map_err(ZoneError::from)?;
     let doubt = found.doubt();
     let lacking = if fresh { lacking(&found.state, &owner) } else { None };
     let replaces = replaced(&found.state, a.replaces.as_deref())?;
     let inherited = replaces.and_then(|id| found.state.device_name(id)).map(str::to_owned);
     let name = a.node_name.clone().or(inherited).unwrap_or_else(host_name);
     let waiting = replaces.map(|id| waiting(&found.state, id)).unwrap_or_default();
-    take_over(dir, found, &owner, &file, (target.id(), &place), &name, replaces).map_err(failed)?;
+    take_over(dir, found, &owner, (&file, is_shown), (target.id(), &place), &name, replaces).map_err(failed)?;
     waiting.iter().chain(&channels).for_each(|line| out.say(line));
     match lacking {
         Some(key) => out.warn(format!(

@@ -100,7 +100,7 @@ fn the_newest_words_open_a_target_that_replaces_the_only_one_after_a_takeover() 
     assert!(FILES.iter().all(|file| !zone_of(&zone.path("later")).join(file).exists()));
     fs::remove_file(remembered).unwrap();
     full();
-    assert_eq!(recovers(&zone, &old, "later"), 4);
+    assert_eq!(recovers(&zone, &old, "later"), 5);
 }
 
 #[test]
@@ -195,6 +195,8 @@ fn a_target_that_was_away_keeps_its_newer_backups_until_the_owner_chooses() {
         last_json(&dropped)["generation"],
         "the chosen history has the newest head"
     );
+    fill_round(&zone.path("source"), 2);
+    assert_eq!(recovers(&zone, &words(&zone), "disk"), 2, "a fire before the next backup");
     zone.ok(1, &["target", "resume", "first"]);
     ends(&backup(&zone, 1, 8), 0, "");
     assert_eq!(recovers(&zone, &words(&zone), "target"), 3);

@@ -77,6 +77,41 @@ fn a_key_file_that_is_lost_or_damaged_costs_nothing_and_is_put_right() {
 }
 
 #[test]
+fn keys_that_were_changed_after_the_last_backup_count_in_the_recovered_zone() {
+    for change in ["rotate", "show-recovery"] {
+        let (b, _, folder) = zone();
+        b.expect(0, &["key", change]);
+        let (words, key) = (b.words(), b.status()["owner_fingerprint"].clone());
+        let newest = fs::read(folder.join(FILES[0])).unwrap();
+        fs::remove_dir_all(b.path("zone")).unwrap();
+        let o = b.command(&["recover", "--target", "target", "--in-place"]).env("ZONEWARD_PASSPHRASE", &words).output();
+        assert!(o.as_ref().unwrap().status.success(), "{}", text(&o.unwrap()));
+        assert_eq!(b.status()["owner_fingerprint"], key, "{change}");
+        FILES.iter().for_each(|file| fs::remove_file(folder.join(file)).unwrap());
+        fs::write(b.path("src/a"), b"after the fire").unwrap();
+        b.expect(0, &["backup"]);
+        assert!(FILES.iter().all(|file| fs::read(folder.join(file)).unwrap() == newest), "{change}");
+        b.expect(0, &["check"]);
+    }
+}
+
+#[test]
+fn no_head_of_a_recovered_zone_names_an_older_backup() {
+    let (b, words, _) = zone();
+    fs::write(b.path("src/a"), b"the second").unwrap();
+    b.expect(0, &["backup"]);
+    assert_eq!(recover(&b, &words, "new", &["--target", "target"]).0, 0);
+    let mut again = b.command(&["backup", "--full"]);
+    again.env("ZONEWARD_HOME", b.path("new")).env("ZONEWARD_POINT", "publish:after:1");
+    let finish = b.command(&["recover", "--in-place"]).env("ZONEWARD_HOME", b.path("new")).output().unwrap();
+    assert!(finish.status.success(), "{}", text(&finish));
+    assert!(!again.output().unwrap().status.success(), "it was not cut after its first head");
+    assert_eq!(recover(&b, &words, "last", &["--target", "target"]).0, 0);
+    let held = b.command(&["cat", "latest", &b.arg("src/a")]).env("ZONEWARD_HOME", b.path("last")).output().unwrap();
+    assert_eq!(held.stdout, b"the second", "{}", text(&held));
+}
+
+#[test]
 fn without_any_key_file_the_third_sheet_and_the_words_bring_the_zone_back() {
     let (b, words, folder) = zone();
     fs::write(b.path("sheet"), sheet(&b.path("zone/recovery-kit.html"))).unwrap();
@@ -151,6 +186,11 @@ fn keys_that_a_token_replaced_on_a_target_server_are_found_there() {
     }
     let (code, all) = recover(&b, &words, "new", &["--target", url, "--credentials-file", "credentials"]);
     assert!(code == 0 && all.contains("was replaced"), "{all}");
+    // That has its price.
+    b.expect(0, &["backup", "--full"]);
+    let said = b.expect(0, &["key", "show-recovery"]);
+    assert!(said.contains("the old words still open the old key"), "{said}");
+    assert_eq!(recover(&b, &words, "old", &["--target", url, "--credentials-file", "credentials"]).0, 0);
 }
 
 #[test]

@@ -7,9 +7,11 @@ use std::process::Output;
 use serde_json::Value;
 use zoneward::daemon::client::Client;
 use zoneward_actors::node::peer_calls::MemberChange;
+use zoneward_actors::node::removal::call_peers;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Standing, State};
 use zoneward_sectors::ids::{Digest, NodeId};
+use zoneward_transport::kind;
 
 use crate::support::{
     Bench, Zone, copy_all, fill_round, first_line, last_json, names, pointer, rest, text, until, words_in,
@@ -100,6 +102,27 @@ fn a_member_changes_no_device_and_no_key_without_the_owner() {
     let file = |i| fs::read(zone.home(i).join("owner-key.json")).unwrap();
     until("the signed key file spreads", || (file(0) == file(1)).then_some(()));
     assert_eq!(state(&zone, 1).roster().map(|r| (r.serial, r.seats.len())), Some((4, 3)));
+}
+
+#[test]
+fn a_witness_that_asks_gets_no_secret_and_no_key_file() {
+    let mut zone = Zone::new();
+    zone.join(1, "second");
+    zone.join_as(2, "witness", &["--witness"]);
+    let which = serde_json::json!({"epoch": 1, "check": Digest([0; 32])}).to_string();
+    let first = state(&zone, 0).nodes.values().min_by_key(|n| n.joined_ms).unwrap().id;
+    let ask = |zone: &Zone, i: usize, kind: u16| {
+        let (_, answers) = call_peers(&zone.home(i), kind, which.as_bytes()).unwrap();
+        answers.into_iter().find(|(id, _)| *id == first).unwrap().1.map_err(|e| format!("{e:?}"))
+    };
+    zone.kill(2);
+    for kind in [kind::SECRET, kind::OWNER_KEY] {
+        let refused = until("the first device answers", || ask(&zone, 2, kind).err().filter(|e| e.contains("Refus")));
+        assert!(refused.contains("only a node that keeps the zone's data"), "{refused}");
+    }
+    zone.kill(1);
+    let file = until("a member gets the file", || ask(&zone, 1, kind::OWNER_KEY).ok());
+    assert_eq!(file, fs::read(zone.home(0).join("owner-key.json")).unwrap());
 }
 
 #[test]

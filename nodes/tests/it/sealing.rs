@@ -62,8 +62,15 @@ fn a_sealed_disk_opens_only_in_its_machine_or_with_the_passphrase() {
     b.restores("out", &[]);
     b.expect(4, &["key", "unseal"]);
     drop(up);
+    // What systemd does for `LoadCredentialEncrypted`.
+    fs::create_dir(b.path("given")).unwrap();
+    let mut open = Command::new(b.path("tools/systemd-creds"));
+    open.args(["decrypt", "--name=zoneward-home", &b.arg("zone/secrets/machine-key"), &b.arg("given/zoneward-home")]);
+    assert!(open.env("PATH", format!(":{}", std::env::var("PATH").unwrap())).status().unwrap().success());
 
     exchange_board(&b);
+    let given = b.command(&["backup"]).env("CREDENTIALS_DIRECTORY", b.path("given")).output().unwrap();
+    assert!(given.status.success(), "{}", text(&given));
     fs::write(&told, "").unwrap();
     for args in [&["up", "--listen", "127.0.0.1:0", "--api", "off"][..], &["backup"], &["ls", "latest"]] {
         assert!(b.expect(1, args).contains("ZW-1116"), "{args:?}");

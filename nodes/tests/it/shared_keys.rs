@@ -125,10 +125,12 @@ fn keys_that_are_changed_on_one_node_are_the_same_on_all() {
     let fingerprint =
         |zone: &Zone, i: usize| zone.json(i, &["status"])["owner_fingerprint"].as_str().unwrap().to_owned();
     let before = fingerprint(&zone, 1);
+    assert!(zone.home(0).join("recovery-kit.html").exists(), "its words still hold");
     let rotate = ["key", "rotate", "--kit", "kit.html"];
     let o = zone.command(1, &rotate).env("ZONEWARD_PASSPHRASE", "another one").output().unwrap();
     assert!(o.status.success(), "{}", text(&o));
     until("the first has it", || (file(&zone, 1) == file(&zone, 0)).then_some(()));
+    assert!(!zone.home(0).join("recovery-kit.html").exists(), "nobody is to print the old words");
     zone.start(2);
     until("so has the one that was away", || (file(&zone, 2) == file(&zone, 0)).then_some(()));
     until("all know the new key", || (0..3).all(|i| fingerprint(&zone, i) != before).then_some(()));

@@ -89,6 +89,11 @@ fn files_of_another_device_lose_their_special_rights_unless_asked() {
         assert_eq!((rights(top) == stored, job["withheld"] == 0), (as_stored, as_stored), "{job}");
     }
 
+    // Neither does the removal of the device, as after a theft.
+    zone.ok(0, &["node", "remove", "laptop"]);
+    let made = zone.json(0, &["restore", "latest", "--to", zone.path("removed").to_str().unwrap()]);
+    assert_eq!(rights(&zone.path("removed").join(source.strip_prefix("/").unwrap())), plain(stored.owner), "{made}");
+
     zone.ok(0, &["rollback", "latest", "--apply"]);
     assert_eq!(rights(&source), plain(stored.owner));
 }

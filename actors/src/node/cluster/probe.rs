@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::store::Store;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::{NodeId, ZoneId};
-use zoneward_transport::{CallError, Config, Endpoint, MemberView, NodeIdentity, Services, kind, system_clock};
+use zoneward_transport::{CallError, Config, Endpoint, MemberView, NodeIdentity, Services, system_clock};
 
 use super::peers;
 use crate::zone::errors::ClusterError;
@@ -18,12 +18,13 @@ const WAIT: Duration = Duration::from_secs(2);
 
 pub type Answer = (NodeId, Result<Vec<u8>, CallError>);
 
-/// Asks the members for their reports, at the addresses that the store knows.
+/// Asks the members, at the addresses that the store knows.
 pub fn call(
     store: &Store,
     zone: ZoneId,
     identity: NodeIdentity,
     incarnation: u64,
+    (kind, body): (u16, &[u8]),
 ) -> Result<Vec<Answer>, ClusterError> {
     let (me, key) = (identity.node(), STANDARD.encode(identity.public_key()));
     let nodes = store.membership().nodes().map(|(id, peer)| (*id, peer.clone())).collect();
@@ -37,8 +38,8 @@ pub fn call(
         peers::set_addresses(&endpoint, me, &nodes);
         let mut asked = tokio::task::JoinSet::new();
         for id in nodes.keys().copied().filter(|id| *id != me) {
-            let endpoint = endpoint.clone();
-            asked.spawn(async move { (id, endpoint.call(id, kind::REPORT, &[], WAIT).await) });
+            let (endpoint, body) = (endpoint.clone(), body.to_vec());
+            asked.spawn(async move { (id, endpoint.call(id, kind, &body, WAIT).await) });
         }
         Ok(asked.join_all().await)
     })

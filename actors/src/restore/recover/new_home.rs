@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Head, Zone};
+use zoneward_consensus::model::{Head, State, Zone};
 use zoneward_consensus::store::{Store, taken_over};
 use zoneward_consensus::{quorum, roster};
 use zoneward_sectors::crypto::{Signer, sha256};
@@ -64,12 +64,13 @@ pub fn finish(home: &Path) -> Result<(), ZoneError> {
 }
 
 /// Makes a home of what was found: one new node, certified by the owner, in place of all that are lost. If it
-/// `replaces` one of them, the sources of the others wait for new devices.
+/// `replaces` one of them, the sources of the others wait for new devices. A key file that `is_shown` by the target may be
+/// newer than the state, and counts from now on.
 pub fn take_over(
     dir: &Path,
     found: Found,
     owner: &OwnerKeys,
-    keyfile: &OwnerKeyFile,
+    (keyfile, is_shown): (&OwnerKeyFile, bool),
     from: (TargetId, &TargetAccess),
     node_name: &str,
     replaces: Option<NodeId>,
@@ -88,6 +89,9 @@ pub fn take_over(
         t.url = from.1.url.to_string();
         t.credentials = from.1.credentials.as_ref().map(|c| seal_credentials(&keys, from.0, c));
     }
+    if is_shown {
+        record_key_file(&mut state, keyfile);
+    }
     let write = |path: &Path, bytes: &[u8]| fsx::write_durably(path, bytes, 0o600).map_err(io_at("write", path));
     let mut store = Store::seed(&home.unfinished_state(), state, node).map_err(ZoneError::from)?;
     write(&home.zone_secret(), &found.secret.to_json()).map_err(ZoneError::from)?;
@@ -103,7 +107,7 @@ pub fn take_over(
         public_key: STANDARD.encode(identity.certificate().public_key),
         certificate: STANDARD.encode(identity.certificate().to_bytes()),
     };
-    for command in [add].into_iter().chain(own_key(&zone, owner)) {
+    for command in [add].into_iter().chain(own_key(&zone, owner, is_shown)) {
         let command = match zone.roster {
             Some(_) => roster::by_owner(store.state(), owner.signing_key(), node, Some(command)),
             None => Ok(command),
@@ -125,13 +129,23 @@ pub fn take_over(
     Ok(())
 }
 
+/// Expects this file on all targets, if the keys were changed after the last backup. Where another file may be newer still,
+/// that one is kept beside it.
+fn record_key_file(state: &mut State, file: &OwnerKeyFile) {
+    let forms = [file.to_bytes(), file.without_passphrase().to_bytes()].map(|bytes| sha256(&[&bytes]));
+    if !state.targets.values().any(|t| t.owner_key_hash.is_some_and(|hash| forms.contains(&hash))) {
+        state.targets.values_mut().for_each(|t| t.owner_key_hash = t.owner_key_hash.and(Some(forms[0])));
+    }
+}
+
 /// Puts the owner's key back, if the state has one that the owner neither holds nor signed. Otherwise a node that
-/// sealed a false state could read all later backups.
-fn own_key(zone: &Zone, owner: &OwnerKeys) -> Option<Command> {
+/// sealed a false state could read all later backups. So could whoever has a key that was retired since.
+fn own_key(zone: &Zone, owner: &OwnerKeys, is_newest: bool) -> Option<Command> {
     let (fingerprint, public) = (owner.public().fingerprint(), STANDARD.encode(owner.public().rsa_spki_der()));
     let is_held = owner.previous().chain([fingerprint]).any(|key| key == zone.owner_fingerprint);
     let is_owners = zone.roster.is_some() || (is_held && zone.has_named_key());
-    (!is_owners).then_some(Command::SetOwnerKey { fingerprint, public })
+    let is_retired = is_newest && owner.previous().any(|key| key == zone.owner_fingerprint);
+    (!is_owners || is_retired).then_some(Command::SetOwnerKey { fingerprint, public })
 }
 
 pub(super) fn head_record(h: &HeadPayload, text: &str) -> Head {
@@ -149,7 +163,6 @@ pub(super) fn head_record(h: &HeadPayload, text: &str) -> Head {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_consensus::model::State;
     use zoneward_sectors::owner::RsaSize;
 
     use super::*;
@@ -172,7 +185,7 @@ mod tests {
             };
             let mut state = State::default();
             zoneward_consensus::apply::apply(&mut state, 1, 1, NodeId([1; 16]), &create);
-            own_key(&state.zone.unwrap(), &owner)
+            own_key(&state.zone.unwrap(), &owner, true)
         };
         let put_back = Some(Command::SetOwnerKey { fingerprint, public: public.clone() });
         assert_eq!(with_key(fingerprint, &public), None);

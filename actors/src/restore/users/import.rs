@@ -81,7 +81,7 @@ pub fn begin(
     // Without a note it never counted.
     remove_all(dir)?;
     fsx::create_dir_all(dir, 0o700).map_err(io_at("make", dir)).map_err(ZoneError::from)?;
-    take_over(&home_in(dir), found, owner, keyfile, from, "import", None)?;
+    take_over(&home_in(dir), found, owner, (keyfile, false), from, "import", None)?;
     if zone.state().users.get(&plan.user).is_none_or(|u| u.key.is_none()) {
         plan.key = Some(key::adopt(zone.keys(), plan.user, owner, keyfile));
     }

@@ -83,6 +83,19 @@ fn a_target_whose_adding_was_cut_is_named_and_gets_its_key() {
 }
 
 #[test]
+fn the_hourly_look_puts_damaged_key_files_right() {
+    let dir = tempfile::tempdir().unwrap();
+    let zone = zone(dir.path(), false);
+    let (id, target) = zone.targets().iter().next().unwrap();
+    let (right, wanted) = (held(&zone, *id), zone.state().targets[id].owner_key_hash);
+    for damaged in [&ObjectName::KEYS[..1], &ObjectName::KEYS[1..], &ObjectName::KEYS[..]] {
+        damaged.iter().for_each(|name| target.put_object(zone.keys().alias(*id), *name, b"junk").unwrap());
+        look(zone.state(), *id, target.as_ref(), Some(&zone.home), || wanted);
+        assert_eq!(held(&zone, *id), right, "{damaged:?}");
+    }
+}
+
+#[test]
 fn a_zone_whose_target_refused_its_key_is_made_with_the_next_try() {
     let dir = tempfile::tempdir().unwrap();
     fs::create_dir(dir.path().join("one")).unwrap();
