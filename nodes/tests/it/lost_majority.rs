@@ -195,7 +195,8 @@ fn a_target_that_was_away_keeps_its_newer_backups_until_the_owner_chooses() {
         last_json(&dropped)["generation"],
         "the chosen history has the newest head"
     );
-    fill_round(&zone.path("source"), 2);
+    fs::remove_dir_all(zone.path("source")).unwrap();
+    (1..=2).for_each(|round| fill_round(&zone.path("source"), round));
     assert_eq!(recovers(&zone, &words(&zone), "disk"), 2, "a fire before the next backup");
     zone.ok(1, &["target", "resume", "first"]);
     ends(&backup(&zone, 1, 8), 0, "");
