@@ -10,6 +10,7 @@ pub mod prepare_source;
 pub mod repack;
 pub mod retention;
 pub(crate) mod sector_provider;
+mod sector_time;
 pub mod source_mount;
 pub(crate) mod source_report;
 pub mod survey;
@@ -33,6 +34,7 @@ use crate::backup::path_warnings::shorten;
 use crate::backup::prepare_source::Outcome;
 use crate::backup::prepare_source::sqlite::Copies;
 use crate::backup::sector_provider::{Group, Provider};
+use crate::backup::sector_time::SectorTime;
 use crate::backup::survey::{Compare, Survey, scan, source_path, telling};
 use crate::backup::unread::{Lacking, Unread};
 use crate::clock::now_ms;
@@ -238,7 +240,8 @@ fn pack_group(
 ) -> Result<(Vec<SourceReport>, u64, u64), ZoneError> {
     let started = group.iter().map(|p| p.begun_ms).min().unwrap_or_else(now_ms);
     let zstd_level = zone.state().zone.as_ref().map_or(3, |z| z.zstd_level);
-    let settings = Settings { meagre: of.apart(zone), ..Settings::of_live(request.threads, zstd_level, started) };
+    let (time, live) = (SectorTime::of(zone)?, Settings::of_live(request.threads, zstd_level, started));
+    let settings = Settings { meagre: of.apart(zone), whole_len: time.whole_len(), ..live };
     let index = if request.kind == CheckpointKind::Full {
         ChunkIndex::temporary(&zone.home.index(), zone.table())
     } else {
@@ -280,9 +283,9 @@ fn pack_group(
         scans.push(scan);
     }
     let home = zone.home.dir().to_owned();
-    let lasting = zone.state().nodes.len() > 1 && request.kind != CheckpointKind::Full;
     let mut provider = Provider::new(zone, checkpoint, of, min_priority)?;
-    provider.index = lasting.then_some(&index);
+    provider.index = (request.kind != CheckpointKind::Full).then_some(&index);
+    provider.time = Some(time);
     let mut packer = Packer::new(&settings, &index, &table, keys.gear(), *keys.fingerprint_key(), &mut provider)?;
     let (mut reports, mut unread) = (Vec::new(), Vec::new());
     let mut failed = None;

@@ -93,6 +93,8 @@ pub struct PlacedPart {
 pub trait Sectors {
     /// Opens a sector. About `estimate` bytes are still to come; it must take at least `at_least`.
     fn open(&mut self, estimate: u64, at_least: u64) -> Result<OpenedSector, PackError>;
+    /// Whether the open sector, which has `len` bytes, has taken so long that it should end before it is full.
+    fn is_due(&self, len: u64) -> bool;
     /// Takes the zstd frames of a catalog part, for the local copy. The part counts only once its sector is sealed.
     fn cache_part(&mut self, part: &PlacedPart, frames: &[u8]) -> Result<(), PackError>;
     /// A complete sector: make it durable, then acknowledge it.
@@ -130,14 +132,17 @@ pub struct Settings {
     pub fresh_after: Stamp,
     /// Sectors, by their number, that have too few copies for what is packed: nothing new relies on them.
     pub meagre: HashSet<u32>,
+    /// A sector cannot end inside a whole member. So a longer file is one only after as many bytes went into a sector
+    /// before it was due.
+    pub whole_len: u64,
 }
 
 impl Settings {
     /// Nothing is read that a program could still change.
     pub fn of_stored(threads: usize, zstd_level: i32) -> Self {
         let never = Stamp { secs: i64::MAX, nanos: 0 };
-        let meagre = HashSet::new();
-        Self { threads, zstd_level, racy_after: never, racy_after_coarse: never, fresh_after: never, meagre }
+        let (meagre, whole_len) = (HashSet::new(), u64::MAX);
+        Self { threads, zstd_level, racy_after: never, racy_after_coarse: never, fresh_after: never, meagre, whole_len }
     }
 
     /// For files that are read where they lie, by a backup that began at this time, in milliseconds.
@@ -263,6 +268,8 @@ struct Shared<'a> {
     fed: AtomicU64,
     placed: AtomicU64,
     free: AtomicU64,
+    /// The longest file that may become a whole member now.
+    whole_len: AtomicU64,
     moving: Option<Moving<'a>>,
 }
 
@@ -368,6 +375,7 @@ impl<'a, S: Sectors> Packer<'a, S> {
             fed: AtomicU64::new(0),
             placed: AtomicU64::new(0),
             free: AtomicU64::new(0),
+            whole_len: AtomicU64::new(0),
         };
         let (work_tx, work_rx) = bounded::<work::Piece>(permits);
         let (done_tx, done_rx) = bounded::<work::Done>(permits);

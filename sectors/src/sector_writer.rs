@@ -158,6 +158,16 @@ impl SectorWriter {
         self.table.end().1
     }
 
+    /// Bytes of the raw sector so far.
+    pub fn raw_len(&self) -> u64 {
+        self.raw_len
+    }
+
+    /// The most bytes that its class allows.
+    pub fn class_len(&self) -> u64 {
+        self.class_len
+    }
+
     /// Bytes of compressed frames that still fit when `reserve` bytes must stay free for what follows them.
     pub fn room(&self, reserve: u64) -> u64 {
         let table = SeekTable::encoded_len(self.table.frames() + 64);

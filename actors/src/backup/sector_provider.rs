@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Instant;
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Part, RawSector};
@@ -15,6 +16,7 @@ use zoneward_sectors::pack::{OpenedSector, PackError, PlacedPart, Sectors};
 use zoneward_sectors::sector_writer::{Finished, SectorFacts};
 use zoneward_sectors::stream::stored_id;
 
+use crate::backup::sector_time::SectorTime;
 use crate::clock::now_ms;
 use crate::copies::first_target::first_target;
 use crate::copies::first_target::first_target_but;
@@ -63,6 +65,10 @@ pub(crate) struct Provider<'a> {
     small_class: Option<u8>,
     /// Written to disk after each sector, so that a file that was interrupted goes on from its last sealed chunk.
     pub index: Option<&'a ChunkIndex>,
+    /// Set for work that goes on from its last sealed sector.
+    pub time: Option<SectorTime>,
+    /// When the last sector was opened.
+    opened: Instant,
     pub sectors: u64,
     pub stored_bytes: u64,
 }
@@ -112,6 +118,8 @@ impl<'a> Provider<'a> {
             unsealed_parts: HashSet::new(),
             small_class: None,
             index: None,
+            time: None,
+            opened: Instant::now(),
             sectors,
             stored_bytes,
         })
@@ -166,6 +174,7 @@ impl<'a> Provider<'a> {
         fsx::point("open-sector:after");
         let minted = mint_copy(self.zone, sector, class_log2, self.target)?;
         self.open.insert(sector, (minted.copy, minted.out.clone()));
+        self.opened = Instant::now();
         let facts = SectorFacts {
             zone: self.zone.keys().zone(),
             sector,
@@ -246,6 +255,10 @@ impl Sectors for Provider<'_> {
             target.prepare_for(estimate);
         }
         self.open_sector(class).map_err(|e| failed("a sector cannot be opened", e))
+    }
+
+    fn is_due(&self, len: u64) -> bool {
+        self.time.is_some_and(|time| time.is_due(self.opened.elapsed(), len))
     }
 
     fn cache_part(&mut self, part: &PlacedPart, frames: &[u8]) -> Result<(), PackError> {

@@ -175,7 +175,8 @@ impl Feed<'_> {
         let holes = data_len < meta.size;
         let sparse = holes.then(|| SparseMap { real_size: meta.size, spans: spans.clone() });
         let stored = data_len + sparse.as_ref().map_or(0, pax::sparse_map_len);
-        let whole = !seen.had_base && spans.len() <= SPARSE_MAP_MAX && self.fits(stored + 8192);
+        let is_quick = stored <= self.shared.whole_len.load(Ordering::SeqCst);
+        let whole = !seen.had_base && spans.len() <= SPARSE_MAP_MAX && is_quick && self.fits(stored + 8192);
         let (path, prefix, fallback) = (seen.path.clone(), self.task.prefix.clone(), seen.fallback());
         let large = Arc::new(Large { path, meta, xattrs, prefix, fallback });
         let mode = if whole { Mode::Whole } else { Mode::Extents };

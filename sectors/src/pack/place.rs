@@ -63,6 +63,8 @@ struct Open {
     number: u32,
     parts: Vec<PlacedPart>,
     holders: Holders,
+    /// The bytes that it took before it was due.
+    in_time: u64,
 }
 
 /// The task under way.
@@ -90,13 +92,15 @@ pub(super) struct Placing<'a, S: Sectors> {
     current: Option<Current>,
     jobs: Option<Sender<SealJob>>,
     report: PackReport,
+    /// The bytes that the previous sector took before it was due.
+    in_time: u64,
 }
 
 impl<'a, S: Sectors> Placing<'a, S> {
     pub fn new(sectors: &'a mut S, table: &SectorTable, level: i32) -> Result<Self, PackError> {
         let writer = FrameWriter::new(level).map_err(PackError::Compress)?;
-        let table = table.clone();
-        Ok(Self { sectors, table, writer, open: None, current: None, jobs: None, report: PackReport::default() })
+        let (table, report) = (table.clone(), PackReport::default());
+        Ok(Self { sectors, table, writer, open: None, current: None, jobs: None, report, in_time: 0 })
     }
 
     pub fn begin_task(
@@ -141,7 +145,7 @@ impl<'a, S: Sectors> Placing<'a, S> {
         let o = self.sectors.open(estimate, at_least)?;
         let number = self.table.number(o.facts.sector);
         let writer = SectorWriter::begin(o.facts, &o.header, o.keys, o.out, self.jobs.clone())?;
-        self.open = Some(Open { writer, number, parts: Vec::new(), holders: Holders::default() });
+        self.open = Some(Open { writer, number, parts: Vec::new(), holders: Holders::default(), in_time: 0 });
         Ok(())
     }
 
@@ -159,6 +163,24 @@ impl<'a, S: Sectors> Placing<'a, S> {
 
     fn tell_free(&self, shared: &Shared<'_>) {
         shared.free.store(self.room(), Ordering::SeqCst);
+        let in_time = self.in_time.max(self.open.as_ref().map_or(0, |o| o.in_time));
+        shared.whole_len.store(in_time.max(shared.settings.whole_len), Ordering::SeqCst);
+    }
+
+    /// Goes on to the next sector if the open one is due, or has no room for `need` bytes.
+    fn make_room(&mut self, need: u64) -> Result<(), PackError> {
+        let open = self.open.as_ref().ok_or(PackError::Threads)?;
+        let at_least = if need > self.room() {
+            need + 2 * CLOSING_ROOM
+        } else if self.sectors.is_due(open.writer.raw_len()) {
+            // Whole members that are on their way were promised the room of this class.
+            open.writer.class_len()
+        } else {
+            return Ok(());
+        };
+        self.close_sector()?;
+        let remaining = self.current.as_ref().map_or(0, |c| c.remaining);
+        self.open_sector(remaining.max(need), at_least)
     }
 
     /// Takes pieces until the stage before ends.
@@ -199,10 +221,9 @@ impl<'a, S: Sectors> Placing<'a, S> {
         let inside = self.current.as_ref().is_some_and(|c| c.inside);
         let catalog = 300 * unit.news.len() as u64;
         let need = unit.raw_len() as u64 + catalog;
-        if !inside && !unit.open_end && need > self.room() && !unit.frames.is_empty() {
-            self.close_sector()?;
-            let remaining = self.current.as_ref().map_or(0, |c| c.remaining);
-            self.open_sector(remaining.max(need), need + 2 * CLOSING_ROOM)?;
+        if !inside && !unit.frames.is_empty() {
+            // The first piece of a whole member is known to fit.
+            self.make_room(if unit.open_end { 0 } else { need })?;
         }
         let open = self.open.as_mut().ok_or(PackError::Threads)?;
         let base = open.writer.tar_len();
@@ -212,6 +233,9 @@ impl<'a, S: Sectors> Placing<'a, S> {
                 Frame::Packed { raw, tar_len } => open.writer.add_frame(&unit.raw[raw.clone()], *tar_len)?,
                 Frame::Stored(content) => open.writer.add_stored(&read[content.clone()])?,
             }
+        }
+        if !self.sectors.is_due(open.writer.raw_len()) {
+            open.in_time = open.writer.raw_len();
         }
         shared.progress.stored.fetch_add(unit.raw_len() as u64, Ordering::Relaxed);
         if let Some(c) = &mut self.current {
@@ -442,6 +466,7 @@ impl<'a, S: Sectors> Placing<'a, S> {
     fn close_sector(&mut self) -> Result<(), PackError> {
         self.flush_part()?;
         let Some(open) = self.open.take() else { return Ok(()) };
+        self.in_time = open.in_time;
         let catalogs = open
             .parts
             .iter()

@@ -1,6 +1,7 @@
 //! Packing and restoring without a zone around: sectors in memory, real files.
 
 mod cost;
+mod due;
 mod live;
 mod tar;
 
@@ -74,6 +75,8 @@ struct Shelf {
     away: Option<io::ErrorKind>,
     /// A program that writes while files are read.
     writer: Option<Arc<Writer>>,
+    /// A sector is due at this length, and files up to it are whole members at once.
+    due_len: u64,
 }
 
 /// Writes to a database each time that a copy of it is asked for, and says whether one is needed.
@@ -102,6 +105,7 @@ impl Shelf {
             cached: Vec::new(),
             away: None,
             writer: None,
+            due_len: u64::MAX,
         }
     }
 
@@ -149,6 +153,10 @@ impl Sectors for Shelf {
         let (keys, out) = (RecordKeys::derive(&dek, &header), Arc::new(Bytes::default()));
         self.sectors.insert(sector, (header.clone(), dek, out.clone()));
         Ok(OpenedSector { facts, header, keys, out })
+    }
+
+    fn is_due(&self, len: u64) -> bool {
+        len >= self.due_len
     }
 
     fn cache_part(&mut self, _: &PlacedPart, frames: &[u8]) -> Result<(), PackError> {
@@ -223,6 +231,7 @@ fn pack_as(
     };
     // Where a program writes, all files changed just now.
     let settings = if shelf.writer.is_some() { Settings::of_live(2, 2, 0) } else { Settings::of_stored(2, 2) };
+    let settings = Settings { whole_len: shelf.due_len, ..settings };
     let table = shelf.table.clone();
     let index = ChunkIndex::temporary(&std::env::temp_dir(), &table);
     let gear = std::array::from_fn(|i| (i as u64 + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15));

@@ -1,0 +1,56 @@
+//! How long a backup writes to one sector. An interruption loses the open sector, so this bounds the loss
+//! (decision 0123).
+
+use std::time::Duration;
+
+use crate::log::millis;
+use crate::zone::Zone;
+use crate::zone::errors::ZoneError;
+
+const OPEN_MAX: Duration = Duration::from_secs(600);
+/// Replaces [`OPEN_MAX`] in tests.
+const TEST_MS: &str = "ZONEWARD_TEST_SECTOR_MS";
+/// The pace of a slow line, bytes a millisecond: 256 MiB in ten minutes.
+const SLOW_PACE: u64 = 448;
+/// A sector that ends early has at least an eighth of the zone's smallest class.
+const EARLY_CLASSES: u8 = 3;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SectorTime {
+    open_max: Duration,
+    /// No shorter sector is due. Each has records in the state, so the slowest line must not multiply them.
+    len_min: u64,
+}
+
+impl SectorTime {
+    pub fn of(zone: &Zone) -> Result<Self, ZoneError> {
+        let open_max = match std::env::var_os(TEST_MS).map(|text| text.to_str()?.parse().ok()) {
+            None => OPEN_MAX,
+            Some(Some(ms)) => Duration::from_millis(ms),
+            Some(None) => return Err(ZoneError::Sector(format!("{TEST_MS} is not a number: unset it"))),
+        };
+        let smallest = zone.state().zone.as_ref().map_or(31, |z| z.sector_min_log2);
+        Ok(Self { open_max, len_min: 1 << smallest.saturating_sub(EARLY_CLASSES) })
+    }
+
+    /// The longest file that is stored in one piece before the line's pace is known.
+    pub fn whole_len(self) -> u64 {
+        SLOW_PACE.saturating_mul(millis(self.open_max))
+    }
+
+    pub fn is_due(self, open_for: Duration, len: u64) -> bool {
+        open_for >= self.open_max && len >= self.len_min
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sector_is_due_only_if_it_is_both_old_and_long_enough() {
+        let time = SectorTime { open_max: OPEN_MAX, len_min: 100 };
+        let is_due = |(s, len)| time.is_due(Duration::from_secs(s), len);
+        assert_eq!([(599, 1 << 36), (600, 100), (86_400, 99)].map(is_due), [false, true, false]);
+    }
+}
