@@ -15,7 +15,7 @@ pub mod peer_calls;
 mod reach;
 pub mod removal;
 mod reports;
-mod requests;
+pub mod requests;
 pub mod restore_queue;
 pub mod running_steps;
 mod secret_calls;

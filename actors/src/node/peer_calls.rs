@@ -136,7 +136,9 @@ pub fn change_members(node: &Arc<Node>, change: &MemberChange) -> Result<(), Zon
             },
             None => CommandError::NoLeader.into(),
         };
-        if std::time::Instant::now() > until || node.stopping() {
+        // The leader, or a voter that it needs, may be restarting.
+        let more = if node.cluster.takes_part() { Duration::ZERO } else { super::requests::RESTART };
+        if std::time::Instant::now() > until + more || node.stopping() {
             return Err(failed);
         }
         std::thread::sleep(Duration::from_millis(200));

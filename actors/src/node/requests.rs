@@ -1,8 +1,8 @@
-//! Changes that a person or a program waits for. They outlast an election and a slow disk, but end as soon as the zone
-//! has no majority. The node's own work waits for the majority instead.
+//! Changes that a person or a program waits for. None begins without a majority. One that has begun outlasts an
+//! election, a slow disk and the restart of a voter. The node's own work waits for the majority without a limit.
 
 use std::sync::Arc;
-use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use tracing::Span;
@@ -17,6 +17,8 @@ use crate::zone::errors::{CommandError, ZoneError};
 const LOOK: Duration = Duration::from_millis(500);
 /// The longest wait for a majority that answers and decides nothing. The command line waits as long.
 const WAIT: Duration = Duration::from_secs(60);
+/// How long a voter may be missed before that no longer counts as a restart.
+pub const RESTART: Duration = Duration::from_secs(30);
 /// The wait for a refusal of this node's key. The roll call before it has dialed already.
 const REFUSAL: Duration = Duration::from_millis(200);
 
@@ -33,29 +35,20 @@ impl Node {
         self.with_majority(move |node| node.propose_while(command, &|| waits.strong_count() > 0))
     }
 
-    /// Begins a change only if there is a majority, and waits for it only while there is one.
+    /// Begins a change only if there is a majority, and waits for it until that has been missed for [`RESTART`].
     pub fn with_majority<T: Send + 'static>(
         self: &Arc<Self>,
         change: impl FnOnce(&Arc<Self>) -> Result<T, ZoneError> + Send + 'static,
     ) -> Result<T, ZoneError> {
         // A leader without a majority would log the command, and it would take effect long after its error.
         self.need_majority()?;
-        let (node, span, begun) = (self.clone(), Span::current(), Instant::now());
+        let (node, span) = (self.clone(), Span::current());
         let (tell, told) = sync_channel(1);
         // The send fails only if nobody waits any more.
         let work = move || drop(tell.send(span.in_scope(|| change(&node))));
         let thread = std::thread::Builder::new().name("request".into()).spawn(work);
         thread.map_err(|e| CommandError::Stopped(format!("no thread can be started for the command: {e}")))?;
-        loop {
-            match told.recv_timeout(LOOK) {
-                Ok(done) => return done,
-                Err(RecvTimeoutError::Timeout) if begun.elapsed() < WAIT => {}
-                Err(_) => return Err(CommandError::Unknown.into()),
-            }
-            if let Err(lost) = self.call_voters(true) {
-                return told.try_recv().ok().and_then(Result::ok).ok_or(lost);
-            }
-        }
+        outcome(&told, RESTART, || self.call_voters(true))
     }
 
     fn call_voters(&self, sent: bool) -> Result<(), ZoneError> {
@@ -71,5 +64,47 @@ impl Node {
         names.sort();
         let text = format!("the zone has no majority of its votes: no answer from {}", names.join(", "));
         Err(CommandError::NoMajority { text, sent }.into())
+    }
+}
+
+/// Waits for a change that is on its way. It stays with its one proposer, who knows whether to send it again.
+fn outcome<T>(
+    told: &Receiver<Result<T, ZoneError>>,
+    restart: Duration,
+    mut call_voters: impl FnMut() -> Result<(), ZoneError>,
+) -> Result<T, ZoneError> {
+    let (begun, mut missed) = (Instant::now(), None);
+    loop {
+        match told.recv_timeout(LOOK) {
+            Ok(done) => return done,
+            Err(RecvTimeoutError::Timeout) if begun.elapsed() < WAIT => {}
+            Err(_) => return Err(CommandError::Unknown.into()),
+        }
+        match call_voters() {
+            Ok(()) => missed = None,
+            Err(_) if missed.get_or_insert_with(Instant::now).elapsed() < restart => {}
+            Err(lost) => return told.try_recv().ok().and_then(Result::ok).ok_or(lost),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lost() -> Result<(), ZoneError> {
+        Err(CommandError::NoMajority { text: String::new(), sent: true }.into())
+    }
+
+    #[test]
+    fn a_change_on_its_way_outlasts_a_restart_of_the_voter_but_not_its_loss() {
+        let ((tell, told), mut calls) = (sync_channel(1), 0);
+        let back_at_the_second_call = || {
+            calls += 1;
+            if calls == 1 { lost() } else { tell.send(Ok(7)).map_err(|_| ZoneError::Interrupted) }
+        };
+        assert_eq!(outcome(&told, RESTART, back_at_the_second_call).unwrap(), 7);
+        let ended = outcome(&told, Duration::ZERO, lost);
+        assert!(matches!(ended, Err(ZoneError::Command(CommandError::NoMajority { sent: true, .. }))));
     }
 }

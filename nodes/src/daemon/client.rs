@@ -1,6 +1,8 @@
 //! The command line's side of the socket in the home.
 
+use std::convert::Infallible;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -11,6 +13,7 @@ use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
+use tokio::time::{sleep, timeout};
 use tracing::debug;
 use zoneward_actors::home::Home;
 use zoneward_actors::log::chain;
@@ -26,14 +29,29 @@ use zoneward_consensus::limits::EXPORT_LEN_MAX;
 use zoneward_consensus::model::State;
 
 use super::local::{Refused, Status};
-use super::patience::{LIMIT, Patience, blink};
+use super::patience::{LIMIT, Patience, UNNOTICED, blink};
 use super::presence::is_expected;
 use crate::log::{REQUEST_ID, request_id};
 
 /// How long the daemon may take for an answer: a command waits for a majority.
-const WAIT: Duration = Duration::from_secs(60);
+pub(super) const WAIT: Duration = Duration::from_secs(60);
 /// A command is sent at most this often: it may be what ends the daemon.
 const SENDS_MAX: u64 = 5;
+/// After so long without an answer, the client looks for the cause.
+const SLOW: Duration = Duration::from_secs(1);
+const MAJORITY: &str = "/local/majority";
+/// The daemon answers this one at once, from its memory.
+const STEPS: &str = "/local/steps";
+
+/// Whether the answer to a request depends on the other voters.
+fn needs_voters(path: &str) -> bool {
+    ["/local/commands", "/local/members", "/local/invites", MAJORITY].iter().any(|route| path.starts_with(route))
+        || path.ends_with("confirmed=true")
+}
+
+fn block<T>(work: impl Future<Output = Result<T, ClientError>>) -> Result<T, ClientError> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(ClientError::Broken)?.block_on(work)
+}
 
 /// Why the daemon gave no answer that can be used.
 #[derive(Debug, thiserror::Error)]
@@ -118,7 +136,7 @@ impl Client {
         self.ask_while(method, path, body.into(), ClientError::is_restart)
     }
 
-    /// Repeats a request after the errors that `again` accepts.
+    /// Repeats a request after the errors that `again` accepts, and while the voter that it needs may be restarting.
     fn ask_while(
         &self,
         method: Method,
@@ -130,12 +148,27 @@ impl Client {
         loop {
             match self.ask_once(method.clone(), path, body.clone()) {
                 Err(e) if again(&e) => patience.pause()?,
+                // With this code, nothing was sent to the zone.
+                Err(ClientError::Refused(Refused { code: RefusalCode::NoLeader, text }))
+                    if patience.needs_majority.load(Ordering::Relaxed)
+                        && self.has_one_other_voter()
+                        && patience.waits_for_voter(&text, Instant::now()) =>
+                {
+                    blink()?;
+                }
                 answer => {
                     patience.renew();
+                    if answer.is_ok() && needs_voters(path) {
+                        patience.renew_for_voter();
+                    }
                     return answer;
                 }
             }
         }
+    }
+
+    fn has_one_other_voter(&self) -> bool {
+        self.status().is_ok_and(|s| s.voters.iter().filter(|id| **id != s.node).count() == 1)
     }
 
     /// Brings a command through. If its answer is lost, the state tells whether it has to be sent again.
@@ -175,10 +208,52 @@ impl Client {
     }
 
     fn ask_once(&self, method: Method, path: &str, body: Bytes) -> Result<Option<Bytes>, ClientError> {
-        let broken = |e: std::io::Error| ClientError::Broken(e);
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(broken)?;
-        let asked = async { tokio::time::timeout(WAIT, self.exchange(method, path, body)).await };
-        runtime.block_on(asked).unwrap_or(Err(ClientError::Late))
+        block(async {
+            tokio::select! {
+                biased;
+                answer = timeout(WAIT, self.exchange(method, path, body)) => answer.unwrap_or(Err(ClientError::Late)),
+                never = self.explain(path) => match never {},
+            }
+        })
+    }
+
+    /// Tells the person what a slow request waits for: a daemon that hangs, or a voter.
+    async fn explain(&self, path: &str) -> Infallible {
+        let Some(patience) = &self.patience else { return std::future::pending().await };
+        loop {
+            sleep(SLOW).await;
+            if self.is_silent().await {
+                patience.tell_of_silence();
+            } else if needs_voters(path)
+                && path != MAJORITY
+                && let Err(ClientError::Refused(r)) = self.exchange(Method::GET, MAJORITY, Bytes::new()).await
+                && r.lacks_majority()
+            {
+                // The daemon keeps the limit of a change that is on its way.
+                patience.waits_for_voter(&r.text, Instant::now());
+            }
+        }
+    }
+
+    async fn is_silent(&self) -> bool {
+        timeout(UNNOTICED, self.exchange(Method::GET, STEPS, Bytes::new())).await.is_err()
+    }
+
+    /// Whether the daemon takes connections and answers nothing.
+    pub fn hangs(&self) -> bool {
+        block(async { Ok(self.is_silent().await) }).unwrap_or(false)
+    }
+
+    /// The daemon's process, if this one can see it.
+    pub fn pid(&self) -> Option<u64> {
+        let peer = block(async { self.stream().await?.peer_cred().map_err(ClientError::Broken) }).ok()?;
+        u64::try_from(peer.pid()?).ok().filter(|pid| *pid > 0)
+    }
+
+    async fn stream(&self) -> Result<UnixStream, ClientError> {
+        let no_daemon = |_| ClientError::NoDaemon(self.dir.clone());
+        let folder = std::fs::File::open(&self.dir).map_err(no_daemon)?;
+        UnixStream::connect(super::socket::short(&folder)).await.map_err(no_daemon)
     }
 
     /// One id for all that this command asks for.
@@ -189,9 +264,7 @@ impl Client {
 
     async fn exchange(&self, method: Method, path: &str, body: Bytes) -> Result<Option<Bytes>, ClientError> {
         let broken = |e: hyper::Error| ClientError::Broken(std::io::Error::other(e));
-        let no_daemon = |_| ClientError::NoDaemon(self.dir.clone());
-        let folder = std::fs::File::open(&self.dir).map_err(no_daemon)?;
-        let stream = UnixStream::connect(super::socket::short(&folder)).await.map_err(no_daemon)?;
+        let stream = self.stream().await?;
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
         // The rest of the path may be an invite's token.
@@ -243,29 +316,14 @@ impl Client {
 
     /// The state, if it is newer than revision `after`.
     pub fn state(&self, after: Option<u64>) -> Result<Option<State>, ClientError> {
-        let after = after.map_or_else(String::new, |a| format!("&after={a}"));
-        self.get(&format!("/local/state?level={LEVEL}{after}"))
+        self.get(&state_path(after))
     }
 
-    /// Fails unless a majority of the voters answers. A typed command waits a while if the restart of one other daemon
-    /// would explain the silence.
+    /// Fails unless a majority of the voters answers. From now on, each request of a typed command waits a while if the
+    /// restart of one other daemon would explain the silence.
     pub fn need_majority(&self) -> Result<(), ClientError> {
-        let Some(patience) = &self.patience else { return self.call_voters() };
-        let needs_one = || self.status().is_ok_and(|s| s.voters.iter().filter(|id| **id != s.node).count() == 1);
-        loop {
-            match self.call_voters() {
-                Err(ClientError::Refused(r))
-                    if r.lacks_majority() && needs_one() && patience.waits_for_voter(&r.text, Instant::now()) =>
-                {
-                    blink()?;
-                }
-                answer => return answer.inspect(|()| patience.renew_for_voter()),
-            }
-        }
-    }
-
-    fn call_voters(&self) -> Result<(), ClientError> {
-        match self.ask(Method::GET, "/local/majority", Vec::new()) {
+        self.patience.iter().for_each(|patience| patience.needs_majority.store(true, Ordering::Relaxed));
+        match self.ask(Method::GET, MAJORITY, Vec::new()) {
             // A daemon of the first release cannot tell. Its commands wait instead.
             Ok(_) | Err(ClientError::NotFound) => Ok(()),
             Err(e) => Err(e),
@@ -278,7 +336,7 @@ impl Client {
 
     /// The node's own running steps.
     pub fn steps(&self) -> Result<Vec<StepReport>, ClientError> {
-        self.get("/local/steps")?.ok_or(ClientError::Answer)
+        self.get(STEPS)?.ok_or(ClientError::Answer)
     }
 
     /// The home as a guest of its daemon, and who keeps its state.
@@ -287,6 +345,11 @@ impl Client {
         let authority = Guest { client: self.clone(), state: Mutex::new(Arc::new(state)) };
         Ok((Arc::new(Home::guest(&self.dir)), Arc::new(authority)))
     }
+}
+
+fn state_path(after: Option<u64>) -> String {
+    let after = after.map_or_else(String::new, |a| format!("&after={a}"));
+    format!("/local/state?level={LEVEL}{after}")
 }
 
 fn unknown(why: &str) -> ZoneError {
@@ -316,10 +379,11 @@ impl Authority for Guest {
 
     fn view(&self) -> Arc<State> {
         let revision = self.state.lock().unwrap_or_else(|e| e.into_inner()).revision;
-        match (Client { patience: None, ..self.client.clone() }).state(Some(revision)) {
-            Ok(Some(newer)) => self.put(newer),
+        let answer = self.client.ask_once(Method::GET, &state_path(Some(revision)), Bytes::new());
+        match answer.ok().flatten().and_then(|bytes| serde_json::from_slice(&bytes).ok()) {
+            Some(newer) => self.put(newer),
             // The daemon is away for a moment, or there is nothing newer: what is known stays known.
-            Ok(None) | Err(_) => self.state.lock().unwrap_or_else(|e| e.into_inner()).clone(),
+            None => self.state.lock().unwrap_or_else(|e| e.into_inner()).clone(),
         }
     }
 

@@ -1,17 +1,18 @@
 //! A command's wait for a daemon that restarts: its own, or the one voter that it needs. Its requests share the limits.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::client::ClientError;
+use zoneward_actors::node::requests::RESTART;
+
+use super::client::{ClientError, WAIT};
 use crate::output::{one_line, tell};
 
 /// How long a command looks for its daemon.
 pub const LIMIT: Duration = Duration::from_secs(90);
-/// How long a command waits for the one voter that it needs.
-const VOTER_LIMIT: Duration = Duration::from_secs(30);
 /// A longer wait is explained on standard error.
-const UNNOTICED: Duration = Duration::from_secs(4);
+pub const UNNOTICED: Duration = Duration::from_secs(4);
 const LOOK: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
@@ -21,11 +22,26 @@ pub struct Patience {
     missed: Mutex<Option<(Instant, bool)>>,
     /// The time at which the voter was first missed.
     voter_missed: Mutex<Option<Instant>>,
+    /// The command has asked for the majority. Others can do without it, and wait for no voter.
+    pub(super) needs_majority: AtomicBool,
+    /// The person knows that the daemon does not answer.
+    told_of_silence: AtomicBool,
 }
 
 impl Patience {
     pub fn new(quiet: bool) -> Self {
-        Self { quiet, missed: Mutex::default(), voter_missed: Mutex::default() }
+        let (needs_majority, told_of_silence) = (false.into(), quiet.into());
+        Self { quiet, missed: Mutex::default(), voter_missed: Mutex::default(), needs_majority, told_of_silence }
+    }
+
+    /// Says once that the daemon is there and does not answer.
+    pub fn tell_of_silence(&self) {
+        if !self.told_of_silence.swap(true, Ordering::Relaxed) {
+            let wait = WAIT.as_secs();
+            tell(&format!(
+                "the daemon does not answer; waiting up to {wait} s. zoneward doctor says how to restart it"
+            ));
+        }
     }
 
     /// Waits before the next try. Fails once the limit is reached, or after Ctrl-C.
@@ -39,10 +55,10 @@ impl Patience {
     pub fn waits_for_voter(&self, why: &str, now: Instant) -> bool {
         let mut missed = self.voter_missed.lock().unwrap_or_else(PoisonError::into_inner);
         let since = missed.get_or_insert_with(|| {
-            tell(&format!("{}; waiting up to {} s in case it restarts", one_line(why), VOTER_LIMIT.as_secs()));
+            tell(&format!("{}; waiting up to {} s in case it restarts", one_line(why), RESTART.as_secs()));
             now
         });
-        now.saturating_duration_since(*since) < VOTER_LIMIT
+        now.saturating_duration_since(*since) < RESTART
     }
 
     /// The majority has answered, so the voter's next restart gets the whole limit.

@@ -7,7 +7,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram, UnixListener, UnixStream};
 use std::process::Stdio;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use crate::support::{LIMIT, Running, Zone, text, until};
+use crate::support::{LIMIT, Running, Terminal, Zone, text, until};
 
 fn typed(zone: &Zone, args: &[&str]) -> Running {
     Running(zone.command(0, args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
@@ -70,6 +70,25 @@ fn a_command_names_the_only_voter_and_waits_while_it_restarts() {
     says(&mut command, "in case it restarts");
     zone.start_at(0, &address);
     ends_with(0, command);
+}
+
+#[test]
+fn a_command_that_has_begun_waits_for_the_only_voter_too() {
+    let mut zone = Zone::new();
+    zone.join(1, "second");
+    zone.catch_up(1, 0);
+    let address = zone.nodes(0).iter().find(|n| n["name"] != "second").unwrap()["address"].as_str().unwrap().to_owned();
+    // It asks for the passphrase after it has heard the voter.
+    let mut command = zone.command(1, &["retention", "set", "--grace", "1d", "--owner"]);
+    command.env_remove("ZONEWARD_PASSPHRASE");
+    let mut terminal = Terminal::start(command);
+    terminal.between("pass", "phrase");
+    zone.kill(0);
+    terminal.type_secret("", "pass phrase");
+    terminal.between("in case it", "restarts");
+    zone.start_at(0, &address);
+    assert_eq!(terminal.exit_code(), Some(0));
+    assert_eq!(zone.json(1, &["retention", "show"])["grace_s"], 86_400);
 }
 
 #[test]
