@@ -20,6 +20,7 @@ use zoneward_consensus::secrets::keepers;
 use super::{node, open, serving, status};
 use crate::channels::book::Shelf;
 use crate::cli::Global;
+use crate::daemon::client::Client;
 use crate::daemon::local::Status;
 use crate::errors::{Failure, exit, table};
 use crate::output::{Out, one_line};
@@ -78,23 +79,35 @@ impl Line {
 
 pub fn doctor(g: &Global, out: Out, bundle: Option<&Path>) -> Result<i32, Failure> {
     let dir = zoneward_actors::home::real(&super::home(g)?);
-    let opened = open(g).and_then(|zone| {
-        Ok((zone, serving(g).map(|daemon| daemon.status()).transpose().map_err(node::client_failed)?))
-    });
-    let lines = match &opened {
-        Ok((zone, served)) => lines(examine(&dir, zone, served.as_ref()), checks(zone, served.as_ref())),
+    let silent = Client::connect(&dir).ok().filter(Client::hangs).map(|daemon| service::silent(&dir, &daemon));
+    let opened = if silent.is_some() {
+        out.warn("the daemon does not answer; checking what can be checked without it");
+        Zone::glance(&dir).map(|zone| (zone, None)).map_err(Failure::from)
+    } else {
+        open(g).and_then(|zone| {
+            Ok((zone, serving(g).map(|daemon| daemon.status()).transpose().map_err(node::client_failed)?))
+        })
+    };
+    let (mut found, checks) = match &opened {
+        Ok((zone, served)) => (examine(&dir, zone, served.as_ref()), checks(zone, served.as_ref())),
+        Err(_) if silent.is_some() => (home::check(&dir, &Subject::Zone), vec![(Area::Home, Subject::Zone)]),
         Err(f) if f.is(table::NO_ZONE) || f.is(table::NODE_IS_WITNESS) || f.exit == exit::BUSY => return Err(f.clone()),
         // The home's disk may be the cause, and a bundle is needed most now.
         Err(f) => {
             let why = std::iter::once(&f.what).chain(&f.why).chain(&f.help).cloned().collect::<Vec<_>>().join("; ");
             let mut found = home::check(&dir, &Subject::Zone);
             found.push(Trouble::new(Kind::ZoneUnopened { code: f.code, why }, Subject::Zone));
-            lines(found, vec![(Area::Home, Subject::Zone)])
+            (found, vec![(Area::Home, Subject::Zone)])
         }
     };
     let (zone, served) = opened.as_ref().map_or((None, None), |(zone, served)| (Some(zone), served.as_ref()));
     let me = zone.map(|z| device_name(z.state(), z.node())).unwrap_or_default();
-    let lang = Lang::chosen(g.lang);
+    let may_ask = silent.is_none();
+    if let Some(kind) = silent {
+        found.retain(|t| !matches!(t.kind, Kind::ServiceStopped { .. }));
+        found.push(Trouble::new(kind, zone.map_or(Subject::Zone, |_| Subject::Device(me.clone()))));
+    }
+    let (lines, lang) = (lines(found, checks), Lang::chosen(g.lang));
     for line in lines.iter().filter(|l| !out.quiet || l.verdict() >= Verdict::Look) {
         out.answer(format!("{}  {}", line.verdict().word(lang), one_line(&line.text(lang))));
         for command in line.trouble.iter().flat_map(|t| words::commands(lang, t, &me)) {
@@ -104,7 +117,8 @@ pub fn doctor(g: &Global, out: Out, bundle: Option<&Path>) -> Result<i32, Failur
     let open = lines.iter().filter(|l| l.verdict() >= Verdict::Look).count();
     out.say(words::summary(lang, open));
     if let Some(file) = bundle {
-        bundle::write(file, &dir, zone, served, &lines)?;
+        let daemon = Client::connect(&dir).ok().filter(|_| may_ask);
+        bundle::write(file, &dir, zone, served, daemon.as_ref(), &lines)?;
         out.say(match lang {
             Lang::En => format!("the bundle is in {}. You can read it before you share it", file.display()),
             Lang::Zh => format!("诊断文件已写入 {}，分享之前可以先查看", file.display()),

@@ -13,7 +13,7 @@ use crate::errors::{Failure, exit, typed};
 use crate::output::Out;
 
 /// The enabled unit that runs `up` in this home, if systemd runs. A unit that is not enabled is not wanted.
-fn unit_for(dir: &Path) -> Option<Unit> {
+pub(super) fn unit_for(dir: &Path) -> Option<Unit> {
     let dir = real(dir);
     units::systemd_runs().then(units::enabled)?.into_iter().find(|unit| unit.home == dir && unit.port.is_some())
 }

@@ -91,6 +91,11 @@ impl Trouble {
             Kind::PortShared { unit, user: false, .. } if unit == "zoneward.service" => EDIT_SETTINGS.into(),
             Kind::PortShared { unit, user, .. } => systemctl(*user, "edit", unit),
             Kind::DaemonDiffers { user, .. } => systemctl(*user, "restart", "zoneward"),
+            Kind::DaemonSilent { unit: Some(unit), user, .. } => systemctl(*user, "restart", unit),
+            Kind::DaemonSilent { unit: None, pid, .. } => {
+                let pid = pid.map_or_else(|| "PID".to_owned(), |pid| pid.to_string());
+                return vec![format!("kill -KILL {pid}"), "zoneward up".into()];
+            }
             Kind::NoSchedule { schedule } => format!("zoneward schedule set {} --resume", typed(schedule)),
             Kind::NobodyHeard { port } => format!("sudo ufw allow {port}/udp"),
             Kind::AddressForeign { .. } => return vec![EDIT_SETTINGS.into(), "zoneward up --address HOST:PORT".into()],

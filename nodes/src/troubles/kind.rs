@@ -117,6 +117,7 @@ kinds! {
     ServiceNeedsLogin { unit: String } = "service-needs-login", Info, Service;
     PortShared { port: u16, unit: String, user: bool, other_home: String } = "port-shared", Error, Service;
     DaemonDiffers { version: String, user: bool } = "daemon-differs", Warning, Service;
+    DaemonSilent { unit: Option<String>, user: bool, pid: Option<u64> } = "daemon-silent", Error, Service;
     NoSchedule { schedule: String } = "no-schedule", Warning, Service;
     NobodyHeard { port: u16 } = "nobody-heard", Warning, Devices;
     AddressForeign { address: String } = "address-foreign", Warning, Devices;

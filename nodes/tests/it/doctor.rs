@@ -1,13 +1,18 @@
 //! `doctor` and its bundle.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
+use std::process::Stdio;
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::log::holds_no;
 use crate::over_s3::server::{Break, KEY_ID, SECRET, Server};
-use crate::support::{Bench, Disk, PASSPHRASE, Zone, daemon, last_json, target_server, text, until, write_credentials};
+use crate::support::{
+    Bench, Disk, PASSPHRASE, Running, Zone, daemon, last_json, target_server, text, until, write_credentials,
+};
 
 /// Runs `doctor` for a user whose folder is the bench. Returns its checks.
 fn doctor(b: &Bench) -> Vec<Value> {
@@ -81,6 +86,25 @@ fn a_home_that_does_not_open_is_still_examined() {
     b.expect(3, &["doctor", "--bundle", "bundle.json"]);
     assert!(b.expect(1, &["doctor", "--bundle", "bundle.json"]).contains("ZW-1710"));
     assert!(fs::read_to_string(b.path("bundle.json")).unwrap().contains("zone-unopened"));
+}
+
+#[test]
+fn a_daemon_that_hangs_is_named_and_the_rest_is_examined() {
+    let b = Bench::new();
+    b.init();
+    let up = daemon(&b);
+    kill_process(Pid::from_child(&up), Signal::STOP).unwrap();
+    let mut other = Running(b.command(&["checkpoints"]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
+    let done = b.run(&["--json", "doctor", "--bundle", "bundle.json"]);
+    let checks = last_json(&done)["checks"].as_array().unwrap().clone();
+    let commands = &find(&checks, "daemon-silent").unwrap()["commands"];
+    assert_eq!((done.status.code(), commands), (Some(3), &json!([format!("kill -KILL {}", up.id()), "zoneward up"])));
+    assert!(checks.iter().any(|c| c["check"] == "target" && c["verdict"] == "well"), "{}", text(&done));
+
+    let mut told = BufReader::new(other.stderr.as_mut().unwrap()).lines();
+    assert!(told.any(|line| line.unwrap().contains("the daemon does not answer; waiting")));
+    kill_process(Pid::from_child(&up), Signal::CONT).unwrap();
+    assert!(other.wait().unwrap().success());
 }
 
 #[test]

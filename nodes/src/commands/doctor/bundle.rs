@@ -32,6 +32,7 @@ pub fn write(
     home: &Path,
     zone: Option<&Zone>,
     served: Option<&Status>,
+    daemon: Option<&Client>,
     lines: &[Line],
 ) -> Result<(), Failure> {
     let empty = State::default();
@@ -42,7 +43,7 @@ pub fn write(
         // The check of the home reports it if they cannot be read.
         mounts: mounts().unwrap_or_default(),
     };
-    let text = format!("{:#}\n", bundle.json(home, lines));
+    let text = format!("{:#}\n", bundle.json(home, daemon, lines));
     let made = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(file);
     made.and_then(|mut f| f.write_all(text.as_bytes())).map_err(|e| {
         Failure::new(table::BUNDLE_UNWRITABLE, format!("the bundle cannot be written to {}", file.display()))
@@ -64,7 +65,7 @@ fn alias(word: &str, index: Option<usize>) -> String {
 }
 
 impl Bundle<'_> {
-    fn json(&self, home: &Path, lines: &[Line]) -> Value {
+    fn json(&self, home: &Path, daemon: Option<&Client>, lines: &[Line]) -> Value {
         let state = self.state;
         json!({
             "schema": "zoneward.bundle/1",
@@ -80,7 +81,7 @@ impl Bundle<'_> {
             "devices": state.nodes.values().map(|n| self.device(n)).collect::<Value>(),
             "targets": state.targets.values().map(|t| self.target(t)).collect::<Value>(),
             "sources": state.sources.values().map(|s| self.source(s)).collect::<Value>(),
-            "log": self.log(home),
+            "log": self.log(daemon),
         })
     }
 
@@ -176,9 +177,9 @@ impl Bundle<'_> {
         })
     }
 
-    /// `None` if no daemon runs, or if it is too old to keep its events.
-    fn log(&self, home: &Path) -> Option<Value> {
-        let entries: Vec<Entry> = Client::connect(home).ok()?.get("/local/log").ok()??;
+    /// `None` if no daemon answers, or if it is too old to keep its events.
+    fn log(&self, daemon: Option<&Client>) -> Option<Value> {
+        let entries: Vec<Entry> = daemon?.get("/local/log").ok()??;
         let event = |e: &Entry| {
             let named =
                 |field: &str, subject: fn(String) -> Subject| Some(self.alias(&subject(e.names.get(field)?.clone())));

@@ -8,6 +8,7 @@ use zoneward_consensus::command::LEVEL;
 use zoneward_consensus::model::State;
 
 use super::units::{self, Unit};
+use crate::daemon::client::Client;
 use crate::daemon::local::Status;
 use crate::homes::{self, Caller};
 use crate::troubles::{Kind, Severity, Subject, Trouble};
@@ -35,6 +36,12 @@ pub fn check(home: &Path, state: &State, served: Option<&Status>, me: &Subject) 
         Trouble::new(kind, me.clone()).rated_if(is_guess, Severity::Info)
     };
     services.judge(home, state).into_iter().map(trouble).collect()
+}
+
+/// The trouble of a daemon that answers nothing.
+pub fn silent(home: &Path, daemon: &Client) -> Kind {
+    let unit = crate::commands::service::unit_for(home);
+    Kind::DaemonSilent { user: unit.as_ref().is_some_and(|u| u.user), unit: unit.map(|u| u.name), pid: daemon.pid() }
 }
 
 /// The home, if the shipped unit looks for it in another place.

@@ -151,6 +151,7 @@ pub fn text(t: &Trouble) -> String {
                 .into()
         }
         Kind::ServiceStopped { unit, .. } => format!("{unit} is enabled, but no daemon runs"),
+        Kind::DaemonSilent { .. } => "the daemon does not answer, so it may make no backups: restart it".into(),
         Kind::ServiceNeedsLogin { unit } => format!("{unit} runs only while you are logged in"),
         Kind::PortShared { port, other_home, .. } => format!(
             "the service for {other_home} wants UDP port {port} too, so only one can start: set ZONEWARD_LISTEN to \

@@ -121,6 +121,7 @@ pub fn text(t: &Trouble) -> String {
             "没有 systemd 单元在开机时启动本区域的备份。如果尚未安装该单元，请看 docs/install.md".into()
         }
         Kind::ServiceStopped { unit, .. } => format!("{unit} 已启用，但守护进程没有运行"),
+        Kind::DaemonSilent { .. } => "守护进程没有响应，可能不会进行备份：请重启它".into(),
         Kind::ServiceNeedsLogin { unit } => format!("{unit} 只在你登录期间运行"),
         Kind::PortShared { port, other_home, .. } => {
             format!("{other_home} 的服务也要用 UDP 端口 {port}，只有一个能启动：请用 ZONEWARD_LISTEN 换端口")
