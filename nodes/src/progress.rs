@@ -59,6 +59,7 @@ const SETTLED: Duration = Duration::from_secs(3);
 pub struct Display {
     stop: Arc<(Mutex<bool>, Condvar)>,
     thread: Option<std::thread::JoinHandle<()>>,
+    style: Option<Style>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -82,7 +83,14 @@ impl Display {
             // Without a thread there is no progress to see; the work itself goes on.
             t.spawn(move || show(style, &meter, &refresh, &stop)).ok()
         });
-        Self { stop, thread }
+        Self { stop, thread, style }
+    }
+
+    /// Makes room for a message. The progress line comes back below it.
+    pub fn clear(&self) {
+        if self.style == Some(Style::Line) {
+            crate::output::show("\r\x1b[K");
+        }
     }
 
     pub fn is_seen(&self) -> bool {

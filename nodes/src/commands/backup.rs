@@ -1,5 +1,6 @@
 //! `backup`.
 
+mod outage;
 mod parallel;
 mod stay;
 mod stop;

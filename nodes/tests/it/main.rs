@@ -25,6 +25,7 @@ mod heads;
 mod homes;
 mod hooks_and_snapshots;
 mod in_place;
+mod interruptions;
 mod join_words;
 mod json;
 mod keys;

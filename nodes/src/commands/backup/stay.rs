@@ -15,6 +15,7 @@ use zoneward_consensus::plan::{Work, plan};
 use zoneward_consensus::turns::{Fit, outlasts_silence};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, TargetId};
 
+use super::outage::{self, Outages};
 use super::via_daemon::stopped;
 use crate::cli::Global;
 use crate::commands::node::{SILENT_MS, client_failed};
@@ -22,6 +23,7 @@ use crate::commands::serving;
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::local::Status;
 use crate::errors::{Failure, table};
+use crate::output::Out;
 use crate::progress::{Display, Meter};
 use crate::units::show_path;
 
@@ -40,12 +42,16 @@ pub const PATIENCE: Duration = Duration::from_secs(8);
 pub struct Stay {
     client: Client,
     meter: Arc<Meter>,
-    _shown: Display,
+    out: Out,
+    shown: Display,
     stop: Arc<AtomicBool>,
     still_since: Instant,
     seen: Option<(Vec<String>, usize, usize, Option<u64>)>,
     /// The checkpoint that only waits for devices that are away, and since when.
     away: Option<(CheckpointId, Instant)>,
+    /// The checkpoints that were last waited for.
+    watched: Vec<CheckpointId>,
+    outages: Outages,
 }
 
 impl Stay {
@@ -57,11 +63,49 @@ impl Stay {
         meter.bytes.store(true, Ordering::Relaxed);
         let shown = Display::start(g, meter.clone(), |_| {});
         let (stop, still_since) = (crate::interrupt::stop(), Instant::now());
-        Ok(Self { client, meter, _shown: shown, stop, still_since, seen: None, away: None })
+        let (out, watched, outages) = (g.out(), Vec::new(), Outages::default());
+        Ok(Self { client, meter, out, shown, stop, still_since, seen: None, away: None, watched, outages })
     }
 
-    /// How the zone does now. Fails if it has lost its majority.
-    pub fn look(&self, zone: &mut Zone) -> Result<Status, Failure> {
+    /// How the zone does now, once the outage of a needed target is over or has lasted too long. Fails if the zone has
+    /// lost its majority.
+    pub fn look(&mut self, zone: &mut Zone) -> Result<Status, Failure> {
+        let (mut has_waited, mut told) = (false, false);
+        loop {
+            let status = self.look_once(zone)?;
+            let state = zone.state();
+            let Some(target) = self.awaited(state, &status) else {
+                if has_waited {
+                    // The daemon may be between two steps, and that is no standstill yet.
+                    self.still_since = Instant::now();
+                }
+                return Ok(status);
+            };
+            has_waited = true;
+            self.watched.iter().rev().for_each(|id| self.show(state, *id, &status));
+            // The work may go on with another target.
+            let scope = Scope::of(state, &self.watched);
+            let sends = |w: &Work| matches!(w, Work::Pack { .. } | Work::Copy { .. }) && scope.has(w);
+            let mut steps = status.reports.values().filter(fresh).flat_map(|r| &r.steps);
+            let moves = steps.any(|s| s.work.iter().any(sends) && s.still_seconds < PATIENCE.as_secs());
+            if !moves && !std::mem::replace(&mut told, true) {
+                let (name, limit) = (target_name(state, target), outage::LIMIT.as_secs());
+                self.shown.clear();
+                self.out.warn(format!("stalled: target {name} has gone away; waiting up to {limit} s for it"));
+            }
+            self.pause()?;
+        }
+    }
+
+    /// A target that has just gone away, and that the watched checkpoints may still need.
+    fn awaited(&mut self, state: &State, status: &Status) -> Option<TargetId> {
+        let gone = self.outages.look(state, status);
+        let runs = self.watched.iter().any(|id| state.checkpoints.get(id).is_some_and(|c| c.is_running()));
+        let is_needed = |target: &TargetId| runs || Scope::of(state, &self.watched).lacking().contains(target);
+        gone.into_iter().find(is_needed)
+    }
+
+    fn look_once(&self, zone: &mut Zone) -> Result<Status, Failure> {
         let status = self.client.status().map_err(client_failed)?;
         zone.refresh();
         let is_off = |id: &&NodeId| fit_of(zone.state(), &status.reports, **id, MISSED_MS) == Fit::Off;
@@ -76,7 +120,7 @@ impl Stay {
     }
 
     /// Like [`look`](Self::look), but asks again if a device is silent: a busy one does not answer at once.
-    pub fn look_well(&self, zone: &mut Zone) -> Result<Status, Failure> {
+    pub fn look_well(&mut self, zone: &mut Zone) -> Result<Status, Failure> {
         let mut status = self.look(zone)?;
         for _ in 1..LOOKS {
             let works = |n: &&Node| n.standing == Standing::Member;
@@ -122,6 +166,7 @@ impl Stay {
 
     /// Shows how far these checkpoints are. Returns their remaining work in words, and for how long it has not moved.
     pub fn watch(&mut self, state: &State, status: &Status, checkpoints: &[CheckpointId]) -> (Vec<String>, Duration) {
+        self.watched = checkpoints.to_vec();
         checkpoints.iter().rev().for_each(|id| self.show(state, *id, status));
         let scope = Scope::of(state, checkpoints);
         let lacking = scope.lacking();
@@ -227,7 +272,7 @@ impl<'a> Scope<'a> {
     }
 }
 
-fn fresh(report: &&NodeReport) -> bool {
+pub(super) fn fresh(report: &&NodeReport) -> bool {
     now_ms().saturating_sub(report.at_ms) < SILENT_MS
 }
 
@@ -253,11 +298,20 @@ fn left(state: &State, checkpoint: CheckpointId, status: &Status) -> Vec<String>
     all
 }
 
+/// The devices that are heard, and can use a target by themselves.
+pub(super) fn reaching(target: TargetId, status: &Status) -> impl Iterator<Item = NodeId> {
+    status.reports.values().filter(fresh).filter(move |r| !r.away.contains_key(&target)).map(|r| r.node)
+}
+
+fn target_name(state: &State, target: TargetId) -> String {
+    state.targets.get(&target).map_or_else(|| target.to_string(), |t| t.name.clone())
+}
+
 fn lacks(state: &State, target: TargetId, status: &Status) -> String {
-    let name = state.targets.get(&target).map_or_else(|| target.to_string(), |t| t.name.clone());
-    match status.reports.values().filter(fresh).any(|r| !r.away.contains_key(&target)) {
-        true => format!("target {name} lacks copies"),
-        false => format!("target {name} cannot be reached and waits for its copies"),
+    let name = target_name(state, target);
+    match reaching(target, status).next() {
+        Some(_) => format!("target {name} lacks copies"),
+        None => format!("target {name} cannot be reached and waits for its copies"),
     }
 }
 

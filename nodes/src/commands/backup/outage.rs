@@ -1,0 +1,104 @@
+//! Targets that went away while a waiting command saw them take data. Such a target is waited for: its cable may be
+//! back in a minute. One that was away from the start is not, nor one that went off with its device.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::{NodeId, TargetId};
+
+use super::stay::{fresh, reaching};
+use crate::daemon::local::Status;
+
+/// A minute of outage, the minute until a distant target is asked again, and the pause of a step that failed.
+pub const LIMIT: Duration = Duration::from_secs(180);
+
+#[derive(Default)]
+pub struct Outages {
+    /// The number of stored copies on each target at the last look.
+    stored: Option<BTreeMap<TargetId, usize>>,
+    /// The targets that took data, and when each went away if it has taken none since.
+    took: BTreeMap<TargetId, Option<Instant>>,
+    /// The devices that could use each of them last.
+    holders: BTreeMap<TargetId, Vec<NodeId>>,
+}
+
+impl Outages {
+    /// Takes note of a look at the zone. Returns the targets that are waited for now.
+    pub fn look(&mut self, state: &State, status: &Status) -> Vec<TargetId> {
+        for target in state.targets.keys() {
+            let now: Vec<NodeId> = reaching(*target, status).collect();
+            if !now.is_empty() {
+                self.holders.insert(*target, now);
+            }
+        }
+        let taking = self.taking(state, status);
+        let mut all = self.awaited(&taking, |target| reaching(target, status).next().is_none(), Instant::now());
+        let is_heard = |node: &NodeId| status.reports.get(node).filter(fresh).is_some();
+        all.retain(|target| self.holders.get(target).is_some_and(|nodes| nodes.iter().any(is_heard)));
+        all.retain(|target| state.usable_targets().any(|t| t.id == *target));
+        all
+    }
+
+    /// The targets that have taken data since the last look.
+    fn taking(&mut self, state: &State, status: &Status) -> BTreeSet<TargetId> {
+        let steps = status.reports.values().flat_map(|r| &r.steps);
+        let moving: BTreeSet<u64> = steps.filter(|s| s.done_bytes > 0).map(|s| s.epoch).collect();
+        let (mut taking, mut stored) = (BTreeSet::new(), BTreeMap::new());
+        for copy in state.copies.values() {
+            if copy.is_stored() {
+                *stored.entry(copy.target).or_default() += 1;
+            } else if copy.lease.is_some_and(|epoch| moving.contains(&epoch)) {
+                taking.insert(copy.target);
+            }
+        }
+        if let Some(before) = &self.stored {
+            taking
+                .extend(stored.iter().filter(|(target, n)| Some(*n) > before.get(*target)).map(|(target, _)| *target));
+        }
+        self.stored = Some(stored);
+        taking
+    }
+
+    /// The targets whose outage is recent. It ends only when its target takes data again, because the daemon's next try
+    /// may be half a minute off.
+    fn awaited(
+        &mut self,
+        taking: &BTreeSet<TargetId>,
+        is_away: impl Fn(TargetId) -> bool,
+        now: Instant,
+    ) -> Vec<TargetId> {
+        for target in taking {
+            self.took.entry(*target).or_default();
+        }
+        for (target, since) in &mut self.took {
+            if is_away(*target) {
+                since.get_or_insert(now);
+            } else if taking.contains(target) {
+                *since = None;
+            }
+        }
+        let is_recent = |since: &Option<Instant>| since.is_some_and(|since| now.duration_since(since) < LIMIT);
+        self.took.iter().filter(|(_, since)| is_recent(since)).map(|(target, _)| *target).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_target_that_took_data_is_waited_for_and_only_for_a_while() {
+        let (mut outages, start) = (Outages::default(), Instant::now());
+        let mut waits = |s, takes: bool, is_away: bool| {
+            let taking = takes.then_some(TargetId([1; 16])).into_iter().collect();
+            !outages.awaited(&taking, |_| is_away, start + Duration::from_secs(s)).is_empty()
+        };
+        assert!(!waits(0, false, true), "it is away from the start");
+        assert!(!waits(1, true, false) && waits(2, false, true));
+        assert!(waits(62, false, false), "it is back, and the daemon has not tried again");
+        assert!(!waits(90, true, false));
+        assert!(waits(100, false, true) && waits(279, false, true), "the next outage has its own limit");
+        assert!(!waits(280, false, true) && !waits(900, false, true), "it is gone for good");
+    }
+}

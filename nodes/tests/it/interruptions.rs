@@ -1,0 +1,52 @@
+//! A backup that is cut loses little, and a command that waits for one outlasts the outage of its target.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+
+use crate::support::{Bench, Running, daemon, noise, sector_files, stop_when, text};
+
+#[test]
+fn a_killed_backup_keeps_what_it_sent_long_ago_also_of_one_large_file() {
+    const LEN: u64 = 40 << 20;
+    let b = Bench::new();
+    // The file fits one sector, and a sector that is due ends at 8 MiB.
+    b.expect(0, &["init", "--target", "target", "--sector-min", "64MiB"]);
+    b.expect(0, &["backup", "src"]);
+    fs::write(b.path("src/film"), noise(1, LEN as usize)).unwrap();
+    let sealed = || sector_files(&b.path("target")).len();
+    let before = sealed();
+    let mut command = b.command(&["--quiet", "backup", "src"]);
+    let mut backup = Running(command.env("ZONEWARD_TEST_SECTOR_MS", "0").spawn().unwrap());
+    stop_when(&mut backup, || sealed() >= before + 2);
+    drop(backup);
+    let kept: Vec<_> = b.data_sectors().into_iter().map(|s| s["id"].clone()).collect();
+
+    b.expect(0, &["backup", "src"]);
+    let new = b.data_sectors().into_iter().filter(|s| !kept.contains(&s["id"]));
+    let sent: u64 = new.map(|s| s["raw_bytes"].as_u64().unwrap()).sum();
+    assert!((1..LEN - (6 << 20)).contains(&sent), "{sent} bytes were sent again");
+    b.restores("out", &[]);
+}
+
+#[test]
+fn a_waiting_backup_says_that_it_is_stalled_and_goes_on_when_its_target_is_back() {
+    let b = Bench::new();
+    b.init();
+    fs::write(b.path("src/film"), noise(1, 8 << 20)).unwrap();
+    b.expect(0, &["schedule", "limit", "--window", "00:00-24:00", "--upload", "256KiB"]);
+    let _up = daemon(&b);
+    let mut command = b.command(&["--json", "backup", "src"]);
+    let mut backup = Running(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
+    let mut progress = BufReader::new(backup.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
+    assert!(progress.any(|line| line.contains("zoneward.progress/1") && !line.contains("\"done\":0,")));
+
+    fs::rename(b.path("target"), b.path("unplugged")).unwrap();
+    b.expect(0, &["schedule", "limit", "--clear"]);
+    let mut told = BufReader::new(backup.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
+    assert!(told.any(|line| line.contains("stalled: target first")), "it did not wait");
+    fs::rename(b.path("unplugged"), b.path("target")).unwrap();
+    let done = backup.wait_with_output();
+    assert!(done.status.success(), "{}", text(&done));
+    b.restores("out", &[]);
+}
