@@ -203,7 +203,11 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
     REPORTS.store(matches!(cli.command, Command::Status { .. }), Ordering::Relaxed);
     majority::before(g, &cli.command)?;
     match cli.command {
-        Command::Init(a) => begin(g, out, init::init(g, out, &a)?),
+        Command::Init(a) => {
+            let code = begin(g, out, init::init(g, out, &a)?)?;
+            console::tell_of_service(g, &home(g)?, out);
+            Ok(code)
+        }
         Command::Backup(a) => {
             let done = backup::backup(g, out, &a);
             notify::after_backup(g, out, &a, done.as_ref().err());

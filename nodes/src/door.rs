@@ -27,6 +27,8 @@ use self::watchers::Watchers;
 
 /// In the home. A wipe erases this whole folder.
 const FILE: &str = "secrets/console.json";
+/// The hash of the code that `init` made, until a daemon takes it.
+const FIRST_CODE: &str = "secrets/console-code.json";
 const FILE_LEN_MAX: u64 = 64 << 10;
 /// The lock closes after this part of a day without use: 15 minutes.
 const LOCKS_A_DAY: u64 = 96;
@@ -68,6 +70,22 @@ fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
     m.lock().unwrap_or_else(|e| e.into_inner())
 }
 
+/// Makes a code in a home that has no daemon yet. The next one to start accepts it.
+pub fn leave_code(home: &Path, now_ms: u64) -> io::Result<String> {
+    let mut codes = Codes::default();
+    let code = codes.make(now_ms);
+    fsx::write_durably(&home.join(FIRST_CODE), &serde_json::to_vec(&codes)?, 0o600)?;
+    Ok(code)
+}
+
+/// The code counts only once its file is gone. Otherwise it would work again after a restart.
+fn take_left_code(home: &Path) -> io::Result<Codes> {
+    let file = home.join(FIRST_CODE);
+    let bytes = fsx::read_limited(&file, FILE_LEN_MAX)?;
+    fsx::remove_file(&file)?;
+    Ok(serde_json::from_slice(&bytes)?)
+}
+
 impl Door {
     /// Only the daemon that holds the home opens it. A damaged file must not stop the backups: it lets nobody in.
     pub fn open(home: &Path, node: NodeId, day_ms: u64) -> Self {
@@ -79,6 +97,12 @@ impl Door {
             }
             Browsers::default()
         });
+        let codes = take_left_code(home).unwrap_or_else(|e| {
+            if e.kind() != io::ErrorKind::NotFound {
+                warn!(error = %e.kind(), "the link that init printed cannot be used: zoneward ui makes another");
+            }
+            Codes::default()
+        });
         browsers.lock_ms = day_ms / LOCKS_A_DAY;
         Self {
             cookie: format!("zoneward-{:.8}", node.to_string()),
@@ -87,7 +111,7 @@ impl Door {
             file,
             browsers: Mutex::new(browsers),
             writing: Mutex::default(),
-            codes: Mutex::default(),
+            codes: Mutex::new(codes),
             guesses: Mutex::default(),
         }
     }
@@ -166,6 +190,17 @@ mod tests {
         let text = std::fs::read_to_string(&file).unwrap();
         assert!(secrets.iter().all(|secret| is_in(&again, secret) && !text.contains(secret)));
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn a_code_that_was_left_counts_for_one_daemon_and_from_when_it_was_made() {
+        let home = home();
+        let code = leave_code(home.path(), 1).unwrap();
+        assert!(!std::fs::read_to_string(home.path().join(FIRST_CODE)).unwrap().contains(&code));
+        let door = open(home.path());
+        assert_eq!(door.codes().spent(&code, 1 + codes::VALID_MS), Some(codes::Spent::Expired));
+        assert_eq!(door.codes().take(&code, 2), Some(Ok(())));
+        assert_eq!(open(home.path()).codes().take(&code, 2), None);
     }
 
     #[test]

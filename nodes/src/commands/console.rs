@@ -1,16 +1,16 @@
-//! The part of `up` that serves the console and the REST API.
+//! The part of `up` that serves the console and the REST API, and the first link to the console.
 
 use std::io::IsTerminal;
 use std::path::Path;
 
 use zoneward_actors::clock::now_ms;
 
-use super::ui::{link, local_url, tls_url};
+use super::ui::{invitation, link, local_url, tls_url};
 use crate::api::{self, Listener, Listeners};
-use crate::cli::ConsoleArgs;
+use crate::cli::{ConsoleArgs, Global};
 use crate::daemon::Daemon;
-use crate::door::Door;
 use crate::door::certificate::Certificate;
+use crate::door::{Door, Invitation, leave_code};
 use crate::errors::{Failure, table};
 use crate::output::Out;
 
@@ -57,6 +57,32 @@ impl Taken {
 /// Only a terminal gets a link that signs in: other output ends up in logs.
 pub(super) fn may_show_link(out: Out) -> bool {
     std::io::stdout().is_terminal() && !out.quiet && !out.json
+}
+
+/// A link for a new home, at the address that `up` will take. A service has settings of its own, so its link comes from
+/// [`tell_of_service`]. If another program has the address, there is none: that program would get the code.
+pub(super) fn link_before_up(home: &Path, out: Out) -> Option<String> {
+    if !may_show_link(out) || super::service::is_set_up(home) {
+        return None;
+    }
+    let chosen = std::env::var("ZONEWARD_API").ok();
+    let address = api::bind(chosen.as_deref()).ok()?.0?.address;
+    // With port 0, each start gets another one.
+    let is_fixed = chosen.is_none_or(|chosen| chosen.parse() == Ok(address));
+    let failed = |e: &std::io::Error| out.warn(format!("no link to the console can be made: {e}"));
+    let code = is_fixed.then(|| leave_code(home, now_ms()))?.inspect_err(failed).ok()?;
+    Some(link(&format!("http://{address}/"), &code))
+}
+
+/// Shows a link to the console of a service that has just started.
+pub(super) fn tell_of_service(g: &Global, home: &Path, out: Out) {
+    if may_show_link(out)
+        && crate::daemon::client::Client::connect(home).is_ok()
+        && let Ok(Invitation { code, places, .. }) = invitation(g)
+        && let Some(url) = local_url(&places)
+    {
+        out.say(format!("the console: {} (this link works once, within 10 minutes)", link(&url, &code)));
+    }
 }
 
 /// Says where the console is.

@@ -149,7 +149,13 @@ fn report(out: Out, zone: &Zone, kit: &Path) {
     );
     out.say("");
     out.say("To hear of troubles: zoneward notify add --help. A ping also tells you when all devices are dead.");
-    out.say("To use Zoneward in a browser while zoneward up runs: zoneward ui");
+    if let Some(link) = super::console::link_before_up(zone.home.dir(), out) {
+        out.say("To use Zoneward in a browser, start zoneward up, and then open this link:");
+        out.answer(format!("  {link}"));
+        out.say("It works once, within 10 minutes from now. zoneward ui makes another.");
+    } else {
+        out.say("To use Zoneward in a browser while zoneward up runs: zoneward ui");
+    }
     out.say("");
     if zone.state().targets.is_empty() {
         out.say(

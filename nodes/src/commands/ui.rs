@@ -35,7 +35,7 @@ pub(super) fn link(url: &str, code: &str) -> String {
     format!("{url}login?code={code}")
 }
 
-fn invitation(g: &Global) -> Result<Invitation, Failure> {
+pub(super) fn invitation(g: &Global) -> Result<Invitation, Failure> {
     let client = serving(g).ok_or_else(|| {
         Failure::new(table::NO_DAEMON, "no daemon runs in this home")
             .why("the daemon serves the console")

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use serde::{Deserialize, Serialize};
 use zoneward_sectors::crypto::{fill_random, sha256};
 use zoneward_sectors::ids::Digest;
 
@@ -18,6 +19,7 @@ pub enum Spent {
     Expired,
 }
 
+#[derive(Serialize, Deserialize)]
 struct Code {
     hash: Digest,
     made_ms: u64,
@@ -35,7 +37,7 @@ impl Code {
     }
 }
 
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct Codes(VecDeque<Code>);
 
 /// Case, dashes and spaces do not count, and letters that look like digits are these digits.

@@ -1,12 +1,12 @@
 //! The way into the console, without a browser. `tests/console/` has the steps of a person.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, TcpStream};
 
 use serde_json::Value;
 
 use super::{Answer, Daemon, bearer, command};
-use crate::support::{LIMIT, start, text};
+use crate::support::{LIMIT, Terminal, start, text};
 
 const PAGE: (&str, &str) = ("Accept", "text/html");
 const PASSWORD: &str = "password=walnut+ferry&again=walnut+ferry";
@@ -81,6 +81,34 @@ fn a_cookie_opens_nothing_of_the_api_and_a_token_no_page() {
         d.send("POST", path, &[("Authorization", &token)], Some("{}")).problem(404, 3004);
     }
     assert_eq!(d.page("", "/nothing").status, 404);
+}
+
+#[test]
+fn init_gives_a_terminal_a_link_that_works_once_up_runs() {
+    let dir = tempfile::tempdir().unwrap();
+    // No other test has this address, so its port stays free.
+    let address = format!("{}:7440", Ipv4Addr::from(127 << 24 | 1 << 23 | std::process::id()));
+    let init = |home: &str| {
+        let mut init = command(&dir.path().join(home), &["init"]);
+        init.env("ZONEWARD_API", &address);
+        init
+    };
+    let logged = text(&init("logged").output().unwrap());
+    assert!(logged.contains("zoneward ui") && !logged.contains("code="), "{logged}");
+    let mut terminal = Terminal::start(init("home"));
+    let code = terminal.between(&format!("http://{address}/login?code="), "\r");
+    assert_eq!(terminal.exit_code(), Some(0));
+
+    let up = ["--json", "up", "--listen", "127.0.0.1:0", "--api", &address];
+    let (up, _) = start(command(&dir.path().join("home"), &up));
+    let d = Daemon { _up: up, dir: dir.into(), home: "home", api: address.parse().unwrap() };
+    assert_eq!(d.enter(&code).status, 303);
+    assert!(says(&d.enter(&code), "already used"));
+
+    // Whoever has the address would get the code.
+    let mut other = command(&d.dir.path().join("other"), &["init"]);
+    other.env("ZONEWARD_API", &address);
+    assert!(!Terminal::start(other).between("zone", "next:").contains("code="));
 }
 
 #[test]
