@@ -173,7 +173,7 @@ pub struct Outlook {
     /// Those that go: what is alive in them is moved.
     pub leave: BTreeSet<SectorId>,
     /// Data sectors that nothing needs, and their bytes.
-    pub unneeded: u64,
+    pub unneeded: BTreeSet<SectorId>,
     pub unneeded_bytes: u64,
     /// Forgotten checkpoints whose grace is over.
     pub over: usize,
@@ -212,7 +212,7 @@ impl Outlook {
 
     /// Whether there is anything to do.
     pub fn is_empty(&self) -> bool {
-        self.leave.is_empty() && self.unneeded == 0 && self.over == 0
+        self.leave.is_empty() && self.unneeded.is_empty() && self.over == 0
     }
 }
 
@@ -259,6 +259,13 @@ pub fn outlook(zone: &Zone, max_waste: u8) -> Result<Outlook, ZoneError> {
     look(&reading, &Runs::of(staying(zone.state())), max_waste)
 }
 
+/// The preview of a prune after the grace of these checkpoints, and so of all that were forgotten before them.
+pub fn outlook_without(zone: &Zone, gone: &[CheckpointId], max_waste: u8) -> Result<Outlook, ZoneError> {
+    let mut reading = Reading::of(zone);
+    reading.state.checkpoints.retain(|id, c| c.forgotten.is_none() && !gone.contains(id));
+    look(&reading, &Runs::of(staying(&reading.state)), max_waste)
+}
+
 fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneError> {
     let state = &reading.state;
     let mut alive = Alive::default();
@@ -290,7 +297,7 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
             continue;
         }
         if !needed.unknown && !needed.sectors.contains(&s.id) {
-            out.unneeded += 1;
+            out.unneeded.insert(s.id);
             out.unneeded_bytes += s.raw_len;
             continue;
         }

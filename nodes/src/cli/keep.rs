@@ -92,7 +92,7 @@ pub enum RetentionCommand {
 #[derive(Debug, Args)]
 pub struct PruneArgs {
     /// Unneeded data that may stay, in percent of what is kept. With more of it, less has to be written again
-    #[arg(long, value_name = "PERCENT", default_value_t = 10, value_parser = clap::value_parser!(u8).range(0..=100))]
+    #[arg(long, value_name = "PERCENT", default_value_t = PruneArgs::MAX_WASTE, value_parser = clap::value_parser!(u8).range(0..=100))]
     pub max_waste: u8,
     /// Free the space. Without this, it is only shown
     #[arg(long)]
@@ -100,4 +100,8 @@ pub struct PruneArgs {
     /// Confirm as the owner (asks for the passphrase). Needed to delete more than 30 % of all bytes
     #[arg(long, requires = "apply")]
     pub owner: bool,
+}
+
+impl PruneArgs {
+    pub const MAX_WASTE: u8 = 10;
 }

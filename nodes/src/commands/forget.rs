@@ -1,5 +1,7 @@
 //! `forget`, `undelete`, `retention`, `tag`: which checkpoints stay.
 
+mod room;
+
 use std::collections::BTreeSet;
 
 use base64::Engine as _;
@@ -11,7 +13,7 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::owner::{Act, OwnerWord, message};
-use zoneward_consensus::retention_rules::{Rules, grace_is_over, held_back, needed};
+use zoneward_consensus::retention_rules::{Rules, grace_is_over, held_back};
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::CheckpointId;
 
@@ -86,15 +88,6 @@ fn line(c: &Checkpoint) -> String {
     format!("{:>5}  {:.8}  {}{tags}", c.seq, c.id.to_string(), local_time(c.started_ms))
 }
 
-/// The stored bytes of the sectors that only these checkpoints need. `None` if the state does not tell.
-fn freed(state: &State, ids: &[CheckpointId]) -> Option<u64> {
-    let goes = needed(state, ids.iter().filter_map(|id| state.checkpoints.get(id)));
-    let stays = needed(state, state.checkpoints.values().filter(|c| !ids.contains(&c.id)));
-    let is_freed = |sector| goes.sectors.contains(sector) && !stays.sectors.contains(sector);
-    let copies = state.copies.values().filter(|c| c.is_stored() && is_freed(&c.sector));
-    (!stays.unknown).then(|| copies.map(|c| c.stored_len).sum())
-}
-
 pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
     let mut zone = open(g)?;
     let state = zone.state();
@@ -117,7 +110,7 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
     tell_judged(out, state, &judged);
     let said = a.owner || a.now;
     let grace = span(u64::from(state.policy.grace_s));
-    let document = |applied: bool, state: &State| {
+    let document = |applied: bool, state: &State, room: Option<room::Room>| {
         let kept = judged.iter().filter(|j| !j.reasons.is_empty());
         let seq = |id: &CheckpointId| state.checkpoints.get(id).map(|c| c.seq);
         out.json(&serde_json::json!({
@@ -125,10 +118,11 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
             "forget": ids.iter().map(|id| serde_json::json!({"id": id, "seq": seq(id)})).collect::<Vec<_>>(),
             "keep": kept.map(|j| serde_json::json!({"id": j.id, "seq": seq(&j.id), "reasons": j.reasons})).collect::<Vec<_>>(),
             "needs_owner": hold.as_ref().map(|h| hold_text(state, h)),
+            "freed_bytes": room.map(|r| r.freed), "dead_bytes": room.map(|r| r.dead),
         }));
     };
     if ids.is_empty() {
-        document(a.apply, state);
+        document(a.apply, state, None);
         out.say("there is nothing to forget");
         return Ok(0);
     }
@@ -144,12 +138,7 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
         if let Some(h) = &hold {
             out.say(format!("the owner must confirm this (--owner): {}", hold_text(state, h)));
         }
-        // Sectors that are needed in part free room too, but only a prune reads the catalogs to count it.
-        match freed(state, &ids).filter(|freed| *freed > 0).map(crate::units::bytes) {
-            Some(freed) => out.say(format!("after the grace, zoneward prune can free at least {freed} on the targets")),
-            None => out.say("after the grace, zoneward prune shows how much room it can free"),
-        }
-        document(false, state);
+        document(false, state, room::tell(out, &zone, &ids));
         let n = plural(ids.len() as u64, "checkpoint", "checkpoints");
         out.say(format!(
             "{n} would be forgotten; --apply does it. You can then undo it for {grace} (zoneward undelete)"
@@ -163,7 +152,7 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
     zoneward_actors::work::foreground::credit_time(&mut zone)?;
     zone.propose(Command::Forget { checkpoints: ids.clone(), now: a.now, owner })?;
     let state = zone.state();
-    document(true, state);
+    document(true, state, None);
     ids.iter().filter_map(|id| state.checkpoints.get(id)).for_each(|c| out.say(format!("forgotten {}", line(c))));
     if a.now {
         out.say("the next backup deletes them; zoneward prune --apply frees the room that only they needed");

@@ -109,7 +109,7 @@ fn with_progress<T>(g: &Global, run: impl FnOnce(&Arc<Progress>) -> Result<T, Zo
 }
 
 fn tell(out: Out, seen: &Outlook, max_waste: u8) {
-    let all = plural(seen.sectors.len() as u64 + seen.unneeded, "sector", "sectors");
+    let all = plural((seen.sectors.len() + seen.unneeded.len()) as u64, "sector", "sectors");
     out.say(format!("{all} of data, {}; about {} of that is dead", bytes(seen.bytes()), bytes(seen.dead())));
     if seen.over > 0 {
         out.say(format!(
@@ -124,8 +124,8 @@ fn tell(out: Out, seen: &Outlook, max_waste: u8) {
             if seen.closed.len() == 1 { "it" } else { "them" }
         ));
     }
-    if seen.unneeded > 0 {
-        let n = plural(seen.unneeded, "sector", "sectors");
+    if !seen.unneeded.is_empty() {
+        let n = plural(seen.unneeded.len() as u64, "sector", "sectors");
         out.say(format!("{n} that nothing needs can be deleted: {}", bytes(seen.unneeded_bytes)));
     }
     if !seen.leave.is_empty() {
@@ -142,7 +142,7 @@ fn document(seen: &Outlook, made: Option<(&Summary, f64)>) -> serde_json::Value 
     serde_json::json!({
         "type": "summary", "schema": "zoneward.prune/1", "applied": made.is_some(),
         "bytes": seen.bytes(), "dead_bytes": seen.dead(), "freed_bytes": seen.freed(), "moved_bytes": seen.moved(),
-        "sectors": seen.sectors.len() as u64 + seen.unneeded, "unneeded_sectors": seen.unneeded, "closed_sources": seen.closed.len(),
+        "sectors": (seen.sectors.len() + seen.unneeded.len()) as u64, "unneeded_sectors": seen.unneeded.len(), "closed_sources": seen.closed.len(),
         "rewritten_sectors": seen.leave.len(), "checkpoints_gone": seen.over, "needs_owner": seen.is_much(),
         "checkpoint": made.and_then(|(m, _)| m.checkpoint), "seconds": made.map(|(_, s)| s),
         "stored_bytes": made.map(|(m, _)| m.stored_bytes),

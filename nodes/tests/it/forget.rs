@@ -105,6 +105,21 @@ fn prune_frees_the_room_of_forgotten_checkpoints_and_kept_ones_restore() {
 }
 
 #[test]
+fn the_preview_counts_sectors_that_are_needed_in_part_as_prune_does() {
+    let b = Bench::new();
+    b.init();
+    fs::write(b.path("src/stays"), noise(1, 200_000)).unwrap();
+    fs::write(b.path("src/goes"), noise(2, 400_000)).unwrap();
+    b.expect(0, &["backup", "src"]);
+    fs::remove_file(b.path("src/goes")).unwrap();
+    b.expect(0, &["backup", "src"]);
+    let told = b.json(&["forget", "1"]);
+    assert!((380_000..440_000).contains(&told["freed_bytes"].as_u64().unwrap()), "{told}");
+    b.expect(0, &["forget", "1", "--apply", "--now"]);
+    assert_eq!(b.json(&["prune"])["freed_bytes"], told["freed_bytes"]);
+}
+
+#[test]
 fn a_lost_zone_comes_back_after_pruning() {
     let b = Bench::new();
     let was = many(&b, 6);

@@ -91,7 +91,13 @@ fn a_backup_counts_its_further_copies_and_forget_the_room_that_it_frees() {
     }
     // Two copies of half a MiB, and a little for headers and padding.
     let said = b.expect(0, &["forget", "--keep-last", "1"]);
-    assert!(said.contains("can free at least 1.0") && said.contains(" MiB on the targets"), "{said}");
+    assert!(said.contains("frees about 1.0") && said.contains(" MiB on the targets"), "{said}");
+    // A device without the catalogs and without a target still knows the whole sectors.
+    for gone in ["zone/catalogs", "one", "two"] {
+        fs::remove_dir_all(b.path(gone)).unwrap();
+    }
+    let said = b.expect(0, &["forget", "--keep-last", "1"]);
+    assert!(said.contains("can free at least 1.0") && said.contains("the catalogs cannot be read"), "{said}");
 }
 
 #[test]
