@@ -38,7 +38,8 @@ pub(crate) fn first_target_but(
                 zone.unreachable().iter().map(|u| format!("{}: {}", u.name, crate::log::chain(&u.error))).collect();
             ZoneError::NoTarget(match why.is_empty() {
                 true if zone.state().targets.is_empty() => "the zone has no target yet".into(),
-                true => "all are paused".into(),
+                true if zone.state().targets.values().all(|t| t.paused) => "all are paused".into(),
+                true => "none can be written to now".into(),
                 false => why.join("; "),
             })
         })
