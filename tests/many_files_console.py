@@ -10,7 +10,7 @@ A time lasts from the request until the page is whole, with its numbers of versi
 answer. No question is asked twice, because the daemon keeps answers. "First" has no index yet. The exit code is 1 if a
 median misses its goal, if a page has more than 60 KB, or if looking costs the daemon more than 10 MiB. With
 --per-folder as large as the count, all files lie in one folder. With --history, only the goals of Home and of a
-folder's first answer count.
+folder's first answer count. With --keep, the zone stays in the scratch folder, and the next run with --keep uses it.
 """
 
 import argparse
@@ -22,13 +22,14 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from urllib.parse import parse_qs, urlencode, urlsplit
 from urllib.request import HTTPCookieProcessor, ProxyHandler, Request, build_opener
 
 from many_files import environment, files, name_of
 
+HOME_MS = 20
 PAGE_MAX = 60_000
 MORE_MEMORY_MAX_MIB = 10
 
@@ -80,16 +81,20 @@ class Zone:
     def __init__(self, args: argparse.Namespace, work: Path) -> None:
         self.program: Path = args.program.resolve()
         self.work, self.source = work, work / "source"
+        if not (work / "home").exists():
+            self.make(args)
+
+    def make(self, args: argparse.Namespace) -> None:
         for folder, name, content in files(self.source, args.count, args.per_folder, distinct=False):
             file = os.open(name, os.O_WRONLY | os.O_CREAT, 0o644, dir_fd=folder)
             os.write(file, content)
             os.close(file)
-        self.run("init", "--target", work / "target")
+        self.run("init", "--target", self.work / "target")
         for number in range(1 if args.history else args.checkpoints):
             (self.source / "folder-00000000" / name_of(1)).write_text(f"version {number}")
             self.run("backup", self.source)
         if args.history:
-            subprocess.run([args.history.resolve(), work / "home", str(args.checkpoints)], check=True)
+            subprocess.run([args.history.resolve(), self.work / "home", str(args.checkpoints)], check=True)
 
     def run(self, *args: str | Path) -> bytes:
         command: list[str | Path] = [self.program, "--json", *args]
@@ -122,7 +127,7 @@ def kinds_of(source: Path, per_folder: int) -> list[tuple[str, int, Callable[[in
         return "files", {"at": folder, "after": folder / f"!{number}"}, ".txt"
 
     return [
-        ("Home", 20, lambda _: ("", {}, str(source))),
+        ("Home", HOME_MS, lambda _: ("", {}, str(source))),
         ("first page of files", 50, first_page),
         ("later page of files", 50, lambda n: around(path_of(n))),
         ("a page of folders", 50, lambda n: ("files", {"at": source, "after": source / f"e{n}"}, "folder-")),
@@ -161,10 +166,11 @@ def ask(zone: Zone, console: Console, args: argparse.Namespace) -> bool:
     more = console.mebibytes() - before
     print(f"looking cost {more} MiB, goal {MORE_MEMORY_MAX_MIB} MiB; the largest page has {console.largest:,} bytes")
     changed = []
-    for number in range(3):
-        zone.run("tag", "latest", "--add", f"tag-{number}")
+    for change in ("--add", "--remove") * 3:
+        zone.run("tag", "latest", change, "measured")
         changed.append(console.milliseconds("", {}, str(zone.source))[1])
-    print(f"Home right after a change of the zone: {statistics.median(changed):.0f} ms")
+    print(f"Home right after a change of the zone: {statistics.median(changed):.0f} ms, goal {HOME_MS} ms")
+    within &= statistics.median(changed) <= HOME_MS
     return within and console.largest <= PAGE_MAX and more <= MORE_MEMORY_MAX_MIB
 
 
@@ -177,8 +183,9 @@ def main() -> int:
     parser.add_argument("--checkpoints", type=int, default=2)
     parser.add_argument("--history", type=Path, help="many_checkpoints, to make all checkpoints but the first")
     parser.add_argument("--questions", type=int, default=11, help="of each kind")
+    parser.add_argument("--keep", action="store_true", help="use the zone in the scratch folder, or leave one there")
     args = parser.parse_args()
-    with tempfile.TemporaryDirectory(dir=args.scratch) as work:
+    with nullcontext(args.scratch) if args.keep else tempfile.TemporaryDirectory(dir=args.scratch) as work:
         zone = Zone(args, Path(work).resolve())
         with zone.console() as console:
             return 0 if ask(zone, console, args) else 1

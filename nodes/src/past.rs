@@ -18,6 +18,7 @@ use zoneward_actors::log::again;
 use zoneward_consensus::levels::DAY_MS;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, State, TaskState};
 use zoneward_sectors::fsx;
+use zoneward_sectors::ids::CheckpointId;
 
 use crate::units::show_path;
 
@@ -150,6 +151,8 @@ struct List {
     floor_ms: u64,
     /// The state whose checkpoints are all noted.
     revision: Option<u64>,
+    /// Its checkpoints that have a line, sorted as the state has them. Only the others are looked at again.
+    noted: Vec<CheckpointId>,
 }
 
 impl List {
@@ -201,10 +204,15 @@ impl Past {
     pub fn catch_up(&self, state: &State) {
         self.with(|list| {
             if list.revision.replace(state.revision) != Some(state.revision) {
-                let new = state.checkpoints.values().filter(|c| c.started_ms >= list.floor_ms);
-                let new = new.filter(|c| !list.ids.contains(&c.id.to_string()));
-                let line = |c: &Checkpoint| Some(Line { at_ms: c.started_ms, event: Event::of_checkpoint(state, c)? });
-                let lines = new.filter_map(line).collect();
+                let (mut before, mut lines) = (std::mem::take(&mut list.noted).into_iter().peekable(), Vec::new());
+                for (id, c) in state.checkpoints.iter().filter(|(_, c)| c.started_ms >= list.floor_ms) {
+                    while before.next_if(|noted| noted < id).is_some() {}
+                    if before.peek() != Some(id) && !list.ids.contains(&id.to_string()) {
+                        let Some(event) = Event::of_checkpoint(state, c) else { continue };
+                        lines.push(Line { at_ms: c.started_ms, event });
+                    }
+                    list.noted.push(*id);
+                }
                 self.add(list, lines);
             }
         });

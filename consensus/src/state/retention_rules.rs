@@ -68,7 +68,7 @@ pub struct Sudden {
 /// Checkpoints that are pinned before a sudden change.
 const PINNED: usize = 3;
 /// How long they are pinned, in credited time, ms.
-const PINNED_MS: u64 = 30 * 24 * 3_600_000;
+pub const PINNED_MS: u64 = 30 * 24 * 3_600_000;
 /// In a source with fewer files, many changes at once mean nothing.
 const FILES_MIN: u64 = 20;
 
@@ -76,14 +76,17 @@ const FILES_MIN: u64 = 20;
 pub fn sudden(state: &State) -> Vec<Sudden> {
     let now = state.zone.as_ref().map_or(0, |z| z.credit_ms);
     let lately = |c: &&Checkpoint| now.saturating_sub(c.credit_ms) < PINNED_MS && c.rewrite.is_none();
-    let tasks = state.complete().into_iter().filter(lately).flat_map(|c| c.tasks.iter().map(move |t| (c.seq, t)));
+    let recent = state.checkpoints.values().filter(|c| c.is_complete()).filter(lately);
+    let tasks = recent.flat_map(|c| c.tasks.iter().map(move |t| (c.seq, t)));
     let sudden = |(seq, t): (u64, &Task)| {
         let s = &t.stats;
         let of = s.files.saturating_add(s.removed).saturating_sub(s.new_files);
         let files = s.changed_files.saturating_add(s.removed.min(s.new_files)).min(of);
         (of >= FILES_MIN && files > of / 2).then_some(Sudden { source: t.source, seq, files, of })
     };
-    tasks.filter(|(_, t)| t.state == TaskState::Done).filter_map(sudden).collect()
+    let mut all: Vec<_> = tasks.filter(|(_, t)| t.state == TaskState::Done).filter_map(sudden).collect();
+    all.sort_by_key(|change| change.seq);
+    all
 }
 
 /// The checkpoints that sudden changes pin, each with its change.

@@ -1,12 +1,14 @@
 //! The terms of a target: its price, until when it is paid for, and how much may be stored. From them and the state:
 //! the present cost, the growth, and when the target will be full. Pure, in whole numbers.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::TargetId;
 
 use crate::levels::DAY_MS;
 use crate::limits::PRICE_MICROS_MAX;
-use crate::model::{CheckpointKind, Copy, State, Target};
+use crate::model::{CheckpointKind, State, Target};
 
 /// Growth is counted over this many days at most. People pay by the month.
 pub const GROWTH_DAYS: u64 = 30;
@@ -185,12 +187,12 @@ fn days_until(at_ms: u64, now_ms: u64) -> i64 {
 
 /// For each copy on a target: when it was stored, its length, and whether it only replaces other copies.
 fn stored_of(state: &State, target: TargetId) -> impl Iterator<Item = (u64, u64, bool)> {
-    let made_anew = |c: &Copy| {
-        let of = state.sectors.get(&c.sector).and_then(|s| state.checkpoints.get(&s.checkpoint));
-        of.is_some_and(|x| x.kind == CheckpointKind::Synthetic)
-    };
+    let synthetic = state.checkpoints.values().filter(|c| c.kind == CheckpointKind::Synthetic);
+    let synthetic: BTreeSet<_> = synthetic.map(|c| c.id).collect();
+    let anew: BTreeSet<_> =
+        state.sectors.values().filter(|s| synthetic.contains(&s.checkpoint)).map(|s| s.id).collect();
     let mine = state.copies.values().filter(move |c| c.target == target && c.is_stored());
-    mine.map(move |c| (c.stored_ms, c.stored_len, made_anew(c)))
+    mine.map(move |c| (c.stored_ms, c.stored_len, anew.contains(&c.sector)))
 }
 
 /// Bytes a day by which stored copies grew over the last [`GROWTH_DAYS`], or since the day after the first of them.

@@ -33,6 +33,13 @@ fn each_backup_is_noted_once_and_outlives_its_checkpoint() {
     let past = Past::new(home.path());
     past.catch_up(&State::default());
     assert_eq!(outcomes(&past), expected);
+
+    for end in [CheckpointState::Running, CheckpointState::Stored, CheckpointState::Published] {
+        state.checkpoints.values_mut().filter(|c| c.started_ms == now - 1).for_each(|c| c.state = end);
+        state.revision += 1;
+        past.catch_up(&state);
+    }
+    assert_eq!(outcomes(&past)[expected.len()..], [Outcome::Done], "one that ran at the last look");
 }
 
 #[test]

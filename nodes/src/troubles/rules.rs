@@ -226,14 +226,14 @@ impl Sight<'_> {
     }
 
     fn of_checkpoints(&self, all: &mut Vec<Trouble>) {
-        let complete = self.state.complete();
+        let complete = || self.state.checkpoints.values().filter(|c| c.is_complete());
         for Sudden { source, seq, files, of } in sudden(self.state) {
-            let before = complete.iter().rev().map(|c| c.seq).find(|n| *n < seq);
-            let Some(c) = complete.iter().find(|c| c.seq == seq && !c.tags.contains(THAT_WAS_ME)) else { continue };
+            let before = complete().map(|c| c.seq).filter(|n| *n < seq).max();
+            let Some(c) = complete().find(|c| c.seq == seq && !c.tags.contains(THAT_WAS_ME)) else { continue };
             let kind = Kind::SuddenChange { checkpoint: seq, before, files, of };
             all.push(self.on_source(source, kind).part(seq).since(c.started_ms));
         }
-        let Some(newest) = complete.last() else { return };
+        let Some(newest) = complete().max_by_key(|c| c.seq) else { return };
         let files = newest.tasks.iter().map(|t| t.stats.unsteady).sum();
         if files > 0 {
             all.push(Trouble::new(Kind::FilesUnsteady { files }, Subject::Zone).since(newest.started_ms));

@@ -36,7 +36,7 @@ fn alive(state: &State, seen: &Seen, now_ms: u64) -> BTreeSet<NodeId> {
 struct Now<'a> {
     state: &'a State,
     seen: &'a Seen,
-    content: &'a Content,
+    content: &'a Content<'a>,
     alive: BTreeSet<NodeId>,
 }
 

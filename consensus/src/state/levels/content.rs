@@ -8,67 +8,116 @@ use std::collections::{BTreeMap, BTreeSet};
 use zoneward_base::ids::{LayerId, SectorId, SourceId, TargetId};
 
 use super::Cause;
-use crate::model::{CopyState, State, TaskState};
+use crate::model::{Checkpoint, CopyState, Layer, State, TaskState};
 
 /// The content of a source in one checkpoint.
 #[derive(Debug)]
-pub struct Version {
+pub struct Version<'a> {
     /// Number of the checkpoint.
     pub seq: u64,
     pub as_of_ms: u64,
-    /// The layers of this version's catalog. If one of them does not list its sectors, all layers of the source.
-    layers: Vec<LayerId>,
+    /// The layers of this version's catalog.
+    layers: &'a [LayerId],
 }
 
-/// All backups of one source.
-#[derive(Debug, Default)]
-pub struct Held {
+/// All backups of one source. Layers are read only when a version is tried, and mostly the newest one answers.
+pub struct Held<'a> {
+    state: &'a State,
+    source: Option<SourceId>,
     /// Newest first.
-    pub versions: Vec<Version>,
-    /// The sectors that each layer needs.
-    sectors: BTreeMap<LayerId, BTreeSet<SectorId>>,
+    pub versions: Vec<Version<'a>>,
 }
 
-impl Held {
+fn sectors_of(layer: &Layer) -> impl Iterator<Item = SectorId> {
+    layer.parts.iter().map(|p| p.sector).chain(layer.refs.iter().flatten().copied())
+}
+
+impl<'a> Held<'a> {
+    fn layer(&self, id: &LayerId) -> Option<&'a Layer> {
+        self.state.layers.get(id).filter(|l| Some(l.source) == self.source)
+    }
+
+    fn all_sectors(&self) -> impl Iterator<Item = SectorId> {
+        self.state.layers.values().filter(|l| Some(l.source) == self.source).flat_map(sectors_of)
+    }
+
+    /// Whether each layer of a version lists its sectors.
+    fn is_listed(&self, version: &Version<'_>) -> bool {
+        version.layers.iter().all(|l| self.state.layers.get(l).is_some_and(|l| l.refs.is_some()))
+    }
+
     /// The sectors that a version needs.
-    pub fn needs(&self, version: &Version) -> BTreeSet<SectorId> {
-        version.layers.iter().filter_map(|l| self.sectors.get(l)).flatten().copied().collect()
+    pub fn needs(&self, version: &Version<'_>) -> BTreeSet<SectorId> {
+        match self.is_listed(version) {
+            true => version.layers.iter().filter_map(|l| self.layer(l)).flat_map(sectors_of).collect(),
+            false => self.all_sectors().collect(),
+        }
     }
 
     /// The newest version that satisfies `fits` and whose sectors are all `there`.
-    pub fn newest_of(&self, there: impl Fn(SectorId) -> bool, fits: impl Fn(&Version) -> bool) -> Option<&Version> {
-        let broken = |(_, s): &(&LayerId, &BTreeSet<SectorId>)| !s.iter().all(|s| there(*s));
-        let broken: BTreeSet<LayerId> = self.sectors.iter().filter(broken).map(|(l, _)| *l).collect();
-        self.versions.iter().find(|v| fits(v) && !v.layers.iter().any(|l| broken.contains(l)))
+    pub fn newest_of(
+        &self,
+        there: impl Fn(SectorId) -> bool,
+        fits: impl Fn(&Version<'_>) -> bool,
+    ) -> Option<&Version<'a>> {
+        let is_broken = |l: &&LayerId| self.layer(l).is_some_and(|l| !sectors_of(l).all(&there));
+        let (mut broken, mut all_there) = (None, None);
+        self.versions.iter().filter(|v| fits(v)).find(|v| {
+            // Neighbours share most of their layers, so the one that ruled out the last version is tried first.
+            broken = broken.filter(|l| v.layers.contains(l)).or_else(|| v.layers.iter().find(is_broken).copied());
+            broken.is_none() && (self.is_listed(v) || *all_there.get_or_insert_with(|| self.all_sectors().all(&there)))
+        })
     }
 }
 
 /// All backups, and where they lie.
-#[derive(Debug)]
-pub struct Content {
-    held: BTreeMap<SourceId, Held>,
-    /// Targets that hold a stored copy of each sector.
-    on: BTreeMap<SectorId, BTreeSet<TargetId>>,
+pub struct Content<'a> {
+    /// The checkpoints that can be restored, oldest first.
+    pub complete: Vec<&'a Checkpoint>,
+    held: BTreeMap<SourceId, Held<'a>>,
+    /// Each stored copy's sector and target, sorted.
+    on: Vec<(u128, TargetId)>,
+    /// Sectors that hold the newest content of the zone's sources.
+    in_use: BTreeSet<SectorId>,
+    /// Those, and the system sector that describes them.
+    needed: BTreeSet<SectorId>,
+    /// The system sectors, each with the number of its checkpoint.
+    systems: Vec<(SectorId, u64)>,
     /// The answer for sources without any backup.
-    nothing: Held,
+    nothing: Held<'a>,
 }
 
-impl Content {
-    pub fn of(state: &State) -> Self {
-        let mut on: BTreeMap<SectorId, BTreeSet<TargetId>> = BTreeMap::new();
-        for c in state.copies.values().filter(|c| c.is_stored() && state.targets.contains_key(&c.target)) {
-            on.entry(c.sector).or_default().insert(c.target);
-        }
-        Self { held: held(state), on, nothing: Held::default() }
+/// Numbers are compared much faster than bytes.
+fn number(sector: SectorId) -> u128 {
+    u128::from_be_bytes(sector.0)
+}
+
+impl<'a> Content<'a> {
+    pub fn of(state: &'a State) -> Self {
+        let stored = state.copies.values().filter(|c| c.is_stored() && state.targets.contains_key(&c.target));
+        let mut on: Vec<_> = stored.map(|c| (number(c.sector), c.target)).collect();
+        on.sort_unstable();
+        on.dedup();
+        let complete = state.complete();
+        let held = held(state, &complete);
+        let newest = state.sources.keys().filter_map(|s| held.get(s));
+        let in_use: BTreeSet<_> = newest.filter_map(|h| h.versions.first().map(|v| h.needs(v))).flatten().collect();
+        let needed = in_use.iter().copied().chain(crate::plan::newest_system(state).map(|s| s.id)).collect();
+        let systems = state.sectors.values().filter(|s| s.system && s.is_sealed());
+        let systems = systems.filter_map(|s| Some((s.id, state.checkpoints.get(&s.checkpoint)?.seq))).collect();
+        let nothing = Held { state, source: None, versions: Vec::new() };
+        Self { complete, held, on, in_use, needed, systems, nothing }
     }
 
-    pub fn of_source(&self, source: SourceId) -> &Held {
+    pub fn of_source(&self, source: SourceId) -> &Held<'a> {
         self.held.get(&source).unwrap_or(&self.nothing)
     }
 
     /// The targets that hold a copy of a sector.
     pub fn targets_of(&self, sector: SectorId) -> impl Iterator<Item = TargetId> {
-        self.on.get(&sector).into_iter().flatten().copied()
+        let sector = number(sector);
+        let from = self.on.iter().skip(self.on.partition_point(|(s, _)| *s < sector));
+        from.take_while(move |(s, _)| *s == sector).map(|(_, target)| *target)
     }
 
     /// The targets that hold a copy of a sector and are not being emptied.
@@ -76,16 +125,10 @@ impl Content {
         self.targets_of(sector).filter(|t| state.targets.get(t).is_some_and(|t| !t.leaving))
     }
 
-    /// Sectors that hold the newest content of the zone's sources.
-    pub fn in_use(&self, state: &State) -> BTreeSet<SectorId> {
-        let newest = state.sources.keys().map(|s| self.of_source(*s));
-        newest.filter_map(|h| h.versions.first().map(|v| h.needs(v))).flatten().collect()
-    }
-
     /// The copies that sectors in use still lack, if they lack any.
     pub fn missing(&self, state: &State) -> Option<Cause> {
         let (mut copies, mut short) = (0, false);
-        for s in self.in_use(state).iter().filter_map(|s| state.sectors.get(s)) {
+        for s in self.in_use.iter().filter_map(|s| state.sectors.get(s)) {
             let lacks = u64::from(s.copies_wanted).saturating_sub(self.staying(state, s.id).count() as u64);
             copies += lacks;
             short |= lacks > self.room(state, s.id);
@@ -106,27 +149,19 @@ impl Content {
         (used.len() - before) as u64
     }
 
-    /// Sectors in use, and the system sector that describes them.
-    fn needed(&self, state: &State) -> BTreeSet<SectorId> {
-        let system = crate::plan::newest_system(state).map(|s| s.id);
-        self.in_use(state).into_iter().chain(system).collect()
-    }
-
     /// Copies in use whose audit is long overdue.
     pub fn unaudited(&self, state: &State, now_ms: u64) -> Option<Cause> {
         let long_ms = 2 * u64::from(state.policy.audits.every_s) * 1000;
-        let used = self.needed(state);
-        let old = state.copies.values().filter(|c| c.is_stored() && used.contains(&c.sector));
-        let old: Vec<_> = old.filter(|c| now_ms.saturating_sub(c.proved_ms()) > long_ms).collect();
+        let old = state.copies.values().filter(|c| c.is_stored() && now_ms.saturating_sub(c.proved_ms()) > long_ms);
+        let old: Vec<_> = old.filter(|c| self.needed.contains(&c.sector)).collect();
         let oldest = old.iter().min_by_key(|c| (c.proved_ms(), c.id))?;
         Some(Cause::Unaudited { copies: old.len() as u64, target: super::target_name(state, oldest.target) })
     }
 
     /// Counts copies that are damaged or lost and not replaced, on their target or elsewhere, and lists their targets.
     pub fn damaged(&self, state: &State) -> (u64, BTreeSet<TargetId>) {
-        let used = self.needed(state);
         let bad = state.copies.values().filter(|c| matches!(c.state, CopyState::Damaged | CopyState::Lost));
-        let open = bad.filter(|c| used.contains(&c.sector)).filter(|c| {
+        let open = bad.filter(|c| self.needed.contains(&c.sector)).filter(|c| {
             let wanted = state.sectors.get(&c.sector).map_or(0, |s| usize::from(s.copies_wanted));
             self.targets_of(c.sector).all(|t| t != c.target) && self.targets_of(c.sector).count() < wanted
         });
@@ -136,42 +171,91 @@ impl Content {
 
     /// Counts sectors without any copy that hold only older content, or content of removed sources.
     pub fn damaged_before(&self, state: &State) -> u64 {
-        let used = self.in_use(state);
-        let all = self.held.values().filter(|h| !h.versions.is_empty()).flat_map(|h| h.sectors.values().flatten());
+        let all = state.layers.values().filter(|l| self.held.contains_key(&l.source)).flat_map(sectors_of);
         let gone: BTreeSet<SectorId> =
-            all.copied().filter(|s| !used.contains(s) && self.targets_of(*s).next().is_none()).collect();
+            all.filter(|s| self.targets_of(*s).next().is_none() && !self.in_use.contains(s)).collect();
         gone.len() as u64
     }
 
     /// The newest checkpoint whose system data lies on these targets.
-    pub fn told_by(&self, state: &State, target: impl Fn(TargetId) -> bool) -> u64 {
-        let systems = state.sectors.values().filter(|s| s.system && s.is_sealed());
-        let there = systems.filter(|s| self.targets_of(s.id).any(&target));
-        there.filter_map(|s| state.checkpoints.get(&s.checkpoint)).map(|c| c.seq).max().unwrap_or(0)
+    pub fn told_by(&self, target: impl Fn(TargetId) -> bool) -> u64 {
+        let there = self.systems.iter().filter(|(sector, _)| self.targets_of(*sector).any(&target));
+        there.map(|(_, seq)| *seq).max().unwrap_or(0)
     }
 }
 
-fn held(state: &State) -> BTreeMap<SourceId, Held> {
-    let mut all: BTreeMap<SourceId, Held> = BTreeMap::new();
-    for l in state.layers.values() {
-        let sectors = all.entry(l.source).or_default().sectors.entry(l.id).or_default();
-        sectors.extend(l.parts.iter().map(|p| p.sector).chain(l.refs.iter().flatten().copied()));
-    }
-    for c in state.complete() {
+fn held<'a>(state: &'a State, complete: &[&'a Checkpoint]) -> BTreeMap<SourceId, Held<'a>> {
+    let mut all = BTreeMap::new();
+    for c in complete {
         for t in &c.tasks {
-            let held = all.entry(t.source).or_default();
+            let held = all.entry(t.source).or_insert(Held { state, source: Some(t.source), versions: Vec::new() });
             // A source that was taken over from an earlier checkpoint has no new version here.
-            if held.versions.last().is_some_and(|v| v.as_of_ms == t.as_of_ms && t.state == TaskState::Carried) {
-                continue;
+            if !held.versions.last().is_some_and(|v| v.as_of_ms == t.as_of_ms && t.state == TaskState::Carried) {
+                held.versions.push(Version { seq: c.seq, as_of_ms: t.as_of_ms, layers: &t.layers });
             }
-            let tells = |l: &LayerId| state.layers.get(l).is_some_and(|l| l.refs.is_some());
-            let layers = match t.layers.iter().all(tells) {
-                true => t.layers.clone(),
-                false => held.sectors.keys().copied().collect(),
-            };
-            held.versions.push(Version { seq: c.seq, as_of_ms: t.as_of_ms, layers });
         }
     }
     all.values_mut().for_each(|h| h.versions.reverse());
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use proptest::collection::{btree_set, vec};
+    use proptest::prelude::*;
+    use zoneward_base::ids::CheckpointId;
+
+    use super::*;
+
+    const SOURCE: SourceId = SourceId([1; 16]);
+
+    fn layer_id(n: usize) -> LayerId {
+        LayerId((n as u128).to_be_bytes())
+    }
+
+    fn state_of(layers: impl Iterator<Item = Option<BTreeSet<u8>>>) -> State {
+        let layer = |(n, refs): (usize, Option<BTreeSet<u8>>)| {
+            let (id, checkpoint) = (layer_id(n), CheckpointId::default());
+            let refs = refs.map(|refs| refs.into_iter().map(|s| SectorId([s; 16])).collect());
+            (id, Layer { id, source: SOURCE, checkpoint, full: false, parts: Vec::new(), refs })
+        };
+        State { layers: layers.enumerate().map(layer).collect(), ..State::default() }
+    }
+
+    fn held_of<'a>(state: &'a State, chains: &'a [Vec<LayerId>]) -> Held<'a> {
+        let versions = chains.iter().zip(0..).map(|(layers, seq)| Version { seq, as_of_ms: 0, layers }).collect();
+        Held { state, source: Some(SOURCE), versions }
+    }
+
+    proptest! {
+        #[test]
+        fn the_newest_whole_version_is_the_first_that_has_all_it_needs(
+            layers in vec(proptest::option::weighted(0.8, btree_set(0..8u8, 0..3)), 6),
+            chains in vec(vec((0..7usize).prop_map(layer_id), 0..4), 0..8),
+            lost in btree_set(0..8u8, 0..4),
+            from in 0..3u64,
+        ) {
+            let state = state_of(layers.into_iter());
+            let (held, there) = (held_of(&state, &chains), |s: SectorId| !lost.contains(&s.0[0]));
+            let first = held.versions.iter().find(|v| v.seq >= from && held.needs(v).into_iter().all(there));
+            prop_assert_eq!(held.newest_of(there, |v| v.seq >= from).map(|v| v.seq), first.map(|v| v.seq));
+        }
+    }
+
+    #[test]
+    fn a_loss_is_not_tried_on_every_layer() {
+        let state = state_of((0..1600).map(|_| Some([1].into())));
+        let chains: Vec<Vec<_>> = (0..1600).rev().map(|n| (n - n % 16..=n).map(layer_id).collect()).collect();
+        for (is_there, most) in [(true, 16), (false, 100)] {
+            let asked = Cell::new(0);
+            let there = |_| {
+                asked.set(asked.get() + 1);
+                is_there
+            };
+            assert_eq!(held_of(&state, &chains).newest_of(there, |_| true).is_some(), is_there);
+            assert_eq!(asked.get(), most);
+        }
+    }
 }

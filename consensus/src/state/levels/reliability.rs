@@ -67,7 +67,7 @@ enum Cost {
 struct World<'a> {
     state: &'a State,
     seen: &'a Seen,
-    content: &'a Content,
+    content: &'a Content<'a>,
     now_ms: u64,
     /// Targets whose address leads to another store. Their copies do not count.
     wrong: BTreeSet<TargetId>,
@@ -76,7 +76,7 @@ struct World<'a> {
 }
 
 impl<'a> World<'a> {
-    fn of(state: &'a State, seen: &'a Seen, content: &'a Content, now_ms: u64) -> Self {
+    fn of(state: &'a State, seen: &'a Seen, content: &'a Content<'a>, now_ms: u64) -> Self {
         let wrong = seen.targets.iter().filter(|(_, a)| **a == Answer::Wrong).map(|(t, _)| *t).collect();
         let places = state.targets.values().map(|t| (t.id, Place::of_target(state, &seen.places, t))).collect();
         let mut domains: BTreeMap<&str, BTreeSet<TargetId>> = BTreeMap::new();
@@ -127,8 +127,7 @@ impl<'a> World<'a> {
     /// Findings of the last backup: paths that it could not read, and sources that it left out.
     fn of_last_backup(&self, s: &Source) -> Vec<Finding> {
         let mut found = Vec::new();
-        let newest =
-            self.state.complete().into_iter().rev().find_map(|c| c.tasks.iter().find(|t| t.source == s.id)).cloned();
+        let newest = self.content.complete.iter().rev().find_map(|c| c.tasks.iter().find(|t| t.source == s.id));
         if let Some(t) = newest.filter(|t| t.stats.unread > 0) {
             let first = t.warnings.first().cloned().unwrap_or_default();
             // A few unreadable paths do not make the zone unsafe. They are reported, with the first one's name.
@@ -153,7 +152,7 @@ impl<'a> World<'a> {
         if is_gone(self.state, s) {
             return (Original::Gone, None);
         }
-        for c in self.state.complete().into_iter().rev() {
+        for c in self.content.complete.iter().rev() {
             let refused = c.refused.iter().find(|r| r.source == s.id);
             if let Some(r) = refused.filter(|r| !r.was_away()) {
                 return (Original::Doubtful, Some(r));
@@ -168,7 +167,7 @@ impl<'a> World<'a> {
     /// The cost of losing a source's files together with `loss`.
     fn cost(&self, s: &Source, held: &Held, original: Original, loss: &Loss) -> Cost {
         let left = |t: TargetId| !loss.targets.contains(&t) && !self.wrong.contains(&t);
-        let told = if loss.state { self.content.told_by(self.state, left) } else { u64::MAX };
+        let told = if loss.state { self.content.told_by(left) } else { u64::MAX };
         let there = |sector| self.content.targets_of(sector).any(left);
         let Some(newest) = held.versions.first() else { return Cost::Everything };
         let Some(v) = held.newest_of(there, |v| v.seq <= told) else { return Cost::Everything };

@@ -57,9 +57,10 @@ const PASS_MS: u64 = 300_000;
 impl State {
     /// Checkpoints that can be restored, oldest first.
     pub fn complete(&self) -> Vec<&Checkpoint> {
-        let mut all: Vec<_> = self.checkpoints.values().filter(|c| c.is_complete()).collect();
-        all.sort_by_key(|c| c.seq);
-        all
+        // With the numbers beside them, the sort does not visit the records.
+        let mut all: Vec<_> = self.checkpoints.values().filter(|c| c.is_complete()).map(|c| (c.seq, c)).collect();
+        all.sort_by_key(|(seq, _)| *seq);
+        all.into_iter().map(|(_, c)| c).collect()
     }
 
     /// Finds a checkpoint by `latest`, its number, its id, or the beginning of its id.

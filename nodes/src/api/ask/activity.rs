@@ -165,17 +165,21 @@ fn sum_up(lines: &[Line], count: u64, now_ms: u64, zone: &TimeZone) -> Vec<DayVi
     let from = today.saturating_sub((count as i64 - 1).days());
     let first = lines.iter().find(is_backup).map(|line| date(line.at_ms));
     // A later backup of the same sources mends an earlier one of that day. One that was stopped changes nothing.
-    let mut last: BTreeMap<(Date, &[String]), Outcome> = BTreeMap::new();
-    for line in &lines[lines.partition_point(|line| date(line.at_ms) < from)..] {
-        if let Event::Backup { outcome, sources, .. } = &line.event
-            && *outcome != Outcome::Stopped
-        {
-            last.insert((date(line.at_ms), sources), *outcome);
+    let worst = |day: Date| {
+        let of_day = lines.partition_point(|l| date(l.at_ms) < day)..lines.partition_point(|l| date(l.at_ms) <= day);
+        let mut last: BTreeMap<&[String], Outcome> = BTreeMap::new();
+        for line in lines.get(of_day)? {
+            if let Event::Backup { outcome, sources, .. } = &line.event
+                && *outcome != Outcome::Stopped
+            {
+                last.insert(sources, *outcome);
+            }
         }
-    }
+        last.into_values().max()
+    };
     let day = |day: Date| DayView {
         date: day.to_string(),
-        outcome: last.iter().filter(|((on, _), _)| *on == day).map(|(_, outcome)| *outcome).max(),
+        outcome: worst(day),
         due: first.is_some_and(|first| first <= day) && day < today,
     };
     from.series(1.day()).take(count as usize).map(day).collect()

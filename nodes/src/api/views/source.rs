@@ -1,6 +1,6 @@
 //! A source as clients see it, with what its backups say of it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -150,10 +150,10 @@ struct Newest {
 impl Stored {
     /// Of all sources, in one pass over the checkpoints and one over the copies.
     pub fn of(state: &State) -> BTreeMap<SourceId, Self> {
-        let mut ended: Vec<_> = state.checkpoints.values().filter(|c| !c.is_running()).collect();
-        ended.sort_unstable_by_key(|c| c.seq);
+        let mut ended: Vec<_> = state.checkpoints.values().filter(|c| !c.is_running()).map(|c| (c.seq, c)).collect();
+        ended.sort_unstable_by_key(|(seq, _)| *seq);
         let (mut all, mut newest) = (BTreeMap::<SourceId, Self>::new(), BTreeMap::<SourceId, &Task>::new());
-        for c in ended {
+        for (_, c) in ended {
             for t in c.tasks.iter().filter(|t| c.is_complete() && !t.layers.is_empty()) {
                 newest.insert(t.source, t);
             }
@@ -168,9 +168,10 @@ impl Stored {
                 *refused = Some((refused.as_ref().map_or(c.started_ms, |(since_ms, _)| *since_ms), r.clone()));
             }
         }
-        let mut copies: BTreeMap<SectorId, u64> = BTreeMap::new();
+        let needed = state.needed_by(newest.values().flat_map(|t| &t.layers)).0;
+        let mut copies: HashMap<SectorId, u64> = needed.into_iter().map(|sector| (sector, 0)).collect();
         for c in state.copies.values().filter(|c| c.is_stored()) {
-            *copies.entry(c.sector).or_default() += 1;
+            copies.entry(c.sector).and_modify(|n| *n += 1);
         }
         for (id, t) in newest {
             let of = all.entry(id).or_default();
