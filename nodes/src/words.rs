@@ -9,6 +9,7 @@ mod matching;
 pub mod next;
 pub(crate) mod notices;
 pub(crate) mod rollback;
+mod system;
 pub(crate) mod troubles;
 mod zh;
 
@@ -67,15 +68,19 @@ pub(crate) fn local(english: &str) -> Cow<'_, str> {
     translated(SPOKEN.get().copied().unwrap_or_default(), english)
 }
 
-/// An English text in this language, line by line. What the [`catalog`] does not know stays as it is.
+/// An English text in this language, line by line. What neither the [`catalog`] nor `system.rs` knows stays as it is.
 pub fn translated(lang: Lang, english: &str) -> Cow<'_, str> {
     match lang {
         Lang::En => english.into(),
         Lang::Zh => {
             let line = |line: &str| matching::translate(&catalog::CHINESE, line).unwrap_or_else(|| line.to_owned());
-            english.split('\n').map(line).collect::<Vec<_>>().join("\n").into()
+            english.split('\n').map(line).map(system::translate).collect::<Vec<_>>().join("\n").into()
         }
     }
+}
+
+fn is_han(c: char) -> bool {
+    ('\u{4e00}'..='\u{9fff}').contains(&c)
 }
 
 /// A text with a capital first letter, to stand by itself.

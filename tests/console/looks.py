@@ -1,7 +1,6 @@
 """The checks that every page must pass, on the page that the browser shows."""
 
 import importlib.metadata
-import os
 import re
 from collections.abc import Iterator
 from functools import cache
@@ -11,8 +10,6 @@ from browser import Browser
 
 #: Latin words that Chinese texts use too.
 SHARED = re.compile(r"[KMGTPE]i?B|Zoneward|Linux|USB|NAS|WebDAV|SFTP|SSH|TLS|HTTPS?|URL|API|REST|UTC|ID|IP|CPU|UDP|VPN")
-#: The system's own words for an error. They alone may stay English, if they are marked so.
-OF_SYSTEM = re.compile("|".join(re.escape(f"{os.strerror(n)} (os error {n})") for n in range(1, 134)))
 COMMAND = re.compile(r"\b(zoneward|sudo|systemctl)( [!-~]+)+")
 #: A name is one word, so prose is two words in a row.
 PROSE = re.compile(r"(?<![!-'*-~])[A-Za-z]{2,}[,.:;]? [A-Za-z]{2,}(?![/=@_-])")
@@ -64,12 +61,12 @@ const named = [...document.body.querySelectorAll('*')].filter(own)
 return [...texts.map((text) => text.data), ...named];
 """
 )
-#: The program's sentences hold names, so `WORDS` leaves them out. Each text, and whether it is marked as English.
+#: The program's sentences hold names, so `WORDS` leaves them out. Marking a text as English does not excuse it.
 TOLD = """
 const texts = [];
 for (const walk = document.createTreeWalker(document.querySelector('main'), NodeFilter.SHOW_TEXT); walk.nextNode();) {
     const e = walk.currentNode.parentElement;
-    if (e.closest('.told, main [lang]') && !e.closest('.name, code')) texts.push([walk.currentNode.data, e.matches(':lang(en)')]);
+    if (e.closest('.told, main [lang]') && !e.closest('.name, code')) texts.push(walk.currentNode.data);
 }
 return texts;
 """
@@ -110,11 +107,7 @@ def english(browser: Browser) -> list[str]:
         for text in browser.run(WORDS)
         if any(not SHARED.fullmatch(word) for word in re.findall("[A-Za-z]{2,}", text))
     ]
-    told = [
-        text
-        for text, is_marked in browser.run(TOLD)
-        if PROSE.search(COMMAND.sub("", OF_SYSTEM.sub("", text) if is_marked else text))
-    ]
+    told = [text for text in browser.run(TOLD) if PROSE.search(COMMAND.sub("", text))]
     return [f"English: {text.strip()!r}" for text in own + told]
 
 

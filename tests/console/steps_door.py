@@ -201,10 +201,11 @@ def test_38_the_lock_hides_a_restore_that_goes_on(zone: Zone, browser: Browser) 
 def test_the_checks_of_pages_find_planted_faults(zone: Zone, browser: Browser) -> None:
     page = """<!doctype html><html lang="zh-CN"><meta charset="utf-8"><title>页</title><main><h1>标题 Forgotten</h1>
         <p translate="no">Name</p><p>3 GiB</p>
-        <p class="told" translate="no">无法读取 /a/my files：<span lang="en">Permission denied (os error 13)</span></p>
+        <p class="told" translate="no">无法读取 /a/my files：权限不足（系统错误 13）</p>
         <p class="told" translate="no">请输入 zoneward node confirm</p>
         <p class="told" translate="no">原因：it is empty</p><p class="told" lang="en">not found</p>
-        <p class="told" translate="no">Is a directory (os error 21)</p><input><p style="width: 350px">宽</p>
+        <p class="told" translate="no"><span lang="en">Is a directory (os error 21)</span></p>
+        <input><p style="width: 350px">宽</p>
         <p style="width: 11em; white-space: nowrap; overflow: hidden">一二三四五六七八九十</p>
         <style>@media (prefers-color-scheme: dark) { h1 { color: #eee } }</style></main>"""
     browser.open(serve(zone.stack, lambda _: ({"content-type": "text/html"}, page.encode())))

@@ -40,7 +40,7 @@ impl Reading {
     /// Appends a piece. A space parts Chinese characters from Latin ones, and from a name in whatever script.
     fn push(&mut self, piece: &str, is_known: (bool, bool)) {
         let Some(first) = piece.chars().next() else { return };
-        let is_han = |c: char, is_known| is_known && ('\u{4e00}'..='\u{9fff}').contains(&c);
+        let is_han = |c: char, is_known| is_known && super::is_han(c);
         let is_other = |c: char, is_known: bool| c != ' ' && (!is_known || c.is_ascii());
         if let Some(last) = self.text.chars().next_back() {
             let (before, after) = (self.known.1, is_known.0);

@@ -167,7 +167,7 @@ fn texts_are_found_inside_each_other() {
              directory). Plug in or mount its disk, then try again",
             "备份目标 usb 无法使用：无法打开备份目标 file:///a b：备份目标不在那里（没有这个目录）。请插上或挂载它的磁盘，然后重试",
         ),
-        ("/a cannot be read: Permission denied (os error 13)", "无法读取 /a：Permission denied (os error 13)"),
+        ("/a cannot be read: Permission denied (os error 13)", "无法读取 /a：权限不足（系统错误 13）"),
         (
             "checkpoint 1 (4f5d0125) done in 0.3 s: 2.88 MiB in 1 sector on the target",
             "检查点 1（4f5d0125）已完成，用时 0.3 秒：在备份目标上占 2.88 MiB，共 1 个扇区",
@@ -205,11 +205,26 @@ fn names_and_foreign_words_stay_as_they_are() {
         assert_eq!(chinese(&format!("{name}: new")), format!("{name}：将新建"));
     }
     assert_eq!(chinese("read: the passphrase is empty"), "read：口令为空");
+}
+
+#[test]
+fn common_errors_of_the_system_are_translated_and_keep_their_number() {
+    let mut known = Vec::new();
     for number in 1..=133 {
-        let of_system = std::io::Error::from_raw_os_error(number).to_string();
-        assert_eq!(chinese(&of_system), of_system);
-        assert_eq!(chinese(&format!("because: {of_system}")).replace('：', ": "), format!("原因: {of_system}"));
+        let english = std::io::Error::from_raw_os_error(number).to_string();
+        let told = chinese(&english);
+        if told != english {
+            assert!(
+                told.ends_with(&format!("（系统错误 {number}）")) && !told.contains(|c: char| c.is_ascii_alphabetic())
+            );
+            known.push(number);
+        }
+        assert_eq!(translated(Lang::En, &english), english);
+        assert_eq!(chinese(&format!("because: {english}")).replace('：', ": "), format!("原因: {told}"));
+        assert_eq!(chinese(&format!("/a: {english}\n/b: {english}")).matches(&told).count(), 2);
     }
+    assert!(known.len() >= 30 && [2, 5, 13, 28, 30, 110, 111, 113].iter().all(|n| known.contains(n)), "{known:?}");
+    assert_eq!(chinese("无法写入 Is a directory (os error 21) 了"), "无法写入这是一个目录（系统错误 21）了");
 }
 
 #[test]

@@ -44,6 +44,7 @@ const NOT_TRANSLATED: &[&str] = &[
     "nodes/src/words/matching.rs",
     "nodes/src/words/next.rs",
     "nodes/src/words/notices",
+    "nodes/src/words/system.rs",
     "nodes/src/words/troubles",
     "actors/src/zone/failure_log.rs",
     "consensus/src/store/events.rs",
