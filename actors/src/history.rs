@@ -8,8 +8,11 @@
 mod chain;
 mod content;
 mod folder;
+mod follow;
 mod index;
+mod kept;
 mod parts;
+mod plain;
 mod search;
 #[cfg(test)]
 mod tests;
@@ -40,6 +43,7 @@ use crate::zone::errors::ZoneError;
 
 pub use self::content::content;
 pub use self::folder::{Gone, Page};
+pub use self::kept::Kept;
 pub use self::parts::sweep;
 pub use self::search::{Search, Sought};
 pub use self::threads::aside;
@@ -181,6 +185,13 @@ impl History {
     fn open_tree(&self, checkpoint: CheckpointId) -> Vec<Branch> {
         let open = held_by(self.state(), self.me, checkpoint).into_iter().filter(|h| self.parts.are_open(&h.layers));
         branches(self.state(), checkpoint, open.map(Placed::by_name).collect())
+    }
+
+    /// Whether the checkpoint surely has nothing at or below a name.
+    pub fn lacks(&self, checkpoint: CheckpointId, name: &[u8]) -> Result<bool, ZoneError> {
+        let may_hide = |held: &Held| is_within(name, &held.name) || is_within(&held.name, name);
+        let is_hidden = self.closed(checkpoint).iter().any(may_hide);
+        Ok(!is_hidden && self.list_open(checkpoint, &[name.to_vec()]).next().transpose()?.is_none())
     }
 
     /// The names of a path on all devices that have sources in the checkpoint.

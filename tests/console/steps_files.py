@@ -91,8 +91,8 @@ def test_22_23_24_a_search_leads_to_folders_and_to_each_version(zone: Zone, brow
     browser.press("Documents", "nav.crumbs")
     browser.press("Show deleted files")
     browser.see("Draft of a letter.txt", "tr.gone")
-    browser.fill("q", "THESIS" + ENTER)
-    browser.see("1 name fits")
+    browser.fill("q", "THÈSIS" + ENTER)
+    browser.see("1 name matches")
     within(22, 2, "a search, in a small backup")
     browser.see(str(thesis.parent), "table")
     browser.press("Thesis.odt")
@@ -104,6 +104,8 @@ def test_22_23_24_a_search_leads_to_folders_and_to_each_version(zone: Zone, brow
     command = nas.begin("versions", thesis)
     command.end()
     assert browser.texts("tbody td:nth-child(3)") == [f"{line['size']} B" for line in reversed(command.lines()[:-1])]
+    assert [line["kept"] for line in command.lines()[:-1]] == ["no_end"] * 3
+    assert browser.text("table").count("Kept with no end date") == 3
     browser.press("Download", "tbody tr:last-child")
     assert browser.downloaded("Thesis.odt") == b"one"
     browser.open(nas.url + "files?q=letter")

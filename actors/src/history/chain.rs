@@ -77,17 +77,25 @@ impl Chain {
         Ok(None)
     }
 
-    /// The line that one layer has at each of these paths. A small layer is passed in few steps.
-    pub fn lines_at(&self, layer: LayerId, paths: &[Option<&[u8]>]) -> Result<Vec<Option<Line>>, CatalogError> {
-        let mut in_order: Vec<_> = paths.iter().enumerate().filter_map(|(i, path)| Some((i, (*path)?))).collect();
-        in_order.sort_by(|a, b| path_cmp(a.1, b.1));
-        let (mut all, mut ahead) = (vec![None; paths.len()], None::<Line>);
-        for (i, path) in in_order {
-            if ahead.as_ref().is_none_or(|line| path_cmp(line.path(), path).is_lt()) {
-                ahead = self.layer_from(layer, path)?.next().transpose()?;
+    /// The lines that one layer has at these paths, each with its path's number. The paths are in path order. Both sides
+    /// skip what the other lacks, so a small layer takes few steps, and so do few paths.
+    pub fn lines_at(&self, layer: LayerId, mut paths: &[(&[u8], usize)]) -> Result<Vec<(usize, Line)>, CatalogError> {
+        let (mut all, mut near) = (Vec::new(), None::<LayerCursor>);
+        while let Some((wanted, _)) = paths.first() {
+            let mut cursor = match near.take() {
+                Some(cursor) => cursor,
+                None => self.layer_from(layer, wanted)?,
+            };
+            let Some(line) = cursor.step()? else { break };
+            if path_cmp(line.path(), wanted).is_lt() {
+                continue;
             }
-            let Some(line) = &ahead else { break };
-            all[i] = (line.path() == path).then(|| line.clone());
+            if line.path() != *wanted {
+                paths = &paths[paths.partition_point(|(path, _)| path_cmp(path, line.path()).is_lt())..];
+            }
+            let same = paths.iter().take_while(|(path, _)| *path == line.path()).count();
+            all.extend(paths[..same].iter().map(|(_, i)| *i).zip(std::iter::repeat_n(line, same)));
+            (paths, near) = (&paths[same..], Some(cursor));
         }
         Ok(all)
     }

@@ -11,6 +11,7 @@
 //! Extents are left out, because they are most of a catalog. An entry from an index has one extent that only carries
 //! the mark. So such entries can be compared, but their content cannot be read.
 
+use std::cell::RefCell;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -30,6 +31,11 @@ const KINDS: [Kind; 7] =
     [Kind::File, Kind::Dir, Kind::Symlink, Kind::HardLink, Kind::Fifo, Kind::CharDevice, Kind::BlockDevice];
 
 type Numbers = [u64; 13];
+
+thread_local! {
+    /// Making one takes longer than unpacking a small block: zstd asks the processor for its features each time.
+    static UNPACKER: RefCell<zstd::bulk::Decompressor<'static>> = RefCell::default();
+}
 
 pub(super) struct Index {
     bytes: Vec<u8>,
@@ -154,7 +160,7 @@ impl Index {
     }
 
     fn unpack(&self, packed: &Packed) -> Option<Vec<u8>> {
-        zstd::bulk::decompress(&self.bytes[packed.frame.clone()], packed.plain_len).ok()
+        UNPACKER.with_borrow_mut(|zstd| zstd.decompress(&self.bytes[packed.frame.clone()], packed.plain_len).ok())
     }
 
     fn decode(&self, block: usize, wanted: impl Iterator<Item = usize>) -> Option<Vec<Line>> {

@@ -13,6 +13,7 @@ use zoneward_sectors::ids::{CheckpointId, LayerId};
 
 use super::chain::Run;
 use super::parts::{PartId, Parts, weight};
+use super::plain::plain;
 use super::walk::{Context, Side, Walk, everything, merge, overlap, sides};
 use super::{History, Item, Moment, aside, or_error};
 use crate::log::dropped;
@@ -35,9 +36,9 @@ const THREADS_MAX: usize = 8;
 #[derive(Debug)]
 pub enum Sought {
     Patterns(Excludes),
-    /// A pattern in lower case, for names in any case.
+    /// A [`plain`] pattern, for names in any case and with any accents.
     AnyCase(Excludes),
-    /// The file name has each of these words. They are in lower case.
+    /// The file name has each of these words. They are [`plain`].
     Words(Vec<String>),
 }
 
@@ -47,32 +48,28 @@ impl From<Excludes> for Sought {
     }
 }
 
-/// Bytes that are not UTF-8 match no letter. Zero bytes stay.
-fn lower_case(name: &[u8]) -> String {
-    // A sigma at the end of a word has its own form.
-    let text = String::from_utf8_lossy(name).to_lowercase();
-    if text.contains('ς') { text.replace('ς', "σ") } else { text }
-}
-
 impl Sought {
-    /// File names that contain each word of a text, in any case.
+    /// File names that contain each word of a text. Case and accents do not matter.
     pub fn words(text: &str) -> Self {
-        Self::Words(lower_case(text.as_bytes()).split_whitespace().map(str::to_owned).collect())
+        // A word of nothing but accents stays, or it would fit every name.
+        let word =
+            |typed: &str| Some(plain(typed.as_bytes())).filter(|w| !w.is_empty()).unwrap_or_else(|| typed.into());
+        Self::Words(text.split_whitespace().map(word).collect())
     }
 
-    /// Paths that match a pattern, in any case.
+    /// Paths that match a pattern. Case and accents do not matter.
     pub fn any_case(pattern: &str) -> Result<Self, PatternError> {
-        Excludes::new(&[lower_case(pattern.as_bytes())], false).map(Self::AnyCase)
+        Excludes::new(&[plain(pattern.as_bytes())], false).map(Self::AnyCase)
     }
 
     /// The positions of the names that may match. A zero byte follows each name.
     fn candidates(&self, names: &[u8]) -> Vec<usize> {
         let words = match self {
             Self::Patterns(patterns) => return patterns.candidates(names),
-            Self::AnyCase(pattern) => return pattern.candidates(lower_case(names).as_bytes()),
+            Self::AnyCase(pattern) => return pattern.candidates(plain(names).as_bytes()),
             Self::Words(words) => words,
         };
-        let (text, has_all) = (lower_case(names), |text: &str| words.iter().all(|word| text.contains(word)));
+        let (text, has_all) = (plain(names), |text: &str| words.iter().all(|word| text.contains(word)));
         if !has_all(&text) {
             return Vec::new();
         }
@@ -82,9 +79,9 @@ impl Sought {
     fn fits(&self, name: &[u8], kind: Kind) -> bool {
         match self {
             Self::Patterns(patterns) => matches(patterns, name, kind),
-            Self::AnyCase(pattern) => matches(pattern, lower_case(name).as_bytes(), kind),
+            Self::AnyCase(pattern) => matches(pattern, plain(name).as_bytes(), kind),
             Self::Words(words) => {
-                let name = lower_case(name.rsplit(|b| *b == b'/').next().unwrap_or_default());
+                let name = plain(name.rsplit(|b| *b == b'/').next().unwrap_or_default());
                 words.iter().all(|word| name.contains(word))
             }
         }

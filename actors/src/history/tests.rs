@@ -282,12 +282,18 @@ fn compare(world: &World, paths: &[Vec<u8>]) {
                 c.seq
             );
         }
-        for (text, part) in [("É", "é"), (" a TAG ", "CACHEDIR.TAG")] {
+        let tag = "CACHEDIR.TAG";
+        for (text, parts) in [("E\u{301}", &["é", tag][..]), (" à TAG ", &[tag]), ("\u{301}", &[])] {
             let found = history.search(Sought::words(text), 1).within(c.id).map(Result::unwrap).collect::<Vec<_>>();
-            assert_eq!(found, such(&|item| item.name.ends_with(part.as_bytes())), "{text} in {}", c.seq);
+            assert_eq!(
+                found,
+                such(&|item| parts.iter().any(|p| item.name.ends_with(p.as_bytes()))),
+                "{text} in {}",
+                c.seq
+            );
         }
         let found = history
-            .search(Sought::any_case("/X/**/c*.T?g").unwrap(), 1)
+            .search(Sought::any_case("/X/**/Ç*.T?g").unwrap(), 1)
             .within(c.id)
             .map(Result::unwrap)
             .collect::<Vec<_>>();
@@ -299,6 +305,7 @@ fn compare(world: &World, paths: &[Vec<u8>]) {
             let listed = history.list(c.id, std::slice::from_ref(&name), Order::ByPriority);
             let listed: Vec<Item> = listed.map(Result::unwrap).collect();
             assert_eq!(listed, such(&|item| is_within(&item.name, &name)), "{case}");
+            assert_eq!(history.lacks(c.id, &name).unwrap(), listed.is_empty(), "{case}");
             let direct = listed.into_iter().map(|i| i.name).filter(|n| *n != name && !below(n, &name).contains(&b'/'));
             let mut direct: Vec<_> = direct.collect();
             direct.sort_by(|a, b| path_cmp(a, b));

@@ -42,7 +42,7 @@ pub struct Folder {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct Search {
-    /// Words that a file's name contains, in any case. With `*` or `/`, a pattern as for `zoneward find`, in any case too.
+    /// Words that a file's name contains. With `*` or `/`, a pattern as for `zoneward find`. Case and accents do not matter.
     q: String,
     /// `latest`, a checkpoint's number, or its id.
     on: Option<String>,

@@ -163,12 +163,13 @@ impl Looks {
 fn edition(state: &State) -> u64 {
     let mut hash = DefaultHasher::new();
     for c in state.checkpoints.values().filter(|c| c.is_complete()) {
-        (c.id, c.forgotten.map(|f| (f.at_ms, f.now))).hash(&mut hash);
+        (c.id, &c.tags, c.forgotten.map(|f| (f.at_ms, f.now))).hash(&mut hash);
     }
     state.sources_ever().for_each(|s| (s.id, &s.nodes, s.write_only, &s.excludes).hash(&mut hash));
     state.nodes.values().for_each(|n| n.name.hash(&mut hash));
     let keyless = state.copies.values().filter(|c| c.is_keyless()).count();
     (state.layers.len(), state.policy.grace_s, keyless).hash(&mut hash);
+    format!("{:?}", state.policy.retention).hash(&mut hash);
     hash.finish()
 }
 

@@ -187,9 +187,9 @@ fn heading(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
             ("", at) => (name(parted(at).1)),
             (q, _) => {
                 @if f.reading.is_some() { (say!(v, "Looking for “", "正在查找“")) }
-                @else if f.more { (say!(v, "More than {hits} names fit “", "超过 {hits} 个名称符合“")) }
-                @else if hits == 0 { (say!(v, "No name fits “", "没有名称符合“")) }
-                @else { (v.many(hits, "name fits", "names fit", "个名称符合")) (say!(v, " “", "“")) }
+                @else if f.more { (say!(v, "More than {hits} names match “", "超过 {hits} 个名称匹配“")) }
+                @else if hits == 0 { (say!(v, "No name matches “", "没有名称匹配“")) }
+                @else { (v.many(hits, "name matches", "names match", "个名称匹配")) (say!(v, " “", "“")) }
                 (name(q)) "”"
             },
         } }
@@ -284,7 +284,7 @@ pub fn owner_only(v: &Visit, first: impl maud::Render, typed: &str) -> Markup {
         html! {
             p { strong { (first) } }
             p { (say!(v, "The source is write-only, and the passphrase never goes through a browser. Type this on a device of the zone:",
-                "该备份源是只写的，而口令绝不经过浏览器。请在区域内的任一设备上输入：")) }
+                "此备份源为只写模式，需要口令才能打开，而口令不会经过浏览器。请在区域内的任一设备上输入：")) }
             (command(v, typed))
         },
     )

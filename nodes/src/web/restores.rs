@@ -104,16 +104,15 @@ fn summary(v: &Visit, r: &RestoreView) -> (Tone, String, Markup) {
                 ),
                 _ => say!(v, "The reasons are listed below.", "原因见下方列表。"),
             };
-            let first = match r.files + r.kept {
-                0 => say!(v, "The files did not come back", "文件未能恢复"),
-                _ => say!(v, "Some files did not come back", "有文件未能恢复"),
-            };
             // A failed path may be a whole folder or source, so only the files that came back are counted.
-            (
-                Tone::Bad,
-                first,
-                say!(v, "{back} came back. {why}", "已恢复 {back}。{why}", back = files(r.files + r.kept)),
-            )
+            match r.files + r.kept {
+                0 => (Tone::Bad, say!(v, "The files did not come back", "文件未能恢复"), why),
+                n => (
+                    Tone::Bad,
+                    say!(v, "Some files did not come back", "部分文件未能恢复"),
+                    say!(v, "{back} came back. {why}", "已恢复 {back}。{why}", back = files(n)),
+                ),
+            }
         }
         "stopped" => (
             Tone::Warn,
@@ -133,7 +132,7 @@ fn summary(v: &Visit, r: &RestoreView) -> (Tone, String, Markup) {
 
 fn progress(v: &Visit, r: &RestoreView) -> Markup {
     let label = match (&r.waits_for, r.total_files) {
-        (Some(why), _) => html! { (say!(v, "It waits: ", "正在等待：")) (english(v, why)) },
+        (Some(why), _) => html! { (say!(v, "Waiting: ", "等待中：")) (english(v, why)) },
         (None, Some(total)) => {
             html! { (say!(v, "{done} of {total}", "已恢复 {done} 个，共 {total}", done = count(r.done_files), total = v.many(total, "file", "files", "个文件"))) }
         }

@@ -18,14 +18,12 @@ fn in_chinese(mut command: Command) -> Command {
     command
 }
 
-/// Fails on a word that only an English sentence has. The operating system's own words may stay.
+/// Fails on a word that only an English sentence has.
 #[track_caller]
 fn assert_chinese(said: &str) {
     const ENGLISH: &str = "the a an is are was were be been has have no not cannot of with without and or it its this that in \
                            on to for from at by if ago left error warning because next file files entry entries sources done";
-    let of_system = (1..=133).map(|number| std::io::Error::from_raw_os_error(number).to_string());
-    let ours = of_system.fold(said.to_owned(), |said, words| said.replace(&words, ""));
-    let words = ours.split(|c: char| !c.is_ascii_graphic()).map(|word| word.trim_matches([':', ';', ',', '(', ')']));
+    let words = said.split(|c: char| !c.is_ascii_graphic()).map(|word| word.trim_matches([':', ';', ',', '(', ')']));
     let english: Vec<_> = words.filter(|word| ENGLISH.split(' ').any(|e| e == *word)).collect();
     assert!(english.is_empty() && said.contains(is_han), "{english:?} in:\n{said}");
 }
@@ -184,6 +182,9 @@ fn errors_are_chinese_for_people_and_the_same_in_json() {
         assert!(text(&chinese).contains(&format!("错误 [{}]", error["code"].as_str().unwrap())), "{line}");
     };
     MISTAKES.iter().for_each(|line| compare(line));
+    let missing = in_chinese(b.command(&["backup", "src", "--exclude-from", "missing"])).output().unwrap();
+    assert!(text(&missing).contains("没有这个文件或目录（系统错误 2）"), "{}", text(&missing));
+    assert!(chinese(&b, 0, "versions src").contains("无限期保留"));
 
     fs::rename(b.path("target"), b.path("unplugged")).unwrap();
     compare("backup");

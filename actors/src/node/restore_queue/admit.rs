@@ -37,19 +37,25 @@ pub enum Refused {
     NotNew,
     #[error("this node may not make a folder in {0}")]
     NotWritable(String),
+    #[error("{0} is there already, and is not a folder")]
+    NotFolder(String),
     #[error("this restore is done, or has not ended")]
     NothingLeft,
 }
 
 /// Checks a restore that is asked for now. Returns the bytes of its whole checkpoint.
 pub fn check_new(node: &Node, ask: &Ask) -> Result<u64, Refused> {
-    let is_new = ask.new_folder_for.is_some() && ask.to.is_absolute();
-    match ask.to.ancestors().find(|p| is_new && p.symlink_metadata().is_ok()) {
-        Some(there) if there == ask.to => Err(Refused::NotNew),
-        Some(above) if !above.is_dir() || rustix::fs::access(above, Access::WRITE_OK | Access::EXEC_OK).is_err() => {
+    let there = ask.to.ancestors().find(|p| ask.to.is_absolute() && p.symlink_metadata().is_ok());
+    if ask.new_folder_for.is_some() && there == Some(ask.to.as_path()) {
+        return Err(Refused::NotNew);
+    }
+    let bytes = check(node, ask)?;
+    match there {
+        Some(there) if !there.is_dir() => Err(Refused::NotFolder(there.display().to_string())),
+        Some(above) if above != ask.to && rustix::fs::access(above, Access::WRITE_OK | Access::EXEC_OK).is_err() => {
             Err(Refused::NotWritable(above.display().to_string()))
         }
-        _ => check(node, ask),
+        _ => Ok(bytes),
     }
 }
 

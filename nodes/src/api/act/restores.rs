@@ -19,6 +19,7 @@ pub fn refused(why: Refused) -> Problem {
         | Refused::InTarget(_)
         | Refused::InSource
         | Refused::NotNew
+        | Refused::NotFolder(_)
         | Refused::NotWritable(_) => Problem::value("/to", why.to_string()),
         Refused::NothingLeft => Problem::conflict(why.to_string()),
         Refused::NoCheckpoint => Problem::value("/checkpoint", why.to_string()),

@@ -167,6 +167,22 @@ pub fn checkpoint<'a>(state: &'a State, on: Option<&str>) -> Result<&'a Checkpoi
     state.find_checkpoint(on.unwrap_or("latest")).map_err(|e| Problem::not_found(&e.to_string()))
 }
 
+/// Refuses the first of these names that a checkpoint lacks, as `restore` does.
+fn all_held(
+    zone: &Zone,
+    history: &History,
+    on: CheckpointId,
+    names: &[Vec<u8>],
+) -> Result<Result<(), Problem>, ZoneError> {
+    let seq = zone.state().checkpoints.get(&on).map_or(0, |c| c.seq);
+    for name in names {
+        if name != b"/" && history.lacks(on, name)? {
+            return Ok(Err(Problem::value("/paths", format!("checkpoint {seq} holds no {}", show_path(name)))));
+        }
+    }
+    Ok(Ok(()))
+}
+
 /// The view without entries, and its checkpoint.
 fn frame(state: &State, manner: &Manner) -> Result<(FilesView, Option<Moment>), Problem> {
     let view = FilesView { backing_up: state.running().is_some(), ..FilesView::default() };
@@ -302,7 +318,7 @@ impl<'a> Shut<'a> {
 }
 
 /// The first [`HITS_MAX`] names that contain each word of a text. A text with `*` or `/` is a pattern. Case
-/// does not matter.
+/// and accents do not matter.
 pub async fn search(api: &Data<Api>, text: &str, manner: &Manner) -> Result<FilesView, Problem> {
     let sought = match text.trim() {
         text if text.is_empty() || text.len() > QUERY_LEN_MAX || text.contains('\0') => {

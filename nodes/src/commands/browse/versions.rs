@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use zoneward_actors::history::{History, Item, Moment, Version};
+use zoneward_actors::history::{History, Item, Kept, Moment, Version};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::bare;
 use zoneward_sectors::entry::Kind;
@@ -17,7 +17,7 @@ use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::sources::paths::other_names;
 use crate::units::{bytes, local_time, plural, show_path, utc_time};
-use crate::words::next;
+use crate::words::{local, next};
 
 pub fn versions(g: &Global, out: Out, a: &VersionsArgs) -> Result<i32, Failure> {
     let zone = to_look(g)?;
@@ -61,7 +61,9 @@ fn as_json(name: &[u8], v: &Version) -> Value {
     let mut all = v.item.as_ref().map_or_else(gone, entry_json);
     all["gone"] = json!(v.item.is_none());
     (all["first"], all["last"]) = (moment(v.first), moment(v.last));
-    all["kept_until"] = json!(v.kept_until_ms.map(utc_time));
+    let kept = v.item.as_ref().map(|_| v.kept);
+    (all["kept"], all["kept_until"]) =
+        (json!(kept.map(Kept::name)), json!(kept.and_then(Kept::until_ms).map(utc_time)));
     all
 }
 
@@ -69,14 +71,24 @@ fn line(v: &Version) -> String {
     let (first, last) = (v.first.seq, v.last.seq);
     let span = if first == last { first.to_string() } else { format!("{first}-{last}") };
     let Some(Item { meta, link, unsteady, .. }) = &v.item else {
-        return format!("{span:<13} gone by {}", local_time(v.first.time_ms));
+        let gone = format!("gone by {}", local_time(v.first.time_ms));
+        return format!("{span:<13} {}", local(&gone));
     };
     let size = if meta.kind == Kind::File { bytes(meta.size) } else { kind_name(meta.kind).to_owned() };
     let notes = [
         (meta.kind == Kind::Symlink).then(|| format!("  -> {}", show_path(link))),
-        unsteady.then(|| "  changed while it was read".to_owned()),
-        v.kept_until_ms.map(|ms| format!("  forgotten, kept until {}", local_time(ms))),
+        unsteady.then(|| format!("  {}", local("changed while it was read"))),
     ];
     let notes: String = notes.into_iter().flatten().collect();
-    format!("{span:<13} {} {size:>10}{notes}", changed_at(meta.mtime.secs))
+    format!("{span:<13} {} {size:>10}  {}{notes}", changed_at(meta.mtime.secs), local(&kept(v.kept)))
+}
+
+fn kept(kept: Kept) -> String {
+    match kept {
+        Kept::Forgotten(ms) => format!("forgotten, kept until {}", local_time(ms)),
+        Kept::UntilReplaced => "kept until newer backups replace it".into(),
+        Kept::AtLeast(ms) => format!("kept at least until {}", local_time(ms)),
+        Kept::WhileNewest => "kept as long as it is the newest".into(),
+        Kept::NoEnd => "kept with no end date".into(),
+    }
 }

@@ -108,15 +108,20 @@ pub fn examples() -> Vec<Example> {
         }),
         ("versions-empty", |v| of_thesis(v, vec![version(1, 40, Some(3_412_880))])),
         ("versions-good", |v| {
-            let forgotten = VersionView { kept_until: Some(hours_ago(-96.0)), ..version(3, 9, Some(1_200_000)) };
+            let kept = |kept, hours: Option<f64>, version: VersionView| VersionView {
+                kept: Some(kept),
+                kept_until: hours.map(hours_ago),
+                ..version
+            };
+            let forgotten = kept("forgotten", Some(-96.0), version(3, 9, Some(1_200_000)));
             let unsteady = VersionView { unsteady: true, ..version(31, 39, Some(3_390_000)) };
             of_thesis(
                 v,
                 vec![
-                    version(40, 40, Some(3_412_880)),
-                    unsteady,
+                    kept("while_newest", None, version(40, 40, Some(3_412_880))),
+                    kept("until_replaced", None, unsteady),
                     version(29, 30, None),
-                    version(10, 28, Some(2_800_000)),
+                    kept("at_least", Some(-1500.0), version(10, 28, Some(2_800_000))),
                     forgotten,
                 ],
             )

@@ -75,9 +75,9 @@ pub fn list(v: &Visit, a: &Asked, f: &FilesView, seq: u64, taken: usize) -> Mark
 fn nothing(v: &Visit, a: &Asked, f: &FilesView) -> Markup {
     html! {
         @if a.q.contains(['*', '/']) {
-            p.card { (say!(v, "A pattern must fit a whole name. Try a * at each end.", "模式必须与整个名称相符。请试试在两端各加一个 *。")) }
+            p.card { (say!(v, "A pattern must match a whole name. Try a * at each end.", "模式必须匹配整个名称。请试试在两端各加一个 *。")) }
         } @else if !a.q.is_empty() {
-            p.card { (say!(v, "Try a shorter part of the name. Upper and lower case do not matter.", "请试试名称中更短的一部分。不区分大小写。")) }
+            p.card { (say!(v, "Try a shorter part of the name. Case and accents do not matter.", "请试试名称中更短的一部分。不区分大小写和重音符号。")) }
         } @else if f.this.is_some() && f.owner_only.is_empty() {
             p.card { (say!(v, "This folder is empty.", "这个文件夹是空的。")) }
         } @else if f.owner_only.is_empty() {
@@ -98,14 +98,15 @@ fn row(v: &Visit, a: &Asked, f: &FilesView, file: &FileView, seq: u64) -> Markup
             th scope="row" {
                 a class=[file.is_folder().then_some("folder")] href=(v.to(address)) translate="no" {
                     (icon(if file.is_folder() { Icon::Folder } else { Icon::File }))
-                    span { @for part in (if a.q.is_empty() { inside } else { last }).split_inclusive('/') { (part) @if part.ends_with('/') { wbr; } } }
+                    span { (breakable(if a.q.is_empty() { inside } else { last })) }
                 }
-                @if !a.q.is_empty() { span.hush { a href=(v.to(then.folder(above).address())) translate="no" { (above) } } }
+                @if !a.q.is_empty() { span.hush { a href=(v.to(then.folder(above).address())) translate="no" { (breakable(above)) } } }
                 @if let Some(link) = &file.link { span.hush { "→ " (name(link)) } }
                 @if let Some(day) = file.last_seen.as_ref().map(|seen| v.day(&seen.started)) {
                     span.hush {
-                        @if file.left_out { (say!(v, "No longer backed up, last seen {day}", "已不再备份，最后见于{day}")) }
-                        @else { (say!(v, "Deleted, last seen {day}", "已删除，最后见于{day}")) }
+                        @if file.left_out { (say!(v, "No longer backed up, last seen ", "已不再备份，最后见于")) }
+                        @else { (say!(v, "Deleted, last seen ", "已删除，最后见于")) }
+                        span.nowrap { (day) }
                     }
                 }
                 @if file.owner_only && (f.owner_only.is_empty() || !a.q.is_empty()) { span.hush { (say!(v, "Needs the owner’s key", "需要所有者密钥")) } }
@@ -116,6 +117,11 @@ fn row(v: &Visit, a: &Asked, f: &FilesView, file: &FileView, seq: u64) -> Markup
             td.wide { @if is_open && file.kind == "file" { (download(v, &file.path, file.last_seen.as_ref().map_or(seq, |seen| seen.seq))) } }
         }
     }
+}
+
+/// A path whose lines end at its slashes.
+fn breakable(path: &str) -> Markup {
+    html! { @for part in path.split_inclusive('/') { (part) @if part.ends_with('/') { wbr; } } }
 }
 
 fn download(v: &Visit, path: &str, seq: u64) -> Markup {

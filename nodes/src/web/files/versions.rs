@@ -43,7 +43,7 @@ pub fn page(v: &Visit, f: &VersionsView) -> Page {
     };
     let second = say!(
         v,
-        "Download a version, or restore it into a new folder. The file on your disk stays as it is.",
+        "Download a version, or restore it into a new folder. Nothing is replaced.",
         "可以下载某个版本，或把它恢复到新文件夹。磁盘上现有的文件保持不变。"
     );
     let top = html! { (back(v, &format!("files?at={}", encoded(above)), name(above))) (heading(first, second)) };
@@ -99,13 +99,23 @@ fn row(v: &Visit, path: &str, version: &VersionView) -> Markup {
             th scope="row" {
                 @if let Some(changed) = &file.changed { strong { (v.moment(changed)) } }
                 span.hush.narrow { (size) " · " (span) }
-                @if let Some(until) = &version.kept_until { span.hush { (say!(v, "Kept until {day}", "保留到{day}", day = v.day(until))) } }
+                span.hush.narrow { (kept(v, version)) }
                 @if version.unsteady { span.hush { (say!(v, "It changed while it was read", "读取期间文件发生了变化")) } }
             }
-            td.wide { (span) }
+            td.wide { (span) div.hush { (kept(v, version)) } }
             td.wide.number[file.size.is_some()] { (size) }
             td { (actions(v, path, version, file.kind == "file")) }
         }
+    }
+}
+
+fn kept(v: &Visit, version: &VersionView) -> String {
+    match (version.kept, version.kept_until.as_ref().map(|until| v.day(until))) {
+        (Some("forgotten"), Some(day)) => say!(v, "Forgotten, kept until {day}", "已遗忘，保留到{day}"),
+        (_, Some(day)) => say!(v, "Kept at least until {day}", "至少保留到{day}"),
+        (Some("until_replaced"), _) => say!(v, "Kept until newer backups replace it", "保留到被更新的备份取代为止"),
+        (Some("while_newest"), _) => say!(v, "Kept as long as it is the newest", "只要仍是最新版本就会保留"),
+        _ => say!(v, "Kept with no end date", "无限期保留"),
     }
 }
 

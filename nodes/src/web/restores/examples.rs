@@ -81,7 +81,7 @@ pub fn examples() -> Vec<Example> {
         ("restore-bad", |v| {
             let failed = |n| FailedPath { path: format!("2026/IMG_{n}.jpg"), why: "no copy of it is stored".into() };
             let failed_paths = (4410..4413).map(failed).collect();
-            page(v, &RestoreView { failed: 3, damaged: 3, failed_paths, ..restore("incomplete") })
+            page(v, &RestoreView { files: 4_809, failed: 3, damaged: 3, failed_paths, ..restore("incomplete") })
         }),
     ];
     all.into_iter().map(|(name, draw)| Example { name, draw }).collect()

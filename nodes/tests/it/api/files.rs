@@ -69,6 +69,7 @@ fn folders_searches_and_versions_show_each_moment_and_only_to_an_admin() {
     let thesis = json!(["/one/two/three/thesis.txt", 1, null]);
     assert_eq!((found("THESIS", "false"), found("three/*.txt", "false")), (json!([thesis]), json!([thesis])));
     assert_eq!(found("THESIS", "true"), json!([thesis, ["/Old Thesis", 1, 1]]));
+    assert_eq!((found("thèse", "false"), found("THE\u{300}SIS", "false")), (json!([]), json!([thesis])));
     assert_eq!(found("thes old", "true"), json!([["/Old Thesis", 1, 1]]));
     assert_eq!((found("THREE/*.Txt", "false"), found("old*", "true")[0][2].clone()), (json!([thesis]), json!(1)));
     assert!(first["too_early"] == true && folder(&[("before", "2999-01-01T00:00:00Z")])["too_early"] == false);
@@ -106,6 +107,46 @@ fn folders_searches_and_versions_show_each_moment_and_only_to_an_admin() {
     d.get(&t, &address("/versions", &[("of", "/never")])).problem(404, 3004);
     content(&d, &t, &a, "1").problem(422, 3010);
     content(&d, &t, &format!("{a}/Old Thesis"), "2").problem(404, 3004);
+}
+
+#[test]
+fn a_search_ignores_accents_in_both_forms_and_find_does_not() {
+    let d = Daemon::new();
+    let (t, a) = (d.token(&["admin"]), d.source("a"));
+    ["Résumé 1", "Re\u{301}sume\u{301} 2", "resume 3"].iter().for_each(|name| write(&a, name.as_bytes(), ""));
+    d.ok(&["backup", &a]);
+    for q in ["resume", "RÉSUMÉ", "sume\u{301}", "r?sumé *", "a/resume ?"] {
+        assert_eq!(look(&d, &t, "/search", &[("q", q)])["items"].as_array().unwrap().len(), 3, "{q}");
+    }
+    let found = json_lines(&d.run(&["--json", "find", "Résumé*"]));
+    assert_eq!(found.iter().filter(|line| line["type"] == "item").count(), 1);
+}
+
+#[test]
+fn each_version_says_how_long_it_is_kept_and_the_command_says_the_same() {
+    let d = Daemon::new();
+    let (t, a) = (d.token(&["admin"]), d.source("a"));
+    for content in ["one", "two", "three", "four"] {
+        write(&a, b"file", content);
+        d.ok(&["backup", &a]);
+    }
+    let path = format!("{a}/file");
+    let kept = || {
+        let of = |v: &Value| (v["kept"].as_str().unwrap().to_owned(), v["kept_until"].clone());
+        let told: Vec<_> = json_lines(&d.run(&["--json", "versions", &path])).iter().rev().skip(1).map(of).collect();
+        let view = look(&d, &t, "/versions", &[("of", &path)]);
+        assert_eq!(view["items"].as_array().unwrap().iter().map(of).collect::<Vec<_>>(), told);
+        let word = |(kept, until): &(String, Value)| format!("{kept}{}", if until.is_null() { "" } else { "+date" });
+        told.iter().map(word).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(kept(), "no_end no_end no_end no_end");
+    d.ok(&["retention", "set", "--keep-within", "30d"]);
+    assert_eq!(kept(), "while_newest at_least+date at_least+date at_least+date");
+    d.ok(&["retention", "set", "--keep-last", "9", "--keep-tag", "mine"]);
+    d.ok(&["forget", "1", "--apply", "--owner"]);
+    assert_eq!(kept(), "while_newest until_replaced until_replaced forgotten+date");
+    d.ok(&["tag", "2", "--add", "mine"]);
+    assert_eq!(kept(), "while_newest until_replaced no_end forgotten+date");
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn a_new_folder_may_lie_in_a_source_holds_the_files_directly_and_is_never_one_th
 
     let refused = |to: &str| d.post(&t, "/api/v1/restores", &ask(to)).problem(422, 3010)["errors"][0].to_string();
     assert!(refused(&to).contains("must be new"));
-    assert!(refused(&format!("{source}/file/below")).contains("may not make"));
+    assert!(refused(&format!("{source}/file/below")).contains("/file is there already, and is not a folder"));
     assert!(refused(d.home().join("new").to_str().unwrap()).contains("home"));
     fs::remove_dir_all(&source).unwrap();
     assert!(refused(&source).contains("source"), "a backup would find half of the source");
@@ -73,6 +73,31 @@ fn a_dry_run_says_the_same_as_the_command_and_delete_puts_aside_what_it_named() 
         wrong["checkpoint"] = json!("1");
         d.post(&t, "/api/v1/restores", &wrong).problem(422, 3010);
     }
+}
+
+#[test]
+fn a_dry_run_and_a_preview_refuse_a_path_that_is_not_stored_and_a_folder_that_is_none() {
+    let d = Daemon::new();
+    let (t, source, top) = (d.token(&["admin"]), d.source("a"), d.dir.path().canonicalize().unwrap());
+    d.ok(&["backup", &source]);
+    fs::write(top.join("plain"), "mine").unwrap();
+    std::os::unix::fs::symlink("nowhere", top.join("broken")).unwrap();
+    let (file, never) = (format!("{source}/file"), format!("{source}/never"));
+    for (route, dry_run) in [("/api/v1/restores", true), ("/api/v1/restore-previews", false)] {
+        let ask = |paths: &[&str], to: &str| {
+            let ask = json!({"checkpoint": "1", "paths": paths, "to": top.join(to), "dry_run": dry_run});
+            std::iter::repeat_with(|| d.post(&t, route, &ask)).take(20).find(|a| a.status != 202).unwrap()
+        };
+        let refused = |paths: &[&str], to: &str| ask(paths, to).problem(422, 3010)["errors"][0].clone();
+        ask(&[&file, top.to_str().unwrap(), "/"], "out").ok(200);
+        let detail = format!("checkpoint 1 holds no {never}");
+        assert_eq!(refused(&[&file, &never], "out"), json!({"pointer": "/paths", "detail": detail}));
+        for (to, there) in [("plain", "plain"), ("plain/below", "plain"), ("broken", "broken")] {
+            let detail = format!("{} is there already, and is not a folder", top.join(there).display());
+            assert_eq!(refused(&[&file], to), json!({"pointer": "/to", "detail": detail}));
+        }
+    }
+    d.post(&t, "/api/v1/restores", &json!({"checkpoint": "1", "to": top.join("plain")})).problem(422, 3010);
 }
 
 #[test]

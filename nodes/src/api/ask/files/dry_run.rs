@@ -6,12 +6,13 @@ use std::time::Duration;
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::history::Watch;
+use zoneward_actors::history::{History, Watch};
 use zoneward_actors::node::restore_queue::{Ask, foresee};
 use zoneward_actors::restore::foreseen::{Foreseen, Sums};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::restore::Fate;
 
+use super::all_held;
 use crate::api::looks::{Lane, look_once};
 use crate::api::{Api, PAGE_MAX, Problem};
 use crate::units::show_path;
@@ -54,10 +55,14 @@ pub struct FateView {
 
 pub async fn dry_run(api: &Data<Api>, ask: Ask) -> Result<DryRunView, Problem> {
     let later = |_| Problem::too_many("the dry run has not ended: send the same request again", 1);
-    look_once(api, (Lane::Size, PATIENCE), ask, compare).await?.map_err(later)
+    look_once(api, (Lane::Size, PATIENCE), ask, compare).await?.map_err(later)?
 }
 
-fn compare(api: &Api, watch: &Watch, ask: Ask) -> Result<DryRunView, ZoneError> {
+fn compare(api: &Api, watch: &Watch, ask: Ask) -> Result<Result<DryRunView, Problem>, ZoneError> {
+    let zone = api.node.zone(None)?;
+    if let Err(lacking) = all_held(&zone, &History::watched(&zone, Default::default()), ask.checkpoint, &ask.paths)? {
+        return Ok(Err(lacking));
+    }
     let (mut sums, mut actions) = (Sums::default(), BTreeMap::<_, u64>::new());
     let mut by_weight: [Vec<FateView>; 3] = Default::default();
     let left = foresee(&api.node, &ask, watch.stop.clone(), &mut |path, fate, wish| {
@@ -73,7 +78,7 @@ fn compare(api: &Api, watch: &Watch, ask: Ask) -> Result<DryRunView, ZoneError> 
             list.push(FateView { path: show_path(path), action, kept: kept.map(show_path), why });
         }
     })?;
-    Ok(DryRunView {
+    Ok(Ok(DryRunView {
         entries: sums.entries,
         bytes: sums.bytes,
         put_aside_count: sums.put_aside,
@@ -81,5 +86,5 @@ fn compare(api: &Api, watch: &Watch, ask: Ask) -> Result<DryRunView, ZoneError> 
         actions: actions.into_iter().map(|(action, count)| (action.to_owned(), count)).collect(),
         items: by_weight.into_iter().flatten().take(PAGE_MAX).collect(),
         left_by_cut: left.iter().map(|folder| show_path(folder)).collect(),
-    })
+    }))
 }

@@ -21,7 +21,7 @@ use zoneward_consensus::devices::meet;
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::ids::CheckpointId;
 
-use super::{MomentView, Reading, Shut, checkpoint, stored_name};
+use super::{MomentView, Reading, Shut, all_held, checkpoint, stored_name};
 use crate::api::changes::ask_zone;
 use crate::api::looks::{Lane, look};
 use crate::api::names::on_this_device;
@@ -94,17 +94,26 @@ pub async fn preview(
     let (state, free_bytes) = (api.now(), disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)));
     let names = if ask.paths.is_empty() { vec![b"/".to_vec()] } else { ask.paths.clone() };
     let counted = look(api, (Lane::Size, patience), (ask.checkpoint, names), count).await?;
+    let counted =
+        counted.unwrap_or_else(|reading| Ok(PreviewView { reading: Some(reading), ..PreviewView::default() }))?;
     Ok(PreviewView {
         on: Moment::of(checkpoint(&state, Some(&ask.checkpoint.to_string()))?).into(),
         paths: ask.paths.iter().map(|path| show_path(path)).collect(),
         device: device_name(&state, api.node.id()),
         to: show_path(ask.to.as_os_str().as_bytes()),
         free_bytes,
-        ..counted.unwrap_or_else(|reading| PreviewView { reading: Some(reading), ..PreviewView::default() })
+        ..counted
     })
 }
 
-fn count(zone: &Zone, history: &History, (on, names): (CheckpointId, Vec<Vec<u8>>)) -> Result<PreviewView, ZoneError> {
+fn count(
+    zone: &Zone,
+    history: &History,
+    (on, names): (CheckpointId, Vec<Vec<u8>>),
+) -> Result<Result<PreviewView, Problem>, ZoneError> {
+    if let Err(lacking) = all_held(zone, history, on, &names)? {
+        return Ok(Err(lacking));
+    }
     let owner_only = Shut::of(zone).among(on, |source| names.iter().any(|name| name == b"/" || meet(name, source)));
     let mut view = PreviewView { owner_only, ..PreviewView::default() };
     let mut holders = HashSet::new();
@@ -117,5 +126,5 @@ fn count(zone: &Zone, history: &History, (on, names): (CheckpointId, Vec<Vec<u8>
         *if meta.kind == Kind::Dir { &mut view.dirs } else { &mut view.files } += 1;
         view.bytes += if meta.kind == Kind::File { meta.size } else { 0 };
     }
-    Ok(view)
+    Ok(Ok(view))
 }

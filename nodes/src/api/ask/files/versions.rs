@@ -6,7 +6,7 @@ use std::time::Duration;
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::history::{History, Version};
+use zoneward_actors::history::{History, Kept, Version};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::entry::Extent;
@@ -27,7 +27,9 @@ pub struct VersionView {
     pub left_out: bool,
     pub first: MomentView,
     pub last: MomentView,
-    /// If all of them are forgotten: the earliest time at which it may be deleted.
+    /// How long it is kept: `no_end`, `while_newest`, `at_least`, `until_replaced` or `forgotten`. `null` without `file`.
+    pub kept: Option<&'static str>,
+    /// With `at_least` and `forgotten`: the earliest time at which it may be deleted.
     #[schema(format = DateTime)]
     pub kept_until: Option<String>,
     /// It changed while it was read.
@@ -123,13 +125,14 @@ fn view(zone: &Zone, history: &History, q: &Question, version: &Version) -> Vers
         Some(Hindrance::Away(targets)) => (Some("away"), targets),
         None => (None, BTreeSet::new()),
     };
-    let owner_only = hindrance == Some("owner_only");
+    let (owner_only, kept) = (hindrance == Some("owner_only"), version.item.as_ref().map(|_| version.kept));
     VersionView {
         file: version.item.as_ref().map(|item| FileView { owner_only, ..FileView::of(&q.name, Some(item)) }),
         left_out: version.item.is_none() && !history.covers(version.first.checkpoint, &q.name, false),
         first: version.first.into(),
         last: version.last.into(),
-        kept_until: version.kept_until_ms.map(utc_time),
+        kept: kept.map(Kept::name),
+        kept_until: kept.and_then(Kept::until_ms).map(utc_time),
         unsteady: version.item.as_ref().is_some_and(|item| item.unsteady),
         hindrance,
         targets: targets.iter().filter_map(|id| Some(zone.state().targets.get(id)?.name.clone())).collect(),
