@@ -25,6 +25,7 @@ mod through;
 mod watch_log;
 pub mod wipe;
 
+pub use reach::Tries;
 pub use reports::{NodeReport, role_name};
 
 use std::sync::atomic::{AtomicBool, Ordering};

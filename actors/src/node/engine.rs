@@ -53,6 +53,9 @@ pub struct Health {
     /// How often the actor itself was made anew.
     pub restarts: u64,
     pub last_error: Option<String>,
+    /// When it tries again after its last failure, by this node's clock.
+    #[serde(skip)]
+    pub next_try_ms: Option<u64>,
 }
 
 /// How all actors of a node do, by name.

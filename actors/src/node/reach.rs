@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use serde::{Deserialize, Serialize};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::terms::Told;
 use zoneward_sectors::ids::TargetId;
@@ -12,6 +13,7 @@ use zoneward_targets::Target;
 use crate::log;
 use crate::log::chain;
 use crate::node::Node;
+use crate::node::engine::chores::PAUSE;
 use crate::sync::lock;
 use crate::zone::copy_reader::Targets;
 use crate::zone::errors::CommandError;
@@ -27,12 +29,42 @@ const REMOTE_LOOK_MS: u64 = 60_000;
 pub(super) struct Reach {
     open: Targets,
     away: BTreeMap<TargetId, String>,
+    /// Since when each of those has been away, as far as this start has seen.
+    away_since: BTreeMap<TargetId, Instant>,
+    /// When the last look at all targets ended.
+    looked: Option<Instant>,
     /// When targets behind a network were last asked.
     asked: BTreeMap<TargetId, Instant>,
     /// The room, price and paid time that each target reported.
     told: BTreeMap<TargetId, Told>,
     /// The URL and the credentials that each was opened with.
     opened_as: BTreeMap<TargetId, (String, Option<String>)>,
+}
+
+/// The tries at a target that is away. They are spans from the moment of the report, so no two clocks must agree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tries {
+    pub away_for_ms: u64,
+    /// Zero: it is tried now.
+    pub next_in_ms: u64,
+}
+
+impl Reach {
+    /// Dates the targets that have gone away since `before`.
+    fn date(&mut self, before: &BTreeMap<TargetId, Instant>, now: Instant) {
+        self.away_since = self.away.keys().map(|id| (*id, before.get(id).copied().unwrap_or(now))).collect();
+    }
+
+    fn tries(&self, now: Instant) -> BTreeMap<TargetId, Tries> {
+        let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+        let round = self.looked.map_or(now, |at| at + PAUSE);
+        let of = |(id, since): (&TargetId, &Instant)| {
+            let due = self.asked.get(id).map_or(round, |at| round.max(*at + Duration::from_millis(REMOTE_LOOK_MS)));
+            let (away_for, next_in) = (now.saturating_duration_since(*since), due.saturating_duration_since(now));
+            (*id, Tries { away_for_ms: ms(away_for), next_in_ms: ms(next_in) })
+        };
+        self.away_since.iter().map(of).collect()
+    }
 }
 
 impl Node {
@@ -49,6 +81,11 @@ impl Node {
     /// The targets that it cannot use, and why.
     pub fn away(&self) -> BTreeMap<TargetId, String> {
         lock(&self.reach).away.clone()
+    }
+
+    /// For how long each of them has been away, and when it is tried again.
+    pub(super) fn tries(&self) -> BTreeMap<TargetId, Tries> {
+        lock(&self.reach).tries(Instant::now())
     }
 
     /// The room, price and paid time that each target reported.
@@ -101,7 +138,9 @@ impl Node {
                 }
             }
         }
-        *lock(&self.reach) = next;
+        let (mut reach, now) = (lock(&self.reach), Instant::now());
+        next.date(&reach.away_since, now);
+        *reach = Reach { looked: Some(now), ..next };
     }
 
     /// Looks at one target between two rounds, and returns it if it is at hand.
@@ -132,6 +171,8 @@ impl Node {
                 reach.away.insert(t.id, chain(e));
             }
         }
+        let before = std::mem::take(&mut reach.away_since);
+        reach.date(&before, Instant::now());
         opened.ok()
     }
 
@@ -156,5 +197,22 @@ impl Node {
             }
             done => Ok(done.map(drop)?),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_is_tried_in_the_next_round_and_a_server_a_minute_after_its_last_try() {
+        let (start, disk, server) = (Instant::now(), TargetId([1; 16]), TargetId([2; 16]));
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let away = [disk, server].map(|id| (id, String::new())).into();
+        let mut reach = Reach { away, looked: Some(at(239)), asked: [(server, at(210))].into(), ..Reach::default() };
+        reach.date(&[(server, start), (TargetId([3; 16]), start)].into(), at(239));
+        let seen = |now| reach.tries(at(now)).values().map(|t| (t.away_for_ms, t.next_in_ms)).collect::<Vec<_>>();
+        assert_eq!(seen(240), [(1_000, 2_000), (240_000, 30_000)]);
+        assert_eq!(seen(300), [(61_000, 0), (300_000, 0)]);
     }
 }

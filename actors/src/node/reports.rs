@@ -21,6 +21,7 @@ use crate::copies::bucket_locks::Guard;
 use crate::node::Node;
 use crate::node::engine::backlog::Backlog;
 use crate::node::machine_load::Ambient;
+use crate::node::reach::Tries;
 use crate::node::running_steps::StepReport;
 use crate::sync::lock;
 
@@ -61,6 +62,9 @@ pub struct NodeReport {
     pub steps: Vec<StepReport>,
     /// Targets that it cannot use by itself, and why.
     pub away: BTreeMap<TargetId, String>,
+    /// Since when each is away, and its next try. The first release does not say.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tries: BTreeMap<TargetId, Tries>,
     /// Those of them that it uses through another node, and that node; `None` while it looks for one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub through: BTreeMap<TargetId, Option<NodeId>>,
@@ -121,6 +125,7 @@ impl Node {
             applied: m.last_applied.unwrap_or(0),
             steps: self.board.report(),
             away: self.away(),
+            tries: self.tries(),
             through: self.lenders(),
             ambient,
             habit: Some(self.awake.habit(ambient.on_battery.is_some())),

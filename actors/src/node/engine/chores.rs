@@ -15,7 +15,7 @@ use crate::zone::errors::ZoneError;
 use crate::zone::failure_log;
 
 /// The pause between two rounds.
-const PAUSE: Duration = Duration::from_secs(3);
+pub(crate) const PAUSE: Duration = Duration::from_secs(3);
 
 const SWEEP: &str = "delete old indexes of file names";
 /// The pause between two sweeps, ms. Each one lists all local catalogs.

@@ -12,6 +12,7 @@ use tracing::{debug, error, warn};
 
 use super::roles::{Chosen, Role};
 use super::{Health, HealthBoard};
+use crate::clock::now_ms;
 use crate::log::chain;
 use crate::node::Node;
 use crate::zone::errors::ZoneError;
@@ -133,12 +134,14 @@ impl Worker {
 
     fn failed(&mut self, text: String, panics: u64) -> bool {
         self.not_before = Instant::now() + Duration::from_millis(self.backoff_ms);
+        let next_try_ms = now_ms() + self.backoff_ms;
         self.backoff_ms = (self.backoff_ms * 2).min(BACKOFF_MS.1);
         self.note(|h| {
             h.state = "waiting".into();
             h.failed += 1;
             h.panics += panics;
             h.last_error = Some(text);
+            h.next_try_ms = Some(next_try_ms);
         });
         false
     }
