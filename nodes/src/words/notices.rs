@@ -86,6 +86,6 @@ pub fn sent_by(lang: Lang, device: &str) -> String {
 pub fn test(lang: Lang) -> (&'static str, &'static str) {
     match lang {
         Lang::En => ("test", "This channel works. You will hear here when the backups need attention."),
-        Lang::Zh => ("测试", "此通知渠道工作正常。备份需要处理时，你会在这里收到通知。"),
+        Lang::Zh => ("测试", "此通知渠道工作正常。备份需要处理时，您会在这里收到通知。"),
     }
 }
