@@ -2,6 +2,8 @@
 //!
 //! It lies in the home, one JSON object a line. Losing it loses nothing else.
 
+mod repairs;
+
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write};
@@ -65,6 +67,13 @@ pub enum Event {
         files: u64,
         bytes: u64,
     },
+    /// Copies that were damaged or gone on a target were made again.
+    Repair {
+        /// The target's id.
+        target: String,
+        target_name: String,
+        copies: u64,
+    },
     /// The level of reliability changed.
     Level {
         from: Option<u8>,
@@ -114,7 +123,7 @@ impl Event {
     fn id(&self) -> Option<&String> {
         match self {
             Self::Backup { id, .. } | Self::Restore { id, .. } => Some(id),
-            Self::Level { .. } | Self::SignIn { .. } | Self::Lock { .. } => None,
+            Self::Repair { .. } | Self::Level { .. } | Self::SignIn { .. } | Self::Lock { .. } => None,
         }
     }
 }
@@ -197,14 +206,14 @@ impl Past {
         self.with(|list| self.add(list, lines));
     }
 
-    /// Notes the checkpoints that have ended since the last call, also those made without a daemon.
+    /// Notes the checkpoints and repairs that have ended since the last call, also those made without a daemon.
     pub fn catch_up(&self, state: &State) {
         self.with(|list| {
             if list.revision.replace(state.revision) != Some(state.revision) {
                 let new = state.checkpoints.values().filter(|c| c.started_ms >= list.floor_ms);
                 let new = new.filter(|c| !list.ids.contains(&c.id.to_string()));
                 let line = |c: &Checkpoint| Some(Line { at_ms: c.started_ms, event: Event::of_checkpoint(state, c)? });
-                let lines = new.filter_map(line).collect();
+                let lines = new.filter_map(line).chain(repairs::since(state, &list.lines)).collect();
                 self.add(list, lines);
             }
         });

@@ -7,6 +7,7 @@ mod brief;
 mod causes;
 mod commands;
 mod here;
+mod hindrances;
 mod kind;
 mod notes;
 mod rules;
@@ -26,6 +27,7 @@ use zoneward_sectors::ids::NodeId;
 
 pub use self::brief::{Brief, Headline, brief};
 pub use self::here::Here;
+pub use self::hindrances::note_hindrances;
 pub use self::kind::{Area, Kind};
 pub use self::notes::Notes;
 pub use self::view::TroubleView;
@@ -93,6 +95,8 @@ pub struct Trouble {
     pub device: Option<String>,
     /// The key of the trouble that explains this one.
     pub because: Option<String>,
+    /// A backup would mend it, and this is the key of the trouble that keeps that backup from being made.
+    pub hindered_by: Option<String>,
 }
 
 impl Trouble {
@@ -102,7 +106,7 @@ impl Trouble {
             named => format!("{}/{}", kind.name(), named.name()),
         };
         let device = matches!(subject, Subject::Device(_)).then(|| subject.name().to_owned());
-        Self { key, severity: kind.severity(), kind, subject, since_ms: None, device, because: None }
+        Self { key, severity: kind.severity(), kind, subject, since_ms: None, device, because: None, hindered_by: None }
     }
 
     /// Tells it apart from other troubles of the same kind and subject.
@@ -160,6 +164,7 @@ pub fn troubles(sight: Sight<'_>) -> Vec<Trouble> {
         (trouble.because, trouble.severity) = (cause, Severity::Info);
     }
     all.sort_by_key(|t| Reverse(t.severity));
+    note_hindrances(&mut all);
     all
 }
 

@@ -113,12 +113,13 @@ pub fn rung(lang: Lang, ladder: Ladder, number: u8) -> Rung {
 
 /// The first line of `status` and of Home: the loss that the level stands for.
 pub(crate) fn headline(lang: Lang, headline: Headline) -> &'static str {
-    let [empty, levels @ .., last] = match lang {
+    let [empty, no_sources, levels @ .., last] = match lang {
         Lang::En => en::HEADLINES,
         Lang::Zh => zh::HEADLINES,
     };
     match headline {
         Headline::Empty => empty,
+        Headline::NoSources => no_sources,
         Headline::Level(number) => levels.get(usize::from(number).saturating_sub(1)).copied().unwrap_or(last),
     }
 }
@@ -141,7 +142,7 @@ pub fn next(lang: Lang, next: &Next) -> &'static str {
 
 /// The advice, with the commands to type.
 fn advice(lang: Lang, what: &Next) -> String {
-    let is_choice = matches!(what, Next::StartNode { .. } | Next::StartVoter { .. } | Next::StartWitness { .. });
+    let is_choice = troubles::ways::of_next(lang, what).is_some();
     let (colon, between) = match lang {
         Lang::En if is_choice => (": ", ", or else "),
         Lang::Zh if is_choice => ("：", "，否则 "),

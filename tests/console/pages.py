@@ -2,8 +2,8 @@
 """Checks every example of every page in Chromium, under the console's own headers.
 
 `ZONEWARD_PAGES=FOLDER cargo test -p zoneward --lib web::` writes the examples. Each is checked in light and dark, at 390 and
-1280 px: axe finds nothing, nothing is too wide (also at 320 px, at 200 % and with texts 40 % longer), and no English word
-stands in a Chinese page.
+1280 px: axe finds nothing, nothing is too wide (also at 320 px, at 200 % and with texts 40 % longer), no boxes touch, and no
+English word stands in a Chinese page.
 """
 
 import argparse
@@ -18,6 +18,13 @@ from browser import Browser
 from servers import serve
 
 HEADERS = Path(__file__).resolve().parents[2] / "nodes/src/web/assets/headers.txt"
+#: Boxes that stand on each other without a gap.
+TOUCHING = """
+const boxes = [...document.querySelectorAll('.callout, .card, .command, .running, .figures, table')]
+    .filter((e) => e.checkVisibility()).map((e) => [e, e.getBoundingClientRect()]);
+const touches = (a, b) => Math.abs(b.top - a.bottom) < 3 && a.left < b.right && b.left < a.right;
+return boxes.filter(([, a]) => boxes.some(([, b]) => touches(a, b))).map(([e]) => e.textContent.slice(0, 40));
+"""
 
 
 def serve_examples(stack: ExitStack, folder: Path) -> str:
@@ -42,6 +49,10 @@ def shoot(browser: Browser, name: str, folder: Path) -> None:
             browser.screenshot(folder / f"{name}.{width}.{theme}.png")
 
 
+def touching(browser: Browser) -> list[str]:
+    return [f"a box touches the next: {text!r}" for text in browser.run(TOUCHING)]
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("folder", type=Path)
@@ -64,7 +75,7 @@ def main() -> int:
             if a.shots:
                 a.shots.mkdir(parents=True, exist_ok=True)
                 shoot(browser, file.stem, a.shots)
-            faults = [] if a.no_checks else list(looks.faults(browser))
+            faults = [] if a.no_checks else [*touching(browser), *looks.faults(browser)]
             failed += bool(faults)
             for fault in faults:
                 print(f"{file.stem}: {fault}", flush=True)

@@ -1,7 +1,9 @@
 """Home, Safety and Activity follow the zone."""
 
+import json
 import os
 import re
+import shutil
 import subprocess
 
 import looks
@@ -93,7 +95,10 @@ def test_figures_move_and_a_backup_is_stopped(zone: Zone, browser: Browser) -> N
     browser.press("Details", "#running")
     browser.see(re.compile(r"films\s+.* of 128 MiB · .*iB/s · .* left\s+Being read"), "#now table")
     browser.see(re.compile(r"music\s+Waiting"), "#now table")
-    browser.see(re.compile(r"Temporary room in use: [\d.]+ \w*B"), "#now")
+    browser.see(re.compile(r"Temporary room in use: [\d.]+ \w*B of at most [\d.]+ \w*B"), "#now")
+    [running] = nas.api("activity")["running"]
+    used, limit = running["temporary_bytes"], running["temporary_limit_bytes"]
+    assert used <= limit and 0 < limit <= shutil.disk_usage(nas.home).total, running
     start()
     seen: set[str] = set()
 
@@ -182,6 +187,70 @@ def test_a_zone_without_a_target_is_asked_for_one(zone: Zone, browser: Browser) 
     browser.see_no("existing backups can be restored")
     browser.press("Add a target", "#heading")
     browser.arrive("targets/new")
+
+    browser.open(nas.url)
+    browser.press("Remind me in 7 days", "#heading")
+    browser.see("more things to look at", "#to-do")
+    browser.see_no("Add a target", "main")
+    browser.see("Nothing is backed up yet", "h1")
+    # The same page, a week later.
+    file = nas.home / "trouble-notes.json"
+    notes = json.loads(file.read_text())
+    notes["put_off"]["no-targets"] -= 7 * 86_400_000
+    file.write_text(json.dumps(notes))
+    browser.open(nas.url)
+    browser.see("Add a target", "#heading")
+
+
+def test_removing_the_only_source_is_no_good_news(zone: Zone, browser: Browser) -> None:
+    nas, letters = zone.start(), zone.write("letters/a.txt", 1024).parent
+    nas.run("backup", letters)
+    nas.sign_in(browser)
+    nas.run("source", "remove", letters)
+    browser.see("Nothing is backed up any more", "h1")
+    browser.see("Choose a folder", "#heading")
+    browser.press("Level", "#heading")
+    browser.arrive("safety")
+    browser.see("Nothing is backed up any more", "h1")
+
+
+def test_a_backup_waits_for_its_disk(zone: Zone, browser: Browser) -> None:
+    nas = zone.start()
+    nas.run("source", "add", zone.write("letters/a.txt", 1024).parent)
+    nas.sign_in(browser)
+    browser.see("Back up now", "#heading")
+    unplugged = zone.target.rename(zone.folder / "unplugged")
+    browser.see("Open the target", "#heading")
+    nas.api("checkpoints", {})
+    browser.open(nas.url + "activity")
+    browser.see("A backup is waiting", "h1")
+    browser.see(re.compile(r"first has not answered for \d+ seconds?; the next try is in [1-3] seconds?"), "#now")
+    unplugged.rename(zone.target)
+    browser.see("Backup of letters", "#past")
+
+
+def test_a_failed_command_is_named(zone: Zone, browser: Browser) -> None:
+    nas, letters = zone.start(), zone.write("letters/a.txt", 1024).parent
+    nas.run("backup", letters, zone.write("music/a.ogg", "a").parent)
+    nas.run("source", "set", letters, "--before", "exit 5")
+    nas.run("backup", codes=(3, 8))
+    nas.sign_in(browser, "safety")
+    browser.see(f"the command before {letters} failed", "#alarms")
+    browser.see_no("cannot be read", "main")
+    browser.see_no("Restore files", "main")
+    browser.press("Open the source")
+    browser.see("A command of letters failed", "h1")
+
+
+def test_damage_that_was_healed_has_a_row(zone: Zone, browser: Browser) -> None:
+    nas, office = zone.start(), zone.folder / "office"
+    nas.run("target", "add", office, "--name", "office")
+    nas.run("backup", zone.write("photos/lake.jpg", 2 << 20).parent, "--copies", "2")
+    wait("both copies", lambda: nas.api("sources")["items"][0]["copies_present"] == 2)
+    max(office.rglob("*.zws"), key=lambda file: file.stat().st_size).unlink()
+    nas.run("check", codes=(5,))
+    nas.sign_in(browser, "activity")
+    browser.see(re.compile(r"Damage on office\s+1 copy made again\s+Repaired"), "#past")
 
 
 def test_a_deleted_file_is_found_beside_a_present_one(zone: Zone, browser: Browser) -> None:

@@ -13,9 +13,10 @@ use zoneward_sectors::ids::{NodeId, SourceId};
 use super::views::is_up;
 use super::{Api, Problem, Reports};
 use crate::daemon::local::actors;
+use crate::units::utc_time;
 
 /// One reason why a backup does not go on.
-#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
 #[schema(as = Wait)]
 pub struct WaitView {
     /// `target`, `device`, `majority`, `retry` after a failure, or its `turn`.
@@ -24,6 +25,17 @@ pub struct WaitView {
     pub id: Option<String>,
     /// The reason in words.
     pub why: String,
+    /// The name of a target that does not answer.
+    pub target_name: Option<String>,
+    /// Since when that target has not answered, as far as the device has seen since its start.
+    #[schema(format = DateTime)]
+    pub since: Option<String>,
+    /// When that target, or the work that failed, is tried again.
+    #[schema(format = DateTime)]
+    pub next_try: Option<String>,
+    /// The targets before it in the list explain it.
+    #[serde(skip)]
+    pub is_explained: bool,
 }
 
 /// The reasons of one checkpoint. Other nodes are asked only if something of it is left to do.
@@ -66,8 +78,13 @@ struct Waits<'a> {
 
 impl Waits<'_> {
     fn add(&mut self, reason: &'static str, id: Option<String>, why: &str) {
-        let wait = WaitView { reason, id, why: self.api.outside(why) };
-        if !self.found.contains(&wait) {
+        self.add_to(WaitView::default(), reason, id, why);
+    }
+
+    /// `details` are those of the first device that gives this reason.
+    fn add_to(&mut self, details: WaitView, reason: &'static str, id: Option<String>, why: &str) {
+        let wait = WaitView { reason, id, why: self.api.outside(why), ..details };
+        if !self.found.iter().any(|w| (w.reason, &w.id, &w.why) == (wait.reason, &wait.id, &wait.why)) {
             self.found.push(wait);
         }
     }
@@ -80,7 +97,9 @@ impl Waits<'_> {
                 state.targets.values().for_each(|t| self.target(t, node));
             }
             let name = node.and_then(|id| state.device_name(id)).unwrap_or_default();
-            return self.add("device", node.map(|id| id.to_string()), &how.text(name));
+            let details =
+                WaitView { is_explained: how == How::NoTarget && !state.targets.is_empty(), ..WaitView::default() };
+            return self.add_to(details, "device", node.map(|id| id.to_string()), &how.text(name));
         }
         if state.leases.values().any(|l| l.work.contains(&pack) && is_up(&self.reports, l.node)) {
             return;
@@ -97,20 +116,29 @@ impl Waits<'_> {
 
     /// Adds a target that `node` cannot use.
     fn target(&mut self, target: &Target, node: NodeId) {
-        let name = &target.name;
-        let why = match self.reports.get(&node).and_then(|r| r.away.get(&target.id)) {
+        let (name, report) = (&target.name, self.reports.get(&node));
+        let why = match report.and_then(|r| r.away.get(&target.id)) {
             _ if target.paused => format!("target {name} is paused"),
             _ if target.leaving => format!("target {name} is being emptied"),
             Some(why) => format!("target {name} cannot be reached: {why}"),
             None => format!("target {name} cannot be reached"),
         };
-        self.add("target", Some(target.id.to_string()), &why);
+        let tried = report.filter(|_| !target.paused && !target.leaving);
+        let details = tried.and_then(|r| Some((r.at_ms, r.tries.get(&target.id)?))).map(|(at_ms, tries)| WaitView {
+            target_name: Some(name.clone()),
+            since: Some(utc_time(at_ms.saturating_sub(tries.away_for_ms))),
+            next_try: Some(utc_time(at_ms.saturating_add(tries.next_in_ms))),
+            ..WaitView::default()
+        });
+        self.add_to(details.unwrap_or_default(), "target", Some(target.id.to_string()), &why);
     }
 
     /// Adds the failure after which an actor of this node rests. `false`: it does not rest.
     fn retry(&mut self, actor: &str) -> bool {
-        let failure =
-            actors(&self.api.health).remove(actor).filter(|h| h.state == "waiting").and_then(|h| h.last_error);
-        failure.inspect(|why| self.add("retry", Some(self.api.node.id().to_string()), why)).is_some()
+        let health = actors(&self.api.health).remove(actor).filter(|h| h.state == "waiting");
+        let Some((why, next_try_ms)) = health.and_then(|h| Some((h.last_error?, h.next_try_ms))) else { return false };
+        let details = WaitView { next_try: next_try_ms.map(utc_time), ..WaitView::default() };
+        self.add_to(details, "retry", Some(self.api.node.id().to_string()), &why);
+        true
     }
 }

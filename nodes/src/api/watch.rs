@@ -98,7 +98,8 @@ fn look(api: &Data<Api>, reports: &Reports, level_before: Option<u8>) -> u8 {
     let to = levels.reliability.number;
     let noted = |event: &Event| if let Event::Level { to, .. } = event { Some(*to) } else { None };
     let from = api.past.read(|lines| lines.iter().rev().find_map(|line| noted(&line.event)));
-    if level_before == Some(to) && from != Some(to) {
+    // Without a source the level says nothing about anybody's files.
+    if level_before == Some(to) && from != Some(to) && !state.sources.is_empty() {
         api.past.note(Event::Level { from, to });
     }
     let waiting = BacklogView::of(&state, reports).bytes;

@@ -1,7 +1,8 @@
 use std::fs;
 
+use serde_json::json;
 use zoneward_consensus::model::RefusedSource;
-use zoneward_sectors::ids::SourceId;
+use zoneward_sectors::ids::{CopyId, SectorId, SourceId, TargetId};
 
 use super::*;
 use crate::troubles::tests::{House, add_checkpoint};
@@ -73,4 +74,38 @@ fn a_clock_that_jumps_costs_one_day_and_old_days_still_go() {
     let put_right = before.last().unwrap() + 1;
     past.note_all(vec![line(put_right)]);
     assert_eq!(kept(), [&before[8..], &[put_right, now]].concat());
+}
+
+#[test]
+fn damage_gets_a_line_once_it_is_healed_and_a_long_repair_is_one_row() {
+    let (home, mut state, now) = (tempfile::tempdir().unwrap(), House::new().state, now_ms());
+    state.checkpoints.clear();
+    let (usb, other, digest) = (TargetId([1; 16]), TargetId([2; 16]), zoneward_sectors::crypto::sha256(&[]));
+    let mut after = |sector: u8, target: TargetId, how: &str, stored_ms: u64| {
+        let (sector, id) = (SectorId([sector; 16]), CopyId([state.copies.len() as u8; 16]));
+        let raw = json!({
+            "id": sector, "checkpoint": sector, "class_log2": 20, "system": false, "state": "sealed", "raw_len": 0,
+            "tar_len": 0, "index": [0, 0], "seek_table": [0, 0], "entries": 0, "min_priority": 0, "copies_wanted": 2,
+            "created_ms": 0,
+        });
+        let copy = json!({
+            "id": id, "sector": sector, "target": target, "alias": id, "state": how, "header": "", "header_hash": digest,
+            "sealed_dek": "", "stored_len": 0, "opened_ms": 0, "stored_ms": now + stored_ms,
+        });
+        state.sectors.insert(sector, serde_json::from_value(raw).unwrap());
+        state.copies.insert(id, serde_json::from_value(copy).unwrap());
+        // Each look is that of a new start.
+        let past = Past::new(home.path());
+        past.catch_up(&state);
+        let row = |line: Line| match line.event {
+            Event::Repair { target_name, copies, .. } => format!("{target_name} {copies} {}", line.at_ms - now),
+            event => panic!("{event:?}"),
+        };
+        past.read(|all| all.chunk_by(Line::is_continued_by).filter_map(Line::joined).map(row).collect::<Vec<_>>())
+    };
+    assert_eq!(after(1, usb, "damaged", 1), [""; 0]);
+    assert_eq!(after(1, other, "stored", 2), [""; 0]);
+    assert_eq!(after(1, usb, "stored", 3), ["usb 1 3"]);
+    assert_eq!(after(2, usb, "lost", 1), ["usb 1 3"]);
+    assert_eq!(after(2, usb, "stored", 4), ["usb 2 4"]);
 }

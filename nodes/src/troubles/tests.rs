@@ -84,7 +84,7 @@ pub fn add_checkpoint(state: &mut State, at_ms: u64) -> &mut Checkpoint {
 /// A desk, a NAS with a disk, and a laptop whose source was backed up at 02:00 on the first day.
 pub struct House {
     pub state: State,
-    reports: BTreeMap<NodeId, NodeReport>,
+    pub reports: BTreeMap<NodeId, NodeReport>,
     pub here: Here,
     pub off: Vec<NodeId>,
     pub unplugged: bool,
@@ -119,7 +119,7 @@ impl House {
         }
     }
 
-    fn report(&mut self, n: u8) -> &mut NodeReport {
+    pub fn report(&mut self, n: u8) -> &mut NodeReport {
         self.reports.get_mut(&node(n)).unwrap()
     }
 
@@ -217,6 +217,65 @@ fn three_things_are_asked_for_and_none_is_put_off_while_important_files_are_in_d
     assert_eq!(h.look(30 * DAY_MS).1.to_do, first.to_do);
     h.state.checkpoints.clear();
     assert_eq!(h.look(30 * DAY_MS).1.headline, Headline::Empty);
+}
+
+#[test]
+fn a_zone_that_holds_nothing_may_put_off_its_first_target_for_a_week() {
+    let mut h = House::new();
+    h.state.checkpoints.clear();
+    h.state.targets.clear();
+    let asked = h.asked(DAY_MS);
+    assert_eq!(asked[..2], ["never-stored", "no-targets"]);
+    assert!(h.look(DAY_MS).1.may_put_off);
+    h.here.notes.put_off("no-targets", DAY_MS);
+    let first = h.look(8 * DAY_MS - 1).1;
+    assert!(first.headline == Headline::Empty && first.to_do.iter().all(|t| !asked[..2].contains(&t.key)), "{first:?}");
+    assert_eq!(h.asked(8 * DAY_MS)[..2], asked[..2]);
+    // With a backup there is something to lose.
+    add_checkpoint(&mut h.state, 0);
+    h.here.notes.put_off("no-targets", 30 * DAY_MS);
+    assert!(!h.look(30 * DAY_MS).1.may_put_off && h.asked(30 * DAY_MS).contains(&"no-targets".into()));
+}
+
+#[test]
+fn removing_the_only_source_is_no_good_news() {
+    let mut h = House::new();
+    h.here.failing_channels = (0..5).map(|n| (n.to_string(), 0)).collect();
+    h.state.sources.clear();
+    let first = h.look(30 * DAY_MS).1;
+    assert_eq!((first.headline, &*first.to_do[0].key), (Headline::NoSources, "no-sources"));
+}
+
+#[test]
+fn a_trouble_that_needs_a_backup_names_what_hinders_it() {
+    let mut h = House::new();
+    let hindrance =
+        |h: &mut House| h.at(30 * DAY_MS).into_iter().find(|t| t.key == "backup-stale").unwrap().hindered_by;
+    assert_eq!(hindrance(&mut h), None);
+    h.unplugged = true;
+    assert_eq!(hindrance(&mut h).unwrap(), "target-away/usb");
+    (h.unplugged, h.off) = (false, vec![node(2)]);
+    h.report(2).at_ms = 0;
+    assert_eq!(hindrance(&mut h).unwrap(), "device-silent/laptop");
+
+    let source = || zoneward_consensus::levels::About { path: b"/db".into(), others: 0 };
+    for (code, is_hindered) in [(RefusedSource::HOOK, true), (RefusedSource::GONE, false)] {
+        let refused = Cause::Refused { source: source(), code, why: String::new() };
+        let causes = [Cause::OneDisk { source: source(), target: "usb".into() }, refused];
+        let mut all = causes.map(|cause| Trouble::new(Kind::Level(cause), Subject::Zone));
+        note_hindrances(&mut all);
+        assert_eq!(all[0].hindered_by.is_some(), is_hindered);
+    }
+}
+
+#[test]
+fn a_terminal_tells_a_choice_from_steps() {
+    let commands =
+        |cause| words::troubles::commands(Lang::En, &Trouble::new(Kind::Level(cause), Subject::Zone), "desk");
+    let standing = zoneward_consensus::model::Standing::Member;
+    let lost = Cause::NoMajority { heard: 1, voters: 3, node: "nas".into(), standing };
+    assert_eq!(commands(lost), ["zoneward up", "zoneward zone recover-quorum  # or else"]);
+    assert!(!commands(Cause::AllLost).concat().contains('#'));
 }
 
 #[test]

@@ -75,6 +75,7 @@ fn page(v: &Visit, a: &ActivityView) -> Page {
         (0, 0) if busy => say!(v, "Copies are being looked after", "正在维护副本"),
         (0, 0) => say!(v, "Nothing is running", "现在没有任务在运行"),
         (0, _) => say!(v, "Files are being restored", "正在恢复文件"),
+        (1, _) if a.running.iter().all(work::is_waiting) => say!(v, "A backup is waiting", "备份正在等待"),
         (1, _) if a.running.iter().all(work::is_stalled) => say!(v, "A backup is not moving", "备份没有进展"),
         (1, _) => say!(v, "A backup is running", "正在备份"),
         (n, _) => say!(v, "{n} backups are running", "正在进行 {n} 个备份"),
@@ -93,7 +94,7 @@ fn page(v: &Visit, a: &ActivityView) -> Page {
         section #past data-live {
             h2 { (say!(v, "What happened", "过往记录")) }
             @if a.past.is_empty() {
-                p.hush { (say!(v, "Each backup and restore gets a line here, for 400 days.", "每次备份和恢复都会在这里留下一行记录，保留 400 天。")) }
+                p.hush { (say!(v, "Each backup, restore and repair gets a line here, for 400 days.", "每次备份、恢复和修复都会在这里留下一行记录，保留 400 天。")) }
             } @else {
                 table {
                     thead { tr {
@@ -176,6 +177,16 @@ fn row(v: &Visit, line: &PastView) -> Markup {
                 html! { (note) },
                 outcome(v, *ended),
                 Some(format!("restores/{id}")),
+            )
+        }
+        Event::Repair { target, target_name, copies } => {
+            let what = html! { (say!(v, "Damage on ", "修复 ")) (name(target_name)) (say!(v, "", " 上的损坏")) };
+            let note = say!(v, "{n} made again", "已重建 {n}", n = v.many(*copies, "copy", "copies", "个副本"));
+            (
+                what,
+                html! { (note) },
+                state(Tone::Good, say!(v, "Repaired", "已修复")),
+                Some(format!("targets/{target}")),
             )
         }
         Event::Level { to, .. } => {

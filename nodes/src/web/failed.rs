@@ -3,7 +3,7 @@
 use actix_web::http::StatusCode;
 use maud::{Markup, html};
 
-use super::parts::{Tone, callout, english, told};
+use super::parts::{Tone, callout, english_sentence, told};
 use super::{Entry, Page, Visit};
 use crate::api::Problem;
 use crate::words::{capital, translated};
@@ -31,7 +31,7 @@ fn details(v: &Visit, problem: &Problem) -> Markup {
     let help = failure.help.as_ref().filter(|_| problem.status != StatusCode::PRECONDITION_FAILED);
     let lines = failure.why.iter().chain(problem.errors.iter().map(|e| &e.detail)).chain(help);
     html! {
-        @for line in lines { p { (english(v, line)) } }
+        @for line in lines { p { (english_sentence(v, line)) } }
         p.hush translate="no" { "ZW-" (failure.code) }
     }
 }

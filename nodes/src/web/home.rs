@@ -3,15 +3,16 @@
 use actix_web::web::Data;
 use actix_web::{get, post};
 use maud::{Markup, html};
+use zoneward_consensus::levels::Cause;
 
 use super::form::Fields;
-use super::parts::{Icon, Tone, callout, figure, gap, hero, name, post, state};
+use super::parts::{Tone, callout, figure, gap, name, post, state, verdict};
 use super::visit::encoded;
 use super::{Answer, Entry, Page, Visit, days, frame, to_do, work};
 use crate::api::ask::overview::OverviewView;
 use crate::api::views::SourceView;
 use crate::api::{Api, act, ask};
-use crate::troubles::{Headline, Kind, TroubleView};
+use crate::troubles::{Kind, TroubleView};
 use crate::units::bytes;
 use crate::words::{self, Ladder};
 
@@ -32,34 +33,33 @@ pub async fn later(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     Ok(v.redirect(""))
 }
 
-fn page(v: &Visit, o: &OverviewView) -> Page {
-    let level = o.reliability.number;
-    let title = words::headline(v.lang, if o.empty { Headline::Empty } else { Headline::Level(level) });
-    // On a bad day, and before the first backup, the cure stands in the first line, and not again below.
-    let is_reason = |kind: &Kind| matches!(kind, Kind::Level(cause) if *cause == o.reliability.cause);
-    let cured = o.to_do.first().filter(|t| is_reason(&t.trouble.kind) && (o.empty || !o.may_put_off));
-    // No backup helps while none can be made. The button is then that of the cause which hinders it.
-    let helps = |t: &&TroubleView| o.availability.is_none() || !to_do::is_cured_by_backup(v, t);
-    let mut causes = o.to_do.iter().filter(|t| matches!(t.trouble.kind, Kind::Level(_)));
-    let action = match cured.and(causes.find(helps)).and_then(|t| to_do::button(v, t, false)) {
-        Some(cure) => cure,
-        None if cured.is_some() => {
-            html! { a.button href=(v.to("safety")) { (say!(v, "See what to do", "查看处理方法")) } }
-        }
-        None if o.can_back_up && o.running.is_empty() && !o.empty => {
-            post(v, "backups", say!(v, "Back up now", "立即备份"), true, &[])
-        }
-        None => html! {},
+/// On a bad day, and while nothing is backed up, the cure stands in the first line, and not again below.
+fn cured(o: &OverviewView) -> Option<&TroubleView> {
+    let is_reason = |t: &&TroubleView| matches!(&t.trouble.kind, Kind::Level(cause) if *cause == o.reliability.cause);
+    o.to_do.first().filter(is_reason).filter(|_| o.empty || o.no_sources || !o.may_put_off)
+}
+
+fn action(v: &Visit, o: &OverviewView) -> Markup {
+    let Some(cured) = cured(o) else {
+        let is_idle =
+            o.can_back_up && o.running.is_empty() && !o.empty && o.availability.as_ref().is_none_or(|a| a.number < 5);
+        return html! { @if is_idle { (post(v, "backups", say!(v, "Back up now", "立即备份"), true, &[])) } };
     };
+    // No backup helps while none can be made. The button is then that of the trouble which hinders it.
+    let first = o.to_do.iter().find(|t| Some(&t.key) == cured.trouble.hindered_by.as_ref()).unwrap_or(cured);
+    let details = || html! { a.button href=(v.to("safety")) { (say!(v, "See what to do", "查看处理方法")) } };
+    html! { div.stack { (to_do::button(v, first, false).unwrap_or_else(details)) @if o.may_put_off { (to_do::later(v, first)) } } }
+}
+
+fn page(v: &Visit, o: &OverviewView) -> Page {
+    let (level, title) = (o.reliability.number, words::headline(v.lang, o.headline()));
     let second = html! {
         (reason(v, o)) (gap(v))
         a.nowrap href=(v.to("safety")) { (say!(v, "Level {level} of 7", "第 {level} 级，共 7 级")) }
     };
-    let (tone, shape) =
-        if o.empty { (Tone::Plain, Icon::Shield) } else { (Tone::of_level(level), Icon::of_level(level)) };
     let body = html! {
-        (hero(tone, shape, title, second, action))
-        div #to-do .stack data-live { (things_to_do(v, o, usize::from(cured.is_some()))) }
+        (verdict(v, o.headline(), second, action(v, o)))
+        div #to-do .stack data-live { (things_to_do(v, o)) }
         div #running .stack data-live {
             @for backup in &o.running { (work::backup(v, backup, work::details(v, &format!("activity/{}", backup.id)))) }
             @for restore in &o.restoring { (work::restore(v, restore)) }
@@ -87,7 +87,9 @@ fn reason(v: &Visit, o: &OverviewView) -> Markup {
         @if o.empty && !o.running.is_empty() {
             (gap(v)) (say!(v, "The first backup is running.", "第一次备份正在进行。"))
         } @else if o.empty && !o.can_back_up {
-            (gap(v)) (say!(v, "A backup needs a folder to read and a place to go.", "备份需要一个要读取的文件夹，和一个存放的地方。"))
+            (gap(v)) (say!(v, "A backup needs a folder to read and a place to go.", "备份需要有文件夹可读，也需要有地方存放。"))
+        } @else if o.no_sources {
+            (gap(v)) (say!(v, "Earlier backups can still be restored.", "以前的备份仍然可以恢复。"))
         } @else if !o.empty && !o.on_trust.is_empty() {
             (gap(v)) (say!(v, "Somewhere else only on your word: ", "仅凭您的说法算作在别处："))
             a href=(v.to("setup#targets")) { (name(o.on_trust.join(", "))) }
@@ -96,13 +98,17 @@ fn reason(v: &Visit, o: &OverviewView) -> Markup {
     }
 }
 
-fn things_to_do(v: &Visit, o: &OverviewView, skipped: usize) -> Markup {
+fn things_to_do(v: &Visit, o: &OverviewView) -> Markup {
+    // Before the first backup, the first lines ask for a target too.
+    let is_told = |t: &TroubleView| {
+        cured(o).is_some_and(|cured| cured.key == t.key || o.empty && t.trouble.kind == Kind::Level(Cause::NoTargets))
+    };
     html! {
         @if let Some(level) = o.availability.as_ref().filter(|_| !o.empty) {
             @let rung = words::rung(v.lang, Ladder::Availability, level.number);
             (callout(Tone::of_level(level.number), html! { p { strong { (to_do::sentence(v, rung.consequence, "")) } } }))
         }
-        @for trouble in o.to_do.iter().skip(skipped) { (to_do::short(v, trouble, o.may_put_off)) }
+        @for trouble in o.to_do.iter().filter(|t| !is_told(t)) { (to_do::short(v, trouble, o.may_put_off)) }
         @if o.more_to_do > 0 {
             @let more = v.many(o.more_to_do as u64, "more thing", "more things", "件事");
             p.hush { a href=(v.to("safety")) { (say!(v, "{more} to look at", "另有 {more}需要查看")) } }
@@ -115,6 +121,7 @@ fn figures(v: &Visit, o: &OverviewView) -> Markup {
     let b = &o.backlog;
     let since = b.since.as_ref().map(|at| v.when(at)).unwrap_or_default();
     let (waiting, note) = match (b.files, b.unmeasured) {
+        _ if o.no_sources => (say!(v, "Every change", "所有改动"), say!(v, "no folder is chosen", "没有选择文件夹")),
         (0, 0) if b.since.is_none() => (say!(v, "Nothing overdue", "没有积压"), String::new()),
         (0, 0) => {
             (say!(v, "Nothing overdue", "没有积压"), say!(v, "only changes since {since}", "只有{since} 之后的改动"))

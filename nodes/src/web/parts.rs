@@ -3,8 +3,9 @@
 use maud::{Markup, Render, html};
 
 use super::Visit;
+use crate::troubles::Headline;
 use crate::units::bytes;
-use crate::words::{Lang, translated};
+use crate::words::{self, Lang, translated};
 
 /// The colour of a state. A shape and words always go with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,6 +158,16 @@ pub fn hero(tone: Tone, shape: Icon, first: impl Render, second: impl Render, ac
             div.action { (action) }
         }
     }
+}
+
+/// The hero of Home and Safety.
+pub fn verdict(v: &Visit, headline: Headline, second: impl Render, action: Markup) -> Markup {
+    let (tone, shape) = match headline {
+        Headline::Empty => (Tone::Plain, Icon::Shield),
+        Headline::NoSources => (Tone::Warn, Icon::Triangle),
+        Headline::Level(level) => (Tone::of_level(level), Icon::of_level(level)),
+    };
+    hero(tone, shape, words::headline(v.lang, headline), second, action)
 }
 
 /// The way up from a page below an entry of the menu. It stands before the heading.

@@ -151,9 +151,11 @@ fn loss(v: &Visit, r: &RecoveryView) -> Markup {
         div.card { dl.facts {
             dt { (say!(v, "A file is gone", "丢了文件")) }
             dd { a href=(v.to("files")) { (say!(v, "Find it under Files", "在“文件”中找回")) } }
+            dt { (say!(v, "A disk with your files is gone", "坏了一块存放文件的磁盘")) }
+            dd { a href=(v.to("files")) { (say!(v, "Restore its folders to another disk", "把其中的文件夹恢复到另一块磁盘")) } }
             dt { (say!(v, "A device is gone", "丢了一台设备")) }
             dd { a href=(v.to("devices/new")) { (say!(v, "Add a new one to replace it", "添加新设备，让它接替旧设备")) } }
-            dt { (say!(v, "A disk is gone", "坏了一块备份磁盘")) }
+            dt { (say!(v, "A backup disk is gone", "坏了一块备份磁盘")) }
             dd { a href=(v.to("targets/new")) { (say!(v, "Add a new target", "添加新的备份目标")) } }
         } }
         @if !r.targets.is_empty() {

@@ -1,5 +1,7 @@
 //! Every example is drawn in both languages. With `ZONEWARD_PAGES=FOLDER` they are written there, for the browser's tests.
 
+mod sentences;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
@@ -36,8 +38,9 @@ fn every_example_is_a_small_page_with_one_heading_and_relative_addresses() {
             let (v, name) = (visit(lang), format!("{}.{code}.html", example.name));
             let page = (example.draw)(&v);
             let level = match example.name {
-                "home-empty" => 3,
-                "safety-busy" => 2,
+                "home-empty" | "home-no-sources" | "setup-empty" | "recovery-empty" | "device-new-empty" => 3,
+                "home-no-target" => 5,
+                "safety-busy" | "recovery-busy" => 2,
                 bad if bad.contains("-bad") => 5,
                 _ => 1,
             };

@@ -1,14 +1,13 @@
 //! A trouble as a box: its sentence, and the button or the commands that mend it.
 
 use maud::{Markup, html};
-use zoneward_actors::restore::rollback::Phase;
 use zoneward_consensus::levels::Next;
 
 use super::Visit;
-use super::parts::{Tone, callout, command, gap, post, told};
+use super::parts::{Tone, callout, command, gap, name, post, told};
 use super::visit::encoded;
 use crate::troubles::{Area, Kind, Severity, Subject, Trouble, TroubleView};
-use crate::words::{self, capital};
+use crate::words::{self, Lang, capital};
 
 /// How the console helps with a trouble.
 enum Cure {
@@ -20,6 +19,8 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
     let open = |page: &str, label| Some(Cure::Open(page.to_owned(), label));
     let add_target = || open("targets/new", say!(v, "Add a target", "添加备份目标"));
     match &t.trouble.kind {
+        // The trouble that hinders its backup has the button.
+        _ if t.trouble.hindered_by.is_some() => return None,
         Kind::Level(cause) => match cause.next() {
             Next::AddSource => return open("sources/new", say!(v, "Choose a folder", "选择文件夹")),
             Next::AddTarget | Next::AddTargetElsewhere | Next::AddTargetOnOtherDevice | Next::AddTargetOnOtherDisk => {
@@ -57,10 +58,6 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
     open(&format!("{folder}/{}", t.subject_id.as_ref().filter(|_| has_page)?), label)
 }
 
-pub fn is_cured_by_backup(v: &Visit, t: &TroubleView) -> bool {
-    matches!(cure(v, t), Some(Cure::BackUp))
-}
-
 /// The button for a trouble, if the console can do or show something.
 pub fn button(v: &Visit, t: &TroubleView, quiet: bool) -> Option<Markup> {
     Some(match cure(v, t)? {
@@ -69,9 +66,12 @@ pub fn button(v: &Visit, t: &TroubleView, quiet: bool) -> Option<Markup> {
     })
 }
 
-/// A sentence of [`words`], which holds names and paths. One that begins with a name keeps its small letter.
-pub fn sentence(v: &Visit, text: &str, name: &str) -> Markup {
-    let text = if !name.is_empty() && text.starts_with(name) || text.split(' ').next().is_some_and(|w| w.contains(":/"))
+/// A sentence of [`words`], which holds names and paths. One that begins with a name or a command keeps its small letter.
+pub fn sentence(v: &Visit, text: &str, subject: &str) -> Markup {
+    let is_typed = text.starts_with("zoneward ") || text.starts_with("--");
+    let text = if is_typed
+        || !subject.is_empty() && text.starts_with(subject)
+        || text.split(' ').next().is_some_and(|w| w.contains(":/"))
     {
         text.to_owned()
     } else {
@@ -91,7 +91,16 @@ pub fn tone(t: &TroubleView) -> Tone {
 
 /// A trouble's sentence, and its advice. Behind a page a daemon runs, so the advice for a zone without one is left out.
 pub fn said(v: &Visit, trouble: &Trouble) -> (String, Option<String>) {
-    let (what, advice) = words::troubles::parts(v.lang, trouble);
+    let (what, advice) =
+        (words::troubles::without_commands(v.lang, trouble), words::troubles::parts(v.lang, trouble).1);
+    if trouble.hindered_by.is_some() {
+        let advice = say!(
+            v,
+            "The next backup mends this, but another trouble hinders it",
+            "再备份一次即可解决，但目前另有问题妨碍备份"
+        );
+        return (what, Some(advice));
+    }
     let Kind::Level(cause) = &trouble.kind else { return (what, advice) };
     let advice = match cause.next() {
         Next::MakeCopies => say!(v, "Zoneward makes the copies by itself", "Zoneward 会自动制作这些副本"),
@@ -107,6 +116,15 @@ fn text(v: &Visit, t: &TroubleView) -> Markup {
     html! { p { (sentence(v, &what, t.subject.name())) @if let Some(advice) = advice { (gap(v)) (sentence(v, &advice, "")) } } }
 }
 
+/// The button that puts a trouble off.
+pub fn later(v: &Visit, t: &TroubleView) -> Markup {
+    html! {
+        form method="post" action=(v.to("later")) {
+            button.bare name="key" value=(t.key) { (say!(v, "Remind me in 7 days", "7 天后再提醒")) }
+        }
+    }
+}
+
 /// On Home: one button, and perhaps a way to put it off.
 pub fn short(v: &Visit, t: &TroubleView, may_put_off: bool) -> Markup {
     let tone = if t.severity == Severity::Error { Tone::Bad } else { Tone::Warn };
@@ -117,41 +135,61 @@ pub fn short(v: &Visit, t: &TroubleView, may_put_off: bool) -> Markup {
             (text(v, t))
             div.row {
                 (button(v, t, true).unwrap_or_else(details))
-                @if may_put_off {
-                    form method="post" action=(v.to("later")) {
-                        button.bare name="key" value=(t.key) { (say!(v, "Remind me in 7 days", "7 天后再提醒")) }
-                    }
-                }
+                @if may_put_off { (later(v, t)) }
             }
         },
     )
 }
 
+/// A trouble's commands, if they can help now: one, a choice of two, or numbered steps.
+pub fn commands(v: &Visit, t: &Trouble) -> Option<Markup> {
+    let (mut all, ways) = (t.commands(), words::troubles::ways::of(v.lang, &t.kind));
+    if ways.is_some() && matches!(t.kind, Kind::Rollback { .. }) {
+        all.push("zoneward rollback --undo".into());
+    }
+    let colon = say!(v, ":", "：");
+    let place = t.device.as_ref().map(|device| html! { (say!(v, "on ", "在 ")) (name(device)) (say!(v, "", " 上")) });
+    let lead = html! { @if let Some(place) = &place { p.hush { (say!(v, "Type this ", "请")) (place) (say!(v, ":", "输入：")) } } };
+    Some(match (all.as_slice(), ways) {
+        _ if t.hindered_by.is_some() => return None,
+        ([], _) => return None,
+        ([one, other], Some([first, second])) => html! {
+            div.stack.ways {
+                // The second way of a silent device is typed on another.
+                @let is_one_place = !matches!(t.kind, Kind::Level(_));
+                @if is_one_place { (lead) }
+                @let there = html! { @if let Some(place) = place.as_ref().filter(|_| !is_one_place) { (gap(v)) (place) } };
+                p {
+                    strong { (say!(v, "Either ", "要么")) }
+                    @if v.lang == Lang::Zh { (there) (first) } @else { (first) (there) }
+                    (colon)
+                }
+                (command(v, one))
+                p { strong { (say!(v, "Or ", "要么")) } (second) (colon) }
+                (command(v, other))
+            }
+        },
+        ([one], _) => html! { div.stack { (lead) (command(v, one)) } },
+        (steps, _) => {
+            html! { div.stack { (lead) ol.steps.typed { @for step in steps { li { (command(v, step)) } } } } }
+        }
+    })
+}
+
 /// With its commands.
 pub fn full(v: &Visit, t: &TroubleView) -> Markup {
-    let mut commands = t.trouble.commands();
-    if matches!(t.trouble.kind, Kind::Rollback { phase: Phase::Staging | Phase::Swapping | Phase::Swapped, .. }) {
-        commands.push("zoneward rollback --undo".into());
-    }
-    let typed = html! {
-        div.stack {
-            @if let Some(device) = &t.device {
-                p.hush { (say!(v, "Type this on ", "请在 ")) (super::parts::name(device)) (say!(v, ":", " 上输入：")) }
-            }
-            @for text in &commands { (command(v, text)) }
-        }
-    };
+    let typed = commands(v, &t.trouble);
     callout(
         tone(t),
         html! {
             (text(v, t))
-            @if let Some(since) = &t.since { p.hush { (say!(v, "Since {at}", "始于{at}", at = v.when(since))) } }
+            @if let Some(since) = &t.since { p.hush { (say!(v, "Since {at}", "开始时间：{at}", at = v.when(since))) } }
             @match button(v, t, true) {
                 Some(button) => {
                     div.row { (button) }
-                    @if !commands.is_empty() { details { summary.hush { (say!(v, "In a terminal", "在终端中操作")) } (typed) } }
+                    @if let Some(typed) = &typed { details { summary.hush { (say!(v, "In a terminal", "在终端中操作")) } (typed) } }
                 }
-                None => @if !commands.is_empty() { (typed) },
+                None => @if let Some(typed) = &typed { (typed) },
             }
         },
     )

@@ -4,7 +4,8 @@ use maud::{Markup, html};
 use zoneward_actors::node::running_steps::STALLED_S;
 
 use super::Visit;
-use super::parts::{Progress, Tone, callout, english, name, running};
+use super::parts::{Progress, Tone, callout, english, english_sentence, name, running};
+use super::time::Moment;
 use crate::api::ask::activity::RunningView;
 use crate::api::ask::restores::RestoreView;
 use crate::api::steps::StepView;
@@ -31,6 +32,16 @@ pub fn is_stalled(b: &RunningView) -> bool {
     b.still_seconds > STALLED_S
 }
 
+/// The reasons that are worth a line.
+fn waits(b: &RunningView) -> Vec<&WaitView> {
+    b.waits_for.iter().filter(|w| w.reason != "turn" && !w.is_explained).collect()
+}
+
+/// It has a reason to wait, and no other source of it moves meanwhile.
+pub fn is_waiting(b: &RunningView) -> bool {
+    !waits(b).is_empty() && (b.bytes_per_second == 0 || is_stalled(b))
+}
+
 /// A backup's card, and the reasons why it waits.
 pub fn backup(v: &Visit, b: &RunningView, action: Markup) -> Markup {
     let sources = names(v, b.sources.iter().map(|s| &s.name), 0);
@@ -41,12 +52,13 @@ pub fn backup(v: &Visit, b: &RunningView, action: Markup) -> Markup {
     let stalled = is_stalled(b);
     let (bytes_per_second, seconds_left) = if stalled { (0, None) } else { (b.bytes_per_second, b.seconds_left) };
     let progress = Progress { done: b.done_bytes, total: b.total_bytes, bytes_per_second, seconds_left };
-    let waits: Vec<_> = b.waits_for.iter().filter(|w| w.reason != "turn").collect();
+    let waits = waits(b);
+    let is_dated = waits.iter().any(|w| w.since.is_some());
     html! {
         (running(v, &format!("backup-{}", b.id), label, &progress, action))
         @if stalled || !waits.is_empty() {
             (callout(Tone::Warn, html! {
-                @if stalled { p { (say!(v, "Nothing has moved for {span}.", "已有 {span}没有进展。", span = v.span(b.still_seconds))) } }
+                @if stalled && !is_dated { p { (say!(v, "Nothing has moved for {span}.", "已有 {span}没有进展。", span = v.span(b.still_seconds))) } }
                 @for reason in waits { (wait(v, reason)) }
                 p.hush { (say!(v, "The backup goes on by itself as soon as it can.", "条件具备后，备份会自动继续。")) }
             }))
@@ -54,7 +66,27 @@ pub fn backup(v: &Visit, b: &RunningView, action: Markup) -> Markup {
     }
 }
 
-pub fn wait(v: &Visit, w: &WaitView) -> Markup {
+/// The end of a sentence about something that is tried again.
+fn next_try(v: &Visit, at: &impl Moment) -> String {
+    match at.ms().saturating_sub(v.now_ms).div_ceil(1000) {
+        0 => say!(v, "; it is being tried again now.", "，正在重试。"),
+        seconds => say!(v, "; the next try is in {span}.", "，{span}后重试。", span = v.span(seconds)),
+    }
+}
+
+fn wait(v: &Visit, w: &WaitView) -> Markup {
+    if let Some(at) = &w.next_try {
+        let what = html! {
+            @if let (Some(target), Some(id), Some(since)) = (&w.target_name, &w.id, &w.since) {
+                @let span = v.span((v.now_ms.saturating_sub(since.ms()) / 1000).max(1));
+                a href=(v.to(format!("targets/{id}"))) { (name(target)) }
+                (say!(v, " has not answered for {span}", " 已有 {span}没有响应"))
+            } @else {
+                (say!(v, "The last try failed", "上次尝试失败"))
+            }
+        };
+        return html! { p { strong { (what) (next_try(v, at)) } } p.hush { (english_sentence(v, &w.why)) } };
+    }
     let (lead, folder) = match w.reason {
         "target" => (say!(v, "It waits for a target: ", "正在等待备份目标："), Some("targets")),
         "device" => (say!(v, "It waits for a device: ", "正在等待设备："), Some("devices")),

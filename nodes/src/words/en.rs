@@ -5,9 +5,10 @@ use zoneward_consensus::model::Standing;
 
 use crate::units::{count, duration, plural, show_path};
 
-/// Before the first backup, then by the level of reliability.
-pub const HEADLINES: [&str; 8] = [
+/// Before the first backup, after the last source, then by the level of reliability.
+pub const HEADLINES: [&str; 9] = [
     "Nothing is backed up yet",
+    "Nothing is backed up any more",
     "Your files are safe",
     "A fire in the house would lose some files",
     "One broken device would lose files",
@@ -72,7 +73,7 @@ fn down(node: &str, standing: Standing) -> String {
 pub fn cause(c: &Cause) -> String {
     match c {
         Cause::AllSurvives => "every source has a whole copy outside the site, not older than a day".into(),
-        Cause::NoSources => "no source is backed up".into(),
+        Cause::NoSources => "no folder is chosen to be backed up".into(),
         Cause::NoTargets => "there is no target for backups".into(),
         Cause::NeverStored { source: s } => format!("{} {} in no checkpoint yet", source(s), is(s)),
         Cause::StoredInPart { source: s } => {
@@ -82,7 +83,7 @@ pub fn cause(c: &Cause) -> String {
             format!("the newest whole checkpoint of {} is {} old", source(s), age(*age_ms))
         }
         Cause::OneDisk { source: s, target } => {
-            format!("{} cannot be read, and all copies may be on one disk (target {target})", source(s))
+            format!("{} {} no longer backed up, and all copies may be on one disk (target {target})", source(s), is(s))
         }
         Cause::OneDevice { source: s, device } => {
             format!("one device ({device}) holds the files and all recent copies of {}", source(s))
@@ -157,9 +158,10 @@ pub fn cause(c: &Cause) -> String {
         Cause::NobodyWorks { node } => format!("no node takes work: {node} was told not to"),
         Cause::NoMajority { heard, voters, node, standing } => {
             format!(
-                "{} of {} are heard: no majority; {}",
+                "{} of {} {} heard: no majority; {}",
                 count(*heard as u64),
                 plural(*voters as u64, "voting node", "voting nodes"),
+                if *heard == 1 { "is" } else { "are" },
                 down(node, *standing)
             )
         }
@@ -180,7 +182,7 @@ pub fn cause(c: &Cause) -> String {
 
 pub fn next(n: &Next) -> &'static str {
     match n {
-        Next::Prove => "nothing; now and then check that all backups can be read",
+        Next::Prove => "nothing has to be done; check now and then that all backups can be read",
         Next::Wait => "wait a moment and look again",
         Next::AddSource => "name a folder to back up",
         Next::AddTarget => "add a target",
@@ -189,30 +191,30 @@ pub fn next(n: &Next) -> &'static str {
         Next::AddTargetOnOtherDisk => "add a target on another disk",
         Next::NameDisk { .. } => "add a target on another disk; if this one has its own disk, name that disk",
         Next::NamePlace { .. } => "if it is in another building, name that place; if not, use site/NAME as the place",
-        Next::ResumeTarget { .. } => "let the target take sectors again",
-        Next::AttachTarget { .. } => "attach its disk or bring back its network, then check",
-        Next::ReplaceTarget { .. } => "mount the right disk; if it is gone, go on without it",
+        Next::ResumeTarget { .. } => "let the target take backups again",
+        Next::AttachTarget { .. } => "attach the target's disk, or bring back its network",
+        Next::ReplaceTarget { .. } => "mount the right disk; if it is gone, replace the target",
         Next::Backup => "back up now",
         Next::MakeCopies => "a running daemon makes them by itself; without a daemon, a backup makes them",
         Next::StoreAgain => "back the source up again; a running daemon does that by itself",
         Next::FixPaths { .. } => "let the node read these paths, or exclude them, and back up again",
         Next::FixSource { .. } => "fix the cause, then back the source up",
         Next::LookAtCopies => "read a part of every copy; a running daemon does that by itself",
-        Next::NameDamage => "see which files of which checkpoints are affected; today's data is not",
-        Next::Restore { .. } => "restore it to a healthy disk, and back that up",
+        Next::NameDamage => "see which files of which checkpoints are affected; the newest backups are not among them",
+        Next::Restore { .. } => "if the files are gone, restore them to a healthy disk, and back that up",
         Next::SaveWhatIsLeft { .. } => {
             "bring the node back if you can; otherwise see what is lost, save what is left, and forget the source"
         }
         Next::SaveAllThatIsLeft => "see what can still be read, and save it; then ask somebody who recovers disks",
         Next::StartDaemon => "run the daemon",
         Next::InviteNode => "add a node, or a witness (--witness): with three voters, one may fail",
-        Next::StartNode { .. } => "start it there; if it is broken, mark it faulty",
+        Next::StartNode { .. } => "start that node; if it is broken, mark it faulty",
         Next::StartVoter { .. } => {
-            "start it there; if more than half of the votes are lost for good, the owner goes on without them"
+            "start that node; if more than half of the votes are lost for good, the owner goes on without them"
         }
-        Next::StartWitness { .. } => "start it there; if it is broken, remove it and invite another",
+        Next::StartWitness { .. } => "start that witness; if it is broken, remove it and invite another",
         Next::ReplaceNode { .. } => "put a new node in its place",
-        Next::Undrain { .. } => "let it take work again, or have its sources read by another node",
-        Next::ChangeReader { .. } => "name a node that can read it, on that node",
+        Next::Undrain { .. } => "let that node take work again, or have its sources read by another node",
+        Next::ChangeReader { .. } => "choose another node that can read the source, and type the command there",
     }
 }

@@ -219,3 +219,14 @@ fn a_language_is_read_from_what_people_and_systems_write() {
     }
     assert_eq!(Lang::chosen(Some(Lang::Zh)), Lang::Zh);
 }
+
+#[test]
+fn the_rungs_of_a_ladder_have_names_of_their_own() {
+    for lang in [Lang::En, Lang::Zh] {
+        for ladder in [Ladder::Reliability, Ladder::Availability] {
+            // Both of these words say only that there is something.
+            let name = |n| rung(lang, ladder, n).name.trim_start_matches("存在").trim_start_matches('有');
+            assert_eq!((1..=7).map(name).collect::<std::collections::BTreeSet<_>>().len(), 7, "{lang:?} {ladder:?}");
+        }
+    }
+}

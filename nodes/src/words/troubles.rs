@@ -1,6 +1,7 @@
 //! The sentences for troubles, and for the checks of `doctor`.
 
 mod en;
+pub mod ways;
 mod zh;
 
 use super::Lang;
@@ -22,9 +23,32 @@ pub fn parts(lang: Lang, trouble: &Trouble) -> (String, Option<String>) {
     }
 }
 
-/// The commands of a trouble. The device is named unless it is `me`.
+/// The first of [`parts`] for a place that shows the commands apart from it.
+pub fn without_commands(lang: Lang, trouble: &Trouble) -> String {
+    match (&trouble.kind, lang) {
+        (Kind::Rollback { checkpoint, phase }, Lang::En) => en::of_rollback(*checkpoint, *phase),
+        (Kind::Rollback { checkpoint, phase }, Lang::Zh) => zh::of_rollback(*checkpoint, *phase),
+        (Kind::RecoveryUnfinished {}, Lang::En) => en::UNFINISHED.into(),
+        (Kind::RecoveryUnfinished {}, Lang::Zh) => zh::UNFINISHED.into(),
+        _ => {
+            let (text, commands) = (parts(lang, trouble).0, trouble.commands());
+            let before = commands.iter().find_map(|command| text.strip_suffix(command.as_str()));
+            let bare =
+                before.and_then(|text| [": ", "：", ", then "].into_iter().find_map(|end| text.strip_suffix(end)));
+            bare.unwrap_or(&text).to_owned()
+        }
+    }
+}
+
+/// The commands of a trouble. The device is named unless it is `me`, and a command that replaces the first says so.
 pub fn commands(lang: Lang, trouble: &Trouble, me: &str) -> Vec<String> {
-    on_device(lang, trouble.commands(), trouble.device.as_deref().filter(|d| *d != me))
+    let (mut all, text) = (trouble.commands(), text(lang, trouble));
+    if let Some(other) =
+        all.get_mut(1).filter(|c| ways::of(lang, &trouble.kind).is_some() && !text.contains(c.as_str()))
+    {
+        other.push_str(if lang == Lang::Zh { "  # 或者改用这条" } else { "  # or else" });
+    }
+    on_device(lang, all, trouble.device.as_deref().filter(|d| *d != me))
 }
 
 /// Names the device on which to type the first command.

@@ -7,9 +7,10 @@ use zoneward_consensus::model::Standing;
 
 use crate::units::{count, show_path};
 
-/// Before the first backup, then by the level of reliability.
-pub const HEADLINES: [&str; 8] = [
+/// Before the first backup, after the last source, then by the level of reliability.
+pub const HEADLINES: [&str; 9] = [
     "还没有任何备份",
+    "已不再备份任何文件",
     "您的文件是安全的",
     "家中失火会丢失部分文件",
     "损坏一台设备就会丢失文件",
@@ -23,7 +24,7 @@ pub const HEADLINES: [&str; 8] = [
 pub const RELIABILITY: [(&str, &str); 7] = [
     ("安全", "即使整个场所损毁（比如火灾），也不会丢失一天以前的数据"),
     ("部分安全", "整个场所损毁会丢失部分数据；可以承受单台设备损坏"),
-    ("存在风险", "单台设备损坏会导致数据丢失"),
+    ("存在隐患", "单台设备损坏会导致数据丢失"),
     ("有风险", "单块磁盘损坏会导致数据丢失，但不会丢失重要数据"),
     ("警告", "单块磁盘损坏会导致重要数据丢失"),
     ("错误", "已经有数据丢失；剩余的数据还可以抢救"),
@@ -73,18 +74,23 @@ fn down(node: &str, standing: Standing) -> String {
 }
 
 pub fn cause(c: &Cause) -> String {
+    // A space follows a path, but not the Chinese words that stand for several.
+    with_spaces(c).replace("个备份源 ", "个备份源")
+}
+
+fn with_spaces(c: &Cause) -> String {
     match c {
-        Cause::AllSurvives => "每个备份源在场所之外都有一份完整的、不超过一天的副本".into(),
-        Cause::NoSources => "还没有备份任何备份源".into(),
+        Cause::AllSurvives => "每个备份源在别处都有完整的副本，且不早于一天前".into(),
+        Cause::NoSources => "没有选择任何要备份的文件夹".into(),
         Cause::NoTargets => "没有备份目标".into(),
-        Cause::NeverStored { source: s } => format!("{} 还不在任何检查点里", source(s)),
-        Cause::StoredInPart { source: s } => format!("{} 存储的内容不完整：有副本损坏或丢失", source(s)),
-        Cause::Stale { source: s, age_ms } => format!("{} 最新的完整检查点是 {}前的", source(s), age(*age_ms)),
+        Cause::NeverStored { source: s } => format!("{} 还没有备份过", source(s)),
+        Cause::StoredInPart { source: s } => format!("{} 的备份不完整：有副本损坏或丢失", source(s)),
+        Cause::Stale { source: s, age_ms } => format!("{} 最近一次完整的备份是在 {}前", source(s), age(*age_ms)),
         Cause::OneDisk { source: s, target } => {
-            format!("{} 无法读取，而全部副本可能都在一块磁盘上（备份目标 {target}）", source(s))
+            format!("{} 已无法继续备份，而全部副本可能都在一块磁盘上（备份目标 {target}）", source(s))
         }
         Cause::OneDevice { source: s, device } => {
-            format!("{} 和它一天之内的全部副本都在同一台设备里：{device}", source(s))
+            format!("{} 的文件和最近的全部副本都在同一台设备（{device}）上", source(s))
         }
         Cause::SameDisk { source: s, target } => {
             format!("{} 的文件和最近的副本在同一块磁盘上（备份目标 {target}）", source(s))
@@ -93,13 +99,13 @@ pub fn cause(c: &Cause) -> String {
             format!("{} 的文件和最近的副本可能在同一块磁盘上（备份目标 {target}）", source(s))
         }
         Cause::PlaceUnknown { source: s, target } => {
-            format!("备份目标 {target} 持有 {}，但它可能就在同一所房子里", source(s))
+            format!("{} 的副本存放在备份目标 {target} 上，但它可能就在同一所房子里", source(s))
         }
-        Cause::OneSite { source: s } => format!("场所之外没有任何备份目标持有 {} 的全部内容", source(s)),
+        Cause::OneSite { source: s } => format!("{} 在别处还没有完整的副本", source(s)),
         Cause::Unread { source: s, paths, first } => {
             format!("{} 中有 {} 个路径无法读取，因此不能按现在的样子恢复：{}", source(s), count(*paths), told(first))
         }
-        Cause::Lost { source: s } => format!("{} 已随节点丢失，而存储的内容不完整", source(s)),
+        Cause::Lost { source: s } => format!("{} 已随节点丢失，而且备份不完整", source(s)),
         Cause::AllLost => "全部备份源都已丢失，并且没有任何一个留有完整的检查点".into(),
         Cause::CopiesMissing { copies, short: false } => format!("还有 {} 个副本待制作", count(*copies)),
         Cause::CopiesMissing { copies, short: true } => {
@@ -115,31 +121,31 @@ pub fn cause(c: &Cause) -> String {
             format!("较早的检查点不能完整恢复：有 {} 个扇区已没有任何副本", count(*sectors))
         }
         Cause::OriginalGone { source: s, node } => {
-            format!("节点 {node} 已不在，{} 也随之不在：只剩下已存储的内容", source(s))
+            format!("节点 {node} 已丢失，{} 也随之丢失：现在只剩下备份", source(s))
         }
         Cause::Refused { source: s, code, why } => {
-            format!("上次备份没有更新 {}（ZW-{code}）：{}", source(s), told(why))
+            format!("上次备份未能更新 {}（ZW-{code}）：{}", source(s), told(why))
         }
-        Cause::WrongTarget { target } => format!("备份目标 {target} 的位置上是别的东西：它的副本不算数"),
-        Cause::AllWorks => "所需的一切都有应答，并且还多出一个节点".into(),
-        Cause::OneWay { node } => format!("只有 {node} 能直接访问目标：这台设备一旦故障，备份就会停止"),
-        Cause::OneNode => "只有一个节点".into(),
+        Cause::WrongTarget { target } => format!("备份目标 {target} 的地址上现在是另一份存储，因此它的副本不计入"),
+        Cause::AllWorks => "所需的节点和备份目标都有应答，而且有一个节点的余量".into(),
+        Cause::OneWay { node } => format!("只有 {node} 能直接访问备份目标：这台设备一旦故障，备份就会停止"),
+        Cause::OneNode => "区域只有一个节点".into(),
         Cause::FewNodes { working: 1, .. } => "只有一个节点接受工作".into(),
         Cause::FewNodes { voters, .. } => {
             format!("只有 {} 个节点有投票权，少一个就不能继续", count(*voters as u64))
         }
         Cause::NodeDown { node, standing } => down(node, *standing),
         Cause::SourceWaits { source: s, node, standing } => match standing {
-            Some(Standing::Standby) => format!("{} 在等待：读取它的节点 {node} 处于待命状态", source(s)),
-            Some(Standing::Draining) => format!("{} 在等待：读取它的节点 {node} 不接受工作", source(s)),
-            Some(Standing::Member) => format!("{} 在等待：读取它的节点 {node} 没有应答", source(s)),
-            _ => format!("{} 在等待：可以读取它的节点都不在了（{node}）", source(s)),
+            Some(Standing::Standby) => format!("{} 的备份正在等待：读取它的节点 {node} 处于待命状态", source(s)),
+            Some(Standing::Draining) => format!("{} 的备份正在等待：读取它的节点 {node} 不接受工作", source(s)),
+            Some(Standing::Member) => format!("{} 的备份正在等待：读取它的节点 {node} 没有应答", source(s)),
+            _ => format!("{} 的备份正在等待：可以读取它的节点都不在了（{node}）", source(s)),
         },
         Cause::Electing => "各节点正在选举领导者".into(),
-        Cause::NoDaemon => "区域有多个节点，而本节点没有运行守护进程：这里看到的可能是旧的".into(),
-        Cause::NobodyWorks { node } => format!("没有节点接受工作：{node} 已被要求停止接受"),
+        Cause::NoDaemon => "区域有多个节点，而本节点没有运行守护进程：这里显示的状态可能已经过时".into(),
+        Cause::NobodyWorks { node } => format!("没有节点接受工作：{node} 已设为不接受工作"),
         Cause::NoMajority { heard, voters, node, standing } => format!(
-            "{} 个有投票权的节点中只有 {} 个应答，不到多数；{}",
+            "{} 个有投票权的节点中只有 {} 个应答，未过半数；{}",
             count(*voters as u64),
             count(*heard as u64),
             down(node, *standing)
@@ -154,42 +160,42 @@ pub fn cause(c: &Cause) -> String {
             format!("{} 不能完整恢复：有一部分已没有任何副本", source(s))
         }
         Cause::NothingWorks { node, standing } => {
-            format!("没有多数节点应答，也没有备份目标应答；{}", down(node, *standing))
+            format!("应答的节点未过半数，也没有备份目标应答；{}", down(node, *standing))
         }
     }
 }
 
 pub fn next(n: &Next) -> &'static str {
     match n {
-        Next::Prove => "无需处理；不时验证一次全部内容可读",
-        Next::Wait => "稍等片刻再看",
-        Next::AddSource => "指定要备份的内容",
-        Next::AddTarget => "添加一个备份目标",
-        Next::AddTargetElsewhere => "在另一个地点添加备份目标，并写明地点",
-        Next::AddTargetOnOtherDevice => "添加一个不依附于这台设备的备份目标",
-        Next::AddTargetOnOtherDisk => "在另一块磁盘上添加备份目标",
-        Next::NameDisk { .. } => "在另一块磁盘上添加备份目标；如果这个目标有自己的磁盘，请写明那块磁盘",
+        Next::Prove => "无需处理；建议偶尔检查一下全部备份是否都能读取",
+        Next::Wait => "请稍等片刻再看",
+        Next::AddSource => "请选择要备份的文件夹",
+        Next::AddTarget => "请添加一个备份目标",
+        Next::AddTargetElsewhere => "请添加一个位于别处的备份目标，并写明地点",
+        Next::AddTargetOnOtherDevice => "请添加一个不连在这台设备上的备份目标",
+        Next::AddTargetOnOtherDisk => "请在另一块磁盘上添加备份目标",
+        Next::NameDisk { .. } => "请在另一块磁盘上添加备份目标；如果现有的备份目标已在单独的磁盘上，请写明那块磁盘",
         Next::NamePlace { .. } => "如果它在另一栋建筑里，请写明地点；否则把地点写成 site/NAME",
-        Next::ResumeTarget { .. } => "让这个备份目标重新接受扇区",
-        Next::AttachTarget { .. } => "接上它的磁盘或恢复网络，然后查看",
-        Next::ReplaceTarget { .. } => "挂载正确的磁盘；如果它已不在，就不再依赖它",
-        Next::Backup => "现在备份",
-        Next::MakeCopies => "运行中的守护进程会自动制作；没有守护进程时由备份制作",
-        Next::StoreAgain => "把备份源中仍有的内容重新存储；运行中的守护进程会自动进行",
-        Next::FixPaths { .. } => "让节点可以读取这些路径，或者排除它们，再备份一次",
-        Next::FixSource { .. } => "按提示修复，然后备份它",
+        Next::ResumeTarget { .. } => "请让这个备份目标继续接收备份",
+        Next::AttachTarget { .. } => "请接上该备份目标的磁盘，或恢复它的网络连接",
+        Next::ReplaceTarget { .. } => "请挂载正确的磁盘；如果磁盘已丢失，请更换备份目标",
+        Next::Backup => "请立即备份",
+        Next::MakeCopies => "运行中的守护进程会自动制作这些副本；没有守护进程时，备份一次即可",
+        Next::StoreAgain => "请重新备份该备份源；运行中的守护进程会自动进行",
+        Next::FixPaths { .. } => "请允许节点读取这些路径，或者排除它们，然后再备份一次",
+        Next::FixSource { .. } => "请先排除故障，再备份该备份源",
         Next::LookAtCopies => "读取每个副本的一部分；运行中的守护进程会自动进行",
-        Next::NameDamage => "查看涉及哪些检查点的哪些文件；今天的数据不受影响",
-        Next::Restore { .. } => "恢复到健康的磁盘上，并备份那里",
-        Next::SaveWhatIsLeft { .. } => "尽可能让节点回来；否则查看丢失了什么，抢救剩余内容，再移除这个备份源",
-        Next::SaveAllThatIsLeft => "查看还能读取什么并抢救出来；然后请专业的数据恢复人士介入",
+        Next::NameDamage => "请查看涉及哪些检查点的哪些文件；最新的备份不受影响",
+        Next::Restore { .. } => "如果文件已丢失，请把它们恢复到完好的磁盘上，再备份新的位置",
+        Next::SaveWhatIsLeft { .. } => "请尽量找回该节点；否则请查看丢失了什么，抢救剩余内容，再移除这个备份源",
+        Next::SaveAllThatIsLeft => "请查看还能读取什么并抢救出来，然后求助于专业的数据恢复服务",
         Next::StartDaemon => "运行守护进程",
-        Next::InviteNode => "增加一个节点或见证节点（--witness）：有三个投票节点时，坏掉一个也能继续",
-        Next::StartNode { .. } => "在那台设备上启动；如果它坏了，请标记",
-        Next::StartVoter { .. } => "在那台设备上启动；如果超过半数的投票已永远丢失，由所有者决定让一个节点继续",
-        Next::StartWitness { .. } => "在那台设备上启动；如果它坏了，请移除并另请一个",
-        Next::ReplaceNode { .. } => "用新节点替换它",
-        Next::Undrain { .. } => "让它重新接受工作，或者让另一个节点读取它的备份源",
-        Next::ChangeReader { .. } => "在能读取它的节点上，指定由该节点读取",
+        Next::InviteNode => "可以增加一个节点或见证节点（--witness）：有三个投票节点时，坏掉一个也能继续工作",
+        Next::StartNode { .. } => "请启动该节点；如果它坏了，请标记为故障",
+        Next::StartVoter { .. } => "请启动该节点；如果过半的投票节点已永久丢失，所有者可以让区域不再等待它们",
+        Next::StartWitness { .. } => "请启动该见证节点；如果它坏了，请移除它并另外邀请一个",
+        Next::ReplaceNode { .. } => "请用新节点替换它",
+        Next::Undrain { .. } => "请让该节点重新接受工作，或者让另一个节点读取它的备份源",
+        Next::ChangeReader { .. } => "请另选一个能读取该备份源的节点，并在那里输入命令",
     }
 }

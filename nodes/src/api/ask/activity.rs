@@ -10,14 +10,15 @@ use jiff::{Timestamp, ToSpan};
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::clock::now_ms;
-use zoneward_consensus::model::{Checkpoint, CheckpointState, State, TaskState};
+use zoneward_consensus::limits::STAGED_MAX;
+use zoneward_consensus::model::{Checkpoint, CheckpointState, Node, Standing, State, TaskState};
 
 use crate::api::ask::restores::RestoreView;
 use crate::api::schedules::{self, ScheduleView};
 use crate::api::steps::{self, StepView};
 use crate::api::views::CheckpointView;
 use crate::api::waits::{self, WaitView};
-use crate::api::{Api, Problem};
+use crate::api::{Api, Problem, Reports};
 use crate::past::{Event, Line, Outcome};
 use crate::units::{show_path, utc_time};
 
@@ -61,7 +62,10 @@ pub struct RunningView {
     pub total_bytes: Option<u64>,
     pub bytes_per_second: u64,
     pub seconds_left: Option<u64>,
+    /// Its sectors that devices hold in their homes for other devices.
     pub temporary_bytes: u64,
+    /// The most that those can take: on each device two sectors of the largest size, or the room that its disk has.
+    pub temporary_limit_bytes: u64,
     /// Seconds since any of its steps moved a byte.
     pub still_seconds: u64,
     pub waits_for: Vec<WaitView>,
@@ -118,7 +122,7 @@ pub struct PastView {
     #[schema(format = DateTime)]
     pub at: String,
     pub event: Event,
-    /// The zone or this node still has the backup's or the restore's own record.
+    /// The zone or this node still has the record of the backup, the restore or the target.
     pub kept: bool,
 }
 
@@ -181,15 +185,36 @@ fn sum_up(lines: &[Line], count: u64, now_ms: u64, zone: &TimeZone) -> Vec<DayVi
     from.series(1.day()).take(count as usize).map(day).collect()
 }
 
-pub async fn running(api: &Data<Api>, state: &State, steps: &[StepView]) -> Result<Vec<RunningView>, Problem> {
+pub async fn running(
+    api: &Data<Api>,
+    state: &State,
+    reports: &Reports,
+    steps: &[StepView],
+) -> Result<Vec<RunningView>, Problem> {
     let mut all = Vec::new();
     for c in state.running_all() {
-        all.push(RunningView { waits_for: waits::of(api, state, c).await?, ..progress(api, state, c, steps) });
+        all.push(RunningView { waits_for: waits::of(api, state, c).await?, ..progress(api, state, reports, c, steps) });
     }
     Ok(all)
 }
 
-fn progress(api: &Api, state: &State, c: &Checkpoint, steps: &[StepView]) -> RunningView {
+/// The bytes that a backup holds in the devices' homes, and their limit.
+fn temporary_room(state: &State, reports: &Reports, c: &Checkpoint, steps: &[StepView]) -> (u64, u64) {
+    let sector_max = state.zone.as_ref().map_or(0, |zone| 1u64 << zone.sector_max_log2);
+    let of_device = |n: &Node| {
+        let (node, checkpoint) = (n.id.to_string(), Some(c.id.to_string()));
+        let coming = steps.iter().filter(|s| s.node == node && s.checkpoint == checkpoint).map(|s| s.temporary_bytes);
+        let staged = state.sectors.values().filter(|s| s.checkpoint == c.id).filter_map(|s| s.staged.get(&n.id));
+        let used: u64 = coming.chain(staged.filter_map(|id| Some(state.copies.get(id)?.stored_len))).sum();
+        let free = reports.get(&n.id).and_then(|r| r.free_bytes).unwrap_or(u64::MAX);
+        let most = if n.standing == Standing::Member { STAGED_MAX as u64 * sector_max } else { 0 };
+        (used, most.min(free.saturating_add(used)).max(used))
+    };
+    state.nodes.values().map(of_device).fold((0, 0), |sum, (used, limit)| (sum.0 + used, sum.1 + limit))
+}
+
+fn progress(api: &Api, state: &State, reports: &Reports, c: &Checkpoint, steps: &[StepView]) -> RunningView {
+    let (temporary_bytes, temporary_limit_bytes) = temporary_room(state, reports, c, steps);
     let id = c.id.to_string();
     let own: Vec<_> = steps.iter().filter(|s| s.kind == "pack" && s.checkpoint.as_ref() == Some(&id)).collect();
     let step_of = |source: String| own.iter().find(|s| s.work.iter().any(|w| w["source"] == *source));
@@ -217,7 +242,8 @@ fn progress(api: &Api, state: &State, c: &Checkpoint, steps: &[StepView]) -> Run
             .map(|s| s.seconds_left)
             .collect::<Option<Vec<_>>>()
             .and_then(|all| all.into_iter().max()),
-        temporary_bytes: steps.iter().filter(|s| s.checkpoint.as_ref() == Some(&id)).map(|s| s.temporary_bytes).sum(),
+        temporary_bytes,
+        temporary_limit_bytes,
         still_seconds: own.iter().map(|s| s.still_seconds).min().unwrap_or(0),
         waits_for: Vec::new(),
         id,
@@ -228,10 +254,11 @@ fn progress(api: &Api, state: &State, c: &Checkpoint, steps: &[StepView]) -> Run
 pub async fn activity(api: &Data<Api>, count: u64, skip: usize) -> Result<ActivityView, Problem> {
     let (reports, state) = (api.reports().await?, api.now());
     let mut other_steps = steps::of(api, &state, &reports);
-    let running = running(api, &state, &other_steps).await?;
+    let running = running(api, &state, &reports, &other_steps).await?;
     other_steps.retain(|s| s.kind != "pack" && s.id != 0);
     let (lines, all) = read_past(api, &state, move |lines| {
-        (lines.iter().rev().skip(skip).take(LINES).cloned().collect::<Vec<_>>(), lines.len())
+        let rows = || lines.chunk_by(Line::is_continued_by);
+        (rows().rev().skip(skip).take(LINES).filter_map(Line::joined).collect::<Vec<_>>(), rows().count())
     })
     .await?;
     let restores = super::restores::all(api);
@@ -240,6 +267,7 @@ pub async fn activity(api: &Data<Api>, count: u64, skip: usize) -> Result<Activi
         kept: match &line.event {
             Event::Backup { id, .. } => id.parse().is_ok_and(|id| state.checkpoints.contains_key(&id)),
             Event::Restore { id, .. } => restores.iter().any(|r| r.id == *id),
+            Event::Repair { target, .. } => target.parse().is_ok_and(|id| state.targets.contains_key(&id)),
             Event::Level { .. } | Event::SignIn { .. } | Event::Lock { .. } => false,
         },
         event: line.event,
@@ -273,7 +301,7 @@ pub async fn backup(api: &Data<Api>, id: &str) -> Result<Backup, Problem> {
     let c = state.find_checkpoint(id).ok().or_else(|| state.checkpoints.get(&id.parse().ok()?));
     let c = c.ok_or_else(|| Problem::not_found("the zone no longer keeps this backup"))?;
     let checkpoint = CheckpointView::of(api, &state, c, true).await?;
-    let figures = || progress(api, &state, c, &steps::of(api, &state, &reports));
+    let figures = || progress(api, &state, &reports, c, &steps::of(api, &state, &reports));
     let named = c.refused.iter().filter_map(|r| state.source_ever(r.source));
     Ok(Backup {
         running: (c.state == CheckpointState::Running)
@@ -296,7 +324,26 @@ pub async fn backup(api: &Data<Api>, id: &str) -> Result<Backup, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::troubles::tests::{House, node};
     use Outcome::{Done, Failed, Partial, Stopped};
+
+    #[test]
+    fn temporary_room_is_limited_by_two_sectors_or_the_free_room_of_each_device_that_takes_work() {
+        let mut h = House::new();
+        let digest = zoneward_sectors::crypto::sha256(&[]);
+        let zone = serde_json::json!({
+            "id": node(9), "name": "home", "created_ms": 0, "owner_fingerprint": digest, "owner_public": "",
+            "owner_sign_public": "", "sector_min_log2": 20, "sector_max_log2": 30, "zstd_level": 3, "feature_level": 1,
+            "secret_epoch": 0,
+        });
+        h.state.zone = serde_json::from_value(zone).unwrap();
+        h.state.nodes.get_mut(&node(2)).unwrap().standing = Standing::Witness;
+        (h.report(0).free_bytes, h.report(1).free_bytes) = (Some(500 << 30), Some(300));
+        let c = h.state.checkpoints.values().next().unwrap();
+        let (on, checkpoint) = (node(1).to_string(), Some(c.id.to_string()));
+        let step = StepView { node: on, checkpoint, temporary_bytes: 70, ..StepView::default() };
+        assert_eq!(temporary_room(&h.state, &Arc::new(h.reports.clone()), c, &[step]), (70, (2 << 30) + 370));
+    }
 
     #[test]
     fn a_day_shows_the_last_result_of_each_source_in_the_local_calendar() {

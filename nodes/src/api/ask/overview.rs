@@ -27,6 +27,8 @@ const MENDING: Duration = Duration::from_secs(60);
 pub struct OverviewView {
     /// No backup has ended yet.
     pub empty: bool,
+    /// There are backups, but no source is left: nothing is backed up any more.
+    pub no_sources: bool,
     pub reliability: LevelView,
     /// `null` unless backups or restores are hindered: from level 5 on, or after a minute at level 4.
     pub availability: Option<LevelView>,
@@ -36,7 +38,7 @@ pub struct OverviewView {
     pub to_do: Vec<TroubleView>,
     /// Further things to do, those that were put off included.
     pub more_to_do: usize,
-    /// Whether a thing can be put off: not from reliability 5 on.
+    /// Whether a thing can be put off: not from reliability 5 on, unless the zone is `empty`.
     pub may_put_off: bool,
     /// There is a source and a target.
     pub can_back_up: bool,
@@ -53,6 +55,16 @@ pub struct OverviewView {
     /// The last 30 days, oldest first.
     pub days: Vec<DayView>,
     pub sources: Vec<SourceView>,
+}
+
+impl OverviewView {
+    pub fn headline(&self) -> Headline {
+        match (self.empty, self.no_sources) {
+            (true, _) => Headline::Empty,
+            (_, true) => Headline::NoSources,
+            _ => Headline::Level(self.reliability.number),
+        }
+    }
 }
 
 /// Changes that no backup holds. Only sources whose last backup is over a day old are measured.
@@ -117,6 +129,7 @@ pub async fn overview(api: &Data<Api>) -> Result<(OverviewView, Top), Problem> {
         .filter_map(|(target, o)| Some(PaidView { target, until: utc_time(o.paid_until_ms?), days: o.renew_in_days? }));
     let view = OverviewView {
         empty: brief.headline == Headline::Empty,
+        no_sources: brief.headline == Headline::NoSources,
         reliability,
         availability: hindered.then_some(availability),
         on_trust: super::setup::on_trust(api, &state),
@@ -124,7 +137,7 @@ pub async fn overview(api: &Data<Api>) -> Result<(OverviewView, Top), Problem> {
         more_to_do: brief.more,
         may_put_off: brief.may_put_off,
         can_back_up: !state.sources.is_empty() && !state.targets.is_empty(),
-        running: activity::running(api, &state, &crate::api::steps::of(api, &state, &reports)).await?,
+        running: activity::running(api, &state, &reports, &crate::api::steps::of(api, &state, &reports)).await?,
         restoring: activity::restoring(api),
         last_backup: state.checkpoints.values().filter(|c| c.is_complete()).map(|c| c.content_ms()).max().map(utc_time),
         backlog: BacklogView::of(&state, &reports),
@@ -139,6 +152,7 @@ pub async fn overview(api: &Data<Api>) -> Result<(OverviewView, Top), Problem> {
 /// Both levels with every trouble.
 #[derive(Debug)]
 pub struct Safety {
+    pub headline: Headline,
     pub levels: LevelsView,
     pub troubles: Vec<TroubleView>,
 }
@@ -147,5 +161,8 @@ pub async fn safety(api: &Data<Api>) -> Result<(Safety, Top), Problem> {
     let (reports, state) = (api.reports().await?, api.now());
     let found = troubles::find(api.clone(), state.clone(), reports).await?;
     let troubles = found.troubles.iter().map(|t| troubles::view(api, t)).collect();
-    Ok((Safety { levels: LevelsView::of(api, &found.levels), troubles }, Top::of(api, &state, &found.levels)))
+    Ok((
+        Safety { headline: found.brief.headline, levels: LevelsView::of(api, &found.levels), troubles },
+        Top::of(api, &state, &found.levels),
+    ))
 }

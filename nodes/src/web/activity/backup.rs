@@ -7,7 +7,7 @@ use crate::api::ask::activity::{Backup, RunningSource, RunningView};
 use crate::api::views::{RefusedView, TaskView};
 use crate::past::Outcome;
 use crate::units::{bytes, count};
-use crate::web::parts::{Tone, back, callout, english, heading, name, state};
+use crate::web::parts::{Tone, back, callout, english, english_sentence, heading, name, state};
 use crate::web::time::Moment;
 use crate::web::visit::encoded;
 use crate::web::{Entry, Page, Visit, work};
@@ -18,11 +18,12 @@ const WARNINGS_MAX: usize = 100;
 pub fn page(v: &Visit, b: &Backup) -> Page {
     let c = &b.checkpoint;
     let first = match b.outcome {
+        _ if b.running.as_ref().is_some_and(work::is_waiting) => say!(v, "This backup is waiting", "此备份正在等待"),
         _ if b.running.is_some() => say!(v, "This backup is running", "此备份正在进行"),
         Some(Outcome::Done) => say!(v, "This backup is complete", "此备份完整"),
         Some(Outcome::Partial) => say!(v, "This backup left something out", "此备份有遗漏"),
         Some(Outcome::Stopped) => say!(v, "This backup was stopped", "此备份已停止"),
-        Some(Outcome::Failed) => say!(v, "This backup failed", "此备份失败了"),
+        Some(Outcome::Failed) => say!(v, "This backup failed", "此备份失败"),
         None => say!(v, "This backup read no files", "此备份没有读取文件"),
     };
     let (seq, at) = (c.seq, v.when(&c.started));
@@ -67,7 +68,8 @@ fn progress(v: &Visit, r: &RunningView) -> Markup {
                 }
             }
         } }
-        p.hush { (say!(v, "Temporary room in use: {len}", "占用的临时空间：{len}", len = bytes(r.temporary_bytes))) }
+        p.hush { (say!(v, "Temporary room in use: {len} of at most {limit}", "占用的临时空间：{len}，上限 {limit}",
+            len = bytes(r.temporary_bytes), limit = bytes(r.temporary_limit_bytes))) }
     }
 }
 
@@ -91,7 +93,7 @@ fn left_out(v: &Visit, b: &Backup) -> Markup {
         } else {
             html! { a href=(page) { (named) } }
         };
-        callout(tone, html! { p { strong { (link) } " " (effect) } p { (english(v, &r.why)) } })
+        callout(tone, html! { p { strong { (link) } " " (effect) } p { (english_sentence(v, &r.why)) } })
     };
     let read = c.sources.iter().filter(|t| t.state == "done");
     let warnings: Vec<_> = read.clone().flat_map(|t| t.warnings.iter().flatten()).collect();

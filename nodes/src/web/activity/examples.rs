@@ -8,9 +8,10 @@ use crate::api::steps::StepView;
 use crate::api::views::{CheckpointView, RefusedView, TaskView};
 use crate::api::waits::WaitView;
 use crate::past::{Event, Outcome};
+use crate::units::utc_time;
 use crate::web::Example;
 use crate::web::home::examples::{days, running};
-use crate::web::tests::hours_ago;
+use crate::web::tests::{NOW_MS, hours_ago};
 
 fn schedule(state: &str, hours: f64, why: Option<&str>) -> Vec<ScheduleView> {
     vec![ScheduleView {
@@ -36,9 +37,10 @@ fn past() -> Vec<PastView> {
     let events = [
         (0.1, Event::SignIn { browser: "Firefox, Linux".into() }),
         (7.5, backup(Outcome::Done, 212, 0, 0)),
+        (12.0, Event::Repair { target: "1".into(), target_name: "usb".into(), copies: 2 }),
         (20.0, Event::Restore { id: "1".into(), outcome: Outcome::Done, files: 3, bytes: 9 << 20 }),
-        (31.5, backup(Outcome::Done, 0, 0, 0)),
-        (54.0, Event::Level { from: Some(2), to: 1 }),
+        (31.0, Event::Level { from: Some(2), to: 1 }),
+        (31.5, backup(Outcome::Done, 3, 0, 0)),
         (55.5, backup(Outcome::Partial, 40, 3, 0)),
         (70.0, backup(Outcome::Stopped, 0, 0, 0)),
         (79.5, backup(Outcome::Failed, 0, 0, 2)),
@@ -47,12 +49,14 @@ fn past() -> Vec<PastView> {
 }
 
 fn quiet() -> ActivityView {
+    let mut days = days(0);
+    (days[26].outcome, days[27].outcome) = (Some(Outcome::Failed), Some(Outcome::Partial));
     ActivityView {
         running: Vec::new(),
         restoring: Vec::new(),
         other_steps: Vec::new(),
         schedules: schedule("next", -16.5, None),
-        days: days(0),
+        days,
         past: past(),
         older: Some(50),
     }
@@ -71,6 +75,7 @@ fn busy() -> ActivityView {
         seconds_left,
         ..StepView::default()
     };
+    let (done_bytes, total_bytes, bytes_per_second, seconds_left) = (6 << 30, 9 << 30, 32 << 20, Some(96));
     let (id, to, state) = ("2".into(), "/srv/restored".into(), "running");
     let restore = RestoreView {
         id,
@@ -82,14 +87,27 @@ fn busy() -> ActivityView {
         seconds_left,
         ..RestoreView::default()
     };
-    ActivityView { running: vec![running()], restoring: vec![restore], other_steps: vec![step], ..quiet() }
+    ActivityView {
+        running: vec![running()],
+        restoring: vec![restore],
+        other_steps: vec![step],
+        schedules: schedule("waits", 0.1, Some("running")),
+        ..quiet()
+    }
 }
 
 fn stalled() -> ActivityView {
-    let waits_for =
-        vec![WaitView { reason: "target", id: Some("1".into()), why: "target usb cannot be reached".into() }];
+    let waits_for = vec![WaitView {
+        reason: "target",
+        id: Some("1".into()),
+        why: "target bucket cannot be reached: Connection timed out (os error 110)".into(),
+        target_name: Some("bucket".into()),
+        since: Some(hours_ago(0.07)),
+        next_try: Some(utc_time(NOW_MS + 30_000)),
+        is_explained: false,
+    }];
     let running = vec![RunningView { still_seconds: 250, waits_for, ..running() }];
-    ActivityView { running, schedules: schedule("waits", 0.5, Some("nodes")), ..quiet() }
+    ActivityView { running, schedules: schedule("next", -16.5, None), ..quiet() }
 }
 
 fn one(outcome: Option<Outcome>) -> Backup {

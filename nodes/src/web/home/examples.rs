@@ -8,9 +8,11 @@ use crate::api::ask::overview::{BacklogView, OverviewView, PaidView, RoomView};
 use crate::api::levels::LevelView;
 use crate::api::views::{SourceView, examples};
 use crate::past::Outcome;
-use crate::troubles::{Kind, Subject, Trouble, TroubleView};
+use crate::troubles::{Kind, Subject, Trouble, TroubleView, note_hindrances};
 use crate::web::Example;
 use crate::web::tests::{NOW_MS, hours_ago};
+
+pub const COMMAND_FAILED: &str = "the command before /srv/photos failed: it ended with exit code 1";
 
 pub fn level(number: u8, cause: Cause) -> LevelView {
     LevelView {
@@ -38,17 +40,29 @@ pub fn stale() -> Cause {
     Cause::Stale { source: About { path: b"/srv/photos".into(), others: 2 }, age_ms: 8 * DAY_MS }
 }
 
+pub fn no_target_answers() -> Cause {
+    Cause::TargetAway { target: "usb".into(), all: true }
+}
+
+/// The same troubles, each with what hinders its cure.
+fn linked(mut views: Vec<TroubleView>) -> Vec<TroubleView> {
+    let mut all: Vec<_> = views.iter().map(|view| view.trouble.clone()).collect();
+    note_hindrances(&mut all);
+    views.iter_mut().zip(all).for_each(|(view, trouble)| view.trouble = trouble);
+    views
+}
+
 fn kit() -> TroubleView {
     trouble(Kind::KitInHome { path: "/var/lib/zoneward/recovery-kit.html".into() }, Subject::Device("nas".into()))
 }
 
 pub fn troubles_of_a_bad_day() -> Vec<TroubleView> {
-    vec![
+    linked(vec![
         trouble(Kind::Level(stale()), Subject::Zone),
-        trouble(Kind::Level(Cause::TargetAway { target: "usb".into(), all: true }), Subject::Target("usb".into())),
+        trouble(Kind::Level(no_target_answers()), Subject::Target("usb".into())),
         trouble(Kind::ClockWrong { ahead_ms: 3_600_000 }, Subject::Device("laptop".into())),
         kit(),
-    ]
+    ])
 }
 
 /// 30 days, of which the last `missed` have no backup.
@@ -70,11 +84,13 @@ pub fn running() -> RunningView {
         id: "1".into(),
         seq: 214,
         started: hours_ago(0.2),
-        sources: vec![source("/srv/documents", "done"), photos],
+        sources: vec![source("/srv/music", "done"), photos],
         done_bytes: 31 << 30,
         total_bytes: Some(50 << 30),
         bytes_per_second: 48 << 20,
         seconds_left: Some(405),
+        temporary_bytes: 1 << 30,
+        temporary_limit_bytes: 256 << 30,
         ..RunningView::default()
     }
 }
@@ -95,6 +111,7 @@ fn sources(hours: f64) -> Vec<SourceView> {
 fn good() -> OverviewView {
     OverviewView {
         empty: false,
+        no_sources: false,
         reliability: level(1, Cause::AllSurvives),
         availability: None,
         on_trust: Vec::new(),
@@ -125,6 +142,45 @@ fn empty() -> OverviewView {
     }
 }
 
+fn without_target() -> OverviewView {
+    let never = Cause::NeverStored { source: About { path: b"/srv/photos".into(), others: 0 } };
+    let to_do = [never.clone(), Cause::NoTargets].map(|cause| trouble(Kind::Level(cause), Subject::Zone));
+    let sources = vec![examples::never_stored(examples::source("nas", "/srv/photos", 0))];
+    OverviewView { reliability: level(5, never), to_do: linked(to_do.into()), sources, ..empty() }
+}
+
+fn without_sources() -> OverviewView {
+    let to_do = vec![trouble(Kind::Level(Cause::NoSources), Subject::Zone)];
+    OverviewView { empty: false, no_sources: true, to_do, backlog: BacklogView::default(), ..empty() }
+}
+
+/// The command before the backups of one source fails.
+fn hindered() -> OverviewView {
+    let source = || About { path: b"/srv/photos".into(), others: 0 };
+    let (one_disk, why) = (Cause::OneDisk { source: source(), target: "usb".into() }, COMMAND_FAILED.into());
+    let to_do = vec![
+        trouble(Kind::Level(one_disk.clone()), Subject::Zone),
+        trouble(
+            Kind::Level(Cause::Refused { source: source(), code: 1410, why }),
+            Subject::Source("/srv/photos".into()),
+        ),
+    ];
+    let mut sources: Vec<_> = sources(7.5).into_iter().map(|s| SourceView { copies_present: Some(1), ..s }).collect();
+    sources[0] = SourceView { last_success: Some(hours_ago(31.5)), ..examples::refused(sources[0].clone(), 1410, "") };
+    let mut days = days(0);
+    days[29].outcome = Some(Outcome::Partial);
+    OverviewView {
+        reliability: level(5, one_disk),
+        to_do: linked(to_do),
+        may_put_off: false,
+        on_trust: vec!["usb".into()],
+        backlog: BacklogView { unmeasured: 1, since: Some(hours_ago(31.5)), ..BacklogView::default() },
+        days,
+        sources,
+        ..good()
+    }
+}
+
 fn busy() -> OverviewView {
     let paid = Some(PaidView { target: "bucket".into(), until: hours_ago(-94.0 * 24.0), days: 94 });
     OverviewView { running: vec![running()], to_do: vec![kit()], on_trust: vec!["usb".into()], paid, ..good() }
@@ -133,7 +189,7 @@ fn busy() -> OverviewView {
 fn bad() -> OverviewView {
     OverviewView {
         reliability: level(5, stale()),
-        availability: Some(level(5, Cause::OneNode)),
+        availability: Some(level(5, no_target_answers())),
         to_do: troubles_of_a_bad_day().into_iter().take(3).collect(),
         more_to_do: 1,
         may_put_off: false,
@@ -149,6 +205,9 @@ fn bad() -> OverviewView {
 pub fn all() -> Vec<Example> {
     vec![
         Example { name: "home-empty", draw: |v| page(v, &empty()) },
+        Example { name: "home-no-target", draw: |v| page(v, &without_target()) },
+        Example { name: "home-no-sources", draw: |v| page(v, &without_sources()) },
+        Example { name: "home-command-bad", draw: |v| page(v, &hindered()) },
         Example { name: "home-good", draw: |v| page(v, &good()) },
         Example { name: "home-busy", draw: |v| page(v, &busy()) },
         Example { name: "home-bad", draw: |v| page(v, &bad()) },

@@ -69,6 +69,14 @@ fn recovering(ended: Option<bool>) -> Recovering {
     }
 }
 
+/// `recover --only` has brought a part of one source.
+fn recovered_in_part() -> Recovering {
+    let mut all = recovering(Some(true));
+    all.sources.truncate(1);
+    all.sources[0].bytes = None;
+    Recovering { is_part: true, ..all }
+}
+
 type Draw = fn(&Visit) -> Page;
 
 pub fn examples() -> Vec<Example> {
@@ -96,6 +104,7 @@ pub fn examples() -> Vec<Example> {
         ("recovery-bad", |v| page(v, &RecoveryView { kit: Some("on_device"), all_read: None, ..ready() })),
         ("recovering-busy", |v| running::page(v, &recovering(None))),
         ("recovering-bad", |v| running::page(v, &recovering(Some(false)))),
+        ("recovering-part", |v| running::page(v, &recovered_in_part())),
         ("recovery-sheet", |v| sheet::page(v, &ready())),
     ];
     all.into_iter().map(|(name, draw)| Example { name, draw }).collect()

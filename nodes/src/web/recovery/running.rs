@@ -35,7 +35,7 @@ pub fn page(v: &Visit, r: &Recovering) -> Page {
     let body = html! {
         (hero(tone, shape, first, second, html! {}))
         div #read-only data-live { @if r.ended.is_none() { (callout(Tone::Warn, html! {
-            p { (name(&r.zone)) (say!(v, " is read-only until the recovery is finished: no backup runs meanwhile.", " 在恢复完成之前是只读的：其间不会进行任何备份。")) }
+            p { (say!(v, "The zone ", "区域 ")) (name(&r.zone)) (say!(v, " is read-only until the recovery is finished: no backup runs meanwhile.", " 在恢复完成之前是只读的：其间不会进行任何备份。")) }
         })) } }
         div #running data-live { @if r.ended.is_none() { (card(v, r)) } }
         section #sources data-live { (sources(v, r)) }
@@ -71,7 +71,7 @@ fn sources(v: &Visit, r: &Recovering) -> Markup {
                         @if let Some(len) = source.bytes { " · " (bytes(len)) }
                     }
                 }
-                td { (standing(v, source, r.ended.is_some())) }
+                td.nowrap { (standing(v, source, r.ended.is_some())) }
             }
         } } }
         @if others > 0 { p.hush { (say!(v, "and {others} more", "另有 {others} 项")) } }
@@ -81,7 +81,7 @@ fn sources(v: &Visit, r: &Recovering) -> Markup {
 fn standing(v: &Visit, source: &Coming, is_over: bool) -> Markup {
     match source.stage {
         Some(Stage::Ended { failed: 0 }) if source.bytes.is_none() => {
-            state(Tone::Plain, say!(v, "The chosen part is back", "所选部分已恢复"))
+            state(Tone::Plain, say!(v, "Partly back", "部分已恢复"))
         }
         Some(Stage::Ended { failed: 0 }) => state(Tone::Good, say!(v, "Readable now", "现在可以使用")),
         Some(Stage::Ended { .. }) => state(Tone::Warn, say!(v, "Incomplete", "不完整")),

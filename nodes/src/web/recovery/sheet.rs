@@ -17,10 +17,12 @@ pub async fn show(api: Data<Api>, v: Visit) -> Answer {
 /// The first command of a recovery, for each target.
 pub fn starts(v: &Visit, r: &RecoveryView) -> Markup {
     html! {
-        @for target in &r.targets {
+        @for (n, target) in r.targets.iter().enumerate() {
             div.start {
                 p {
+                    @if n > 0 { (say!(v, "Or from ", "或者从 ")) } @else { (say!(v, "From ", "从 ")) }
                     strong { (name(&target.name)) }
+                    (say!(v, "", " 恢复"))
                     @if target.needs_credentials { span.hush { (say!(v, " · needs its credentials too", " · 还需要它的凭据")) } }
                     @if !target.newest { span.hush { (say!(v, " · lacks the newest backup", " · 还没有最新的备份")) } }
                 }

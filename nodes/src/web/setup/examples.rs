@@ -177,10 +177,14 @@ fn evacuated() -> Setup {
 }
 
 /// A folder has no fingerprint and no login, and the content of a known target is not looked at.
-fn check_of_usb() -> Check {
-    let mut running = check(Step::Write, Outcome::Running);
-    running.lines.retain(|line| !matches!(line.step, Step::Fingerprint | Step::Login | Step::Content));
-    running
+fn check_of_usb(state: Outcome) -> Check {
+    let mut check = check(Step::Write, state);
+    check.lines.retain(|line| !matches!(line.step, Step::Fingerprint | Step::Login | Step::Content));
+    for line in &mut check.lines {
+        (line.free_bytes, line.keeps) = (Some(960 << 30), Some(false));
+        line.why = line.why.take().map(|_| "Read-only file system (os error 30)".into());
+    }
+    check
 }
 
 fn joined() -> Setup {
@@ -210,26 +214,32 @@ pub fn examples() -> Vec<Example> {
             )
         }),
         one("source-new-busy", |v| counted(v, Counting::Running, 0)),
-        one("source-new-good", |v| counted(v, Counting::Done, 3)),
+        one("source-new-good", |v| counted(v, Counting::Done, 0)),
+        one("source-new-doubts-bad", |v| counted(v, Counting::Done, 3)),
         one("source-empty", |v| of_source(v, new_source(), None)),
         one("source-good", |v| of_source(v, good(), Some(true))),
         one("source-bad", |v| of_source(v, bad(), Some(true))),
+        one("source-command-bad", |v| {
+            let mut all = good();
+            all.sources[1] = made::refused(all.sources[1].clone(), 1410, crate::web::home::examples::COMMAND_FAILED);
+            all.sources[1].commands = vec!["before".into()];
+            of_source(v, all, Some(true))
+        }),
         one("target-new-empty", |v| new_target::address_page(v, &Retry::default(), None)),
         one("target-form-good", |v| new_target::form_page(v, &draft(SERVER, None), &Retry::default())),
         one("target-form-bad", |v| {
-            new_target::form_page(
-                v,
-                &draft("sftp://nas/~/backup", Some(check(Step::Login, Outcome::Failed))),
-                &Retry::default(),
-            )
+            let mut refused = check(Step::Login, Outcome::Failed);
+            refused.lines.iter_mut().for_each(|line| line.why = None);
+            new_target::form_page(v, &draft("sftp://nas/~/backup", Some(refused)), &Retry::default())
         }),
         one("target-form-folder-bad", doubted),
         one("target-new-busy", |v| tested(v, Step::Write, Outcome::Running)),
         one("target-new-good", |v| tested(v, Step::Add, Outcome::Passed)),
         one("target-new-bad", |v| tested(v, Step::Login, Outcome::Failed)),
         one("target-good", |v| of_target(v, good(), 0, None)),
-        one("target-busy", |v| of_target(v, evacuated(), 1, Some(check_of_usb()))),
+        one("target-busy", |v| of_target(v, evacuated(), 1, Some(check_of_usb(Outcome::Running)))),
         one("target-bad", |v| of_target(v, bad(), 1, None)),
+        one("target-test-bad", |v| of_target(v, good(), 1, Some(check_of_usb(Outcome::Failed)))),
         one("target-remove-good", |v| target::removal_page(v, &good().targets[1], &Retry::default())),
         one("device-new-empty", |v| device::new_page(v, &empty())),
         one("device-new-good", |v| device::new_page(v, &joined())),

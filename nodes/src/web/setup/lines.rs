@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use crate::api::act::checks::{Check, Line, Outcome, Step};
 use crate::units::bytes;
 use crate::web::Visit;
-use crate::web::parts::{Tone, english, english_sentence, name, state};
+use crate::web::parts::{Tone, english_sentence, name, state};
 
 pub fn lines(v: &Visit, check: &Check) -> Markup {
     html! {
@@ -19,7 +19,7 @@ pub fn lines(v: &Visit, check: &Check) -> Markup {
                     Outcome::Failed => {
                         (state(Tone::Bad, html! { strong { (failed(v, line.step)) } }))
                         @if !line.zones.is_empty() { p { (say!(v, "It holds the zone ", "其中已有区域 ")) (name(line.zones.join(", "))) } }
-                        @for why in line.why.iter().flat_map(|why| why.lines()) { p.hush { (english(v, why)) } }
+                        @for why in line.why.iter().flat_map(|why| why.lines()) { p.hush { (english_sentence(v, why)) } }
                     }
                 }
             } }
@@ -38,7 +38,7 @@ fn trying(v: &Visit, step: Step) -> String {
     match step {
         Step::Reach | Step::Fingerprint | Step::Login => say!(v, "Calling it", "正在连接"),
         Step::Content | Step::List => say!(v, "Looking at what it holds", "正在查看其中的内容"),
-        Step::Room | Step::Keep => say!(v, "Asking what it can do", "正在询问它的能力"),
+        Step::Room | Step::Keep => say!(v, "Asking what it can do", "正在查询它支持的功能"),
         Step::Write => say!(v, "Writing", "正在写入"),
         Step::Range | Step::Read => say!(v, "Reading", "正在读取"),
         Step::Add => say!(v, "Adding it to the zone", "正在加入区域"),
@@ -91,7 +91,7 @@ pub fn failed(v: &Visit, step: Step) -> String {
         Step::Fingerprint => say!(v, "Its fingerprint is not the expected one", "它的指纹与预期不符"),
         Step::Login => say!(v, "The target does not let this device in", "备份目标拒绝本设备登录"),
         Step::Content => say!(v, "Something else lies there already", "该位置已有其他内容"),
-        Step::Room | Step::Keep => say!(v, "It does not say what it can do", "它没有回答自己的能力"),
+        Step::Room | Step::Keep => say!(v, "It does not say what it can do", "无法得知它支持哪些功能"),
         Step::List => say!(v, "It does not list all of its files", "无法列出全部文件"),
         Step::Write => say!(v, "Nothing can be written to it", "无法写入"),
         Step::Range => say!(v, "It does not give back a range of a file", "无法按范围读取文件"),

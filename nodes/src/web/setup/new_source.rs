@@ -162,7 +162,7 @@ pub fn confirm(v: &Visit, path: &str, device: &NodeView, estimate: Option<&Estim
         (back(v, "sources/new", say!(v, "Another folder", "选择其他文件夹")))
         (heading(named(say!(v, "Back up @?", "要备份 @ 吗？"), &[path]), size))
         (retry.notice(v, &["excludes"]))
-        div #estimate data-live { @if let Some(e) = estimate { (doubts(v, e)) } }
+        div #estimate .stack data-live { @if let Some(e) = estimate { (doubts(v, e)) } }
         form.card method="post" action=(v.to("sources/new")) {
             input type="hidden" name="path" value=(path);
             input type="hidden" name="device" value=(device.id);

@@ -132,7 +132,7 @@ fn refusal(v: &Visit, s: &SourceView) -> Markup {
                 p { (say!(v, "Is its disk plugged in? If the folder is meant to be as it is now, type this once:", "它所在的磁盘接好了吗？如果文件夹现在的样子正是您想要的，请输入一次：")) }
                 (command(v, &format!("zoneward backup --allow-empty {}", typed(&s.name))))
             }
-            p { (english(v, &r.why)) }
+            p { (parts::english_sentence(v, &r.why)) }
         },
     )
 }

@@ -10,9 +10,8 @@ use crate::api::views::{NodeView, SourceView, TargetView};
 use crate::troubles::{Kind, Severity, Trouble};
 use crate::units::bytes;
 use crate::web::Visit;
-use crate::web::parts::{Tone, callout, command, hero, name};
-use crate::web::to_do::{said, sentence};
-use crate::words;
+use crate::web::parts::{Tone, callout, hero, name};
+use crate::web::to_do::{commands, said, sentence};
 
 /// Days of room or of paid time from which a target needs a look.
 const SOON_DAYS: u64 = 30;
@@ -75,16 +74,15 @@ fn tone(trouble: &Trouble) -> Tone {
     if trouble.severity == Severity::Error { Tone::Bad } else { Tone::Warn }
 }
 
-/// Those troubles as boxes, each with its first command.
+/// Those troubles as boxes, each with its commands.
 pub fn troubles(v: &Visit, setup: &Setup, id: &str) -> Markup {
-    let me = setup.nodes.iter().find(|n| n.this).map_or("", |n| &n.name);
     html! {
         @for trouble in others(setup, id) {
             @let (text, advice) = said(v, trouble);
             (callout(tone(trouble), html! {
                 p { (sentence(v, &text, trouble.subject.name())) }
                 @if let Some(advice) = advice { p { (sentence(v, &advice, "")) } }
-                @if let Some(line) = words::troubles::commands(v.lang, trouble, me).first() { (command(v, line)) }
+                @if let Some(typed) = commands(v, trouble) { (typed) }
             }))
         }
     }
@@ -140,6 +138,12 @@ fn refused(v: &Visit, s: &SourceView, code: u16, since: String) -> Standing {
         }
         RefusedSource::GONE | RefusedSource::SILENT => {
             (say!(v, "Cannot be read", "无法读取"), say!(v, "@ cannot be read", "@ 无法读取"))
+        }
+        RefusedSource::HOOK => {
+            (say!(v, "Its command failed", "命令执行失败"), say!(v, "A command of @ failed", "@ 的命令执行失败"))
+        }
+        RefusedSource::SNAPSHOT => {
+            (say!(v, "No snapshot", "无法创建快照"), say!(v, "No snapshot of @ could be made", "无法为 @ 创建快照"))
         }
         ZoneError::PATH_NOT_ALLOWED => (
             say!(v, "Not allowed yet", "尚未获准"),

@@ -1,5 +1,7 @@
 //! Troubles in English.
 
+use zoneward_actors::restore::rollback::Phase;
+
 use crate::errors::typed;
 use crate::terms::day;
 use crate::troubles::{Area, Kind, Trouble};
@@ -7,6 +9,7 @@ use crate::units::{bytes, local_time, plural};
 use crate::words::en::{age, cause, next};
 use crate::words::{holds, rollback};
 
+pub const UNFINISHED: &str = "the recovery is unfinished, so nothing is backed up";
 const MORE_ROOM: &str = "give it more room, free space with zoneward prune, or add another target";
 
 pub fn text(t: &Trouble) -> String {
@@ -14,9 +17,10 @@ pub fn text(t: &Trouble) -> String {
     match &t.kind {
         Kind::Level(c) => format!("{}; {}", cause(c), next(&c.next())),
         Kind::BackupCut {} => "a backup was cut: zoneward backup resumes it".into(),
-        Kind::RecoveryUnfinished {} => "the recovery is unfinished, so nothing is backed up: put the files in their \
-             places with zoneward recover --in-place. If they are there already: zoneward recover --finish"
-            .into(),
+        Kind::RecoveryUnfinished {} => format!(
+            "{UNFINISHED}: put the files in their places with zoneward recover --in-place. If they are there already: \
+             zoneward recover --finish"
+        ),
         Kind::SecretStale { keepers: 1, .. } => {
             "a node that knew the zone's secret was removed or lost: the next backup makes a new secret".into()
         }
@@ -46,12 +50,11 @@ pub fn text(t: &Trouble) -> String {
             format!("{} changed while the last backup read them", plural(*files, "file", "files"))
         }
         Kind::Rollback { checkpoint, phase } => {
-            let state = if phase.is_under_way() { "under way, nothing is backed up" } else { rollback::phase(*phase) };
-            format!("a rollback to checkpoint {checkpoint} is {state}: {}", rollback::how_on(*phase))
+            format!("{}: {}", of_rollback(*checkpoint, *phase), rollback::how_on(*phase))
         }
-        Kind::RollbackUnreadable { why } => why.clone(),
-        Kind::RollbackUnreported {} => "nothing is backed up, and the rollback here is over: it was cut before it \
-            said so; zoneward rollback does"
+        Kind::RollbackUnreadable { why } => format!("the state of a rollback is unknown: {why}"),
+        Kind::RollbackUnreported {} => "the rollback here is over, but it was cut before it told the zone, so \
+            backups still wait: zoneward rollback"
             .into(),
         Kind::Maintenance { reason, whole_zone } => rollback::maintenance(name, reason, since_ms, *whole_zone),
         Kind::ActorWaits { actor, why } => format!("the {actor} of this node tries again soon: {why}"),
@@ -120,7 +123,7 @@ pub fn text(t: &Trouble) -> String {
             typed(path)
         ),
         Kind::SourcePassed { node, why } => {
-            format!("{node} could not read {name} for the last backup, so another node did: {why}")
+            format!("node {node} could not read {name} for the last backup, so another node did: {why}")
         }
         Kind::CommandFailed { .. } => {
             format!("after the last backup of {name}, its command failed or its snapshot was not removed")
@@ -184,6 +187,16 @@ pub fn text(t: &Trouble) -> String {
              the home to a local Linux disk"
         ),
         Kind::HomeUnchecked { why } => format!("the home cannot be examined, so check its disk and permissions: {why}"),
+    }
+}
+
+pub fn of_rollback(checkpoint: u64, phase: Phase) -> String {
+    let it = format!("a rollback to checkpoint {checkpoint}");
+    match phase {
+        Phase::Staging | Phase::Swapping => format!("{it} is under way, nothing is backed up meanwhile"),
+        Phase::Undoing => format!("{it} is being undone, nothing is backed up meanwhile"),
+        Phase::Swapped | Phase::Undone => format!("{it} is {}", rollback::phase(phase)),
+        Phase::Releasing => format!("the files that {it} kept are being deleted"),
     }
 }
 

@@ -8,6 +8,7 @@ use crate::units::{bytes, local_time};
 use crate::words::rollback::how_on;
 use crate::words::zh::{age, cause, next, told};
 
+pub const UNFINISHED: &str = "灾难恢复尚未完成，因此不会做任何备份";
 const MORE_ROOM: &str = "请扩容、清理空间，或添加其他备份目标";
 
 pub fn text(t: &Trouble) -> String {
@@ -15,9 +16,9 @@ pub fn text(t: &Trouble) -> String {
     match &t.kind {
         Kind::Level(c) => format!("{}；{}", cause(c), next(&c.next())),
         Kind::BackupCut {} => "有一次备份被中断，再次备份即可继续".into(),
-        Kind::RecoveryUnfinished {} => "灾难恢复尚未完成，因此不会做任何备份：请用 zoneward recover --in-place \
-             把文件放回原处。如果文件已在原处：zoneward recover --finish"
-            .into(),
+        Kind::RecoveryUnfinished {} => format!(
+            "{UNFINISHED}：请用 zoneward recover --in-place 把文件放回原处。如果文件已在原处：zoneward recover --finish"
+        ),
         Kind::SecretStale { keepers: 1, .. } => "知道区域密钥的节点已被移除或丢失：下一次备份会生成新密钥".into(),
         Kind::SecretStale { holders, keepers } => {
             format!("知道区域密钥的节点已被移除：{keepers} 个节点中 {holders} 个已有新密钥，需要过半")
@@ -37,7 +38,7 @@ pub fn text(t: &Trouble) -> String {
         }
         Kind::FilesUnsteady { files } => format!("上次备份时有 {files} 个文件在读取过程中发生了变化"),
         Kind::Rollback { checkpoint, phase } => {
-            format!("回滚到检查点 {checkpoint}：{}。{}", rollback(*phase), told(how_on(*phase)))
+            format!("{}：{}", of_rollback(*checkpoint, *phase), told(how_on(*phase)))
         }
         Kind::RollbackUnreadable { why } => format!("无法读取回滚记录：{why}", why = told(why)),
         Kind::RollbackUnreported {} => "本机的回滚已结束，但在通知区域之前被中断，备份仍处于暂停状态".into(),
@@ -49,7 +50,7 @@ pub fn text(t: &Trouble) -> String {
             )
         }
         Kind::ActorWaits { actor, why } => {
-            format!("本节点的 {actor} 稍后会重试：{why}", actor = told(actor), why = told(why))
+            format!("本节点的后台任务（{actor}）稍后会重试：{why}", actor = told(actor), why = told(why))
         }
         Kind::ChoreFails { chore, why } => {
             format!("本节点的例行任务失败（{chore}）：{why}", chore = told(chore), why = told(why))
@@ -75,7 +76,7 @@ pub fn text(t: &Trouble) -> String {
             format!("备份目标 {name} 的服务器版本较旧，只保存一份所有者密钥，且任何令牌都能替换它：请升级")
         }
         Kind::TargetLeaving { sectors: 0 } => format!("备份目标 {name} 已迁空，可以移除"),
-        Kind::TargetLeaving { sectors } => format!("备份目标 {name} 正在迁出：还剩 {sectors} 个扇区"),
+        Kind::TargetLeaving { sectors } => format!("备份目标 {name} 正在迁空：还剩 {sectors} 个扇区"),
         Kind::TargetExpires { until_ms, days, paid } => {
             let advice = if *paid { "请续费并更新日期" } else { "请向运营者索取新令牌" };
             format!("备份目标 {name} {}于 {} 到期：{advice}", if *days < 0 { "已" } else { "将" }, day(*until_ms))
@@ -102,7 +103,7 @@ pub fn text(t: &Trouble) -> String {
         }
         Kind::CommandFailed { .. } => format!("上次备份 {name} 之后，命令执行失败或快照未能删除"),
         Kind::SuddenChange { checkpoint, files, of, .. } => format!(
-            "在检查点 {checkpoint} 中，{name} 的 {of} 个文件里有 {files} 个同时改变或消失：是你本人操作的吗？\
+            "在检查点 {checkpoint} 中，{name} 的 {of} 个文件里有 {files} 个同时改变或消失：是您本人操作的吗？\
              之前的文件会保留 30 天，除非所有者将其删除"
         ),
         Kind::KitInHome { path } => format!("恢复套件仍在本机（{path}）：请打印并存放到别处，然后删除文件"),
@@ -121,7 +122,7 @@ pub fn text(t: &Trouble) -> String {
             "没有 systemd 单元在开机时启动本区域的备份。如果尚未安装该单元，请看 docs/install.md".into()
         }
         Kind::ServiceStopped { unit, .. } => format!("{unit} 已启用，但守护进程没有运行"),
-        Kind::ServiceNeedsLogin { unit } => format!("{unit} 只在你登录期间运行"),
+        Kind::ServiceNeedsLogin { unit } => format!("{unit} 只在您登录期间运行"),
         Kind::PortShared { port, other_home, .. } => {
             format!("{other_home} 的服务也要用 UDP 端口 {port}，只有一个能启动：请用 ZONEWARD_LISTEN 换端口")
         }
@@ -149,14 +150,15 @@ pub fn text(t: &Trouble) -> String {
     }
 }
 
-fn rollback(phase: Phase) -> &'static str {
-    match phase {
+pub fn of_rollback(checkpoint: u64, phase: Phase) -> String {
+    let state = match phase {
         Phase::Staging | Phase::Swapping => "尚未完成，备份已暂停",
         Phase::Swapped => "已完成，被替换的文件仍保留着",
         Phase::Undoing => "正在撤销，备份已暂停",
         Phase::Undone => "已撤销，恢复出的文件仍保留着",
-        Phase::Releasing => "正在删除保留的文件",
-    }
+        Phase::Releasing => "已结束，正在删除保留的文件",
+    };
+    format!("到检查点 {checkpoint} 的回滚{state}")
 }
 
 pub fn well(area: Area, name: &str) -> String {

@@ -56,6 +56,8 @@ fn an_interrupted_restore_and_a_backup_name_their_missing_target_and_go_on_after
     d.when(&t, &second, waits_for("comes first"));
     let wait = &d.when(&t, &backup, waits_for("target first cannot be reached"))["waits_for"][0];
     assert_eq!(d.get(&t, &format!("/api/v1/targets/{}", wait["id"].as_str().unwrap())).ok(200)["name"], "first");
+    let time = |field: &str| wait[field].as_str().unwrap().parse::<jiff::Timestamp>().unwrap();
+    assert!(wait["target_name"] == "first" && time("since") < time("next_try"), "{wait}");
 
     fs::rename(&away, &target).unwrap();
     for at in [first, second] {

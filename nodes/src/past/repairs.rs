@@ -1,0 +1,73 @@
+//! The lines for damage that was healed. The state keeps a damaged copy beside its replacement, so none is missed,
+//! however quick the repair was.
+
+use std::collections::BTreeMap;
+
+use zoneward_consensus::levels::DAY_MS;
+use zoneward_consensus::model::{Copy, CopyState, State};
+use zoneward_sectors::ids::{SectorId, TargetId};
+
+use super::{Event, Line};
+
+/// One line for each target, with the repairs that ended after those of `known`.
+pub fn since(state: &State, known: &[Line]) -> Vec<Line> {
+    let mut ended: BTreeMap<TargetId, Vec<u64>> = BTreeMap::new();
+    for (target, at_ms) in replaced(state) {
+        ended.entry(target).or_default().push(at_ms);
+    }
+    let line = |(id, mut times): (TargetId, Vec<u64>)| {
+        let (target, target_name) = (id.to_string(), state.targets.get(&id)?.name.clone());
+        let noted_ms = known.iter().rfind(|line| line.repaired() == Some(&target)).map(|line| line.at_ms);
+        times.retain(|at_ms| Some(*at_ms) > noted_ms);
+        let event = Event::Repair { target, target_name, copies: times.len() as u64 };
+        Some(Line { at_ms: times.into_iter().max()?, event })
+    };
+    ended.into_iter().filter_map(line).collect()
+}
+
+/// The target of each damaged or lost copy that has a replacement, and when that was stored.
+fn replaced(state: &State) -> Vec<(TargetId, u64)> {
+    // Where a replacement went bad in its turn, only that one counts.
+    let mut bad: BTreeMap<(SectorId, TargetId), u64> = BTreeMap::new();
+    for copy in state.copies.values().filter(|c| matches!(c.state, CopyState::Damaged | CopyState::Lost)) {
+        let stored_ms = bad.entry((copy.sector, copy.target)).or_default();
+        *stored_ms = copy.stored_ms.max(*stored_ms);
+    }
+    let mut whole: BTreeMap<SectorId, Vec<&Copy>> = bad.keys().map(|(sector, _)| (*sector, Vec::new())).collect();
+    for copy in state.copies.values().filter(|c| c.is_stored()) {
+        if let Some(all) = whole.get_mut(&copy.sector) {
+            all.push(copy);
+        }
+    }
+    let of = |((sector, target), bad_ms): ((SectorId, TargetId), u64)| {
+        let all = whole.get(&sector)?;
+        let later = || all.iter().filter(|c| c.stored_ms > bad_ms);
+        // A copy on another target replaces it only if the sector has all its copies again.
+        let is_enough = all.len() >= usize::from(state.sectors.get(&sector)?.copies_wanted);
+        let elsewhere = later().max_by_key(|c| c.stored_ms).filter(|_| is_enough);
+        Some((target, later().find(|c| c.target == target).or(elsewhere)?.stored_ms))
+    };
+    bad.into_iter().filter_map(of).collect()
+}
+
+impl Line {
+    /// The target, if it is the line of a repair.
+    fn repaired(&self) -> Option<&String> {
+        if let Event::Repair { target, .. } = &self.event { Some(target) } else { None }
+    }
+
+    /// Whether both are parts of one long repair, which is shown as one row.
+    pub fn is_continued_by(&self, next: &Self) -> bool {
+        self.repaired().is_some() && self.repaired() == next.repaired() && next.at_ms.abs_diff(self.at_ms) < DAY_MS
+    }
+
+    /// The last of such parts, with the copies of all.
+    pub fn joined(parts: &[Self]) -> Option<Self> {
+        let count = |line: &Self| if let Event::Repair { copies, .. } = line.event { copies } else { 0 };
+        let mut last = parts.last()?.clone();
+        if let Event::Repair { copies, .. } = &mut last.event {
+            *copies = parts.iter().map(count).sum();
+        }
+        Some(last)
+    }
+}

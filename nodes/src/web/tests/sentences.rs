@@ -1,0 +1,103 @@
+//! What the example pages say, and what they must not say.
+
+use super::visit;
+use crate::troubles::tests::kinds;
+use crate::troubles::{Subject, Trouble};
+use crate::web::{examples, to_do};
+use crate::words::{self, Lang};
+
+fn without_tags(html: &str) -> String {
+    html.split('<').map(|part| part.split_once('>').map_or(part, |(_, text)| text)).collect()
+}
+
+fn text(name: &str, lang: Lang) -> String {
+    let example = examples().into_iter().find(|example| example.name == name).unwrap();
+    without_tags(&(example.draw)(&visit(lang)).body.into_string())
+}
+
+#[track_caller]
+fn says(name: &str, all: &[&str], none: &[&str]) {
+    let text = text(name, Lang::En);
+    all.iter().for_each(|words| assert!(text.contains(words), "{name} lacks {words:?}: {text}"));
+    none.iter().for_each(|words| assert!(!text.contains(words), "{name} has {words:?}: {text}"));
+}
+
+#[test]
+fn several_commands_are_either_a_choice_or_numbered_steps() {
+    for kind in kinds() {
+        let (trouble, ways) = (Trouble::new(kind.clone(), Subject::Zone), words::troubles::ways::of(Lang::En, &kind));
+        let html = to_do::commands(&visit(Lang::En), &trouble).unwrap_or_default().into_string();
+        let shown = (html.contains(">Either ") && html.contains(">Or "), html.contains("<ol"));
+        assert_eq!(shown, (ways.is_some(), ways.is_none() && trouble.commands().len() > 1), "{kind:?}");
+        for last_resort in ["recover-quorum", "mark-faulty", "recover --finish"] {
+            assert!(ways.is_some() || !without_tags(&html).contains(last_resort), "{kind:?}");
+        }
+    }
+    says("recovery-busy", &["Either keep the rollback", "Or undo it", "Or from usb"], &["--release --apply"]);
+}
+
+#[test]
+fn no_sentence_ends_with_the_command_that_stands_below_it_or_has_two_verbs_in_a_row() {
+    for trouble in kinds().into_iter().map(|kind| Trouble::new(kind, Subject::Target("usb".into()))) {
+        let (what, advice) = to_do::said(&visit(Lang::En), &trouble);
+        assert!(!trouble.commands().iter().any(|command| what.ends_with(command.as_str())), "{what}");
+        assert!(!what.contains("is the kept") && !advice.is_some_and(|a| a.starts_with("nothing;")), "{what}");
+    }
+}
+
+#[test]
+fn no_backup_is_offered_while_none_can_be_made() {
+    says("safety-bad", &["another trouble hinders it", "Open the target"], &["Back up now", "zoneward backup"]);
+    says("home-bad", &["Open the target"], &["Back up now"]);
+}
+
+#[test]
+fn a_failed_command_is_not_called_an_unreadable_source() {
+    says("home-command-bad", &["command before /srv/photos failed", "Open the source"], &["be read", "Restore files"]);
+    says("source-command-bad", &["A command of photos failed"], &["be read"]);
+}
+
+#[test]
+fn a_waiting_backup_says_for_how_long_and_when_the_next_try_is() {
+    let line = "bucket has not answered for 4 minutes; the next try is in 30 seconds.";
+    says("activity-bad", &["A backup is waiting", line], &[]);
+    assert!(text("activity-bad", Lang::Zh).contains("bucket 已有 4 分钟没有响应，30 秒后重试。"));
+}
+
+#[test]
+fn home_without_a_source_or_a_target_says_so_once() {
+    says("home-no-sources", &["Nothing is backed up any more", "Choose a folder"], &["safe", "Nothing overdue"]);
+    assert_eq!(text("home-no-target", Lang::En).matches("Add a target").count(), 1);
+    says("home-no-target", &["Remind me in 7 days"], &["Back up now"]);
+}
+
+#[test]
+fn a_place_on_trust_is_named_at_any_level() {
+    for name in ["home-busy", "home-command-bad"] {
+        says(name, &["Somewhere else only on your word: usb."], &[]);
+    }
+    says("home-good", &[], &["on your word"]);
+}
+
+#[test]
+fn a_target_that_failed_its_test_is_not_called_healthy() {
+    says("target-test-bad", &["usb failed its last test", "Nothing can be written to it"], &["takes backups"]);
+    says("target-good", &["cloud takes backups"], &["failed"]);
+}
+
+#[test]
+fn a_recovery_of_chosen_files_does_not_say_that_all_are_back() {
+    let all = ["Only the chosen files are back", "Partly back"];
+    says("recovering-part", &all, &["Your files are back", "Readable now"]);
+}
+
+#[test]
+fn chinese_addresses_its_reader_in_one_way() {
+    let pages = examples().into_iter().map(|example| (example.draw)(&visit(Lang::Zh)).body.into_string());
+    let troubles = kinds().into_iter().map(|kind| words::troubles::text(Lang::Zh, &Trouble::new(kind, Subject::Zone)));
+    // Any line of the catalog may reach a page as the reason for a failure.
+    let catalog = words::catalog::FILES.into_iter().flat_map(|(_, file)| file.lines().map(str::to_owned));
+    for text in pages.chain(troubles).chain(catalog) {
+        assert!(!text.contains('你'), "write 您: {text}");
+    }
+}

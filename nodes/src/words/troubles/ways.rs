@@ -1,0 +1,71 @@
+//! Troubles with two commands of which a person types only one, and what each is for. All other commands are steps.
+
+use zoneward_actors::restore::rollback::Phase;
+use zoneward_consensus::levels::Next;
+
+use crate::troubles::Kind;
+use crate::words::Lang;
+
+/// The words before the first command, and those before the second.
+pub type Ways = [&'static str; 2];
+
+fn both(lang: Lang, en: Ways, zh: Ways) -> Option<Ways> {
+    Some(if lang == Lang::Zh { zh } else { en })
+}
+
+pub fn of_next(lang: Lang, next: &Next) -> Option<Ways> {
+    match next {
+        Next::StartNode { .. } => both(
+            lang,
+            ["start it", "mark it faulty from another device, if it is broken"],
+            ["启动它", "在另一台设备上把它标记为故障（仅当它已损坏）"],
+        ),
+        Next::StartVoter { .. } => both(
+            lang,
+            ["start it", "go on with a device that is left, but only if more than half of the votes are lost for good"],
+            ["启动它", "让剩下的一台设备继续运行区域（仅当过半的投票节点已永久丢失）"],
+        ),
+        Next::StartWitness { .. } => both(
+            lang,
+            ["start it", "remove it on another device, if it is broken"],
+            ["启动它", "在另一台设备上移除它（仅当它已损坏）"],
+        ),
+        _ => None,
+    }
+}
+
+pub fn of(lang: Lang, kind: &Kind) -> Option<Ways> {
+    match kind {
+        Kind::Level(cause) => of_next(lang, &cause.next()),
+        Kind::Rollback { phase: Phase::Staging | Phase::Swapping, .. } => both(
+            lang,
+            ["go on with the rollback", "undo it, and bring the replaced files back"],
+            ["继续回滚", "撤销回滚，取回被替换的文件"],
+        ),
+        Kind::Rollback { phase: Phase::Swapped, .. } => both(
+            lang,
+            [
+                "keep the rollback, and see how to delete the replaced files",
+                "undo it, and bring the replaced files back",
+            ],
+            ["保留回滚的结果，并查看如何删除被替换的文件", "撤销回滚，取回被替换的文件"],
+        ),
+        Kind::RecoveryUnfinished {} => both(
+            lang,
+            ["put the files in their places", "end the recovery, if they are there already"],
+            ["把文件放回原处", "直接结束恢复（仅当文件已在原处）"],
+        ),
+        Kind::SuddenChange { .. } => both(
+            lang,
+            ["see what changed", "end this alarm, if it was you"],
+            ["查看哪些文件变了", "解除这条警报（仅当确实是您本人操作）"],
+        ),
+        Kind::TargetFull { .. } => both(lang, ["free room", "add another target"], ["清理空间", "再添加一个备份目标"]),
+        Kind::AddressForeign { .. } => both(
+            lang,
+            ["correct the settings of the service", "start the daemon with the right address"],
+            ["修改服务的设置", "用正确的地址启动守护进程"],
+        ),
+        _ => None,
+    }
+}
