@@ -36,6 +36,11 @@ fn cure(v: &Visit, t: &TroubleView) -> Option<Cure> {
         },
         Kind::BackupCut {} | Kind::Backlog { .. } => return Some(Cure::BackUp),
         Kind::TargetFull { .. } => return add_target(),
+        // No page helps with these, and a button would fold their commands away.
+        Kind::Rollback { .. }
+        | Kind::RollbackUnreadable { .. }
+        | Kind::RollbackUnreported {}
+        | Kind::RecoveryUnfinished {} => return None,
         Kind::BacklogGrows { .. } => return open("activity", say!(v, "See what is slow", "查看哪里太慢")),
         Kind::BackupLate { .. } | Kind::SourceLate { off: None, .. } => {
             return open("activity", say!(v, "See why", "查看原因"));
