@@ -111,13 +111,18 @@ def english(browser: Browser) -> list[str]:
     return [f"English: {text.strip()!r}" for text in own + told]
 
 
-def faults(browser: Browser) -> Iterator[str]:
-    """All checks. They open each `details` and lengthen the texts, so load the page again before further use."""
+def faults(browser: Browser, short: bool = False) -> Iterator[str]:
+    """All checks. They open each `details` and lengthen the texts, so load the page again before further use.
+
+    `short`: axe sees each theme at one width. The page in the other language gets the other width.
+    """
+    is_english = browser.run("return document.documentElement.lang").startswith("en")
     browser.run("for (const details of document.querySelectorAll('details')) details.open = true")
     yield from english(browser)
     for theme, rules in (("dark", OF_COLOURS), ("light", None)):
         browser.theme(theme)
-        for width in (390, 1280):
+        one = 390 if is_english == (theme == "dark") else 1280
+        for width in (one,) if short else (390, 1280):
             browser.resize(width)
             yield from (f"{width} px, {theme}: {fault}" for fault in axe(browser, rules))
     # 640 px is a window of 1280 px at 200 %.

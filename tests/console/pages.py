@@ -60,6 +60,7 @@ def main() -> int:
     parser.add_argument(
         "--shots", type=Path, metavar="FOLDER", help="save NAME.LANGUAGE.WIDTH.THEME.png of each page there"
     )
+    parser.add_argument("--short", action="store_true", help="the two languages of a page share axe's widths")
     parser.add_argument("--no-checks", action="store_true", help="only make the screenshots")
     a = parser.parse_args()
     files = [
@@ -75,7 +76,7 @@ def main() -> int:
             if a.shots:
                 a.shots.mkdir(parents=True, exist_ok=True)
                 shoot(browser, file.stem, a.shots)
-            faults = [] if a.no_checks else [*touching(browser), *looks.faults(browser)]
+            faults = [] if a.no_checks else [*touching(browser), *looks.faults(browser, a.short)]
             failed += bool(faults)
             for fault in faults:
                 print(f"{file.stem}: {fault}", flush=True)
