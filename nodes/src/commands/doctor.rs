@@ -14,6 +14,7 @@ use serde_json::json;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::places::Places;
 use zoneward_actors::zone::Zone;
+use zoneward_consensus::levels::Cause;
 use zoneward_consensus::model::{Scope, State};
 use zoneward_consensus::secrets::keepers;
 
@@ -104,7 +105,7 @@ pub fn doctor(g: &Global, out: Out, bundle: Option<&Path>) -> Result<i32, Failur
     let me = zone.map(|z| device_name(z.state(), z.node())).unwrap_or_default();
     let may_ask = silent.is_none();
     if let Some(kind) = silent {
-        found.retain(|t| !matches!(t.kind, Kind::ServiceStopped { .. }));
+        found.retain(|t| !matches!(t.kind, Kind::ServiceStopped { .. } | Kind::Level(Cause::NoDaemon)));
         found.push(Trouble::new(kind, zone.map_or(Subject::Zone, |_| Subject::Device(me.clone()))));
     }
     let (lines, lang) = (lines(found, checks), Lang::chosen(g.lang));

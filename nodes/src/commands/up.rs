@@ -208,7 +208,8 @@ fn run(
 pub fn check(g: &Global, out: Out) -> Result<i32, Failure> {
     let (dir, version, daemon) = (home(g)?, env!("CARGO_PKG_VERSION"), serving(g));
     let file = Home::guest(&dir).state();
-    let state = match &daemon {
+    // An upgrade may be the cure for a daemon that hangs.
+    let state = match daemon.as_ref().filter(|client| !client.hangs()) {
         Some(client) => client.state(None).and_then(|state| state.ok_or(ClientError::Answer)).map_err(|e| {
             Failure::new(
                 table::UPGRADE_CHECK_FAILED,

@@ -12,6 +12,7 @@ use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
@@ -47,6 +48,11 @@ const STEPS: &str = "/local/steps";
 fn needs_voters(path: &str) -> bool {
     ["/local/commands", "/local/members", "/local/invites", MAJORITY].iter().any(|route| path.starts_with(route))
         || path.ends_with("confirmed=true")
+}
+
+/// Whether a connection failed because the daemon's queue is full: it is there, and takes none.
+fn is_full(e: &std::io::Error) -> bool {
+    e.kind() == std::io::ErrorKind::WouldBlock
 }
 
 fn block<T>(work: impl Future<Output = Result<T, ClientError>>) -> Result<T, ClientError> {
@@ -114,9 +120,14 @@ impl Client {
     pub fn connect(dir: &Path) -> Result<Self, ClientError> {
         let client = Self { dir: dir.to_owned(), patience: None };
         let folder = std::fs::File::open(dir).map_err(|_| ClientError::NoDaemon(dir.to_owned()))?;
-        std::os::unix::net::UnixStream::connect(super::socket::short(&folder))
-            .map_err(|_| ClientError::NoDaemon(dir.to_owned()))?;
-        Ok(client)
+        let knock = || {
+            let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)?;
+            socket.connect(&SockAddr::unix(super::socket::short(&folder))?)
+        };
+        match knock() {
+            Err(e) if !is_full(&e) => Err(ClientError::NoDaemon(dir.to_owned())),
+            _ => Ok(client),
+        }
     }
 
     /// Like [`connect`](Self::connect), for a typed command. It waits for a daemon that is starting, and the client
@@ -224,6 +235,8 @@ impl Client {
             sleep(SLOW).await;
             if self.is_silent().await {
                 patience.tell_of_silence();
+                // Each further question would only fill its queue.
+                return std::future::pending().await;
             } else if needs_voters(path)
                 && path != MAJORITY
                 && let Err(ClientError::Refused(r)) = self.exchange(Method::GET, MAJORITY, Bytes::new()).await
@@ -246,14 +259,24 @@ impl Client {
 
     /// The daemon's process, if this one can see it.
     pub fn pid(&self) -> Option<u64> {
-        let peer = block(async { self.stream().await?.peer_cred().map_err(ClientError::Broken) }).ok()?;
+        let peer = block(async {
+            let stream = timeout(SLOW, self.stream()).await.map_err(|_| ClientError::Late)??;
+            stream.peer_cred().map_err(ClientError::Broken)
+        });
+        let peer = peer.ok()?;
         u64::try_from(peer.pid()?).ok().filter(|pid| *pid > 0)
     }
 
+    /// Waits while the daemon's queue is full. The caller sets the limit.
     async fn stream(&self) -> Result<UnixStream, ClientError> {
         let no_daemon = |_| ClientError::NoDaemon(self.dir.clone());
         let folder = std::fs::File::open(&self.dir).map_err(no_daemon)?;
-        UnixStream::connect(super::socket::short(&folder)).await.map_err(no_daemon)
+        loop {
+            match UnixStream::connect(super::socket::short(&folder)).await {
+                Err(e) if is_full(&e) => sleep(SLOW / 10).await,
+                stream => return stream.map_err(no_daemon),
+            }
+        }
     }
 
     /// One id for all that this command asks for.

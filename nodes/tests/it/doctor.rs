@@ -7,6 +7,7 @@ use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use socket2::{Domain, SockAddr, Socket, Type};
 
 use crate::log::holds_no;
 use crate::over_s3::server::{Break, KEY_ID, SECRET, Server};
@@ -103,6 +104,11 @@ fn a_daemon_that_hangs_is_named_and_the_rest_is_examined() {
 
     let mut told = BufReader::new(other.stderr.as_mut().unwrap()).lines();
     assert!(told.any(|line| line.unwrap().contains("the daemon does not answer; waiting")));
+    // Hours of commands fill its queue.
+    let address = SockAddr::unix(b.path("zone/zoneward.sock")).unwrap();
+    while Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None).unwrap().connect(&address).is_ok() {}
+    assert!(b.expect(3, &["doctor"]).contains("the daemon does not answer"));
+    assert!(b.expect(0, &["up", "--check"]).contains("can read this zone"));
     kill_process(Pid::from_child(&up), Signal::CONT).unwrap();
     assert!(other.wait().unwrap().success());
 }

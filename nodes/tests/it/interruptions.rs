@@ -3,8 +3,9 @@
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
-use crate::support::{Bench, Running, daemon, noise, sector_files, stop_when, text};
+use crate::support::{Bench, Running, daemon, files_below, noise, sector_files, stop_when, text, until};
 
 #[test]
 fn a_killed_backup_keeps_what_it_sent_long_ago_also_of_one_large_file() {
@@ -48,5 +49,26 @@ fn a_waiting_backup_says_that_it_is_stalled_and_goes_on_when_its_target_is_back(
     fs::rename(b.path("unplugged"), b.path("target")).unwrap();
     let done = backup.wait_with_output();
     assert!(done.status.success(), "{}", text(&done));
+    b.restores("out", &[]);
+}
+
+#[test]
+fn a_backup_that_is_done_on_another_target_does_not_wait_for_the_one_that_went() {
+    let b = Bench::new();
+    b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "1MiB"]);
+    fs::write(b.path("src/film"), noise(1, 4 << 20)).unwrap();
+    b.expect(0, &["schedule", "limit", "--window", "00:00-24:00", "--upload", "128KiB"]);
+    let _up = daemon(&b);
+    let mut command = b.command(&["--json", "backup", "src", "--copies", "1"]);
+    let mut backup = Running(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
+    let mut progress = BufReader::new(backup.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
+    assert!(progress.any(|line| line.contains("zoneward.progress/1") && !line.contains("\"done\":0,")));
+    let takes = |name: &&str| files_below(&b.path(name)).iter().any(|file| file.to_string_lossy().contains("incoming"));
+    let used = until("a target takes data", || ["one", "two"].into_iter().find(takes));
+    fs::rename(b.path(used), b.path("unplugged")).unwrap();
+    b.expect(0, &["schedule", "limit", "--clear"]);
+    let begun = Instant::now();
+    assert_eq!(until("the command ends", || backup.try_wait().unwrap()).code(), Some(3));
+    assert!(begun.elapsed() < Duration::from_secs(170), "it sat out the three minutes of an outage");
     b.restores("out", &[]);
 }

@@ -106,7 +106,7 @@ fn a_command_between_two_daemons_waits_for_another_that_took_the_home() {
 enum Fault {
     LosesCommand,
     LosesAnswer,
-    /// The next request gets a state that this release does not understand.
+    /// The next request for the state gets one that this release does not understand.
     NewerState,
 }
 
@@ -117,20 +117,21 @@ fn relay(zone: &Zone) -> (Sender<Fault>, Receiver<()>) {
     let (listener, (plant, faults), (pass, passed)) = (UnixListener::bind(socket).unwrap(), channel(), channel());
     let mut fault = None;
     let mut serve = move |mut client: UnixStream| -> io::Result<()> {
-        let mut method = [0; 4];
-        client.read_exact(&mut method)?;
+        let mut start = [0; 16];
+        client.read_exact(&mut start)?;
+        let (changes, wants_state) = (start.starts_with(b"POST"), &start == b"GET /local/state");
         fault = fault.take().or_else(|| faults.try_recv().ok());
-        let now = fault.take_if(|f| &method == b"POST" || matches!(f, Fault::NewerState));
+        let now = fault.take_if(|f| if matches!(f, Fault::NewerState) { wants_state } else { changes });
         if matches!(now, Some(Fault::LosesCommand)) {
             return Ok(());
         }
-        if &method == b"POST" {
+        if changes {
             pass.send(()).unwrap();
         }
         let mut daemon = UnixStream::connect(&real)?;
         let (from, mut to) = (client.try_clone()?, daemon.try_clone()?);
         std::thread::spawn(move || {
-            io::copy(&mut method.chain(from), &mut to).and(to.shutdown(std::net::Shutdown::Both))
+            io::copy(&mut start.chain(from), &mut to).and(to.shutdown(std::net::Shutdown::Both))
         });
         match now {
             None => io::copy(&mut daemon, &mut client).map(drop),

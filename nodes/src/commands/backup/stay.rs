@@ -100,8 +100,12 @@ impl Stay {
     /// A target that has just gone away, and that the watched checkpoints may still need.
     fn awaited(&mut self, state: &State, status: &Status) -> Option<TargetId> {
         let gone = self.outages.look(state, status);
-        let runs = self.watched.iter().any(|id| state.checkpoints.get(id).is_some_and(|c| c.is_running()));
-        let is_needed = |target: &TargetId| runs || Scope::of(state, &self.watched).lacking().contains(target);
+        let any_is =
+            |wanted| self.watched.iter().any(|id| state.checkpoints.get(id).is_some_and(|c| c.state == wanted));
+        // A checkpoint that another target shows can be recovered. Its further copies are left to the daemons.
+        let lacks = |target: &TargetId| Scope::of(state, &self.watched).lacking().contains(target);
+        let is_needed =
+            |target: &TargetId| any_is(CheckpointState::Running) || (any_is(CheckpointState::Stored) && lacks(target));
         gone.into_iter().find(is_needed)
     }
 

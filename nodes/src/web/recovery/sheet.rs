@@ -51,7 +51,7 @@ pub fn page(v: &Visit, r: &RecoveryView) -> Page {
                     "任选一个还在的备份目标，输入对应的命令。磁盘在新电脑上的路径可能不同。程序会询问套件上的 24 个单词。")) }
                 (starts(v, r))
                 @if let Some(code) = &r.head_code {
-                    p.hush { (say!(v, "To refuse anything older than this sheet, add ", "如需拒绝比本页更旧的状态，请加上 ")) code translate="no" { "--head " (code) } }
+                    p.hush { (say!(v, "To refuse anything older than this sheet, add ", "如需拒绝比本页更旧的状态，请加上 ")) code translate="no" { span.nowrap { "--head" } " " (code) } }
                 }
             }
             li { p { (say!(v, "Check that the newest backup is the one that you expect.", "确认最新的备份正是您预期的那一次。")) } (command(v, "zoneward checkpoints")) }
