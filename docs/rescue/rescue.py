@@ -787,6 +787,12 @@ def system_sectors(sectors, tell):
                     why = Bad("the newest system sector cannot be used")
                 except Bad as e:
                     why = e
+        # A head names the copies that there were when it was made.
+        later = [p for p, t in sectors.scan().items() if isinstance(why, Absent) and t.get("raw_id") == need(head, "raw_id", str)]
+        for path in (p for p in later if sectors.open(p).id == head.get("sector")):
+            tell.say("head %d, written %s, %d signature(s) good" % (need(head, "n", int), day(head.get("time_ms")), len(signers)))
+            yield sectors.open(path)
+            why = Bad("the newest system sector cannot be used")
         tell.problem(why, "the head: %s" % why)
     except FileNotFoundError:
         tell.warn("pointer.json is missing")
@@ -1180,7 +1186,7 @@ class Voice:
         except (Bad, re.error):
             self.patterns, self.blind = [], True
         self.entries, self.held = merged(sectors, chain, tell, self.lost), {}
-        self.last, self.head, self.path, self.replaced = None, None, None, {}
+        self.last, self.head, self.path, self.as_of, self.paired = None, None, None, task.get("as_of_ms"), False
         self.advance()
 
     def advance(self):
@@ -1239,12 +1245,8 @@ class Voice:
         """Whether one disk was read for both."""
         return self.apart == other.apart and not (self.nodes and other.nodes and self.nodes.isdisjoint(other.nodes))
 
-    def keep_back(self, entry, instead):
-        """Another source speaks for its path, with the entry `instead` or none. A further name of the file takes the
-        content."""
-        if instead and entry.type == instead.type == "f" and (entry.mtime_ns, entry.size) != (instead.mtime_ns, instead.size):
-            self.replaced = {path: e for path, e in self.replaced.items() if entry.path.startswith(path)}
-            self.replaced[entry.path] = instead
+    def keep_back(self, entry):
+        """Another source speaks for its path, or none. A further name of the file takes the content."""
         if entry.type not in "dh" and entry.line.get("n", 1) != 1:
             self.held[entry.path] = entry
 
@@ -1257,8 +1259,6 @@ class Voice:
             entry.path, entry.key = path, key
         elif holder is not None:
             entry.link = holder
-        if entry.path.endswith((b"-wal", b"-journal")):
-            entry.newer = self.replaced.get(entry.path.rpartition(b"-")[0])
         return entry
 
 
@@ -1298,6 +1298,7 @@ def one_tree(voices, top):
     """(voice, entry) for what sources that lie in each other hold at `top` and below, and for the folders above it: each
     path once, in order."""
     voices, above = sorted(voices, key=lambda v: v.rank()), []
+    files = {}  # whose logs may still come: the entry, and the sources that hold it like that
     while any(v.head for v in voices):
         first = min((v for v in voices if v.head), key=lambda v: v.path.replace(b"/", b"\0"))
         path, words = first.path, [v.word(first.path, first.head.type == "d") for v in voices]
@@ -1309,14 +1310,20 @@ def one_tree(voices, top):
             speaks = widest(path, speaks, [v for v, word in zip(voices, words) if word == HOLDS])
             yield from above
             above = []
-        instead = speaks and speaks.head
+        files = {at: known for at, known in files.items() if path.startswith(at)}
+        if speaks and speaks.head.type == "f":
+            file, (database, _, end) = speaks.head, path.rpartition(b"-")
+            if end in (b"wal", b"journal") and database in files and not speaks.paired and speaks not in files[database][1]:
+                file.newer = files[database][0]
+            holders = (v for v, word in zip(voices, words) if word == HOLDS and v.head.type == "f")
+            files[path] = file, [v for v in holders if (v.head.mtime_ns, v.head.size) == (file.mtime_ns, file.size)]
         for voice, word in zip(voices, words):
             if word == HOLDS:
                 entry = voice.head
                 if voice is speaks:
                     yield voice, voice.let_through(entry)
                 else:
-                    voice.keep_back(entry, instead)
+                    voice.keep_back(entry)
                 voice.advance()
 
 
@@ -1785,14 +1792,15 @@ def choose_sources(args, state, layers, sectors, tell):
 
 
 def mark_logs(voices: "list[Voice]") -> None:
-    """A source may be the log of another. Its database does not need it if that is a whole copy, or was written later."""
+    """A source may be the log of another. It fits only a database that was read with it, is no whole copy, and is not newer."""
     files = [v for v in voices if v.head and v.head.type == "f" and not v.head.path]
     for log in (v for v in files if v.at.endswith((b"-wal", b"-journal"))):
-        for db in (v.head for v in files if v.at == log.at.rpartition(b"-")[0] and v.reads_with(log)):
+        for other in (v for v in files if v.at == log.at.rpartition(b"-")[0] and v.reads_with(log)):
+            db, log.paired = other.head, True
             changed = db.line.get("ct")
             is_time = isinstance(changed, list) and all(isinstance(part, int) for part in changed)
             is_copy = not db.line.get("i") and is_time and db.line["mt"] > changed
-            if is_copy or db.mtime_ns > log.head.mtime_ns:
+            if is_copy or other.as_of != log.as_of or db.mtime_ns > log.head.mtime_ns:
                 log.head.newer = db
 
 
@@ -1803,7 +1811,7 @@ def restore_group(voices, top, out, tell):
         tell.entries += 1
         try:
             if entry.newer and out.is_database(entry.newer):
-                tell.warn("%s is left out: it is the log of an older state of its database, and would undo changes"
+                tell.warn("%s is left out: it is the log of another state of its database, and would damage it"
                           % shown(b"/".join(voice.base + [entry.path])))
                 continue
             out.put(voice.base, entry, bool(voice.lost))

@@ -60,6 +60,8 @@ pub enum PlaceError {
     LedTo(String),
     #[error("{0} uses this database, and would keep using the old one: stop it first")]
     InUse(String),
+    #[error("it is an SQLite log, and would damage the database beside it, which is not restored")]
+    LoneLog,
     #[error("another restore writes it too, so this one skips it: run this one again afterwards")]
     Raced,
     #[error("something is there already, and it is to be kept")]

@@ -68,6 +68,8 @@ fn bare(c: char) -> char {
         'ħ' => 'h',
         'ı' => 'i',
         'ς' => 'σ',
+        // Chinese input methods type wide letters, digits and marks. Those that would become a pattern stay wide.
+        '\u{ff01}'..='\u{ff5e}' => char::from_u32(c as u32 - 0xfee0).filter(|c| !"/*?[\\".contains(*c)).unwrap_or(c),
         _ => c,
     }
 }
@@ -83,6 +85,7 @@ mod tests {
         for (name, wanted) in [
             ("Résumé\0ÅNGSTRÖM\0", "resume\0angstrom\0"),
             ("Łódź Søren İzmir ırmak", "lodz soren izmir irmak"),
+            ("２０２６年报（终）Ａ？", "2026年报(终)a？"),
             ("Đặng Việt", "dang viet"),
             ("ΟΔΌΣ οδός Ёлка", "οδοσ οδοσ елка"),
             ("שָׁלוֹם مُحَمَّد", "שלום محمد"),

@@ -162,7 +162,8 @@ fn row(v: &Visit, line: &PastView) -> Markup {
                 (Outcome::Stopped, ..) => String::new(),
                 (_, 0, 0) if *n == 0 => say!(v, "no new files", "没有新文件"),
                 (_, 0, 0) => {
-                    say!(v, "{n} new or changed, {len}", "{n}新增或有改动，{len}", n = files(*n), len = bytes(*len))
+                    let n = v.many(*n, "file or folder", "files and folders", "个文件或文件夹");
+                    say!(v, "{n} new or changed, {len}", "{n}新增或有改动，{len}", n = n, len = bytes(*len))
                 }
                 (_, _, 0) => say!(v, "{n} could not be read", "{n}无法读取", n = files(*unread)),
                 _ => say!(v, "{n} left out", "{n}未能备份", n = v.many(*refused, "source", "sources", "个备份源")),

@@ -372,9 +372,7 @@ fn an_older_log_of_the_source_around_a_database_is_not_restored() {
 fn a_log_that_is_a_source_beside_its_database_undoes_no_commit() {
     let b = Bench::new();
     b.init();
-    let db = make(&b.path("src/app.db"), "wal", 3000);
-    db.execute_batch("PRAGMA wal_checkpoint(TRUNCATE); PRAGMA wal_autocheckpoint=0").unwrap();
-    commit(&db, 1);
+    let db = in_use(&b);
     b.expect(0, &["backup", "src/app.db", "src/app.db-wal"]);
     commit(&db, 2);
     drop(db);
@@ -410,5 +408,70 @@ fn a_rollback_of_a_database_alone_takes_its_log_aside_and_back() {
         assert_eq!(count(&b.path("src/app.db")), 0, "{mode}");
         b.expect(0, &["rollback", "--undo"]);
         assert_eq!(count(&b.path("src/app.db")), 5, "{mode}");
+    }
+}
+
+/// A database in `src` whose program runs, with one commit in its log.
+fn in_use(b: &Bench) -> Connection {
+    let db = make(&b.path("src/app.db"), "wal", 3000);
+    db.execute_batch("PRAGMA wal_checkpoint(TRUNCATE); PRAGMA wal_autocheckpoint=0").unwrap();
+    commit(&db, 1);
+    db
+}
+
+#[test]
+fn the_log_of_an_excluded_database_is_never_laid_beside_it() {
+    let b = Bench::new();
+    b.init();
+    let db = in_use(&b);
+    b.expect(0, &["backup", "src", "--exclude", "*.db"]);
+    commit(&db, 2);
+    drop(db);
+    let said = b.expect(3, &["restore", "1", "--in-place"]);
+    assert!(said.contains("app.db-wal: it is an SQLite log"), "{said}");
+    assert_eq!(count(&b.path("src/app.db")), 2);
+    b.expect(0, &["backup", "src/app.db"]);
+    b.expect(0, &["restore", "2", "--to", "out"]);
+    assert_eq!(count(&b.restored("out").join("app.db")), 2);
+    if b.rescue("target", "rescued") {
+        assert_eq!(count(&b.restored("rescued").join("app.db")), 2);
+    }
+    // The database goes back by itself, beside the rest of its folder.
+    b.expect(0, &["rollback", "2", "--apply"]);
+    assert_eq!(count(&b.path("src/app.db")), 2);
+    b.expect(0, &["rollback", "--undo"]);
+    b.expect(0, &["rollback", "--release", "--apply"]);
+    b.expect(0, &["rollback", "1", "--apply"]);
+    assert_eq!(count(&b.path("src/app.db")), 2);
+}
+
+#[test]
+fn an_excluded_log_goes_aside_with_its_database_in_a_rollback() {
+    let b = Bench::new();
+    b.init();
+    b.expect(0, &["source", "add", "src", "--exclude", "*-wal", "--exclude", "*-shm"]);
+    newer_than_its_backup(&b, "wal", "src");
+    b.expect(0, &["rollback", "1", "--apply"]);
+    assert_eq!(count(&b.path("src/app.db")), 0);
+    b.expect(0, &["rollback", "--undo"]);
+    assert_eq!(count(&b.path("src/app.db")), 5);
+}
+
+#[test]
+fn a_log_that_was_backed_up_alone_is_not_laid_over_an_older_database() {
+    for first in ["src", "src/app.db"] {
+        let b = Bench::new();
+        b.init();
+        drop(make(&b.path("src/app.db"), "wal", 3000));
+        b.expect(0, &["backup", first]);
+        let db = Connection::open(b.path("src/app.db")).unwrap();
+        db.execute_batch("INSERT INTO t SELECT id + 3000, 0, v FROM t; PRAGMA wal_checkpoint(TRUNCATE)").unwrap();
+        commit(&db, 1);
+        b.expect(0, &["backup", "src/app.db-wal"]);
+        b.expect(0, &["restore", "latest", "--to", "out"]);
+        assert_eq!(count(&b.restored("out").join("app.db")), 0, "{first}");
+        if b.rescue("target", "rescued") {
+            assert_eq!(count(&b.restored("rescued").join("app.db")), 0, "{first}");
+        }
     }
 }

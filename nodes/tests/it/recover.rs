@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use crate::support::{Bench, PASSPHRASE, copy_all, file_of_copy, pointer, text, tree};
+use crate::support::{Bench, PASSPHRASE, copy_all, daemon, file_of_copy, pointer, text, tree, until};
 
 /// A lost zone's owner: a workplace, and the words.
 struct Owner {
@@ -374,4 +374,22 @@ fn a_target_that_lacks_copies_of_the_newest_checkpoint_points_to_an_older_one() 
     assert!(all.contains("checkpoint 2 lacks 1 sector") && all.contains(hint), "{all}");
     assert!(o.recover(0, &["--checkpoint", "1", "--to", "older"]).contains("an older checkpoint is back"));
     assert_eq!(fs::read(o.below("older", "src").join("a")).unwrap(), b"first");
+}
+
+#[test]
+fn a_daemon_writes_system_data_again_whose_only_copy_is_lost() {
+    let b = Bench::new();
+    b.init();
+    fs::write(b.path("src/a"), b"a").unwrap();
+    b.expect(0, &["backup", "src"]);
+    let system = b.sectors().into_iter().find(|s| s["system"] == true).unwrap();
+    fs::remove_file(file_of_copy(&b.path("target"), system["copies"][0]["id"].as_str().unwrap())).unwrap();
+    let _up = daemon(&b);
+    let words = b.words();
+    until("the zone can be recovered again", || {
+        let mut list = b.command(&["recover", "--list", "--target", "target"]);
+        list.env("ZONEWARD_HOME", b.path("new")).env("ZONEWARD_PASSPHRASE", &words);
+        let is_written = b.json(&["checkpoints"])["checkpoints"].as_array().unwrap().len() > 1;
+        (is_written && list.output().unwrap().status.success()).then_some(())
+    });
 }

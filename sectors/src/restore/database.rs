@@ -69,6 +69,31 @@ impl Logs {
     }
 }
 
+/// The files of a restore whose logs may still come. Names come sorted, so each begins with those before it.
+#[derive(Debug, Default)]
+pub(super) struct Owners(Vec<Vec<u8>>);
+
+impl Owners {
+    /// Takes the next place. True if it is named like a log, and nothing of its database's name is restored.
+    pub fn lacks_owner(&mut self, at: &[u8]) -> bool {
+        self.0.retain(|file| at.starts_with(file));
+        let lacks = database::owner(at).is_some_and(|(owner, _)| self.0.iter().all(|file| file != owner));
+        self.0.push(at.to_vec());
+        lacks
+    }
+}
+
+/// A log that comes without its database must not be laid beside another one.
+pub(super) fn refuse_beside_database(placer: &mut Placer<'_>, at: &[u8]) -> Result<(), PlaceError> {
+    let Some((database, _)) = database::owner(at) else { return Ok(()) };
+    match placer.existing(database)? {
+        Some((meta, file)) if meta.kind == Kind::File && database::is_one(&file).unwrap_or(true) => {
+            Err(PlaceError::LoneLog)
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Whether a file is the index of a log: SQLite makes it anew, and one of another time only misleads.
 pub(super) fn is_index(at: &[u8], content: &[u8]) -> bool {
     let begins =

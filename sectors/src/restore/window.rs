@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use super::database::{Logs, is_index, refuse_if_used, refuse_log_of_used};
+use super::database::{Logs, Owners, is_index, refuse_beside_database, refuse_if_used, refuse_log_of_used};
 use super::judge::{First, Look, Stands, is_right};
 use super::{Cause, OpenSectors, Progress, RestoreError, RestoreReport, Settings, SharedReport, Wish, join, link};
 use crate::database;
@@ -32,6 +32,8 @@ struct Wanted {
     open: Mutex<Option<Arc<PlacedFile>>>,
     /// It begins as a database of SQLite.
     database: AtomicBool,
+    /// It is named like the log of a database that is not restored, and, once its beginning is read, it is a log.
+    lone_log: AtomicBool,
 }
 
 #[derive(Default)]
@@ -41,6 +43,8 @@ pub(super) struct Window {
     links: Vec<(Wish, Vec<u8>, Vec<u8>)>,
     extents: usize,
     logs: Logs,
+    /// It outlives the window.
+    owners: Owners,
     /// By place: what has further names and could not be made. It outlives the window, since its names may lie in others.
     unmade: HashMap<Vec<u8>, Unmade>,
 }
@@ -69,6 +73,7 @@ impl Window {
 
     pub fn add(&mut self, wish: Wish, at: Vec<u8>, top: &[u8]) {
         self.logs.note(&at);
+        let lone_log = AtomicBool::new(self.owners.lacks_owner(&at));
         let entry = &wish.entry;
         match entry.meta.kind {
             Kind::File if !entry.extents.is_empty() => {
@@ -82,6 +87,7 @@ impl Window {
                     kept: AtomicBool::new(false),
                     open: Mutex::new(None),
                     database: AtomicBool::new(false),
+                    lone_log,
                 });
             }
             Kind::HardLink => {
@@ -145,6 +151,7 @@ impl Window {
         report: &mut RestoreReport,
     ) -> Result<(), RestoreError> {
         let mut window = std::mem::take(self);
+        self.owners = std::mem::take(&mut window.owners);
         let links = std::mem::take(&mut window.links);
         let unmade = Mutex::new(std::mem::take(&mut window.unmade));
         let shared = Mutex::new(report);
@@ -373,6 +380,7 @@ impl Run<'_, '_> {
         self.progress.current.tell(&w.at);
         if s.file_offset == 0 {
             w.database.store(database::begins_one(data), Ordering::SeqCst);
+            w.lone_log.fetch_and(database::begins_log(data), Ordering::SeqCst);
         }
         if let [Extent::Data { .. }] = w.wish.entry.extents[..] {
             w.left.store(0, Ordering::SeqCst);
@@ -469,6 +477,9 @@ impl Run<'_, '_> {
             return Ok(());
         }
         refuse_if_used(placer, &w.at)?;
+        if w.lone_log.load(Ordering::SeqCst) {
+            refuse_beside_database(placer, &w.at)?;
+        }
         refuse_log_of_used(placer, &w.at)
     }
 
@@ -477,6 +488,7 @@ impl Run<'_, '_> {
         match w.database.load(Ordering::SeqCst) {
             _ if self.settings.fresh => Ok(()),
             true => self.window.logs.make_way(placer, &w.at, old),
+            false if w.lone_log.load(Ordering::SeqCst) => refuse_beside_database(placer, &w.at),
             false => refuse_log_of_used(placer, &w.at),
         }
     }

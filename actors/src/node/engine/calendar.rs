@@ -125,22 +125,38 @@ pub struct Repair {
     pub gone: BTreeSet<SectorId>,
 }
 
-/// Plans to read again from its source the content of the newest checkpoint that has no whole copy left. For each
+/// The newest system sector, if it has no whole copy left and no newer one is to come.
+fn lost_system(state: &State) -> Option<SectorId> {
+    let system = zoneward_consensus::plan::newest_system(state)?;
+    let is_whole = state.copies.values().any(|c| c.sector == system.id && c.is_stored());
+    let is_last = || state.complete().last().is_some_and(|c| c.id == system.checkpoint);
+    (!is_whole && is_last()).then_some(system.id)
+}
+
+/// Plans to read again from its source the content of the newest checkpoint that has no whole copy left, or its system data. For each
 /// sector that is tried once; a source whose schedules rest is left alone.
 pub fn repair(state: &State, nodes: &BTreeMap<NodeId, Ambient>, tried: &BTreeSet<SectorId>) -> Option<Repair> {
     if !state.usable_targets().any(|t| !t.reached_by.is_empty()) {
         return None;
     }
     let c = &state.policy.conditions;
+    let can_begin = |source: &&Source| {
+        let mut schedules = state.policy.schedules.values().filter(|s| !s.paused);
+        let wanted = schedules.any(|s| s.sources.is_empty() || s.sources.contains(&source.id));
+        wanted && state.obstacle(source.id).is_none() && readers(state, source, nodes).any(|a| is_fit(c, a))
+    };
     let (mut sources, mut all) = (Vec::new(), BTreeSet::new());
     for (id, gone) in state.lacking() {
-        let Some(source) = state.sources.get(&id).filter(|_| state.obstacle(id).is_none()) else { continue };
-        let mut schedules = state.policy.schedules.values().filter(|s| !s.paused);
-        let wanted = schedules.any(|s| s.sources.is_empty() || s.sources.contains(&id));
-        if wanted && !gone.is_subset(tried) && readers(state, source, nodes).any(|a| is_fit(c, a)) {
+        if !gone.is_subset(tried) && state.sources.get(&id).filter(can_begin).is_some() {
             sources.push(id);
             all.extend(gone);
         }
+    }
+    // Any checkpoint writes the system data anew, so the smallest source does.
+    if let Some(system) = lost_system(state).filter(|id| !tried.contains(id)) {
+        let smallest = state.sources.values().filter(can_begin).min_by_key(|s| s.last_entries);
+        sources.extend(smallest.filter(|_| sources.is_empty()).map(|s| s.id));
+        all.insert(system);
     }
     (!sources.is_empty()).then_some(Repair { sources, gone: all })
 }

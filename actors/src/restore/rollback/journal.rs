@@ -175,7 +175,11 @@ impl Swap {
     pub fn moves(&self, name: &[u8]) -> bool {
         match &self.only {
             Some(only) => only.0 == name || self.logs.iter().any(|log| log.0 == name),
-            None => name != self.folder.as_bytes() && self.stay.iter().all(|s| s.0 != name),
+            // The folders of sources that go back by themselves in this directory are named after its own.
+            None => {
+                !matches!(name.strip_prefix(self.folder.as_bytes()), Some([] | [b'-', ..]))
+                    && self.stay.iter().all(|s| s.0 != name)
+            }
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Finds the logs that go aside with an SQLite database that is a source by itself.
+//! Keeps an SQLite database and its logs together, whether they go aside or stay.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -32,4 +33,15 @@ pub(super) fn logs_of(dir: &Path, name: &[u8]) -> Vec<Bytes> {
     let is_database = head(name).is_some_and(|head| database::begins_one(&head))
         || logs.iter().any(|(head, _)| database::begins_log(head));
     logs.into_iter().filter(|_| is_database).map(|(_, log)| Bytes(log)).collect()
+}
+
+/// Corrects the names that stay in a directory: logs stay if their database does, whatever the patterns say of them.
+pub(super) fn keep_with_databases(dir: &Path, stay: &mut BTreeSet<Bytes>) {
+    let owners = stay.iter().filter_map(|name| database::owner(&name.0)).map(|(owner, _)| Bytes(owner.to_vec()));
+    let going: Vec<Bytes> = owners.filter(|owner| !stay.contains(owner)).collect();
+    for log in going.iter().flat_map(|owner| logs_of(dir, &owner.0)) {
+        stay.remove(&log);
+    }
+    let logs: Vec<Bytes> = stay.iter().flat_map(|name| logs_of(dir, &name.0)).collect();
+    stay.extend(logs);
 }

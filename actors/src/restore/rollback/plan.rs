@@ -18,7 +18,7 @@ use zoneward_targets::Url;
 
 use super::RollbackError;
 use super::journal::{Bytes, Dress, Step, Swap};
-use super::logs::logs_of;
+use super::logs::{keep_with_databases, logs_of};
 use super::places::{Lying, Places};
 use super::room::{Needs, Short, short};
 use crate::backup::source_mount::{away, files_of, ground_of, in_words, mounts_in, on_other};
@@ -380,6 +380,7 @@ fn stays(c: &Candidate<'_>, ours: &[PathBuf], inner: &[&Candidate<'_>]) -> Looke
             stay.insert(Bytes(name));
         }
     }
+    keep_with_databases(&c.real, &mut stay);
     let inside = |p: &Path| p.strip_prefix(&c.real).ok().map(Path::to_owned).filter(|r| r != Path::new(""));
     for p in ours {
         match inside(p).map(|r| (r.components().count(), r)) {

@@ -207,12 +207,11 @@ impl Entries {
         all.min_by_key(|(_, (s, _))| s.at.len()).map_or(by, |(i, _)| i)
     }
 
-    /// Tells `logs` of the entries of this path that stay behind for that of source `speaks`.
-    fn note_replaced(&mut self, speaks: usize, words: &[Word]) {
+    /// Tells `logs` of the entries at this path. That of source `speaks` counts.
+    fn note(&mut self, path: &[u8], speaks: usize, words: &[Word]) {
         let held = |by: usize| self.sides.get(by)?.head.as_ref().filter(|_| words.get(by) == Some(&Word::Holds));
-        let (Some(logs), Some((_, instead))) = (&mut self.logs, held(speaks)) else { return };
-        for (by, (_, own)) in (0..words.len()).filter_map(|by| Some((by, held(by)?))) {
-            logs.replace(by, own, instead);
+        if let (Some(logs), Some((_, entry))) = (&mut self.logs, held(speaks)) {
+            logs.note(path, entry, (0..words.len()).filter_map(|by| Some((by, &held(by)?.1))));
         }
     }
 
@@ -234,7 +233,7 @@ impl Entries {
         let words: Vec<Word> = words.collect();
         let speaks = self.speaks(&path, &words);
         if let Some(by) = speaks {
-            self.note_replaced(by, &words);
+            self.note(&path, by, &words);
         }
         let speaks = speaks.filter(|_| is_at_or_below(&path, &self.top)).map(|by| self.widest(by, &path, &words));
         self.above.retain(|dir| is_at_or_below(below(&path, &self.top), &dir.entry.path));
@@ -248,7 +247,7 @@ impl Entries {
                 side.links.leave(entry);
                 continue;
             }
-            if self.logs.as_ref().is_some_and(|logs| logs.is_unfit(by, &entry)) {
+            if self.logs.as_ref().is_some_and(|logs| logs.is_unfit(by, &path, &entry)) {
                 if !entry.path.is_empty() {
                     side.links.leave(entry);
                     continue;

@@ -14,15 +14,16 @@ use crate::zone::copy_reader::Opener;
 /// What tells the logs of a branch that do not fit their databases.
 pub(super) struct Logs {
     opener: Opener,
-    sides: Vec<Side>,
+    /// For each source that is a log, and whose database is a source beside it: that database.
+    beside: Vec<Option<Beside>>,
+    /// The files whose logs may still come, each with the sources that hold it as it is restored.
+    files: Vec<(Vec<u8>, Vec<usize>)>,
 }
 
-#[derive(Default)]
-struct Side {
-    /// Its files for which another source has another file, as long as their logs may come.
-    replaced: Vec<Vec<u8>>,
-    /// If the source is a log, and its database a source beside it: that database.
-    beside: Option<Entry>,
+struct Beside {
+    file: Entry,
+    /// One backup read it and the log.
+    together: bool,
 }
 
 /// The name of the database that a log of this name would belong to.
@@ -31,46 +32,44 @@ fn database_of(path: &[u8]) -> Option<&[u8]> {
 }
 
 /// The file of the source that is named like the database of this one. `backup data/*` makes such pairs.
-fn beside(catalogs: Catalogs<'_>, checkpoint: CheckpointId, speaker: &Speaker) -> Option<Entry> {
+fn beside(catalogs: Catalogs<'_>, checkpoint: CheckpointId, speaker: &Speaker) -> Option<Beside> {
     let (state, path) = (catalogs.state, database_of(&speaker.held.path)?);
     let is_it = |source: &Source| source.path == path && speaker.looked.is_read_by(&source.nodes);
     let tasks = &state.checkpoints.get(&checkpoint)?.tasks;
     let task = tasks.iter().find(|t| !t.layers.is_empty() && state.source_ever(t.source).is_some_and(is_it))?;
     // A catalog that cannot be read is named when its own source has its turn.
-    catalogs.entries(&task.layers).ok()?.next()?.ok().filter(|root| root.meta.kind == Kind::File)
+    let file = catalogs.entries(&task.layers).ok()?.next()?.ok().filter(|root| root.meta.kind == Kind::File)?;
+    Some(Beside { file, together: task.as_of_ms == speaker.looked.last().0 })
 }
 
 impl Logs {
     /// `None` if no log of these sources can meet another's database.
     pub fn of(catalogs: Catalogs<'_>, checkpoint: CheckpointId, speakers: &[Speaker]) -> Option<Self> {
-        let side = |speaker| Side { beside: beside(catalogs, checkpoint, speaker), ..Side::default() };
-        let sides: Vec<Side> = speakers.iter().map(side).collect();
-        let may_meet = sides.len() > 1 || sides.iter().any(|side| side.beside.is_some());
-        may_meet.then(|| Self { opener: catalogs.opener.clone(), sides })
+        let beside: Vec<_> = speakers.iter().map(|speaker| beside(catalogs, checkpoint, speaker)).collect();
+        let may_meet = beside.len() > 1 || beside.iter().any(Option::is_some);
+        may_meet.then(|| Self { opener: catalogs.opener.clone(), beside, files: Vec::new() })
     }
 
-    /// Notes that the entry of source `by` stays behind, because another source has `instead` there.
-    pub fn replace(&mut self, by: usize, own: &Entry, instead: &Entry) {
-        let facts = |e: &Entry| (e.meta.mtime, e.meta.size);
-        if let Some(side) =
-            self.sides.get_mut(by).filter(|_| own.meta.kind != Kind::Dir && facts(own) != facts(instead))
-        {
-            side.replaced.retain(|path| own.path.starts_with(path));
-            side.replaced.push(own.path.clone());
+    /// Notes the entry that a path of the tree gets, and those that the sources `hold` there.
+    pub fn note<'e>(&mut self, path: &[u8], entry: &Entry, hold: impl Iterator<Item = (usize, &'e Entry)>) {
+        self.files.retain(|(file, _)| path.starts_with(file));
+        if matches!(entry.meta.kind, Kind::File | Kind::HardLink) {
+            let facts = |e: &Entry| (e.meta.mtime, e.meta.size);
+            let alike = hold.filter(|(_, own)| facts(own) == facts(entry)).map(|(by, _)| by);
+            self.files.push((path.to_vec(), alike.collect()));
         }
     }
 
-    /// Whether an entry of source `by` is a log from another state than the database beside it.
-    pub fn is_unfit(&self, by: usize, log: &Entry) -> bool {
-        let Some(side) = self.sides.get(by) else { return false };
+    /// Whether the entry of source `by` at this path is a log from another state than the database beside it.
+    pub fn is_unfit(&self, by: usize, path: &[u8], log: &Entry) -> bool {
+        let Some(database) = database_of(path) else { return false };
         // A whole copy needs no log. It has no inode, and the time of a commit that the file itself did not get.
         let is_copy = |db: &Entry| db.meta.ino == 0 && db.meta.mtime > db.meta.ctime;
-        let is_enough = |db: &Entry| is_copy(db) || db.meta.mtime > log.meta.mtime;
-        let is_outlived = match database_of(&log.path) {
-            Some(database) => side.replaced.iter().any(|path| path == database),
-            None => log.path.is_empty() && side.beside.as_ref().is_some_and(is_enough),
+        let is_other = match self.beside.get(by) {
+            Some(Some(db)) => !db.together || is_copy(&db.file) || db.file.meta.mtime > log.meta.mtime,
+            _ => self.files.iter().any(|(file, alike)| file == database && !alike.contains(&by)),
         };
-        is_outlived && self.begins_as_log(log)
+        is_other && self.begins_as_log(log)
     }
 
     /// People call their own files so too. One that cannot be read comes through, and the restore names it.
