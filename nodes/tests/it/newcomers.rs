@@ -110,7 +110,7 @@ fn advice_fits_what_was_typed() {
         b.expect(0, &["backup", "src"]);
     }
     let said = b.expect(0, &["forget", "--keep-last", "1"]);
-    assert!(said.contains("prune shows how much") && !said.contains("0 B"), "{said}");
+    assert!(said.contains("too little room") && !said.contains(" 0 B"), "{said}");
     assert!(b.expect(2, &["restore", "latest"]).contains("--in-place"));
     let said = text(&b.run(&["notify", "add", "command", "/bin/false"]));
     assert!(said.contains("exit code 0") && !said.contains("password"), "{said}");

@@ -63,7 +63,11 @@ pub fn tell(out: Out, zone: &Zone, ids: &[CheckpointId]) -> Option<Room> {
         out.say("it may be more: only --with-owner-key can look into write-only sources");
         return None;
     }
-    out.say(format!("after the grace, zoneward prune frees about {} on the targets", bytes(room.freed)));
+    if room.freed == 0 {
+        out.say("this frees too little room for zoneward prune to rewrite anything");
+    } else {
+        out.say(format!("after the grace, zoneward prune frees about {} on the targets", bytes(room.freed)));
+    }
     if bytes(room.dead) != bytes(room.freed) {
         out.say(format!("with --max-waste 0 it writes more again, and frees about {}", bytes(room.dead)));
     }
