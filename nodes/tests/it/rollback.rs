@@ -154,7 +154,7 @@ fn backups_are_refused_while_a_rollback_is_under_way() {
         assert!(said.contains("ZW-1656") && said.contains("a rollback to checkpoint 1"), "{said}");
     }
     let status = b.expect(0, &["status"]);
-    assert!(status.contains("is under way, nothing is backed up"), "{status}");
+    assert!(status.contains("is being undone, nothing is backed up"), "{status}");
     assert_eq!(b.status()["maintenance"][0]["reason"], "a rollback to checkpoint 1");
     assert_eq!(b.json(&["checkpoints"])["checkpoints"].as_array().unwrap().len(), 1);
     assert!(b.expect(4, &["rollback", "1", "--apply"]).contains("ZW-1651"));

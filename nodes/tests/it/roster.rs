@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Output;
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use zoneward::daemon::client::Client;
 use zoneward_actors::node::peer_calls::MemberChange;
@@ -115,12 +116,20 @@ fn a_witness_that_asks_gets_no_secret_and_no_key_file() {
         let (_, answers) = call_peers(&zone.home(i), kind, which.as_bytes()).unwrap();
         answers.into_iter().find(|(id, _)| *id == first).unwrap().1.map_err(|e| format!("{e:?}"))
     };
-    zone.kill(2);
+    // A killed daemon may leave its state in the log alone.
+    let stop = |zone: &mut Zone, i: usize| {
+        let knows_all = || client(zone, i).state(None).ok().flatten().filter(|state| state.nodes.len() == 3);
+        until("the device knows the zone", knows_all);
+        let mut up = zone.up[i].take().unwrap();
+        kill_process(Pid::from_child(&up), Signal::TERM).unwrap();
+        up.wait().unwrap();
+    };
+    stop(&mut zone, 2);
     for kind in [kind::SECRET, kind::OWNER_KEY] {
         let refused = until("the first device answers", || ask(&zone, 2, kind).err().filter(|e| e.contains("Refus")));
         assert!(refused.contains("only a node that keeps the zone's data"), "{refused}");
     }
-    zone.kill(1);
+    stop(&mut zone, 1);
     let file = until("a member gets the file", || ask(&zone, 1, kind::OWNER_KEY).ok());
     assert_eq!(file, fs::read(zone.home(0).join("owner-key.json")).unwrap());
 }
