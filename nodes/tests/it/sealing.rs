@@ -62,7 +62,7 @@ fn a_sealed_disk_opens_only_in_its_machine_or_with_the_passphrase() {
     b.restores("out", &[]);
     b.expect(4, &["key", "unseal"]);
     drop(up);
-    // What systemd does for `LoadCredentialEncrypted`.
+    // systemd does the same for `LoadCredentialEncrypted`.
     fs::create_dir(b.path("given")).unwrap();
     let mut open = Command::new(b.path("tools/systemd-creds"));
     open.args(["decrypt", "--name=zoneward-home", &b.arg("zone/secrets/machine-key"), &b.arg("given/zoneward-home")]);

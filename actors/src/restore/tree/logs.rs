@@ -11,7 +11,7 @@ use super::Speaker;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::Opener;
 
-/// What tells the logs of a branch that do not fit their databases.
+/// Finds the logs of a branch that do not fit their databases.
 pub(super) struct Logs {
     opener: Opener,
     /// For each source that is a log, and whose database is a source beside it: that database.

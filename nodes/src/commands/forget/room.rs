@@ -16,9 +16,9 @@ use crate::units::bytes;
 /// Bytes of all copies together.
 #[derive(Clone, Copy)]
 pub struct Room {
-    /// What `prune` frees.
+    /// The room that `prune` frees.
     pub freed: u64,
-    /// What it frees with `--max-waste 0`.
+    /// The room that it frees with `--max-waste 0`.
     pub dead: u64,
 }
 

@@ -1,4 +1,4 @@
-//! What the example pages say, and what they must not say.
+//! Sentences that the example pages must say, or must not.
 
 use super::visit;
 use crate::troubles::tests::kinds;
