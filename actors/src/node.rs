@@ -10,6 +10,7 @@ pub mod join;
 pub mod keyfile;
 mod leader;
 pub mod machine_load;
+pub mod mandates;
 mod note_visits;
 pub mod peer_calls;
 mod reach;

@@ -16,6 +16,7 @@ pub mod heads;
 pub mod hosts;
 pub mod keyless;
 pub mod levels;
+pub mod mandate;
 pub mod model;
 pub mod names;
 pub mod owner;

@@ -17,6 +17,7 @@ mod mount;
 mod node;
 mod notify;
 mod prune;
+mod question;
 mod quorum;
 mod recover;
 mod restore;

@@ -47,6 +47,8 @@ pub mod kind {
     pub const TARGET: u16 = 10;
     /// The channels for notices and what they were told; for a node that keeps data.
     pub const NOTICES: u16 = 11;
+    /// The asked node is to propose its mandate for some voters.
+    pub const MANDATE: u16 = 12;
 }
 
 /// A boxed future, as the traits here return it.

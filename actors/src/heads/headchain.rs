@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::heads::{Assent, Electorate, Handover, HeadSignature, Vouched, is_majority};
 use zoneward_consensus::limits::HANDOVERS_MAX;
+use zoneward_consensus::mandate::Mandate;
 use zoneward_consensus::quorum;
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::verify_ed25519;
@@ -28,6 +29,9 @@ pub struct Pointer {
     pub signatures: Vec<HeadSignature>,
     /// The owner's statement and the voters' handovers since. `None`: the head has only its signatures.
     pub vouched: Option<Chain>,
+    /// Only without `vouched`. The state that the head names may be older than these.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mandates: Vec<Mandate>,
 }
 
 /// From the owner's word to the voters of a head.
@@ -94,6 +98,8 @@ pub struct SignedHead {
     pub signers: BTreeSet<NodeId>,
     /// The nodes that found it true, and gave no vote away with that.
     pub seconds: BTreeSet<NodeId>,
+    /// Not checked yet: that needs the roster.
+    pub mandates: Vec<Mandate>,
     /// Its exact text.
     pub text: String,
     pub payload: HeadPayload,
@@ -193,7 +199,7 @@ pub fn signed_head(bytes: &[u8], owner_sign_public: &[u8; 32]) -> Option<SignedH
         Err(_) => {
             let old: Pointer1 = serde_json::from_slice(bytes).ok().filter(|p: &Pointer1| p.format == 1)?;
             let signatures = vec![HeadSignature { certificate: old.certificate, signature: old.signature }];
-            Pointer { format: 2, payload: old.payload, signatures, vouched: None }
+            Pointer { format: 2, payload: old.payload, signatures, vouched: None, mandates: Vec::new() }
         }
     };
     let signed = signed_by(Assent::Full, &pointer.payload, &pointer.signatures, owner_sign_public);
@@ -207,7 +213,8 @@ pub fn signed_head(bytes: &[u8], owner_sign_public: &[u8; 32]) -> Option<SignedH
     };
     let seconds = signed_by(Assent::Second, &pointer.payload, &pointer.signatures, owner_sign_public);
     let seconds = seconds.iter().map(|c| c.node).collect();
-    Some(SignedHead { certificate, signers, seconds, text: pointer.payload, payload, standing })
+    let mandates = pointer.mandates.into_iter().take(SIGNATURES_MAX).collect();
+    Some(SignedHead { certificate, signers, seconds, mandates, text: pointer.payload, payload, standing })
 }
 
 /// The certified nodes whose signature of a head is right.

@@ -285,13 +285,15 @@ fn signed(zone: &mut Zone, head: &Head) -> Result<Pointer, ZoneError> {
     };
     let record = state.zone.as_ref().and_then(|z| Some((z.id, z.vouched.as_ref()?)));
     let handovers = handovers_of(state);
+    let vouched = record
+        .filter(|(_, word)| handed_over && word.generation == said.generation)
+        .map(|(id, word)| Chain::of(id, word, handovers));
     Ok(Pointer {
         format: 2,
         payload: head.payload.clone(),
         signatures: signatures.iter().chain(&seconds).filter_map(named).collect(),
-        vouched: record
-            .filter(|(_, word)| handed_over && word.generation == said.generation)
-            .map(|(id, word)| Chain::of(id, word, handovers)),
+        mandates: if vouched.is_none() { state.mandates().to_vec() } else { Vec::new() },
+        vouched,
     })
 }
 

@@ -9,7 +9,8 @@ use crate::command::{Entry, FIRST_LEVEL, LEVEL};
 use crate::model::State;
 
 /// The commands that the first release does not know. This list does not rely on `Command::level`.
-const NEW_COMMANDS: [&str; 5] = ["by_owner", "redate", "separate_backups", "separate_devices", "vouch_anew"];
+const NEW_COMMANDS: [&str; 6] =
+    ["by_owner", "give_mandate", "redate", "separate_backups", "separate_devices", "vouch_anew"];
 
 #[derive(Default)]
 pub struct Levels {

@@ -139,6 +139,7 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
         Command::Vouch { word } | Command::VouchAnew { word } => {
             state.zone.as_ref().is_some_and(|z| z.vouched.as_ref() == Some(word))
         }
+        Command::GiveMandate { mandate } => state.mandates().contains(mandate),
         Command::HandOver { n, .. } => state.head.as_ref().is_some_and(|h| {
             let handed = h.handovers.iter().filter_map(|o| crate::heads::Electorate::of(&o.payload));
             handed.into_iter().any(|e| e.n == *n)

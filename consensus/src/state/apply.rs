@@ -299,6 +299,7 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::Misshown { target, wrote, what } => targets::misshown(c, *target, *wrote, what),
         Command::Vouch { word } => crate::heads::vouch(c, word),
         Command::VouchAnew { word } => crate::heads::vouch_anew(c, word),
+        Command::GiveMandate { mandate } => crate::mandate::give(c, mandate),
         Command::HandOver { n, signatures } => crate::heads::hand_over(c, *n, signatures),
         Command::PublishedPointer { target, n, hash } => {
             let head = c.state.head.as_ref().ok_or(Refusal::Unknown("the head"))?;
@@ -377,6 +378,7 @@ fn create_zone(c: &mut Change<'_>, command: &Command) -> Applied {
         separate: false,
         roster: None,
         cut_off: Vec::new(),
+        mandates: Vec::new(),
     });
     c.rows.insert(Row::Zone);
     Ok(())

@@ -319,6 +319,10 @@ pub enum Command {
     VouchAnew {
         word: Vouched,
     },
+    /// Records the sender's word for the voters that a removal without the owner leaves. Needs level 2.
+    GiveMandate {
+        mandate: crate::mandate::Mandate,
+    },
     /// Records that the newest head has other voters than the last handover. A majority of both signed it. Base64.
     HandOver {
         n: u64,
@@ -514,7 +518,7 @@ impl Command {
     pub fn level(&self) -> u32 {
         match self {
             Self::SeparateDevices { .. } | Self::SeparateBackups {} => crate::devices::LEVEL,
-            Self::ByOwner { .. } | Self::VouchAnew { .. } => crate::roster::LEVEL,
+            Self::ByOwner { .. } | Self::VouchAnew { .. } | Self::GiveMandate { .. } => crate::roster::LEVEL,
             Self::Redate { .. } if crate::planted::planted(crate::planted::Bug::NewCommandAtOldLevel) => FIRST_LEVEL,
             Self::Redate { .. } => 2,
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),

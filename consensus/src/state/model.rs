@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::heads::{Handover, Vouched};
+use crate::mandate::Mandate;
 use crate::owner::UsedWord;
 use crate::policy::Policy;
 use crate::reading::Reading;
@@ -123,6 +124,9 @@ pub struct Zone {
     /// Names of the nodes that were removed since that signature.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_off: Vec<String>,
+    /// The newest mandate of each node since that signature.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mandates: Vec<Mandate>,
 }
 
 /// A secret that some nodes hold and that is not in use yet.

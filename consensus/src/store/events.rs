@@ -303,6 +303,10 @@ fn of_members(state: &State, a: &Applied<'_>, command: &Command) -> bool {
         Command::VouchAnew { word } => {
             info!(revision, node = node_name(state, word.node), "the owner named a first voter")
         }
+        Command::GiveMandate { mandate } => {
+            let voters: Vec<_> = mandate.voters.iter().map(|id| state.label(*id)).collect();
+            info!(revision, by, voters = voters.join(", "), "mandate given for a removal without the owner")
+        }
         Command::RecoverQuorum { .. } => warn!(revision, by, "the owner goes on without the majority"),
         Command::Redate { to_ms } => warn!(revision, to_ms, "the zone's time was ahead of all clocks and went back"),
         _ => return false,

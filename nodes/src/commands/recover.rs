@@ -33,6 +33,7 @@ use super::restore::{Selection, check_devices, missing, tell};
 use super::target_place::{apart as home_apart, existing, parse_url, place, unopened, write_marker};
 use super::{absolute, home, open, threads};
 use crate::cli::{Global, RecoverArgs};
+use crate::commands::question::is_person;
 use crate::errors::{Failure, exit, table};
 use crate::kit::grouped;
 use crate::output::Out;
@@ -167,7 +168,7 @@ fn look(g: &Global, out: Out, a: &RecoverArgs, url: &str, dir: &Path) -> Result<
     let chosen = chosen.map_err(|f| passphrase::named(f, by_file, variable))?;
     let found = find(&target, chosen.alias, &chosen.keys, a.only_this_target).map_err(failed)?;
     tell_found(out, &found);
-    judge::judge(out, a, known, &found)?;
+    judge::judge(out, a, known, &found, is_person(g, out))?;
     if let (true, Ok(checkpoint)) = (a.list || a.state_only, found.state.find_checkpoint(&a.checkpoint)) {
         judge::tell_gap(out, &found.state, checkpoint, &found.at_hand);
     }
@@ -314,6 +315,11 @@ pub(super) fn note(n: &Note) -> String {
         Note::Unvouched { n } => format!(
             "head {n} is signed by a node of the zone, but nothing shows that most of its voters agreed: compare it \
              with the head code that you kept"
+        ),
+        Note::Mandated { voters } => format!(
+            "the zone's votes went to {} in a removal that the owner never confirmed. If none of you removed a device, \
+             a thief did: then do not trust this state",
+            voters.join(", ")
         ),
         Note::Away { target, why } => format!("target {target} cannot be asked, and may know of newer data: {why}"),
         Note::Wasteful { target } => format!(

@@ -11,16 +11,15 @@ use zoneward_consensus::store::Store;
 use zoneward_sectors::fsx;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 
-use super::keys::{OTHER_KEY_FILE, VARIABLE, unlock_file};
-use super::{home, node, serving};
+use super::keys::{OTHER_KEY_FILE, unlock_file};
+use super::question::{agrees, is_person};
+use super::{home, serving};
 use crate::channels::book::Shelf;
 use crate::channels::send::send;
 use crate::cli::Global;
 use crate::errors::{Failure, table};
 use crate::notices::{Sender, failure_message};
-use crate::output::{Out, show};
-use crate::passphrase;
-use crate::words::local;
+use crate::output::Out;
 
 /// The pause between two notices of a home that does not open. Its service tries again every few seconds.
 const NOTICE_PAUSE: Duration = Duration::from_secs(24 * 3600);
@@ -70,21 +69,14 @@ pub(super) fn unseal(g: &Global, out: Out) -> Result<i32, Failure> {
 
 /// Asks a person whether a new home is to be sealed, where that works. A failure leaves the home as it is.
 pub(super) fn offer(g: &Global, out: Out) {
-    let is_script = !node::is_watched(out) || passphrase::is_given(g.passphrase_file.as_deref(), VARIABLE);
     let is_open = |dir: std::path::PathBuf| {
         let home = Home::guest(&dir);
         home.zone_secret().exists() && !at_rest::is_sealed(&home)
     };
-    if is_script || !home(g).is_ok_and(is_open) || !at_rest::can_seal() {
+    if !is_person(g, out) || !home(g).is_ok_and(is_open) || !at_rest::can_seal() {
         return;
     }
-    show(&format!(
-        "{} ",
-        local("Seal this device's secrets to its TPM, so that its disk alone opens no backup? [y/N]")
-    ));
-    let mut answer = String::new();
-    if std::io::stdin().read_line(&mut answer).is_ok()
-        && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes" | "是")
+    if agrees("Seal this device's secrets to its TPM, so that its disk alone opens no backup? [y/N]")
         && let Err(f) = seal(g, out)
     {
         out.warn(format!("zoneward key seal failed: {}", f.why.unwrap_or(f.what)));

@@ -1,7 +1,7 @@
 //! The daemon's routes on the socket in its home: the state, commands, and the node's health. For this release's own
 //! command line; programs use the REST API.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -19,6 +19,7 @@ use zoneward_actors::log::millis;
 use zoneward_actors::node::engine::chores::ChoreReport;
 use zoneward_actors::node::engine::{Health, HealthBoard};
 use zoneward_actors::node::join::{close_invite, open_invite};
+use zoneward_actors::node::mandates::collect;
 use zoneward_actors::node::peer_calls::{MemberChange, change_members};
 use zoneward_actors::node::{Node, NodeReport, role_name};
 use zoneward_actors::zone::Authority;
@@ -121,6 +122,7 @@ pub fn routes(config: &mut web::ServiceConfig) {
         .route("/local/commands", web::post().to(command))
         .route("/local/majority", web::get().to(majority))
         .route("/local/members", web::post().to(members))
+        .route("/local/mandates", web::post().to(mandates))
         .route("/local/notices", web::post().to(notices))
         .route("/local/console", web::post().to(console))
         .route("/local/stop", web::post().to(stop))
@@ -278,6 +280,17 @@ async fn majority(shared: web::Data<Shared>) -> HttpResponse {
 
 async fn members(shared: web::Data<Shared>, change: web::Json<MemberChange>) -> HttpResponse {
     done(on_node(&shared, move |node| node.with_majority(move |node| change_members(node, &change))).await)
+}
+
+/// The nodes that are to give their mandates, and the voters for whom.
+#[derive(Serialize, Deserialize)]
+pub struct MandatesWanted {
+    pub of: Vec<NodeId>,
+    pub voters: BTreeSet<NodeId>,
+}
+
+async fn mandates(shared: web::Data<Shared>, wanted: web::Json<MandatesWanted>) -> HttpResponse {
+    done(on_node(&shared, move |node| node.with_majority(move |node| collect(node, &wanted.of, &wanted.voters))).await)
 }
 
 /// Exchanges the channels for notices with the other nodes at once. Answers those that took part.

@@ -262,7 +262,8 @@ impl Sight<'_> {
             None => (self.state.nodes.len() > 1 && all_speak).then_some(Kind::RosterMissing {}),
             Some(_) if !devices.is_empty() => Some(Kind::WipeUnconfirmed { devices }),
             Some(_) if !zone.cut_off.is_empty() => Some(Kind::RemovalUnconfirmed { devices: zone.cut_off.clone() }),
-            Some(_) => zoneward_consensus::heads::is_unvouched(self.state).then_some(Kind::VotersUnconfirmed {}),
+            Some(_) => (zoneward_consensus::heads::is_unvouched(self.state) || !zone.mandates.is_empty())
+                .then_some(Kind::VotersUnconfirmed {}),
         };
         Some(Trouble::new(kind?, Subject::Zone))
     }

@@ -15,8 +15,10 @@ use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::kind;
 
 use crate::support::{
-    Bench, Zone, copy_all, fill_round, first_line, last_json, names, pointer, rest, text, until, words_in,
+    Bench, Terminal, Zone, copy_all, fill_round, first_line, last_json, names, pointer, rest, text, until, words_in,
 };
+
+const UNCONFIRMED: &str = "in a removal that the owner never confirmed";
 
 fn client(zone: &Zone, i: usize) -> Client {
     Client::connect(&zone.home(i)).unwrap()
@@ -165,12 +167,12 @@ fn a_removal_without_the_passphrase_cuts_off_at_once_and_counts_after_a_fire_onc
     ends(&seconded, 0, "newest checkpoint 2");
     assert!(!text(&seconded).contains("nothing shows"), "{}", text(&seconded));
 
-    // Without it, nothing tells the first device from a thief.
+    // While it is off, its mandate counts.
     zone.kill(1);
     back_up(&zone, 0, 3, &[]);
-    let code = zone.json(0, &["status"])["head"].as_str().unwrap().to_owned();
-    ends(&recover(&zone, &[]), 4, &format!("add --head {code}"));
-    ends(&recover(&zone, &["--head", &code]), 0, "newest checkpoint 3");
+    let mandated = recover(&zone, &[]);
+    ends(&mandated, 0, "newest checkpoint 3");
+    ends(&mandated, 0, UNCONFIRMED);
 
     assert!(zone.ok(0, &["node", "confirm"]).contains("confirms the removal of third"));
     assert!(!zone.ok(0, &["status"]).contains("node confirm"));
@@ -188,9 +190,55 @@ fn a_removal_just_after_another_voter_went_off_leaves_a_majority_and_is_confirme
     without_passphrase(&zone, &["node", "remove", "second"]);
     back_up(&zone, 0, 2, &[]);
     zone.kill(0);
-    ends(&recover(&zone, &[]), 4, "ZW-2062");
+    ends(&recover(&zone, &[]), 0, UNCONFIRMED);
     zone.ok(0, &["node", "confirm"]);
-    ends(&recover(&zone, &[]), 0, "newest checkpoint 2");
+    let confirmed = recover(&zone, &[]);
+    ends(&confirmed, 0, "newest checkpoint 2");
+    assert!(!text(&confirmed).contains(UNCONFIRMED), "{}", text(&confirmed));
+}
+
+#[test]
+fn after_a_replacement_without_the_passphrase_a_script_recovers_and_a_person_is_asked() {
+    let mut zone = Zone::new();
+    zone.join(1, "second");
+    let first = state(&zone, 0).nodes.values().min_by_key(|n| n.joined_ms).unwrap().name.clone();
+    let away = zone.path("away");
+    zone.ok(0, &["target", "add", away.to_str().unwrap(), "--name", "away"]);
+    back_up(&zone, 1, 1, &[]);
+    let is_shown = |n: u64| state(&zone, 1).targets.values().all(|t| t.pointer.is_some_and(|p| p.n == n));
+    until("both targets show the head", || is_shown(state(&zone, 1).head?.n).then_some(()));
+    let stale = fs::read(pointer(&away)).unwrap();
+    zone.ok(1, &["target", "pause", "away"]);
+
+    let mut replace = zone.command(1, &["node", "replace", &first, "second"]);
+    ends(&replace.env_remove("ZONEWARD_PASSPHRASE").output().unwrap(), 0, "zoneward node confirm");
+    // The state that this head names is older than the mandates.
+    until("the new voter's head is shown", || (head(&zone) == (1, false)).then_some(()));
+    ends(&recover(&zone, &[]), 0, "newest checkpoint 1");
+
+    back_up(&zone, 1, 2, &[]);
+    zone.kill(1);
+    assert_eq!(fs::read(pointer(&away)).unwrap(), stale);
+    let mandated = recover(&zone, &[]);
+    for says in ["newest checkpoint 2", UNCONFIRMED, "target away shows an older state"] {
+        ends(&mandated, 0, says);
+    }
+
+    let (target, words) = (zone.path("target"), words_in(&zone.home(0).join("recovery-kit.html")));
+    for (answer, code) in [("", 4), ("y", 0)] {
+        let mut command = zone.command(5, &["recover", "--state-only", "--target", target.to_str().unwrap()]);
+        command.env_remove("ZONEWARD_PASSPHRASE");
+        let mut terminal = Terminal::start(command);
+        terminal.type_secret("24 words", &words);
+        terminal.between(UNCONFIRMED, "[y/N]");
+        terminal.type_line(answer);
+        if code == 0 {
+            terminal.between("old zone", "happened");
+        } else {
+            assert_eq!(terminal.exit_code(), Some(code));
+            assert!(!zone.home(5).join("zone.redb").exists());
+        }
+    }
 }
 
 #[test]
@@ -207,7 +255,11 @@ fn status_asks_for_a_signature_while_recover_would_stop_and_an_invite_gives_it()
     until("the first device leads", || (client(&zone, 0).status().unwrap().role == "leader").then_some(()));
     (1..3).for_each(|i| zone.kill(i));
     back_up(&zone, 0, 2, &[]);
+    // No command moves votes like this, so nobody gave a mandate.
+    let code = zone.json(0, &["status"])["head"].as_str().unwrap().to_owned();
     ends(&recover(&zone, &[]), 4, "ZW-2062");
+    ends(&recover(&zone, &[]), 4, &format!("add --head {code}"));
+    ends(&recover(&zone, &["--head", &code]), 0, "newest checkpoint 2");
     assert!(zone.ok(0, &["status"]).contains("has not confirmed who votes now"));
     zone.join(3, "fourth");
     until("the head has the owner's word", || (head(&zone) == (1, true)).then_some(()));

@@ -152,6 +152,12 @@ fn make_move(node: &Arc<Node>, step: decide::Move) -> Result<(), ZoneError> {
     }
     node.moved();
     tracing::info!("votes move, so that the majority lies with devices that stay on");
+    // Until the owner signs, the votes can only be followed by their mandates.
+    if let decide::Move::Votes { from, to } = &step
+        && !node.cluster.view().mandates().is_empty()
+    {
+        crate::node::mandates::collect(node, &Vec::from_iter(from.iter().copied()), to)?;
+    }
     Ok(node.cluster.make_move(step)?)
 }
 

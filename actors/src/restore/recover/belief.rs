@@ -3,11 +3,23 @@
 use std::collections::BTreeSet;
 
 use zoneward_consensus::heads::is_majority;
+use zoneward_consensus::mandate::behind;
 use zoneward_sectors::ids::NodeId;
 
 use super::system::System;
 use crate::heads::headchain::{Chain, SignedHead, Voters, follow};
 use crate::restore::users::export;
+
+/// How far a state can be believed, the weakest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Backing {
+    /// Nothing tells its signers from a thief.
+    Lone,
+    /// Most gave its signers a mandate, in a removal that the owner never confirmed.
+    Mandated,
+    /// Most signed or seconded it.
+    Signed,
+}
 
 impl System {
     /// The number of its roster; 0 without one.
@@ -40,15 +52,30 @@ impl System {
         follow(&Chain::of(zone.id, zone.vouched.as_ref()?, handovers), &zone.owner_signer()?)
     }
 
-    /// True if most of the voters, or most of the devices on the roster, stand behind this state. A zone without a
-    /// roster cannot tell, and comes back as in the first release.
-    pub fn is_backed(&self, head: Option<&SignedHead>) -> bool {
+    /// How most of the voters, or most of the devices on the roster, stand behind this state. A zone without a roster
+    /// cannot tell, and comes back as in the first release.
+    pub fn backing(&self, head: Option<&SignedHead>) -> Backing {
         let Some(roster) = self.state.roster().filter(|_| head.is_none_or(|h| h.standing.is_none())) else {
-            return true;
+            return Backing::Signed;
         };
         let seats: BTreeSet<NodeId> = roster.seats.iter().map(|seat| seat.node).collect();
-        let signers = head.into_iter().flat_map(|h| h.signers.union(&h.seconds)).chain([&self.sealer]);
-        let by: BTreeSet<NodeId> = signers.copied().filter(|id| seats.contains(id)).collect();
-        is_majority(&seats, &by) || self.voters().is_some_and(|v| is_majority(&v.nodes, &by))
+        let by = |nodes| self.backing_by(nodes, head, Some(self.sealer));
+        self.voters().as_ref().map_or(Backing::Lone, |voters| by(&voters.nodes)).max(by(&seats))
+    }
+
+    /// How most of these nodes stand behind this state, by its head and its sealer.
+    pub fn backing_by(&self, nodes: &BTreeSet<NodeId>, head: Option<&SignedHead>, sealer: Option<NodeId>) -> Backing {
+        let signers = head.into_iter().flat_map(|h| h.signers.union(&h.seconds)).chain(&sealer);
+        let signers: BTreeSet<NodeId> = signers.copied().collect();
+        let is_seated = |id: &NodeId| self.state.roster().is_some_and(|roster| roster.seat(*id).is_some());
+        let are_most = |by: &BTreeSet<NodeId>| is_majority(nodes, &by.iter().copied().filter(is_seated).collect());
+        let mandates = [self.state.mandates(), head.map_or(&[], |h| &h.mandates)].concat();
+        if are_most(&signers) {
+            Backing::Signed
+        } else if are_most(&behind(&self.state, &mandates, signers)) {
+            Backing::Mandated
+        } else {
+            Backing::Lone
+        }
     }
 }

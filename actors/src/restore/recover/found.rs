@@ -26,6 +26,8 @@ pub enum Note {
     Overruled { target: String, n: u64, time_ms: u64 },
     /// The head that was found is signed by a node of the zone, but the owner's word does not reach it.
     Unvouched { n: u64 },
+    /// These devices signed the state by the mandates of the others, and the owner never confirmed that.
+    Mandated { voters: Vec<String> },
     /// It cannot be reached: it may know of newer data.
     Away { target: String, why: String },
     /// Nothing that can be believed is there.

@@ -9,6 +9,7 @@ use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::{ObjectName, Target, TargetError};
 
 use super::adopt::adopt;
+use super::belief::Backing;
 use super::system::{Open, Opened, System, WASTE_MAX, keys_of, read_system, search, search_beside};
 use super::{Found, Note, RecoverError};
 use crate::heads::freshness::POINTER_LEN_MAX;
@@ -71,7 +72,12 @@ pub fn find(
         }
     }
     if !only_here {
-        compare(&opened, best.1.as_ref(), owner, &mut notes)?;
+        let mut passed = 0;
+        if let Some((system, head)) = best.1.as_ref().and_then(|h| successor(&opened, (&best.0, h), owner)) {
+            passed = best.1.map_or(0, |h| h.payload.n);
+            best = (system, Some(head));
+        }
+        compare(&opened, best.1.as_ref(), passed, owner, &mut notes)?;
     }
     // Targets can now be called by the names that the zone gave them.
     for n in &mut notes {
@@ -94,10 +100,16 @@ pub fn find(
         notes.push(Note::Wasteful { target });
     }
     let time_ms = head.as_ref().map_or(system.time_ms, |h| h.payload.time_ms);
-    let lone_signer = (!system.is_backed(head.as_ref())).then(|| system.state.label(system.sealer));
+    let backing = system.backing(head.as_ref());
+    let lone_signer = (backing == Backing::Lone).then(|| system.state.label(system.sealer));
     let exported_user = system.exported_user().map(str::to_owned);
-    if exported_user.is_some() || (lone_signer.is_none() && head.as_ref().is_some_and(|h| !h.seconds.is_empty())) {
+    let is_seconded = backing == Backing::Signed && head.as_ref().is_some_and(|h| !h.seconds.is_empty());
+    if exported_user.is_some() || is_seconded || backing == Backing::Mandated {
         notes.retain(|note| !matches!(note, Note::Unvouched { .. }));
+    }
+    if backing == Backing::Mandated {
+        let voters = head.as_ref().map_or_else(|| [system.sealer].into(), |h| h.payload.voters.clone());
+        notes.push(Note::Mandated { voters: voters.into_iter().map(|id| system.state.label(id)).collect() });
     }
     // The owner may have begun a generation since the state was written. The new node's must come after that one.
     if let Some((zone, head)) = system.state.zone.as_mut().zip(head.as_ref().and_then(|h| h.standing.as_ref())) {
@@ -157,10 +169,29 @@ fn may_replace(system: &System, other: &System) -> bool {
     system.is_by_member() && system.serial() >= other.serial()
 }
 
+/// The newest head that follows a vouched one without a handover, if most of that one's voters stand behind it. A
+/// target that was away during a removal without the owner still shows the vouched one.
+fn successor(
+    opened: &Opened,
+    (known, vouched): (&System, &SignedHead),
+    owner: &OwnerKeys,
+) -> Option<(System, SignedHead)> {
+    let heads = opened.values().filter_map(|o| head_on(o.target.as_ref(), o.alias, owner).ok().flatten());
+    let head = heads.filter(|h| vouched.against(h) == Against::Unvouched).max_by_key(|h| h.payload.n)?;
+    let is_later = head.payload.n > vouched.payload.n && head.payload.generation == vouched.payload.generation;
+    // Without this state, `compare` stops at its head.
+    let system = is_later.then(|| read_system(opened, &head.payload, owner))?.ok()?;
+    // The sealer does not count: anybody can name an old state in a new head.
+    let is_backed = system.backing_by(&vouched.payload.voters, Some(&head), None) != Backing::Lone;
+    (is_backed && may_replace(&system, known)).then_some((system, head))
+}
+
 /// Compares each target's head with the newest. An older one is reported; another of the same number is an error.
+/// Vouched heads up to the number `passed` have a [`successor`].
 fn compare(
     opened: &Opened,
     best: Option<&SignedHead>,
+    passed: u64,
     owner: &OwnerKeys,
     notes: &mut Vec<Note>,
 ) -> Result<(), RecoverError> {
@@ -175,6 +206,7 @@ fn compare(
         match best.against(&h) {
             Against::Same => {}
             Against::Older => notes.push(Note::Older { target, n, time_ms }),
+            Against::Overrules if n <= passed => notes.push(Note::Older { target, n, time_ms }),
             Against::Overruled => notes.push(Note::Overruled { target, n, time_ms }),
             Against::Unvouched => {
                 return Err(RecoverError::Unvouched { one: with_best, n: best.payload.n, other: target, theirs: n });

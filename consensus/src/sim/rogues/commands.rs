@@ -9,6 +9,7 @@ use zoneward_base::crypto::Signer as _;
 use super::{MEMBER, STRANGER, TIME_MS, WITNESS, Zone, id};
 use crate::command::Command;
 use crate::heads::Vouched;
+use crate::mandate::Mandate;
 use crate::model::{RefusedSource, Standing, State};
 use crate::owner::{Act, first_voter_message};
 use crate::work::Work;
@@ -17,7 +18,7 @@ use crate::{edit_check, roster, samples as s};
 /// The kinds that a witness may say: those of a leader, and those about itself. This list does not rely on the table.
 const FOR_ANYBODY: &str = "open_checkpoint run_schedule refuse_task abandon_checkpoint store_checkpoint \
     finish_checkpoint abandon_sector forget_keys end_lease publish_head separate_backups redate forget start_node wiped \
-    reach credit staged unstaged set_maintenance";
+    reach credit staged unstaged set_maintenance give_mandate";
 
 pub fn is_for_anybody(command: &Command) -> bool {
     FOR_ANYBODY.split(' ').any(|kind| kind == command.kind())
@@ -95,6 +96,8 @@ impl Zone {
                 owner: Some(s::word(state, &key, Act::Prune { checkpoint })),
             },
         ]);
+        let mandate = Mandate::new(state, id(self.pick(&[1, MEMBER])), &key, [node].into());
+        all.extend(mandate.map(|mandate| Command::GiveMandate { mandate }));
         all.extend(roster::by_owner(state, &key, node, Some(self.pick(&self.owners_commands()))));
         all
     }

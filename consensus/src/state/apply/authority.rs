@@ -43,6 +43,8 @@ table! {
         => [CreateZone];
     Itself: "a node, of itself only", "the command names no other node"
         => [StartNode, Wiped, Reach, Credit, Staged, Unstaged, OfferSecret, HoldSecret, SetMaintenance];
+    ItselfSigned: "a node, of itself only", "its signature in the command"
+        => [GiveMandate];
     Wrapper: "whoever may say the command inside", "its row, and the lease or the record that was seen"
         => [Under, IfSeen];
     MemberWithConsent: "a full member", "the sender's role; a device reads and runs only what its own lists allow"
@@ -77,7 +79,9 @@ pub(super) fn check(c: &Change<'_>, command: &Command) -> Applied {
             _ if planted(Bug::WitnessObeyed) => Ok(()),
             Some(Role::Witness | Role::Wipe) | None => Err(Refusal::Member),
         },
-        Who::Signed | Who::AnyWithinLimits | Who::Maker | Who::Itself | Who::Wrapper | Who::Any => Ok(()),
+        Who::Signed | Who::AnyWithinLimits | Who::Maker | Who::Itself | Who::ItselfSigned | Who::Wrapper | Who::Any => {
+            Ok(())
+        }
     }
 }
 
@@ -106,7 +110,7 @@ pub(super) fn by_owner(c: &mut Change<'_>, signed: &Roster, command: Option<&Com
     }
     let zone = after.zone.as_mut().filter(|z| z.has_named_key()).ok_or(Refusal::Differs("the owner's key"))?;
     zone.feature_level = zone.feature_level.max(roster::LEVEL);
-    (zone.roster, zone.cut_off) = (Some(next), Vec::new());
+    (zone.roster, zone.cut_off, zone.mandates) = (Some(next), Vec::new(), Vec::new());
     *c.state = after;
     c.rows.extend(rows.into_iter().chain([Row::Zone]));
     Ok(())

@@ -56,6 +56,7 @@ impl Command {
             Self::Misshown { .. } => "misshown",
             Self::Vouch { .. } => "vouch",
             Self::VouchAnew { .. } => "vouch_anew",
+            Self::GiveMandate { .. } => "give_mandate",
             Self::HandOver { .. } => "hand_over",
             Self::PublishedPointer { .. } => "published_pointer",
             Self::FinishCheckpoint { .. } => "finish_checkpoint",

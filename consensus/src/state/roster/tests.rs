@@ -1,6 +1,7 @@
 use super::*;
 use crate::apply::{Outcome, apply};
 use crate::heads::{Assent, Vouched, assent, needs_word, speakers};
+use crate::mandate::{Mandate, behind};
 use crate::samples as s;
 use crate::{already_done::took_effect, export, owner};
 
@@ -134,6 +135,32 @@ fn a_witness_that_was_marked_as_broken_comes_back_as_a_witness_only() {
     assert_eq!(say(&mut state, 1, &stand(WITNESS, Standing::Member)), Err(Refusal::Owner));
     assert_eq!(say(&mut state, 1, &stand(WITNESS, Standing::Witness)), Ok(()));
     assert_eq!(check(&state, true), Ok(()));
+}
+
+#[test]
+fn a_mandate_counts_if_its_node_signed_it_and_until_the_owners_next_signature() {
+    let mut state = zone();
+    let given =
+        |state: &State, of: u8, key: u8, to: u8| Mandate::new(state, n(of), &s::key(key), [n(to)].into()).unwrap();
+    let give = |mandate: &Mandate| Command::GiveMandate { mandate: mandate.clone() };
+    let (first, second, forged) = (given(&state, 1, 1, 2), given(&state, 2, 2, 4), given(&state, WITNESS, 4, 4));
+    for (by, mandate) in [(2, &first), (WITNESS, &forged), (1, &given(&zone(), 1, 1, 9))] {
+        assert!(say(&mut state, by, &give(mandate)).is_err(), "{mandate:?}");
+    }
+    say(&mut state, 1, &give(&given(&zone(), 1, 1, WITNESS))).unwrap();
+    say(&mut state, 1, &give(&first)).unwrap();
+    say(&mut state, 2, &give(&second)).unwrap();
+    assert_eq!(state.mandates(), [first.clone(), second.clone()], "one for each node");
+    assert_eq!(speakers(&state), speakers(&zone()), "no vote is handed over");
+
+    let bent = Mandate { voters: [n(WITNESS)].into(), ..first.clone() };
+    let all = [first.clone(), second, forged, bent];
+    assert_eq!(behind(&state, &all, [n(4)].into()), [1, 2, 4].map(n).into(), "one leads to the next");
+    assert_eq!(behind(&state, &all, [n(WITNESS)].into()), [n(WITNESS)].into());
+
+    sign(&mut state, None);
+    assert!(state.mandates().is_empty() && say(&mut state, 1, &give(&first)).is_err());
+    assert_eq!(behind(&state, &all, [n(4)].into()), [n(4)].into());
 }
 
 #[test]

@@ -6,6 +6,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{QueueSelector, tcflush, tcgetpgrp};
 use zoneward_sectors::ids::NodeId;
 
+use crate::commands::question::is_yes;
 use crate::errors::{Failure, table};
 use crate::output::{Out, one_line, show};
 use crate::words::local;
@@ -57,7 +58,7 @@ impl Comparison {
         if !visitor.is_confirmed
             && let Some(answer) = typed_line()
         {
-            if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes" | "是") {
+            if !is_yes(&answer) {
                 return Err(Failure::new(table::NOBODY_JOINED, "the device was not let in, and the invite has ended")
                     .help(
                         "if it was not yours, somebody else has seen the code. zoneward node invite makes a new one",

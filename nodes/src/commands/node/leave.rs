@@ -9,6 +9,8 @@ use zoneward_actors::node::peer_calls::MemberChange;
 use zoneward_actors::paths::is_within;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
+use zoneward_consensus::heads::is_majority;
+use zoneward_consensus::mandate::behind;
 use zoneward_consensus::model::{Source, Standing, State};
 use zoneward_sectors::ids::NodeId;
 
@@ -18,7 +20,7 @@ use crate::cli::Global;
 use crate::commands::keys::Unlocked;
 use crate::commands::{node_by_name, open, serving};
 use crate::daemon::client::Client;
-use crate::daemon::local::Status;
+use crate::daemon::local::{MandatesWanted, Status};
 use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::sources::devices::restore_step;
@@ -123,6 +125,25 @@ impl Votes {
         }
         ways.into_iter().find(|w| self.works(w))
     }
+
+    /// Prepares steps that the owner does not sign. The nodes that are heard give a mandate to the voters after them, so
+    /// that `recover` can tell those from a thief. The steps may follow without that.
+    pub(super) fn mandate(&self, out: Out, client: &Client, zone: &mut Zone, steps: &[MemberChange]) {
+        let voters = self.after(steps);
+        if zone.state().roster().is_none() || voters == self.voters {
+            return;
+        }
+        let wanted = MandatesWanted { of: self.heard.iter().copied().collect(), voters };
+        if let Err(e) = client.send(Method::POST, "/local/mandates", &wanted) {
+            out.warn(client_failed(e).what);
+        }
+        zone.refresh();
+        if !is_majority(&self.voters, &behind(zone.state(), zone.state().mandates(), wanted.voters)) {
+            out.warn(
+                "too few devices confirmed the new voters, so a recovery will stop and ask until the owner has signed",
+            );
+        }
+    }
 }
 
 /// Sends the changes to the daemon, in order.
@@ -180,15 +201,21 @@ pub(super) fn take_out(
     client.need_majority().map_err(client_failed)?;
     let owner = owner(&zone)?;
     let before = zone.state().nodes.get(&id).map(|n| n.standing).unwrap_or_default();
+    let leave = |zone: &mut Zone| {
+        if owner.is_none() {
+            votes.mandate(out, &client, zone, &way);
+        }
+        walk(&client, &way)
+    };
     if is_heard(&status, id) && matches!(before, Standing::Member | Standing::Draining | Standing::Standby) {
         let begun = before == Standing::Member;
-        let drained = drain(&mut zone, out, id).and_then(|()| walk(&client, &way));
+        let drained = drain(&mut zone, out, id).and_then(|()| leave(&mut zone));
         if let Err(failed) = drained {
             return Err(if begun { taken_back(&mut zone, id, node, before, failed) } else { failed });
         }
     } else if member {
         // After an interrupted removal, the node may be in the state but no longer a member.
-        walk(&client, &way)?;
+        leave(&mut zone)?;
     }
     let (command, owner) = (Command::RemoveNode { node: id }, owner.as_ref().map(|u| u.keys.signing_key()));
     if let Some(owner) = owner {

@@ -55,6 +55,9 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
         let staged = |s: &State| s.sectors.values().any(|x| x.staged.contains_key(&id));
         let holds = |s: &State| s.leases.values().any(|l| l.node == id) || staged(s);
         ended(&mut zone, out, |s| known.standing == Standing::Standby && holds(s))?;
+        if signer.is_none() {
+            votes.mandate(out, &client, &mut zone, &way);
+        }
         walk(&client, &way)?;
         match signer {
             Some(owner) => zone.propose_signed(owner, Some(Command::WipeNode { node: id }))?,

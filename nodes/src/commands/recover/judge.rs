@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_actors::restore::recover::{Found, Gap, gap};
+use zoneward_actors::restore::recover::{Found, Gap, Note, gap};
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_sectors::headcode::HeadCode;
 use zoneward_sectors::ids::TargetId;
 
 use crate::cli::RecoverArgs;
+use crate::commands::question::agrees;
 use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::units::{local_time, plural};
@@ -20,12 +21,24 @@ pub(super) fn head_code(a: &RecoverArgs) -> Result<Option<HeadCode>, Failure> {
     })
 }
 
-/// Refuses a state that goes against the known head, or that neither the voters nor the user stand behind.
-pub(super) fn judge(out: Out, a: &RecoverArgs, known: Option<HeadCode>, found: &Found) -> Result<(), Failure> {
+/// Refuses a state that goes against the known head, or that neither the voters nor the user stand behind. A
+/// person is asked about one that has only mandates; a script goes on.
+pub(super) fn judge(
+    out: Out,
+    a: &RecoverArgs,
+    known: Option<HeadCode>,
+    found: &Found,
+    asks: bool,
+) -> Result<(), Failure> {
     known.iter().try_for_each(|known| compare(known, found))?;
-    let Some(signer) = found.lone_signer.as_ref().filter(|_| known.is_none() || known != found.head_code()) else {
+    if known.is_some() && known == found.head_code() {
         return Ok(());
-    };
+    }
+    let is_mandated = found.notes.iter().any(|note| matches!(note, Note::Mandated { .. }));
+    if is_mandated && asks && !a.only_this_target && !a.list && !agrees("Did one of you remove a device? [y/N]") {
+        return Err(forgeable().help("nothing was recovered. Name another target, which may show the true state"));
+    }
+    let Some(signer) = &found.lone_signer else { return Ok(()) };
     let time = local_time(found.time_ms);
     let why = format!("{signer} sealed this state on {time}, and nothing shows that most of the zone's voters agreed");
     if a.only_this_target || a.list {
@@ -33,12 +46,13 @@ pub(super) fn judge(out: Out, a: &RecoverArgs, known: Option<HeadCode>, found: &
         return Ok(());
     }
     let option = found.head_code().map_or_else(|| "--only-this-target".to_owned(), |code| format!("--head {code}"));
-    Err(Failure::new(table::STATE_UNBACKED, "a stolen device could have forged the state that was found")
+    Err(forgeable()
         .why(why)
-        .help(format!(
-            "nothing was recovered. A removal that the owner never confirmed looks the same. Name another target, or, \
-             if date and device are right, add {option}"
-        )))
+        .help(format!("nothing was recovered. Name another target, or, if date and device are right, add {option}")))
+}
+
+fn forgeable() -> Failure {
+    Failure::new(table::STATE_UNBACKED, "a stolen device could have forged the state that was found")
 }
 
 /// Refuses a head that is older than the one the user knows, or of another history.
