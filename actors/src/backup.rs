@@ -23,6 +23,7 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::limits;
 use zoneward_consensus::model::{CheckpointKind, RefusedSource, Source, State};
 use zoneward_consensus::names;
+use zoneward_sectors::above;
 use zoneward_sectors::database::Databases;
 use zoneward_sectors::diff::Counts;
 use zoneward_sectors::fsx;
@@ -300,7 +301,10 @@ fn pack_group(
             let (root, clones, still) = (p.ready.root.clone(), p.ready.clones, p.ready.root != p.live);
             let copies = survey::copies_databases(&root, !still).then(|| Arc::new(Copies::new(&home)));
             let databases = copies.clone().map(|c| c as Arc<dyn Databases>);
-            let task = Task { source: p.source.id, layer, prefix, root, clones, still, databases, estimate: bytes };
+            // A `dfs://` name lies at another place on each device.
+            let above = if names::name_of(&p.source.path).is_none() { above::read(&path) } else { Vec::new() };
+            let task =
+                Task { source: p.source.id, layer, prefix, root, above, clones, still, databases, estimate: bytes };
             match packer.run(&task, changes, after, progress) {
                 Ok(r) => packed = r,
                 Err(e) => failed = Some(e),

@@ -25,6 +25,7 @@ use std::sync::Arc;
 
 use zoneward_consensus::model::State;
 use zoneward_consensus::names;
+use zoneward_sectors::above::{self, Above};
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::{Entry, Kind};
 use zoneward_sectors::entry::{is_at_or_below, is_below};
@@ -38,10 +39,11 @@ use zoneward_sectors::sector_reader::SectorReadError;
 use crate::backup::survey::link::follow;
 use crate::clock::now_ms;
 use crate::home::real;
+use crate::log::chain;
 use crate::paths::absolute;
 use crate::restore::tree::{Branch, Links};
 use crate::zone::Zone;
-use crate::zone::catalogs::Catalogs;
+use crate::zone::catalogs::{Catalogs, above_of};
 use crate::zone::copy_reader::Opener;
 use crate::zone::errors::ZoneError;
 
@@ -281,6 +283,8 @@ impl<'a> Work<'a> {
         // A disk may take the name of one source for another's.
         let fresh = self.was_empty && is_empty_dir(&self.dir.join(OsStr::from_bytes(top)));
         let place = self.over(Place::open(self.dir).map_err(RestoreError::from)?, branch);
+        let (known, unread) = self.missing_above(branch).map_or_else(|e| (Vec::new(), Some(e)), |known| (known, None));
+        let place = place.with_known_parents(known);
         let entries = WithNewest::new(entries, zone, catalogs, request, branch, fresh);
         let mut filter = WithoutRights::default();
         let entries = self.guarded(branch, entries, &mut filter)?;
@@ -292,7 +296,27 @@ impl<'a> Work<'a> {
             }
         }
         report.limits.add(&filter.taken);
+        if let Some(e) = unread {
+            report.warn(
+                top,
+                format!("the folders above it are made with mode 755, because theirs cannot be read: {}", chain(&e)),
+            );
+        }
         Ok(Some(place))
+    }
+
+    /// The stored modes and owners of the folders above a branch, if a restore in place has to make any. Those of another
+    /// device count as special rights.
+    fn missing_above(&self, branch: &Branch) -> Result<Vec<(Vec<u8>, Above)>, ZoneError> {
+        let is_there = self.dir.join(OsStr::from_bytes(&branch.top)).parent().is_none_or(Path::is_dir);
+        let Some(held) = branch.outermost().filter(|_| self.request.to.is_none() && !is_there) else {
+            return Ok(Vec::new());
+        };
+        if !self.request.as_stored && !origin::foreign(self.zone, [held.source].into_iter())?.is_empty() {
+            return Ok(Vec::new());
+        }
+        let all = above_of(self.zone.state(), self.opener, &held.layers)?;
+        Ok(above::placed(&names::inside(&held.name), &branch.top, &all))
     }
 
     /// Puts aside what lies in what was asked for of a branch, and not in the checkpoint.

@@ -7,6 +7,7 @@
 //! [`pack`] (writing) and [`restore`] (reading).
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
+pub mod above;
 pub mod attrs;
 pub mod catalog;
 pub mod chunk;

@@ -21,7 +21,7 @@ mod unit;
 mod untold;
 mod work;
 
-pub use place::{IndexJson, IndexPart, IndexSystem};
+pub use place::{IndexAbove, IndexJson, IndexPart, IndexSystem};
 pub use untold::Untold;
 
 use std::collections::HashSet;
@@ -109,6 +109,8 @@ pub struct Task {
     /// Absolute path of the source, without the first `/`: the prefix of member names.
     pub prefix: Vec<u8>,
     pub root: PathBuf,
+    /// The folders above the source, the nearest first.
+    pub above: Vec<crate::above::Above>,
     /// Each file is read through a clone of it, where its file system makes any.
     pub clones: bool,
     /// Nothing writes to what is read: it is a snapshot.

@@ -34,6 +34,7 @@ use std::sync::{Arc, Mutex, RwLock};
 
 use rustix::fs::{Mode, OFlags, openat};
 
+use crate::above::Above;
 use crate::entry::{Meta, Stamp};
 use crate::fsx::{Call, gate};
 
@@ -138,6 +139,8 @@ pub struct Place {
     others: names::OtherNames,
     /// Folders above a source that are missing are for everybody to pass.
     plain_parents: bool,
+    /// Those of them whose mode and owner are known, by their paths.
+    known_parents: Vec<(Vec<u8>, Above)>,
     /// Paths that the zone uses. They and the folders above them are never replaced or moved.
     needed: Vec<PathBuf>,
     /// The disks that were entered, by device, each with a folder on it that can be read.
@@ -184,6 +187,7 @@ impl Place {
             ways: Default::default(),
             others: Default::default(),
             plain_parents: false,
+            known_parents: Vec::new(),
             needed: Vec::new(),
             disks: Mutex::default(),
         }
@@ -192,6 +196,11 @@ impl Place {
     /// Folders that are missing above what is restored get the owner of the folder around them and let everybody pass.
     pub fn with_plain_parents(self) -> Self {
         Self { plain_parents: true, ..self }
+    }
+
+    /// These folders above what is restored get their stored mode and owner, if they are missing.
+    pub fn with_known_parents(self, known_parents: Vec<(Vec<u8>, Above)>) -> Self {
+        Self { known_parents, ..self }
     }
 
     /// With another rule for what is there already.

@@ -261,7 +261,8 @@ impl RestoreReport {
         }
     }
 
-    fn warn(&mut self, path: &[u8], why: String) {
+    /// Notes a path that came back, but not as it was.
+    pub fn warn(&mut self, path: &[u8], why: String) {
         self.flaws_count += 1;
         if self.flaws.len() < REPORT_MAX {
             self.flaws.push((path.to_vec(), why.clone()));

@@ -21,7 +21,7 @@ use zoneward_sectors::pack::{Moving, PackError, Packer, Progress, Settings, Task
 use crate::backup::sector_provider::{Group, Provider};
 use crate::home::Home;
 use crate::zone::Zone;
-use crate::zone::catalogs::Catalogs;
+use crate::zone::catalogs::{Catalogs, above_of};
 use crate::zone::copy_reader::Opener;
 use crate::zone::errors::ZoneError;
 
@@ -495,7 +495,13 @@ fn write_group(
         let prefix = reading.state.source_ever(run.source).map(|s| names::inside(&s.path)).unwrap_or_default();
         let root = std::path::PathBuf::new();
         let (clones, still, databases) = (false, true, None);
-        let task = Task { source: run.source, layer: t.layer, prefix, root, clones, still, databases, estimate: 0 };
+        // A sector that is lost must not keep the rest from being moved.
+        let above = above_of(&reading.state, &reading.opener, &run.layers).unwrap_or_else(|e| {
+            tracing::warn!(error = %crate::log::chain(&e), "the modes of the folders above a source are not carried over");
+            Vec::new()
+        });
+        let task =
+            Task { source: run.source, layer: t.layer, prefix, root, above, clones, still, databases, estimate: 0 };
         let lines = reading.lines(run).map_err(Failed::Zone)?;
         let report = packer.run_moving(&task, lines, moving, 0, progress).map_err(Failed::Pack)?;
         out.layers += 1;

@@ -317,6 +317,7 @@ pub(crate) fn keep(
                 layer: t.layer,
                 prefix,
                 root,
+                above: Vec::new(),
                 clones: false,
                 still: true,
                 databases,

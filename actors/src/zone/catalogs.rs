@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::io::Cursor;
 
 use zoneward_consensus::model::{Layer, Part, State};
+use zoneward_sectors::above::Above;
 use zoneward_sectors::catalog::{CatalogError, Merge, PartReader, SectorTable};
 use zoneward_sectors::entry::Entry;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{LayerId, SectorId};
 use zoneward_sectors::limits::CATALOG_PART_MAX;
+use zoneward_sectors::pack::IndexJson;
 use zoneward_sectors::restore::NoCopy;
-use zoneward_sectors::sector_reader::SectorReader;
+use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
 
 use crate::home::Home;
 use crate::zone::copy_reader::Opener;
@@ -125,13 +127,34 @@ pub(crate) fn local_part_in(path: &std::path::Path, part: &Part, mut plain: Vec<
 
 /// Reads a part from a copy of its sector.
 pub(crate) fn fetch_part(opener: &Opener, part: &Part) -> Result<Vec<u8>, CatalogError> {
+    fetch(opener, part.sector, |r| r.read_tar(part.offset, part.length, CATALOG_PART_MAX))
+}
+
+/// The folders above the source of a chain, from the newest layer that has them. The first release stored none.
+pub(crate) fn above_of(state: &State, opener: &Opener, layers: &[LayerId]) -> Result<Vec<Above>, CatalogError> {
+    for layer in layers.iter().rev().filter_map(|id| state.layers.get(id)) {
+        let Some(first) = layer.parts.first() else { continue };
+        let index = fetch(opener, first.sector, SectorReader::index_json)?;
+        let index: IndexJson = serde_json::from_slice(&index).map_err(std::io::Error::from)?;
+        if let Some(found) = index.above.into_iter().find(|above| above.layer == layer.id) {
+            return Ok(found.folders);
+        }
+    }
+    Ok(Vec::new())
+}
+
+/// Reads from the first copy of a sector that allows it.
+fn fetch(
+    opener: &Opener,
+    sector: SectorId,
+    read: impl Fn(&SectorReader) -> Result<Vec<u8>, SectorReadError>,
+) -> Result<Vec<u8>, CatalogError> {
     let failed = |damage: bool, e: Box<dyn std::error::Error + Send + Sync>| {
         let kind = if damage { std::io::ErrorKind::InvalidData } else { std::io::ErrorKind::Other };
         CatalogError::Io(std::io::Error::new(kind, e))
     };
     let none = |no: NoCopy| failed(no.damage, no.into());
-    let number = opener.table().number(part.sector);
-    let read = |r: &SectorReader| r.read_tar(part.offset, part.length, CATALOG_PART_MAX);
+    let number = opener.table().number(sector);
     let mut reader = opener.sector(number).map_err(none)?;
     loop {
         match read(&reader) {

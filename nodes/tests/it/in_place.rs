@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use crate::support::{
-    Bench, Disk, Seen, furnish, furnished, json_lines, kept_folders, noise, replace_by_link, text, tree,
+    Bench, Disk, Seen, furnish, furnished, json_lines, kept_folders, noise, replace_by_link, text, tree, words_in,
 };
 
 fn lines(b: &Bench, args: &[&str]) -> Vec<Value> {
@@ -74,7 +74,7 @@ fn folders_above_stay_as_they_are_and_missing_ones_come_back_as_they_were() {
         b.expect(0, &["restore", "latest", src.join(d).join("private/a").to_str().unwrap(), "--in-place"]);
     }
     assert_eq!((mode(&src), mode(&src.join("open/private")), mode(&src.join("gone/private"))), (0o711, 0o700, 0o750));
-    // All of the source, and a folder above it that nothing is known of.
+    // All of the source, behind a link.
     b.expect(0, &["backup", "src"]);
     let before = tree(&src);
     fs::create_dir(b.path("disk")).unwrap();
@@ -84,6 +84,37 @@ fn folders_above_stay_as_they_are_and_missing_ones_come_back_as_they_were() {
     b.expect(0, &["restore", "latest", "--in-place"]);
     assert!(src.is_symlink());
     assert_eq!(tree(&b.path("disk/src")), before);
+}
+
+#[test]
+fn folders_above_a_source_come_back_on_a_new_disk_also_after_a_rewrite_and_a_fire() {
+    let b = Bench::new();
+    let (data, www, site) = (b.path("data"), b.path("data/www"), b.path("data/www/site"));
+    fs::create_dir_all(&site).unwrap();
+    fs::write(site.join("page"), "first").unwrap();
+    b.init();
+    b.expect(0, &["backup", "data/www/site"]);
+    if rustix::process::geteuid().is_root() {
+        std::os::unix::fs::chown(&www, Some(33), Some(34)).unwrap();
+    }
+    close(&data, 0o711);
+    close(&www, 0o2750);
+    fs::write(site.join("page"), "second").unwrap();
+    b.expect(0, &["backup"]);
+    let seen = || [&data, &www].map(|d| fs::metadata(d).map(|m| (m.mode(), m.uid(), m.gid())).unwrap());
+    let before = seen();
+    let comes_back = |args: &[&str]| {
+        fs::remove_dir_all(&data).unwrap();
+        b.expect(0, args);
+        assert_eq!(seen(), before, "{args:?}");
+    };
+    comes_back(&["restore", "latest", "--in-place"]);
+    b.expect(0, &["backup", "--synthetic"]);
+    comes_back(&["restore", "latest", "--in-place"]);
+    fs::write(b.path("words"), words_in(&b.path("zone/recovery-kit.html"))).unwrap();
+    close(&b.path("words"), 0o600);
+    fs::remove_dir_all(b.path("zone")).unwrap();
+    comes_back(&["--passphrase-file", "words", "recover", "--target", "target", "--in-place"]);
 }
 
 #[test]

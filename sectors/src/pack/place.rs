@@ -11,6 +11,7 @@ use super::links::Holders;
 use super::unit::{Frame, HERE, News, Unit};
 use super::work::{Done, Large, LargeEnd};
 use super::{PackError, PackReport, PlacedPart, REPORT_MAX, Sectors, Shared, Task};
+use crate::above::Above;
 use crate::catalog::{PartWriter, SectorTable};
 use crate::entry::{Entry, Extent, Kind, Meta};
 use crate::frames::FrameWriter;
@@ -35,6 +36,15 @@ pub struct IndexJson {
     pub catalogs: Vec<IndexPart>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub system: Option<IndexSystem>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub above: Vec<IndexAbove>,
+}
+
+/// The folders above the source of a layer that begins in this sector.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IndexAbove {
+    pub layer: LayerId,
+    pub folders: Vec<Above>,
 }
 
 /// One catalog part, in the index.
@@ -62,6 +72,7 @@ struct Open {
     writer: SectorWriter,
     number: u32,
     parts: Vec<PlacedPart>,
+    above: Vec<IndexAbove>,
     holders: Holders,
     /// The bytes that it took before it was due.
     in_time: u64,
@@ -71,6 +82,8 @@ struct Open {
 struct Current {
     source: SourceId,
     layer: LayerId,
+    /// Empty once the first part is written.
+    above: Vec<Above>,
     next_part: u32,
     part: Option<PartWriter>,
     /// Bytes still expected, with later tasks.
@@ -118,6 +131,7 @@ impl<'a, S: Sectors> Placing<'a, S> {
         self.current = Some(Current {
             source: task.source,
             layer: task.layer,
+            above: task.above.clone(),
             next_part: 0,
             part: None,
             remaining: task.estimate + estimate_after,
@@ -145,7 +159,14 @@ impl<'a, S: Sectors> Placing<'a, S> {
         let o = self.sectors.open(estimate, at_least)?;
         let number = self.table.number(o.facts.sector);
         let writer = SectorWriter::begin(o.facts, &o.header, o.keys, o.out, self.jobs.clone())?;
-        self.open = Some(Open { writer, number, parts: Vec::new(), holders: Holders::default(), in_time: 0 });
+        self.open = Some(Open {
+            writer,
+            number,
+            parts: Vec::new(),
+            above: Vec::new(),
+            holders: Holders::default(),
+            in_time: 0,
+        });
         Ok(())
     }
 
@@ -153,7 +174,8 @@ impl<'a, S: Sectors> Placing<'a, S> {
     fn reserve(&self) -> u64 {
         let part = self.current.as_ref().and_then(|c| c.part.as_ref()).map_or(0, PartWriter::len) as u64;
         let parts = self.open.as_ref().map_or(0, |o| o.parts.len()) as u64;
-        CLOSING_ROOM + part + part / 64 + 256 * parts
+        let folders: usize = self.open.iter().flat_map(|o| &o.above).map(|a| a.folders.len() + 2).sum();
+        CLOSING_ROOM + part + part / 64 + 256 * parts + Above::JSON_LEN_MAX * folders as u64
     }
 
     fn room(&self) -> u64 {
@@ -458,6 +480,9 @@ impl<'a, S: Sectors> Placing<'a, S> {
             refs,
         };
         c.next_part += 1;
+        if !c.above.is_empty() {
+            open.above.push(IndexAbove { layer: c.layer, folders: std::mem::take(&mut c.above) });
+        }
         self.sectors.cache_part(&placed, &frames)?;
         open.parts.push(placed);
         Ok(())
@@ -479,7 +504,7 @@ impl<'a, S: Sectors> Placing<'a, S> {
                 entries: p.entries,
             })
             .collect();
-        let index = IndexJson { format: 1, sector: open.writer.sector(), catalogs, system: None };
+        let index = IndexJson { format: 1, sector: open.writer.sector(), catalogs, system: None, above: open.above };
         let json = serde_json::to_vec(&index).map_err(|e| PackError::Compress(e.into()))?;
         let sector = open.writer.sector();
         let done = open.writer.finish(&mut self.writer, &json)?;

@@ -11,6 +11,7 @@ use super::PlaceError;
 use super::dirs::Dir;
 use super::dress::{DIR_UNDER_WAY, open_up, set_mode};
 use super::placer::Placer;
+use crate::above::Above;
 use crate::attrs;
 use crate::beneath::split;
 use crate::entry::{Kind, Meta, Stamp};
@@ -198,14 +199,17 @@ impl Placer<'_> {
         }
     }
 
-    /// Nothing is known of a folder above a source. In place it gets the owner of the folder around it, and everybody may pass;
-    /// elsewhere it is for this user alone.
+    /// Finishes a folder above a source. In place, an unknown one gets the owner of the folder around it, and everybody may
+    /// pass. Elsewhere it is for this user alone.
     fn plain(&mut self, path: &[u8]) -> Result<(), PlaceError> {
         let what = "set the mode of the directory above";
         let (around, _) = self.dir_of(path)?;
         let Some(fd) = self.hold_dir(&around, path)? else { return Err(PlaceError::NotADirectory) };
         if !self.place.plain_parents {
             return set_mode(&fd, 0o700).map_err(PlaceError::of(what));
+        }
+        if let Some((_, was)) = self.place.known_parents.iter().find(|(known, _)| known == path) {
+            return as_it_was(&fd, was, self.place.uid).map_err(PlaceError::of(what));
         }
         let s = fstat(&around.fd).map_err(PlaceError::of(what))?;
         if self.place.uid == 0 {
@@ -214,4 +218,17 @@ impl Placer<'_> {
         }
         set_mode(&fd, PLAIN).map_err(PlaceError::of(what))
     }
+}
+
+/// Only root gives a folder away. Another user keeps all rights in it, and a group that is not the stored one gets no more
+/// than everybody had.
+fn as_it_was(fd: &OwnedFd, was: &Above, me: u32) -> std::io::Result<()> {
+    let known = |id: u32| Some(id).filter(|id| *id != u32::MAX);
+    let (uid, gid) = (known(was.uid).filter(|_| me == 0).map(Uid::from_raw), known(was.gid).map(Gid::from_raw));
+    let mode = match chownat(fd, c"", uid, gid, AtFlags::EMPTY_PATH) {
+        Ok(()) => was.mode,
+        Err(Errno::PERM) if me != 0 => was.mode & (!0o2070 | (was.mode & 0o7) << 3),
+        Err(e) => return Err(e.into()),
+    };
+    set_mode(fd, if me == 0 { mode } else { mode | 0o700 })
 }

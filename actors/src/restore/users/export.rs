@@ -451,7 +451,7 @@ fn pack(
             after = after.saturating_sub(t.bytes);
             let Todo { source, layer, prefix, lines, bytes: estimate } = t;
             let (root, clones, still, databases) = (PathBuf::new(), false, true, None);
-            let task = Task { source, layer, prefix, root, clones, still, databases, estimate };
+            let task = Task { source, layer, prefix, root, above: Vec::new(), clones, still, databases, estimate };
             packer.run_moving(&task, lines, moving, after, progress)?;
         }
         packer.finish()
