@@ -41,6 +41,12 @@ impl KdfCost {
     /// The least the format allows. For tests: too little for a real file.
     pub const FLOOR: Self = Self { m_kib: 16_384, t: 1, p: 1 };
 
+    /// [`Self::DEFAULT`]. Only a build with the fault layer lets tests ask for less.
+    fn for_new_files() -> Self {
+        let is_cheap = cfg!(feature = "faults") && std::env::var_os("ZONEWARD_TEST_CHEAP_KEYS").is_some();
+        if is_cheap { Self::FLOOR } else { Self::DEFAULT }
+    }
+
     fn check(self) -> Result<Self, KeyFileError> {
         for (what, value, min, max) in
             [("m_kib", self.m_kib, 16_384, 1_048_576), ("t", self.t, 1, 16), ("p", self.p, 1, 8)]
@@ -186,7 +192,7 @@ impl OwnerKeyFile {
     /// Seals the keys under the words and, if given, under a passphrase (as typed, in UTF-8). With a passphrase this
     /// takes 64 MiB of memory and some tenths of a second.
     pub fn seal(keys: &OwnerKeys, words: &Words, passphrase: Option<&str>) -> Result<Self, KeyFileError> {
-        Self::seal_with_cost(keys, words, passphrase, KdfCost::DEFAULT)
+        Self::seal_with_cost(keys, words, passphrase, KdfCost::for_new_files())
     }
 
     /// [`OwnerKeyFile::seal`] with a cost of one's own.
@@ -212,7 +218,7 @@ impl OwnerKeyFile {
     /// Sets or changes the passphrase, without the words: `keys` come from [`OwnerKeyFile::open_with_passphrase`] or
     /// from the session that holds them.
     pub fn set_passphrase(&mut self, keys: &OwnerKeys, passphrase: &str) -> Result<(), KeyFileError> {
-        self.set_passphrase_with_cost(keys, passphrase, KdfCost::DEFAULT)
+        self.set_passphrase_with_cost(keys, passphrase, KdfCost::for_new_files())
     }
 
     /// [`OwnerKeyFile::set_passphrase`] with a cost of one's own.

@@ -4,17 +4,16 @@
 //! The `rsa` crate makes keys and reads public halves; every operation with a private key runs in aws-lc-rs, in
 //! constant time.
 
-use aws_lc_rs::encoding::{AsDer, PublicKeyX509Der};
+use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};
 use aws_lc_rs::rsa::{
-    OAEP_SHA256_MGF1SHA256, OaepPrivateDecryptingKey, OaepPublicEncryptingKey, PrivateDecryptingKey,
+    KeySize, OAEP_SHA256_MGF1SHA256, OaepPrivateDecryptingKey, OaepPublicEncryptingKey, PrivateDecryptingKey,
     PublicEncryptingKey,
 };
-use rsa::pkcs8::{DecodePublicKey, EncodePrivateKey, EncodePublicKey};
-use rsa::rand_core::{TryCryptoRng, TryRng};
+use rsa::pkcs8::{DecodePrivateKey, DecodePublicKey, EncodePublicKey};
 use rsa::traits::PublicKeyParts;
 use zeroize::Zeroizing;
 
-use crate::crypto::{Secret32, Signer, SigningKey, fill_random, sha256};
+use crate::crypto::{Secret32, Signer, SigningKey, sha256};
 use crate::ids::Digest;
 
 /// Retired owner keys that one set of keys may carry: with more, the sealed file could pass its 64 KiB.
@@ -177,10 +176,12 @@ struct RsaPair {
 
 impl RsaPair {
     fn generate(size: RsaSize) -> Result<Self, OwnerKeyError> {
-        let key = rsa::RsaPrivateKey::new(&mut SystemRng, size.bits()).map_err(|_| OwnerKeyError::Generate)?;
-        let der = key.to_pkcs8_der().map_err(|_| OwnerKeyError::Generate)?;
-        let pair = Self::from_pkcs8(der.as_bytes())?;
+        let size = if size == RsaSize::Rsa4096 { KeySize::Rsa4096 } else { KeySize::Rsa3072 };
+        let der: Pkcs8V1Der<'_> =
+            PrivateDecryptingKey::generate(size).and_then(|key| key.as_der()).map_err(|_| OwnerKeyError::Generate)?;
+        let pair = Self::from_pkcs8(der.as_ref())?;
         // The two libraries must agree about the key before anything is wrapped for it.
+        let key = rsa::RsaPrivateKey::from_pkcs8_der(der.as_ref()).map_err(|_| OwnerKeyError::Generate)?;
         let spki = key.to_public_key().to_public_key_der().map_err(|_| OwnerKeyError::Generate)?;
         if spki.as_bytes() != pair.spki { Err(OwnerKeyError::Generate) } else { Ok(pair) }
     }
@@ -321,37 +322,39 @@ impl OwnerKeys {
     }
 }
 
-/// The system's random generator in the shape the `rsa` crate asks for.
-struct SystemRng;
-
-impl TryRng for SystemRng {
-    type Error = std::convert::Infallible;
-
-    fn try_next_u32(&mut self) -> Result<u32, Self::Error> {
-        let mut b = [0u8; 4];
-        fill_random(&mut b);
-        Ok(u32::from_le_bytes(b))
-    }
-
-    fn try_next_u64(&mut self) -> Result<u64, Self::Error> {
-        let mut b = [0u8; 8];
-        fill_random(&mut b);
-        Ok(u64::from_le_bytes(b))
-    }
-
-    fn try_fill_bytes(&mut self, dst: &mut [u8]) -> Result<(), Self::Error> {
-        fill_random(dst);
-        Ok(())
-    }
-}
-
-impl TryCryptoRng for SystemRng {}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use rsa::pkcs8::DecodePrivateKey;
+    use crate::crypto::fill_random;
+    use rsa::pkcs8::EncodePrivateKey;
+    use rsa::rand_core::{TryCryptoRng, TryRng};
     use std::sync::OnceLock;
+
+    /// The system's random generator in the shape the `rsa` crate asks for.
+    struct SystemRng;
+
+    impl TryRng for SystemRng {
+        type Error = std::convert::Infallible;
+
+        fn try_next_u32(&mut self) -> Result<u32, Self::Error> {
+            let mut b = [0u8; 4];
+            fill_random(&mut b);
+            Ok(u32::from_le_bytes(b))
+        }
+
+        fn try_next_u64(&mut self) -> Result<u64, Self::Error> {
+            let mut b = [0u8; 8];
+            fill_random(&mut b);
+            Ok(u64::from_le_bytes(b))
+        }
+
+        fn try_fill_bytes(&mut self, dst: &mut [u8]) -> Result<(), Self::Error> {
+            fill_random(dst);
+            Ok(())
+        }
+    }
+
+    impl TryCryptoRng for SystemRng {}
 
     /// One RSA-3072 key (PKCS#8) for all tests of this run: making keys is slow.
     pub(crate) fn test_pkcs8() -> &'static [u8] {

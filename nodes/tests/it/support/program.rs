@@ -30,7 +30,7 @@ pub fn zoneward_at(program: &Path) -> Command {
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ZONEWARD_")) {
         c.env_remove(name);
     }
-    c.env("TZ", noon).env("LC_ALL", "C").env_remove("NOTIFY_SOCKET");
+    c.env("TZ", noon).env("LC_ALL", "C").env("ZONEWARD_TEST_CHEAP_KEYS", "1").env_remove("NOTIFY_SOCKET");
     c
 }
 
