@@ -32,12 +32,25 @@ restores() { # FOLDER
   rm -r /back
 }
 
+signs_in_once() { # LINK
+  local form="secret=${1#*code=}" cookies=() http
+  for _ in 1 2; do
+    exec {http}<>/dev/tcp/127.0.0.1/7440
+    printf 'POST /login HTTP/1.0\r\nHost: localhost\r\nSec-Fetch-Site: same-origin\r\nContent-Length: %s\r\n\r\n%s' ${#form} "$form" >&$http
+    cookies+=("$(grep -aci '^set-cookie: zoneward' <&$http || true)")
+    exec {http}>&-
+  done
+  [ "${cookies[*]}" = "1 0" ] || fail "the link $1 gave these numbers of cookies: ${cookies[*]}"
+}
+
 # The first screen of the README.
 first_backup() {
   add_ann
-  expect "init" zoneward init --target /mnt/disk/backup
+  # Only a terminal is shown a link.
+  expect "init" script -qec "zoneward init --target /mnt/disk/backup" /dev/null </dev/null
   has_said "made in /var/lib/zoneward"
   has_said "zoneward.service runs now"
+  signs_in_once "$(grep -o 'http://127.0.0.1:7440/login?code=[A-Z0-9-]*' /tmp/said)"
   expect "the service runs" systemctl is-active zoneward
   expect "backup" zoneward backup /home
   restores /home
