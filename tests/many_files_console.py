@@ -7,7 +7,8 @@
         --history target/debug/examples/many_checkpoints
 
 A time lasts from the request until the page is whole, with its numbers of versions; "sent" is the time of the first
-answer. No question is asked twice, because the daemon keeps answers. "First" has no index yet. The exit code is 1 if a
+answer. No question is asked twice, because the daemon keeps answers. "First" follows the sign-in to a daemon without an index,
+and the time until that rests. "Bare" comes after the index was deleted. The exit code is 1 if a first request or a
 median misses its goal, if a page has more than 60 KB, or if looking costs the daemon more than 10 MiB. With
 --per-folder as large as the count, all files lie in one folder. With --history, only the goals of Home and of a
 folder's first answer count. With --keep, the zone stays in the scratch folder, and the next run with --keep uses it.
@@ -100,8 +101,13 @@ class Zone:
         command: list[str | Path] = [self.program, "--json", *args]
         return subprocess.run(command, env=environment(self.work), stdout=subprocess.PIPE, check=True).stdout
 
+    def delete_index(self) -> None:
+        for index in (self.work / "home" / "catalogs").glob("*.idx"):
+            index.unlink()
+
     @contextmanager
     def console(self) -> Iterator[Console]:
+        self.delete_index()
         up = [str(self.program), "--json", "up", "--no-discovery", "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"]
         with subprocess.Popen(up, env=environment(self.work), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as d:
             try:
@@ -148,19 +154,21 @@ def ask(zone: Zone, console: Console, args: argparse.Namespace) -> bool:
     console.wait_for_rest()
     before = console.mebibytes()
     print(f"the daemon begins with {before} MiB of its own")
-    for turn, (name, goal, question) in enumerate(kinds_of(zone.source, args.per_folder)):
-        for index in (zone.work / "home" / "catalogs").glob("*.idx"):
-            index.unlink()
-        first = console.milliseconds(*question(numbers[0]))[1]
+    kinds = kinds_of(zone.source, args.per_folder)
+    firsts = [console.milliseconds(*question(numbers[1] // 2))[1] for _, _, question in kinds]
+    for turn, ((name, goal, question), first) in enumerate(zip(kinds, firsts, strict=True)):
+        zone.delete_index()
+        bare = console.milliseconds(*question(numbers[0]))[1]
         if name != "Home":
             # A search leaves the whole index behind.
             console.milliseconds("files", {"q": name_of(2 + turn)}, ".txt")
         cpu = console.cpu_milliseconds()
         sent, whole = zip(*(console.milliseconds(*question(n)) for n in numbers[1:]), strict=True)
         cpu = (console.cpu_milliseconds() - cpu) / args.questions
-        times = f"first {first:5.0f} ms, then {statistics.median(whole):4.0f} ms, at most {max(whole):4.0f} ms"
-        times += f", sent in {statistics.median(sent):4.0f} ms, goal {goal:3} ms"
+        times = f"first {first:4.0f} ms, then {statistics.median(whole):4.0f} ms, at most {max(whole):4.0f} ms"
+        times += f", bare {bare:5.0f} ms, sent in {statistics.median(sent):4.0f} ms, goal {goal:3} ms"
         print(f"{name:>20}  {times}; {cpu:4.0f} ms of CPU, {console.mebibytes()} MiB afterwards", flush=True)
+        within &= bool(args.history) or first <= goal
         if not args.history or name == "Home" or "page" in name:
             within &= statistics.median(sent if args.history else whole) <= goal
     more = console.mebibytes() - before

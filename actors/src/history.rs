@@ -139,6 +139,16 @@ impl History {
         Self { parts: Arc::new(parts), me: zone.node(), last: Mutex::default() }
     }
 
+    /// Makes the indexes that the first look at a checkpoint would wait for. It begins with the last part, so a search
+    /// that begins meanwhile meets it half way.
+    pub fn prepare(&self, checkpoint: CheckpointId) -> Result<(), ZoneError> {
+        let open = held_by(self.state(), self.me, checkpoint).into_iter().filter(|h| self.parts.are_open(&h.layers));
+        for layer in open.flat_map(|held| held.layers).rev() {
+            (0..self.parts.count(layer)).rev().try_for_each(|part| self.parts.prepare((layer, part)))?;
+        }
+        Ok(())
+    }
+
     fn sources(&self, checkpoint: CheckpointId) -> Arc<Sources> {
         let mut last = lock(&self.last);
         last.take_if(|last| last.checkpoint != checkpoint);

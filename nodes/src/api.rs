@@ -23,7 +23,7 @@ mod front;
 mod keep;
 pub(crate) mod levels;
 mod live;
-mod looks;
+pub(crate) mod looks;
 mod metrics;
 mod names;
 mod nodes;

@@ -98,7 +98,7 @@ def test_22_23_24_a_search_leads_to_folders_and_to_each_version(zone: Zone, brow
     browser.press("Thesis.odt")
     browser.see("Thesis.odt has 3 versions")
     within(24, 1, "the versions of a file")
-    browser.see("No copy of this version answers: first is away")
+    browser.see("This version cannot be reached: first is away")
     (zone.folder / "drawer").rename(zone.target)
 
     command = nas.begin("versions", thesis)
@@ -257,7 +257,7 @@ def test_the_printed_steps_recover_the_zone_and_no_page_has_the_words(zone: Zone
     kit = nas.home / "recovery-kit.html"
     words = re.findall(r"<li><span>\d+</span>(\w+)</li>", kit.read_text())[:24]
     nas.sign_in(browser, "recovery#kit")
-    browser.see("The kit still lies on this device")
+    browser.see("The recovery kit is still on this device")
     shown = browser.text()
     kit.unlink()
     browser.see("Make sure that your printed kit works", "#kit")

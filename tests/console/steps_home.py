@@ -95,7 +95,7 @@ def test_figures_move_and_a_backup_is_stopped(zone: Zone, browser: Browser) -> N
     browser.press("Details", "#running")
     browser.see(re.compile(r"films\s+.* of 128 MiB · .*iB/s · .* left\s+Being read"), "#now table")
     browser.see(re.compile(r"music\s+Waiting"), "#now table")
-    browser.see(re.compile(r"Temporary room in use: [\d.]+ \w*B of at most [\d.]+ \w*B"), "#now")
+    browser.see(re.compile(r"Temporary space in use: [\d.]+ \w*B of at most [\d.]+ \w*B"), "#now")
     [running] = nas.api("activity")["running"]
     used, limit = running["temporary_bytes"], running["temporary_limit_bytes"]
     assert used <= limit and 0 < limit <= shutil.disk_usage(nas.home).total, running
@@ -239,7 +239,7 @@ def test_a_failed_command_is_named(zone: Zone, browser: Browser) -> None:
     browser.see_no("cannot be read", "main")
     browser.see_no("Restore files", "main")
     browser.press("Open the source")
-    browser.see("A command of letters failed", "h1")
+    browser.see("A backup command for letters failed", "h1")
 
 
 def test_damage_that_was_healed_has_a_row(zone: Zone, browser: Browser) -> None:

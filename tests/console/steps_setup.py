@@ -323,7 +323,7 @@ def test_a_folder_on_the_wrong_disk_is_made_only_after_a_yes(zone: Zone, browser
     nas.run("backup")
     browser.press("Home", "nav")
     browser.see("Your files are safe", "h1")
-    browser.see("Somewhere else only on your word: disk", "#heading")
+    browser.see("You said that this is somewhere else: disk", "#heading")
 
     for folder in (disk, disk / "backup/zones"):
         browser.open(f"{nas.url}sources/new?path={folder}")

@@ -135,7 +135,7 @@ impl Parts {
         if !may_keep(&self.home, &self.state, layer, part) {
             return Index::build(&identity, self.lines(id)?);
         }
-        let path = self.home.catalog_part(layer.id, part.part).with_extension(EXTENSION);
+        let path = self.path_of(layer, part);
         let saved = fsx::read_limited(&path, CATALOG_PART_MAX).ok();
         if let Some(index) = saved.and_then(|bytes| Index::open(&identity, bytes)) {
             return Ok(index);
@@ -143,6 +143,19 @@ impl Parts {
         let index = Index::build(&identity, self.lines(id)?)?;
         dropped("save the index of a catalog part", self.save(path, &index));
         Ok(index)
+    }
+
+    /// Saves the index of a part, if that is missing and may be kept.
+    pub fn prepare(&self, id: PartId) -> Result<(), CatalogError> {
+        let (layer, part) = self.record(id)?;
+        if may_keep(&self.home, &self.state, layer, part) && !self.path_of(layer, part).exists() {
+            self.load(id)?;
+        }
+        Ok(())
+    }
+
+    fn path_of(&self, layer: &Layer, part: &Part) -> PathBuf {
+        self.home.catalog_part(layer.id, part.part).with_extension(EXTENSION)
     }
 
     fn save(&self, path: PathBuf, index: &Index) -> io::Result<()> {

@@ -42,7 +42,14 @@ fn push(out: &mut String, c: char) {
             out.pop();
             out.push(joined);
         } else if !is_accent(part) {
-            out.extend(part.to_lowercase().map(bare));
+            for letter in part.to_lowercase() {
+                match letter {
+                    'ß' => out.push_str("ss"),
+                    'æ' => out.push_str("ae"),
+                    'œ' => out.push_str("oe"),
+                    _ => out.push(bare(letter)),
+                }
+            }
         }
     });
 }
@@ -89,7 +96,8 @@ mod tests {
             ("Đặng Việt", "dang viet"),
             ("ΟΔΌΣ οδός Ёлка", "οδοσ οδοσ елка"),
             ("שָׁלוֹם مُحَمَّد", "שלום محمد"),
-            ("旅行 한글 がパ किताब Straße", "旅行 한글 がパ किताब straße"),
+            ("旅行 한글 がパ किताब", "旅行 한글 がパ किताब"),
+            ("Straße GROẞ Œuvre Ærø ǽ", "strasse gross oeuvre aero ae"),
         ] {
             for form in [name.nfc().collect::<String>(), name.nfd().collect()] {
                 assert_eq!(plain(form.as_bytes()), wanted);

@@ -18,10 +18,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
 use zoneward_actors::history::{History, Watch, aside};
+use zoneward_actors::log::dropped;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
+use zoneward_sectors::ids::CheckpointId;
 
 use super::{Api, Problem};
 use crate::errors::Failure;
@@ -71,11 +73,14 @@ type Asked = HashMap<String, (Arc<Look>, Instant)>;
 pub struct Looks {
     asked: Mutex<Asked>,
     lanes: [Arc<Semaphore>; 4],
+    /// The last checkpoint that [`prepare`] took up. It is locked while that works.
+    prepared: Arc<tokio::sync::Mutex<Option<CheckpointId>>>,
 }
 
 impl Default for Looks {
     fn default() -> Self {
-        Self { asked: Mutex::default(), lanes: std::array::from_fn(|_| Arc::new(Semaphore::new(AT_ONCE))) }
+        let lanes = std::array::from_fn(|_| Arc::new(Semaphore::new(AT_ONCE)));
+        Self { asked: Mutex::default(), lanes, prepared: Arc::default() }
     }
 }
 
@@ -171,6 +176,21 @@ fn edition(state: &State) -> u64 {
     (state.layers.len(), state.policy.grace_s, keyless).hash(&mut hash);
     format!("{:?}", state.policy.retention).hash(&mut hash);
     hash.finish()
+}
+
+/// Indexes the newest checkpoint in the background, once, because a person who opens a page may search next. If that
+/// fails, their search meets the same fault and names it.
+pub fn prepare(api: &Api) {
+    let Ok(mut prepared) = api.looks.prepared.clone().try_lock_owned() else { return };
+    let newest = api.node.cluster.view().checkpoints.values().filter(|c| c.is_complete()).map(|c| (c.seq, c.id)).max();
+    let Some((_, newest)) = newest.filter(|(_, id)| *prepared != Some(*id)) else { return };
+    let node = api.node.clone();
+    let work = move || {
+        *prepared = Some(newest);
+        let done = node.zone(None).and_then(|zone| History::watched(&zone, Arc::default()).prepare(newest));
+        dropped("index the newest checkpoint", done);
+    };
+    dropped("start a thread for an index", aside(work));
 }
 
 /// The answer to a question, or how far it is after `patience`. `question` has everything that `work` depends on.

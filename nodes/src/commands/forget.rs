@@ -106,6 +106,7 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
         (judged.iter().filter(|j| j.reasons.is_empty()).map(|j| j.id).collect(), judged)
     };
     refuse_newest(state, &ids)?;
+    refuse_forgotten(state, &ids, a)?;
     let hold = held_back(state, &ids).filter(|_| !ids.is_empty());
     tell_judged(out, state, &judged);
     let said = a.owner || a.now;
@@ -172,6 +173,16 @@ fn refuse_newest(state: &State, ids: &[CheckpointId]) -> Result<(), Failure> {
                 .help("make another one first: zoneward backup"))
         }
         _ => Ok(()),
+    }
+}
+
+/// Only `--now` changes a checkpoint that is forgotten.
+fn refuse_forgotten(state: &State, ids: &[CheckpointId], a: &ForgetArgs) -> Result<(), Failure> {
+    let mut chosen = ids.iter().filter_map(|id| state.checkpoints.get(id));
+    match chosen.find(|c| a.apply && c.forgotten.is_some_and(|f| f.now || !a.now)) {
+        Some(c) => Err(Failure::new(table::CHANGE_REFUSED, format!("checkpoint {} is forgotten already", c.seq))
+            .help("zoneward checkpoints --forgotten lists the forgotten ones")),
+        None => Ok(()),
     }
 }
 

@@ -81,6 +81,10 @@ fn trouble_lines(out: &mut Vec<String>, Look { troubles, brief, .. }: &Look, me:
 }
 
 fn trouble_line(out: &mut Vec<String>, trouble: &Trouble, me: &str, lang: Lang) {
+    if trouble.hindered_by.is_some() {
+        let (what, advice) = (words::troubles::without_commands(lang, trouble), words::troubles::hindered(lang));
+        return out.push(format!("  - {}{}{advice}", one_line(&what), if lang == Lang::Zh { "；" } else { "; " }));
+    }
     let text = words::troubles::text(lang, trouble);
     out.push(format!("  - {}", one_line(&text)));
     let commands = words::troubles::commands(lang, trouble, me);

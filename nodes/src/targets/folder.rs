@@ -43,15 +43,15 @@ impl Doubt {
         match self {
             Self::NotMounted(point) => format!("/etc/fstab names a disk for {point}, and it is not mounted"),
             Self::NoDisk(place) => format!("the folder lies in {place}, but on no disk that is mounted there"),
-            Self::NoParent(parent) => format!("neither the folder nor {parent} above it exists: both are made"),
+            Self::NoParent(parent) => format!("neither the folder nor {parent} above it exists: both will be made"),
             Self::InSource(source) => {
                 format!("the folder lies in the source {source}: each backup stores the earlier backups again")
             }
             Self::DiskOfSource(source) => {
                 format!("the folder lies on the same disk as the source {source}: one failure takes both")
             }
-            Self::DiskOfHome => "the folder lies on the same disk as this device's home of the zone".into(),
-            Self::Missing => "the folder does not exist, and is made".into(),
+            Self::DiskOfHome => "the folder lies on the same disk as Zoneward's own data".into(),
+            Self::Missing => "the folder does not exist, and will be made".into(),
         }
     }
 }

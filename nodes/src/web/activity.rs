@@ -123,7 +123,7 @@ fn next(v: &Visit, schedules: &[ScheduleView]) -> Markup {
         } @else if first("begins").is_some() {
             (say!(v, "The next backup begins now.", "下一次备份即将开始。"))
         } @else if let Some(s) = first("next") {
-            (say!(v, "The next backup begins {at}.", "下一次备份：{at}。", at = when(s)))
+            (say!(v, "The next planned backup begins {at}.", "下一次定时备份：{at}。", at = when(s)))
         } @else {
             (say!(v, "No backup is planned. ", "没有安排备份。")) a href=(v.to("setup")) { (say!(v, "Set a time", "设定时间")) }
         }
@@ -160,6 +160,9 @@ fn row(v: &Visit, line: &PastView) -> Markup {
         Event::Backup { id, outcome: ended, sources, others, files: n, bytes: len, unread, refused, .. } => {
             let note = match (ended, unread, refused) {
                 (Outcome::Stopped, ..) => String::new(),
+                (_, 0, 0) if *n == 0 && *len > 0 => {
+                    say!(v, "no new files, {len} stored again", "没有新文件，重新存储了 {len}", len = bytes(*len))
+                }
                 (_, 0, 0) if *n == 0 => say!(v, "no new files", "没有新文件"),
                 (_, 0, 0) => {
                     let n = v.many(*n, "file or folder", "files and folders", "个文件或文件夹");

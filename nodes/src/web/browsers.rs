@@ -73,6 +73,7 @@ fn row(v: &Visit, browser: &BrowserView, is_own: bool) -> Markup {
             th scope="row" {
                 strong id=(label) { @if browser.name.is_empty() { (say!(v, "Unknown browser", "未知浏览器")) } @else { (name(&browser.name)) } }
                 span.hush { (used) }
+                @if let Some(address) = &browser.address { span.hush.narrow { (name(address)) } }
             }
             td.wide {
                 (v.moment(&browser.since))
@@ -120,7 +121,7 @@ fn password(v: &Visit, is_set: bool, outcome: Outcome) -> Markup {
                 p { (say!(v, "A password is set for this device. Pages lock after 15 minutes without use.", "本设备已设置密码。15 分钟无人操作后，页面会自动锁定。")) }
                 div.row { (parts::post(v, "browsers/lock", say!(v, "Lock now", "立即锁定"), true, &[])) }
                 details open[matches!(outcome, Some(Err(_)))] {
-                    summary { (say!(v, "Change or remove it", "更改或移除密码")) }
+                    summary { (say!(v, "Change or remove the password", "更改或移除密码")) }
                     p.hush { (say!(v, "Changing or removing it signs out all other browsers.", "更改或移除密码后，其他浏览器都会退出登录。")) }
                     (password_form(v, true, outcome))
                     form method="post" action=(v.to("browsers/no-password")) { button.quiet.danger { (say!(v, "Remove the password", "移除密码")) } }
@@ -138,7 +139,7 @@ fn another(v: &Visit, has_tls: bool) -> Markup {
         section {
             h2 { (say!(v, "Sign in on a phone", "在手机上登录")) }
             @if !has_tls {
-                p { (say!(v, "The console listens only on this device. To open it to your network, start Zoneward with this option:", "控制台目前只在本设备上监听。要向您的网络开放，请带上这个选项启动 Zoneward：")) }
+                p { (say!(v, "The console listens only on this device. To open it to your network, start Zoneward with this option:", "控制台目前只能在本设备上打开。要向您的网络开放，请带上这个选项启动 Zoneward：")) }
                 (command(v, "zoneward up --tls 0.0.0.0:7443"))
                 p.hush {
                     (say!(v, "For the service, put ", "如果作为服务运行，请把 ")) code { "ZONEWARD_TLS=0.0.0.0:7443" }

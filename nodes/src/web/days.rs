@@ -44,5 +44,6 @@ pub fn strip(v: &Visit, days: &[DayView], with_link: bool) -> Markup {
             }
         }
         p.hush { span { (days.first().map(date).unwrap_or_default()) } span { (say!(v, "today", "今天")) } }
+        @if partial + missed > 0 { div.hush aria-hidden="true" { (sum) } }
     }
 }

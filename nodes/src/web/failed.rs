@@ -17,7 +17,7 @@ fn title(v: &Visit, problem: &Problem) -> String {
     // These are worded for the callers of REST.
     match problem.failure.what.as_str() {
         "there is no such resource" => say!(v, "This was not found", "找不到所要的内容"),
-        "the request conflicts with the zone's state" => say!(v, "This cannot be done now", "现在不能这样做"),
+        "the request conflicts with the zone's state" => say!(v, "This cannot be done now", "暂时无法执行此操作"),
         "the resource has changed since you read it" => {
             say!(v, "This was changed in the meantime", "其间已有人做了更改")
         }

@@ -286,6 +286,7 @@ pub fn owner_only(v: &Visit, first: impl maud::Render, typed: &str) -> Markup {
             p { (say!(v, "The source is write-only, and the passphrase never goes through a browser. Type this on a device of the zone:",
                 "此备份源为只写模式，需要口令才能打开，而口令不会经过浏览器。请在区域内的任一设备上输入：")) }
             (command(v, typed))
+            @if typed.ends_with(" DIR") { p.hush { (say!(v, "DIR is the folder to restore into.", "请把 DIR 换成存放恢复文件的文件夹。")) } }
         },
     )
 }
@@ -296,7 +297,7 @@ pub fn being_read(v: &Visit, reading: Reading) -> Markup {
             span #reading { (say!(v, "The list of files is being read", "正在读取文件列表")) }
             span.number { @if let Some(percent) = reading.percent { (percent) " %" } }
             progress max="100" value=[reading.percent] aria-labelledby="reading" {}
-            span.hush { (say!(v, "Only the first look takes this long. The page goes on by itself.", "只有第一次查看需要这么久，页面会自动更新。")) }
+            span.hush { (say!(v, "Only the first look takes this long. This page updates by itself.", "只有第一次查看需要这么久，页面会自动更新。")) }
             div {}
         }
     }

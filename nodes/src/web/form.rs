@@ -82,7 +82,7 @@ impl<'a> Field<'a> {
         let (about, invalid) = self.described();
         self.around(html! {
             input id=(self.name) name=(self.name) type=(kind) value=(value) aria-describedby=[about] aria-invalid=[invalid]
-                autocapitalize="none" spellcheck="false";
+                autofocus[invalid.is_some()] autocapitalize="none" spellcheck="false";
         })
     }
 

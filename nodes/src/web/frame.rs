@@ -69,6 +69,7 @@ impl Page {
 /// Answers a visitor who is signed in.
 pub fn show(api: &Api, v: &Visit, top: &Top, page: Page) -> HttpResponse {
     api.marks.visit();
+    crate::api::looks::prepare(api);
     respond(v, Some(top), page)
 }
 

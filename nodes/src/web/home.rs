@@ -55,7 +55,7 @@ fn page(v: &Visit, o: &OverviewView) -> Page {
     let (level, title) = (o.reliability.number, words::headline(v.lang, o.headline()));
     let second = html! {
         (reason(v, o)) (gap(v))
-        a.nowrap href=(v.to("safety")) { (say!(v, "Level {level} of 7", "第 {level} 级，共 7 级")) }
+        a.nowrap href=(v.to("safety")) { (say!(v, "Risk level {level} of 7", "风险第 {level} 级，共 7 级")) }
     };
     let body = html! {
         (verdict(v, o.headline(), second, action(v, o)))
@@ -91,7 +91,7 @@ fn reason(v: &Visit, o: &OverviewView) -> Markup {
         } @else if o.no_sources {
             (gap(v)) (say!(v, "Earlier backups can still be restored.", "以前的备份仍然可以恢复。"))
         } @else if !o.empty && !o.on_trust.is_empty() {
-            (gap(v)) (say!(v, "Somewhere else only on your word: ", "仅凭您的说法算作在别处："))
+            (gap(v)) (say!(v, "You said that this is somewhere else: ", "按您的设置视为在别处（未经核实）："))
             a href=(v.to("setup#targets")) { (name(o.on_trust.join(", "))) }
             (say!(v, ".", "。"))
         }
@@ -122,9 +122,9 @@ fn figures(v: &Visit, o: &OverviewView) -> Markup {
     let since = b.since.as_ref().map(|at| v.when(at)).unwrap_or_default();
     let (waiting, note) = match (b.files, b.unmeasured) {
         _ if o.no_sources => (say!(v, "Every change", "所有改动"), say!(v, "no folder is chosen", "没有选择文件夹")),
-        (0, 0) if b.since.is_none() => (say!(v, "Nothing overdue", "没有积压"), String::new()),
+        (0, 0) if b.since.is_none() => (say!(v, "None overdue", "没有积压"), String::new()),
         (0, 0) => {
-            (say!(v, "Nothing overdue", "没有积压"), say!(v, "only changes since {since}", "只有{since} 之后的改动"))
+            (say!(v, "None overdue", "没有积压"), say!(v, "only changes since {since}", "只有{since} 之后的改动"))
         }
         (0, _) => (say!(v, "Not measured", "尚未统计"), say!(v, "changes since {since}", "{since} 之后的改动")),
         (n, _) => {
@@ -144,7 +144,7 @@ fn figures(v: &Visit, o: &OverviewView) -> Markup {
                     (figure(say!(v, "Paid for", "已付费"), left, note))
                 }
                 (None, Some(room)) => {
-                    @let note = html! { (say!(v, "free on ", "剩余空间，位于最满的 ")) (name(&room.target)) (say!(v, ", the fullest target", "")) };
+                    @let note = html! { (say!(v, "free on ", "最满的备份目标 ")) (name(&room.target)) (say!(v, ", the fullest target", " 的剩余空间")) };
                     (figure(say!(v, "Room for backups", "备份空间"), bytes(room.free_bytes), note))
                 }
                 (None, None) => (figure(say!(v, "Room for backups", "备份空间"), unknown(), say!(v, "no target reports its free room", "备份目标都没有告知容量"))),
@@ -155,7 +155,7 @@ fn figures(v: &Visit, o: &OverviewView) -> Markup {
 
 fn sources(v: &Visit, all: &[SourceView]) -> Markup {
     html! {
-        h2 { (say!(v, "What is backed up", "备份的内容")) a href=(v.to("setup")) { (say!(v, "Change", "更改")) } }
+        h2 { (say!(v, "Folders to back up", "要备份的文件夹")) a href=(v.to("setup")) { (say!(v, "Change", "更改")) } }
         table {
             thead { tr {
                 th scope="col" { (say!(v, "Source", "备份源")) }
@@ -176,7 +176,7 @@ fn row(v: &Visit, s: &SourceView) -> Markup {
         @match &s.last_success {
             Some(at) if s.refused.is_some() => (state(Tone::Warn, v.moment(at))),
             Some(at) => (v.moment(at)),
-            None => (say!(v, "Not yet", "还没有")),
+            None => (say!(v, "No backup yet", "尚未备份")),
         }
     };
     html! {

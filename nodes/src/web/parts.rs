@@ -235,7 +235,7 @@ pub fn running(v: &Visit, id: &str, label: Markup, p: &Progress, action: Markup)
             progress max="100" value=[percent] aria-labelledby=(id) {}
             span.hush.number {
                 @match p.total {
-                    Some(total) => (say!(v, "{done} of {total}", "已完成 {done}，共 {total}", total = bytes(total))),
+                    Some(total) => (say!(v, "{done} of {total}", "{done} / {total}", total = bytes(total))),
                     None => { @if p.done > 0 || p.bytes_per_second > 0 { (done) } }
                 }
                 @if p.bytes_per_second > 0 { " · " span.nowrap { (speed) "/s" } }

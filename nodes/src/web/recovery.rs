@@ -37,7 +37,7 @@ fn page(v: &Visit, r: &RecoveryView) -> Page {
     };
     let body = html! {
         (hero(tone, if tone == Tone::Good { Icon::ShieldTick } else { tone.icon() }, first, second, action))
-        section #repairs data-live { (repairs(v, r)) }
+        section #repairs data-live { @if !r.targets.is_empty() || is_damaged(r) { (repairs(v, r)) } }
         section #kit data-live { (kit(v, r)) }
         section #loss data-live { (loss(v, r)) }
         section #rollback data-live { (rollback(v, r)) }
@@ -62,7 +62,9 @@ fn summary(v: &Visit, r: &RecoveryView) -> (Tone, String, String) {
         (true, _) if r.repairs.is_empty() => (Tone::Warn, say!(v, "Some copies are damaged", "部分副本已损坏")),
         (true, _) => (Tone::Warn, say!(v, "Damaged copies are being replaced", "正在重建损坏的副本")),
         _ if r.targets.is_empty() => (Tone::Plain, say!(v, "There is nothing to recover yet", "还没有可以恢复的内容")),
-        (_, Some("on_device")) => (Tone::Warn, say!(v, "The kit still lies on this device", "恢复套件还留在本设备上")),
+        (_, Some("on_device")) => {
+            (Tone::Warn, say!(v, "The recovery kit is still on this device", "恢复套件还留在本设备上"))
+        }
         (_, Some(_)) => (Tone::Warn, say!(v, "Check your recovery kit", "请核对您的恢复套件")),
         (_, None) => (Tone::Good, say!(v, "Nothing needs repair", "没有需要修复的内容")),
     };
@@ -83,7 +85,7 @@ fn repairs(v: &Visit, r: &RecoveryView) -> Markup {
         @for trouble in &r.damage { @match &trouble.trouble.kind {
             Kind::Level(Cause::CopiesDamaged { copies, targets }) => (callout(Tone::Warn, html! {
                 p { (say!(v, "Damaged or gone: {n} on ", "已损坏或丢失：{n}，位于 ", n = v.many(*copies, "copy", "copies", "个副本"))) strong { (name(targets.join(", "))) } }
-                p.hush { (say!(v, "A whole copy is made from another one, as soon as a target takes it.", "只要有备份目标可用，就会根据其他副本重建。")) }
+                p.hush { (say!(v, "They are rebuilt from a good copy as soon as a target is available.", "只要有备份目标可用，就会根据其他副本重建。")) }
             })),
             _ => (to_do::full(v, trouble)),
         } }
@@ -107,7 +109,7 @@ fn kit(v: &Visit, r: &RecoveryView) -> Markup {
     let on_device = html! { (say!(v, "On ", "在 ")) (name(&r.device)) };
     let what = say!(
         v,
-        "Its 24 words open your backups when all devices are gone. Without them, nobody can. This page never shows them.",
+        "Its 24 words open your backups when all devices are gone. Nothing else does. This page never shows them.",
         "所有设备都丢失时，要靠套件上的 24 个单词打开备份；没有它们，谁也打不开。此页面绝不会显示这些单词。"
     );
     html! {
@@ -177,12 +179,12 @@ fn rollback(v: &Visit, r: &RecoveryView) -> Markup {
             @for trouble in &r.rollbacks { (to_do::full(v, trouble)) }
             @if r.rollbacks.is_empty() {
                 div.card {
-                    p { (say!(v, "After ransomware or a bad mistake, a device can put all its files back as one backup has them. The present files are kept, so it can be undone.",
+                    p { (say!(v, "After ransomware or a bad mistake, a device can put all its files back as they were at an earlier backup. The present files are kept, so it can be undone.",
                         "遭遇勒索软件或严重误操作后，可以让一台设备的全部文件回到某次备份时的样子。现有文件会被保留，因此可以撤销。")) }
                     ol.steps {
                         li { p { (say!(v, "Find the number of the last good backup.", "找到最后一次完好备份的编号。")) } (command(v, "zoneward checkpoints")) }
                         li {
-                            p { (say!(v, "See what would go back. This changes nothing, and names the next command.", "查看哪些内容会被回滚。这一步不做任何更改，并会给出下一条命令。")) }
+                            p { (say!(v, "Put that number in place of {seq} to see what would go back. This changes nothing, and names the next command.", "把 {seq} 换成该编号，查看哪些内容会被回滚。这一步不做任何更改，并会给出下一条命令。")) }
                             (command(v, &format!("zoneward rollback {seq}")))
                         }
                     }

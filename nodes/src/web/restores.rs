@@ -73,7 +73,7 @@ fn summary(v: &Visit, r: &RestoreView) -> (Tone, String, Markup) {
     let files = |n| v.many(n, "file", "files", "个文件");
     let may_close = say!(
         v,
-        "You may close this page. The restore goes on, also after a restart.",
+        "You may close this page. The restore goes on, even after a restart.",
         "您可以关闭此页面。恢复会继续进行，设备重启后也不例外。"
     );
     let (tone, first, second) = match r.state {
@@ -99,8 +99,8 @@ fn summary(v: &Visit, r: &RestoreView) -> (Tone, String, Markup) {
                 }
                 (_, 1..) => say!(
                     v,
-                    "Stored data is damaged. If a target is away, connect it and try again. An older version may be whole.",
-                    "存储的数据已损坏。如有备份目标无法访问，请连接后重试。较早的版本也许还完好。"
+                    "Some stored data is damaged or missing. If a target is away, connect it and try again. An older version may be whole.",
+                    "部分已存数据损坏或丢失。如有备份目标无法访问，请连接后重试。较早的版本也许还完好。"
                 ),
                 _ => say!(v, "The reasons are listed below.", "原因见下方列表。"),
             };
@@ -134,7 +134,7 @@ fn progress(v: &Visit, r: &RestoreView) -> Markup {
     let label = match (&r.waits_for, r.total_files) {
         (Some(why), _) => html! { (say!(v, "Waiting: ", "等待中：")) (english(v, why)) },
         (None, Some(total)) => {
-            html! { (say!(v, "{done} of {total}", "已恢复 {done} 个，共 {total}", done = count(r.done_files), total = v.many(total, "file", "files", "个文件"))) }
+            html! { (say!(v, "{done} of {total}", "{done} / {total}", done = count(r.done_files), total = v.many(total, "file", "files", "个文件"))) }
         }
         (None, None) => html! { (say!(v, "Restoring", "正在恢复")) },
     };
@@ -163,7 +163,7 @@ fn facts(v: &Visit, r: &RestoreView) -> Markup {
             dt { (say!(v, "Into the folder", "恢复到")) } dd { strong { (name(&r.to)) } }
             dt { (say!(v, "Chosen", "所选内容")) } dd { (paths(v, &r.paths)) }
             @if let Some(started) = &r.checkpoint_started { dt { (say!(v, "From the backup of", "所用备份")) } dd { (v.moment(started)) } }
-            dt { (say!(v, "Started", "开始时间")) } dd { (v.moment(&r.asked)) }
+            dt { (say!(v, "Requested", "发起时间")) } dd { (v.moment(&r.asked)) }
             @if let Some(ended) = &r.ended { dt { (say!(v, "Ended", "结束时间")) } dd { (v.moment(ended)) } }
         } }
     }

@@ -77,7 +77,7 @@ fn page(v: &Visit, setup: &Setup) -> Page {
     );
     let no_target = say!(
         v,
-        "Backups need a place: a USB disk, a NAS, a store on the net.",
+        "Backups need a place: a USB disk, a NAS, or online storage.",
         "备份需要存放的地方：USB 硬盘、NAS，或网上的存储。"
     );
     let one_device = say!(

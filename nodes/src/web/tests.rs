@@ -38,7 +38,8 @@ fn every_example_is_a_small_page_with_one_heading_and_relative_addresses() {
             let (v, name) = (visit(lang), format!("{}.{code}.html", example.name));
             let page = (example.draw)(&v);
             let level = match example.name {
-                "home-empty" | "home-no-sources" | "setup-empty" | "recovery-empty" | "device-new-empty" => 3,
+                "home-empty" | "home-no-sources" | "files-empty" | "setup-empty" | "recovery-empty"
+                | "device-new-empty" => 3,
                 "home-no-target" => 5,
                 "safety-busy" | "recovery-busy" => 2,
                 bad if bad.contains("-bad") => 5,

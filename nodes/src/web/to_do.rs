@@ -99,12 +99,7 @@ pub fn said(v: &Visit, trouble: &Trouble) -> (String, Option<String>) {
     let (what, advice) =
         (words::troubles::without_commands(v.lang, trouble), words::troubles::parts(v.lang, trouble).1);
     if trouble.hindered_by.is_some() {
-        let advice = say!(
-            v,
-            "The next backup mends this, but another trouble hinders it",
-            "再备份一次即可解决，但目前另有问题妨碍备份"
-        );
-        return (what, Some(advice));
+        return (what, Some(words::capital(words::troubles::hindered(v.lang))));
     }
     let Kind::Level(cause) = &trouble.kind else { return (what, advice) };
     let advice = match cause.next() {

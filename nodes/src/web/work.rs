@@ -47,6 +47,7 @@ pub fn backup(v: &Visit, b: &RunningView, action: Markup) -> Markup {
     let sources = names(v, b.sources.iter().map(|s| &s.name), 0);
     let label = html! {
         @if b.prunes { (say!(v, "Freeing room on the targets", "正在释放备份目标上的空间")) }
+        @else if is_waiting(b) { (say!(v, "Waiting to back up ", "等待备份 ")) strong { (sources) } }
         @else { (say!(v, "Backing up ", "正在备份 ")) strong { (sources) } }
     };
     let stalled = is_stalled(b);

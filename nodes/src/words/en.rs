@@ -35,7 +35,10 @@ pub const AVAILABILITY: [(&str, &str); 7] = [
     ("normal, settling", "everything works; more copies of the last backup are still to be made"),
     ("write risk", "all backups can be restored; if one more node fails, backups stop or wait"),
     ("mending", "changes wait for a moment; the zone recovers by itself"),
-    ("read-only", "no backup can be taken until somebody acts; existing backups can be restored"),
+    (
+        "read-only",
+        "no backup can be taken until somebody acts; existing backups can be restored from any target that answers",
+    ),
     ("partly readable", "some backups cannot be restored now"),
     ("down", "nothing can be decided and nothing restored"),
 ];
@@ -207,7 +210,7 @@ pub fn next(n: &Next) -> &'static str {
         }
         Next::SaveAllThatIsLeft => "see what can still be read, and save it; then ask somebody who recovers disks",
         Next::StartDaemon => "run the daemon",
-        Next::InviteNode => "add a node, or a witness (--witness): with three voters, one may fail",
+        Next::InviteNode => "add a node, or a witness (--witness): with three voters, backups go on if one fails",
         Next::StartNode { .. } => "start that node; if it is broken, mark it faulty",
         Next::StartVoter { .. } => {
             "start that node; if more than half of the votes are lost for good, the owner goes on without them"

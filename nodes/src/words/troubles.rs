@@ -40,6 +40,14 @@ pub fn without_commands(lang: Lang, trouble: &Trouble) -> String {
     }
 }
 
+/// The advice for a trouble that has [`Trouble::hindered_by`].
+pub fn hindered(lang: Lang) -> &'static str {
+    match lang {
+        Lang::En => "the next backup mends this, but another trouble hinders it",
+        Lang::Zh => "再备份一次即可解决，但目前另有问题妨碍备份",
+    }
+}
+
 /// The commands of a trouble. The device is named unless it is `me`, and a command that replaces the first says so.
 pub fn commands(lang: Lang, trouble: &Trouble, me: &str) -> Vec<String> {
     let (mut all, text) = (trouble.commands(), text(lang, trouble));

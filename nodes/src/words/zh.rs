@@ -37,7 +37,7 @@ pub const AVAILABILITY: [(&str, &str); 7] = [
     ("乐观正常", "一切可用；最近备份的数据还在制作其余副本"),
     ("写风险", "已存储的数据都可以取回；再有一个节点失效，备份就会停止或等待"),
     ("系统异常", "暂时不能做新的决定，会自动恢复"),
-    ("只读", "在有人处理之前不能备份；已存储的数据可以恢复"),
+    ("只读", "在有人处理之前不能备份；已有的备份可以从能连上的备份目标恢复"),
     ("错误", "已存储的数据中有一部分现在不能恢复"),
     ("失效", "不能做任何决定，也不能恢复任何数据"),
 ];
@@ -80,7 +80,7 @@ pub fn cause(c: &Cause) -> String {
 
 fn with_spaces(c: &Cause) -> String {
     match c {
-        Cause::AllSurvives => "每个备份源在别处都有完整的副本，且不早于一天前".into(),
+        Cause::AllSurvives => "每个备份源在别处都有一天之内的完整副本".into(),
         Cause::NoSources => "没有选择任何要备份的文件夹".into(),
         Cause::NoTargets => "没有备份目标".into(),
         Cause::NeverStored { source: s } => format!("{} 还没有备份过", source(s)),
@@ -183,7 +183,7 @@ pub fn next(n: &Next) -> &'static str {
         Next::MakeCopies => "运行中的守护进程会自动制作这些副本；没有守护进程时，备份一次即可",
         Next::StoreAgain => "请重新备份该备份源；运行中的守护进程会自动进行",
         Next::FixPaths { .. } => "请允许节点读取这些路径，或者排除它们，然后再备份一次",
-        Next::FixSource { .. } => "请先排除故障，再备份该备份源",
+        Next::FixSource { .. } => "请先排除故障，再重新备份",
         Next::LookAtCopies => "读取每个副本的一部分；运行中的守护进程会自动进行",
         Next::NameDamage => "请查看涉及哪些检查点的哪些文件；最新的备份不受影响",
         Next::Restore { .. } => "如果文件已丢失，请把它们恢复到完好的磁盘上，再备份新的位置",

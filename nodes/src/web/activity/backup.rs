@@ -20,7 +20,7 @@ pub fn page(v: &Visit, b: &Backup) -> Page {
     let first = match b.outcome {
         _ if b.running.as_ref().is_some_and(work::is_waiting) => say!(v, "This backup is waiting", "此备份正在等待"),
         _ if b.running.is_some() => say!(v, "This backup is running", "此备份正在进行"),
-        Some(Outcome::Done) => say!(v, "This backup is complete", "此备份完整"),
+        Some(Outcome::Done) => say!(v, "This backup is complete", "此备份已全部完成"),
         Some(Outcome::Partial) => say!(v, "This backup left something out", "此备份有遗漏"),
         Some(Outcome::Stopped) => say!(v, "This backup was stopped", "此备份已停止"),
         Some(Outcome::Failed) => say!(v, "This backup failed", "此备份失败"),
@@ -68,7 +68,7 @@ fn progress(v: &Visit, r: &RunningView) -> Markup {
                 }
             }
         } }
-        p.hush { (say!(v, "Temporary room in use: {len} of at most {limit}", "占用的临时空间：{len}，上限 {limit}",
+        p.hush { (say!(v, "Temporary space in use: {len} of at most {limit}", "占用的临时空间：{len}，上限 {limit}",
             len = bytes(r.temporary_bytes), limit = bytes(r.temporary_limit_bytes))) }
     }
 }
@@ -76,7 +76,7 @@ fn progress(v: &Visit, r: &RunningView) -> Markup {
 fn figures(v: &Visit, s: &RunningSource) -> Markup {
     html! {
         @if let Some(total) = s.total_bytes { span.hush.number {
-            (say!(v, "{done} of {total}", "已完成 {done}，共 {total}", done = bytes(s.done_bytes), total = bytes(total)))
+            (say!(v, "{done} of {total}", "{done} / {total}", done = bytes(s.done_bytes), total = bytes(total)))
             @if s.bytes_per_second > 0 { " · " span.nowrap { (bytes(s.bytes_per_second)) "/s" } }
             @if let Some(left) = s.seconds_left { " · " (say!(v, "{left} left", "还需 {left}", left = v.span(left))) }
         } }
@@ -115,14 +115,14 @@ fn left_out(v: &Visit, b: &Backup) -> Markup {
 
 fn stored(v: &Visit, checkpoint: &str, tasks: &[&TaskView]) -> Markup {
     html! {
-        h2 { (say!(v, "What it holds", "其中的内容")) }
+        h2 { (say!(v, "What it holds", "备份内容")) }
         table {
             thead { tr {
                 th scope="col" { (say!(v, "Source", "备份源")) }
                 th.wide scope="col" { (say!(v, "New", "新增")) }
                 th.wide scope="col" { (say!(v, "Changed", "改动")) }
                 th.wide scope="col" { (say!(v, "Deleted", "删除")) }
-                th scope="col" { (say!(v, "Added", "新增数据")) }
+                th scope="col" { (say!(v, "Data added", "新增数据")) }
             } }
             tbody {
                 @for t in tasks {
@@ -131,6 +131,8 @@ fn stored(v: &Visit, checkpoint: &str, tasks: &[&TaskView]) -> Markup {
                         th scope="row" {
                             a href=(v.to(format!("files?at={}&on={checkpoint}", encoded(path)))) { (name(path)) }
                             span.hush { (v.many(t.files, "file", "files", "个文件")) " · " (bytes(t.bytes)) }
+                            span.hush.narrow { (say!(v, "{new} new, {changed} changed, {deleted} deleted", "新增 {new}，改动 {changed}，删除 {deleted}",
+                                new = count(t.new_files), changed = count(t.changed_files), deleted = count(t.removed))) }
                         }
                         @for n in [t.new_files, t.changed_files, t.removed] { td.wide.number { (count(n)) } }
                         td.number { (bytes(t.new_bytes)) }

@@ -34,10 +34,10 @@ fn documents() -> Vec<FileView> {
     vec![
         file("Letters", None, 300.0, 0),
         file("Scans/2026/December", None, 50.0, 0),
-        file("budget 2027.ods", Some(48_211), 15.2, 12),
+        file("budget 2027.ods", Some(48_211), 39.2, 12),
         FileView { kind: "symlink", size: None, link: Some("thesis.odt".into()), ..file("current", Some(0), 900.0, 1) },
         file("taxes", None, 4000.0, 0),
-        file("thesis.odt", Some(3_412_880), 11.4, 4),
+        file("thesis.odt", Some(3_412_880), 35.4, 4),
         file("旅行计划.md", Some(2_113), 10_000.0, 1),
     ]
 }

@@ -84,8 +84,11 @@ fn row(v: &Visit, path: &str, version: &VersionView) -> Markup {
     let span =
         if from == to { crate::words::capital(&from) } else { say!(v, "From {from} to {to}", "{from} 至 {to}") };
     let Some(file) = &version.file else {
-        let why =
-            if version.left_out { say!(v, "Not backed up", "未备份") } else { say!(v, "Deleted", "已删除") };
+        let why = if version.left_out {
+            say!(v, "Not backed up", "未备份")
+        } else {
+            say!(v, "The file was deleted", "文件当时已被删除")
+        };
         return html! { tr.gone { th scope="row" { (why) span.hush.narrow { (span) } } td.wide { (span) } td.wide {} td {} } };
     };
     let size = match (file.size, &file.link) {
@@ -98,9 +101,10 @@ fn row(v: &Visit, path: &str, version: &VersionView) -> Markup {
         tr {
             th scope="row" {
                 @if let Some(changed) = &file.changed { strong { (v.moment(changed)) } }
-                span.hush.narrow { (size) " · " (span) }
+                span.hush.narrow { (size) }
+                span.hush.narrow { (say!(v, "In the backups: ", "所在的备份：")) (span) }
                 span.hush.narrow { (kept(v, version)) }
-                @if version.unsteady { span.hush { (say!(v, "It changed while it was read", "读取期间文件发生了变化")) } }
+                @if version.unsteady { span.hush { (say!(v, "It changed during the backup, and may be incomplete", "备份时文件正在改动，可能不完整")) } }
             }
             td.wide { (span) div.hush { (kept(v, version)) } }
             td.wide.number[file.size.is_some()] { (size) }
@@ -111,9 +115,9 @@ fn row(v: &Visit, path: &str, version: &VersionView) -> Markup {
 
 fn kept(v: &Visit, version: &VersionView) -> String {
     match (version.kept, version.kept_until.as_ref().map(|until| v.day(until))) {
-        (Some("forgotten"), Some(day)) => say!(v, "Forgotten, kept until {day}", "已遗忘，保留到{day}"),
-        (_, Some(day)) => say!(v, "Kept at least until {day}", "至少保留到{day}"),
-        (Some("until_replaced"), _) => say!(v, "Kept until newer backups replace it", "保留到被更新的备份取代为止"),
+        (Some("forgotten"), Some(day)) => say!(v, "Forgotten, kept until {day}", "已遗忘，保留到 {day}"),
+        (_, Some(day)) => say!(v, "Kept at least until {day}", "至少保留到 {day}"),
+        (Some("until_replaced"), _) => say!(v, "Kept until newer backups replace it", "保留到有新备份取代它为止"),
         (Some("while_newest"), _) => say!(v, "Kept as long as it is the newest", "只要仍是最新版本就会保留"),
         _ => say!(v, "Kept with no end date", "无限期保留"),
     }
@@ -131,14 +135,14 @@ fn actions(v: &Visit, path: &str, version: &VersionView, is_file: bool) -> Marku
         Some("away") => state(
             Tone::Warn,
             html! {
-                (say!(v, "No copy of this version answers: ", "此版本的副本都无法访问："))
+                (say!(v, "This version cannot be reached: ", "此版本的副本都无法访问："))
                 (name(version.targets.join(", ")))
                 @if version.targets.len() == 1 { (say!(v, " is away", " 不在线")) } @else { (say!(v, " are away", " 不在线")) }
             },
         ),
         // One wrong byte spoils a copy, but only the files next to it.
         Some("lost") => html! {
-            (state(Tone::Bad, say!(v, "Its copies are damaged or lost, so it may not come back", "其副本已损坏或丢失，可能无法取回")))
+            (state(Tone::Bad, say!(v, "Its copies are damaged or lost, so a restore may fail", "其副本已损坏或丢失，可能无法取回")))
             (buttons)
         },
         Some(_) => html! {},

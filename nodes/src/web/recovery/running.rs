@@ -81,7 +81,7 @@ fn sources(v: &Visit, r: &Recovering) -> Markup {
 fn standing(v: &Visit, source: &Coming, is_over: bool) -> Markup {
     match source.stage {
         Some(Stage::Ended { failed: 0 }) if source.bytes.is_none() => {
-            state(Tone::Plain, say!(v, "Partly back", "部分已恢复"))
+            state(Tone::Good, say!(v, "Partly back", "部分已恢复"))
         }
         Some(Stage::Ended { failed: 0 }) => state(Tone::Good, say!(v, "Readable now", "现在可以使用")),
         Some(Stage::Ended { .. }) => state(Tone::Warn, say!(v, "Incomplete", "不完整")),

@@ -79,8 +79,7 @@ pub fn new_page(v: &Visit, setup: &Setup) -> Page {
                     ),
                 ),
             };
-            let open =
-                html! { a.button href=(v.to(format!("devices/{}", n.id))) { (say!(v, "Open it", "查看此设备")) } };
+            let open = html! { a.button href=(v.to(format!("devices/{}", n.id))) { (say!(v, "Open the device", "查看此设备")) } };
             hero(tone, tone.icon(), named(say!(v, "@ has joined", "@ 已加入"), &[&n.name]), second, open)
         }
         None => {
@@ -103,7 +102,7 @@ pub fn new_page(v: &Visit, setup: &Setup) -> Page {
                 (command(v, "zoneward join CODE"))
             }
             li {
-                p { (say!(v, "Start it there, unless its service does that already.", "如果它的服务还没有自动启动，请在那里启动它。")) }
+                p { (say!(v, "Start Zoneward on the new device, unless it runs already.", "如果新设备上的 Zoneward 尚未运行，请启动它。")) }
                 (command(v, "zoneward up"))
             }
         } }
@@ -184,7 +183,7 @@ fn risks(v: &Visit, setup: &Setup, n: &NodeView) -> Markup {
 fn facts(v: &Visit, n: &NodeView) -> Markup {
     html! {
         dl.facts {
-            dt { (say!(v, "Free room", "可用空间")) }
+            dt { (say!(v, "Free space", "可用空间")) }
             dd { @match n.free_bytes { Some(free) => (bytes(free)), None => (say!(v, "Unknown", "未知")) } }
             @if let Some(battery) = n.on_battery.filter(|_| n.up) {
                 dt { (say!(v, "Power", "电源")) }
@@ -203,7 +202,7 @@ fn rest(v: &Visit, here: &str, n: &NodeView) -> Markup {
     html! {
         div.card.last {
             @if n.standing == "member" {
-                p { (say!(v, "A resting device takes no new work, so its own sources wait too. Standby is the same, for a device that another has replaced.", "休息中的设备不接受新工作，它自己的备份源也会等待。待命与此相同，用于已被其他设备取代的设备。")) }
+                p { (say!(v, "A resting device takes no new work, so its own folders are not backed up. Standby is the same, for a device that another has replaced.", "休息中的设备不接受新工作，它自己的文件夹也暂停备份。“待命”的效果相同，用于已被其他设备取代的设备。")) }
                 div.row { (set("draining", say!(v, "Let it rest", "让它休息"))) (set("standby", say!(v, "Put it on standby", "设为待命"))) }
             } @else {
                 p { (say!(v, "It takes no new work now.", "它目前不接受新工作。")) }
@@ -219,11 +218,11 @@ fn leaving(v: &Visit, setup: &Setup, n: &NodeView) -> Markup {
         div.card {
             p {
                 a href=(v.to("devices/new")) { (say!(v, "Add the new device", "先添加新设备")) }
-                (say!(v, ", then let it take over this one's sources:", "，再让它接管这台设备的备份源："))
+                (say!(v, ", then let it take over this one's sources. NEW is its name:", "，再让它接管这台设备的备份源（把 NEW 换成新设备的名称）："))
             }
             (command(v, &format!("zoneward node replace {own} NEW")))
             @if setup.nodes.len() > 1 {
-                p { (say!(v, "Or take it out of the zone. Its backups stay:", "或者把它移出区域。它的备份仍会保留：")) }
+                p { (say!(v, "Or take this device out of the zone. Its backups stay:", "或者把这台设备移出区域。它的备份仍会保留：")) }
                 (command(v, &format!("zoneward node remove {own}")))
             }
         }

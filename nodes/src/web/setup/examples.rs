@@ -171,8 +171,13 @@ fn of_target(v: &Visit, setup: Setup, n: usize, check: Option<Check>) -> Page {
 
 fn evacuated() -> Setup {
     let mut all = good();
-    all.targets[1] =
-        TargetView { place: "elsewhere".into(), evacuating: true, left_to_copy: Some(12), ..all.targets[1].clone() };
+    all.targets[1] = TargetView {
+        place: "elsewhere".into(),
+        domain: Some("elsewhere/usb".into()),
+        evacuating: true,
+        left_to_copy: Some(12),
+        ..all.targets[1].clone()
+    };
     all
 }
 
@@ -240,7 +245,10 @@ pub fn examples() -> Vec<Example> {
         one("target-busy", |v| of_target(v, evacuated(), 1, Some(check_of_usb(Outcome::Running)))),
         one("target-bad", |v| of_target(v, bad(), 1, None)),
         one("target-test-bad", |v| of_target(v, good(), 1, Some(check_of_usb(Outcome::Failed)))),
-        one("target-remove-good", |v| target::removal_page(v, &good().targets[1], &Retry::default())),
+        one("target-remove-good", |v| {
+            let emptied = TargetView { left_to_copy: Some(0), ..evacuated().targets[1].clone() };
+            target::removal_page(v, &emptied, &Retry::default())
+        }),
         one("device-new-empty", |v| device::new_page(v, &empty())),
         one("device-new-good", |v| device::new_page(v, &joined())),
         one("device-good", |v| of_device(v, good())),

@@ -52,7 +52,7 @@ fn passed(v: &Visit, line: &Line) -> String {
         Step::Fingerprint => say!(v, "It has the right fingerprint", "指纹正确"),
         Step::Login => say!(v, "It takes the credentials", "凭据有效"),
         Step::Content => match line.other_zones {
-            None | Some(0) => say!(v, "It is new: no backups lie there", "这是新位置：其中没有备份"),
+            None | Some(0) => say!(v, "It is new: it holds no backups", "这是新位置：其中没有备份"),
             Some(n) => say!(
                 v,
                 "It also holds {n}; this one gets a folder of its own",
@@ -67,14 +67,14 @@ fn passed(v: &Visit, line: &Line) -> String {
         Step::List => say!(v, "It lists its files", "可以列出文件"),
         Step::Keep => match line.keeps {
             Some(true) => say!(v, "It can keep what is deleted for a while", "它能把删除的内容保留一段时间"),
-            Some(false) => say!(v, "It deletes at once when it is asked to", "它会按要求立即删除"),
+            Some(false) => say!(v, "It keeps no copy of deleted files", "它不保留已删除的文件"),
             None => say!(v, "It does not tell whether it keeps what is deleted", "它不告知是否保留删除的内容"),
         },
         Step::Write => say!(v, "It stores {n} a second", "写入速度 {n}/秒", n = speed.unwrap_or_default()),
         Step::Range if line.tried == Some(false) => {
             say!(v, "Reading a range can be tested after its first backup", "首次备份后才能测试按范围读取")
         }
-        Step::Range => say!(v, "It gives back a range from the middle of a file", "可以从文件中间按范围读取"),
+        Step::Range => say!(v, "It can read a part of a file", "可以从文件中间按范围读取"),
         Step::Read => match speed {
             Some(n) => say!(v, "It gives {n} a second", "读取速度 {n}/秒"),
             None => {

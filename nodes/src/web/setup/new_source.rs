@@ -105,7 +105,7 @@ pub fn choose(v: &Visit, setup: &Setup, folders: &Folders, retry: &Retry) -> Pag
         @if typed_first { (typed) }
         (suggestions(v, folders))
         section #folders { h2 { span { (on) } } (browser(v, folders)) }
-        @if !typed_first { (typed) }
+        @if !typed_first { section { h2 { (say!(v, "Or type a path", "或者输入路径")) } (typed) } }
     };
     retry.finish(Page::new(Entry::Setup, title, body))
 }
@@ -185,7 +185,7 @@ fn size(v: &Visit, e: &Estimate) -> String {
         Counting::Done => say!(
             v,
             "It holds {files}, {size}, before anything is left out.",
-            "排除任何内容之前，其中有 {files}，共 {size}。"
+            "其中有 {files}，共 {size}（含将要排除的内容）。"
         ),
         Counting::Cut => say!(v, "It holds more than {files} and {size}.", "其中超过 {files}、{size}。"),
         Counting::Failed => say!(v, "Its size could not be counted.", "无法统计它的大小。"),
@@ -196,8 +196,8 @@ fn doubts(v: &Visit, e: &Estimate) -> Markup {
     let paths = v.many(e.unread, "path", "paths", "个路径");
     let again = say!(
         v,
-        "It holds files of the target @. Each backup would store the earlier backups again, until the disk is full. Choose another folder, or leave the target's folder out below.",
-        "其中有备份目标 @ 的文件。每次备份都会把以前的备份再存一遍，直到磁盘写满。请另选一个文件夹，或在下方排除备份目标的文件夹。"
+        "It holds files of the target @. Each backup would store the earlier backups again, until the disk is full. Choose another folder, or leave the target's folder out below. Setup shows its path.",
+        "其中有备份目标 @ 的文件。每次备份都会把以前的备份再存一遍，直到磁盘写满。请另选一个文件夹，或在下方排除备份目标的文件夹（其路径见“设置”）。"
     );
     html! {
         @if !e.targets.is_empty() { (callout(Tone::Warn, html! { p { (named(again, &[&e.targets.join(", ")])) } })) }

@@ -105,7 +105,7 @@ pub fn address_page(v: &Visit, retry: &Retry, note: Option<String>) -> Page {
     ];
     let body = html! {
         (up(v))
-        (heading(say!(v, "Where should backups be kept?", "备份存放在哪里？"), say!(v, "On a USB disk, a NAS, or a store on the net. A target gets only encrypted data, so you need not trust it.", "可以是 USB 硬盘、NAS，或网上的存储。备份目标只会收到加密的数据，所以您不必信任它。")))
+        (heading(say!(v, "Where should backups be kept?", "备份存放在哪里？"), say!(v, "On a USB disk, a NAS, or online storage. A target gets only encrypted data, so it cannot read your files.", "可以是 USB 硬盘、NAS，或网上的存储。备份目标只会收到加密的数据，因此无法读取您的文件。")))
         (retry.notice(v, &["address"]))
         @if let Some(note) = note { (callout(Tone::Warn, html! { p { (note) } })) }
         form.card method="post" action=(v.to("targets/new")) autocomplete="off" {
@@ -222,10 +222,10 @@ pub fn test_page(v: &Visit, draft: &DraftView, check: &Check) -> Page {
             first(say!(v, "@ is added", "@ 已添加")),
             say!(
                 v,
-                "It gets its copies by itself. Print the recovery kit again, so that it names this target.",
-                "副本会自动存入其中。请重新打印恢复套件，让它也列出这个备份目标。"
+                "It gets its copies by itself. Print the recovery kit again, so that it names this target: see Recovery.",
+                "副本会自动存入其中。请在“恢复”页面重新打印恢复套件，让它也列出这个备份目标。"
             ),
-            link(format!("targets/{id}"), say!(v, "Open it", "查看此备份目标")),
+            link(format!("targets/{id}"), say!(v, "Open the target", "查看此备份目标")),
         ),
         (Outcome::Failed, _, step) => {
             let again = format!("targets/new?draft={}&edit", draft.id);

@@ -93,7 +93,7 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &
             h2 { (say!(v, "Stop backing it up", "不再备份")) }
             form.card.last method="post" action=(v.to(format!("{here}/remove"))) {
                 input type="hidden" name="seen" value=(s.seen);
-                p { (say!(v, "Its files are not touched, and its backups can still be restored. You can add it again.", "其中的文件不受影响，已有的备份仍可恢复。以后可以重新添加。")) }
+                p { (say!(v, "Its files are not touched, and any backups of it stay. You can add it again.", "其中的文件不受影响，已有的备份也会保留。以后可以重新添加。")) }
                 button.quiet.danger { (say!(v, "Remove this source", "移除此备份源")) }
             }
         }
@@ -128,11 +128,12 @@ fn refusal(v: &Visit, s: &SourceView) -> Markup {
     callout(
         Tone::Bad,
         html! {
+            p { (parts::english_sentence(v, &r.why)) }
             @if [RefusedSource::EMPTY, RefusedSource::MOVED].contains(&r.result_code) {
                 p { (say!(v, "Is its disk plugged in? If the folder is meant to be as it is now, type this once:", "它所在的磁盘接好了吗？如果文件夹现在的样子正是您想要的，请输入一次：")) }
                 (command(v, &format!("zoneward backup --allow-empty {}", typed(&s.name))))
+                p { a href=(v.to(format!("files?at={}", encoded(&s.name)))) { (say!(v, "If its files are lost, restore them", "如果其中的文件已丢失，请恢复它们")) } }
             }
-            p { (parts::english_sentence(v, &r.why)) }
         },
     )
 }
@@ -163,7 +164,7 @@ fn facts(v: &Visit, s: &SourceView) -> Markup {
             dt { (say!(v, "Next backup", "下次备份")) }
             dd {
                 @match &s.next_run { Some(at) => (v.moment(at)), None => (say!(v, "Only when you ask", "仅手动")) }
-                " · " a href=(v.to("setup#schedules")) { (say!(v, "When backups run", "备份时间")) }
+                " " span.nowrap { "· " a href=(v.to("setup#schedules")) { (say!(v, "Set the time", "设定时间")) } }
             }
             @if s.write_only { dt { (say!(v, "Write-only", "只写")) } dd { (say!(v, "Only the owner's key opens its backups.", "只有所有者密钥才能打开它的备份。")) } }
             @if !s.commands.is_empty() {

@@ -38,7 +38,11 @@ impl Standing {
         if !has_failed || self.tone != Tone::Good {
             return self;
         }
-        let second = say!(v, "The failed step is shown below.", "未通过的步骤见下方。");
+        let second = say!(
+            v,
+            "New backups may not reach it. The failed step is shown below.",
+            "新的备份可能无法存入。未通过的步骤见下方。"
+        );
         Self::new(Tone::Warn, self.short, say!(v, "@ failed its last test", "@ 未通过最近一次测试"), second)
     }
 
@@ -122,7 +126,7 @@ pub fn source(v: &Visit, setup: &Setup, s: &SourceView) -> Standing {
             Standing::new(
                 Tone::Good,
                 say!(v, "Backed up {ago}", "{ago}已备份"),
-                say!(v, "@ was backed up {ago}", "@ {ago}已备份"),
+                say!(v, "@ was backed up {ago}", "@：{ago}已备份"),
                 next,
             )
         }
@@ -132,16 +136,17 @@ pub fn source(v: &Visit, setup: &Setup, s: &SourceView) -> Standing {
 
 fn refused(v: &Visit, s: &SourceView, code: u16, since: String) -> Standing {
     let (short, first) = match code {
-        RefusedSource::EMPTY => (say!(v, "Empty", "已变空"), say!(v, "@ is empty", "@ 变空了")),
+        RefusedSource::EMPTY => (say!(v, "Suddenly empty", "突然变空"), say!(v, "@ is empty", "@ 变空了")),
         RefusedSource::MOVED => {
             (say!(v, "On another disk", "换了磁盘"), say!(v, "@ lies on another disk now", "@ 现在位于另一块磁盘上"))
         }
         RefusedSource::GONE | RefusedSource::SILENT => {
             (say!(v, "Cannot be read", "无法读取"), say!(v, "@ cannot be read", "@ 无法读取"))
         }
-        RefusedSource::HOOK => {
-            (say!(v, "Its command failed", "命令执行失败"), say!(v, "A command of @ failed", "@ 的命令执行失败"))
-        }
+        RefusedSource::HOOK => (
+            say!(v, "Its command failed", "命令执行失败"),
+            say!(v, "A backup command for @ failed", "@ 的命令执行失败"),
+        ),
         RefusedSource::SNAPSHOT => {
             (say!(v, "No snapshot", "无法创建快照"), say!(v, "No snapshot of @ could be made", "无法为 @ 创建快照"))
         }
@@ -182,7 +187,7 @@ pub fn target(v: &Visit, setup: &Setup, t: &TargetView) -> Standing {
             say!(
                 v,
                 "It gets no backups, and nothing can be restored from it, until it is back.",
-                "在它恢复之前，既不能向它备份，也不能从它恢复文件。"
+                "重新连上之前，既不能向它备份，也不能从它恢复文件。"
             ),
         ),
         Some(n) => {
@@ -312,6 +317,9 @@ fn away(v: &Visit, n: &NodeView) -> Standing {
             );
             Standing::new(Tone::Plain, short, say!(v, "@ is asleep", "@ 正在休眠"), second)
         }
-        _ => Standing::new(Tone::Warn, short, say!(v, "@ does not answer", "@ 没有响应"), since),
+        _ => {
+            let second = say!(v, "{since} Check that it is on and connected.", "{since}请检查它是否已开机并联网。");
+            Standing::new(Tone::Warn, short, say!(v, "@ does not answer", "@ 没有响应"), second)
+        }
     }
 }

@@ -117,8 +117,8 @@ fn away(v: &Visit, t: &TargetView) -> Markup {
 fn on_trust(v: &Visit, t: &TargetView) -> Markup {
     let text = say!(
         v,
-        "It counts as somewhere else only on your word: it was found in this house. If it stays here, change its place below.",
-        "它算作在别处，只是因为您这样说：实际发现它就在家里。如果它一直放在这里，请在下方更改它的位置。"
+        "You set it to “somewhere else”, but it was found in this house. If it stays here, change its place below.",
+        "您把它设为“在别处”，但检测到它就在家里。如果它一直放在这里，请在下方更改位置。"
     );
     html! { @if t.is_found_near() && t.place == "elsewhere" { (callout(Tone::Warn, html! { p { (text) } })) } }
 }
@@ -131,6 +131,8 @@ fn figures(v: &Visit, t: &TargetView) -> Markup {
         .free_bytes
         .and(t.full_in_days)
         .map(|n| say!(v, "Full in about {n}", "约 {n}后存满", n = v.many(n, "day", "days", "天")));
+    // Nothing new goes to it.
+    let (growth, full) = if t.evacuating || t.paused { (None, None) } else { (growth, full) };
     let paid = t.paid_until.as_deref().and_then(|at| at.split('T').next()?.parse().ok()).map(|day| v.date(day));
     let cost = t.cost_per_month.as_ref().map(|c| name(format!("{} {}", c.amount, c.currency)));
     html! {
@@ -138,7 +140,7 @@ fn figures(v: &Visit, t: &TargetView) -> Markup {
             (figure(say!(v, "Stored", "已存"), bytes(t.used_bytes), growth.unwrap_or_default()))
             (figure(say!(v, "Free", "可用"), t.free_bytes.map_or_else(unknown, bytes), full.unwrap_or_default()))
             @match (cost, paid) {
-                (Some(cost), paid) => (figure(say!(v, "A month", "每月费用"), cost, paid.map(|day| say!(v, "Paid until {day}", "已付费至 {day}")).unwrap_or_default())),
+                (Some(cost), paid) => (figure(say!(v, "Monthly cost", "每月费用"), cost, paid.map(|day| say!(v, "Paid until {day}", "已付费至 {day}")).unwrap_or_default())),
                 (None, Some(day)) => (figure(say!(v, "Paid until", "已付费至"), day, "")),
                 (None, None) => {}
             }
@@ -166,7 +168,7 @@ fn pause(v: &Visit, t: &TargetView) -> Markup {
     let label = if t.paused { say!(v, "Let it go on", "继续使用") } else { say!(v, "Pause", "暂停") };
     html! {
         div.card.last {
-            p { (say!(v, "A paused target gets nothing new. Its backups stay, and can be restored.", "暂停的备份目标不再接收新数据。已有的备份仍然保留，可以恢复。")) }
+            p { (say!(v, "A paused target gets nothing new. Its backups stay.", "暂停的备份目标不再接收新数据，已有的备份仍然保留。")) }
             (set(v, t, "paused", !t.paused, label))
         }
     }
@@ -197,6 +199,14 @@ pub fn removal_page(v: &Visit, t: &TargetView, retry: &Retry) -> Page {
         "区域将遗忘其中的 {n} 数据，且无法撤销。这些加密文件会留在原处，直到您删除它们。",
         n = bytes(t.used_bytes)
     );
+    let effect = match t.left_to_copy {
+        Some(0) => say!(
+            v,
+            "All its backups are on other targets too. {effect}",
+            "它的所有备份在其他备份目标上都有副本。{effect}"
+        ),
+        _ => effect,
+    };
     let body = html! {
         (back(v, &format!("targets/{}", t.id), name(&t.name)))
         (heading(named(say!(v, "Remove @?", "要移除 @ 吗？"), &[&t.name]), effect))

@@ -108,7 +108,7 @@ fn whole(bytes: u64) -> String {
 pub fn settings(v: &Visit, t: &TargetView, retry: &Retry) -> Markup {
     let Shown { name, place, price: [amount, currency, per], paid_until, quota } = Shown::of(t);
     let pers =
-        [("month".into(), say!(v, "a month", "每月")), ("TiB/month".into(), say!(v, "a TiB and month", "每 TiB 每月"))];
+        [("month".into(), say!(v, "month", "每月")), ("TiB/month".into(), say!(v, "TiB and month", "每 TiB 每月"))];
     html! {
         form.card method="post" action=(v.to(format!("targets/{}", t.id))) {
             (retry.seen(&t.seen))
@@ -119,7 +119,7 @@ pub fn settings(v: &Visit, t: &TargetView, retry: &Retry) -> Markup {
                     .fault(retry.plain_fault("price", say!(v, "Give a number, and a currency of three letters.", "请填写数字和三个字母的货币代码。")))
                     .input("text", &retry.value("price", amount)))
                 (Field::new("currency", say!(v, "Currency", "货币")).hint(html! { code translate="no" { "EUR, CNY, USD" } }).input("text", &retry.value("currency", currency)))
-                (Field::new("per", say!(v, "For", "计价单位")).select(&pers, &retry.value("per", per)))
+                (Field::new("per", say!(v, "Per", "计价单位")).select(&pers, &retry.value("per", per)))
             }
             (Field::new("paid_until", say!(v, "Paid until", "已付费至"))
                 .hint(say!(v, "Home reminds you 30 days before.", "首页会提前 30 天提醒您。"))
@@ -204,7 +204,7 @@ pub fn place_field(v: &Visit, retry: &Retry, stored: &str) -> Markup {
         .fault(fault)
         .hint(say!(
             v,
-            "Only a target somewhere else survives a fire. Say so only if it really is: Zoneward takes your word.",
+            "Only a target somewhere else survives a fire. Say so only if it really is: Zoneward takes your word for it.",
             "只有在别处的备份目标才能躲过火灾。请如实选择：Zoneward 会以您的说法为准。"
         ))
         .select(&places, &retry.value("place", stored));
@@ -247,7 +247,7 @@ pub fn secret_fields(v: &Visit, url: &Url, kept: &[String], fault: Option<(Step,
         let (label, hint, step) = about(v, name);
         let hint = match kept.iter().any(|known| known == name) {
             true => Some(
-                html! { (say!(v, "It is known already. Leave this empty to keep it.", "已经有了。留空即保持不变。")) },
+                html! { (say!(v, "It is known already. Leave this empty to keep it.", "已填写过，留空则保持不变。")) },
             ),
             false => hint,
         };
@@ -268,8 +268,11 @@ pub fn secret_fields(v: &Visit, url: &Url, kept: &[String], fault: Option<(Step,
 
 /// The label and hint of a credential, and the step of the test that fails if it is wrong.
 fn about(v: &Visit, name: &str) -> (String, Option<Markup>, Option<Step>) {
-    let secret =
-        || Some(html! { (say!(v, "It is kept encrypted, and never shown again.", "它会加密保存，以后不再显示。")) });
+    let secret = || {
+        Some(
+            html! { (say!(v, "What you enter is kept encrypted, and never shown again.", "填写的内容会加密保存，以后不再显示。")) },
+        )
+    };
     let printed = |command: &str| {
         Some(html! { (say!(v, "As printed by ", "即下面命令的输出：")) code translate="no" { (command) } })
     };

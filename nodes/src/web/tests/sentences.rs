@@ -54,7 +54,7 @@ fn no_backup_is_offered_while_none_can_be_made() {
 #[test]
 fn a_failed_command_is_not_called_an_unreadable_source() {
     says("home-command-bad", &["command before /srv/photos failed", "Open the source"], &["be read", "Restore files"]);
-    says("source-command-bad", &["A command of photos failed"], &["be read"]);
+    says("source-command-bad", &["A backup command for photos failed"], &["be read"]);
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn a_waiting_backup_says_for_how_long_and_when_the_next_try_is() {
 
 #[test]
 fn home_without_a_source_or_a_target_says_so_once() {
-    says("home-no-sources", &["Nothing is backed up any more", "Choose a folder"], &["safe", "Nothing overdue"]);
+    says("home-no-sources", &["Nothing is backed up any more", "Choose a folder"], &["safe", "None overdue"]);
     assert_eq!(text("home-no-target", Lang::En).matches("Add a target").count(), 1);
     says("home-no-target", &["Remind me in 7 days"], &["Back up now"]);
 }
@@ -74,7 +74,7 @@ fn home_without_a_source_or_a_target_says_so_once() {
 #[test]
 fn a_place_on_trust_is_named_at_any_level() {
     for name in ["home-busy", "home-command-bad"] {
-        says(name, &["Somewhere else only on your word: usb."], &[]);
+        says(name, &["You said that this is somewhere else: usb."], &[]);
     }
     says("home-good", &[], &["on your word"]);
 }

@@ -9,7 +9,7 @@ use crate::units::{bytes, local_time, plural};
 use crate::words::en::{age, cause, next};
 use crate::words::{holds, rollback};
 
-pub const UNFINISHED: &str = "the recovery is unfinished, so nothing is backed up";
+pub const UNFINISHED: &str = "the recovery is unfinished, so no new backups are made";
 const MORE_ROOM: &str = "give it more room, free space with zoneward prune, or add another target";
 
 pub fn text(t: &Trouble) -> String {
@@ -30,8 +30,8 @@ pub fn text(t: &Trouble) -> String {
             plural(*keepers, "node", "nodes")
         ),
         Kind::DeviceRemoved { devices } => format!(
-            "this device was removed from the zone: its key is not accepted by {}; to come back, join again with an \
-             empty home",
+            "this device was removed from the zone: its key is not accepted by {}; to come back, join again with a \
+             new, empty folder as --home",
             devices.join(", ")
         ),
         Kind::RosterMissing {} => {
@@ -67,7 +67,7 @@ pub fn text(t: &Trouble) -> String {
         }
         Kind::StateRepaired { what } => format!("check this node's disk: {what}"),
         Kind::ClockWrong { ahead_ms } => format!(
-            "the clock of {name} is {} {} the zone's time: set it, for example with timedatectl set-ntp true",
+            "the clock of {name} is {} {} the zone's time; set it: sudo timedatectl set-ntp true",
             age(ahead_ms.unsigned_abs()),
             if *ahead_ms > 0 { "ahead of" } else { "behind" }
         ),

@@ -24,7 +24,10 @@ pub fn text(t: &Trouble) -> String {
             format!("知道区域密钥的节点已被移除：{keepers} 个节点中 {holders} 个已有新密钥，需要过半")
         }
         Kind::DeviceRemoved { devices } => {
-            format!("本设备已被移出区域：{} 不再接受它的密钥；要回到区域，请用空的主目录重新加入", devices.join("、"))
+            format!(
+                "本设备已被移出区域：{} 不再接受它的密钥；要回到区域，请用一个新建的空文件夹作为 --home 重新加入",
+                devices.join("、")
+            )
         }
         Kind::RosterMissing {} => "所有者签署设备名单之前，任何设备都能让其他设备加入：zoneward node confirm".into(),
         Kind::RemovalUnconfirmed { devices } => {

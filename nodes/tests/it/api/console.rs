@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use serde_json::Value;
 
 use super::{Answer, Daemon, bearer, command};
-use crate::support::{LIMIT, Terminal, start, text};
+use crate::support::{LIMIT, Terminal, files_below, start, text, until};
 
 const PAGE: (&str, &str) = ("Accept", "text/html");
 const PASSWORD: &str = "password=walnut+ferry&again=walnut+ferry";
@@ -81,6 +81,21 @@ fn a_cookie_opens_nothing_of_the_api_and_a_token_no_page() {
         d.send("POST", path, &[("Authorization", &token)], Some("{}")).problem(404, 3004);
     }
     assert_eq!(d.page("", "/nothing").status, 404);
+}
+
+#[test]
+fn an_open_page_has_the_newest_backup_indexed_before_anybody_searches() {
+    let d = Daemon::new();
+    let indexes = || {
+        let all = files_below(&d.home().join("catalogs"));
+        all.iter().filter(|file| file.extension().is_some_and(|e| e == "idx")).count()
+    };
+    let cookie = d.cookie();
+    for (made, name) in ["a", "b"].into_iter().enumerate() {
+        d.ok(&["backup", &d.source(name)]);
+        assert_eq!(indexes(), made, "a backup makes no index");
+        until("the index is there", || (d.page(&cookie, "/").status == 200 && indexes() > made).then_some(()));
+    }
 }
 
 #[test]

@@ -143,7 +143,7 @@ fn a_folder_is_tested_added_changed_and_takes_over_from_one_that_is_removed() {
     assert_eq!(steps(&tried), "reach content room list keep write range read");
     assert_eq!(tried["lines"][6]["tried"], true, "{tried}");
     assert!(tried["warnings"][0].as_str().unwrap().contains("same disk as the source"), "{tried}");
-    assert_eq!(tried["warnings"][1], "the folder does not exist, and is made");
+    assert_eq!(tried["warnings"][1], "the folder does not exist, and will be made");
     assert!(!place.exists(), "a test leaves nothing");
     for (bad, status, pointer) in [
         (json!({"address": "usb"}), 422, "/address"),
