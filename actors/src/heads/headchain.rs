@@ -10,8 +10,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::heads::{Assent, Electorate, Handover, HeadSignature, Vouched, is_majority};
-use zoneward_consensus::limits::HANDOVERS_MAX;
-use zoneward_consensus::mandate::Mandate;
+use zoneward_consensus::limits::{HANDOVERS_MAX, NODES_MAX};
+use zoneward_consensus::mandate::{Mandate, OF_A_NODE_MAX};
 use zoneward_consensus::quorum;
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::crypto::verify_ed25519;
@@ -168,6 +168,12 @@ impl Standing {
         (self.generation, self.handovers.len())
     }
 
+    /// True if the owner's word came to `later` by way of this standing, or began a later generation.
+    pub(crate) fn leads_to(&self, later: &Self) -> bool {
+        let is_continued = self.generation == later.generation && later.handovers.starts_with(&self.handovers);
+        is_continued || self.generation < later.generation
+    }
+
     fn against(&self, other: &Self, (mine, theirs): (u64, u64), by_number: Against) -> Against {
         match other.generation.cmp(&self.generation) {
             Ordering::Less if theirs >= mine => return Against::Overruled,
@@ -213,7 +219,7 @@ pub fn signed_head(bytes: &[u8], owner_sign_public: &[u8; 32]) -> Option<SignedH
     };
     let seconds = signed_by(Assent::Second, &pointer.payload, &pointer.signatures, owner_sign_public);
     let seconds = seconds.iter().map(|c| c.node).collect();
-    let mandates = pointer.mandates.into_iter().take(SIGNATURES_MAX).collect();
+    let mandates = pointer.mandates.into_iter().take(NODES_MAX * OF_A_NODE_MAX).collect();
     Some(SignedHead { certificate, signers, seconds, mandates, text: pointer.payload, payload, standing })
 }
 

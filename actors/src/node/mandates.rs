@@ -1,6 +1,6 @@
 //! Asks the nodes for their mandates before a removal without the owner, while those who lose their votes still answer.
 //!
-//! A node hands its signature to nobody: it proposes it, so that every device shows it until the owner signs.
+//! A node does not answer with its signature. It proposes it, so under an honest leader every device shows it.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -54,5 +54,7 @@ pub fn collect(node: &Arc<Node>, asked: &[NodeId], voters: &BTreeSet<NodeId>) ->
     for (_, answer) in node.cluster.ask_all(&others, kind::MANDATE, &body, ASK) {
         crate::log::dropped("ask for a mandate", answer);
     }
+    // Whoever asked counts the mandates in this node's state.
+    node.cluster.linearizable()?;
     Ok(())
 }

@@ -178,7 +178,7 @@ pub(crate) fn vouch_anew(c: &mut Change<'_>, word: &Vouched) -> Applied {
     if !owner_said(zone, word) {
         return Err(Refusal::Signature);
     }
-    (zone.generation, zone.vouched) = (word.generation, Some(word.clone()));
+    (zone.generation, zone.vouched, zone.mandates) = (word.generation, Some(word.clone()), Vec::new());
     c.rows.insert(Row::Zone);
     if let Some(head) = c.state.head.as_mut() {
         head.handovers.clear();

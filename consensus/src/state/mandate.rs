@@ -12,16 +12,19 @@ use zoneward_base::ids::{NodeId, ZoneId};
 
 use crate::apply::{Applied, Change, Refusal, Row};
 use crate::heads::is_majority;
-use crate::model::State;
-use crate::roster::Roster;
+use crate::model::{State, Zone};
+
+/// Mandates that are kept of one node. A removal may be cut after them, so a newer one does not end an older one.
+pub const OF_A_NODE_MAX: usize = 8;
 
 /// A node stands behind whatever most of `voters` sign.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Mandate {
     pub node: NodeId,
-    /// The number of the roster when it was given.
+    /// The number of the roster, and the generation that the owner had vouched for, when it was given.
     pub serial: u64,
+    pub generation: u32,
     pub voters: BTreeSet<NodeId>,
     /// Base64.
     pub signature: String,
@@ -30,27 +33,37 @@ pub struct Mandate {
 impl Mandate {
     /// The mandate of `node`, whose key is `key`. `None` in a zone without a roster.
     pub fn new(state: &State, node: NodeId, key: &dyn Signer, voters: BTreeSet<NodeId>) -> Option<Self> {
-        let mut mandate = Self { node, serial: state.roster()?.serial, voters, signature: String::new() };
-        mandate.signature = STANDARD.encode(key.sign(&mandate.message(state.zone.as_ref()?.id)));
+        let zone = state.zone.as_ref()?;
+        let (serial, generation) = last_word(zone)?;
+        let mut mandate = Self { node, serial, generation, voters, signature: String::new() };
+        mandate.signature = STANDARD.encode(key.sign(&mandate.message(zone.id)));
         Some(mandate)
     }
 
     fn message(&self, zone: ZoneId) -> Vec<u8> {
-        let mut out = [b"zoneward/1 mandate", &zone.0[..], &self.serial.to_le_bytes()].concat();
+        let (serial, generation) = (self.serial.to_le_bytes(), self.generation.to_le_bytes());
+        let mut out = [b"zoneward/1 mandate", &zone.0[..], &serial, &generation].concat();
         out.extend(self.voters.iter().flat_map(|id| id.0));
         out
     }
 
-    /// True if a node of this roster signed it, and not before that roster was.
-    fn counts(&self, zone: ZoneId, roster: &Roster) -> bool {
-        let key = roster.seat(self.node).and_then(|seat| STANDARD.decode(&seat.public_key).ok()?.try_into().ok());
+    /// True if a node on the zone's roster signed it, and not before the owner's last word there.
+    fn counts(&self, zone: &Zone) -> bool {
+        let seat = zone.roster.as_ref().and_then(|roster| roster.seat(self.node));
+        let key = seat.and_then(|seat| STANDARD.decode(&seat.public_key).ok()?.try_into().ok());
         let signature = STANDARD.decode(&self.signature).unwrap_or_default();
-        self.serial >= roster.serial && key.is_some_and(|key| verify_ed25519(&key, &self.message(zone), &signature))
+        last_word(zone).is_some_and(|(serial, generation)| self.serial >= serial && self.generation >= generation)
+            && key.is_some_and(|key| verify_ed25519(&key, &self.message(zone.id), &signature))
     }
 }
 
+/// The roster's number, and the generation that the owner vouched for.
+fn last_word(zone: &Zone) -> Option<(u64, u32)> {
+    Some((zone.roster.as_ref()?.serial, zone.vouched.as_ref().map_or(0, |word| word.generation)))
+}
+
 impl State {
-    /// The newest mandate of each node since the owner's last signature.
+    /// The mandates since the owner's last signature.
     pub fn mandates(&self) -> &[Mandate] {
         self.zone.as_ref().map_or(&[], |zone| &zone.mandates)
     }
@@ -58,25 +71,30 @@ impl State {
 
 /// The nodes that stand behind what `signers` signed: they themselves, and all whose mandates lead to them.
 pub fn behind(state: &State, mandates: &[Mandate], mut signers: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-    let Some((zone, roster)) = state.zone.as_ref().zip(state.roster()) else { return signers };
-    let valid: Vec<&Mandate> = mandates.iter().filter(|m| m.counts(zone.id, roster)).collect();
+    let Some(zone) = &state.zone else { return signers };
+    let valid: Vec<&Mandate> = mandates.iter().filter(|m| m.counts(zone)).collect();
     while let Some(next) = valid.iter().find(|m| !signers.contains(&m.node) && is_majority(&m.voters, &signers)) {
         signers.insert(next.node);
     }
     signers
 }
 
-/// Records the sender's mandate, in place of its last one.
+/// Records the sender's mandate.
 pub(crate) fn give(c: &mut Change<'_>, mandate: &Mandate) -> Applied {
     let zone = c.state.zone.as_mut().ok_or(Refusal::NoZone)?;
     let roster = zone.roster.as_ref().ok_or(Refusal::Unknown("the list of devices"))?;
     if mandate.voters.is_empty() || mandate.voters.iter().any(|id| roster.seat(*id).is_none()) {
         return Err(Refusal::Range("the voters"));
     }
-    if mandate.node != c.node || mandate.serial != roster.serial || !mandate.counts(zone.id, roster) {
+    if mandate.node != c.node || Some((mandate.serial, mandate.generation)) != last_word(zone) || !mandate.counts(zone)
+    {
         return Err(Refusal::Differs("the mandate's signature"));
     }
-    zone.mandates.retain(|known| known.node != mandate.node);
+    zone.mandates.retain(|known| (known.node, &known.voters) != (mandate.node, &mandate.voters));
+    let own: Vec<usize> = zone.mandates.iter().enumerate().filter(|(_, m)| m.node == c.node).map(|(i, _)| i).collect();
+    if let Some(oldest) = own.first().filter(|_| own.len() >= OF_A_NODE_MAX) {
+        zone.mandates.remove(*oldest);
+    }
     zone.mandates.push(mandate.clone());
     c.rows.insert(Row::Zone);
     Ok(())

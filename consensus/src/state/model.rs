@@ -124,7 +124,7 @@ pub struct Zone {
     /// Names of the nodes that were removed since that signature.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_off: Vec<String>,
-    /// The newest mandate of each node since that signature.
+    /// The nodes' mandates since that signature.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mandates: Vec<Mandate>,
 }

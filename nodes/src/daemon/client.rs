@@ -46,7 +46,9 @@ const STEPS: &str = "/local/steps";
 
 /// Whether the answer to a request depends on the other voters.
 fn needs_voters(path: &str) -> bool {
-    ["/local/commands", "/local/members", "/local/invites", MAJORITY].iter().any(|route| path.starts_with(route))
+    ["/local/commands", "/local/members", "/local/mandates", "/local/invites", MAJORITY]
+        .iter()
+        .any(|route| path.starts_with(route))
         || path.ends_with("confirmed=true")
 }
 

@@ -211,7 +211,9 @@ fn after_a_replacement_without_the_passphrase_a_script_recovers_and_a_person_is_
     zone.ok(1, &["target", "pause", "away"]);
 
     let mut replace = zone.command(1, &["node", "replace", &first, "second"]);
-    ends(&replace.env_remove("ZONEWARD_PASSPHRASE").output().unwrap(), 0, "zoneward node confirm");
+    let replaced = replace.env_remove("ZONEWARD_PASSPHRASE").output().unwrap();
+    ends(&replaced, 0, "zoneward node confirm");
+    assert!(!text(&replaced).contains("too few"), "{}", text(&replaced));
     // The state that this head names is older than the mandates.
     until("the new voter's head is shown", || (head(&zone) == (1, false)).then_some(()));
     ends(&recover(&zone, &[]), 0, "newest checkpoint 1");
@@ -239,6 +241,41 @@ fn after_a_replacement_without_the_passphrase_a_script_recovers_and_a_person_is_
             assert!(!zone.home(5).join("zone.redb").exists());
         }
     }
+}
+
+#[test]
+fn a_target_that_missed_a_handover_and_a_generation_does_not_stop_a_script() {
+    let mut zone = Zone::new();
+    zone.ok(0, &["target", "add", zone.path("away").to_str().unwrap(), "--name", "away"]);
+    back_up(&zone, 0, 1, &[]);
+    let is_shown = |n: u64| state(&zone, 0).targets.values().all(|t| t.pointer.is_some_and(|p| p.n == n));
+    until("both targets show the head", || is_shown(state(&zone, 0).head?.n).then_some(()));
+    zone.ok(0, &["target", "pause", "away"]);
+    zone.join(1, "second");
+    for round in [2, 4] {
+        zone.join(usize::from(round), "third");
+        until("three votes", || (zone.voters(0) == 3).then_some(()));
+        back_up(&zone, 0, round, &[]);
+        without_passphrase(&zone, &["node", "remove", "third"]);
+        back_up(&zone, 0, round + 1, &[]);
+        ends(&recover(&zone, &[]), 0, &format!("newest checkpoint {}", round + 1));
+    }
+}
+
+#[test]
+fn a_device_that_goes_on_by_its_mandates_is_overruled_by_a_takeover() {
+    let mut zone = Zone::three();
+    back_up(&zone, 0, 1, &[]);
+    without_passphrase(&zone, &["node", "remove", "third"]);
+    zone.catch_up(1, 0);
+    (0..3).for_each(|i| zone.kill(i));
+    zone.ok(1, &["zone", "recover-quorum", "--confirm", "home"]);
+    back_up(&zone, 1, 2, &[]);
+    back_up(&zone, 0, 3, &["--allow-older-home"]);
+    back_up(&zone, 0, 4, &[]);
+    let found = recover(&zone, &[]);
+    ends(&found, 0, "newest checkpoint 2");
+    assert!(!text(&found).contains(UNCONFIRMED), "{}", text(&found));
 }
 
 #[test]

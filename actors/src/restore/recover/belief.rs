@@ -46,7 +46,7 @@ impl System {
     }
 
     /// The voters that the owner's word leads to, in a zone with a roster.
-    fn voters(&self) -> Option<Voters> {
+    pub fn voters(&self) -> Option<Voters> {
         let zone = self.state.zone.as_ref().filter(|z| z.roster.is_some())?;
         let handovers = self.state.head.as_ref().map_or(&[][..], |head| &head.handovers);
         follow(&Chain::of(zone.id, zone.vouched.as_ref()?, handovers), &zone.owner_signer()?)

@@ -166,10 +166,11 @@ fn on_first(
 
 /// Whether the state of a head that is not vouched for may take the place of another one.
 fn may_replace(system: &System, other: &System) -> bool {
-    system.is_by_member() && system.serial() >= other.serial()
+    let word = |system: &System| (system.serial(), system.voters().map_or(0, |v| v.standing.generation));
+    system.is_by_member() && word(system) >= word(other)
 }
 
-/// The newest head that follows a vouched one without a handover, if most of that one's voters stand behind it. A
+/// The newest head that follows a vouched one without a handover, if most of the last vouched voters stand behind it. A
 /// target that was away during a removal without the owner still shows the vouched one.
 fn successor(
     opened: &Opened,
@@ -178,11 +179,14 @@ fn successor(
 ) -> Option<(System, SignedHead)> {
     let heads = opened.values().filter_map(|o| head_on(o.target.as_ref(), o.alias, owner).ok().flatten());
     let head = heads.filter(|h| vouched.against(h) == Against::Unvouched).max_by_key(|h| h.payload.n)?;
-    let is_later = head.payload.n > vouched.payload.n && head.payload.generation == vouched.payload.generation;
     // Without this state, `compare` stops at its head.
-    let system = is_later.then(|| read_system(opened, &head.payload, owner))?.ok()?;
+    let system = (head.payload.n > vouched.payload.n).then(|| read_system(opened, &head.payload, owner))?.ok()?;
+    // The votes may have been handed over since that head, or since this state was packed.
+    let (then, now) = (vouched.standing.as_ref()?, system.voters()?);
+    let voters = if then.leads_to(&now.standing) { &now.nodes } else { &vouched.payload.voters };
     // The sealer does not count: anybody can name an old state in a new head.
-    let is_backed = system.backing_by(&vouched.payload.voters, Some(&head), None) != Backing::Lone;
+    let is_backed =
+        now.standing.generation >= then.generation && system.backing_by(voters, Some(&head), None) != Backing::Lone;
     (is_backed && may_replace(&system, known)).then_some((system, head))
 }
 

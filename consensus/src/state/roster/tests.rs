@@ -1,7 +1,7 @@
 use super::*;
 use crate::apply::{Outcome, apply};
 use crate::heads::{Assent, Vouched, assent, needs_word, speakers};
-use crate::mandate::{Mandate, behind};
+use crate::mandate::{Mandate, OF_A_NODE_MAX, behind};
 use crate::samples as s;
 use crate::{already_done::took_effect, export, owner};
 
@@ -147,10 +147,10 @@ fn a_mandate_counts_if_its_node_signed_it_and_until_the_owners_next_signature() 
     for (by, mandate) in [(2, &first), (WITNESS, &forged), (1, &given(&zone(), 1, 1, 9))] {
         assert!(say(&mut state, by, &give(mandate)).is_err(), "{mandate:?}");
     }
-    say(&mut state, 1, &give(&given(&zone(), 1, 1, WITNESS))).unwrap();
+    say(&mut state, 1, &give(&first)).unwrap();
     say(&mut state, 1, &give(&first)).unwrap();
     say(&mut state, 2, &give(&second)).unwrap();
-    assert_eq!(state.mandates(), [first.clone(), second.clone()], "one for each node");
+    assert_eq!(state.mandates(), [first.clone(), second.clone()], "twice is as good as once");
     assert_eq!(speakers(&state), speakers(&zone()), "no vote is handed over");
 
     let bent = Mandate { voters: [n(WITNESS)].into(), ..first.clone() };
@@ -158,9 +158,20 @@ fn a_mandate_counts_if_its_node_signed_it_and_until_the_owners_next_signature() 
     assert_eq!(behind(&state, &all, [n(4)].into()), [1, 2, 4].map(n).into(), "one leads to the next");
     assert_eq!(behind(&state, &all, [n(WITNESS)].into()), [n(WITNESS)].into());
 
-    sign(&mut state, None);
-    assert!(state.mandates().is_empty() && say(&mut state, 1, &give(&first)).is_err());
-    assert_eq!(behind(&state, &all, [n(4)].into()), [n(4)].into());
+    let mut many = state.clone();
+    for some in 1..16u8 {
+        let voters = (1..=4).filter(|i| some >> (i - 1) & 1 == 1).map(n).collect();
+        say(&mut many, 2, &give(&Mandate::new(&state, n(2), &s::key(2), voters).unwrap())).unwrap();
+    }
+    assert_eq!((many.mandates().len(), &many.mandates()[0]), (1 + OF_A_NODE_MAX, &first));
+
+    let signature = STANDARD.encode(s::owner().sign(&owner::first_voter_message(s::zone(), 1, n(1))));
+    for word in [signed(&state, None), Command::VouchAnew { word: Vouched { generation: 1, node: n(1), signature } }] {
+        let mut state = state.clone();
+        say(&mut state, 1, &word).unwrap();
+        assert!(state.mandates().is_empty() && say(&mut state, 1, &give(&first)).is_err());
+        assert_eq!(behind(&state, &all, [n(4)].into()), [n(4)].into());
+    }
 }
 
 #[test]
