@@ -131,10 +131,12 @@ impl SftpIncoming {
         Ok(handle)
     }
 
-    /// The session for the next chunk, and the file's handle in it.
-    fn route(&self, main: &Arc<Session>, state: &mut State) -> Result<(Arc<Session>, Handle), SftpError> {
+    /// The session for the chunk at `offset`, and the file's handle in it. A small sector stays in one session, where its
+    /// seal takes fewer round trips.
+    fn route(&self, main: &Arc<Session>, state: &mut State, offset: u64) -> Result<(Arc<Session>, Handle), SftpError> {
         let in_main = self.main_handle(main, state)?;
         if state.spread
+            && offset >= SSH_WINDOW
             && let Some(extra) = state.handles.less_busy(&self.place.line, main, &self.path, WRITE)
         {
             state.scattered = true;
@@ -148,7 +150,8 @@ impl SftpIncoming {
         loop {
             for i in 0..state.in_flight.len() {
                 if state.in_flight[i].sent.as_ref().is_none_or(|(session, _)| session.is_broken()) {
-                    let (session, handle) = self.route(main, state)?;
+                    let offset = state.in_flight[i].offset;
+                    let (session, handle) = self.route(main, state, offset)?;
                     let chunk = &mut state.in_flight[i];
                     let answers = session.write(&handle, chunk.offset, &chunk.bytes);
                     chunk.sent = Some((session, answers));

@@ -18,6 +18,20 @@ use crate::errors::{Op, TargetError};
 use crate::limits::CONNECT_MS;
 use crate::url::SftpUrl;
 
+/// The ciphers that `ssh` offers anyway, with AES-GCM before its slower first choice.
+const CIPHERS: &str =
+    "aes256-gcm@openssh.com,aes128-gcm@openssh.com,chacha20-poly1305@openssh.com,aes256-ctr,aes192-ctr,aes128-ctr";
+
+/// Whether the processor has instructions for AES.
+fn has_aes() -> bool {
+    #[cfg(target_arch = "x86_64")]
+    return std::arch::is_x86_feature_detected!("aes");
+    #[cfg(target_arch = "aarch64")]
+    return std::arch::is_aarch64_feature_detected!("aes");
+    #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+    false
+}
+
 pub(super) struct Login {
     host: String,
     port: u16,
@@ -90,6 +104,9 @@ impl Login {
             "LogLevel=ERROR",
         ] {
             command.args(["-o", option]);
+        }
+        if has_aes() {
+            command.args(["-c", CIPHERS]);
         }
         zoneward_base::child::without_secrets(&mut command);
         command.args(["--", &self.host, "sftp"]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -72,8 +72,11 @@ fn a_large_sector_logs_in_before_its_first_byte_and_opens_its_file_in_all_sessio
     }
     let writer = target.open(alias, copy).unwrap();
     writer.never_resumed();
-    // Two chunks: at most one of them goes to an extra session.
-    write_until(&*writer, &bytes(MIB), || line.extra_sessions().iter().any(|s| s.total() > 0));
+    let is_spread = || line.extra_sessions().iter().any(|s| s.total() > 0);
+    (0..8).for_each(|_| writer.write_at(0, &bytes(2 * MIB)).unwrap());
+    assert!(!is_spread(), "a small sector stays in one session");
+    // Only its last chunk may go to an extra session.
+    write_until(&*writer, &bytes(5 * MIB / 2), is_spread);
     // The greeting, and the file.
     assert!(line.extra_sessions().iter().all(|s| s.round_trips() == 2));
 }
