@@ -41,7 +41,9 @@ pub fn serve(
             .wrap(from_fn(local::known))
     };
     crate::shutdown::start_server("socket", move || {
-        Ok(HttpServer::new(app).workers(1).disable_signals().shutdown_timeout(STOP_S).listen_uds(listener)?.run())
+        // actix counts a request's deadline from a clock of its own, which is late after the daemon has hung.
+        let server = HttpServer::new(app).workers(1).client_request_timeout(std::time::Duration::ZERO);
+        Ok(server.disable_signals().shutdown_timeout(STOP_S).listen_uds(listener)?.run())
     })
 }
 

@@ -110,7 +110,8 @@ fn a_daemon_that_hangs_is_named_and_the_rest_is_examined() {
     assert!(b.expect(3, &["doctor"]).contains("the daemon does not answer"));
     assert!(b.expect(0, &["up", "--check"]).contains("can read this zone"));
     kill_process(Pid::from_child(&up), Signal::CONT).unwrap();
-    assert!(other.wait().unwrap().success());
+    let rest: Vec<String> = told.map(Result::unwrap).collect();
+    assert!(other.wait().unwrap().success(), "{rest:?}");
 }
 
 #[test]
