@@ -140,13 +140,17 @@ impl History {
     }
 
     /// Makes the indexes that the first look at a checkpoint would wait for. It begins with the last part, so a search
-    /// that begins meanwhile meets it half way.
-    pub fn prepare(&self, checkpoint: CheckpointId) -> Result<(), ZoneError> {
+    /// that begins meanwhile meets it half way. A source that cannot be read is left to that search, which names the fault.
+    pub fn prepare(&self, checkpoint: CheckpointId) {
         let open = held_by(self.state(), self.me, checkpoint).into_iter().filter(|h| self.parts.are_open(&h.layers));
-        for layer in open.flat_map(|held| held.layers).rev() {
-            (0..self.parts.count(layer)).rev().try_for_each(|part| self.parts.prepare((layer, part)))?;
+        for held in open.rev() {
+            let parts = held.layers.iter().flat_map(|layer| (0..self.parts.count(*layer)).map(|part| (*layer, part)));
+            match parts.rev().map(|part| self.parts.prepare(part)).find(|done| !matches!(done, Ok(true))) {
+                Some(Ok(_)) => return,
+                Some(failed) => crate::log::dropped("index the newest checkpoint", failed),
+                None => {}
+            }
         }
-        Ok(())
     }
 
     fn sources(&self, checkpoint: CheckpointId) -> Arc<Sources> {

@@ -27,8 +27,20 @@ impl Above {
 /// The folders above an absolute path, the nearest first, without `/`. The list ends before one that cannot be looked at.
 pub fn read(source: &Path) -> Vec<Above> {
     let folders = source.ancestors().skip(1).filter(|folder| folder.parent().is_some()).take(FOLDERS_MAX);
-    let found = folders.map_while(|folder| folder.metadata().ok());
-    found.map(|m| Above { mode: m.mode() & 0o7777, uid: m.uid(), gid: m.gid() }).collect()
+    let of = |folder: &Path| {
+        let meta = folder.metadata().ok()?;
+        let group = group_by_acl(folder).map_or(0o7777, |rights| 0o7707 | rights << 3);
+        Some(Above { mode: meta.mode() & group, uid: meta.uid(), gid: meta.gid() })
+    };
+    folders.map_while(of).collect()
+}
+
+/// The rights of a folder's own group, if it has an ACL. Its mode then shows the most that any entry may have.
+fn group_by_acl(folder: &Path) -> Option<u32> {
+    const OWN_GROUP: [u8; 2] = [4, 0];
+    let mut acl = vec![0; 64 << 10];
+    let len = rustix::fs::getxattr(folder, "system.posix_acl_access", &mut acl[..]).ok()?;
+    acl.get(4..len)?.chunks_exact(8).find(|entry| entry[..2] == OWN_GROUP).map(|entry| u32::from(entry[2] & 7))
 }
 
 /// The folders above `place` that stand for those above the source `name`. Both paths are relative. They differ where a
@@ -46,6 +58,23 @@ pub fn placed(name: &[u8], place: &[u8], all: &[Above]) -> Vec<(Vec<u8>, Above)>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_group_gets_no_rights_that_an_acl_gave_to_somebody_else() {
+        let folder = tempfile::tempdir().unwrap();
+        // The owner and user 7 may do all, the group may pass.
+        let entries = [(1u16, 7u16, u32::MAX), (2, 7, 7), (4, 1, u32::MAX), (0x10, 7, u32::MAX), (0x20, 0, u32::MAX)];
+        let bytes = |(tag, rights, id): (u16, u16, u32)| {
+            [&tag.to_le_bytes()[..], &rights.to_le_bytes(), &id.to_le_bytes()].concat()
+        };
+        let acl = [vec![2, 0, 0, 0], entries.map(bytes).concat()].concat();
+        match rustix::fs::setxattr(folder.path(), "system.posix_acl_access", &acl, rustix::fs::XattrFlags::empty()) {
+            Err(rustix::io::Errno::OPNOTSUPP) => return eprintln!("skipped: this disk knows no ACLs"),
+            set => set.unwrap(),
+        }
+        assert_eq!(folder.path().metadata().unwrap().mode() & 0o777, 0o770);
+        assert_eq!(read(&folder.path().join("source"))[0].mode, 0o710);
+    }
 
     #[test]
     fn folders_are_matched_from_the_source_upwards_while_their_names_agree() {

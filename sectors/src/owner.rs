@@ -1,8 +1,8 @@
 //! The owner's keys in memory: the RSA pair that unwraps data keys, and the Ed25519 key that signs node certificates
 //! (`docs/format.md` §2). On disk they only exist sealed: see [`crate::keyfile`].
 //!
-//! The `rsa` crate makes keys and reads public halves; every operation with a private key runs in aws-lc-rs, in
-//! constant time.
+//! The `rsa` crate checks new keys and reads public halves. aws-lc-rs makes keys, and runs every operation with a
+//! private key, in constant time.
 
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};
 use aws_lc_rs::rsa::{

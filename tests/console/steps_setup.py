@@ -144,7 +144,7 @@ def test_a_pasted_address_is_tested_line_by_line_and_its_token_is_never_shown(zo
     note()
     browser.see("It is added", "#test")
     lines = ["answers", "right fingerprint", "takes the credentials", "is new", "free", "lists", "delete", "a second"]
-    lines += ["gives back a range"]
+    lines += ["can read a part of a file"]
     browser.see(re.compile(".*".join(lines), re.DOTALL), "#test")
     assert "mei" in targets(nas)
 
@@ -190,7 +190,7 @@ def test_a_nas_is_added_with_pasted_keys_after_its_own_is_corrected(zone: Zone, 
     browser.press("Test and add")
     browser.see("is added", "h1")
 
-    browser.press("Open it")
+    browser.press("Open the target")
     browser.press("Give it new credentials")
     browser.fill("User", getpass.getuser())
     browser.fill("Private key", (zone.folder / "host-key").read_text())
@@ -248,7 +248,7 @@ def test_without_script_a_disk_is_added_priced_and_replaces_the_first(zone: Zone
         browser.press("Test and add")
         browser.see("disk is", "h1")
         reload_until("disk is added")
-        browser.press("Open it")
+        browser.press("Open the target")
         for label, value in (("Price", "4,50"), ("Currency", "eur"), ("Use at most", "1500 GiB")):
             browser.fill(label, value)
         browser.choose("Where it is", "Somewhere else")
@@ -261,7 +261,7 @@ def test_without_script_a_disk_is_added_priced_and_replaces_the_first(zone: Zone
         browser.fill("Use at most", "1500 GiB")
         browser.press("Save")
         browser.see("4.50 EUR", "#facts")
-        browser.see("only on your word", "#asks")
+        browser.see("but it was found in this house", "#asks")
         assert browser.value("Use at most") == "1500 GiB"
         browser.press("Pause")
         browser.see("disk is paused", "h1")
@@ -351,7 +351,7 @@ def test_a_new_device_appears_by_itself_and_its_absence_is_explained(zone: Zone,
     browser.see("It is on", "#heading")
     within(10, 10, "a device is invited, joins and is shown")
     assert {node["name"] for node in laptop.api("nodes")["items"]} == {"nas", "laptop"}
-    browser.press("Open it")
+    browser.press("Open the device")
     browser.fill("Name", "travel")
     browser.press("Save")
     browser.see("travel is on", "h1")

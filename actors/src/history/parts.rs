@@ -145,13 +145,14 @@ impl Parts {
         Ok(index)
     }
 
-    /// Saves the index of a part, if that is missing and may be kept.
-    pub fn prepare(&self, id: PartId) -> Result<(), CatalogError> {
+    /// Saves the index of a part, if that is missing and may be kept. False if the home does not take it.
+    pub fn prepare(&self, id: PartId) -> Result<bool, CatalogError> {
         let (layer, part) = self.record(id)?;
-        if may_keep(&self.home, &self.state, layer, part) && !self.path_of(layer, part).exists() {
-            self.load(id)?;
+        let path = self.path_of(layer, part);
+        if !may_keep(&self.home, &self.state, layer, part) || path.exists() {
+            return Ok(true);
         }
-        Ok(())
+        self.load(id).map(|_| path.exists())
     }
 
     fn path_of(&self, layer: &Layer, part: &Part) -> PathBuf {

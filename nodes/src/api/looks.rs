@@ -178,8 +178,7 @@ fn edition(state: &State) -> u64 {
     hash.finish()
 }
 
-/// Indexes the newest checkpoint in the background, once, because a person who opens a page may search next. If that
-/// fails, their search meets the same fault and names it.
+/// Indexes the newest checkpoint in the background, once, because a person who opens a page may search next.
 pub fn prepare(api: &Api) {
     let Ok(mut prepared) = api.looks.prepared.clone().try_lock_owned() else { return };
     let newest = api.node.cluster.view().checkpoints.values().filter(|c| c.is_complete()).map(|c| (c.seq, c.id)).max();
@@ -187,7 +186,7 @@ pub fn prepare(api: &Api) {
     let node = api.node.clone();
     let work = move || {
         *prepared = Some(newest);
-        let done = node.zone(None).and_then(|zone| History::watched(&zone, Arc::default()).prepare(newest));
+        let done = node.zone(None).map(|zone| History::watched(&zone, Arc::default()).prepare(newest));
         dropped("index the newest checkpoint", done);
     };
     dropped("start a thread for an index", aside(work));

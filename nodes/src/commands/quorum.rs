@@ -1,10 +1,11 @@
 //! `zone recover-quorum`: the owner goes on with one node when the majority is lost for good.
 
 use zoneward_actors::node::removal::ask_peers;
-use zoneward_actors::restore::recover::{History, Obstacle, WentOn, go_on_alone};
+use zoneward_actors::restore::recover::{History, Note, Obstacle, WentOn, go_on_alone};
 use zoneward_actors::zone::{Zone, sealed_key};
 
 use super::keys::{NO_PASSPHRASE, adopt, needs_newest_words, newer_files, unlock};
+use super::question::{agrees, is_person};
 use super::{home, open, serving};
 use crate::cli::{Global, ZoneCommand};
 use crate::errors::{Failure, table};
@@ -58,7 +59,11 @@ fn recover_quorum(g: &Global, out: Out, confirm: Option<&str>, history: History)
     let zone = open(g)?;
     let unlocked = unlock(g, &zone)?;
     let lacks_words = !unlocked.is_from_target && !newer_files(&zone, &unlocked).is_empty();
-    let went = go_on_alone(zone, &unlocked.keys, history).map_err(|e| stopped(e, lacks_words))?;
+    let accepts = |note: &Note| {
+        out.warn(super::recover::note(note));
+        history == History::Targets || !is_person(g, out) || agrees(super::recover::WAS_IT_YOU)
+    };
+    let went = go_on_alone(zone, &unlocked.keys, history, accepts).map_err(|e| stopped(e, lacks_words))?;
     let mut zone = open(g)?;
     if unlocked.is_from_target {
         adopt(&mut zone, &unlocked)?;

@@ -286,6 +286,9 @@ fn tell_found(out: Out, found: &Found) {
     notes.iter().for_each(|n| out.warn(n));
 }
 
+/// The question that follows [`Note::Mandated`].
+pub(super) const WAS_IT_YOU: &str = "Did one of you remove a device? [y/N]";
+
 pub(super) fn note(n: &Note) -> String {
     match n {
         Note::NoHead { target } => format!(

@@ -286,7 +286,7 @@ pub fn owner_only(v: &Visit, first: impl maud::Render, typed: &str) -> Markup {
             p { (say!(v, "The source is write-only, and the passphrase never goes through a browser. Type this on a device of the zone:",
                 "此备份源为只写模式，需要口令才能打开，而口令不会经过浏览器。请在区域内的任一设备上输入：")) }
             (command(v, typed))
-            @if typed.ends_with(" DIR") { p.hush { (say!(v, "DIR is the folder to restore into.", "请把 DIR 换成存放恢复文件的文件夹。")) } }
+            @if typed.ends_with(" DIR") { p.hush { (name("DIR")) (say!(v, " is the folder to restore into.", " 是存放恢复文件的文件夹。")) } }
         },
     )
 }

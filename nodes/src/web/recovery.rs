@@ -109,8 +109,8 @@ fn kit(v: &Visit, r: &RecoveryView) -> Markup {
     let on_device = html! { (say!(v, "On ", "在 ")) (name(&r.device)) };
     let what = say!(
         v,
-        "Its 24 words open your backups when all devices are gone. Nothing else does. This page never shows them.",
-        "所有设备都丢失时，要靠套件上的 24 个单词打开备份；没有它们，谁也打不开。此页面绝不会显示这些单词。"
+        "Its 24 words open your backups when all devices are gone. Nobody can replace them. This page never shows them.",
+        "所有设备都丢失时，要靠套件上的 24 个单词打开备份；这些单词丢了，谁也无法补发。此页面绝不会显示这些单词。"
     );
     html! {
         h2 { (say!(v, "The recovery kit", "恢复套件")) }

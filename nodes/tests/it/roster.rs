@@ -279,6 +279,18 @@ fn a_device_that_goes_on_by_its_mandates_is_overruled_by_a_takeover() {
 }
 
 #[test]
+fn a_takeover_warns_of_a_newer_state_that_has_only_mandates() {
+    let mut zone = Zone::three();
+    back_up(&zone, 0, 1, &[]);
+    without_passphrase(&zone, &["node", "remove", "third"]);
+    zone.catch_up(1, 0);
+    zone.kill(1);
+    back_up(&zone, 0, 2, &[]);
+    zone.kill(0);
+    ends(&zone.run(1, &["zone", "recover-quorum", "--confirm", "home"]), 0, UNCONFIRMED);
+}
+
+#[test]
 fn status_asks_for_a_signature_while_recover_would_stop_and_an_invite_gives_it() {
     let mut zone = Zone::three();
     back_up(&zone, 0, 1, &[]);

@@ -220,15 +220,16 @@ impl Placer<'_> {
     }
 }
 
-/// Only root gives a folder away. Another user keeps all rights in it, and a group that is not the stored one gets no more
-/// than everybody had.
+/// Only root gives a folder away, and not on every disk. Whoever keeps it keeps all rights in it, and a group that is not
+/// the stored one gets no more than everybody had.
 fn as_it_was(fd: &OwnedFd, was: &Above, me: u32) -> std::io::Result<()> {
     let known = |id: u32| Some(id).filter(|id| *id != u32::MAX);
     let (uid, gid) = (known(was.uid).filter(|_| me == 0).map(Uid::from_raw), known(was.gid).map(Gid::from_raw));
-    let mode = match chownat(fd, c"", uid, gid, AtFlags::EMPTY_PATH) {
-        Ok(()) => was.mode,
-        Err(Errno::PERM) if me != 0 => was.mode & (!0o2070 | (was.mode & 0o7) << 3),
-        Err(e) => return Err(e.into()),
-    };
-    set_mode(fd, if me == 0 { mode } else { mode | 0o700 })
+    match chownat(fd, c"", uid, gid, AtFlags::EMPTY_PATH) {
+        Ok(()) => set_mode(fd, if me == 0 { was.mode } else { was.mode | 0o700 }),
+        Err(e) => {
+            set_mode(fd, was.mode & (!0o2070 | (was.mode & 0o7) << 3) | 0o700)?;
+            if me != 0 && e == Errno::PERM { Ok(()) } else { Err(e.into()) }
+        }
+    }
 }

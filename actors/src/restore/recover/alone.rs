@@ -109,8 +109,14 @@ fn word(state: &State, owner: &OwnerKeys, me: NodeId) -> Result<Command, ZoneErr
     Ok(Command::RecoverQuorum { generation, signature })
 }
 
-/// Goes on with this node alone. The home has to be opened again afterwards. No daemon may serve it.
-pub fn go_on_alone(mut zone: Zone, owner: &OwnerKeys, history: History) -> Result<WentOn, Obstacle> {
+/// Goes on with this node alone. The home has to be opened again afterwards. No daemon may serve it. `accepts` is
+/// asked about a newer state that has only mandates.
+pub fn go_on_alone(
+    mut zone: Zone,
+    owner: &OwnerKeys,
+    history: History,
+    accepts: impl Fn(&Note) -> bool,
+) -> Result<WentOn, Obstacle> {
     let (heads, mut unasked) = ask(&zone);
     let unknown: Vec<_> = heads.iter().filter(|(_, head)| is_unknown(&zone, head)).collect();
     // A head that only changed the voters names system data that this home has seen.
@@ -120,6 +126,13 @@ pub fn go_on_alone(mut zone: Zone, owner: &OwnerKeys, history: History) -> Resul
         Some((id, head)) => newer(&zone, *id, head, owner, history)?,
         None => None,
     };
+    for note in found.iter().flat_map(|found| &found.notes) {
+        if let Note::Mandated { voters } = note
+            && !accepts(note)
+        {
+            return Err(Obstacle::Unbacked(voters.join(", ")));
+        }
+    }
     let (me, took_over) = (zone.node(), found.is_some());
     let may_be_removed = !took_over && unknown.iter().any(|(_, h)| !is_news(h) && !h.payload.voters.contains(&me));
     let Some(found) = found else {

@@ -71,11 +71,12 @@ pub fn find(
             _ => break,
         }
     }
+    let mut at_most = Backing::Signed;
     if !only_here {
         let mut passed = 0;
-        if let Some((system, head)) = best.1.as_ref().and_then(|h| successor(&opened, (&best.0, h), owner)) {
+        if let Some((system, head, backing)) = best.1.as_ref().and_then(|h| successor(&opened, (&best.0, h), owner)) {
             passed = best.1.map_or(0, |h| h.payload.n);
-            best = (system, Some(head));
+            (best, at_most) = ((system, Some(head)), backing);
         }
         compare(&opened, best.1.as_ref(), passed, owner, &mut notes)?;
     }
@@ -100,7 +101,7 @@ pub fn find(
         notes.push(Note::Wasteful { target });
     }
     let time_ms = head.as_ref().map_or(system.time_ms, |h| h.payload.time_ms);
-    let backing = system.backing(head.as_ref());
+    let backing = system.backing(head.as_ref()).min(at_most);
     let lone_signer = (backing == Backing::Lone).then(|| system.state.label(system.sealer));
     let exported_user = system.exported_user().map(str::to_owned);
     let is_seconded = backing == Backing::Signed && head.as_ref().is_some_and(|h| !h.seconds.is_empty());
@@ -176,7 +177,7 @@ fn successor(
     opened: &Opened,
     (known, vouched): (&System, &SignedHead),
     owner: &OwnerKeys,
-) -> Option<(System, SignedHead)> {
+) -> Option<(System, SignedHead, Backing)> {
     let heads = opened.values().filter_map(|o| head_on(o.target.as_ref(), o.alias, owner).ok().flatten());
     let head = heads.filter(|h| vouched.against(h) == Against::Unvouched).max_by_key(|h| h.payload.n)?;
     // Without this state, `compare` stops at its head.
@@ -185,9 +186,10 @@ fn successor(
     let (then, now) = (vouched.standing.as_ref()?, system.voters()?);
     let voters = if then.leads_to(&now.standing) { &now.nodes } else { &vouched.payload.voters };
     // The sealer does not count: anybody can name an old state in a new head.
-    let is_backed =
-        now.standing.generation >= then.generation && system.backing_by(voters, Some(&head), None) != Backing::Lone;
-    (is_backed && may_replace(&system, known)).then_some((system, head))
+    let backing = system.backing_by(voters, Some(&head), None);
+    // The owner's word may be younger than the state that both heads name.
+    let is_current = now.standing.generation >= then.generation || head.payload.raw_id == vouched.payload.raw_id;
+    (is_current && backing != Backing::Lone && may_replace(&system, known)).then_some((system, head, backing))
 }
 
 /// Compares each target's head with the newest. An older one is reported; another of the same number is an error.

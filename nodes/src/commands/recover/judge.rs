@@ -35,7 +35,7 @@ pub(super) fn judge(
         return Ok(());
     }
     let is_mandated = found.notes.iter().any(|note| matches!(note, Note::Mandated { .. }));
-    if is_mandated && asks && !a.only_this_target && !a.list && !agrees("Did one of you remove a device? [y/N]") {
+    if is_mandated && asks && !a.only_this_target && !a.list && !agrees(super::WAS_IT_YOU) {
         return Err(forgeable().help("nothing was recovered. Name another target, which may show the true state"));
     }
     let Some(signer) = &found.lone_signer else { return Ok(()) };

@@ -23,7 +23,7 @@ pub fn starts(v: &Visit, r: &RecoveryView) -> Markup {
                     @if n > 0 { (say!(v, "Or from ", "或者从 ")) } @else { (say!(v, "From ", "从 ")) }
                     strong { (name(&target.name)) }
                     (say!(v, "", " 恢复"))
-                    @if target.needs_credentials { span.hush { (say!(v, " · FILE is the file with its credentials", " · FILE 是它的凭据文件")) } }
+                    @if target.needs_credentials { span.hush { " · " (name("FILE")) (say!(v, " is the file with its credentials", " 是它的凭据文件")) } }
                     @if !target.newest { span.hush { (say!(v, " · lacks the newest backup", " · 还没有最新的备份")) } }
                 }
                 (command(v, &target.command))
@@ -45,7 +45,7 @@ pub fn page(v: &Visit, r: &RecoveryView) -> Page {
         (back(v, "recovery", say!(v, "Recovery", "恢复")))
         (heading(&title, about))
         div.card { ol.steps {
-            li { p { (say!(v, "Install Zoneward on a Linux computer. Do not make a new zone there. With the package, begin each command with sudo.", "在一台 Linux 电脑上安装 Zoneward，不要在上面新建区域。如果用的是软件包，请在每条命令前加上 sudo。")) } }
+            li { p { (say!(v, "Install Zoneward on a Linux computer. Do not make a new zone there. With the package, begin each command with ", "在一台 Linux 电脑上安装 Zoneward，不要在上面新建区域。如果用的是软件包，请在每条命令前加上 ")) (name("sudo")) (say!(v, ".", "。")) } }
             li {
                 p { (say!(v, "Type one of these, for a target that is left. A disk may have another path there. You are asked for the kit’s 24 words.",
                     "任选一个还在的备份目标，输入对应的命令。磁盘在新电脑上的路径可能不同。程序会询问套件上的 24 个单词。")) }

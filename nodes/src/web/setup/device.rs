@@ -218,7 +218,7 @@ fn leaving(v: &Visit, setup: &Setup, n: &NodeView) -> Markup {
         div.card {
             p {
                 a href=(v.to("devices/new")) { (say!(v, "Add the new device", "先添加新设备")) }
-                (say!(v, ", then let it take over this one's sources. NEW is its name:", "，再让它接管这台设备的备份源（把 NEW 换成新设备的名称）："))
+                (named(say!(v, ", then let it take over this one's sources. @ is its name:", "，再让它接管这台设备的备份源（把 @ 换成新设备的名称）："), &["NEW"]))
             }
             (command(v, &format!("zoneward node replace {own} NEW")))
             @if setup.nodes.len() > 1 {
