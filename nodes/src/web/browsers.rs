@@ -73,7 +73,6 @@ fn row(v: &Visit, browser: &BrowserView, is_own: bool) -> Markup {
             th scope="row" {
                 strong id=(label) { @if browser.name.is_empty() { (say!(v, "Unknown browser", "未知浏览器")) } @else { (name(&browser.name)) } }
                 span.hush { (used) }
-                @if let Some(address) = &browser.address { span.hush.narrow { (name(address)) } }
             }
             td.wide {
                 (v.moment(&browser.since))

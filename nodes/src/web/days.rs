@@ -25,10 +25,12 @@ pub fn strip(v: &Visit, days: &[DayView], with_link: bool) -> Markup {
     let date = |day: &DayView| day.date.parse().map(|date| v.date(date)).unwrap_or_default();
     let count = |class| days.iter().filter(|day| bar(v, day).0 == class).count();
     let (n, done, partial, missed) = (days.len(), count("done"), count("partial"), count("failed") + count("none"));
+    // Today counts once it has a backup.
+    let counted = done + partial + missed;
     let sum = say!(
         v,
-        "Of {n} days: {done} backed up, {partial} with something left out, {missed} without a backup",
-        "{n} 天中：{done} 天已备份，{partial} 天有内容未能备份，{missed} 天没有备份"
+        "Of {counted} days: {done} backed up, {partial} with something left out, {missed} without a backup",
+        "{counted} 天中：{done} 天已备份，{partial} 天有内容未能备份，{missed} 天没有备份"
     );
     html! {
         h2 {

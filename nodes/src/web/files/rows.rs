@@ -107,7 +107,7 @@ fn row(v: &Visit, a: &Asked, f: &FilesView, file: &FileView, seq: u64) -> Markup
                         @if file.left_out { (say!(v, "No longer backed up, last seen ", "已不再备份，最后见于")) }
                         @else { (say!(v, "Deleted, last seen ", "已删除，最后见于")) }
                         span.nowrap { (day) }
-                        @if is_open { " " span.nowrap { "· " a href=(v.to(&address)) { (say!(v, "Get it back", "找回")) } } }
+                        @if is_open { (say!(v, ". ", "。")) a.nowrap href=(v.to(&address)) { (say!(v, "Get it back", "找回")) } }
                     }
                 }
                 @if file.owner_only && (f.owner_only.is_empty() || !a.q.is_empty()) { span.hush { (say!(v, "Needs the owner’s key", "需要所有者密钥")) } }

@@ -164,7 +164,7 @@ fn facts(v: &Visit, s: &SourceView) -> Markup {
             dt { (say!(v, "Next backup", "下次备份")) }
             dd {
                 @match &s.next_run { Some(at) => (v.moment(at)), None => (say!(v, "Only when you ask", "仅手动")) }
-                " " span.nowrap { "· " a href=(v.to("setup#schedules")) { (say!(v, "Set the time", "设定时间")) } }
+                (say!(v, ". ", "。")) a.nowrap href=(v.to("setup#schedules")) { (say!(v, "Set the time", "设定时间")) }
             }
             @if s.write_only { dt { (say!(v, "Write-only", "只写")) } dd { (say!(v, "Only the owner's key opens its backups.", "只有所有者密钥才能打开它的备份。")) } }
             @if !s.commands.is_empty() {
