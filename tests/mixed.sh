@@ -97,6 +97,22 @@ start laptop
 back_up desktop
 on laptop -q check --read-data
 
+echo "a zone of the first release stays open to it, and a new one until it stores much"
+mkdir "$work/photos"
+head -c 20M /dev/urandom >"$work/photos/film"
+program+=([upgraded]=$old [fresh]=$new)
+for zone in upgraded fresh; do
+  on "$zone" -q init --target "$work/$zone-target" >/dev/null
+  program[$zone]=$new
+  on "$zone" -q backup "$work/photos"
+  program[$zone]=$old
+  if [ "$zone" = upgraded ]; then
+    on "$zone" -q check --read-data
+  else
+    says newer on "$zone" check --read-data || fail "the first release judges sectors with shared leaves"
+  fi
+done
+
 echo "a home in a backup of the first release is named, and goes into no export"
 program[ann/home]=$old
 mkdir "$work/ann"

@@ -3,6 +3,7 @@
 pub mod bucket_locks;
 pub mod copy_sector;
 pub(crate) mod first_target;
+pub(crate) mod hashing;
 pub mod keyless;
 pub(crate) mod new_copy;
 pub(crate) mod relay;

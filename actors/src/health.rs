@@ -2,5 +2,6 @@
 
 pub mod audit;
 pub mod check;
+pub mod identify;
 pub mod suspects;
 pub(crate) mod verify_copy;

@@ -11,6 +11,7 @@
 //! catalogs/          local copies of catalog parts, and their indexes
 //! index/             the chunk index (a cache)
 //! short-targets.json targets that take no long sectors, as they were seen last
+//! new-zone           the zone was not made by the first release, so it may leave that one behind
 //! lessons/           how each bucket wants to be asked (a cache)
 //! places.json        where the nodes last found targets and sources
 //! pieces/            hashes of the pieces of copies that the zone has no key to (a cache)

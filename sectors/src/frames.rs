@@ -1,6 +1,7 @@
 //! zstd frames, the seek table of the seekable format, and Padmé lengths (`docs/format.md` §4).
 
 use std::io;
+use std::ops::Range;
 
 use crate::limits::{FRAME_RAW_MAX, FRAME_TAR_MAX, FRAMES_MAX};
 
@@ -97,6 +98,11 @@ pub fn stored_len(len: usize) -> usize {
     9 + len + 3 * len.div_ceil(BLOCK_MAX).max(1)
 }
 
+/// Where byte `offset` of its content lies in such a frame.
+pub fn stored_at(offset: usize) -> usize {
+    stored_len(offset + 1) - 1
+}
+
 /// Appends a frame of raw blocks: readable by any zstd, at the speed of copying.
 pub fn store(data: &[u8], out: &mut Vec<u8>) {
     out.reserve(stored_len(data.len()));
@@ -184,9 +190,15 @@ impl SeekTable {
     }
 
     /// Frame `i`: its raw range and its tar range.
-    pub fn frame(&self, i: usize) -> Option<(std::ops::Range<u64>, std::ops::Range<u64>)> {
+    pub fn frame(&self, i: usize) -> Option<(Range<u64>, Range<u64>)> {
         let (a, b) = (self.starts.get(i)?, self.starts.get(i + 1)?);
         Some((a.0..b.0, a.1..b.1))
+    }
+
+    /// The frames that have bytes in a range of the raw sector.
+    pub fn frames_in(&self, raw: Range<u64>) -> impl Iterator<Item = (Range<u64>, Range<u64>)> {
+        let first = self.starts.partition_point(|s| s.0 <= raw.start).saturating_sub(1);
+        (first..).map_while(move |i| self.frame(i).filter(|(frame, _)| frame.start < raw.end))
     }
 
     /// The frame that holds byte `tar` of the tar stream.

@@ -24,6 +24,7 @@ pub mod header;
 pub mod homes;
 pub mod index;
 pub mod keyfile;
+pub mod leaves;
 pub mod limits;
 pub mod owner;
 pub mod pack;

@@ -42,7 +42,7 @@ use crate::header::Header;
 use crate::ids::{LayerId, SectorId, SourceId};
 use crate::index::ChunkIndex;
 use crate::restore::{NoCopy, OpenSectors};
-use crate::sector_writer::{Finished, SectorFacts, SectorOut, SectorWriteError};
+use crate::sector_writer::{Finished, SectorFacts, SectorOut, SectorWriteError, Spare};
 use crate::stream::RecordKeys;
 
 /// Why packing stopped. Sealed sectors stay; the open one is to be thrown away.
@@ -73,6 +73,7 @@ pub struct OpenedSector {
     pub header: Header,
     pub keys: RecordKeys,
     pub out: Arc<dyn SectorOut>,
+    pub spare: Spare,
 }
 
 /// A part of a layer that now lies in a sector.
@@ -317,7 +318,7 @@ impl<'a, S: Sectors> Packer<'a, S> {
         fingerprint_key: [u8; 32],
         sectors: &'a mut S,
     ) -> Result<Self, PackError> {
-        let place = place::Placing::new(sectors, table, settings.zstd_level)?;
+        let place = place::Placing::new(sectors, table, settings.zstd_level, fingerprint_key)?;
         Ok(Self { settings, index, gear, fingerprint_key, place })
     }
 

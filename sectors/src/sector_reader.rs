@@ -9,8 +9,9 @@ use crate::crypto::Secret32;
 use crate::frames::{FrameError, FrameReader, SeekTable};
 use crate::header::{Header, HeaderError};
 use crate::ids::{Digest, SectorId};
-use crate::limits::{HEADER_LEN, INDEX_LEN_MAX};
-use crate::stream::{Layout, Leaf, Trailer, TrailerError, raw_id};
+use crate::leaves::{self, Leaves};
+use crate::limits::{HEADER_LEN, INDEX_LEN_MAX, SEGMENT_LEN};
+use crate::stream::{Layout, Leaf, Piece, Trailer, TrailerError, raw_id};
 use crate::stripes::Stripes;
 
 mod announce;
@@ -116,8 +117,10 @@ pub struct SectorReader {
     /// The trailer is the sealed one. Else no copy has it right, and what is known of the sector stands for it.
     is_sealed: bool,
     table: Arc<SeekTable>,
+    /// The plain leaves of the segments that the table was read from.
+    table_leaves: Vec<Leaf>,
     /// Each segment must match its leaf hash too.
-    leaves: Option<Vec<Leaf>>,
+    leaves: Option<Leaves>,
     /// Segments that no copy has right: they are not asked for again.
     gone: Mutex<BTreeSet<u64>>,
 }
@@ -159,7 +162,7 @@ impl SectorReader {
             return Err(SectorReadError::Other("its trailer names another raw id"));
         }
         let mut reader = Self::of(Arc::new(own), None, trailer);
-        reader.table = Arc::new(reader.read_table()?);
+        reader.read_table()?;
         Ok(reader)
     }
 
@@ -183,16 +186,27 @@ impl SectorReader {
         if let Some(trailer) = sealed {
             reader.trailer = trailer;
         }
-        reader.table = Arc::new(match reader.read_table() {
-            Err(e) if e.is_damage() => Some(walk::frames(&reader)).filter(|t| t.frames() > 0).ok_or(e)?,
-            table => table?,
-        });
+        match reader.read_table() {
+            Err(e) if e.is_damage() => {
+                reader.table = Arc::new(Some(walk::frames(&reader)).filter(|t| t.frames() > 0).ok_or(e)?);
+            }
+            read => read?,
+        }
         Ok(reader)
     }
 
     fn of(own: Arc<Records>, others: Option<Arc<dyn OtherCopies>>, trailer: Trailer) -> Self {
         let table = Arc::new(SeekTable::new());
-        Self { own, others, trailer, is_sealed: true, table, leaves: None, gone: Mutex::default() }
+        Self {
+            own,
+            others,
+            trailer,
+            is_sealed: true,
+            table,
+            table_leaves: Vec::new(),
+            leaves: None,
+            gone: Mutex::default(),
+        }
     }
 
     /// From now on what is wrong in this copy comes from the others.
@@ -201,10 +215,35 @@ impl SectorReader {
     }
 
     /// A reader of this sector that also checks each segment against its leaf hash, not only its tag.
-    pub fn comparing(&self) -> Result<Self, SectorReadError> {
+    pub fn comparing(&self, fingerprint_key: &[u8; 32]) -> Result<Self, SectorReadError> {
+        self.comparing_with(self.leaves()?, fingerprint_key)
+    }
+
+    /// The same for system data, whose leaves are plain and need no key. A damaged leaf table must not stop a recovery,
+    /// so the leaves are then made from the segments, and checked against the raw id.
+    pub fn comparing_plain(&self) -> Result<Self, SectorReadError> {
+        let leaves = self.leaves().or_else(|e| {
+            let (mut buffer, len) = (RawBuffer::default(), self.layout().raw_len());
+            let leaf =
+                |at: u64| self.read_raw_into(at..len.min(at + SEGMENT_LEN as u64), &mut buffer).map(leaves::plain);
+            let made: Vec<Leaf> = (0..len).step_by(SEGMENT_LEN).map(leaf).collect::<Result<_, _>>()?;
+            if raw_id(&made) == self.trailer.raw_id { Ok(made) } else { Err(e) }
+        })?;
+        self.comparing_with(leaves, &[0; 32])
+    }
+
+    fn comparing_with(&self, leaves: Vec<Leaf>, fingerprint_key: &[u8; 32]) -> Result<Self, SectorReadError> {
         let mut reader = Self::of(self.own.clone(), self.others.clone(), self.trailer.clone());
-        reader.leaves = Some(self.leaves()?);
+        let is_forged = !leaves.ends_with(&self.table_leaves);
+        reader.leaves = Some(Leaves::new(leaves, *fingerprint_key));
         (reader.is_sealed, reader.table) = (self.is_sealed, self.table.clone());
+        // With a forged seek table, right segments of all copies would fail. If no copy has a better one, they do.
+        if is_forged
+            && let Err(e) = reader.read_table()
+            && !e.is_damage()
+        {
+            return Err(e);
+        }
         Ok(reader)
     }
 
@@ -213,16 +252,19 @@ impl SectorReader {
         self.leaves.is_some()
     }
 
-    fn read_table(&self) -> Result<SeekTable, SectorReadError> {
+    fn read_table(&mut self) -> Result<(), SectorReadError> {
         let (at, n) = self.trailer.seek_table;
         if n > SeekTable::encoded_len(crate::limits::FRAMES_MAX as usize) {
             return Err(SectorReadError::Range);
         }
-        let table = SeekTable::parse(&self.read_raw(at..at.saturating_add(n))?, at)?;
+        let (before, mut buffer) = (at % SEGMENT_LEN as u64, RawBuffer::default());
+        let segments = self.read_raw_into(at - before..at.saturating_add(n), &mut buffer)?;
+        let table = SeekTable::parse(&segments[before as usize..], at)?;
         if table.end().1 != self.trailer.tar_len {
             return Err(FrameError::SeekTable("its end is not the tar's").into());
         }
-        Ok(table)
+        (self.table, self.table_leaves) = (Arc::new(table), segments.chunks(SEGMENT_LEN).map(leaves::plain).collect());
+        Ok(())
     }
 
     pub fn trailer(&self) -> &Trailer {
@@ -261,8 +303,8 @@ impl SectorReader {
         }
         let done = self.read_of_any(&mut |copy| {
             copy.segment(i, scratch, out)?;
-            match self.leaves.as_ref().and_then(|l| l.get(i as usize)) {
-                Some(leaf) if leaf != blake3::hash(out).as_bytes() => Err(SectorReadError::Leaf(i)),
+            match &self.leaves {
+                Some(leaves) if !leaves.have(i, out, &self.table) => Err(SectorReadError::Leaf(i)),
                 _ => Ok(()),
             }
         });
@@ -276,6 +318,11 @@ impl SectorReader {
     /// The root from which the keys of its stripes derive.
     pub fn audit_root(&self) -> &Secret32 {
         self.own.keys.audit_root()
+    }
+
+    /// The hash of this copy's leaf table and trailer as they are stored. Both must authenticate.
+    pub fn last_piece(&self) -> Result<Piece, SectorReadError> {
+        self.own.last_piece()
     }
 
     /// Hands what lies before the segments to `stripes`.
@@ -341,7 +388,7 @@ impl SectorReader {
     /// The leaf hashes, checked against the raw id.
     pub fn leaves(&self) -> Result<Vec<Leaf>, SectorReadError> {
         if let Some(leaves) = &self.leaves {
-            return Ok(leaves.clone());
+            return Ok(leaves.all.clone());
         }
         let mut right = Vec::new();
         self.read_of_any(&mut |copy| {

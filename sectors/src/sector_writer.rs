@@ -3,14 +3,17 @@
 //! Segments are independent, so sealing them can be spread over worker threads: the writer fills 1 MiB buffers in order
 //! and hands them over; whoever takes a [`SealJob`] hashes, seals and writes it at its place.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
+use blake3::hazmat::ChainingValue;
 use crossbeam_channel::{Receiver, Sender, unbounded};
 
 use crate::frames::{self, SeekTable};
 use crate::header::Header;
 use crate::ids::{CheckpointId, Digest, NodeId, SectorId, ZoneId};
+use crate::leaves::{self, BLOCK_LEN, Block};
 use crate::limits::{HEADER_LEN, SEGMENT_LEN, SEGMENTS_MAX};
 use crate::pax;
 use crate::stream::{Layout, Leaf, Piece, RecordKeys, Trailer, raw_id};
@@ -32,6 +35,15 @@ pub struct SectorFacts {
     pub created_ms: u64,
 }
 
+/// Which hashes a writer spares. By default it spares none, as the first release expects.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Spare {
+    /// Leaves share the work of fingerprints ([`crate::leaves`]).
+    pub leaves: bool,
+    /// Stored bytes are not hashed, so the copy has no stored id.
+    pub pieces: bool,
+}
+
 /// Why a sector could not be written.
 #[derive(Debug, thiserror::Error)]
 pub enum SectorWriteError {
@@ -50,13 +62,16 @@ pub struct SealJob {
     index: u32,
     last: bool,
     buf: Vec<u8>,
+    /// The key of fingerprints and the segment's blocks, for a shared leaf.
+    blocks: Option<([u8; 32], Vec<Block>)>,
+    hash_piece: bool,
     done: Sender<Sealed>,
 }
 
 struct Sealed {
     index: u32,
     leaf: Leaf,
-    piece: Piece,
+    piece: Option<Piece>,
     buf: Vec<u8>,
     result: io::Result<()>,
 }
@@ -64,9 +79,10 @@ struct Sealed {
 impl SealJob {
     /// Hashes, seals and writes the segment, and reports to its writer.
     pub fn run(mut self) {
-        let leaf = *blake3::hash(&self.buf).as_bytes();
+        let shared = self.blocks.and_then(|(key, blocks)| leaves::shared(&key, &self.buf, &blocks));
+        let leaf = shared.unwrap_or_else(|| leaves::plain(&self.buf));
         self.keys.seal_segment(self.index, self.last, &mut self.buf);
-        let piece = *blake3::hash(&self.buf).as_bytes();
+        let piece = self.hash_piece.then(|| blake3::hash(&self.buf).into());
         let result = self.out.write_at(Layout::segment_at(u64::from(self.index)), &self.buf);
         // The writer is gone only when it failed already; then nobody needs the report.
         let _ = self.done.send(Sealed { index: self.index, leaf, piece, buf: self.buf, result });
@@ -87,8 +103,10 @@ pub struct Finished {
     pub leaves: Vec<Leaf>,
     /// Bytes of the whole backup sector.
     pub file_len: u64,
-    /// Hashes of the pieces of its stored bytes.
-    pub pieces: Vec<Piece>,
+    /// Hashes of the pieces of its stored bytes, unless they were spared.
+    pub pieces: Option<Vec<Piece>>,
+    /// Bytes that were not hashed again for their leaves.
+    pub spared_len: u64,
 }
 
 /// Writes one sector.
@@ -104,7 +122,12 @@ pub struct SectorWriter {
     next_index: u32,
     leaves: Vec<Leaf>,
     /// The pieces of the header and of the segments so far.
-    pieces: Vec<Piece>,
+    pieces: Option<Vec<Piece>>,
+    /// The key of fingerprints, if leaves are shared.
+    leaf_key: Option<[u8; 32]>,
+    /// The chaining values of blocks that were not handed over yet, by their place in the raw sector.
+    values: VecDeque<(u64, ChainingValue)>,
+    spared_len: u64,
     raw_len: u64,
     class_len: u64,
     table: SeekTable,
@@ -137,11 +160,21 @@ impl SectorWriter {
             current: Vec::with_capacity(SEGMENT_LEN + 16),
             next_index: 0,
             leaves: Vec::new(),
-            pieces: vec![*blake3::hash(header.bytes()).as_bytes()],
+            pieces: Some(vec![first_piece(header)]),
+            leaf_key: None,
+            values: VecDeque::new(),
+            spared_len: 0,
             raw_len: 0,
             class_len: 1 << header.core().class_log2,
             table: SeekTable::new(),
         })
+    }
+
+    /// Spares hashes in a sector that is still empty.
+    pub fn sparing(mut self, spare: Spare, fingerprint_key: &[u8; 32]) -> Self {
+        self.leaf_key = spare.leaves.then_some(*fingerprint_key);
+        self.pieces.take_if(|_| spare.pieces);
+        self
     }
 
     /// Changes who seals segments: other threads, or this one.
@@ -197,13 +230,29 @@ impl SectorWriter {
         let i = sealed.index as usize;
         if self.leaves.len() <= i {
             self.leaves.resize(i + 1, [0; 32]);
-            self.pieces.resize(i + 2, [0; 32]);
         }
         self.leaves[i] = sealed.leaf;
-        self.pieces[i + 1] = sealed.piece;
+        if let (Some(pieces), Some(piece)) = (&mut self.pieces, sealed.piece) {
+            pieces.resize(self.leaves.len() + 1, [0; 32]);
+            pieces[i + 1] = piece;
+        }
         sealed.buf.clear();
         self.spare.push(sealed.buf);
         Ok(())
+    }
+
+    /// The blocks of the segment that is handed over next, with the values that are known of them.
+    fn take_blocks(&mut self) -> Vec<Block> {
+        let start = u64::from(self.next_index) * SEGMENT_LEN as u64;
+        let mut blocks = leaves::blocks_of(&self.table, self.next_index.into());
+        let passed = self.values.partition_point(|(at, _)| *at < start + SEGMENT_LEN as u64);
+        for (at, value) in self.values.drain(..passed) {
+            if let Some(block) = blocks.iter_mut().find(|block| start + u64::from(block.at) == at) {
+                block.value = Some(value);
+                self.spared_len += u64::from(block.len);
+            }
+        }
+        blocks
     }
 
     fn hand_over(&mut self, last: bool) -> Result<(), SectorWriteError> {
@@ -213,6 +262,8 @@ impl SectorWriter {
         let next = if last { Vec::new() } else { self.take_buffer()? };
         let buf = std::mem::replace(&mut self.current, next);
         let job = SealJob {
+            blocks: self.leaf_key.map(|key| (key, self.take_blocks())),
+            hash_piece: self.pieces.is_some(),
             keys: self.keys.clone(),
             out: self.out.clone(),
             index: self.next_index,
@@ -248,16 +299,18 @@ impl SectorWriter {
 
     /// Adds one zstd frame that holds `tar_len` bytes of the tar stream.
     pub fn add_frame(&mut self, frame: &[u8], tar_len: usize) -> Result<(), SectorWriteError> {
-        self.push_raw(frame)?;
         self.table.push(frame.len() as u32, tar_len as u32);
-        Ok(())
+        self.push_raw(frame)
     }
 
-    /// Adds tar bytes as one frame without compression.
-    pub fn add_stored(&mut self, tar: &[u8]) -> Result<(), SectorWriteError> {
-        frames::store_with(tar, |bytes| self.push_raw(bytes))?;
-        self.table.push(frames::stored_len(tar.len()) as u32, tar.len() as u32);
-        Ok(())
+    /// Adds a chunk as one frame without compression. `values` are those of its [`leaves::ChunkHash`].
+    pub fn add_stored(&mut self, chunk: &[u8], values: &[ChainingValue]) -> Result<(), SectorWriteError> {
+        if self.leaf_key.is_some() {
+            let places = (0..).step_by(BLOCK_LEN).map(|offset| self.raw_len + frames::stored_at(offset) as u64);
+            self.values.extend(places.zip(values.iter().copied()));
+        }
+        self.table.push(frames::stored_len(chunk.len()) as u32, chunk.len() as u32);
+        frames::store_with(chunk, |bytes| self.push_raw(bytes))
     }
 
     /// Compresses and adds tar bytes as frames of their own.
@@ -281,6 +334,8 @@ impl SectorWriter {
         pax::finish(&mut tar);
         self.add_tar(writer, &tar)?;
         let tar_len = self.tar_len();
+        // Shared leaves rely on the seek table, so its own segments have plain ones.
+        self.leaf_key = None;
         let seek_table = std::mem::take(&mut self.table).finish_with(self.raw_len, |bytes| self.push_raw(bytes))?;
         self.hand_over(true)?;
         while self.in_flight > 0 {
@@ -307,7 +362,9 @@ impl SectorWriter {
         self.out.write_at(layout.leaves_at(), &leaves)?;
         let sealed = self.keys.seal_trailer(&trailer).map_err(|e| io::Error::other(e.to_string()))?;
         self.out.write_at(layout.trailer_at(), &sealed)?;
-        self.pieces.push(last_piece(&leaves, &sealed));
+        if let Some(pieces) = &mut self.pieces {
+            pieces.push(last_piece(&leaves, &sealed));
+        }
         Ok(Finished {
             raw_id: trailer.raw_id,
             raw_len: self.raw_len,
@@ -317,8 +374,14 @@ impl SectorWriter {
             leaves: self.leaves,
             file_len: layout.file_len(),
             pieces: self.pieces,
+            spared_len: self.spared_len,
         })
     }
+}
+
+/// The hash of a sector's first piece.
+pub fn first_piece(header: &Header) -> Piece {
+    blake3::hash(header.bytes()).into()
 }
 
 /// The hash of a sector's last piece: its sealed leaf table and its trailer.

@@ -7,7 +7,7 @@ use crate::header::Header;
 use crate::ids::{CheckpointId, Digest, NodeId, SectorId, ZoneId};
 use crate::limits::{HEADER_LEN, SEGMENT_LEN, SEGMENTS_MAX};
 
-/// BLAKE3 of one segment's plaintext.
+/// The hash of one segment's plaintext ([`crate::leaves`]).
 pub type Leaf = [u8; 32];
 
 const TRAILER_PLAIN: usize = HEADER_LEN - TAG_LEN;

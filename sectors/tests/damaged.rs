@@ -12,11 +12,13 @@ use proptest::prelude::*;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::crypto::keyed_fingerprint;
 use zoneward_sectors::entry::{Entry, Extent, Kind, Meta};
-use zoneward_sectors::frames::SeekTable;
+use zoneward_sectors::frames::{FrameWriter, SeekTable};
+use zoneward_sectors::leaves::ChunkHash;
 use zoneward_sectors::limits::{HEADER_LEN, SEGMENT_LEN};
 use zoneward_sectors::place::Place;
 use zoneward_sectors::restore::{NoCopy, OpenSectors, Progress, Settings, restore};
 use zoneward_sectors::sector_reader::{OtherCopies, ReadRecords, Records, SectorReadError, SectorReader};
+use zoneward_sectors::sector_writer::{SectorWriter, Spare};
 use zoneward_sectors::stream::{Layout, Trailer};
 
 const KEY: [u8; 32] = [3; 32];
@@ -125,7 +127,7 @@ impl OpenSectors for Shelf {
     ) -> Result<Arc<SectorReader>, NoCopy> {
         match e {
             SectorReadError::Fingerprint | SectorReadError::Frame(_) if !failed.compares() => {
-                failed.comparing().map(Arc::new).map_err(|e| no_copy(&e))
+                failed.comparing(&KEY).map(Arc::new).map_err(|e| no_copy(&e))
             }
             e => Err(no_copy(e)),
         }
@@ -252,4 +254,58 @@ fn wrong_bytes_under_a_valid_tag_count_as_damage() {
     let alone = lost(vec![other.clone()]);
     assert!(!alone.is_empty() && alone.is_subset(&in_segments(&BTreeSet::from([1]))), "{alone:?}");
     assert_eq!(lost(vec![other, flipped(1, &[begin_of(4)])]), BTreeSet::new());
+}
+
+/// A copy whose segments have shared leaves.
+fn with_shared_leaves(c: &Copy) -> Vec<u8> {
+    let out = Arc::new(Memory::default());
+    let writer = SectorWriter::begin(c.facts, &c.header, c.keys(), out.clone(), None).unwrap();
+    let mut writer = writer.sparing(Spare { leaves: true, pieces: true }, &KEY);
+    for chunk in LARGE.map(|i| noise(i, LARGE_PART + usize::from(i))) {
+        writer.add_stored(&chunk, &ChunkHash::of(&KEY, &chunk).values).unwrap();
+    }
+    assert!(writer.finish(&mut FrameWriter::new(3).unwrap(), b"{}").unwrap().spared_len > 0);
+    out.bytes()
+}
+
+/// Changes a segment and seals it again, as somebody with the copy's key can.
+fn forged(c: &Copy, file: &[u8], i: u64, change: impl FnOnce(&mut [u8])) -> Arc<Memory> {
+    let (reader, start) = (c.open_in(Memory::of(file.to_vec())).unwrap(), i * SEGMENT_LEN as u64);
+    let mut segment = reader.read_raw(start..start + reader.layout().segment_len(i) as u64).unwrap();
+    change(&mut segment);
+    c.keys().seal_segment(i as u32, reader.layout().is_last(i), &mut segment);
+    let mut file = file.to_vec();
+    file[begin_of(i)..][..segment.len()].copy_from_slice(&segment);
+    Memory::of(file)
+}
+
+#[test]
+fn shared_leaves_tell_a_forged_copy_from_the_right_one() {
+    let (one, two) = (copy(9, 1, 24), copy(9, 2, 24));
+    let (file, other) = (with_shared_leaves(&one), with_shared_leaves(&two));
+    let right = one.open_in(Memory::of(file.clone())).unwrap();
+    let (layout, table_at) = (right.layout(), right.trailer().seek_table.0 as usize % SEGMENT_LEN);
+    let all = |reader: &SectorReader| reader.comparing(&KEY)?.read_raw(0..layout.raw_len());
+    let raw = all(&right).unwrap();
+    let content = forged(&one, &file, 1, |segment| segment[500_000] ^= 1);
+    // The first two frames change their lengths: the table still adds up, but names other blocks.
+    let table = forged(&one, &file, layout.segments() - 1, |segment| segment[table_at + 8..][..16].rotate_left(8));
+    for forged in [content, table] {
+        let alone = one.open_in(forged).unwrap();
+        assert!(matches!(all(&alone), Err(SectorReadError::Leaf(_))));
+        let all_copies = vec![Records::new(Memory::of(other.clone()), &two.header, &two.dek, layout)];
+        let helped = alone.with_others(Arc::new(Others { own: 1, all: all_copies }));
+        assert!(all(&helped).unwrap() == raw);
+    }
+}
+
+#[test]
+fn system_data_is_compared_with_its_raw_id_also_without_a_leaf_table() {
+    let (c, file) = &SECTOR.copies[0];
+    let leaves_at = Layout::of_raw(SECTOR.trailer.raw_len).unwrap().leaves_at() as usize;
+    for file in [file.clone(), flipped(0, &[leaves_at])] {
+        let read = |input| c.open_in(input)?.comparing_plain()?.read_raw(0..SECTOR.trailer.raw_len);
+        assert!(read(Memory::of(file.clone())).unwrap() == SECTOR.raw);
+        assert!(read(forged(c, &file, 1, |segment| segment[7] ^= 1)).unwrap_err().is_damage());
+    }
 }

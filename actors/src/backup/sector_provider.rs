@@ -20,6 +20,7 @@ use crate::backup::sector_time::SectorTime;
 use crate::clock::now_ms;
 use crate::copies::first_target::first_target;
 use crate::copies::first_target::first_target_but;
+use crate::copies::hashing;
 use crate::copies::new_copy::{TargetOut, mint_copy, record_stripes};
 use crate::zone::Zone;
 use crate::zone::catalogs::local_form;
@@ -184,7 +185,8 @@ impl<'a> Provider<'a> {
             system: false,
             created_ms: now_ms(),
         };
-        Ok(OpenedSector { facts, header: minted.header, keys: minted.keys, out: minted.out })
+        let spare = hashing::spare(self.zone.state(), sector);
+        Ok(OpenedSector { facts, header: minted.header, keys: minted.keys, out: minted.out, spare })
     }
 
     fn seal_sector(&mut self, sector: SectorId, done: Finished, parts: Vec<PlacedPart>) -> Result<(), ZoneError> {
@@ -219,10 +221,10 @@ impl<'a> Provider<'a> {
             refs,
             copy,
             stored_len: done.file_len,
-            stored_id: Some(stored_id(&done.pieces)),
+            stored_id: done.pieces.as_deref().map(stored_id),
         })?;
-        if self.write_only {
-            crate::copies::keyless::keep(&self.zone.home, &done.pieces);
+        if let Some(pieces) = done.pieces.as_ref().filter(|_| self.write_only) {
+            crate::copies::keyless::keep(&self.zone.home, pieces);
         }
         if let Some(index) = self.index {
             index.commit().map_err(crate::home::io_at("write", &self.zone.home.index()))?;
@@ -251,6 +253,7 @@ impl Sectors for Provider<'_> {
         if class > 36 {
             return Err(PackError::Provider("no class is large enough".into(), None));
         }
+        hashing::raise_new_zone(self.zone, estimate).map_err(|e| failed("a sector cannot be opened", e))?;
         if let Some(target) = self.zone.target(self.target) {
             target.prepare_for(estimate);
         }

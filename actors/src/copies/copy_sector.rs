@@ -10,9 +10,10 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CopyId, SectorId, TargetId};
 use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::sector_reader::{SEGMENTS_AHEAD, SectorReadError, SectorReader};
-use zoneward_sectors::sector_writer::{SectorOut, last_piece};
+use zoneward_sectors::sector_writer::{SectorOut, first_piece, last_piece};
 use zoneward_sectors::stream::{Layout, Leaf, Piece, stored_id};
 
+use crate::copies::hashing;
 use crate::copies::new_copy::{Minted, TargetOut, mint_copy, record_stripes, resume_copy};
 use crate::copies::relay::relay_sector;
 use crate::zone::Zone;
@@ -88,7 +89,7 @@ fn copy_from(
     unfinished: Unfinished,
 ) -> Result<u64, ZoneError> {
     // A second plaintext under one key and nonce would break the cipher: what does not match its leaf is never sealed.
-    let reader = opener.sector(zone.table().number(sector))?.comparing()?;
+    let reader = opener.sector(zone.table().number(sector))?.comparing(zone.keys().fingerprint_key())?;
     let leaves = reader.leaves()?;
     reader.sealed_trailer()?;
     let known = zone.state().sectors.get(&sector);
@@ -105,7 +106,9 @@ fn copy_from(
     };
     let len = reader.layout().file_len();
     progress.total.store(len, Ordering::Relaxed);
-    let (sent, pieces) = match send(&reader, &leaves, &minted, held, write_only, threads, progress) {
+    // A copy that is resumed reads its beginning again only if it will lose its key.
+    let hashed = write_only || (held < Layout::segment_at(1) && !hashing::spare(zone.state(), sector).pieces);
+    let (sent, pieces) = match send(&reader, &leaves, &minted, held, hashed, threads, progress) {
         Ok(sent) => sent,
         Err(e) => {
             unfinished.apply(zone, minted.copy, &minted.out)?;
@@ -169,14 +172,14 @@ impl SendOrder {
     }
 }
 
-/// Sends what the target does not hold yet. Answers also the hashes of all pieces, where all were made: what had been sent
-/// before is sealed again for that only where there is a `need`.
+/// Sends what the target does not hold yet. If the copy is to be `hashed`, the hashes of all pieces are answered too: what
+/// had been sent before is sealed again for that.
 fn send(
     reader: &SectorReader,
     leaves: &[Leaf],
     minted: &Minted,
     held: u64,
-    need: bool,
+    hashed: bool,
     threads: usize,
     progress: &CopyProgress,
 ) -> Result<(u64, Option<Vec<Piece>>), ZoneError> {
@@ -189,11 +192,11 @@ fn send(
     if from == 0 {
         minted.out.write_at(0, minted.header.bytes()).map_err(write_error)?;
     }
-    let begin = if need { 0 } else { first };
+    let begin = if hashed { 0 } else { first };
     let _ahead = reader.announce(begin..layout.segments(), SEGMENTS_AHEAD);
     let claimed = AtomicU64::new(begin);
     let turn = SendOrder { next: Mutex::new(begin), moved: Condvar::new(), failed: Mutex::default() };
-    let pieces = Mutex::new(vec![*blake3::hash(minted.header.bytes()).as_bytes()]);
+    let pieces = Mutex::new(vec![first_piece(&minted.header)]);
     let work = || {
         let (mut scratch, mut buf) = (Vec::new(), Vec::with_capacity(SEGMENT_LEN + 16));
         loop {
@@ -207,9 +210,9 @@ fn send(
             if let Err(e) = seal_one(reader, minted, i, &mut scratch, &mut buf) {
                 return turn.give_up(e);
             }
-            let piece = *blake3::hash(&buf).as_bytes();
+            let piece = hashed.then(|| Piece::from(blake3::hash(&buf)));
             let write = || {
-                pieces.lock().unwrap_or_else(|e| e.into_inner()).push(piece);
+                pieces.lock().unwrap_or_else(|e| e.into_inner()).extend(piece);
                 if i < first {
                     return Ok(());
                 }
@@ -238,7 +241,7 @@ fn send(
     minted.out.write_at(layout.trailer_at(), &trailer).map_err(write_error)?;
     let mut pieces = pieces.into_inner().unwrap_or_else(|e| e.into_inner());
     pieces.push(last_piece(&leaves, &trailer));
-    Ok((layout.file_len() - from, (begin == 0).then_some(pieces)))
+    Ok((layout.file_len() - from, hashed.then_some(pieces)))
 }
 
 fn write_error(e: std::io::Error) -> ZoneError {

@@ -104,7 +104,7 @@ pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<
         refs: BTreeMap::new(),
         copy: minted.copy,
         stored_len: done.file_len,
-        stored_id: Some(stored_id(&done.pieces)),
+        stored_id: done.pieces.as_deref().map(stored_id),
     })?;
     record_stripes(zone, minted.copy, &minted.out, done.file_len)?;
     fsx::point("system:after");

@@ -27,6 +27,7 @@ use crate::clock::now_ms;
 use crate::copies::SAMPLES;
 use crate::copies::copy_sector::CopyProgress;
 use crate::heads::freshness::POINTER_LEN_MAX;
+use crate::health::identify;
 use crate::health::verify_copy::{Examined, Room, any_of, are_whole_together};
 use crate::log::chain;
 use crate::zone::Zone;
@@ -59,7 +60,11 @@ pub(crate) fn audit(
         let target = zone.state().targets.get(&c.target).map_or("", |t| &t.name);
         say(format!("sector {:.8} on {target}", c.sector.to_string()));
         let mut set = None;
-        match look(zone, &opener, &c, asked.contains(&copy), &mut mute, progress, &mut set) {
+        let looked = match identify::is_due(zone, &c) {
+            true => identify::identify(zone, &opener, &c, progress),
+            false => look(zone, &opener, &c, asked.contains(&copy), &mut mute, progress, &mut set),
+        };
+        match looked {
             Ok(Some(found)) => {
                 sets.extend(set);
                 if let Found::Silent { .. } = &found {

@@ -8,7 +8,6 @@ use zoneward_sectors::ids::SectorId;
 use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::pack::IndexJson;
 use zoneward_sectors::sector_reader::{Announced, Records, SEGMENTS_AHEAD, SectorReadError, SectorReader};
-use zoneward_sectors::stream::Leaf;
 
 use crate::copies::keyless::{Reading, Sealed, keep};
 use crate::zone::Zone;
@@ -22,10 +21,7 @@ pub(crate) struct Examined<'a> {
 }
 
 enum How {
-    Open {
-        reader: Box<SectorReader>,
-        leaves: Vec<Leaf>,
-    },
+    Open(Box<SectorReader>),
     /// Something beside its segments is wrong.
     Torn(Records),
     Sealed(Sealed),
@@ -57,13 +53,13 @@ impl<'a> Examined<'a> {
         if reader.layout().file_len() != copy.stored_len {
             return Err(SectorReadError::Length(reader.layout().file_len()));
         }
-        let leaves = reader.leaves()?;
+        let comparing = reader.comparing(opener.fingerprint_key())?;
         let index: IndexJson = serde_json::from_slice(&reader.index_json()?)
             .map_err(|_| SectorReadError::Other("its index is not the JSON it should be"))?;
         if index.sector != copy.sector {
             return Err(SectorReadError::Other("its index names another sector"));
         }
-        Ok(Self { how: How::Open { reader: Box::new(reader), leaves }, opener })
+        Ok(Self { how: How::Open(Box::new(comparing)), opener })
     }
 
     /// The segments of a copy that [`Examined::of`] refuses.
@@ -79,7 +75,7 @@ impl<'a> Examined<'a> {
     /// Its reader, where there is a key and nothing showed that is wrong.
     pub fn reader(&self) -> Option<&SectorReader> {
         match &self.how {
-            How::Open { reader, .. } => Some(reader),
+            How::Open(reader) => Some(reader),
             How::Torn(_) | How::Sealed(_) => None,
         }
     }
@@ -88,7 +84,7 @@ impl<'a> Examined<'a> {
     /// pieces.
     pub fn units(&self) -> u64 {
         match &self.how {
-            How::Open { reader, .. } => reader.layout().segments(),
+            How::Open(reader) => reader.layout().segments(),
             How::Torn(records) => records.layout().segments(),
             How::Sealed(s) if s.has_table() => s.layout().pieces(),
             How::Sealed(_) => 1,
@@ -98,7 +94,7 @@ impl<'a> Examined<'a> {
     /// Bytes of one of them.
     pub fn len(&self, unit: u64) -> u64 {
         match &self.how {
-            How::Open { reader, .. } => reader.layout().segment_len(unit) as u64,
+            How::Open(reader) => reader.layout().segment_len(unit) as u64,
             How::Torn(records) => records.layout().segment_len(unit) as u64,
             How::Sealed(s) if s.has_table() => s.layout().piece(unit).end - s.layout().piece(unit).start,
             How::Sealed(s) => s.layout().file_len(),
@@ -108,10 +104,10 @@ impl<'a> Examined<'a> {
     /// Announces that these units will be read, in this order.
     pub fn announce(&self, units: impl Iterator<Item = u64>) -> Announced {
         match &self.how {
-            How::Open { reader, .. } if self.units() > 1 => reader.announce(units, SEGMENTS_AHEAD),
+            How::Open(reader) if self.units() > 1 => reader.announce(units, SEGMENTS_AHEAD),
             How::Torn(records) => records.announce(units, SEGMENTS_AHEAD),
             How::Sealed(s) if s.has_table() => s.announce(units),
-            How::Open { .. } | How::Sealed(_) => None,
+            How::Open(_) | How::Sealed(_) => None,
         }
     }
 
@@ -122,12 +118,9 @@ impl<'a> Examined<'a> {
             return Ok(None);
         }
         match &self.how {
-            How::Open { reader, leaves } => {
+            How::Open(reader) => {
                 room.plain.resize(reader.layout().segment_len(unit), 0);
                 reader.read_segment(unit, &mut room.sealed, &mut room.plain)?;
-                if leaves.get(unit as usize) != Some(blake3::hash(&room.plain).as_bytes()) {
-                    return Err(SectorReadError::Leaf(unit));
-                }
             }
             How::Torn(records) => {
                 room.plain.resize(records.layout().segment_len(unit), 0);
@@ -147,7 +140,7 @@ impl<'a> Examined<'a> {
     /// The segments that lie in a unit.
     pub fn segments(&self, unit: u64) -> Range<u64> {
         match &self.how {
-            How::Open { .. } | How::Torn(_) => unit..unit + 1,
+            How::Open(_) | How::Torn(_) => unit..unit + 1,
             // Before the first lies the header, behind the last what ends the copy.
             How::Sealed(s) if s.has_table() => unit.saturating_sub(1)..unit.min(s.layout().segments()),
             How::Sealed(s) => 0..s.layout().segments(),
@@ -159,7 +152,8 @@ impl<'a> Examined<'a> {
 /// was stopped.
 pub(crate) fn are_whole_together(zone: &Zone, sector: SectorId, stop: &AtomicBool) -> Option<bool> {
     let opener = zone.opener();
-    let reader = opener.sector(zone.table().number(sector)).ok().and_then(|r| r.comparing().ok());
+    let reader =
+        opener.sector(zone.table().number(sector)).ok().and_then(|r| r.comparing(opener.fingerprint_key()).ok());
     let Some(reader) = reader.filter(|r| r.sealed_trailer().is_ok()) else { return Some(false) };
     let (layout, mut room) = (reader.layout(), Room::new());
     let _ahead = reader.announce(0..layout.segments(), SEGMENTS_AHEAD);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The files of a home whose state is not in place yet, innermost first.
-const MADE: [&str; 14] = [
+const MADE: [&str; 15] = [
     "secrets/zone-secret",
     "secrets/node-identity",
     "secrets",
@@ -14,6 +14,7 @@ const MADE: [&str; 14] = [
     "index",
     "zone.redb.new",
     "owner-key.json",
+    crate::copies::hashing::NEW_ZONE,
     "introduction.json",
     "recovery.json",
     "export.json",

@@ -37,7 +37,8 @@ const FIRST: [&str; 13] = [
     "exports",
 ];
 /// Files that a daemon does not need in order to talk to the zone.
-const THEN: [&str; 14] = [
+const THEN: [&str; 15] = [
+    crate::copies::hashing::NEW_ZONE,
     "databases",
     crate::zone::sealed_key::FORMER,
     crate::zone::sealed_key::REMEMBERED,

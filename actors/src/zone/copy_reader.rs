@@ -150,6 +150,10 @@ impl Opener {
         &self.0.copies.means.home
     }
 
+    pub(crate) fn fingerprint_key(&self) -> &[u8; 32] {
+        self.0.copies.means.keys.fingerprint_key()
+    }
+
     pub(crate) fn has_owner(&self) -> bool {
         self.0.copies.means.owner.is_some()
     }
@@ -217,7 +221,7 @@ impl Opener {
             if let Some(closer) = open.get(&number).filter(|r| r.compares()) {
                 return Ok(closer.clone());
             }
-            if let Ok(closer) = reader.comparing().map(Arc::new) {
+            if let Ok(closer) = reader.comparing(self.fingerprint_key()).map(Arc::new) {
                 open.insert(number, closer.clone());
                 return Ok(closer);
             }

@@ -9,8 +9,16 @@ use crate::command::{Entry, FIRST_LEVEL, LEVEL};
 use crate::model::State;
 
 /// The commands that the first release does not know. This list does not rely on `Command::level`.
-const NEW_COMMANDS: [&str; 6] =
-    ["by_owner", "give_mandate", "redate", "separate_backups", "separate_devices", "vouch_anew"];
+const NEW_COMMANDS: [&str; 8] = [
+    "by_owner",
+    "give_mandate",
+    "identify_copy",
+    "raise_level",
+    "redate",
+    "separate_backups",
+    "separate_devices",
+    "vouch_anew",
+];
 
 #[derive(Default)]
 pub struct Levels {

@@ -91,6 +91,10 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
             state.sectors.get(sector).is_some_and(|s| s.is_sealed() && s.raw_id == Some(*raw_id))
         }
         Command::AbandonSector { sector } => !state.sectors.contains_key(sector),
+        Command::RaiseLevel {} => state.spares_hashes(),
+        Command::IdentifyCopy { copy, stored_id } => {
+            state.copies.get(copy).is_some_and(|c| c.stored_id == Some(*stored_id))
+        }
         Command::ForgetKeys { sectors } => {
             !state.copies.values().any(|c| sectors.contains(&c.sector) && !c.is_keyless())
         }

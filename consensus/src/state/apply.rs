@@ -316,6 +316,8 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::SealSector { .. } => sectors::seal(c, command),
         Command::AbandonSector { sector } => sectors::abandon(c, *sector),
         Command::StoreCopy { copy, stored_len, stored_id } => sectors::store_copy(c, *copy, *stored_len, *stored_id),
+        Command::RaiseLevel {} => keyless::raise_level(c),
+        Command::IdentifyCopy { copy, stored_id } => keyless::identify(c, *copy, *stored_id),
         Command::ForgetKeys { sectors } => keyless::forget(c, sectors),
         Command::SetWriteOnly { source, write_only, older } => keyless::set(c, *source, *write_only, *older),
         Command::AbandonCopy { copy } => sectors::abandon_copy(c, *copy),

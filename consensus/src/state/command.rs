@@ -115,6 +115,8 @@ pub enum Command {
     },
     /// Lets checkpoints of different sources run at once ([`crate::parallel`]). Needs level 2, and raises the zone to it.
     SeparateBackups {},
+    /// Raises a zone of one device to level 2, where sectors spare hashes. Needs level 2.
+    RaiseLevel {},
     /// Sets how a source is read. [`Command::PutSource`] does so for a new source only.
     SetReading {
         source: SourceId,
@@ -237,6 +239,11 @@ pub enum Command {
         stored_len: u64,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         stored_id: Option<Digest>,
+    },
+    /// Records the stored id of a copy that was stored without one. Needs level 2, and a zone that has it.
+    IdentifyCopy {
+        copy: CopyId,
+        stored_id: Digest,
     },
     /// Deletes the keys of these sectors' copies from the state. From then on, only the owner's key opens them.
     ForgetKeys {
@@ -519,6 +526,7 @@ impl Command {
         match self {
             Self::SeparateDevices { .. } | Self::SeparateBackups {} => crate::devices::LEVEL,
             Self::ByOwner { .. } | Self::VouchAnew { .. } | Self::GiveMandate { .. } => crate::roster::LEVEL,
+            Self::RaiseLevel {} | Self::IdentifyCopy { .. } => crate::keyless::LEVEL,
             Self::Redate { .. } if crate::planted::planted(crate::planted::Bug::NewCommandAtOldLevel) => FIRST_LEVEL,
             Self::Redate { .. } => 2,
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),

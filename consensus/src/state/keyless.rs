@@ -10,6 +10,9 @@ use crate::limits::FORGET_KEYS_MAX;
 use crate::model::{CheckpointState, Copy, CopyState, RawSector, State};
 use crate::work::Work;
 
+/// The feature level from which sectors have shared leaves, and copies a stored id only when they need one.
+pub const LEVEL: u32 = 2;
+
 /// Sectors whose keys the zone should delete now.
 pub fn due(state: &State) -> Vec<SectorId> {
     // Usually there is none.
@@ -62,6 +65,17 @@ pub(crate) fn may_forget(state: &State, s: &RawSector, copies: &[&Copy]) -> bool
 }
 
 impl State {
+    /// True if the zone has reached [`LEVEL`].
+    pub fn spares_hashes(&self) -> bool {
+        self.feature_level() >= LEVEL
+    }
+
+    /// True if a copy must be read once, for its stored id, before its sector can lose its keys.
+    pub fn awaits_id(&self, c: &Copy) -> bool {
+        let write_only = || self.sectors.get(&c.sector).is_some_and(|s| s.write_only);
+        c.stored_id.is_none() && c.is_stored() && !c.is_keyless() && write_only()
+    }
+
     /// True if the zone cannot read a sector, because no copy has a key.
     pub fn is_keyless(&self, sector: SectorId) -> bool {
         let write_only = self.sectors.get(&sector).is_some_and(|s| s.write_only && s.is_sealed());

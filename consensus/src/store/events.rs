@@ -293,7 +293,7 @@ fn of_members(state: &State, a: &Applied<'_>, command: &Command) -> bool {
         }
         Command::SetMaintenance { reason: Some(_) } => info!(revision, node = by, "rollback begun"),
         Command::SetMaintenance { reason: None } => info!(revision, node = by, "rollback ended"),
-        Command::SeparateDevices { .. } | Command::SeparateBackups {} => {
+        Command::SeparateDevices { .. } | Command::SeparateBackups {} | Command::RaiseLevel {} => {
             let (feature_level, kind) = (state.feature_level(), command.kind());
             info!(revision, feature_level, kind, by, "feature switched on: the first release cannot open this zone");
         }

@@ -1,6 +1,7 @@
 //! `source`: what the zone backs up, and how it is read.
 
 mod consent;
+mod forget_keys;
 mod lookup;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,16 +15,15 @@ use zoneward_actors::backup::permitted::{is_permitted, note_share};
 use zoneward_actors::backup::prepare_source::allowed;
 use zoneward_actors::backup::source_mount::share_of;
 use zoneward_actors::backup::survey::own_place;
-use zoneward_actors::work::foreground::forget_keys;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::{CommandError, ZoneError};
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Checkpoint, CheckpointState, Source, Standing, State, TaskState};
+use zoneward_consensus::model::{Checkpoint, CheckpointState, Source, Standing, TaskState};
 use zoneward_consensus::names;
 use zoneward_consensus::reading::{Reading, SnapshotKind};
 use zoneward_sectors::glob::{Excludes, PatternError};
-use zoneward_sectors::ids::{NodeId, SectorId, SourceId};
+use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::{PATTERNS, open, stored_names};
 use crate::cli::{Global, ReadingArgs, RuleArgs, SourceArgs, SourceCommand};
@@ -73,7 +73,7 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
         }
         SourceCommand::Allow { source } => Some(consent::allow(&zone, out, &source)?),
         SourceCommand::Disallow { path } => Some(consent::disallow(&zone, out, &path)?),
-        SourceCommand::ForgetKeys { source } => Some(forget_older(&mut zone, &source)?),
+        SourceCommand::ForgetKeys { source } => Some(forget_keys::forget_older(g, out, &mut zone, &source)?),
         SourceCommand::Remove { source } => {
             let id = find_source(&zone, &source)?;
             zone.propose(Command::RemoveSource { source: id })?;
@@ -495,37 +495,6 @@ fn tell_write_only(zone: &Zone, out: Out, id: SourceId, was: bool) {
         (false, true) => out.say("its earlier data stays as it is: only the owner's key opens it"),
         (_, false) => {}
     }
-}
-
-/// Has the zone forget the keys of what was stored before the source was write-only.
-fn forget_older(zone: &mut Zone, text: &OsStr) -> Result<String, Failure> {
-    let id = find_source(zone, text)?;
-    if !zone.state().sources.get(&id).is_some_and(|s| s.write_only) {
-        return Err(Failure::new(table::NOT_WRITE_ONLY, format!("{} is not write-only", show_path(text.as_bytes())))
-            .why("the zone could still read its later backups")
-            .help("first: zoneward source set PATH --write-only"));
-    }
-    zone.propose(Command::SetWriteOnly { source: id, write_only: true, older: true })?;
-    forget_keys(zone)?;
-    let (left, shared) = older_left(zone.state(), id);
-    let mut said = "its keys are forgotten: only the owner's key opens its backups".to_owned();
-    if left > 0 {
-        said =
-            format!("{left} sectors keep their keys until their copies are made; then only the owner's key opens them");
-    }
-    if shared > 0 {
-        said += &format!("; {shared} sectors stay readable, because a zone-readable source needs them");
-    }
-    Ok(said)
-}
-
-/// Counts a source's sectors that still have keys: those that will lose them, and those that keep them.
-fn older_left(state: &State, id: SourceId) -> (usize, usize) {
-    let mine = state.layers.values().filter(|l| l.source == id).map(|l| &l.id);
-    let open: Vec<_> = state.needed_by(mine).0.difference(&state.keyless()).copied().collect();
-    let marked = |s: &&SectorId| state.sectors.get(s).is_some_and(|s| s.write_only);
-    let left = open.iter().filter(marked).count();
-    (left, open.len() - left)
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ mod error_pages;
 mod first_steps;
 mod forget;
 mod full_home;
+mod hashing;
 mod heads;
 mod homes;
 mod hooks_and_snapshots;

@@ -14,6 +14,7 @@ use crate::database;
 use crate::diff::Change;
 use crate::entry::Kind;
 use crate::fsx;
+use crate::leaves::ChunkHash;
 use crate::limits::{CHUNK_MAX, SMALL_FILE_MAX};
 use crate::pax::{self, SparseMap};
 use crate::walk::{InUse, Seen};
@@ -337,9 +338,9 @@ impl Cutter<'_, '_, '_> {
         parts.iter_mut().take(LOOK_AHEAD).any(|p| match p {
             Part::Hole(_) => false,
             Part::Data(n, hashed) => {
-                let fp = hashed.insert(blake3::keyed_hash(&shared.fingerprint_key, &buf[at..at + *n]).into());
+                let hash = hashed.insert(ChunkHash::of(&shared.fingerprint_key, &buf[at..at + *n]));
                 at += *n;
-                shared.index.lookup(fp, *n as u64).is_some()
+                shared.index.lookup(&hash.fingerprint, *n as u64).is_some()
             }
         })
     }

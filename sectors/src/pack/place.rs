@@ -8,7 +8,7 @@ use crossbeam_channel::{Receiver, Sender};
 use serde::{Deserialize, Serialize};
 
 use super::links::Holders;
-use super::unit::{Frame, HERE, News, Unit};
+use super::unit::{Chunk, Frame, HERE, News, Unit};
 use super::work::{Done, Large, LargeEnd};
 use super::{PackError, PackReport, PlacedPart, REPORT_MAX, Sectors, Shared, Task};
 use crate::above::Above;
@@ -101,6 +101,7 @@ pub(super) struct Placing<'a, S: Sectors> {
     sectors: &'a mut S,
     table: SectorTable,
     writer: FrameWriter,
+    fingerprint_key: [u8; 32],
     open: Option<Open>,
     current: Option<Current>,
     jobs: Option<Sender<SealJob>>,
@@ -110,10 +111,15 @@ pub(super) struct Placing<'a, S: Sectors> {
 }
 
 impl<'a, S: Sectors> Placing<'a, S> {
-    pub fn new(sectors: &'a mut S, table: &SectorTable, level: i32) -> Result<Self, PackError> {
+    pub fn new(
+        sectors: &'a mut S,
+        table: &SectorTable,
+        level: i32,
+        fingerprint_key: [u8; 32],
+    ) -> Result<Self, PackError> {
         let writer = FrameWriter::new(level).map_err(PackError::Compress)?;
         let (table, report) = (table.clone(), PackReport::default());
-        Ok(Self { sectors, table, writer, open: None, current: None, jobs: None, report, in_time: 0 })
+        Ok(Self { sectors, table, writer, fingerprint_key, open: None, current: None, jobs: None, report, in_time: 0 })
     }
 
     pub fn begin_task(
@@ -160,7 +166,7 @@ impl<'a, S: Sectors> Placing<'a, S> {
         let number = self.table.number(o.facts.sector);
         let writer = SectorWriter::begin(o.facts, &o.header, o.keys, o.out, self.jobs.clone())?;
         self.open = Some(Open {
-            writer,
+            writer: writer.sparing(o.spare, &self.fingerprint_key),
             number,
             parts: Vec::new(),
             above: Vec::new(),
@@ -253,7 +259,7 @@ impl<'a, S: Sectors> Placing<'a, S> {
         for frame in &unit.frames {
             match frame {
                 Frame::Packed { raw, tar_len } => open.writer.add_frame(&unit.raw[raw.clone()], *tar_len)?,
-                Frame::Stored(content) => open.writer.add_stored(&read[content.clone()])?,
+                Frame::Stored(Chunk { range, values }) => open.writer.add_stored(&read[range.clone()], values)?,
             }
         }
         if !self.sectors.is_due(open.writer.raw_len()) {

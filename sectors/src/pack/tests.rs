@@ -77,6 +77,8 @@ struct Shelf {
     writer: Option<Arc<Writer>>,
     /// A sector is due at this length, and files up to it are whole members at once.
     due_len: u64,
+    spare: Spare,
+    sealed: BTreeMap<SectorId, Finished>,
 }
 
 /// Writes to a database each time that a copy of it is asked for, and says whether one is needed.
@@ -106,6 +108,8 @@ impl Shelf {
             away: None,
             writer: None,
             due_len: u64::MAX,
+            spare: Spare { leaves: true, pieces: true },
+            sealed: BTreeMap::new(),
         }
     }
 
@@ -152,7 +156,7 @@ impl Sectors for Shelf {
         };
         let (keys, out) = (RecordKeys::derive(&dek, &header), Arc::new(Bytes::default()));
         self.sectors.insert(sector, (header.clone(), dek, out.clone()));
-        Ok(OpenedSector { facts, header, keys, out })
+        Ok(OpenedSector { facts, header, keys, out, spare: self.spare })
     }
 
     fn is_due(&self, len: u64) -> bool {
@@ -164,7 +168,13 @@ impl Sectors for Shelf {
         Ok(())
     }
 
-    fn seal(&mut self, sector: SectorId, _: Finished, parts: Vec<PlacedPart>) -> Result<(), PackError> {
+    fn seal(&mut self, sector: SectorId, done: Finished, parts: Vec<PlacedPart>) -> Result<(), PackError> {
+        self.sealed.insert(sector, done);
+        // Whatever a test packs, each segment matches its leaf.
+        let reader = OpenSectors::open(self, self.table.number(sector));
+        if let Ok(reader) = reader {
+            reader.comparing(&KEY).unwrap().read_raw(0..reader.layout().raw_len()).unwrap();
+        }
         self.parts.extend(parts.into_iter().zip(self.cached.drain(..)).map(|(p, frames)| (sector, p, frames)));
         Ok(())
     }

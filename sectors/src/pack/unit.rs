@@ -4,6 +4,8 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use blake3::hazmat::ChainingValue;
+
 use super::PackError;
 use super::links::Links;
 use super::moving::Unmoved;
@@ -16,11 +18,17 @@ use crate::walk::Fallback;
 /// Stands in an extent for the sector that `place` is about to choose; offsets then count from the unit's start.
 pub(super) const HERE: u32 = u32::MAX;
 
+/// A chunk in the piece's read buffer, and the chaining values that its fingerprint left.
+pub(super) struct Chunk {
+    pub range: Range<usize>,
+    pub values: Vec<ChainingValue>,
+}
+
 pub(super) enum Frame {
     /// A finished frame in [`Unit::raw`].
     Packed { raw: Range<usize>, tar_len: usize },
     /// Content that does not compress. It stays in the piece's read buffer until it is copied into a segment.
-    Stored(Range<usize>),
+    Stored(Chunk),
 }
 
 /// Frames that belong together in one sector, and what they bring.
@@ -65,7 +73,7 @@ impl Unit {
     pub fn tar_len(&self) -> usize {
         let len = |frame: &Frame| match frame {
             Frame::Packed { tar_len, .. } => *tar_len,
-            Frame::Stored(content) => content.len(),
+            Frame::Stored(chunk) => chunk.range.len(),
         };
         self.frames.iter().map(len).sum()
     }
@@ -74,7 +82,7 @@ impl Unit {
     pub fn raw_len(&self) -> usize {
         let len = |frame: &Frame| match frame {
             Frame::Packed { raw, .. } => raw.len(),
-            Frame::Stored(content) => stored_len(content.len()),
+            Frame::Stored(chunk) => stored_len(chunk.range.len()),
         };
         self.frames.iter().map(len).sum()
     }
@@ -87,12 +95,14 @@ impl Unit {
         tar.chunks(FRAME_TAR_MAX).try_for_each(|piece| self.add_frame(writer, piece))
     }
 
-    /// Adds a range of the piece's read buffer.
-    pub fn add_read(&mut self, writer: &mut FrameWriter, read: &[u8], range: Range<usize>) -> Result<(), PackError> {
-        if writer.worth_compressing(&read[range.clone()]).map_err(PackError::Compress)? {
-            return self.add_frame(writer, &read[range]);
+    /// Adds neighbouring chunks of the piece's read buffer: as one compressed frame, or as a stored frame each.
+    pub fn add_read(&mut self, writer: &mut FrameWriter, read: &[u8], chunks: Vec<Chunk>) -> Result<(), PackError> {
+        let (Some(first), Some(last)) = (chunks.first(), chunks.last()) else { return Ok(()) };
+        let all = &read[first.range.start..last.range.end];
+        if writer.worth_compressing(all).map_err(PackError::Compress)? {
+            return self.add_frame(writer, all);
         }
-        self.frames.push(Frame::Stored(range));
+        self.frames.extend(chunks.into_iter().map(Frame::Stored));
         Ok(())
     }
 

@@ -3,12 +3,13 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crossbeam_channel::{Receiver, Sender, select_biased};
 
-use super::unit::{HERE, News, Unit};
+use super::unit::{Chunk, HERE, News, Unit};
 use super::{PackError, Shared, Task};
 use crate::attrs;
 use crate::catalog::Line;
@@ -16,6 +17,7 @@ use crate::diff::Change;
 use crate::entry::{Entry, Extent, Kind, Meta, Xattrs};
 use crate::frames::FrameWriter;
 use crate::fsx;
+use crate::leaves::ChunkHash;
 use crate::pax;
 use crate::sector_writer::SealJob;
 use crate::walk::{Fallback, Seen};
@@ -75,8 +77,8 @@ pub(super) enum Mode {
 }
 
 pub(super) enum Part {
-    /// A chunk's length, and its fingerprint if the first stage needed it already.
-    Data(usize, Option<[u8; 32]>),
+    /// A chunk's length, and its hash if the first stage needed it already.
+    Data(usize, Option<ChunkHash>),
     Hole(u64),
 }
 
@@ -171,8 +173,8 @@ impl Worker<'_> {
             PieceBody::Batch(changes) => Ok(vec![self.batch(changes)?]),
             PieceBody::Large { large, mode, head, buf, parts, pad, end } => {
                 let mut units = match mode {
-                    Mode::Whole => vec![self.whole(&large, &head, &buf, &parts, pad, end.is_none())?],
-                    Mode::Extents => self.extents(piece.seq, &buf, &parts)?,
+                    Mode::Whole => vec![self.whole(&large, &head, &buf, parts, pad, end.is_none())?],
+                    Mode::Extents => self.extents(piece.seq, &buf, parts)?,
                 };
                 *read = buf;
                 if let Some(end) = end {
@@ -192,6 +194,12 @@ impl Worker<'_> {
         *blake3::keyed_hash(&self.shared.fingerprint_key, data).as_bytes()
     }
 
+    /// A chunk of a large file, and its fingerprint.
+    fn chunk(&self, buf: &[u8], range: Range<usize>, hashed: Option<ChunkHash>) -> ([u8; 32], Chunk) {
+        let hash = hashed.unwrap_or_else(|| ChunkHash::of(&self.shared.fingerprint_key, &buf[range.clone()]));
+        (hash.fingerprint, Chunk { range, values: hash.values })
+    }
+
     fn known(&self, fingerprint: &[u8; 32], len: usize) -> Option<Extent> {
         let p = self.shared.index.lookup(fingerprint, len as u64)?;
         if self.shared.settings.meagre.contains(&p.sector) {
@@ -206,7 +214,7 @@ impl Worker<'_> {
         large: &Large,
         head: &[u8],
         buf: &[u8],
-        parts: &[Part],
+        parts: Vec<Part>,
         pad: usize,
         open: bool,
     ) -> Result<Unit, PackError> {
@@ -216,25 +224,24 @@ impl Worker<'_> {
             unit.links.note_holder(&large.path, &large.meta);
         }
         let mut extents = Vec::with_capacity(parts.len());
-        let (mut at, mut frame_from) = (0, 0);
+        let (mut at, mut frame_from, mut chunks) = (0, 0, Vec::new());
         let base = unit.tar_len();
         for part in parts {
-            match *part {
+            match part {
                 Part::Hole(n) => extents.push(Extent::Hole(n)),
                 Part::Data(n, hashed) => {
-                    let fingerprint = hashed.unwrap_or_else(|| self.fingerprint(&buf[at..at + n]));
+                    let (fingerprint, chunk) = self.chunk(buf, at..at + n, hashed);
+                    chunks.push(chunk);
                     extents.push(Extent::Data { sector: HERE, offset: (base + at) as u64, len: n as u64, fingerprint });
                     at += n;
                     if at - frame_from >= FRAME_LEN {
-                        unit.add_read(&mut self.writer, buf, frame_from..at)?;
+                        unit.add_read(&mut self.writer, buf, std::mem::take(&mut chunks))?;
                         frame_from = at;
                     }
                 }
             }
         }
-        if at > frame_from {
-            unit.add_read(&mut self.writer, buf, frame_from..at)?;
-        }
+        unit.add_read(&mut self.writer, buf, chunks)?;
         if pad > 0 {
             unit.add_frame(&mut self.writer, &[0; 512][..pad])?;
         }
@@ -243,17 +250,16 @@ impl Worker<'_> {
     }
 
     /// New chunks become members, about 1 MiB each, so that a sector can end between them.
-    fn extents(&mut self, seq: u64, buf: &[u8], parts: &[Part]) -> Result<Vec<Unit>, PackError> {
+    fn extents(&mut self, seq: u64, buf: &[u8], parts: Vec<Part>) -> Result<Vec<Unit>, PackError> {
         let mut units = vec![Unit::default()];
         let (mut at, mut extents) = (0, Vec::new());
         self.tar.clear();
         for part in parts {
-            match *part {
+            match part {
                 Part::Hole(n) => extents.push(Extent::Hole(n)),
                 Part::Data(n, hashed) => {
-                    let data = &buf[at..at + n];
+                    let (fingerprint, chunk) = self.chunk(buf, at..at + n, hashed);
                     at += n;
-                    let fingerprint = hashed.unwrap_or_else(|| self.fingerprint(data));
                     if let Some(known) = self.known(&fingerprint, n) {
                         extents.push(known);
                         continue;
@@ -266,7 +272,7 @@ impl Worker<'_> {
                     extents.push(Extent::Data { sector: HERE, offset, len: n as u64, fingerprint });
                     let mut unit = Unit { raw: self.shared.raws.take(), ..Unit::default() };
                     unit.add_frame(&mut self.writer, &head)?;
-                    unit.add_read(&mut self.writer, buf, at - n..at)?;
+                    unit.add_read(&mut self.writer, buf, vec![chunk])?;
                     let pad = pax::padding(n as u64);
                     if pad > 0 {
                         unit.add_frame(&mut self.writer, &[0; 512][..pad])?;

@@ -6,7 +6,8 @@ use super::{SectorIn, SectorReadError};
 use crate::crypto::{Secret32, TAG_LEN};
 use crate::header::Header;
 use crate::limits::HEADER_LEN;
-use crate::stream::{Layout, Leaf, RecordKeys, Trailer};
+use crate::sector_writer::last_piece;
+use crate::stream::{Layout, Leaf, Piece, RecordKeys, Trailer};
 
 /// Segments, leaf table and trailer of one copy.
 pub struct Records {
@@ -46,6 +47,15 @@ impl Records {
         let mut sealed = vec![0u8; self.layout.leaves_len()];
         self.input.read_at(&mut sealed, self.layout.leaves_at())?;
         self.keys.open_leaves(&sealed).map_err(|_| SectorReadError::LeafTable)
+    }
+
+    pub(super) fn last_piece(&self) -> Result<Piece, SectorReadError> {
+        let mut sealed = vec![0u8; self.layout.leaves_len() + HEADER_LEN];
+        self.input.read_at(&mut sealed, self.layout.leaves_at())?;
+        let (leaves, trailer) = sealed.split_at(self.layout.leaves_len());
+        self.keys.open_leaves(leaves).map_err(|_| SectorReadError::LeafTable)?;
+        self.keys.open_trailer(trailer)?;
+        Ok(last_piece(leaves, trailer))
     }
 
     pub(super) fn trailer(&self) -> Result<Trailer, SectorReadError> {

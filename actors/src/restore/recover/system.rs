@@ -188,6 +188,8 @@ fn system_in(header: &Header, reader: &SectorReader, o: &Open, owner: &OwnerKeys
     let (target, alias) = (o.target.id(), o.alias);
     let sealer = header.verify(owner.public().sign_public()).map_err(SectorReadError::from)?.node;
     let bad = |what: &str| RecoverError::State(what.to_owned());
+    // Whoever has this copy's key can make right tags. Only the leaves tie its bytes to the head.
+    let reader = &reader.comparing_plain()?;
     let index: IndexJson =
         serde_json::from_slice(&reader.index_json()?).map_err(|_| bad("its index is not the JSON it should be"))?;
     let at = index.system.filter(|_| reader.trailer().system).ok_or_else(|| bad("it is no system sector"))?;

@@ -33,6 +33,8 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
         Command::RemoveSource { source: s::source(2) },
         Command::SeparateDevices { former_nodes: Vec::new() },
         Command::SeparateBackups {},
+        Command::RaiseLevel {},
+        Command::IdentifyCopy { copy: s::copy(1), stored_id: token },
         Command::AbandonSector { sector },
         Command::ForgetKeys { sectors: vec![sector] },
         Command::RaiseCopies { sectors: vec![sector], copies: 3 },

@@ -2,13 +2,37 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_base::ids::{Digest, SectorId, SourceId};
+use zoneward_base::ids::{CopyId, Digest, SectorId, SourceId};
 
 use super::{Applied, Change, Refusal, Row};
 use crate::command::Command;
-use crate::keyless::{copies_of, may_forget};
+use crate::keyless::{LEVEL, copies_of, may_forget};
 use crate::limits::FORGET_KEYS_MAX;
 use crate::model::RawSector;
+
+pub fn raise_level(c: &mut Change<'_>) -> Applied {
+    // Its proposer was alone. A device that came meanwhile may run the first release.
+    if c.state.nodes.len() > 1 {
+        return Err(Refusal::State("a zone of several devices"));
+    }
+    let zone = c.state.zone.as_mut().ok_or(Refusal::NoZone)?;
+    zone.feature_level = zone.feature_level.max(LEVEL);
+    c.rows.insert(Row::Zone);
+    Ok(())
+}
+
+pub fn identify(c: &mut Change<'_>, copy: CopyId, stored_id: Digest) -> Applied {
+    let is_raised = c.state.spares_hashes();
+    let k = c.state.copies.get_mut(&copy).ok_or(Refusal::Unknown("the copy"))?;
+    if !is_raised || !k.is_stored() {
+        return Err(Refusal::State("the copy"));
+    }
+    if *k.stored_id.get_or_insert(stored_id) != stored_id {
+        return Err(Refusal::Differs("the stored bytes of the copy"));
+    }
+    c.rows.insert(Row::Copy(copy));
+    Ok(())
+}
 
 pub fn forget(c: &mut Change<'_>, sectors: &[SectorId]) -> Applied {
     if sectors.len() > FORGET_KEYS_MAX {
@@ -183,6 +207,34 @@ mod tests {
         readable.sectors.get_mut(&s::sector(1)).unwrap().write_only = false;
         assert!(matches!(say(&mut readable, forget.clone()), Outcome::Refused(_)));
         assert_eq!(say(&mut state, forget), Outcome::Done);
+    }
+
+    #[test]
+    fn a_copy_without_a_stored_id_gets_one_once_and_then_loses_its_key() {
+        let mut state = begun();
+        s::all_done(&mut state, &[s::finish_task(1, 1), s::store(1), s::open_copy(2, 1, 2)]);
+        let identify = |id| Command::IdentifyCopy { copy: s::copy(2), stored_id: s::digest(id) };
+        let mut open = state.clone();
+        s::all_done(&mut open, &[Command::RaiseLevel {}]);
+        assert!(matches!(say(&mut open, identify(2)), Outcome::Refused(_)), "it is not stored yet");
+        s::all_done(&mut state, &[Command::StoreCopy { copy: s::copy(2), stored_len: 9000, stored_id: None }]);
+        let lacks = |state: &State| state.copies.values().filter(|c| state.awaits_id(c)).count();
+        assert_eq!((due(&state), lacks(&state)), (vec![], 1));
+        assert!(matches!(say(&mut state, identify(2)), Outcome::Refused(_)), "the zone has level 1");
+        assert_eq!(say(&mut state, Command::RaiseLevel {}), Outcome::Done);
+        assert_eq!(say(&mut state, identify(2)), Outcome::Done);
+        assert!(matches!(say(&mut state, identify(3)), Outcome::Refused(_)), "other bytes");
+        assert_eq!((due(&state), lacks(&state)), (vec![s::sector(1)], 0));
+    }
+
+    #[test]
+    fn a_second_device_keeps_the_level_down() {
+        let mut state = begun();
+        let mut second = state.nodes[&s::node()].clone();
+        second.id.0[0] ^= 1;
+        state.nodes.insert(second.id, second);
+        assert!(matches!(say(&mut state, Command::RaiseLevel {}), Outcome::Refused(_)));
+        assert!(!state.spares_hashes());
     }
 
     #[test]

@@ -40,6 +40,8 @@ impl Command {
             Self::SealSector { .. } => "seal_sector",
             Self::AbandonSector { .. } => "abandon_sector",
             Self::StoreCopy { .. } => "store_copy",
+            Self::RaiseLevel {} => "raise_level",
+            Self::IdentifyCopy { .. } => "identify_copy",
             Self::ForgetKeys { .. } => "forget_keys",
             Self::SetWriteOnly { .. } => "set_write_only",
             Self::AbandonCopy { .. } => "abandon_copy",

@@ -20,6 +20,8 @@ fn any_command() -> impl Strategy<Value = Command> {
     prop_oneof![
         1 => (n(), proptest::option::of("[ab]")).prop_map(|(t, d)| add_target(t, d.as_deref())),
         1 => Just(Command::SeparateBackups {}),
+        1 => Just(Command::RaiseLevel {}),
+        1 => (n(), n()).prop_map(|(k, id)| Command::IdentifyCopy { copy: copy(k), stored_id: digest(id) }),
         1 => (n(), -60i32..60).prop_map(|(s, p)| put_source(s, format!("/{s}").as_bytes(), p)),
         1 => (n(), "[ab]?", 0u32..3).prop_map(|(s, c, limit)| set_reading(s, &c, limit)),
         1 => ("[ab]", proptest::option::of("/?[ab]?")).prop_map(|(name, path)| map_name(&name, path.as_deref())),

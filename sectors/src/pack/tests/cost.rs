@@ -36,3 +36,42 @@ fn a_file_of_the_longest_chunks_fits_the_read_buffer() {
     bring_back(&shelf, &[layer], out.path(), true);
     assert!(fs::read(out.path().join("src/f")).unwrap() == content);
 }
+
+#[test]
+fn content_that_does_not_compress_is_hashed_once() {
+    let src = tempfile::tempdir().unwrap();
+    let mut shelf = Shelf::new(26);
+    // New files are whole members, also those of a photo's length. Changed ones are stored as extents.
+    let mut layers = Vec::new();
+    for round in [0, 10] {
+        for (seed, len) in [(1, 17_000_001), (2, 2_500_000), (3, 3_100_003), (4, 600_000)] {
+            fs::write(src.path().join(seed.to_string()), noise(round + seed, len + round as usize)).unwrap();
+        }
+        layers.push(pack(&mut shelf, src.path(), &layers, || {}).0);
+    }
+    assert_eq!(shelf.sealed.len(), 2);
+    for done in shelf.sealed.values() {
+        // A block at each end of a segment, the last segment and the padding are hashed for their leaves.
+        let again = done.raw_len - done.spared_len;
+        assert!(again < done.raw_len / 14 + (2 << 20), "{again} of {}", done.raw_len);
+        assert!(done.pieces.is_none());
+    }
+}
+
+#[test]
+fn a_sector_that_spares_nothing_has_the_hashes_of_the_first_release() {
+    let src = tempfile::tempdir().unwrap();
+    fs::write(src.path().join("f"), noise(1, 5 << 20)).unwrap();
+    let mut shelf = Shelf { spare: Spare::default(), ..Shelf::new(24) };
+    pack(&mut shelf, src.path(), &[], || {});
+    let (sector, done) = shelf.sealed.first_key_value().unwrap();
+    let reader = OpenSectors::open(&shelf, shelf.table.number(*sector)).unwrap();
+    let hash = |bytes: &[u8]| *blake3::hash(bytes).as_bytes();
+    let raw = reader.read_raw(0..done.raw_len).unwrap();
+    assert_eq!(done.leaves, raw.chunks(crate::limits::SEGMENT_LEN).map(hash).collect::<Vec<_>>());
+    let (file, layout) = (shelf.sectors[sector].2.0.lock().unwrap().clone(), reader.layout());
+    let pieces =
+        (0..layout.pieces()).map(|k| layout.piece(k)).map(|at| hash(&file[at.start as usize..at.end as usize]));
+    assert_eq!(done.pieces, Some(pieces.collect()));
+    assert_eq!(done.pieces.as_ref().unwrap().last(), Some(&reader.last_piece().unwrap()));
+}

@@ -1,0 +1,37 @@
+//! Which hashes a zone spares when it stores a sector (`docs/decisions/0071-each-byte-is-hashed-once.md`).
+//!
+//! The first release takes a shared leaf for damage. So only a zone that has left that release behind spares any.
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::SectorId;
+use zoneward_sectors::sector_writer::Spare;
+
+use crate::zone::Zone;
+use crate::zone::errors::ZoneError;
+
+/// A file in the home of a zone that this release made.
+pub(crate) const NEW_ZONE: &str = "new-zone";
+/// A shorter backup gains a few milliseconds at most, which is no reason to shut the first release out.
+const WORTH_LEN: u64 = 16 << 20;
+
+/// The hashes that a copy of this sector can do without.
+pub(crate) fn spare(state: &State, sector: SectorId) -> Spare {
+    // System data is short, and loses its keys with any source that becomes write-only.
+    let keeps_keys = state.sectors.get(&sector).is_some_and(|s| !s.write_only && !s.system);
+    Spare { leaves: state.spares_hashes(), pieces: state.spares_hashes() && keeps_keys }
+}
+
+/// Raises a new zone of one device before it stores about `len` bytes. A zone that the first release made may have to go
+/// back to it, so there the owner decides. A zone of several devices is raised with its list of devices.
+pub(crate) fn raise_new_zone(zone: &mut Zone, len: u64) -> Result<(), ZoneError> {
+    let is_due = len >= WORTH_LEN && !zone.state().spares_hashes() && zone.state().nodes.len() == 1;
+    if !is_due || !zone.home.dir().join(NEW_ZONE).exists() {
+        return Ok(());
+    }
+    match zone.propose(Command::RaiseLevel {}) {
+        // Another device joined meanwhile.
+        Err(e) if e.is_refusal() => Ok(()),
+        raised => raised.map(drop),
+    }
+}

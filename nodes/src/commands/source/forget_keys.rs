@@ -1,0 +1,89 @@
+//! `source forget-keys`.
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use zoneward_actors::copies::copy_sector::CopyProgress;
+use zoneward_actors::health::identify::identify_all;
+use zoneward_actors::work::foreground::forget_keys;
+use zoneward_actors::zone::Zone;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::{SectorId, SourceId};
+
+use super::find_source;
+use crate::cli::Global;
+use crate::errors::{Failure, table};
+use crate::output::Out;
+use crate::progress::{Display, Meter};
+use crate::units::show_path;
+
+/// Has the zone forget the keys of what was stored before the source was write-only.
+pub(super) fn forget_older(g: &Global, out: Out, zone: &mut Zone, text: &OsStr) -> Result<String, Failure> {
+    let id = find_source(zone, text)?;
+    if !zone.state().sources.get(&id).is_some_and(|s| s.write_only) {
+        return Err(Failure::new(table::NOT_WRITE_ONLY, format!("{} is not write-only", show_path(text.as_bytes())))
+            .why("the zone could still read its later backups")
+            .help("first: zoneward source set PATH --write-only"));
+    }
+    zone.propose(Command::SetWriteOnly { source: id, write_only: true, older: true })?;
+    identify(g, out, zone)?;
+    forget_keys(zone)?;
+    let Left { unread, waiting, shared } = left(zone.state(), id);
+    let mut said = match (unread, waiting) {
+        (0, 0) => "its keys are forgotten: only the owner's key opens its backups".to_owned(),
+        (0, _) => {
+            format!(
+                "{waiting} sectors keep their keys until their copies are made; then only the owner's key opens them"
+            )
+        }
+        _ if zone.state().spares_hashes() => format!(
+            "{unread} sectors keep their keys until each of their copies was read once. A daemon does that with its audits, or run this command again"
+        ),
+        _ => format!(
+            "{unread} sectors keep their keys, because a copy of each has no known hash. Upgrade all devices, run zoneward node confirm, and then this command again"
+        ),
+    };
+    if shared > 0 {
+        said += &format!("; {shared} sectors stay readable, because a zone-readable source needs them");
+    }
+    Ok(said)
+}
+
+/// Reads the copies that have no stored id yet, with the progress shown.
+fn identify(g: &Global, out: Out, zone: &mut Zone) -> Result<(), Failure> {
+    let progress = Arc::new(CopyProgress { stop: crate::interrupt::stop(), ..CopyProgress::default() });
+    let (meter, watched) = (Arc::new(Meter { bytes: true.into(), ..Meter::default() }), progress.clone());
+    let shown = Display::start(g, meter, move |m| {
+        m.done.store(watched.done.load(Ordering::Relaxed), Ordering::Relaxed);
+        m.total.store(watched.total.load(Ordering::Relaxed), Ordering::Relaxed);
+    });
+    let failed = identify_all(zone, &progress)?;
+    drop(shown);
+    for (target, why) in failed {
+        let name = zone.state().targets.get(&target).map_or("", |t| &t.name);
+        out.warn(format!("the copies on target {name} could not be read: {why}"));
+    }
+    Ok(())
+}
+
+/// A source's sectors that still have keys.
+struct Left {
+    /// A copy has yet to be read for its stored id.
+    unread: usize,
+    /// All that will lose their keys.
+    waiting: usize,
+    /// They keep them.
+    shared: usize,
+}
+
+fn left(state: &State, id: SourceId) -> Left {
+    let mine = state.layers.values().filter(|l| l.source == id).map(|l| &l.id);
+    let open: BTreeSet<SectorId> = state.needed_by(mine).0.difference(&state.keyless()).copied().collect();
+    let waiting = open.iter().filter(|s| state.sectors.get(s).is_some_and(|s| s.write_only)).count();
+    let unread: BTreeSet<SectorId> = state.copies.values().filter(|c| state.awaits_id(c)).map(|c| c.sector).collect();
+    Left { unread: unread.intersection(&open).count(), waiting, shared: open.len() - waiting }
+}

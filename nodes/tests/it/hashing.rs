@@ -1,0 +1,177 @@
+//! A zone that has left the first release behind hashes each byte once, and reads copies when it needs their stored ids.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::Value;
+use zoneward_consensus::model::{Copy, CopyState, State};
+use zoneward_consensus::store::Store;
+
+use crate::support::{Bench, copy_all, daemon, file_of_copy, flip, noise, text, until};
+
+const FILM_LEN: usize = 17 << 20;
+
+/// A zone with the targets `one` and `two`, and a film to back up.
+fn zone() -> Bench {
+    let b = Bench::new();
+    fs::write(b.path("src/film"), noise(1, FILM_LEN)).unwrap();
+    b.expect(0, &["init", "--target", "one", "--target", "two", "--sector-min", "32MiB"]);
+    b.expect(0, &["source", "add", "src", "--copies", "2"]);
+    b
+}
+
+fn state(b: &Bench) -> State {
+    Store::open(&b.path("zone/zone.redb")).unwrap().state().clone()
+}
+
+/// The stored copies that hold files.
+fn copies(b: &Bench) -> Vec<Copy> {
+    let state = state(b);
+    let data = |c: &&Copy| c.is_stored() && !state.sectors[&c.sector].system;
+    state.copies.values().filter(data).cloned().collect()
+}
+
+/// The copy of the only data sector on target `two`.
+fn second(b: &Bench) -> Copy {
+    let two = state(b).targets.into_values().find(|t| t.url.ends_with("two")).unwrap().id;
+    copies(b).into_iter().find(|c| c.target == two).unwrap()
+}
+
+/// Whether a copy's sector has the raw id that plain leaves give.
+fn has_plain_leaves(b: &Bench, copy: &Copy) -> bool {
+    let raw = b.run(&["sector", "cat", &copy.sector.to_string()]).stdout;
+    assert!(raw.len() > FILM_LEN);
+    let leaves: Vec<_> = raw.chunks(1 << 20).map(|segment| *blake3::hash(segment).as_bytes()).collect();
+    state(b).sectors[&copy.sector].raw_id == Some(zoneward_sectors::stream::raw_id(&leaves))
+}
+
+#[test]
+fn a_new_zone_spares_hashes_from_its_first_long_backup_and_still_heals() {
+    let b = zone();
+    b.expect(0, &["backup"]);
+    let victim = second(&b);
+    assert!(state(&b).spares_hashes() && !has_plain_leaves(&b, &victim));
+    assert!(copies(&b).len() == 2 && copies(&b).iter().all(|c| c.stored_id.is_none()));
+    b.expect(0, &["check", "--read-data"]);
+    flip(&file_of_copy(&b.path("two"), &victim.id.to_string()));
+    b.expect(5, &["check", "--read-data"]);
+    b.expect(0, &["backup"]);
+    assert_ne!(second(&b).id, victim.id);
+    if b.rescue("one", "rescued") {
+        assert!(fs::read(b.restored("rescued").join("film")).unwrap() == noise(1, FILM_LEN));
+    }
+    // After a fire the zone still has the level that its sectors need.
+    let words = b.words();
+    fs::rename(b.path("zone"), b.path("burnt")).unwrap();
+    let mut recover = b.command(&["recover", "--target", "two", "--to", "out", "--verify"]);
+    let done = recover.env("ZONEWARD_PASSPHRASE", words).output().unwrap();
+    assert!(done.status.success(), "{}", text(&done));
+    assert!(state(&b).spares_hashes());
+}
+
+#[test]
+fn a_zone_of_the_first_release_spares_none_until_its_owner_confirms() {
+    let b = zone();
+    fs::remove_file(b.path("zone/new-zone")).unwrap();
+    b.expect(0, &["backup"]);
+    let before = copies(&b);
+    assert!(!state(&b).spares_hashes() && has_plain_leaves(&b, &before[0]));
+    assert!(before.iter().all(|c| c.stored_id.is_some()));
+    b.expect(0, &["node", "confirm"]);
+    // Fingerprints stay as they were: only the second film is new.
+    fs::write(b.path("src/sequel"), noise(2, FILM_LEN)).unwrap();
+    fs::copy(b.path("src/film"), b.path("src/the same")).unwrap();
+    b.expect(0, &["backup"]);
+    let new = copies(&b).into_iter().find(|c| c.sector != before[0].sector).unwrap();
+    assert!(!has_plain_leaves(&b, &new) && new.stored_id.is_none() && new.stored_len < FILM_LEN as u64 * 11 / 10);
+    b.expect(0, &["check", "--read-data"]);
+    b.restores("out", &[]);
+}
+
+#[test]
+fn a_short_backup_leaves_a_new_zone_open_to_the_first_release() {
+    let b = zone();
+    fs::write(b.path("src/film"), noise(1, 3 << 20)).unwrap();
+    b.expect(0, &["backup"]);
+    assert!(!state(&b).spares_hashes());
+}
+
+#[test]
+fn a_write_only_source_has_its_stored_ids_at_once() {
+    let b = zone();
+    b.expect(0, &["source", "set", "src", "--write-only"]);
+    b.expect(0, &["backup"]);
+    assert!(state(&b).spares_hashes() && copies(&b).iter().all(|c| c.is_keyless() && c.stored_id.is_some()));
+    b.expect(0, &["check", "--read-data"]);
+    b.expect(0, &["check", "--read-data", "--with-owner-key"]);
+}
+
+/// A zone whose source has become write-only after its backup.
+fn turned_write_only() -> Bench {
+    let b = zone();
+    b.expect(0, &["backup"]);
+    b.expect(0, &["source", "set", "src", "--write-only"]);
+    b
+}
+
+#[test]
+fn forgetting_keys_reads_each_copy_and_waits_for_a_disk_that_is_away() {
+    let b = turned_write_only();
+    fs::rename(b.path("two"), b.path("drawer")).unwrap();
+    let said = b.expect(0, &["source", "forget-keys", "src"]);
+    assert!(said.contains("until each of their copies was read once"), "{said}");
+    assert!(copies(&b).iter().all(|c| !c.is_keyless()));
+    fs::rename(b.path("drawer"), b.path("two")).unwrap();
+    assert!(b.expect(0, &["source", "forget-keys", "src"]).contains("its keys are forgotten"));
+    assert!(copies(&b).iter().all(Copy::is_keyless));
+    // The ids alone verify the copies, and a lost one is relayed.
+    fs::remove_dir_all(b.path("zone/pieces")).unwrap();
+    b.expect(0, &["check", "--read-data"]);
+    fs::remove_file(file_of_copy(&b.path("two"), &second(&b).id.to_string())).unwrap();
+    b.expect(5, &["check"]);
+    b.expect(0, &["backup"]);
+    assert!(second(&b).relayed.is_some());
+    b.restores("out", &["--with-owner-key"]);
+}
+
+#[test]
+fn a_damaged_copy_gets_no_id_and_is_replaced_before_the_keys_go() {
+    let b = turned_write_only();
+    let victim = second(&b);
+    flip(&file_of_copy(&b.path("two"), &victim.id.to_string()));
+    assert!(b.expect(0, &["source", "forget-keys", "src"]).contains("until their copies are made"));
+    let marked = state(&b).copies[&victim.id].clone();
+    assert_eq!((marked.state, marked.stored_id), (CopyState::Damaged, None));
+    b.expect(0, &["backup"]);
+    assert!(copies(&b).len() == 2 && copies(&b).iter().all(Copy::is_keyless));
+    b.expect(0, &["check", "--read-data"]);
+}
+
+#[test]
+fn a_daemon_identifies_what_the_command_could_not_reach() {
+    let b = turned_write_only();
+    fs::rename(b.path("two"), b.path("drawer")).unwrap();
+    b.expect(0, &["source", "forget-keys", "src"]);
+    fs::rename(b.path("drawer"), b.path("two")).unwrap();
+    let up = daemon(&b);
+    b.expect(0, &["schedule", "audits", "--every", "2s", "--read-all", "never", "--read-all-s3", "never"]);
+    let film = b.arg("src/film");
+    until("the keys are forgotten", || text(&b.run(&["cat", "latest", &film])).contains("ZW-1691").then_some(()));
+    drop(up);
+    b.expect(0, &["check", "--read-data"]);
+}
+
+#[test]
+fn the_golden_zone_with_shared_leaves_is_recovered_and_checked() {
+    let (b, golden) = (Bench::new(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/v2/shared"));
+    let told: Value = serde_json::from_slice(&fs::read(golden.join("expected.json")).unwrap()).unwrap();
+    let text_of = |key: &str| told[key].as_str().unwrap();
+    copy_all(&golden.join("store"), &b.path("store"));
+    let mut recover = b.command(&["recover", "--target", "store", "--to", "out"]);
+    let done = recover.env("ZONEWARD_PASSPHRASE", text_of("words")).output().unwrap();
+    assert!(done.status.success(), "{}", text(&done));
+    let content = fs::read(b.arg("out") + text_of("path")).unwrap();
+    assert_eq!(zoneward_sectors::crypto::sha256(&[&content]).to_string(), text_of("sha256"));
+    b.expect(0, &["recover", "--finish"]);
+    b.expect(0, &["check", "--read-data"]);
+}
