@@ -336,11 +336,12 @@ impl Checker<'_> {
         let state = self.zone.state();
         let whole = |c: &BackupCopy| c.is_stored();
         let in_place: BTreeSet<_> = state.copies.values().filter(|c| whole(c)).map(|c| (c.sector, c.target)).collect();
-        // One that was damaged or lost, and that its target has anew, matters no more.
+        // One that was damaged or lost, and that its target has anew, matters no more. Nor does one that the zone
+        // can never count again, because it has forgotten its key.
         let replaced = state.replaced_systems();
         self.report.replaced = replaced.len() as u64;
         let counts = |c: &&BackupCopy| {
-            let now = whole(c) || !in_place.contains(&(c.sector, c.target));
+            let now = whole(c) || !(in_place.contains(&(c.sector, c.target)) || c.is_unverifiable());
             !c.is_open() && now && !replaced.contains(&c.sector)
         };
         let all: Vec<BackupCopy> = state.copies.values().filter(counts).cloned().collect();

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use zoneward_consensus::audits::Found;
+use zoneward_consensus::audits::{Found, holds_up_keys};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Copy as BackupCopy, CopyState};
 use zoneward_sectors::ids::TargetId;
@@ -15,39 +15,58 @@ use zoneward_sectors::stream::{Piece, stored_id};
 use super::audit::{judge, weigh};
 use crate::copies::copy_sector::CopyProgress;
 use crate::copies::keyless::keep;
+use crate::log::chain;
 use crate::zone::Zone;
 use crate::zone::copy_reader::Opener;
 use crate::zone::errors::ZoneError;
 
 /// Whether a copy awaits its id, and this node can give it one.
 pub(super) fn is_due(zone: &Zone, copy: &BackupCopy) -> bool {
-    zone.state().spares_hashes() && zone.state().awaits_id(copy) && zone.target(copy.target).is_some()
+    holds_up_keys(zone.state(), copy) && zone.target(copy.target).is_some()
 }
 
-/// Identifies each copy that is due. One that turns out damaged or gone is marked, so that it is made anew. Answers the
-/// targets that failed, with the reason; they are not asked twice.
-pub fn identify_all(zone: &mut Zone, progress: &CopyProgress) -> Result<BTreeMap<TargetId, String>, ZoneError> {
-    let due: Vec<BackupCopy> = zone.state().copies.values().filter(|c| is_due(zone, c)).cloned().collect();
-    let (opener, mut failed) = (zone.opener(), BTreeMap::new());
-    let total = due.iter().map(|c| c.stored_len).sum();
-    progress.total.store(total, Ordering::Relaxed);
+/// The copies that got no id.
+#[derive(Debug, Default)]
+pub struct Unidentified {
+    /// Targets that could not be read, with the reason. Each is asked once.
+    pub away: BTreeMap<TargetId, String>,
+    /// Copies that are damaged or gone: their targets, and what is wrong.
+    pub bad: Vec<(TargetId, String)>,
+}
+
+/// Identifies all copies that await their ids. Bad ones are marked, so that they are made anew.
+pub fn identify_all(zone: &mut Zone, progress: &CopyProgress) -> Result<Unidentified, ZoneError> {
+    let state = zone.state();
+    let all: Vec<BackupCopy> = state.copies.values().filter(|c| holds_up_keys(state, c)).cloned().collect();
+    let away = zone.unreachable().iter().filter(|u| all.iter().any(|c| c.target == u.target));
+    let mut left = Unidentified { away: away.map(|u| (u.target, chain(&u.error))).collect(), bad: Vec::new() };
+    let (opener, due): (_, Vec<_>) = (zone.opener(), all.into_iter().filter(|c| is_due(zone, c)).collect());
+    progress.total.store(due.iter().map(|c| c.stored_len).sum(), Ordering::Relaxed);
     for copy in due {
-        if failed.contains_key(&copy.target) {
+        if left.away.contains_key(&copy.target) {
             continue;
         }
-        let Some(found) = read_and_record(zone, &opener, &copy, progress)? else { continue };
-        let state = match weigh(zone, &copy, found, &progress.stop).ok_or(ZoneError::Interrupted)? {
-            Found::Whole { .. } | Found::Misproved { .. } => continue,
-            Found::Wrong { .. } => CopyState::Damaged,
-            Found::Gone { .. } => CopyState::Lost,
-            Found::Silent { why } => {
-                failed.insert(copy.target, why);
-                continue;
-            }
+        let (state, why) = match read_and_record(zone, &opener, &copy, progress)? {
+            Ok(()) => continue,
+            Err(e) => match judge(zone, &copy, &e) {
+                // The last copies of a sector may be whole together. Then this one goes on counting.
+                Some(found @ Found::Wrong { .. }) => match weigh(zone, &copy, found, &progress.stop) {
+                    Some(found) => (matches!(found, Found::Wrong { .. }).then_some(CopyState::Damaged), chain(&e)),
+                    None => return Err(ZoneError::Interrupted),
+                },
+                Some(Found::Gone { why }) => (Some(CopyState::Lost), why),
+                _ => {
+                    left.away.insert(copy.target, chain(&e));
+                    continue;
+                }
+            },
         };
-        unless_overtaken(zone.propose(Command::MarkCopy { copy: copy.id, state }))?;
+        if let Some(state) = state {
+            unless_overtaken(zone.propose(Command::MarkCopy { copy: copy.id, state }))?;
+        }
+        left.bad.push((copy.target, why));
     }
-    Ok(failed)
+    Ok(left)
 }
 
 /// Identifies one copy in place of its audit, and answers as that would.
@@ -58,24 +77,26 @@ pub(super) fn identify(
     progress: &CopyProgress,
 ) -> Result<Option<Found>, ZoneError> {
     progress.total.fetch_add(copy.stored_len, Ordering::Relaxed);
-    read_and_record(zone, opener, copy, progress)
+    let read = read_and_record(zone, opener, copy, progress)?;
+    Ok(read.map_or_else(|e| judge(zone, copy, &e), |()| Some(Found::Whole { all: true })))
 }
 
+/// The inner error is the copy's or its target's.
 fn read_and_record(
     zone: &mut Zone,
     opener: &Opener,
     copy: &BackupCopy,
     progress: &CopyProgress,
-) -> Result<Option<Found>, ZoneError> {
+) -> Result<Result<(), SectorReadError>, ZoneError> {
     let pieces = match pieces_of(opener, copy, progress) {
         Ok(pieces) => pieces.ok_or(ZoneError::Interrupted)?,
         // That is this zone's own trouble.
         Err(e @ SectorReadError::Key) => return Err(e.into()),
-        Err(e) => return Ok(judge(zone, copy, &e)),
+        Err(e) => return Ok(Err(e)),
     };
     unless_overtaken(zone.propose(Command::IdentifyCopy { copy: copy.id, stored_id: stored_id(&pieces) }))?;
     keep(&zone.home, &pieces);
-    Ok(Some(Found::Whole { all: true }))
+    Ok(Ok(()))
 }
 
 /// A copy may be pruned or replaced while it is read.

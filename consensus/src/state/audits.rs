@@ -119,7 +119,7 @@ pub fn due(state: &State, now_ms: u64) -> Vec<Work> {
     let mut due: Vec<(u64, &Copy)> = Vec::new();
     for c in state.copies.values().filter(|c| c.is_stored() && !replaced.contains(&c.sector)) {
         let Some(t) = state.targets.get(&c.target) else { continue };
-        let at = when(audits, c, t).at_ms;
+        let at = if holds_up_keys(state, c) && c.silent.is_none() { 0 } else { when(audits, c, t).at_ms };
         if at <= now_ms {
             due.push((at, c));
         }
@@ -130,10 +130,16 @@ pub fn due(state: &State, now_ms: u64) -> Vec<Work> {
     taken.map(|(_, c)| Work::Audit { target: c.target, copy: c.id }).collect()
 }
 
+/// True if its audit reads a copy for its stored id, which the owner waits for.
+pub fn holds_up_keys(state: &State, copy: &Copy) -> bool {
+    state.spares_hashes() && state.awaits_id(copy)
+}
+
 /// True if an audit at this time reads the whole copy.
 pub fn reads_all(state: &State, copy: &Copy, now_ms: u64) -> bool {
     let target = state.targets.get(&copy.target);
-    target.and_then(|t| when(&state.policy.audits, copy, t).read_ms).is_some_and(|at| at <= now_ms)
+    let read_ms = target.and_then(|t| when(&state.policy.audits, copy, t).read_ms);
+    read_ms.is_some_and(|at| at <= now_ms) || holds_up_keys(state, copy)
 }
 
 /// The audits that one node claims together, out of those that are due and free: all on one target. A copy that is read

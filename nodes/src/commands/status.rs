@@ -176,7 +176,12 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
             "{}; only the owner's key opens {}{}",
             plural(write_only, "write-only source", "write-only sources"),
             plural(keyless, "sector", "sectors"),
-            if waiting > 0 {
+            if state.copies.values().any(|c| state.awaits_id(c)) {
+                format!(
+                    ", and {} more when a daemon or zoneward source forget-keys has read their copies",
+                    count(waiting)
+                )
+            } else if waiting > 0 {
                 format!(", and {} more when their copies are made", count(waiting))
             } else {
                 String::new()

@@ -45,6 +45,15 @@ fn has_plain_leaves(b: &Bench, copy: &Copy) -> bool {
     state(b).sectors[&copy.sector].raw_id == Some(zoneward_sectors::stream::raw_id(&leaves))
 }
 
+/// Loses the home, and recovers the zone from one target.
+fn recover(b: &Bench, target: &str) {
+    let words = b.words();
+    fs::rename(b.path("zone"), b.path("burnt")).unwrap();
+    let mut recover = b.command(&["recover", "--target", target, "--to", "out", "--verify"]);
+    let done = recover.env("ZONEWARD_PASSPHRASE", words).output().unwrap();
+    assert!(done.status.success(), "{}", text(&done));
+}
+
 #[test]
 fn a_new_zone_spares_hashes_from_its_first_long_backup_and_still_heals() {
     let b = zone();
@@ -61,11 +70,7 @@ fn a_new_zone_spares_hashes_from_its_first_long_backup_and_still_heals() {
         assert!(fs::read(b.restored("rescued").join("film")).unwrap() == noise(1, FILM_LEN));
     }
     // After a fire the zone still has the level that its sectors need.
-    let words = b.words();
-    fs::rename(b.path("zone"), b.path("burnt")).unwrap();
-    let mut recover = b.command(&["recover", "--target", "two", "--to", "out", "--verify"]);
-    let done = recover.env("ZONEWARD_PASSPHRASE", words).output().unwrap();
-    assert!(done.status.success(), "{}", text(&done));
+    recover(&b, "two");
     assert!(state(&b).spares_hashes());
 }
 
@@ -119,9 +124,10 @@ fn forgetting_keys_reads_each_copy_and_waits_for_a_disk_that_is_away() {
     let b = turned_write_only();
     fs::rename(b.path("two"), b.path("drawer")).unwrap();
     let said = b.expect(0, &["source", "forget-keys", "src"]);
-    assert!(said.contains("until each of their copies was read once"), "{said}");
+    assert!(said.contains("target target-2 could not be read") && said.contains("command again"), "{said}");
     assert!(copies(&b).iter().all(|c| !c.is_keyless()));
     fs::rename(b.path("drawer"), b.path("two")).unwrap();
+    assert!(text(&b.run(&["status"])).contains("source forget-keys has read their copies"));
     assert!(b.expect(0, &["source", "forget-keys", "src"]).contains("its keys are forgotten"));
     assert!(copies(&b).iter().all(Copy::is_keyless));
     // The ids alone verify the copies, and a lost one is relayed.
@@ -139,7 +145,8 @@ fn a_damaged_copy_gets_no_id_and_is_replaced_before_the_keys_go() {
     let b = turned_write_only();
     let victim = second(&b);
     flip(&file_of_copy(&b.path("two"), &victim.id.to_string()));
-    assert!(b.expect(0, &["source", "forget-keys", "src"]).contains("until their copies are made"));
+    let said = b.expect(0, &["source", "forget-keys", "src"]);
+    assert!(said.contains("on target target-2 is bad") && said.contains("until their copies are made"), "{said}");
     let marked = state(&b).copies[&victim.id].clone();
     assert_eq!((marked.state, marked.stored_id), (CopyState::Damaged, None));
     b.expect(0, &["backup"]);
@@ -148,13 +155,44 @@ fn a_damaged_copy_gets_no_id_and_is_replaced_before_the_keys_go() {
 }
 
 #[test]
-fn a_daemon_identifies_what_the_command_could_not_reach() {
+fn a_copy_that_was_lost_when_the_keys_went_does_not_count_again() {
+    let b = turned_write_only();
+    let lost = second(&b);
+    let file = file_of_copy(&b.path("two"), &lost.id.to_string());
+    fs::rename(&file, b.path("aside")).unwrap();
+    b.expect(5, &["check"]);
+    b.expect(0, &["target", "add", "three", "--name", "three"]);
+    b.expect(0, &["target", "pause", "target-2"]);
+    b.run(&["backup"]);
+    assert!(b.expect(0, &["source", "forget-keys", "src"]).contains("its keys are forgotten"));
+    fs::rename(b.path("aside"), &file).unwrap();
+    b.expect(0, &["target", "resume", "target-2"]);
+    b.expect(0, &["check", "--read-data", "--with-owner-key"]);
+    b.expect(0, &["check", "--read-data"]);
+    assert_eq!(state(&b).copies[&lost.id].state, CopyState::Lost);
+}
+
+#[test]
+fn a_recovery_before_all_copies_were_read_gives_their_keys_back() {
     let b = turned_write_only();
     fs::rename(b.path("two"), b.path("drawer")).unwrap();
     b.expect(0, &["source", "forget-keys", "src"]);
+    fs::write(b.path("src/letter"), "new").unwrap();
+    b.expect(3, &["backup"]);
+    recover(&b, "one");
+    b.expect(0, &["recover", "--finish"]);
     fs::rename(b.path("drawer"), b.path("two")).unwrap();
+    assert!(!copies(&b).iter().any(Copy::is_unverifiable));
+    b.expect(0, &["backup"]);
+    assert!(b.expect(0, &["source", "forget-keys", "src"]).contains("its keys are forgotten"));
+    b.expect(0, &["check", "--read-data"]);
+}
+
+#[test]
+fn a_daemon_reads_the_copies_at_once() {
+    let b = turned_write_only();
     let up = daemon(&b);
-    b.expect(0, &["schedule", "audits", "--every", "2s", "--read-all", "never", "--read-all-s3", "never"]);
+    b.expect(0, &["source", "forget-keys", "src"]);
     let film = b.arg("src/film");
     until("the keys are forgotten", || text(&b.run(&["cat", "latest", &film])).contains("ZW-1691").then_some(()));
     drop(up);

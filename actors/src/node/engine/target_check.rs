@@ -100,9 +100,7 @@ pub fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
                 // Its bytes are there and can be read.
                 (CopyState::Stored, false) if hidden.contains(&c.id) => {}
                 (CopyState::Stored, false) => mark(node, c.id, CopyState::Lost)?,
-                // It was away when the zone forgot its key, and nothing can verify it any more.
-                (CopyState::Lost, true) if c.is_keyless() && c.stored_id.is_none() => {}
-                (CopyState::Lost, true) => mark(node, c.id, CopyState::Stored)?,
+                (CopyState::Lost, true) if !c.is_unverifiable() => mark(node, c.id, CopyState::Stored)?,
                 _ => {}
             }
         }

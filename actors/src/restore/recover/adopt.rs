@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::model::{Copy, CopyState, Relayed, State};
+use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{CopyId, SectorId};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::zonekeys::ZoneKeys;
@@ -14,6 +15,7 @@ use super::system::{Opened, any_sector};
 /// Makes the state's list of copies that of the targets. The state was written before the last copies were made, and copies
 /// may have been made anew since: what a target holds of a known sector counts, and what it does not hold does not.
 pub(super) fn adopt(state: &mut State, opened: &Opened, owner: &OwnerKeys, keys: &ZoneKeys) {
+    return_keys(state, owner, keys);
     for (target, o) in opened {
         let Ok(listing) = o.target.list(o.alias) else { continue };
         let listed: BTreeMap<CopyId, u64> = listing.sectors.into_iter().collect();
@@ -71,6 +73,20 @@ pub(super) fn adopt(state: &mut State, opened: &Opened, owner: &OwnerKeys, keys:
                 unneeded: None,
             };
             state.copies.insert(copy, record);
+        }
+    }
+}
+
+/// System data has no keys of write-only sectors, also while their copies still lack stored ids. Such copies get their keys
+/// back from their headers, until they have been read.
+fn return_keys(state: &mut State, owner: &OwnerKeys, keys: &ZoneKeys) {
+    for c in state.copies.values_mut().filter(|c| !c.is_open() && c.is_unverifiable()) {
+        let Some(header) = STANDARD.decode(&c.header).ok().and_then(|used| Header::from_used(&used).ok()) else {
+            continue;
+        };
+        let core = header.core();
+        if let Ok(dek) = owner.unwrap(&core.owner_fingerprint, header.wrapped(), &core.label().0) {
+            c.sealed_dek = STANDARD.encode(keys.seal_dek(c.id, &dek));
         }
     }
 }

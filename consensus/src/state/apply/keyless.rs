@@ -222,7 +222,15 @@ mod tests {
         assert_eq!((due(&state), lacks(&state)), (vec![], 1));
         assert!(matches!(say(&mut state, identify(2)), Outcome::Refused(_)), "the zone has level 1");
         assert_eq!(say(&mut state, Command::RaiseLevel {}), Outcome::Done);
+        let audit = Work::Audit { target: s::target(2), copy: s::copy(2) };
+        assert_eq!(crate::audits::due(&state, 1000), [audit]);
+        // A copy that is lost meanwhile holds up nothing, and never counts again.
+        let mut lost = state.clone();
+        let mark = |state| Command::MarkCopy { copy: s::copy(2), state };
+        s::all_done(&mut lost, &[mark(CopyState::Lost), Command::ForgetKeys { sectors: vec![s::sector(1)] }]);
+        assert!(matches!(say(&mut lost, mark(CopyState::Stored)), Outcome::Refused(_)));
         assert_eq!(say(&mut state, identify(2)), Outcome::Done);
+        assert_eq!(crate::audits::due(&state, 1000), []);
         assert!(matches!(say(&mut state, identify(3)), Outcome::Refused(_)), "other bytes");
         assert_eq!((due(&state), lacks(&state)), (vec![s::sector(1)], 0));
     }

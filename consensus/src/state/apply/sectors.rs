@@ -297,6 +297,10 @@ pub fn mark(c: &mut Change<'_>, copy: CopyId, state: CopyState) -> Applied {
     if k.is_open() || !allowed {
         return Err(Refusal::State("the copy"));
     }
+    // It was lost or damaged when the zone forgot its key. No audit could judge it, and no copy be relayed from it.
+    if state == CopyState::Stored && k.is_unverifiable() && c.state.spares_hashes() {
+        return Err(Refusal::State("the copy"));
+    }
     // Another copy may have taken its place since this one was given up as lost.
     if state == CopyState::Stored {
         place_free(c, k.sector, k.target, Some(copy))?;

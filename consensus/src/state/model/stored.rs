@@ -142,6 +142,11 @@ impl Copy {
         self.sealed_dek.is_empty()
     }
 
+    /// True if the zone has neither a key nor a hash to verify the copy with.
+    pub fn is_unverifiable(&self) -> bool {
+        self.is_keyless() && self.stored_id.is_none()
+    }
+
     /// The copy that the header names: this one, or the one whose bytes it repeats.
     pub fn named(&self) -> Relayed {
         self.relayed.unwrap_or(Relayed { copy: self.id, alias: self.alias })

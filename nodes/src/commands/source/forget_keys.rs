@@ -30,7 +30,9 @@ pub(super) fn forget_older(g: &Global, out: Out, zone: &mut Zone, text: &OsStr) 
             .help("first: zoneward source set PATH --write-only"));
     }
     zone.propose(Command::SetWriteOnly { source: id, write_only: true, older: true })?;
-    identify(g, out, zone)?;
+    if !zone.has_workers() {
+        identify(g, out, zone)?;
+    }
     forget_keys(zone)?;
     let Left { unread, waiting, shared } = left(zone.state(), id);
     let mut said = match (unread, waiting) {
@@ -40,11 +42,14 @@ pub(super) fn forget_older(g: &Global, out: Out, zone: &mut Zone, text: &OsStr) 
                 "{waiting} sectors keep their keys until their copies are made; then only the owner's key opens them"
             )
         }
-        _ if zone.state().spares_hashes() => format!(
-            "{unread} sectors keep their keys until each of their copies was read once. A daemon does that with its audits, or run this command again"
+        _ if !zone.state().spares_hashes() => format!(
+            "{unread} sectors keep their keys, because a copy of each has no known hash. Upgrade all devices, run zoneward node confirm, and then this command again"
+        ),
+        _ if zone.has_workers() => format!(
+            "{unread} sectors keep their keys until each of their copies was read once. The daemons do that now; zoneward status shows what is left"
         ),
         _ => format!(
-            "{unread} sectors keep their keys, because a copy of each has no known hash. Upgrade all devices, run zoneward node confirm, and then this command again"
+            "{unread} sectors keep their keys until each of their copies was read once. Run this command again when all targets are there"
         ),
     };
     if shared > 0 {
@@ -61,11 +66,14 @@ fn identify(g: &Global, out: Out, zone: &mut Zone) -> Result<(), Failure> {
         m.done.store(watched.done.load(Ordering::Relaxed), Ordering::Relaxed);
         m.total.store(watched.total.load(Ordering::Relaxed), Ordering::Relaxed);
     });
-    let failed = identify_all(zone, &progress)?;
+    let left = identify_all(zone, &progress)?;
     drop(shown);
-    for (target, why) in failed {
-        let name = zone.state().targets.get(&target).map_or("", |t| &t.name);
-        out.warn(format!("the copies on target {name} could not be read: {why}"));
+    let name = |id| zone.state().targets.get(&id).map_or("", |t| &t.name);
+    for (target, why) in left.away {
+        out.warn(format!("the copies on target {} could not be read: {why}", name(target)));
+    }
+    for (target, why) in left.bad {
+        out.warn(format!("a copy on target {} is bad, and the next backup makes it anew: {why}", name(target)));
     }
     Ok(())
 }
