@@ -59,6 +59,8 @@ const STATE: &str = "zone.redb";
 pub const UP_LOCK: &str = "up.lock";
 /// Lies in a home from the beginning of its wiping to the end.
 pub(crate) const WIPE_NOTE: &str = "wipe-begun";
+/// This file lies in the home of a zone that this release made.
+pub(crate) const NEW_ZONE: &str = "new-zone";
 
 /// Why a home cannot be used.
 #[derive(Debug, thiserror::Error)]

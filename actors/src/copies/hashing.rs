@@ -7,11 +7,10 @@ use zoneward_consensus::model::State;
 use zoneward_sectors::ids::SectorId;
 use zoneward_sectors::sector_writer::Spare;
 
+use crate::home::NEW_ZONE;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
-/// A file in the home of a zone that this release made.
-pub(crate) const NEW_ZONE: &str = "new-zone";
 /// A shorter backup gains a few milliseconds at most, which is no reason to shut the first release out.
 const WORTH_LEN: u64 = 16 << 20;
 

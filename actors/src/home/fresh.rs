@@ -14,7 +14,7 @@ const MADE: [&str; 15] = [
     "index",
     "zone.redb.new",
     "owner-key.json",
-    crate::copies::hashing::NEW_ZONE,
+    crate::home::NEW_ZONE,
     "introduction.json",
     "recovery.json",
     "export.json",

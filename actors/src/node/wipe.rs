@@ -38,7 +38,7 @@ const FIRST: [&str; 13] = [
 ];
 /// Files that a daemon does not need in order to talk to the zone.
 const THEN: [&str; 15] = [
-    crate::copies::hashing::NEW_ZONE,
+    crate::home::NEW_ZONE,
     "databases",
     crate::zone::sealed_key::FORMER,
     crate::zone::sealed_key::REMEMBERED,
