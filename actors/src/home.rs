@@ -11,7 +11,7 @@
 //! catalogs/          local copies of catalog parts, and their indexes
 //! index/             the chunk index (a cache)
 //! short-targets.json targets that take no long sectors, as they were seen last
-//! new-zone           the zone was not made by the first release, so it may leave that one behind
+//! new-zone           the id of a zone that the first release did not make, and that may leave it behind
 //! lessons/           how each bucket wants to be asked (a cache)
 //! places.json        where the nodes last found targets and sources
 //! pieces/            hashes of the pieces of copies that the zone has no key to (a cache)
@@ -38,11 +38,10 @@ pub mod consent;
 pub(crate) mod fresh;
 pub mod kits;
 
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use zoneward_sectors::fsx;
+use zoneward_sectors::fsx::{self, Locked};
 use zoneward_sectors::ids::{CopyId, Digest, LayerId};
 use zoneward_targets::Url;
 
@@ -98,7 +97,7 @@ pub struct Home {
     dir: PathBuf,
     /// Set while the home is being created. It is dropped before the lock.
     fresh: Option<Fresh>,
-    _lock: Option<File>,
+    _lock: Option<Locked>,
 }
 
 /// A path with the links in it followed as far as it exists.
@@ -216,22 +215,14 @@ impl Home {
         Ok(Self { dir: dir.to_owned(), fresh: None, _lock: Some(file) })
     }
 
-    /// Takes a lock in a home, until the file is closed.
-    fn take(dir: &Path, path: &Path) -> Result<File, HomeError> {
-        use rustix::fs::{FlockOperation, flock};
-        use rustix::io::Errno;
+    /// Takes a lock in a home.
+    fn take(dir: &Path, path: &Path) -> Result<Locked, HomeError> {
         use std::os::unix::fs::FileExt;
         let file = fsx::open_rw(path, 0o600).map_err(io_at("open", path))?;
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => {}
-            Err(Errno::WOULDBLOCK) => {
-                let mut pid = [0u8; 16];
-                let n = file.read_at(&mut pid, 0).unwrap_or(0);
-                let pid = String::from_utf8_lossy(&pid[..n]).trim().to_owned();
-                return Err(HomeError::Busy { home: dir.to_owned(), pid });
-            }
-            Err(e) => return Err(io_at("lock", path)(e.into())),
-        }
+        let Some(file) = Locked::take(file).map_err(io_at("lock", path))? else {
+            let pid = fsx::read_limited(path, 16).unwrap_or_default();
+            return Err(HomeError::Busy { home: dir.to_owned(), pid: String::from_utf8_lossy(&pid).trim().to_owned() });
+        };
         // The id is for the message above only, so writing it may fail.
         let named = file.set_len(0).and_then(|()| file.write_all_at(std::process::id().to_string().as_bytes(), 0));
         crate::log::dropped("write this process's id into its lock", named);
@@ -249,12 +240,12 @@ impl Home {
     }
 
     /// Taken to change the owner's keys: a daemon may serve the home meanwhile, and guests be several.
-    pub fn lock_keys(&self) -> Result<File, HomeError> {
+    pub fn lock_keys(&self) -> Result<Locked, HomeError> {
         Self::take(&self.dir, &self.dir.join("keys.lock"))
     }
 
     /// Taken to work on a rollback, likewise.
-    pub(crate) fn lock_rollback(&self) -> Result<File, HomeError> {
+    pub(crate) fn lock_rollback(&self) -> Result<Locked, HomeError> {
         Self::take(&self.dir, &self.dir.join("rollback.lock"))
     }
 

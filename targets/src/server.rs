@@ -151,7 +151,7 @@ pub struct Server {
     clock: Mutex<Clock>,
     scrubbed: Mutex<Scrubbed>,
     tell: Tell,
-    _alone: std::fs::File,
+    _alone: fsx::Locked,
 }
 
 fn failed_thread(e: tokio::task::JoinError) -> Refusal {
@@ -169,9 +169,8 @@ impl Server {
         let own = own_folder(data);
         fsx::create_dir_all(&own, 0o700).map_err(ServeError::at(&own))?;
         let lock = own.join("serving.lock");
-        let alone = fsx::open_rw(&lock, 0o600).map_err(ServeError::at(&lock))?;
-        rustix::fs::flock(&alone, rustix::fs::FlockOperation::NonBlockingLockExclusive)
-            .map_err(|_| ServeError::Busy(data.display().to_string()))?;
+        let alone = fsx::open_rw(&lock, 0o600).and_then(fsx::Locked::take).map_err(ServeError::at(&lock))?;
+        let alone = alone.ok_or_else(|| ServeError::Busy(data.display().to_string()))?;
         let identity = Identity::open(&own, settings.certificate.as_ref())?;
         let tokens = RwLock::new(TokenFile::of(data).load()?);
         let places = Places::open(&own, &target).map_err(ServeError::at(&own))?;

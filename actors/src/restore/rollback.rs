@@ -17,7 +17,6 @@ mod stage;
 mod swap;
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 
@@ -91,7 +90,7 @@ impl Done {
 /// Held by the one process that works on the rollback of a home.
 #[derive(Debug)]
 pub struct Lock {
-    _file: File,
+    _file: fsx::Locked,
 }
 
 /// Takes the lock.

@@ -1,17 +1,17 @@
 //! The store's file. All calls go through the fault layer.
 
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::io;
 use std::path::Path;
 
 use redb::StorageBackend;
-use zoneward_base::fsx::{self, Call};
+use zoneward_base::fsx::{self, Call, Locked};
 
 use super::StoreError;
 
 /// A redb storage in a file.
 #[derive(Debug)]
-pub struct FileBackend(File);
+pub struct FileBackend(Locked);
 
 impl FileBackend {
     /// Opens an existing file.
@@ -33,13 +33,10 @@ impl FileBackend {
         Ok(backend)
     }
 
-    /// Locks the file, because two processes that write would ruin it. The lock ends when the file is closed.
+    /// Locks the file, because two processes that write would ruin it.
     fn locked(path: &Path, file: File) -> Result<Self, StoreError> {
-        match file.try_lock() {
-            Ok(()) => Ok(Self(file)),
-            Err(TryLockError::WouldBlock) => Err(StoreError::Busy),
-            Err(TryLockError::Error(source)) => Err(StoreError::Open { path: path.to_owned(), source }),
-        }
+        let file = Locked::take(file).map_err(|source| StoreError::Open { path: path.to_owned(), source })?;
+        file.map(Self).ok_or(StoreError::Busy)
     }
 }
 

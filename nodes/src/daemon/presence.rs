@@ -3,14 +3,14 @@
 //! `up` holds the lock while it starts, serves and stops. For the gap between two processes, the file holds the time
 //! until which the next one is expected.
 
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::home::{HomeError, UP_LOCK};
 use zoneward_actors::log::dropped;
-use zoneward_sectors::fsx;
+use zoneward_sectors::fsx::{self, Locked};
 
 /// The gap after a stop, ms. It is short for a zone's only node, whose commands work without a daemon.
 const STOP_GAP_MS: u64 = 3_000;
@@ -24,18 +24,14 @@ const SERVICE: &str = "service";
 const RUNNING: &str = "running";
 
 /// The lock, held by `up`.
-pub struct Presence(File);
+pub struct Presence(Locked);
 
 impl Presence {
     pub fn take(dir: &Path) -> Result<Self, HomeError> {
         let path = dir.join(UP_LOCK);
         let failed = |source| HomeError::Io { what: "lock", path: path.clone(), source };
-        let file = fsx::open_rw(&path, 0o600).map_err(failed)?;
-        match file.try_lock() {
-            Ok(()) => Ok(Self(file)),
-            Err(TryLockError::WouldBlock) => Err(HomeError::Busy { home: dir.to_owned(), pid: String::new() }),
-            Err(TryLockError::Error(e)) => Err(failed(e)),
-        }
+        let file = fsx::open_rw(&path, 0o600).and_then(Locked::take).map_err(failed)?;
+        file.map(Self).ok_or_else(|| HomeError::Busy { home: dir.to_owned(), pid: String::new() })
     }
 
     /// Notes whether a service manager would start the daemon again after a crash.
@@ -64,9 +60,9 @@ fn write(file: &File, text: &str) -> bool {
 /// Whether a daemon has this home, or is likely to have it in a moment.
 pub fn is_expected(dir: &Path) -> bool {
     let path = dir.join(UP_LOCK);
-    let Ok(file) = File::open(&path) else { return false };
-    if let Err(e) = file.try_lock_shared() {
-        return matches!(e, TryLockError::WouldBlock);
+    let Ok(shared) = File::open(&path).and_then(Locked::share) else { return false };
+    if shared.is_none() {
+        return true;
     }
     // The time of a crash is unknown, so its gap begins with the first command that notices it.
     let crashed = |gap_ms| fsx::open_rw(&path, 0o600).is_ok_and(|file| expect_within(&file, gap_ms));

@@ -7,6 +7,7 @@
 //! `ZONEWARD_POINT_LOG=<file>` appends each name passed.
 
 pub mod heir;
+mod lock;
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -14,6 +15,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use self::heir::Making;
+pub use self::lock::Locked;
 
 /// The kinds of file call that can be failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

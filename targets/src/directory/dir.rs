@@ -6,14 +6,13 @@
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
-use std::ops::Deref;
 use std::os::unix::ffi::OsStringExt;
 use std::path::Path;
 
-use rustix::fs::{self, AtFlags, FileType, FlockOperation, Mode, OFlags, RenameFlags, Stat};
+use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, RenameFlags, Stat};
 use rustix::io::Errno;
 use zoneward_base::fsx::heir::Heir;
-use zoneward_base::fsx::{self, Call};
+use zoneward_base::fsx::{self, Call, Locked};
 
 use crate::limits::{LOCK_TRIES, NAMES_MAX};
 
@@ -47,25 +46,6 @@ pub(super) enum Taken {
     /// Another writer has it.
     Busy,
     Foreign(&'static str),
-}
-
-/// A file that is ours alone until this is dropped.
-pub(super) struct Locked(File);
-
-impl Deref for Locked {
-    type Target = File;
-
-    fn deref(&self) -> &File {
-        &self.0
-    }
-}
-
-impl Drop for Locked {
-    fn drop(&mut self) {
-        // A child that is just being started shares the file, and would keep its lock for a moment. If this fails, the
-        // lock ends with the file.
-        let _ = fs::flock(&self.0, FlockOperation::Unlock);
-    }
 }
 
 fn foreign(st: &Stat) -> Option<&'static str> {
@@ -194,11 +174,7 @@ impl Dir {
                 return Ok(Taken::Foreign(reason));
             }
             fsx::gate(Call::Open)?;
-            let file = match fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
-                Ok(()) => Locked(file),
-                Err(Errno::WOULDBLOCK) => return Ok(Taken::Busy),
-                Err(e) => return Err(e.into()),
-            };
+            let Some(file) = Locked::take(file)? else { return Ok(Taken::Busy) };
             // Its last holder may have sealed or discarded it while we waited for the open: then this is no longer
             // the file of that name, and writing to it would change a sealed sector.
             let st = file_stat(&file)?;

@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use zoneward_base::fsx;
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
-use super::dir::{Dir, Locked, Taken, file_stat};
+use super::dir::{Dir, Taken, file_stat};
 use super::{INCOMING, OpenDirectory, SECTORS, Subject, ZONES, sector_file, shard};
 use crate::errors::{Op, TargetError};
 use crate::limits::SECTOR_LEN_MAX;
@@ -27,7 +27,7 @@ pub(super) struct DirectoryIncoming {
     copy: CopyId,
     incoming: Dir,
     name: String,
-    file: Locked,
+    file: fsx::Locked,
     offset: u64,
     /// A write failed: what is there is unknown.
     failed: AtomicBool,

@@ -56,10 +56,11 @@ impl Home {
         drop(running);
         let _kept = (port != 0).then(|| held(port));
         // Its threads let go of the data when they end; a process that is killed needs no such care.
-        let gone = Arc::downgrade(&server);
+        let lock = server.own.join("serving.lock");
         drop(server);
         let until = std::time::Instant::now() + Duration::from_secs(120);
-        while gone.strong_count() > 0 && std::time::Instant::now() < until {
+        while fsx::open_read(&lock).and_then(fsx::Locked::take).unwrap().is_none() {
+            assert!(std::time::Instant::now() < until, "the old server does not end");
             std::thread::sleep(Duration::from_millis(5));
         }
         Home::with_port(dir, Settings::default(), port)

@@ -4,10 +4,8 @@
 //! different roles, and goes on when one of them is replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 use zoneward_base::crypto::{Secret32, fill_random, same_secret, sha256};
@@ -197,8 +195,7 @@ impl TokenFile {
         // Whoever serves the folder has to read what `sudo` writes there.
         self.dir.parent().iter().for_each(|data| fsx::heir::follow(data, "."));
         fsx::create_dir_all(&self.dir, 0o700).map_err(self.io())?;
-        let lock: File = fsx::open_rw(&self.dir.join("tokens.lock"), 0o600).map_err(self.io())?;
-        rustix::fs::flock(&lock, FlockOperation::LockExclusive).map_err(|e| self.io()(e.into()))?;
+        let _one = fsx::open_rw(&self.dir.join("tokens.lock"), 0o600).and_then(fsx::Locked::wait).map_err(self.io())?;
         let mut tokens = self.load()?;
         let out = change(&mut tokens)?;
         let bytes = serde_json::to_vec_pretty(&tokens).map_err(|e| self.io()(e.into()))?;
