@@ -4,6 +4,7 @@
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
+use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SectorId;
 use zoneward_sectors::sector_writer::Spare;
 
@@ -25,7 +26,7 @@ pub(crate) fn spare(state: &State, sector: SectorId) -> Spare {
 /// back to it, so there the owner decides. A zone of several devices is raised with its list of devices.
 pub(crate) fn raise_new_zone(zone: &mut Zone, len: u64) -> Result<(), ZoneError> {
     let is_due = len >= WORTH_LEN && !zone.state().spares_hashes() && zone.state().nodes.len() == 1;
-    if !is_due || !zone.home.dir().join(NEW_ZONE).exists() {
+    if !is_due || !is_new(zone) {
         return Ok(());
     }
     match zone.propose(Command::RaiseLevel {}) {
@@ -33,4 +34,10 @@ pub(crate) fn raise_new_zone(zone: &mut Zone, len: u64) -> Result<(), ZoneError>
         Err(e) if e.is_refusal() => Ok(()),
         raised => raised.map(drop),
     }
+}
+
+/// Whether this home made the zone. An `init` that was killed may have left the mark of another one.
+fn is_new(zone: &Zone) -> bool {
+    let id = zone.keys().zone().to_string();
+    fsx::read_limited(&zone.home.dir().join(NEW_ZONE), id.len() as u64).is_ok_and(|mark| mark == id.as_bytes())
 }

@@ -87,7 +87,7 @@ fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Wo
     let mut store = create_store(&home)?;
     write(&home.zone_secret(), &secret.to_json())?;
     write(&home.owner_key(), &keyfile.to_bytes())?;
-    write(&home.dir().join(crate::home::NEW_ZONE), b"")?;
+    write(&home.dir().join(crate::home::NEW_ZONE), zone_id.to_string().as_bytes())?;
     let node = NodeId::random();
     let identity = NodeIdentity::create(&home.secrets(), node, 1, owner.signing_key())?;
     let public = owner.public();

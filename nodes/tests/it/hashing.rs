@@ -77,7 +77,8 @@ fn a_new_zone_spares_hashes_from_its_first_long_backup_and_still_heals() {
 #[test]
 fn a_zone_of_the_first_release_spares_none_until_its_owner_confirms() {
     let b = zone();
-    fs::remove_file(b.path("zone/new-zone")).unwrap();
+    // A killed `init` may leave the mark of another zone. The first release leaves none.
+    fs::write(b.path("zone/new-zone"), "7".repeat(32)).unwrap();
     b.expect(0, &["backup"]);
     let before = copies(&b);
     assert!(!state(&b).spares_hashes() && has_plain_leaves(&b, &before[0]));

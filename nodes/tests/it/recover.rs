@@ -1,11 +1,15 @@
 //! A zone that is lost comes back: from one target and the 24 words, on what counts as a new machine.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use zoneward_sectors::header::Header;
+use zoneward_sectors::keyfile::{OwnerKeyFile, Words};
+use zoneward_sectors::owner::OwnerKeys;
+use zoneward_sectors::stream::{Layout, RecordKeys};
 
-use crate::support::{Bench, PASSPHRASE, copy_all, daemon, file_of_copy, pointer, text, tree, until};
+use crate::support::{Bench, PASSPHRASE, copy_all, daemon, file_of_copy, pointer, sector_files, text, tree, until};
 
 /// A lost zone's owner: a workplace, and the words.
 struct Owner {
@@ -205,6 +209,35 @@ fn the_newest_state_of_all_targets_counts_and_older_ones_are_named() {
     o.lose();
     let all = o.recover(0, &["--target", "two", "--state-only", "--only-this-target"]);
     assert!(all.contains("newest checkpoint 1") && !all.contains("older state"), "{all}");
+}
+
+/// Changes a sector and seals it again, as somebody with the copy's key can. zstd ignores the bit that changes.
+fn forge(file: &Path, owner: &OwnerKeys) {
+    let mut bytes = fs::read(file).unwrap();
+    let (layout, start) = (Layout::of_file(bytes.len() as u64).unwrap(), Layout::segment_at(0) as usize);
+    let header = Header::parse(&bytes[..start]).unwrap();
+    let dek = owner.unwrap(&header.core().owner_fingerprint, header.wrapped(), &header.core().label().0).unwrap();
+    let (keys, mut segment) = (RecordKeys::derive(&dek, &header), vec![0; layout.segment_len(0)]);
+    let sealed = &mut bytes[start..][..segment.len() + 16];
+    keys.open_segment(0, layout.is_last(0), sealed, &mut segment).unwrap();
+    assert_eq!(segment[..4], 0xfd2f_b528u32.to_le_bytes());
+    segment[4] ^= 0x10;
+    keys.seal_segment(0, layout.is_last(0), &mut segment);
+    sealed.copy_from_slice(&segment);
+    fs::write(file, bytes).unwrap();
+}
+
+#[test]
+fn system_data_with_right_tags_and_other_bytes_is_not_believed() {
+    let o = Owner::new();
+    let key_file = OwnerKeyFile::from_bytes(&fs::read(o.b.path("zone/owner-key.json")).unwrap()).unwrap();
+    let owner = key_file.open_with_words(&Words::parse(&o.words).unwrap()).unwrap();
+    sector_files(&o.b.path("one")).iter().for_each(|file| forge(file, &owner));
+    o.lose();
+    let (code, all) = o.run_with(&o.words, &["recover", "--target", "one", "--state-only", "--only-this-target"]);
+    assert!(code != 0 && all.contains("does not match its leaf hash"), "{code}: {all}");
+    o.recover(0, &["--target", "one", "--state-only"]);
+    assert_eq!(o.checkpoints(), 1);
 }
 
 #[test]
