@@ -1,10 +1,11 @@
 //! Answers questions about stored files: what a folder held, where a name occurs, which versions a file has.
 //!
-//! The answers come from an index beside each part of a catalog, which the first look at that part makes (decision
+//! The answers come from an index beside each part of a catalog, made by a long backup or the first look (decision
 //! 0069). It is only a cache: all answers are those of [`crate::restore::tree`] over the whole catalogs.
 //!
 //! A *name* is a path as this device shows it, with another device's label where one is needed.
 
+mod ahead;
 mod chain;
 mod content;
 mod folder;
@@ -41,6 +42,7 @@ use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
+pub use self::ahead::index_ahead;
 pub use self::content::content;
 pub use self::folder::{Gone, Page};
 pub use self::kept::Kept;

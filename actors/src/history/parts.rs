@@ -3,7 +3,7 @@
 //! An index lies beside the local copy of its part, and its name begins with the layer's id too. So whatever deletes or
 //! wipes those copies takes it along. No lock is needed: all writers write the same bytes, and readers check them.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::Hash;
 use std::io::{self, BufReader, Cursor};
 use std::path::PathBuf;
@@ -153,6 +153,19 @@ impl Parts {
             return Ok(true);
         }
         self.load(id).map(|_| path.exists())
+    }
+
+    /// The parts that the home has a copy of but no index, with their lengths.
+    pub fn local_without_index(&self) -> Vec<(PartId, u64)> {
+        let files = std::fs::read_dir(self.home.catalogs()).into_iter().flatten().flatten();
+        let files: HashSet<PathBuf> = files.map(|file| file.path()).collect();
+        let lacks = |layer: &Layer, part: &Part| {
+            files.contains(&self.home.catalog_part(layer.id, part.part)) && !files.contains(&self.path_of(layer, part))
+        };
+        let all = self.state.layers.values().flat_map(|l| l.parts.iter().enumerate().map(move |(at, p)| (l, at, p)));
+        all.filter(|(layer, _, part)| lacks(layer, part))
+            .map(|(layer, at, part)| ((layer.id, at), part.length))
+            .collect()
     }
 
     fn path_of(&self, layer: &Layer, part: &Part) -> PathBuf {

@@ -30,7 +30,7 @@ const AT_ONCE: usize = if cfg!(test) { 2 } else { 256 };
 /// Folders of context at most. With more of them it is quicker to read all entries.
 const CONTEXT_MAX: usize = if cfg!(test) { 8 } else { 4096 };
 /// Threads at most. Each may hold one part of a catalog.
-const THREADS_MAX: usize = 8;
+pub(super) const THREADS_MAX: usize = 8;
 
 /// The entries that a search looks for.
 #[derive(Debug)]

@@ -373,6 +373,23 @@ fn the_first_look_at_a_folder_indexes_only_its_parts() {
 }
 
 #[test]
+fn a_backup_indexes_the_local_parts_only_if_much_lacks_an_index() {
+    let (world, _) = wide();
+    let stopped = world.history();
+    stopped.parts.watch.stop.store(true, std::sync::atomic::Ordering::Relaxed);
+    stopped.index_ahead(3);
+    assert_eq!(world.files("idx").len(), 0);
+    // One part is damaged and one is missing, and no target has them.
+    fs::write(&world.files("zst")[0], "").unwrap();
+    fs::remove_file(&world.files("zst")[9]).unwrap();
+    world.history().index_ahead(1);
+    assert_eq!(world.files("idx").len(), 27);
+    fs::remove_file(&world.files("idx")[5]).unwrap();
+    world.history().index_ahead(3);
+    assert_eq!(world.files("idx").len(), 26);
+}
+
+#[test]
 fn local_copies_with_wrong_first_paths_do_not_change_the_answer() {
     let (world, checkpoint) = wide();
     let all = world.list(checkpoint, b"/");

@@ -8,6 +8,7 @@ pub(super) mod via_daemon;
 
 use std::time::Instant;
 
+use zoneward_actors::history::index_ahead;
 use zoneward_actors::log::chain;
 use zoneward_actors::work::checkpoint::BackupReport;
 use zoneward_actors::work::checkpoint::BackupRequest;
@@ -226,5 +227,11 @@ pub(crate) fn running_all(state: &State) -> Vec<serde_json::Value> {
 
 /// Runs a backup with its progress shown.
 pub(crate) fn with_progress(g: &Global, zone: &mut Zone, request: &BackupRequest) -> Result<BackupReport, Failure> {
-    Ok(while_packing(g, |progress, tell| run_backup(zone, request, progress, tell))?)
+    while_packing(g, |progress, tell| {
+        let report = run_backup(zone, request, progress, tell)?;
+        if !request.dry_run {
+            index_ahead(zone, request.threads, progress.stop.clone());
+        }
+        Ok(report)
+    })
 }

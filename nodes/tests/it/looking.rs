@@ -5,7 +5,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use crate::support::{ANN, Bench, Disk, copy_all, daemon, files_below, furnish, give, json_lines, text};
+use crate::support::{ANN, Bench, Disk, copy_all, daemon, files_below, furnish, give, json_lines, text, until};
 
 fn indexes(b: &Bench) -> Vec<PathBuf> {
     files_below(&b.path("zone/catalogs")).into_iter().filter(|f| f.extension().is_some_and(|e| e == "idx")).collect()
@@ -63,7 +63,7 @@ fn versions_follow_edits_deletions_full_backups_forget_and_prune() {
 #[test]
 fn answers_are_the_same_whatever_happens_to_the_index() {
     let b = backed_up();
-    assert!(indexes(&b).is_empty(), "a backup makes no index");
+    assert!(indexes(&b).is_empty(), "a short backup makes no index");
     let all = [(); 4].map(|()| b.command(&["find", "f"]).stdout(Stdio::piped()).spawn().unwrap());
     let all = all.map(|child| text(&child.wait_with_output().unwrap()));
     assert!(all.iter().all(|said| said.lines().count() == 3), "{all:?}");
@@ -99,6 +99,26 @@ fn answers_are_the_same_whatever_happens_to_the_index() {
     let hint = "nothing found\n2 names contain it: zoneward find '*Müller*'\n";
     assert_eq!(b.expect(1, &["find", "Müller"]), hint);
     assert_eq!(b.expect(1, &["find", "Meier"]), "nothing found\n");
+}
+
+#[test]
+fn a_long_backup_leaves_an_index_with_and_without_a_daemon() {
+    let b = Bench::of_many_files();
+    b.init();
+    // Long paths make a long catalog of few files.
+    let deep = (0..14).fold(b.path("src"), |path, i| path.join(format!("{i:0250}")));
+    fs::create_dir_all(&deep).unwrap();
+    (0..5_000).for_each(|i| fs::write(deep.join(i.to_string()), "").unwrap());
+    let all_indexed = || {
+        let (files, indexes) = (files_below(&b.path("zone/catalogs")).len(), indexes(&b).len());
+        (files == 2 * indexes).then_some(indexes)
+    };
+    b.expect(0, &["backup", "src", "--copies", "1"]);
+    let first = all_indexed().unwrap();
+    let _up = daemon(&b);
+    b.expect(0, &["backup", "--full"]);
+    assert!(until("the second catalog has its index", all_indexed) > first);
+    assert!(b.expect(0, &["find", "4999"]).contains("/4999"));
 }
 
 #[test]

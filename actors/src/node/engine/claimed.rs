@@ -12,6 +12,8 @@ use super::roles::Role;
 use crate::backup::Event;
 use crate::backup::plan_source::Surveyed;
 use crate::copies::copy_sector::{CopyProgress, Unfinished};
+use crate::history::index_ahead;
+use crate::log::dropped;
 use crate::node::Node;
 use crate::node::running_steps::Running;
 use crate::work::{Context, Daemon, run_one, under_lease, until_it_fits};
@@ -35,8 +37,13 @@ pub fn claim_and_do(role: Role, node: &Arc<Node>, work: Vec<Work>) -> Result<boo
             Step { node, running: &shown.running }.run(zone).inspect_err(|e| remember(node, &work, e))
         })
     };
-    let done = if role == Role::Packer { until_it_fits(once) } else { once() };
-    Ok(done?.is_some())
+    let is_done = if role == Role::Packer { until_it_fits(once) } else { once() }?.is_some();
+    if is_done && role == Role::Packer {
+        // The lease has ended, so the checkpoint does not wait for this.
+        let indexed = node.zone_at_hand(None).map(|zone| index_ahead(&zone, node.threads_now(), node.stop.clone()));
+        dropped("index the catalogs of a backup", indexed);
+    }
+    Ok(is_done)
 }
 
 /// Notes a failure, so that other work comes first for a while.
