@@ -1,0 +1,1012 @@
+/* Written by generate.py. A pattern that no longer matches does no harm. */
+SECTIONS { .text : {
+*-blake3_*(.text)
+*-bignum_*25519*(.text)
+*-edwards25519_*(.text)
+*-aesni-gcm-x86_64.o*(.text*)
+*-aesni-x86_64.o*(.text*)
+*-bcm.o*(.text.AWSLC_fips_evp_pkey_methods_init*
+  .text.AWSLC_hmac_in_place_methods_init*
+  .text.AWS_LC_TRAMPOLINE_aws_lc_0_47_0_SHA*
+  .text.BN_from_montgomery_word*
+  .text.EVP_MD_pctx_ops_init*
+  .text.aead_aes_gcm_cleanup*
+  .text.aead_aes_gcm_init*
+  .text.aead_aes_gcm_seal_scatter*
+  .text.aead_aes_gcm_seal_scatter_impl*
+  .text.aes_hw_ctr*
+  .text.aes_hw_encrypt_wrapper*
+  .text.aws_lc_*
+  .text.bn_cmp_words_consttime*
+  .text.bn_from_montgomery_in_place*
+  .text.bn_mont_ctx_set_N_and_n*
+  .text.ctr_drbg_update*
+  .text.entropy_cpu_get_extra_entropy*
+  .text.evp_pkey_ctx_new*
+  .text.exit*
+  .text.opt_out_cpu_jitter_entropy_source_methods_init*
+  .text.opt_out_cpu_jitter_get_seed_wrap*
+  .text.opt_out_cpu_jitter_initialize*
+  .text.opt_out_cpu_jitter_zeroize_thread*
+  .text.pkey_ed*
+  .text.pkey_rsa_cleanup*
+  .text.pkey_rsa_ctrl*
+  .text.pkey_rsa_encrypt*
+  .text.pkey_rsa_init*
+  .text.rand_bytes_impl*
+  .text.sha*
+  .text.sk_BIGNUM_call_free_func*)
+*-bignum_madd_n25519_alt.o*(.text*)
+*-bignum_mod_n25519.o*(.text*)
+*-bignum_neg_p25519.o*(.text*)
+*-blake3_avx2_x86-64_unix.o*(.text*)
+*-blake3_sse41_x86-64_unix.o*(.text*)
+*-bn_asn1.o*(.text.aws_lc_0_47_0_BN_parse_asn*)
+*-cbs.o*(.text*)
+*-crypto.o*(.text.startup*)
+*-edwards25519_decode_alt.o*(.text*)
+*-edwards25519_encode.o*(.text*)
+*-edwards25519_scalarmulbase_alt.o*(.text*)
+*-edwards25519_scalarmuldouble_alt.o*(.text*)
+*-entropy_common.o*(.text*)
+*-err.o*(.text.aws_lc_0_47_0_ERR_put_error*)
+*-evp_asn1.o*(.text*)
+*-ex_data.o*(.text*)
+*-fork_ube_detect.o*(.text*)
+*-fse_compress.o*(.text*)
+*-fse_decompress.o*(.text*)
+*-ghash-x86_64.o*(.text*)
+*-hist.o*(.text*)
+*-huf_compress.o*(.text*)
+*-huf_decompress.o*(.text.HUF_DecompressFastArgs_init*
+  .text.HUF_decompress4X1_usingDTable_internal_fast*
+  .text.HUF_decompress4X_hufOnly_wksp*
+  .text.HUF_readDTableX1_wksp*)
+*-huf_decompress_amd64.o*(.text*)
+*-mem.o*(.text*)
+*-p_ed25519_asn1.o*(.text*)
+*-p_methods.o*(.text.aws_lc_0_47_0_AWSLC_non_fips_pkey_evp_asn*)
+*-p_rsa_asn1.o*(.text*)
+*-rdrand-x86_64.o*(.text*)
+*-refcount_c11.o*(.text.aws_lc_*)
+*-rsa_asn1.o*(.text.aws_lc_0_47_0_RSA_parse_public_key*)
+*-rsa_crypt.o*(.text.aws_lc_0_47_0_RSA_encrypt*
+  .text.aws_lc_0_47_0_RSA_padding_add_PKCS*)
+*-rsassa_pss_asn1.o*(.text.aws_lc_0_47_0_RSASSA_PSS_PARAMS_free*)
+*-sha256-x86_64.o*(.text*)
+*-sha512-x86_64.o*(.text*)
+*-stack.o*(.text*)
+*-thread_pthread.o*(.text*)
+*-ube.o*(.text*)
+*-urandom.o*(.text*)
+*-vm_ube_detect.o*(.text*)
+*-vm_ube_fallback.o*(.text*)
+*-x86_64-mont.o*(.text*)
+*-x86_64-mont5.o*(.text*)
+*-zstd_common.o*(.text*)
+*-zstd_compress.o*(.text*)
+*-zstd_compress_literals.o*(.text.ZSTD_compressLiterals*)
+*-zstd_compress_sequences.o*(.text*)
+*-zstd_ddict.o*(.text.ZSTD_freeDDict*)
+*-zstd_decompress.o*(.text*)
+*-zstd_decompress_block.o*(.text.ZSTD_buildFSETable*
+  .text.ZSTD_buildFSETable_body_bmi*
+  .text.ZSTD_buildSeqTable*
+  .text.ZSTD_checkContinuity*
+  .text.ZSTD_decodeLiteralsBlock*
+  .text.ZSTD_decodeSeqHeaders*
+  .text.ZSTD_decompressBlock_internal*
+  .text.ZSTD_decompressSequences_bmi*
+  .text.ZSTD_getcBlockSize*
+  .text.ZSTD_initFseState*)
+*-zstd_double_fast.o*(.text.ZSTD_compressBlock_doubleFast*)
+*-zstd_fast.o*(.text.ZSTD_compressBlock_fast*
+  .text.ZSTD_compressBlock_fast_noDict_*)
+*-zstd_ldm.o*(.text.ZSTD_ldm_getMaxNbSeq*
+  .text.ZSTD_ldm_getTableSize*)
+*-zstdmt_compress.o*(.text.ZSTDMT_freeCCtx*)
+*.actix_http.*-cgu.*(.text._ZN4core3str21_*)
+*.addr2line.*-cgu.*(.text*)
+*.alloc.*-cgu.*(.text*)
+*.anstream.*-cgu.*(.text._ZN3std3sys*)
+*.anyerror.*-cgu.*(.text._ZN67_*)
+*.aws_lc_rs.*-cgu.*(.text._ZN*)
+*.base64.*-cgu.*(.text._ZN90_*)
+*.bip39.*-cgu.*(.text._ZN4core*)
+*.bitflags.*-cgu.*(.text*)
+*.blake3.*-cgu.*(.text*)
+*.bytes.*-cgu.*(.text._ZN5alloc3vec16Vec$LT$T$C$A$GT$16into_boxed_slice*)
+*.chacha20.*-cgu.*(.text._ZN4core5slice*)
+*.chrono.*-cgu.*(.text._ZN3std2fs*
+  .text._ZN3std3env*)
+*.clap_builder.*-cgu.*(.text*)
+*.clap_complete.*-cgu.*(.text._ZN4core3ptr84drop_in_place*
+  .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$7reserve*
+  .text._ZN70_*
+  .text._ZN77_*
+  .text._ZN86_*)
+*.clap_lex.*-cgu.*(.text._ZN*)
+*.const_oid.*-cgu.*(.text*)
+*.core.*-cgu.*(.text*)
+*.crossbeam_channel.*-cgu.*(.text*)
+*.crypto_bigint.*-cgu.*(.text._ZN*)
+*.crypto_common.*-cgu.*(.text._ZN4core*)
+*.ctutils.*-cgu.*(.text*)
+*.der.*-cgu.*(.text*)
+*.gimli.*-cgu.*(.text*)
+*.http.*-cgu.*(.text._ZN4itoa*)
+*.hyper_util.*-cgu.*(.text._ZN5alloc4sync*)
+*.iana_time_zone.*-cgu.*(.text._ZN3std2fs*)
+*.icu_normalizer.*-cgu.*(.text._ZN5alloc7raw_vec*
+  .text._ZN70_*
+  .text._ZN77_*
+  .text.unlikely._ZN5alloc*)
+*.if_addrs.*-cgu.*(.text._ZN4core3ptr25swap_nonoverlapping_bytes*
+  .text._ZN9hashbrown3raw13RawTableInner17new_uninitialized*)
+*.itoa.*-cgu.*(.text*)
+*.libc.*-cgu.*(.text._ZN4core5array76_*)
+*.maud.*-cgu.*(.text*)
+*.mdns_sd.*-cgu.*(.text._ZN3std3env*
+  .text._ZN4core3ptr196drop_in_place*
+  .text._ZN4core3str21_*
+  .text._ZN4core4hash11BuildHasher*
+  .text._ZN5alloc3str*
+  .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$7reserve*
+  .text._ZN5alloc5slice29_*
+  .text._ZN71_$LT$core*
+  .text._ZN79_$LT$hashbrown..raw..RawTable*
+  .text._ZN9hashbrown3map28HashMap$LT$K$C$V$C$S$C$A$GT$6insert*
+  .text._ZN9hashbrown3raw13RawTableInner16drop_inner_table*
+  .text._ZN9hashbrown3raw21RawTable$LT$T$C$A$GT$7reserve*
+  .text.unlikely._ZN9hashbrown*)
+*.memchr.*-cgu.*(.text._ZN6memchr4arch6x86_644avx26memchr3One9rfind_raw*
+  .text._ZN6memchr4arch6x86_646memchr*)
+*.miniz_oxide.*-cgu.*(.text._RINvNtCsgEmfK*)
+*.mio.*-cgu.*(.text._ZN3std4path*)
+*.object_store.*-cgu.*(.text._ZN10serde_core2de5impls79_*
+  .text._ZN10serde_json2de21Deserializer*
+  .text._ZN80_*
+  .text._ZN98_$LT$$RF$mut$u20$serde_json..de..Deserializer$LT$R$GT$$u20$as$u20$serde_core..de..Deserializer$GT$15deserialize_str*
+  .text.unlikely._ZN10serde_json2de21Deserializer$LT$R$GT$10peek_error*)
+*.openraft.*-cgu.*(.text._ZN111_*
+  .text._ZN115_*
+  .text._ZN119_*
+  .text._ZN12clap_builder*
+  .text._ZN189_$LT$$RF$*
+  .text._ZN4core3ptr168drop_in_place*
+  .text._ZN4core3ptr97drop_in_place*
+  .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$14extend_trusted*
+  .text._ZN86_*
+  .text._ZN98_*)
+*.openssl_probe.*-cgu.*(.text*)
+*.phc.*-cgu.*(.text*)
+*.pkcs8.*-cgu.*(.text*)
+*.qrcode.*-cgu.*(.text._ZN5alloc3vec16Vec$LT$T$C$A$GT$7reserve*)
+*.quick_xml.*-cgu.*(.text._ZN5alloc*
+  .text._ZN71_$LT$alloc*)
+*.redb.*-cgu.*(.text*)
+*.reqwest.*-cgu.*(.text._ZN3std2io6cursor*)
+*.rsa.*-cgu.*(.text._ZN*)
+*.rustc_demangle.*-cgu.*(.text._RNvXs*)
+*.rustix.*-cgu.*(.text._ZN6rustix*
+  .text.unlikely._ZN5alloc*)
+*.rustls.*-cgu.*(.text._ZN4core5array*
+  .text._ZN53_*
+  .text._ZN5alloc5slice29_$LT$impl$u20$$u5b$T$u5d$$GT$6concat*
+  .text._ZN61_*
+  .text._ZN67_$LT$alloc*
+  .text._ZN69_$LT$zeroize*
+  .text._ZN71_$LT$core*)
+*.rustls_native_certs.*-cgu.*(.text._ZN5alloc3vec16Vec$LT$T$C$A$GT$7reserve*)
+*.rustls_pki_types.*-cgu.*(.text._ZN132_*
+  .text._ZN4core5slice*)
+*.serde.*-cgu.*(.text._ZN*)
+*.serde_json.*-cgu.*(.text._ZN10serde_json2de21Deserializer$LT$R$GT$14ignore_integer*
+  .text._ZN10serde_json3raw8RawValue*
+  .text._ZN10serde_json4read*
+  .text._ZN10serde_json5value4from85_*
+  .text._ZN4core3ptr45drop_in_place$LT$serde_json..value*
+  .text._ZN68_*
+  .text._ZN70_*
+  .text._ZN82_$LT$serde_json..value..ser..Serializer$u20$as$u20$serde_core..ser..Serializer$GT$13serialize_seq*
+  .text._ZN86_*
+  .text.unlikely._ZN10serde_json4read9SliceRead*
+  .text.unlikely._ZN10serde_json5error5Error6syntax*
+  .text.unlikely._ZN5alloc7raw_vec20RawVecInner*)
+*.sha2.*-cgu.*(.text*)
+*.signal_hook.*-cgu.*(.text._ZN11signal_hook9low_level14signal_details11signal_name*)
+*.signal_hook_registry.*-cgu.*(.text._ZN*)
+*.socket2.*-cgu.*(.text._ZN7socket*)
+*.spki.*-cgu.*(.text._ZN4spki*)
+*.std.*-cgu.*(.text._RINvMNtCsgEmfK*
+  .text._RINvMs_NtNtNtCslNYArtu3iFV_5alloc11collections5btree6removeINtNtB7_4node6HandleINtBY_7NodeRefNtNtBY_6marker3MutjNtNtNtNtNtNtCsjrHSEGnQ*
+  .text._RINvNtCsgEmfK2I1SDS_4core3ptr13drop_in_placeNtNtNtCsjrHSEGnQ3l9_3std2io*
+  .text._RINvNtCsgEmfK2I1SDS_4core3ptr13drop_in_placeSINtNtCslNYArtu*
+  .text._RINvNtCsjrHSEGnQ*
+  .text._RINvNtNtNtNtCsjrHSEGnQ3l9_3std3sys12thread_local6native5eager7destroyINtNtCsgEmfK2I1SDS_4core4cell4CellNtNtNtBa_*
+  .text._RINvNvNtCsjrHSEGnQ*
+  .text._RNCINvMs*
+  .text._RNCNvNtNtNtCsjrHSEGnQ3l9_3std3sys3env*
+  .text._RNCNvNtNtNtNtCsjrHSEGnQ3l9_3std3sys6thread*
+  .text._RNvCsfLfy*
+  .text._RNvMNtCsjrHSEGnQ*
+  .text._RNvMNtNtCsjrHSEGnQ3l9_3std6thread*
+  .text._RNvMNtNtNtCsjrHSEGnQ3l9_3std4sync*
+  .text._RNvMNtNtNtNtCsjrHSEGnQ3l9_3std3sys3pal*
+  .text._RNvMNtNtNtNtCsjrHSEGnQ3l9_3std3sys4sync7condvar5futexNtB2_7Condvar4wait*
+  .text._RNvMNvMs_NtNtNtCsjrHSEGnQ*
+  .text._RNvMs0_NtNtNtCsjrHSEGnQ*
+  .text._RNvMs16_NtCsjrHSEGnQ*
+  .text._RNvMs2_NtCsjrHSEGnQ*
+  .text._RNvMs5_NtCsjrHSEGnQ*
+  .text._RNvMs8_NtCsjrHSEGnQ*
+  .text._RNvMsC_NtCsjrHSEGnQ3l9_3std2fsNtB5_8DirEntry9file_name*
+  .text._RNvMsF_NtCsjrHSEGnQ*
+  .text._RNvMs_NtNtCsjrHSEGnQ3l9_3std6thread*
+  .text._RNvMs_NtNtNtCsjrHSEGnQ3l9_3std2io*
+  .text._RNvMsa_NtNtCsjrHSEGnQ*
+  .text._RNvMsi_NtNtNtCsjrHSEGnQ3l9_3std3sys2fs4unixNtB5_4File6open_c*
+  .text._RNvMsl_NtCsjrHSEGnQ*
+  .text._RNvMsn_NtCslNYArtu*
+  .text._RNvMsr_NtCsjrHSEGnQ*
+  .text._RNvNtCsjrHSEGnQ*
+  .text._RNvNtNtCsjrHSEGnQ*
+  .text._RNvNtNtNtCsjrHSEGnQ3l9_3std3sys*
+  .text._RNvNtNtNtNtCsjrHSEGnQ3l9_3std3sys12thread_local*
+  .text._RNvNtNtNtNtCsjrHSEGnQ3l9_3std3sys2io5error*
+  .text._RNvNtNtNtNtCsjrHSEGnQ3l9_3std3sys3pal4unix5futex*
+  .text._RNvNtNtNtNtNtCsjrHSEGnQ*
+  .text._RNvNvMs0_NtNtNtCsjrHSEGnQ*
+  .text._RNvNvNtCsjrHSEGnQ*
+  .text._RNvNvNtNtNtNtCsjrHSEGnQ*
+  .text._RNvXNtNtCsjrHSEGnQ3l9_3std6thread*
+  .text._RNvXNtNtNtCsjrHSEGnQ*
+  .text._RNvXs1Y_NtCsjrHSEGnQ*
+  .text._RNvXs1_NtNtNtCsjrHSEGnQ3l9_3std3sys6thread*
+  .text._RNvXs1b_NtCsjrHSEGnQ*
+  .text._RNvXs3_NtNtNtCsjrHSEGnQ3l9_3std3sys2fd*
+  .text._RNvXs7_NtCsjrHSEGnQ*
+  .text._RNvXs8_NtCsjrHSEGnQ3l9_3std2fsRNtB*
+  .text._RNvXsB_NtCsjrHSEGnQ*
+  .text._RNvXs_NtNtCsgEmfK*
+  .text._RNvXs_NvMs_NtNtNtCsjrHSEGnQ*
+  .text._RNvXsa_NtCsjrHSEGnQ3l9_3std2fsNtB*
+  .text._RNvXsb_NtNtNtCsjrHSEGnQ*
+  .text._RNvXsc_NtNtNtCsjrHSEGnQ*
+  .text._RNvXsi_NtCsjrHSEGnQ*
+  .text._RNvXsi_NtNtCsjrHSEGnQ*
+  .text._RNvXsj_NtCsjrHSEGnQ*
+  .text._RNvYNCNvNtNtNtNtCsjrHSEGnQ3l9_3std3sys6thread4unix7cgroups8quota_v10INtNtNtCsgEmfK*
+  .text.unlikely._RINvMNtNtCsjrHSEGnQ3l9_3std4sync9once_lockINtB3_8OnceLockINtNtB*
+  .text.unlikely._RINvNvMs*
+  .text.unlikely._RNvMNtNtNtNtCsjrHSEGnQ3l9_3std3sys4sync5mutex*
+  .text.unlikely._RNvMs*
+  .text.unlikely._RNvNtNtCsjrHSEGnQ3l9_3std6thread7current*)
+*.std_detect.*-cgu.*(.text*)
+*.strsim.*-cgu.*(.text*)
+*.tokio.*-cgu.*(.text._ZN3std6thread9lifecycle18JoinInner*
+  .text._ZN44_*
+  .text._ZN4core3ptr67drop_in_place$LT$std*
+  .text._ZN4core3str*
+  .text._ZN5alloc4sync16Arc$LT$T$C$A$GT$9drop_slow*
+  .text._ZN81_$LT$std*)
+*.tracing_subscriber.*-cgu.*(.text._ZN5alloc*)
+*.url.*-cgu.*(.text._ZN5alloc7raw_vec20RawVecInner*)
+*.utoipa.*-cgu.*(.text._ZN108_*
+  .text._ZN10serde_core3ser17iterator_len_hint*
+  .text._ZN4core3ptr45drop_in_place$LT$serde_json*
+  .text._ZN4core3ptr46drop_in_place$LT$alloc*
+  .text._ZN4core3ptr55drop_in_place*
+  .text._ZN4core3ptr68drop_in_place*
+  .text._ZN5alloc11collections5btree3map25IntoIter*
+  .text._ZN5alloc11collections5btree8navigate*
+  .text._ZN63_*
+  .text._ZN70_*
+  .text._ZN77_*
+  .text._ZN99_*)
+*.writeable.*-cgu.*(.text*)
+*.zeroize.*-cgu.*(.text*)
+*.zerovec.*-cgu.*(.text*)
+*.zoneward.*-cgu.*(.text._RNvMs5_NtNtCsjrHSEGnQ*
+  .text._RNvXsZ_NtCslNYArtu3iFV_5alloc6stringNtB5_6StringNtNtCsgEmfK2I1SDS_4core3fmt5Write9write_str*
+  .text._RNvXsq_NtCslNYArtu*
+  .text._ZN101_$LT$clap_builder*
+  .text._ZN102_$LT$core..iter..adapters..map..Map$LT$I$C$F$GT$$u20$as$u20$core..iter..traits..iterator..Iterator$GT$4fold*
+  .text._ZN102_$LT$core..iter..adapters..map..Map$LT$I$C$F$GT$$u20$as$u20$core..iter..traits..iterator..Iterator$GT$8try_fold*
+  .text._ZN103_$LT$alloc*
+  .text._ZN104_$LT$core..iter..adapters..cloned*
+  .text._ZN106_$LT$core..iter..adapters..GenericShunt$LT$I$C$R$GT$$u20$as$u20$core..iter..traits..iterator..Iterator$GT$4next*
+  .text._ZN106_$LT$core..iter..adapters..chain..Chain$LT$A$C$B$GT$$u20$as$u20$core..iter..traits..iterator..Iterator$GT$4fold*
+  .text._ZN106_$LT$core..iter..adapters..chain..Chain$LT$A$C$B$GT$$u20$as$u20$core..iter..traits..iterator..Iterator$GT$8try_fold*
+  .text._ZN108_$LT$alloc..collections..btree..map..Iter*
+  .text._ZN10serde_core3ser10Serializer11collect_seq*
+  .text._ZN10serde_json5value*
+  .text._ZN111_$LT$alloc..vec*
+  .text._ZN111_$LT$core*
+  .text._ZN115_$LT$core*
+  .text._ZN118_$LT$clap_builder*
+  .text._ZN11signal_hook*
+  .text._ZN120_$LT$alloc..collections..btree*
+  .text._ZN127_$LT$I*
+  .text._ZN12clap_builder*
+  .text._ZN135_$LT$clap_builder*
+  .text._ZN142_$LT$alloc*
+  .text._ZN15zoneward_actors4home*
+  .text._ZN20signal_hook_registry8register17h*
+  .text._ZN36_*
+  .text._ZN3std2fs5write*
+  .text._ZN3std3env*
+  .text._ZN3std4sync4once4Once15call_once_force*
+  .text._ZN45_*
+  .text._ZN4core3ops8function5impls79_*
+  .text._ZN4core3ptr100drop_in_place$LT$std..sync..poison..mutex..MutexGuard$LT$zoneward_sectors*
+  .text._ZN4core3ptr102drop_in_place$LT$$LP$alloc*
+  .text._ZN4core3ptr112drop_in_place$LT$core..option*
+  .text._ZN4core3ptr121drop_in_place$LT$core..result*
+  .text._ZN4core3ptr133drop_in_place$LT$core..result..Result$LT$core*
+  .text._ZN4core3ptr149drop_in_place$LT$clap_builder*
+  .text._ZN4core3ptr168drop_in_place$LT$core*
+  .text._ZN4core3ptr267drop_in_place$LT$zoneward*
+  .text._ZN4core3ptr42drop_in_place$LT$std..io*
+  .text._ZN4core3ptr42drop_in_place$LT$zoneward..cli..Global*
+  .text._ZN4core3ptr45drop_in_place$LT$serde_json..value*
+  .text._ZN4core3ptr46drop_in_place$LT$alloc*
+  .text._ZN4core3ptr46drop_in_place$LT$zoneward..cli..BackupArgs*
+  .text._ZN4core3ptr47drop_in_place$LT$zoneward..summary..Summary*
+  .text._ZN4core3ptr48drop_in_place$LT$zoneward..progress*
+  .text._ZN4core3ptr48drop_in_place$LT$zoneward_actors*
+  .text._ZN4core3ptr49drop_in_place$LT$zoneward..api..noticed*
+  .text._ZN4core3ptr51drop_in_place$LT$zoneward..channels..book..Book*
+  .text._ZN4core3ptr52drop_in_place$LT$zoneward..cli..source*
+  .text._ZN4core3ptr53drop_in_place$LT$zoneward..daemon..client*
+  .text._ZN4core3ptr53drop_in_place$LT$zoneward..summary*
+  .text._ZN4core3ptr53drop_in_place$LT$zoneward_base*
+  .text._ZN4core3ptr54drop_in_place$LT$zoneward..cli..source*
+  .text._ZN4core3ptr55drop_in_place$LT$zoneward*
+  .text._ZN4core3ptr56drop_in_place$LT$$u5b$zoneward*
+  .text._ZN4core3ptr58drop_in_place$LT$zoneward..daemon*
+  .text._ZN4core3ptr59drop_in_place$LT$zoneward..commands..source*
+  .text._ZN4core3ptr59drop_in_place$LT$zoneward_actors..mounts*
+  .text._ZN4core3ptr61drop_in_place$LT$zoneward..sources..typed_patterns..Meant*
+  .text._ZN4core3ptr61drop_in_place$LT$zoneward_consensus..state..model..Source*
+  .text._ZN4core3ptr62drop_in_place$LT$alloc*
+  .text._ZN4core3ptr64drop_in_place$LT$zoneward_consensus..state..reading*
+  .text._ZN4core3ptr65drop_in_place$LT$alloc..vec..Vec$LT$alloc*
+  .text._ZN4core3ptr68drop_in_place$LT$alloc*
+  .text._ZN4core3ptr68drop_in_place$LT$zoneward_actors..work*
+  .text._ZN4core3ptr69drop_in_place*
+  .text._ZN4core3ptr70drop_in_place$LT$alloc..vec*
+  .text._ZN4core3ptr72drop_in_place$LT$alloc..vec..Vec$LT$zoneward_base..ids..SourceId*
+  .text._ZN4core3ptr73drop_in_place$LT$clap_builder*
+  .text._ZN4core3ptr74drop_in_place$LT$alloc..vec..Vec$LT$zoneward_actors..mounts*
+  .text._ZN4core3ptr75drop_in_place*
+  .text._ZN4core3ptr76drop_in_place$LT$alloc..vec*
+  .text._ZN4core3ptr78drop_in_place$LT$alloc..vec..Vec$LT$zoneward_actors*
+  .text._ZN4core3ptr78drop_in_place$LT$clap_builder*
+  .text._ZN4core3ptr80drop_in_place$LT$alloc..vec..Vec$LT$clap_builder*
+  .text._ZN4core3ptr81drop_in_place$LT$alloc..vec..Vec$LT$zoneward_actors..home*
+  .text._ZN4core3ptr84drop_in_place$LT$alloc..vec..Vec$LT$zoneward_actors..zone*
+  .text._ZN4core3ptr84drop_in_place$LT$core..option..Option$LT$zoneward_actors*
+  .text._ZN4core3ptr86drop_in_place$LT$$u5b$*
+  .text._ZN4core3ptr88drop_in_place$LT$alloc..vec..Vec$LT$$RF$zoneward_consensus..state..model..Source*
+  .text._ZN4core3ptr88drop_in_place$LT$core..option..IntoIter*
+  .text._ZN4core3ptr91drop_in_place$LT$alloc..vec..Vec$LT$zoneward_actors..backup*
+  .text._ZN4core3ptr91drop_in_place$LT$core..result*
+  .text._ZN4core3ptr97drop_in_place*
+  .text._ZN4core3ptr98drop_in_place$LT$alloc..vec..Vec$LT$clap_builder*
+  .text._ZN4core4iter8adapters*
+  .text._ZN4core5slice29_$LT$impl$u20$$u5b$T$u5d$$GT$7reverse*
+  .text._ZN4core6result19Result$LT$T$C$E$GT$11inspect_err*
+  .text._ZN4core6result19Result$LT$T$C$E$GT$8and_then*
+  .text._ZN5alloc11collections5btree3map25IntoIter*
+  .text._ZN5alloc3vec16Vec*
+  .text._ZN5alloc4sync16Arc$LT$T$C$A$GT$9drop_slow*
+  .text._ZN5alloc7raw_vec*
+  .text._ZN65_$LT$zoneward..cli*
+  .text._ZN67_$LT$alloc..vec..Vec$LT$T$C$A$GT$$u20$as$u20$core..clone..Clone$GT$5clone*
+  .text._ZN68_$LT$zoneward..cli*
+  .text._ZN69_$LT$zoneward..cli*
+  .text._ZN69_$LT$zoneward..progress*
+  .text._ZN70_$LT$alloc..vec*
+  .text._ZN70_$LT$zoneward..cli*
+  .text._ZN71_$LT$zoneward..cli*
+  .text._ZN72_$LT$zoneward..cli*
+  .text._ZN72_$LT$zoneward..log*
+  .text._ZN73_$LT$P*
+  .text._ZN73_$LT$serde_json*
+  .text._ZN73_$LT$zoneward..log*
+  .text._ZN73_$LT$zoneward_base..ids..CopyId*
+  .text._ZN75_$LT$zoneward..cli*
+  .text._ZN76_$LT$zoneward..cli*
+  .text._ZN77_$LT$alloc*
+  .text._ZN77_$LT$zoneward..cli*
+  .text._ZN78_$LT$zoneward..cli*
+  .text._ZN79_$LT$zoneward..cli*
+  .text._ZN7socket*
+  .text._ZN80_$LT$zoneward..cli*
+  .text._ZN81_$LT$zoneward..cli*
+  .text._ZN82_$LT$zoneward..cli*
+  .text._ZN82_$LT$zoneward_consensus*
+  .text._ZN83_$LT$std*
+  .text._ZN83_$LT$zoneward..cli*
+  .text._ZN84_$LT$zoneward..cli*
+  .text._ZN85_$LT$zoneward..cli*
+  .text._ZN86_$LT$alloc*
+  .text._ZN86_$LT$serde_json*
+  .text._ZN86_$LT$zoneward..cli..restore*
+  .text._ZN88_$LT$zoneward..cli..source*
+  .text._ZN89_$LT$zoneward..cli..notify..NotifyCommand*
+  .text._ZN89_$LT$zoneward..cli..source*
+  .text._ZN89_$LT$zoneward..cli..target..TargetCommand*
+  .text._ZN8zoneward3cli*
+  .text._ZN8zoneward3kit4file6settle*
+  .text._ZN8zoneward3log6finish*
+  .text._ZN8zoneward5units*
+  .text._ZN8zoneward5words10translated*
+  .text._ZN8zoneward5words4Lang*
+  .text._ZN8zoneward5words5local*
+  .text._ZN8zoneward5words5speak*
+  .text._ZN8zoneward6daemon6client6Client4find*
+  .text._ZN8zoneward6daemon6client6Client7connect*
+  .text._ZN8zoneward6daemon8presence11is_expected*
+  .text._ZN8zoneward6output*
+  .text._ZN8zoneward7machine*
+  .text._ZN8zoneward7no_core*
+  .text._ZN8zoneward7sources*
+  .text._ZN8zoneward7summary*
+  .text._ZN8zoneward8channels4book4Book4live*
+  .text._ZN8zoneward8channels4book5Shelf4read*
+  .text._ZN8zoneward8channels4book5Shelf7of_home*
+  .text._ZN8zoneward8commands11find_daemon*
+  .text._ZN8zoneward8commands12stored_names5typed*
+  .text._ZN8zoneward8commands3run*
+  .text._ZN8zoneward8commands4home*
+  .text._ZN8zoneward8commands4open*
+  .text._ZN8zoneward8commands6backup10via_daemon13need_majority*
+  .text._ZN8zoneward8commands6backup10via_daemon14pass_rollbacks*
+  .text._ZN8zoneward8commands6backup14chosen_sources17h*
+  .text._ZN8zoneward8commands6backup6backup*
+  .text._ZN8zoneward8commands6backup8set_tags*
+  .text._ZN8zoneward8commands6forget7tags_ok*
+  .text._ZN8zoneward8commands6notify12after_backup*
+  .text._ZN8zoneward8commands6source13tell_patterns*
+  .text._ZN8zoneward8commands6source3put*
+  .text._ZN8zoneward8commands6source5typed*
+  .text._ZN8zoneward8commands6source7readers*
+  .text._ZN8zoneward8commands6source8dfs_name*
+  .text._ZN8zoneward8commands6source8excludes*
+  .text._ZN8zoneward8commands6source8make_way*
+  .text._ZN8zoneward8commands6source8put_back*
+  .text._ZN8zoneward8commands6source8remember*
+  .text._ZN8zoneward8commands7recover20refuse_while_pending*
+  .text._ZN8zoneward8commands7serving*
+  .text._ZN8zoneward8commands8absolute*
+  .text._ZN8zoneward8commands8majority*
+  .text._ZN8zoneward8commands8rollback21refuse_in_maintenance*
+  .text._ZN8zoneward8commands8rollback6settle*
+  .text._ZN8zoneward8commands9as_stored*
+  .text._ZN8zoneward8commands9open_home*
+  .text._ZN8zoneward8progress13while_packing*
+  .text._ZN8zoneward8progress5Meter5label*
+  .text._ZN8zoneward9interrupt*
+  .text._ZN90_$LT$zoneward..cli..keep..RetentionCommand*
+  .text._ZN93_$LT$zoneward..cli..schedule*
+  .text._ZN94_$LT$zoneward..cli..target*
+  .text._ZN97_$LT$alloc*
+  .text._ZN98_$LT$alloc..vec..Vec$LT$T$GT$$u20$as$u20$alloc*
+  .text._ZN99_$LT$alloc*
+  .text.unlikely._ZN3std4sync9once_lock*)
+*.zoneward_actors.*-cgu.*(.text._RNvMs5_NtNtCsjrHSEGnQ*
+  .text._RNvXsZ_NtCslNYArtu3iFV_5alloc6stringNtB5_6StringNtNtCsgEmfK2I1SDS_4core3fmt5Write9write_str*
+  .text._RNvXsq_NtCslNYArtu*
+  .text._RNvXss_NtNtCsgEmfK*
+  .text._RNvXsv_NtNtCsgEmfK*
+  .text._RNvXsz_NtNtCsgEmfK*
+  .text._ZN100_$LT$core*
+  .text._ZN101_$LT$zoneward_consensus*
+  .text._ZN102_$LT$core*
+  .text._ZN102_$LT$serde..private..de..content..MapRefDeserializer*
+  .text._ZN102_$LT$zoneward_actors..backup*
+  .text._ZN102_$LT$zoneward_sectors*
+  .text._ZN103_$LT$alloc*
+  .text._ZN104_$LT$core..iter..adapters*
+  .text._ZN106_$LT$core..iter..adapters..chain..Chain$LT$A$C$B$GT$$u20$as$u20$core..iter..traits..iterator..Iterator$GT$4fold*
+  .text._ZN106_$LT$core..iter..adapters..chain..Chain$LT$A$C$B$GT$$u20$as$u20$core..iter..traits..iterator..Iterator$GT$8try_fold*
+  .text._ZN106_$LT$zoneward_actors*
+  .text._ZN107_$LT$zoneward_actors..copies*
+  .text._ZN108_*
+  .text._ZN109_$LT$serde*
+  .text._ZN10serde_core2de5impls87_*
+  .text._ZN10serde_core3ser10Serializer11collect_seq*
+  .text._ZN10serde_core3ser12SerializeMap*
+  .text._ZN10serde_json2de10from_trait*
+  .text._ZN110_$LT$core..iter..adapters..inspect*
+  .text._ZN111_$LT$alloc..vec*
+  .text._ZN112_$LT$alloc..collections*
+  .text._ZN114_$LT$alloc..collections..btree..set..Difference$LT$T$C$A$GT$$u20$as$u20$core..iter..traits..iterator..Iterator$GT$4next*
+  .text._ZN114_$LT$core..iter..adapters..flatten..FlatMap$LT$I$C$U$C$F$GT$$u20$as$u20$core..iter..traits..iterator..Iterator$GT$4next*
+  .text._ZN115_$LT$core*
+  .text._ZN116_$LT$alloc..collections..btree..map..IntoIter*
+  .text._ZN120_*
+  .text._ZN121_$LT$hashbrown*
+  .text._ZN136_$LT$std*
+  .text._ZN137_$LT$alloc..collections*
+  .text._ZN142_*
+  .text._ZN15zoneward_actors3log7dropped*
+  .text._ZN15zoneward_actors4home*
+  .text._ZN15zoneward_actors4work*
+  .text._ZN15zoneward_actors4zone10sealed_key4read*
+  .text._ZN15zoneward_actors4zone10sealed_key5wrong*
+  .text._ZN15zoneward_actors4zone10sealed_key6faults*
+  .text._ZN15zoneward_actors4zone10sealed_key8put_back17h*
+  .text._ZN15zoneward_actors4zone11copy_reader6Opener3new*
+  .text._ZN15zoneward_actors4zone11copy_reader6Opener7has_key*
+  .text._ZN15zoneward_actors4zone11copy_reader6copies6Copies2of*
+  .text._ZN15zoneward_actors4zone11open_target*
+  .text._ZN15zoneward_actors4zone12speed_limits4Pace*
+  .text._ZN15zoneward_actors4zone13credited_time*
+  .text._ZN15zoneward_actors4zone4Zone*
+  .text._ZN15zoneward_actors4zone4ways45_*
+  .text._ZN15zoneward_actors4zone7at_rest12read_private*
+  .text._ZN15zoneward_actors4zone7at_rest4read*
+  .text._ZN15zoneward_actors4zone7at_rest5files*
+  .text._ZN15zoneward_actors4zone7at_rest8has_seal*
+  .text._ZN15zoneward_actors4zone7at_rest8identity*
+  .text._ZN15zoneward_actors4zone7secrets5renew17h*
+  .text._ZN15zoneward_actors4zone8catalogs*
+  .text._ZN15zoneward_actors4zone8owner_of*
+  .text._ZN15zoneward_actors4zone9ZoneParts*
+  .text._ZN15zoneward_actors4zone9authority*
+  .text._ZN15zoneward_actors5clock6now_ms*
+  .text._ZN15zoneward_actors5heads*
+  .text._ZN15zoneward_actors6backup10pack_group*
+  .text._ZN15zoneward_actors6backup11plan_source*
+  .text._ZN15zoneward_actors6backup12source_mount*
+  .text._ZN15zoneward_actors6backup13source_report*
+  .text._ZN15zoneward_actors6backup14prepare_source10make_ready17h*
+  .text._ZN15zoneward_actors6backup14prepare_source5Ready*
+  .text._ZN15zoneward_actors6backup14prepare_source6sqlite5sweep*
+  .text._ZN15zoneward_actors6backup14prepare_source6sqlite6Copies*
+  .text._ZN15zoneward_actors6backup14prepare_source7allowed*
+  .text._ZN15zoneward_actors6backup14prepare_source8snapshot5sweep*
+  .text._ZN15zoneward_actors6backup15sector_provider8Provider3new*
+  .text._ZN15zoneward_actors6backup3odd*
+  .text._ZN15zoneward_actors6backup5Event*
+  .text._ZN15zoneward_actors6backup6survey*
+  .text._ZN15zoneward_actors6backup8pack_all*
+  .text._ZN15zoneward_actors6backup9permitted*
+  .text._ZN15zoneward_actors6backup9retention3due*
+  .text._ZN15zoneward_actors6backup9retention5apply*
+  .text._ZN15zoneward_actors6backup9retention6unkept*
+  .text._ZN15zoneward_actors6copies12bucket_locks*
+  .text._ZN15zoneward_actors6copies12first_target*
+  .text._ZN15zoneward_actors6copies15target_capacity*
+  .text._ZN15zoneward_actors6copies7hashing*
+  .text._ZN15zoneward_actors6copies7keyless59_*
+  .text._ZN15zoneward_actors6copies8new_copy*
+  .text._ZN15zoneward_actors6mounts*
+  .text._ZN15zoneward_actors7history5ahead*
+  .text._ZN15zoneward_actors7history5parts5Parts3new*
+  .text._ZN15zoneward_actors7history7History7watched*
+  .text._ZN15zoneward_actors7restore7recover8new_home7pending*
+  .text._ZN15zoneward_actors7restore8rollback4lock*
+  .text._ZN15zoneward_actors7restore8rollback5lower*
+  .text._ZN15zoneward_actors7restore8rollback6settle*
+  .text._ZN15zoneward_actors7restore8rollback7journal7Journal4read*
+  .text._ZN16zoneward_sectors4diff19Differ*
+  .text._ZN16zoneward_sectors4pack*
+  .text._ZN16zoneward_sectors5above*
+  .text._ZN16zoneward_sectors7catalog*
+  .text._ZN16zoneward_sectors8zonekeys*
+  .text._ZN17crossbeam_channel5waker*
+  .text._ZN17crossbeam_channel7channel*
+  .text._ZN17crossbeam_channel7counter*
+  .text._ZN17crossbeam_channel7flavors5array*
+  .text._ZN182_*
+  .text._ZN18zoneward_consensus5state4time*
+  .text._ZN18zoneward_consensus5state5model7queries*
+  .text._ZN18zoneward_consensus5state6export12export_state*
+  .text._ZN18zoneward_consensus5state6export1_*
+  .text._ZN202_$LT$zoneward_actors..home..consent.._..$LT$impl$u20$serde_core..de..Deserialize$u20$for$u20$zoneward_actors..home..consent..Grant$GT$..deserialize..__FieldVisitor$u20$as$u20$serde_core..de..Visitor$GT$9visit_str*
+  .text._ZN208_*
+  .text._ZN210_*
+  .text._ZN211_$LT$zoneward_actors..heads..headchain.._..$LT$impl$u20$serde_core..de..Deserialize$u20$for$u20$zoneward_actors..heads..headchain..HeadCopy*
+  .text._ZN213_*
+  .text._ZN214_$LT$zoneward_actors..heads*
+  .text._ZN3std2fs*
+  .text._ZN3std3sys*
+  .text._ZN3std4path*
+  .text._ZN3std4sync6poison5mutex14Mutex$LT$T$GT$4lock*
+  .text._ZN3std6thread6scoped*
+  .text._ZN3std6thread9lifecycle*
+  .text._ZN4core3ops*
+  .text._ZN4core3ptr*
+  .text._ZN4core3str*
+  .text._ZN4core4bool*
+  .text._ZN4core4hash*
+  .text._ZN4core4iter6traits8iterator8Iterator3nth*
+  .text._ZN4core4iter8adapters11try_process*
+  .text._ZN4core4iter8adapters7flatten*
+  .text._ZN4core6option*
+  .text._ZN52_*
+  .text._ZN5alloc11collections5btree3fix178_$LT$impl$u20$alloc..collections..btree..node..NodeRef$LT$alloc..collections..btree..node..marker..Owned$C$K$C$V$C$alloc..collections..btree..node..marker..LeafOrInternal$GT$$GT$29fix_right_border_of_plentiful*
+  .text._ZN5alloc11collections5btree3map*
+  .text._ZN5alloc11collections5btree3set*
+  .text._ZN5alloc11collections5btree4node115NodeRef*
+  .text._ZN5alloc11collections5btree4node125NodeRef*
+  .text._ZN5alloc11collections5btree4node208Handle$LT$alloc..collections..btree..node..NodeRef$LT$alloc..collections..btree..node..marker..Mut$C$K$C$V$C$alloc..collections..btree..node..marker..Leaf$GT$$C$alloc..collections..btree..node..marker..KV$GT$6remove*
+  .text._ZN5alloc11collections5btree6append*
+  .text._ZN5alloc11collections5btree6remove259_*
+  .text._ZN5alloc11collections5btree6remove269_*
+  .text._ZN5alloc11collections5btree6search142_$LT$impl$u20$alloc..collections..btree..node..NodeRef$LT$BorrowType$C$K$C$V$C$alloc..collections..btree..node..marker..LeafOrInternal$GT$$GT$11search_tree*
+  .text._ZN5alloc11collections5btree6search91_$LT$impl$u20$alloc..collections..btree..node..NodeRef$LT$BorrowType$C$K$C$V$C$Type$GT$$GT$14find_key_index*
+  .text._ZN5alloc11collections5btree8navigate263_*
+  .text._ZN5alloc11collections5btree8navigate39LazyLeafRange$LT$BorrowType$C$K$C$V$GT$10init_front*
+  .text._ZN5alloc3vec*
+  .text._ZN5alloc4sync*
+  .text._ZN5alloc5boxed16Box$LT$T$C$A$GT$13new_uninit_in*
+  .text._ZN5alloc5slice29_$LT$impl$u20$$u5b$T$u5d$$GT$6concat*
+  .text._ZN5alloc7raw_vec*
+  .text._ZN5serde7private2de7content21visit_content_map_ref*
+  .text._ZN61_*
+  .text._ZN67_$LT$alloc*
+  .text._ZN68_$LT$alloc*
+  .text._ZN69_$LT$std*
+  .text._ZN6rustix2fs5statx*
+  .text._ZN70_$LT$alloc*
+  .text._ZN71_*
+  .text._ZN72_$LT$alloc*
+  .text._ZN74_$LT$zoneward_base*
+  .text._ZN76_*
+  .text._ZN77_$LT$alloc*
+  .text._ZN79_$LT$alloc*
+  .text._ZN79_$LT$hashbrown..raw..RawTable*
+  .text._ZN79_$LT$zoneward_consensus..state..model..Source*
+  .text._ZN80_$LT$serde_json..de*
+  .text._ZN80_$LT$zoneward_base*
+  .text._ZN81_$LT$std..thread*
+  .text._ZN82_$LT$zoneward_consensus..state..model*
+  .text._ZN82_$LT$zoneward_consensus..state..reading*
+  .text._ZN83_$LT$std*
+  .text._ZN84_$LT$crossbeam_channel*
+  .text._ZN84_$LT$zoneward_actors..backup*
+  .text._ZN85_$LT$crossbeam_channel*
+  .text._ZN85_$LT$std..sync*
+  .text._ZN86_$LT$alloc..vec*
+  .text._ZN87_$LT$I*
+  .text._ZN87_$LT$crossbeam_channel*
+  .text._ZN88_$LT$zoneward_consensus*
+  .text._ZN92_$LT$crossbeam_channel*
+  .text._ZN93_$LT$crossbeam_channel*
+  .text._ZN94_$LT$std*
+  .text._ZN96_$LT$alloc*
+  .text._ZN98_$LT$$RF$mut$u20$serde_json..de..Deserializer$LT$R$GT$$u20$as$u20$serde_core..de..Deserializer$GT$15deserialize_seq*
+  .text._ZN98_$LT$$RF$mut$u20$serde_json..de..Deserializer$LT$R$GT$$u20$as$u20$serde_core..de..Deserializer$GT$18deserialize_struct*
+  .text._ZN98_$LT$alloc..collections*
+  .text._ZN98_$LT$core*
+  .text._ZN99_$LT$alloc*
+  .text._ZN9hashbrown*
+  .text.unlikely._ZN3std3sys*
+  .text.unlikely._ZN9hashbrown*)
+*.zoneward_base.*-cgu.*(.text*)
+*.zoneward_consensus.*-cgu.*(.text._RNvXsZ_NtCslNYArtu3iFV_5alloc6stringNtB5_6StringNtNtCsgEmfK2I1SDS_4core3fmt5Write9write_str*
+  .text._ZN100_*
+  .text._ZN101_*
+  .text._ZN102_*
+  .text._ZN103_$LT$alloc..vec..into_iter..IntoIter$LT$T$C$A$GT$$u20$as$u20$core..iter..traits..iterator..Iterator$GT$8try_fold*
+  .text._ZN104_*
+  .text._ZN106_$LT$core..iter..adapters..GenericShunt*
+  .text._ZN106_$LT$serde*
+  .text._ZN108_$LT$alloc*
+  .text._ZN109_*
+  .text._ZN10serde_core2de12Deserializer*
+  .text._ZN10serde_core2de5impls87_*
+  .text._ZN10serde_core3ser*
+  .text._ZN10serde_json*
+  .text._ZN110_*
+  .text._ZN111_*
+  .text._ZN112_$LT$alloc*
+  .text._ZN113_*
+  .text._ZN114_$LT$core..iter..adapters..flatten..FlatMap$LT$I$C$U$C$F$GT$$u20$as$u20$core..iter..traits..iterator..Iterator$GT$4next*
+  .text._ZN116_$LT$alloc..collections..btree..set*
+  .text._ZN118_$LT$$u5b$*
+  .text._ZN119_*
+  .text._ZN120_*
+  .text._ZN134_*
+  .text._ZN137_$LT$alloc..collections*
+  .text._ZN141_*
+  .text._ZN181_*
+  .text._ZN182_*
+  .text._ZN185_*
+  .text._ZN18zoneward_consensus10raft_types1_*
+  .text._ZN18zoneward_consensus5state15retention_rules*
+  .text._ZN18zoneward_consensus5state4plan*
+  .text._ZN18zoneward_consensus5state4work*
+  .text._ZN18zoneward_consensus5state5apply11checkpoints*
+  .text._ZN18zoneward_consensus5state5apply5apply*
+  .text._ZN18zoneward_consensus5state5apply6forget6credit*
+  .text._ZN18zoneward_consensus5state5apply6leases*
+  .text._ZN18zoneward_consensus5state5apply7keyless8may_open*
+  .text._ZN18zoneward_consensus5state5apply7sectors*
+  .text._ZN18zoneward_consensus5state5apply8dispatch*
+  .text._ZN18zoneward_consensus5state5apply9carry_out*
+  .text._ZN18zoneward_consensus5state5heads*
+  .text._ZN18zoneward_consensus5state5model*
+  .text._ZN18zoneward_consensus5state5names*
+  .text._ZN18zoneward_consensus5state5owner19first_voter_message*
+  .text._ZN18zoneward_consensus5state5sizes*
+  .text._ZN18zoneward_consensus5state6audits1_98_$LT$impl$u20$serde_core..ser*
+  .text._ZN18zoneward_consensus5state6policy1_*
+  .text._ZN18zoneward_consensus5state6roster57_*
+  .text._ZN18zoneward_consensus5state6roster5check*
+  .text._ZN18zoneward_consensus5state7command*
+  .text._ZN18zoneward_consensus5state7devices*
+  .text._ZN18zoneward_consensus5state7keyless*
+  .text._ZN18zoneward_consensus5state7reading*
+  .text._ZN18zoneward_consensus5state7secrets*
+  .text._ZN18zoneward_consensus5state8parallel57_*
+  .text._ZN18zoneward_consensus5store4rows*
+  .text._ZN18zoneward_consensus5store4seal*
+  .text._ZN18zoneward_consensus5store5Store*
+  .text._ZN18zoneward_consensus5store6events11name_before*
+  .text._ZN18zoneward_consensus5store6events4tell17h*
+  .text._ZN18zoneward_consensus5store6ledger6Ledger*
+  .text._ZN18zoneward_consensus5store6tables*
+  .text._ZN18zoneward_consensus5store7backend*
+  .text._ZN192_*
+  .text._ZN195_*
+  .text._ZN201_$LT$zoneward_consensus..raft_types*
+  .text._ZN203_$LT$zoneward_consensus..state..work.._..$LT$impl$u20$serde_core..de..Deserialize$u20$for$u20$zoneward_consensus..state..work..Work$GT$..deserialize..__FieldVisitor$u20$as$u20$serde_core..de..Visitor$GT$9visit_str*
+  .text._ZN204_*
+  .text._ZN205_$LT$zoneward_consensus..state..model*
+  .text._ZN206_$LT$openraft*
+  .text._ZN207_*
+  .text._ZN208_$LT$zoneward_consensus..state..heads.._..$LT$impl$u20$serde_core..de..Deserialize$u20$for$u20$zoneward_consensus..state..heads..Vouched$GT$..deserialize..__FieldVisitor$u20$as$u20$serde_core..de..Visitor$GT$9visit_str*
+  .text._ZN208_$LT$zoneward_consensus..state..model*
+  .text._ZN209_$LT$zoneward_consensus..state..model.._..$LT$impl$u20$serde_core..de..Deserialize$u20$for$u20$zoneward_consensus..state..model..Standing$GT$..deserialize..__FieldVisitor$u20$as$u20$serde_core..de..Visitor$GT$9visit_str*
+  .text._ZN210_$LT$openraft*
+  .text._ZN211_$LT$zoneward_consensus..state..heads*
+  .text._ZN212_$LT$zoneward_consensus..state..command.._..$LT$impl$u20$serde_core..de..Deserialize$u20$for$u20$zoneward_consensus..state..command..Command$GT$..deserialize..__FieldVisitor$u20$as$u20$serde_core..de..Visitor$GT$9visit_str*
+  .text._ZN212_$LT$zoneward_consensus..state..reading*
+  .text._ZN214_$LT$zoneward_consensus..state..heads*
+  .text._ZN217_$LT$zoneward_consensus..state..reading.._..$LT$impl$u20$serde_core..de..Deserialize$u20$for$u20$zoneward_consensus..state..reading..SnapshotKind$GT$..deserialize..__FieldVisitor$u20$as$u20$serde_core..de..Visitor$GT$9visit_str*
+  .text._ZN221_*
+  .text._ZN223_$LT$zoneward_consensus..state..model..stored.._..$LT$impl$u20$serde_core..de..Deserialize$u20$for$u20$zoneward_consensus..state..model..stored..SectorState*
+  .text._ZN224_$LT$zoneward_consensus..state..command*
+  .text._ZN226_*
+  .text._ZN228_*
+  .text._ZN231_*
+  .text._ZN232_*
+  .text._ZN236_*
+  .text._ZN237_*
+  .text._ZN241_$LT$zoneward_consensus..state..model..checkpoints.._..$LT$impl$u20$serde_core..de..Deserialize$u20$for$u20$zoneward_consensus..state..model..checkpoints..CheckpointKind$GT$..deserialize..__FieldVisitor$u20$as$u20$serde_core..de..Visitor$GT$9visit_str*
+  .text._ZN242_*
+  .text._ZN246_*
+  .text._ZN44_$LT$$RF$*
+  .text._ZN48_*
+  .text._ZN4core3ops8function5impls*
+  .text._ZN4core3ptr*
+  .text._ZN4core4iter*
+  .text._ZN4core5slice4sort6shared9smallsort11insert_tail*
+  .text._ZN4core5slice4sort6shared9smallsort25insertion_sort_shift_left*
+  .text._ZN4itoa*
+  .text._ZN4redb*
+  .text._ZN53_*
+  .text._ZN5alloc11collections5btree3fix178_*
+  .text._ZN5alloc11collections5btree3map*
+  .text._ZN5alloc11collections5btree3set*
+  .text._ZN5alloc11collections5btree4node115NodeRef*
+  .text._ZN5alloc11collections5btree4node125NodeRef*
+  .text._ZN5alloc11collections5btree4node12slice_remove*
+  .text._ZN5alloc11collections5btree4node173Handle*
+  .text._ZN5alloc11collections5btree4node210Handle*
+  .text._ZN5alloc11collections5btree6append*
+  .text._ZN5alloc11collections5btree6remove259_*
+  .text._ZN5alloc11collections5btree6remove269_*
+  .text._ZN5alloc11collections5btree6search*
+  .text._ZN5alloc11collections5btree8navigate*
+  .text._ZN5alloc3vec*
+  .text._ZN5alloc4sync16Arc*
+  .text._ZN5alloc5boxed*
+  .text._ZN5alloc5slice29_$LT$impl$u20$$u5b$T$u5d$$GT$11sort_by_key*
+  .text._ZN5alloc7raw_vec*
+  .text._ZN5serde*
+  .text._ZN61_$LT$$u5b$*
+  .text._ZN63_$LT$A*
+  .text._ZN67_*
+  .text._ZN6base646engine6Engine6decode*
+  .text._ZN70_*
+  .text._ZN72_$LT$zoneward_consensus*
+  .text._ZN73_$LT$zoneward_base*
+  .text._ZN74_$LT$zoneward_base*
+  .text._ZN75_$LT$zoneward_base..ids..LayerId*
+  .text._ZN76_*
+  .text._ZN77_*
+  .text._ZN79_$LT$zoneward_consensus..state..model..Ground*
+  .text._ZN80_*
+  .text._ZN82_$LT$zoneward_consensus..state..model*
+  .text._ZN84_$LT$zoneward_consensus..state..policy*
+  .text._ZN85_*
+  .text._ZN86_*
+  .text._ZN87_$LT$serde*
+  .text._ZN8openraft*
+  .text._ZN90_*
+  .text._ZN92_*
+  .text._ZN94_*
+  .text._ZN96_$LT$alloc*
+  .text._ZN98_*
+  .text._ZN99_*
+  .text.unlikely._ZN10serde_json2de21Deserializer$LT$R$GT$10peek_error*)
+*.zoneward_sectors.*-cgu.*(.text._RNvXs_NtNtCsgEmfK*
+  .text._RNvXsq_NtCslNYArtu*
+  .text._ZN100_$LT$$RF$*
+  .text._ZN104_$LT$zoneward_sectors*
+  .text._ZN105_*
+  .text._ZN106_*
+  .text._ZN10serde_core2de5impls*
+  .text._ZN10serde_core2de9MapAccess*
+  .text._ZN10serde_json2de21Deserializer*
+  .text._ZN111_*
+  .text._ZN113_*
+  .text._ZN116_$LT$core..iter..adapters..flatten..FlattenCompat$LT$I$C$U$GT$$u20$as$u20$core..iter..traits..iterator..Iterator$GT$4next*
+  .text._ZN16zoneward_sectors13sector_writer*
+  .text._ZN16zoneward_sectors3pax5write*
+  .text._ZN16zoneward_sectors4diff*
+  .text._ZN16zoneward_sectors4glob8Excludes3new*
+  .text._ZN16zoneward_sectors4pack*
+  .text._ZN16zoneward_sectors4walk*
+  .text._ZN16zoneward_sectors5above4read*
+  .text._ZN16zoneward_sectors5attrs*
+  .text._ZN16zoneward_sectors5chunk7Chunker3new*
+  .text._ZN16zoneward_sectors5entry8path_cmp*
+  .text._ZN16zoneward_sectors5homes11keys_around*
+  .text._ZN16zoneward_sectors5index*
+  .text._ZN16zoneward_sectors5owner10check_spki*
+  .text._ZN16zoneward_sectors5owner11OwnerPublic*
+  .text._ZN16zoneward_sectors6frames11FrameWriter*
+  .text._ZN16zoneward_sectors6header*
+  .text._ZN16zoneward_sectors6stream10RecordKeys*
+  .text._ZN16zoneward_sectors6stream6raw_id*
+  .text._ZN16zoneward_sectors7catalog*
+  .text._ZN16zoneward_sectors7current7Current4tell*
+  .text._ZN16zoneward_sectors8zonekeys*
+  .text._ZN17crossbeam_channel5waker*
+  .text._ZN17crossbeam_channel7channel*
+  .text._ZN17crossbeam_channel7flavors4list16Channel$LT$T$GT$10start_recv*
+  .text._ZN17crossbeam_channel7flavors5array16Channel$LT$T$GT$10start_recv*
+  .text._ZN3der*
+  .text._ZN3std*
+  .text._ZN44_*
+  .text._ZN4core3ops8function6FnOnce*
+  .text._ZN4core3ptr*
+  .text._ZN4core3str21_*
+  .text._ZN4core4hash*
+  .text._ZN4core4iter8adapters7flatten*
+  .text._ZN4core5slice4sort6shared9smallsort25insertion_sort_shift_left*
+  .text._ZN59_*
+  .text._ZN5alloc11collections5btree3map25IntoIter*
+  .text._ZN5alloc11collections5btree3set*
+  .text._ZN5alloc4sync*
+  .text._ZN61_*
+  .text._ZN63_*
+  .text._ZN6base*
+  .text._ZN6rustix2fs5statx*
+  .text._ZN70_*
+  .text._ZN71_*
+  .text._ZN78_$LT$zoneward_sectors..zonekeys*
+  .text._ZN80_$LT$serde_json*
+  .text._ZN86_$LT$core*
+  .text._ZN87_$LT$zoneward_sectors..walk*
+  .text._ZN90_*
+  .text._ZN91_$LT$serde_json*
+  .text._ZN98_*
+  .text._ZN9hashbrown3raw13RawTableInner*
+  .text.unlikely._ZN3std3sys*
+  .text.unlikely._ZN5alloc*
+  .text.unlikely._ZN9hashbrown*)
+*.zoneward_targets.*-cgu.*(.text._RNvMs5_NtNtCsjrHSEGnQ*
+  .text._RNvXsZ_NtCslNYArtu*
+  .text._ZN103_$LT$alloc..vec..into_iter..IntoIter$LT$T$C$A$GT$$u20$as$u20$core..iter..traits..iterator..Iterator$GT$8try_fold*
+  .text._ZN104_$LT$core..iter..adapters..copied*
+  .text._ZN10serde_core2de5impls79_*
+  .text._ZN10serde_core3ser12SerializeMap*
+  .text._ZN10serde_core3ser17iterator_len_hint*
+  .text._ZN10serde_json*
+  .text._ZN111_*
+  .text._ZN131_*
+  .text._ZN135_*
+  .text._ZN13zoneward_base3fsx4heir4Heir2of*
+  .text._ZN16zoneward_targets12open_knowing*
+  .text._ZN16zoneward_targets3url*
+  .text._ZN16zoneward_targets4open*
+  .text._ZN16zoneward_targets5named*
+  .text._ZN16zoneward_targets6marker5parse*
+  .text._ZN16zoneward_targets6target*
+  .text._ZN16zoneward_targets9directory13OpenDirectory*
+  .text._ZN16zoneward_targets9directory15DirectoryTarget14replace_object*
+  .text._ZN16zoneward_targets9directory15DirectoryTarget4open*
+  .text._ZN16zoneward_targets9directory3dir*
+  .text._ZN16zoneward_targets9directory4room60_$LT$impl$u20$zoneward_targets..directory..OpenDirectory$GT$12keep_reserve*
+  .text._ZN16zoneward_targets9directory5named*
+  .text._ZN16zoneward_targets9directory5names*
+  .text._ZN16zoneward_targets9directory5shard*
+  .text._ZN16zoneward_targets9directory6marker*
+  .text._ZN16zoneward_targets9directory6opened*
+  .text._ZN16zoneward_targets9directory7content*
+  .text._ZN16zoneward_targets9directory8incoming*
+  .text._ZN3std2fs*
+  .text._ZN3std2io19default_read_to_end*
+  .text._ZN3std2io4Read11read_to_end*
+  .text._ZN3std4path*
+  .text._ZN3std4sync6poison5mutex*
+  .text._ZN44_*
+  .text._ZN4core3ptr100drop_in_place$LT$std..sync*
+  .text._ZN4core3ptr101drop_in_place*
+  .text._ZN4core3ptr102drop_in_place$LT$alloc..boxed*
+  .text._ZN4core3ptr112drop_in_place$LT$core..result..Result$LT$zoneward_targets..directory*
+  .text._ZN4core3ptr42drop_in_place$LT$std..io*
+  .text._ZN4core3ptr46drop_in_place$LT$alloc*
+  .text._ZN4core3ptr47drop_in_place$LT$zoneward_targets*
+  .text._ZN4core3ptr53drop_in_place$LT$zoneward_base*
+  .text._ZN4core3ptr57drop_in_place$LT$$u5b$*
+  .text._ZN4core3ptr63drop_in_place$LT$zoneward_targets..directory*
+  .text._ZN4core3ptr65drop_in_place$LT$zoneward_targets..directory*
+  .text._ZN4core3ptr66drop_in_place$LT$$u5b$$LP$u*
+  .text._ZN4core3ptr69drop_in_place$LT$std*
+  .text._ZN4core3ptr77drop_in_place$LT$zoneward_targets*
+  .text._ZN4core3ptr80drop_in_place$LT$$u5b$*
+  .text._ZN4core3ptr83drop_in_place$LT$$u5b$*
+  .text._ZN4core3ptr93drop_in_place$LT$alloc..vec..Vec$LT$core*
+  .text._ZN4core3str21_$LT$impl$u20$str$GT$11starts_with*
+  .text._ZN4core4iter6traits8iterator8Iterator3any*
+  .text._ZN4core5error5Error5cause*
+  .text._ZN4core5slice4sort6shared9smallsort11insert_tail*
+  .text._ZN4core5slice4sort6shared9smallsort25insertion_sort_shift_left*
+  .text._ZN56_$LT$std*
+  .text._ZN5alloc11collections5btree3map25IntoIter*
+  .text._ZN5alloc11collections5btree8navigate*
+  .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$7reserve*
+  .text._ZN5alloc3vec16in_place_collect18from_iter_in_place*
+  .text._ZN5alloc3vec9into_iter21IntoIter$LT$T$C$A$GT$32forget_allocation_drop_remaining*
+  .text._ZN5alloc4sync16Arc$LT$T$C$A$GT$9drop_slow*
+  .text._ZN65_$LT$zoneward_targets..url*
+  .text._ZN6base*
+  .text._ZN6rustix*
+  .text._ZN70_$LT$alloc..vec*
+  .text._ZN73_*
+  .text._ZN75_$LT$zoneward_targets..directory*
+  .text._ZN76_$LT$zoneward_base..ids..TargetId*
+  .text._ZN77_$LT$alloc*
+  .text._ZN80_$LT$serde_json..de..MapAccess*
+  .text._ZN80_$LT$serde_json..de..SeqAccess$LT$R$GT$$u20$as$u20$serde_core..de..SeqAccess$GT$17next_element_seed16has_next_element*
+  .text._ZN86_$LT$alloc..vec*
+  .text._ZN89_$LT$alloc*
+  .text._ZN89_$LT$std*
+  .text._ZN95_$LT$alloc*
+  .text._ZN97_$LT$zoneward_targets..directory*
+  .text._ZN98_$LT$$RF$mut$u20$serde_json..de..Deserializer$LT$R$GT$$u20$as$u20$serde_core..de..Deserializer$GT$15deserialize_str*
+  .text._ZN98_$LT$$RF$mut$u20$serde_json..de..Deserializer$LT$R$GT$$u20$as$u20$serde_core..de..Deserializer$GT$18deserialize_struct*
+  .text._ZN99_$LT$alloc*)
+*.zoneward_transport.*-cgu.*(.text._ZN18zoneward_transport8identity12NodeIdentity*
+  .text._ZN4core3ptr46drop_in_place$LT$alloc*
+  .text._ZN4core5slice4sort6shared9smallsort11insert_tail*
+  .text._ZN4core5slice4sort6shared9smallsort25insertion_sort_shift_left*
+  .text._ZN5alloc11collections5btree3fix178_*
+  .text._ZN5alloc11collections5btree3map25BTreeMap$LT$K$C$V$C$A$GT$27bulk_build_from_sorted_iter*
+  .text._ZN5alloc11collections5btree3map25BTreeMap$LT$K$C$V$C$A$GT$3get*
+  .text._ZN5alloc11collections5btree3map25IntoIter*
+  .text._ZN5alloc11collections5btree3set*
+  .text._ZN5alloc11collections5btree6append*
+  .text._ZN5alloc11collections5btree6search*
+  .text._ZN5alloc11collections5btree8navigate*
+  .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$7reserve*
+  .text._ZN5alloc4sync16Arc$LT$T$C$A$GT$9drop_slow*
+  .text._ZN5alloc5boxed*
+  .text._ZN68_$LT$alloc*
+  .text._ZN70_$LT$alloc*
+  .text._ZN77_$LT$alloc*
+  .text._ZN92_$LT$zoneward_transport..identity..NodeIdentity$u20$as$u20$zoneward_base..crypto..Signer$GT$4sign*
+  .text._ZN99_$LT$alloc*)
+*.zstd.*-cgu.*(.text*)
+*.zstd_safe.*-cgu.*(.text._ZN*)
+backup_code_end = .; } } INSERT BEFORE .fini;
