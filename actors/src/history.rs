@@ -42,7 +42,6 @@ use crate::sync::lock;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
-pub use self::ahead::index_ahead;
 pub use self::content::content;
 pub use self::folder::{Gone, Page};
 pub use self::kept::Kept;
@@ -105,7 +104,7 @@ pub enum Order {
 #[derive(Debug, Default)]
 pub struct Watch {
     pub stop: Arc<AtomicBool>,
-    /// Parts of catalogs that a search has read, and has to read. Other questions leave both at 0.
+    /// Parts of catalogs that a search or the indexing has read, and has to read. Other questions leave both at 0.
     pub done: AtomicUsize,
     pub total: AtomicUsize,
 }

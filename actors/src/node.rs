@@ -97,6 +97,7 @@ pub struct Node {
     pub chores: ChoreBoard,
     /// When the zone was last told how much time passed.
     credited: Mutex<Option<Instant>>,
+    indexer: Mutex<engine::indexer::Indexer>,
 }
 
 /// How often a node tells how much time passed: a twentieth of the grace, within these.
@@ -138,6 +139,7 @@ impl Node {
             refused: Mutex::default(),
             ambient: Mutex::default(),
             backlog: Mutex::default(),
+            indexer: Mutex::default(),
             memory: Memory::default(),
             chores: ChoreBoard::default(),
             credited: Mutex::default(),

@@ -11,6 +11,7 @@ pub mod backlog;
 pub mod calendar;
 pub mod chores;
 pub(crate) mod claimed;
+pub(crate) mod indexer;
 pub(crate) mod memory;
 pub mod roles;
 mod scheduler;

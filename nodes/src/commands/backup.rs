@@ -6,9 +6,11 @@ mod stay;
 mod stop;
 pub(super) mod via_daemon;
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use zoneward_actors::history::index_ahead;
+use zoneward_actors::history::{History, Watch};
 use zoneward_actors::log::chain;
 use zoneward_actors::work::checkpoint::BackupReport;
 use zoneward_actors::work::checkpoint::BackupRequest;
@@ -25,7 +27,7 @@ use super::{open, threads};
 use crate::cli::{BackupArgs, Global, ReadingArgs, RuleArgs, SourceArgs};
 use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::progress::while_packing;
+use crate::progress::{Display, Meter, while_packing};
 use crate::summary::{Summary, Waiting};
 
 /// The exclude rules of the command line, with the patterns from `--exclude-from`.
@@ -194,7 +196,12 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
         Err(e) => Err(e),
     };
     let back = source::put_back(&mut zone, remembered, last_seq);
-    done.and_then(|code| back.map(|()| code))
+    let code = done.and_then(|code| back.map(|()| code))?;
+    // A daemon does this by itself.
+    if !zone.has_workers() && !a.dry_run {
+        index(g, &zone);
+    }
+    Ok(code)
 }
 
 /// Gives the checkpoints that were just made their tags.
@@ -227,11 +234,19 @@ pub(crate) fn running_all(state: &State) -> Vec<serde_json::Value> {
 
 /// Runs a backup with its progress shown.
 pub(crate) fn with_progress(g: &Global, zone: &mut Zone, request: &BackupRequest) -> Result<BackupReport, Failure> {
-    while_packing(g, |progress, tell| {
-        let report = run_backup(zone, request, progress, tell)?;
-        if !request.dry_run {
-            index_ahead(zone, request.threads, progress.stop.clone());
-        }
-        Ok(report)
-    })
+    Ok(while_packing(g, |progress, tell| run_backup(zone, request, progress, tell))?)
+}
+
+/// Indexes long catalogs. This comes last, so that it may be ended at any moment.
+fn index(g: &Global, zone: &Zone) {
+    let watch = Arc::new(Watch { stop: crate::interrupt::stop(), ..Watch::default() });
+    let (meter, seen) = (Arc::new(Meter::default()), watch.clone());
+    meter.label("indexing the file names".into());
+    let refresh = move |m: &Meter| {
+        m.done.store(seen.done.load(Ordering::Relaxed) as u64, Ordering::Relaxed);
+        m.total.store(seen.total.load(Ordering::Relaxed) as u64, Ordering::Relaxed);
+    };
+    // In JSON, the result stays the last line.
+    let _shown = (!g.json).then(|| Display::start(g, meter, refresh));
+    History::watched(zone, watch).index_ahead(threads());
 }

@@ -234,9 +234,9 @@ fn system_data_with_right_tags_and_other_bytes_is_not_believed() {
     let owner = key_file.open_with_words(&Words::parse(&o.words).unwrap()).unwrap();
     sector_files(&o.b.path("one")).iter().for_each(|file| forge(file, &owner));
     o.lose();
-    let (code, all) = o.run_with(&o.words, &["recover", "--target", "one", "--state-only", "--only-this-target"]);
-    assert!(code != 0 && all.contains("does not match its leaf hash"), "{code}: {all}");
-    o.recover(0, &["--target", "one", "--state-only"]);
+    let all = o.recover(5, &["--target", "one", "--state-only"]);
+    assert!(all.contains("does not match its leaf hash"), "{all}");
+    o.recover(0, &["--target", "two", "--state-only"]);
     assert_eq!(o.checkpoints(), 1);
 }
 

@@ -12,8 +12,6 @@ use super::roles::Role;
 use crate::backup::Event;
 use crate::backup::plan_source::Surveyed;
 use crate::copies::copy_sector::{CopyProgress, Unfinished};
-use crate::history::index_ahead;
-use crate::log::dropped;
 use crate::node::Node;
 use crate::node::running_steps::Running;
 use crate::work::{Context, Daemon, run_one, under_lease, until_it_fits};
@@ -39,9 +37,7 @@ pub fn claim_and_do(role: Role, node: &Arc<Node>, work: Vec<Work>) -> Result<boo
     };
     let is_done = if role == Role::Packer { until_it_fits(once) } else { once() }?.is_some();
     if is_done && role == Role::Packer {
-        // The lease has ended, so the checkpoint does not wait for this.
-        let indexed = node.zone_at_hand(None).map(|zone| index_ahead(&zone, node.threads_now(), node.stop.clone()));
-        dropped("index the catalogs of a backup", indexed);
+        super::indexer::wake(node);
     }
     Ok(is_done)
 }
