@@ -9,12 +9,15 @@ const SCRIPT: &str = "link/backup.ld";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={SCRIPT}");
-    // A program for another system cannot be tried here.
+    // A program for another system cannot be tried here, and a linker of its own is mostly for one.
     let is_native = env::var("HOST")? == env::var("TARGET")? && env::var_os("RUSTC_LINKER").is_none();
     if !is_native || env::var("PROFILE")? != "release" {
         return Ok(());
     }
-    let argument = format!("-T{}/{SCRIPT}", env::var("CARGO_MANIFEST_DIR")?);
+    // Cargo remembers the argument. If the checkout is moved, it corrects only paths in this folder.
+    let script = Path::new(&env::var("OUT_DIR")?).join("backup.ld");
+    std::fs::write(&script, std::fs::read(SCRIPT)?)?;
+    let argument = format!("-T{}", script.display());
     if works_with(&argument)? {
         println!("cargo::rustc-link-arg-bins={argument}");
     } else {
