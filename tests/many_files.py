@@ -51,7 +51,7 @@ def measure(program: Path, work: Path, *args: str | Path) -> tuple[float, float,
 
 
 def look(program: Path, work: Path, checkpoints: int) -> None:
-    """Times each question without an index, and then five times with it. Each further checkpoint adds one file."""
+    """Times each question after the backups, without an index, and five times more. Each checkpoint adds a file."""
     folder = work / "source" / "folder-00000000"
     for number in range(2, checkpoints):
         (folder / f"added-{number}").touch()
@@ -71,11 +71,12 @@ def look(program: Path, work: Path, checkpoints: int) -> None:
         ["find", name_of(1)],
         ["find", f"*{name_of(1)[4:-3]}[tT][xX][tT]"],
     ]
-    for args in questions:
+    for args, at_once in [(args, milliseconds(args)) for args in questions]:
         for index in (work / "home" / "catalogs").glob("*.idx"):
             index.unlink()
         first, *later = (milliseconds(args) for _ in range(6))
-        print(f"{args[0]:>16}  first {first:7.0f} ms, then {statistics.median(later):4.0f} ms  {args[-1]}", flush=True)
+        times = f"at once {at_once:4.0f} ms, without an index {first:5.0f} ms, then {statistics.median(later):4.0f} ms"
+        print(f"{args[0]:>16}  {times}  {args[-1]}", flush=True)
 
 
 def run(program: Path, work: Path, count: int, per_folder: int, distinct: bool, checkpoints: int) -> bool:
