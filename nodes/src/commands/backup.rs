@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use zoneward_actors::history::{History, Watch};
-use zoneward_actors::log::chain;
+use zoneward_actors::log::{chain, dropped};
 use zoneward_actors::work::checkpoint::BackupReport;
 use zoneward_actors::work::checkpoint::BackupRequest;
 use zoneward_actors::work::checkpoint::backup as run_backup;
@@ -155,7 +155,9 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
         let code = super::prune::synthetic(g, out, &mut zone)?;
         zone.refresh();
         let newest = zone.state().complete().last().map(|c| c.id);
-        return set_tags(&mut zone, a, newest.as_slice()).map(|()| code);
+        set_tags(&mut zone, a, newest.as_slice())?;
+        index(g, a, zone);
+        return Ok(code);
     }
     let kind = match (a.full, a.differential) {
         (true, _) => CheckpointKind::Full,
@@ -197,10 +199,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     };
     let back = source::put_back(&mut zone, remembered, last_seq);
     let code = done.and_then(|code| back.map(|()| code))?;
-    // A daemon does this by itself.
-    if !zone.has_workers() && !a.dry_run {
-        index(g, &zone);
-    }
+    index(g, a, zone);
     Ok(code)
 }
 
@@ -238,7 +237,14 @@ pub(crate) fn with_progress(g: &Global, zone: &mut Zone, request: &BackupRequest
 }
 
 /// Indexes long catalogs. This comes last, so that it may be ended at any moment.
-fn index(g: &Global, zone: &Zone) {
+fn index(g: &Global, a: &BackupArgs, zone: Zone) {
+    // A daemon does this by itself.
+    if zone.has_workers() || a.dry_run || !History::watched(&zone, Arc::default()).lacks_index() {
+        return;
+    }
+    // The result is told, so other commands may have the home.
+    let home = zone.home.dir().to_owned();
+    drop(zone);
     let watch = Arc::new(Watch { stop: crate::interrupt::stop(), ..Watch::default() });
     let (meter, seen) = (Arc::new(Meter::default()), watch.clone());
     meter.label("indexing the file names".into());
@@ -248,5 +254,6 @@ fn index(g: &Global, zone: &Zone) {
     };
     // In JSON, the result stays the last line.
     let _shown = (!g.json).then(|| Display::start(g, meter, refresh));
-    History::watched(zone, watch).index_ahead(threads());
+    let done = Zone::glance_without_targets(&home).map(|zone| History::watched(&zone, watch).index_ahead(threads()));
+    dropped("index the catalogs of a backup", done);
 }

@@ -5,7 +5,11 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use crate::support::{ANN, Bench, Disk, copy_all, daemon, files_below, furnish, give, json_lines, text, until};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::support::{
+    ANN, Bench, Disk, Running, copy_all, daemon, files_below, furnish, give, json_lines, stop_when, text, until,
+};
 
 fn indexes(b: &Bench) -> Vec<PathBuf> {
     files_below(&b.path("zone/catalogs")).into_iter().filter(|f| f.extension().is_some_and(|e| e == "idx")).collect()
@@ -113,8 +117,18 @@ fn a_long_backup_leaves_an_index_with_and_without_a_daemon() {
         let (files, indexes) = (files_below(&b.path("zone/catalogs")).len(), indexes(&b).len());
         (files == 2 * indexes).then_some(indexes)
     };
-    b.expect(0, &["backup", "src", "--copies", "1"]);
+    // While it indexes, the checkpoint has its tag and the home is free.
+    let mut backup =
+        Running(b.command(&["--quiet", "backup", "src", "--copies", "1", "--tag", "kept"]).spawn().unwrap());
+    stop_when(&mut backup, || !indexes(&b).is_empty());
+    b.expect(0, &["tag", "latest", "--add", "second"]);
+    assert!(b.expect(0, &["checkpoints"]).contains("kept"));
+    kill_process(Pid::from_child(&backup), Signal::CONT).unwrap();
+    assert!(backup.wait().unwrap().success());
     let first = all_indexed().unwrap();
+    indexes(&b).iter().for_each(|index| fs::remove_file(index).unwrap());
+    b.expect(0, &["backup", "--synthetic"]);
+    assert!(all_indexed().is_some());
     let _up = daemon(&b);
     b.expect(0, &["backup", "--full"]);
     assert!(until("the second catalog has its index", all_indexed) > first);
