@@ -337,7 +337,7 @@ proptest! {
         prop_assert_eq!(&picture(dir.path()), &before);
         let report = run(dir.path(), rule, "today", &wishes);
         let after = picture(dir.path());
-        let mut kept = BTreeSet::new();
+        let (mut kept, mut mistaken) = (BTreeSet::new(), 0);
         for w in &wishes {
             let path = Path::new(std::ffi::OsStr::from_bytes(&w.entry.path));
             let (was, is) = (before.get(path), after.get(path));
@@ -348,6 +348,14 @@ proptest! {
             let fate = &fates[&w.entry.path];
             let right = match fate {
                 Fate::New => is_stored,
+                // This rule compares only size and time. Other content stays, and reading it back names it.
+                Fate::Same if matches!(rule, Overwrite::IfChanged) && !is_stored => {
+                    mistaken += 1;
+                    let facts = (w.entry.meta.size, w.entry.meta.mtime.secs);
+                    was.is_some_and(|was| (was.3.len() as u64, was.2) == facts)
+                        && was.map(|w| (w.1, &w.3)) == is.map(|i| (i.1, &i.3))
+                        && report.failed.iter().any(|(p, _)| *p == w.entry.path)
+                }
                 // Links are short, and always made anew.
                 Fate::Same => is_stored && (w.entry.meta.kind == Kind::Symlink || was.map(|w| w.1) == is.map(|i| i.1)),
                 Fate::Stays => was.is_some() && was.map(|w| (w.1, &w.3)) == is.map(|i| (i.1, &i.3)),
@@ -362,6 +370,7 @@ proptest! {
         }
         let told: BTreeSet<_> = report.put_aside.iter().map(|m| (m.from.clone(), m.to.clone())).collect();
         prop_assert_eq!(kept, told);
-        prop_assert_eq!(report.failed_count, fates.values().filter(|f| matches!(f, Fate::Cannot(_))).count() as u64);
+        let cannot = fates.values().filter(|f| matches!(f, Fate::Cannot(_))).count() as u64;
+        prop_assert_eq!(report.failed_count, cannot + mistaken);
     }
 }
