@@ -1,6 +1,6 @@
 """Adds the roster to tests/golden/v2: make_golden_roster.py ZONEWARD DIR. Its files must not exist yet.
 
-roster.json is made from docs/format.md alone. signed/ is a target of a zone that the program gave a roster.
+roster.json is made from docs/dev/format.md alone. signed/ is a target of a zone that the program gave a roster.
 """
 import base64
 import copy

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Brings files back from a Zoneward target with nothing of Zoneward's: Python 3.9, `cryptography`, `zstandard`.
 
-Written from docs/format.md alone; "§" below are its sections. Order of this file: small checks, the owner key (§7),
+Written from docs/dev/format.md alone; "§" below are its sections. In this order: small checks, the owner key (§7),
 one sector (§3, §4), all sectors of a folder, the head and the state (§6, §8), the catalog (§5), writing files, main.
 Whatever is read is taken for hostile until a signature or a GCM tag has spoken, and is checked against §9 even then.
 Exit codes: 0 done, 1 failed, 2 usage, 3 done but entries are missing or renamed, 5 damage found, 12 wrong words or

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests of rescue.py: `python3 test_rescue.py`. A tiny writer, made from docs/format.md as well, builds a zone folder.
+"""Tests of rescue.py: `python3 test_rescue.py`. A tiny writer, also from docs/dev/format.md, builds a zone folder.
 
 The leaf table holds BLAKE3 only where the `blake3` package is installed (rescue.py needs none: it compares the leaf
 table with the raw id and lets GCM speak for the segments); elsewhere SHA-256 stands in for it.

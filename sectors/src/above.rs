@@ -1,4 +1,4 @@
-//! Mode and owner of the folders above a source (`docs/format.md` §4.1). No catalog has an entry for them.
+//! Mode and owner of the folders above a source (`docs/dev/format.md` §4.1). No catalog has an entry for them.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

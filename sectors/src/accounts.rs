@@ -1,4 +1,4 @@
-//! The names of a system's users and groups (`docs/format.md` §4.1). Catalogs hold only their numbers, and the next
+//! The names of a system's users and groups (`docs/dev/format.md` §4.1). Catalogs hold only their numbers, and the next
 //! system may have given those to others.
 
 use std::collections::{BTreeMap, BTreeSet};

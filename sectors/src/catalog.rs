@@ -1,4 +1,4 @@
-//! Catalogs: what a source held, as layers of sorted JSON lines (`docs/format.md` §5).
+//! Catalogs: what a source held, as layers of sorted JSON lines (`docs/dev/format.md` §5).
 
 mod merge;
 mod reader;

@@ -1,4 +1,4 @@
-//! Content-defined chunks of large files (`docs/format.md` §4.2).
+//! Content-defined chunks of large files (`docs/dev/format.md` §4.2).
 //!
 //! The cuts are exactly those of the `fastcdc` crate. Its scan is one chain of dependent additions. But a cut depends
 //! only on the last 48 bytes, so this scan runs two chains side by side and can resume anywhere.

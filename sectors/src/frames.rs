@@ -1,4 +1,4 @@
-//! zstd frames, the seek table of the seekable format, and Padmé lengths (`docs/format.md` §4).
+//! zstd frames, the seek table of the seekable format, and Padmé lengths (`docs/dev/format.md` §4).
 
 use std::io;
 use std::ops::Range;

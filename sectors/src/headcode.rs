@@ -1,5 +1,5 @@
-//! The head code: the number of a head and six words of its hash (`docs/format.md` §8). A person keeps it outside the
-//! zone. It reveals whether a target shows this state, an older one, or another history.
+//! The head code: the number of a head and six words of its hash (`docs/dev/format.md` §8). A person keeps it outside
+//! the zone. It reveals whether a target shows this state, an older one, or another history.
 
 use bip39::Language;
 

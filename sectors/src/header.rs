@@ -1,4 +1,5 @@
-//! The header of a backup sector: who may open it, who minted it, and the commitment to its key (`docs/format.md` §3.1).
+//! The header of a backup sector: who may open it, who minted it, and the commitment to its key (`docs/dev/format.md`
+//! §3.1).
 
 use crate::cert::{CertError, NodeCertificate};
 use crate::crypto::{Secret32, Signer, hkdf32, sha256, verify_ed25519};

@@ -1,4 +1,4 @@
-//! The owner key file, `owner-key.json` (`docs/format.md` §7): the owner's private keys, sealed under the recovery
+//! The owner key file, `owner-key.json` (`docs/dev/format.md` §7): the owner's private keys, sealed under the recovery
 //! words and, where wanted, under a passphrase.
 //!
 //! The file lies on every target, so it must be taken for hostile: each length and each cost is checked before any

@@ -1,4 +1,4 @@
-//! Leaves: the hashes that bind each segment to its sector's raw id (`docs/format.md` §3.5).
+//! Leaves: the hashes that bind each segment to its sector's raw id (`docs/dev/format.md` §3.5).
 //!
 //! A plain leaf hashes its whole segment. But content that does not compress lies in a segment as it was read, and was
 //! hashed for its fingerprint a moment before. BLAKE3 is a tree, so a chunk's fingerprint is made of one chaining value

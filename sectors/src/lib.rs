@@ -3,8 +3,8 @@
 //! This crate never uses async code, the network, a clock of its own, or the zone's state. Plain values go in and plain
 //! values come out. Ids, cryptographic primitives and file calls are in `zoneward-base`, and are re-exported here.
 //!
-//! Start at `docs/format.md`, then [`header`] and [`stream`] (the encrypted container), [`catalog`] (what it holds),
-//! [`pack`] (writing) and [`restore`] (reading).
+//! Start at `docs/dev/format.md`, then [`header`] and [`stream`] (the encrypted container), [`catalog`] (what it
+//! holds), [`pack`] (writing) and [`restore`] (reading).
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 pub mod above;

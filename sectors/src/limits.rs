@@ -1,4 +1,4 @@
-//! Limits of the formats and of the data plane: value, unit, reason. `docs/format.md` §9 repeats the format's.
+//! Limits of the formats and of the data plane: value, unit, reason. `docs/dev/format.md` §9 repeats the format's.
 
 pub use zoneward_base::limits::{CLASS_LOG2_MAX, CLASS_LOG2_MIN, SEGMENT_LEN, SEGMENTS_MAX};
 

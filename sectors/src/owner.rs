@@ -1,5 +1,5 @@
 //! The owner's keys in memory: the RSA pair that unwraps data keys, and the Ed25519 key that signs node certificates
-//! (`docs/format.md` §2). On disk they only exist sealed: see [`crate::keyfile`].
+//! (`docs/dev/format.md` §2). On disk they only exist sealed: see [`crate::keyfile`].
 //!
 //! The `rsa` crate checks new keys and reads public halves. aws-lc-rs makes keys, and runs every operation with a
 //! private key, in constant time.

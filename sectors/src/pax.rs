@@ -1,4 +1,4 @@
-//! Pax tar headers: what a raw sector's members begin with (`docs/format.md` §4.1).
+//! Pax tar headers: what a raw sector's members begin with (`docs/dev/format.md` §4.1).
 //!
 //! [`append_header`] and its neighbours write into a growing buffer; [`Reader`] walks over a tar that anyone may have
 //! written. A member gets an extended header only if the plain one (ustar) cannot hold something of it, so most headers

@@ -1,4 +1,4 @@
-//! The records after the header: segments, leaf table, trailer (`docs/format.md` §3.2 and §3.3).
+//! The records after the header: segments, leaf table, trailer (`docs/dev/format.md` §3.2 and §3.3).
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
-//! Stripes: answers about all of a stored sector that are known beforehand (`docs/format.md` §3.4). A target that is asked
-//! must read 4 KiB out of every MiB to answer, and none of it travels.
+//! Stripes: answers about all of a stored sector that are known beforehand (`docs/dev/format.md` §3.4). A target that
+//! is asked must read 4 KiB out of every MiB to answer, and none of it travels.
 //!
 //! Whoever writes a sector, or reads all of it, computes a set of answers on the way: one for each of [`ROUNDS`] keys that come
 //! from the copy's data key. A key is told to the target once, when it is asked, and never used again.

@@ -1,4 +1,4 @@
-//! The keys that derive from the zone's secrets (`docs/format.md` §2): chunk fingerprints, the chunker's gear
+//! The keys that derive from the zone's secrets (`docs/dev/format.md` §2): chunk fingerprints, the chunker's gear
 //! table, the seal of data keys, and the alias on each target.
 //!
 //! The zone gets a new secret whenever a node is removed. New seals use the active epoch, and seals of any epoch open.

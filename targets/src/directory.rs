@@ -1,4 +1,5 @@
-//! The `file://` adapter: a directory on a local, removable or network disk, laid out as `docs/format.md` section 1.
+//! The `file://` adapter: a directory on a local, removable or network disk, laid out as `docs/dev/format.md` section
+//! 1.
 //!
 //! The directory stays open for as long as a [`DirectoryTarget`] lives, and every path is walked from there without
 //! following links. Before each operation the path is opened again and compared, and the marker is read: when the disk

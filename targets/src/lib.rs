@@ -4,8 +4,8 @@
 //! is a simple store with a few durable operations. A failed call returns a typed error that says whether to try again.
 //!
 //! Start at [`Target`] (what every store must do), then [`conformance`] (the checks that every adapter passes), then
-//! [`DirectoryTarget`] (the `file://` adapter, laid out as `docs/format.md` section 1 says), then [`server`] (our own
-//! target server) and [`ServerTarget`] (its adapter); `docs/target-protocol.md` is what those two speak.
+//! [`DirectoryTarget`] (the `file://` adapter, laid out as `docs/dev/format.md` section 1 says), then [`server`] (our
+//! own target server) and [`ServerTarget`] (its adapter); `docs/dev/target-protocol.md` is what those two speak.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 mod client;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use zoneward_base::limits::{CLASS_LOG2_MAX, SEGMENT_LEN, SEGMENTS_MAX};
 
 /// Bytes of the largest backup sector: the largest raw sector with its tags, leaves, header and trailer
-/// (`docs/format.md` section 3.2).
+/// (`docs/dev/format.md` section 3.2).
 pub const SECTOR_LEN_MAX: u64 = SEGMENTS_MAX * (SEGMENT_LEN as u64 + 48) + 4096 + 4096 + 16;
 /// Largest class on a store whose files end below 4 GiB (FAT), as log2 of bytes.
 pub const FAT_CLASS_LOG2_MAX: u8 = 31;

@@ -1,4 +1,4 @@
-//! The marker's content: what makes a place a target, and tells which (`docs/format.md` section 1).
+//! The marker's content: what makes a place a target, and tells which (`docs/dev/format.md` section 1).
 
 use serde::Deserialize;
 use zoneward_base::ids::TargetId;

@@ -1,5 +1,5 @@
-//! The target protocol, version 1: the words that the server and its adapter share. `docs/target-protocol.md` is the
-//! page from which others write either side.
+//! The target protocol, version 1: the words that the server and its adapter share. `docs/dev/target-protocol.md` is
+//! the page from which others write either side.
 
 use serde::{Deserialize, Serialize};
 use zoneward_base::crypto::Secret32;

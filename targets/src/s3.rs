@@ -1,4 +1,4 @@
-//! The `s3://` adapter: a bucket, or a folder in one, with the names of `docs/format.md` section 1 as keys.
+//! The `s3://` adapter: a bucket, or a folder in one, with the names of `docs/dev/format.md` section 1 as keys.
 //!
 //! A sector grows as a multipart upload under its final key and becomes visible, whole, when the upload is completed. What
 //! is on the way is known by an object `incoming/<copy>`: it names the upload, so that any node that opens the sector asks

@@ -1,4 +1,4 @@
-//! The `sftp://` adapter: a directory that an SSH server shows, laid out as `docs/format.md` section 1.
+//! The `sftp://` adapter: a directory that an SSH server shows, laid out as `docs/dev/format.md` section 1.
 //!
 //! The system's `ssh` makes the line; SFTP is spoken here. A server must be able to rename over a file, and should be able to
 //! make files durable, as OpenSSH's can. No server can make names durable for us: after a loss of power in the very moment of

@@ -8,7 +8,7 @@
 //! | 0 | 6 | `zwnode` |
 //! | 6 | 2 | version = 1 |
 //! | 8 | 32 | seed of the key |
-//! | 40 | 152 | node certificate (`docs/format.md` §2), which names the node |
+//! | 40 | 152 | node certificate (`docs/dev/format.md` §2), which names the node |
 
 use std::io;
 use std::os::unix::fs::MetadataExt;

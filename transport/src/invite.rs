@@ -1,5 +1,5 @@
 //! Invites. With one, a new device finds the zone, checks that it is the right one, and proves that the owner invited
-//! it. An invite is a text `zw1-…` that fits into a QR code; `docs/transport.md` has its bytes.
+//! it. An invite is a text `zw1-…` that fits into a QR code; `docs/dev/transport.md` has its bytes.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

@@ -3,8 +3,8 @@
 //! This crate never decides who is a member: that is replicated state, of which [`members`] has a view. It never has an
 //! owner's key. And it serves nobody without a member's key, except a new node that joins with an invite.
 //!
-//! Start at [`endpoint::Endpoint`]. `docs/transport.md` has the frames, to the byte. [`memory`] is a network in memory
-//! with the same calls, for tests.
+//! Start at [`endpoint::Endpoint`]. `docs/dev/transport.md` has the frames, to the byte. [`memory`] is a network in
+//! memory with the same calls, for tests.
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 pub mod bulk;

@@ -1,4 +1,4 @@
-//! Limits of the links between nodes: value, unit, reason. `docs/transport.md` lists those that a peer can observe.
+//! Limits of the links between nodes: value, unit, reason. `docs/dev/transport.md` lists those that a peer can observe.
 
 /// Members of a zone: voters, learners and witnesses together. A zone has 1 to 7 nodes; the rest is reserve.
 pub const MEMBERS_MAX: usize = 32;

@@ -1,4 +1,4 @@
-//! The frames, to the byte (`docs/transport.md`): pure encoders and decoders, no I/O.
+//! The frames, to the byte (`docs/dev/transport.md`): pure encoders and decoders, no I/O.
 //!
 //! All numbers are little-endian. Every frame begins with four bytes that name its kind. Reserved bytes are zero.
 
@@ -360,8 +360,8 @@ mod tests {
         let r = Response { status: Status::UnknownKind, retry: Retry::Operator, body_len: 5 };
         assert_eq!(r.to_bytes(), *b"zwrs\x01\0\x04\0\x02\0\0\0\x05\0\0\0");
         assert_eq!(Response::parse(&r.to_bytes(), 0), Ok(r));
-        // The example in `docs/transport.md`.
-        let page = include_str!("../../docs/transport.md");
+        // The example in `docs/dev/transport.md`.
+        let page = include_str!("../../docs/dev/transport.md");
         let question = Request { kind: 1, deadline_ms: 250, body_len: 2 }.to_bytes();
         let answer = Response { status: Status::Ok, retry: Retry::Never, body_len: 2 }.to_bytes();
         for bytes in [[&question[..], b"hi"].concat(), [&answer[..], b"ok"].concat()] {

@@ -1,4 +1,4 @@
-//! Which hashes a zone spares when it stores a sector (`docs/decisions/0071-each-byte-is-hashed-once.md`).
+//! Which hashes a zone spares when it stores a sector (decision 0071).
 //!
 //! The first release takes a shared leaf for damage. So only a zone that has left that release behind spares any.
 

@@ -1,4 +1,5 @@
-//! Heads and their signatures (`docs/format.md` §8). A head is trusted only if its signatures lead back to the owner.
+//! Heads and their signatures (`docs/dev/format.md` §8). A head is trusted only if its signatures lead back to the
+//! owner.
 //!
 //! The owner vouches for the first voter of a generation. From there on voters hand over to the next with a head that a
 //! majority of both signs, and each head is signed by a majority of its voters. Whoever has the owner's key can follow that.

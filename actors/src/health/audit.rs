@@ -3,8 +3,8 @@
 //! In: [`Work::Audit`]. Out: one `Audited` command for each batch. If the node dies, the leader ends its lease and
 //! another node audits the copies. Nothing of a copy is kept.
 //!
-//! A target that can compute gets a challenge over the whole copy (`docs/format.md` §3.4), whose answer is known. After
-//! a wrong answer the whole copy is read at once, which finds the damage or clears the copy.
+//! A target that can compute gets a challenge over the whole copy (`docs/dev/format.md` §3.4), whose answer is known.
+//! After a wrong answer the whole copy is read at once, which finds the damage or clears the copy.
 
 use std::collections::BTreeSet;
 use std::io;

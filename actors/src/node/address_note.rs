@@ -1,4 +1,4 @@
-//! The note on a target in which nodes tell each other their addresses: `where.json` of `docs/format.md`.
+//! The note on a target in which nodes tell each other their addresses: `where.json` of `docs/dev/format.md`.
 //!
 //! Each node seals its own line and keeps the others as they are. So a node that missed the zone's newest secret can
 //! still be found, and a removed node cannot read lines under that secret.

@@ -1,4 +1,4 @@
-//! The zone's secrets on this node (`docs/decisions/0033-a-new-secret-when-a-node-goes.md`): the leader makes the next one
+//! The zone's secrets on this node (decision 0033): the leader makes the next one
 //! when a node that knew the last was removed, the others get it over their links, and all use it once a majority holds it.
 //!
 //! A secret is on this node's disk before the zone hears that it is, and a file that is there is only ever added to.

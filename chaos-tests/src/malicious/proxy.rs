@@ -17,7 +17,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use zoneward_targets::server::{Running, Server, Settings};
 
-/// The kind of a request (`docs/target-protocol.md` section 3).
+/// The kind of a request (`docs/dev/target-protocol.md` section 3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Document,

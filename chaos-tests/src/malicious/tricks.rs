@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::proxy::{Answer, Asked, Behind, Kind, Part, Trick};
 
-/// Length of a stored segment, and of the header before the first one (`docs/format.md` section 3).
+/// Length of a stored segment, and of the header before the first one (`docs/dev/format.md` section 3).
 const SEGMENT: usize = (1 << 20) + 16;
 const HEADER: usize = 4096;
 

@@ -15,7 +15,7 @@ use crate::model::{
 use crate::policy::Policy;
 use crate::users::User;
 
-/// The document's fields (`docs/state.md`).
+/// The document's fields (`docs/dev/state.md`).
 #[derive(Debug, Serialize, Deserialize)]
 struct Document {
     format: u32,

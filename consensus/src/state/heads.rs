@@ -1,5 +1,5 @@
-//! Who signs the zone's heads (`docs/format.md` §8): the owner's signature for the first voter of a generation, and the
-//! heads by which one set of voters handed over to the next.
+//! Who signs the zone's heads (`docs/dev/format.md` §8): the owner's signature for the first voter of a generation, and
+//! the heads by which one set of voters handed over to the next.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Mandates: a node's signed word for the voters that an unconfirmed removal leaves (`docs/format.md` §8.2).
+//! Mandates: a node's signed word for the voters that an unconfirmed removal leaves (`docs/dev/format.md` §8.2).
 //!
 //! A mandate is no handover. It gives no head the owner's word, and ends with the owner's next signature.
 

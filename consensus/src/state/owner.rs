@@ -74,7 +74,7 @@ impl UsedWord {
     }
 }
 
-/// The bytes that the owner signs (`docs/state.md`).
+/// The bytes that the owner signs (`docs/dev/state.md`).
 pub fn message(zone: &Zone, act: Act<'_>, expires_ms: u64) -> Vec<u8> {
     numbered(zone.id, zone.generation, zone.owner_words, act, expires_ms)
 }

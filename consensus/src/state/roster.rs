@@ -1,4 +1,4 @@
-//! The roster: the owner's signed list of the zone's nodes and of the owner's own keys (`docs/format.md` §8.1).
+//! The roster: the owner's signed list of the zone's nodes and of the owner's own keys (`docs/dev/format.md` §8.1).
 //!
 //! The records may have fewer nodes than the list, because any member may cut a node off. They never have more.
 

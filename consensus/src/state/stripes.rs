@@ -1,4 +1,4 @@
-//! Known answers to challenges about a copy: sets of stripes (`docs/format.md` §3.4), and how many are used up.
+//! Known answers to challenges about a copy: sets of stripes (`docs/dev/format.md` §3.4), and how many are used up.
 //!
 //! A challenge key counts as used before it is sent. If the node stops in between, one key is lost, but no target ever
 //! gets the same key twice.

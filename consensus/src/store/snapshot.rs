@@ -1,4 +1,4 @@
-//! Snapshots: all records at one moment, in a file for nodes that are too far behind the log (`docs/state.md`).
+//! Snapshots: all records at one moment, in a file for nodes that are too far behind the log (`docs/dev/state.md`).
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Read, Seek, Write};

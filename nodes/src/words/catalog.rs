@@ -1,4 +1,4 @@
-//! The catalog: each English template of the program, with its Chinese. `docs/architecture.md` describes the files.
+//! The catalog: each English template of the program, with its Chinese. `docs/dev/architecture.md` describes the files.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

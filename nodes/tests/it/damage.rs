@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::support::{Bench, daemon, file_of_copy, flip_at, noise, until};
 
 const SMALL: u64 = 200;
-/// Bytes before the first segment, and of a segment as it is stored (`docs/format.md` section 3).
+/// Bytes before the first segment, and of a segment as it is stored (`docs/dev/format.md` section 3).
 const HEADER: u64 = 4096;
 const SEGMENT: u64 = (1 << 20) + 16;
 

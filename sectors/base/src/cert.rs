@@ -1,4 +1,4 @@
-//! Node certificate: the owner's signed word that a node may mint sectors for the zone (`docs/format.md` §2).
+//! Node certificate: the owner's signed word that a node may mint sectors for the zone (`docs/dev/format.md` §2).
 
 use crate::crypto::{Signer, verify_ed25519};
 use crate::ids::NodeId;

@@ -1,4 +1,4 @@
-//! Sizes of a sector that targets and the zone's state must know (`docs/format.md` §9).
+//! Sizes of a sector that targets and the zone's state must know (`docs/dev/format.md` §9).
 
 /// Bytes of plaintext in a segment: small enough for cheap audits, large enough that a tag costs nothing.
 pub const SEGMENT_LEN: usize = 1 << 20;

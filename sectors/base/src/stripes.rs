@@ -1,5 +1,6 @@
-//! The arithmetic of stripes that a node and a target share (`docs/format.md` §3.4): which blocks a key selects, and how
-//! their tags become an answer. `zoneward_sectors::stripes` derives the keys and computes the answers in advance.
+//! The arithmetic of stripes that a node and a target share (`docs/dev/format.md` §3.4): which blocks a key selects,
+//! and how their tags become an answer. `zoneward_sectors::stripes` derives the keys and computes the answers in
+//! advance.
 
 use crate::crypto::{Secret32, keyed_fingerprint};
 use crate::ids::{CopyId, Digest};

@@ -1,5 +1,5 @@
-//! The owner's key on paper (`docs/format.md` §7): a text for a QR code, and the same in lines for typing. With it and the
-//! recovery words no key file is needed at all. Each retired key has a text of its own.
+//! The owner's key on paper (`docs/dev/format.md` §7): a text for a QR code, and the same in lines for typing. With it
+//! and the recovery words no key file is needed at all. Each retired key has a text of its own.
 
 use data_encoding::BASE32_NOPAD;
 use rsa::BoxedUint;

@@ -32,7 +32,7 @@ const NO_HOLDER: &str = "a file with hard links is read by its first name, which
 /// Room kept for the index, the end of the tar and what else closes a sector.
 const CLOSING_ROOM: u64 = 64 << 10;
 
-/// The index member (`docs/format.md` §4.1).
+/// The index member (`docs/dev/format.md` §4.1).
 #[derive(Debug, Serialize, Deserialize)]
 pub struct IndexJson {
     pub format: u32,

@@ -1,4 +1,4 @@
-//! The zone's secrets, one for each epoch, and their file (`docs/format.md` §6).
+//! The zone's secrets, one for each epoch, and their file (`docs/dev/format.md` §6).
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -143,7 +143,7 @@ impl ZoneSecrets {
         Ok(())
     }
 
-    /// The file form (`docs/format.md` §6): on a node it belongs in a file of mode 0600.
+    /// The file form (`docs/dev/format.md` §6): on a node it belongs in a file of mode 0600.
     #[allow(clippy::expect_used)] // Numbers and texts always become JSON.
     pub fn to_json(&self) -> Zeroizing<Vec<u8>> {
         let texts: Vec<_> = self.0.iter().map(|s| Zeroizing::new(STANDARD.encode(s.secret.0))).collect();

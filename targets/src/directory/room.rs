@@ -41,7 +41,7 @@ pub(super) fn largest(root: &Dir) -> u8 {
     said.map_or(CLASS_LOG2_MAX, |l| l.max_class_log2)
 }
 
-/// Bytes of the longest file of a class (`docs/format.md` section 3.2).
+/// Bytes of the longest file of a class (`docs/dev/format.md` section 3.2).
 fn longest(class_log2: u8) -> u64 {
     let raw = 1u64 << class_log2;
     raw + raw.div_ceil(SEGMENT_LEN as u64) * 48 + 4096 + 4096 + 16

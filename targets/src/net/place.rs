@@ -1,4 +1,5 @@
-//! Where things lie in a target over the network: the names of `docs/format.md` section 1, below the target's folder.
+//! Where things lie in a target over the network: the names of `docs/dev/format.md` section 1, below the target's
+//! folder.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! The requests of the target protocol (`docs/target-protocol.md`), one function each.
+//! The requests of the target protocol (`docs/dev/target-protocol.md`), one function each.
 
 use std::fmt::Display;
 use std::str::FromStr;

@@ -1,4 +1,5 @@
-//! Keeps this node findable, and looks for the members to which it has no link. `docs/transport.md` lists the hints.
+//! Keeps this node findable, and looks for the members to which it has no link. `docs/dev/transport.md` lists the
+//! hints.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -1,4 +1,4 @@
-//! Judges a state that no vouched head names. Any node can seal one, also a stolen node (`docs/format.md` §8.2).
+//! Judges a state that no vouched head names. Any node can seal one, also a stolen node (`docs/dev/format.md` §8.2).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Checks that a snapshot takes no backups away that only the owner may take (`docs/state.md`).
+//! Checks that a snapshot takes no backups away that only the owner may take (`docs/dev/state.md`).
 //!
 //! The node compares the snapshot with its own state. It refuses only what no commands can have led to. Whatever it
 //! cannot tell, it accepts: a node that was away for long must catch up.

@@ -196,7 +196,7 @@ fn one_node_speaks_alone_only_by_the_owners_word_or_for_nodes_that_sleep() {
     assert_eq!(needs_word(&state, &others, n(1)), Some(n(1)));
 }
 
-/// `tests/make_golden_roster.py` made these files from `docs/format.md`.
+/// `tests/make_golden_roster.py` made these files from `docs/dev/format.md`.
 #[test]
 fn golden_rosters_are_read_as_their_file_says() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/golden/v2/roster.json");

@@ -55,7 +55,7 @@ fn every_text_of_the_code_has_its_chinese() {
     };
     assert!(
         lacking.is_empty(),
-        "Add these entries to the named files in nodes/src/words/catalog/ (docs/architecture.md, \"Texts in two \
+        "Add these entries to the named files in nodes/src/words/catalog/ (docs/dev/architecture.md, \"Texts in two \
          languages\"). If a text never reaches a person, add its English as a line to \
          nodes/tests/it/languages/english.txt instead.\n\n{}",
         lacking.values().map(to_add).collect::<String>()
