@@ -82,7 +82,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node decides: more than half of the voting nodes are off or cut off"
-      # These two cover every kind of docs/troubles.md that has no rule above.
+      # These two cover every kind of docs/dev/troubles.md that has no rule above.
       - alert: ZonewardTrouble
         expr: |
           max by (job, kind, subject) (zoneward_trouble{severity="warning",

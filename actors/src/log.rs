@@ -1,4 +1,4 @@
-//! Helpers for the log. `docs/log.md` has the levels and the fields.
+//! Helpers for the log. `docs/dev/log.md` has the levels and the fields.
 //!
 //! A failure repeats with each retry. It is logged when it changes, or once an hour with a count.
 

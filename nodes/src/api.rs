@@ -3,7 +3,7 @@
 //!
 //! A request passes [`front`] (host, headers, token, limits, and every failure as a problem), then [`envelope`], then its
 //! handler. [`document`] is the one list of handlers: what is not in it is not served, and what is served is described.
-//! Rules and examples: `docs/api.md`.
+//! Rules and examples: `docs/dev/api.md`.
 
 pub(crate) mod act;
 mod activity;

@@ -1,5 +1,5 @@
-//! The log: on standard error, of `up` and `target serve`, and of any command that is asked for one. `docs/log.md` has the
-//! levels and the fields.
+//! The log: on standard error, of `up` and `target serve`, and of any command that is asked for one. `docs/dev/log.md`
+//! has the levels and the fields.
 //!
 //! Whoever logs never waits for standard error: a terminal that stands still must not hold up a heartbeat. Lines go through a
 //! queue; where it is full, they are counted and left out.

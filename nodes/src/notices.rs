@@ -1,4 +1,5 @@
-//! Notices: tells people of the [troubles](crate::troubles), once for the zone. `docs/notices.md` has the rules.
+//! Notices: tells people of the [troubles](crate::troubles), once for the zone. `docs/dev/behaviour/notices.md` has the
+//! rules.
 //!
 //! A round has two pure steps. [`cases`] enters the troubles into the book, and [`letters`] finds what each channel is
 //! owed. Nothing is queued: a message that did not arrive is made anew from the book. [`Teller`] runs the rounds of a

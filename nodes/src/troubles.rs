@@ -1,7 +1,7 @@
 //! The list of troubles behind `status`, `doctor`, notices, `/api/v1/troubles` and the metric `zoneward_trouble`.
 //!
 //! [`troubles`] is pure. [`Here`] collects what it needs from this device, and [`crate::words::troubles`] has the
-//! sentences. `docs/troubles.md` lists every kind.
+//! sentences. `docs/dev/troubles.md` lists every kind.
 
 mod brief;
 mod causes;

@@ -1,4 +1,5 @@
-//! A target as a text that one device shows, as a QR code too, and another takes in: `zwt1-…`. `docs/targets.md` has its bytes.
+//! A target as a text that one device shows, as a QR code too, and another takes in: `zwt1-…`.
+//! `docs/dev/behaviour/targets.md` has its bytes.
 //!
 //! It carries the URL and the server's identity, and credentials only on request. A checksum detects typing errors.
 

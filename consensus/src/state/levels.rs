@@ -1,7 +1,7 @@
 //! How safe the data is, and what the zone can do now: reliability and availability, two numbers from 1 (best) to 7.
 //!
 //! Pure: from the state, the observations of this moment, and the time. The result is data; `nodes` turns it into
-//! words. `docs/levels.md` lists the causes of each level and what to do about them, and must match this code.
+//! words. `docs/troubles.md` lists the causes of each level and what to do about them, and must match this code.
 
 mod availability;
 mod content;

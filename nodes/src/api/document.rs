@@ -26,7 +26,7 @@ macro_rules! endpoints {
             info(
                 title = "Zoneward",
                 version = "1",
-                description = "The REST API of a node: docs/api.md has the rules.",
+                description = "The REST API of a node: docs/dev/api.md has the rules.",
                 license(name = "Apache-2.0", identifier = "Apache-2.0"),
             ),
             paths($($module::$name),*),

@@ -42,7 +42,7 @@ pub struct LevelView {
     /// What it means for the data.
     pub consequence: String,
     pub reason: String,
-    /// The reason as a kind of docs/troubles.md; `all-survives` or `all-works` at level 1.
+    /// The reason as a kind of docs/dev/troubles.md; `all-survives` or `all-works` at level 1.
     pub kind: &'static str,
     #[schema(value_type = Object)]
     pub facts: serde_json::Value,
@@ -63,7 +63,7 @@ pub struct FindingView {
     /// The level that it alone would lead to.
     pub number: u8,
     pub reason: String,
-    /// The reason as a kind of docs/troubles.md.
+    /// The reason as a kind of docs/dev/troubles.md.
     pub kind: &'static str,
     #[schema(value_type = Object)]
     pub facts: serde_json::Value,

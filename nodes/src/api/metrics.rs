@@ -1,5 +1,5 @@
-//! Metrics for Prometheus. Only what the zone can tell truly; names and units as in docs/metrics.md. Labels are names
-//! that people gave, never ids, hashes or paths: a source is called by the last part of its path.
+//! Metrics for Prometheus. Only what the zone can tell truly; names and units as in docs/dev/metrics.md. Labels are
+//! names that people gave, never ids, hashes or paths: a source is called by the last part of its path.
 
 mod names;
 pub mod tally;
@@ -358,7 +358,7 @@ mod tests {
         let used = names(&alerts);
         assert!(used.len() >= 6, "{used:?}");
         assert!(used.is_subset(&known), "{:?}", used.difference(&known).collect::<Vec<_>>());
-        let page = std::fs::read_to_string(root.join("docs/metrics.md")).unwrap();
+        let page = std::fs::read_to_string(root.join("docs/dev/metrics.md")).unwrap();
         let told = names(&page);
         assert_eq!(told, known);
     }

@@ -424,7 +424,7 @@ fn no_notice_holds_an_errors_words_or_the_name_of_a_file() {
                     account address option";
     for kind in kinds() {
         let trouble = Trouble::new(kind, Subject::Zone).without_details("");
-        let is_in_the_list = !include_str!("../../../docs/troubles.md")
+        let is_in_the_list = !include_str!("../../../docs/dev/troubles.md")
             .split_once("### Only in `doctor`")
             .unwrap()
             .1

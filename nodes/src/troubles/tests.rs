@@ -308,7 +308,7 @@ fn the_odd_clock_and_the_older_release_are_named() {
 #[test]
 fn every_kind_has_both_languages_commands_that_parse_and_a_row_with_its_facts() {
     let is_chinese = |t: String| t.chars().any(|c| ('\u{4e00}'..='\u{9fff}').contains(&c));
-    let page = include_str!("../../../docs/troubles.md");
+    let page = include_str!("../../../docs/dev/troubles.md");
     for kind in kinds().into_iter().filter(|k| !matches!(k, Kind::Level(Cause::AllSurvives | Cause::AllWorks))) {
         let (name, t) = (kind.name(), Trouble::new(kind, Subject::Target("usb disk".into())));
         assert_eq!(

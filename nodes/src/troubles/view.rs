@@ -8,7 +8,7 @@ use super::{Severity, Subject, Trouble};
 use crate::units::utc_time;
 use crate::words::{self, Lang};
 
-/// Something that is not as it should be. docs/troubles.md lists the kinds and their facts.
+/// Something that is not as it should be. docs/dev/troubles.md lists the kinds and their facts.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Trouble)]
 pub struct TroubleView {

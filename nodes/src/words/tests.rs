@@ -195,8 +195,10 @@ fn every_level_and_cause_has_words_in_both_languages() {
 
 #[test]
 fn the_pages_list_every_level_as_it_is_shown() {
-    let pages =
-        [(Lang::En, include_str!("../../../docs/levels.md")), (Lang::Zh, include_str!("../../../docs/levels.zh.md"))];
+    let pages = [
+        (Lang::En, include_str!("../../../docs/troubles.md")),
+        (Lang::Zh, include_str!("../../../docs/troubles.zh.md")),
+    ];
     for (lang, page) in pages {
         for (ladder, letter) in [(Ladder::Reliability, 'R'), (Ladder::Availability, 'A')] {
             for n in 1..=7 {

@@ -270,7 +270,7 @@ fn the_advice_of_each_trouble_ends_it() {
     for kind in LEFT_OUT.iter().flat_map(|(_, kinds)| kinds.split_whitespace()) {
         assert!(known.insert(kind.to_owned()), "{kind} is tried and left out");
     }
-    let rows = include_str!("../../../docs/troubles.md").split_once("## Kinds").unwrap().1.lines();
+    let rows = include_str!("../../../docs/dev/troubles.md").split_once("## Kinds").unwrap().1.lines();
     let kinds: BTreeSet<_> =
         rows.filter_map(|row| Some(row.strip_prefix("| `")?.split_once('`')?.0.to_owned())).collect();
     assert!(known == kinds, "no story has {:?}; no trouble is {:?}", &kinds - &known, &known - &kinds);

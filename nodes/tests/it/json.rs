@@ -231,5 +231,5 @@ fn json_is_the_same_in_both_languages_and_fits_its_schema() {
         }
     }
     schemas.keep();
-    assert!(faults.is_empty(), "{}\n\ndocs/cli.md says how to extend the schema", faults.join("\n"));
+    assert!(faults.is_empty(), "{}\n\ndocs/dev/json.md says how to extend the schema", faults.join("\n"));
 }

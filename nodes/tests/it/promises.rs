@@ -1,4 +1,4 @@
-//! Each promise in `docs/security.md` names a test that exists, and each promise of the README is among them.
+//! Each promise in `docs/dev/promises.md` names a test that exists, and each promise of the README is among them.
 //! The promise that no other file has a test for is tested here.
 
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ fn read(path: impl AsRef<Path>) -> String {
 
 /// The rows of all tables of promises, each with the names of its tests.
 fn promises() -> Vec<(String, Vec<String>)> {
-    let page = read("docs/security.md");
+    let page = read("docs/dev/promises.md");
     let tables = page.split("| promise | test |\n| --- | --- |\n").skip(1);
     let row = |line: &str| {
         let (promise, tests) = line.trim_matches(['|', ' ']).rsplit_once('|').unwrap_or((line, ""));

@@ -1,4 +1,4 @@
-//! Who may say which command, in a zone with a roster. `docs/security.md` has the same table, made from this one.
+//! Who may say which command, in a zone with a roster. `docs/dev/promises.md` has the same table, made from this one.
 //!
 //! A leader can write an entry in any node's name. So only the rows that need a signature hold against a leader.
 
@@ -129,7 +129,7 @@ mod tests {
         };
         let rows: String = TABLE.iter().map(row).collect();
         let table = format!("| command | who may say it | how that is proven |\n| --- | --- | --- |\n{rows}\n");
-        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/security.md")).unwrap();
-        assert!(page.contains(&table), "docs/security.md must have this table:\n\n{table}");
+        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/dev/promises.md")).unwrap();
+        assert!(page.contains(&table), "docs/dev/promises.md must have this table:\n\n{table}");
     }
 }

@@ -1,4 +1,4 @@
-//! `docs/api.md` is true: its commands run as they stand, its proxy works in nginx, and its table has every route.
+//! `docs/dev/api.md` is true: its commands run as they stand, its proxy works in nginx, and its table has every route.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,7 +9,7 @@ use std::process::Command;
 use super::{Daemon, bearer, parse};
 use crate::support::{Running, text, until};
 
-const PAGE: &str = include_str!("../../../../docs/api.md");
+const PAGE: &str = include_str!("../../../../docs/dev/api.md");
 
 /// The page's code blocks of one language, with the daemon's address.
 fn blocks(d: &Daemon, language: &str) -> String {
