@@ -3,7 +3,7 @@
 
 pub(crate) mod chunk_index;
 pub mod dropped;
-mod odd;
+mod sanity_check;
 pub(crate) mod path_warnings;
 pub mod permitted;
 pub(crate) mod plan_source;
@@ -44,7 +44,7 @@ use crate::log::{chain, dropped};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
-use plan_source::{Manner, Planned, Surveyed, plan_source};
+use plan_source::{PackOptions, Planned, Surveyed, plan_source};
 pub use source_report::SourceReport;
 use source_report::{recount, report_of};
 
@@ -109,7 +109,7 @@ pub(crate) fn pack_sources(
 ) -> Result<Packed, ZoneError> {
     let known = zone.state().checkpoints.get(&checkpoint);
     let known = known.ok_or(ZoneError::State { what: "a checkpoint that is being made" })?;
-    let request = Manner { kind: known.kind, dry_run: false, allow_empty: known.allow_empty, threads };
+    let request = PackOptions { kind: known.kind, dry_run: false, allow_empty: known.allow_empty, threads };
     let (mut planned, mut refused) = (Vec::new(), Vec::new());
     for id in sources {
         let Some(source) = zone.state().sources.get(id).cloned() else {
@@ -169,7 +169,7 @@ fn pack_all(
     zone: &mut Zone,
     checkpoint: CheckpointId,
     mut planned: Vec<Planned>,
-    request: &Manner,
+    request: &PackOptions,
     progress: &Arc<Progress>,
     tell: &mut dyn FnMut(Event<'_>),
 ) -> Result<Packed, ZoneError> {
@@ -236,7 +236,7 @@ fn pack_group(
     checkpoint: CheckpointId,
     of: Group,
     group: Vec<Planned>,
-    request: &Manner,
+    request: &PackOptions,
     progress: &Arc<Progress>,
     tell: &mut dyn FnMut(Event<'_>),
 ) -> Result<(Vec<SourceReport>, u64, u64), ZoneError> {

@@ -293,7 +293,7 @@ impl Home {
     }
 
     /// How each target wants to be asked.
-    pub(crate) fn lessons(&self) -> PathBuf {
+    pub(crate) fn dialect(&self) -> PathBuf {
         self.dir.join("lessons")
     }
 

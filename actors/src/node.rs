@@ -22,7 +22,7 @@ pub mod running_steps;
 mod secret_calls;
 mod spool;
 pub mod terms;
-mod through;
+mod lending;
 mod watch_log;
 pub mod wipe;
 
@@ -37,7 +37,7 @@ use tracing::error;
 use zoneward_consensus::command::Command;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::sector_reader::SectorIn;
-use zoneward_targets::through::Lender;
+use zoneward_targets::lent::Lender;
 
 use crate::clock::now_ms;
 use crate::log;
@@ -47,7 +47,7 @@ use crate::node::engine::backlog::Backlog;
 use crate::node::engine::chores::ChoreBoard;
 use crate::node::engine::memory::Memory;
 use crate::node::leader::LeaderRecords;
-use crate::node::machine_load::{Ambient, Watch};
+use crate::node::machine_load::{MachineLoad, Watch};
 use crate::node::peer_calls::ReadCopy;
 use crate::node::reach::Reach;
 use crate::node::reports::Others;
@@ -77,7 +77,7 @@ pub struct Node {
     /// The restores that this node was asked for.
     pub restores: crate::node::restore_queue::Restores,
     reach: Mutex<Reach>,
-    routes: through::Routes,
+    routes: lending::Routes,
     /// The sectors that other nodes write to targets of this one.
     lent: Lender,
     others: Others,
@@ -86,7 +86,7 @@ pub struct Node {
     /// Why the zone does not take this start.
     refused: Mutex<Option<String>>,
     /// The machine's load, power and network conditions.
-    ambient: Mutex<(Watch, Ambient)>,
+    machine_load: Mutex<(Watch, MachineLoad)>,
     /// Unsaved changes that this node found in sources whose last backup is old.
     backlog: Mutex<Vec<Backlog>>,
     /// The actors' record of their work and findings.
@@ -131,13 +131,13 @@ impl Node {
             started_ms: now_ms(),
             desk: crate::node::join::Desk::default(),
             reach: Mutex::default(),
-            routes: through::Routes::default(),
+            routes: lending::Routes::default(),
             lent: Lender::default(),
             others: Others::default(),
             leader: LeaderRecords::default(),
             awake,
             refused: Mutex::default(),
-            ambient: Mutex::default(),
+            machine_load: Mutex::default(),
             backlog: Mutex::default(),
             indexer: Mutex::default(),
             memory: Memory::default(),
@@ -232,14 +232,14 @@ impl Node {
 
     /// Looks at the machine.
     pub(crate) fn look_around(&self) {
-        let ambient = {
-            let mut watch = lock(&self.ambient);
+        let machine_load = {
+            let mut watch = lock(&self.machine_load);
             // Nobody else looks: the lock is free while a slow answer is waited for.
             std::mem::take(&mut watch.0)
         };
-        let mut watch = ambient;
+        let mut watch = machine_load;
         let seen = watch.look();
-        *lock(&self.ambient) = (watch, seen);
+        *lock(&self.machine_load) = (watch, seen);
     }
 
     /// Finds out where targets and sources lie. A witness has none, and only hears the others.

@@ -9,7 +9,7 @@ pub mod mount;
 mod newest;
 mod origin;
 mod owners;
-mod places;
+mod destinations;
 mod plan;
 pub mod planted;
 pub mod recover;
@@ -33,7 +33,7 @@ use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::{Entry, Kind};
 use zoneward_sectors::entry::{is_at_or_below, is_below};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId};
-use zoneward_sectors::place::{Aside, Overwrite, Place, Placer};
+use zoneward_sectors::extract::{Aside, Overwrite, ExtractRoot, Extractor};
 use zoneward_sectors::restore::{
     Fate, Progress, RestoreError, RestoreReport, Settings, Wish, WithoutRights, foresee, restore,
 };
@@ -283,7 +283,7 @@ impl<'a> Work<'a> {
         progress: &Progress,
         report: &mut RestoreReport,
         ways: &mut Vec<WayIn>,
-    ) -> Result<Option<Place>, ZoneError> {
+    ) -> Result<Option<ExtractRoot>, ZoneError> {
         let (zone, request, top) = (self.zone, self.request, &branch.top[..]);
         let catalogs = zone.catalogs(self.opener);
         let wanted = by_name(branch, request.wanted);
@@ -294,7 +294,7 @@ impl<'a> Work<'a> {
         ways.extend(request.to.as_deref().and_then(|to| WayIn::to(to, top, is_stored)));
         // A disk may take the name of one source for another's.
         let fresh = self.was_empty && is_empty_dir(&self.dir.join(OsStr::from_bytes(top)));
-        let place = self.over(Place::open(self.dir).map_err(RestoreError::from)?, branch);
+        let place = self.over(ExtractRoot::open(self.dir).map_err(RestoreError::from)?, branch);
         let (mut known, unread) =
             self.missing_above(branch).map_or_else(|e| (Vec::new(), Some(e)), |known| (known, None));
         let mut owners = self.owners(branch);
@@ -336,13 +336,13 @@ impl<'a> Work<'a> {
     }
 
     /// Puts aside what lies in what was asked for of a branch, and not in the checkpoint.
-    fn put_strays_aside(&self, branch: &Branch, place: &Place, report: &mut RestoreReport) -> Result<(), ZoneError> {
+    fn put_strays_aside(&self, branch: &Branch, place: &ExtractRoot, report: &mut RestoreReport) -> Result<(), ZoneError> {
         let catalogs = self.zone.catalogs(self.opener);
-        let put_aside = &mut |placer: &mut Placer<'_>, at: &[u8]| {
-            if placer.is_led_to(at) {
+        let put_aside = &mut |extractor: &mut Extractor<'_>, at: &[u8]| {
+            if extractor.is_led_to(at) {
                 return;
             }
-            if let Err(e) = placer.put_aside(at) {
+            if let Err(e) = extractor.put_aside(at) {
                 report.leave_out(at, e.to_string());
             }
         };
@@ -355,9 +355,9 @@ impl<'a> Work<'a> {
 
     /// Applies the request's rule for existing files. A restore in place puts them aside in the source, any other in
     /// the destination folder.
-    fn over(&self, place: Place, branch: &Branch) -> Place {
+    fn over(&self, place: ExtractRoot, branch: &Branch) -> ExtractRoot {
         let place = place.with_overwrite(self.request.overwrite).with_needed(self.needed.clone());
-        let place = place.with_ways(self.plan.ways.clone());
+        let place = place.with_link_policy(self.plan.ways.clone());
         match self.request.to {
             Some(_) => place.with_aside(self.aside.clone(), b""),
             None => place.with_aside(self.aside.clone(), &branch.top).with_tops(branch.tops()).with_plain_parents(),
@@ -414,7 +414,7 @@ pub fn foresee_checkpoint(
     };
     for branch in &plan.branches {
         let top = &branch.top[..];
-        let place = Place::look(dir).map_err(RestoreError::from)?.map(|place| work.over(place, branch));
+        let place = ExtractRoot::look(dir).map_err(RestoreError::from)?.map(|place| work.over(place, branch));
         let wanted = by_name(branch, request.wanted);
         let entries = work.wishes(branch, &wanted)?;
         let entries = WithNewest::new(entries, zone, catalogs, request, branch, place.is_none());
@@ -440,11 +440,11 @@ pub fn foresee_checkpoint(
         places.extend(place.filter(|_| request.delete).map(|place| (branch, place)));
     }
     for (branch, place) in &places {
-        let shut = strays_of(zone, catalogs, request, (branch, &plan.unknown), dir, place, &mut |placer, at| {
-            if placer.is_led_to(at) {
+        let shut = strays_of(zone, catalogs, request, (branch, &plan.unknown), dir, place, &mut |extractor, at| {
+            if extractor.is_led_to(at) {
                 return;
             }
-            let fate = match placer.would_put_aside(at) {
+            let fate = match extractor.would_put_aside(at) {
                 Ok(to) => Fate::Goes { kept: below(dir, &to.unwrap_or_default()) },
                 Err(e) => Fate::Cannot(e.to_string()),
             };

@@ -12,15 +12,15 @@ pub mod credited_time;
 pub mod errors;
 pub mod failure_log;
 pub mod frozen_zone;
-pub(crate) mod glance;
+pub(crate) mod read_only;
 pub mod init;
-mod lessons;
+mod s3_dialect_cache;
 mod own_store;
 pub(crate) mod roster;
 pub mod sealed_key;
 pub mod secrets;
 pub mod speed_limits;
-pub mod ways;
+pub mod borrowed_targets;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -343,7 +343,7 @@ pub(crate) fn open_target(
         None => None,
     };
     Ok(Arc::from(match home {
-        Some(home) => lessons::open(home, &url, t.id, credentials.as_ref())?,
+        Some(home) => s3_dialect_cache::open(home, &url, t.id, credentials.as_ref())?,
         None => zoneward_targets::open(&url, Some(t.id), credentials.as_ref())?,
     }))
 }

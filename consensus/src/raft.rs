@@ -5,7 +5,7 @@
 //! store and the simulator use openraft.
 
 mod contacts;
-mod door;
+mod admission;
 mod members;
 mod network;
 mod node;

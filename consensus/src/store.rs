@@ -2,7 +2,7 @@
 
 mod backend;
 pub mod events;
-mod glance;
+mod read_only;
 pub(crate) mod ledger;
 mod rows;
 pub(crate) mod seal;

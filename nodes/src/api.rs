@@ -5,9 +5,9 @@
 //! handler. [`document`] is the one list of handlers: what is not in it is not served, and what is served is described.
 //! Rules and examples: `docs/dev/api.md`.
 
-pub(crate) mod act;
+pub(crate) mod actions;
 mod activity;
-pub(crate) mod ask;
+pub(crate) mod queries;
 mod asker;
 mod backups;
 mod browsers;
@@ -23,7 +23,7 @@ mod front;
 mod keep;
 pub(crate) mod levels;
 mod live;
-pub(crate) mod looks;
+pub(crate) mod file_jobs;
 mod metrics;
 mod names;
 mod nodes;
@@ -59,7 +59,7 @@ use zoneward_actors::node::{Node, NodeReport};
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::NodeId;
 
-use crate::door::Door;
+use crate::console_auth::ConsoleAuth;
 
 pub use document::document;
 pub(crate) use front::{ForPage, names_no_host, problem_of};
@@ -86,13 +86,13 @@ const WATCHED_AGE: Duration = Duration::from_millis(2500);
 pub struct Api {
     pub node: Arc<Node>,
     pub health: HealthBoard,
-    pub door: Arc<Door>,
+    pub console_auth: Arc<ConsoleAuth>,
     /// The path of the home. No response shows it.
     home: PathBuf,
     reports: Mutex<Option<(Instant, Reports)>>,
     /// Held while the nodes are asked for their reports.
     asking: Mutex<()>,
-    pub(crate) past: crate::past::Past,
+    pub(crate) past: crate::activity_log::ActivityLog,
     pub(crate) marks: watch::Marks,
     rates: rate::Rates,
     failures: rate::Failures,
@@ -100,12 +100,12 @@ pub struct Api {
     tally: metrics::tally::Tally,
     events: Arc<events::Events>,
     levels: levels::Kept,
-    looks: looks::Looks,
+    file_jobs: file_jobs::FileJobs,
     downloads: download::Downloads,
     noticed: noticed::Noticed,
-    counts: ask::estimate::Counts,
-    checks: act::checks::Checks,
-    drafts: act::drafts::Drafts,
+    counts: queries::estimate::Counts,
+    checks: actions::checks::Checks,
+    drafts: actions::drafts::Drafts,
 }
 
 /// Each node's own report.
@@ -115,12 +115,12 @@ pub type Reports = Arc<BTreeMap<NodeId, NodeReport>>;
 type HttpResult = Result<actix_web::HttpResponse, Problem>;
 
 impl Api {
-    fn new(node: Arc<Node>, health: HealthBoard, door: Arc<Door>, home: PathBuf) -> Self {
+    fn new(node: Arc<Node>, health: HealthBoard, console_auth: Arc<ConsoleAuth>, home: PathBuf) -> Self {
         Self {
             node,
             health,
-            door,
-            past: crate::past::Past::new(&home),
+            console_auth,
+            past: crate::activity_log::ActivityLog::new(&home),
             home,
             asking: Mutex::default(),
             marks: watch::Marks::default(),
@@ -131,7 +131,7 @@ impl Api {
             tally: metrics::tally::Tally::default(),
             events: Arc::default(),
             levels: levels::Kept::default(),
-            looks: looks::Looks::default(),
+            file_jobs: file_jobs::FileJobs::default(),
             downloads: download::Downloads::default(),
             noticed: noticed::Noticed::default(),
             counts: Default::default(),

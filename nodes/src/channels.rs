@@ -4,7 +4,7 @@
 //! them in its [`book`], daemons [`exchange`] books, and each checkpoint's system data holds one.
 
 mod answer;
-pub mod book;
+pub mod delivery_state;
 mod chat;
 pub mod exchange;
 mod mail;

@@ -133,10 +133,10 @@ fn open_home(g: &Global) -> Result<Zone, Failure> {
             Err(Failure::new(table::ZONE_UNFINISHED, "this home joined a zone, but does not have its state yet")
                 .help("start it, so that it gets the zone's state: zoneward up"))
         }
-        Err(e) if READS.load(Ordering::Relaxed) && is_in_the_way(&e) => Ok(Zone::glance(&dir).map_err(|_| e)?),
+        Err(e) if READS.load(Ordering::Relaxed) && is_in_the_way(&e) => Ok(Zone::read_only(&dir).map_err(|_| e)?),
         Err(e @ ZoneError::Home(HomeError::Busy { .. })) if REPORTS.load(Ordering::Relaxed) => {
             let busy = e.to_string();
-            Ok(Zone::glance(&dir).inspect(|_| g.out().warn(busy)).map_err(|_| e)?)
+            Ok(Zone::read_only(&dir).inspect(|_| g.out().warn(busy)).map_err(|_| e)?)
         }
         opened => {
             let zone = opened?;
@@ -177,7 +177,7 @@ pub(crate) fn serving(g: &Global) -> Option<Client> {
 pub(crate) fn daemon_for(g: &Global, why: &str) -> Result<Client, Failure> {
     serving(g).ok_or_else(|| {
         let empty = home(g).ok().filter(|dir| holds_zone(dir) == Some(false));
-        let help = empty.map_or_else(|| "start it: zoneward up".to_owned(), |dir| crate::translate::no_zone(&dir));
+        let help = empty.map_or_else(|| "start it: zoneward up".to_owned(), |dir| crate::errors::convert::no_zone(&dir));
         Failure::new(table::NO_DAEMON, "no daemon runs in this home").why(why).help(help)
     })
 }

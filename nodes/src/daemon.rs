@@ -31,7 +31,7 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::store::Store;
 
-use crate::door::Door;
+use crate::console_auth::ConsoleAuth;
 use crate::errors::{Failure, table};
 use crate::shutdown;
 
@@ -57,7 +57,7 @@ pub struct Settings {
 /// A running daemon. Dropping it stops it.
 pub struct Daemon {
     pub node: Arc<Node>,
-    pub door: Arc<Door>,
+    pub console_auth: Arc<ConsoleAuth>,
     /// Held so that nobody else works here.
     _home: Arc<Home>,
     engine: Engine,
@@ -117,14 +117,14 @@ impl Daemon {
         };
         let node = Node::new(cluster, parts, incarnation, env!("CARGO_PKG_VERSION"), settings.threads, awake);
         let node = Arc::new(node);
-        let door = Arc::new(Door::open(home.dir(), node.id(), day::length_ms(day::OF_LOCK)?));
+        let console_auth = Arc::new(ConsoleAuth::open(home.dir(), node.id(), day::length_ms(day::OF_LOCK)?));
         zoneward_actors::node::peer_calls::serve(&node);
         let engine = Engine::start(node.clone())
             .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(e.to_string()))?;
-        let server = socket::serve(home.dir(), &node, engine.health_board(), door.clone()).map_err(|e| {
+        let server = socket::serve(home.dir(), &node, engine.health_board(), console_auth.clone()).map_err(|e| {
             Failure::new(table::SOCKET_FAILED, "the daemon's socket cannot be opened").why(e.to_string())
         })?;
-        Ok(Self { node, door, _home: home, engine, server: Some(server) })
+        Ok(Self { node, console_auth, _home: home, engine, server: Some(server) })
     }
 
     /// How its actors do.

@@ -1,5 +1,6 @@
 //! Errors as a person sees them: what, why, what to do, with a stable code and an exit code.
 
+pub(crate) mod convert;
 pub mod table;
 
 use std::fmt;

@@ -15,9 +15,9 @@
 //! | `notices` | when people are told of troubles, and by which device |
 //! | `troubles` | the list of what is wrong. `words` has its sentences |
 //! | [`daemon`] | a running node, and its socket for the command line |
-//! | [`door`] | who may use the console: codes, sign-ins, password, certificate |
+//! | [`console_auth`] | who may use the console: codes, sign-ins, password, certificate |
 //! | [`channels`] | mail, ntfy and the other ways of notices, and the record of what they were told |
-//! | `translate` | a number and advice for each error of the other crates |
+//! | `errors::convert` | a number and advice for each error of the other crates |
 //! | [`kit`] | the recovery kit |
 //! | [`words`] | texts in English and Chinese |
 //! | `advice` | printed commands, completed for their reader |
@@ -32,9 +32,9 @@ pub mod channels;
 pub mod cli;
 mod commands;
 pub mod daemon;
-pub mod door;
+pub mod console_auth;
 pub mod errors;
-mod full;
+mod disk_full;
 mod homes;
 mod interrupt;
 mod keeping;
@@ -45,16 +45,15 @@ mod no_core;
 mod notices;
 mod output;
 mod passphrase;
-mod past;
+mod activity_log;
 mod progress;
 mod qr;
-mod seen;
+mod observations;
 mod shutdown;
 mod sources;
 mod summary;
 mod targets;
 mod terms;
-mod translate;
 mod troubles;
 pub mod units;
 mod web;

@@ -96,7 +96,7 @@ pub fn start(level: Level, format: Format) {
     };
     if begun.is_ok() {
         QUEUE.get_or_init(|| send);
-        zoneward_actors::zone::failure_log::number_by(crate::translate::number);
+        zoneward_actors::zone::failure_log::number_by(crate::errors::convert::number);
         zoneward_consensus::store::events::tell_since(now_ms().saturating_sub(OLD_MS));
     }
 }

@@ -2,7 +2,7 @@
 //! rules.
 //!
 //! A round has two pure steps. [`cases`] enters the troubles into the book, and [`letters`] finds what each channel is
-//! owed. Nothing is queued: a message that did not arrive is made anew from the book. [`Teller`] runs the rounds of a
+//! owed. Nothing is queued: a message that did not arrive is made anew from the book. [`Notifier`] runs the rounds of a
 //! daemon, and [`Watch`] those of a target server.
 
 mod cases;
@@ -12,7 +12,7 @@ mod message;
 mod pace;
 mod round;
 mod server;
-mod teller;
+mod notifier;
 #[cfg(test)]
 mod tests;
 
@@ -20,4 +20,4 @@ pub use self::letters::test_is_well;
 pub use self::message::{Sender, failure_message, test_message};
 pub use self::round::without_daemon;
 pub use self::server::Watch;
-pub use self::teller::Teller;
+pub use self::notifier::Notifier;

@@ -139,7 +139,7 @@ impl Summary {
             seq: r.seq,
             resumed: r.resumed,
             sources: sources.collect(),
-            refused: r.refused.iter().map(crate::translate::of_source).collect(),
+            refused: r.refused.iter().map(crate::errors::convert::of_source).collect(),
             sectors: r.sectors,
             stored_bytes: r.stored_bytes,
             copies_made: r.settled.copies_made,

@@ -30,7 +30,7 @@ pub mod limits;
 pub mod owner;
 pub mod pack;
 pub mod pax;
-pub mod place;
+pub mod extract;
 pub mod restore;
 mod scratch;
 pub mod sector_reader;

@@ -17,12 +17,12 @@ mod image;
 mod links;
 mod moving;
 mod outlet;
-mod place;
+mod layout;
 mod unit;
 mod untold;
 mod work;
 
-pub use place::{IndexAbove, IndexJson, IndexPart, IndexSystem};
+pub use layout::{IndexAbove, IndexJson, IndexPart, IndexSystem};
 pub use untold::Untold;
 
 use std::collections::HashSet;
@@ -340,7 +340,7 @@ pub struct Packer<'a, S: Sectors> {
     index: &'a ChunkIndex,
     gear: &'a [u64; 256],
     fingerprint_key: [u8; 32],
-    place: place::Placing<'a, S>,
+    place: layout::Layout<'a, S>,
 }
 
 impl<S: Sectors> std::fmt::Debug for Packer<'_, S> {
@@ -358,7 +358,7 @@ impl<'a, S: Sectors> Packer<'a, S> {
         fingerprint_key: [u8; 32],
         sectors: &'a mut S,
     ) -> Result<Self, PackError> {
-        let place = place::Placing::new(sectors, table, settings, fingerprint_key)?;
+        let place = layout::Layout::new(sectors, table, settings, fingerprint_key)?;
         Ok(Self { settings, index, gear, fingerprint_key, place })
     }
 

@@ -9,7 +9,7 @@
 
 mod ahead;
 mod database;
-mod foresee;
+mod dry_run;
 mod judge;
 mod limits;
 mod link;
@@ -25,10 +25,10 @@ use std::sync::{Arc, Mutex};
 use crate::catalog::CatalogError;
 use crate::current::Current;
 use crate::entry::{Entry, Kind, Meta, is_below};
-use crate::place::{Aside, Entered, Folder, Lack, Moved, Overwrite, Place, PlaceError, Placer, Warning};
+use crate::extract::{Aside, Entered, Folder, Lack, Moved, Overwrite, ExtractRoot, ExtractError, Extractor, Warning};
 use crate::sector_reader::{SectorReadError, SectorReader};
 
-pub use foresee::{Around, Fate, foresee};
+pub use dry_run::{Around, Fate, dry_run};
 pub use limits::{Limit, Limits};
 pub use rights::WithoutRights;
 use spare::Spare;
@@ -93,7 +93,7 @@ impl From<Entry> for Wish {
 
 impl Wish {
     /// Tells the place what a checkpoint holds at `at`, as far as metadata can say that.
-    fn note(&self, place: &Place, at: &[u8]) {
+    fn note(&self, place: &ExtractRoot, at: &[u8]) {
         let content = matches!(self.entry.meta.kind, Kind::File | Kind::HardLink);
         match &self.held {
             // That it differs in spite of the same metadata is found by reading.
@@ -132,8 +132,8 @@ const REPORT_MAX: usize = 1000;
 /// The cause of a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cause {
-    /// The place that is restored to.
-    Place,
+    /// The folder that is restored to.
+    Destination,
     /// Stored bytes are wrong or gone.
     Damage,
     /// Stored bytes are out of reach.
@@ -223,7 +223,7 @@ impl RestoreReport {
 
     /// Notes what was left as it is, though nothing is wrong with what is stored or with the place.
     pub fn leave_out(&mut self, path: &[u8], why: String) {
-        self.fail(path, why, Cause::Place);
+        self.fail(path, why, Cause::Destination);
     }
 
     fn fail(&mut self, path: &[u8], why: String, cause: Cause) {
@@ -236,7 +236,7 @@ impl RestoreReport {
     }
 
     /// Takes over what the place has to tell.
-    fn tell(&mut self, place: &Place) {
+    fn tell(&mut self, place: &ExtractRoot) {
         self.tell_aside(place);
         for (path, name) in place.other_names() {
             let name = crate::shown::show_path(&name);
@@ -245,7 +245,7 @@ impl RestoreReport {
     }
 
     /// Takes over what was put aside since the last time.
-    pub fn tell_aside(&mut self, place: &Place) {
+    pub fn tell_aside(&mut self, place: &ExtractRoot) {
         let told = place.told();
         if told.count > 0 || !told.left.is_empty() {
             self.hold(told.by.as_slice());
@@ -299,7 +299,7 @@ pub enum RestoreError {
     #[error("the catalog cannot be read")]
     Catalog(#[from] CatalogError),
     #[error(transparent)]
-    Place(#[from] PlaceError),
+    Extract(#[from] ExtractError),
     #[error("a restoring thread ended unexpectedly")]
     Threads,
     #[error("a thread or a buffer could not be made")]
@@ -332,13 +332,13 @@ fn join(top: &[u8], path: &[u8]) -> Vec<u8> {
 }
 
 /// Restores one source below `place`, its root at `top` (relative; its parents are made when missing). If it stops before its
-/// end, the place still tells what was put aside ([`Place::told`]).
+/// end, the place still tells what was put aside ([`ExtractRoot::told`]).
 ///
 /// `entries` must hold what is wanted, in path order, with the directories above it as far as they are known.
 pub fn restore<I, W>(
     entries: I,
     top: &[u8],
-    place: &Place,
+    place: &ExtractRoot,
     sectors: &dyn OpenSectors,
     settings: &Settings,
     progress: &Progress,
@@ -348,15 +348,15 @@ where
     W: Into<Wish>,
 {
     let mut report = RestoreReport::default();
-    let mut placer = place.worker();
-    let mut spare = Spare::new(&mut placer, top);
+    let mut extractor = place.worker();
+    let mut spare = Spare::new(&mut extractor, top);
     let mut dirs: Vec<OpenDir> = Vec::new();
     let mut above: Vec<Vec<u8>> = Vec::new();
     let mut window = Window::default();
     let mut wishes = entries.map(|wish| wish.map(W::into)).peekable();
     // Where nothing is wanted, nothing is made.
     let makes = matches!(wishes.peek(), Some(Ok(_))) && !spare.is_all();
-    if makes && !make_parents(&mut placer, top, settings, &mut report) {
+    if makes && !make_parents(&mut extractor, top, settings, &mut report) {
         report.tell(place);
         return Ok(report);
     }
@@ -368,9 +368,9 @@ where
         if window.entries() + dirs.len() >= WINDOW_ENTRIES || window.extents() >= WINDOW_EXTENTS {
             window.run(place, sectors, settings, progress, &mut report)?;
             place.forget_stored();
-            finish_dirs(&mut placer, &mut dirs, &mut report, |d| !is_below(&wish.entry.path, &d.entry.path));
+            finish_dirs(&mut extractor, &mut dirs, &mut report, |d| !is_below(&wish.entry.path, &d.entry.path));
         }
-        if spare.spares(&mut placer, &wish.entry, settings.fresh) {
+        if spare.spares(&mut extractor, &wish.entry, settings.fresh) {
             continue;
         }
         let at = join(top, &wish.entry.path);
@@ -378,14 +378,14 @@ where
             wish.note(place, &at);
         }
         let way = between(&mut above, &wish.entry);
-        if let Err(e) = way.into_iter().try_for_each(|dir| placer.make_parent(&join(top, dir))) {
-            report.fail(&at, e.to_string(), Cause::Place);
+        if let Err(e) = way.into_iter().try_for_each(|dir| extractor.make_parent(&join(top, dir))) {
+            report.fail(&at, e.to_string(), Cause::Destination);
             continue;
         }
         if wish.entry.meta.kind == Kind::Dir {
-            let entered = enter(&mut placer, place.overwrite(), wish, at, &mut report);
+            let entered = enter(&mut extractor, place.overwrite(), wish, at, &mut report);
             if let Some(dir) = entered.as_ref().filter(|_| !settings.fresh) {
-                placer.note_left(&dir.at);
+                extractor.note_left(&dir.at);
             }
             dirs.extend(entered);
             continue;
@@ -401,7 +401,7 @@ where
     }
     window.run(place, sectors, settings, progress, &mut report)?;
     place.forget_stored();
-    finish_dirs(&mut placer, &mut dirs, &mut report, |_| true);
+    finish_dirs(&mut extractor, &mut dirs, &mut report, |_| true);
     // The files put aside can be reported even if the restore ends early.
     place.sync()?;
     report.tell(place);
@@ -421,26 +421,26 @@ fn is_covered(entry: &Entry, next: Option<&Result<Wish, CatalogError>>) -> bool 
 
 /// Makes or enters a directory.
 fn enter(
-    placer: &mut Placer<'_>,
+    extractor: &mut Extractor<'_>,
     rule: Overwrite,
     wish: Wish,
     at: Vec<u8>,
     report: &mut RestoreReport,
 ) -> Option<OpenDir> {
     let Wish { entry, above, .. } = wish;
-    let end = match placer.enter_dir(&at, Some(entry.meta.mtime)) {
+    let end = match extractor.enter_dir(&at, Some(entry.meta.mtime)) {
         Ok(Entered::Made) => End::AsStored,
         Ok(Entered::There { opened, .. }) if above => End::AsItWas(opened),
         Ok(Entered::There { mtime, opened }) if !rule.allows(Some(entry.meta.mtime), &Meta { mtime, ..entry.meta }) => {
             End::AsItWas(opened)
         }
         Ok(Entered::There { .. }) => End::AsStored,
-        Err(PlaceError::Exists) => {
+        Err(ExtractError::Exists) => {
             report.stayed += 1;
             return None;
         }
         Err(e) => {
-            report.fail(&at, e.to_string(), Cause::Place);
+            report.fail(&at, e.to_string(), Cause::Destination);
             return None;
         }
     };
@@ -449,24 +449,24 @@ fn enter(
 }
 
 /// Makes the folders above a source. `false`: one of them cannot be, and nothing of the source is restored.
-fn make_parents(placer: &mut Placer<'_>, top: &[u8], settings: &Settings, report: &mut RestoreReport) -> bool {
+fn make_parents(extractor: &mut Extractor<'_>, top: &[u8], settings: &Settings, report: &mut RestoreReport) -> bool {
     let ends = top.iter().enumerate().filter(|(_, b)| **b == b'/').map(|(i, _)| i);
     for dir in std::iter::once(0).chain(ends).map(|i| &top[..i]) {
-        match placer.make_parent(dir) {
+        match extractor.make_parent(dir) {
             Ok(()) => {}
             // Some disks let nobody set its mode: then it is as they make it.
-            Err(PlaceError::NotPermitted { source, .. } | PlaceError::Io { source, .. })
-                if matches!(placer.find_dir(dir), Ok(Folder::There)) =>
+            Err(ExtractError::NotPermitted { source, .. } | ExtractError::Io { source, .. })
+                if matches!(extractor.find_dir(dir), Ok(Folder::There)) =>
             {
                 report.lacks(dir, true, &[Warning { lack: Lack::Mode, what: "mode".into(), source }]);
             }
             Err(e) => {
-                report.fail(dir, format!("{e}; nothing is restored below it"), Cause::Place);
+                report.fail(dir, format!("{e}; nothing is restored below it"), Cause::Destination);
                 return false;
             }
         }
         if !settings.fresh {
-            placer.note_left(dir);
+            extractor.note_left(dir);
         }
     }
     true
@@ -488,7 +488,7 @@ fn between<'e>(above: &mut Vec<Vec<u8>>, entry: &'e Entry) -> Vec<&'e [u8]> {
 
 /// Finishes the directories that nothing will be added to, deepest first.
 fn finish_dirs(
-    placer: &mut Placer<'_>,
+    extractor: &mut Extractor<'_>,
     dirs: &mut Vec<OpenDir>,
     report: &mut RestoreReport,
     done: impl Fn(&OpenDir) -> bool,
@@ -497,20 +497,20 @@ fn finish_dirs(
     *dirs = open;
     for d in finished.into_iter().rev() {
         let done = match d.end {
-            End::AsStored => placer.finish_dir(&d.at, &d.entry.meta, &d.entry.xattrs),
-            End::AsItWas(Some(mode)) => placer.leave_dir(&d.at, mode).map(|()| Vec::new()),
+            End::AsStored => extractor.finish_dir(&d.at, &d.entry.meta, &d.entry.xattrs),
+            End::AsItWas(Some(mode)) => extractor.leave_dir(&d.at, mode).map(|()| Vec::new()),
             End::AsItWas(None) => Ok(Vec::new()),
         };
         match done {
             Ok(lacks) => report.lacks(&d.at, true, &lacks),
-            Err(e) => match (e, placer.foreign(&d.at)) {
-                (PlaceError::NotPermitted { .. }, Some(now)) => {
+            Err(e) => match (e, extractor.foreign(&d.at)) {
+                (ExtractError::NotPermitted { .. }, Some(now)) => {
                     let looks = |m: &Meta| (m.mode, m.uid, m.gid, m.mtime);
                     if looks(&now) != looks(&d.entry.meta) {
                         report.lacks(&d.at, true, &[Warning::foreign()]);
                     }
                 }
-                (e, _) => report.fail(&d.at, e.to_string(), Cause::Place),
+                (e, _) => report.fail(&d.at, e.to_string(), Cause::Destination),
             },
         }
     }

@@ -15,7 +15,7 @@ use zoneward_sectors::entry::{Entry, Extent, Kind, Meta};
 use zoneward_sectors::frames::{FrameWriter, SeekTable};
 use zoneward_sectors::leaves::ChunkHash;
 use zoneward_sectors::limits::{HEADER_LEN, SEGMENT_LEN};
-use zoneward_sectors::place::Place;
+use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::restore::{NoCopy, OpenSectors, Progress, Settings, restore};
 use zoneward_sectors::sector_reader::{OtherCopies, ReadRecords, Records, SectorReadError, SectorReader};
 use zoneward_sectors::sector_writer::{SectorWriter, Spare};
@@ -141,7 +141,7 @@ fn lost(files: Vec<Vec<u8>>) -> BTreeSet<String> {
     let root = Entry { path: Vec::new(), meta: meta(Kind::Dir), extents: Vec::new(), ..SECTOR.files[0].0.clone() };
     let all = std::iter::once(root).chain(SECTOR.files.iter().map(|(e, _)| e.clone()));
     let settings = Settings { threads: 2, verify: false, fresh: true, fingerprint_key: KEY };
-    let (all, place) = (all.map(Ok::<_, CatalogError>), Place::open(dir.path()).unwrap());
+    let (all, place) = (all.map(Ok::<_, CatalogError>), ExtractRoot::open(dir.path()).unwrap());
     let report = restore(all, b"", &place, &shelf, &settings, &Progress::default()).unwrap();
     let mut lost = BTreeSet::new();
     for (e, content) in &SECTOR.files {

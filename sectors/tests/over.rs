@@ -17,9 +17,9 @@ use proptest::prelude::*;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::crypto::keyed_fingerprint;
 use zoneward_sectors::entry::{Entry, Extent, Kind, Meta, Stamp, path_cmp};
-use zoneward_sectors::place::{Aside, Overwrite, Place};
+use zoneward_sectors::extract::{Aside, Overwrite, ExtractRoot};
 use zoneward_sectors::restore::{
-    Fate, Held, NoCopy, OpenSectors, Progress, RestoreError, RestoreReport, Settings, Wish, foresee, restore,
+    Fate, Held, NoCopy, OpenSectors, Progress, RestoreError, RestoreReport, Settings, Wish, dry_run, restore,
 };
 use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
 
@@ -72,8 +72,8 @@ fn settings() -> Settings {
     Settings { threads: 2, verify: true, fresh: false, fingerprint_key: KEY }
 }
 
-fn place(dest: &Path, rule: Overwrite, date: &str) -> Place {
-    Place::open(dest).unwrap().with_overwrite(rule).with_aside(Arc::new(Aside::new(date)), b"")
+fn place(dest: &Path, rule: Overwrite, date: &str) -> ExtractRoot {
+    ExtractRoot::open(dest).unwrap().with_overwrite(rule).with_aside(Arc::new(Aside::new(date)), b"")
 }
 
 fn run(dest: &Path, rule: Overwrite, date: &str, wishes: &[Wish]) -> RestoreReport {
@@ -85,7 +85,7 @@ fn look(dest: &Path, rule: Overwrite, date: &str, wishes: &[Wish]) -> BTreeMap<V
     let all = wishes.iter().cloned().map(Ok::<_, CatalogError>);
     let (place, mut fates) = (place(dest, rule, date), BTreeMap::new());
     let mut each = |path: &[u8], _: Option<&Wish>, fate| drop(fates.insert(path.to_vec(), fate));
-    foresee(all, b"", Some(&place), &settings(), &Progress::default(), &mut each).unwrap();
+    dry_run(all, b"", Some(&place), &settings(), &Progress::default(), &mut each).unwrap();
     fates
 }
 

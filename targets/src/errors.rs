@@ -7,7 +7,7 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::TargetId;
 
-use crate::through::wire;
+use crate::lent::wire;
 
 /// A fixed text. Under this name, serde does not try to borrow it from its input.
 type Constant = &'static str;
@@ -70,7 +70,7 @@ pub enum Retry {
     Operator,
 }
 
-/// Why a target did not do what it was asked. Its names travel between nodes ([`crate::through`]), so they stay.
+/// Why a target did not do what it was asked. Its names travel between nodes ([`crate::lent`]), so they stay.
 #[derive(Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum TargetError {
     /// The target works, but does not hold this.

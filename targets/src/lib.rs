@@ -25,7 +25,7 @@ mod said;
 pub mod server;
 mod sftp;
 mod target;
-pub mod through;
+pub mod lent;
 mod url;
 mod webdav;
 
@@ -64,15 +64,15 @@ pub fn open(
     }
 }
 
-/// Like [`open`], with the [`Target::lessons`] of an earlier handle. Outdated ones are dropped.
+/// Like [`open`], with the [`Target::dialect`] of an earlier handle. Outdated ones are dropped.
 pub fn open_knowing(
     url: &Url,
     id: Option<TargetId>,
     credentials: Option<&Credentials>,
-    lessons: Option<&str>,
+    dialect: Option<&str>,
 ) -> Result<Box<dyn Target>, TargetError> {
-    match (url, lessons) {
-        (Url::S3(url), Some(lessons)) => Ok(named(S3Target::open_knowing(url, id, credentials, lessons)?)),
+    match (url, dialect) {
+        (Url::S3(url), Some(dialect)) => Ok(named(S3Target::open_knowing(url, id, credentials, dialect)?)),
         _ => open(url, id, credentials),
     }
 }

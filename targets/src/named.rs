@@ -52,8 +52,8 @@ impl Target for Named<dyn Target> {
         self.inner.prepare_for(bytes);
     }
 
-    fn lessons(&self) -> Option<String> {
-        self.inner.lessons()
+    fn dialect(&self) -> Option<String> {
+        self.inner.dialect()
     }
 
     fn open(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn Incoming>, TargetError> {

@@ -8,7 +8,7 @@ mod cadence;
 mod held;
 pub(crate) mod parts;
 mod patience;
-pub(crate) mod place;
+pub(crate) mod object_names;
 #[cfg(test)]
 pub(crate) mod served;
 mod turn;

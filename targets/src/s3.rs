@@ -6,7 +6,7 @@
 //! days tidies up what no node comes back to.
 
 mod client;
-mod door;
+mod dialect;
 mod guard;
 mod lock;
 mod store;
@@ -29,7 +29,7 @@ use crate::limits::{MARKER_LEN_MAX, NAMES_MAX, PAGES_MAX};
 use crate::marker;
 use crate::marker::Existing;
 use crate::net::parts::{Which, discard};
-use crate::net::place::{self, exact};
+use crate::net::object_names::{self, exact};
 use crate::net::{Held, PartWriter, Start, run};
 use crate::target::{
     Capabilities, Guarded, Incoming, Listing, NewCopy, ObjectName, Protection, SectorReader, Target, in_range,
@@ -44,11 +44,11 @@ pub struct S3Target {
 }
 
 fn sector_key(alias: ZoneAlias, copy: CopyId) -> String {
-    format!("{}/{}", place::sectors(alias), place::sector_name(copy))
+    format!("{}/{}", object_names::sectors(alias), object_names::sector_name(copy))
 }
 
 fn incoming_key(alias: ZoneAlias, copy: CopyId) -> String {
-    format!("{}/{copy}", place::incoming(alias))
+    format!("{}/{copy}", object_names::incoming(alias))
 }
 
 impl S3Target {
@@ -75,15 +75,15 @@ impl S3Target {
         Self::open_by(Client::new(url, credentials)?, id)
     }
 
-    /// Like [`Self::open`], with the [`Target::lessons`] of an earlier handle. If the bucket refuses them, it is asked anew.
+    /// Like [`Self::open`], with the [`Target::dialect`] of an earlier handle. If the bucket refuses them, it is asked anew.
     pub(crate) fn open_knowing(
         url: &S3Url,
         id: Option<TargetId>,
         credentials: Option<&Credentials>,
-        lessons: &str,
+        dialect: &str,
     ) -> Result<Self, TargetError> {
         let client = Client::new(url, credentials)?;
-        let recalled = client.door.recall(client.url(), lessons);
+        let recalled = client.bucket_client.recall(client.url(), dialect);
         match Self::open_by(client, id) {
             // Waiting twice for a silent server would double the time to open a zone.
             Err(e) if recalled && !matches!(e, TargetError::Unreachable { .. }) => Self::open(url, id, credentials),
@@ -134,13 +134,13 @@ impl S3Target {
 
     /// Zones of which somebody has hidden everything.
     fn hidden_zones(&self) -> Result<Vec<ZoneAlias>, TargetError> {
-        let (op, what) = (Op::List, place::ZONES.to_owned());
+        let (op, what) = (Op::List, object_names::ZONES.to_owned());
         self.run(op, &what, |c| async move {
-            if c.guards(op, place::ZONES).await?.versions != Some(true) {
+            if c.guards(op, object_names::ZONES).await?.versions != Some(true) {
                 return Ok(Vec::new());
             }
-            let prefix = format!("{}/", place::ZONES);
-            let all = match c.versions(op, place::ZONES, &prefix).await {
+            let prefix = format!("{}/", object_names::ZONES);
+            let all = match c.versions(op, object_names::ZONES, &prefix).await {
                 Err(TargetError::Denied { .. }) => return Ok(Vec::new()),
                 all => all?,
             };
@@ -160,14 +160,14 @@ impl S3Target {
 fn put_marker(client: &Arc<Client>, op: Op, id: TargetId) -> Result<(), TargetError> {
     let (bytes, what) = (marker::render(id), client.url().to_owned());
     let text = what.clone();
-    run(client, op, &what, |c| async move { c.put_new(op, &text, place::MARKER, bytes.into()).await })?;
+    run(client, op, &what, |c| async move { c.put_new(op, &text, object_names::MARKER, bytes.into()).await })?;
     Ok(())
 }
 
 fn read_marker(client: &Arc<Client>, op: Op) -> Result<Option<TargetId>, TargetError> {
     let what = client.url().to_owned();
     let text = what.clone();
-    let got = run(client, op, &what, |c| async move { c.get(op, &text, place::MARKER, MARKER_LEN_MAX).await });
+    let got = run(client, op, &what, |c| async move { c.get(op, &text, object_names::MARKER, MARKER_LEN_MAX).await });
     match got {
         Ok(bytes) => marker::parse(&bytes).map(Some).map_err(|reason| TargetError::BadMarker { op, what, reason }),
         Err(e) if e.is_not_found() => Ok(None),
@@ -194,8 +194,8 @@ impl Target for S3Target {
         self.client.url().to_owned()
     }
 
-    fn lessons(&self) -> Option<String> {
-        self.client.door.lessons(self.client.url())
+    fn dialect(&self) -> Option<String> {
+        self.client.bucket_client.dialect(self.client.url())
     }
 
     fn capabilities(&self) -> Capabilities {
@@ -231,7 +231,7 @@ impl Target for S3Target {
     }
 
     fn list_incoming(&self, alias: ZoneAlias) -> Result<Vec<CopyId>, TargetError> {
-        let names = self.names(place::incoming(alias), false)?;
+        let names = self.names(object_names::incoming(alias), false)?;
         let mut out: Vec<CopyId> = names.iter().filter_map(|(n, _)| exact(n)).collect();
         out.sort_unstable();
         Ok(out)
@@ -260,8 +260,8 @@ impl Target for S3Target {
 
     fn list(&self, alias: ZoneAlias) -> Result<Listing, TargetError> {
         let mut out = Listing::default();
-        for (name, len) in self.names(place::sectors(alias), false)? {
-            match place::sector_of(&name) {
+        for (name, len) in self.names(object_names::sectors(alias), false)? {
+            match object_names::sector_of(&name) {
                 Some(copy) => out.sectors.push((copy, len)),
                 None => out.foreign += 1,
             }
@@ -272,7 +272,7 @@ impl Target for S3Target {
     }
 
     fn list_zones(&self) -> Result<Vec<ZoneAlias>, TargetError> {
-        let names = self.names(place::ZONES.to_owned(), true)?;
+        let names = self.names(object_names::ZONES.to_owned(), true)?;
         let mut zones: BTreeSet<ZoneAlias> = names.iter().filter_map(|(n, _)| exact(n)).collect();
         zones.extend(self.hidden_zones()?);
         Ok(zones.into_iter().collect())
@@ -300,7 +300,7 @@ impl Target for S3Target {
     }
 
     fn put_object(&self, alias: ZoneAlias, name: ObjectName, bytes: &[u8]) -> Result<(), TargetError> {
-        let (op, what, len) = (Op::PutObject, place::object(alias, name), bytes.len() as u64);
+        let (op, what, len) = (Op::PutObject, object_names::object(alias, name), bytes.len() as u64);
         object_fits(&what, len)?;
         let (key, bytes) = (what.clone(), bytes.to_vec());
         let keep = if name.is_guarded() { Keep::Locked } else { Keep::Plain };
@@ -308,13 +308,13 @@ impl Target for S3Target {
     }
 
     fn get_object(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<u8>, TargetError> {
-        let (op, what) = (Op::GetObject, place::object(alias, name));
+        let (op, what) = (Op::GetObject, object_names::object(alias, name));
         let key = what.clone();
         self.run(op, &what, |c| async move { Ok(c.get(op, &key, &key, limit).await?.to_vec()) })
     }
 
     fn replaced_objects(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {
-        let (op, what) = (Op::GetObject, place::object(alias, name));
+        let (op, what) = (Op::GetObject, object_names::object(alias, name));
         let key = what.clone();
         self.run(op, &what, |c| async move { guard::replaced(&c, op, &key, limit).await })
     }

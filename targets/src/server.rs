@@ -21,7 +21,7 @@ mod credit;
 mod hashes;
 mod identity;
 mod listen;
-mod places;
+mod accounts;
 mod range;
 mod refusal;
 mod routes;
@@ -48,7 +48,7 @@ pub use self::credit::Jump;
 pub use self::identity::GivenCertificate;
 use self::identity::Identity;
 pub(crate) use self::identity::{fingerprint, provider};
-use self::places::Places;
+use self::accounts::Accounts;
 use self::refusal::Refusal;
 pub(crate) use self::tokens::PREFIX as TOKEN_PREFIX;
 pub use self::tokens::{Account, NewToken, TokenError, TokenFile, TokenRecord, Tokens};
@@ -145,7 +145,7 @@ pub struct Server {
     tokens: RwLock<Tokens>,
     /// Length and time of the token file that `tokens` came from.
     tokens_stamp: Mutex<Option<(u64, std::time::SystemTime)>>,
-    places: Places,
+    accounts: Accounts,
     uploads: Uploads,
     appends: tokio::sync::Semaphore,
     clock: Mutex<Clock>,
@@ -173,7 +173,7 @@ impl Server {
         let alone = alone.ok_or_else(|| ServeError::Busy(data.display().to_string()))?;
         let identity = Identity::open(&own, settings.certificate.as_ref())?;
         let tokens = RwLock::new(TokenFile::of(data).load()?);
-        let places = Places::open(&own, &target).map_err(ServeError::at(&own))?;
+        let accounts = Accounts::open(&own, &target).map_err(ServeError::at(&own))?;
         let clock = Mutex::new(target.urgently(|| Clock::open(&own)).map_err(ServeError::at(&own))?);
         let scrubbed = Mutex::new(Scrubbed::open(&own).map_err(ServeError::at(&own))?);
         Ok(Arc::new(Self {
@@ -184,7 +184,7 @@ impl Server {
             identity,
             tokens,
             tokens_stamp: Mutex::default(),
-            places,
+            accounts,
             uploads: Uploads::default(),
             appends: tokio::sync::Semaphore::new(APPENDS_AT_ONCE),
             clock,
@@ -208,7 +208,7 @@ impl Server {
             all.entry(token.account).and_modify(|ms| *ms = token.created_ms.min(*ms)).or_insert(token.created_ms);
         }
         for (account, ms) in &mut all {
-            let times = self.places.zones_of(account).into_iter().map(|alias| self.target.written_ms(alias));
+            let times = self.accounts.zones_of(account).into_iter().map(|alias| self.target.written_ms(alias));
             *ms = times.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().max().unwrap_or(*ms);
         }
         Ok(all)

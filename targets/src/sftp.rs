@@ -34,7 +34,7 @@ use crate::marker;
 use crate::marker::Existing;
 use crate::net::Held;
 use crate::net::parts::Which;
-use crate::net::place::{self, exact};
+use crate::net::object_names::{self, exact};
 use crate::target::{Access, Capabilities, Incoming, Listing, ObjectName, SectorReader, Target, in_range, object_fits};
 use crate::url::SftpUrl;
 
@@ -141,7 +141,7 @@ impl Target for SftpTarget {
     }
 
     fn list_incoming(&self, alias: ZoneAlias) -> Result<Vec<CopyId>, TargetError> {
-        let names = self.names(&place::incoming(alias))?;
+        let names = self.names(&object_names::incoming(alias))?;
         let mut out: Vec<CopyId> = names.iter().filter_map(|(name, _)| exact(name)).collect();
         out.sort_unstable();
         Ok(out)
@@ -160,7 +160,7 @@ impl Target for SftpTarget {
     }
 
     fn list(&self, alias: ZoneAlias) -> Result<Listing, TargetError> {
-        let folder = place::sectors(alias);
+        let folder = object_names::sectors(alias);
         let hex = |b: u8| b.is_ascii_digit() || (b'a'..=b'f').contains(&b);
         let all = self.names(&folder)?.into_iter();
         let (shards, others): (Entries, Entries) =
@@ -170,7 +170,7 @@ impl Target for SftpTarget {
             let paths: Vec<_> = some.iter().map(|(shard, _)| self.place.path(&format!("{folder}/{shard}"))).collect();
             for ((shard, _), entries) in some.iter().zip(self.place.line.with(Op::List, &folder, |s| s.list(&paths))?) {
                 for (name, attrs) in entries {
-                    match place::sector_of(&format!("{shard}/{name}")).filter(|_| attrs.is_file()) {
+                    match object_names::sector_of(&format!("{shard}/{name}")).filter(|_| attrs.is_file()) {
                         Some(copy) => out.sectors.push((copy, attrs.len)),
                         None => out.foreign += 1,
                     }
@@ -182,7 +182,7 @@ impl Target for SftpTarget {
     }
 
     fn list_zones(&self) -> Result<Vec<ZoneAlias>, TargetError> {
-        let names = self.names(place::ZONES)?;
+        let names = self.names(object_names::ZONES)?;
         let mut out: Vec<ZoneAlias> = names.iter().filter_map(|(name, _)| exact(name)).collect();
         out.sort_unstable();
         Ok(out)
@@ -194,15 +194,15 @@ impl Target for SftpTarget {
     }
 
     fn put_object(&self, alias: ZoneAlias, name: ObjectName, bytes: &[u8]) -> Result<(), TargetError> {
-        let (op, what, len) = (Op::PutObject, place::object(alias, name), bytes.len() as u64);
+        let (op, what, len) = (Op::PutObject, object_names::object(alias, name), bytes.len() as u64);
         object_fits(&what, len)?;
-        let incoming = place::incoming(alias);
+        let incoming = object_names::incoming(alias);
         let near = self.place.path(&format!("{incoming}/{}", name.file_name()));
         self.place.put(op, &what, &near, &self.place.path(&what), bytes, true)
     }
 
     fn get_object(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<u8>, TargetError> {
-        let what = place::object(alias, name);
+        let what = object_names::object(alias, name);
         self.place.get(Op::GetObject, &what, &self.place.path(&what), limit)
     }
 }

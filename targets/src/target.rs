@@ -160,7 +160,7 @@ pub trait Target: Send + Sync {
     fn prepare_for(&self, _bytes: u64) {}
 
     /// The lessons that the store gave about how to ask it, as a text for [`crate::open_knowing`]; `None` if it gave none.
-    fn lessons(&self) -> Option<String> {
+    fn dialect(&self) -> Option<String> {
         None
     }
 

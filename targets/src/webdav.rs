@@ -31,7 +31,7 @@ use crate::limits::{MARKER_LEN_MAX, NAMES_MAX, PART_LEN};
 use crate::marker;
 use crate::marker::Existing;
 use crate::net::parts::{Which, discard};
-use crate::net::place::{self, exact};
+use crate::net::object_names::{self, exact};
 use crate::net::{Held, PartWriter, Start, run};
 use crate::target::{
     Capabilities, Incoming, Listing, NewCopy, ObjectName, SectorReader, Target, in_range, object_fits,
@@ -47,7 +47,7 @@ pub struct WebDavTarget {
 fn read_marker(client: &Arc<Client>, op: Op) -> Result<Option<TargetId>, TargetError> {
     let what = client.url().to_owned();
     let text = what.clone();
-    match run(client, op, &what, |c| async move { c.get(op, &text, place::MARKER, MARKER_LEN_MAX).await }) {
+    match run(client, op, &what, |c| async move { c.get(op, &text, object_names::MARKER, MARKER_LEN_MAX).await }) {
         Ok(bytes) => marker::parse(&bytes).map(Some).map_err(|reason| TargetError::BadMarker { op, what, reason }),
         Err(e) if e.is_not_found() => Ok(None),
         Err(e) => Err(e),
@@ -72,7 +72,7 @@ impl WebDavTarget {
                 c.must_list(op, &text).await?;
                 c.make_root(op, &text).await?;
                 // If another was quicker, its marker counts.
-                c.put_new(op, &text, place::MARKER, marker::render(id).into()).await
+                c.put_new(op, &text, object_names::MARKER, marker::render(id).into()).await
             })?;
         }
         let id = marker::created(what, read_marker(&client, op)?, id, existing)?;
@@ -143,7 +143,7 @@ impl Target for WebDavTarget {
     }
 
     fn list_incoming(&self, alias: ZoneAlias) -> Result<Vec<CopyId>, TargetError> {
-        let folder = place::incoming(alias);
+        let folder = object_names::incoming(alias);
         let entries = self.run(Op::List, &folder.clone(), |c| async move { c.list(Op::List, &folder).await })?;
         let mut out: Vec<CopyId> = entries.iter().filter(|e| !e.folder).filter_map(|e| exact(&e.name)).collect();
         out.sort_unstable();
@@ -168,7 +168,7 @@ impl Target for WebDavTarget {
     }
 
     fn list(&self, alias: ZoneAlias) -> Result<Listing, TargetError> {
-        let folder = place::sectors(alias);
+        let folder = object_names::sectors(alias);
         self.run(Op::List, &folder.clone(), |c| async move {
             let mut out = Listing::default();
             for shard in c.list(Op::List, &folder).await? {
@@ -191,7 +191,7 @@ impl Target for WebDavTarget {
     }
 
     fn list_zones(&self) -> Result<Vec<ZoneAlias>, TargetError> {
-        let entries = self.run(Op::List, place::ZONES, |c| async move { c.list(Op::List, place::ZONES).await })?;
+        let entries = self.run(Op::List, object_names::ZONES, |c| async move { c.list(Op::List, object_names::ZONES).await })?;
         let zones: BTreeSet<ZoneAlias> = entries.iter().filter(|e| e.folder).filter_map(|e| exact(&e.name)).collect();
         Ok(zones.into_iter().collect())
     }
@@ -202,19 +202,19 @@ impl Target for WebDavTarget {
     }
 
     fn put_object(&self, alias: ZoneAlias, name: ObjectName, bytes: &[u8]) -> Result<(), TargetError> {
-        let (op, what, len) = (Op::PutObject, place::object(alias, name), bytes.len() as u64);
+        let (op, what, len) = (Op::PutObject, object_names::object(alias, name), bytes.len() as u64);
         object_fits(&what, len)?;
         let bytes = bytes.to_vec();
         self.run(op, &what, |c| async move { objects::put(&c, alias, name, bytes.into()).await })
     }
 
     fn get_object(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<u8>, TargetError> {
-        let (op, what) = (Op::GetObject, place::object(alias, name));
+        let (op, what) = (Op::GetObject, object_names::object(alias, name));
         self.run(op, &what, |c| async move { Ok(objects::get(&c, alias, name, limit).await?.to_vec()) })
     }
 
     fn replaced_objects(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {
-        self.run(Op::GetObject, &place::object(alias, name), |c| async move {
+        self.run(Op::GetObject, &object_names::object(alias, name), |c| async move {
             objects::replaced(&c, alias, name, limit).await
         })
     }

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::model::{Ground, Source, State};
+use zoneward_consensus::model::{SourceMounts, Source, State};
 use zoneward_sectors::ids::NodeId;
 
 use crate::backup::source_mount::{is_on_share, share_of};
@@ -31,7 +31,7 @@ pub(crate) fn is_listed(allowed: &BTreeSet<PathBuf>, place: &Path) -> bool {
 
 /// Whether a place lies on a network share on which another device has this source too.
 fn is_common(me: NodeId, source: &Source, place: &Path) -> bool {
-    let others: Vec<&Ground> = source.grounds.iter().filter(|(node, _)| **node != me).map(|(_, g)| g).collect();
+    let others: Vec<&SourceMounts> = source.grounds.iter().filter(|(node, _)| **node != me).map(|(_, g)| g).collect();
     let share = (!others.is_empty()).then(|| share_at(place)).flatten();
     share.is_some_and(|share| others.iter().any(|ground| is_on_share(ground, &share)))
 }
@@ -44,7 +44,7 @@ fn share_at(place: &Path) -> Option<String> {
 pub fn note_share(state: &State, me: NodeId, source: &mut Source) {
     let is_for_others = source.nodes != [me] && !state.sources.contains_key(&source.id);
     let share = place(state, me, source).filter(|_| is_for_others).and_then(|place| share_at(&place));
-    source.grounds.extend(share.map(|mount| (me, Ground { mount, below: Vec::new() })));
+    source.grounds.extend(share.map(|mount| (me, SourceMounts { mount, below: Vec::new() })));
 }
 
 /// Whether this node may read a source; `None` if it is not one of its readers.

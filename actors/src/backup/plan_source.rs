@@ -22,7 +22,7 @@ use crate::mounts::probe::refuse_silent;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
-use super::odd::{Before, refuse_unrestored};
+use super::sanity_check::{LastBackup, refuse_unrestored};
 
 /// Layers in a chain before a catalog is written whole again: reading a chain costs a little for each.
 const CHAIN_MAX: usize = 16;
@@ -41,7 +41,7 @@ const OF_A_SERVER: &str = "a database server keeps its data here, in files that 
 
 /// How sources are surveyed and packed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Manner {
+pub(crate) struct PackOptions {
     pub kind: CheckpointKind,
     pub dry_run: bool,
     pub allow_empty: bool,
@@ -70,7 +70,7 @@ pub(crate) struct Planned {
 }
 
 /// The layers a source is compared with.
-fn base_of(zone: &Zone, source: SourceId, request: &Manner, resumed: Option<CheckpointId>) -> Vec<LayerId> {
+fn base_of(zone: &Zone, source: SourceId, request: &PackOptions, resumed: Option<CheckpointId>) -> Vec<LayerId> {
     if let Some(c) = resumed.and_then(|id| zone.state().checkpoints.get(&id)) {
         return c.tasks.iter().find(|t| t.source == source).map(|t| t.layers.clone()).unwrap_or_default();
     }
@@ -81,7 +81,7 @@ fn base_of(zone: &Zone, source: SourceId, request: &Manner, resumed: Option<Chec
 pub(crate) fn plan_source(
     zone: &Zone,
     source: Source,
-    request: &Manner,
+    request: &PackOptions,
     resumed: Option<CheckpointId>,
     stop: &Arc<AtomicBool>,
     tell: &mut dyn FnMut(Event<'_>),
@@ -152,8 +152,8 @@ pub(crate) fn plan_source(
         survey.refuse_all_left_out(zone.state(), &rules, &source)?;
         refuse_unrestored(zone, &source, &live, &survey.scanned.counts)?;
         let known = as_led(zone.state(), zone.node(), &source);
-        let before = Before::of(zone, &known, &live, &survey.ground, &left_out);
-        before.refuse_odd(&live, &survey.ground, &survey.scanned.counts)?;
+        let before = LastBackup::of(zone, &known, &live, &survey.ground, &left_out);
+        before.refuse_suspicious(&live, &survey.ground, &survey.scanned.counts)?;
     }
     if compare == Compare::Changes && base.len() >= CHAIN_MAX && survey.any_change {
         compare = Compare::WholeCatalog;

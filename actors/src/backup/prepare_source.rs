@@ -16,7 +16,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use zoneward_consensus::model::Source;
-use zoneward_consensus::reading::{Reading, SnapshotKind};
+use zoneward_consensus::reading::{ReadOptions, SnapshotKind};
 
 use self::run::{RunError, run};
 use self::snapshot::{SnapshotError, Taken};
@@ -170,7 +170,7 @@ pub fn make_ready(here: Here<'_>, source: &Source, live: PathBuf, stop: &AtomicB
 fn take(
     here: Here<'_>,
     source: &Source,
-    reading: &Reading,
+    reading: &ReadOptions,
     live: &Path,
     ready: &mut Ready,
 ) -> Result<(), SnapshotError> {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use rustix::fs::{AtFlags, statvfs};
 use zoneward_consensus::limits::MOUNTS_MAX;
-use zoneward_consensus::model::{Ground, State};
+use zoneward_consensus::model::{SourceMounts, State};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::kernel;
@@ -55,7 +55,7 @@ fn is_remote(m: &Mount) -> bool {
 }
 
 /// The current file systems of the source at `path`.
-pub fn ground_of(path: &Path, one_file_system: bool) -> Result<Ground, ZoneError> {
+pub fn ground_of(path: &Path, one_file_system: bool) -> Result<SourceMounts, ZoneError> {
     // Without such a list (another system, a jail), file systems have no identity, and only their edges are compared.
     let mounts = mounts().unwrap_or_default();
     let (mount, birth) = mount_of(path, &mounts)?;
@@ -63,13 +63,13 @@ pub fn ground_of(path: &Path, one_file_system: bool) -> Result<Ground, ZoneError
     // Older releases compare the whole text of `mount`, so the birth cannot stand there.
     below.extend(birth.map(Birth::to_text));
     below.sort_unstable();
-    Ok(Ground { mount, below })
+    Ok(SourceMounts { mount, below })
 }
 
 /// A ground with only those of its inner mounts that count.
-pub(crate) fn with_mounts(ground: &Ground, counts: impl Fn(&String) -> bool) -> Ground {
+pub(crate) fn with_mounts(ground: &SourceMounts, counts: impl Fn(&String) -> bool) -> SourceMounts {
     let below = ground.below.iter().filter(|b| Birth::parse(b).is_some() || counts(b));
-    Ground { mount: ground.mount.clone(), below: below.cloned().collect() }
+    SourceMounts { mount: ground.mount.clone(), below: below.cloned().collect() }
 }
 
 /// The network share that a path lies on, if any. Other devices may see the same folder there.
@@ -83,8 +83,8 @@ pub fn share_of(path: &Path) -> Option<String> {
 }
 
 /// Whether a ground lies on a share, as [`share_of`] names it.
-pub(crate) fn is_on_share(ground: &Ground, share: &str) -> bool {
-    let here = Ground { mount: share.to_owned(), below: Vec::new() };
+pub(crate) fn is_on_share(ground: &SourceMounts, share: &str) -> bool {
+    let here = SourceMounts { mount: share.to_owned(), below: Vec::new() };
     parts(&here).1.is_some_and(|identity| parts(ground).1 == Some(identity))
 }
 
@@ -191,7 +191,7 @@ pub(crate) fn point(below: &str) -> (&str, bool) {
 }
 
 /// Whether something is mounted on a folder in a source.
-pub(crate) fn is_mounted(now: &Ground, folder: &str) -> bool {
+pub(crate) fn is_mounted(now: &SourceMounts, folder: &str) -> bool {
     now.below.iter().any(|b| point(b).0 == folder)
 }
 
@@ -200,18 +200,18 @@ fn text(path: &Path) -> String {
 }
 
 /// A directory that is mounted or not, and the identity of its file system.
-fn parts(g: &Ground) -> (&str, Option<&str>) {
+fn parts(g: &SourceMounts) -> (&str, Option<&str>) {
     g.mount.split_once(" (").map_or((&g.mount, None), |(kind, i)| (kind, Some(i.trim_end_matches(')'))))
 }
 
 /// Whether a ground may say nothing: before Linux 5.8, older releases took every place for a plain directory without an
 /// identity.
-pub(crate) fn is_blind(was: &Ground) -> bool {
+pub(crate) fn is_blind(was: &SourceMounts) -> bool {
     was.mount == PLAIN && !kernel::statx_tells_mounts()
 }
 
 /// Whether two grounds lie on one file system; `None` if nothing tells.
-pub(crate) fn is_same_disk(a: &Ground, b: &Ground) -> Option<bool> {
+pub(crate) fn is_same_disk(a: &SourceMounts, b: &SourceMounts) -> Option<bool> {
     let known = |g| (parts(g).1, g.below.iter().find_map(|b| Birth::parse(b)));
     match (known(a), known(b)) {
         ((Some(a), _), (Some(b), _)) => Some(is_same(a, b)),
@@ -225,18 +225,18 @@ pub(crate) fn is_same_disk(a: &Ground, b: &Ground) -> Option<bool> {
 }
 
 /// Whether the file system is another one. One that has no identity is taken for the same.
-pub(crate) fn on_other(was: &Ground, now: &Ground) -> bool {
+pub(crate) fn on_other(was: &SourceMounts, now: &SourceMounts) -> bool {
     is_same_disk(was, now) == Some(false)
 }
 
 /// Where the file system in memory was mounted that a source lay on.
-pub(crate) fn memory_at(was: &Ground) -> Option<&Path> {
+pub(crate) fn memory_at(was: &SourceMounts) -> Option<&Path> {
     let (kind, at) = parts(was).1?.split_once(AT)?;
     IN_MEMORY.contains(&kind).then_some(Path::new(at))
 }
 
 /// How two grounds differ: before, and now.
-pub(crate) fn in_words(was: &Ground, now: &Ground) -> (String, String) {
+pub(crate) fn in_words(was: &SourceMounts, now: &SourceMounts) -> (String, String) {
     let ((kind, identity), (kind_now, identity_now)) = (parts(was), parts(now));
     if kind != kind_now {
         return (was.mount.clone(), now.mount.clone());
@@ -251,7 +251,7 @@ pub(crate) fn in_words(was: &Ground, now: &Ground) -> (String, String) {
 
 /// Finds a file system that changed: its path, and descriptions of before and now. One without an identity counts as
 /// unchanged.
-pub fn moved(path: &Path, was: &Ground, now: &Ground) -> Option<(PathBuf, String, String)> {
+pub fn moved(path: &Path, was: &SourceMounts, now: &SourceMounts) -> Option<(PathBuf, String, String)> {
     // The same disk may be mounted whole or in parts: a service sees it otherwise than a person does.
     if !is_same_disk(was, now).unwrap_or_else(|| parts(was).0 == parts(now).0 || is_blind(was)) {
         let (was, now) = in_words(was, now);
@@ -263,7 +263,7 @@ pub fn moved(path: &Path, was: &Ground, now: &Ground) -> Option<(PathBuf, String
 
 /// Like [`moved`], for a place that will be written to or was not compared. Also detects an unmounted part of the disk,
 /// such as a btrfs subvolume. `files` describes the source's last backup.
-pub(crate) fn away(path: &Path, was: &Ground, now: &Ground, files: u64) -> Option<(PathBuf, String, String)> {
+pub(crate) fn away(path: &Path, was: &SourceMounts, now: &SourceMounts, files: u64) -> Option<(PathBuf, String, String)> {
     moved(path, was, now).or_else(|| {
         let part = shows_otherwise(was, now) && !holds(path, files.div_ceil(2));
         let (was, now) = in_words(was, now);
@@ -307,7 +307,7 @@ pub(crate) fn holds(path: &Path, files: u64) -> bool {
 }
 
 /// Places in a source where something was mounted, and where an empty folder is left.
-pub(crate) fn emptied<'a>(path: &'a Path, was: &'a Ground, now: &'a Ground) -> impl Iterator<Item = &'a String> {
+pub(crate) fn emptied<'a>(path: &'a Path, was: &'a SourceMounts, now: &'a SourceMounts) -> impl Iterator<Item = &'a String> {
     // A mount point that has gone too was made for the mount alone, as for a stick that is pulled out.
     let empty = |p: &Path| std::fs::read_dir(p).is_ok_and(|mut d| d.next().is_none());
     was.below.iter().filter(|b| now.below.binary_search(b).is_err()).filter(move |b| empty(&path.join(b)))
@@ -315,7 +315,7 @@ pub(crate) fn emptied<'a>(path: &'a Path, was: &'a Ground, now: &'a Ground) -> i
 
 /// Whether the same disk shows itself in another way: as services see it and after a rollback of btrfs, but also where a part
 /// of it that was mounted there is not.
-pub(crate) fn shows_otherwise(was: &Ground, now: &Ground) -> bool {
+pub(crate) fn shows_otherwise(was: &SourceMounts, now: &SourceMounts) -> bool {
     let ((kind, identity), (kind_now, identity_now)) = (parts(was), parts(now));
     // An identity has two forms, which cannot be compared to the end.
     let other = matches!((identity, identity_now), (Some(a), Some(b)) if a != b && a.len() == b.len());
@@ -333,8 +333,8 @@ mod tests {
     const BTRFS_BY_ID: &str = "a plain directory (btrfs e76e41ada3dbce29)";
     const BTRFS_OTHER_SUBVOLUME: &str = "a mounted file system (btrfs e76e40a8a3dbce29)";
 
-    fn ground(mount: &str, below: &[&str]) -> Ground {
-        Ground { mount: mount.into(), below: below.iter().map(|b| (*b).into()).collect() }
+    fn ground(mount: &str, below: &[&str]) -> SourceMounts {
+        SourceMounts { mount: mount.into(), below: below.iter().map(|b| (*b).into()).collect() }
     }
 
     #[test]
@@ -431,7 +431,7 @@ broken line
             std::fs::write(dir.path().join(name), name).unwrap();
         }
         let (was, now) = (ground(BTRFS_BY_ID, &[]), ground(BTRFS_OTHER_SUBVOLUME, &[]));
-        let is_away = |now: &Ground, files| away(dir.path(), &was, now, files).is_some();
+        let is_away = |now: &SourceMounts, files| away(dir.path(), &was, now, files).is_some();
         assert!(is_away(&now, 7) && !is_away(&now, 6) && !is_away(&was, 1000));
         assert!(holds(dir.path(), 3) && !holds(dir.path(), 4) && !holds(&dir.path().join("none"), 1));
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use zoneward_consensus::limits;
-use zoneward_consensus::model::{Ground, TaskStats};
+use zoneward_consensus::model::{SourceMounts, TaskStats};
 use zoneward_sectors::diff::{Counts, Difference, Trouble};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::pack::PackReport;
@@ -25,7 +25,7 @@ pub struct SourceReport {
     pub source: SourceId,
     pub path: PathBuf,
     /// Its file systems at the time of the scan.
-    pub ground: Ground,
+    pub ground: SourceMounts,
     /// Its path on this node.
     pub live: PathBuf,
     pub counts: Counts,

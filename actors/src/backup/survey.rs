@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use zoneward_consensus::limits::MOUNTS_MAX;
-use zoneward_consensus::model::{Ground, Source, State};
+use zoneward_consensus::model::{SourceMounts, Source, State};
 use zoneward_sectors::catalog::{CatalogError, Merge};
 use zoneward_sectors::diff::{Change, Counts, Differ, Trouble, Unseen};
 use zoneward_sectors::entry::{Entry, Extent};
@@ -84,7 +84,7 @@ pub struct Survey {
     /// A file that only the folder of a database server has.
     pub server: Option<Vec<u8>>,
     /// The source's file systems.
-    pub ground: Ground,
+    pub ground: SourceMounts,
     /// Numbers of the sectors that hold what its base names.
     pub relies_on: BTreeSet<u32>,
     /// The first path that was stored, and is there, and is left out now.

@@ -17,7 +17,7 @@ const METERED_WAIT: Duration = Duration::from_secs(5);
 /// The conditions that a node observes on its machine. `None`: the machine does not tell.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Ambient {
+pub struct MachineLoad {
     /// Percent of the cores that other programs use, over the last look.
     pub load_percent: Option<u8>,
     /// Percent of the last minute in which something waited for disks.
@@ -42,7 +42,7 @@ pub struct Watch {
     ticks: Option<Ticks>,
     at: Option<Instant>,
     metered_at: Option<Instant>,
-    last: Ambient,
+    last: MachineLoad,
 }
 
 impl Default for Watch {
@@ -54,11 +54,11 @@ impl Default for Watch {
 impl Watch {
     fn on(proc: &Path, power: &Path) -> Self {
         let (proc, power) = (proc.to_owned(), power.to_owned());
-        Self { proc, power, ticks: None, at: None, metered_at: None, last: Ambient::default() }
+        Self { proc, power, ticks: None, at: None, metered_at: None, last: MachineLoad::default() }
     }
 
     /// A look, at most every ten seconds; what the last one saw in between.
-    pub fn look(&mut self) -> Ambient {
+    pub fn look(&mut self) -> MachineLoad {
         if self.at.is_some_and(|at| at.elapsed() < EVERY) {
             return self.last;
         }

@@ -46,7 +46,7 @@ pub fn serve(node: &Arc<Node>) {
     services.serve(kind::REPORT, Arc::new(Report(Arc::downgrade(node))));
     services.serve(kind::MEMBERS, Arc::new(Members(Arc::downgrade(node))));
     services.serve(kind::READ, Arc::new(Read(Arc::downgrade(node))));
-    services.serve(kind::TARGET, Arc::new(crate::node::through::lend::LendHandler::new(node)));
+    services.serve(kind::TARGET, Arc::new(crate::node::lending::lend::LendHandler::new(node)));
     services.serve(kind::OWNER_KEY, Arc::new(crate::node::keyfile::KeyFileHandler(Arc::downgrade(node))));
     services.serve(kind::HEAD, Arc::new(crate::node::cosign::SignHandler(Arc::downgrade(node))));
     services.serve(kind::MANDATE, Arc::new(crate::node::mandates::MandateHandler(Arc::downgrade(node))));

@@ -22,7 +22,7 @@ use crate::copies::bucket_locks::Guard;
 use crate::node::Node;
 use crate::node::engine::backlog::Backlog;
 use crate::node::engine::no_room::NoRoom;
-use crate::node::machine_load::Ambient;
+use crate::node::machine_load::MachineLoad;
 use crate::node::reach::Tries;
 use crate::node::running_steps::StepReport;
 use crate::sync::lock;
@@ -71,8 +71,8 @@ pub struct NodeReport {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub through: BTreeMap<TargetId, Option<NodeId>>,
     /// The other load on its machine.
-    #[serde(default)]
-    pub ambient: Ambient,
+    #[serde(default, rename = "ambient")]
+    pub machine_load: MachineLoad,
     /// Whether it stays on. The first release does not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub habit: Option<Habit>,
@@ -122,7 +122,7 @@ impl Node {
     /// How this node does.
     pub fn report(&self) -> NodeReport {
         let m = self.cluster.metrics();
-        let ambient = lock(&self.ambient).1;
+        let machine_load = lock(&self.machine_load).1;
         NodeReport {
             node: self.id(),
             version: self.version.to_owned(),
@@ -138,8 +138,8 @@ impl Node {
             away: self.away(),
             tries: self.tries(),
             through: self.lenders(),
-            ambient,
-            habit: Some(self.awake.habit(ambient.on_battery.is_some())),
+            machine_load,
+            habit: Some(self.awake.habit(machine_load.on_battery.is_some())),
             backlog: self.backlog(),
             dead_data: self.memory.pruning(|p| p.measured),
             no_room: self.memory.pruning(|p| p.no_room),
@@ -157,10 +157,10 @@ impl Node {
     }
 
     /// The load that each node reported last. Asks nobody.
-    pub(crate) fn last_heard(&self) -> BTreeMap<NodeId, Ambient> {
-        let mut all: BTreeMap<NodeId, Ambient> =
-            lock(&self.others.heard).iter().map(|(id, r)| (*id, r.ambient)).collect();
-        all.insert(self.id(), lock(&self.ambient).1);
+    pub(crate) fn last_heard(&self) -> BTreeMap<NodeId, MachineLoad> {
+        let mut all: BTreeMap<NodeId, MachineLoad> =
+            lock(&self.others.heard).iter().map(|(id, r)| (*id, r.machine_load)).collect();
+        all.insert(self.id(), lock(&self.machine_load).1);
         all
     }
 

@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use zoneward_consensus::model::{Layer, State};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::ids::CheckpointId;
-use zoneward_sectors::place;
+use zoneward_sectors::extract;
 
 use super::{Held, planted};
 use crate::home::{Home, real};
@@ -22,7 +22,7 @@ use crate::log::dropped;
 use crate::mounts::{Mount, inside, mount_of, mounts};
 use crate::paths::absolute;
 use crate::restore::history::History;
-use crate::restore::tree::{Branch, Placed, branches, from_base, rebased};
+use crate::restore::tree::{Branch, Extracted, branches, from_base, rebased};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::Opener;
@@ -38,7 +38,7 @@ pub(super) struct Layout {
     pub base: Vec<u8>,
     /// Backups read them there.
     pub is_live: bool,
-    pub placed: Vec<Placed>,
+    pub placed: Vec<Extracted>,
     /// Places of which nobody can tell what is stored there.
     pub unknown: Vec<Vec<u8>>,
 }
@@ -61,13 +61,13 @@ pub(super) struct Claims {
 struct Tree {
     top: PathBuf,
     branch: Branch,
-    sources: Vec<Lying>,
+    sources: Vec<Location>,
     /// Numbers for all of its paths, in order; `None` if they cannot be had.
     paths: OnceLock<Option<Vec<u64>>>,
 }
 
 /// Where a source lies.
-struct Lying {
+struct Location {
     at: PathBuf,
     name: Vec<u8>,
     /// When it was read there.
@@ -136,7 +136,7 @@ impl Claims {
                 let lying = |(held, at): (&Held, Vec<u8>)| {
                     let read_ms = if is_live { as_of_ms(held.source) } else { 0 };
                     let at = join(&dir, &from_base(&at, &base)?);
-                    Some(Lying { at, name: held.name.clone(), read_ms, real: OnceLock::new() })
+                    Some(Location { at, name: held.name.clone(), read_ms, real: OnceLock::new() })
                 };
                 let sources = branch.sources().zip(branch.tops()).filter_map(lying).collect();
                 trees.push(Tree { top: join(&dir, &branch.top), branch, sources, paths: OnceLock::new() });
@@ -216,7 +216,7 @@ impl place::Claims for Claims {
         }
         // Elsewhere it may come from any folder, of any zone.
         let Some(history) = &self.history else { return true };
-        let name = |s: &Lying| {
+        let name = |s: &Location| {
             let inside = below(link, &s.at).or_else(|| below(link, s.real.get_or_init(|| real(&s.at))))?;
             Some(absolute(&s.name, inside))
         };

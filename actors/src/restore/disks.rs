@@ -6,7 +6,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::model::{Ground, Source};
+use zoneward_consensus::model::{SourceMounts, Source};
 use zoneward_sectors::ids::SourceId;
 
 use crate::backup::source_mount::{
@@ -33,7 +33,7 @@ pub(super) struct Missing {
 }
 
 /// The file system's unique identity, if it has one.
-fn identity(g: &Ground) -> Option<&str> {
+fn identity(g: &SourceMounts) -> Option<&str> {
     g.mount.split_once(" (").map(|(_, identity)| identity.trim_end_matches(')'))
 }
 
@@ -44,7 +44,7 @@ fn is_always_known(identity: &str) -> bool {
 }
 
 /// Whether a source lay on another disk than the one that is `now` where it goes. `there`: its place is there.
-fn is_other(was: &Ground, now: &Ground, there: bool) -> bool {
+fn is_other(was: &SourceMounts, now: &SourceMounts, there: bool) -> bool {
     if let Some(same) = is_same_disk(was, now) {
         return !same;
     }
@@ -71,7 +71,7 @@ pub(super) fn missing(zone: &Zone, source: SourceId, place: &Path) -> Vec<Missin
     let Ok(now) = ground_of(above, false) else { return Vec::new() };
     let device = |p: &Path| std::fs::metadata(p).ok().map(|m| m.dev());
     // One disk may show several devices: parts of a btrfs do.
-    let is_one = |g: Ground| is_same_disk(&g, &now) == Some(true);
+    let is_one = |g: SourceMounts| is_same_disk(&g, &now) == Some(true);
     let is_here = |p: &Path| device(p) == device(above) || ground_of(p, true).is_ok_and(is_one);
     let is_systems = || SYSTEMS.map(Path::new).into_iter().chain([&*home]).any(is_here);
     // In memory the place is known: if nothing is mounted there, this is what lies below.
@@ -79,7 +79,7 @@ pub(super) fn missing(zone: &Zone, source: SourceId, place: &Path) -> Vec<Missin
     // A source on the home's disk has moved with the home to another disk.
     let with_home = || {
         let around = |s: &&Source| located(state, zone.node(), s).is_ok_and(|p| home.starts_with(real(&p)));
-        let beside = |g: Ground| is_same_disk(&g, &was) == Some(true);
+        let beside = |g: SourceMounts| is_same_disk(&g, &was) == Some(true);
         state.sources.values().filter(around).any(|s| s.id == source || ground(s).is_some_and(beside))
     };
     if is_other(&was, &now, above == place) && (is_below() || is_systems()) && !with_home() {
@@ -141,7 +141,7 @@ mod tests {
             ("a plain directory", "a plain directory (tmpfs at /dev/shm)", true, false),
         ];
         for (was, now, there, want) in cases {
-            let ground = |mount: &str| Ground { mount: mount.into(), below: Vec::new() };
+            let ground = |mount: &str| SourceMounts { mount: mount.into(), below: Vec::new() };
             assert_eq!(is_other(&ground(was), &ground(now), there), want, "{was} → {now}, {there}");
         }
     }

@@ -36,7 +36,7 @@ use self::chain::Chain;
 use self::parts::Parts;
 use self::walk::Walk;
 use crate::paths::is_within;
-use crate::restore::tree::{Branch, Placed, Told, below, branches, tree_of};
+use crate::restore::tree::{Branch, Extracted, Told, below, branches, tree_of};
 use crate::restore::{Held, held_by};
 use crate::sync::lock;
 use crate::zone::Zone;
@@ -165,7 +165,7 @@ impl History {
     fn around(&self, checkpoint: CheckpointId, name: &[u8], open: impl Fn(&Held) -> bool) -> Arc<Vec<Branch>> {
         let sources = self.sources(checkpoint);
         let chosen: Vec<&Held> = sources.held.iter().filter(|h| is_within(name, &h.name) && open(h)).collect();
-        let placed = || chosen.iter().map(|held| Placed::by_name((*held).clone())).collect();
+        let placed = || chosen.iter().map(|held| Extracted::by_name((*held).clone())).collect();
         let mut known = lock(&sources.around);
         let entry = known.entry(chosen.iter().map(|held| held.source).collect());
         entry.or_insert_with(|| Arc::new(branches(self.state(), checkpoint, placed()))).clone()
@@ -199,7 +199,7 @@ impl History {
     /// The tree of all other sources.
     fn open_tree(&self, checkpoint: CheckpointId) -> Vec<Branch> {
         let open = held_by(self.state(), self.me, checkpoint).into_iter().filter(|h| self.parts.are_open(&h.layers));
-        branches(self.state(), checkpoint, open.map(Placed::by_name).collect())
+        branches(self.state(), checkpoint, open.map(Extracted::by_name).collect())
     }
 
     /// Whether the checkpoint surely has nothing at or below a name.

@@ -7,10 +7,10 @@ use zoneward_sectors::entry::{Entry, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::restore::{Held as Stored, Wish};
 
-use super::places::Near;
+use super::destinations::Destination;
 use super::plan::near;
 use super::{Lines, RestoreRequest};
-use crate::restore::tree::{Branch, Placed, branches, rebased};
+use crate::restore::tree::{Branch, Extracted, branches, rebased};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::errors::ZoneError;
@@ -66,9 +66,9 @@ fn newest(
     let here: HashMap<SourceId, Vec<u8>> = branch.sources().map(|held| held.source).zip(branch.tops()).collect();
     let near = near(zone, catalogs, request, id).into_iter();
     let open = near.filter(|near| near.stays.is_none() && catalogs.are_open(&near.held.layers));
-    let placed = open.filter_map(|Near { held, at, .. }| {
+    let placed = open.filter_map(|Destination { held, at, .. }| {
         let at = here.get(&held.source).cloned().or(at.ok())?;
-        Some(Placed { at, held, mute: false })
+        Some(Extracted { at, held, mute: false })
     });
     let mut all = rebased(branches(zone.state(), id, placed.collect()), &request.base_place());
     all.retain(|b| b.meets(branch));

@@ -11,16 +11,16 @@ use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::entry::is_below;
 use zoneward_sectors::entry::{Entry, Extent, Kind};
 use zoneward_sectors::ids::CheckpointId;
-use zoneward_sectors::place::Ways;
+use zoneward_sectors::extract::LinkPolicy;
 use zoneward_sectors::shown::show_path;
 
 use super::claims::{Claims, Layout};
-use super::places::{Near, places};
+use super::destinations::{Destination, places};
 use super::{Held, RestoreRequest, Wanted, disks};
 use crate::copies::keyless::closed;
 use crate::home::real;
 use crate::paths::{absolute, is_within};
-use crate::restore::tree::{Branch, Placed, below, branches, from_base, join, rebased};
+use crate::restore::tree::{Branch, Extracted, below, branches, from_base, join, rebased};
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::Opener;
@@ -38,7 +38,7 @@ pub(super) struct Plan {
     /// Sources of which something is wanted and that do not go to their places, and why.
     pub stay: Vec<(Held, String)>,
     /// The folders that links may stand for.
-    pub ways: Arc<Ways>,
+    pub ways: Arc<LinkPolicy>,
 }
 
 impl Plan {
@@ -56,7 +56,7 @@ impl Plan {
         let catalogs = zone.catalogs(opener);
         let everywhere = places(zone, catalogs, request, request.checkpoint);
         let layouts = layouts(zone, catalogs, request, &everywhere);
-        let ways = Arc::new(Ways::new(Claims::new(zone, opener, request.checkpoint, layouts)));
+        let ways = Arc::new(LinkPolicy::new(Claims::new(zone, opener, request.checkpoint, layouts)));
         let near = asked_for(request, everywhere);
         let all: Vec<Held> = near.iter().map(|near| near.held.clone()).collect();
         let shut = closed_of(zone, opener, &all, request.wanted)?;
@@ -71,7 +71,7 @@ impl Plan {
             }
         }
         let (mut placed, mut unknown, mut stay) = (Vec::new(), Vec::new(), Vec::new());
-        for (i, Near { held, at, stays, .. }) in near.into_iter().enumerate() {
+        for (i, Destination { held, at, stays, .. }) in near.into_iter().enumerate() {
             let mute = shut.contains(&i);
             match (at, stays) {
                 (Ok(at), Some(why)) => {
@@ -86,7 +86,7 @@ impl Plan {
                         refuse_other_disk(zone, catalogs, request, &held, &at)?;
                     }
                     if !mute || catalogs.are_open(&held.layers) {
-                        placed.push(Placed { at, held, mute });
+                        placed.push(Extracted { at, held, mute });
                     }
                 }
                 (Err(e), _) if !mute && wants_any(catalogs, &held, request.wanted, &|_| true)? => return Err(e),
@@ -95,13 +95,13 @@ impl Plan {
         }
         let base = request.base_place();
         let unknown = unknown.iter().filter_map(|at| from_base(at, &base)).collect();
-        let tree = |placed: Vec<Placed>| {
+        let tree = |placed: Vec<Extracted>| {
             let mut branches = rebased(branches(zone.state(), request.checkpoint, placed), &base);
             branches.retain(|b| !b.is_mute());
             branches
         };
         let shut = match look {
-            true => tree(placed.iter().cloned().map(|p| Placed { mute: !p.mute, ..p }).collect()),
+            true => tree(placed.iter().cloned().map(|p| Extracted { mute: !p.mute, ..p }).collect()),
             false => Vec::new(),
         };
         Ok(Self { branches: tree(placed), closed, unknown, shut, stay, ways })
@@ -129,22 +129,22 @@ fn refuse_other_disk(
 }
 
 /// Where all of a checkpoint lies that a link may lead to: as it is restored, and as it is backed up.
-fn layouts(zone: &Zone, catalogs: Catalogs<'_>, request: &RestoreRequest<'_>, all: &[Near]) -> Vec<Layout> {
-    let layout = |dir: PathBuf, is_live: bool, place: &dyn Fn(&Near) -> Option<Vec<u8>>| {
+fn layouts(zone: &Zone, catalogs: Catalogs<'_>, request: &RestoreRequest<'_>, all: &[Destination]) -> Vec<Layout> {
+    let layout = |dir: PathBuf, is_live: bool, place: &dyn Fn(&Destination) -> Option<Vec<u8>>| {
         let base = if is_live { Vec::new() } else { request.base_place() };
         let mut out = Layout { dir, base, is_live, placed: Vec::new(), unknown: Vec::new() };
         for (near, at) in all.iter().filter_map(|near| Some((near, place(near)?))) {
             // The content of a catalog that is closed here is unknown.
             if near.stays.is_none() && catalogs.are_open(&near.held.layers) {
-                out.placed.push(Placed { at, held: near.held.clone(), mute: false });
+                out.placed.push(Extracted { at, held: near.held.clone(), mute: false });
             } else {
                 out.unknown.push(at);
             }
         }
         out
     };
-    let goes = |near: &Near| near.at.as_ref().ok().cloned();
-    let lies = |near: &Near| {
+    let goes = |near: &Destination| near.at.as_ref().ok().cloned();
+    let lies = |near: &Destination| {
         let place = zone.state().place_on(zone.node(), &near.held.path)?;
         (near.held.name == near.held.path).then(|| names::inside(&place))
     };
@@ -160,11 +160,11 @@ pub(super) fn near(
     catalogs: Catalogs<'_>,
     request: &RestoreRequest<'_>,
     checkpoint: CheckpointId,
-) -> Vec<Near> {
+) -> Vec<Destination> {
     asked_for(request, places(zone, catalogs, request, checkpoint))
 }
 
-fn asked_for(request: &RestoreRequest<'_>, mut all: Vec<Near>) -> Vec<Near> {
+fn asked_for(request: &RestoreRequest<'_>, mut all: Vec<Destination>) -> Vec<Destination> {
     if request.within.is_empty() {
         return all;
     }

@@ -9,7 +9,7 @@
 
 mod journal;
 mod logs;
-mod places;
+mod locations;
 mod plan;
 mod remove;
 mod room;

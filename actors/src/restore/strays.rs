@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::glob::is_cachedir_tag;
 use zoneward_sectors::homes;
-use zoneward_sectors::place::{Place, Placer};
+use zoneward_sectors::extract::{ExtractRoot, Extractor};
 use zoneward_sectors::restore::{Meant, Shut, strays};
 use zoneward_targets::Url;
 
@@ -80,8 +80,8 @@ pub(super) fn strays_of(
     request: &RestoreRequest<'_>,
     (branch, unknown): (&Branch, &[Vec<u8>]),
     dir: &Path,
-    place: &Place,
-    each: &mut dyn FnMut(&mut Placer<'_>, &[u8]),
+    place: &ExtractRoot,
+    each: &mut dyn FnMut(&mut Extractor<'_>, &[u8]),
 ) -> Result<Vec<Shut>, ZoneError> {
     let at = PathBuf::from(OsString::from_vec(below(dir, &branch.top)));
     let own = Own::new(zone, &at)?;

@@ -57,7 +57,7 @@ pub fn speaks_for(words: &[Word], one_disk: impl Fn(usize, usize) -> bool) -> Op
 
 /// A source, and where it lies in the tree.
 #[derive(Clone, Debug)]
-pub struct Placed {
+pub struct Extracted {
     pub held: Held,
     /// Relative, as in a tar.
     pub at: Vec<u8>,
@@ -65,7 +65,7 @@ pub struct Placed {
     pub mute: bool,
 }
 
-impl Placed {
+impl Extracted {
     /// By its own name.
     pub fn by_name(held: Held) -> Self {
         Self { at: names::inside(&held.name), held, mute: false }
@@ -125,9 +125,9 @@ pub(crate) fn join(top: &[u8], path: &[u8]) -> Vec<u8> {
 }
 
 /// The branches of these sources of a checkpoint, the most important first.
-pub fn branches(state: &State, checkpoint: CheckpointId, sources: Vec<Placed>) -> Vec<Branch> {
+pub fn branches(state: &State, checkpoint: CheckpointId, sources: Vec<Extracted>) -> Vec<Branch> {
     let (up_to, tasks) = state.checkpoints.get(&checkpoint).map(|c| (c.seq, &c.tasks[..])).unwrap_or_default();
-    let speaker = |p: Placed| {
+    let speaker = |p: Extracted| {
         let task = tasks.iter().find(|t| t.source == p.held.source)?;
         let looked = Looked::new(state.source_ever(p.held.source)?, task, &p.held.name, &p.at);
         Some(Speaker { held: p.held, at: p.at, mute: p.mute, looked })
@@ -155,7 +155,7 @@ pub fn branches(state: &State, checkpoint: CheckpointId, sources: Vec<Placed>) -
 
 /// All that a checkpoint holds, by the names that its sources have on device `me`.
 pub fn tree_of(state: &State, me: NodeId, checkpoint: CheckpointId) -> Vec<Branch> {
-    branches(state, checkpoint, held_by(state, me, checkpoint).into_iter().map(Placed::by_name).collect())
+    branches(state, checkpoint, held_by(state, me, checkpoint).into_iter().map(Extracted::by_name).collect())
 }
 
 /// A place as seen from the folder `base`. One around that folder becomes the root; `None` if the two are apart.
@@ -197,7 +197,7 @@ pub(crate) fn region(
         let at = if held.source == source.source { top.clone() } else { place(&held)? };
         let counts =
             || (is_at_or_below(&at, &top) || is_at_or_below(&top, &at)) && closed(zone, &held.layers).is_empty();
-        (held.source == source.source || counts()).then_some(Placed { at, held, mute: false })
+        (held.source == source.source || counts()).then_some(Extracted { at, held, mute: false })
     };
     let near = held_by(zone.state(), zone.node(), checkpoint).into_iter().filter_map(near).collect();
     let catalogs = zone.catalogs(opener);

@@ -14,7 +14,7 @@ use zoneward_sectors::pack::Progress;
 use super::foreground::{self, Leftovers, Settled};
 use super::until_it_fits;
 use crate::at_once;
-use crate::backup::plan_source::{Manner, Surveyed, plan_source};
+use crate::backup::plan_source::{PackOptions, Surveyed, plan_source};
 use crate::backup::repack::Rewritten;
 use crate::backup::source_report::unpacked;
 use crate::backup::{Event, Packed, SourceReport, retention};
@@ -125,7 +125,7 @@ fn survey_all(
     tell: &mut dyn FnMut(Event<'_>),
 ) -> Result<(Surveyed, Vec<ZoneError>), ZoneError> {
     let BackupRequest { kind, dry_run, allow_empty, threads, .. } = *request;
-    let manner = Manner { kind, dry_run, allow_empty, threads };
+    let manner = PackOptions { kind, dry_run, allow_empty, threads };
     let (mut surveyed, mut refused) = (Surveyed::new(), Vec::new());
     for source in request.sources.iter().filter_map(|id| zone.state().sources.get(id)) {
         match plan_source(zone, source.clone(), &manner, resumed, &progress.stop, tell) {

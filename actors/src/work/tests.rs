@@ -103,7 +103,7 @@ fn a_backup_without_a_daemon_packs_under_a_lease_and_ends_it() {
     let (file, mut held) = (zone.home.state(), Vec::new());
     let report = published(&mut zone, &mut |event| {
         if let Event::Packing { .. } = event {
-            held.extend(Store::glance(&file).unwrap().leases.into_values().flat_map(|l| l.work));
+            held.extend(Store::read_only(&file).unwrap().leases.into_values().flat_map(|l| l.work));
         }
     });
     assert_eq!(held, [Work::Pack { checkpoint: report.checkpoint.unwrap(), source: report.sources[0].source }]);

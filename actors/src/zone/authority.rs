@@ -9,7 +9,7 @@ use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::zonekeys::ZoneSecret;
 
 use crate::zone::errors::ZoneError;
-use crate::zone::ways::Ways;
+use crate::zone::borrowed_targets::Lenders;
 
 /// Keeps the zone's state and takes commands for it.
 pub trait Authority: Send + Sync {
@@ -66,7 +66,7 @@ pub trait Authority: Send + Sync {
     }
 
     /// The daemon by way of which a command uses the targets of other devices.
-    fn ways(&self) -> Option<Arc<dyn Ways>> {
+    fn ways(&self) -> Option<Arc<dyn Lenders>> {
         None
     }
 

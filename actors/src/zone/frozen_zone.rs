@@ -15,7 +15,7 @@ use crate::home::Home;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::{Means, Opener, Targets};
 use crate::zone::errors::ZoneError;
-use crate::zone::ways::Ways;
+use crate::zone::borrowed_targets::Lenders;
 use crate::zone::{Zone, open_target};
 
 /// How long a target that could not be opened is left alone.
@@ -28,7 +28,7 @@ pub struct Still {
     state: Arc<State>,
     means: Means,
     reach: Mutex<Reach>,
-    ways: Option<Arc<dyn Ways>>,
+    ways: Option<Arc<dyn Lenders>>,
     copies: HashMap<SectorId, Vec<BackupCopy>>,
 }
 

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use zoneward_base::ids::NodeId;
 
-use super::door::Door;
+use super::admission::Admission;
 use super::network::{Peers, ask};
 use super::node::has_vote;
 use super::wire::{Heard, Request, Response};
@@ -170,7 +170,7 @@ pub(crate) struct Guard {
     pub raft: Raft<Types>,
     pub peers: Arc<dyn Peers>,
     pub contacts: Arc<Contacts>,
-    pub door: Arc<Door>,
+    pub admission: Arc<Admission>,
     pub period: Duration,
 }
 
@@ -216,7 +216,7 @@ impl Guard {
             return false;
         }
         let answers = self.ask_all(membership).await;
-        answers.values().filter_map(|h| h.roster.as_ref()).for_each(|roster| self.door.hear(roster));
+        answers.values().filter_map(|h| h.roster.as_ref()).for_each(|roster| self.admission.hear(roster));
         if let Some(newest) = answers.values().max_by_key(|h| h.since) {
             self.contacts.seen().vouched = Vouched { nodes: newest.members.clone(), since: newest.since };
         }

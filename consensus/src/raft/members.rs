@@ -29,7 +29,7 @@ impl Consensus {
             Some(newer) => newer.nodes.contains_key(&from),
             None => members.nodes().next().is_none() || members.membership().get_node(&from).is_some(),
         };
-        is_member && self.0.storage.door().lets_in(from)
+        is_member && self.0.storage.admission().lets_in(from)
     }
 
     /// The members of the zone, by the last entry applied here, or by a newer membership that members report. The links
@@ -40,7 +40,7 @@ impl Consensus {
             Some(newer) => newer.nodes,
             None => members.nodes().map(|(id, peer)| (*id, peer.clone())).collect(),
         };
-        self.0.storage.door().sift(self.0.me, nodes)
+        self.0.storage.admission().sift(self.0.me, nodes)
     }
 
     /// Adds a node that receives the log and has no vote. Adding it twice changes nothing.
@@ -57,7 +57,7 @@ impl Consensus {
 
     fn must_be_listed(&self, node: NodeId) -> Result<(), ProposeError> {
         self.must_lead()?;
-        let is_listed = self.0.storage.door().lets_in(node);
+        let is_listed = self.0.storage.admission().lets_in(node);
         if is_listed { Ok(()) } else { Err(ProposeError::Members(format!("the owner did not let the node {node} in"))) }
     }
 

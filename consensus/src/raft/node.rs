@@ -212,7 +212,7 @@ impl Consensus {
             raft: raft.clone(),
             peers: Arc::clone(&peers),
             contacts: Arc::clone(&contacts),
-            door: Arc::clone(storage.door()),
+            admission: Arc::clone(storage.admission()),
             period: Duration::from_millis(settings.heartbeat_ms),
         };
         let pulse = Pulse {
@@ -466,7 +466,7 @@ impl Consensus {
             members: members.nodes().map(|(id, p)| (*id, p.clone())).collect(),
             since,
             last: m.last_log_index,
-            roster: self.0.storage.door().roster(),
+            roster: self.0.storage.admission().roster(),
         }
     }
 

@@ -17,7 +17,7 @@ use zoneward_base::ids::NodeId;
 
 use self::progress::Board;
 use self::reader::Reader;
-use super::door::Door;
+use super::admission::Admission;
 use super::node::OwnClock;
 use super::writes::Writes;
 use crate::limits::APPEND_LEN_MAX;
@@ -46,7 +46,7 @@ struct Inner {
     snapshots: Snapshots,
     progress: Board,
     writes: Arc<Writes>,
-    door: Arc<Door>,
+    admission: Arc<Admission>,
     clock: OnceLock<Arc<dyn OwnClock>>,
     /// The first call that failed. Calls that waited for it fail for the same reason.
     failure: OnceLock<AnyError>,
@@ -59,7 +59,7 @@ struct Inner {
 impl Inner {
     /// Publishes the members and the progress after entries were applied.
     fn applied(&self, ledger: &Ledger) {
-        self.door.see(&lock(&self.state), ledger.head.node);
+        self.admission.see(&lock(&self.state), ledger.head.node);
         {
             let mut members = lock(&self.members);
             if **members != ledger.head.membership {
@@ -106,8 +106,8 @@ impl Storage {
         let repaired = snapshots.repair(&mut ledger)?;
         let db = Arc::clone(&ledger.db);
         let members = Mutex::new(Arc::new(ledger.head.membership.clone()));
-        let door = Arc::<Door>::default();
-        door.see(&state, Some(node));
+        let admission = Arc::<Admission>::default();
+        admission.see(&state, Some(node));
         let state = Mutex::new(state);
         let applied = ledger.head.applied.map(|id| id.index);
         let progress = Board::new(applied);
@@ -121,7 +121,7 @@ impl Storage {
             snapshots,
             progress,
             writes,
-            door,
+            admission,
             clock: OnceLock::new(),
             failure: OnceLock::new(),
             repaired,
@@ -168,8 +168,8 @@ impl Storage {
     }
 
     /// The nodes that the owner let in.
-    pub(crate) fn door(&self) -> &Arc<Door> {
-        &self.0.door
+    pub(crate) fn admission(&self) -> &Arc<Admission> {
+        &self.0.admission
     }
 
     /// The raft core's writes in progress.

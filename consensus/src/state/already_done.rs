@@ -46,7 +46,7 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
                 last_entries: 0,
                 added_ms: 0,
                 // These fields stay when the source exists already.
-                reading: crate::reading::Reading::default(),
+                reading: crate::reading::ReadOptions::default(),
                 write_only: false,
                 ..s.clone()
             };

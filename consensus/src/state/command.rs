@@ -14,11 +14,11 @@ use zoneward_base::ids::{
 use crate::audits::{Audited, Audits};
 use crate::heads::Vouched;
 use crate::model::{
-    CheckpointKind, CopyState, Ground, Part, Rebased, RefusedSource, Relayed, Scope, Source, Standing, TaskStats,
+    CheckpointKind, CopyState, SourceMounts, Part, Rebased, RefusedSource, Relayed, Scope, Source, Standing, TaskStats,
 };
 use crate::owner::OwnerWord;
 use crate::policy::{Conditions, Limit, Schedule};
-use crate::reading::Reading;
+use crate::reading::ReadOptions;
 use crate::retention_rules::Rules;
 use crate::roster::Roster;
 use crate::stripes::StripeSet;
@@ -120,7 +120,7 @@ pub enum Command {
     /// Sets how a source is read. [`Command::PutSource`] does so for a new source only.
     SetReading {
         source: SourceId,
-        reading: Reading,
+        reading: ReadOptions,
     },
     /// Begins a checkpoint of these sources. It takes all others over from the checkpoint before.
     OpenCheckpoint {
@@ -303,7 +303,7 @@ pub enum Command {
         source: SourceId,
         stats: TaskStats,
         warnings: Vec<String>,
-        ground: Option<Ground>,
+        ground: Option<SourceMounts>,
         entries: u64,
     },
     StoreCheckpoint {

@@ -12,7 +12,7 @@ use crate::heads::{Handover, Vouched};
 use crate::mandate::Mandate;
 use crate::owner::UsedWord;
 use crate::policy::Policy;
-use crate::reading::Reading;
+use crate::reading::ReadOptions;
 use crate::roster::Roster;
 use crate::terms::Terms;
 use crate::users::User;
@@ -324,7 +324,7 @@ pub struct Pointer {
 
 /// The file system of a source's root, and others mounted inside the source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ground {
+pub struct SourceMounts {
     /// `a mounted file system` or `a plain directory`. If the file system has an identity that outlives a restart, that
     /// follows: `a mounted file system (ext4 0e1f…)`.
     pub mount: String,
@@ -348,7 +348,7 @@ pub struct Source {
     pub added_ms: u64,
     /// File systems of the source at the last backup, as each node that backs it up sees them.
     #[serde(default)]
-    pub grounds: BTreeMap<NodeId, Ground>,
+    pub grounds: BTreeMap<NodeId, SourceMounts>,
     /// Number of entries at the last backup.
     pub last_entries: u64,
     /// Nodes that can read the source. If empty, all can: it is a shared mount.
@@ -356,7 +356,7 @@ pub struct Source {
     pub nodes: Vec<NodeId>,
     /// Commands before and after reading, and the snapshot to read from.
     #[serde(default)]
-    pub reading: Reading,
+    pub reading: ReadOptions,
     /// Only the owner's key opens this source's backups, once their copies are made.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub write_only: bool,

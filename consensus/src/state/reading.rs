@@ -8,7 +8,7 @@ use crate::limits::{HOOK_LEN_MAX, HOOK_S, HOOK_S_MAX};
 /// How a source is read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Reading {
+pub struct ReadOptions {
     /// Shell command that must succeed before the source is read.
     pub before: Option<String>,
     /// Shell command that runs afterwards, whenever `before` was started or the source was read.
@@ -20,7 +20,7 @@ pub struct Reading {
     pub snapshot_command: Option<String>,
 }
 
-impl Default for Reading {
+impl Default for ReadOptions {
     fn default() -> Self {
         Self { before: None, after: None, limit_s: HOOK_S, snapshot: SnapshotKind::Auto, snapshot_command: None }
     }
@@ -61,7 +61,7 @@ impl SnapshotKind {
     }
 }
 
-impl Reading {
+impl ReadOptions {
     /// The commands, each with its purpose.
     pub fn commands(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let all = [("before", &self.before), ("after", &self.after), ("snapshot", &self.snapshot_command)];
@@ -90,29 +90,29 @@ mod tests {
 
     #[test]
     fn a_record_without_reading_settings_gets_the_defaults() {
-        let old: Reading = serde_json::from_str("{}").unwrap();
-        assert_eq!(old, Reading::default());
+        let old: ReadOptions = serde_json::from_str("{}").unwrap();
+        assert_eq!(old, ReadOptions::default());
         assert_eq!(old.fault(), None);
         assert_eq!(old.commands().count(), 0);
     }
 
     #[test]
     fn empty_long_and_contradictory_reading_settings_are_refused() {
-        let with = |r: Reading| r.fault();
+        let with = |r: ReadOptions| r.fault();
         let long = "x".repeat(HOOK_LEN_MAX + 1);
         for bad in ["", "  ", "a\0b", long.as_str()] {
-            assert!(with(Reading { before: Some(bad.into()), ..Reading::default() }).is_some());
-            assert!(with(Reading { after: Some(bad.into()), ..Reading::default() }).is_some());
+            assert!(with(ReadOptions { before: Some(bad.into()), ..ReadOptions::default() }).is_some());
+            assert!(with(ReadOptions { after: Some(bad.into()), ..ReadOptions::default() }).is_some());
         }
-        assert!(with(Reading { limit_s: 0, ..Reading::default() }).is_some());
-        assert!(with(Reading { limit_s: HOOK_S_MAX + 1, ..Reading::default() }).is_some());
-        assert!(with(Reading { snapshot: SnapshotKind::Command, ..Reading::default() }).is_some());
-        assert!(with(Reading { snapshot_command: Some("make".into()), ..Reading::default() }).is_some());
-        let command = Reading {
+        assert!(with(ReadOptions { limit_s: 0, ..ReadOptions::default() }).is_some());
+        assert!(with(ReadOptions { limit_s: HOOK_S_MAX + 1, ..ReadOptions::default() }).is_some());
+        assert!(with(ReadOptions { snapshot: SnapshotKind::Command, ..ReadOptions::default() }).is_some());
+        assert!(with(ReadOptions { snapshot_command: Some("make".into()), ..ReadOptions::default() }).is_some());
+        let command = ReadOptions {
             snapshot: SnapshotKind::Command,
             snapshot_command: Some("make".into()),
             limit_s: HOOK_S_MAX,
-            ..Reading::default()
+            ..ReadOptions::default()
         };
         assert_eq!(with(command), None);
     }

@@ -15,10 +15,10 @@ use zoneward_base::ids::{
 use crate::apply::{Outcome, apply};
 use crate::audits::{Audited, Audits, Found};
 use crate::command::Command;
-use crate::model::{CheckpointKind, CopyState, Ground, Part, Rebased, Scope, Source, State, TaskStats};
+use crate::model::{CheckpointKind, CopyState, SourceMounts, Part, Rebased, Scope, Source, State, TaskStats};
 use crate::owner::{Act, OwnerWord};
 use crate::policy::{Conditions, Limit, Schedule, Window};
-use crate::reading::{Reading, SnapshotKind};
+use crate::reading::{ReadOptions, SnapshotKind};
 use crate::retention_rules::Rules;
 use crate::stripes::StripeSet;
 use crate::terms::{Per, Price, Terms};
@@ -105,7 +105,7 @@ pub fn put_source(n: u8, path: &[u8], priority: i32) -> Command {
         grounds: Default::default(),
         last_entries: 0,
         nodes: Vec::new(),
-        reading: Reading::default(),
+        reading: ReadOptions::default(),
         write_only: false,
     };
     Command::PutSource { source }
@@ -178,8 +178,8 @@ pub fn finish_task(c: u8, s: u8) -> Command {
     }
 }
 
-pub fn ground() -> Ground {
-    Ground { mount: "a mounted file system (ext4 01)".into(), below: vec!["media".into()] }
+pub fn ground() -> SourceMounts {
+    SourceMounts { mount: "a mounted file system (ext4 01)".into(), below: vec!["media".into()] }
 }
 
 pub fn store(c: u8) -> Command {
@@ -333,7 +333,7 @@ pub fn set_terms(t: u8, quota: u64) -> Command {
 }
 
 pub fn set_reading(s: u8, before: &str, limit_s: u32) -> Command {
-    let reading = Reading { before: Some(before.into()), limit_s, snapshot: SnapshotKind::Btrfs, ..Reading::default() };
+    let reading = ReadOptions { before: Some(before.into()), limit_s, snapshot: SnapshotKind::Btrfs, ..ReadOptions::default() };
     Command::SetReading { source: source(s), reading }
 }
 

@@ -4,18 +4,18 @@ use actix_web::{get, web};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::ask::activity::{ActivityView, DAYS};
-use super::ask::overview::OverviewView;
+use super::queries::activity::{ActivityView, DAYS};
+use super::queries::overview::OverviewView;
 use super::page::Look;
-use super::{Api, HttpResult, Problem, ask, reply};
-use crate::past::DAYS_MAX;
+use super::{Api, HttpResult, Problem, queries, reply};
+use crate::activity_log::DAYS_MAX;
 
 /// The zone at a glance: how safe it is, at most three things to do, the backlog, room, the last 30 days.
 #[utoipa::path(tag = "zone", security(("token" = ["status:read"])), params(Look), responses((status = 200, body = OverviewView)))]
 #[get("/api/v1/zone/overview")]
 pub async fn overview(api: web::Data<Api>, q: web::Query<Look>) -> HttpResult {
     api.view(q.min_revision).await?;
-    reply::of_now(&ask::overview::overview(&api).await?.0)
+    reply::of_now(&queries::overview::overview(&api).await?.0)
 }
 
 /// How much of the past.
@@ -38,5 +38,5 @@ pub async fn activity(api: web::Data<Api>, q: web::Query<Span>) -> HttpResult {
     if !(1..=DAYS_MAX).contains(&days) {
         return Err(Problem::malformed("the number of days is out of range").at("days", format!("1 … {DAYS_MAX}")));
     }
-    reply::of_now(&ask::activity::activity(&api, days, q.skip.unwrap_or(0)).await?)
+    reply::of_now(&queries::activity::activity(&api, days, q.skip.unwrap_or(0)).await?)
 }

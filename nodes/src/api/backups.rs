@@ -5,7 +5,7 @@ use actix_web::{HttpRequest, post, web};
 use zoneward_consensus::edit_check;
 use zoneward_sectors::ids::CheckpointId;
 
-use super::act::backups::{self, NewCheckpoint};
+use super::actions::backups::{self, NewCheckpoint};
 use super::changes::{Before, Once};
 use super::views::CheckpointView;
 use super::{Api, HttpResult, Problem, reply};

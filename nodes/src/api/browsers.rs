@@ -2,20 +2,20 @@
 
 use actix_web::{delete, get, web};
 
-use super::ask::browsers::BrowsersView;
-use super::{Api, HttpResult, act, ask, reply};
+use super::queries::browsers::BrowsersView;
+use super::{Api, HttpResult, actions, queries, reply};
 
 /// The browsers that are signed in to the console of the node that answers.
 #[utoipa::path(tag = "console", security(("token" = ["admin"])), responses((status = 200, body = BrowsersView)))]
 #[get("/api/v1/browsers")]
 pub async fn browsers(api: web::Data<Api>) -> HttpResult {
-    reply::of_now(&ask::browsers::browsers(&api))
+    reply::of_now(&queries::browsers::browsers(&api))
 }
 
 /// Signs a browser out.
 #[utoipa::path(tag = "console", security(("token" = ["admin"])), params(("id" = String, Path)), responses((status = 204, description = "It is signed out")))]
 #[delete("/api/v1/browsers/{id}")]
 pub async fn sign_out(api: web::Data<Api>, id: web::Path<String>) -> HttpResult {
-    act::browsers::sign_out(&api, &id).await?;
+    actions::browsers::sign_out(&api, &id).await?;
     Ok(reply::gone(api.now().revision))
 }

@@ -19,8 +19,8 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::entry::{Extent, Kind};
 use zoneward_sectors::ids::CheckpointId;
 
-use super::ask::files::{checkpoint, stored_name};
-use super::looks::unread;
+use super::queries::files::{checkpoint, stored_name};
+use super::file_jobs::unread;
 use super::names::segment;
 use super::{Api, HttpResult, Problem};
 

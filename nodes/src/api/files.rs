@@ -8,8 +8,8 @@ use actix_web::{get, web};
 use serde::{Deserialize, Serialize};
 use utoipa::IntoParams;
 
-use super::ask::files::versions::VersionsView;
-use super::ask::files::{self as ask, FilesView, Manner, Reading};
+use super::queries::files::versions::VersionsView;
+use super::queries::files::{self as queries, FilesView, Manner, Pending};
 use super::page::Page;
 use super::{Api, HttpResult, Problem, download, reply};
 
@@ -76,7 +76,7 @@ pub struct Content {
 }
 
 /// 202 while the answer is not whole, so that no program takes it for an empty one.
-pub fn whole_or_later(reading: Option<Reading>, view: &impl Serialize) -> HttpResult {
+pub fn whole_or_later(reading: Option<Pending>, view: &impl Serialize) -> HttpResult {
     let mut answer = reply::of_now(view)?;
     if reading.is_some() {
         *answer.status_mut() = StatusCode::ACCEPTED;
@@ -99,7 +99,7 @@ pub async fn folder(api: web::Data<Api>, q: web::Query<Folder>) -> HttpResult {
     let before = before.map_err(|_| Problem::value("before", "a time as in 2026-12-18T09:30:00Z"))?;
     let manner = Manner { before_ms: before.map(|t| t.as_millisecond().max(0).unsigned_abs()), ..manner(on, deleted) };
     let page = (cursor.as_deref(), Page { limit, ..Page::default() }.limit()?);
-    let view = ask::folder(&api, at.as_deref().unwrap_or("/"), page, &manner).await?;
+    let view = queries::folder(&api, at.as_deref().unwrap_or("/"), page, &manner).await?;
     whole_or_later(view.reading, &view)
 }
 
@@ -108,7 +108,7 @@ pub async fn folder(api: web::Data<Api>, q: web::Query<Folder>) -> HttpResult {
     responses((status = 200, body = FilesView), (status = 202, body = FilesView, description = "It is being read: ask again")))]
 #[get("/api/v1/files/search")]
 pub async fn search(api: web::Data<Api>, q: web::Query<Search>) -> HttpResult {
-    let view = ask::search(&api, &q.q, &manner(q.on.clone(), q.deleted)).await?;
+    let view = queries::search(&api, &q.q, &manner(q.on.clone(), q.deleted)).await?;
     whole_or_later(view.reading, &view)
 }
 
@@ -118,7 +118,7 @@ pub async fn search(api: web::Data<Api>, q: web::Query<Search>) -> HttpResult {
 #[get("/api/v1/files/versions")]
 pub async fn versions(api: web::Data<Api>, q: web::Query<Versions>) -> HttpResult {
     let page = (q.cursor.as_deref(), Page { limit: q.limit, ..Page::default() }.limit()?);
-    let view = ask::versions::versions(&api, &q.of, page, PATIENCE).await?;
+    let view = queries::versions::versions(&api, &q.of, page, PATIENCE).await?;
     whole_or_later(view.reading, &view)
 }
 

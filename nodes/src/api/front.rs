@@ -21,7 +21,7 @@ use super::document::{self, Need};
 use super::rate::{BURST, PER_SECOND, Rate};
 use super::token::{self, Secret};
 use super::{Api, HEADERS_LEN_MAX, Problem};
-use crate::door::Places;
+use crate::console_auth::Addresses;
 use crate::log::{REQUEST_ID, request_id};
 
 /// Milliseconds since this node last knew that it was up to date with a leader.
@@ -56,8 +56,8 @@ pub fn names_no_host(req: &ServiceRequest) -> bool {
 }
 
 fn host_ok(name: &str, api: &Api) -> bool {
-    let is_named = |places: &Places| places.hosts.iter().any(|host| host.eq_ignore_ascii_case(name));
-    is_nobodys(name) || api.door.places.borrow().as_ref().is_some_and(is_named)
+    let is_named = |places: &Addresses| places.hosts.iter().any(|host| host.eq_ignore_ascii_case(name));
+    is_nobodys(name) || api.console_auth.places.borrow().as_ref().is_some_and(is_named)
 }
 
 /// Whether a browser asks for a page. A program that asks outside the API gets the API's 404, as it always did.
@@ -66,7 +66,7 @@ fn is_for_page(req: &ServiceRequest, api: &Api) -> bool {
     match req.path().split('/').nth(1).unwrap_or_default() {
         "api" | "metrics" | "livez" | "readyz" => false,
         "login" | "assets" => true,
-        _ => has(ACCEPT, "text/html") || has(COOKIE, &api.door.cookie),
+        _ => has(ACCEPT, "text/html") || has(COOKIE, &api.console_auth.cookie),
     }
 }
 
@@ -205,7 +205,7 @@ async fn answer(
     }
     api.times.count(route, &method, status, begun.elapsed());
     if !method.is_safe() && status < 400 {
-        api.door.watchers.changed();
+        api.console_auth.watchers.changed();
     }
     Ok(res.map_body(|_, body| BoxBody::new(Served { body, _serving })))
 }

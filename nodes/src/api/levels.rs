@@ -74,7 +74,7 @@ pub struct FindingView {
 /// The levels as this node computes them now.
 pub fn of_now(api: &Api, state: &State, reports: &Reports) -> Levels {
     let now = now_ms();
-    api.levels.of(state, crate::seen::of_node(&api.node, state, reports, now), now)
+    api.levels.of(state, crate::observations::of_node(&api.node, state, reports, now), now)
 }
 
 fn view(api: &Api, ladder: Ladder, level: &Level) -> LevelView {

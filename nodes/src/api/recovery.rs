@@ -2,12 +2,12 @@
 
 use actix_web::{get, web};
 
-use super::ask::recovery::RecoveryView;
-use super::{Api, HttpResult, ask, reply};
+use super::queries::recovery::RecoveryView;
+use super::{Api, HttpResult, queries, reply};
 
 /// Repairs under way, the kit's state, the targets at which a recovery can begin, and rollbacks.
 #[utoipa::path(tag = "zone", security(("token" = ["status:read"])), responses((status = 200, body = RecoveryView)))]
 #[get("/api/v1/recovery")]
 pub async fn recovery(api: web::Data<Api>) -> HttpResult {
-    reply::of_now(&ask::recovery::recovery(&api).await?)
+    reply::of_now(&queries::recovery::recovery(&api).await?)
 }

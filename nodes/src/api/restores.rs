@@ -12,15 +12,15 @@ use zoneward_actors::node::restore_queue::{Ask, PATHS_MAX, check_new, folder_aro
 use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::names::SCHEME;
 use zoneward_sectors::ids::{NodeId, RestoreId};
-use zoneward_sectors::place::Overwrite;
+use zoneward_sectors::extract::Overwrite;
 
-use super::ask::files::dry_run::{DryRunView, dry_run};
-use super::ask::files::preview::{PreviewView, preview};
-use super::ask::restores::RestoreView;
+use super::queries::files::dry_run::{DryRunView, dry_run};
+use super::queries::files::preview::{PreviewView, preview};
+use super::queries::restores::RestoreView;
 use super::changes::{Before, Once, aside};
 use super::names::{on_this_device, unescaped};
 use super::page::{List, Page};
-use super::{Api, HttpResult, Problem, act, ask, files, reply};
+use super::{Api, HttpResult, Problem, actions, queries, files, reply};
 use crate::sources::devices::{device_and_path, held, listed};
 
 /// A restore to be made.
@@ -90,7 +90,7 @@ pub async fn make_restore(api: web::Data<Api>, req: HttpRequest, body: web::Json
         return Err(Problem::key_reused());
     }
     let revision = state.revision;
-    begun(&req, revision, &act::restores::start(&api, made, move |node| ask_of(node, &state, &body)).await?)
+    begun(&req, revision, &actions::restores::start(&api, made, move |node| ask_of(node, &state, &body)).await?)
 }
 
 /// Checks a restore and counts its files, without starting it.
@@ -111,7 +111,7 @@ fn few_enough(new: &NewRestore) -> Result<(), Problem> {
 /// Reads a request that starts nothing, and refuses it as a real one would be. This may wait for disks and targets.
 fn checked(node: &Arc<Node>, state: &State, new: &NewRestore) -> Result<Ask, Problem> {
     let ask = ask_of(node, state, new)?;
-    check_new(node, &ask).map(|_| ask).map_err(act::restores::refused)
+    check_new(node, &ask).map(|_| ask).map_err(actions::restores::refused)
 }
 
 /// Reads a request. This may wait for disks and targets.
@@ -188,14 +188,14 @@ pub async fn restores(api: web::Data<Api>, q: web::Query<Page>) -> HttpResult {
 #[utoipa::path(tag = "restores", security(("token" = ["status:read"])), params(("id" = String, Path)), responses((status = 200, body = RestoreView)))]
 #[get("/api/v1/restores/{id}")]
 pub async fn restore(api: web::Data<Api>, path: web::Path<String>) -> HttpResult {
-    reply::of_now(&ask::restores::one(&api, &path)?)
+    reply::of_now(&queries::restores::one(&api, &path)?)
 }
 
 /// Stops a restore, waiting or running. What it wrote stays.
 #[utoipa::path(tag = "restores", security(("token" = ["admin"])), params(("id" = String, Path)), responses((status = 202, body = RestoreView, description = "It stops where nothing is lost")))]
 #[delete("/api/v1/restores/{id}")]
 pub async fn stop_restore(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
-    let view = act::restores::stop(&api, &path).await?;
+    let view = actions::restores::stop(&api, &path).await?;
     reply::with_status(&req, StatusCode::ACCEPTED, api.now().revision, None, &view, None)
 }
 
@@ -206,7 +206,7 @@ pub async fn stop_restore(api: web::Data<Api>, req: HttpRequest, path: web::Path
 #[post("/api/v1/restores/{id}/retry")]
 pub async fn retry_restore(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
     let made = RestoreId(Once::of(&req, &())?.id(|| RestoreId::random().0));
-    begun(&req, api.now().revision, &act::restores::again(&api, made, &path).await?)
+    begun(&req, api.now().revision, &actions::restores::again(&api, made, &path).await?)
 }
 
 fn begun(req: &HttpRequest, revision: u64, view: &RestoreView) -> HttpResult {

@@ -18,9 +18,9 @@ use zoneward_consensus::model::{CheckpointKind, State};
 use zoneward_consensus::policy::{Conditions, Limit, Schedule};
 use zoneward_consensus::turns::{Fit, OFF_MS};
 
-use super::act::backups::Kind;
-use super::act::schedules::{NewSchedule, window};
-use super::act::{self, Basis};
+use super::actions::backups::Kind;
+use super::actions::schedules::{NewSchedule, window};
+use super::actions::{self, Basis};
 use super::changes::change;
 use super::names::segment;
 use super::page::{List, Look, Page};
@@ -125,7 +125,7 @@ pub struct LimitView {
 /// How all schedules stand now.
 pub fn stands(state: &State, reports: &Reports) -> BTreeMap<String, Stands> {
     let able = reports.iter().filter(|(id, _)| fit_of(state, reports, **id, OFF_MS) == Fit::Able);
-    calendar::look(state, now_ms(), &able.map(|(id, r)| (*id, r.ambient)).collect())
+    calendar::look(state, now_ms(), &able.map(|(id, r)| (*id, r.machine_load)).collect())
 }
 
 /// All schedules, by name.
@@ -219,7 +219,7 @@ pub async fn put_schedule(
     let name = path.into_inner();
     let is_known = api.now().policy.schedules.contains_key(&name);
     let basis = (is_known || req.headers().contains_key(IF_MATCH)).then_some(Basis::IfMatch(&req));
-    let state = act::schedules::put(&api, &name, basis, body.into_inner()).await?;
+    let state = actions::schedules::put(&api, &name, basis, body.into_inner()).await?;
     let status = if is_known { StatusCode::OK } else { StatusCode::CREATED };
     show(&req, &state, &api.reports().await?, &name, status)
 }

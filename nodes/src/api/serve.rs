@@ -13,8 +13,8 @@ use actix_web::{App, HttpServer, web};
 use super::{Api, BODY_LEN_MAX, Problem, connection, document, envelope, front, tls};
 use crate::daemon::Daemon;
 use crate::daemon::ports::Missed;
-use crate::door::Places;
-use crate::door::certificate::Certificate;
+use crate::console_auth::Addresses;
+use crate::console_auth::certificate::Certificate;
 use crate::errors::{Failure, table};
 use crate::shutdown;
 
@@ -96,7 +96,7 @@ fn take(option: &str, address: SocketAddr) -> (Option<Listener>, Option<Missed>)
 
 /// The running servers of the API and the console. Dropping it stops them.
 pub struct Server {
-    pub places: Places,
+    pub places: Addresses,
     api: web::Data<Api>,
     running: Vec<(ServerHandle, JoinHandle<io::Result<()>>)>,
     follower: Option<JoinHandle<()>>,
@@ -108,15 +108,15 @@ impl Server {
     pub fn start(listeners: Listeners, daemon: &Daemon, home: &Path, pages: Pages) -> Result<Self, Failure> {
         let failed =
             |e: io::Error| Failure::new(table::API_NOT_STARTED, "the API cannot be started").why(e.to_string());
-        let api = web::Data::new(Api::new(daemon.node.clone(), daemon.health(), daemon.door.clone(), home.to_owned()));
+        let api = web::Data::new(Api::new(daemon.node.clone(), daemon.health(), daemon.console_auth.clone(), home.to_owned()));
         let Listeners { local, tls, hosts } = listeners;
-        let places = Places {
+        let places = Addresses {
             local: local.as_ref().map(|listener| listener.address),
             tls: tls.as_ref().map(|(listener, _)| listener.address),
             fingerprint: tls.as_ref().and_then(|(_, certificate)| certificate.fingerprint),
             hosts,
         };
-        daemon.door.places.send_replace(Some(places.clone()));
+        daemon.console_auth.places.send_replace(Some(places.clone()));
         let mut server = Self { places, api: api.clone(), running: Vec::new(), follower: None, watch: None };
         if local.is_some() || tls.is_some() {
             server.follower = Some(follow(&api).map_err(failed)?);
@@ -137,14 +137,14 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.api.events.stop();
-        self.api.door.watchers.wake_all();
+        self.api.console_auth.watchers.wake_all();
         for (handle, thread) in self.running.drain(..) {
             shutdown::stop_server(&handle, thread);
         }
         if let Some(thread) = self.follower.take() {
             shutdown::join(thread);
         }
-        self.api.door.save_or_warn();
+        self.api.console_auth.save_or_warn();
     }
 }
 

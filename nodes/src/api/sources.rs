@@ -8,16 +8,16 @@ use zoneward_consensus::edit_check;
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::SourceId;
 
-use super::act::sources::{NewSource, SourcePatch};
-use super::act::{self, Basis};
-use super::ask::estimate::Estimate;
-use super::ask::folders::Folders;
-use super::ask::setup::Allowed;
+use super::actions::sources::{NewSource, SourcePatch};
+use super::actions::{self, Basis};
+use super::queries::estimate::Estimate;
+use super::queries::folders::Folders;
+use super::queries::setup::Allowed;
 use super::asker::{Asker, need_setup};
 use super::changes::{Before, Once};
 use super::reads::id;
 use super::views::{SourceView, Stored};
-use super::{Api, HttpResult, Problem, ask, reply};
+use super::{Api, HttpResult, Problem, queries, reply};
 
 /// Remembers a source; the next backup takes it.
 #[utoipa::path(tag = "sources", security(("token" = ["config:write"])), request_body = NewSource,
@@ -30,7 +30,7 @@ pub async fn add_source(api: web::Data<Api>, req: HttpRequest, body: web::Json<N
     let state = match once.before(&state.sources, SourceId) {
         Before::Other => return Err(Problem::key_reused()),
         Before::Same => state,
-        Before::Nothing => act::sources::add(&api, Asker::token(&api, &req), made, body.into_inner()).await?,
+        Before::Nothing => actions::sources::add(&api, Asker::token(&api, &req), made, body.into_inner()).await?,
     };
     show(&api, &req, &state, made, StatusCode::CREATED)
 }
@@ -54,7 +54,7 @@ pub async fn change_source(
     body: web::Json<SourcePatch>,
 ) -> HttpResult {
     let by = Asker::token(&api, &req);
-    let state = act::sources::change(&api, by, &path, Basis::IfMatch(&req), body.into_inner()).await?;
+    let state = actions::sources::change(&api, by, &path, Basis::IfMatch(&req), body.into_inner()).await?;
     show(&api, &req, &state, id(&path)?, StatusCode::OK)
 }
 
@@ -64,7 +64,7 @@ pub async fn change_source(
     responses((status = 204, description = "It is no longer backed up")))]
 #[delete("/api/v1/sources/{id}")]
 pub async fn remove_source(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
-    Ok(reply::gone(act::sources::remove(&api, &path, Basis::IfMatch(&req)).await?.revision))
+    Ok(reply::gone(actions::sources::remove(&api, &path, Basis::IfMatch(&req)).await?.revision))
 }
 
 /// Whether the answering node may read a source.
@@ -72,7 +72,7 @@ pub async fn remove_source(api: web::Data<Api>, req: HttpRequest, path: web::Pat
     params(("id" = String, Path, description = "The source's id")), responses((status = 200, body = Allowed)))]
 #[get("/api/v1/sources/{id}/allowed")]
 pub async fn source_allowed(api: web::Data<Api>, path: web::Path<String>) -> HttpResult {
-    reply::of_now(&ask::setup::allowed(&api, &path).await?)
+    reply::of_now(&queries::setup::allowed(&api, &path).await?)
 }
 
 /// Lets the answering node read a source's path, but not run its commands. The token must be made there with `--setup`.
@@ -82,8 +82,8 @@ pub async fn source_allowed(api: web::Data<Api>, path: web::Path<String>) -> Htt
 #[post("/api/v1/sources/{id}/allow")]
 pub async fn allow_source(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
     need_setup(&api, &req).await?;
-    act::sources::allow(&api, &path, Basis::IfMatch(&req)).await?;
-    reply::of_now(&ask::setup::allowed(&api, &path).await?)
+    actions::sources::allow(&api, &path, Basis::IfMatch(&req)).await?;
+    reply::of_now(&queries::setup::allowed(&api, &path).await?)
 }
 
 /// A place on the answering device.
@@ -100,7 +100,7 @@ pub struct At {
 #[get("/api/v1/folders")]
 pub async fn folders(api: web::Data<Api>, req: HttpRequest, q: web::Query<At>) -> HttpResult {
     need_setup(&api, &req).await?;
-    reply::of_now(&ask::folders::folders(&api, &q.at).await?)
+    reply::of_now(&queries::folders::folders(&api, &q.at).await?)
 }
 
 /// Counts the files of a folder in the background: ask again while it is `running`. The token must be made on the
@@ -109,5 +109,5 @@ pub async fn folders(api: web::Data<Api>, req: HttpRequest, q: web::Query<At>) -
 #[get("/api/v1/folders/estimate")]
 pub async fn estimate(api: web::Data<Api>, req: HttpRequest, q: web::Query<At>) -> HttpResult {
     need_setup(&api, &req).await?;
-    reply::of_now(&ask::estimate::estimate(&api, &q.at).await?)
+    reply::of_now(&queries::estimate::estimate(&api, &q.at).await?)
 }

@@ -6,9 +6,9 @@ use actix_web::{HttpRequest, HttpResponse, delete, get, patch, post, web};
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::State;
 
-use super::act::checks::{self, Check};
-use super::act::targets::{Candidate, NewTarget, TargetPatch};
-use super::act::{self, Basis};
+use super::actions::checks::{self, Check};
+use super::actions::targets::{Candidate, NewTarget, TargetPatch};
+use super::actions::{self, Basis};
 use super::asker::need_setup;
 use super::reads::id;
 use super::views::TargetView;
@@ -67,7 +67,7 @@ pub async fn change_target(
     if body.credentials.is_some() || body.evacuating == Some(true) {
         need_setup(&api, &req).await?;
     }
-    let state = act::targets::change(&api, &path, Basis::IfMatch(&req), body.into_inner()).await?;
+    let state = actions::targets::change(&api, &path, Basis::IfMatch(&req), body.into_inner()).await?;
     show(&api, &req, &state, &path, StatusCode::OK).await
 }
 
@@ -80,7 +80,7 @@ pub async fn change_target(
 #[delete("/api/v1/targets/{id}")]
 pub async fn remove_target(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
     need_setup(&api, &req).await?;
-    let state = act::targets::remove(&api, &path, Basis::IfMatch(&req)).await?;
+    let state = actions::targets::remove(&api, &path, Basis::IfMatch(&req)).await?;
     match state.targets.contains_key(&id(&path)?) {
         true => show(&api, &req, &state, &path, StatusCode::ACCEPTED).await,
         false => Ok(reply::gone(state.revision)),

@@ -15,7 +15,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::serve::{BLOCKING_MAX, CONNECTIONS_MAX, HEAD_WAIT, IDLE, Pages, STOP_S, app};
 use super::{Api, connection};
-use crate::door::certificate::Certificate;
+use crate::console_auth::certificate::Certificate;
 
 /// Marks a connection that has TLS.
 pub struct OverTls;

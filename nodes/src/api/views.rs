@@ -161,7 +161,7 @@ pub struct CheckpointView {
     pub waiting: Vec<RefusedView>,
     /// Only in the answer that begins it: the checkpoints of other devices that began with it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub with: Option<Vec<super::act::backups::CompanionView>>,
+    pub with: Option<Vec<super::actions::backups::CompanionView>>,
     /// The reasons why it, or a source under `waiting`, does not go on now. Empty while it moves, and when all is done.
     pub waits_for: Vec<WaitView>,
 }

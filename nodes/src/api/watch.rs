@@ -11,10 +11,10 @@ use zoneward_actors::home::is_being_wiped;
 use zoneward_actors::log::dropped;
 use zoneward_sectors::ids::TargetId;
 
-use super::ask::overview::BacklogView;
+use super::queries::overview::BacklogView;
 use super::views::is_up;
-use super::{Api, Reports, ask, levels};
-use crate::past::Event;
+use super::{Api, Reports, queries, levels};
+use crate::activity_log::Event;
 use crate::shutdown;
 use crate::troubles::Notes;
 
@@ -60,7 +60,7 @@ impl Watch {
                 if api.marks.is_visited() {
                     let now = (outline(&api.reports_within(Duration::ZERO)), api.node.places.all());
                     if std::mem::replace(&mut shown, now) != shown {
-                        api.door.watchers.changed();
+                        api.console_auth.watchers.changed();
                     }
                 }
                 if looked.elapsed() >= LOOK && api.node.parts.is_some() && !is_being_wiped(&api.home) {
@@ -90,7 +90,7 @@ fn outline(reports: &Reports) -> Vec<(bool, Vec<TargetId>)> {
 /// Notes all that is new, and returns the level of reliability.
 fn look(api: &Data<Api>, reports: &Reports, level_before: Option<u8>) -> u8 {
     let state = api.node.cluster.view();
-    ask::activity::catch_up(api, &state);
+    queries::activity::catch_up(api, &state);
     // So a page seldom has to compute them.
     api.levels.forget();
     let levels = levels::of_now(api, &state, reports);

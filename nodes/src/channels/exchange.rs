@@ -15,7 +15,7 @@ use zoneward_sectors::ids::NodeId;
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Handler, Refusal, kind};
 
-use super::book::{Book, BookError, Shelf};
+use super::delivery_state::{DeliveryState, DeliveryStateError, DeliveryFile};
 
 /// Time for another node to write its book and answer.
 const WAIT: Duration = Duration::from_secs(10);
@@ -40,7 +40,7 @@ pub struct Peer {
 
 impl Peer {
     /// Whether work may be left to it. One that does not see all channels would leave some of it undone.
-    pub fn can_tell(&self, book: &Book) -> bool {
+    pub fn can_tell(&self, book: &DeliveryState) -> bool {
         self.ready && (self.chats || !book.live().any(|(_, channel)| channel.is_chat()))
     }
 }
@@ -48,13 +48,13 @@ impl Peer {
 #[derive(Serialize, Deserialize)]
 struct Answer {
     peer: Peer,
-    book: Book,
+    book: DeliveryState,
 }
 
 /// The book of a node that keeps the zone's data and secrets.
-pub fn shelf(node: &Node) -> Option<Shelf> {
+pub fn shelf(node: &Node) -> Option<DeliveryFile> {
     let parts = node.parts.as_ref().filter(|_| keepers(&node.cluster.view()).contains(&node.id()))?;
-    Some(Shelf::of_home(parts.home.dir()))
+    Some(DeliveryFile::of_home(parts.home.dir()))
 }
 
 /// The nodes that answered the last round of reports.
@@ -64,7 +64,7 @@ pub fn heard(me: NodeId, reports: &BTreeMap<NodeId, NodeReport>) -> Vec<NodeId> 
 }
 
 /// Exchanges books with these nodes. Returns those that took part.
-pub fn with(node: &Node, others: &[NodeId]) -> Result<BTreeMap<NodeId, Peer>, BookError> {
+pub fn with(node: &Node, others: &[NodeId]) -> Result<BTreeMap<NodeId, Peer>, DeliveryStateError> {
     let Some(shelf) = shelf(node) else { return Ok(BTreeMap::new()) };
     let keepers = keepers(&node.cluster.view());
     let others: Vec<_> = others.iter().copied().filter(|id| *id != node.id() && keepers.contains(id)).collect();
@@ -98,7 +98,7 @@ impl Handler for Books {
             // This comes before the book is read. So a node that is no longer sending shows what it sent.
             let (ready, sending) = (desk.ready.load(Ordering::SeqCst), desk.sending.load(Ordering::SeqCst));
             let peer = Peer { ready, sending, chats: true };
-            let merge = |book: &mut Book| {
+            let merge = |book: &mut DeliveryState| {
                 book.merge(theirs);
                 book.clone()
             };

@@ -2,7 +2,7 @@
 
 mod outage;
 mod parallel;
-mod stay;
+mod watch;
 mod stop;
 pub(super) mod via_daemon;
 
@@ -270,6 +270,6 @@ fn index(g: &Global, a: &BackupArgs, zone: Zone) {
     };
     // In JSON, the result stays the last line.
     let _shown = (!g.json).then(|| Display::start(g, meter, refresh));
-    let done = Zone::glance_without_targets(&home).map(|zone| History::watched(&zone, watch).index_ahead(threads()));
+    let done = Zone::read_only_without_targets(&home).map(|zone| History::watched(&zone, watch).index_ahead(threads()));
     dropped("index the catalogs of a backup", done);
 }

@@ -10,8 +10,8 @@ use crate::api::{self, Listener, Listeners};
 use crate::cli::{ConsoleArgs, Global};
 use crate::daemon::Daemon;
 use crate::daemon::ports::Missed;
-use crate::door::certificate::Certificate;
-use crate::door::{Door, Invitation, leave_code};
+use crate::console_auth::certificate::Certificate;
+use crate::console_auth::{ConsoleAuth, Invitation, leave_code};
 use crate::errors::{Failure, table};
 use crate::output::Out;
 
@@ -86,10 +86,10 @@ pub(super) fn tell_of_service(g: &Global, home: &Path, out: Out) {
 }
 
 /// Says where the console is.
-pub fn tell(server: &api::Server, door: &Door, out: Out) {
+pub fn tell(server: &api::Server, console_auth: &ConsoleAuth, out: Out) {
     if let Some(url) = local_url(&server.places) {
         if may_show_link(out) {
-            let link = link(&url, &door.invite(now_ms()).code);
+            let link = link(&url, &console_auth.invite(now_ms()).code);
             out.say(format!("the console: {link} (this link works once; zoneward ui makes another)"));
         } else {
             out.say(format!("the console: {url} (zoneward ui signs a browser in)"));

@@ -19,7 +19,7 @@ use zoneward_consensus::model::{Scope, State};
 use zoneward_consensus::secrets::keepers;
 
 use super::{node, open, serving, status};
-use crate::channels::book::Shelf;
+use crate::channels::delivery_state::DeliveryFile;
 use crate::cli::Global;
 use crate::daemon::client::Client;
 use crate::daemon::local::Status;
@@ -83,7 +83,7 @@ pub fn doctor(g: &Global, out: Out, bundle: Option<&Path>) -> Result<i32, Failur
     let silent = Client::connect(&dir).ok().filter(Client::hangs).map(|daemon| service::silent(&dir, &daemon));
     let opened = if silent.is_some() {
         out.warn("the daemon does not answer; checking what can be checked without it");
-        Zone::glance(&dir).map(|zone| (zone, None)).map_err(Failure::from)
+        Zone::read_only(&dir).map(|zone| (zone, None)).map_err(Failure::from)
     } else {
         open(g).and_then(|zone| {
             Ok((zone, serving(g).map(|daemon| daemon.status()).transpose().map_err(node::client_failed)?))
@@ -146,7 +146,7 @@ fn examine(dir: &Path, zone: &Zone, served: Option<&Status>) -> Vec<Trouble> {
 }
 
 fn nobody_told(dir: &Path, state: &State) -> Option<Trouble> {
-    let (book, keepers) = (Shelf::of_home(dir).read().ok()?, keepers(state));
+    let (book, keepers) = (DeliveryFile::of_home(dir).read().ok()?, keepers(state));
     let is_told = book.live().any(|(_, channel)| keepers.iter().any(|id| channel.can_be_used_by(*id)));
     // Whoever collects metrics may have alerts of their own.
     let is_watched = state.tokens.values().any(|token| token.scopes.contains(&Scope::MetricsRead));

@@ -25,7 +25,7 @@ use super::{absolute, damage, open};
 use crate::cli::{Global, MountArgs};
 use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::translate::OWNER_KEY;
+use crate::errors::convert::OWNER_KEY;
 use crate::units::{local_stamp, plural, shown};
 
 use fs::{Fs, Teller};

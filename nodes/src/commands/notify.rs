@@ -22,7 +22,7 @@ pub(super) use self::server::watch;
 use self::settings::Settings;
 use super::init::host_name;
 use super::{home, node, open, serving, status};
-use crate::channels::book::{Book, BookError, Post, Shelf};
+use crate::channels::delivery_state::{DeliveryState, DeliveryStateError, Post, DeliveryFile};
 use crate::channels::send::{Message, send};
 use crate::channels::{CHANNELS_MAX, Channel, Service, Undelivered, Way};
 use crate::cli::{BackupArgs, Global, NotifyAdd, NotifyArgs, NotifyCommand};
@@ -36,8 +36,8 @@ use crate::words::{Lang, local};
 
 const NAME_LEN_MAX: usize = 40;
 
-impl From<BookError> for Failure {
-    fn from(e: BookError) -> Self {
+impl From<DeliveryStateError> for Failure {
+    fn from(e: DeliveryStateError) -> Self {
         Failure::new(table::CHANNELS_UNUSABLE, "the list of channels cannot be used").why(chain(&e)).help(
             "check the disk. If the file is damaged, delete it: another device brings the channels back, or you add \
              them again",
@@ -56,7 +56,7 @@ pub fn notify(g: &Global, out: Out, a: NotifyArgs) -> Result<i32, Failure> {
         None => {
             opened = open(g)?;
             let sender = Sender::Node { state: opened.state(), me: opened.node() };
-            Run { g, out, zone: Some(&opened), sender, shelf: Shelf::of_home(opened.home.dir()) }
+            Run { g, out, zone: Some(&opened), sender, shelf: DeliveryFile::of_home(opened.home.dir()) }
         }
     };
     run.shelf.read()?;
@@ -75,7 +75,7 @@ pub fn after_backup(g: &Global, out: Out, a: &BackupArgs, failure: Option<&Failu
     // Whoever typed the backup reads its error. And one that met another backup has not failed.
     let is_no_news = failure.is_some_and(|f| std::io::stderr().is_terminal() || f.exit == exit::BUSY);
     let tell = || -> Result<(), Failure> {
-        if Shelf::of_home(&home(g)?).read()?.live().next().is_none() || serving(g).is_some() {
+        if DeliveryFile::of_home(&home(g)?).read()?.live().next().is_none() || serving(g).is_some() {
             return Ok(());
         }
         // The backup has said why a zone does not open.
@@ -110,7 +110,7 @@ struct Run<'a> {
     /// `None` for a target server.
     zone: Option<&'a Zone>,
     sender: Sender<'a>,
-    shelf: Shelf,
+    shelf: DeliveryFile,
 }
 
 fn was_sent(answer: &str) -> String {
@@ -129,7 +129,7 @@ fn after_failed_test(way: &Way) -> String {
     }
 }
 
-fn named(book: &Book, name: &str) -> Result<Vec<(String, Channel)>, Failure> {
+fn named(book: &DeliveryState, name: &str) -> Result<Vec<(String, Channel)>, Failure> {
     let all: Vec<_> = book.live().filter(|(_, c)| c.name == name).map(|(id, c)| (id.to_owned(), c.clone())).collect();
     if all.is_empty() {
         return Err(Failure::new(table::NO_SUCH_CHANNEL, format!("no channel is called {name:?}"))
@@ -139,7 +139,7 @@ fn named(book: &Book, name: &str) -> Result<Vec<(String, Channel)>, Failure> {
 }
 
 /// Enters a channel, in the place of those with its name or its destination. Returns its id and whether it replaces one.
-fn enter(book: &mut Book, channel: &mut Channel, name: Option<&str>) -> Result<(String, bool), Failure> {
+fn enter(book: &mut DeliveryState, channel: &mut Channel, name: Option<&str>) -> Result<(String, bool), Failure> {
     let same = book.live().filter(|(_, c)| Some(c.name.as_str()) == name || c.leads_where(channel));
     let replaced: Vec<_> = same.map(|(id, c)| (id.to_owned(), c.name.clone())).collect();
     if book.live().count() - replaced.len() >= CHANNELS_MAX {
@@ -200,7 +200,7 @@ impl Run<'_> {
             .help("type it on another device"))
     }
 
-    fn send_test(&self, book: &Book, channel: &Channel) -> Result<String, Undelivered> {
+    fn send_test(&self, book: &DeliveryState, channel: &Channel) -> Result<String, Undelivered> {
         let well = notices::test_is_well(book, channel, now_ms());
         if !well && matches!(channel.way, Way::Ping(_)) {
             self.out.say("a trouble is open, or the daily ping was missed. So the test tells the monitor of a failure");
@@ -267,7 +267,7 @@ impl Run<'_> {
         })
     }
 
-    fn list_json(&self, book: &Book) {
+    fn list_json(&self, book: &DeliveryState) {
         let mut all: Vec<_> = book.live().map(|(id, channel)| self.json(channel, &book.post(id))).collect();
         all.sort_by_key(|channel| channel["name"].to_string());
         self.out.json(&json!({"schema": "zoneward.notify-ls/1", "channels": all}));

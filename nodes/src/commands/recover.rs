@@ -24,7 +24,7 @@ use zoneward_consensus::store::Store;
 use zoneward_sectors::ids::Digest;
 use zoneward_sectors::keyfile::{OwnerKeyFile, Words};
 use zoneward_sectors::owner::OwnerKeys;
-use zoneward_sectors::place::Overwrite;
+use zoneward_sectors::extract::Overwrite;
 use zoneward_targets::Target;
 
 use super::find_zone::{Chosen, choose, lacking};
@@ -204,7 +204,7 @@ fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(Own
     }
     take_over(dir, found, &owner, (&file, is_shown), (target.id(), &place), &name, replaces).map_err(failed)?;
     // The login that was given has outlasted the loss of the zone, as the kit must.
-    let state = Store::glance(&Home::guest(dir).state()).map_err(ZoneError::from)?;
+    let state = Store::read_only(&Home::guest(dir).state()).map_err(ZoneError::from)?;
     crate::kit::logins::note_of(dir, state.targets.get(&target.id()).into_iter())?;
     waiting.iter().chain(&channels).for_each(|line| out.say(line));
     match lacking {

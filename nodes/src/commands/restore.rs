@@ -11,7 +11,7 @@ use rustix::fs::Access;
 use zoneward_actors::home::{real, target_around};
 use zoneward_actors::log::dropped;
 use zoneward_actors::paths::is_within as within;
-use zoneward_actors::restore::foreseen::{Foreseen, Sums};
+use zoneward_actors::restore::dry_runn::{Foreseen, Sums};
 use zoneward_actors::restore::history::{History, Order};
 use zoneward_actors::restore::size::wanted_size;
 use zoneward_actors::restore::{
@@ -24,7 +24,7 @@ use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::homes::around;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
-use zoneward_sectors::place::{Moved, Overwrite, PlaceError};
+use zoneward_sectors::extract::{Moved, Overwrite, ExtractError};
 use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport};
 use zoneward_targets::Url;
 
@@ -234,8 +234,8 @@ fn can_be_made(to: &Path) -> Result<(), Failure> {
         false => Some(std::io::ErrorKind::NotADirectory.into()),
     };
     let why = why.map(|source| match source.kind() {
-        std::io::ErrorKind::PermissionDenied => PlaceError::NotPermitted { what, source },
-        _ => PlaceError::Io { what, source },
+        std::io::ErrorKind::PermissionDenied => ExtractError::NotPermitted { what, source },
+        _ => ExtractError::Io { what, source },
     });
     why.map_or(Ok(()), |e| Err(ZoneError::from(RestoreError::from(e)).into()))
 }

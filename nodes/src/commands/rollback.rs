@@ -184,7 +184,7 @@ pub(super) fn refuse_in_maintenance(zone: &mut Zone) -> Result<(), Failure> {
     let concerns = |node| !state.is_parallel() || node == zone.node();
     let Some((node, m)) = state.in_maintenance().find(|(node, _)| concerns(*node)) else { return Ok(()) };
     let name = state.nodes.get(&node).map_or_else(|| node.to_string(), |n| n.name.clone());
-    Err(crate::translate::in_maintenance(format!("{name}: {} is under way", m.reason)))
+    Err(crate::errors::convert::in_maintenance(format!("{name}: {} is under way", m.reason)))
 }
 
 /// A step's error, with help for the phase in which it ended.

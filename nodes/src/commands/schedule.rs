@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::engine::calendar::{self, Stands, Wait};
 use zoneward_actors::node::engine::turns::fit_of;
-use zoneward_actors::node::machine_load::Ambient;
+use zoneward_actors::node::machine_load::MachineLoad;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::audits::Audits;
 use zoneward_consensus::command::Command;
@@ -269,12 +269,12 @@ fn limit_text(l: &Limit) -> String {
 /// How all schedules stand now. Without a daemon nobody says how busy the nodes are.
 pub(super) fn stands(state: &State, served: Option<&Status>) -> BTreeMap<String, Stands> {
     let now = now_ms();
-    let nodes: BTreeMap<NodeId, Ambient> = match served {
+    let nodes: BTreeMap<NodeId, MachineLoad> = match served {
         Some(s) => {
             let able = s.reports.iter().filter(|(id, _)| fit_of(state, &s.reports, **id, FRESH_MS) == Fit::Able);
-            able.map(|(id, r)| (*id, r.ambient)).collect()
+            able.map(|(id, r)| (*id, r.machine_load)).collect()
         }
-        None => state.nodes.keys().map(|id| (*id, Ambient::default())).collect(),
+        None => state.nodes.keys().map(|id| (*id, MachineLoad::default())).collect(),
     };
     calendar::look(state, now, &nodes)
 }

@@ -14,7 +14,7 @@ use zoneward_sectors::keyfile::OwnerKeyFile;
 use super::keys::{OTHER_KEY_FILE, unlock_file};
 use super::question::{agrees, is_person};
 use super::{home, serving};
-use crate::channels::book::Shelf;
+use crate::channels::delivery_state::DeliveryFile;
 use crate::channels::send::send;
 use crate::cli::Global;
 use crate::errors::{Failure, table};
@@ -90,10 +90,10 @@ pub(super) fn tell_failure(g: &Global, out: Out, failure: &Failure) {
     }
     let tell = || -> Result<(), Failure> {
         let home = Home::guest(&home(g)?);
-        let (shelf, told) = (Shelf::of_home(home.dir()), home.secrets().join("machine-key.told"));
+        let (shelf, told) = (DeliveryFile::of_home(home.dir()), home.secrets().join("machine-key.told"));
         let age = std::fs::metadata(&told).and_then(|meta| meta.modified()).ok().and_then(|at| at.elapsed().ok());
         let Some(me) = at_rest::node(&home).filter(|_| age.is_none_or(|age| age > NOTICE_PAUSE)) else { return Ok(()) };
-        let state = Store::glance(&home.state()).map_err(ZoneError::from)?;
+        let state = Store::read_only(&home.state()).map_err(ZoneError::from)?;
         let (book, mut arrived) = (shelf.read()?, false);
         for (_, channel) in book.live().filter(|(_, channel)| channel.can_be_used_by(me)) {
             let message = failure_message(Sender::Node { state: &state, me }, channel.lang(), now_ms(), failure.code);

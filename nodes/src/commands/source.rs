@@ -22,7 +22,7 @@ use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, Source, Standing, TaskState};
 use zoneward_consensus::names;
-use zoneward_consensus::reading::{Reading, SnapshotKind};
+use zoneward_consensus::reading::{ReadOptions, SnapshotKind};
 use zoneward_sectors::glob::{Excludes, PatternError};
 use zoneward_sectors::ids::{NodeId, SourceId};
 
@@ -36,7 +36,7 @@ use crate::units::{show_path, shown};
 use crate::daemon::client::Client;
 use crate::sources::devices::{self, Before};
 use crate::sources::paths;
-use crate::sources::typed_patterns::{Meant, Notes};
+use crate::sources::typed_patterns::{PatternResolver, Notes};
 use crate::words::next;
 
 pub(super) use consent::tell_readers;
@@ -320,7 +320,7 @@ fn slip(e: PatternError) -> Failure {
 }
 
 /// A source's patterns with the typed changes applied.
-fn excludes(before: &[String], a: &RuleArgs, mut typed: Meant) -> Result<(Vec<String>, Notes), Failure> {
+fn excludes(before: &[String], a: &RuleArgs, mut typed: PatternResolver) -> Result<(Vec<String>, Notes), Failure> {
     let mut all = before.to_vec();
     let mut take = |patterns: &[String]| match typed.take(&given(patterns)) {
         Err(Refused::Slip(e)) => Err(slip(e)),
@@ -380,8 +380,8 @@ fn put(
     a: &SourceArgs,
     dry_run: bool,
 ) -> Result<Remembered, Failure> {
-    let reading = reading_of(old.as_ref().map_or_else(Reading::default, |s| s.reading.clone()), &a.reading)?;
-    let patterns = Meant::of(&path, &nodes, zone.node());
+    let reading = reading_of(old.as_ref().map_or_else(ReadOptions::default, |s| s.reading.clone()), &a.reading)?;
+    let patterns = PatternResolver::of(&path, &nodes, zone.node());
     let before = old.as_ref().map(|s| s.excludes.clone()).unwrap_or_default();
     let (excludes, notes) = excludes(&before, &a.rules, patterns)?;
     let mut source = Source {
@@ -448,7 +448,7 @@ fn readers(zone: &Zone, a: &SourceArgs, old: Option<&Source>) -> Result<Vec<Node
 }
 
 /// A source's commands and snapshot, with the typed changes applied.
-fn reading_of(mut r: Reading, a: &ReadingArgs) -> Result<Reading, Failure> {
+fn reading_of(mut r: ReadOptions, a: &ReadingArgs) -> Result<ReadOptions, Failure> {
     let put = |old: &mut Option<String>, new: &Option<String>| {
         if let Some(text) = new {
             *old = Some(text.clone()).filter(|t| !t.trim().is_empty());
@@ -473,9 +473,9 @@ fn reading_of(mut r: Reading, a: &ReadingArgs) -> Result<Reading, Failure> {
 }
 
 /// The commands that were typed, without those that were there before.
-fn typed(a: &ReadingArgs) -> Reading {
+fn typed(a: &ReadingArgs) -> ReadOptions {
     let (before, after, snapshot_command) = (a.before.clone(), a.after.clone(), a.snapshot_command.clone());
-    Reading { before, after, snapshot_command, ..Reading::default() }
+    ReadOptions { before, after, snapshot_command, ..ReadOptions::default() }
 }
 
 fn tell_others(zone: &Zone, out: Out, id: SourceId, typed_here: &ReadingArgs) {

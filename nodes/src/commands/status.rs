@@ -19,7 +19,7 @@ use crate::cli::Global;
 use crate::daemon::local::Status;
 use crate::errors::Failure;
 use crate::output::{Out, cell, one_line};
-use crate::seen::seen;
+use crate::observations::seen;
 use crate::troubles::{Area, Brief, Here, Kind, Sight, Trouble, TroubleView, brief, device_name, troubles};
 use crate::units::{bytes, count, duration, local_time, plural, utc_time};
 use crate::words::{self, Ladder, Lang, local};

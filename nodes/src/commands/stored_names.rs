@@ -23,7 +23,7 @@ use super::restore::{Selection, missing};
 use crate::errors::{Failure, table};
 use crate::sources::devices::{device_and_path, held, listed};
 use crate::sources::paths::other_names;
-use crate::sources::typed_patterns::Meant;
+use crate::sources::typed_patterns::PatternResolver;
 
 /// The device that a typed path names, if any, and the path as checkpoints spell it.
 pub(super) fn typed(zone: &Zone, text: &Path) -> Result<(Option<NodeId>, Vec<u8>), Failure> {
@@ -123,7 +123,7 @@ pub(super) fn patterns(zone: &Zone, given: &[String]) -> Vec<String> {
     let mut all = given.to_vec();
     let absolute: Vec<&String> = given.iter().filter(|p| p.starts_with('/')).collect();
     for s in zone.state().sources.values().filter(|_| !absolute.is_empty()) {
-        let mut meant = Meant::of(&s.path, &s.nodes, zone.node());
+        let mut meant = PatternResolver::of(&s.path, &s.nodes, zone.node());
         for led in absolute.iter().filter_map(|p| meant.led(p).ok()) {
             // The pattern now has folder names in it, which may make it invalid.
             if !all.contains(&led) && Excludes::new(std::slice::from_ref(&led), false).is_ok() {

@@ -88,7 +88,7 @@ pub(super) fn write_marker(id: TargetId) -> String {
 
 /// A target of a lost zone that does not open. Any marker lets a recovery read the backups, which know the right one.
 pub(super) fn unopened(e: TargetError) -> Failure {
-    let failure = crate::translate::from_target(&e);
+    let failure = crate::errors::convert::from_target(&e);
     match e {
         TargetError::Unplugged { .. } | TargetError::BadMarker { .. } => failure.help(format!(
             "is this the right place? If it holds zones/ and only its marker is lost or damaged, {}",

@@ -12,7 +12,7 @@ use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::init::{NewZone, TargetAccess, init};
 use zoneward_consensus::model::CheckpointKind;
 use zoneward_sectors::owner::RsaSize;
-use zoneward_sectors::place::Overwrite;
+use zoneward_sectors::extract::Overwrite;
 use zoneward_targets::Url;
 
 use super::init::{host_name, write_kit};

@@ -8,18 +8,18 @@ use zoneward_transport::Interfaces;
 use super::node::client_failed;
 use crate::cli::Global;
 use crate::daemon::client::ClientError;
-use crate::door::{Invitation, Places};
+use crate::console_auth::{Invitation, Addresses};
 use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::units::utc_time;
 
 /// The console's address on this device.
-pub(super) fn local_url(places: &Places) -> Option<String> {
+pub(super) fn local_url(places: &Addresses) -> Option<String> {
     places.local.map(|address| format!("http://{address}/"))
 }
 
 /// The address of `up --tls` as other devices reach it.
-pub(super) fn tls_url(places: &Places) -> Option<String> {
+pub(super) fn tls_url(places: &Addresses) -> Option<String> {
     let listens = places.tls?;
     if let Some(host) = places.hosts.first() {
         return Some(format!("https://{host}:{}/", listens.port()));

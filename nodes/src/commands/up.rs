@@ -24,8 +24,8 @@ use crate::daemon::ports::{self, Missed};
 use crate::daemon::presence::Presence;
 use crate::daemon::{Daemon, Settings, day, notify};
 use crate::errors::{Failure, table};
-use crate::full;
-use crate::notices::Teller;
+use crate::disk_full;
+use crate::notices::Notifier;
 use crate::output::Out;
 
 /// How long a start waits for a command, or a node that ended, to let go of the home.
@@ -103,7 +103,7 @@ pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
     loop {
         let ended = match run(&dir, &settings, place.as_deref(), &a.console, out, &stop, again.is_none()) {
             // It could not even begin.
-            Err(f) if again.is_some() && full::is_full(&dir) => {
+            Err(f) if again.is_some() && disk_full::is_full(&dir) => {
                 Ended::Full { api: place.as_deref().and_then(|p| p.parse().ok()), why: f.to_string() }
             }
             // The previous run, or a command that was typed in between, may take a moment to release the home.
@@ -121,7 +121,7 @@ pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
                     "the disk of {} is full, so this node does nothing ({why}); it goes on by itself when there is room",
                     dir.display()
                 ));
-                if !full::wait(&dir, api, &stop) {
+                if !disk_full::wait(&dir, api, &stop) {
                     return Ok(0);
                 }
                 out.warn("there is room again: this node starts again");
@@ -161,7 +161,7 @@ fn run(
     };
     missed.iter().for_each(|port| out.warn(warning(port)));
     let api = taken.serve(&daemon, dir)?;
-    let teller = Teller::start(&daemon.node, daemon.health(), day::length_ms(day::OF_NOTICES)?)
+    let teller = Notifier::start(&daemon.node, daemon.health(), day::length_ms(day::OF_NOTICES)?)
         .map_err(|e| Failure::new(table::ACTORS_NOT_STARTED, "the actors cannot be started").why(e.to_string()))?;
     presence.iter().for_each(|p| p.started(notify::is_service()));
     notify::ready("serving its home");
@@ -185,7 +185,7 @@ fn run(
     if node.cluster.addresses().is_empty() {
         out.say("this device has no network yet; the node uses one as soon as it is there");
     }
-    console::tell(&api, &daemon.door, out);
+    console::tell(&api, &daemon.console_auth, out);
     if view.nodes.len() == 1 {
         out.say("it is the only node: zoneward node invite lets another one in");
     }
@@ -193,7 +193,7 @@ fn run(
     while !stop.load(Ordering::Relaxed) && !node.stopping() {
         if let Some(why) = daemon.ended() {
             error!(error = why, "this node can no longer take part");
-            if full::is_full(dir) {
+            if disk_full::is_full(dir) {
                 return Ok(Ended::Full { api: api.places.local, why });
             }
             return Err(Failure::new(table::NODE_CANNOT_TAKE_PART, "this node can no longer take part").why(why));
@@ -248,7 +248,7 @@ pub fn check(g: &Global, out: Out) -> Result<i32, Failure> {
             .help("leave the daemon running, and install a release that is at least as new as it")
         })?,
         None if matches!(file.try_exists(), Ok(false)) => return Err(HomeError::NoZone(dir).into()),
-        None => Store::glance(&file).map_err(ZoneError::from)?,
+        None => Store::read_only(&file).map_err(ZoneError::from)?,
     };
     let level = state.feature_level();
     out.json(&serde_json::json!({"schema": "zoneward.up-check/1", "version": version, "feature_level": level, "daemon": daemon.is_some()}));

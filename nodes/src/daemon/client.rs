@@ -22,7 +22,7 @@ use zoneward_actors::node::running_steps::StepReport;
 use zoneward_actors::zone::Authority;
 use zoneward_actors::zone::errors::CommandError;
 use zoneward_actors::zone::errors::ZoneError;
-use zoneward_actors::zone::ways::Ways;
+use zoneward_actors::zone::borrowed_targets::Lenders;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::already_done::took_effect;
 use zoneward_consensus::command::{Command, LEVEL};
@@ -398,7 +398,7 @@ impl Guest {
 }
 
 impl Authority for Guest {
-    fn ways(&self) -> Option<Arc<dyn Ways>> {
+    fn ways(&self) -> Option<Arc<dyn Lenders>> {
         Some(Arc::new(self.client.clone()))
     }
 

@@ -32,7 +32,7 @@ use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::Invite;
 
 use crate::channels::exchange;
-use crate::door::Door;
+use crate::console_auth::ConsoleAuth;
 use crate::log::{REQUEST_ID, is_request_id, request_id};
 
 /// How long a confirmed state waits for a leader.
@@ -42,7 +42,7 @@ const ELECTION_WAIT: Duration = Duration::from_secs(30);
 pub struct Shared {
     pub node: Arc<Node>,
     pub health: HealthBoard,
-    pub door: Arc<Door>,
+    pub console_auth: Arc<ConsoleAuth>,
 }
 
 /// How the node and the zone do.
@@ -154,10 +154,10 @@ pub async fn known(
 
 /// Makes a code for the console. The socket opens a moment before the console does.
 async fn console(shared: web::Data<Shared>) -> HttpResponse {
-    if shared.door.places.subscribe().wait_for(Option::is_some).await.is_err() {
+    if shared.console_auth.places.subscribe().wait_for(Option::is_some).await.is_err() {
         return refused(&ZoneError::Interrupted);
     }
-    HttpResponse::Ok().json(shared.door.invite(zoneward_actors::clock::now_ms()))
+    HttpResponse::Ok().json(shared.console_auth.invite(zoneward_actors::clock::now_ms()))
 }
 
 fn refused(e: &ZoneError) -> HttpResponse {

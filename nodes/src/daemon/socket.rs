@@ -15,7 +15,7 @@ use zoneward_actors::node::Node;
 use zoneward_actors::node::engine::HealthBoard;
 
 use super::local;
-use crate::door::Door;
+use crate::console_auth::ConsoleAuth;
 
 /// Bytes of one request: a command, and room around it.
 const BODY_LEN_MAX: usize = zoneward_consensus::limits::COMMAND_LEN_MAX + (64 << 10);
@@ -27,10 +27,10 @@ pub fn serve(
     dir: &Path,
     node: &Arc<Node>,
     health: HealthBoard,
-    door: Arc<Door>,
+    console_auth: Arc<ConsoleAuth>,
 ) -> std::io::Result<(ServerHandle, JoinHandle<std::io::Result<()>>)> {
     let listener = listen(dir)?;
-    let shared = web::Data::new(local::Shared { node: node.clone(), health, door });
+    let shared = web::Data::new(local::Shared { node: node.clone(), health, console_auth });
     let app = move || {
         App::new()
             .app_data(shared.clone())

@@ -6,9 +6,9 @@ use actix_web::{HttpResponse, web};
 use hyper::Method;
 use zoneward_actors::log::chain;
 use zoneward_actors::zone::errors::ZoneError;
-use zoneward_actors::zone::ways::{Way, Ways};
+use zoneward_actors::zone::borrowed_targets::{LenderSearch, Lenders};
 use zoneward_sectors::ids::TargetId;
-use zoneward_targets::through::{Failed, Line};
+use zoneward_targets::lent::{Failed, Line};
 use zoneward_transport::limits::RPC_BODY_MAX;
 
 use super::client::{Client, ClientError};
@@ -22,7 +22,7 @@ pub(super) fn routes(config: &mut web::ServiceConfig) {
 async fn way(shared: web::Data<Shared>, id: web::Path<String>) -> HttpResponse {
     let Ok(id) = id.parse() else { return HttpResponse::NotFound().finish() };
     let way =
-        on_node(&shared, move |node| Some(node.way_to(id)).filter(|_| !node.stopping()).ok_or(ZoneError::Interrupted));
+        on_node(&shared, move |node| Some(node.lender_of(id)).filter(|_| !node.stopping()).ok_or(ZoneError::Interrupted));
     way.await.map_or_else(|e| e, |way| HttpResponse::Ok().json(way))
 }
 
@@ -39,14 +39,14 @@ fn path(target: TargetId) -> String {
     format!("/local/targets/{target}")
 }
 
-impl Ways for Client {
-    fn find(&self, target: TargetId) -> Way {
+impl Lenders for Client {
+    fn find(&self, target: TargetId) -> LenderSearch {
         let why = match self.get(&path(target)) {
             Ok(Some(way)) => return way,
             Ok(None) | Err(ClientError::NotFound) => "the daemon runs an older release: restart it".to_owned(),
             Err(e) => chain(&e),
         };
-        Way::Closed { hint: Some(format!("no other device was asked for it, because {why}")) }
+        LenderSearch::Closed { hint: Some(format!("no other device was asked for it, because {why}")) }
     }
 
     fn line(&self, target: TargetId) -> Arc<dyn Line> {

@@ -8,7 +8,7 @@ use zoneward_sectors::ids::NodeId;
 
 use super::clock::{Clock, HOUR_MS, MINUTE_MS};
 use super::pace;
-use crate::channels::book::{Book, Case, Line, Repeat, Stage};
+use crate::channels::delivery_state::{DeliveryState, Case, Line, Repeat, Stage};
 use crate::troubles::{Kind, Severity, Trouble, device_name};
 use crate::words::{self, Lang};
 
@@ -74,7 +74,7 @@ impl View<'_> {
     }
 }
 
-pub fn judge(book: &mut Book, view: &View<'_>, clock: &Clock) {
+pub fn judge(book: &mut DeliveryState, view: &View<'_>, clock: &Clock) {
     let (me, now_ms) = (device_name(view.state, view.me), clock.now_ms);
     let mut present = BTreeSet::new();
     for t in view.troubles.iter().filter(|t| !view.follows(t)) {

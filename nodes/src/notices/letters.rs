@@ -4,7 +4,7 @@ use zoneward_consensus::levels::{DAY_MS, WEEK_MS};
 
 use super::cases::{NO_MAJORITY, View};
 use super::clock::{Clock, HOUR_MS, MINUTE_MS};
-use crate::channels::book::{Book, Case, Post, Repeat, Stage, Told, told_key};
+use crate::channels::delivery_state::{DeliveryState, Case, Post, Repeat, Stage, Told, told_key};
 use crate::channels::{Channel, Way};
 
 /// Messages of one channel in a day. The last one is kept for errors.
@@ -41,7 +41,7 @@ impl Letter {
 }
 
 /// What the channel was told of this occurrence of a trouble.
-fn told<'b>(book: &'b Book, id: &str, key: &str, case: &Case, now_ms: u64) -> Option<&'b Told> {
+fn told<'b>(book: &'b DeliveryState, id: &str, key: &str, case: &Case, now_ms: u64) -> Option<&'b Told> {
     // A case from the future was opened by a clock that was ahead.
     let is_this_one = |told: &Told| told.last_ms >= case.opened_ms || case.opened_ms > now_ms;
     book.told.get(&told_key(id, key)).filter(|told| !told.resolved && is_this_one(told))
@@ -82,7 +82,7 @@ fn fails_pings(case: &Case, clock: &Clock) -> bool {
 
 /// Whether the test of a ping may report that all is well. It must not calm a monitor that was told of a trouble, or
 /// that has missed its daily call.
-pub fn test_is_well(book: &Book, channel: &Channel, now_ms: u64) -> bool {
+pub fn test_is_well(book: &DeliveryState, channel: &Channel, now_ms: u64) -> bool {
     let clock = Clock::at(now_ms);
     let is_calm = |(id, known): (&str, &Channel)| {
         let post = book.post(id);
@@ -94,7 +94,7 @@ pub fn test_is_well(book: &Book, channel: &Channel, now_ms: u64) -> bool {
 }
 
 /// The letter that this device is to send through a channel now.
-pub fn owed(book: &Book, id: &str, view: &View<'_>, clock: &Clock) -> Option<Letter> {
+pub fn owed(book: &DeliveryState, id: &str, view: &View<'_>, clock: &Clock) -> Option<Letter> {
     let (channel, post, cut_off) = (book.channels.get(id)?.as_ref()?, book.post(id), view.is_cut_off());
     if !has_turn(view, channel, &post) || !may_try(&post, clock) {
         return None;
@@ -131,13 +131,13 @@ pub fn owed(book: &Book, id: &str, view: &View<'_>, clock: &Clock) -> Option<Let
 }
 
 /// Notes a try before it is made. So one that kills its daemon is not repeated at once.
-pub fn begin(book: &mut Book, id: &str, now_ms: u64) {
+pub fn begin(book: &mut DeliveryState, id: &str, now_ms: u64) {
     let post = book.post(id);
     book.posts.put(id, Post { tries: post.tries.saturating_add(1), tried_ms: now_ms, ..post }, now_ms);
 }
 
 /// Notes that a letter arrived.
-pub fn arrived(book: &mut Book, id: &str, letter: &Letter, now_ms: u64) {
+pub fn arrived(book: &mut DeliveryState, id: &str, letter: &Letter, now_ms: u64) {
     book.note(id, true, now_ms);
     let mut post = book.post(id);
     post.sent_ms.push(now_ms);

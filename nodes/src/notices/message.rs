@@ -7,7 +7,7 @@ use zoneward_consensus::model::{State, TaskState};
 use zoneward_sectors::ids::NodeId;
 
 use super::letters::{Letter, News};
-use crate::channels::book::{Case, Line, Stage};
+use crate::channels::delivery_state::{Case, Line, Stage};
 use crate::channels::send::{Message, Urgency};
 use crate::output::one_line;
 use crate::troubles::{Kind, Subject, Trouble, device_name};

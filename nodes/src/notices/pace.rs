@@ -3,7 +3,7 @@
 use zoneward_consensus::levels::{Cause, DAY_MS, WEEK_MS};
 
 use super::clock::{HOUR_MS, MINUTE_MS};
-use crate::channels::book::Repeat;
+use crate::channels::delivery_state::Repeat;
 use crate::troubles::{Kind, Severity, Trouble};
 
 /// The wait and the reminders of a trouble; `None` if it is not told. `sleeps` knows the devices that are often off.

@@ -12,7 +12,7 @@ use super::clock::{Clock, HOUR_MS};
 use super::letters;
 use super::message::{From, Sender, of_letter};
 use crate::channels::Undelivered;
-use crate::channels::book::{BookError, Shelf};
+use crate::channels::delivery_state::{DeliveryStateError, DeliveryFile};
 use crate::channels::send::send;
 use crate::troubles::Trouble;
 
@@ -21,12 +21,12 @@ const TIMER_SLACK_MS: u64 = 4 * HOUR_MS;
 
 /// Sends what this device owes. Returns the channels that failed, with the causes.
 pub(super) fn deliver(
-    shelf: &Shelf,
+    shelf: &DeliveryFile,
     sender: Sender<'_>,
     view: &View<'_>,
     clock: &Clock,
     stop: &AtomicBool,
-) -> Result<Vec<(String, String)>, BookError> {
+) -> Result<Vec<(String, String)>, DeliveryStateError> {
     let (now_ms, mut failed) = (clock.now_ms, Vec::new());
     for (id, channel) in shelf.read()?.live().take_while(|_| !stop.load(Ordering::Relaxed)) {
         // If the book cannot be written, nothing is sent: it would be sent again in every round.
@@ -63,20 +63,20 @@ pub fn without_daemon(
     zone: &Zone,
     troubles: &[Trouble],
     stop: &AtomicBool,
-) -> Result<Vec<(String, String)>, BookError> {
+) -> Result<Vec<(String, String)>, DeliveryStateError> {
     let clock = Clock { early_ms: TIMER_SLACK_MS, ..Clock::at(now_ms()) };
     let sender = Sender::Node { state: zone.state(), me: zone.node() };
-    alone(&Shelf::of_home(zone.home.dir()), sender, troubles, &clock, stop)
+    alone(&DeliveryFile::of_home(zone.home.dir()), sender, troubles, &clock, stop)
 }
 
 /// One round of a sender that shares its book with nobody.
 pub(super) fn alone(
-    shelf: &Shelf,
+    shelf: &DeliveryFile,
     sender: Sender<'_>,
     troubles: &[Trouble],
     clock: &Clock,
     stop: &AtomicBool,
-) -> Result<Vec<(String, String)>, BookError> {
+) -> Result<Vec<(String, String)>, DeliveryStateError> {
     let (me, no_zone) = (sender.id(), State::default());
     let state = if let Sender::Node { state, .. } = sender { state } else { &no_zone };
     let view = View { state, troubles, me, heard: &[me], ready: vec![me] };

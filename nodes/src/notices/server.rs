@@ -14,12 +14,12 @@ use zoneward_targets::server::Server;
 use super::clock::Clock;
 use super::message::Sender;
 use super::round;
-use super::teller::{ROUND_MS, SHORTEST_MS};
-use crate::channels::book::Shelf;
+use super::notifier::{ROUND_MS, SHORTEST_MS};
+use crate::channels::delivery_state::DeliveryFile;
 use crate::troubles::{Kind, Subject, Trouble};
 
 pub struct Watch {
-    shelf: Shelf,
+    shelf: DeliveryFile,
     host: String,
     silent_ms: u64,
     day_ms: u64,
@@ -27,7 +27,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    pub fn new(shelf: Shelf, host: String, silent_days: u32, day_ms: u64) -> Self {
+    pub fn new(shelf: DeliveryFile, host: String, silent_days: u32, day_ms: u64) -> Self {
         Self { shelf, host, silent_ms: u64::from(silent_days) * DAY_MS, day_ms, next: Instant::now() }
     }
 

@@ -8,7 +8,7 @@ use super::cases::{self, View};
 use super::clock::{Clock, HOUR_MS, MINUTE_MS};
 use super::letters;
 use super::message::{From, Sender, of_letter};
-use crate::channels::book::{Book, Stage};
+use crate::channels::delivery_state::{DeliveryState, Stage};
 use crate::channels::send::{Message, Urgency};
 use crate::channels::{Channel, Way, Web};
 use crate::troubles::tests::{House, add_checkpoint, kinds, node};
@@ -24,7 +24,7 @@ const LAPTOP: u8 = 2;
 
 struct World {
     house: House,
-    books: [Book; 3],
+    books: [DeliveryState; 3],
     now_ms: u64,
     step_ms: u64,
     off: Vec<u8>,
@@ -48,7 +48,7 @@ impl World {
         let way = way(Web { url: String::new(), secret: None, ca: None });
         let channel =
             Channel { name: "one".into(), language: "en".into(), device: node(DESK), added_ms: START_MS, way };
-        let mut books: [Book; 3] = Default::default();
+        let mut books: [DeliveryState; 3] = Default::default();
         books[0].channels.put("c", Some(channel), START_MS);
         let mut house = House::new();
         add_checkpoint(&mut house.state, START_MS);
@@ -73,7 +73,7 @@ impl World {
     fn round(&mut self, me: u8) {
         let is_near = |n: &u8| *n == me || self.on_the_road.is_none_or(|away| away != me && away != *n);
         let heard: Vec<u8> = (0..3).filter(|n| !self.off.contains(n)).filter(is_near).collect();
-        let exchange = |books: &mut [Book; 3]| {
+        let exchange = |books: &mut [DeliveryState; 3]| {
             for n in heard.iter().map(|n| usize::from(*n)) {
                 let own = books[usize::from(me)].clone();
                 books[n].merge(own);

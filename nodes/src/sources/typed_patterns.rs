@@ -19,7 +19,7 @@ use crate::sources::patterns::{Refused, Typed};
 const SPECIAL: [char; 4] = ['*', '?', '[', '\\'];
 
 /// Takes patterns for one source.
-pub(crate) struct Meant {
+pub(crate) struct PatternResolver {
     /// Its own path, and what leads there.
     top: PathBuf,
     typed: Typed,
@@ -40,7 +40,7 @@ pub(crate) struct Notes {
     pub unfit: Vec<String>,
 }
 
-impl Meant {
+impl PatternResolver {
     /// For a source at `path` that these nodes read: all if there are none.
     pub fn of(path: &[u8], nodes: &[NodeId], me: NodeId) -> Self {
         let top = PathBuf::from(OsStr::from_bytes(path));
@@ -181,7 +181,7 @@ mod tests {
         fs::create_dir_all(top.join("real [1]/docs")).unwrap();
         symlink("real [1]", top.join("link")).unwrap();
         symlink("real [1]/docs", top.join("papers")).unwrap();
-        let mut meant = Meant::of(top.join("link").as_os_str().as_bytes(), &[ME], ME);
+        let mut meant = PatternResolver::of(top.join("link").as_os_str().as_bytes(), &[ME], ME);
         let top = top.to_str().unwrap();
         for (given, want) in [
             ("link/docs/key", "link/docs/key"),
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_slip_is_refused_by_name() {
-        let take = |patterns: &[String]| Meant::of(b"/s", &[ME], ME).take(patterns);
+        let take = |patterns: &[String]| PatternResolver::of(b"/s", &[ME], ME).take(patterns);
         for (pattern, what) in [("[old", "]"), ("!keep", "!"), ("~/x", "~"), ("", "empty")] {
             let Refused::Slip(e) = take(&["*.tmp".into(), pattern.into()]).unwrap_err() else { panic!("{pattern}") };
             assert!(e.to_string().contains(what) && e.pattern == pattern, "{e}");
@@ -212,8 +212,8 @@ mod tests {
         let top = fs::canonicalize(dir.path()).unwrap();
         fs::create_dir(top.join("real")).unwrap();
         symlink("real", top.join("link")).unwrap();
-        let meant = || Meant::of(top.join("real").as_os_str().as_bytes(), &[ME], ME);
-        let mut here = Meant { here: Some(top.clone()), ..meant() };
+        let meant = || PatternResolver::of(top.join("real").as_os_str().as_bytes(), &[ME], ME);
+        let mut here = PatternResolver { here: Some(top.clone()), ..meant() };
         assert_eq!(here.from_here("link/x"), Some(format!("{}/real/x", top.display())));
         assert_eq!(meant().elsewhere().from_here("link/x"), None);
     }

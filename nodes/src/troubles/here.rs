@@ -19,7 +19,7 @@ use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_targets::ObjectName;
 
 use super::Notes;
-use crate::channels::book::{Book, Shelf};
+use crate::channels::delivery_state::{DeliveryState, DeliveryFile};
 use crate::daemon::local::{Status, actors};
 use crate::kit::proof::Proof;
 
@@ -114,8 +114,8 @@ impl Here {
 
     fn of_home(home: &Home) -> Self {
         let rollback = |j: Journal| Rollback { checkpoint: j.seq, phase: j.phase, started_ms: j.started_ms };
-        let book = Shelf::of_home(home.dir()).read();
-        let failing = |book: &Book| {
+        let book = DeliveryFile::of_home(home.dir()).read();
+        let failing = |book: &DeliveryState| {
             book.live().filter_map(|(id, channel)| Some((channel.name.clone(), book.post(id).failing_ms?))).collect()
         };
         Self {

@@ -13,11 +13,11 @@ use zoneward_sectors::ids::CheckpointId;
 use super::form::Fields;
 use super::parts::{Tone, english, heading, name, post, state};
 use super::{Answer, Entry, Page, Visit, days, work};
-use crate::api::act::backups::NewCheckpoint;
-use crate::api::ask::activity::{ActivityView, DAYS, PastView};
+use crate::api::actions::backups::NewCheckpoint;
+use crate::api::queries::activity::{ActivityView, DAYS, PastView};
 use crate::api::schedules::ScheduleView;
-use crate::api::{Api, act, ask};
-use crate::past::{Event, Outcome};
+use crate::api::{Api, actions, queries};
+use crate::activity_log::{Event, Outcome};
 use crate::troubles::Headline;
 use crate::units::bytes;
 use crate::words;
@@ -31,20 +31,20 @@ pub fn configure(config: &mut ServiceConfig) {
 
 #[get("/activity")]
 async fn list(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
-    let activity = ask::activity::activity(&api, DAYS, fields.text("skip").parse().unwrap_or(0)).await?;
+    let activity = queries::activity::activity(&api, DAYS, fields.text("skip").parse().unwrap_or(0)).await?;
     v.show(&api, page(&v, &activity)).await
 }
 
 #[get("/activity/{id}")]
 async fn one(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
-    v.show(&api, backup::page(&v, &ask::activity::backup(&api, &id).await?)).await
+    v.show(&api, backup::page(&v, &queries::activity::backup(&api, &id).await?)).await
 }
 
 #[post("/backups")]
 async fn begin(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     let sources: Vec<_> = Some(fields.text("source")).into_iter().filter(|id| !id.is_empty()).collect();
     let back = if sources.is_empty() { "" } else { "activity" };
-    match act::backups::begin(&api, CheckpointId::random(), &NewCheckpoint { sources, ..NewCheckpoint::default() })
+    match actions::backups::begin(&api, CheckpointId::random(), &NewCheckpoint { sources, ..NewCheckpoint::default() })
         .await
     {
         Ok(_) => Ok(v.redirect(back)),
@@ -58,7 +58,7 @@ async fn begin(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
 
 #[post("/activity/{id}/stop")]
 async fn stop(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
-    match act::backups::stop(&api, &id).await {
+    match actions::backups::stop(&api, &id).await {
         // It ended before the click arrived, and the list says how.
         Err(problem) if problem.status != StatusCode::CONFLICT => Err(problem),
         _ => Ok(v.redirect("activity")),

@@ -10,9 +10,9 @@ use super::form::{Field, Fields};
 use super::front::SignedIn;
 use super::parts::{self, back, command, heading, name};
 use super::{Answer, Entry, Page, Visit};
-use crate::api::ask::browsers::{BrowserView, BrowsersView, browsers};
-use crate::api::{Api, act};
-use crate::door::password::LENGTH;
+use crate::api::queries::browsers::{BrowserView, BrowsersView, browsers};
+use crate::api::{Api, actions};
+use crate::console_auth::password::LENGTH;
 
 /// Why a new password was not taken.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub async fn set_password(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fiel
     let [text, again] = ["password", "again"].map(|field| Zeroizing::new(fields.text(field)));
     let fault = match text == again {
         false => Fault::Differs,
-        true => match act::browsers::set_password(&api, Some(text), &own.id).await {
+        true => match actions::browsers::set_password(&api, Some(text), &own.id).await {
             Ok(()) => return Ok(v.redirect("browsers?saved")),
             Err(problem) if problem.status == StatusCode::UNPROCESSABLE_ENTITY => Fault::Length,
             Err(problem) => return Err(problem),
@@ -45,19 +45,19 @@ pub async fn set_password(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, fiel
 
 #[post("/browsers/no-password")]
 pub async fn remove_password(api: Data<Api>, v: Visit, own: ReqData<SignedIn>) -> Answer {
-    act::browsers::set_password(&api, None, &own.id).await?;
+    actions::browsers::set_password(&api, None, &own.id).await?;
     Ok(v.redirect("browsers"))
 }
 
 #[post("/browsers/lock")]
 pub async fn lock(api: Data<Api>, v: Visit, own: ReqData<SignedIn>) -> Answer {
-    act::browsers::lock(&api, &own.id).await?;
+    actions::browsers::lock(&api, &own.id).await?;
     Ok(v.redirect(""))
 }
 
 #[post("/browsers/{id}/out")]
 pub async fn sign_out(api: Data<Api>, v: Visit, own: ReqData<SignedIn>, id: Path<String>) -> Answer {
-    act::browsers::sign_out(&api, &id).await?;
+    actions::browsers::sign_out(&api, &id).await?;
     Ok(v.redirect(if *id == own.id { "login" } else { "browsers" }))
 }
 

@@ -20,7 +20,7 @@ use super::form::Fields;
 use super::parts::{Tone, callout, command, english_sentence, name};
 use super::visit::encoded;
 use super::{Answer, Entry, Page, Visit};
-use crate::api::ask::files::{self as ask, FilesView, Manner, Reading};
+use crate::api::queries::files::{self as queries, FilesView, Manner, Pending};
 use crate::api::download::download;
 use crate::api::{Api, PAGE, Problem};
 use crate::errors::typed;
@@ -98,9 +98,9 @@ fn manner(v: &Visit, fields: &Fields) -> Result<Manner, Problem> {
 #[get("/files")]
 pub async fn files(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     let (mut manner, q, cursor) = (manner(&v, &fields)?, fields.text("q"), exact(&fields, "after"));
-    let at = ask::shown_here(&api, &exact(&fields, "at").unwrap_or_else(|| "/".into()))?;
+    let at = queries::shown_here(&api, &exact(&fields, "at").unwrap_or_else(|| "/".into()))?;
     let view = match q.as_str() {
-        "" => ask::folder(&api, &at, (cursor.as_deref(), PAGE), &manner).await?,
+        "" => queries::folder(&api, &at, (cursor.as_deref(), PAGE), &manner).await?,
         q if q.bytes().all(|b| b == b'/') => return Ok(v.redirect("files")),
         q => match search(&api, q, &mut manner).await {
             Err(problem) if problem.errors.iter().any(|e| e.pointer == "q") => {
@@ -119,12 +119,12 @@ pub async fn files(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
 
 /// A name that the backup lacks is probably that of a deleted file, so the search goes on in earlier ones.
 async fn search(api: &Data<Api>, q: &str, manner: &mut Manner) -> Result<FilesView, Problem> {
-    let view = ask::search(api, q, manner).await?;
+    let view = queries::search(api, q, manner).await?;
     if manner.deleted || view.reading.is_some() || !view.items.is_empty() {
         return Ok(view);
     }
     manner.deleted = true;
-    ask::search(api, q, manner).await
+    queries::search(api, q, manner).await
 }
 
 #[get("/files/content")]
@@ -291,7 +291,7 @@ pub fn owner_only(v: &Visit, first: impl maud::Render, typed: &str) -> Markup {
     )
 }
 
-pub fn being_read(v: &Visit, reading: Reading) -> Markup {
+pub fn being_read(v: &Visit, reading: Pending) -> Markup {
     html! {
         div.running {
             span #reading { (say!(v, "The list of files is being read", "正在读取文件列表")) }

@@ -7,7 +7,7 @@ use maud::{DOCTYPE, Markup, html};
 use super::parts::{Icon, Tone, icon};
 use super::{Visit, assets};
 use crate::api::Api;
-use crate::api::ask::top::Top;
+use crate::api::queries::top::Top;
 use crate::words::Lang;
 
 /// Seconds after which a browser without script loads a busy page again.
@@ -69,7 +69,7 @@ impl Page {
 /// Answers a visitor who is signed in.
 pub fn show(api: &Api, v: &Visit, top: &Top, page: Page) -> HttpResponse {
     api.marks.visit();
-    crate::api::looks::prepare(api);
+    crate::api::file_jobs::prepare(api);
     respond(v, Some(top), page)
 }
 

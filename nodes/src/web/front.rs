@@ -12,9 +12,9 @@ use actix_web::{Error, HttpMessage, HttpRequest, HttpResponse};
 
 use super::visit::{asked_lang, cookies, header};
 use super::{Answer, Visit, failed, frame, language, live, login};
-use crate::api::act::browsers::admit;
-use crate::api::{Api, BODY_LEN_MAX, Problem, ask, connection, problem_of};
-use crate::door::browsers::Standing;
+use crate::api::actions::browsers::admit;
+use crate::api::{Api, BODY_LEN_MAX, Problem, queries, connection, problem_of};
+use crate::console_auth::browsers::Standing;
 use crate::errors::{Failure, table};
 
 /// The tests in the browser read this file too.
@@ -28,7 +28,7 @@ pub struct SignedIn {
 
 /// The values of this console's cookie in a request.
 pub fn secrets(api: &Api, req: &HttpRequest) -> Vec<String> {
-    cookies(req, &api.door.cookie).map(str::to_owned).collect()
+    cookies(req, &api.console_auth.cookie).map(str::to_owned).collect()
 }
 
 /// Whether a form was sent by a page of the console. A page on another port of this host has the cookie sent too.
@@ -133,7 +133,7 @@ pub fn with_headers(mut res: ServiceResponse<BoxBody>, v: &Visit) -> ServiceResp
 
 async fn failure(api: &Data<Api>, v: &Visit, problem: &Problem, is_in: bool) -> HttpResponse {
     // The page names the first failure, also if the zone cannot be asked.
-    let top = if is_in { ask::top::top(api).await.ok() } else { None };
+    let top = if is_in { queries::top::top(api).await.ok() } else { None };
     let mut answer = frame::respond(v, top.as_ref(), failed::page(v, problem));
     if let Some(seconds) = problem.retry_after_s {
         answer.headers_mut().insert(RETRY_AFTER, seconds.into());

@@ -9,9 +9,9 @@ use super::form::Fields;
 use super::parts::{Tone, callout, figure, gap, name, post, state, verdict};
 use super::visit::encoded;
 use super::{Answer, Entry, Page, Visit, days, frame, to_do, work};
-use crate::api::ask::overview::OverviewView;
+use crate::api::queries::overview::OverviewView;
 use crate::api::views::SourceView;
-use crate::api::{Api, act, ask};
+use crate::api::{Api, actions, queries};
 use crate::troubles::{Headline, Kind, TroubleView};
 use crate::units::bytes;
 use crate::words::{self, Ladder};
@@ -23,13 +23,13 @@ const PAID_DAYS: i64 = 120;
 
 #[get("/")]
 pub async fn home(api: Data<Api>, v: Visit) -> Answer {
-    let (overview, top) = ask::overview::overview(&api).await?;
+    let (overview, top) = queries::overview::overview(&api).await?;
     Ok(frame::show(&api, &v, &top, page(&v, &overview)))
 }
 
 #[post("/later")]
 pub async fn later(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
-    act::later::put_off(&api, fields.text("key")).await?;
+    actions::later::put_off(&api, fields.text("key")).await?;
     Ok(v.redirect(""))
 }
 

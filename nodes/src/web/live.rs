@@ -10,9 +10,9 @@ use futures_util::{StreamExt, stream};
 
 use super::front::{SignedIn, secrets};
 use crate::api::Api;
-use crate::api::act::browsers::admit;
-use crate::door::browsers::Standing;
-use crate::door::watchers::Watcher;
+use crate::api::actions::browsers::admit;
+use crate::console_auth::browsers::Standing;
+use crate::console_auth::watchers::Watcher;
 
 /// A page is told to look at most so often.
 const TICK: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ struct Feed {
 
 /// Differs after each change that is worth a look.
 fn moment(api: &Api) -> (u64, u64) {
-    (api.node.cluster.view().revision, api.door.watchers.changes())
+    (api.node.cluster.view().revision, api.console_auth.watchers.changes())
 }
 
 impl Feed {
@@ -60,7 +60,7 @@ impl Feed {
                 return None;
             } else if !matches!(admit(&self.api, &self.secrets, false), Standing::In(_)) {
                 return Some((OUT, None));
-            } else if !self.api.door.watchers.has(&self.watcher) {
+            } else if !self.api.console_auth.watchers.has(&self.watcher) {
                 return Some((LATER, None));
             } else if woken || begun.elapsed() >= BEAT {
                 return Some((NOTHING, Some(self)));
@@ -75,7 +75,7 @@ impl Feed {
 
 #[get("/live")]
 pub async fn listen(api: Data<Api>, req: HttpRequest, browser: ReqData<SignedIn>) -> HttpResponse {
-    let (secrets, watcher) = (secrets(&api, &req), api.door.watchers.enter(&browser.id));
+    let (secrets, watcher) = (secrets(&api, &req), api.console_auth.watchers.enter(&browser.id));
     let feed = Feed { seen: moment(&api), api, secrets, watcher };
     let rest = stream::unfold(Some(feed), |feed| async { feed?.next().await });
     events().streaming(stream::iter([FIRST]).chain(rest).map(|piece| Ok::<_, Infallible>(Bytes::from(piece))))

@@ -12,12 +12,12 @@ use super::front::secrets;
 use super::parts::{Tone, callout, command, name};
 use super::visit::{encoded, header, own_page};
 use super::{Answer, Page, Visit, frame};
-use crate::api::act::browsers::{Refusal, admit, sign_in};
-use crate::api::ask::browsers::{Entrance, entrance};
+use crate::api::actions::browsers::{Refusal, admit, sign_in};
+use crate::api::queries::browsers::{Entrance, entrance};
 use crate::api::{Api, OverTls};
-use crate::door::Door;
-use crate::door::browsers::{Standing, Visitor};
-use crate::door::codes::Spent;
+use crate::console_auth::ConsoleAuth;
+use crate::console_auth::browsers::{Standing, Visitor};
+use crate::console_auth::codes::Spent;
 
 /// The most that browsers allow: 400 days. The device ends a sign-in that is not used much earlier.
 const COOKIE_S: u32 = 400 * 24 * 3600;
@@ -51,8 +51,8 @@ impl Form {
     }
 
     /// Says so at once if the link's code is spent.
-    pub fn checked(self, door: &Door, v: &Visit) -> Self {
-        let spent = door.codes().spent(&self.code, v.now_ms);
+    pub fn checked(self, console_auth: &ConsoleAuth, v: &Visit) -> Self {
+        let spent = console_auth.codes().spent(&self.code, v.now_ms);
         if let Some(spent) = spent { self.refused(Refusal::Spent(spent)) } else { self }
     }
 
@@ -78,7 +78,7 @@ pub async fn show(api: Data<Api>, req: HttpRequest, v: Visit) -> HttpResponse {
     if matches!(standing, Standing::In(_)) {
         return v.redirect(form.next);
     }
-    frame::respond(&v, None, page(&v, &entrance(&api), &form.checked(&api.door, &v)))
+    frame::respond(&v, None, page(&v, &entrance(&api), &form.checked(&api.console_auth, &v)))
 }
 
 #[post("/login")]
@@ -87,7 +87,7 @@ pub async fn enter(api: Data<Api>, req: HttpRequest, v: Visit, fields: Fields) -
     let form = Form::of(&req, &admit(&api, &old, false));
     let visitor = Visitor::new(header(&req, "user-agent").unwrap_or_default(), req.peer_addr().map(|peer| peer.ip()));
     Ok(match sign_in(&api, Zeroizing::new(fields.text("secret")), visitor, &old).await? {
-        Ok(secret) => welcome(&req, &api.door, &secret, v.to(form.next)),
+        Ok(secret) => welcome(&req, &api.console_auth, &secret, v.to(form.next)),
         Err(refusal) => {
             let waits = matches!(refusal, Refusal::Wait { .. });
             let status = if waits { StatusCode::TOO_MANY_REQUESTS } else { StatusCode::FORBIDDEN };
@@ -97,11 +97,11 @@ pub async fn enter(api: Data<Api>, req: HttpRequest, v: Visit, fields: Fields) -
 }
 
 /// Gives a browser its cookie, and sends it on.
-pub fn welcome(req: &HttpRequest, door: &Door, secret: &str, to: String) -> HttpResponse {
+pub fn welcome(req: &HttpRequest, console_auth: &ConsoleAuth, secret: &str, to: String) -> HttpResponse {
     // Behind a proxy only the browser knows that it uses TLS.
     let by_origin = header(req, "origin").is_some_and(|origin| origin.starts_with("https:"));
     let secure = if by_origin || req.conn_data::<OverTls>().is_some() { "; Secure" } else { "" };
-    let cookie = format!("{}={secret}; Max-Age={COOKIE_S}; HttpOnly; SameSite=Lax{secure}", door.cookie);
+    let cookie = format!("{}={secret}; Max-Age={COOKIE_S}; HttpOnly; SameSite=Lax{secure}", console_auth.cookie);
     HttpResponse::SeeOther().insert_header((LOCATION, to)).insert_header((SET_COOKIE, cookie)).finish()
 }
 

@@ -16,14 +16,14 @@ pub use self::examples::examples;
 use super::parts::{Icon, Tone, callout, command, hero, name, state};
 use super::{Answer, Entry, Page, Visit, to_do, work};
 use crate::api::Api;
-use crate::api::ask::recovery::{self as ask, RecoveryView};
+use crate::api::queries::recovery::{self as queries, RecoveryView};
 use crate::troubles::Kind;
 
 const PRINT_AGAIN: &str = "zoneward key show-recovery --same-words";
 
 #[get("/recovery")]
 pub async fn show(api: Data<Api>, v: Visit) -> Answer {
-    v.show(&api, page(&v, &ask::recovery(&api).await?)).await
+    v.show(&api, page(&v, &queries::recovery(&api).await?)).await
 }
 
 fn page(v: &Visit, r: &RecoveryView) -> Page {

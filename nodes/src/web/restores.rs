@@ -16,8 +16,8 @@ use super::files::fitting;
 use super::parts::{Progress, Tone, back, callout, english, hero, name, post as button, running};
 use super::visit::encoded;
 use super::{Answer, Entry, Page, Visit};
-use crate::api::ask::restores::{self as ask, RestoreView};
-use crate::api::{Api, act};
+use crate::api::queries::restores::{self as queries, RestoreView};
+use crate::api::{Api, actions};
 use crate::units::{bytes, count};
 
 /// Paths that are listed, of those that were chosen.
@@ -30,14 +30,14 @@ pub fn new_address(seq: u64, path: &str) -> String {
 
 #[get("/restores/{id}")]
 pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
-    v.show(&api, page(&v, &ask::one(&api, &id)?)).await
+    v.show(&api, page(&v, &queries::one(&api, &id)?)).await
 }
 
 #[post("/restores/{id}/stop")]
 pub async fn stop(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
-    match act::restores::stop(&api, &id).await {
+    match actions::restores::stop(&api, &id).await {
         // It ended by itself meanwhile, and its page says how.
-        Err(problem) if ask::one(&api, &id)?.ended.is_none() => Err(problem),
+        Err(problem) if queries::one(&api, &id)?.ended.is_none() => Err(problem),
         _ => Ok(v.redirect(format!("restores/{id}"))),
     }
 }
@@ -46,7 +46,7 @@ pub async fn stop(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
 pub async fn retry(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
     // A second click finds the restore of the first.
     let hash = sha256(&[b"zoneward retry\0", id.as_bytes()]);
-    let again = act::restores::again(&api, RestoreId(std::array::from_fn(|i| hash.0[i])), &id).await?;
+    let again = actions::restores::again(&api, RestoreId(std::array::from_fn(|i| hash.0[i])), &id).await?;
     Ok(v.redirect(format!("restores/{}", again.id)))
 }
 
@@ -191,7 +191,7 @@ fn notes(v: &Visit, r: &RestoreView) -> Markup {
 
 fn failures(v: &Visit, r: &RestoreView) -> Markup {
     let row =
-        |f: &ask::FailedPath| html! { tr { th scope="row" { (name(&f.path)) span.hush { (english(v, &f.why)) } } } };
+        |f: &queries::FailedPath| html! { tr { th scope="row" { (name(&f.path)) span.hush { (english(v, &f.why)) } } } };
     let rows = fitting(r.failed_paths.iter().map(row), facts(v, r).0.len() + 2000);
     let rest = r.failed.saturating_sub(rows.len() as u64);
     html! {

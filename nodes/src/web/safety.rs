@@ -11,8 +11,8 @@ use maud::{Markup, html};
 pub use self::examples::examples;
 use super::parts::{Tone, back, verdict};
 use super::{Answer, Entry, Page, Visit, frame, to_do};
-use crate::api::ask::overview::Safety;
-use crate::api::{Api, ask};
+use crate::api::queries::overview::Safety;
+use crate::api::{Api, queries};
 use crate::troubles::Severity;
 use crate::words::{self, Ladder, capital};
 
@@ -21,7 +21,7 @@ const SHOWN_MAX: usize = 30;
 
 #[get("/safety")]
 pub async fn safety(api: Data<Api>, v: Visit) -> Answer {
-    let (safety, top) = ask::overview::safety(&api).await?;
+    let (safety, top) = queries::overview::safety(&api).await?;
     Ok(frame::show(&api, &v, &top, page(&v, &safety)))
 }
 

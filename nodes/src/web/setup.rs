@@ -22,8 +22,8 @@ pub use self::examples::examples;
 use self::states::{Standing, named};
 use super::parts::{Tone, back, heading, name, state};
 use super::{Answer, Entry, Page, Visit};
-use crate::api::ask::setup::Setup;
-use crate::api::{Api, ask};
+use crate::api::queries::setup::Setup;
+use crate::api::{Api, queries};
 use crate::units::bytes;
 
 pub fn configure(config: &mut ServiceConfig) {
@@ -38,7 +38,7 @@ pub fn configure(config: &mut ServiceConfig) {
 
 #[get("/setup")]
 async fn show(api: Data<Api>, v: Visit) -> Answer {
-    v.show(&api, page(&v, &ask::setup::setup(&api).await?)).await
+    v.show(&api, page(&v, &queries::setup::setup(&api).await?)).await
 }
 
 /// The link from a page of one entry to the lists.

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::{Visit, assets, examples, frame};
-use crate::api::ask::top::Top;
+use crate::api::queries::top::Top;
 use crate::words::Lang;
 
 /// The moment of all examples: 18 December 2026, 09:30 UTC.

@@ -13,7 +13,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use zoneward_actors::clock::now_ms;
 
 use super::{Answer, Page, frame};
-use crate::api::{Api, ask};
+use crate::api::{Api, queries};
 use crate::words::Lang;
 
 /// The cookie that keeps the language that was last chosen.
@@ -74,7 +74,7 @@ impl Visit {
 
     /// Answers with a page in its frame.
     pub async fn show(&self, api: &Data<Api>, page: Page) -> Answer {
-        let top = ask::top::top(api).await?;
+        let top = queries::top::top(api).await?;
         Ok(frame::show(api, self, &top, page))
     }
 

@@ -6,8 +6,8 @@ use zoneward_actors::node::running_steps::STALLED_S;
 use super::Visit;
 use super::parts::{Progress, Tone, callout, english, english_sentence, name, running};
 use super::time::Moment;
-use crate::api::ask::activity::RunningView;
-use crate::api::ask::restores::RestoreView;
+use crate::api::queries::activity::RunningView;
+use crate::api::queries::restores::RestoreView;
 use crate::api::steps::StepView;
 use crate::api::waits::WaitView;
 

@@ -23,7 +23,7 @@ use crate::diff::{Change, Differ};
 use crate::entry::{Entry, Extent};
 use crate::header::Core;
 use crate::ids::{CheckpointId, CopyId, Digest, NodeId, ZoneAlias, ZoneId};
-use crate::place::Place;
+use crate::extract::ExtractRoot;
 use crate::restore::{self, NoCopy, OpenSectors, RestoreReport};
 use crate::sector_reader::{Expected, SectorIn, SectorReadError, SectorReader};
 use crate::walk::{Seen, Walk, WalkOptions};
@@ -259,7 +259,7 @@ fn pack_as(
 fn bring_back(shelf: &Shelf, layers: &[LayerId], to: &Path, fresh: bool) -> RestoreReport {
     let settings = restore::Settings { threads: 2, verify: true, fresh, fingerprint_key: KEY };
     let entries = shelf.entries(layers).into_iter().map(Ok);
-    let place = Place::open(to).unwrap();
+    let place = ExtractRoot::open(to).unwrap();
     restore::restore(entries, b"src", &place, shelf, &settings, &restore::Progress::default()).unwrap()
 }
 

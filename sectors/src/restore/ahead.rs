@@ -8,7 +8,7 @@ use crate::catalog::CatalogError;
 use crate::database::{self, JOURNAL, SHARED, WAL};
 use crate::entry::{Kind, path_cmp};
 use crate::fsx;
-use crate::place::{Overwrite, PlaceError, Placer};
+use crate::extract::{Overwrite, ExtractError, Extractor};
 
 /// Wishes, of which some may have been looked at before their turn.
 pub(super) struct Ahead<I> {
@@ -59,16 +59,16 @@ struct Beside {
 }
 
 fn look_beside<I: Iterator<Item = Result<Wish, CatalogError>>>(
-    placer: &mut Placer<'_>,
+    extractor: &mut Extractor<'_>,
     wishes: &mut Ahead<I>,
     path: &[u8],
     at: &[u8],
-) -> Result<Beside, PlaceError> {
-    let there = placer.existing(at)?;
+) -> Result<Beside, ExtractError> {
+    let there = extractor.existing(at)?;
     let stands = there.is_some_and(|(meta, file)| meta.kind == Kind::File && database::is_one(&file).unwrap_or(false));
     let mut found = Beside { stands, logs: Vec::new(), other: false };
     for end in [WAL, JOURNAL, SHARED] {
-        let Some((meta, file)) = placer.existing(&[at, end].concat())? else { continue };
+        let Some((meta, file)) = extractor.existing(&[at, end].concat())? else { continue };
         if meta.kind != Kind::File || wishes.has(&[path, end].concat()) {
             continue;
         }
@@ -84,31 +84,31 @@ fn look_beside<I: Iterator<Item = Result<Wish, CatalogError>>>(
 /// Predicts the fate of a possible database and its logs. `fate` is the prediction without logs. `each` gets the files
 /// that are put aside with it, by their paths in the source.
 pub(super) fn with_logs<I: Iterator<Item = Result<Wish, CatalogError>>>(
-    placer: &mut Placer<'_>,
+    extractor: &mut Extractor<'_>,
     wishes: &mut Ahead<I>,
     (wish, at): (&Wish, &[u8]),
     rule: Overwrite,
     fate: Fate,
     each: &mut dyn FnMut(&[u8], Fate),
-) -> Result<Fate, PlaceError> {
+) -> Result<Fate, ExtractError> {
     let (meta, path) = (&wish.entry.meta, &wish.entry.path[..]);
     // Databases consist of pages.
     let may_be_one = meta.kind == Kind::File && meta.size > 0 && meta.size.is_multiple_of(512);
     if !may_be_one || !matches!(fate, Fate::New | Fate::Same | Fate::Replaces { .. }) {
         return Ok(fate);
     }
-    let beside = look_beside(placer, wishes, path, at)?;
+    let beside = look_beside(extractor, wishes, path, at)?;
     if !beside.other && (!beside.stands || fate == Fate::Same) {
         return Ok(fate);
     }
-    refuse_if_used(placer, at)?;
+    refuse_if_used(extractor, at)?;
     for end in beside.logs {
-        let kept = placer.would_put_aside(&[at, end].concat())?.unwrap_or_default();
+        let kept = extractor.would_put_aside(&[at, end].concat())?.unwrap_or_default();
         each(&[path, end].concat(), Fate::Goes { kept });
     }
     // The two are whole together.
     match beside.other && beside.stands && rule != Overwrite::Always {
-        true => Ok(Fate::Replaces { kept: placer.would_put_aside(at)? }),
+        true => Ok(Fate::Replaces { kept: extractor.would_put_aside(at)? }),
         false => Ok(fate),
     }
 }

@@ -13,7 +13,7 @@ use crate::beneath::split;
 use crate::database::{self, JOURNAL, SHARED, WAL};
 use crate::entry::Kind;
 use crate::fsx;
-use crate::place::{PlaceError, Placer};
+use crate::extract::{ExtractError, Extractor};
 
 /// The bytes that each reader of a database locks one of, or all. With a log, as long as it has the database open.
 const READERS: (u64, u64) = (0x4000_0002, 510);
@@ -32,11 +32,11 @@ impl Logs {
     }
 
     /// Whether a log of another state lies beside a database: one that says something, and that the checkpoint does not hold.
-    pub fn has_other(&self, placer: &mut Placer<'_>, at: &[u8]) -> Result<bool, PlaceError> {
+    pub fn has_other(&self, extractor: &mut Extractor<'_>, at: &[u8]) -> Result<bool, ExtractError> {
         for end in [WAL, JOURNAL] {
             let path = [at, end].concat();
             if !self.0.contains(&path)
-                && let Some((meta, file)) = placer.existing(&path)?
+                && let Some((meta, file)) = extractor.existing(&path)?
                 && meta.kind == Kind::File
                 && meta.size > 0
             {
@@ -53,16 +53,16 @@ impl Logs {
 
     /// Sees to it that a database which is about to stand at `at` has no log of another state beside it. `old`: what stands
     /// there now is not the new one yet.
-    pub fn make_way(&self, placer: &mut Placer<'_>, at: &[u8], old: bool) -> Result<(), PlaceError> {
-        refuse_if_used(placer, at)?;
-        if old && self.has_other(placer, at)? {
-            placer.put_aside(at)?;
+    pub fn make_way(&self, extractor: &mut Extractor<'_>, at: &[u8], old: bool) -> Result<(), ExtractError> {
+        refuse_if_used(extractor, at)?;
+        if old && self.has_other(extractor, at)? {
+            extractor.put_aside(at)?;
         }
         for end in [WAL, JOURNAL, SHARED] {
             let path = [at, end].concat();
-            if !self.0.contains(&path) && matches!(placer.existing(&path)?, Some((meta, _)) if meta.kind == Kind::File)
+            if !self.0.contains(&path) && matches!(extractor.existing(&path)?, Some((meta, _)) if meta.kind == Kind::File)
             {
-                placer.put_aside(&path)?;
+                extractor.put_aside(&path)?;
             }
         }
         Ok(())
@@ -84,11 +84,11 @@ impl Owners {
 }
 
 /// A log that comes without its database must not be laid beside another one.
-pub(super) fn refuse_beside_database(placer: &mut Placer<'_>, at: &[u8]) -> Result<(), PlaceError> {
+pub(super) fn refuse_beside_database(extractor: &mut Extractor<'_>, at: &[u8]) -> Result<(), ExtractError> {
     let Some((database, _)) = database::owner(at) else { return Ok(()) };
-    match placer.existing(database)? {
+    match extractor.existing(database)? {
         Some((meta, file)) if meta.kind == Kind::File && database::is_one(&file).unwrap_or(true) => {
-            Err(PlaceError::LoneLog)
+            Err(ExtractError::LoneLog)
         }
         _ => Ok(()),
     }
@@ -102,18 +102,18 @@ pub(super) fn is_index(at: &[u8], content: &[u8]) -> bool {
 }
 
 /// A log that is restored belongs to a database that no program may have open.
-pub(super) fn refuse_log_of_used(placer: &mut Placer<'_>, at: &[u8]) -> Result<(), PlaceError> {
+pub(super) fn refuse_log_of_used(extractor: &mut Extractor<'_>, at: &[u8]) -> Result<(), ExtractError> {
     match database::owner(at) {
-        Some((database, _)) => refuse_if_used(placer, database),
+        Some((database, _)) => refuse_if_used(extractor, database),
         None => Ok(()),
     }
 }
 
-pub(super) fn refuse_if_used(placer: &mut Placer<'_>, at: &[u8]) -> Result<(), PlaceError> {
-    let Some((meta, file)) = placer.existing(at)? else { return Ok(()) };
+pub(super) fn refuse_if_used(extractor: &mut Extractor<'_>, at: &[u8]) -> Result<(), ExtractError> {
+    let Some((meta, file)) = extractor.existing(at)? else { return Ok(()) };
     let is_one = meta.kind == Kind::File && database::is_one(&file).unwrap_or(false);
     match is_one.then(|| used_by(&file)).flatten() {
-        Some(program) => Err(PlaceError::InUse(program)),
+        Some(program) => Err(ExtractError::InUse(program)),
         None => Ok(()),
     }
 }

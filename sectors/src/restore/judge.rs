@@ -5,7 +5,7 @@ use rustix::fs::{SeekFrom, seek};
 use super::{Held, Wish};
 use crate::entry::{Entry, Extent, Kind, Meta};
 use crate::fsx;
-use crate::place::{Overwrite, Place, PlaceError, Placer};
+use crate::extract::{Overwrite, ExtractRoot, ExtractError, Extractor};
 
 /// Bytes that are compared at once.
 const PIECE: usize = 256 << 10;
@@ -39,7 +39,7 @@ pub(super) enum First<'a> {
 /// How to look.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Look<'a> {
-    pub place: &'a Place,
+    pub place: &'a ExtractRoot,
     pub key: &'a [u8; 32],
     /// The very file that was backed up is not read, if its size and times are as they were.
     pub by_time: bool,
@@ -47,8 +47,8 @@ pub(super) struct Look<'a> {
 
 impl Look<'_> {
     /// Compares what stands at `at` with a wish that is no directory and no further name.
-    pub fn at(&self, placer: &mut Placer<'_>, wish: &Wish, at: &[u8]) -> Result<Stands, PlaceError> {
-        let Some(now) = placer.seen(at)? else { return Ok(Stands::Nothing) };
+    pub fn at(&self, extractor: &mut Extractor<'_>, wish: &Wish, at: &[u8]) -> Result<Stands, ExtractError> {
+        let Some(now) = extractor.seen(at)? else { return Ok(Stands::Nothing) };
         let (entry, rule) = (&wish.entry, self.place.overwrite());
         let Some(now) = now else {
             return Ok(if rule == Overwrite::Never { Stands::Stays } else { Stands::Other { stored: false } });
@@ -56,25 +56,25 @@ impl Look<'_> {
         if !self.place.allows(Some(entry.meta.mtime), &now) {
             return Ok(Stands::Stays);
         }
-        if self.is_same(placer, rule, entry, &now, at) {
+        if self.is_same(extractor, rule, entry, &now, at) {
             // Nobody can tell, and its size and time are right: that is all the rule asks for.
-            if rule == Overwrite::IfChanged && now.kind == Kind::File && !placer.may_read(at) {
+            if rule == Overwrite::IfChanged && now.kind == Kind::File && !extractor.may_read(at) {
                 return Ok(Stands::Stays);
             }
             return Ok(if now.nlink > entry.meta.nlink.max(1) { Stands::Shared } else { Stands::Same });
         }
-        Ok(Stands::Other { stored: self.is_stored(placer, wish, &now, at) })
+        Ok(Stands::Other { stored: self.is_stored(extractor, wish, &now, at) })
     }
 
     /// Judges the destination of a hard link.
     pub fn further(
         &self,
-        placer: &mut Placer<'_>,
+        extractor: &mut Extractor<'_>,
         wish: &Wish,
         at: &[u8],
         first: First<'_>,
-    ) -> Result<Stands, PlaceError> {
-        let Some(now) = placer.seen(at)? else { return Ok(Stands::Nothing) };
+    ) -> Result<Stands, ExtractError> {
+        let Some(now) = extractor.seen(at)? else { return Ok(Stands::Nothing) };
         let rule = self.place.overwrite();
         let Some(now) = now else {
             return Ok(if rule == Overwrite::Never { Stands::Stays } else { Stands::Other { stored: false } });
@@ -85,26 +85,26 @@ impl Look<'_> {
         // It may have been copied, not linked: then nothing is lost with it.
         let (copied, holder) = match first {
             First::At(holder) => {
-                let Some(Some(first)) = placer.seen(holder)? else { return Ok(Stands::Other { stored: false }) };
+                let Some(Some(first)) = extractor.seen(holder)? else { return Ok(Stands::Other { stored: false }) };
                 if (first.ino, first.ctime) == (now.ino, now.ctime) {
                     return Ok(Stands::Same);
                 }
-                let copied = first.kind == Kind::File && now.kind == Kind::File && is_copy(placer, at, holder);
+                let copied = first.kind == Kind::File && now.kind == Kind::File && is_copy(extractor, at, holder);
                 (copied, holder)
             }
             First::Coming(entry, holder) => {
-                (entry.meta.kind == Kind::File && is_right(placer, at, entry, self.key), holder)
+                (entry.meta.kind == Kind::File && is_right(extractor, at, entry, self.key), holder)
             }
             First::Unknown => (false, at),
         };
         if copied {
             // Where no link can be made, a copy is as good as it gets.
-            return Ok(if placer.may_link(at, holder) { Stands::Other { stored: true } } else { Stands::Same });
+            return Ok(if extractor.may_link(at, holder) { Stands::Other { stored: true } } else { Stands::Same });
         }
-        Ok(Stands::Other { stored: self.is_stored(placer, wish, &now, at) })
+        Ok(Stands::Other { stored: self.is_stored(extractor, wish, &now, at) })
     }
 
-    fn is_same(&self, placer: &mut Placer<'_>, rule: Overwrite, entry: &Entry, now: &Meta, at: &[u8]) -> bool {
+    fn is_same(&self, extractor: &mut Extractor<'_>, rule: Overwrite, entry: &Entry, now: &Meta, at: &[u8]) -> bool {
         if now.kind != entry.meta.kind || now.size != entry.meta.size {
             return false;
         }
@@ -113,28 +113,28 @@ impl Look<'_> {
         let untouched = same_time && now.ino != 0 && (now.ino, now.ctime) == (entry.meta.ino, entry.meta.ctime);
         match now.kind {
             Kind::File if rule == Overwrite::IfChanged => same_time,
-            Kind::File => (self.by_time && untouched && placer.may_read(at)) || is_right(placer, at, entry, self.key),
-            Kind::Symlink => placer.link_at(at).is_some_and(|to| to == entry.link),
+            Kind::File => (self.by_time && untouched && extractor.may_read(at)) || is_right(extractor, at, entry, self.key),
+            Kind::Symlink => extractor.link_at(at).is_some_and(|to| to == entry.link),
             _ => now.rdev == entry.meta.rdev,
         }
     }
 
     /// Whether a checkpoint holds what stands there. Where only the moment of the last change speaks against it, as of a file
     /// that was restored, the content decides.
-    pub fn is_stored(&self, placer: &mut Placer<'_>, wish: &Wish, now: &Meta, at: &[u8]) -> bool {
+    pub fn is_stored(&self, extractor: &mut Extractor<'_>, wish: &Wish, now: &Meta, at: &[u8]) -> bool {
         let Held::Other(held) = &wish.held else { return self.place.is_stored(at, now) };
         let then = &held.meta;
         let alike = (now.kind, now.size, now.mtime) == (then.kind, then.size, then.mtime)
             && (now.mode, now.uid, now.gid) == (then.mode, then.uid, then.gid);
         self.place.is_stored(at, now)
-            || (alike && now.kind == Kind::File && is_right(placer, at, held, self.key))
-            || (alike && now.kind == Kind::Symlink && placer.link_at(at).is_some_and(|to| to == held.link))
+            || (alike && now.kind == Kind::File && is_right(extractor, at, held, self.key))
+            || (alike && now.kind == Kind::Symlink && extractor.link_at(at).is_some_and(|to| to == held.link))
     }
 }
 
 /// Whether two files hold the same.
-pub(super) fn is_copy(placer: &mut Placer<'_>, one: &[u8], other: &[u8]) -> bool {
-    let (Ok(Some((a, one))), Ok(Some((b, other)))) = (placer.existing(one), placer.existing(other)) else {
+pub(super) fn is_copy(extractor: &mut Extractor<'_>, one: &[u8], other: &[u8]) -> bool {
+    let (Ok(Some((a, one))), Ok(Some((b, other)))) = (extractor.existing(one), extractor.existing(other)) else {
         return false;
     };
     if a.size != b.size {
@@ -154,8 +154,8 @@ pub(super) fn is_copy(placer: &mut Placer<'_>, one: &[u8], other: &[u8]) -> bool
 }
 
 /// Whether the file at its place holds exactly the wanted content.
-pub(super) fn is_right(placer: &mut Placer<'_>, at: &[u8], entry: &Entry, key: &[u8; 32]) -> bool {
-    let Ok(Some((meta, file))) = placer.existing(at) else { return false };
+pub(super) fn is_right(extractor: &mut Extractor<'_>, at: &[u8], entry: &Entry, key: &[u8; 32]) -> bool {
+    let Ok(Some((meta, file))) = extractor.existing(at) else { return false };
     if meta.kind != Kind::File || meta.size != entry.meta.size {
         return false;
     }

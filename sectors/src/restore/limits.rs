@@ -1,6 +1,6 @@
 //! Metadata that a disk or a user cannot keep. Each kind is reported once, and is no failure.
 
-use crate::place::{Lack, Warning};
+use crate::extract::{Lack, Warning};
 
 /// Paths that are named of each kind.
 const EXAMPLES: usize = 3;

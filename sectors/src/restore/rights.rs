@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::Limits;
 use crate::entry::{Entry, Kind};
-use crate::place::Lack;
+use crate::extract::Lack;
 
 /// The set-uid and set-gid bits. On a folder they give nobody a right.
 const SET_ID: u32 = 0o6000;

@@ -2,7 +2,7 @@
 
 use super::join;
 use crate::entry::{Entry, Kind, is_below};
-use crate::place::Placer;
+use crate::extract::Extractor;
 
 pub(super) struct Spare<'t> {
     top: &'t [u8],
@@ -16,10 +16,10 @@ pub(super) struct Spare<'t> {
 
 impl<'t> Spare<'t> {
     /// For a restore whose root comes to lie at `top`.
-    pub fn new(placer: &mut Placer<'_>, top: &'t [u8]) -> Self {
+    pub fn new(extractor: &mut Extractor<'_>, top: &'t [u8]) -> Self {
         let ends = top.iter().enumerate().filter(|(_, b)| **b == b'/').map(|(i, _)| i);
         let around = [0].into_iter().chain(ends).filter_map(|i| top.get(..i));
-        let home = around.into_iter().find(|dir| dir.len() < top.len() && placer.is_home(dir));
+        let home = around.into_iter().find(|dir| dir.len() < top.len() && extractor.is_home(dir));
         Self { top, home: None, all: home.is_some(), met: home.map(<[u8]>::to_vec).into_iter().collect() }
     }
 
@@ -28,7 +28,7 @@ impl<'t> Spare<'t> {
     }
 
     /// Whether nothing is to be done for an entry. Where nothing was there before, there is no home either.
-    pub fn spares(&mut self, placer: &mut Placer<'_>, entry: &Entry, fresh: bool) -> bool {
+    pub fn spares(&mut self, extractor: &mut Extractor<'_>, entry: &Entry, fresh: bool) -> bool {
         if self.all {
             return true;
         }
@@ -40,7 +40,7 @@ impl<'t> Spare<'t> {
             return true;
         }
         self.home = None;
-        if !fresh && entry.meta.kind == Kind::Dir && placer.is_home(&join(self.top, &entry.path)) {
+        if !fresh && entry.meta.kind == Kind::Dir && extractor.is_home(&join(self.top, &entry.path)) {
             self.home = Some(entry.path.clone());
         }
         self.home.is_some()

@@ -6,7 +6,7 @@ use super::join;
 use crate::beneath::split;
 use crate::catalog::CatalogError;
 use crate::entry::{Entry, Kind, is_below};
-use crate::place::{KEPT_PREFIX, NEW_PREFIX, Place, PlaceError, Placer};
+use crate::extract::{KEPT_PREFIX, NEW_PREFIX, ExtractRoot, ExtractError, Extractor};
 
 /// A directory that is being gone through.
 struct Open {
@@ -30,7 +30,7 @@ impl std::fmt::Debug for Meant<'_> {
 }
 
 /// A directory that cannot be gone through, by its path in the place, and why.
-pub type Shut = (Vec<u8>, PlaceError);
+pub type Shut = (Vec<u8>, ExtractError);
 
 /// Finds what lies in directories that were asked for and that `entries`, all of a source, do not name. `each` gets its path
 /// in the place. Sockets, other disks and what restores put aside are no part of this. Answers the directories of which it
@@ -38,20 +38,20 @@ pub type Shut = (Vec<u8>, PlaceError);
 pub fn strays<I>(
     entries: I,
     top: &[u8],
-    place: &Place,
+    place: &ExtractRoot,
     meant: &Meant<'_>,
-    each: &mut dyn FnMut(&mut Placer<'_>, &[u8]),
+    each: &mut dyn FnMut(&mut Extractor<'_>, &[u8]),
 ) -> Result<Vec<Shut>, CatalogError>
 where
     I: Iterator<Item = Result<Entry, CatalogError>>,
 {
     let mut shut = Vec::new();
-    let mut placer = place.worker();
+    let mut extractor = place.worker();
     let mut open: Vec<Open> = Vec::new();
     for entry in entries {
         let entry = entry?;
         while let Some(dir) = open.pop_if(|d| !is_below(&entry.path, &d.path)) {
-            shut.extend(look(&mut placer, place, top, &dir, meant, each));
+            shut.extend(look(&mut extractor, place, top, &dir, meant, each));
         }
         if let Some(dir) = open.last_mut() {
             // Of folders between the two no entry may tell: where a source lies in another, they came to be later.
@@ -65,18 +65,18 @@ where
         }
     }
     while let Some(dir) = open.pop() {
-        shut.extend(look(&mut placer, place, top, &dir, meant, each));
+        shut.extend(look(&mut extractor, place, top, &dir, meant, each));
     }
     Ok(shut)
 }
 
 fn look(
-    placer: &mut Placer<'_>,
-    place: &Place,
+    extractor: &mut Extractor<'_>,
+    place: &ExtractRoot,
     top: &[u8],
     dir: &Open,
     meant: &Meant<'_>,
-    each: &mut dyn FnMut(&mut Placer<'_>, &[u8]),
+    each: &mut dyn FnMut(&mut Extractor<'_>, &[u8]),
 ) -> Option<Shut> {
     if !dir.asked {
         return None;
@@ -84,9 +84,9 @@ fn look(
     let at = join(top, &dir.path);
     let others = place.other_names();
     let called: HashSet<&[u8]> = others.iter().filter(|(p, _)| split(p).0 == at).map(|(_, n)| &n[..]).collect();
-    let found = match placer.list(&at) {
+    let found = match extractor.list(&at) {
         // It could not be made, or is none: the restore told of it.
-        Err(PlaceError::NotADirectory) => return None,
+        Err(ExtractError::NotADirectory) => return None,
         Err(e) => return Some((at, e)),
         Ok(found) => found,
     };
@@ -96,7 +96,7 @@ fn look(
         let ours = [KEPT_PREFIX, NEW_PREFIX].iter().any(|begin| name.starts_with(begin.as_bytes()));
         let known = dir.names.contains(&name) || called.contains(&name[..]) || ours;
         if !known && (meant.asked)(&path, is_dir) && !(meant.left_out)(&path, is_dir) {
-            each(placer, &join(&at, &name));
+            each(extractor, &join(&at, &name));
         }
     }
     None

@@ -9,7 +9,7 @@ use super::judge::{First, Look, Stands, is_right};
 use super::{Cause, OpenSectors, Progress, RestoreError, RestoreReport, Settings, SharedReport, Wish, join, link};
 use crate::database;
 use crate::entry::{Entry, Extent, Kind};
-use crate::place::{Overwrite, Place, PlaceError, PlacedFile, Placer};
+use crate::extract::{Overwrite, ExtractRoot, ExtractError, PlacedFile, Extractor};
 
 mod lanes;
 mod reading;
@@ -108,7 +108,7 @@ impl Window {
     /// Restores everything in the window and empties it.
     pub fn run(
         &mut self,
-        place: &Place,
+        place: &ExtractRoot,
         sectors: &dyn OpenSectors,
         settings: &Settings,
         progress: &Progress,
@@ -144,7 +144,7 @@ impl Window {
 
     fn run_once(
         &mut self,
-        place: &Place,
+        place: &ExtractRoot,
         sectors: &dyn OpenSectors,
         settings: &Settings,
         progress: &Progress,
@@ -157,18 +157,18 @@ impl Window {
         let shared = Mutex::new(report);
         let run = Run { window: &window, place, sectors, settings, progress, report: &shared, unmade: &unmade };
         if !settings.fresh {
-            run.parallel(window.files.len().div_ceil(64), |placer, i| {
+            run.parallel(window.files.len().div_ceil(64), |extractor, i| {
                 for w in window.files.iter().skip(i * 64).take(64) {
-                    if let Some(stands) = run.is_there(placer, &w.wish, &w.at) {
+                    if let Some(stands) = run.is_there(extractor, &w.wish, &w.at) {
                         w.kept.store(true, Ordering::SeqCst);
                         w.failed.store(stands == Stands::Stays, Ordering::SeqCst);
                     }
                 }
             })?;
         }
-        run.parallel(window.simple.len().div_ceil(TASK_SIMPLE), |placer, i| {
+        run.parallel(window.simple.len().div_ceil(TASK_SIMPLE), |extractor, i| {
             for (wish, at) in window.simple.iter().skip(i * TASK_SIMPLE).take(TASK_SIMPLE) {
-                run.simple(placer, wish, at);
+                run.simple(extractor, wish, at);
             }
         })?;
         let done = run.read_content();
@@ -177,9 +177,9 @@ impl Window {
         }
         done?;
         // Files of holes alone have no stretch that would complete them.
-        let mut placer = place.worker();
+        let mut extractor = place.worker();
         for w in window.files.iter().filter(|w| w.left.load(Ordering::SeqCst) == 0 && run.untouched(w)) {
-            run.complete(&mut placer, w);
+            run.complete(&mut extractor, w);
         }
         self.unmade = std::mem::take(&mut *unmade.lock().unwrap_or_else(|e| e.into_inner()));
         let mut heirs = HashSet::new();
@@ -187,7 +187,7 @@ impl Window {
             match self.inherit(e, at, holder) {
                 Heir::Link(e, at, holder) if heirs.contains(&holder) => self.links.push((e, at, holder)),
                 Heir::Link(wish, at, holder) => {
-                    let done = run.link(&mut placer, &wish, &at, &holder);
+                    let done = run.link(&mut extractor, &wish, &at, &holder);
                     run.placed(&wish.entry, &at, done);
                 }
                 Heir::Lost(at, why, cause) => run.fail(&at, why, cause),
@@ -199,9 +199,9 @@ impl Window {
         }
         run.not_stopped()?;
         if settings.verify {
-            run.parallel(window.files.len().div_ceil(16), |placer, i| {
+            run.parallel(window.files.len().div_ceil(16), |extractor, i| {
                 for w in window.files.iter().skip(i * 16).take(16) {
-                    run.verify(placer, w);
+                    run.verify(extractor, w);
                 }
             })?;
         }
@@ -219,7 +219,7 @@ enum Heir {
 
 struct Run<'a, 'r> {
     window: &'a Window,
-    place: &'a Place,
+    place: &'a ExtractRoot,
     sectors: &'a dyn OpenSectors,
     settings: &'a Settings,
     progress: &'a Progress,
@@ -244,7 +244,7 @@ impl Run<'_, '_> {
 
     /// Something else stays in its place: its further names get it all the same.
     fn stays(&self, e: &Entry, at: &[u8]) {
-        self.remember(e, at, "", Cause::Place);
+        self.remember(e, at, "", Cause::Destination);
         self.with_report(|r| r.stayed += 1);
     }
 
@@ -253,7 +253,7 @@ impl Run<'_, '_> {
             let mut unmade = self.unmade.lock().unwrap_or_else(|e| e.into_inner());
             if unmade.len() < UNMADE_MAX {
                 let what = match cause {
-                    Cause::Place => Unmade::Free(Box::new(e.clone())),
+                    Cause::Destination => Unmade::Free(Box::new(e.clone())),
                     _ => Unmade::Lost(why.to_owned(), cause),
                 };
                 unmade.insert(at.to_vec(), what);
@@ -272,19 +272,19 @@ impl Run<'_, '_> {
     /// Runs `n` numbered jobs on the threads of the settings, each with its own placer. Every thread begins in a stretch
     /// of its own and helps the others when that is done: neighbouring jobs write to one file or directory, and two
     /// threads there would wait for each other.
-    fn parallel(&self, n: usize, job: impl Fn(&mut Placer<'_>, usize) + Sync) -> Result<(), RestoreError> {
+    fn parallel(&self, n: usize, job: impl Fn(&mut Extractor<'_>, usize) + Sync) -> Result<(), RestoreError> {
         let threads = self.settings.threads.clamp(1, n.max(1));
         let bound = |t: usize| n * t / threads;
         let next: Vec<AtomicUsize> = (0..threads).map(|t| AtomicUsize::new(bound(t))).collect();
         let work = |me: usize| {
-            let mut placer = self.place.worker();
+            let mut extractor = self.place.worker();
             for t in (0..threads).map(|k| (me + k) % threads) {
                 loop {
                     let i = next[t].fetch_add(1, Ordering::SeqCst);
                     if i >= bound(t + 1) || self.progress.stop.load(Ordering::Relaxed) {
                         break;
                     }
-                    job(&mut placer, i);
+                    job(&mut extractor, i);
                 }
             }
         };
@@ -309,44 +309,44 @@ impl Run<'_, '_> {
     }
 
     /// Makes a further name.
-    fn link(&self, placer: &mut Placer<'_>, wish: &Wish, at: &[u8], holder: &[u8]) -> crate::place::Placed {
+    fn link(&self, extractor: &mut Extractor<'_>, wish: &Wish, at: &[u8], holder: &[u8]) -> crate::extract::Extracted {
         let mut stands = Stands::Nothing;
         if !self.settings.fresh {
-            stands = self.look().further(placer, wish, at, First::At(holder))?;
+            stands = self.look().further(extractor, wish, at, First::At(holder))?;
             match stands {
-                Stands::Stays => return Err(PlaceError::Exists),
-                Stands::Other { stored: true } => self.note_stored(placer, at),
+                Stands::Stays => return Err(ExtractError::Exists),
+                Stands::Other { stored: true } => self.note_stored(extractor, at),
                 _ => {}
             }
         }
         let (verify, stop) = (self.settings.verify, &self.progress.stop);
-        link::name(placer, &wish.entry, (at, holder), stands, verify, stop)
+        link::name(extractor, &wish.entry, (at, holder), stands, verify, stop)
     }
 
     fn look(&self) -> Look<'_> {
         Look { place: self.place, key: &self.settings.fingerprint_key, by_time: false }
     }
 
-    fn simple(&self, placer: &mut Placer<'_>, wish: &Wish, at: &[u8]) {
+    fn simple(&self, extractor: &mut Extractor<'_>, wish: &Wish, at: &[u8]) {
         let e = &wish.entry;
-        if !self.settings.fresh && self.is_there(placer, wish, at).is_some() {
+        if !self.settings.fresh && self.is_there(extractor, wish, at).is_some() {
             return;
         }
         let done = match e.meta.kind {
             // It may be a log without content.
             Kind::File => match self.settings.fresh {
                 true => Ok(()),
-                false => refuse_log_of_used(placer, at),
+                false => refuse_log_of_used(extractor, at),
             }
-            .and_then(|()| placer.write_small(at, b"", &e.meta, &e.xattrs)),
-            Kind::Symlink => placer.symlink(at, &e.link, &e.meta, &e.xattrs),
-            Kind::Fifo => placer.fifo(at, &e.meta, &e.xattrs),
-            _ => placer.device(at, &e.meta, &e.xattrs),
+            .and_then(|()| extractor.write_small(at, b"", &e.meta, &e.xattrs)),
+            Kind::Symlink => extractor.symlink(at, &e.link, &e.meta, &e.xattrs),
+            Kind::Fifo => extractor.fifo(at, &e.meta, &e.xattrs),
+            _ => extractor.device(at, &e.meta, &e.xattrs),
         };
         self.placed(e, at, done);
     }
 
-    fn placed(&self, e: &Entry, at: &[u8], done: crate::place::Placed) {
+    fn placed(&self, e: &Entry, at: &[u8], done: crate::extract::Extracted) {
         match done {
             Ok(warnings) => {
                 self.count(e);
@@ -356,21 +356,21 @@ impl Run<'_, '_> {
                     self.with_report(|r| r.lacks(at, false, &warnings));
                 }
             }
-            Err(PlaceError::Exists) => self.stays(e, at),
+            Err(ExtractError::Exists) => self.stays(e, at),
             Err(err) => {
-                if matches!(&err, PlaceError::Io { source, .. } if source.kind() == std::io::ErrorKind::StorageFull) {
+                if matches!(&err, ExtractError::Io { source, .. } if source.kind() == std::io::ErrorKind::StorageFull) {
                     self.with_report(|r| r.no_room = true);
                 }
-                self.fail_entry(e, at, err.to_string(), Cause::Place);
+                self.fail_entry(e, at, err.to_string(), Cause::Destination);
             }
         }
     }
 
     /// Writes a stretch; `false` if it is not what its fingerprint says.
-    fn write(&self, placer: &mut Placer<'_>, s: &Stretch, data: &[u8]) -> bool {
+    fn write(&self, extractor: &mut Extractor<'_>, s: &Stretch, data: &[u8]) -> bool {
         let Some(w) = self.window.files.get(s.file as usize) else { return true };
         if w.failed.load(Ordering::SeqCst) {
-            self.one_less(placer, w);
+            self.one_less(extractor, w);
             return true;
         }
         if *blake3::keyed_hash(&self.settings.fingerprint_key, data).as_bytes() != s.fingerprint {
@@ -384,42 +384,42 @@ impl Run<'_, '_> {
         }
         if let [Extent::Data { .. }] = w.wish.entry.extents[..] {
             w.left.store(0, Ordering::SeqCst);
-            self.write_whole(placer, w, data);
+            self.write_whole(extractor, w, data);
             return true;
         }
-        let written = self.file(placer, w).and_then(|f| f.write_at(data, s.file_offset));
+        let written = self.file(extractor, w).and_then(|f| f.write_at(data, s.file_offset));
         if let Err(e) = written
             && !w.failed.swap(true, Ordering::SeqCst)
         {
             self.placed(&w.wish.entry, &w.at, Err(e));
         }
-        self.one_less(placer, w);
+        self.one_less(extractor, w);
         true
     }
 
     /// Writes a file of one stretch.
-    fn write_whole(&self, placer: &mut Placer<'_>, w: &Wanted, data: &[u8]) {
+    fn write_whole(&self, extractor: &mut Extractor<'_>, w: &Wanted, data: &[u8]) {
         if is_index(&w.at, data) {
             // There is nothing to be verified.
             return w.failed.store(true, Ordering::SeqCst);
         }
         let e = &w.wish.entry;
-        let done = self.free_first(placer, w).and_then(|()| {
+        let done = self.free_first(extractor, w).and_then(|()| {
             // The old file is replaced only now that the new one is complete.
-            placer.write_small_with(&w.at, data, &e.meta, &e.xattrs, |placer, old| self.make_way(placer, w, old))
+            extractor.write_small_with(&w.at, data, &e.meta, &e.xattrs, |extractor, old| self.make_way(extractor, w, old))
         });
         w.failed.store(done.is_err(), Ordering::SeqCst);
         self.placed(&w.wish.entry, &w.at, done);
     }
 
     /// The file under way, created at the first stretch.
-    fn file(&self, placer: &mut Placer<'_>, w: &Wanted) -> Result<Arc<PlacedFile>, PlaceError> {
+    fn file(&self, extractor: &mut Extractor<'_>, w: &Wanted) -> Result<Arc<PlacedFile>, ExtractError> {
         let mut open = w.open.lock().unwrap_or_else(|e| e.into_inner());
         if let Some(f) = &*open {
             return Ok(f.clone());
         }
-        self.free_first(placer, w)?;
-        let f = Arc::new(placer.create_file(&w.at, w.wish.entry.meta.size)?);
+        self.free_first(extractor, w)?;
+        let f = Arc::new(extractor.create_file(&w.at, w.wish.entry.meta.size)?);
         *open = Some(f.clone());
         Ok(f)
     }
@@ -430,40 +430,40 @@ impl Run<'_, '_> {
     }
 
     /// A stretch is dealt with; the last one completes the file.
-    fn one_less(&self, placer: &mut Placer<'_>, w: &Wanted) {
+    fn one_less(&self, extractor: &mut Extractor<'_>, w: &Wanted) {
         if w.left.fetch_sub(1, Ordering::SeqCst) == 1 {
-            self.complete(placer, w);
+            self.complete(extractor, w);
         }
     }
 
     /// Removes what is half written.
     fn give_up(&self) {
-        let mut placer = self.place.worker();
+        let mut extractor = self.place.worker();
         for w in &self.window.files {
             if let Some(file) = w.open.lock().unwrap_or_else(|e| e.into_inner()).take() {
                 // Best effort: the next run knows it by its mode.
-                let _ = placer.give_up(&w.at, &file);
+                let _ = extractor.give_up(&w.at, &file);
             }
         }
     }
 
-    fn complete(&self, placer: &mut Placer<'_>, w: &Wanted) {
+    fn complete(&self, extractor: &mut Extractor<'_>, w: &Wanted) {
         if w.failed.load(Ordering::SeqCst) {
             let open = w.open.lock().unwrap_or_else(|e| e.into_inner()).take();
-            if let Some(Err(e)) = open.map(|file| placer.give_up(&w.at, &file)) {
+            if let Some(Err(e)) = open.map(|file| extractor.give_up(&w.at, &file)) {
                 self.with_report(|r| r.warn(&w.at, format!("its incomplete file is still there: {e}")));
             }
             return;
         }
-        let done = self.file(placer, w).and_then(|f| {
-            let way = placer.is_under_way(&w.at, &f).and_then(|()| self.make_way(placer, w, f.is_beside()));
+        let done = self.file(extractor, w).and_then(|f| {
+            let way = extractor.is_under_way(&w.at, &f).and_then(|()| self.make_way(extractor, w, f.is_beside()));
             if let Err(e) = way {
                 // The first failure tells more.
-                let _ = placer.give_up(&w.at, &f);
+                let _ = extractor.give_up(&w.at, &f);
                 return Err(e);
             }
             let lacks = f.finish(&w.wish.entry.meta, &w.wish.entry.xattrs)?;
-            placer.land_file(&w.at, &f)?;
+            extractor.land_file(&w.at, &f)?;
             Ok(lacks)
         });
         w.failed.store(done.is_err(), Ordering::SeqCst);
@@ -472,51 +472,51 @@ impl Run<'_, '_> {
     }
 
     /// Where the rule gives up what is there before the new file is begun, a database in use is refused here.
-    fn free_first(&self, placer: &mut Placer<'_>, w: &Wanted) -> Result<(), PlaceError> {
+    fn free_first(&self, extractor: &mut Extractor<'_>, w: &Wanted) -> Result<(), ExtractError> {
         if self.settings.fresh || self.place.overwrite() != Overwrite::Always {
             return Ok(());
         }
-        refuse_if_used(placer, &w.at)?;
+        refuse_if_used(extractor, &w.at)?;
         if w.lone_log.load(Ordering::SeqCst) {
-            refuse_beside_database(placer, &w.at)?;
+            refuse_beside_database(extractor, &w.at)?;
         }
-        refuse_log_of_used(placer, &w.at)
+        refuse_log_of_used(extractor, &w.at)
     }
 
     /// Puts aside what SQLite would lay over a database, now that the database is about to stand there.
-    fn make_way(&self, placer: &mut Placer<'_>, w: &Wanted, old: bool) -> Result<(), PlaceError> {
+    fn make_way(&self, extractor: &mut Extractor<'_>, w: &Wanted, old: bool) -> Result<(), ExtractError> {
         match w.database.load(Ordering::SeqCst) {
             _ if self.settings.fresh => Ok(()),
-            true => self.window.logs.make_way(placer, &w.at, old),
-            false if w.lone_log.load(Ordering::SeqCst) => refuse_beside_database(placer, &w.at),
-            false => refuse_log_of_used(placer, &w.at),
+            true => self.window.logs.make_way(extractor, &w.at, old),
+            false if w.lone_log.load(Ordering::SeqCst) => refuse_beside_database(extractor, &w.at),
+            false => refuse_log_of_used(extractor, &w.at),
         }
     }
 
     /// Whether a file that is right already is a database with the log of another state beside it. Then both go aside, where
     /// they are whole, and it is made anew.
-    fn has_other_log(&self, placer: &mut Placer<'_>, e: &Entry, at: &[u8]) -> bool {
+    fn has_other_log(&self, extractor: &mut Extractor<'_>, e: &Entry, at: &[u8]) -> bool {
         // Databases consist of pages, and a look at the size costs nothing.
         e.meta.size > 0
             && e.meta.size.is_multiple_of(512)
-            && self.window.logs.has_other(placer, at).unwrap_or(false)
-            && matches!(placer.existing(at), Ok(Some((_, file))) if database::is_one(&file).unwrap_or(false))
+            && self.window.logs.has_other(extractor, at).unwrap_or(false)
+            && matches!(extractor.existing(at), Ok(Some((_, file))) if database::is_one(&file).unwrap_or(false))
     }
 
     /// Looks at what stands where an entry goes, and answers it if there is nothing left to do.
-    fn is_there(&self, placer: &mut Placer<'_>, wish: &Wish, at: &[u8]) -> Option<Stands> {
+    fn is_there(&self, extractor: &mut Extractor<'_>, wish: &Wish, at: &[u8]) -> Option<Stands> {
         // If it cannot be looked at, making the entry says why.
-        let stands = self.look().at(placer, wish, at).ok()?;
+        let stands = self.look().at(extractor, wish, at).ok()?;
         match stands {
             Stands::Nothing | Stands::Other { stored: false } => None,
             Stands::Stays => {
                 self.stays(&wish.entry, at);
                 Some(stands)
             }
-            Stands::Same if wish.entry.meta.kind == Kind::File && !self.has_other_log(placer, &wish.entry, at) => {
+            Stands::Same if wish.entry.meta.kind == Kind::File && !self.has_other_log(extractor, &wish.entry, at) => {
                 // If this fails it is written anew, which says what is wrong if that fails too.
-                let Ok(warnings) = placer.touch_up(at, &wish.entry.meta, &wish.entry.xattrs) else {
-                    self.note_stored(placer, at);
+                let Ok(warnings) = extractor.touch_up(at, &wish.entry.meta, &wish.entry.xattrs) else {
+                    self.note_stored(extractor, at);
                     return None;
                 };
                 self.count(&wish.entry);
@@ -528,23 +528,23 @@ impl Run<'_, '_> {
             }
             // It is made anew, and nothing is lost with what is there.
             Stands::Same | Stands::Shared | Stands::Other { stored: true } => {
-                self.note_stored(placer, at);
+                self.note_stored(extractor, at);
                 None
             }
         }
     }
 
-    fn note_stored(&self, placer: &mut Placer<'_>, at: &[u8]) {
-        if let Ok(Some(Some(now))) = placer.seen(at) {
+    fn note_stored(&self, extractor: &mut Extractor<'_>, at: &[u8]) {
+        if let Ok(Some(Some(now))) = extractor.seen(at) {
             self.place.note_stored(at.to_vec(), now);
         }
     }
 
-    fn verify(&self, placer: &mut Placer<'_>, w: &Wanted) {
+    fn verify(&self, extractor: &mut Extractor<'_>, w: &Wanted) {
         let key = &self.settings.fingerprint_key;
-        if !w.failed.load(Ordering::SeqCst) && !is_right(placer, &w.at, &w.wish.entry, key) {
+        if !w.failed.load(Ordering::SeqCst) && !is_right(extractor, &w.at, &w.wish.entry, key) {
             let why = "what was written does not read back as it should: is the disk failing?";
-            self.fail(&w.at, why.into(), Cause::Place);
+            self.fail(&w.at, why.into(), Cause::Destination);
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::common::{copy, frame, meta, raw_of};
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::crypto::keyed_fingerprint;
 use zoneward_sectors::entry::{Entry, Extent, Kind, Meta};
-use zoneward_sectors::place::Place;
+use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::restore::{NoCopy, OpenSectors, Progress, RestoreReport, Settings, restore};
 use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
 
@@ -91,7 +91,7 @@ fn picture(at: &Path) -> BTreeMap<PathBuf, Seen> {
 /// Restores these entries twice, into nothing and then over what came of it; the first report.
 fn run(y: &Yard, top: &[u8], entries: &[Entry]) -> RestoreReport {
     let before = picture(&y.outside);
-    let (place, sectors) = (Place::open(&y.dest).unwrap(), sectors());
+    let (place, sectors) = (ExtractRoot::open(&y.dest).unwrap(), sectors());
     let once = |fresh: bool| {
         let settings = Settings { threads: 2, verify: !fresh, fresh, fingerprint_key: KEY };
         let all = entries.iter().cloned().map(Ok::<_, CatalogError>);

@@ -1,4 +1,4 @@
-//! Requests to one bucket: the storage library makes them, [`Door`] gives them the shape that the bucket wants.
+//! Requests to one bucket: the storage library makes them, [`BucketClient`] gives them the shape that the bucket wants.
 
 use std::error::Error;
 use std::fmt::{self, Write as _};
@@ -15,7 +15,7 @@ use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload, RetryConfig};
 use serde::Deserialize;
 
-use super::door::{AnswerMax, Door, Knock, Porter};
+use super::dialect::{AnswerMax, BucketClient, BucketRequest, StoreConnector};
 use super::lock::Keep;
 use crate::credentials::Credentials;
 use crate::errors::{NO_BUCKET, Op, Retry, TargetError};
@@ -35,7 +35,7 @@ const NEVER: [&str; 4] = ["NoSuchUpload", "InvalidPart", "InvalidPartOrder", "En
 /// One bucket, or a folder in it.
 pub(super) struct Client {
     store: AmazonS3,
-    pub(super) door: Arc<Door>,
+    pub(super) bucket_client: Arc<BucketClient>,
     /// The folder in the bucket, with a slash at the end unless it is empty.
     pub(super) folder: String,
     /// The target's URL, for people.
@@ -85,9 +85,9 @@ impl Client {
         let (key_id, secret_key) = (needed("access_key_id")?, needed("secret_access_key")?);
         let token = credentials.and_then(|c| c.get("session_token")).filter(|t| is_plain(t)).map(str::to_owned);
         let credential = AwsCredential { key_id, secret_key, token };
-        let door = Arc::new(Door::new(url, Wire::new(credentials, &what, checked)?, credential));
+        let bucket_client = Arc::new(BucketClient::new(url, Wire::new(credentials, &what, checked)?, credential));
         let builder = AmazonS3Builder::new()
-            .with_endpoint(door.base())
+            .with_endpoint(bucket_client.base())
             .with_bucket_name(&url.bucket)
             .with_region("none")
             .with_skip_signature(true)
@@ -95,7 +95,7 @@ impl Client {
             // Not every store knows the request that removes many.
             .with_disable_bulk_delete(true)
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-            .with_http_connector(Porter(door.clone()));
+            .with_http_connector(StoreConnector(bucket_client.clone()));
         let bad = |_| TargetError::Protocol { op, what: what.clone(), reason: "the URL cannot be used".to_owned() };
         let store = builder.build().map_err(bad)?;
         let folder = if url.folder.is_empty() { String::new() } else { format!("{}/", url.folder) };
@@ -104,7 +104,7 @@ impl Client {
             what: what.clone(),
             reason: "the folder's name has characters that are not safe in a bucket".to_owned(),
         })?;
-        Ok(Self { store, door, folder, url: what, protection: tokio::sync::OnceCell::new(), lock_s: AtomicU64::new(0) })
+        Ok(Self { store, bucket_client, folder, url: what, protection: tokio::sync::OnceCell::new(), lock_s: AtomicU64::new(0) })
     }
 
     /// The target's URL, for people.
@@ -113,7 +113,7 @@ impl Client {
     }
 
     pub fn moved(&self) -> (u64, u64) {
-        self.door.wire.moved()
+        self.bucket_client.wire.moved()
     }
 
     pub(super) fn path(&self, key: &str) -> Path {
@@ -320,7 +320,7 @@ impl Client {
         let path = own.key.map(|key| format!("/{}", encode(self.path(key).as_ref(), true))).unwrap_or_default();
         let query = if own.query.is_empty() { String::new() } else { format!("?{}", own.query) };
         let Own { method, headers, body, answer_max, .. } = own;
-        self.door.ask(&Knock { method, rest: format!("{path}{query}"), headers, body, answer_max }).await
+        self.bucket_client.ask(&BucketRequest { method, rest: format!("{path}{query}"), headers, body, answer_max }).await
     }
 
     /// One page of what lies below a folder, by names relative to it; with `folders`, of the folders directly in it.

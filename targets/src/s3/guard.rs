@@ -11,7 +11,7 @@ use super::sector_key;
 use crate::errors::{Op, TargetError};
 use crate::limits::{GUARD_MAX, MARKS_MAX, REPLACED_MAX};
 use crate::net::WireError;
-use crate::net::place;
+use crate::net::object_names;
 use crate::target::{Guarded, ObjectName};
 
 /// All that the bucket has under one name.
@@ -51,15 +51,15 @@ pub(super) async fn guard(
     if p.versions != Some(true) {
         return Ok(out);
     }
-    let all = match c.versions(op, c.url(), &format!("{}/", place::sectors(alias))).await {
+    let all = match c.versions(op, c.url(), &format!("{}/", object_names::sectors(alias))).await {
         // It may not even look.
         Err(TargetError::Denied { .. }) => return Ok(Guarded { unlocked: living.len() as u64 + 1, ..out }),
         all => all?,
     };
     let sectors = by_key(&all);
     // Zoneward never deletes the objects beside the sectors. A marker that hides one was put there by somebody else.
-    let mut beside = vec![place::MARKER.to_owned()];
-    beside.extend(ObjectName::ALL.into_iter().filter(|name| name.is_guarded()).map(|name| place::object(alias, name)));
+    let mut beside = vec![object_names::MARKER.to_owned()];
+    beside.extend(ObjectName::ALL.into_iter().filter(|name| name.is_guarded()).map(|name| object_names::object(alias, name)));
     let mut to_lock = Vec::new();
     for key in &beside {
         let all = c.versions(op, key, key).await?;
@@ -150,9 +150,9 @@ pub(super) async fn replaced(c: &Client, op: Op, key: &str, limit: u64) -> Resul
 }
 
 fn lives(alias: ZoneAlias, key: &str, living: &BTreeSet<CopyId>) -> bool {
-    let prefix = format!("{}/", place::sectors(alias));
+    let prefix = format!("{}/", object_names::sectors(alias));
     // Objects that are not our sectors are left alone.
-    key.strip_prefix(&prefix).and_then(place::sector_of).is_none_or(|copy| living.contains(&copy))
+    key.strip_prefix(&prefix).and_then(object_names::sector_of).is_none_or(|copy| living.contains(&copy))
 }
 
 /// Its delete markers, the newest last: as long as that is there, an older version does not show.

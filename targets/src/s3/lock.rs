@@ -244,7 +244,7 @@ impl Client {
             return Ok(false);
         }
         let path = encode(self.path(&version.key).as_ref(), true);
-        let source = format!("/{}/{path}?versionId={}", self.door.bucket, encode(&version.id, false));
+        let source = format!("/{}/{path}?versionId={}", self.bucket_client.bucket, encode(&version.id, false));
         let mut own = Own::new(Method::PUT, Some(&version.key), String::new());
         let Ok(source) = HeaderValue::from_str(&source) else { return Ok(false) };
         own.headers.insert(COPY_SOURCE, source);

@@ -4,7 +4,7 @@ mod locked;
 mod locking;
 pub(crate) mod others;
 mod server;
-mod ways;
+mod dialect;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -112,7 +112,7 @@ impl Server {
         if !system && free < a.len.saturating_add(DISK_RESERVE) {
             return Err(Refusal::new(Code::Full, "the disk is full"));
         }
-        let mut room = self.places.reserve(&a.who, a.len, if system { SYSTEM_BEYOND_QUOTA } else { 0 })?;
+        let mut room = self.accounts.reserve(&a.who, a.len, if system { SYSTEM_BEYOND_QUOTA } else { 0 })?;
         let (server, spare) = (self.clone(), Vec::with_capacity(PIECE_LEN));
         let mut writing = Writing { server, sink: slot.take(), spare, running: None };
         // A client that sends a byte now and then must not hold its turn for ever.

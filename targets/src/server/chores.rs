@@ -151,14 +151,14 @@ impl Server {
     /// Purges what its lock let go.
     pub(super) fn purge_due(&self) {
         let now = self.now_ms();
-        for (alias, account) in self.places.zones() {
+        for (alias, account) in self.accounts.zones() {
             let purged = (|| -> Result<(), TargetError> {
                 for aside in self.target.list_aside(alias)? {
                     if self.locked_ms(aside.mark, now) > 0 {
                         continue;
                     }
                     self.target.purge(alias, aside)?;
-                    self.places.give_back(&account, aside.len);
+                    self.accounts.give_back(&account, aside.len);
                     if self.target.len(alias, aside.copy)?.is_none() {
                         // Without its sector a hash tells nothing; one that stays does no harm.
                         let _ = fsx::remove_file(&hashes_path(&self.own, alias, aside.copy));
@@ -168,7 +168,7 @@ impl Server {
                 for replaced in self.target.list_replaced(alias)? {
                     if self.locked_ms(replaced.mark, now) == 0 {
                         self.target.purge_replaced(alias, replaced)?;
-                        self.places.give_back(&account, replaced.len);
+                        self.accounts.give_back(&account, replaced.len);
                     }
                 }
                 Ok(())
@@ -193,7 +193,7 @@ impl Server {
     pub(super) fn scrub(&self, pause: &mut dyn FnMut(Duration) -> bool) -> std::io::Result<()> {
         let mut state = ScrubState { format: 1, ..ScrubState::default() };
         let (began, mut read, mut ended) = (Instant::now(), 0u64, false);
-        for (alias, _) in self.places.zones() {
+        for (alias, _) in self.accounts.zones() {
             let mut report = ScrubReport::default();
             for (copy, _) in self.target.list(alias).map_err(std::io::Error::other)?.sectors {
                 let mut pace = |bytes: usize| {

@@ -192,7 +192,7 @@ impl Server {
     fn at_zone(&self, req: &HttpRequest, role: Role) -> Result<(Who, ZoneAlias, bool), Refusal> {
         let who = self.who(req, Some(role))?;
         let alias = part(req, "alias")?;
-        let mine = self.places.mine(&who, alias)?;
+        let mine = self.accounts.mine(&who, alias)?;
         Ok((who, alias, mine))
     }
 
@@ -207,7 +207,7 @@ async fn document(server: ServerData, req: HttpRequest) -> Reply {
     let who = server.who(&req, None)?;
     let document = on_disk(&server, move |s| {
         let room = s.target.capabilities();
-        let used = s.places.used(&who.name);
+        let used = s.accounts.used(&who.name);
         let free = room.free_bytes.unwrap_or(0).saturating_sub(DISK_RESERVE);
         Ok(Document {
             protocol: VERSION,
@@ -233,7 +233,7 @@ async fn document(server: ServerData, req: HttpRequest) -> Reply {
 
 async fn zones(server: ServerData, req: HttpRequest) -> Reply {
     let who = server.who(&req, Some(Role::Auditor))?;
-    json(&Zones { zones: server.places.zones_of(&who.name) })
+    json(&Zones { zones: server.accounts.zones_of(&who.name) })
 }
 
 /// The part of a sorted list that follows `after`.
@@ -277,7 +277,7 @@ async fn begin(server: ServerData, req: HttpRequest) -> Reply {
     let epoch = if req.headers().contains_key(TURN) { Some(number(&req, TURN)?) } else { None };
     let system = field(&req, SYSTEM) == Some("?1");
     let name = who.name.clone();
-    on_disk(&server, move |s| s.places.claim(&s.target, &who, key.0)).await?;
+    on_disk(&server, move |s| s.accounts.claim(&s.target, &who, key.0)).await?;
     let offset = server.clone().into_inner().begin(key, &name, &writer, epoch, system).await?;
     Ok(HttpResponse::Created()
         .insert_header((UPLOAD_OFFSET, offset.to_string()))
@@ -473,11 +473,11 @@ async fn put_object(server: ServerData, req: HttpRequest, payload: Payload) -> R
     let (alias, name): (ZoneAlias, _) = (part(&req, "alias")?, object(&req)?);
     let bytes = body(payload, OBJECT_LEN_MAX as usize).await?;
     let work = move |s: &Server| {
-        s.places.claim(&s.target, &who, alias)?;
+        s.accounts.claim(&s.target, &who, alias)?;
         let room = s.target.put_object_keeping(alias, name, &bytes, (s.now_ms(), s.lock_ms()))?;
         // An account whose quota is used up must still be able to say what it holds.
-        s.places.charge(&who.name, room.taken);
-        s.places.give_back(&who.name, room.freed);
+        s.accounts.charge(&who.name, room.taken);
+        s.accounts.give_back(&who.name, room.freed);
         Ok(())
     };
     on_disk(&server, work).await?;

@@ -267,7 +267,7 @@ impl Server {
         let sealed = tokio::task::spawn_blocking(move || taken.seal(&again, key, len)).await.map_err(failed_thread);
         drop(sink);
         self.uploads.let_go(key, writer);
-        self.places.give_back(account, sealed??);
+        self.accounts.give_back(account, sealed??);
         Ok(())
     }
 
@@ -295,7 +295,7 @@ impl Server {
             Ok(len)
         };
         let gone = tokio::task::spawn_blocking(gone).await.map_err(failed_thread)??;
-        self.places.give_back(account, gone);
+        self.accounts.give_back(account, gone);
         Ok(())
     }
 

@@ -17,7 +17,7 @@ use crate::errors::{Op, TargetError};
 use crate::limits::MARKER_LEN_MAX;
 use crate::marker;
 use crate::net::parts::Which;
-use crate::net::place;
+use crate::net::object_names;
 use crate::url::SftpUrl;
 
 /// A disk with no more free bytes than this counts as full when a write fails.
@@ -70,11 +70,11 @@ impl RemoteFolder {
     }
 
     pub fn incoming(&self, which: Which) -> String {
-        self.path(&format!("{}/{}", place::incoming(which.alias), which.copy))
+        self.path(&format!("{}/{}", object_names::incoming(which.alias), which.copy))
     }
 
     pub fn sector(&self, which: Which) -> String {
-        self.path(&format!("{}/{}", place::sectors(which.alias), place::sector_name(which.copy)))
+        self.path(&format!("{}/{}", object_names::sectors(which.alias), object_names::sector_name(which.copy)))
     }
 
     pub fn sealed_len(&self, op: Op, which: Which) -> Result<Option<u64>, TargetError> {

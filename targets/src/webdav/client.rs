@@ -15,7 +15,7 @@ use quick_xml::events::Event;
 use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
 use crate::limits::{ANSWER_LEN_MAX, NAMES_MAX, PART_LEN};
-use crate::net::{Ask, HttpAnswer, Wire, WireError, place};
+use crate::net::{Ask, HttpAnswer, Wire, WireError, object_names};
 use crate::url::WebDavUrl;
 
 /// Bytes of a listing: a folder of 8,200 parts has about 3 MiB.
@@ -253,7 +253,7 @@ impl Client {
 
     /// Refuses a web server that takes files but cannot list them.
     pub async fn must_list(&self, op: Op, what: &str) -> Result<(), TargetError> {
-        match self.propfind(place::ZONES).await {
+        match self.propfind(object_names::ZONES).await {
             Err(WireError::Status { status, .. }) if matches!(status.as_u16(), 405 | 501) => {
                 let reason = "it cannot list: WebDAV is off in this folder, or nginx lacks dav_ext_methods PROPFIND";
                 Err(TargetError::Protocol { op, what: what.to_owned(), reason: reason.to_owned() })

@@ -10,7 +10,7 @@ use zoneward_base::ids::ZoneAlias;
 use super::client::Client;
 use crate::errors::{Op, TargetError};
 use crate::limits::REPLACED_MAX;
-use crate::net::place;
+use crate::net::object_names;
 use crate::target::ObjectName;
 
 /// How often a reader looks again because what it found was replaced meanwhile.
@@ -27,7 +27,7 @@ fn read_name(name: &str, file: &str) -> Option<Version> {
 
 /// All versions, the newest first.
 async fn versions(client: &Client, op: Op, alias: ZoneAlias, name: ObjectName) -> Result<Vec<Version>, TargetError> {
-    let entries = client.list(op, &place::zone(alias)).await?;
+    let entries = client.list(op, &object_names::zone(alias)).await?;
     let names = entries.iter().filter(|e| !e.folder).filter_map(|e| read_name(&e.name, name.file_name()));
     let mut all: Vec<Version> = names.collect();
     all.sort_unstable_by(|a, b| b.cmp(a));
@@ -35,7 +35,7 @@ async fn versions(client: &Client, op: Op, alias: ZoneAlias, name: ObjectName) -
 }
 
 pub(super) async fn put(client: &Client, alias: ZoneAlias, name: ObjectName, bytes: Bytes) -> Result<(), TargetError> {
-    let (op, what, folder) = (Op::PutObject, place::object(alias, name), place::zone(alias));
+    let (op, what, folder) = (Op::PutObject, object_names::object(alias, name), object_names::zone(alias));
     let before = versions(client, op, alias, name).await?;
     let number = before.first().map_or(1, |(n, _)| n.saturating_add(1));
     let path = format!("{folder}/{}.{number:020}.{}", name.file_name(), sha256(&[&bytes]));
@@ -48,7 +48,7 @@ pub(super) async fn put(client: &Client, alias: ZoneAlias, name: ObjectName, byt
 }
 
 pub(super) async fn get(client: &Client, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Bytes, TargetError> {
-    let (op, what, folder) = (Op::GetObject, place::object(alias, name), place::zone(alias));
+    let (op, what, folder) = (Op::GetObject, object_names::object(alias, name), object_names::zone(alias));
     let (mut torn, mut denied) = (false, None);
     for _ in 0..LOOKS_MAX {
         let all = versions(client, op, alias, name).await?;
@@ -81,7 +81,7 @@ pub(super) async fn replaced(
     name: ObjectName,
     limit: u64,
 ) -> Result<Vec<Vec<u8>>, TargetError> {
-    let (op, what, folder) = (Op::GetObject, place::object(alias, name), place::zone(alias));
+    let (op, what, folder) = (Op::GetObject, object_names::object(alias, name), object_names::zone(alias));
     let mut out = Vec::new();
     for (_, version) in versions(client, op, alias, name).await?.iter().skip(1).take(REPLACED_MAX) {
         match client.get(op, &what, &format!("{folder}/{version}"), limit).await {

@@ -14,7 +14,7 @@ use crate::errors::{Op, TargetError};
 use crate::limits::PART_LEN;
 use crate::net::Patience;
 use crate::net::parts::{Part, PartStore, Unfinished, Which};
-use crate::net::place::{self, exact};
+use crate::net::object_names::{self, exact};
 use crate::target::Listing;
 
 const SUFFIX: &str = ".zws";
@@ -30,7 +30,7 @@ pub(super) struct Sealed {
 /// The folder that holds what begins with the same two digits.
 fn shard(which: Which) -> String {
     let name = which.copy.to_string();
-    format!("{}/{}", place::sectors(which.alias), name.get(..2).unwrap_or_default())
+    format!("{}/{}", object_names::sectors(which.alias), name.get(..2).unwrap_or_default())
 }
 
 pub(super) fn parts_folder(which: Which, upload: &str) -> String {
@@ -42,7 +42,7 @@ pub(super) fn part_name(index: u64) -> String {
 }
 
 fn note(which: Which) -> String {
-    format!("{}/{}", place::incoming(which.alias), which.copy)
+    format!("{}/{}", object_names::incoming(which.alias), which.copy)
 }
 
 /// Parses the name of a seal.
@@ -125,7 +125,7 @@ pub(super) async fn remove(client: &Client, which: Which) -> Result<(), TargetEr
 
 /// Looks through all shards of a zone but this one.
 async fn sweep_all(client: &Client, alias: ZoneAlias, but: &str) -> Result<(), TargetError> {
-    let folder = place::sectors(alias);
+    let folder = object_names::sectors(alias);
     let all = client.list(Op::Remove, &folder).await?.into_iter();
     let shards = all.filter(|e| e.folder && e.name.len() == 2).map(|e| format!("{folder}/{}", e.name));
     let one = |shard: String| async move {
@@ -157,7 +157,7 @@ async fn dead(client: &Client, alias: ZoneAlias, shard: &str, parts: Vec<Parts>)
     if dead.is_empty() {
         return Ok(Vec::new());
     }
-    let notes = client.list(op, &place::incoming(alias)).await?;
+    let notes = client.list(op, &object_names::incoming(alias)).await?;
     dead.retain(|(copy, _)| !notes.iter().any(|note| note.name == copy.to_string()));
     Ok(loose(&client.list(op, shard).await?).into_iter().filter(|parts| dead.contains(parts)).collect())
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::reading::Reading;
+use zoneward_consensus::reading::ReadOptions;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, SourceId};
@@ -38,7 +38,7 @@ fn line(source: SourceId, what: &str, command: &str) -> String {
 }
 
 /// Lets this node run the commands of a source as they are now.
-pub fn allow(home: &Path, source: SourceId, reading: &Reading) -> Result<(), HomeError> {
+pub fn allow(home: &Path, source: SourceId, reading: &ReadOptions) -> Result<(), HomeError> {
     add(home, reading.commands().map(|(what, c)| line(source, what, c)))
 }
 
@@ -87,7 +87,7 @@ fn add(home: &Path, lines: impl IntoIterator<Item = String>) -> Result<(), HomeE
 }
 
 /// The first command of a source that this node may not run.
-pub fn first_not_allowed(home: &Path, source: SourceId, reading: &Reading) -> Result<Option<&'static str>, HomeError> {
+pub fn first_not_allowed(home: &Path, source: SourceId, reading: &ReadOptions) -> Result<Option<&'static str>, HomeError> {
     if reading.commands().next().is_none() {
         return Ok(None);
     }
@@ -104,15 +104,15 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let home = home.path();
         let (one, two) = (SourceId([1; 16]), SourceId([2; 16]));
-        let set = Reading { before: Some("stop db".into()), ..Reading::default() };
-        assert_eq!(first_not_allowed(home, one, &Reading::default()).unwrap(), None);
+        let set = ReadOptions { before: Some("stop db".into()), ..ReadOptions::default() };
+        assert_eq!(first_not_allowed(home, one, &ReadOptions::default()).unwrap(), None);
         assert_eq!(first_not_allowed(home, one, &set).unwrap(), Some("before"));
         allow(home, one, &set).unwrap();
         assert_eq!(first_not_allowed(home, one, &set).unwrap(), None);
         assert_eq!(first_not_allowed(home, two, &set).unwrap(), Some("before"));
-        let more = Reading { after: Some("stop db".into()), ..set.clone() };
+        let more = ReadOptions { after: Some("stop db".into()), ..set.clone() };
         assert_eq!(first_not_allowed(home, one, &more).unwrap(), Some("after"));
-        let other = Reading { before: Some("stop db; rm -r /".into()), ..Reading::default() };
+        let other = ReadOptions { before: Some("stop db; rm -r /".into()), ..ReadOptions::default() };
         assert_eq!(first_not_allowed(home, one, &other).unwrap(), Some("before"));
         use std::os::unix::fs::PermissionsExt;
         assert_eq!(std::fs::metadata(list(home)).unwrap().permissions().mode() & 0o777, 0o600);

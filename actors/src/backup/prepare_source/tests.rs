@@ -10,7 +10,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn new(reading: Reading) -> Self {
+    fn new(reading: ReadOptions) -> Self {
         let dir = tempfile::tempdir().unwrap();
         for d in ["home", "data"] {
             fs::create_dir(dir.path().join(d)).unwrap();
@@ -50,14 +50,14 @@ impl Fixture {
 }
 
 /// Commands that write down what they are told, in `log` beside the source.
-fn hooks(before: &str) -> Reading {
+fn hooks(before: &str) -> ReadOptions {
     let log =
         r#"echo "$ZONEWARD_HOOK $ZONEWARD_OUTCOME $ZONEWARD_NODE $ZONEWARD_SOURCE_ID" >> "$ZONEWARD_SOURCE/../log""#;
-    Reading {
+    ReadOptions {
         before: Some(format!("{log}; {before}")),
         after: Some(log.into()),
         snapshot: SnapshotKind::Off,
-        ..Reading::default()
+        ..ReadOptions::default()
     }
 }
 
@@ -89,11 +89,11 @@ fn the_command_after_runs_whatever_happens() {
     let place = Fixture::new(hooks("sleep 60"));
     assert!(matches!(place.ready(true), Err(ZoneError::Interrupted)));
     assert!(place.log().ends_with(&format!("after failed attic {ID}\n")));
-    let limit = Fixture::new(Reading { limit_s: 5, ..hooks("sleep 60") });
+    let limit = Fixture::new(ReadOptions { limit_s: 5, ..hooks("sleep 60") });
     let e = limit.ready(false).unwrap_err();
     assert!(e.to_string().contains("took longer than 5 s"), "{e}");
     assert!(limit.log().ends_with(&format!("after failed attic {ID}\n")));
-    let after = Fixture::new(Reading { after: Some("exit 3".into()), ..hooks("true") });
+    let after = Fixture::new(ReadOptions { after: Some("exit 3".into()), ..hooks("true") });
     let mut ready = after.ready(false).unwrap();
     ready.end(Outcome::Read);
     assert_eq!(ready.failed, 1);
@@ -113,7 +113,7 @@ fn a_command_that_this_node_did_not_allow_does_not_run() {
 #[test]
 fn a_snapshot_command_names_the_folder_to_read() {
     let of = |text: &str| {
-        let place = Fixture::new(Reading {
+        let place = Fixture::new(ReadOptions {
             snapshot: SnapshotKind::Command,
             snapshot_command: Some(text.into()),
             ..hooks("true")
@@ -140,7 +140,7 @@ fn a_snapshot_command_names_the_folder_to_read() {
 fn an_unavailable_snapshot_fails_the_source_unless_its_kind_is_auto() {
     // Where tests run there may be anything; `/proc` is neither of these.
     let here = |kind| {
-        let mut place = Fixture::new(Reading { snapshot: kind, ..hooks("true") });
+        let mut place = Fixture::new(ReadOptions { snapshot: kind, ..hooks("true") });
         place.source.one_file_system = true;
         let home = place.path("home");
         let here = Here { home: &home, node: "attic" };

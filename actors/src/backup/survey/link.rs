@@ -15,7 +15,7 @@ use std::sync::Arc;
 use rustix::fs::{Mode, OFlags, open};
 use zoneward_consensus::model::{Checkpoint, Source, State, TaskState};
 use zoneward_sectors::ids::NodeId;
-use zoneward_sectors::place::{Aside, Folder, Place};
+use zoneward_sectors::extract::{Aside, Folder, ExtractRoot};
 
 use crate::mounts::probe::Shares;
 use crate::mounts::{mount_of, mounts};
@@ -106,7 +106,7 @@ fn stands_for_folder(dir: &Path, name: &OsStr) -> bool {
     // To look, no right to list the folder is needed.
     let Ok(fd) = open(dir, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty()) else { return false };
     // Links are followed where something could be put aside. Nothing is.
-    let place = Place::at(fd).with_aside(Arc::new(Aside::new("")), b"");
+    let place = ExtractRoot::at(fd).with_aside(Arc::new(Aside::new("")), b"");
     let found = place.worker().find_dir(name.as_bytes());
     matches!(found, Ok(Folder::There))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use zoneward_sectors::place::NEW_PREFIX;
+use zoneward_sectors::extract::NEW_PREFIX;
 use zoneward_sectors::shown::show_path;
 
 use crate::backup::prepare_source::snapshot::BTRFS_PREFIX;

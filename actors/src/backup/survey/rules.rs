@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use zoneward_consensus::model::{Ground, Source};
+use zoneward_consensus::model::{SourceMounts, Source};
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::diff::Counts;
 use zoneward_sectors::glob::{Excludes, PatternError, PatternProblem};
@@ -35,7 +35,7 @@ pub struct Rules {
     /// The names of the folders that hold the zone's backups.
     stores: Arc<BTreeSet<Vec<u8>>>,
     /// The source's file systems at this node's last backup of it.
-    ground: Option<Ground>,
+    ground: Option<SourceMounts>,
     /// The node's home, where it lies in the source.
     home: Option<Vec<u8>>,
     /// Places whose last version stays.

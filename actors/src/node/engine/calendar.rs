@@ -14,7 +14,7 @@ use zoneward_consensus::time::{SLACK_MS, begun_ms};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, SourceId};
 
 use crate::clock::minute_of_day;
-use crate::node::machine_load::Ambient;
+use crate::node::machine_load::MachineLoad;
 pub use moments::{Moments, parse};
 
 /// A backup that a schedule asks for now.
@@ -98,20 +98,20 @@ impl Seen {
 }
 
 /// How each schedule stands at a moment. `nodes`: those that were heard of late and reach a target.
-pub fn look(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, Ambient>) -> BTreeMap<String, Stands> {
+pub fn look(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> BTreeMap<String, Stands> {
     let stand = |(name, s): (&String, &Schedule)| (name.clone(), stands(state, name, s, now_ms, nodes, false));
     state.policy.schedules.iter().map(stand).collect()
 }
 
 /// The sources that schedules would begin with now if no checkpoint or rollback were in the way.
-pub fn overdue(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, Ambient>) -> BTreeSet<SourceId> {
+pub fn overdue(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> BTreeSet<SourceId> {
     let all = state.policy.schedules.iter().map(|(name, s)| stands(state, name, s, now_ms, nodes, true));
     let sources = |s| if let Stands::Begins(due) = s { due.sources } else { Vec::new() };
     all.flat_map(sources).collect()
 }
 
 /// The first schedule that begins now.
-pub fn due(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, Ambient>) -> Option<Due> {
+pub fn due(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<Due> {
     look(state, now_ms, nodes).into_values().find_map(|s| match s {
         Stands::Begins(due) => Some(due),
         _ => None,
@@ -135,7 +135,7 @@ fn lost_system(state: &State) -> Option<SectorId> {
 
 /// Plans to read again from its source the content of the newest checkpoint that has no whole copy left, or its system data. For each
 /// sector that is tried once; a source whose schedules rest is left alone.
-pub fn repair(state: &State, nodes: &BTreeMap<NodeId, Ambient>, tried: &BTreeSet<SectorId>) -> Option<Repair> {
+pub fn repair(state: &State, nodes: &BTreeMap<NodeId, MachineLoad>, tried: &BTreeSet<SectorId>) -> Option<Repair> {
     if !state.usable_targets().any(|t| !t.reached_by.is_empty()) {
         return None;
     }
@@ -167,7 +167,7 @@ fn stands(
     name: &str,
     s: &Schedule,
     now_ms: u64,
-    nodes: &BTreeMap<NodeId, Ambient>,
+    nodes: &BTreeMap<NodeId, MachineLoad>,
     free: bool,
 ) -> Stands {
     if s.paused {
@@ -271,18 +271,18 @@ fn was_read(c: &Checkpoint, source: SourceId) -> bool {
 fn readers<'a>(
     state: &'a State,
     source: &'a Source,
-    nodes: &'a BTreeMap<NodeId, Ambient>,
-) -> impl Iterator<Item = &'a Ambient> {
+    nodes: &'a BTreeMap<NodeId, MachineLoad>,
+) -> impl Iterator<Item = &'a MachineLoad> {
     let member = |id: &NodeId| state.nodes.get(id).is_some_and(|n| n.standing == Standing::Member);
     nodes.iter().filter(move |(id, _)| member(id) && state.can_read(**id, source)).map(|(_, a)| a)
 }
 
-pub(super) fn is_fit(c: &Conditions, a: &Ambient) -> bool {
+pub(super) fn is_fit(c: &Conditions, a: &MachineLoad) -> bool {
     (c.on_battery || a.on_battery != Some(true)) && (c.on_metered || a.metered != Some(true))
 }
 
 /// An unknown load counts as idle: better a backup on a busy node than none.
-fn is_idle(c: &Conditions, a: &Ambient) -> bool {
+fn is_idle(c: &Conditions, a: &MachineLoad) -> bool {
     a.load_percent.is_none_or(|p| p <= c.idle_load_percent) && a.io_percent.is_none_or(|p| p <= c.idle_io_percent)
 }
 

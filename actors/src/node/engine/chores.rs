@@ -36,7 +36,7 @@ const ROUND: [Chore; 15] = [
     each_round("measure the machine's load", |node| infallible(node, Node::look_around)),
     each_round("look at the targets", |node| infallible(node, Node::look_at_targets)),
     each_round("report the targets within reach", |node| node.report_reach()),
-    each_round("look for the targets of other nodes", |node| infallible(node, Node::look_for_ways)),
+    each_round("look for the targets of other nodes", |node| infallible(node, Node::look_for_lenders)),
     each_round("hear the nodes without a target", |node| infallible(node, Node::hear_borrowers)),
     each_round("close the sectors that other nodes left", |node| infallible(node, Node::close_left_sectors)),
     each_round("find the places of targets", |node| infallible(node, Node::look_at_places)),

@@ -16,7 +16,7 @@ use super::{calendar, turns};
 use crate::backup::retention;
 use crate::clock::now_ms;
 use crate::node::Node;
-use crate::node::machine_load::Ambient;
+use crate::node::machine_load::MachineLoad;
 use crate::zone::Authority;
 use crate::zone::errors::CommandError;
 use crate::zone::errors::ZoneError;
@@ -46,7 +46,7 @@ fn calendar_waits(node: &Arc<Node>) -> bool {
 }
 
 /// The first schedule that is due by the clocks that this node hears, for those of these devices that reach a target.
-fn scheduled(node: &Arc<Node>, nodes: &BTreeMap<NodeId, Ambient>) -> Option<calendar::Due> {
+fn scheduled(node: &Arc<Node>, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<calendar::Due> {
     let (state, now_ms) = (node.view(), node.cluster.time().now_ms);
     let dated = node.memory.dated(&state, now_ms);
     let able = turns::able(nodes, &|id| turns::fit(node, &state, id, OFF_MS));
@@ -85,22 +85,22 @@ pub(super) fn leads(node: &Arc<Node>) -> bool {
 }
 
 /// The nodes as if all were there and had nothing to do.
-fn all_idle(state: &State) -> BTreeMap<NodeId, Ambient> {
-    state.nodes.keys().map(|id| (*id, Ambient::default())).collect()
+fn all_idle(state: &State) -> BTreeMap<NodeId, MachineLoad> {
+    state.nodes.keys().map(|id| (*id, MachineLoad::default())).collect()
 }
 
 /// How nodes that were heard of late do. Asks them: not from where the actors run.
-pub(super) fn heard(node: &Arc<Node>) -> BTreeMap<NodeId, Ambient> {
+pub(super) fn heard(node: &Arc<Node>) -> BTreeMap<NodeId, MachineLoad> {
     let now = now_ms();
     let fresh = |at_ms: u64| now.saturating_sub(at_ms) < REPORT_FRESH_MS;
-    node.reports().into_iter().filter(|(_, r)| fresh(r.at_ms)).map(|(id, r)| (id, r.ambient)).collect()
+    node.reports().into_iter().filter(|(_, r)| fresh(r.at_ms)).map(|(id, r)| (id, r.machine_load)).collect()
 }
 
 /// An older report says nothing about the present, ms.
 const REPORT_FRESH_MS: u64 = 10_000;
 
 /// Sources to store again, because a part of them has no copy left.
-fn repair(node: &Arc<Node>, nodes: &BTreeMap<NodeId, Ambient>) -> Option<calendar::Repair> {
+fn repair(node: &Arc<Node>, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<calendar::Repair> {
     let state = node.view();
     let able = turns::able(nodes, &|id| turns::fit(node, &state, id, OFF_MS));
     node.memory.repairs(|r| calendar::repair(&state, &able, &r.tried))

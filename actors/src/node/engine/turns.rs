@@ -15,7 +15,7 @@ use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 use super::calendar;
 use super::scheduler::{began, heard, leads};
 use crate::clock::now_ms;
-use crate::node::machine_load::Ambient;
+use crate::node::machine_load::MachineLoad;
 use crate::node::{Node, NodeReport};
 use crate::zone::Authority;
 use crate::zone::errors::CommandError;
@@ -54,7 +54,7 @@ pub(super) fn fit(node: &Node, state: &State, id: NodeId, off_ms: u64) -> Fit {
 }
 
 /// Those of these devices that could back something up now.
-pub(super) fn able(of: &BTreeMap<NodeId, Ambient>, seen: turns::Seen<'_>) -> BTreeMap<NodeId, Ambient> {
+pub(super) fn able(of: &BTreeMap<NodeId, MachineLoad>, seen: turns::Seen<'_>) -> BTreeMap<NodeId, MachineLoad> {
     of.iter().filter(|(id, _)| seen(**id) == Fit::Able).map(|(id, a)| (*id, *a)).collect()
 }
 
@@ -122,7 +122,7 @@ fn let_go(node: &Node, state: &State, c: &Checkpoint) -> Vec<Command> {
 
 /// Whether one of these devices could read something now that was put off, or that a schedule would begin with. `dated`: the
 /// state for the calendar.
-pub(super) fn is_wanted(state: &State, dated: &State, now_ms: u64, nodes: &BTreeMap<NodeId, Ambient>) -> bool {
+pub(super) fn is_wanted(state: &State, dated: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> bool {
     let is_there = |id| if nodes.contains_key(&id) { Fit::Able } else { Fit::Off };
     // The backup of a device that was away begins under the conditions of schedules.
     let is_fit = |id| match nodes.get(&id) {
@@ -172,8 +172,8 @@ pub(super) fn step(node: &Arc<Node>) -> Result<bool, ZoneError> {
 /// The postponed backup of devices that are back. No person waits for it, so the conditions of schedules apply.
 fn returned(node: &Arc<Node>, state: &State, seen: turns::Seen<'_>) -> Option<Following> {
     turns::following(state, seen, true)?;
-    let ambient = heard(node);
-    let fit = |id: NodeId| match ambient.get(&id) {
+    let machine_load = heard(node);
+    let fit = |id: NodeId| match machine_load.get(&id) {
         Some(a) if calendar::is_fit(&state.policy.conditions, a) => seen(id),
         _ => Fit::Off,
     };

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::RestoreId;
-use zoneward_sectors::place::Overwrite;
+use zoneward_sectors::extract::Overwrite;
 
 use super::{Job, Jobs};
 

@@ -23,7 +23,7 @@ use crate::log::{chain, dropped};
 use crate::sync::lock;
 use crate::zone::catalogs::{fetch_part, local_part_in};
 use crate::zone::copy_reader::Opener;
-use crate::zone::glance::LateOpener;
+use crate::zone::read_only::LateOpener;
 
 const EXTENSION: &str = "idx";
 /// Bytes that each cache in memory holds at most.

@@ -230,7 +230,7 @@ mod tests {
         let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/releases/0.1.0/zone.redb");
         let copy = tempfile::NamedTempFile::new().unwrap();
         std::fs::copy(kept, copy.path()).unwrap();
-        let state = zoneward_consensus::store::Store::glance(copy.path()).unwrap();
+        let state = zoneward_consensus::store::Store::read_only(copy.path()).unwrap();
         let is_system = |copy: &CopyId| state.sectors[&state.copies[copy].sector].system;
         let (unknown, stored) = (CopyId([7; 16]), state.copies.values().filter(|c| c.is_stored()));
         let listed: Vec<(CopyId, u64)> = stored.map(|c| (c.id, c.stored_len)).chain([(unknown, 1 << 40)]).collect();

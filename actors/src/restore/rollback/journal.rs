@@ -75,7 +75,7 @@ pub enum Step {
 /// Owner, mode, times and attributes of a directory that stays while what it holds changes places.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Dress {
+pub struct Attributes {
     pub mode: u32,
     pub uid: u32,
     pub gid: u32,
@@ -84,7 +84,7 @@ pub struct Dress {
     pub xattrs: Vec<(Bytes, Bytes)>,
 }
 
-impl Dress {
+impl Attributes {
     pub fn of(meta: &Meta, xattrs: &Xattrs) -> Self {
         Self {
             mode: meta.mode,
@@ -157,8 +157,8 @@ pub struct Swap {
     pub folder: String,
     pub step: Step,
     /// The directory's own attributes before, and as the checkpoint has them; nothing where one name changes alone.
-    pub before: Option<Dress>,
-    pub after: Option<Dress>,
+    pub before: Option<Attributes>,
+    pub after: Option<Attributes>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ajar: Option<Ajar>,
     pub files: u64,

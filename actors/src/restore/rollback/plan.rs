@@ -17,9 +17,9 @@ use zoneward_sectors::walk::{Found, Walk, WalkError, WalkOptions, Why};
 use zoneward_targets::Url;
 
 use super::RollbackError;
-use super::journal::{Bytes, Dress, Step, Swap};
+use super::journal::{Bytes, Attributes, Step, Swap};
 use super::logs::{keep_with_databases, logs_of};
-use super::places::{Lying, Places};
+use super::locations::{Location, Locations};
 use super::room::{Needs, Short, short};
 use crate::backup::source_mount::{away, files_of, ground_of, in_words, mounts_in, on_other};
 use crate::backup::survey::left_out;
@@ -93,7 +93,7 @@ pub fn outlook(zone: &Zone, checkpoint: CheckpointId) -> Result<Outlook, Rollbac
     let state = zone.state();
     let seq = state.checkpoints.get(&checkpoint).map_or(0, |c| c.seq);
     let held = sources_of(zone, checkpoint);
-    let places = Places::new(zone, checkpoint)?;
+    let places = Locations::new(zone, checkpoint)?;
     let mut out = Outlook { checkpoint, seq, planned: Vec::new(), left: Vec::new(), short: Vec::new() };
     let mut here: Vec<Candidate<'_>> = Vec::new();
     for source in state.sources.values() {
@@ -162,8 +162,8 @@ pub fn outlook(zone: &Zone, checkpoint: CheckpointId) -> Result<Outlook, Rollbac
 struct Candidate<'a> {
     source: &'a Source,
     held: &'a Held,
-    places: &'a Places<'a>,
-    lying: &'a Lying,
+    places: &'a Locations<'a>,
+    lying: &'a Location,
     /// Its place, links followed.
     real: PathBuf,
 }
@@ -237,7 +237,7 @@ fn look(
         Err(why) => return Ok(Err(why)),
     };
     let counts = count(c, &|path| goes_along(&swap, path))?;
-    let after = swap.only.is_none().then(|| Dress::of(&root.meta, &root.xattrs));
+    let after = swap.only.is_none().then(|| Attributes::of(&root.meta, &root.xattrs));
     let swap = Swap { after, files: counts.files, bytes: counts.bytes, ..swap };
     let task = task_of(zone.state(), checkpoint, c.source.id);
     let mut notes = notes(c.source, &swap, task);
@@ -408,9 +408,9 @@ fn stays(c: &Candidate<'_>, ours: &[PathBuf], inner: &[&Candidate<'_>]) -> Looke
     Ok(stay.into_iter().collect())
 }
 
-fn dress_of(dir: &Path) -> std::io::Result<Dress> {
+fn dress_of(dir: &Path) -> std::io::Result<Attributes> {
     let fd = rustix::fs::open(dir, super::swap::LIST, rustix::fs::Mode::empty())?;
-    Ok(Dress::of(&meta_of(&fd)?, &read_xattrs(&fd)?))
+    Ok(Attributes::of(&meta_of(&fd)?, &read_xattrs(&fd)?))
 }
 
 /// Refuses to move a mount point, or a folder that contains one.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{AtFlags, Mode, Timespec, Timestamps, UTIME_OMIT, fstat, futimens, open, openat, unlinkat};
 use rustix::io::Errno;
 use zoneward_sectors::fsx::{Call, gate};
-use zoneward_sectors::place::Place;
+use zoneward_sectors::extract::ExtractRoot;
 
 use super::RollbackError;
 use super::journal::Swap;
@@ -35,7 +35,7 @@ pub(super) fn staged(swap: &Swap) -> Result<(), RollbackError> {
     folder(swap, &dir, &place)?;
     if let Some(before) = &swap.before {
         let (meta, xattrs) = before.parts();
-        let lacks = Place::at(place).worker().finish_dir(b"", &meta, &xattrs);
+        let lacks = ExtractRoot::at(place).worker().finish_dir(b"", &meta, &xattrs);
         lacks.map_err(|e| failed("set the attributes of", &dir)(io::Error::other(e)))?;
     }
     Ok(())

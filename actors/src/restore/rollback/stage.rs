@@ -5,11 +5,11 @@ use std::os::fd::AsFd;
 use rustix::fs::{Mode, open, openat};
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::Entry;
-use zoneward_sectors::place::Place;
+use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport, Settings, WithoutRights, restore};
 
 use super::journal::{Journal, Swap};
-use super::places::Places;
+use super::locations::Locations;
 use super::swap::{LIST, NEW, OLD, failed, make_dir, names};
 use super::{RollbackError, plan};
 use crate::restore::owners::Owners;
@@ -26,7 +26,7 @@ pub(super) fn stage(
     progress: &Progress,
 ) -> Result<RestoreReport, RollbackError> {
     let held = sources_of(zone, journal.checkpoint);
-    let places = Places::new(zone, journal.checkpoint)?;
+    let places = Locations::new(zone, journal.checkpoint)?;
     let mut total = RestoreReport::default();
     for swap in &journal.swaps {
         let held = held.iter().find(|h| h.source == swap.source);
@@ -40,7 +40,7 @@ pub(super) fn stage(
 }
 
 fn one(
-    places: &Places<'_>,
+    places: &Locations<'_>,
     swap: &Swap,
     held: &Held,
     threads: usize,
@@ -71,7 +71,7 @@ fn one(
     let entries = entries.filter_map(|e| e.map(|mut e| passes(&mut e).then_some(e)).transpose());
     let mut owners = Owners::new(places.zone.state(), &opener, false, [(Vec::new(), held)].into_iter());
     let entries = entries.map(|e| e.and_then(|mut e| owners.pass(&mut e).map(|()| e)));
-    let mut report = restore(entries, top, &Place::at(new), &opener, &settings, progress).map_err(of_restore)?;
+    let mut report = restore(entries, top, &ExtractRoot::at(new), &opener, &settings, progress).map_err(of_restore)?;
     report.limits.add(&filter.taken);
     report.owners = owners.warnings();
     report.bad_copies = opener.take_told();

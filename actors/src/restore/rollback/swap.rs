@@ -13,10 +13,10 @@ use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, chmod, mkdirat, open, ope
 use rustix::io::Errno;
 use zoneward_sectors::fsx::{self, Call, gate};
 use zoneward_sectors::kernel::rename_free;
-use zoneward_sectors::place::Place;
+use zoneward_sectors::extract::ExtractRoot;
 
 use super::RollbackError;
-use super::journal::{Ajar, Bytes, Dress, Journal, Phase, Side, Step, Swap};
+use super::journal::{Ajar, Bytes, Attributes, Journal, Phase, Side, Step, Swap};
 
 pub(super) const OLD: &str = "old";
 pub(super) const NEW: &str = "new";
@@ -332,13 +332,13 @@ fn carry_closed(
 fn dress(
     journal: &Journal,
     i: usize,
-    which: impl Fn(&Swap) -> Option<&Dress>,
+    which: impl Fn(&Swap) -> Option<&Attributes>,
     effects: &mut Effects<'_>,
 ) -> Result<(), RollbackError> {
     let swap = journal.swaps.get(i).ok_or(RollbackError::WrongStep)?;
     let Some(dress) = which(swap) else { return Ok(()) };
     let dir = swap.dir.path();
-    let place = Place::at(open(&dir, LIST, Mode::empty()).map_err(failed("open", &dir))?);
+    let place = ExtractRoot::at(open(&dir, LIST, Mode::empty()).map_err(failed("open", &dir))?);
     let (meta, xattrs) = dress.parts();
     let lacks = place.worker().finish_dir(b"", &meta, &xattrs);
     let lacks = lacks.map_err(|e| failed("set the attributes of", &dir)(io::Error::other(e)))?;

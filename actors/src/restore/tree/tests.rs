@@ -353,7 +353,7 @@ fn a_mute_source_decides_paths_but_yields_no_entries() {
     use Kind::File;
     let (held, outer) = nested(source("/x", &["*.log"]), vec![entry("a.log", File, 1), entry("both", File, 1)]);
     let all = held_by(&held.state, NodeId([1; 16]), held.checkpoint.unwrap()).into_iter();
-    let all = all.map(|h| Placed { mute: h.source == outer.id, ..Placed::by_name(h) }).collect();
+    let all = all.map(|h| Extracted { mute: h.source == outer.id, ..Extracted::by_name(h) }).collect();
     let branch = branches(&held.state, held.checkpoint.unwrap(), all).remove(0);
     let told =
         branch.entries(b"x", |l| held.open(l)).unwrap().map(|t| String::from_utf8(t.unwrap().entry.path).unwrap());

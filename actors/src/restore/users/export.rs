@@ -17,7 +17,7 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Source, State, TaskState, TaskStats};
 use zoneward_consensus::names;
 use zoneward_consensus::policy::Schedule;
-use zoneward_consensus::reading::{Reading, SnapshotKind};
+use zoneward_consensus::reading::{ReadOptions, SnapshotKind};
 use zoneward_consensus::users::User;
 use zoneward_sectors::catalog::{CatalogError, Line};
 use zoneward_sectors::entry::{Entry, path_cmp};
@@ -165,7 +165,7 @@ fn without_the_zone(source: Source) -> Source {
         grounds: Default::default(),
         last_entries: 0,
         nodes: Vec::new(),
-        reading: Reading { snapshot, ..Reading::default() },
+        reading: ReadOptions { snapshot, ..ReadOptions::default() },
         write_only,
     }
 }

@@ -18,7 +18,7 @@ use zoneward_sectors::ids::TargetId;
 use zoneward_sectors::kernel::rename_free;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::owner::OwnerKeys;
-use zoneward_sectors::place::Place as Beneath;
+use zoneward_sectors::extract::ExtractRoot as Beneath;
 use zoneward_sectors::restore::{Progress, RestoreReport, Settings, WithoutRights, restore};
 use zoneward_targets::Url;
 

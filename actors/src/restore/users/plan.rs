@@ -10,7 +10,7 @@ use zoneward_consensus::limits::{USER_SOURCES_MAX, USERS_MAX};
 use zoneward_consensus::model::{Checkpoint, Source, State, path_text};
 use zoneward_consensus::names;
 use zoneward_consensus::policy::Schedule;
-use zoneward_consensus::reading::Reading;
+use zoneward_consensus::reading::ReadOptions;
 use zoneward_consensus::users::{Rights, User};
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::{CheckpointId, Digest, NodeId, SourceId, UserId, ZoneId};
@@ -257,7 +257,7 @@ fn place_one(
     }
     let Source { priority, copies, excludes, exclude_caches, one_file_system, reading, write_only, .. } =
         o.source.clone();
-    let reading = Reading { snapshot: reading.snapshot, ..Reading::default() };
+    let reading = ReadOptions { snapshot: reading.snapshot, ..ReadOptions::default() };
     let source = Source {
         id: SourceId::random(),
         path: place.into_os_string().into_vec(),
@@ -271,7 +271,7 @@ fn place_one(
         last_entries: 0,
         nodes: vec![node],
         // Commands of another machine are not taken, whatever the export says.
-        reading: if reading.fault().is_some() { Reading::default() } else { reading },
+        reading: if reading.fault().is_some() { ReadOptions::default() } else { reading },
         write_only,
     };
     let lowered = granted.lowered(source.clone());

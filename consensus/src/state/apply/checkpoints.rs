@@ -9,7 +9,7 @@ use super::{Applied, Change, Refusal, Row, leases, parallel};
 use crate::command::Command;
 use crate::limits::{MOUNTS_MAX, WARNINGS_MAX, WHY_LEN_MAX};
 use crate::model::{
-    Checkpoint, CheckpointKind, CheckpointState, CopyState, Ground, Head, Layer, Passed, Rebased, RefusedSource,
+    Checkpoint, CheckpointKind, CheckpointState, CopyState, SourceMounts, Head, Layer, Passed, Rebased, RefusedSource,
     Rewrite, SectorState, State, Task, TaskState, TaskStats,
 };
 use crate::owner::{Act, OwnerWord};
@@ -310,7 +310,7 @@ pub fn finish_task(c: &mut Change<'_>, command: &Command) -> Applied {
         if let Some(ground) = ground {
             let below = ground.below.iter().take(MOUNTS_MAX).cloned().collect();
             s.grounds.retain(|node, _| c.state.nodes.contains_key(node));
-            s.grounds.insert(c.node, Ground { below, ..ground.clone() });
+            s.grounds.insert(c.node, SourceMounts { below, ..ground.clone() });
         }
         s.last_entries = *entries;
         c.rows.insert(Row::Source(*source));

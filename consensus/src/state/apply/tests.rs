@@ -462,7 +462,7 @@ fn settings_out_of_range_are_refused() {
 
 #[test]
 fn only_set_reading_changes_how_a_source_is_read() {
-    use crate::reading::{Reading, SnapshotKind};
+    use crate::reading::{ReadOptions, SnapshotKind};
     let mut state = s::state();
     let reading = |state: &State| state.sources[&s::source(1)].reading.clone();
     let set = reading(&state);
@@ -473,15 +473,15 @@ fn only_set_reading_changes_how_a_source_is_read() {
     // Other settings leave the commands alone, even if their sender did not know of them.
     s::done(&mut state, 1000, &s::put_source(1, b"/home/ann", 3));
     assert_eq!(reading(&state), set);
-    let say = |state: &mut State, r: Reading, n: u8| {
+    let say = |state: &mut State, r: ReadOptions, n: u8| {
         let index = state.revision + 1;
         apply(state, index, 1, s::node(), &Command::SetReading { source: s::source(n), reading: r }).0
     };
-    let bad = Reading { before: Some(String::new()), ..Reading::default() };
+    let bad = ReadOptions { before: Some(String::new()), ..ReadOptions::default() };
     assert_eq!(say(&mut state, bad.clone(), 1), Outcome::Refused(Refusal::Range("a command of the source")));
-    assert_eq!(say(&mut state, Reading::default(), 9), Outcome::Refused(Refusal::Unknown("the source")));
-    assert_eq!(say(&mut state, Reading::default(), 1), Outcome::Done);
-    assert_eq!(reading(&state), Reading::default());
+    assert_eq!(say(&mut state, ReadOptions::default(), 9), Outcome::Refused(Refusal::Unknown("the source")));
+    assert_eq!(say(&mut state, ReadOptions::default(), 1), Outcome::Done);
+    assert_eq!(reading(&state), ReadOptions::default());
     // A new source comes with its commands, so that it is never read without them.
     let Command::PutSource { mut source } = s::put_source(7, b"/db", 1) else { unreachable!() };
     source.reading = bad;
@@ -495,5 +495,5 @@ fn only_set_reading_changes_how_a_source_is_read() {
     let mut old = serde_json::to_value(&state.sources[&s::source(7)]).unwrap();
     old.as_object_mut().unwrap().remove("reading");
     let old: crate::model::Source = serde_json::from_value(old).unwrap();
-    assert_eq!(old.reading, Reading::default());
+    assert_eq!(old.reading, ReadOptions::default());
 }

@@ -68,7 +68,7 @@ impl NodeView {
             up,
             silent_since: report.filter(|_| !up).map(|r| utc_time(r.at_ms)),
             free_bytes: report.and_then(|r| r.free_bytes),
-            on_battery: report.and_then(|r| r.ambient.on_battery),
+            on_battery: report.and_then(|r| r.machine_load.on_battery),
             sleeps: report.and_then(|r| r.habit).map(|habit| habit == Habit::Sleeps),
             clock_ahead_seconds: report.map(|r| r.clock_ahead_ms / 1000),
             seen: edit_check::of_node(n).to_string(),

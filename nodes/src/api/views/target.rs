@@ -112,7 +112,7 @@ impl TargetView {
     pub fn of(api: &Api, state: &State, t: &Target, reports: &Reports) -> Self {
         let now = zoneward_actors::clock::now_ms();
         let o = outlook(state, t, terms::heard(reports, t.id), now);
-        let seen = crate::seen::of_node(&api.node, state, reports, now);
+        let seen = crate::observations::of_node(&api.node, state, reports, now);
         let up = seen.targets.get(&t.id) == Some(&Answer::Yes);
         let heard = reports.values().filter(|r| !up && is_up(reports, r.node));
         // This node's own report may be a second older than `up`.

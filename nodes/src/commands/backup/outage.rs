@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::{NodeId, TargetId};
 
-use super::stay::{fresh, reaching};
+use super::watch::{fresh, reaching};
 use crate::daemon::local::Status;
 
 /// A minute of outage, the minute until a distant target is asked again, and the pause of a step that failed.

@@ -10,8 +10,8 @@ use zoneward_consensus::parallel::{Obstacle, openings};
 use zoneward_consensus::turns::{How, OFF_MS, Seen, hindrance, is_stalled};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
-use super::stay::{PATIENCE, Stay};
-use super::via_daemon::{Followed, begins_after, given_up, removed, say_all, seen, stuck};
+use super::watch::{PATIENCE, BackupWatch};
+use super::via_daemon::{Followed, begins_after, given_up, removed, say_all, observations, stuck};
 use crate::daemon::local::Status;
 use crate::errors::Failure;
 use crate::output::Out;
@@ -37,7 +37,7 @@ enum Stands<'a> {
 /// may take days. It is waited for only briefly, unless its source was `named`.
 pub fn follow(
     out: Out,
-    stay: &mut Stay,
+    stay: &mut BackupWatch,
     zone: &mut Zone,
     request: &BackupRequest,
     named: bool,
@@ -85,7 +85,7 @@ pub fn follow(
         awaited.dedup_by_key(|c| c.seq);
         let Some(first) = awaited.first() else {
             return match followed.waiting.iter().find(|w| w.how == How::RollingBack && begun.is_empty()) {
-                Some(w) => Err(crate::translate::in_maintenance(w.how.text(&w.name))),
+                Some(w) => Err(crate::errors::convert::in_maintenance(w.how.text(&w.name))),
                 None => Ok(followed),
             };
         };

@@ -17,7 +17,7 @@ use zoneward_consensus::turns::{self, Fit, How, OFF_MS, hindrance};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
 use super::parallel::{self, Begun};
-use super::stay::{PATIENCE, Stay};
+use super::watch::{PATIENCE, BackupWatch};
 use super::{Made, being_made};
 use crate::cli::Global;
 use crate::daemon::local::Status;
@@ -39,7 +39,7 @@ pub fn backup(
         return Err(Failure::new(table::OLDER_HOME, "a daemon serves this home")
             .help("stop it, run this command, then start it again: zoneward up"));
     }
-    let (started, mut stay) = (Instant::now(), Stay::begin(g)?);
+    let (started, mut stay) = (Instant::now(), BackupWatch::begin(g)?);
     let in_turns = match begin(out, &mut stay, zone, request)? {
         Some(first) => follow(&mut stay, zone, request, first)?,
         None => InTurns::Switched(Begun::new()),
@@ -69,7 +69,7 @@ pub fn backup(
 
 /// Refuses a backup that could not begin, before anything is asked of the zone.
 pub fn need_majority(g: &Global, zone: &mut Zone) -> Result<(), Failure> {
-    if zone.has_workers() { Stay::begin(g).map(drop) } else { Ok(()) }
+    if zone.has_workers() { BackupWatch::begin(g).map(drop) } else { Ok(()) }
 }
 
 pub fn stopped() -> Failure {
@@ -78,7 +78,7 @@ pub fn stopped() -> Failure {
 
 /// Waits for a checkpoint that the daemons make, and returns its summary.
 pub fn wait_for(g: &Global, zone: &mut Zone, checkpoint: CheckpointId) -> Result<Summary, Failure> {
-    let mut waits = Stay::begin(g)?.attend(zone, &[checkpoint])?;
+    let mut waits = BackupWatch::begin(g)?.attend(zone, &[checkpoint])?;
     let state = zone.state();
     waits.extend(lost_sectors(state));
     match state.checkpoints.get(&checkpoint).map(|c| c.state) {
@@ -103,7 +103,7 @@ pub fn pass_rollbacks(g: &Global, zone: &mut Zone) -> Result<(), Failure> {
     if zone.has_workers() && !state.is_parallel() && state.in_maintenance().next().is_some() {
         let own: Vec<SourceId> =
             state.sources.values().filter(|s| state.can_read(zone.node(), s)).map(|s| s.id).collect();
-        let status = Stay::begin(g)?.look_well(zone)?;
+        let status = BackupWatch::begin(g)?.look_well(zone)?;
         separate(zone, &status, &own)?;
     }
     Ok(())
@@ -115,7 +115,7 @@ pub fn make_way(g: &Global, zone: &mut Zone) -> Result<(), Failure> {
     if !zone.has_workers() || zone.state().is_parallel() || zone.state().running().is_none() {
         return Ok(());
     }
-    let mut stay = Stay::begin(g)?;
+    let mut stay = BackupWatch::begin(g)?;
     let mut status = stay.look_well(zone)?;
     while !separate(zone, &status, &[])?
         && let Some(c) = zone.state().running()
@@ -188,7 +188,7 @@ enum Holds {
     Other(Vec<String>),
 }
 
-fn holds(stay: &mut Stay, state: &State, status: &Status, c: &Checkpoint) -> Holds {
+fn holds(stay: &mut BackupWatch, state: &State, status: &Status, c: &Checkpoint) -> Holds {
     let ((left, still), patience) = (stay.watch(state, status, &[c.id]), turns::patience_ms(state, c));
     let commands = turns::let_go(state, c, &seen(state, status, patience));
     match stay.away(c.id, !commands.is_empty()) {
@@ -202,7 +202,7 @@ fn holds(stay: &mut Stay, state: &State, status: &Status, c: &Checkpoint) -> Hol
 
 /// Begins a checkpoint of its own. One that is being made may have read a folder before this was typed, so it is waited for.
 /// `None`: the devices back up at once.
-fn begin(out: Out, stay: &mut Stay, zone: &mut Zone, request: &BackupRequest) -> Result<Option<CheckpointId>, Failure> {
+fn begin(out: Out, stay: &mut BackupWatch, zone: &mut Zone, request: &BackupRequest) -> Result<Option<CheckpointId>, Failure> {
     if zone.state().is_parallel() {
         return Ok(None);
     }
@@ -303,7 +303,7 @@ fn stands(state: &State, first: u64, source: SourceId) -> Stands {
 }
 
 /// Stays until each source was read, or only waits for a device that is away.
-fn follow(stay: &mut Stay, zone: &mut Zone, request: &BackupRequest, first: CheckpointId) -> Result<InTurns, Failure> {
+fn follow(stay: &mut BackupWatch, zone: &mut Zone, request: &BackupRequest, first: CheckpointId) -> Result<InTurns, Failure> {
     let first = zone.state().checkpoints.get(&first).map(|c| c.seq).ok_or_else(given_up)?;
     loop {
         let status = stay.look(zone)?;

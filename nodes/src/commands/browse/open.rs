@@ -19,7 +19,7 @@ pub(super) fn to_look(g: &Global) -> Result<Zone, Failure> {
         let (home, authority) = client.authority().map_err(node::client_failed)?;
         return Ok(Zone::without_targets(home, authority)?);
     }
-    match Zone::glance_without_targets(&dir) {
+    match Zone::read_only_without_targets(&dir) {
         Ok(zone) if zone.state().last_time_ms <= now_ms() => Ok(zone),
         // The usual way corrects dates that are ahead, and explains each failure.
         other => {

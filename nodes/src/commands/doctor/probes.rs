@@ -72,7 +72,7 @@ fn target(zone: &Zone, t: &model::Target) -> Option<Probe> {
         match read.and_then(|()| if takes_writes { takes_bytes(&*open, alias) } else { Ok(true) }) {
             Ok(true) => None,
             Ok(false) => Some(fails(None, "it did not keep what was written".into())),
-            Err(e) => Some(fails(Some(crate::translate::from_target(&e).code.into()), chain(&e))),
+            Err(e) => Some(fails(Some(crate::errors::convert::from_target(&e).code.into()), chain(&e))),
         }
     }))
 }

@@ -4,13 +4,13 @@ use zeroize::Zeroizing;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::restore::recover::Found;
 
-use crate::channels::book::Book;
+use crate::channels::delivery_state::DeliveryState;
 use crate::output::one_line;
 
 /// Leaves in `found` the channels that a new device can use. Returns what to say once they are in its home.
 pub fn inherit(found: &mut Found) -> Vec<String> {
     let Some(stored) = found.notices.take() else { return Vec::new() };
-    let Ok(old) = serde_json::from_slice::<Book>(&stored) else {
+    let Ok(old) = serde_json::from_slice::<DeliveryState>(&stored) else {
         return vec![
             "the zone's channels for notices cannot be read. Add them again: zoneward notify add --help".into(),
         ];

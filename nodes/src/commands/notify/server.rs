@@ -4,7 +4,7 @@ use std::path::Path;
 
 use zoneward_sectors::fsx;
 
-use crate::channels::book::Shelf;
+use crate::channels::delivery_state::DeliveryFile;
 use crate::cli::ServeArgs;
 use crate::commands::init::host_name;
 use crate::daemon::day;
@@ -15,8 +15,8 @@ use crate::output::Out;
 /// A weekend without a backup is no reason to worry.
 const SILENT_DAYS: u32 = 3;
 
-pub(super) fn shelf(data: &Path) -> Result<Shelf, Failure> {
-    let shelf = Shelf::of_server(data);
+pub(super) fn shelf(data: &Path) -> Result<DeliveryFile, Failure> {
+    let shelf = DeliveryFile::of_server(data);
     if matches!(shelf.folder().try_exists(), Ok(false)) {
         return Err(Failure::new(
             table::NO_SERVER_DATA,
@@ -31,7 +31,7 @@ pub(super) fn shelf(data: &Path) -> Result<Shelf, Failure> {
 
 /// Prepares the rounds of `target serve`.
 pub fn watch(out: Out, a: &ServeArgs) -> Result<Watch, Failure> {
-    let shelf = Shelf::of_server(&a.data);
+    let shelf = DeliveryFile::of_server(&a.data);
     if a.silent_days.is_some() && shelf.read().is_ok_and(|book| book.live().next().is_none()) {
         let data = typed(&a.data.to_string_lossy());
         out.warn(format!("nobody is told of silent accounts yet: zoneward notify --data {data} add --help"));

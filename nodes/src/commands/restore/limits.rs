@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use zoneward_sectors::place::Lack;
+use zoneward_sectors::extract::Lack;
 use zoneward_sectors::restore::{Limit, RestoreReport};
 
 use super::shown;

@@ -18,7 +18,7 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
     // Without a daemon's report, the targets are asked directly.
     let status = serving(g).and_then(|c| c.status().ok());
     let known = terms::of_zone(zone, status.as_ref());
-    let places = crate::seen::places(&Places::load(zone.home.dir()), zone, status.as_ref());
+    let places = crate::observations::places(&Places::load(zone.home.dir()), zone, status.as_ref());
     let mut rows = Vec::new();
     for t in zone.state().targets.values() {
         let Some(o) = known.get(&t.id) else { continue };

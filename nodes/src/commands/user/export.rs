@@ -23,7 +23,7 @@ use crate::commands::{open, threads};
 use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
-use crate::translate::OWNER_KEY;
+use crate::errors::convert::OWNER_KEY;
 use crate::units::{bytes, duration, local_time, plural, show_path, utc_time};
 
 pub fn export(g: &Global, out: Out, a: &UserExportArgs) -> Result<i32, Failure> {

@@ -1,6 +1,6 @@
 use super::{Asked, page, versions};
-use crate::api::ask::files::versions::{VersionView, VersionsView};
-use crate::api::ask::files::{FileView, FilesView, MomentView, Reading};
+use crate::api::queries::files::versions::{VersionView, VersionsView};
+use crate::api::queries::files::{FileView, FilesView, MomentView, Pending};
 use crate::web::tests::{hours_ago, visit};
 use crate::web::{Example, Page, Visit};
 use crate::words::Lang;
@@ -77,7 +77,7 @@ pub fn examples() -> Vec<Example> {
             )
         }),
         ("files-busy", |v| {
-            search(v, false, &FilesView { reading: Some(Reading { percent: Some(40) }), ..newest(Vec::new()) })
+            search(v, false, &FilesView { reading: Some(Pending { percent: Some(40) }), ..newest(Vec::new()) })
         }),
         ("files-good", |v| folder(v, &newest(documents()))),
         ("files-deleted", |v| {

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use zoneward_sectors::crypto::sha256;
 
 use super::{Asked, parted, versions};
-use crate::api::ask::files::{FileView, FilesView};
+use crate::api::queries::files::{FileView, FilesView};
 use crate::units::bytes;
 use crate::web::Visit;
 use crate::web::parts::{Icon, icon, name};

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use super::rows::fitting;
 use super::{PATIENCE, being_read, exact, owner_only, parted, restore_command};
-use crate::api::ask::files::versions::{self as ask, VersionView, VersionsView};
+use crate::api::queries::files::versions::{self as queries, VersionView, VersionsView};
 use crate::api::{Api, PAGE};
 use crate::errors::typed;
 use crate::units::bytes;
@@ -27,7 +27,7 @@ pub fn download_address(path: &str, seq: u64) -> String {
 #[get("/files/versions")]
 pub async fn versions(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     let (of, cursor) = (exact(&fields, "of").unwrap_or_default(), exact(&fields, "before"));
-    let view = ask::versions(&api, &of, (cursor.as_deref(), PAGE), PATIENCE).await?;
+    let view = queries::versions(&api, &of, (cursor.as_deref(), PAGE), PATIENCE).await?;
     v.show(&api, page(&v, &view)).await
 }
 

@@ -3,7 +3,7 @@ use zoneward_actors::restore::rollback::Phase;
 use zoneward_consensus::levels::Cause;
 
 use super::{page, running, sheet};
-use crate::api::ask::recovery::{RecoveryView, StartView};
+use crate::api::queries::recovery::{RecoveryView, StartView};
 use crate::api::steps::StepView;
 use crate::progress::recovery::{Coming, Recovering};
 use crate::troubles::{Kind, Subject, Trouble, TroubleView};

@@ -15,12 +15,12 @@ use zoneward_actors::clock::now_ms;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::levels::DAY_MS;
 
-use crate::api::act::browsers::Refusal;
-use crate::api::ask::browsers::Entrance;
+use crate::api::actions::browsers::Refusal;
+use crate::api::queries::browsers::Entrance;
 use crate::api::connection::{self, Serving};
 use crate::api::{Listener, Problem, names_no_host, problem_of};
-use crate::door::Door;
-use crate::door::browsers::{Standing, Visitor};
+use crate::console_auth::ConsoleAuth;
+use crate::console_auth::browsers::{Standing, Visitor};
 use crate::progress::recovery::Course;
 use crate::shutdown;
 use crate::web::form::Fields;
@@ -37,7 +37,7 @@ const CONNECTIONS_MAX: usize = 64;
 type Invite = Box<dyn Fn(&str) + Send + Sync>;
 
 struct Desk {
-    door: Door,
+    console_auth: ConsoleAuth,
     course: Arc<Course>,
     invite: Invite,
     /// The code that the terminal shows.
@@ -55,14 +55,14 @@ impl Desk {
     /// Shows a new code unless the last one is still good. A recovery outlasts a code, and `zoneward ui` needs a daemon.
     fn offer_code(&self) {
         let mut shown = lock(&self.code);
-        if shown.as_ref().is_none_or(|code| self.door.codes().spent(code, now_ms()).is_some()) {
-            let code = self.door.codes().make(now_ms());
+        if shown.as_ref().is_none_or(|code| self.console_auth.codes().spent(code, now_ms()).is_some()) {
+            let code = self.console_auth.codes().make(now_ms());
             (self.invite)(shown.insert(code));
         }
     }
 
     fn is_in(&self, req: &HttpRequest) -> bool {
-        matches!(self.door.browsers().admit(cookies(req, &self.door.cookie), now_ms(), true), Standing::In(_))
+        matches!(self.console_auth.browsers().admit(cookies(req, &self.console_auth.cookie), now_ms(), true), Standing::In(_))
     }
 
     fn ask_for_code(&self, v: &Visit, mut form: Form, status: StatusCode) -> HttpResponse {
@@ -81,9 +81,9 @@ pub struct RecoveryServer {
 
 impl RecoveryServer {
     pub fn start(listener: Listener, zone: &Zone, course: Arc<Course>, invite: Invite) -> io::Result<Self> {
-        let door = Door::open(zone.home.dir(), zone.node(), DAY_MS);
+        let console_auth = ConsoleAuth::open(zone.home.dir(), zone.node(), DAY_MS);
         let (code, looked) = Default::default();
-        let desk = Data::new(Desk { door, course, invite, code, looked, end_is_seen: Condvar::new() });
+        let desk = Data::new(Desk { console_auth, course, invite, code, looked, end_is_seen: Condvar::new() });
         let shared = desk.clone();
         let running = shutdown::start_server("page", move || {
             let app = move || {
@@ -151,16 +151,16 @@ async fn ask(desk: Data<Desk>, req: HttpRequest, v: Visit) -> HttpResponse {
     if desk.is_in(&req) {
         return v.redirect("recovery");
     }
-    desk.ask_for_code(&v, Form::of(&req, &Standing::Out).checked(&desk.door, &v), StatusCode::OK)
+    desk.ask_for_code(&v, Form::of(&req, &Standing::Out).checked(&desk.console_auth, &v), StatusCode::OK)
 }
 
 #[post("/login")]
 async fn enter(desk: Data<Desk>, req: HttpRequest, v: Visit, fields: Fields) -> HttpResponse {
-    let taken = desk.door.codes().take(&fields.text("secret"), v.now_ms);
+    let taken = desk.console_auth.codes().take(&fields.text("secret"), v.now_ms);
     let refusal = match taken {
         Some(Ok(())) => {
-            let secret = desk.door.browsers().add(Visitor::default(), [], v.now_ms);
-            return login::welcome(&req, &desk.door, &secret, v.to("recovery"));
+            let secret = desk.console_auth.browsers().add(Visitor::default(), [], v.now_ms);
+            return login::welcome(&req, &desk.console_auth, &secret, v.to("recovery"));
         }
         Some(Err(spent)) => Refusal::Spent(spent),
         None => Refusal::Wrong,

@@ -5,13 +5,13 @@ use actix_web::web::Data;
 use maud::{Markup, html};
 
 use crate::api::Api;
-use crate::api::ask::recovery::{self as ask, RecoveryView};
+use crate::api::queries::recovery::{self as queries, RecoveryView};
 use crate::web::parts::{back, command, heading, name};
 use crate::web::{Answer, Entry, Page, Visit};
 
 #[get("/recovery/sheet")]
 pub async fn show(api: Data<Api>, v: Visit) -> Answer {
-    v.show(&api, page(&v, &ask::recovery(&api).await?)).await
+    v.show(&api, page(&v, &queries::recovery(&api).await?)).await
 }
 
 /// The first command of a recovery, for each target.

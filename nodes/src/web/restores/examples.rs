@@ -1,8 +1,8 @@
 use super::{new, page};
 use crate::api::Problem;
-use crate::api::ask::files::preview::PreviewView;
-use crate::api::ask::files::{MomentView, Reading};
-use crate::api::ask::restores::{FailedPath, RestoreView};
+use crate::api::queries::files::preview::PreviewView;
+use crate::api::queries::files::{MomentView, Pending};
+use crate::api::queries::restores::{FailedPath, RestoreView};
 use crate::web::tests::hours_ago;
 use crate::web::{Example, Page, Visit};
 
@@ -47,7 +47,7 @@ type Draw = fn(&Visit) -> Page;
 pub fn examples() -> Vec<Example> {
     let all: [(_, Draw); _] = [
         ("restore-new-empty", new::nothing),
-        ("restore-new-busy", |v| new::page(v, &PreviewView { reading: Some(Reading::default()), ..preview() }, None)),
+        ("restore-new-busy", |v| new::page(v, &PreviewView { reading: Some(Pending::default()), ..preview() }, None)),
         ("restore-new-good", |v| new::page(v, &preview(), None)),
         ("restore-new-bad", |v| {
             let problem = Problem::value("/to", "the folder must be new, and this name is taken");

@@ -8,8 +8,8 @@ use zoneward_actors::node::restore_queue::Ask;
 use zoneward_sectors::ids::RestoreId;
 
 use super::paths;
-use crate::api::ask::files::preview::{PreviewView, into_new_folder, preview};
-use crate::api::{Api, Problem, act};
+use crate::api::queries::files::preview::{PreviewView, into_new_folder, preview};
+use crate::api::{Api, Problem, actions};
 use crate::units::bytes;
 use crate::web::files::{PATIENCE, exact, owner_only, parted, restore_command};
 use crate::web::form::{Field, Fields};
@@ -55,7 +55,7 @@ pub async fn start(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     // The form brings the id, so a second click starts nothing.
     let id = fields.text("id").parse().unwrap_or_else(|_| RestoreId::random());
     let sent = (chosen.clone(), to.clone());
-    match act::restores::start(&api, id, move |node| sent.0.ask(node, Some(&sent.1))).await {
+    match actions::restores::start(&api, id, move |node| sent.0.ask(node, Some(&sent.1))).await {
         Ok(restore) => Ok(v.redirect(format!("restores/{}", restore.id))),
         Err(problem) => {
             let view = chosen.preview(&api, Some(to)).await?;

@@ -7,11 +7,11 @@ use maud::{Markup, html};
 use super::retry::{self, Retry};
 use super::states::{self, named};
 use super::{source_row, table, up};
-use crate::api::act::nodes::{Drain, NodePatch};
-use crate::api::act::{self, Basis};
-use crate::api::ask::setup::Setup;
+use crate::api::actions::nodes::{Drain, NodePatch};
+use crate::api::actions::{self, Basis};
+use crate::api::queries::setup::Setup;
 use crate::api::views::{NodeView, SourceView};
-use crate::api::{Api, ask};
+use crate::api::{Api, queries};
 use crate::errors::typed;
 use crate::units::bytes;
 use crate::web::form::{Field, Fields};
@@ -24,7 +24,7 @@ const NEW_MS: u64 = 15 * 60_000;
 
 #[get("/devices/new")]
 pub async fn new(api: Data<Api>, v: Visit) -> Answer {
-    v.show(&api, new_page(&v, &ask::setup::setup(&api).await?)).await
+    v.show(&api, new_page(&v, &queries::setup::setup(&api).await?)).await
 }
 
 #[get("/devices/{id}")]
@@ -33,7 +33,7 @@ pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
 }
 
 async fn draw(api: &Data<Api>, v: &Visit, id: &str, retry: Retry) -> Answer {
-    let setup = ask::setup::setup(api).await?;
+    let setup = queries::setup::setup(api).await?;
     v.show(api, page(v, &setup, setup.node(id)?, &retry)).await
 }
 
@@ -46,7 +46,7 @@ pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
         _ => None,
     };
     let patch = NodePatch { name: fields.has("name").then(|| fields.text("name")), standing };
-    match act::nodes::change(&api, &id, Basis::Form(&fields.text("seen")), patch).await {
+    match actions::nodes::change(&api, &id, Basis::Form(&fields.text("seen")), patch).await {
         Ok(_) => Ok(v.redirect(format!("devices/{id}{}", if standing.is_none() { "?saved#settings" } else { "" }))),
         Err(problem) => draw(&api, &v, &id, Retry::of(fields, problem)).await,
     }

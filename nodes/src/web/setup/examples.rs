@@ -3,11 +3,11 @@
 use super::retry::Retry;
 use super::{device, new_source, new_target, page, schedule, source, target};
 use crate::api::Problem;
-use crate::api::act::checks::{Check, Line, Outcome, Step};
-use crate::api::act::drafts::DraftView;
-use crate::api::ask::estimate::{Counting, Estimate};
-use crate::api::ask::folders::{Folders, Suggestion, Usual};
-use crate::api::ask::setup::{Allowed, Setup};
+use crate::api::actions::checks::{Check, Line, Outcome, Step};
+use crate::api::actions::drafts::DraftView;
+use crate::api::queries::estimate::{Counting, Estimate};
+use crate::api::queries::folders::{Folders, Suggestion, Usual};
+use crate::api::queries::setup::{Allowed, Setup};
 use crate::api::schedules::ScheduleView;
 use crate::api::views::examples::{self as made, id};
 use crate::api::views::{NodeView, TargetView};
@@ -154,7 +154,7 @@ fn doubted(v: &Visit) -> Page {
     use Doubt::{DiskOfHome, DiskOfSource, InSource, Missing, NoDisk, NoParent, NotMounted};
     let named = [NotMounted, NoDisk, NoParent, InSource, DiskOfSource].map(|doubt| doubt("/media/usb".into()));
     let doubts = named.into_iter().chain([DiskOfHome, Missing]).collect();
-    let problem = crate::api::act::targets::found_here().at("/consent", "");
+    let problem = crate::api::actions::targets::found_here().at("/consent", "");
     let draft = DraftView { doubts, ..draft("file:///media/usb/backup", None) };
     new_target::form_page(v, &draft, &Retry::of(Fields::parse(b"place=elsewhere"), problem))
 }

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use crate::api::act::checks::{Check, Line, Outcome, Step};
+use crate::api::actions::checks::{Check, Line, Outcome, Step};
 use crate::units::bytes;
 use crate::web::Visit;
 use crate::web::parts::{Tone, english_sentence, name, state};

@@ -9,13 +9,13 @@ use super::retry::Retry;
 use super::source::Settings;
 use super::states::named;
 use super::up;
-use crate::api::act::sources::NewSource;
-use crate::api::act::{self, Asker};
-use crate::api::ask::estimate::{Counting, Estimate};
-use crate::api::ask::folders::{Folders, Usual};
-use crate::api::ask::setup::Setup;
+use crate::api::actions::sources::NewSource;
+use crate::api::actions::{self, Asker};
+use crate::api::queries::estimate::{Counting, Estimate};
+use crate::api::queries::folders::{Folders, Usual};
+use crate::api::queries::setup::Setup;
 use crate::api::views::NodeView;
-use crate::api::{Api, Problem, ask};
+use crate::api::{Api, Problem, queries};
 use crate::units::bytes;
 use crate::web::form::{Field, Fields};
 use crate::web::parts::{Tone, back, callout, english, heading, name};
@@ -34,7 +34,7 @@ pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
         let Settings { priority, copies, excludes, exclude_caches, one_file_system } = Settings::typed(&fields)?;
         let (path, nodes) = (path(&fields), Some(vec![fields.text("device")]));
         let new = NewSource { path, priority, copies, excludes, exclude_caches, one_file_system, nodes };
-        act::sources::add(&api, Asker::Browser, id, new).await
+        actions::sources::add(&api, Asker::Browser, id, new).await
     };
     match added.await {
         Ok(_) => Ok(v.redirect(format!("sources/{id}"))),
@@ -48,29 +48,29 @@ fn path(fields: &Fields) -> String {
 }
 
 async fn draw(api: &Data<Api>, v: &Visit, fields: Fields, problem: Option<Problem>) -> Answer {
-    let (setup, path) = (ask::setup::setup(api).await?, path(&fields));
+    let (setup, path) = (queries::setup::setup(api).await?, path(&fields));
     let retry = |problem: Option<Problem>| problem.map(|p| Retry::of(fields.clone(), p)).unwrap_or_default();
     if !fields.has("path") {
         let listed = match super::retry::untrimmed(&fields, "at").as_str() {
             "" => None,
-            at => Some(ask::folders::folders(api, at).await),
+            at => Some(queries::folders::folders(api, at).await),
         };
         let (folders, problem) = match listed {
             Some(Ok(folders)) => (folders, None),
-            other => (ask::folders::folders(api, "/").await?, other.and_then(Result::err)),
+            other => (queries::folders::folders(api, "/").await?, other.and_then(Result::err)),
         };
         return v.show(api, choose(v, &setup, &folders, &retry(problem))).await;
     }
     let is_meant = |n: &&NodeView| if fields.has("device") { n.id == fields.text("device") } else { n.this };
     let device = setup.nodes.iter().find(is_meant).ok_or_else(|| Problem::not_found("no node has this id"))?;
     let estimate = match device.this {
-        true => ask::estimate::estimate(api, &path).await.map(Some),
+        true => queries::estimate::estimate(api, &path).await.map(Some),
         false if path.starts_with('/') => Ok(None),
         false => Err(Problem::value("at", "an absolute path without .. is expected")),
     };
     let page = match estimate {
         Ok(estimate) => confirm(v, &path, device, estimate.as_ref(), &retry(problem)),
-        Err(problem) => choose(v, &setup, &ask::folders::folders(api, "/").await?, &retry(Some(problem))),
+        Err(problem) => choose(v, &setup, &queries::folders::folders(api, "/").await?, &retry(Some(problem))),
     };
     v.show(api, page).await
 }

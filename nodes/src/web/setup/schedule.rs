@@ -6,11 +6,11 @@ use maud::{Markup, html};
 
 use super::retry::{Retry, with_stored};
 use super::up;
-use crate::api::act::schedules::NewSchedule;
-use crate::api::act::{self, Basis};
-use crate::api::ask::setup::Setup;
+use crate::api::actions::schedules::NewSchedule;
+use crate::api::actions::{self, Basis};
+use crate::api::queries::setup::Setup;
 use crate::api::schedules::ScheduleView;
-use crate::api::{Api, Problem, ask};
+use crate::api::{Api, Problem, queries};
 use crate::web::form::{Field, Fields};
 use crate::web::parts::{heading, name};
 use crate::web::visit::encoded;
@@ -89,7 +89,7 @@ fn schedule_name(fields: &Fields) -> String {
 }
 
 async fn draw(api: &Data<Api>, v: &Visit, schedule: &str, retry: Retry) -> Answer {
-    let setup = ask::setup::setup(api).await?;
+    let setup = queries::setup::setup(api).await?;
     v.show(api, page(v, schedule, setup.schedules.iter().find(|s| s.name == schedule), &retry)).await
 }
 
@@ -97,9 +97,9 @@ async fn draw(api: &Data<Api>, v: &Visit, schedule: &str, retry: Retry) -> Answe
 pub async fn save(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     let (schedule, seen) = (schedule_name(&fields), fields.text("seen"));
     let saved = async {
-        let old = ask::setup::setup(&api).await?.schedules.into_iter().find(|s| s.name == schedule);
+        let old = queries::setup::setup(&api).await?.schedules.into_iter().find(|s| s.name == schedule);
         let basis = (!seen.is_empty()).then_some(Basis::Form(&seen));
-        act::schedules::put(&api, &schedule, basis, typed(&fields, old)?).await
+        actions::schedules::put(&api, &schedule, basis, typed(&fields, old)?).await
     };
     match saved.await {
         Ok(_) => Ok(v.redirect("setup#schedules")),

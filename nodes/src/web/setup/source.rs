@@ -9,11 +9,11 @@ use zoneward_consensus::model::RefusedSource;
 use super::retry::{self, Retry, untrimmed, with_stored};
 use super::states::{self, named};
 use super::up;
-use crate::api::act::sources::SourcePatch;
-use crate::api::act::{self, Asker, Basis};
-use crate::api::ask::setup::{Allowed, Setup};
+use crate::api::actions::sources::SourcePatch;
+use crate::api::actions::{self, Asker, Basis};
+use crate::api::queries::setup::{Allowed, Setup};
 use crate::api::views::SourceView;
-use crate::api::{Api, Problem, ask};
+use crate::api::{Api, Problem, queries};
 use crate::errors::typed;
 use crate::units::bytes;
 use crate::web::form::{Field, Fields};
@@ -27,7 +27,7 @@ pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
 }
 
 async fn draw(api: &Data<Api>, v: &Visit, id: &str, retry: Retry) -> Answer {
-    let (setup, allowed) = (ask::setup::setup(api).await?, ask::setup::allowed(api, id).await?);
+    let (setup, allowed) = (queries::setup::setup(api).await?, queries::setup::allowed(api, id).await?);
     v.show(api, page(v, &setup, setup.source(id)?, allowed, &retry)).await
 }
 
@@ -35,7 +35,7 @@ async fn draw(api: &Data<Api>, v: &Visit, id: &str, retry: Retry) -> Answer {
 pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> Answer {
     let saved = async {
         let new = Settings::typed(&fields)?;
-        let old = ask::setup::sources(&api, &api.node.cluster.view()).into_iter().find(|s| s.id == *id);
+        let old = queries::setup::sources(&api, &api.node.cluster.view()).into_iter().find(|s| s.id == *id);
         // A pattern with a line break would not survive the field.
         let same = old.is_some_and(|old| old.excludes.join("\n") == new.excludes.join("\n"));
         let patch = SourcePatch {
@@ -46,7 +46,7 @@ pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
             one_file_system: Some(new.one_file_system),
             nodes: None,
         };
-        act::sources::change(&api, Asker::Browser, &id, Basis::Form(&fields.text("seen")), patch).await
+        actions::sources::change(&api, Asker::Browser, &id, Basis::Form(&fields.text("seen")), patch).await
     };
     match saved.await {
         Ok(_) => Ok(v.redirect(format!("sources/{id}?saved#settings"))),
@@ -56,7 +56,7 @@ pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
 
 #[post("/sources/{id}/allow")]
 pub async fn allow(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> Answer {
-    match act::sources::allow(&api, &id, Basis::Form(&fields.text("seen"))).await {
+    match actions::sources::allow(&api, &id, Basis::Form(&fields.text("seen"))).await {
         Ok(()) => Ok(v.redirect(format!("sources/{id}"))),
         Err(problem) => draw(&api, &v, &id, Retry::of(fields, problem)).await,
     }
@@ -64,7 +64,7 @@ pub async fn allow(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -
 
 #[post("/sources/{id}/remove")]
 pub async fn remove(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> Answer {
-    match act::sources::remove(&api, &id, Basis::Form(&fields.text("seen"))).await {
+    match actions::sources::remove(&api, &id, Basis::Form(&fields.text("seen"))).await {
         Ok(_) => Ok(v.redirect("setup")),
         Err(problem) => draw(&api, &v, &id, Retry::of(fields, problem)).await,
     }

@@ -5,7 +5,7 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::levels::Cause;
 use zoneward_consensus::model::RefusedSource;
 
-use crate::api::ask::setup::Setup;
+use crate::api::queries::setup::Setup;
 use crate::api::views::{NodeView, SourceView, TargetView};
 use crate::troubles::{Kind, Severity, Trouble};
 use crate::units::bytes;

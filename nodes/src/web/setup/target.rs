@@ -8,12 +8,12 @@ use super::lines::lines;
 use super::retry::Retry;
 use super::states::{self, named};
 use super::{target_form, up};
-use crate::api::act::checks::{self, Check, Outcome};
-use crate::api::act::targets::TargetPatch;
-use crate::api::act::{self, Basis};
-use crate::api::ask::setup::Setup;
+use crate::api::actions::checks::{self, Check, Outcome};
+use crate::api::actions::targets::TargetPatch;
+use crate::api::actions::{self, Basis};
+use crate::api::queries::setup::Setup;
 use crate::api::views::TargetView;
-use crate::api::{Api, Problem, ask};
+use crate::api::{Api, Problem, queries};
 use crate::units::bytes;
 use crate::web::form::{Field, Fields};
 use crate::web::parts::{self, Tone, back, callout, english, figure, heading, name};
@@ -25,7 +25,7 @@ pub async fn show(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
 }
 
 pub async fn draw(api: &Data<Api>, v: &Visit, id: &str, retry: Retry) -> Answer {
-    let setup = ask::setup::setup(api).await?;
+    let setup = queries::setup::setup(api).await?;
     v.show(api, page(v, &setup, setup.target(id)?, checks::last_of(api, id).as_ref(), &retry)).await
 }
 
@@ -42,7 +42,7 @@ pub async fn test(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
 pub async fn switch(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> Answer {
     let flag = |field| fields.text(field).parse().ok();
     let patch = TargetPatch { paused: flag("paused"), evacuating: flag("evacuating"), ..TargetPatch::default() };
-    match act::targets::change(&api, &id, Basis::Form(&fields.text("seen")), patch).await {
+    match actions::targets::change(&api, &id, Basis::Form(&fields.text("seen")), patch).await {
         Ok(_) => Ok(v.redirect(format!("targets/{id}"))),
         Err(problem) => draw(&api, &v, &id, Retry::of(fields, problem)).await,
     }
@@ -50,15 +50,15 @@ pub async fn switch(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) 
 
 #[get("/targets/{id}/remove")]
 pub async fn ask_remove(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
-    v.show(&api, removal_page(&v, ask::setup::setup(&api).await?.target(&id)?, &Retry::default())).await
+    v.show(&api, removal_page(&v, queries::setup::setup(&api).await?.target(&id)?, &Retry::default())).await
 }
 
 #[post("/targets/{id}/remove")]
 pub async fn remove(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> Answer {
-    let setup = ask::setup::setup(&api).await?;
+    let setup = queries::setup::setup(&api).await?;
     let t = setup.target(&id)?;
     let removed = match fields.text("confirm") == t.name {
-        true => act::targets::remove(&api, &id, Basis::Form(&fields.text("seen"))).await,
+        true => actions::targets::remove(&api, &id, Basis::Form(&fields.text("seen"))).await,
         false => Err(Problem::value("/confirm", "the target's name is expected")),
     };
     match removed {

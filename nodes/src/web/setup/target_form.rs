@@ -9,11 +9,11 @@ use zoneward_targets::{Credentials, Url};
 
 use super::retry::{self, Retry, untrimmed};
 use super::target::draw;
-use crate::api::act::checks::Step;
-use crate::api::act::targets::TargetPatch;
-use crate::api::act::{self, Basis};
+use crate::api::actions::checks::Step;
+use crate::api::actions::targets::TargetPatch;
+use crate::api::actions::{self, Basis};
 use crate::api::views::TargetView;
-use crate::api::{Api, ask};
+use crate::api::{Api, queries};
 use crate::web::form::{Field, Fields};
 use crate::web::{Answer, Visit};
 
@@ -23,12 +23,12 @@ pub const KEPT_AWAY: &str = "kept_away";
 #[post("/targets/{id}")]
 pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> Answer {
     let saved = async {
-        let setup = ask::setup::setup(&api).await?;
+        let setup = queries::setup::setup(&api).await?;
         let (old, is_near) = setup.target(&id).map(|t| (Shown::of(t), t.is_found_near()))?;
         if is_near && old.place != "elsewhere" && fields.text("place") == "elsewhere" && !fields.has(KEPT_AWAY) {
-            return Err(act::targets::found_here());
+            return Err(actions::targets::found_here());
         }
-        act::targets::change(&api, &id, Basis::Form(&fields.text("seen")), old.patch(&fields)).await
+        actions::targets::change(&api, &id, Basis::Form(&fields.text("seen")), old.patch(&fields)).await
     };
     match saved.await {
         Ok(_) => Ok(v.redirect(format!("targets/{id}?saved#settings"))),
@@ -39,10 +39,10 @@ pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
 #[post("/targets/{id}/credentials")]
 pub async fn credentials(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> Answer {
     let saved = async {
-        let url = ask::setup::setup(&api).await?.target(&id)?.url.parse().ok();
+        let url = queries::setup::setup(&api).await?.target(&id)?.url.parse().ok();
         let patch = TargetPatch { credentials: url.map(|url| typed_secrets(&fields, &url)), ..TargetPatch::default() };
-        act::targets::change(&api, &id, Basis::Form(&fields.text("seen")), patch).await?;
-        act::checks::of_known(&api, &id)
+        actions::targets::change(&api, &id, Basis::Form(&fields.text("seen")), patch).await?;
+        actions::checks::of_known(&api, &id)
     };
     match saved.await {
         Ok(_) => Ok(v.redirect(format!("targets/{id}#test"))),

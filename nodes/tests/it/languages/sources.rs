@@ -6,11 +6,11 @@ use std::path::Path;
 /// The folders of the program's code, with the file of the catalog that has their texts.
 const CODE: [(&str, &str); 17] = [
     // The parts of the API whose failures and reasons a page shows.
-    ("nodes/src/api/act", "console.txt"),
-    ("nodes/src/api/ask", "console.txt"),
+    ("nodes/src/api/actions", "console.txt"),
+    ("nodes/src/api/queries", "console.txt"),
     ("nodes/src/api/changes.rs", "console.txt"),
     ("nodes/src/api/download.rs", "console.txt"),
-    ("nodes/src/api/looks.rs", "console.txt"),
+    ("nodes/src/api/file_jobs.rs", "console.txt"),
     ("nodes/src/api/problem.rs", "console.txt"),
     ("nodes/src/api/waits.rs", "console.txt"),
     (PAGES, "console.txt"),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use serde_json::{Value, json};
-use zoneward::channels::book::{Book, Shelf};
+use zoneward::channels::delivery_state::{DeliveryState, DeliveryFile};
 use zoneward::channels::exchange::Peer;
 
 use super::channels::{add, bench, fail_backup, names, secret};
@@ -59,14 +59,14 @@ fn a_release_without_chats_can_read_the_book_and_takes_none_away() {
     secret(&b, &server.url("/planted"));
     add(&b, 0, "slack --url-file secret --no-test");
     add(&b, 0, &format!("ping {} --no-test", server.url("/check")));
-    let shelf = Shelf::of_home(&b.path("zone"));
+    let shelf = DeliveryFile::of_home(&b.path("zone"));
     let mut older: BTreeMap<String, Value> =
         serde_json::from_slice(&fs::read(b.path("zone/secrets/notices.json")).unwrap()).unwrap();
     let kinds: Vec<_> = older["channels"].as_object().unwrap().values().map(|entry| &entry[1]["way"]["kind"]).collect();
     assert_eq!(kinds, ["ping"]);
 
     older.retain(|name, _| ["channels", "cases", "posts", "told", "sleepers"].contains(&name.as_str()));
-    let older: Book = serde_json::from_value(json!(older)).unwrap();
+    let older: DeliveryState = serde_json::from_value(json!(older)).unwrap();
     let peer: Peer = serde_json::from_value(json!({"ready": true, "sending": false})).unwrap();
     assert!(peer.can_tell(&older) && !peer.can_tell(&shelf.read().unwrap()));
     shelf.edit(|book| book.merge(older)).unwrap();

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use zoneward::channels::book::{Post, Shelf};
+use zoneward::channels::delivery_state::{Post, DeliveryFile};
 
 use super::channels::{add, bench, fail_backup, names};
 use super::servers::{Recorder, listen};
@@ -42,11 +42,11 @@ fn a_test_never_calms_a_monitor_that_is_right_to_worry() {
     b.expect(0, &["backup"]);
     assert_eq!(tested(), "POST /check");
     // The last backup, and with it the last ping, was long ago.
-    let forget = |book: &mut zoneward::channels::book::Book| {
+    let forget = |book: &mut zoneward::channels::delivery_state::DeliveryState| {
         let id = book.live().next().unwrap().0.to_owned();
         book.posts.put(&id, Post { sent_ms: vec![1], ..book.post(&id) }, 0);
     };
-    Shelf::of_home(&b.path("zone")).edit(forget).unwrap();
+    DeliveryFile::of_home(&b.path("zone")).edit(forget).unwrap();
     assert_eq!(tested(), "POST /check/fail");
 }
 
@@ -79,7 +79,7 @@ fn a_reader_whose_address_is_gone_is_named_and_the_other_gets_each_mail_once() {
     assert_eq!(count(), 2);
     assert!(b.expect(0, &["status"]).contains("zoneward notify test mail"));
     assert!(b.expect(7, &["notify", "test"]).contains("refuses the address bo@home.example"));
-    let book = Shelf::of_home(&b.path("zone")).read().unwrap();
+    let book = DeliveryFile::of_home(&b.path("zone")).read().unwrap();
     assert!(book.told.iter().any(|(key, _)| key.ends_with("backup-failed")), "it would be sent again");
 
     *gone.lock().unwrap() = "@";

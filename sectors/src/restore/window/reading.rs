@@ -13,7 +13,7 @@ use super::lanes::{self, Lanes};
 use crate::entry::Extent;
 use crate::frames::FrameReader;
 use crate::limits::FRAME_TAR_MAX;
-use crate::place::Placer;
+use crate::extract::Extractor;
 use crate::restore::{Cause, NoCopy, RestoreError};
 use crate::sector_reader::{SectorReadError, SectorReader};
 
@@ -46,19 +46,19 @@ impl Run<'_, '_> {
         let stretches = self.stretches();
         let (tasks, readers) = self.tasks(&stretches)?;
         let (far, near): (Vec<Task>, Vec<Task>) = tasks.into_iter().partition(|t| readers[&t.sector].is_distant());
-        self.parallel(near.len(), |placer, i| self.task(placer, &near[i], &readers, &stretches))?;
+        self.parallel(near.len(), |extractor, i| self.task(extractor, &near[i], &readers, &stretches))?;
         let reads = far.iter().map(|task| {
             let (reader, (start, end)) = (&*readers[&task.sector], bounds(&stretches[task.stretches.clone()]));
             (reader, reader.segments_of(start..end))
         });
         let lanes = Lanes::new(reads.collect());
-        self.parallel(far.len().min(lanes::THREADS_MAX), |placer, _| {
+        self.parallel(far.len().min(lanes::THREADS_MAX), |extractor, _| {
             while self.not_stopped().is_ok()
                 && let Some((i, _ahead)) = lanes.next()
             {
                 // A segment stays in memory until each task that announced it has read it.
                 RAW_BUFFER.with_borrow_mut(|raw| raw.forget());
-                self.task(placer, &far[i], &readers, &stretches);
+                self.task(extractor, &far[i], &readers, &stretches);
             }
         })
     }
@@ -101,63 +101,63 @@ impl Run<'_, '_> {
     }
 
     /// None of these stretches can be had.
-    fn lose(&self, placer: &mut Placer<'_>, stretches: &[Stretch], no: &NoCopy) {
+    fn lose(&self, extractor: &mut Extractor<'_>, stretches: &[Stretch], no: &NoCopy) {
         for s in stretches {
             let Some(w) = self.window.files.get(s.file as usize) else { continue };
             if !w.failed.swap(true, Ordering::SeqCst) {
                 self.fail_entry(&w.wish.entry, &w.at, no.why.clone(), Cause::of_stored(no.damage));
             }
-            self.one_less(placer, w);
+            self.one_less(extractor, w);
         }
     }
 
-    fn task(&self, placer: &mut Placer<'_>, task: &Task, readers: &Readers, stretches: &[Stretch]) {
+    fn task(&self, extractor: &mut Extractor<'_>, task: &Task, readers: &Readers, stretches: &[Stretch]) {
         let mine = &stretches[task.stretches.clone()];
         let Some(reader) = readers.get(&task.sector) else { return };
         let (start, end) = bounds(mine);
         match open_frames(reader, start, end) {
-            Ok(opened) => self.put(placer, reader, mine, opened),
+            Ok(opened) => self.put(extractor, reader, mine, opened),
             Err(_) => {
                 let table = reader.table();
                 let frames = |s: &Stretch| (table.find(s.offset), table.find(s.offset + s.len - 1));
                 for some in mine.chunk_by(|a, b| frames(a) == frames(b)) {
-                    self.apart(placer, reader.clone(), some);
+                    self.apart(extractor, reader.clone(), some);
                 }
             }
         }
     }
 
     /// Reads stretches that can only be had together, in whatever way is left.
-    fn apart(&self, placer: &mut Placer<'_>, mut reader: Arc<SectorReader>, some: &[Stretch]) {
+    fn apart(&self, extractor: &mut Extractor<'_>, mut reader: Arc<SectorReader>, some: &[Stretch]) {
         let Some(sector) = some.first().map(|s| s.sector) else { return };
         let (start, end) = bounds(some);
         // Each failure takes a way out: there is an end.
         loop {
             let failed = match open_frames(&reader, start, end) {
-                Ok(opened) => return self.put(placer, &reader, some, opened),
+                Ok(opened) => return self.put(extractor, &reader, some, opened),
                 Err(e) => e,
             };
             match self.sectors.after_failure(sector, &reader, &failed) {
                 Ok(other) => reader = other,
-                Err(no) => return self.lose(placer, some, &no),
+                Err(no) => return self.lose(extractor, some, &no),
             }
         }
     }
 
     /// Writes what was opened: bytes of the tar stream, and where they begin.
-    fn put(&self, placer: &mut Placer<'_>, reader: &Arc<SectorReader>, some: &[Stretch], (tar, start): (Vec<u8>, u64)) {
+    fn put(&self, extractor: &mut Extractor<'_>, reader: &Arc<SectorReader>, some: &[Stretch], (tar, start): (Vec<u8>, u64)) {
         let mut wrong = Vec::new();
         for s in some {
             let from = (s.offset - start) as usize;
-            if !self.write(placer, s, &tar[from..from + s.len as usize]) {
+            if !self.write(extractor, s, &tar[from..from + s.len as usize]) {
                 wrong.push(*s);
             }
         }
         TAR_BUFFER.with(|b| *b.borrow_mut() = tar);
         for s in wrong {
             match self.sectors.after_failure(s.sector, reader, &SectorReadError::Fingerprint) {
-                Ok(other) => self.apart(placer, other, &[s]),
-                Err(no) => self.lose(placer, &[s], &no),
+                Ok(other) => self.apart(extractor, other, &[s]),
+                Err(no) => self.lose(extractor, &[s], &no),
             }
         }
     }

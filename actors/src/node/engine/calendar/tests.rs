@@ -75,11 +75,11 @@ fn at(state: &mut State, ms: u64, command: &Command) {
     assert_eq!(done, zoneward_consensus::Outcome::Done, "{command:?}");
 }
 
-fn idle() -> BTreeMap<NodeId, Ambient> {
-    [1, 2].map(|i| (n(i), Ambient { load_percent: Some(3), io_percent: Some(0), ..Ambient::default() })).into()
+fn idle() -> BTreeMap<NodeId, MachineLoad> {
+    [1, 2].map(|i| (n(i), MachineLoad { load_percent: Some(3), io_percent: Some(0), ..MachineLoad::default() })).into()
 }
 
-fn daily(state: &State, ms: u64, nodes: &BTreeMap<NodeId, Ambient>) -> Stands {
+fn daily(state: &State, ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> Stands {
     look(state, ms, nodes).remove("daily").unwrap()
 }
 
@@ -115,7 +115,7 @@ fn finish(checkpoint: u8, source: u8) -> Command {
 }
 
 /// Runs what is due now, and brings it to its end.
-fn run_all(state: &mut State, ms: u64, nodes: &BTreeMap<NodeId, Ambient>, id: u8) -> Vec<SourceId> {
+fn run_all(state: &mut State, ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>, id: u8) -> Vec<SourceId> {
     let Stands::Begins(due) = daily(state, ms, nodes) else { panic!("{:?}", daily(state, ms, nodes)) };
     run(state, ms, &due, id);
     due.sources.iter().for_each(|s| at(state, ms, &finish(id, s.0[0])));
@@ -211,7 +211,7 @@ fn a_schedule_waits_a_limited_time_for_idle_nodes() {
     let mut nodes = idle();
     nodes.get_mut(&n(2)).unwrap().io_percent = Some(21);
     assert_eq!(daily(&state, due, &nodes), Stands::Waits(due, Wait::Idle));
-    nodes.insert(n(2), Ambient::default());
+    nodes.insert(n(2), MachineLoad::default());
     assert_eq!(begins(&daily(&state, due, &nodes)), Some(2));
     // The shared source alone needs only one idle node.
     let mut state = zone();
@@ -232,7 +232,7 @@ fn a_node_on_battery_or_away_leaves_its_sources_for_the_next_time() {
     let conditions = Conditions { on_battery: true, on_metered: true, ..Conditions::default() };
     at(&mut state, DAY, &Command::SetConditions { conditions });
     assert_eq!(begins(&daily(&state, due, &nodes)), Some(2));
-    let away = BTreeMap::from([(n(1), Ambient::default())]);
+    let away = BTreeMap::from([(n(1), MachineLoad::default())]);
     assert_eq!(begins(&daily(&state, due, &away)), Some(1));
     assert_eq!(daily(&state, due, &BTreeMap::new()), Stands::Waits(due, Wait::Nodes));
     // A node that drains takes on nothing.
@@ -243,7 +243,7 @@ fn a_node_on_battery_or_away_leaves_its_sources_for_the_next_time() {
 #[test]
 fn a_source_that_was_away_is_backed_up_when_its_device_is_back() {
     let mut state = zone();
-    let away = BTreeMap::from([(n(1), Ambient::default())]);
+    let away = BTreeMap::from([(n(1), MachineLoad::default())]);
     let (one, two) = (SourceId([1; 16]), SourceId([2; 16]));
     assert_eq!(run_all(&mut state, DAY + HOUR, &away, 1), [one]);
     assert_eq!(daily(&state, DAY + 2 * HOUR, &away), Stands::Waits(DAY + HOUR, Wait::Nodes));
@@ -270,7 +270,7 @@ fn a_device_that_can_do_nothing_keeps_no_later_schedule_from_its_time() {
     // The first by name is of the second device alone.
     at(&mut state, DAY, &put("a", |s| s.sources = vec![SourceId([2; 16])]));
     at(&mut state, DAY, &put("daily", |s| s.sources = vec![SourceId([1; 16])]));
-    let begins = |nodes: &BTreeMap<NodeId, Ambient>| due(&state, DAY + HOUR, nodes).map(|d| d.name);
+    let begins = |nodes: &BTreeMap<NodeId, MachineLoad>| due(&state, DAY + HOUR, nodes).map(|d| d.name);
     assert_eq!(begins(&idle()).as_deref(), Some("a"));
     let able = turns::able(&idle(), &|id| if id == n(2) { Fit::NoTarget } else { Fit::Able });
     assert_eq!(begins(&able).as_deref(), Some("daily"));
@@ -301,12 +301,12 @@ fn a_long_backup_gives_way_only_to_what_is_due_itself_and_can_be_read() {
     }
     at(&mut state, DAY, &put("daily", |s| s.window = Some(Window { from_min: 0, to_min: 5 * 60 })));
     let night = |day: u64| day * DAY + HOUR;
-    let first = BTreeMap::from([(n(1), Ambient::default())]);
+    let first = BTreeMap::from([(n(1), MachineLoad::default())]);
     for (id, source) in [(1, 1), (2, 3)] {
         back_up(&mut state, night(1) + 1, id, source, true);
     }
     back_up(&mut state, night(1) + 2, 3, 2, false);
-    let wanted = |state: &State, ms, nodes: &BTreeMap<NodeId, Ambient>| {
+    let wanted = |state: &State, ms, nodes: &BTreeMap<NodeId, MachineLoad>| {
         (turns::is_wanted(state, state, ms, nodes), overdue(state, ms, nodes).len())
     };
     // Its own source is due again, and all others were read.
@@ -319,7 +319,7 @@ fn a_long_backup_gives_way_only_to_what_is_due_itself_and_can_be_read() {
     // The others are due: that counts when they could begin.
     assert_eq!(wanted(&state, night(2), &first), (true, 2));
     assert_eq!(wanted(&state, night(2) + 8 * HOUR, &first), (false, 0), "outside of the window");
-    let poor = BTreeMap::from([(n(1), Ambient { on_battery: Some(true), ..Ambient::default() })]);
+    let poor = BTreeMap::from([(n(1), MachineLoad { on_battery: Some(true), ..MachineLoad::default() })]);
     assert_eq!(wanted(&state, night(2), &poor), (false, 0));
     assert_eq!(wanted(&state, night(2), &BTreeMap::new()), (false, 0));
     // The source of a device that is gone is due for ever.
@@ -464,7 +464,7 @@ fn cron_lines_are_read_or_said_to_be_wrong() {
 }
 
 /// The numbers of the sources that the daily schedule begins with.
-fn begun_sources(state: &State, ms: u64, nodes: &BTreeMap<NodeId, Ambient>) -> Vec<u8> {
+fn begun_sources(state: &State, ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> Vec<u8> {
     due(state, ms, nodes).into_iter().flat_map(|due| due.sources).map(|s| s.0[0]).collect()
 }
 
@@ -503,7 +503,7 @@ fn a_backup_of_three_days_runs_beside_nightly_ones_and_can_be_stopped() {
 fn a_busy_device_delays_only_its_own_sources() {
     let (mut state, mut nodes) = (zone(), idle());
     at(&mut state, DAY, &Command::SeparateBackups {});
-    nodes.insert(n(2), Ambient { load_percent: Some(99), ..Ambient::default() });
+    nodes.insert(n(2), MachineLoad { load_percent: Some(99), ..MachineLoad::default() });
     let Stands::Next(moment) = daily(&state, DAY, &nodes) else { panic!() };
     assert_eq!(begun_sources(&state, moment, &nodes), [1]);
 }

@@ -51,10 +51,10 @@ struct Bench {
     disk: RefCell<Journal>,
 }
 
-fn dress(mode: u32, mtime_s: i64) -> Option<Dress> {
+fn dress(mode: u32, mtime_s: i64) -> Option<Attributes> {
     use rustix::process::{getegid, geteuid};
     let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
-    Some(Dress { mode, uid, gid, mtime_s, mtime_ns: 0, xattrs: Vec::new() })
+    Some(Attributes { mode, uid, gid, mtime_s, mtime_ns: 0, xattrs: Vec::new() })
 }
 
 impl Bench {

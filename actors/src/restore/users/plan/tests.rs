@@ -19,7 +19,7 @@ fn source(n: u8, path: &Path, priority: i32, copies: Option<u8>) -> Source {
         grounds: Default::default(),
         last_entries: 9,
         nodes: vec![NodeId([9; 16])],
-        reading: Reading { before: Some("evil".into()), ..Reading::default() },
+        reading: ReadOptions { before: Some("evil".into()), ..ReadOptions::default() },
         write_only: false,
     }
 }
@@ -82,7 +82,7 @@ fn an_import_with_equal_rights_keeps_all_but_machine_settings() {
         let s = &coming.source;
         assert_eq!((s.priority, &s.nodes, s.last_entries), (was, &vec![NODE], 0));
         assert!(s.exclude_caches && s.excludes == ["*.tmp"] && s.id != coming.held);
-        assert_eq!(s.reading, Reading::default(), "commands of another machine are not taken");
+        assert_eq!(s.reading, ReadOptions::default(), "commands of another machine are not taken");
     }
     assert_eq!(plan.schedules["nightly"].sources, [docs.source.id, media.source.id]);
 }

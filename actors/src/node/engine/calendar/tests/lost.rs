@@ -83,7 +83,7 @@ fn lost_data_is_backed_up_again_once_where_allowed() {
     assert_eq!((&due.sources[..], due.gone.len()), (&[SourceId([1; 16])][..], 1));
     assert_eq!(repair(&state, &idle(), &due.gone), None, "it was tried");
     assert_eq!(repair(&state, &BTreeMap::new(), &none), None, "nobody is there who could read it");
-    let poor = [(n(1), Ambient { on_battery: Some(true), ..Ambient::default() })].into();
+    let poor = [(n(1), MachineLoad { on_battery: Some(true), ..MachineLoad::default() })].into();
     assert_eq!(repair(&state, &poor, &none).is_some(), state.policy.conditions.on_battery);
     let but = |change: &dyn Fn(&mut State)| {
         let mut other = state.clone();

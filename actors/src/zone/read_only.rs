@@ -1,0 +1,76 @@
+//! A read-only zone, for a home that cannot be locked: another command works there, perhaps for days, or its disk is
+//! read-only.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_consensus::store::Store;
+
+use crate::home::{Home, HomeError};
+use crate::zone::copy_reader::{Opener, Targets};
+use crate::zone::errors::ZoneError;
+use crate::zone::{Authority, Zone, ZoneParts};
+
+/// Makes an opener when one is needed.
+pub(crate) type LateOpener = Box<dyn Fn() -> Result<Opener, ZoneError> + Send + Sync>;
+
+/// The state of this moment; it takes no commands.
+struct ReadOnlyState {
+    state: Arc<State>,
+    home: PathBuf,
+}
+
+impl ReadOnlyState {
+    fn of(dir: &Path) -> Result<(Arc<Home>, Arc<Self>), ZoneError> {
+        let home = Arc::new(Home::guest(dir));
+        let state = Arc::new(Store::read_only(&home.state())?);
+        Ok((home, Arc::new(Self { state, home: dir.to_owned() })))
+    }
+}
+
+impl Authority for ReadOnlyState {
+    fn view(&self) -> Arc<State> {
+        self.state.clone()
+    }
+
+    fn propose(&self, _: Command) -> Result<Arc<State>, ZoneError> {
+        Err(HomeError::OnlySeen(self.home.clone()).into())
+    }
+}
+
+impl Zone {
+    /// Opens the zone as it is now without taking its home. Nothing is written there, and nothing of the zone can be changed.
+    pub fn read_only(dir: &Path) -> Result<Self, ZoneError> {
+        ReadOnlyState::of(dir).and_then(|(home, state)| Self::with_authority(home, state))
+    }
+
+    /// Like [`Self::read_only`], but opens no target.
+    pub fn read_only_without_targets(dir: &Path) -> Result<Self, ZoneError> {
+        ReadOnlyState::of(dir).and_then(|(home, state)| Self::without_targets(home, state))
+    }
+
+    /// Like [`Self::with_authority`], but opens no target.
+    pub fn without_targets(home: Arc<Home>, authority: Arc<dyn Authority>) -> Result<Self, ZoneError> {
+        ZoneParts::of(home, &authority.view())?.handle(authority, None, Targets::new())
+    }
+
+    pub(crate) fn shared_state(&self) -> Arc<State> {
+        self.state.clone()
+    }
+
+    /// An opener for later. If this handle has not tried its targets, they are opened then.
+    pub(crate) fn late_opener(&self) -> LateOpener {
+        if !self.targets.is_empty() || !self.unreachable.is_empty() {
+            // An opener lists all copies of the zone, and most looks need none.
+            let (state, targets, means) = (self.shared_state(), self.targets.clone(), self.means());
+            return Box::new(move || Ok(Opener::new(&state, targets.clone(), means.clone())));
+        }
+        let (home, authority, owner_keys) = (self.home.clone(), self.authority.clone(), self.owner_keys());
+        Box::new(move || {
+            let zone = Self::with_authority(home.clone(), authority.clone())?;
+            Ok(Self { owner_keys: owner_keys.clone(), ..zone }.opener())
+        })
+    }
+}

@@ -1,0 +1,275 @@
+//! This device's own list of what happened. The zone's state forgets checkpoints; the list keeps a line for each.
+//!
+//! It lies in the home, one JSON object a line. Losing it loses nothing else.
+
+mod repairs;
+
+use std::collections::BTreeSet;
+use std::fs::OpenOptions;
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+use utoipa::ToSchema;
+use zoneward_actors::clock::now_ms;
+use zoneward_actors::home::is_being_wiped;
+use zoneward_actors::log::again;
+use zoneward_consensus::levels::DAY_MS;
+use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, State, TaskState};
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::CheckpointId;
+
+use crate::units::show_path;
+
+const FILE: &str = "past.jsonl";
+/// Days that are kept. Only those with a line count, so a clock that jumps costs one day.
+pub const DAYS_MAX: u64 = 400;
+const LEN_MAX: usize = 8 << 20;
+/// Sources that the line of a backup names.
+const NAMES_MAX: usize = 3;
+
+/// How a backup or a restore ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Outcome {
+    Done,
+    /// Some files or sources were left out.
+    Partial,
+    /// It was stopped or given up.
+    Stopped,
+    Failed,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "type", rename_all = "snake_case")]
+#[schema(as = PastEvent)]
+pub enum Event {
+    Backup {
+        id: String,
+        seq: u64,
+        outcome: Outcome,
+        /// The names of its first sources, and the number of the others.
+        sources: Vec<String>,
+        others: u64,
+        /// New and changed files, and the bytes that they added.
+        files: u64,
+        bytes: u64,
+        /// Paths that could not be read.
+        unread: u64,
+        /// Sources that kept their old content.
+        refused: u64,
+    },
+    Restore {
+        id: String,
+        outcome: Outcome,
+        files: u64,
+        bytes: u64,
+    },
+    /// Copies that were damaged or gone on a target were made again.
+    Repair {
+        /// The target's id.
+        target: String,
+        target_name: String,
+        copies: u64,
+    },
+    /// The level of reliability changed.
+    Level {
+        from: Option<u8>,
+        to: u8,
+    },
+    SignIn {
+        browser: String,
+    },
+    Lock {
+        browser: String,
+    },
+}
+
+impl Event {
+    /// The line of a checkpoint that has ended. One that only rewrote old data, or found all devices away, has none.
+    pub fn of_checkpoint(state: &State, c: &Checkpoint) -> Option<Self> {
+        let read: Vec<_> = c.tasks.iter().filter(|t| t.state != TaskState::Carried).collect();
+        let refused: Vec<_> = c.refused.iter().filter(|r| !r.was_away()).map(|r| r.source).collect();
+        let sources: Vec<_> = read.iter().map(|t| t.source).chain(refused.iter().copied()).collect();
+        if c.state == CheckpointState::Running || c.kind == CheckpointKind::Synthetic || sources.is_empty() {
+            return None;
+        }
+        let unread = read.iter().map(|t| t.stats.unread).sum();
+        let outcome = match c.is_complete() {
+            true if read.is_empty() => Outcome::Failed,
+            true if unread > 0 || !refused.is_empty() => Outcome::Partial,
+            true => Outcome::Done,
+            false if refused.is_empty() => Outcome::Stopped,
+            false => Outcome::Failed,
+        };
+        let named = sources.iter().filter_map(|id| state.source_ever(*id)).take(NAMES_MAX);
+        let names: Vec<_> = named.map(|s| show_path(&state.full_name(s))).collect();
+        Some(Self::Backup {
+            id: c.id.to_string(),
+            seq: c.seq,
+            outcome,
+            others: (sources.len() - names.len()) as u64,
+            sources: names,
+            files: read.iter().map(|t| t.stats.new_files + t.stats.changed_files).sum(),
+            bytes: read.iter().map(|t| t.stats.new_bytes).sum(),
+            unread,
+            refused: refused.len() as u64,
+        })
+    }
+
+    /// The id of a backup or a restore: each is noted once.
+    fn id(&self) -> Option<&String> {
+        match self {
+            Self::Backup { id, .. } | Self::Restore { id, .. } => Some(id),
+            Self::Repair { .. } | Self::Level { .. } | Self::SignIn { .. } | Self::Lock { .. } => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Line {
+    pub at_ms: u64,
+    #[serde(flatten)]
+    pub event: Event,
+}
+
+impl Line {
+    fn text(&self) -> Vec<u8> {
+        serde_json::to_vec(self).map_or_else(|_| Vec::new(), |text| [text, b"\n".into()].concat())
+    }
+}
+
+pub struct ActivityLog {
+    home: PathBuf,
+    len_max: usize,
+    /// Read when it is first needed.
+    list: Mutex<Option<List>>,
+}
+
+#[derive(Default)]
+struct List {
+    /// Oldest first.
+    lines: Vec<Line>,
+    ids: BTreeSet<String>,
+    /// Bytes of the file; `None` if it lacks lines or has a broken one, and has to be written anew.
+    len: Option<usize>,
+    /// Lines before this were dropped, and are not taken again.
+    floor_ms: u64,
+    /// The state whose checkpoints are all noted.
+    revision: Option<u64>,
+    /// Its checkpoints that have a line, sorted as the state has them. Only the others are looked at again.
+    noted: Vec<CheckpointId>,
+}
+
+impl List {
+    /// The beginning of the day that lies so many days with lines before the newest.
+    fn day_back(&self, days: u64) -> Option<u64> {
+        let mut all = self.lines.chunk_by(|a, b| a.at_ms / DAY_MS == b.at_ms / DAY_MS);
+        Some(all.nth_back(days as usize)?.first()?.at_ms / DAY_MS * DAY_MS)
+    }
+}
+
+impl ActivityLog {
+    pub fn new(home: &Path) -> Self {
+        Self { home: home.to_owned(), len_max: LEN_MAX, list: Mutex::default() }
+    }
+
+    fn with<T>(&self, work: impl FnOnce(&mut List) -> T) -> T {
+        let mut list: MutexGuard<_> = self.list.lock().unwrap_or_else(PoisonError::into_inner);
+        work(list.get_or_insert_with(|| self.load()))
+    }
+
+    fn load(&self) -> List {
+        let text = fsx::read_limited(&self.home.join(FILE), 2 * self.len_max as u64).unwrap_or_else(|e| {
+            if e.kind() != ErrorKind::NotFound {
+                warn!(error = %e, "the list of past backups cannot be read, and is begun anew");
+            }
+            Vec::new()
+        });
+        let mut lines: Vec<Line> = text.split(|b| *b == b'\n').filter_map(|l| serde_json::from_slice(l).ok()).collect();
+        lines.sort_by_key(|line| line.at_ms);
+        let ids = lines.iter().filter_map(|line| line.event.id().cloned()).collect();
+        List { lines, ids, len: text.ends_with(b"\n").then_some(text.len()), ..List::default() }
+    }
+
+    /// Looks at all lines, oldest first.
+    pub fn read<T>(&self, look: impl FnOnce(&[Line]) -> T) -> T {
+        self.with(|list| look(&list.lines))
+    }
+
+    /// Notes something that happens now.
+    pub fn note(&self, event: Event) {
+        self.note_all(vec![Line { at_ms: now_ms(), event }]);
+    }
+
+    pub fn note_all(&self, lines: Vec<Line>) {
+        self.with(|list| self.add(list, lines));
+    }
+
+    /// Notes the checkpoints and repairs that have ended since the last call, also those made without a daemon.
+    pub fn catch_up(&self, state: &State) {
+        self.with(|list| {
+            if list.revision.replace(state.revision) != Some(state.revision) {
+                let (mut before, mut lines) = (std::mem::take(&mut list.noted).into_iter().peekable(), Vec::new());
+                for (id, c) in state.checkpoints.iter().filter(|(_, c)| c.started_ms >= list.floor_ms) {
+                    while before.next_if(|noted| noted < id).is_some() {}
+                    if before.peek() != Some(id) && !list.ids.contains(&id.to_string()) {
+                        let Some(event) = Event::of_checkpoint(state, c) else { continue };
+                        lines.push(Line { at_ms: c.started_ms, event });
+                    }
+                    list.noted.push(*id);
+                }
+                lines.extend(repairs::since(state, &list.lines));
+                self.add(list, lines);
+            }
+        });
+    }
+
+    fn add(&self, list: &mut List, mut new: Vec<Line>) {
+        new.retain(|line| line.at_ms >= list.floor_ms && line.event.id().is_none_or(|id| list.ids.insert(id.clone())));
+        if new.is_empty() || is_being_wiped(&self.home) {
+            return;
+        }
+        let text: Vec<u8> = new.iter().flat_map(Line::text).collect();
+        list.lines.extend(new);
+        list.lines.sort_by_key(|line| line.at_ms);
+        // Old lines go a week's worth at a time, so that the file is seldom written anew.
+        let is_stale = list.day_back(DAYS_MAX + 7).is_some();
+        let written = match list.len.map(|len| len + text.len()).filter(|len| *len <= self.len_max && !is_stale) {
+            Some(len) => self.append(&text).map(|()| len),
+            None => self.rewrite(list),
+        };
+        list.len = written.as_ref().ok().copied();
+        if let Err(e) = written
+            && again("past", e.kind()).is_some()
+        {
+            warn!(error = %e, "the list of past backups cannot be written");
+        }
+    }
+
+    fn append(&self, text: &[u8]) -> std::io::Result<()> {
+        OpenOptions::new().append(true).create(true).mode(0o600).open(self.home.join(FILE))?.write_all(text)
+    }
+
+    /// Keeps the newest lines that fill three quarters of the room.
+    fn rewrite(&self, list: &mut List) -> std::io::Result<usize> {
+        let (mut len, oldest_ms) = (0, list.day_back(DAYS_MAX - 1).unwrap_or(0));
+        let fits = |line: &&Line| {
+            len += line.text().len();
+            len <= self.len_max / 4 * 3 && line.at_ms >= oldest_ms
+        };
+        let dropped = list.lines.len() - list.lines.iter().rev().take_while(fits).count();
+        for line in list.lines.drain(..dropped) {
+            list.floor_ms = line.at_ms.saturating_add(1);
+            line.event.id().map(|id| list.ids.remove(id));
+        }
+        let text: Vec<u8> = list.lines.iter().flat_map(Line::text).collect();
+        fsx::write_durably(&self.home.join(FILE), &text, 0o600).map(|()| text.len())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,328 @@
+//! The book: the zone's channels, the troubles that are to be told, and what each channel was told.
+//!
+//! Each device changes its own copy. Copies merge entry by entry, in any order, and the later entry wins.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use zeroize::Zeroizing;
+use zoneward_actors::home::{Home, NOTICES_LEN_MAX};
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::NodeId;
+
+use super::{Channel, Way};
+
+/// Removed channels and closed cases that are remembered, so that an old copy cannot bring them back.
+const GONE_MAX: usize = 128;
+
+/// Entries with the stamp of their last change.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Entries<V>(BTreeMap<String, (u64, V)>);
+
+impl<V> Default for Entries<V> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<V: Serialize + PartialEq> Entries<V> {
+    pub fn get(&self, key: &str) -> Option<&V> {
+        self.0.get(key).map(|(_, value)| value)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &V)> {
+        self.0.iter().map(|(key, (_, value))| (key.as_str(), value))
+    }
+
+    /// Changes an entry. The new stamp is later than the old one, whatever the clock says.
+    pub fn put(&mut self, key: &str, value: V, now_ms: u64) {
+        let old = self.0.get(key);
+        if old.is_none_or(|(_, old)| *old != value) {
+            let stamp = old.map_or(0, |(stamp, _)| stamp.saturating_add(1)).max(now_ms);
+            self.0.insert(key.to_owned(), (stamp, value));
+        }
+    }
+
+    fn merge(&mut self, other: Self) {
+        let text = |value: &V| serde_json::to_string(value).ok();
+        for (key, (stamp, value)) in other.0 {
+            let wins = |(own, old): &(u64, V)| stamp > *own || (stamp == *own && text(&value) > text(old));
+            if self.0.get(&key).is_none_or(wins) {
+                self.0.insert(key, (stamp, value));
+            }
+        }
+    }
+
+    fn forget_oldest(&mut self, is_gone: impl Fn(&V) -> bool) {
+        let mut gone: Vec<_> = self.0.iter().filter(|(_, e)| is_gone(&e.1)).map(|(k, e)| (e.0, k.clone())).collect();
+        gone.sort_unstable();
+        for (_, key) in gone.iter().rev().skip(GONE_MAX) {
+            self.0.remove(key);
+        }
+    }
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeliveryState {
+    /// By a random id. `None` was removed.
+    #[serde(flatten, with = "chats_apart")]
+    pub channels: Entries<Option<Channel>>,
+    /// By the key of the trouble.
+    pub cases: Entries<Case>,
+    /// By the id of the channel.
+    pub posts: Entries<Post>,
+    /// By [`told_key`].
+    pub told: Entries<Told>,
+    /// Whether each device is often off, as it last said. Reports do not outlive a restart, and this does.
+    pub sleepers: Entries<bool>,
+}
+
+/// A release that knows no chats cannot read a list that holds one. So they are written under a name that it skips.
+mod chats_apart {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::{Channel, Entries};
+
+    type List = Entries<Option<Channel>>;
+
+    #[derive(Default, Serialize, Deserialize)]
+    #[serde(default)]
+    struct Lists {
+        channels: List,
+        chats: List,
+    }
+
+    pub fn serialize<S: Serializer>(all: &List, to: S) -> Result<S::Ok, S::Error> {
+        let (chats, others) =
+            all.0.clone().into_iter().partition(|(_, (_, c))| c.as_ref().is_some_and(Channel::is_chat));
+        Lists { channels: Entries(others), chats: Entries(chats) }.serialize(to)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<List, D::Error> {
+        let Lists { mut channels, chats } = Lists::deserialize(from)?;
+        channels.merge(chats);
+        Ok(channels)
+    }
+}
+
+/// One occurrence of a trouble.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Case {
+    /// When a device first saw it.
+    pub opened_ms: u64,
+    /// When it began, as far as that is known.
+    pub since_ms: u64,
+    /// The device that alone can see it.
+    pub owner: Option<NodeId>,
+    pub stage: Stage,
+    pub repeat: Repeat,
+    pub line: Line,
+    /// When the line was written.
+    pub worded_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Stage {
+    /// It may still pass by itself.
+    Waiting,
+    /// Since this moment it goes out with any message, but causes none.
+    Gathering(u64),
+    Open,
+    /// It is gone since this moment, and may come back.
+    Well(u64),
+    /// It ended at this moment.
+    Over(u64),
+}
+
+/// How often people are reminded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Repeat {
+    /// After one, three and seven days, then weekly.
+    Often,
+    /// Advice, for which backups do not wait.
+    Monthly,
+    /// Something that happened. It is repeated once and never resolved.
+    Event,
+}
+
+/// The part of a trouble that may leave the zone.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Line {
+    pub kind: String,
+    pub severity: String,
+    pub subject: Value,
+    pub device: Option<String>,
+    pub commands: Vec<String>,
+    /// The fault, and the advice if that is a sentence of its own.
+    pub en: (String, Option<String>),
+    pub zh: (String, Option<String>),
+}
+
+impl Line {
+    pub fn is_error(&self) -> bool {
+        self.severity == "error"
+    }
+}
+
+/// The messages that one channel got about one case.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Told {
+    pub first_ms: u64,
+    pub last_ms: u64,
+    pub as_error: bool,
+    pub resolved: bool,
+}
+
+/// The deliveries of one channel.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Post {
+    /// The last few messages that arrived, oldest first. Tests do not count.
+    pub sent_ms: Vec<u64>,
+    /// The last arrival of any message.
+    pub arrived_ms: Option<u64>,
+    /// Tries since then, and the start of the last one.
+    pub tries: u32,
+    pub tried_ms: u64,
+    pub failing_ms: Option<u64>,
+    /// The last proof of life.
+    pub proof_ms: u64,
+    /// The report of the last ping.
+    pub well: Option<bool>,
+}
+
+pub fn told_key(channel: &str, case: &str) -> String {
+    format!("{channel} {case}")
+}
+
+impl DeliveryState {
+    /// The channels with their ids.
+    pub fn live(&self) -> impl Iterator<Item = (&str, &Channel)> {
+        self.channels.iter().filter_map(|(id, channel)| Some((id, channel.as_ref()?)))
+    }
+
+    pub fn post(&self, channel: &str) -> Post {
+        self.posts.get(channel).cloned().unwrap_or_default()
+    }
+
+    /// Notes whether a message arrived.
+    pub fn note(&mut self, channel: &str, arrived: bool, now_ms: u64) {
+        let post = self.post(channel);
+        let post = match arrived {
+            true => Post { arrived_ms: Some(now_ms), tries: 0, failing_ms: None, ..post },
+            false => Post { failing_ms: post.failing_ms.or(Some(now_ms)), ..post },
+        };
+        self.posts.put(channel, post, now_ms);
+    }
+
+    /// Notes that a message arrived, but not for all readers. The channel has been failing since `failing_ms`.
+    pub fn note_in_part(&mut self, channel: &str, failing_ms: Option<u64>, now_ms: u64) {
+        self.note(channel, true, now_ms);
+        self.posts.put(channel, Post { failing_ms: failing_ms.or(Some(now_ms)), ..self.post(channel) }, now_ms);
+    }
+
+    pub fn merge(&mut self, other: Self) {
+        self.channels.merge(other.channels);
+        self.cases.merge(other.cases);
+        self.posts.merge(other.posts);
+        self.told.merge(other.told);
+        self.sleepers.merge(other.sleepers);
+    }
+
+    /// The book of a recovered zone: the channels that any device can use. Returns the others too.
+    pub fn after_loss(&self, now_ms: u64) -> (Self, Vec<Channel>) {
+        let (mut book, mut left) = (Self::default(), Vec::new());
+        for (id, channel) in self.live() {
+            match channel.way {
+                Way::Command { .. } => left.push(channel.clone()),
+                _ => book.channels.put(id, Some(channel.clone()), now_ms),
+            }
+        }
+        (book, left)
+    }
+
+    /// Drops what nothing needs any more.
+    pub fn tidy(&mut self) {
+        self.channels.forget_oldest(Option::is_none);
+        self.cases.forget_oldest(|case| matches!(case.stage, Stage::Over(_)));
+        if self.live().next().is_none() {
+            self.cases.0.clear();
+        }
+        let is_live = |id: &str| self.channels.get(id).is_some_and(Option::is_some);
+        self.posts.0.retain(|id, _| is_live(id));
+        self.told
+            .0
+            .retain(|key, _| key.split_once(' ').is_some_and(|(id, c)| is_live(id) && self.cases.get(c).is_some()));
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{} cannot be used", .path.display())]
+pub struct DeliveryStateError {
+    pub path: PathBuf,
+    pub source: io::Error,
+}
+
+/// The file that holds a book.
+#[derive(Clone, Debug)]
+pub struct DeliveryFile {
+    path: PathBuf,
+    home: Option<PathBuf>,
+}
+
+impl DeliveryFile {
+    pub fn of_home(home: &Path) -> Self {
+        Self { path: Home::guest(home).notices(), home: Some(home.to_owned()) }
+    }
+
+    /// The book of the target server with this data folder.
+    pub fn of_server(data: &Path) -> Self {
+        Self { path: zoneward_targets::server::own_folder(data).join("notices.json"), home: None }
+    }
+
+    /// The home that says which commands may run. A server has none: others talk to it, and root may read its book.
+    pub fn home(&self) -> Option<&Path> {
+        self.home.as_deref()
+    }
+
+    pub fn folder(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
+    }
+
+    fn failed(&self) -> impl FnOnce(io::Error) -> DeliveryStateError {
+        |source| DeliveryStateError { path: self.path.clone(), source }
+    }
+
+    /// The book; an empty one if there is no file.
+    pub fn read(&self) -> Result<DeliveryState, DeliveryStateError> {
+        let bytes = match fsx::read_limited(&self.path, NOTICES_LEN_MAX) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(DeliveryState::default()),
+            read => Zeroizing::new(read.map_err(self.failed())?),
+        };
+        // The parser's own words may quote a secret.
+        let damaged = |_| io::Error::new(io::ErrorKind::InvalidData, "it is damaged, or a newer release wrote it");
+        serde_json::from_slice(&bytes).map_err(damaged).map_err(self.failed())
+    }
+
+    /// Changes the book. Commands and the daemon take turns by a lock on its folder.
+    pub fn edit<T>(&self, change: impl FnOnce(&mut DeliveryState) -> T) -> Result<T, DeliveryStateError> {
+        let _turn =
+            File::open(self.folder()).and_then(|folder| folder.lock().map(|()| folder)).map_err(self.failed())?;
+        let before = self.read()?;
+        let mut book = before.clone();
+        let answer = change(&mut book);
+        book.tidy();
+        if book != before {
+            let bytes = Zeroizing::new(serde_json::to_vec(&book).map_err(io::Error::other).map_err(self.failed())?);
+            fsx::write_durably(&self.path, &bytes, 0o600).map_err(self.failed())?;
+        }
+        Ok(answer)
+    }
+}

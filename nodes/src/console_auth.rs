@@ -1,0 +1,218 @@
+//! Who may use this device's console: one-use codes, the browsers that are signed in, the password and the lock.
+//!
+//! Nothing here is part of the zone's state, and nothing here reads a clock. Of each secret only a hash is kept.
+
+pub mod browsers;
+pub mod certificate;
+pub mod codes;
+mod guesses;
+pub mod password;
+pub mod watchers;
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard};
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tracing::warn;
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::{Digest, NodeId};
+
+use self::browsers::Browsers;
+use self::codes::Codes;
+use self::guesses::Guesses;
+use self::watchers::Watchers;
+
+/// In the home. A wipe erases this whole folder.
+const FILE: &str = "secrets/console.json";
+/// The hash of the code that `init` made, until a daemon takes it.
+const FIRST_CODE: &str = "secrets/console-code.json";
+const FILE_LEN_MAX: u64 = 64 << 10;
+/// The lock closes after this part of a day without use: 15 minutes.
+const LOCKS_A_DAY: u64 = 96;
+
+/// The addresses at which the console listens.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Addresses {
+    pub local: Option<SocketAddr>,
+    pub tls: Option<SocketAddr>,
+    /// The names of `--host`, in lower case.
+    pub hosts: Vec<String>,
+    /// Of the device's own certificate. `None` if one was given, or without TLS.
+    pub fingerprint: Option<Digest>,
+}
+
+/// The answer to `zoneward ui`.
+#[derive(Serialize, Deserialize)]
+pub struct Invitation {
+    pub code: String,
+    pub expires_ms: u64,
+    pub places: Addresses,
+}
+
+pub struct ConsoleAuth {
+    /// The cookie's name. Browsers do not keep ports apart, so each device has its own.
+    pub cookie: String,
+    pub watchers: Watchers,
+    /// `None` until the servers have started.
+    pub places: watch::Sender<Option<Addresses>>,
+    file: PathBuf,
+    browsers: Mutex<Browsers>,
+    /// Held while the file is written, so that the newest content is written last.
+    writing: Mutex<()>,
+    codes: Mutex<Codes>,
+    guesses: Mutex<Guesses>,
+}
+
+fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
+    m.lock().unwrap_or_else(|e| e.into_inner())
+}
+
+/// Makes a code in a home that has no daemon yet. The next one to start accepts it.
+pub fn leave_code(home: &Path, now_ms: u64) -> io::Result<String> {
+    let mut codes = Codes::default();
+    let code = codes.make(now_ms);
+    fsx::write_durably(&home.join(FIRST_CODE), &serde_json::to_vec(&codes)?, 0o600)?;
+    Ok(code)
+}
+
+/// The code counts only once its file is gone. Otherwise it would work again after a restart.
+fn take_left_code(home: &Path) -> io::Result<Codes> {
+    let file = home.join(FIRST_CODE);
+    let bytes = fsx::read_limited(&file, FILE_LEN_MAX)?;
+    fsx::remove_file(&file)?;
+    Ok(serde_json::from_slice(&bytes)?)
+}
+
+impl ConsoleAuth {
+    /// Only the daemon that holds the home opens it. A damaged file must not stop the backups: it lets nobody in.
+    pub fn open(home: &Path, node: NodeId, day_ms: u64) -> Self {
+        let file = home.join(FILE);
+        let read = fsx::read_limited(&file, FILE_LEN_MAX).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        let mut browsers = read.unwrap_or_else(|e| {
+            if e.kind() != io::ErrorKind::NotFound {
+                warn!(error = %e.kind(), "the console's sign-ins and password cannot be read: zoneward ui signs in anew");
+            }
+            Browsers::default()
+        });
+        let codes = take_left_code(home).unwrap_or_else(|e| {
+            if e.kind() != io::ErrorKind::NotFound {
+                warn!(error = %e.kind(), "the link that init printed cannot be used: zoneward ui makes another");
+            }
+            Codes::default()
+        });
+        browsers.lock_ms = day_ms / LOCKS_A_DAY;
+        Self {
+            cookie: format!("zoneward-{:.8}", node.to_string()),
+            watchers: Watchers::default(),
+            places: watch::Sender::default(),
+            file,
+            browsers: Mutex::new(browsers),
+            writing: Mutex::default(),
+            codes: Mutex::new(codes),
+            guesses: Mutex::default(),
+        }
+    }
+
+    /// A change holds at once, and lasts from [`Self::save`] on.
+    pub fn browsers(&self) -> MutexGuard<'_, Browsers> {
+        lock(&self.browsers)
+    }
+
+    pub fn codes(&self) -> MutexGuard<'_, Codes> {
+        lock(&self.codes)
+    }
+
+    /// Counts a try of the password before it is checked. The error is the wait until the next one, in ms.
+    pub fn guess(&self, from: Option<IpAddr>, now_ms: u64) -> Result<(), u64> {
+        lock(&self.guesses).take(from, now_ms)
+    }
+
+    pub fn guessed_right(&self, from: Option<IpAddr>) {
+        lock(&self.guesses).forget(from);
+    }
+
+    /// Writes the sign-ins and the password, if they changed. It waits for the disk.
+    pub fn save(&self) -> io::Result<()> {
+        let _writing = lock(&self.writing);
+        let Some(bytes) = self.browsers().take_unsaved()? else { return Ok(()) };
+        fsx::write_durably(&self.file, &bytes, 0o600).inspect_err(|_| self.browsers().mark_unsaved())
+    }
+
+    /// For changes whose loss costs only a new sign-in.
+    pub fn save_or_warn(&self) {
+        if let Err(e) = self.save() {
+            warn!(error = %e, "the console's sign-ins cannot be written: they may end with this run");
+        }
+    }
+
+    /// Makes a code, and tells where it can be used.
+    pub fn invite(&self, now_ms: u64) -> Invitation {
+        let places = self.places.borrow().clone().unwrap_or_default();
+        Invitation { code: self.codes().make(now_ms), expires_ms: now_ms + codes::VALID_MS, places }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::browsers::{Standing, Visitor};
+    use super::*;
+
+    fn home() -> tempfile::TempDir {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::create_dir(home.path().join("secrets")).unwrap();
+        home
+    }
+
+    fn open(home: &Path) -> ConsoleAuth {
+        ConsoleAuth::open(home, NodeId::default(), 86_400_000)
+    }
+
+    fn is_in(console_auth: &ConsoleAuth, secret: &str) -> bool {
+        matches!(console_auth.browsers().admit([secret], 1, false), Standing::In(_))
+    }
+
+    #[test]
+    fn browsers_that_sign_in_at_once_are_all_kept_and_the_file_has_no_cookie() {
+        let home = home();
+        let console_auth = open(home.path());
+        let sign_in = || {
+            let secret = console_auth.browsers().add(Visitor::default(), [], 1);
+            console_auth.save().unwrap();
+            secret
+        };
+        let secrets = std::thread::scope(|s| [(); 8].map(|()| s.spawn(sign_in)).map(|t| t.join().unwrap()));
+        let (file, again) = (home.path().join(FILE), open(home.path()));
+        let text = std::fs::read_to_string(&file).unwrap();
+        assert!(secrets.iter().all(|secret| is_in(&again, secret) && !text.contains(secret)));
+        assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn a_code_that_was_left_counts_for_one_daemon_and_from_when_it_was_made() {
+        let home = home();
+        let code = leave_code(home.path(), 1).unwrap();
+        assert!(!std::fs::read_to_string(home.path().join(FIRST_CODE)).unwrap().contains(&code));
+        let console_auth = open(home.path());
+        assert_eq!(console_auth.codes().spent(&code, 1 + codes::VALID_MS), Some(codes::Spent::Expired));
+        assert_eq!(console_auth.codes().take(&code, 2), Some(Ok(())));
+        assert_eq!(open(home.path()).codes().take(&code, 2), None);
+    }
+
+    #[test]
+    fn a_failed_write_is_made_up_for_and_a_damaged_file_lets_nobody_in() {
+        let home = tempfile::tempdir().unwrap();
+        let console_auth = open(home.path());
+        let secret = console_auth.browsers().add(Visitor::default(), [], 1);
+        assert!(console_auth.save().is_err() && is_in(&console_auth, &secret));
+        std::fs::create_dir(home.path().join("secrets")).unwrap();
+        console_auth.save().unwrap();
+        assert!(is_in(&open(home.path()), &secret));
+        std::fs::write(home.path().join(FILE), "{\"all\": [").unwrap();
+        assert!(!is_in(&open(home.path()), &secret));
+    }
+}

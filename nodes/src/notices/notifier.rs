@@ -1,0 +1,141 @@
+//! The rounds of a daemon.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use tracing::warn;
+use zoneward_actors::clock::now_ms;
+use zoneward_actors::log::{again, chain};
+use zoneward_actors::node::engine::HealthBoard;
+use zoneward_actors::node::{Node, NodeReport};
+use zoneward_consensus::habit::Habit;
+use zoneward_consensus::levels::levels;
+
+use super::cases::{View, judge};
+use super::clock::{Clock, MINUTE_MS};
+use super::message::Sender;
+use super::{letters, round};
+use crate::channels::delivery_state::DeliveryStateError;
+use crate::channels::exchange::{self, Desk};
+use crate::troubles::{Here, Sight, troubles};
+
+pub(super) const ROUND_MS: u64 = MINUTE_MS;
+/// A device that has just started or woken up has not found its network, targets and peers yet.
+const SETTLE_MS: u64 = 2 * MINUTE_MS;
+/// The shortest round and the shortest time to settle, on the short days of tests.
+pub(super) const SHORTEST_MS: (u64, u64) = (250, 2_000);
+
+/// Tells people for as long as it is not dropped.
+pub struct Notifier {
+    stop: Arc<AtomicBool>,
+    thread: Option<JoinHandle<()>>,
+}
+
+struct Rounds {
+    node: Arc<Node>,
+    health: HealthBoard,
+    desk: Arc<Desk>,
+    day_ms: u64,
+    stop: Arc<AtomicBool>,
+}
+
+impl Notifier {
+    pub fn start(node: &Arc<Node>, health: HealthBoard, day_ms: u64) -> std::io::Result<Self> {
+        let (desk, stop) = (Arc::default(), Arc::<AtomicBool>::default());
+        exchange::serve(node, &desk);
+        let rounds = Rounds { node: node.clone(), health, desk, day_ms, stop: stop.clone() };
+        let thread = std::thread::Builder::new().name("notices".into()).spawn(move || rounds.run())?;
+        Ok(Self { stop, thread: Some(thread) })
+    }
+}
+
+impl Drop for Notifier {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        if let Some(thread) = self.thread.take() {
+            thread.thread().unpark();
+            // A panic there was logged when it happened.
+            let _ = thread.join();
+        }
+    }
+}
+
+fn sleeps(report: &NodeReport) -> bool {
+    // A battery tells it before the habit does.
+    let is_new = matches!(report.habit, None | Some(Habit::New));
+    matches!(report.habit, Some(Habit::Sleeps | Habit::Between)) || (is_new && report.machine_load.on_battery.is_some())
+}
+
+impl Rounds {
+    fn clock(&self) -> Clock {
+        Clock { day_ms: self.day_ms, ..Clock::at(self.node.cluster.time().now_ms) }
+    }
+
+    fn run(&self) {
+        let span = |ms, least: u64| Duration::from_millis(self.clock().span(ms).max(least));
+        let (pause, settle) = (span(ROUND_MS, SHORTEST_MS.0), span(SETTLE_MS, SHORTEST_MS.1));
+        let (mut awake, mut last) = (Instant::now(), (Instant::now(), now_ms()));
+        while !self.stop.load(Ordering::Relaxed) {
+            // The steady clock stands still while the device sleeps.
+            if now_ms().abs_diff(last.1 + zoneward_actors::log::millis(last.0.elapsed())) > MINUTE_MS {
+                awake = Instant::now();
+            }
+            last = (Instant::now(), now_ms());
+            self.desk.ready.store(awake.elapsed() >= settle, Ordering::SeqCst);
+            if let Err(error) = self.round().map_err(|e| chain(&e)) {
+                // The others must not leave the work to this node.
+                self.desk.ready.store(false, Ordering::SeqCst);
+                if again("notices", &error).is_some() {
+                    warn!(error, "this node cannot send notices");
+                }
+            }
+            std::thread::park_timeout(pause);
+        }
+    }
+
+    fn round(&self) -> Result<(), DeliveryStateError> {
+        let (node, me) = (&*self.node, self.node.id());
+        let Some(shelf) = exchange::shelf(node) else { return Ok(()) };
+        // Whoever has a channel brings it here.
+        if shelf.read()?.channels.iter().next().is_none() {
+            return Ok(());
+        }
+        let (reports, now_ms) = (node.reports(), now_ms());
+        let heard = exchange::heard(me, &reports);
+        let peers = exchange::with(node, &heard)?;
+        let book = shelf.read()?;
+        if !self.desk.ready.load(Ordering::SeqCst) || book.live().next().is_none() {
+            return Ok(());
+        }
+
+        let state = node.cluster.view();
+        let levels = levels(&state, &crate::observations::of_node(node, &state, &reports, now_ms), now_ms);
+        let here = Here::of_node(node, &self.health, crate::terms::of_reports(&state, &reports, now_ms));
+        let troubles = troubles(Sight { state: &state, reports: &reports, levels: &levels, here: &here, now_ms });
+        let ready = peers.iter().filter(|(_, peer)| peer.can_tell(&book)).map(|(id, _)| *id).chain([me]).collect();
+        let (view, clock) = (View { state: &state, troubles: &troubles, me, heard: &heard, ready }, self.clock());
+        let owes = shelf.edit(|book| {
+            for (id, report) in heard.iter().filter_map(|id| reports.get_key_value(id)) {
+                book.sleepers.put(&id.to_string(), sleeps(report), clock.now_ms);
+            }
+            judge(book, &view, &clock);
+            book.live().any(|(id, _)| letters::owed(book, id, &view, &clock).is_some())
+        })?;
+        if !owes {
+            return Ok(());
+        }
+
+        // The flag is raised before the others are asked. Of two nodes that both think it their turn, at least one sees
+        // the other's flag, or what the other has sent.
+        let others: Vec<_> = peers.into_keys().collect();
+        self.desk.sending.store(true, Ordering::SeqCst);
+        let sent = exchange::with(node, &others).and_then(|peers| match peers.values().any(|peer| peer.sending) {
+            true => Ok(Vec::new()),
+            false => round::deliver(&shelf, Sender::Node { state: &state, me }, &view, &clock, &self.stop),
+        });
+        self.desk.sending.store(false, Ordering::SeqCst);
+        sent.and_then(|_| exchange::with(node, &others)).map(drop)
+    }
+}

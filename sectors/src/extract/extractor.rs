@@ -1,0 +1,377 @@
+//! One worker's operations.
+//!
+//! System calls for a small file: `openat`, `pwrite`, `fchown` only for another owner than a new file gets, `fsetxattr`
+//! for each attribute, `fchmod` unless 0600 is right, `utimensat`, `close`; and `openat2` and `fstat` when the
+//! directory changes.
+
+use std::borrow::Cow;
+use std::fs::File;
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
+
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, linkat, mknodat, openat, readlinkat, statat, symlinkat, unlinkat};
+use rustix::io::Errno;
+
+use super::dirs::{Dir, Dirs};
+use super::metadata::{NEW_FILE, Present, UNDER_WAY, adjust, apply_metadata, apply_to_made, set_time};
+use super::over::{Spot, id_at, standing};
+use super::{Overwrite, ExtractRoot, ExtractError, Extracted, PlacedFile};
+use crate::attrs;
+use crate::beneath::split;
+use crate::catalog::path_is_inside;
+use crate::entry::{Kind, Meta, Stamp, Xattrs};
+use crate::fsx::{self, Call, gate};
+use crate::kernel::{status, status_of};
+use crate::limits::PATH_LEN_MAX;
+
+/// Opens a name itself, whatever it is.
+pub(super) const HOLD: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
+
+/// Makes entries below a [`ExtractRoot`]. Paths are relative, their components joined by `/`; one that is empty, absolute,
+/// too long, or has an empty component, `.`, `..` or NUL is [`ExtractError::Outside`]. The directory above must be there.
+#[derive(Debug)]
+pub struct Extractor<'a> {
+    pub(super) place: &'a ExtractRoot,
+    pub(super) dirs: Dirs,
+}
+
+fn checked(path: &[u8]) -> Result<(), ExtractError> {
+    let fine = !path.is_empty() && path.len() <= PATH_LEN_MAX && path_is_inside(path);
+    if fine { Ok(()) } else { Err(ExtractError::Outside) }
+}
+
+/// Removes what could not be completed. Best effort: its time shows anyway that it is not complete.
+fn unmake(place: &ExtractRoot, spot: &Spot, path: &[u8]) {
+    let _ = match &spot.beside {
+        Some(beside) => beside.remove(&spot.dir),
+        None => unlinkat(&spot.dir.fd, &place.name_of(path)[..], AtFlags::empty()),
+    };
+}
+
+impl<'a> Extractor<'a> {
+    pub(super) fn new(place: &'a ExtractRoot) -> Self {
+        Self { place, dirs: Dirs::default() }
+    }
+
+    /// Makes a file whose whole content is at hand.
+    pub fn write_small(&mut self, path: &[u8], content: &[u8], meta: &Meta, xattrs: &Xattrs) -> Extracted {
+        self.write_small_with(path, content, meta, xattrs, |_, _| Ok(()))
+    }
+
+    /// Writes a small file, and calls `way` before the file takes its place. `way` learns whether another file is still
+    /// there. If `way` fails, nothing is created.
+    pub fn write_small_with(
+        &mut self,
+        path: &[u8],
+        content: &[u8],
+        meta: &Meta,
+        xattrs: &Xattrs,
+        way: impl FnOnce(&mut Self, bool) -> Result<(), ExtractError>,
+    ) -> Extracted {
+        let mode = if meta.mode == NEW_FILE { NEW_FILE } else { UNDER_WAY };
+        let (spot, file) = self.create(path, mode, Some(meta.mtime))?;
+        let written = match content {
+            [] => Ok(()),
+            _ => fsx::write_all_at(&file, content, 0).map_err(ExtractError::of("write the file")),
+        };
+        let there = || spot.beside.as_ref().map_or(Ok(()), |b| b.is_there(&spot.dir));
+        if let Err(e) = written.and_then(|()| there()).and_then(|()| way(self, spot.beside.is_some())) {
+            unmake(self.place, &spot, path);
+            return Err(e);
+        }
+        let lacks = apply_metadata(&file, &self.new_file(&spot.dir, mode), meta, xattrs);
+        self.land(&spot.dir, spot.beside.as_ref(), path)?;
+        Ok(lacks)
+    }
+
+    /// Begins a file of `size` bytes; what is not written stays a hole.
+    pub fn create_file(&mut self, path: &[u8], size: u64) -> Result<PlacedFile, ExtractError> {
+        let (spot, file) = self.create(path, UNDER_WAY, None)?;
+        if let Err(e) = gate(Call::Resize).and_then(|()| file.set_len(size)) {
+            unmake(self.place, &spot, path);
+            return Err(ExtractError::of("set the file's size")(e));
+        }
+        Ok(PlacedFile::new(file, self.new_file(&spot.dir, UNDER_WAY), spot.beside))
+    }
+
+    /// Whether a file is still where it was begun: another restore may have put its own there.
+    pub fn is_under_way(&mut self, path: &[u8], file: &PlacedFile) -> Result<(), ExtractError> {
+        let Some(beside) = &file.beside else { return Ok(()) };
+        beside.is_there(&self.dir_of(path)?.0)
+    }
+
+    /// Gives a file that is finished its name, if something else stood there when it was begun.
+    pub fn land_file(&mut self, path: &[u8], file: &PlacedFile) -> Result<(), ExtractError> {
+        if file.beside.is_none() {
+            return Ok(());
+        }
+        let (dir, _) = self.dir_of(path)?;
+        self.land(&dir, file.beside.as_ref(), path)
+    }
+
+    /// Removes a file that cannot be finished. Something else that stood there when it was begun is still there, and so is what
+    /// another restore has put there since.
+    pub fn give_up(&mut self, path: &[u8], file: &PlacedFile) -> Result<(), ExtractError> {
+        let (dir, name) = self.dir_of(path)?;
+        let removed = match &file.beside {
+            Some(beside) => beside.remove(&dir),
+            None if id_at(&dir, &name).ok() == file.id() => unlinkat(&dir.fd, &name[..], AtFlags::empty()),
+            None => Ok(()),
+        };
+        match removed {
+            Ok(()) | Err(Errno::NOENT) => Ok(()),
+            Err(e) => Err(ExtractError::of("remove the file")(e)),
+        }
+    }
+
+    /// Opens an existing entry: a regular file for reading, anything else as a handle. `None` if the path is free, a
+    /// socket, or a file that this user cannot read.
+    pub fn existing(&mut self, path: &[u8]) -> Result<Option<(Meta, File)>, ExtractError> {
+        let what = "look at what is there";
+        let (dir, name) = match self.dir_of(path) {
+            Err(ExtractError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            r => r?,
+        };
+        gate(Call::Open).map_err(ExtractError::of(what))?;
+        // A device must not be opened for a mere look: for some that does something.
+        let is_file = match status(&dir.fd, &name[..], AtFlags::SYMLINK_NOFOLLOW) {
+            Ok(s) => s.file_type().is_file(),
+            Err(Errno::NOENT) => return Ok(None),
+            Err(e) => return Err(ExtractError::of(what)(e)),
+        };
+        if self.is_called_otherwise(&dir, path)? {
+            return self.existing(path);
+        }
+        let read = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let fd = match openat(&dir.fd, &name[..], if is_file { read } else { HOLD }, Mode::empty()) {
+            Ok(fd) => fd,
+            Err(Errno::NOENT | Errno::ACCESS | Errno::LOOP | Errno::NXIO) => return Ok(None),
+            Err(e) => return Err(ExtractError::of(what)(e)),
+        };
+        let s = status_of(&fd).map_err(ExtractError::of(what))?;
+        Ok(attrs::meta_from(&s).map(|meta| (meta, File::from(fd))))
+    }
+
+    /// The metadata at a path, without opening it; `Some(None)` for a socket.
+    pub fn seen(&mut self, path: &[u8]) -> Result<Option<Option<Meta>>, ExtractError> {
+        let (dir, name) = match self.dir_of(path) {
+            Err(ExtractError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            r => r?,
+        };
+        let found = standing(&dir, &name)?;
+        if found.is_some() && self.is_called_otherwise(&dir, path)? {
+            return self.seen(path);
+        }
+        Ok(found)
+    }
+
+    /// Where the link leads that is there.
+    pub fn link_at(&mut self, path: &[u8]) -> Option<Vec<u8>> {
+        let (dir, name) = self.dir_of(path).ok()?;
+        readlinkat(&dir.fd, &name[..], Vec::new()).ok().map(|to| to.into_bytes())
+    }
+
+    /// Gives a file whose content is right already its owner, mode, attributes and times. [`ExtractError::InTheWay`] if
+    /// it has other names that the entry does not have: they would change with it.
+    pub fn touch_up(&mut self, path: &[u8], meta: &Meta, xattrs: &Xattrs) -> Extracted {
+        match self.existing(path)? {
+            Some((now, file)) if now.kind == Kind::File && (now.nlink == 1 || meta.nlink > 1) => {
+                Ok(adjust(&file, &now, meta, xattrs))
+            }
+            _ => Err(ExtractError::InTheWay),
+        }
+    }
+
+    /// Makes a symbolic link.
+    pub fn symlink(&mut self, path: &[u8], target: &[u8], meta: &Meta, xattrs: &Xattrs) -> Extracted {
+        let rule = self.place.overwrite;
+        let may_keep = !matches!(rule, Overwrite::Never | Overwrite::Always);
+        let same = |d: &Dir, n: &[u8]| {
+            readlinkat(&d.fd, n, Vec::new()).is_ok_and(|t| t.as_bytes() == target)
+                && status(&d.fd, n, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|s| {
+                    let now = attrs::meta_from(&s);
+                    now.is_some_and(|now| (now.nlink == 1 || meta.nlink > 1) && rule.allows(Some(meta.mtime), &now))
+                })
+        };
+        let link = |d: &Dir, n: &[u8]| match symlinkat(target, &d.fd, n) {
+            Err(Errno::EXIST) if may_keep && same(d, n) => Ok(()),
+            r => r,
+        };
+        let (spot, ()) = self.make(path, "make the link", Some(meta.mtime), link)?;
+        self.dress_and_land(&spot, path, &Meta { kind: Kind::Symlink, ..*meta }, xattrs)
+    }
+
+    /// Completes something that cannot be opened.
+    fn dress_and_land(&mut self, spot: &Spot, path: &[u8], meta: &Meta, xattrs: &Xattrs) -> Extracted {
+        let lacks = apply_to_made(&spot.dir, &spot.name(self.place, path), meta, xattrs);
+        match &lacks {
+            Ok(_) => self.land(&spot.dir, spot.beside.as_ref(), path)?,
+            Err(_) if spot.beside.is_some() => unmake(self.place, spot, path),
+            Err(_) => {}
+        }
+        lacks
+    }
+
+    /// Sets the time of modification of a symbolic link (or of anything else that is there).
+    pub fn set_symlink_times(&mut self, path: &[u8], mtime: Stamp) -> Result<(), ExtractError> {
+        let what = "set the link's time";
+        let (dir, name) = self.dir_of(path)?;
+        gate(Call::SetMeta).map_err(ExtractError::of(what))?;
+        let fd = openat(&dir.fd, &name[..], HOLD, Mode::empty()).map_err(ExtractError::of(what))?;
+        set_time(rustix::fd::AsFd::as_fd(&fd), mtime).map_err(ExtractError::of(what))
+    }
+
+    /// Makes a further name of a file that is there. A name that it has already stays.
+    pub fn hard_link(&mut self, path: &[u8], holder: &[u8]) -> Result<(), ExtractError> {
+        let what = "make the hard link";
+        let (from, from_name) = self.dir_of(holder)?;
+        let same = |d: &Dir, n: &[u8]| {
+            let of = |d: &Dir, n: &[u8]| statat(&d.fd, n, AtFlags::SYMLINK_NOFOLLOW).map(|s| (s.st_dev, s.st_ino));
+            matches!((of(d, n), of(&from, &from_name)), (Ok(a), Ok(b)) if a == b)
+        };
+        let link = |d: &Dir, n: &[u8]| match linkat(&from.fd, &from_name[..], &d.fd, n, AtFlags::empty()) {
+            Err(Errno::EXIST) if same(d, n) => Ok(()),
+            r => r,
+        };
+        let made = self.make(path, what, None, link);
+        let made = made.and_then(|(spot, ())| self.land(&spot.dir, spot.beside.as_ref(), path));
+        if made.is_err() {
+            // Perhaps the holder's directory is another one by now: the next try looks again.
+            self.dirs.forget(split(holder).0);
+        }
+        made
+    }
+
+    /// Makes a fifo.
+    pub fn fifo(&mut self, path: &[u8], meta: &Meta, xattrs: &Xattrs) -> Extracted {
+        let mode = Mode::from_raw_mode(NEW_FILE);
+        let make = |d: &Dir, n: &[u8]| mknodat(&d.fd, n, FileType::Fifo, mode, 0);
+        let (spot, ()) = self.make(path, "make the fifo", Some(meta.mtime), make)?;
+        self.dress_and_land(&spot, path, &Meta { kind: Kind::Fifo, ..*meta }, xattrs)
+    }
+
+    /// Makes a device (block unless the entry is a character device). [`ExtractError::NotPermitted`] for all but root.
+    pub fn device(&mut self, path: &[u8], meta: &Meta, xattrs: &Xattrs) -> Extracted {
+        let (kind, file_type) = match meta.kind {
+            Kind::CharDevice => (Kind::CharDevice, FileType::CharacterDevice),
+            _ => (Kind::BlockDevice, FileType::BlockDevice),
+        };
+        let dev = rustix::fs::makedev(meta.rdev.0, meta.rdev.1);
+        let mode = Mode::from_raw_mode(NEW_FILE);
+        let make = |d: &Dir, n: &[u8]| mknodat(&d.fd, n, file_type, mode, dev);
+        let (spot, ()) = self.make(path, "make the device", Some(meta.mtime), make)?;
+        self.dress_and_land(&spot, path, &Meta { kind, ..*meta }, xattrs)
+    }
+
+    /// Gives a directory its owner, mode, attributes and times: after its content, the deepest first. The empty path is
+    /// the place itself.
+    pub fn finish_dir(&mut self, path: &[u8], meta: &Meta, xattrs: &Xattrs) -> Extracted {
+        let what = "open the directory to finish it";
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let opened = if path.is_empty() {
+            gate(Call::Open).map_err(ExtractError::of(what))?;
+            openat(&self.place.root, c".", flags, Mode::empty())
+        } else if let Some((door, b"")) = self.place.indirect_dirs.on_the_way(path) {
+            gate(Call::Open).map_err(ExtractError::of(what))?;
+            openat(&door, c".", flags, Mode::empty())
+        } else {
+            self.dirs.forget(path);
+            self.attempt(path, Call::Open, what, |d, n| openat(&d.fd, n, flags, Mode::empty()))?.1
+        };
+        let fd = opened.map_err(|e| match e {
+            Errno::LOOP | Errno::NOTDIR => ExtractError::NotADirectory,
+            e => ExtractError::of(what)(e),
+        })?;
+        let now = attrs::meta_of(&fd).map_err(ExtractError::of(what))?;
+        Ok(adjust(&fd, &now, meta, xattrs))
+    }
+
+    /// Removes a file that must not stay, for example because its content was lost on the way. A directory is never
+    /// removed ([`ExtractError::InTheWay`]); nothing there is fine.
+    pub fn remove(&mut self, path: &[u8]) -> Result<(), ExtractError> {
+        let what = "remove the file";
+        let (dir, name) = self.dir_of(path)?;
+        gate(Call::Remove).map_err(ExtractError::of(what))?;
+        match unlinkat(&dir.fd, &name[..], AtFlags::empty()) {
+            Ok(()) | Err(Errno::NOENT) => Ok(()),
+            Err(Errno::ISDIR) => Err(ExtractError::InTheWay),
+            Err(e) => Err(ExtractError::of(what)(e)),
+        }
+    }
+
+    /// The metadata of a file that was just created in `dir`.
+    fn new_file(&self, dir: &Dir, mode: u32) -> Present {
+        Present { uid: self.place.uid, gid: dir.gid, mode, mtime: None, inherits: dir.inherits }
+    }
+
+    /// An open directory.
+    pub(super) fn dir_at(&mut self, path: &[u8]) -> Result<Rc<Dir>, ExtractError> {
+        if !path.is_empty() {
+            checked(path)?;
+        }
+        self.dirs.open(self.place, path)
+    }
+
+    /// The directory that holds `path`, and the name in it.
+    pub(super) fn dir_of<'p>(&mut self, path: &'p [u8]) -> Result<(Rc<Dir>, Cow<'p, [u8]>), ExtractError> {
+        checked(path)?;
+        Ok((self.dirs.open(self.place, split(path).0)?, self.place.name_of(path)))
+    }
+
+    /// Tries something at `path`. A directory that was kept open may be gone and another in its place: then it is
+    /// looked up anew, once.
+    pub(super) fn attempt<T>(
+        &mut self,
+        path: &[u8],
+        call: Call,
+        what: &'static str,
+        op: impl Fn(&Dir, &[u8]) -> rustix::io::Result<T>,
+    ) -> Result<(Rc<Dir>, rustix::io::Result<T>), ExtractError> {
+        let (dir, name) = self.dir_of(path)?;
+        gate(call).map_err(ExtractError::of(what))?;
+        match op(&dir, &name) {
+            Err(Errno::NOENT) => {
+                self.dirs.forget(split(path).0);
+                let (dir, name) = self.dir_of(path)?;
+                let done = op(&dir, &name);
+                Ok((dir, done))
+            }
+            done => Ok((dir, done)),
+        }
+    }
+
+    /// Makes something at `path`; with what stands there is done as the rule says. `mtime` is the time it will have.
+    fn make<T>(
+        &mut self,
+        path: &[u8],
+        what: &'static str,
+        mtime: Option<Stamp>,
+        op: impl Fn(&Dir, &[u8]) -> rustix::io::Result<T>,
+    ) -> Result<(Spot, T), ExtractError> {
+        let (dir, made) = self.attempt(path, Call::Create, what, &op)?;
+        match made {
+            Err(Errno::EXIST) if self.is_called_otherwise(&dir, path)? => self.make(path, what, mtime, op),
+            Err(Errno::EXIST) => self.make_over(dir, path, what, mtime, &op),
+            made => made.map(|made| (Spot { dir, beside: None }, made)).map_err(ExtractError::of(what)),
+        }
+    }
+
+    fn create(&mut self, path: &[u8], mode: u32, mtime: Option<Stamp>) -> Result<(Spot, File), ExtractError> {
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let mode = Mode::from_raw_mode(mode);
+        let (mut spot, fd) = self.make(path, "create the file", mtime, |d, n| openat(&d.fd, n, flags, mode))?;
+        if let Some(beside) = &mut spot.beside {
+            beside.hold(&fd);
+        }
+        Ok((spot, File::from(fd)))
+    }
+
+    /// The directory that is there, or `None` if it is something else.
+    pub(super) fn hold_dir(&self, dir: &Dir, path: &[u8]) -> Result<Option<OwnedFd>, ExtractError> {
+        match openat(&dir.fd, &self.place.name_of(path)[..], HOLD | OFlags::DIRECTORY, Mode::empty()) {
+            Ok(fd) => Ok(Some(fd)),
+            Err(Errno::NOTDIR | Errno::LOOP) => Ok(None),
+            Err(e) => Err(ExtractError::of("look at what is there")(e)),
+        }
+    }
+}

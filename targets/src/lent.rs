@@ -1,0 +1,217 @@
+//! A target that another process has open and lends to this one. [`LentTarget`] asks, a [`Lender`] answers, and a [`Line`]
+//! carries the bytes between them. Every call may be repeated.
+
+mod incoming;
+mod lender;
+#[cfg(test)]
+mod tests;
+pub(crate) mod wire;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
+
+use crate::errors::{Op, TargetError};
+use crate::limits::NAMES_MAX;
+use crate::protocol::Challenge;
+use crate::target::{
+    Capabilities, Guarded, Incoming, Listing, ObjectName, Protection, SectorReader, Target, in_range, object_fits,
+};
+
+pub use lender::Lender;
+pub use wire::{Ask, Call, Failed};
+
+/// How long a line waits for one answer.
+pub const CALL_TIME: Duration = Duration::from_secs(45);
+/// Bytes of one read: a segment with its tag fits.
+const READ_LEN_MAX: usize = (1 << 20) + 4096;
+/// Sectors in one page of a listing.
+const PAGE_LEN: usize = if cfg!(test) { 7 } else { crate::limits::PAGE_LEN };
+
+/// Carries calls to the lender of one target.
+pub trait Line: Send + Sync {
+    /// Sends a call, and returns the lender's answer.
+    fn call(&self, call: &[u8]) -> Result<Vec<u8>, Failed>;
+}
+
+/// A target that is used through another device.
+#[derive(Clone)]
+pub struct LentTarget {
+    id: TargetId,
+    url: String,
+    device: String,
+    can: Capabilities,
+    line: Arc<dyn Line>,
+}
+
+impl LentTarget {
+    /// Sends nothing yet. `can` is what the target could do when `device` last looked at it.
+    pub fn new(id: TargetId, url: &str, device: &str, can: Capabilities, line: Arc<dyn Line>) -> Self {
+        Self { id, url: url.to_owned(), device: device.to_owned(), can, line }
+    }
+
+    fn error(&self, op: Op, failed: Failed) -> TargetError {
+        let reason = match failed {
+            Failed::Target(e) => return e.on(&self.device),
+            Failed::Late => format!("{} or the link to it is too slow", self.device),
+            Failed::Lost(why) => why,
+        };
+        TargetError::Unreachable { op, what: self.describe(), reason }
+    }
+
+    /// One call with bytes in both directions. A late one is repeated once: a disk may have been asleep.
+    fn exchange<T: DeserializeOwned>(&self, op: Op, call: &Call<'_>) -> Result<(T, Vec<u8>), TargetError> {
+        let call = call.to_bytes();
+        let once = || wire::read_answer(self.line.call(&call)?);
+        once().or_else(|e| if matches!(e, Failed::Late) { once() } else { Err(e) }).map_err(|e| self.error(op, e))
+    }
+
+    fn ask<T: DeserializeOwned>(&self, op: Op, alias: ZoneAlias, ask: Ask) -> Result<T, TargetError> {
+        Ok(self.exchange(op, &Call { alias, ask, bytes: &[] })?.0)
+    }
+
+    fn fetch(&self, op: Op, alias: ZoneAlias, ask: Ask) -> Result<Vec<u8>, TargetError> {
+        Ok(self.exchange::<()>(op, &Call { alias, ask, bytes: &[] })?.1)
+    }
+}
+
+impl Target for LentTarget {
+    fn id(&self) -> TargetId {
+        self.id
+    }
+
+    fn describe(&self) -> String {
+        format!("{} through {}", self.url, self.device)
+    }
+
+    fn through(&self) -> Option<&str> {
+        Some(&self.device)
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        self.can
+    }
+
+    fn open(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn Incoming>, TargetError> {
+        self.open_with_epoch(alias, copy, None)
+    }
+
+    fn open_with_epoch(
+        &self,
+        alias: ZoneAlias,
+        copy: CopyId,
+        epoch: Option<u64>,
+    ) -> Result<Box<dyn Incoming>, TargetError> {
+        incoming::open(self, alias, copy, epoch, false)
+    }
+
+    fn open_urgent(
+        &self,
+        alias: ZoneAlias,
+        copy: CopyId,
+        epoch: Option<u64>,
+    ) -> Result<Box<dyn Incoming>, TargetError> {
+        incoming::open(self, alias, copy, epoch, true)
+    }
+
+    fn discard_incoming(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
+        self.ask(Op::Discard, alias, Ask::Discard { copy })
+    }
+
+    fn list_incoming(&self, alias: ZoneAlias) -> Result<Vec<CopyId>, TargetError> {
+        self.ask(Op::List, alias, Ask::ListIncoming)
+    }
+
+    fn len(&self, alias: ZoneAlias, copy: CopyId) -> Result<Option<u64>, TargetError> {
+        self.ask(Op::Read, alias, Ask::Len { copy })
+    }
+
+    fn reader(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn SectorReader>, TargetError> {
+        let len = self.ask(Op::Read, alias, Ask::Reader { copy })?;
+        Ok(Box::new(Reader { target: self.clone(), alias, copy, len }))
+    }
+
+    fn list(&self, alias: ZoneAlias) -> Result<Listing, TargetError> {
+        let mut sectors: Vec<(CopyId, u64)> = Vec::new();
+        while sectors.len() <= NAMES_MAX {
+            let after = sectors.last().map(|(copy, _)| *copy);
+            let (page, foreign): (Vec<(CopyId, u64)>, u64) = self.ask(Op::List, alias, Ask::List { after })?;
+            sectors.extend(&page);
+            if page.len() < PAGE_LEN {
+                return Ok(Listing { sectors, foreign });
+            }
+        }
+        let (len, limit) = (sectors.len() as u64, NAMES_MAX as u64);
+        Err(TargetError::TooLarge { op: Op::List, what: self.describe(), len, limit })
+    }
+
+    fn list_zones(&self) -> Result<Vec<ZoneAlias>, TargetError> {
+        self.ask(Op::List, ZoneAlias::default(), Ask::ListZones)
+    }
+
+    fn remove(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
+        self.ask(Op::Remove, alias, Ask::Remove { copy })
+    }
+
+    fn put_object(&self, alias: ZoneAlias, name: ObjectName, bytes: &[u8]) -> Result<(), TargetError> {
+        object_fits(name.file_name(), bytes.len() as u64)?;
+        self.exchange::<()>(Op::PutObject, &Call { alias, ask: Ask::PutObject { name }, bytes }).map(drop)
+    }
+
+    fn get_object(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<u8>, TargetError> {
+        self.fetch(Op::GetObject, alias, Ask::GetObject { name, limit })
+    }
+
+    fn reserve_is_whole(&self) -> Result<bool, TargetError> {
+        self.ask(Op::Read, ZoneAlias::default(), Ask::Reserve)
+    }
+
+    fn protection(&self) -> Result<Protection, TargetError> {
+        self.ask(Op::Ask, ZoneAlias::default(), Ask::Protection)
+    }
+
+    fn guard(&self, alias: ZoneAlias, living: &BTreeSet<CopyId>, purge: bool) -> Result<Guarded, TargetError> {
+        // The list may be long, and a target without versions hides nothing.
+        if self.protection()?.versions == Some(false) {
+            return Ok(Guarded::default());
+        }
+        self.ask(Op::Ask, alias, Ask::Guard { living: living.clone(), purge })
+    }
+
+    fn prove(&self, alias: ZoneAlias, copy: CopyId, challenge: &Challenge) -> Result<Option<Digest>, TargetError> {
+        self.ask(Op::Prove, alias, Ask::Prove { copy, challenge: challenge.clone() })
+    }
+}
+
+/// The lender keeps nothing for a reader. So reading goes on after a restart, or through another lender.
+struct Reader {
+    target: LentTarget,
+    alias: ZoneAlias,
+    copy: CopyId,
+    len: u64,
+}
+
+impl SectorReader for Reader {
+    fn len(&self) -> u64 {
+        self.len
+    }
+
+    fn read_at(&self, buf: &mut [u8], mut offset: u64) -> Result<(), TargetError> {
+        let what = format!("sector {} on {}", self.copy, self.target.describe());
+        in_range(&what, offset, buf.len() as u64, self.len)?;
+        for part in buf.chunks_mut(READ_LEN_MAX) {
+            let bytes =
+                self.target.fetch(Op::Read, self.alias, Ask::Read { copy: self.copy, offset, len: part.len() })?;
+            if bytes.len() != part.len() {
+                let reason = format!("{} bytes came instead of {}", bytes.len(), part.len());
+                return Err(TargetError::Protocol { op: Op::Read, what, reason });
+            }
+            part.copy_from_slice(&bytes);
+            offset += part.len() as u64;
+        }
+        Ok(())
+    }
+}

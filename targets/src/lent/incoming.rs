@@ -1,0 +1,191 @@
+//! Writes a sector through a lender. Writes are gathered into numbered batches, and several batches are under way at
+//! once. So a failure shows at a later write, or at the seal.
+
+use std::collections::VecDeque;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::JoinHandle;
+
+use zoneward_base::ids::{CopyId, ZoneAlias};
+
+use super::wire::{Ask, Call, Failed, read_answer};
+use super::{CALL_TIME, Line, LentTarget};
+use crate::errors::{Op, TargetError};
+use crate::limits::{SEAL_TIME, SECTOR_LEN_MAX, TURN_TIME};
+use crate::target::{Incoming, Target};
+
+/// Bytes of a batch.
+pub(super) const BATCH_LEN: usize = 512 << 10;
+/// Separate pieces in a batch.
+const PIECES_MAX: usize = 1024;
+/// Batches under way: enough for 100 MB/s at 20 ms. They arrive in time at 50 kB/s.
+pub(super) const UNDER_WAY_MAX: usize = 4;
+/// How often a late batch is sent. A slow disk may sync for minutes.
+const TRIES: u64 = SEAL_TIME.as_secs() / CALL_TIME.as_secs();
+
+struct Writer {
+    target: LentTarget,
+    alias: ZoneAlias,
+    number: u64,
+    offset: u64,
+    queue: Mutex<Queue>,
+    /// Wakes stretches that wait for those before them.
+    turn: Condvar,
+    /// The first failure.
+    failed: Arc<OnceLock<Failed>>,
+    abandoned: bool,
+}
+
+#[derive(Default)]
+struct Queue {
+    pieces: Vec<(u64, usize)>,
+    bytes: Vec<u8>,
+    /// Where the last write ended.
+    end: u64,
+    /// The number of the next batch.
+    next: u64,
+    under_way: VecDeque<JoinHandle<()>>,
+}
+
+pub(super) fn open(
+    target: &LentTarget,
+    alias: ZoneAlias,
+    copy: CopyId,
+    epoch: Option<u64>,
+    urgent: bool,
+) -> Result<Box<dyn Incoming>, TargetError> {
+    let number = RandomState::new().hash_one(copy);
+    let offset = target.ask(Op::Open, alias, Ask::Open { writer: number, copy, epoch, urgent })?;
+    let queue = Mutex::new(Queue { end: offset, ..Queue::default() });
+    let (target, turn, failed) = (target.clone(), Condvar::new(), Arc::default());
+    Ok(Box::new(Writer { target, alias, number, offset, queue, turn, failed, abandoned: false }))
+}
+
+/// Brings one batch to the lender, or notes why not.
+fn deliver(line: &dyn Line, call: &[u8], failed: &OnceLock<Failed>) {
+    for tries in 1..=TRIES {
+        match line.call(call).and_then(read_answer::<()>) {
+            Ok(_) => return,
+            Err(Failed::Late) if tries < TRIES && failed.get().is_none() => {}
+            Err(e) => {
+                failed.get_or_init(|| e);
+                return;
+            }
+        }
+    }
+}
+
+impl Writer {
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until at most `most` batches are under way, or one has failed.
+    fn settle(&self, queue: &mut Queue, most: usize) -> Result<(), Failed> {
+        while self.failed.get().is_none() && queue.under_way.len() > most {
+            if queue.under_way.pop_front().is_some_and(|batch| batch.join().is_err()) {
+                self.failed.get_or_init(|| Failed::Lost("a thread panicked: report this".into()));
+            }
+        }
+        self.failed.get().map_or(Ok(()), |e| Err(e.again()))
+    }
+
+    /// Sends what was gathered, and does not wait for the answer.
+    fn send(&self, queue: &mut Queue, seal: Option<u64>) -> Result<(), Failed> {
+        self.settle(queue, UNDER_WAY_MAX - 1)?;
+        let ask = Ask::Write { writer: self.number, n: queue.next, pieces: std::mem::take(&mut queue.pieces), seal };
+        let call = Call { alias: self.alias, ask, bytes: &queue.bytes }.to_bytes();
+        queue.bytes.clear();
+        queue.next += 1;
+        let (line, failed) = (self.target.line.clone(), self.failed.clone());
+        let batch = std::thread::Builder::new().name("through".into()).spawn(move || deliver(&*line, &call, &failed));
+        let no_thread =
+            |e| self.failed.get_or_init(|| Failed::Lost(format!("no thread could be started: {e}"))).again();
+        queue.under_way.push_back(batch.map_err(no_thread)?);
+        Ok(())
+    }
+
+    fn gather(&self, queue: &mut Queue, offset: u64, mut bytes: &[u8]) -> Result<(), Failed> {
+        self.settle(queue, UNDER_WAY_MAX)?;
+        if !self.target.can.direct_write && offset != queue.end {
+            return Err(
+                TargetError::NotAtEnd { op: Op::Write, what: self.target.describe(), offset, end: queue.end }.into()
+            );
+        }
+        queue.end = offset;
+        while !bytes.is_empty() {
+            let (part, rest) = bytes.split_at(bytes.len().min(BATCH_LEN - queue.bytes.len()));
+            match queue.pieces.last_mut() {
+                Some((at, len)) if *at + *len as u64 == queue.end => *len += part.len(),
+                _ => queue.pieces.push((queue.end, part.len())),
+            }
+            queue.bytes.extend_from_slice(part);
+            queue.end += part.len() as u64;
+            bytes = rest;
+            if queue.bytes.len() == BATCH_LEN || queue.pieces.len() == PIECES_MAX {
+                self.send(queue, None)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the rest, and waits for all answers.
+    fn flush(&self, seal: Option<u64>) -> Result<(), Failed> {
+        let mut queue = self.queue();
+        if seal.is_some() || !queue.bytes.is_empty() {
+            self.send(&mut queue, seal)?;
+        }
+        self.settle(&mut queue, 0)
+    }
+
+    fn close(&self) -> Result<(), TargetError> {
+        self.target.ask(Op::Abandon, self.alias, Ask::Close { writer: self.number, abandon: self.abandoned })
+    }
+}
+
+impl Incoming for Writer {
+    fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
+        let len = offset.saturating_add(bytes.len() as u64);
+        if len > SECTOR_LEN_MAX {
+            return Err(TargetError::TooLarge {
+                op: Op::Write,
+                what: self.target.describe(),
+                len,
+                limit: SECTOR_LEN_MAX,
+            });
+        }
+        // The lender writes one batch after another. For a target that only appends, the order is made here.
+        let early = |q: &mut Queue| !self.target.can.direct_write && q.end < offset && self.failed.get().is_none();
+        let waited = self.turn.wait_timeout_while(self.queue(), TURN_TIME, early);
+        let (mut queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let done = self.gather(&mut queue, offset, bytes);
+        self.turn.notify_all();
+        done.map_err(|e| self.target.error(Op::Write, e))
+    }
+
+    fn seal(self: Box<Self>, len: u64) -> Result<(), TargetError> {
+        self.flush(Some(len)).map_err(|e| self.target.error(Op::Seal, e))
+    }
+
+    fn abandon(mut self: Box<Self>) -> Result<(), TargetError> {
+        self.abandoned = true;
+        self.close()
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        if self.abandoned {
+            return;
+        }
+        // The next writer asks how much has arrived.
+        let _ = self.flush(None);
+        if let Err(e) = self.close() {
+            tracing::debug!(error = %e, "the lender will close this writer by itself");
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! Answers the calls of [`super::LentTarget`] from a target that is open here. Its caller decides who may ask what.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use zoneward_base::ids::NodeId;
+
+use super::wire::{Ask, Call, Failed, answer, unreadable};
+use super::{CALL_TIME, PAGE_LEN, READ_LEN_MAX};
+use crate::errors::{Op, TargetError};
+use crate::limits::OBJECT_LEN_MAX;
+use crate::target::{Incoming, Target};
+
+/// Sectors that one node may write at once.
+pub(super) const WRITERS_MAX: usize = 16;
+/// A writer without a lease is closed after this long without a call.
+const IDLE: Duration = Duration::from_secs(600);
+
+/// Holds the sectors that other nodes are writing.
+#[derive(Default)]
+pub struct Lender {
+    writers: Mutex<HashMap<(NodeId, u64), Arc<Writer>>>,
+}
+
+struct Writer {
+    epoch: Option<u64>,
+    offset: u64,
+    progress: Mutex<Progress>,
+    /// Wakes batches that overtook an earlier one.
+    turn: Condvar,
+}
+
+struct Progress {
+    /// `None` once the sector is sealed or closed.
+    incoming: Option<Box<dyn Incoming>>,
+    /// The number of the next batch.
+    next: u64,
+    failed: Option<Failed>,
+    used: Instant,
+}
+
+fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
+    m.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn closed() -> Failed {
+    Failed::Lost("the device with the target no longer has this sector open, so it must be begun again".into())
+}
+
+impl Lender {
+    /// Does what the node `from` asks of a target. Blocks as long as the target does.
+    pub fn answer(&self, target: &dyn Target, from: NodeId, call: Call<'_>) -> Result<Vec<u8>, Failed> {
+        let Call { alias, ask, bytes } = call;
+        let done = |()| answer((), &[]);
+        Ok(match ask {
+            Ask::Open { writer, copy, epoch, urgent } => {
+                let open = || match urgent {
+                    true => target.open_urgent(alias, copy, epoch),
+                    false => target.open_with_epoch(alias, copy, epoch),
+                };
+                answer(self.open((from, writer), epoch, open)?, &[])
+            }
+            Ask::Write { writer, n, pieces, seal } => {
+                let writer = lock(&self.writers).get(&(from, writer)).cloned().ok_or_else(closed)?;
+                writer.write(n, &pieces, bytes, seal).map(done)?
+            }
+            Ask::Close { writer, abandon } => {
+                let writer = lock(&self.writers).remove(&(from, writer));
+                let unwanted = writer.and_then(|w| w.close()).filter(|_| abandon);
+                unwanted.map_or(Ok(()), Incoming::abandon).map(done)?
+            }
+            Ask::Discard { copy } => target.discard_incoming(alias, copy).map(done)?,
+            Ask::ListIncoming => answer(target.list_incoming(alias)?, &[]),
+            Ask::Len { copy } => answer(target.len(alias, copy)?, &[]),
+            Ask::Reader { copy } => answer(target.reader(alias, copy)?.len(), &[]),
+            Ask::Read { len, .. } if len > READ_LEN_MAX => return Err(unreadable()),
+            Ask::Read { copy, offset, len } => {
+                let mut buf = vec![0; len];
+                target.read_at(alias, copy, offset, &mut buf)?;
+                answer((), &buf)
+            }
+            Ask::List { after } => {
+                let all = target.list(alias)?;
+                let page: Vec<_> = all.sectors.iter().filter(|(copy, _)| Some(*copy) > after).take(PAGE_LEN).collect();
+                answer((page, all.foreign), &[])
+            }
+            Ask::ListZones => answer(target.list_zones()?, &[]),
+            Ask::Remove { copy } => target.remove(alias, copy).map(done)?,
+            Ask::PutObject { name } => target.put_object(alias, name, bytes).map(done)?,
+            Ask::GetObject { name, limit } => answer((), &target.get_object(alias, name, limit.min(OBJECT_LEN_MAX))?),
+            Ask::Reserve => answer(target.reserve_is_whole()?, &[]),
+            Ask::Protection => answer(target.protection()?, &[]),
+            Ask::Guard { living, purge } => answer(target.guard(alias, &living, purge)?, &[]),
+            Ask::Prove { copy, challenge } => answer(target.prove(alias, copy, &challenge)?, &[]),
+        })
+    }
+
+    /// Returns the bytes that the sector had already.
+    fn open(
+        &self,
+        key: (NodeId, u64),
+        epoch: Option<u64>,
+        open: impl FnOnce() -> Result<Box<dyn Incoming>, TargetError>,
+    ) -> Result<u64, TargetError> {
+        if let Some(known) = lock(&self.writers).get(&key) {
+            return Ok(known.offset);
+        }
+        if lock(&self.writers).keys().filter(|(node, _)| *node == key.0).count() >= WRITERS_MAX {
+            return Err(TargetError::Throttled { op: Op::Open, what: "one more sector".into(), wait_ms: None });
+        }
+        let incoming = open()?;
+        let offset = incoming.offset();
+        let progress = Mutex::new(Progress { incoming: Some(incoming), next: 0, failed: None, used: Instant::now() });
+        lock(&self.writers).insert(key, Arc::new(Writer { epoch, offset, progress, turn: Condvar::new() }));
+        Ok(offset)
+    }
+
+    /// Closes the writers that nobody will come back to. `has_ended` tells that of a lease's epoch.
+    pub fn sweep(&self, has_ended: impl Fn(u64) -> bool) {
+        // A writer that waits for its disk is left for the next time.
+        let is_left = |w: &Writer| {
+            w.progress.try_lock().is_ok_and(|p| w.epoch.map_or_else(|| p.used.elapsed() > IDLE, &has_ended))
+        };
+        let left: Vec<_> = lock(&self.writers).extract_if(|_, w| is_left(w)).collect();
+        left.into_iter().for_each(|(_, w)| drop(w.close()));
+    }
+}
+
+impl Writer {
+    /// Writes each batch once, and in order. So an interruption leaves no gap.
+    fn write(&self, n: u64, pieces: &[(u64, usize)], bytes: &[u8], seal: Option<u64>) -> Result<(), Failed> {
+        let early = |p: &mut Progress| p.next < n && p.failed.is_none() && p.incoming.is_some();
+        let waited = self.turn.wait_timeout_while(lock(&self.progress), CALL_TIME, early);
+        let (mut p, wait) = waited.unwrap_or_else(PoisonError::into_inner);
+        if wait.timed_out() {
+            return Err(Failed::Late);
+        }
+        if n >= p.next && p.failed.is_none() {
+            p.failed = p.write(pieces, bytes, seal).err();
+            p.next += 1;
+            self.turn.notify_all();
+        }
+        p.used = Instant::now();
+        p.failed.as_ref().map_or(Ok(()), |e| Err(e.again()))
+    }
+
+    fn close(&self) -> Option<Box<dyn Incoming>> {
+        let incoming = lock(&self.progress).incoming.take();
+        self.turn.notify_all();
+        incoming
+    }
+}
+
+impl Progress {
+    fn write(&mut self, pieces: &[(u64, usize)], mut bytes: &[u8], seal: Option<u64>) -> Result<(), Failed> {
+        let incoming = self.incoming.as_ref().ok_or_else(closed)?;
+        for (offset, len) in pieces {
+            let (piece, rest) = bytes.split_at_checked(*len).ok_or_else(unreadable)?;
+            incoming.write_at(*offset, piece)?;
+            bytes = rest;
+        }
+        if let Some(len) = seal {
+            self.incoming.take().ok_or_else(closed)?.seal(len)?;
+        }
+        Ok(())
+    }
+}
