@@ -3,13 +3,13 @@
 
 pub(crate) mod chunk_index;
 pub mod dropped;
-mod sanity_check;
 pub(crate) mod path_warnings;
 pub mod permitted;
 pub(crate) mod plan_source;
 pub mod prepare_source;
 pub mod repack;
 pub mod retention;
+mod sanity_check;
 pub(crate) mod sector_provider;
 mod sector_time;
 pub mod source_mount;

@@ -9,6 +9,7 @@ pub mod engine;
 pub mod join;
 pub mod keyfile;
 mod leader;
+mod lending;
 pub mod machine_load;
 pub mod mandates;
 mod note_visits;
@@ -22,7 +23,6 @@ pub mod running_steps;
 mod secret_calls;
 mod spool;
 pub mod terms;
-mod lending;
 mod watch_log;
 pub mod wipe;
 

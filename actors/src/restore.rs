@@ -1,6 +1,7 @@
 //! Restoring checkpoints: which entries, to where, from which copies.
 
 mod claims;
+mod destinations;
 mod disks;
 pub mod foreseen;
 pub mod history;
@@ -9,7 +10,6 @@ pub mod mount;
 mod newest;
 mod origin;
 mod owners;
-mod destinations;
 mod plan;
 pub mod planted;
 pub mod recover;
@@ -32,8 +32,8 @@ use zoneward_sectors::above::{self, Above};
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::entry::{Entry, Kind};
 use zoneward_sectors::entry::{is_at_or_below, is_below};
+use zoneward_sectors::extract::{Aside, ExtractRoot, Extractor, Overwrite};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId};
-use zoneward_sectors::extract::{Aside, Overwrite, ExtractRoot, Extractor};
 use zoneward_sectors::restore::{
     Fate, Progress, RestoreError, RestoreReport, Settings, Wish, WithoutRights, foresee, restore,
 };
@@ -336,7 +336,12 @@ impl<'a> Work<'a> {
     }
 
     /// Puts aside what lies in what was asked for of a branch, and not in the checkpoint.
-    fn put_strays_aside(&self, branch: &Branch, place: &ExtractRoot, report: &mut RestoreReport) -> Result<(), ZoneError> {
+    fn put_strays_aside(
+        &self,
+        branch: &Branch,
+        place: &ExtractRoot,
+        report: &mut RestoreReport,
+    ) -> Result<(), ZoneError> {
         let catalogs = self.zone.catalogs(self.opener);
         let put_aside = &mut |extractor: &mut Extractor<'_>, at: &[u8]| {
             if extractor.is_led_to(at) {

@@ -6,21 +6,21 @@
 pub mod archived;
 pub mod at_rest;
 mod authority;
+pub mod borrowed_targets;
 pub mod catalogs;
 pub mod copy_reader;
 pub mod credited_time;
 pub mod errors;
 pub mod failure_log;
 pub mod frozen_zone;
-pub(crate) mod read_only;
 pub mod init;
-mod s3_dialect_cache;
 mod own_store;
+pub(crate) mod read_only;
 pub(crate) mod roster;
+mod s3_dialect_cache;
 pub mod sealed_key;
 pub mod secrets;
 pub mod speed_limits;
-pub mod borrowed_targets;
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -4,8 +4,8 @@
 //! ([`Peers`]), and a caller of [`Consensus::serve`] for the messages that they send. Only this module, its types, the
 //! store and the simulator use openraft.
 
-mod contacts;
 mod admission;
+mod contacts;
 mod members;
 mod network;
 mod node;

@@ -2,8 +2,8 @@
 
 mod backend;
 pub mod events;
-mod read_only;
 pub(crate) mod ledger;
+mod read_only;
 mod rows;
 pub(crate) mod seal;
 mod seed;

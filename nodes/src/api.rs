@@ -7,7 +7,6 @@
 
 pub(crate) mod actions;
 mod activity;
-pub(crate) mod queries;
 mod asker;
 mod backups;
 mod browsers;
@@ -18,18 +17,19 @@ mod document;
 pub(crate) mod download;
 mod envelope;
 mod events;
+pub(crate) mod file_jobs;
 mod files;
 mod front;
 mod keep;
 pub(crate) mod levels;
 mod live;
-pub(crate) mod file_jobs;
 mod metrics;
 mod names;
 mod nodes;
 mod noticed;
 mod page;
 mod problem;
+pub(crate) mod queries;
 mod rate;
 mod reads;
 mod recovery;

@@ -4,8 +4,8 @@
 //! them in its [`book`], daemons [`exchange`] books, and each checkpoint's system data holds one.
 
 mod answer;
-pub mod delivery_state;
 mod chat;
+pub mod delivery_state;
 pub mod exchange;
 mod mail;
 pub mod send;

@@ -177,7 +177,8 @@ pub(crate) fn serving(g: &Global) -> Option<Client> {
 pub(crate) fn daemon_for(g: &Global, why: &str) -> Result<Client, Failure> {
     serving(g).ok_or_else(|| {
         let empty = home(g).ok().filter(|dir| holds_zone(dir) == Some(false));
-        let help = empty.map_or_else(|| "start it: zoneward up".to_owned(), |dir| crate::errors::convert::no_zone(&dir));
+        let help =
+            empty.map_or_else(|| "start it: zoneward up".to_owned(), |dir| crate::errors::convert::no_zone(&dir));
         Failure::new(table::NO_DAEMON, "no daemon runs in this home").why(why).help(help)
     })
 }

@@ -26,15 +26,16 @@
 //! | [`errors`] | [`Failure`], and the table of error numbers |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
+mod activity_log;
 mod advice;
 pub mod api;
 pub mod channels;
 pub mod cli;
 mod commands;
-pub mod daemon;
 pub mod console_auth;
-pub mod errors;
+pub mod daemon;
 mod disk_full;
+pub mod errors;
 mod homes;
 mod interrupt;
 mod keeping;
@@ -43,12 +44,11 @@ mod log;
 mod machine;
 mod no_core;
 mod notices;
+mod observations;
 mod output;
 mod passphrase;
-mod activity_log;
 mod progress;
 mod qr;
-mod observations;
 mod shutdown;
 mod sources;
 mod summary;

@@ -9,15 +9,15 @@ mod cases;
 mod clock;
 mod letters;
 mod message;
+mod notifier;
 mod pace;
 mod round;
 mod server;
-mod notifier;
 #[cfg(test)]
 mod tests;
 
 pub use self::letters::test_is_well;
 pub use self::message::{Sender, failure_message, test_message};
+pub use self::notifier::Notifier;
 pub use self::round::without_daemon;
 pub use self::server::Watch;
-pub use self::notifier::Notifier;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use zoneward_sectors::entry::{Kind, Meta, Stamp, Xattrs};
-use zoneward_sectors::extract::{ExtractRoot, ExtractError};
+use zoneward_sectors::extract::{ExtractError, ExtractRoot};
 
 const PER_DIR: usize = 50;
 

@@ -14,17 +14,17 @@
 
 mod aside;
 mod dirs;
-mod indirect_dirs;
-mod metadata;
+mod extractor;
 mod file;
 mod folders;
 mod groups;
 mod homes;
+mod indirect_dirs;
+mod link_policy;
+mod metadata;
 mod names;
 mod over;
-mod extractor;
 mod used;
-mod link_policy;
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -39,12 +39,12 @@ use crate::entry::{Meta, Stamp};
 use crate::fsx::{Call, gate};
 
 pub use aside::{Aside, KEPT_PREFIX, Moved, Told};
-pub use metadata::{Lack, Warning};
+pub use extractor::Extractor;
 pub use file::PlacedFile;
 pub use folders::{Entered, Folder};
-pub use over::NEW_PREFIX;
-pub use extractor::Extractor;
 pub use link_policy::{Claims, LinkPolicy};
+pub use metadata::{Lack, Warning};
+pub use over::NEW_PREFIX;
 
 /// Why an entry cannot be made. None of these is helped by trying again as things are.
 #[derive(Debug, thiserror::Error)]

@@ -25,7 +25,7 @@ use std::sync::{Arc, Mutex};
 use crate::catalog::CatalogError;
 use crate::current::Current;
 use crate::entry::{Entry, Kind, Meta, is_below};
-use crate::extract::{Aside, Entered, Folder, Lack, Moved, Overwrite, ExtractRoot, ExtractError, Extractor, Warning};
+use crate::extract::{Aside, Entered, ExtractError, ExtractRoot, Extractor, Folder, Lack, Moved, Overwrite, Warning};
 use crate::sector_reader::{SectorReadError, SectorReader};
 
 pub use dry_run::{Around, Fate, dry_run};

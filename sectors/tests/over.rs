@@ -17,7 +17,7 @@ use proptest::prelude::*;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::crypto::keyed_fingerprint;
 use zoneward_sectors::entry::{Entry, Extent, Kind, Meta, Stamp, path_cmp};
-use zoneward_sectors::extract::{Aside, Overwrite, ExtractRoot};
+use zoneward_sectors::extract::{Aside, ExtractRoot, Overwrite};
 use zoneward_sectors::restore::{
     Fate, Held, NoCopy, OpenSectors, Progress, RestoreError, RestoreReport, Settings, Wish, dry_run, restore,
 };

@@ -14,6 +14,7 @@ pub mod conformance;
 mod credentials;
 mod directory;
 mod errors;
+pub mod lent;
 pub mod limits;
 mod marker;
 mod named;
@@ -25,9 +26,9 @@ mod said;
 pub mod server;
 mod sftp;
 mod target;
-pub mod lent;
 mod url;
 mod webdav;
+mod xml;
 
 pub use client::{ServerTarget, Timing};
 pub use credentials::{Credentials, CredentialsError};

@@ -6,9 +6,9 @@
 mod buffers;
 mod cadence;
 mod held;
+pub(crate) mod object_names;
 pub(crate) mod parts;
 mod patience;
-pub(crate) mod object_names;
 #[cfg(test)]
 pub(crate) mod served;
 mod turn;

@@ -28,8 +28,8 @@ use crate::errors::{Op, TargetError};
 use crate::limits::{MARKER_LEN_MAX, NAMES_MAX, PAGES_MAX};
 use crate::marker;
 use crate::marker::Existing;
-use crate::net::parts::{Which, discard};
 use crate::net::object_names::{self, exact};
+use crate::net::parts::{Which, discard};
 use crate::net::{Held, PartWriter, Start, run};
 use crate::target::{
     Capabilities, Guarded, Incoming, Listing, NewCopy, ObjectName, Protection, SectorReader, Target, in_range,

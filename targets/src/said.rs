@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use crate::xml;
+
 /// Characters of a store's words that are kept.
 const LEN_MAX: usize = 200;
 /// A shorter secret would be found in any text.
@@ -20,9 +22,7 @@ pub(crate) fn plain(text: &str) -> String {
 pub(crate) fn in_body<'s>(body: &[u8], secrets: impl IntoIterator<Item = &'s str>) -> String {
     let text = String::from_utf8_lossy(body);
     let message = match text.trim_start().chars().next() {
-        Some('<') => ["Message", "s:message"].iter().find_map(|name| element(&text, name)).map(|inner| {
-            quick_xml::escape::unescape(inner).map_or_else(|_| inner.to_owned(), |text| text.into_owned())
-        }),
+        Some('<') => ["Message", "message"].iter().find_map(|name| xml::text_of(body, name)),
         Some('{') => serde_json::from_str::<Value>(&text).ok().and_then(|json| {
             ["message", "detail", "error"].iter().find_map(|name| json[name].as_str().map(str::to_owned))
         }),
@@ -30,12 +30,6 @@ pub(crate) fn in_body<'s>(body: &[u8], secrets: impl IntoIterator<Item = &'s str
     };
     let secrets = secrets.into_iter().filter(|secret| secret.len() >= SECRET_LEN_MIN);
     plain(&secrets.fold(message.unwrap_or_default(), |text, secret| text.replace(secret, "…")))
-}
-
-/// The text of an element of a short XML answer.
-pub(crate) fn element<'t>(text: &'t str, name: &str) -> Option<&'t str> {
-    let (_, rest) = text.split_once(&format!("<{name}>"))?;
-    rest.split_once(&format!("</{name}>")).map(|(inner, _)| inner.trim())
 }
 
 /// The words as the end of a sentence of ours.

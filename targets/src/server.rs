@@ -14,6 +14,7 @@
 //! server/zones/<alias>/hashes/<copy>        hashes of what was received
 //! ```
 
+mod accounts;
 pub mod address;
 mod append;
 mod chores;
@@ -21,7 +22,6 @@ mod credit;
 mod hashes;
 mod identity;
 mod listen;
-mod accounts;
 mod range;
 mod refusal;
 mod routes;
@@ -42,13 +42,13 @@ use zoneward_base::fsx;
 use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 use zoneward_base::limits::CLASS_LOG2_MAX;
 
+use self::accounts::Accounts;
 use self::chores::{Chores, Scrubbed};
 use self::credit::Clock;
 pub use self::credit::Jump;
 pub use self::identity::GivenCertificate;
 use self::identity::Identity;
 pub(crate) use self::identity::{fingerprint, provider};
-use self::accounts::Accounts;
 use self::refusal::Refusal;
 pub(crate) use self::tokens::PREFIX as TOKEN_PREFIX;
 pub use self::tokens::{Account, NewToken, TokenError, TokenFile, TokenRecord, Tokens};

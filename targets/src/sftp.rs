@@ -33,8 +33,8 @@ use crate::errors::{Op, TargetError};
 use crate::marker;
 use crate::marker::Existing;
 use crate::net::Held;
-use crate::net::parts::Which;
 use crate::net::object_names::{self, exact};
+use crate::net::parts::Which;
 use crate::target::{Access, Capabilities, Incoming, Listing, ObjectName, SectorReader, Target, in_range, object_fits};
 use crate::url::SftpUrl;
 

@@ -11,6 +11,8 @@ use std::ffi::OsString;
 use std::fmt;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Component, Path, PathBuf};
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use std::str::FromStr;
 
 use zoneward_base::text::is_blank;
@@ -246,23 +248,17 @@ pub(crate) fn decode(text: &str) -> Option<String> {
     String::from_utf8(percent_decode(text.as_bytes()).ok()?).ok()
 }
 
+/// Refuses what the library lets pass: a `%` without two digits, and an encoded NUL or slash. No name on a disk holds a
+/// slash, and taking it for a separator would change the path's meaning.
 fn percent_decode(text: &[u8]) -> Result<Vec<u8>, UrlError> {
-    let digit = |b: Option<&u8>| b.and_then(|b| char::from(*b).to_digit(16)).ok_or(UrlError::BadPercent);
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.iter();
-    while let Some(&b) = bytes.next() {
-        if b != b'%' {
-            out.push(b);
-            continue;
+    for escape in text.split(|b| *b == b'%').skip(1) {
+        match escape {
+            [b'0', b'0', ..] | [b'2', b'f' | b'F', ..] => return Err(UrlError::BadByte),
+            [high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => {}
+            _ => return Err(UrlError::BadPercent),
         }
-        let decoded = (digit(bytes.next())? << 4 | digit(bytes.next())?) as u8;
-        // A slash inside a name cannot exist on disk; taking it for a separator would change the path's meaning.
-        if decoded == 0 || decoded == b'/' {
-            return Err(UrlError::BadByte);
-        }
-        out.push(decoded);
     }
-    Ok(out)
+    Ok(percent_encoding::percent_decode(text).collect())
 }
 
 impl fmt::Display for Url {
@@ -270,7 +266,7 @@ impl fmt::Display for Url {
         match self {
             Url::File(path) => {
                 f.write_str("file://")?;
-                path.as_os_str().as_bytes().iter().try_for_each(|b| write_byte(f, *b))
+                write_path(f, path.as_os_str().as_bytes())
             }
             Url::Server(url) => url.fmt(f),
             Url::S3(url) => url.fmt(f),
@@ -280,13 +276,15 @@ impl fmt::Display for Url {
     }
 }
 
-/// One byte of a path, encoded where it must be.
-fn write_byte(f: &mut fmt::Formatter<'_>, b: u8) -> fmt::Result {
-    if b.is_ascii_alphanumeric() || b"/-._~+,=@:".contains(&b) {
-        write!(f, "{}", char::from(b))
-    } else {
-        write!(f, "%{b:02X}")
-    }
+/// The bytes that a request encodes in one name: all but the unreserved ones of RFC 3986.
+pub(crate) const IN_NAME: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+/// The bytes that a request encodes in a path.
+pub(crate) const IN_PATH: &AsciiSet = &IN_NAME.remove(b'/');
+/// The bytes that a target's URL encodes in its path, for people to read.
+const IN_SHOWN_PATH: &AsciiSet = &IN_PATH.remove(b'+').remove(b',').remove(b'=').remove(b'@').remove(b':');
+
+fn write_path(f: &mut fmt::Formatter<'_>, path: impl AsRef<[u8]>) -> fmt::Result {
+    write!(f, "{}", percent_encode(path.as_ref(), IN_SHOWN_PATH))
 }
 
 #[cfg(test)]

@@ -30,8 +30,8 @@ use crate::errors::{Op, TargetError};
 use crate::limits::{MARKER_LEN_MAX, NAMES_MAX, PART_LEN};
 use crate::marker;
 use crate::marker::Existing;
-use crate::net::parts::{Which, discard};
 use crate::net::object_names::{self, exact};
+use crate::net::parts::{Which, discard};
 use crate::net::{Held, PartWriter, Start, run};
 use crate::target::{
     Capabilities, Incoming, Listing, NewCopy, ObjectName, SectorReader, Target, in_range, object_fits,
@@ -191,7 +191,8 @@ impl Target for WebDavTarget {
     }
 
     fn list_zones(&self) -> Result<Vec<ZoneAlias>, TargetError> {
-        let entries = self.run(Op::List, object_names::ZONES, |c| async move { c.list(Op::List, object_names::ZONES).await })?;
+        let entries =
+            self.run(Op::List, object_names::ZONES, |c| async move { c.list(Op::List, object_names::ZONES).await })?;
         let zones: BTreeSet<ZoneAlias> = entries.iter().filter(|e| e.folder).filter_map(|e| exact(&e.name)).collect();
         Ok(zones.into_iter().collect())
     }

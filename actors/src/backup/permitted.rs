@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::model::{SourceMounts, Source, State};
+use zoneward_consensus::model::{Source, SourceMounts, State};
 use zoneward_sectors::ids::NodeId;
 
 use crate::backup::source_mount::{is_on_share, share_of};

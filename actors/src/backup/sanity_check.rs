@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::model::{CheckpointKind, SourceMounts, Source};
+use zoneward_consensus::model::{CheckpointKind, Source, SourceMounts};
 use zoneward_sectors::diff::Counts;
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::walk::Filter;

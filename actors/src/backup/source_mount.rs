@@ -263,7 +263,12 @@ pub fn moved(path: &Path, was: &SourceMounts, now: &SourceMounts) -> Option<(Pat
 
 /// Like [`moved`], for a place that will be written to or was not compared. Also detects an unmounted part of the disk,
 /// such as a btrfs subvolume. `files` describes the source's last backup.
-pub(crate) fn away(path: &Path, was: &SourceMounts, now: &SourceMounts, files: u64) -> Option<(PathBuf, String, String)> {
+pub(crate) fn away(
+    path: &Path,
+    was: &SourceMounts,
+    now: &SourceMounts,
+    files: u64,
+) -> Option<(PathBuf, String, String)> {
     moved(path, was, now).or_else(|| {
         let part = shows_otherwise(was, now) && !holds(path, files.div_ceil(2));
         let (was, now) = in_words(was, now);
@@ -307,7 +312,11 @@ pub(crate) fn holds(path: &Path, files: u64) -> bool {
 }
 
 /// Places in a source where something was mounted, and where an empty folder is left.
-pub(crate) fn emptied<'a>(path: &'a Path, was: &'a SourceMounts, now: &'a SourceMounts) -> impl Iterator<Item = &'a String> {
+pub(crate) fn emptied<'a>(
+    path: &'a Path,
+    was: &'a SourceMounts,
+    now: &'a SourceMounts,
+) -> impl Iterator<Item = &'a String> {
     // A mount point that has gone too was made for the mount alone, as for a stick that is pulled out.
     let empty = |p: &Path| std::fs::read_dir(p).is_ok_and(|mut d| d.next().is_none());
     was.below.iter().filter(|b| now.below.binary_search(b).is_err()).filter(move |b| empty(&path.join(b)))

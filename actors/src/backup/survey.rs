@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use zoneward_consensus::limits::MOUNTS_MAX;
-use zoneward_consensus::model::{SourceMounts, Source, State};
+use zoneward_consensus::model::{Source, SourceMounts, State};
 use zoneward_sectors::catalog::{CatalogError, Merge};
 use zoneward_sectors::diff::{Change, Counts, Differ, Trouble, Unseen};
 use zoneward_sectors::entry::{Entry, Extent};

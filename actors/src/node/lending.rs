@@ -20,9 +20,9 @@ use zoneward_transport::{CallError, Status, kind};
 use self::lend::Purpose;
 use crate::node::{Node, NodeReport};
 use crate::sync::lock;
+use crate::zone::borrowed_targets::{LenderSearch, device_name};
 use crate::zone::copy_reader::Targets;
 use crate::zone::failure_log;
-use crate::zone::borrowed_targets::{LenderSearch, device_name};
 
 /// How long a node may take to say whether it has a target.
 const LOOK_TIME: Duration = Duration::from_secs(2);
@@ -117,7 +117,8 @@ impl Node {
     /// The targets that this node uses through others.
     pub(super) fn borrowed(self: &Arc<Self>) -> Targets {
         let (view, ways) = (self.cluster.view(), lock(&self.routes.ways).clone());
-        let open = |(id, way): (TargetId, LenderSearch)| Some((id, way.open(&view, id, Arc::new(Link(self.clone(), id)))?));
+        let open =
+            |(id, way): (TargetId, LenderSearch)| Some((id, way.open(&view, id, Arc::new(Link(self.clone(), id)))?));
         ways.into_iter().filter_map(open).collect()
     }
 

@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::State;
 use zoneward_consensus::names::inside;
 use zoneward_sectors::entry::is_at_or_below;
-use zoneward_sectors::ids::{CheckpointId, NodeId, RestoreId};
 use zoneward_sectors::extract::Overwrite;
+use zoneward_sectors::ids::{CheckpointId, NodeId, RestoreId};
 use zoneward_sectors::restore::RestoreReport;
 use zoneward_sectors::shown::show_path;
 

@@ -13,8 +13,8 @@ use std::sync::{Arc, OnceLock};
 
 use zoneward_consensus::model::{Layer, State};
 use zoneward_sectors::entry::Kind;
-use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::extract;
+use zoneward_sectors::ids::CheckpointId;
 
 use super::{Held, planted};
 use crate::home::{Home, real};

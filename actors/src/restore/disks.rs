@@ -6,7 +6,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::model::{SourceMounts, Source};
+use zoneward_consensus::model::{Source, SourceMounts};
 use zoneward_sectors::ids::SourceId;
 
 use crate::backup::source_mount::{

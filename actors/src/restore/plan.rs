@@ -10,8 +10,8 @@ use zoneward_consensus::names;
 use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::entry::is_below;
 use zoneward_sectors::entry::{Entry, Extent, Kind};
-use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::extract::LinkPolicy;
+use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::shown::show_path;
 
 use super::claims::{Claims, Layout};

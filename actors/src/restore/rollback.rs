@@ -8,8 +8,8 @@
 //! undone.
 
 mod journal;
-mod logs;
 mod locations;
+mod logs;
 mod plan;
 mod remove;
 mod room;

@@ -6,9 +6,9 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
 use zoneward_sectors::entry::is_at_or_below;
+use zoneward_sectors::extract::{ExtractRoot, Extractor};
 use zoneward_sectors::glob::is_cachedir_tag;
 use zoneward_sectors::homes;
-use zoneward_sectors::extract::{ExtractRoot, Extractor};
 use zoneward_sectors::restore::{Meant, Shut, strays};
 use zoneward_targets::Url;
 

@@ -8,8 +8,8 @@ use zoneward_consensus::model::{Head, State};
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::zonekeys::ZoneSecret;
 
-use crate::zone::errors::ZoneError;
 use crate::zone::borrowed_targets::Lenders;
+use crate::zone::errors::ZoneError;
 
 /// Keeps the zone's state and takes commands for it.
 pub trait Authority: Send + Sync {

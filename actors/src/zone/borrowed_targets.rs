@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::{NodeId, TargetId};
-use zoneward_targets::lent::{Line, LentTarget};
+use zoneward_targets::lent::{LentTarget, Line};
 use zoneward_targets::{Capabilities, Target, TargetError};
 
 use crate::zone::{Unreachable, Zone};
@@ -52,14 +52,17 @@ impl Zone {
     pub(super) fn borrow_targets(&mut self, missing: Vec<Unreachable>) {
         let (ways, mut unreachable, mut borrowed) = (self.authority.ways(), Vec::new(), Vec::new());
         for mut u in missing {
-            let way =
-                ways.as_ref().map_or_else(|| LenderSearch::Closed { hint: self.needs_daemon(u.target) }, |w| w.find(u.target));
+            let way = ways
+                .as_ref()
+                .map_or_else(|| LenderSearch::Closed { hint: self.needs_daemon(u.target) }, |w| w.find(u.target));
             if let Some(target) = ways.as_ref().and_then(|w| way.open(&self.state, u.target, w.line(u.target))) {
                 self.add_target(target);
                 borrowed.push(u);
                 continue;
             }
-            if let (LenderSearch::Closed { hint: Some(hint) }, TargetError::Unplugged { reason, .. }) = (way, &mut u.error) {
+            if let (LenderSearch::Closed { hint: Some(hint) }, TargetError::Unplugged { reason, .. }) =
+                (way, &mut u.error)
+            {
                 *reason = format!("{reason}; {hint}");
             }
             unreachable.push(u);

@@ -12,10 +12,10 @@ use zoneward_sectors::ids::{LayerId, NodeId, SectorId, TargetId};
 use zoneward_sectors::sector_reader::{SectorReadError, SectorReader};
 
 use crate::home::Home;
+use crate::zone::borrowed_targets::Lenders;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::{Means, Opener, Targets};
 use crate::zone::errors::ZoneError;
-use crate::zone::borrowed_targets::Lenders;
 use crate::zone::{Zone, open_target};
 
 /// How long a target that could not be opened is left alone.

@@ -14,7 +14,7 @@ use zoneward_base::ids::{
 use crate::audits::{Audited, Audits};
 use crate::heads::Vouched;
 use crate::model::{
-    CheckpointKind, CopyState, SourceMounts, Part, Rebased, RefusedSource, Relayed, Scope, Source, Standing, TaskStats,
+    CheckpointKind, CopyState, Part, Rebased, RefusedSource, Relayed, Scope, Source, SourceMounts, Standing, TaskStats,
 };
 use crate::owner::OwnerWord;
 use crate::policy::{Conditions, Limit, Schedule};

@@ -15,7 +15,7 @@ use zoneward_base::ids::{
 use crate::apply::{Outcome, apply};
 use crate::audits::{Audited, Audits, Found};
 use crate::command::Command;
-use crate::model::{CheckpointKind, CopyState, SourceMounts, Part, Rebased, Scope, Source, State, TaskStats};
+use crate::model::{CheckpointKind, CopyState, Part, Rebased, Scope, Source, SourceMounts, State, TaskStats};
 use crate::owner::{Act, OwnerWord};
 use crate::policy::{Conditions, Limit, Schedule, Window};
 use crate::reading::{ReadOptions, SnapshotKind};
@@ -333,7 +333,8 @@ pub fn set_terms(t: u8, quota: u64) -> Command {
 }
 
 pub fn set_reading(s: u8, before: &str, limit_s: u32) -> Command {
-    let reading = ReadOptions { before: Some(before.into()), limit_s, snapshot: SnapshotKind::Btrfs, ..ReadOptions::default() };
+    let reading =
+        ReadOptions { before: Some(before.into()), limit_s, snapshot: SnapshotKind::Btrfs, ..ReadOptions::default() };
     Command::SetReading { source: source(s), reading }
 }
 

@@ -62,7 +62,8 @@ fn the_file_stays_within_its_size_and_keeps_the_newest() {
         past.note_all(vec![Line { at_ms: now + n, event: Event::SignIn { browser: n.to_string() } }]);
         assert!(fs::metadata(home.path().join(FILE)).unwrap().len() <= 2000);
     }
-    let kept = ActivityLog::new(home.path()).read(|lines| lines.iter().map(|line| line.at_ms - now).collect::<Vec<_>>());
+    let kept =
+        ActivityLog::new(home.path()).read(|lines| lines.iter().map(|line| line.at_ms - now).collect::<Vec<_>>());
     assert!(kept.len() > 20 && kept.iter().rev().copied().eq((0..200).rev().take(kept.len())), "{kept:?}");
 }
 

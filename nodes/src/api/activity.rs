@@ -4,9 +4,9 @@ use actix_web::{get, web};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::page::Look;
 use super::queries::activity::{ActivityView, DAYS};
 use super::queries::overview::OverviewView;
-use super::page::Look;
 use super::{Api, HttpResult, Problem, queries, reply};
 use crate::activity_log::DAYS_MAX;
 

@@ -19,9 +19,9 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::entry::{Extent, Kind};
 use zoneward_sectors::ids::CheckpointId;
 
-use super::queries::files::{checkpoint, stored_name};
 use super::file_jobs::unread;
 use super::names::segment;
+use super::queries::files::{checkpoint, stored_name};
 use super::{Api, HttpResult, Problem};
 
 /// Downloads at once.

@@ -8,9 +8,9 @@ use actix_web::{get, web};
 use serde::{Deserialize, Serialize};
 use utoipa::IntoParams;
 
+use super::page::Page;
 use super::queries::files::versions::VersionsView;
 use super::queries::files::{self as queries, FilesView, Manner, Pending};
-use super::page::Page;
 use super::{Api, HttpResult, Problem, download, reply};
 
 /// How long a request waits before it is told that the answer is not there yet.

@@ -225,7 +225,9 @@ impl Problem {
                 RefusalCode::Owner => Self::owner(&text, "the command of the same name, with --owner"),
                 RefusalCode::Unknown => Self { status: StatusCode::NOT_FOUND, ..Self::refused(text) },
                 RefusalCode::Range => Self { status: StatusCode::UNPROCESSABLE_ENTITY, ..Self::refused(text) },
-                RefusalCode::Maintenance => Self::new(StatusCode::CONFLICT, crate::errors::convert::in_maintenance(text)),
+                RefusalCode::Maintenance => {
+                    Self::new(StatusCode::CONFLICT, crate::errors::convert::in_maintenance(text))
+                }
                 RefusalCode::Member => Self::new(
                     StatusCode::CONFLICT,
                     Failure::new(
@@ -239,7 +241,9 @@ impl Problem {
             CommandError::NoLeader => {
                 Self::unavailable(Failure::new(table::NO_LEADER, "no leader was found").why(text))
             }
-            CommandError::NoMajority { sent, .. } => Self::unavailable(crate::errors::convert::no_majority(text, *sent)),
+            CommandError::NoMajority { sent, .. } => {
+                Self::unavailable(crate::errors::convert::no_majority(text, *sent))
+            }
             CommandError::Unknown => {
                 Self::unavailable(Failure::new(table::OUTCOME_UNKNOWN, "the zone's majority gave no answer").why(text))
             }

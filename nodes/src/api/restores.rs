@@ -11,16 +11,16 @@ use zoneward_actors::node::Node;
 use zoneward_actors::node::restore_queue::{Ask, PATHS_MAX, check_new, folder_around, held_paths};
 use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::names::SCHEME;
-use zoneward_sectors::ids::{NodeId, RestoreId};
 use zoneward_sectors::extract::Overwrite;
+use zoneward_sectors::ids::{NodeId, RestoreId};
 
-use super::queries::files::dry_run::{DryRunView, dry_run};
-use super::queries::files::preview::{PreviewView, preview};
-use super::queries::restores::RestoreView;
 use super::changes::{Before, Once, aside};
 use super::names::{on_this_device, unescaped};
 use super::page::{List, Page};
-use super::{Api, HttpResult, Problem, actions, queries, files, reply};
+use super::queries::files::dry_run::{DryRunView, dry_run};
+use super::queries::files::preview::{PreviewView, preview};
+use super::queries::restores::RestoreView;
+use super::{Api, HttpResult, Problem, actions, files, queries, reply};
 use crate::sources::devices::{device_and_path, held, listed};
 
 /// A restore to be made.

@@ -11,10 +11,10 @@ use actix_web::middleware::from_fn;
 use actix_web::{App, HttpServer, web};
 
 use super::{Api, BODY_LEN_MAX, Problem, connection, document, envelope, front, tls};
-use crate::daemon::Daemon;
-use crate::daemon::ports::Missed;
 use crate::console_auth::Addresses;
 use crate::console_auth::certificate::Certificate;
+use crate::daemon::Daemon;
+use crate::daemon::ports::Missed;
 use crate::errors::{Failure, table};
 use crate::shutdown;
 
@@ -108,7 +108,12 @@ impl Server {
     pub fn start(listeners: Listeners, daemon: &Daemon, home: &Path, pages: Pages) -> Result<Self, Failure> {
         let failed =
             |e: io::Error| Failure::new(table::API_NOT_STARTED, "the API cannot be started").why(e.to_string());
-        let api = web::Data::new(Api::new(daemon.node.clone(), daemon.health(), daemon.console_auth.clone(), home.to_owned()));
+        let api = web::Data::new(Api::new(
+            daemon.node.clone(),
+            daemon.health(),
+            daemon.console_auth.clone(),
+            home.to_owned(),
+        ));
         let Listeners { local, tls, hosts } = listeners;
         let places = Addresses {
             local: local.as_ref().map(|listener| listener.address),

@@ -10,11 +10,11 @@ use zoneward_sectors::ids::SourceId;
 
 use super::actions::sources::{NewSource, SourcePatch};
 use super::actions::{self, Basis};
+use super::asker::{Asker, need_setup};
+use super::changes::{Before, Once};
 use super::queries::estimate::Estimate;
 use super::queries::folders::Folders;
 use super::queries::setup::Allowed;
-use super::asker::{Asker, need_setup};
-use super::changes::{Before, Once};
 use super::reads::id;
 use super::views::{SourceView, Stored};
 use super::{Api, HttpResult, Problem, queries, reply};

@@ -13,7 +13,7 @@ use zoneward_sectors::ids::TargetId;
 
 use super::queries::overview::BacklogView;
 use super::views::is_up;
-use super::{Api, Reports, queries, levels};
+use super::{Api, Reports, levels, queries};
 use crate::activity_log::Event;
 use crate::shutdown;
 use crate::troubles::Notes;

@@ -15,7 +15,7 @@ use zoneward_sectors::ids::NodeId;
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Handler, Refusal, kind};
 
-use super::delivery_state::{DeliveryState, DeliveryStateError, DeliveryFile};
+use super::delivery_state::{DeliveryFile, DeliveryState, DeliveryStateError};
 
 /// Time for another node to write its book and answer.
 const WAIT: Duration = Duration::from_secs(10);

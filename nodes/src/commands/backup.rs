@@ -2,9 +2,9 @@
 
 mod outage;
 mod parallel;
-mod watch;
 mod stop;
 pub(super) mod via_daemon;
+mod watch;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

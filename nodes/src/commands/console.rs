@@ -8,10 +8,10 @@ use zoneward_actors::clock::now_ms;
 use super::ui::{invitation, link, local_url, tls_url};
 use crate::api::{self, Listener, Listeners};
 use crate::cli::{ConsoleArgs, Global};
-use crate::daemon::Daemon;
-use crate::daemon::ports::Missed;
 use crate::console_auth::certificate::Certificate;
 use crate::console_auth::{ConsoleAuth, Invitation, leave_code};
+use crate::daemon::Daemon;
+use crate::daemon::ports::Missed;
 use crate::errors::{Failure, table};
 use crate::output::Out;
 

@@ -23,9 +23,9 @@ use zoneward_targets::Url;
 
 use super::{absolute, damage, open};
 use crate::cli::{Global, MountArgs};
+use crate::errors::convert::OWNER_KEY;
 use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::errors::convert::OWNER_KEY;
 use crate::units::{local_stamp, plural, shown};
 
 use fs::{Fs, Teller};

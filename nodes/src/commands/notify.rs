@@ -22,7 +22,7 @@ pub(super) use self::server::watch;
 use self::settings::Settings;
 use super::init::host_name;
 use super::{home, node, open, serving, status};
-use crate::channels::delivery_state::{DeliveryState, DeliveryStateError, Post, DeliveryFile};
+use crate::channels::delivery_state::{DeliveryFile, DeliveryState, DeliveryStateError, Post};
 use crate::channels::send::{Message, send};
 use crate::channels::{CHANNELS_MAX, Channel, Service, Undelivered, Way};
 use crate::cli::{BackupArgs, Global, NotifyAdd, NotifyArgs, NotifyCommand};

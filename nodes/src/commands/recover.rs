@@ -21,10 +21,10 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::init::{TargetAccess, put_owner_key};
 use zoneward_actors::zone::{Zone, sealed_key};
 use zoneward_consensus::store::Store;
+use zoneward_sectors::extract::Overwrite;
 use zoneward_sectors::ids::Digest;
 use zoneward_sectors::keyfile::{OwnerKeyFile, Words};
 use zoneward_sectors::owner::OwnerKeys;
-use zoneward_sectors::extract::Overwrite;
 use zoneward_targets::Target;
 
 use super::find_zone::{Chosen, choose, lacking};

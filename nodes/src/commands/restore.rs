@@ -21,10 +21,10 @@ use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::{bare, split};
 use zoneward_sectors::entry::Kind;
+use zoneward_sectors::extract::{ExtractError, Moved, Overwrite};
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::homes::around;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
-use zoneward_sectors::extract::{Moved, Overwrite, ExtractError};
 use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport};
 use zoneward_targets::Url;
 

@@ -36,7 +36,7 @@ use crate::units::{show_path, shown};
 use crate::daemon::client::Client;
 use crate::sources::devices::{self, Before};
 use crate::sources::paths;
-use crate::sources::typed_patterns::{PatternResolver, Notes};
+use crate::sources::typed_patterns::{Notes, PatternResolver};
 use crate::words::next;
 
 pub(super) use consent::tell_readers;

@@ -11,8 +11,8 @@ use zoneward_actors::work::checkpoint::BackupRequest;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::init::{NewZone, TargetAccess, init};
 use zoneward_consensus::model::CheckpointKind;
-use zoneward_sectors::owner::RsaSize;
 use zoneward_sectors::extract::Overwrite;
+use zoneward_sectors::owner::RsaSize;
 use zoneward_targets::Url;
 
 use super::init::{host_name, write_kit};

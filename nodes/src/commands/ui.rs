@@ -7,8 +7,8 @@ use zoneward_transport::Interfaces;
 
 use super::node::client_failed;
 use crate::cli::Global;
+use crate::console_auth::{Addresses, Invitation};
 use crate::daemon::client::ClientError;
-use crate::console_auth::{Invitation, Addresses};
 use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::units::utc_time;

@@ -23,8 +23,8 @@ use crate::daemon::client::{Client, ClientError};
 use crate::daemon::ports::{self, Missed};
 use crate::daemon::presence::Presence;
 use crate::daemon::{Daemon, Settings, day, notify};
-use crate::errors::{Failure, table};
 use crate::disk_full;
+use crate::errors::{Failure, table};
 use crate::notices::Notifier;
 use crate::output::Out;
 

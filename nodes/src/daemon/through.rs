@@ -5,8 +5,8 @@ use std::sync::Arc;
 use actix_web::{HttpResponse, web};
 use hyper::Method;
 use zoneward_actors::log::chain;
-use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::borrowed_targets::{LenderSearch, Lenders};
+use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::lent::{Failed, Line};
 use zoneward_transport::limits::RPC_BODY_MAX;
@@ -21,8 +21,9 @@ pub(super) fn routes(config: &mut web::ServiceConfig) {
 
 async fn way(shared: web::Data<Shared>, id: web::Path<String>) -> HttpResponse {
     let Ok(id) = id.parse() else { return HttpResponse::NotFound().finish() };
-    let way =
-        on_node(&shared, move |node| Some(node.lender_of(id)).filter(|_| !node.stopping()).ok_or(ZoneError::Interrupted));
+    let way = on_node(&shared, move |node| {
+        Some(node.lender_of(id)).filter(|_| !node.stopping()).ok_or(ZoneError::Interrupted)
+    });
     way.await.map_or_else(|e| e, |way| HttpResponse::Ok().json(way))
 }
 

@@ -8,7 +8,7 @@ use zoneward_sectors::ids::NodeId;
 
 use super::clock::{Clock, HOUR_MS, MINUTE_MS};
 use super::pace;
-use crate::channels::delivery_state::{DeliveryState, Case, Line, Repeat, Stage};
+use crate::channels::delivery_state::{Case, DeliveryState, Line, Repeat, Stage};
 use crate::troubles::{Kind, Severity, Trouble, device_name};
 use crate::words::{self, Lang};
 

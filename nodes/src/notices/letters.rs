@@ -4,7 +4,7 @@ use zoneward_consensus::levels::{DAY_MS, WEEK_MS};
 
 use super::cases::{NO_MAJORITY, View};
 use super::clock::{Clock, HOUR_MS, MINUTE_MS};
-use crate::channels::delivery_state::{DeliveryState, Case, Post, Repeat, Stage, Told, told_key};
+use crate::channels::delivery_state::{Case, DeliveryState, Post, Repeat, Stage, Told, told_key};
 use crate::channels::{Channel, Way};
 
 /// Messages of one channel in a day. The last one is kept for errors.

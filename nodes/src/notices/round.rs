@@ -12,7 +12,7 @@ use super::clock::{Clock, HOUR_MS};
 use super::letters;
 use super::message::{From, Sender, of_letter};
 use crate::channels::Undelivered;
-use crate::channels::delivery_state::{DeliveryStateError, DeliveryFile};
+use crate::channels::delivery_state::{DeliveryFile, DeliveryStateError};
 use crate::channels::send::send;
 use crate::troubles::Trouble;
 

@@ -13,8 +13,8 @@ use zoneward_targets::server::Server;
 
 use super::clock::Clock;
 use super::message::Sender;
-use super::round;
 use super::notifier::{ROUND_MS, SHORTEST_MS};
+use super::round;
 use crate::channels::delivery_state::DeliveryFile;
 use crate::troubles::{Kind, Subject, Trouble};
 

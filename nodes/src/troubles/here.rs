@@ -19,7 +19,7 @@ use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_targets::ObjectName;
 
 use super::Notes;
-use crate::channels::delivery_state::{DeliveryState, DeliveryFile};
+use crate::channels::delivery_state::{DeliveryFile, DeliveryState};
 use crate::daemon::local::{Status, actors};
 use crate::kit::proof::Proof;
 

@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 
 use super::Visit;
-use crate::api::queries::activity::DayView;
 use crate::activity_log::Outcome;
+use crate::api::queries::activity::DayView;
 
 const STEP: usize = 20;
 const HEIGHT: usize = 40;

@@ -20,8 +20,8 @@ use super::form::Fields;
 use super::parts::{Tone, callout, command, english_sentence, name};
 use super::visit::encoded;
 use super::{Answer, Entry, Page, Visit};
-use crate::api::queries::files::{self as queries, FilesView, Manner, Pending};
 use crate::api::download::download;
+use crate::api::queries::files::{self as queries, FilesView, Manner, Pending};
 use crate::api::{Api, PAGE, Problem};
 use crate::errors::typed;
 

@@ -13,7 +13,7 @@ use actix_web::{Error, HttpMessage, HttpRequest, HttpResponse};
 use super::visit::{asked_lang, cookies, header};
 use super::{Answer, Visit, failed, frame, language, live, login};
 use crate::api::actions::browsers::admit;
-use crate::api::{Api, BODY_LEN_MAX, Problem, queries, connection, problem_of};
+use crate::api::{Api, BODY_LEN_MAX, Problem, connection, problem_of, queries};
 use crate::console_auth::browsers::Standing;
 use crate::errors::{Failure, table};
 

@@ -190,8 +190,7 @@ fn notes(v: &Visit, r: &RestoreView) -> Markup {
 }
 
 fn failures(v: &Visit, r: &RestoreView) -> Markup {
-    let row =
-        |f: &queries::FailedPath| html! { tr { th scope="row" { (name(&f.path)) span.hush { (english(v, &f.why)) } } } };
+    let row = |f: &queries::FailedPath| html! { tr { th scope="row" { (name(&f.path)) span.hush { (english(v, &f.why)) } } } };
     let rows = fitting(r.failed_paths.iter().map(row), facts(v, r).0.len() + 2000);
     let rest = r.failed.saturating_sub(rows.len() as u64);
     html! {

@@ -15,9 +15,9 @@ use rustix::fs::{AtFlags, Mode, OFlags, chmod, fstat, mkdirat, openat, statat, u
 use rustix::io::Errno;
 
 use super::dirs::Dir;
+use super::extractor::{Extractor, HOLD};
 use super::metadata::{apply_to_held, held};
-use super::extractor::{HOLD, Extractor};
-use super::{ExtractRoot, ExtractError};
+use super::{ExtractError, ExtractRoot};
 use crate::attrs;
 use crate::beneath::split;
 use crate::entry::Meta;

@@ -11,7 +11,7 @@ use rustix::fs::{Mode, OFlags, fstat};
 use rustix::io::Errno;
 
 use super::metadata::held;
-use super::{ExtractRoot, ExtractError};
+use super::{ExtractError, ExtractRoot};
 use crate::beneath::open_beneath;
 use crate::fsx::{Call, gate};
 

@@ -15,7 +15,7 @@ use rustix::io::Errno;
 use super::dirs::{Dir, Dirs};
 use super::metadata::{NEW_FILE, Present, UNDER_WAY, adjust, apply_metadata, apply_to_made, set_time};
 use super::over::{Spot, id_at, standing};
-use super::{Overwrite, ExtractRoot, ExtractError, Extracted, PlacedFile};
+use super::{ExtractError, ExtractRoot, Extracted, Overwrite, PlacedFile};
 use crate::attrs;
 use crate::beneath::split;
 use crate::catalog::path_is_inside;

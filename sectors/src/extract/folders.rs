@@ -9,8 +9,8 @@ use rustix::io::Errno;
 
 use super::ExtractError;
 use super::dirs::Dir;
-use super::metadata::{DIR_UNDER_WAY, open_up, set_mode};
 use super::extractor::Extractor;
+use super::metadata::{DIR_UNDER_WAY, open_up, set_mode};
 use crate::above::Above;
 use crate::attrs;
 use crate::beneath::split;

@@ -13,7 +13,7 @@ use rustix::io::Errno;
 use super::dirs::Dir;
 use super::groups::is_private;
 use super::link_policy::LinkRoute;
-use super::{ExtractRoot, ExtractError};
+use super::{ExtractError, ExtractRoot};
 use crate::fsx::{Call, gate};
 
 /// By path in the place.
@@ -99,7 +99,8 @@ mod tests {
         let indirect_dirs = IndirectDirs::default();
         let dir = tempfile::tempdir().unwrap();
         let open = || OwnedFd::from(std::fs::File::open(dir.path()).unwrap());
-        let rest = |path: &str| indirect_dirs.on_the_way(path.as_bytes()).map(|(_, r)| String::from_utf8(r.to_vec()).unwrap());
+        let rest =
+            |path: &str| indirect_dirs.on_the_way(path.as_bytes()).map(|(_, r)| String::from_utf8(r.to_vec()).unwrap());
         assert_eq!(rest("a/b"), None);
         indirect_dirs.add(b"a", open());
         indirect_dirs.add(b"a/b/c", open());

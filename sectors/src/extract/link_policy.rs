@@ -17,7 +17,7 @@ use rustix::io::Errno;
 
 use super::indirect_dirs::is_guarded;
 use super::over::Id;
-use super::{ExtractRoot, ExtractError, Extractor};
+use super::{ExtractError, ExtractRoot, Extractor};
 use crate::shown::show_path;
 
 /// Links that one path may lead through, as the kernel has it.

@@ -14,7 +14,7 @@ use rustix::io::Errno;
 use super::aside::numbered;
 use super::dirs::Dir;
 use super::extractor::Extractor;
-use super::{ExtractRoot, ExtractError};
+use super::{ExtractError, ExtractRoot};
 use crate::beneath::split;
 use crate::fsx::{Call, gate};
 

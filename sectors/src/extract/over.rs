@@ -12,9 +12,9 @@ use rustix::fs::{AtFlags, fstat, renameat, statat, unlinkat};
 use rustix::io::Errno;
 
 use super::dirs::Dir;
-use super::metadata::UNDER_WAY;
 use super::extractor::Extractor;
-use super::{Overwrite, ExtractRoot, ExtractError};
+use super::metadata::UNDER_WAY;
+use super::{ExtractError, ExtractRoot, Overwrite};
 use crate::attrs;
 use crate::diff::unchanged;
 use crate::entry::{Kind, Meta, Stamp};

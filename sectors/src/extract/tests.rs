@@ -8,8 +8,8 @@ use tempfile::TempDir;
 
 mod hostile;
 mod keep;
-mod replace;
 mod link_policy;
+mod replace;
 
 pub(super) fn none() -> Xattrs {
     Xattrs::new()

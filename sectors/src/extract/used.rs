@@ -8,7 +8,7 @@ use rustix::fs::readlink;
 
 use super::dirs::Dir;
 use super::metadata::held;
-use super::{ExtractRoot, ExtractError, Extractor};
+use super::{ExtractError, ExtractRoot, Extractor};
 use crate::shown::show_path;
 
 impl Dir {

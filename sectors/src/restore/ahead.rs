@@ -7,8 +7,8 @@ use super::{Fate, Wish};
 use crate::catalog::CatalogError;
 use crate::database::{self, JOURNAL, SHARED, WAL};
 use crate::entry::{Kind, path_cmp};
+use crate::extract::{ExtractError, Extractor, Overwrite};
 use crate::fsx;
-use crate::extract::{Overwrite, ExtractError, Extractor};
 
 /// Wishes, of which some may have been looked at before their turn.
 pub(super) struct Ahead<I> {

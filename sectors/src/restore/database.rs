@@ -12,8 +12,8 @@ use rustix::process::{Flock, FlockType, fcntl_getlk};
 use crate::beneath::split;
 use crate::database::{self, JOURNAL, SHARED, WAL};
 use crate::entry::Kind;
-use crate::fsx;
 use crate::extract::{ExtractError, Extractor};
+use crate::fsx;
 
 /// The bytes that each reader of a database locks one of, or all. With a log, as long as it has the database open.
 const READERS: (u64, u64) = (0x4000_0002, 510);
@@ -60,7 +60,8 @@ impl Logs {
         }
         for end in [WAL, JOURNAL, SHARED] {
             let path = [at, end].concat();
-            if !self.0.contains(&path) && matches!(extractor.existing(&path)?, Some((meta, _)) if meta.kind == Kind::File)
+            if !self.0.contains(&path)
+                && matches!(extractor.existing(&path)?, Some((meta, _)) if meta.kind == Kind::File)
             {
                 extractor.put_aside(&path)?;
             }

@@ -8,7 +8,7 @@ use super::spare::Spare;
 use super::{COVERED, Progress, RestoreError, Settings, Wish, between, is_covered, join};
 use crate::catalog::CatalogError;
 use crate::entry::{Entry, Kind, is_below};
-use crate::extract::{Folder, Overwrite, ExtractRoot, ExtractError, Extractor};
+use crate::extract::{ExtractError, ExtractRoot, Extractor, Folder, Overwrite};
 
 /// Why nothing can be made in a directory.
 const NOT_MADE: &str = "the directory above it cannot be made";

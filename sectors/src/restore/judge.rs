@@ -4,8 +4,8 @@ use rustix::fs::{SeekFrom, seek};
 
 use super::{Held, Wish};
 use crate::entry::{Entry, Extent, Kind, Meta};
+use crate::extract::{ExtractError, ExtractRoot, Extractor, Overwrite};
 use crate::fsx;
-use crate::extract::{Overwrite, ExtractRoot, ExtractError, Extractor};
 
 /// Bytes that are compared at once.
 const PIECE: usize = 256 << 10;
@@ -113,7 +113,9 @@ impl Look<'_> {
         let untouched = same_time && now.ino != 0 && (now.ino, now.ctime) == (entry.meta.ino, entry.meta.ctime);
         match now.kind {
             Kind::File if rule == Overwrite::IfChanged => same_time,
-            Kind::File => (self.by_time && untouched && extractor.may_read(at)) || is_right(extractor, at, entry, self.key),
+            Kind::File => {
+                (self.by_time && untouched && extractor.may_read(at)) || is_right(extractor, at, entry, self.key)
+            }
             Kind::Symlink => extractor.link_at(at).is_some_and(|to| to == entry.link),
             _ => now.rdev == entry.meta.rdev,
         }

@@ -6,7 +6,7 @@ use rustix::io::Errno;
 
 use super::judge::{Stands, is_copy};
 use crate::entry::Entry;
-use crate::extract::{Lack, ExtractError, Extracted, Extractor, Warning};
+use crate::extract::{ExtractError, Extracted, Extractor, Lack, Warning};
 
 /// Why two names cannot be one thing here: they lie on two disks, or the disk knows no such links or takes no more of them.
 fn no_link(e: ExtractError) -> Result<std::io::Error, ExtractError> {

@@ -6,7 +6,7 @@ use super::join;
 use crate::beneath::split;
 use crate::catalog::CatalogError;
 use crate::entry::{Entry, Kind, is_below};
-use crate::extract::{KEPT_PREFIX, NEW_PREFIX, ExtractRoot, ExtractError, Extractor};
+use crate::extract::{ExtractError, ExtractRoot, Extractor, KEPT_PREFIX, NEW_PREFIX};
 
 /// A directory that is being gone through.
 struct Open {

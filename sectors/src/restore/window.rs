@@ -9,7 +9,7 @@ use super::judge::{First, Look, Stands, is_right};
 use super::{Cause, OpenSectors, Progress, RestoreError, RestoreReport, Settings, SharedReport, Wish, join, link};
 use crate::database;
 use crate::entry::{Entry, Extent, Kind};
-use crate::extract::{Overwrite, ExtractRoot, ExtractError, PlacedFile, Extractor};
+use crate::extract::{ExtractError, ExtractRoot, Extractor, Overwrite, PlacedFile};
 
 mod lanes;
 mod reading;
@@ -406,7 +406,8 @@ impl Run<'_, '_> {
         let e = &w.wish.entry;
         let done = self.free_first(extractor, w).and_then(|()| {
             // The old file is replaced only now that the new one is complete.
-            extractor.write_small_with(&w.at, data, &e.meta, &e.xattrs, |extractor, old| self.make_way(extractor, w, old))
+            extractor
+                .write_small_with(&w.at, data, &e.meta, &e.xattrs, |extractor, old| self.make_way(extractor, w, old))
         });
         w.failed.store(done.is_err(), Ordering::SeqCst);
         self.placed(&w.wish.entry, &w.at, done);

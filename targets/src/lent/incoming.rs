@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::wire::{Ask, Call, Failed, read_answer};
-use super::{CALL_TIME, Line, LentTarget};
+use super::{CALL_TIME, LentTarget, Line};
 use crate::errors::{Op, TargetError};
 use crate::limits::{SEAL_TIME, SECTOR_LEN_MAX, TURN_TIME};
 use crate::target::{Incoming, Target};

@@ -18,6 +18,7 @@ use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
 use crate::limits::{ANSWER_LEN_MAX, CONNECT_MS, HOPS_MAX, OPEN_TIME, REQUEST_MS, SILENCE, SLOWEST_BYTES_PER_S, TRIES};
 use crate::said::{self, after_colon};
+use crate::xml;
 
 /// Bytes of an error's name in an answer.
 const CODE_LEN_MAX: usize = 64;
@@ -376,7 +377,7 @@ impl Wire {
             return Ok(HttpAnswer { status, headers, body: body.freeze() });
         }
         let region = headers.get(BUCKET_REGION).and_then(|v| v.to_str().ok()).map(str::to_owned);
-        let region = region.or_else(|| element(&body, "Region")).filter(|r| is_name(r));
+        let region = region.or_else(|| xml::text_of(&body, "Region")).filter(|r| is_name(r));
         let login = ask.headers.get(header::AUTHORIZATION).and_then(|v| v.to_str().ok()?.rsplit(' ').next());
         let said = said::in_body(&body, self.secrets.iter().map(String::as_str).chain(login));
         // Many servers only repeat the status.
@@ -444,18 +445,13 @@ fn wait_of(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     date(asked).map(|until| until.duration_since(now).unwrap_or_default())
 }
 
-/// The text of an element of a short XML answer.
-fn element(body: &[u8], name: &str) -> Option<String> {
-    said::element(&String::from_utf8_lossy(body), name).map(str::to_owned)
-}
-
 pub(crate) fn is_name(text: &str) -> bool {
     (1..=CODE_LEN_MAX).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
 }
 
 /// The name that an XML answer gives an error, in letters and digits alone; empty if it has none.
 pub(crate) fn code_of(body: &[u8]) -> String {
-    let code = element(body, "Code").unwrap_or_default();
+    let code = xml::text_of(body, "Code").unwrap_or_default();
     code.chars().filter(char::is_ascii_alphanumeric).take(CODE_LEN_MAX).collect()
 }
 

@@ -1,7 +1,7 @@
 //! Requests to one bucket: the storage library makes them, [`BucketClient`] gives them the shape that the bucket wants.
 
 use std::error::Error;
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -13,6 +13,7 @@ use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload, RetryConfig};
+use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
 
 use super::dialect::{AnswerMax, BucketClient, BucketRequest, StoreConnector};
@@ -25,6 +26,7 @@ use crate::net::{Ask, HttpAnswer, Wire, WireError, code_of};
 use crate::said;
 use crate::target::Protection;
 use crate::url::S3Url;
+use crate::url::{IN_NAME, IN_PATH};
 
 /// Parts in one answer of a store, and answers of one question.
 const PARTS_PAGES_MAX: usize = 32;
@@ -104,7 +106,14 @@ impl Client {
             what: what.clone(),
             reason: "the folder's name has characters that are not safe in a bucket".to_owned(),
         })?;
-        Ok(Self { store, bucket_client, folder, url: what, protection: tokio::sync::OnceCell::new(), lock_s: AtomicU64::new(0) })
+        Ok(Self {
+            store,
+            bucket_client,
+            folder,
+            url: what,
+            protection: tokio::sync::OnceCell::new(),
+            lock_s: AtomicU64::new(0),
+        })
     }
 
     /// The target's URL, for people.
@@ -320,7 +329,9 @@ impl Client {
         let path = own.key.map(|key| format!("/{}", encode(self.path(key).as_ref(), true))).unwrap_or_default();
         let query = if own.query.is_empty() { String::new() } else { format!("?{}", own.query) };
         let Own { method, headers, body, answer_max, .. } = own;
-        self.bucket_client.ask(&BucketRequest { method, rest: format!("{path}{query}"), headers, body, answer_max }).await
+        self.bucket_client
+            .ask(&BucketRequest { method, rest: format!("{path}{query}"), headers, body, answer_max })
+            .await
     }
 
     /// One page of what lies below a folder, by names relative to it; with `folders`, of the folders directly in it.
@@ -374,18 +385,16 @@ struct PartRow {
 /// empty listing, and an empty listing tells of lost sectors.
 fn checked(ask: &Ask, answer: HttpAnswer) -> Result<HttpAnswer, WireError> {
     let query = ask.url.split_once('?').map_or("", |(_, query)| query);
-    let ends: &[&[u8]] = match ask.method {
-        Method::GET if query.contains("list-type=2") => &[b"</ListBucketResult>"],
-        Method::GET if query.starts_with("versions") => &[b"</ListVersionsResult>"],
+    let roots: &[&str] = match ask.method {
+        Method::GET if query.contains("list-type=2") => &["ListBucketResult"],
+        Method::GET if query.starts_with("versions") => &["ListVersionsResult"],
         // A second name is what some servers say.
-        Method::GET if query.contains("max-parts=") => &[b"</ListPartsResult>", b"</ListPartsResponse>"],
-        Method::POST if query.contains("uploadId=") => &[b"</CompleteMultipartUploadResult>"],
-        Method::POST if query.contains("uploads") => {
-            &[b"</InitiateMultipartUploadResult>", b"</InitiateMultipartUpload>"]
-        }
+        Method::GET if query.contains("max-parts=") => &["ListPartsResult", "ListPartsResponse"],
+        Method::POST if query.contains("uploadId=") => &["CompleteMultipartUploadResult"],
+        Method::POST if query.contains("uploads") => &["InitiateMultipartUploadResult", "InitiateMultipartUpload"],
         _ => return Ok(answer),
     };
-    if ends.iter().any(|end| answer.body.trim_ascii_end().ends_with(end)) {
+    if crate::xml::is_whole(&answer.body, roots) {
         return Ok(answer);
     }
     // An error can come with the status of a success.
@@ -406,15 +415,7 @@ fn is_plain(text: &str) -> bool {
 
 /// Percent-encodes all but what S3's signatures leave as it is.
 pub(super) fn encode(text: &str, slashes: bool) -> String {
-    let mut out = String::with_capacity(text.len());
-    for b in text.bytes() {
-        if b.is_ascii_alphanumeric() || b"-._~".contains(&b) || slashes && b == b'/' {
-            out.push(char::from(b));
-        } else {
-            let _ = write!(out, "%{b:02X}");
-        }
-    }
-    out
+    utf8_percent_encode(text, if slashes { IN_PATH } else { IN_NAME }).to_string()
 }
 
 /// The error of the wire, somewhere below the library's error.

@@ -228,7 +228,8 @@ impl HttpService for StoreConnector {
         let answer_max = parts.extensions.get::<AnswerMax>().map_or(ANSWER_LEN_MAX, |m| m.0);
         let path = parts.uri.path_and_query().map_or("", |p| p.as_str());
         let rest = path.strip_prefix('/').and_then(|p| p.strip_prefix(self.0.bucket.as_str())).unwrap_or(path);
-        let knock = BucketRequest { method: parts.method, rest: rest.to_owned(), headers: parts.headers, body, answer_max };
+        let knock =
+            BucketRequest { method: parts.method, rest: rest.to_owned(), headers: parts.headers, body, answer_max };
         // Tries are counted by the wire alone: what it gives up is not sent again.
         let answer = self.0.ask(&knock).await.map_err(|e| HttpError::new(HttpErrorKind::Decode, e))?;
         let mut response = HttpResponse::new(answer.body.into());

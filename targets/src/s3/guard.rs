@@ -59,7 +59,9 @@ pub(super) async fn guard(
     let sectors = by_key(&all);
     // Zoneward never deletes the objects beside the sectors. A marker that hides one was put there by somebody else.
     let mut beside = vec![object_names::MARKER.to_owned()];
-    beside.extend(ObjectName::ALL.into_iter().filter(|name| name.is_guarded()).map(|name| object_names::object(alias, name)));
+    beside.extend(
+        ObjectName::ALL.into_iter().filter(|name| name.is_guarded()).map(|name| object_names::object(alias, name)),
+    );
     let mut to_lock = Vec::new();
     for key in &beside {
         let all = c.versions(op, key, key).await?;

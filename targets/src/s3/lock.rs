@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use jiff::civil::DateTime;
 use serde::Deserialize;
 
 use super::client::{Client, Own, encode, of_wire};
@@ -15,6 +16,7 @@ use crate::errors::{Op, TargetError};
 use crate::limits::{COPY_LEN_MAX, MARKS_MAX, NAMES_MAX, PAGES_MAX};
 use crate::net::{WireError, request_ms};
 use crate::target::Protection;
+use crate::xml;
 
 const MODE: HeaderName = HeaderName::from_static("x-amz-object-lock-mode");
 const UNTIL: HeaderName = HeaderName::from_static("x-amz-object-lock-retain-until-date");
@@ -56,24 +58,21 @@ impl Client {
     /// How the bucket treats deleted objects. It is asked once.
     pub async fn guards(&self, op: Op, what: &str) -> Result<Protection, TargetError> {
         let ask = || async {
-            let locks = self.answers("object-lock", "<ObjectLockEnabled>Enabled</ObjectLockEnabled>").await?;
+            let locks = self.answers("object-lock", "ObjectLockEnabled").await?;
             let versions = match locks {
                 // A bucket that locks has versions.
                 Some(true) => Some(true),
-                _ => self.answers("versioning", "<Status>Enabled</Status>").await?,
+                _ => self.answers("versioning", "Status").await?,
             };
             Ok(Protection { versions, locks, kept_days: None })
         };
         self.protection.get_or_try_init(ask).await.copied().map_err(|e| of_wire(op, what, &e))
     }
 
-    /// Whether the bucket's answer to a question about itself says this; `None`: it does not let us ask.
-    async fn answers(&self, about: &str, yes: &str) -> Result<Option<bool>, WireError> {
+    /// Whether the bucket's answer to a question about itself has this element `Enabled`; `None`: it does not let us ask.
+    async fn answers(&self, about: &str, element: &str) -> Result<Option<bool>, WireError> {
         match self.ask(Own::get(None, about.to_owned())).await {
-            Ok(answer) => {
-                let text = String::from_utf8_lossy(&answer.body);
-                Ok(Some(text.split_whitespace().collect::<String>().contains(yes)))
-            }
+            Ok(answer) => Ok(Some(xml::text_of(&answer.body, element).is_some_and(|text| text == "Enabled"))),
             Err(WireError::Status { code, .. }) if code == "AccessDenied" => Ok(None),
             // A store that does not know the question does not have it either.
             Err(WireError::Status { status, code, .. })
@@ -249,7 +248,7 @@ impl Client {
         let Ok(source) = HeaderValue::from_str(&source) else { return Ok(false) };
         own.headers.insert(COPY_SOURCE, source);
         match tokio::time::timeout(request_ms(version.len), self.locked(own, Keep::Locked)).await {
-            Ok(Ok(answer)) => Ok(answer.body.trim_ascii_end().ends_with(b"</CopyObjectResult>")),
+            Ok(Ok(answer)) => Ok(xml::is_whole(&answer.body, &["CopyObjectResult"])),
             Ok(Err(e)) if refused(&e) => Ok(false),
             Ok(Err(e)) => Err(e),
             Err(_) => Err(WireError::TimedOut(request_ms(version.len))),
@@ -297,37 +296,18 @@ fn now_s() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_secs()
 }
 
-/// Days from 1 March of the year 0, where a cycle of 400 years begins, to 1970.
-const EPOCH_DAYS: u64 = 719_468;
+/// A civil time, because jiff's timestamps end a day before S3's.
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 /// Seconds since 1970 as S3 writes them, up to the year 9999.
 fn utc(s: u64) -> String {
-    let s = s.min(253_402_300_799);
-    let (days, left) = (s / 86_400 + EPOCH_DAYS, s % 86_400);
-    let (era, of_era) = (days / 146_097, days % 146_097);
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-    format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z", left / 3600, left / 60 % 60, left % 60)
+    EPOCH.saturating_add(Duration::from_secs(s)).strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-/// The other way; fractions of a second are cut off.
+/// The inverse of [`utc`]. Fractions of a second are cut off.
 fn parse_utc(text: &str) -> Option<u64> {
-    let number = |at: std::ops::Range<usize>| text.get(at)?.parse::<u64>().ok();
-    let (year, month, day) = (number(0..4)?, number(5..7)?, number(8..10)?);
-    let (h, m, s) = (number(11..13)?, number(14..16)?, number(17..19)?);
-    if !(1970..=9999).contains(&year) || !(1..=12).contains(&month) || !(1..=31).contains(&day) || !text.ends_with('Z')
-    {
-        return None;
-    }
-    let y = year - u64::from(month <= 2);
-    let (era, of_era) = (y / 400, y % 400);
-    let of_year = (153 * (if month > 2 { month - 3 } else { month + 9 }) + 2) / 5 + day - 1;
-    let days = era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year - EPOCH_DAYS;
-    Some(days * 86_400 + h * 3600 + m * 60 + s)
+    let time: DateTime = text.strip_suffix('Z')?.parse().ok()?;
+    u64::try_from(time.duration_since(EPOCH).as_secs()).ok()
 }
 
 #[cfg(test)]

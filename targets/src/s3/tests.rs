@@ -1,10 +1,10 @@
 //! The adapter against a real S3 server, whole and broken.
 
+mod dialect;
 mod locked;
 mod locking;
 pub(crate) mod others;
 mod server;
-mod dialect;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -16,8 +16,8 @@ use crate::credentials::Credentials;
 use crate::errors::{Op, TargetError};
 use crate::limits::MARKER_LEN_MAX;
 use crate::marker;
-use crate::net::parts::Which;
 use crate::net::object_names;
+use crate::net::parts::Which;
 use crate::url::SftpUrl;
 
 /// A disk with no more free bytes than this counts as full when a write fails.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{UrlError, percent_decode};
+use super::{UrlError, percent_decode, write_path};
 
 /// Bytes of a host with its port.
 const HOST_LEN_MAX: usize = 260;
@@ -179,10 +179,6 @@ impl SftpUrl {
         }
         Ok(Self { host: host.to_ascii_lowercase(), port, path })
     }
-}
-
-fn write_path(f: &mut fmt::Formatter<'_>, path: &str) -> fmt::Result {
-    path.bytes().try_for_each(|b| super::write_byte(f, b))
 }
 
 impl fmt::Display for S3Url {

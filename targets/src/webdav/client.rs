@@ -1,7 +1,7 @@
 //! Requests to one folder of a WebDAV server.
 
 use std::collections::BTreeSet;
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, MutexGuard};
@@ -385,15 +385,7 @@ fn name_in(href: &str, folder: &str) -> Option<String> {
 
 /// Percent-encodes what a path cannot hold.
 fn encode(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for b in text.bytes() {
-        if b.is_ascii_alphanumeric() || b"-._~/".contains(&b) {
-            out.push(char::from(b));
-        } else {
-            let _ = write!(out, "%{b:02X}");
-        }
-    }
-    out
+    percent_encoding::utf8_percent_encode(text, crate::url::IN_PATH).to_string()
 }
 
 #[cfg(test)]

@@ -13,8 +13,8 @@ use super::client::{Client, DavEntry};
 use crate::errors::{Op, TargetError};
 use crate::limits::PART_LEN;
 use crate::net::Patience;
-use crate::net::parts::{Part, PartStore, Unfinished, Which};
 use crate::net::object_names::{self, exact};
+use crate::net::parts::{Part, PartStore, Unfinished, Which};
 use crate::target::Listing;
 
 const SUFFIX: &str = ".zws";

@@ -87,7 +87,11 @@ fn add(home: &Path, lines: impl IntoIterator<Item = String>) -> Result<(), HomeE
 }
 
 /// The first command of a source that this node may not run.
-pub fn first_not_allowed(home: &Path, source: SourceId, reading: &ReadOptions) -> Result<Option<&'static str>, HomeError> {
+pub fn first_not_allowed(
+    home: &Path,
+    source: SourceId,
+    reading: &ReadOptions,
+) -> Result<Option<&'static str>, HomeError> {
     if reading.commands().next().is_none() {
         return Ok(None);
     }

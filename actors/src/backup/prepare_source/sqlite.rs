@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, ffi};
@@ -327,16 +328,8 @@ fn patiently<T>(stop: &AtomicBool, mut step: impl FnMut() -> rusqlite::Result<T>
 
 /// The URI that makes SQLite open a database and the index of its log read-only.
 fn address(path: &Path) -> String {
-    use std::fmt::Write;
-    let mut out = String::from("file:");
-    for b in path.as_os_str().as_bytes() {
-        match b {
-            b'/' | b'.' | b'-' | b'_' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => out.push(char::from(*b)),
-            // Writing to a string does not fail.
-            b => drop(write!(out, "%{b:02x}")),
-        }
-    }
-    out + "?mode=ro&readonly_shm=1"
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/');
+    format!("file:{}?mode=ro&readonly_shm=1", percent_encode(path.as_os_str().as_bytes(), ENCODED))
 }
 
 #[cfg(test)]

@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use rustix::fs::{Mode, OFlags, open};
 use zoneward_consensus::model::{Checkpoint, Source, State, TaskState};
+use zoneward_sectors::extract::{Aside, ExtractRoot, Folder};
 use zoneward_sectors::ids::NodeId;
-use zoneward_sectors::extract::{Aside, Folder, ExtractRoot};
 
 use crate::mounts::probe::Shares;
 use crate::mounts::{mount_of, mounts};

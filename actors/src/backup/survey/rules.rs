@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use zoneward_consensus::model::{SourceMounts, Source};
+use zoneward_consensus::model::{Source, SourceMounts};
 use zoneward_sectors::beneath::split;
 use zoneward_sectors::diff::Counts;
 use zoneward_sectors::glob::{Excludes, PatternError, PatternProblem};

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use tracing::warn;
+use zoneward_sectors::extract::Overwrite;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::RestoreId;
-use zoneward_sectors::extract::Overwrite;
 
 use super::{Job, Jobs};
 

@@ -17,9 +17,9 @@ use zoneward_sectors::walk::{Found, Walk, WalkError, WalkOptions, Why};
 use zoneward_targets::Url;
 
 use super::RollbackError;
-use super::journal::{Bytes, Attributes, Step, Swap};
-use super::logs::{keep_with_databases, logs_of};
+use super::journal::{Attributes, Bytes, Step, Swap};
 use super::locations::{Location, Locations};
+use super::logs::{keep_with_databases, logs_of};
 use super::room::{Needs, Short, short};
 use crate::backup::source_mount::{away, files_of, ground_of, in_words, mounts_in, on_other};
 use crate::backup::survey::left_out;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, Mode, Timespec, Timestamps, UTIME_OMIT, fstat, futimens, open, openat, unlinkat};
 use rustix::io::Errno;
-use zoneward_sectors::fsx::{Call, gate};
 use zoneward_sectors::extract::ExtractRoot;
+use zoneward_sectors::fsx::{Call, gate};
 
 use super::RollbackError;
 use super::journal::Swap;

@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, chmod, mkdirat, open, openat, statat};
 use rustix::io::Errno;
+use zoneward_sectors::extract::ExtractRoot;
 use zoneward_sectors::fsx::{self, Call, gate};
 use zoneward_sectors::kernel::rename_free;
-use zoneward_sectors::extract::ExtractRoot;
 
 use super::RollbackError;
-use super::journal::{Ajar, Bytes, Attributes, Journal, Phase, Side, Step, Swap};
+use super::journal::{Ajar, Attributes, Bytes, Journal, Phase, Side, Step, Swap};
 
 pub(super) const OLD: &str = "old";
 pub(super) const NEW: &str = "new";

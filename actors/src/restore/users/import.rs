@@ -13,12 +13,12 @@ use rustix::fs::{CWD, statvfs};
 use rustix::io::Errno;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::users::User;
+use zoneward_sectors::extract::ExtractRoot as Beneath;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::TargetId;
 use zoneward_sectors::kernel::rename_free;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_sectors::owner::OwnerKeys;
-use zoneward_sectors::extract::ExtractRoot as Beneath;
 use zoneward_sectors::restore::{Progress, RestoreReport, Settings, WithoutRights, restore};
 use zoneward_targets::Url;
 

@@ -9,8 +9,8 @@ use super::{Applied, Change, Refusal, Row, leases, parallel};
 use crate::command::Command;
 use crate::limits::{MOUNTS_MAX, WARNINGS_MAX, WHY_LEN_MAX};
 use crate::model::{
-    Checkpoint, CheckpointKind, CheckpointState, CopyState, SourceMounts, Head, Layer, Passed, Rebased, RefusedSource,
-    Rewrite, SectorState, State, Task, TaskState, TaskStats,
+    Checkpoint, CheckpointKind, CheckpointState, CopyState, Head, Layer, Passed, Rebased, RefusedSource, Rewrite,
+    SectorState, SourceMounts, State, Task, TaskState, TaskStats,
 };
 use crate::owner::{Act, OwnerWord};
 use crate::parallel::Obstacle;

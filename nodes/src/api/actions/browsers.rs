@@ -7,12 +7,12 @@ use tracing::info;
 use zeroize::Zeroizing;
 use zoneward_actors::clock::now_ms;
 
+use crate::activity_log::Event;
 use crate::api::{Api, Problem};
 use crate::console_auth::browsers::{Standing, Visitor};
 use crate::console_auth::codes::Spent;
 use crate::console_auth::password::{LENGTH, Password};
 use crate::errors::{Failure, table};
-use crate::activity_log::Event;
 
 /// Why a browser was not signed in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

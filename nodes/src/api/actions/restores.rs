@@ -7,8 +7,8 @@ use zoneward_actors::node::Node;
 use zoneward_actors::node::restore_queue::{Ask, Job, Refused};
 use zoneward_sectors::ids::RestoreId;
 
-use crate::api::queries::restores::{RestoreView, job, one};
 use crate::api::changes::ask_zone;
+use crate::api::queries::restores::{RestoreView, job, one};
 use crate::api::{Api, Problem};
 
 pub fn refused(why: Refused) -> Problem {

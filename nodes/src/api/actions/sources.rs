@@ -19,10 +19,10 @@ use zoneward_consensus::{edit_check, names};
 use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::Basis;
-use crate::api::queries::setup::known_source;
 use crate::api::asker::Asker;
 use crate::api::changes::{self, aside, commit};
 use crate::api::names::{on_this_device, unescaped};
+use crate::api::queries::setup::known_source;
 use crate::api::{Api, Problem};
 use crate::sources::devices;
 use crate::sources::paths::{kept, targets_met};

@@ -21,8 +21,8 @@ use zoneward_targets::code::{TargetCode, is_code};
 use zoneward_targets::{Credentials, Url};
 
 use super::Basis;
-use crate::api::queries::setup::known_target;
 use crate::api::changes::{self, aside, ask_zone};
+use crate::api::queries::setup::known_target;
 use crate::api::{Api, Problem};
 use crate::errors::Failure;
 use crate::targets::place::{is_free, parse_code, parse_url};

@@ -13,13 +13,13 @@ use zoneward_actors::clock::now_ms;
 use zoneward_consensus::limits::STAGED_MAX;
 use zoneward_consensus::model::{Checkpoint, CheckpointState, Node, Standing, State, TaskState};
 
+use crate::activity_log::{Event, Line, Outcome};
 use crate::api::queries::restores::RestoreView;
 use crate::api::schedules::{self, ScheduleView};
 use crate::api::steps::{self, StepView};
 use crate::api::views::CheckpointView;
 use crate::api::waits::{self, WaitView};
 use crate::api::{Api, Problem, Reports};
-use crate::activity_log::{Event, Line, Outcome};
 use crate::units::{show_path, utc_time};
 
 /// Days that are summed up unless more are asked for.

@@ -10,8 +10,8 @@ use zoneward_consensus::model::State;
 
 use super::activity::{self, DayView, RunningView};
 use super::top::Top;
-use crate::api::queries::restores::RestoreView;
 use crate::api::levels::{LevelView, LevelsView};
+use crate::api::queries::restores::RestoreView;
 use crate::api::troubles::{self, Found};
 use crate::api::views::SourceView;
 use crate::api::{Api, Problem, Reports};

@@ -17,7 +17,7 @@ use zoneward_consensus::turns::{self, Fit, How, OFF_MS, hindrance};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
 use super::parallel::{self, Begun};
-use super::watch::{PATIENCE, BackupWatch};
+use super::watch::{BackupWatch, PATIENCE};
 use super::{Made, being_made};
 use crate::cli::Global;
 use crate::daemon::local::Status;
@@ -202,7 +202,12 @@ fn holds(stay: &mut BackupWatch, state: &State, status: &Status, c: &Checkpoint)
 
 /// Begins a checkpoint of its own. One that is being made may have read a folder before this was typed, so it is waited for.
 /// `None`: the devices back up at once.
-fn begin(out: Out, stay: &mut BackupWatch, zone: &mut Zone, request: &BackupRequest) -> Result<Option<CheckpointId>, Failure> {
+fn begin(
+    out: Out,
+    stay: &mut BackupWatch,
+    zone: &mut Zone,
+    request: &BackupRequest,
+) -> Result<Option<CheckpointId>, Failure> {
     if zone.state().is_parallel() {
         return Ok(None);
     }
@@ -303,7 +308,12 @@ fn stands(state: &State, first: u64, source: SourceId) -> Stands {
 }
 
 /// Stays until each source was read, or only waits for a device that is away.
-fn follow(stay: &mut BackupWatch, zone: &mut Zone, request: &BackupRequest, first: CheckpointId) -> Result<InTurns, Failure> {
+fn follow(
+    stay: &mut BackupWatch,
+    zone: &mut Zone,
+    request: &BackupRequest,
+    first: CheckpointId,
+) -> Result<InTurns, Failure> {
     let first = zone.state().checkpoints.get(&first).map(|c| c.seq).ok_or_else(given_up)?;
     loop {
         let status = stay.look(zone)?;

@@ -20,10 +20,10 @@ use super::{find_user, path_of, refuse_locked};
 use crate::cli::{Global, UserExportArgs};
 use crate::commands::target_place::{apart, parse_url, place, separate};
 use crate::commands::{open, threads};
+use crate::errors::convert::OWNER_KEY;
 use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
-use crate::errors::convert::OWNER_KEY;
 use crate::units::{bytes, duration, local_time, plural, show_path, utc_time};
 
 pub fn export(g: &Global, out: Out, a: &UserExportArgs) -> Result<i32, Failure> {

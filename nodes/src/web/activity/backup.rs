@@ -3,9 +3,9 @@
 use maud::{Markup, html};
 
 use super::stop_button;
+use crate::activity_log::Outcome;
 use crate::api::queries::activity::{Backup, RunningSource, RunningView};
 use crate::api::views::{RefusedView, TaskView};
-use crate::activity_log::Outcome;
 use crate::units::{bytes, count};
 use crate::web::parts::{Tone, back, callout, english, english_sentence, heading, name, state};
 use crate::web::time::Moment;

@@ -1,13 +1,13 @@
 //! Made-up work for Activity.
 
 use super::{backup, page};
+use crate::activity_log::{Event, Outcome};
 use crate::api::queries::activity::{ActivityView, Backup, PastView, RunningView};
 use crate::api::queries::restores::RestoreView;
 use crate::api::schedules::ScheduleView;
 use crate::api::steps::StepView;
 use crate::api::views::{CheckpointView, RefusedView, TaskView};
 use crate::api::waits::WaitView;
-use crate::activity_log::{Event, Outcome};
 use crate::units::utc_time;
 use crate::web::Example;
 use crate::web::home::examples::{days, running};

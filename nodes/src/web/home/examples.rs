@@ -3,11 +3,11 @@
 use zoneward_consensus::levels::{About, Cause, DAY_MS};
 
 use super::page;
+use crate::activity_log::Outcome;
+use crate::api::levels::LevelView;
 use crate::api::queries::activity::{DayView, RunningSource, RunningView};
 use crate::api::queries::overview::{BacklogView, OverviewView, PaidView, RoomView};
-use crate::api::levels::LevelView;
 use crate::api::views::{SourceView, examples};
-use crate::activity_log::Outcome;
 use crate::troubles::{Kind, Subject, Trouble, TroubleView, note_hindrances};
 use crate::web::Example;
 use crate::web::tests::{NOW_MS, hours_ago};

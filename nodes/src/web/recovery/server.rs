@@ -16,8 +16,8 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::levels::DAY_MS;
 
 use crate::api::actions::browsers::Refusal;
-use crate::api::queries::browsers::Entrance;
 use crate::api::connection::{self, Serving};
+use crate::api::queries::browsers::Entrance;
 use crate::api::{Listener, Problem, names_no_host, problem_of};
 use crate::console_auth::ConsoleAuth;
 use crate::console_auth::browsers::{Standing, Visitor};
@@ -62,7 +62,10 @@ impl Desk {
     }
 
     fn is_in(&self, req: &HttpRequest) -> bool {
-        matches!(self.console_auth.browsers().admit(cookies(req, &self.console_auth.cookie), now_ms(), true), Standing::In(_))
+        matches!(
+            self.console_auth.browsers().admit(cookies(req, &self.console_auth.cookie), now_ms(), true),
+            Standing::In(_)
+        )
     }
 
     fn ask_for_code(&self, v: &Visit, mut form: Form, status: StatusCode) -> HttpResponse {

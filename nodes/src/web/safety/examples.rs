@@ -7,8 +7,8 @@ use zoneward_consensus::levels::{About, Cause, DAY_MS};
 use zoneward_consensus::model::Standing;
 
 use super::{SHOWN_MAX, page};
-use crate::api::queries::overview::Safety;
 use crate::api::levels::LevelsView;
+use crate::api::queries::overview::Safety;
 use crate::troubles::{Area, Headline, Kind, Subject, Trouble, TroubleView};
 use crate::web::home::examples::{level, no_target_answers, stale, troubles_of_a_bad_day};
 use crate::web::tests::NOW_MS;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use serde_json::{Value, json};
-use zoneward::channels::delivery_state::{DeliveryState, DeliveryFile};
+use zoneward::channels::delivery_state::{DeliveryFile, DeliveryState};
 use zoneward::channels::exchange::Peer;
 
 use super::channels::{add, bench, fail_backup, names, secret};

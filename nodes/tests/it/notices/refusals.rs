@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use zoneward::channels::delivery_state::{Post, DeliveryFile};
+use zoneward::channels::delivery_state::{DeliveryFile, Post};
 
 use super::channels::{add, bench, fail_backup, names};
 use super::servers::{Recorder, listen};

@@ -8,9 +8,9 @@ use rustix::io::Errno;
 use super::{NAMES_MAX, WHAT, dated, inside, is_full, joined, tops};
 use crate::beneath::split;
 use crate::entry::{Kind, Meta};
-use crate::kernel::{is_mount_point, status};
 use crate::extract::dirs::Dir;
 use crate::extract::{ExtractError, Extractor};
+use crate::kernel::{is_mount_point, status};
 
 /// File systems for memory cards and sticks: they know files and folders, and nothing else.
 const CARDS: [u64; 2] = [0x4d44, 0x2011_bab0];

@@ -12,11 +12,11 @@ use rustix::io::Errno;
 use super::PlacedFile;
 use crate::attrs;
 use crate::entry::{Kind, Meta, Xattrs};
-use crate::fsx::{Call, gate};
+use crate::extract::extractor::HOLD;
 use crate::extract::metadata::{held, set_mode};
 use crate::extract::over::id_at;
-use crate::extract::extractor::HOLD;
 use crate::extract::{ExtractError, Extracted, Extractor};
+use crate::fsx::{Call, gate};
 
 const WHAT: &str = "copy the file that it is a hard link to";
 /// Bytes that are copied at once.

@@ -11,9 +11,9 @@ use std::sync::atomic::Ordering;
 use super::Run;
 use super::lanes::{self, Lanes};
 use crate::entry::Extent;
+use crate::extract::Extractor;
 use crate::frames::FrameReader;
 use crate::limits::FRAME_TAR_MAX;
-use crate::extract::Extractor;
 use crate::restore::{Cause, NoCopy, RestoreError};
 use crate::sector_reader::{SectorReadError, SectorReader};
 
@@ -145,7 +145,13 @@ impl Run<'_, '_> {
     }
 
     /// Writes what was opened: bytes of the tar stream, and where they begin.
-    fn put(&self, extractor: &mut Extractor<'_>, reader: &Arc<SectorReader>, some: &[Stretch], (tar, start): (Vec<u8>, u64)) {
+    fn put(
+        &self,
+        extractor: &mut Extractor<'_>,
+        reader: &Arc<SectorReader>,
+        some: &[Stretch],
+        (tar, start): (Vec<u8>, u64),
+    ) {
         let mut wrong = Vec::new();
         for s in some {
             let from = (s.offset - start) as usize;

@@ -3,7 +3,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::*;
-use crate::extract::{NEW_PREFIX, ExtractRoot};
+use crate::extract::{ExtractRoot, NEW_PREFIX};
 
 const KEPT: &str = ".zoneward-kept-";
 
