@@ -1,38 +1,36 @@
-//! Has the linker put the code of a backup in one place, so that a cold start reads less (decision 0120).
+//! Finds the commit that the program is built from.
 
 use std::env;
-use std::error::Error;
-use std::path::Path;
 use std::process::Command;
 
-const SCRIPT: &str = "link/backup.ld";
-
-fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo::rerun-if-changed={SCRIPT}");
-    // A program for another system cannot be tried here, and a linker of its own is mostly for one.
-    let is_native = env::var("HOST")? == env::var("TARGET")? && env::var_os("RUSTC_LINKER").is_none();
-    if !is_native || env::var("PROFILE")? != "release" {
-        return Ok(());
+fn main() {
+    // A build from an archive has no repository to ask.
+    println!("cargo::rerun-if-env-changed=ZONEWARD_COMMIT");
+    let commit = env::var("ZONEWARD_COMMIT").ok().or_else(checked_out).unwrap_or_else(|| {
+        println!("cargo::warning=the commit is unknown: build in a git checkout, or set ZONEWARD_COMMIT");
+        "unknown".to_owned()
+    });
+    if !(1..=40).contains(&commit.len()) || !commit.bytes().all(|b| b.is_ascii_alphanumeric()) {
+        println!("cargo::error=ZONEWARD_COMMIT must be 1 to 40 letters and digits");
     }
-    // Cargo remembers the argument. If the checkout is moved, it corrects only paths in this folder.
-    let script = Path::new(&env::var("OUT_DIR")?).join("backup.ld");
-    std::fs::write(&script, std::fs::read(SCRIPT)?)?;
-    let argument = format!("-T{}", script.display());
-    if works_with(&argument)? {
-        println!("cargo::rustc-link-arg-bins={argument}");
-    } else {
-        println!("cargo::warning=the linker does not take {SCRIPT}: the program works, but starts a little slower");
-    }
-    Ok(())
+    println!("cargo::rustc-env=ZONEWARD_COMMIT={commit}");
 }
 
-/// Whether an empty program links with this argument, and then runs. Not every linker knows such scripts.
-fn works_with(argument: &str) -> Result<bool, Box<dyn Error>> {
-    let program = Path::new(&env::var("OUT_DIR")?).join("empty");
-    let source = program.with_extension("rs");
-    std::fs::write(&source, "fn main() {}")?;
-    let mut rustc = Command::new(env::var("RUSTC")?);
-    rustc.arg(source).arg("-o").arg(&program).arg(format!("-Clink-arg={argument}"));
-    rustc.args(env::var("CARGO_ENCODED_RUSTFLAGS")?.split_terminator('\x1f'));
-    Ok(rustc.output()?.status.success() && Command::new(program).status()?.success())
+fn checked_out() -> Option<String> {
+    // An archive may be unpacked inside another project's repository.
+    git(&["ls-files", "--error-unmatch", "build.rs"])?;
+    // Each commit and each checkout adds to the log of HEAD. A missing file would make cargo build every time.
+    for name in ["HEAD", "logs/HEAD"] {
+        if let Some(file) =
+            git(&["rev-parse", "--git-path", name]).filter(|file| std::fs::exists(file).is_ok_and(|e| e))
+        {
+            println!("cargo::rerun-if-changed={file}");
+        }
+    }
+    git(&["rev-parse", "--short=8", "HEAD"])
+}
+
+fn git(args: &[&str]) -> Option<String> {
+    let output = Command::new("git").args(args).output().ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
 }

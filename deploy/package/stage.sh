@@ -37,7 +37,7 @@ read_options() { # USAGE ARGUMENT…
   esac
   version=$("$native" --version) || die "$native does not run here. Name a build for this machine with --native"
   [[ $version = "zoneward "* ]] || die "$native is not Zoneward"
-  version=${version#zoneward }
+  read -r _ version _ <<<"$version"
   mkdir -p "${names[1]}"
   out=$(realpath "${names[1]}")
   work=$(mktemp -d)

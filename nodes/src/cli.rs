@@ -35,7 +35,7 @@ pub use user::*;
 #[derive(Debug, Parser)]
 #[command(
     name = "zoneward",
-    version,
+    version = crate::version::BANNER,
     about = "Encrypted backups of your own devices, on places you need not trust",
     disable_help_subcommand = true,
     after_help = concat!(

@@ -115,7 +115,7 @@ impl Daemon {
             }
             std::thread::sleep(Duration::from_millis(50));
         };
-        let node = Node::new(cluster, parts, incarnation, env!("CARGO_PKG_VERSION"), settings.threads, awake);
+        let node = Node::new(cluster, parts, incarnation, crate::version::BUILD, settings.threads, awake);
         let node = Arc::new(node);
         let console_auth = Arc::new(ConsoleAuth::open(home.dir(), node.id(), day::length_ms(day::OF_LOCK)?));
         zoneward_actors::node::peer_calls::serve(&node);

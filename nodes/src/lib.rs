@@ -56,6 +56,7 @@ mod targets;
 mod terms;
 mod troubles;
 pub mod units;
+pub mod version;
 mod web;
 mod window;
 pub mod words;

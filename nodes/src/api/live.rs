@@ -74,7 +74,7 @@ pub async fn readyz(api: web::Data<Api>) -> HttpResponse {
 #[utoipa::path(tag = "health", responses((status = 200, body = Version)))]
 #[get("/api/v1/version")]
 pub async fn version(api: web::Data<Api>) -> HttpResult {
-    reply::of_now(&Version { name: "zoneward", version: api.node.version, api: ["v1"] })
+    reply::of_now(&Version { name: "zoneward", version: crate::version::RELEASE, api: ["v1"] })
 }
 
 /// How this node is, in a few words.

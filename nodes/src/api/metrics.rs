@@ -117,7 +117,7 @@ pub async fn metrics(api: web::Data<Api>) -> HttpResult {
     let completed = web::block(count).await.map_err(|_| Problem::internal("the node stops"))?;
     let figures = Figures {
         completed,
-        version: api.node.version,
+        version: crate::version::RELEASE,
         state: &state,
         raft: &api.node.cluster.metrics(),
         up: state.nodes.keys().map(up).collect(),

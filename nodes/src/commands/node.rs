@@ -33,6 +33,7 @@ use crate::daemon::local::{NewInvite, Signed, Status};
 use crate::errors::{Failure, table};
 use crate::output::{Out, cell};
 use crate::units::duration;
+use crate::version::split;
 
 /// How often a waiting command asks the daemon again, ms.
 pub(super) const LOOK_MS: u64 = 200;
@@ -179,7 +180,8 @@ pub(super) fn show(out: Out, zone: &Zone, status: Option<&Status>) {
     let all = known(zone, status);
     let fingerprint = zone_fingerprint(zone.owner().sign_public());
     out.json(&serde_json::json!({"schema": "zoneward.nodes/1", "fingerprint": fingerprint, "nodes": all.iter().map(|(id, n)| serde_json::json!({
-        "id": id, "name": n.name, "standing": n.standing, "wipe": n.wipe, "role": n.role, "version": n.version, "heard_seconds": n.heard_s,
+        "id": id, "name": n.name, "standing": n.standing, "wipe": n.wipe, "role": n.role,
+        "version": split(&n.version).0, "commit": split(&n.version).1, "heard_seconds": n.heard_s,
         "address": n.address, "this": *id == zone.node(),
     })).collect::<Vec<_>>()}));
     for (id, n) in &all {
@@ -209,7 +211,7 @@ pub(crate) fn line(id: NodeId, n: &Known, me: NodeId) -> String {
         Some(Wipe::Done) => "wiped: zoneward node wipe takes it out".to_owned(),
     };
     let version = if n.version.is_empty() { "not started yet" } else { &n.version };
-    let cells = [cell(n.standing, 9), cell(&n.role, 8), cell(version, 9)].join(" ");
+    let cells = [cell(n.standing, 9), cell(&n.role, 8), cell(version, 15)].join(" ");
     format!("{:<14} {cells} {:<22} {}", n.name, n.address, crate::words::local(&heard))
 }
 

@@ -27,6 +27,7 @@ use crate::disk_full;
 use crate::errors::{Failure, table};
 use crate::notices::Notifier;
 use crate::output::Out;
+use crate::version::{COMMIT, RELEASE};
 
 /// How long a start waits for a command, or a node that ended, to let go of the home.
 const LET_GO: Duration = Duration::from_secs(20);
@@ -177,7 +178,7 @@ fn run(
         }));
     }
     let (incarnation, repaired) = (node.incarnation, node.cluster.metrics().repaired);
-    info!(node = name, id = %node.id(), zone, version = node.version, incarnation, "up");
+    info!(node = name, id = %node.id(), zone, version = RELEASE, commit = COMMIT, incarnation, "up");
     if let Some(what) = repaired {
         error!(error = what, "damage in this node's state was found and repaired: check its disk");
     }
@@ -235,7 +236,7 @@ fn time_to_stop(state: &State) -> Duration {
 
 /// `up --check`: reads the zone's state from the daemon, or else from the home. It changes nothing.
 pub fn check(g: &Global, out: Out) -> Result<i32, Failure> {
-    let (dir, version, daemon) = (home(g)?, env!("CARGO_PKG_VERSION"), serving(g));
+    let (dir, version, daemon) = (home(g)?, RELEASE, serving(g));
     let file = Home::guest(&dir).state();
     // An upgrade may be the cure for a daemon that hangs.
     let state = match daemon.as_ref().filter(|client| !client.hangs()) {

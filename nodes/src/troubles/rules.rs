@@ -164,7 +164,9 @@ impl Sight<'_> {
 
     fn of_releases(&self, all: &mut Vec<Trouble>) {
         let release = |r: &NodeReport| -> (u32, Vec<u64>) {
-            (r.level, r.version.split(['.', '-', '+']).map_while(|n| n.parse().ok()).collect())
+            // Commits have no order, though some look like numbers.
+            let release = r.version.split('+').next().unwrap_or_default();
+            (r.level, release.split(['.', '-']).map_while(|n| n.parse().ok()).collect())
         };
         let newest = self.reports.values().map(release).max();
         let older = self.reports.values().filter(|r| Some(release(r)) < newest);

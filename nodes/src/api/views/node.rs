@@ -11,6 +11,7 @@ use zoneward_sectors::ids::NodeId;
 use super::word;
 use crate::api::{Api, Reports};
 use crate::units::utc_time;
+use crate::version;
 
 /// A node.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -26,6 +27,8 @@ pub struct NodeView {
     pub joined: String,
     /// The release it runs; empty before its first start.
     pub version: String,
+    /// The commit that its program was built from; `null` for release 0.1.0.
+    pub commit: Option<String>,
     /// Where other nodes reach it.
     pub address: Option<String>,
     pub voter: bool,
@@ -60,7 +63,8 @@ impl NodeView {
             standing: word(n.standing),
             wipe: n.wipe.map(word),
             joined: utc_time(n.joined_ms),
-            version: n.version.clone(),
+            version: version::split(&n.version).0.to_owned(),
+            commit: version::split(&n.version).1.map(str::to_owned),
             address: api.node.cluster.members().get(&n.id).map(|p| p.address.clone()).filter(|a| !a.is_empty()),
             voter: m.voters.contains(&n.id),
             leader: m.leader == Some(n.id),

@@ -26,6 +26,7 @@ use crate::errors::{Failure, table};
 use crate::log::recent::Entry;
 use crate::troubles::Subject;
 use crate::units::utc_time;
+use crate::version;
 
 pub fn write(
     file: &Path,
@@ -70,7 +71,7 @@ impl Bundle<'_> {
         json!({
             "schema": "zoneward.bundle/1",
             "made": utc_time(now_ms()),
-            "program": {"version": env!("CARGO_PKG_VERSION"), "feature_level": LEVEL},
+            "program": {"version": version::RELEASE, "commit": version::COMMIT, "feature_level": LEVEL},
             "machine": {
                 "kernel": rustix::system::uname().release().to_string_lossy(), "architecture": std::env::consts::ARCH,
                 "threads": crate::machine::threads(), "root": rustix::process::geteuid().is_root(),

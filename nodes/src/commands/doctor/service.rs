@@ -76,7 +76,7 @@ impl Services<'_> {
                 all.push(Kind::PortShared { port: *port, unit: name.clone(), user, other_home });
             }
         }
-        if let Some((version, _)) = self.daemon.filter(|daemon| *daemon != (env!("CARGO_PKG_VERSION"), LEVEL)) {
+        if let Some((version, _)) = self.daemon.filter(|daemon| *daemon != (crate::version::BUILD, LEVEL)) {
             all.push(Kind::DaemonDiffers { version: version.to_owned(), user });
         }
         let schedules = &state.policy.schedules;
@@ -95,7 +95,7 @@ mod tests {
     fn each_reason_why_no_backup_would_start_is_named() {
         let unit = |home: &str, port| Unit { name: "z".into(), user: false, home: home.into(), port };
         let judge = |units: &[Unit], level: Option<u32>, state: &State| -> Vec<_> {
-            let daemon = level.map(|level| (env!("CARGO_PKG_VERSION"), level));
+            let daemon = level.map(|level| (crate::version::BUILD, level));
             let services = Services { units: units.into(), daemon, ..Services::default() };
             services.judge(Path::new("/a"), state).iter().map(Kind::name).collect()
         };

@@ -17,6 +17,7 @@ use crate::cli::ServeArgs;
 use crate::commands::init::host_name;
 use crate::errors::{Failure, exit, table, typed};
 use crate::output::Out;
+use crate::version::{COMMIT, RELEASE};
 
 /// How often the stop flag is checked.
 const LOOK: Duration = Duration::from_millis(200);
@@ -112,7 +113,7 @@ pub fn serve(out: Out, a: &ServeArgs) -> Result<i32, Failure> {
     if let Err(e) = address::write(&a.data, &url) {
         warn!(error = %e, "the URL cannot be recorded, so target token add makes no codes until the next start");
     }
-    info!(listening = %running.address, version = env!("CARGO_PKG_VERSION"), "serves");
+    info!(listening = %running.address, version = RELEASE, commit = COMMIT, "serves");
     out.json(&serde_json::json!({
         "schema": "zoneward.target-serve/1", "url": url.to_string(), "listening": running.address.to_string(),
         "fingerprint": hex(&pin.0),

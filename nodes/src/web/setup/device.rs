@@ -190,7 +190,7 @@ fn facts(v: &Visit, n: &NodeView) -> Markup {
                 dd { @if battery { (say!(v, "On battery", "使用电池")) } @else { (say!(v, "Plugged in", "已接通电源")) } }
             }
             @if let Some(address) = &n.address { dt { (say!(v, "Address", "地址")) } dd { (name(address)) } }
-            @if !n.version.is_empty() { dt { (say!(v, "Release", "版本")) } dd { (name(&n.version)) } }
+            @if !n.version.is_empty() { dt { (say!(v, "Release", "版本")) } dd { (name(&n.version)) @if let Some(commit) = &n.commit { " (" (name(commit)) ")" } } }
             dt { (say!(v, "Joined", "加入时间")) } dd { (v.moment(&n.joined)) }
         }
     }
