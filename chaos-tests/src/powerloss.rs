@@ -79,22 +79,13 @@ impl Drop for Disk {
 }
 
 pub fn run(plan: Plan) -> Result<bool> {
-    if !rustix::process::geteuid().is_root() {
-        println!("NOT RUN: mounting a file system needs root");
-        return Ok(true);
-    }
+    anyhow::ensure!(rustix::process::geteuid().is_root(), "this run mounts a file system, so it needs root");
     let dir = fast_dir();
     remove(&dir)?;
     // The disk is not in the workshop's folder, because that is cleared when the workshop opens.
     let place = dir.with_extension("disk");
     remove(&place)?;
-    let outcome = match prepare(&place) {
-        Ok(disk) => all(disk, &place, plan),
-        Err(e) => {
-            println!("NOT RUN: {e:#}");
-            Ok(true)
-        }
-    };
+    let outcome = prepare(&place).and_then(|disk| all(disk, &place, plan));
     remove(&place)?;
     outcome
 }

@@ -206,7 +206,7 @@ mod tests {
     fn made() -> Option<(tempfile::TempDir, Tree)> {
         let probe = tempfile::tempfile().unwrap();
         if let Err(e) = rustix::fs::fsetxattr(probe, "user.probe", b"1", XattrFlags::empty()) {
-            println!("skipped: files in {} take no attributes: {e}", std::env::temp_dir().display());
+            zoneward_skip::skip(format_args!("files in {} take no attributes: {e}", std::env::temp_dir().display()));
             return None;
         }
         let dir = tempfile::tempdir().unwrap();

@@ -369,7 +369,7 @@ mod tests {
         match std::process::Command::new("promtool").args(["check", "config"]).arg(config).output() {
             Ok(o) => assert!(o.status.success(), "{}", String::from_utf8_lossy(&o.stderr)),
             // It comes with Debian's package prometheus.
-            Err(e) => eprintln!("not tried: promtool: {e}"),
+            Err(e) => zoneward_skip::skip(format_args!("promtool: {e}")),
         }
     }
 
@@ -388,7 +388,7 @@ mod tests {
                 String::from_utf8_lossy(&o.stdout),
                 String::from_utf8_lossy(&o.stderr)
             ),
-            Err(e) => eprintln!("not tried: promtool: {e}"),
+            Err(e) => zoneward_skip::skip(format_args!("promtool: {e}")),
         }
     }
 

@@ -299,7 +299,7 @@ fn the_advice_of_common_errors_ends_them() {
 #[test]
 fn under_sudo_every_command_is_printed_with_sudo() {
     if !rustix::process::geteuid().is_root() {
-        return println!("skipped: only root is under sudo");
+        return zoneward_skip::skip("only root is under sudo");
     }
     let r = Reader::with_backup();
     for line in [&["status", "--all"][..], &["doctor"], &["--lang", "zh", "status"], &["restore", "9", "--to", "x"]] {

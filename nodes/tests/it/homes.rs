@@ -116,7 +116,7 @@ fn a_home_on_a_disk_without_modes_is_refused_before_any_key_is_made() {
     init.args(["-fo", "trace", "-e", "inject=fchmod:error=EPERM", env!("CARGO_BIN_EXE_zoneward")]);
     init.args(["--home", "zone", "--lang", "en", "init", "--target", "target"]).current_dir(b.path(""));
     let Ok(done) = init.env("ZONEWARD_PASSPHRASE", crate::support::PASSPHRASE).output() else {
-        return println!("skipped: there is no strace");
+        return zoneward_skip::skip("there is no strace");
     };
     assert!(!done.status.success() && crate::support::text(&done).contains("FAT"), "{done:?}");
     assert_eq!((fs::read_dir(b.path("zone")).unwrap().count(), b.path("target").exists()), (1, false));

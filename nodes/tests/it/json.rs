@@ -220,6 +220,9 @@ fn json_is_the_same_in_both_languages_and_fits_its_schema() {
     take_seat();
     let mut worlds = [ENGLISH, CHINESE].map(World::new);
     let can_mount = rustix::process::geteuid().is_root();
+    if !can_mount {
+        zoneward_skip::skip("a mount needs root");
+    }
     for step in steps(&script).filter(|step| can_mount || step.words.first() != Some(&"mount")) {
         let [english, chinese] = worlds.each_mut().map(|world| {
             let lines = world.run(&step);

@@ -24,8 +24,7 @@ fn bench() -> Option<Bench> {
         b.init();
         return Some(b);
     }
-    // Not through the macros: what they say of a test that passes is not shown.
-    std::io::stderr().write_all(b"NOT TRIED: tests of mount need root\n").unwrap();
+    zoneward_skip::skip("tests of mount need root");
     None
 }
 

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::server::tests::held;
 
-/// Whether this is the long run, in which a server that is not installed is a failure.
+/// Whether this is the long run, with more servers and every request broken once.
 pub(crate) fn all_servers() -> bool {
     std::env::var_os("ZONEWARD_ALL_SERVERS").is_some()
 }
@@ -22,8 +22,7 @@ pub(crate) fn installed(name: &str) -> Option<PathBuf> {
     let folders = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
     let found = folders.map(|folder| folder.join(name)).find(|file| file.exists());
     if found.is_none() {
-        assert!(!all_servers(), "{name} is not installed");
-        println!("skipped: {name} is not installed; .ci/run lists the packages");
+        zoneward_skip::skip(format_args!("{name} is not installed; .ci/run lists the packages"));
     }
     found
 }

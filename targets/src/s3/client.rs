@@ -1,7 +1,7 @@
 //! Requests to one bucket: the storage library makes them, [`BucketClient`] gives them the shape that the bucket wants.
 
 use std::error::Error;
-use std::fmt;
+use std::fmt::{self, Write as _};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

@@ -19,12 +19,11 @@ fn blocks(d: &Daemon, language: &str) -> String {
     code.replace("127.0.0.1:7440", &d.api.to_string())
 }
 
-/// Whether these programs are installed. CI, which names its Python, must have them.
+/// Whether these programs are installed.
 fn has(programs: &[&str]) -> bool {
     let found = programs.iter().all(|p| Command::new(p).arg("-h").output().is_ok());
-    assert!(found || std::env::var_os("ZONEWARD_TEST_PYTHON").is_none(), "install {programs:?}");
     if !found {
-        eprintln!("skipped: it needs {programs:?}");
+        zoneward_skip::skip(format_args!("it needs {programs:?}"));
     }
     found
 }

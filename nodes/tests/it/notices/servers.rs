@@ -17,7 +17,7 @@ use crate::support::{Running, first_line, start, text, until};
 pub fn python() -> Option<Command> {
     let python = std::env::var_os("ZONEWARD_TEST_PYTHON").map(Command::new);
     if python.is_none() {
-        eprintln!("skipped: ZONEWARD_TEST_PYTHON names no Python with tests/notices.txt");
+        zoneward_skip::skip("ZONEWARD_TEST_PYTHON names no Python with tests/notices.txt");
     }
     python
 }
@@ -162,7 +162,7 @@ pub struct Ntfy {
 impl Ntfy {
     pub fn start(folder: &Path) -> Option<Self> {
         if Command::new("ntfy").arg("--help").output().is_err() {
-            assert!(python().is_none(), "install ntfy");
+            zoneward_skip::skip("ntfy is not installed");
             return None;
         }
         // It cannot say which port it was given, so it listens on a socket behind a relay.

@@ -106,6 +106,7 @@ impl Bench {
     /// Restores with the rescue script. Answers `false` if `ZONEWARD_TEST_PYTHON` names no Python to run it.
     pub fn rescue(&self, target: &str, to: &str) -> bool {
         let Some(python) = std::env::var_os("ZONEWARD_TEST_PYTHON").filter(|p| Path::new(p).exists()) else {
+            zoneward_skip::skip("ZONEWARD_TEST_PYTHON names no Python for the rescue script");
             return false;
         };
         fs::write(self.path("words"), self.words()).unwrap();

@@ -23,6 +23,9 @@ fn takes_attributes(dir: &Path) -> bool {
     fs::write(&file, b"").unwrap();
     let ok = rustix::fs::setxattr(&file, "user.a=b", b"1", rustix::fs::XattrFlags::empty()).is_ok();
     fs::remove_file(&file).unwrap();
+    if !ok {
+        zoneward_skip::skip("no attributes here");
+    }
     ok
 }
 
@@ -116,7 +119,7 @@ fn check_times(root: &Path, tar: &[u8]) {
 #[test]
 fn gnu_tar_makes_the_same_tree() {
     if !gnu_tar() {
-        println!("skipped: there is no GNU tar");
+        zoneward_skip::skip("there is no GNU tar");
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -158,7 +161,7 @@ fn gnu_tar_makes_the_same_tree() {
 #[test]
 fn python_reads_names_and_sparse_content() {
     if first_line("python3").is_none() {
-        println!("skipped: there is no python3");
+        zoneward_skip::skip("there is no python3");
         return;
     }
     let dir = tempfile::tempdir().unwrap();

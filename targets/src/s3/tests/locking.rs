@@ -45,8 +45,7 @@ impl Locking {
     /// Starts it; `None`, with a word why, where it is not installed.
     pub fn start() -> Option<Locking> {
         let Some(python) = python() else {
-            assert!(std::env::var_os("ZONEWARD_ALL_SERVERS").is_none(), "no Python has what tests/moto.txt names");
-            println!("skipped: no Python has what tests/moto.txt names");
+            zoneward_skip::skip("no Python has what tests/moto.txt names");
             return None;
         };
         let mut command = Command::new(python);
