@@ -35,7 +35,7 @@ use zoneward_sectors::entry::{is_at_or_below, is_below};
 use zoneward_sectors::extract::{Aside, ExtractRoot, Extractor, Overwrite};
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SourceId};
 use zoneward_sectors::restore::{
-    Fate, Progress, RestoreError, RestoreReport, Settings, Wish, WithoutRights, foresee, restore,
+    Fate, Progress, RestoreError, RestoreReport, Settings, Wish, WithoutRights, dry_run, restore,
 };
 use zoneward_sectors::sector_reader::SectorReadError;
 
@@ -427,7 +427,7 @@ pub fn foresee_checkpoint(
         let mut owners = work.owners(branch);
         let entries = work.guarded(branch, entries, &mut filter)?.map(|wish| owners.pass_wish(wish?));
         let settings = settings(zone, request, false);
-        let around = foresee(entries, top, place.as_ref(), &settings, progress, &mut |path, wish, fate| {
+        let around = dry_run(entries, top, place.as_ref(), &settings, progress, &mut |path, wish, fate| {
             let wish = wish.filter(|wish| !wish.above);
             // Of folders above what is wanted only that is told which changes something else.
             if wish.is_some() || !matches!(fate, Fate::New | Fate::Same) {

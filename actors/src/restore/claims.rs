@@ -191,7 +191,7 @@ impl Claims {
     }
 }
 
-impl place::Claims for Claims {
+impl extract::Claims for Claims {
     fn leave_free(&self, path: &Path, link: Option<&[u8]>, from: &[PathBuf]) -> bool {
         let mounts = self.mounts.get_or_init(|| mounts().unwrap_or_default());
         shown_at(mounts, path).iter().all(|name| {

@@ -37,12 +37,12 @@ pub(crate) fn device_name(state: &State, node: NodeId) -> String {
 
 impl LenderSearch {
     pub(crate) fn lender(&self) -> Option<NodeId> {
-        if let Self::LentTarget { node, .. } = self { Some(*node) } else { None }
+        if let Self::Found { node, .. } = self { Some(*node) } else { None }
     }
 
     /// The target at the end of this way.
     pub(crate) fn open(&self, state: &State, id: TargetId, line: Arc<dyn Line>) -> Option<Arc<dyn Target>> {
-        let Self::LentTarget { node, can } = self else { return None };
+        let Self::Found { node, can } = self else { return None };
         Some(Arc::new(LentTarget::new(id, &state.targets.get(&id)?.url, &device_name(state, *node), *can, line)))
     }
 }

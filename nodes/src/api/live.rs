@@ -73,7 +73,7 @@ pub async fn readyz(api: web::Data<Api>) -> HttpResponse {
 /// Which release answers.
 #[utoipa::path(tag = "health", responses((status = 200, body = Version)))]
 #[get("/api/v1/version")]
-pub async fn version(api: web::Data<Api>) -> HttpResult {
+pub async fn version() -> HttpResult {
     reply::of_now(&Version { name: "zoneward", version: crate::version::RELEASE, api: ["v1"] })
 }
 

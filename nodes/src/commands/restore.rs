@@ -11,7 +11,7 @@ use rustix::fs::Access;
 use zoneward_actors::home::{real, target_around};
 use zoneward_actors::log::dropped;
 use zoneward_actors::paths::is_within as within;
-use zoneward_actors::restore::dry_runn::{Foreseen, Sums};
+use zoneward_actors::restore::foreseen::{Foreseen, Sums};
 use zoneward_actors::restore::history::{History, Order};
 use zoneward_actors::restore::size::wanted_size;
 use zoneward_actors::restore::{

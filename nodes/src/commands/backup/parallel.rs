@@ -10,7 +10,7 @@ use zoneward_consensus::parallel::{Obstacle, openings};
 use zoneward_consensus::turns::{How, OFF_MS, Seen, hindrance, is_stalled};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
-use super::via_daemon::{Followed, begins_after, given_up, observations, removed, say_all, stuck};
+use super::via_daemon::{Followed, begins_after, given_up, removed, say_all, seen, stuck};
 use super::watch::{BackupWatch, PATIENCE};
 use crate::daemon::local::Status;
 use crate::errors::Failure;

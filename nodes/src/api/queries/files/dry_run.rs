@@ -7,7 +7,7 @@ use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::restore_queue::{Ask, foresee};
-use zoneward_actors::restore::dry_runn::{Foreseen, Sums};
+use zoneward_actors::restore::foreseen::{Foreseen, Sums};
 use zoneward_actors::restore::history::{History, Watch};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::restore::Fate;
