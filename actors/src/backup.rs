@@ -3,18 +3,12 @@
 
 pub(crate) mod chunk_index;
 pub mod dropped;
-pub(crate) mod path_warnings;
-pub mod permitted;
 pub(crate) mod plan_source;
-pub mod prepare_source;
 pub mod repack;
 pub mod retention;
-mod sanity_check;
 pub(crate) mod sector_provider;
 mod sector_time;
-pub mod source_mount;
 pub(crate) mod source_report;
-pub mod survey;
 pub(crate) mod unread;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,12 +26,14 @@ use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId};
 use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::pack::{PackReport, Packer, Progress, Settings, Task};
 
-use crate::backup::path_warnings::shorten;
-use crate::backup::prepare_source::Outcome;
-use crate::backup::prepare_source::sqlite::Copies;
+use crate::path_warnings::shorten;
+use crate::sources::folder::prepare::Outcome;
+use crate::sources::folder::sqlite::Copies;
 use crate::backup::sector_provider::{Group, Provider};
 use crate::backup::sector_time::SectorTime;
-use crate::backup::survey::{Compare, Survey, scan, source_path, telling};
+use crate::sources::survey::{Compare, Survey};
+use crate::sources::folder::scan::{scan, telling};
+use crate::sources::{source_path};
 use crate::backup::unread::{Lacking, Unread};
 use crate::clock::now_ms;
 use crate::log::{chain, dropped};

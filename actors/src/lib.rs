@@ -7,14 +7,15 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | `sync`, `at_once`, `paths`, `clock`, `log` | small helpers |
+//! | `sync`, `at_once`, `paths`, `path_warnings`, `clock`, `log` | small helpers |
 //! | `mounts` | this machine's file systems, and whether they answer |
 //! | `places` | where targets and sources lie: disk, device, site |
 //! | `home` | the folder of one node |
 //! | `zone` | an opened zone: state, keys, targets, catalogs |
+//! | `sources` | the kinds of sources: checking, preparing and surveying them |
 //! | `copies` | making copies of sectors |
 //! | `heads` | system data and heads |
-//! | `backup` | surveying and packing sources; retention; repacking |
+//! | `backup` | packing sources; retention; repacking |
 //! | `health` | audits and `check` |
 //! | `work` | the one executor of planned work |
 //! | `restore` | listing and versions of stored files; restore, mount, rollback, recovery, export and import |
@@ -33,9 +34,11 @@ pub mod home;
 pub mod log;
 pub mod mounts;
 pub mod node;
+mod path_warnings;
 pub mod paths;
 pub mod places;
 pub mod restore;
+pub mod sources;
 mod sync;
 pub mod work;
 pub mod zone;

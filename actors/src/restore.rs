@@ -39,7 +39,7 @@ use zoneward_sectors::restore::{
 };
 use zoneward_sectors::sector_reader::SectorReadError;
 
-use crate::backup::survey::link::follow;
+use crate::sources::folder::link::follow;
 use crate::clock::now_ms;
 use crate::home::real;
 use crate::log::chain;

@@ -4,7 +4,8 @@
 use zoneward_actors::backup::dropped;
 use zoneward_actors::backup::repack::Rewritten;
 use zoneward_actors::backup::retention::Applied;
-use zoneward_actors::backup::survey::{LeftOut, own};
+use zoneward_actors::sources::survey::{LeftOut};
+use zoneward_actors::sources::folder::{own};
 use zoneward_actors::work::checkpoint::{BackupReport, Synthetic};
 use zoneward_consensus::model::{Checkpoint, RawSector, RefusedSource, Source, State, TaskState, TaskStats};
 use zoneward_consensus::turns::How;

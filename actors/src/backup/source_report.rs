@@ -10,8 +10,9 @@ use zoneward_sectors::ids::{CheckpointId, SourceId};
 use zoneward_sectors::pack::PackReport;
 
 use super::plan_source::Planned;
-use crate::backup::path_warnings::{shorten, told};
-use crate::backup::survey::{LeftOut, source_path};
+use crate::path_warnings::{shorten, told};
+use crate::sources::survey::{LeftOut};
+use crate::sources::{source_path};
 use crate::zone::Zone;
 use crate::zone::catalogs::CatalogsError;
 use crate::zone::errors::ZoneError;

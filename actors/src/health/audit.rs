@@ -280,5 +280,5 @@ fn sample(
 /// One line of bounded length.
 fn in_short(text: &str) -> String {
     let plain = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
-    crate::backup::path_warnings::shorten(plain, TROUBLE_LEN_MAX - '…'.len_utf8())
+    crate::path_warnings::shorten(plain, TROUBLE_LEN_MAX - '…'.len_utf8())
 }

@@ -98,7 +98,7 @@ pub fn begin(home: &Home) -> Result<(), HomeError> {
 /// Deletes all that the daemon of this home can do without.
 pub fn secrets(dir: &Path) -> Result<(), HomeError> {
     // Snapshots of sources that are mounted here: those that stay are not entered.
-    for why in crate::backup::prepare_source::snapshot::sweep(dir) {
+    for why in crate::sources::folder::snapshot::sweep(dir) {
         tracing::debug!(error = why, "an old snapshot of a source stays");
     }
     erase_all(dir, &FIRST)?;

@@ -15,7 +15,7 @@ use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::shown::show_path;
 
 use super::{Held, RestoreRequest, in_place, place_here, place_of, sources_of};
-use crate::backup::survey::link::follow;
+use crate::sources::folder::link::follow;
 use crate::log::chain;
 use crate::restore::tree::{below, join};
 use crate::zone::Zone;

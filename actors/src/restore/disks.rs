@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use zoneward_consensus::model::{Source, SourceMounts};
 use zoneward_sectors::ids::SourceId;
 
-use crate::backup::source_mount::{
+use crate::sources::folder::mounts::{
     away, files_of, ground_of, in_words, is_blind, is_mounted, is_same_disk, memory_at, point, with_mounts,
 };
-use crate::backup::survey::located;
+use crate::sources::folder::{located};
 use crate::home::real;
 use crate::mounts::mounts;
 use crate::zone::Zone;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use zoneward_sectors::ids::SourceId;
 
-use crate::backup::permitted::is_listed;
+use crate::sources::folder::permitted::is_listed;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 

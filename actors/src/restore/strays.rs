@@ -55,7 +55,7 @@ fn itself(path: &Path) -> PathBuf {
 impl Own {
     fn new(zone: &Zone, at: &Path) -> Result<Self, ZoneError> {
         Ok(Self {
-            stores: crate::backup::survey::own::stores(zone),
+            stores: crate::sources::folder::own::stores(zone),
             folders: in_use(zone),
             kits: kits::there(zone.home.dir(), &real(at))?,
         })

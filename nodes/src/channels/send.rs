@@ -9,7 +9,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use zoneward_actors::backup::prepare_source::{allowed, run};
+use zoneward_actors::sources::{allowed, run};
 use zoneward_actors::log::chain;
 use zoneward_sectors::kernel::memory_file;
 

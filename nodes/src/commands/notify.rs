@@ -9,7 +9,7 @@ use std::io::IsTerminal;
 
 use hyper::Method;
 use serde_json::{Value, json};
-use zoneward_actors::backup::prepare_source::allowed;
+use zoneward_actors::sources::allowed;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::log::chain;
 use zoneward_actors::places::Places;

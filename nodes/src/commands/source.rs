@@ -11,11 +11,11 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use zoneward_actors::backup::devices_of;
-use zoneward_actors::backup::permitted::{is_permitted, note_share};
-use zoneward_actors::backup::prepare_source::allowed;
-use zoneward_actors::backup::source_mount::share_of;
-use zoneward_actors::backup::survey::own_place;
+use zoneward_actors::sources::devices_of;
+use zoneward_actors::sources::folder::permitted::{is_permitted, note_share};
+use zoneward_actors::sources::allowed;
+use zoneward_actors::sources::folder::mounts::share_of;
+use zoneward_actors::sources::folder::rules::{own_place};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::{CommandError, ZoneError};
 use zoneward_consensus::RefusalCode;

@@ -5,8 +5,8 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::backup::survey::link::follow;
-use zoneward_actors::backup::survey::not_storable;
+use zoneward_actors::sources::folder::link::follow;
+use zoneward_actors::sources::folder::{not_storable};
 use zoneward_actors::home::real;
 use zoneward_actors::log::chain;
 use zoneward_actors::mounts::probe::refuse_silent;

@@ -6,8 +6,8 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::backup::survey::fit::{leads_past, unfit};
-use zoneward_actors::backup::survey::link::follow;
+use zoneward_actors::sources::folder::fit::{leads_past, unfit};
+use zoneward_actors::sources::folder::link::follow;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::NodeId;

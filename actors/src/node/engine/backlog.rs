@@ -6,8 +6,10 @@ use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, Source, State, TaskState};
 use zoneward_sectors::ids::{NodeId, SourceId};
 
-use crate::backup::permitted::to_read;
-use crate::backup::survey::{Base, Compare, Rules, left_out, survey};
+use crate::sources::folder::permitted::to_read;
+use crate::sources::survey::{Base, Compare};
+use crate::sources::folder::rules::{Rules, left_out};
+use crate::sources::folder::scan::{survey};
 use crate::clock::now_ms;
 use crate::mounts::probe::refuse_silent;
 use crate::node::Node;

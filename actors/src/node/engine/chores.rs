@@ -146,7 +146,7 @@ fn remove_leftovers(node: &Node) {
     parts.home.forget_catalogs(|l| view.layers.contains_key(l));
     crate::copies::keyless::forget_pieces(&parts.home, &view);
     // The next backup reports a snapshot that cannot be removed.
-    for why in crate::backup::prepare_source::snapshot::sweep(parts.home.dir()) {
+    for why in crate::sources::folder::snapshot::sweep(parts.home.dir()) {
         debug!(error = why, "an old snapshot of a source stays");
     }
 }

@@ -11,7 +11,7 @@ use zoneward_sectors::ids::NodeId;
 use zoneward_targets::Url;
 
 use super::{Ask, WAITING_MAX};
-use crate::backup::survey::located;
+use crate::sources::folder::{located};
 use crate::home::{real, target_around};
 use crate::node::Node;
 use crate::paths::is_within;

@@ -14,7 +14,7 @@ use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::entry::{Entry, Kind, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
-use crate::backup::survey::link::{Led, follow};
+use crate::sources::folder::link::{Led, follow};
 use crate::log::chain;
 use crate::restore::tree::{Region, region};
 use crate::restore::{Held, origin, sources_of};

@@ -7,7 +7,7 @@ use zoneward_sectors::entry::{Entry, Kind, Meta, Stamp};
 use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::*;
-use crate::backup::survey::left_out;
+use crate::sources::folder::rules::{left_out};
 
 fn entry(path: &str, kind: Kind, size: u64) -> Entry {
     let (mtime, ctime) = (Stamp::default(), Stamp::default());
@@ -218,7 +218,7 @@ fn an_unreadable_path_that_is_too_long_for_its_warning_does_not_count_as_deleted
     let (mut held, outer) = nested(source("/x", &[]), vec![entry(&name, Kind::File, 1)]);
     let tasks = &mut held.state.checkpoints.values_mut().next().unwrap().tasks;
     let task = tasks.iter_mut().find(|t| t.source == outer.id).unwrap();
-    let warning = crate::backup::path_warnings::told(format!("in/{name}").as_bytes(), "cannot open it");
+    let warning = crate::path_warnings::told(format!("in/{name}").as_bytes(), "cannot open it");
     (task.stats.unread, task.warnings) = (1, vec![warning]);
     assert!(held.sizes("").contains_key(&format!("x/in/{name}")));
 }

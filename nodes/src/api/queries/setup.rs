@@ -5,7 +5,7 @@ use std::sync::Arc;
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::backup::permitted::is_permitted;
+use zoneward_actors::sources::folder::permitted::is_permitted;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::log::chain;
 use zoneward_consensus::levels::{Distance, Place};

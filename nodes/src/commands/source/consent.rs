@@ -4,8 +4,8 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::backup::permitted::is_permitted;
-use zoneward_actors::backup::prepare_source::allowed;
+use zoneward_actors::sources::folder::permitted::is_permitted;
+use zoneward_actors::sources::allowed;
 use zoneward_actors::home::real;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{Source, Standing};

@@ -17,7 +17,7 @@ use super::lost::Lost;
 use super::own::{self, is_own, only_looks_so};
 use super::source_path;
 use super::weigh::{LeftOut, Scales};
-use crate::backup::source_mount::is_mounted;
+use crate::sources::folder::mounts::is_mounted;
 use crate::home::{INDEX, kits, real};
 use crate::mounts::Mount;
 use crate::mounts::probe::{is_read, silent_in};

@@ -6,7 +6,7 @@ use std::path::Path;
 use zoneward_sectors::extract::NEW_PREFIX;
 use zoneward_sectors::shown::show_path;
 
-use crate::backup::prepare_source::snapshot::BTRFS_PREFIX;
+use crate::sources::folder::snapshot::BTRFS_PREFIX;
 use crate::paths::FOLDER_PREFIX;
 use crate::paths::STAGED_PREFIX;
 use crate::zone::Zone;

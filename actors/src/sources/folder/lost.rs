@@ -10,7 +10,7 @@ use zoneward_sectors::walk::Filter;
 
 use super::link::{as_led, follow_on};
 use super::{place_of, source_path};
-use crate::backup::source_mount::{away, files_of, ground_of, holds, is_mounted, point};
+use crate::sources::folder::mounts::{away, files_of, ground_of, holds, is_mounted, point};
 use crate::mounts::probe::{Shares, is_read};
 use crate::paths::typed;
 use crate::zone::Zone;

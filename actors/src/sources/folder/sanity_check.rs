@@ -8,8 +8,8 @@ use zoneward_sectors::diff::Counts;
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::walk::Filter;
 
-use crate::backup::source_mount::{away, emptied, files_of, holds, with_mounts};
-use crate::backup::survey::source_path;
+use crate::sources::folder::mounts::{away, emptied, files_of, holds, with_mounts};
+use crate::sources::{source_path};
 use crate::mounts::probe::is_read;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;

@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use zoneward_consensus::model::{Source, SourceMounts, State};
 use zoneward_sectors::ids::NodeId;
 
-use crate::backup::source_mount::{is_on_share, share_of};
-use crate::backup::survey::link::follow;
-use crate::backup::survey::{located, source_path};
+use crate::sources::folder::mounts::{is_on_share, share_of};
+use crate::sources::folder::link::follow;
+use crate::sources::folder::{located};
+use crate::sources::{source_path};
 use crate::home::consent::Consent;
 use crate::log::dropped;
 use crate::zone::Zone;

@@ -31,7 +31,7 @@ use zoneward_sectors::fsx::{self, Call, gate};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::walk::Seen;
 
-use crate::backup::path_warnings::told;
+use crate::path_warnings::told;
 
 /// How long a program may keep a database locked.
 const PATIENCE: Duration = Duration::from_secs(5);

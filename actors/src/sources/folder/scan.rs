@@ -21,7 +21,7 @@ use zoneward_sectors::diff::{Change, Counts, Differ, Trouble, Unseen};
 use zoneward_sectors::entry::{Entry, Extent};
 use zoneward_sectors::ids::NodeId;
 
-use crate::backup::source_mount::{files_of, ground_of};
+use crate::sources::folder::mounts::{files_of, ground_of};
 use crate::mounts::{Mount, mounts};
 use crate::zone::errors::ZoneError;
 
