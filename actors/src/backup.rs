@@ -16,27 +16,22 @@ use std::sync::{Arc, OnceLock};
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits;
-use zoneward_consensus::model::{CheckpointKind, RefusedSource, Source, State};
-use zoneward_consensus::names;
-use zoneward_sectors::above;
-use zoneward_sectors::database::Databases;
+use zoneward_consensus::model::{CheckpointKind, RefusedSource};
 use zoneward_sectors::diff::Counts;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId};
 use zoneward_sectors::index::ChunkIndex;
-use zoneward_sectors::pack::{PackReport, Packer, Progress, Settings, Task};
+use zoneward_sectors::pack::{PackReport, Packer, Progress, Settings};
 
-use crate::path_warnings::shorten;
-use crate::sources::folder::prepare::Outcome;
-use crate::sources::folder::sqlite::Copies;
 use crate::backup::sector_provider::{Group, Provider};
 use crate::backup::sector_time::SectorTime;
-use crate::sources::survey::{Compare, Survey};
-use crate::sources::folder::scan::{scan, telling};
-use crate::sources::{source_path};
 use crate::backup::unread::{Lacking, Unread};
 use crate::clock::now_ms;
 use crate::log::{chain, dropped};
+use crate::path_warnings::shorten;
+use crate::sources::ready::Changes;
+use crate::sources::source_path;
+use crate::sources::survey::{Base, Compare, Survey};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -155,12 +150,6 @@ fn in_trouble(
     }
 }
 
-/// The names of the devices that read a source.
-pub fn devices_of(state: &State, source: &Source) -> String {
-    let name = |id: &NodeId| state.device_name(*id).unwrap_or("a device that has left the zone");
-    source.nodes.iter().map(name).collect::<Vec<_>>().join(" and ")
-}
-
 fn pack_all(
     zone: &mut Zone,
     checkpoint: CheckpointId,
@@ -269,18 +258,17 @@ fn pack_group(
     let mut scans = Vec::new();
     for (p, _) in &mut todo {
         // The changes of a survey are used up; where there were too many to keep, the source is scanned again.
-        let scan: (Box<dyn Iterator<Item = _> + Send>, _) = match p.survey.changes.take() {
+        let scan: (Changes, _) = match p.survey.changes.take() {
             Some(kept) if p.compare != Compare::WholeCatalog => (Box::new(kept.into_iter().map(Ok)), None),
             _ => {
                 let entries = zone.catalogs(&opener).entries(&p.base)?;
-                let again = scan(&p.rules, &p.live, &p.ready.root, entries, &p.gone, p.compare, request.threads)?;
-                let (changes, found) = telling(again);
-                (Box::new(changes), Some(found))
+                let base = Base { entries, gone: p.gone.clone(), compare: p.compare };
+                let (changes, found) = p.ready.scan_again(base, request.threads)?;
+                (changes, Some(found))
             }
         };
         scans.push(scan);
     }
-    let home = zone.home.dir().to_owned();
     let mut provider = Provider::new(zone, checkpoint, of, min_priority)?;
     provider.index = (request.kind != CheckpointKind::Full).then_some(&index);
     provider.time = Some(time);
@@ -291,36 +279,16 @@ fn pack_group(
         let bytes = estimate(&p.survey);
         after = after.saturating_sub(bytes);
         let path = source_path(&p.source);
-        let (mut packed, mut doubtful) = (PackReport::default(), BTreeMap::new());
+        let mut packed = PackReport::default();
         if p.survey.any_change && failed.is_none() {
             tell(Event::Packing { path: &path, bytes: p.survey.scanned.counts.changed_bytes });
-            let prefix = names::inside(&p.source.path);
-            let (root, clones, still) = (p.ready.root.clone(), p.ready.clones, p.ready.root != p.live);
-            let copies = survey::copies_databases(&root, !still).then(|| Arc::new(Copies::new(&home)));
-            let databases = copies.clone().map(|c| c as Arc<dyn Databases>);
-            // A `dfs://` name lies at another place on each device.
-            let above = if names::name_of(&p.source.path).is_none() { above::read(&path) } else { Vec::new() };
-            let accounts = zoneward_sectors::accounts::Accounts::to_keep();
-            let task = Task {
-                source: p.source.id,
-                layer,
-                prefix,
-                root,
-                above,
-                accounts,
-                clones,
-                still,
-                databases,
-                estimate: bytes,
-            };
+            let task = p.ready.task(&p.source, layer, bytes);
             match packer.run(&task, changes, after, progress) {
                 Ok(r) => packed = r,
                 Err(e) => failed = Some(e),
             }
-            p.ready.notes.extend(copies.iter().flat_map(|c| c.lock_notes()));
-            doubtful = copies.map(|c| c.take_failed()).unwrap_or_default();
         } else {
-            // It may hold files of the snapshot open.
+            // The scan may hold files of the snapshot open.
             drop(changes);
         }
         // The scan that was packed is the one that counts.
@@ -329,8 +297,7 @@ fn pack_group(
         }
         let unseen = std::mem::take(&mut p.survey.scanned.unseen);
         unread.push(Unread::new(unseen, std::mem::take(&mut packed.lacking)));
-        p.ready.end(if failed.is_none() { Outcome::Read } else { Outcome::Failed });
-        reports.push(SourceReport { doubtful, ..report_of(p, packed) });
+        reports.push(report_of(p, packed, failed.is_some()));
     }
     let finished = match failed {
         Some(e) => Err(e),

@@ -11,10 +11,8 @@ mod router;
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -116,10 +114,10 @@ impl Places {
     fn look_at_places(&self, state: &State, me: NodeId, is_open: impl Fn(TargetId) -> bool) {
         // A target may be open through another node. Then its URL means nothing on this machine.
         let direct = |t: &&Target| is_open(t.id) && (t.reached_by.is_empty() || t.reached_by.contains(&me));
-        let path = |s: &Source| Some((s.id, OsString::from_vec(state.place_on(me, &s.path)?).into()));
+        let path = |s: &Source| Some((s.id, state.folder_read_by(me, s)?));
         let subjects = Subjects {
             targets: state.targets.values().filter(direct).map(|t| (t.id, t.url.clone())).collect(),
-            sources: state.sources.values().filter(|s| state.can_read(me, s)).filter_map(path).collect(),
+            sources: state.sources.values().filter_map(path).collect(),
             nodes: lock(&self.0).nodes.clone(),
         };
         if lock(&self.0).looked.as_ref().is_some_and(|(at, same)| *same == subjects && at.elapsed() < LOOK_EVERY) {

@@ -39,12 +39,13 @@ use zoneward_sectors::restore::{
 };
 use zoneward_sectors::sector_reader::SectorReadError;
 
-use crate::sources::folder::link::follow;
 use crate::clock::now_ms;
 use crate::home::real;
 use crate::log::chain;
 use crate::paths::absolute;
 use crate::restore::tree::{Branch, Links};
+use crate::sources::folder::link::follow;
+use crate::sources::live_path;
 use crate::zone::Zone;
 use crate::zone::catalogs::{Catalogs, above_of};
 use crate::zone::copy_reader::Opener;
@@ -506,7 +507,7 @@ fn place_of(zone: &Zone, request: &RestoreRequest<'_>, held: &Held) -> Result<Ve
 
 /// Where a source lies that is a link, if that led there when it was read.
 fn behind_link(zone: &Zone, checkpoint: CheckpointId, held: &Held) -> Option<Vec<u8>> {
-    let link = PathBuf::from(OsString::from_vec(zone.state().place_on(zone.node(), &held.path)?));
+    let link = live_path(zone.state(), zone.node(), &held.path)?;
     let led = link.is_symlink().then(|| follow(&link).ok()).flatten()?;
     let task = zone.state().checkpoints.get(&checkpoint)?.tasks.iter().find(|t| t.source == held.source)?;
     let was_led = led.made_ms.is_some_and(|made| made <= task.as_of_ms);
@@ -515,9 +516,8 @@ fn behind_link(zone: &Zone, checkpoint: CheckpointId, held: &Held) -> Option<Vec
 
 /// Where a source lies on this node, from `/` on.
 pub(crate) fn place_here(zone: &Zone, held: &Held) -> Result<Vec<u8>, ZoneError> {
-    let place = zone.state().place_on(zone.node(), &held.path);
     let path = || PathBuf::from(OsString::from_vec(held.path.clone()));
-    let place = PathBuf::from(OsString::from_vec(place.ok_or_else(|| ZoneError::Unmapped { path: path() })?));
+    let place = live_path(zone.state(), zone.node(), &held.path).ok_or_else(|| ZoneError::Unmapped { path: path() })?;
     // Links above a source are followed, as its backup did. One in its own place that is newer is judged when it is met.
     let place = match (place.parent(), place.file_name()) {
         (Some(above), Some(name)) => real(above).join(name),

@@ -49,6 +49,7 @@ use zoneward_actors::home::HomeError;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::State;
+use zoneward_consensus::names::SourceName;
 use zoneward_consensus::store::StoreError;
 use zoneward_sectors::ids::NodeId;
 
@@ -352,7 +353,7 @@ pub fn usage_error(e: &clap::Error, args: &[std::ffi::OsString]) -> i32 {
 
 /// Makes a path absolute without following links. A dfs path stays as it is.
 pub(crate) fn absolute(path: &std::path::Path) -> Result<PathBuf, Failure> {
-    if path.as_os_str().as_encoded_bytes().starts_with(zoneward_consensus::names::SCHEME.as_bytes()) {
+    if SourceName::parse(path.as_os_str().as_bytes()).has_scheme() {
         return Ok(path.to_owned());
     }
     std::path::absolute(path)
@@ -364,8 +365,9 @@ pub(crate) fn absolute(path: &std::path::Path) -> Result<PathBuf, Failure> {
 pub(crate) fn as_stored(path: &std::path::Path) -> Result<PathBuf, Failure> {
     use std::path::Component;
     let (mut plain, path) = (PathBuf::new(), absolute(path)?);
-    if path.as_os_str().as_encoded_bytes().starts_with(zoneward_consensus::names::SCHEME.as_bytes()) {
-        return Ok(PathBuf::from(OsString::from_vec(zoneward_consensus::names::one_form(path.as_os_str().as_bytes()))));
+    let name = SourceName::parse(path.as_os_str().as_bytes());
+    if name.has_scheme() {
+        return Ok(PathBuf::from(OsString::from_vec(name.normalised())));
     }
     for part in path.components() {
         match part {

@@ -5,7 +5,7 @@ use zoneward_sectors::diff::{Counts, Dropped};
 use zoneward_sectors::shown::show_path;
 use zoneward_sectors::walk::Why;
 
-use super::path_warnings::shorten;
+use crate::path_warnings::shorten;
 
 /// Bytes of a path in a warning, so that several fit.
 const SHOWN_LEN_MAX: usize = 150;

@@ -1,7 +1,6 @@
-//! Plans the packing of one source: its base, its changes, and the reasons to refuse it.
+//! Plans the packing of one source: chooses its base, and has its kind compare the source with that.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -9,25 +8,14 @@ use zoneward_consensus::model::{CheckpointKind, Source};
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::limits::{CATALOG_PART_MAX, CATALOG_PART_WRITTEN_MAX};
 
-use super::{Event, devices_of};
-use crate::path_warnings::told;
-use crate::sources::folder::permitted::to_read;
-use crate::sources::folder::prepare::{Here, Ready, make_ready};
+use super::Event;
 use crate::backup::sector_provider::Group;
-use crate::sources::folder::mounts::files_of;
-use crate::sources::folder::link::as_led;
-use crate::sources::survey::{Base, Compare, Survey};
-use crate::sources::folder::rules::{Rules, left_out};
-use crate::sources::folder::lost::{lost_in};
-use crate::sources::folder::{not_storable};
-use crate::sources::{source_path};
-use crate::sources::folder::scan::{survey};
 use crate::clock::now_ms;
-use crate::mounts::probe::refuse_silent;
+use crate::sources::ready::Ready;
+use crate::sources::survey::{Base, Compare, Survey};
+use crate::sources::{self, Here, Pass, Purpose, files_of, source_path};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
-
-use super::sanity_check::{LastBackup, refuse_unrestored};
 
 /// Layers in a chain before a catalog is written whole again: reading a chain costs a little for each.
 const CHAIN_MAX: usize = 16;
@@ -40,9 +28,6 @@ const TOO_LONG: &str =
 /// The note for a source that was partly stored again.
 const READ_AGAIN: &str =
     "no whole copy is left of some stored data: its files are stored again as far as they can be read";
-/// The note for a file that marks the folder of a database server.
-const OF_A_SERVER: &str = "a database server keeps its data here, in files that fit together only if all are read at one moment: \
-     the source needs --before or a snapshot";
 
 /// How sources are surveyed and packed.
 #[derive(Clone, Copy, Debug)]
@@ -61,9 +46,7 @@ pub(crate) struct Planned {
     /// When its survey began.
     pub(super) begun_ms: u64,
     pub(super) source: Source,
-    pub(super) live: PathBuf,
     pub(super) ready: Ready,
-    pub(super) rules: Rules,
     pub(super) survey: Survey,
     pub(super) base: Vec<LayerId>,
     /// Numbers of the sectors that have no copy left.
@@ -82,7 +65,7 @@ fn base_of(zone: &Zone, source: SourceId, request: &PackOptions, resumed: Option
     zone.state().base_chain(source, request.kind)
 }
 
-/// Makes a source ready and compares it with what is stored. Changes nothing in the zone.
+/// Makes a source ready and compares it with its base. Changes nothing in the zone.
 pub(crate) fn plan_source(
     zone: &Zone,
     source: Source,
@@ -93,18 +76,8 @@ pub(crate) fn plan_source(
 ) -> Result<Planned, ZoneError> {
     let begun_ms = now_ms();
     let path = source_path(&source);
-    if !source.is_on(zone.node()) {
-        // On this device the same path is a different folder.
-        return Err(ZoneError::Elsewhere { path, devices: devices_of(zone.state(), &source) });
-    }
-    let live = to_read(zone, &source)?;
+    sources::admit(Here::of(zone), &source)?;
     tell(Event::Scanning(&path));
-    let left_out = left_out(&source)?;
-    refuse_silent(&live, &|inside| left_out(inside, true), source.one_file_system, stop)?;
-    let rules = Rules::of(zone, &source, &live)?;
-    let rules = if request.dry_run { rules.weighed(&source, &live) } else { rules };
-    let lost = if request.allow_empty { Vec::new() } else { lost_in(zone, &source, &live, &left_out)? };
-    let rules = rules.keeping(lost);
     let mut base = base_of(zone, source.id, request, resumed);
     let mut compare = match request.kind {
         CheckpointKind::Full if resumed.is_none() => Compare::All,
@@ -134,37 +107,22 @@ pub(crate) fn plan_source(
         }
     }
     let entries = zone.catalogs(&opener).entries(&base)?;
-    let mut ready = match request.dry_run {
-        true => Ready::live(live.clone()),
-        false => {
-            let name = zone.state().nodes.get(&zone.node()).map_or("", |n| n.name.as_str());
-            let here = Here { home: zone.home.dir(), node: name };
-            make_ready(here, &source, live.clone(), stop)?
+    let purpose = if request.dry_run { Purpose::DryRun } else { Purpose::Backup };
+    let pass = Pass { zone, purpose, allow_empty: request.allow_empty, stop };
+    let mut ready = sources::prepare(pass, &source)?;
+    for (applies, note) in [(longest > CATALOG_PART_MAX, TOO_LONG), (closed, NO_BASE), (!under.is_empty(), READ_AGAIN)]
+    {
+        if applies {
+            ready.note(note);
         }
-    };
-    if let Some(why) = not_storable(&ready.root) {
-        return Err(ZoneError::Source { path, source: std::io::Error::other(why) });
     }
-    ready.notes.extend((longest > CATALOG_PART_MAX).then(|| TOO_LONG.to_owned()));
-    ready.notes.extend(closed.then(|| NO_BASE.to_owned()));
-    ready.notes.extend((!under.is_empty()).then(|| READ_AGAIN.to_owned()));
-    let against = Base { entries, gone: Arc::clone(&gone) };
-    let survey = survey(&rules, &live, &ready.root, against, compare, request.threads, stop)?;
-    if let Some(path) = survey.server.as_ref().filter(|_| ready.root == live && source.reading.before.is_none()) {
-        ready.notes.push(told(path, OF_A_SERVER));
-    }
-    if !request.allow_empty {
-        survey.refuse_all_left_out(zone.state(), &rules, &source)?;
-        refuse_unrestored(zone, &source, &live, &survey.scanned.counts)?;
-        let known = as_led(zone.state(), zone.node(), &source);
-        let before = LastBackup::of(zone, &known, &live, &survey.ground, &left_out);
-        before.refuse_suspicious(&live, &survey.ground, &survey.scanned.counts)?;
-    }
+    let survey = ready.survey(Base { entries, gone: Arc::clone(&gone), compare }, request.threads, stop)?;
+    sources::check_scan(pass, &source, &survey)?;
     if compare == Compare::Changes && base.len() >= CHAIN_MAX && survey.any_change {
         compare = Compare::WholeCatalog;
     }
     tell(Event::Scanned(&path, &survey.scanned.counts));
     let group = Group { copies: zone.state().copies_wanted(&source), write_only: source.write_only };
     let files_before = files_of(zone.state(), source.id);
-    Ok(Planned { begun_ms, source, live, ready, rules, survey, base, gone, compare, group, files_before })
+    Ok(Planned { begun_ms, source, ready, survey, base, gone, compare, group, files_before })
 }

@@ -327,21 +327,11 @@ mod tests {
     fn three_devices() -> State {
         let mut s = steady();
         for i in 1..=3u8 {
-            let source = zoneward_consensus::model::Source {
-                id: SourceId([i; 16]),
-                path: format!("/{i}").into_bytes(),
-                priority: 0,
-                copies: None,
-                excludes: Vec::new(),
-                exclude_caches: false,
-                one_file_system: false,
-                added_ms: 0,
-                grounds: Default::default(),
-                last_entries: 0,
-                nodes: vec![NodeId([i; 16])],
-                reading: Default::default(),
-                write_only: false,
-            };
+            let source = zoneward_consensus::model::Source::new(
+                SourceId([i; 16]),
+                format!("/{i}").into_bytes(),
+                vec![NodeId([i; 16])],
+            );
             s.sources.insert(source.id, source);
         }
         for c in s.checkpoints.values_mut() {

@@ -11,8 +11,9 @@ use zoneward_sectors::pack::PackReport;
 
 use super::plan_source::Planned;
 use crate::path_warnings::{shorten, told};
-use crate::sources::survey::{LeftOut};
-use crate::sources::{source_path};
+use crate::sources::ready::Verdict;
+use crate::sources::source_path;
+use crate::sources::survey::LeftOut;
 use crate::zone::Zone;
 use crate::zone::catalogs::CatalogsError;
 use crate::zone::errors::ZoneError;
@@ -64,13 +65,15 @@ impl SourceReport {
 /// The reports of a dry run, the most important source first.
 pub(crate) fn unpacked(mut planned: Vec<Planned>) -> Vec<SourceReport> {
     planned.sort_by_key(|p| std::cmp::Reverse(p.source.priority));
-    planned.into_iter().map(|p| report_of(p, PackReport::default())).collect()
+    planned.into_iter().map(|p| report_of(p, PackReport::default(), false)).collect()
 }
 
-pub(super) fn report_of(mut p: Planned, packed: PackReport) -> SourceReport {
-    p.ready.notes.extend(super::dropped::notes(p.files_before, &p.survey.scanned.counts));
-    p.ready.notes.extend(p.rules.own_line(&p.survey.scanned.counts));
-    p.ready.notes.extend(packed.untold.iter().map(|u| {
+/// Finishes the reading of a source, and makes its report.
+pub(super) fn report_of(p: Planned, packed: PackReport, has_failed: bool) -> SourceReport {
+    let Verdict { mut notes, failures, own_files, doubtful } = p.ready.finish(has_failed, &p.survey.scanned.counts);
+    notes.extend(super::dropped::notes(p.files_before, &p.survey.scanned.counts));
+    notes.extend(own_files);
+    notes.extend(packed.untold.iter().map(|u| {
         let more = if u.count > 1 { format!(", like {} more", u.count - 1) } else { String::new() };
         let first = if u.first.is_empty() { &p.source.path } else { &u.first };
         told(first, &format!("stored without {}{more}: {}", u.what, u.why))
@@ -79,15 +82,15 @@ pub(super) fn report_of(mut p: Planned, packed: PackReport) -> SourceReport {
         source: p.source.id,
         path: source_path(&p.source),
         ground: p.survey.ground,
-        live: p.live,
+        live: p.survey.live,
         counts: p.survey.scanned.counts,
         whole: None,
         troubles: p.survey.scanned.troubles,
         left_out: p.survey.left_out,
         packed,
-        doubtful: BTreeMap::new(),
-        notes: std::mem::take(&mut p.ready.notes),
-        hooks_failed: p.ready.failed,
+        doubtful,
+        notes,
+        hooks_failed: failures,
     }
 }
 

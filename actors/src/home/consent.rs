@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Source, State};
-use zoneward_consensus::names::{Mapped, name_of};
+use zoneward_consensus::names::Mapped;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, NodeId};
@@ -65,8 +65,8 @@ enum Grant {
 }
 
 impl Grant {
-    fn of(path: &[u8], nodes: &[NodeId]) -> Self {
-        Self::Path { path: Stored::of(path), nodes: nodes.to_vec() }
+    fn of(path: &Path, nodes: &[NodeId]) -> Self {
+        Self::Path { path: Stored::of(path.as_os_str().as_bytes()), nodes: nodes.to_vec() }
     }
 
     /// The path that it lets a node read.
@@ -122,7 +122,7 @@ fn edit(file: &Path, first: impl Fn() -> Grants, change: impl Fn(&mut Grants)) -
 
 /// Gives the home of a node that joins a list with only these paths: nobody here has seen the zone's sources yet.
 pub(crate) fn begin_with(home: &Path, paths: &[PathBuf]) -> Result<(), HomeError> {
-    let grants = || paths.iter().map(|path| Grant::of(path.as_os_str().as_bytes(), &[])).collect();
+    let grants = || paths.iter().map(|path| Grant::of(path, &[])).collect();
     edit(&home.join(LIST), Grants::new, |all| *all = grants())
 }
 
@@ -137,8 +137,8 @@ pub struct Consent<'a> {
 impl Consent<'_> {
     /// All that the state asks of this node, or has asked. A home without a list begins with that.
     fn asked(&self) -> Grants {
-        let mine = self.state.sources_ever().filter(|s| s.is_on(self.me));
-        let paths = mine.filter_map(|s| self.state.place_on(self.me, &s.path)).map(|p| Grant::of(&p, &[]));
+        let paths = self.state.sources_ever().filter_map(|s| self.state.folder_read_by(self.me, s));
+        let paths = paths.map(|path| Grant::of(&path, &[]));
         paths.chain(self.state.tokens.values().map(|t| Grant::Token { token: t.hash })).collect()
     }
 
@@ -209,7 +209,7 @@ impl Consent<'_> {
 
     /// Lets this node read a path and all below it.
     pub fn allow(&self, path: &Path) -> Result<(), HomeError> {
-        self.edit_own(|all| all.extend([Grant::of(path.as_os_str().as_bytes(), &[])]))
+        self.edit_own(|all| all.extend([Grant::of(path, &[])]))
     }
 
     /// Takes a path off the lists. Answers whether it was on one.
@@ -225,18 +225,19 @@ impl Consent<'_> {
 
     /// Allows a source that somebody named on this device, for those of its readers that `is_meant`.
     pub fn allow_source(&self, source: &Source, is_meant: impl Fn(NodeId) -> bool) -> Result<(), HomeError> {
-        self.allow_at(source, is_meant, |node| self.state.place_on(node, &source.path))
+        self.allow_as_mapped(self.state, source, is_meant)
     }
 
-    fn allow_at(
+    /// Like [`Self::allow_source`], with the dfs names of `mapping`.
+    fn allow_as_mapped(
         &self,
+        mapping: &State,
         source: &Source,
         is_meant: impl Fn(NodeId) -> bool,
-        place_on: impl Fn(NodeId) -> Option<Vec<u8>>,
     ) -> Result<(), HomeError> {
-        let place = |node| (source.is_on(node) && is_meant(node)).then(|| place_on(node)).flatten();
+        let place = |node| mapping.folder_read_by(node, source).filter(|_| is_meant(node));
         if let Some(path) = place(self.me) {
-            self.allow(Path::new(&OsString::from_vec(path)))?;
+            self.allow(&path)?;
         }
         let others = self.state.nodes.keys().filter(|node| **node != self.me);
         let mut notes: Grants = others.filter_map(|node| Some(Grant::of(&place(*node)?, &[*node]))).collect();
@@ -260,8 +261,8 @@ impl Consent<'_> {
                 let is_meant = |n| node.map_or(!own(n), |node| node == n);
                 let mut after = State::default();
                 after.policy.names.insert(name.clone(), Mapped { everywhere: Some(path.clone()), ..Mapped::default() });
-                let mut sources = self.state.sources.values().filter(|s| name_of(&s.path) == Some(name));
-                sources.try_for_each(|s| self.allow_at(s, is_meant, |n| after.place_on(n, &s.path)))
+                let mut sources = self.state.sources.values().filter(|s| s.name().dfs_name() == Some(name));
+                sources.try_for_each(|s| self.allow_as_mapped(&after, s, is_meant))
             }
             Command::PutToken { hash, .. } => {
                 let grant = [Grant::Token { token: *hash }];
@@ -295,11 +296,7 @@ mod tests {
     const ME: NodeId = NodeId([1; 16]);
 
     fn source(id: u8, path: &str, nodes: &[NodeId]) -> Source {
-        let source = serde_json::json!({
-            "id": zoneward_sectors::ids::SourceId([id; 16]), "path": path, "priority": 0, "copies": null, "excludes": [],
-            "exclude_caches": false, "one_file_system": false, "added_ms": 0, "last_entries": 0, "nodes": nodes,
-        });
-        serde_json::from_value(source).unwrap()
+        Source::new(zoneward_sectors::ids::SourceId([id; 16]), path.into(), nodes.to_vec())
     }
 
     fn paths(home: &Path, state: &State) -> Vec<PathBuf> {

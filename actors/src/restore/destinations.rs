@@ -15,9 +15,10 @@ use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::shown::show_path;
 
 use super::{Held, RestoreRequest, in_place, place_here, place_of, sources_of};
-use crate::sources::folder::link::follow;
 use crate::log::chain;
 use crate::restore::tree::{below, join};
+use crate::sources::folder::link::follow;
+use crate::sources::live_path;
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::errors::ZoneError;
@@ -52,7 +53,10 @@ pub(super) fn places(
     request: &RestoreRequest<'_>,
     checkpoint: CheckpointId,
 ) -> Vec<Destination> {
-    let by_name = |held: &Held| names::inside(&zone.state().place_on(zone.node(), &held.path).unwrap_or_default());
+    let by_name = |held: &Held| {
+        let place = live_path(zone.state(), zone.node(), &held.path).unwrap_or_default();
+        names::inside(place.as_os_str().as_bytes())
+    };
     let near = |held: Held| {
         let (at, by_name) = (place_of(zone, request, &held), by_name(&held));
         Destination { held, at, stays: None, by_name, led_ms: None }
@@ -149,16 +153,15 @@ impl Held {
     ) -> Option<String> {
         let state = zone.state();
         // A dfs name lies where a person says. Only what was read here is known to have lain apart here.
-        let is_named = |held: &Self| names::name_of(&held.path).is_some();
+        let is_named = |held: &Self| names::SourceName::parse(&held.path).has_scheme();
         let was_here = |h: &Self| state.source_ever(h.source).is_some_and(|s| s.grounds.contains_key(&zone.node()));
         let lay_apart = !(is_named(self) || is_named(other)) || (was_here(self) && was_here(other));
         if !lay_apart || !self.is_led_since(zone, checkpoint, made_ms) {
             return None;
         }
-        let place = |held: &Self| state.place_on(zone.node(), &held.path).unwrap_or_default();
-        let (path, other) = (place(self), show_path(&place(other)));
-        let path = Path::new(OsStr::from_bytes(&path));
-        let link = path.ancestors().skip(1).find(|p| p.is_symlink()).unwrap_or(path);
+        let place = |held: &Self| live_path(state, zone.node(), &held.path).unwrap_or_default();
+        let (path, other) = (place(self), show_path(place(other).as_os_str().as_bytes()));
+        let link = path.ancestors().skip(1).find(|p| p.is_symlink()).unwrap_or(&path);
         let link = show_path(link.as_os_str().as_bytes());
         Some(format!(
             "the link {link} leads to where {other} lies, and one would replace the other: restore it with --to, or put \

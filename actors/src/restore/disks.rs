@@ -9,18 +9,18 @@ use std::path::{Path, PathBuf};
 use zoneward_consensus::model::{Source, SourceMounts};
 use zoneward_sectors::ids::SourceId;
 
-use crate::sources::folder::mounts::{
-    away, files_of, ground_of, in_words, is_blind, is_mounted, is_same_disk, memory_at, point, with_mounts,
-};
-use crate::sources::folder::{located};
 use crate::home::real;
 use crate::mounts::mounts;
+use crate::sources::files_of;
+use crate::sources::folder::located;
+use crate::sources::folder::mounts::{
+    away, ground_of, in_words, is_blind, is_mounted, is_same_disk, memory_at, point, with_mounts,
+};
+use crate::sources::folder::root_mount::RootMount;
 use crate::zone::Zone;
 
 /// Where systems keep what is not meant to last, if that is a file system of its own: no person's disk either.
 const SYSTEMS: [&str; 4] = ["/", "/run", "/dev/shm", "/tmp"];
-/// How the ground begins of what is a mount point itself.
-const MOUNTED: &str = "a mounted";
 
 /// A disk that held a source, or a part of it, and is not there.
 #[derive(Debug)]
@@ -30,11 +30,6 @@ pub(super) struct Missing {
     pub inside: Vec<u8>,
     pub was: String,
     pub now: String,
-}
-
-/// The file system's unique identity, if it has one.
-fn identity(g: &SourceMounts) -> Option<&str> {
-    g.mount.split_once(" (").map(|(_, identity)| identity.trim_end_matches(')'))
 }
 
 /// Whether such a file system has its identity wherever it is looked at. Some need a list of disks, which services may not see.
@@ -48,7 +43,8 @@ fn is_other(was: &SourceMounts, now: &SourceMounts, there: bool) -> bool {
     if let Some(same) = is_same_disk(was, now) {
         return !same;
     }
-    match (identity(was), identity(now)) {
+    let (before, after) = (RootMount::of(was), RootMount::of(now));
+    match (before.identity, after.identity) {
         _ if is_blind(was) => false,
         // A stick that was pulled out took its folder along.
         (Some(_), None) if !there => true,
@@ -56,7 +52,7 @@ fn is_other(was: &SourceMounts, now: &SourceMounts, there: bool) -> bool {
         // Of one in memory older releases wrote down nothing.
         (None, Some(known)) if is_always_known(known) && memory_at(now).is_none() => true,
         // Only edges tell.
-        _ => was.mount.starts_with(MOUNTED) && !(there && now.mount.starts_with(MOUNTED)),
+        _ => before.is_mount_point && !(there && after.is_mount_point),
     }
 }
 

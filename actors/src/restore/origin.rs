@@ -1,13 +1,11 @@
 //! Tells the sources that this device stored itself from all others. Only the first kind keeps its special rights.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
-use std::path::PathBuf;
 
 use zoneward_sectors::ids::SourceId;
 
 use crate::sources::folder::permitted::is_listed;
+use crate::sources::live_path;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -19,7 +17,7 @@ pub(crate) fn foreign(zone: &Zone, among: impl Iterator<Item = SourceId>) -> Res
         // A device that has left the zone is this one's predecessor only if its source was handed over.
         let is_heir = source.nodes == [me];
         let by_others = source.grounds.keys().any(|node| *node != me && (!is_heir || state.nodes.contains_key(node)));
-        let place = state.place_on(me, &source.path).map(|p| PathBuf::from(OsString::from_vec(p)));
+        let place = live_path(state, me, &source.path);
         let is_mine = source.is_on(me) || source.grounds.contains_key(&me);
         is_mine && !by_others && place.is_some_and(|place| is_listed(&allowed, &place))
     };

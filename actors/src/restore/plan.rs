@@ -21,6 +21,7 @@ use crate::copies::keyless::closed;
 use crate::home::real;
 use crate::paths::{absolute, is_within};
 use crate::restore::tree::{Branch, Extracted, below, branches, from_base, join, rebased};
+use crate::sources::live_path;
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::Opener;
@@ -145,8 +146,8 @@ fn layouts(zone: &Zone, catalogs: Catalogs<'_>, request: &RestoreRequest<'_>, al
     };
     let goes = |near: &Destination| near.at.as_ref().ok().cloned();
     let lies = |near: &Destination| {
-        let place = zone.state().place_on(zone.node(), &near.held.path)?;
-        (near.held.name == near.held.path).then(|| names::inside(&place))
+        let place = live_path(zone.state(), zone.node(), &near.held.path)?;
+        (near.held.name == near.held.path).then(|| names::inside(place.as_os_str().as_bytes()))
     };
     match &request.to {
         Some(dir) => vec![layout(real(dir), false, &goes), layout("/".into(), true, &lies)],

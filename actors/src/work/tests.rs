@@ -34,19 +34,8 @@ fn zone(dir: &Path, sources: usize) -> Zone {
         fs::create_dir(&path).unwrap();
         fs::write(path.join("file"), path.as_os_str().as_bytes()).unwrap();
         let source = Source {
-            id: SourceId::random(),
-            path: path.as_os_str().as_bytes().to_vec(),
-            priority: 0,
             copies: Some(2),
-            excludes: Vec::new(),
-            exclude_caches: false,
-            one_file_system: false,
-            added_ms: 0,
-            grounds: Default::default(),
-            last_entries: 0,
-            nodes: vec![zone.node()],
-            reading: Default::default(),
-            write_only: false,
+            ..Source::new(SourceId::random(), path.as_os_str().as_bytes().to_vec(), vec![zone.node()])
         };
         zone.propose(Command::PutSource { source }).unwrap();
     }

@@ -74,20 +74,6 @@ pub fn own_sources(nodes: u64, same_path: bool) -> impl Iterator<Item = Command>
 
 fn put_source(id: SourceId, path: String, priority: i32, nodes: Vec<NodeId>) -> Command {
     Command::PutSource {
-        source: Source {
-            id,
-            path: path.into_bytes(),
-            priority,
-            copies: None,
-            excludes: Vec::new(),
-            exclude_caches: true,
-            one_file_system: false,
-            added_ms: 0,
-            grounds: Default::default(),
-            last_entries: 0,
-            nodes,
-            reading: Default::default(),
-            write_only: false,
-        },
+        source: Source { priority, exclude_caches: true, ..Source::new(id, path.into_bytes(), nodes) },
     }
 }

@@ -253,8 +253,8 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::SetReading { source, reading } => {
             users::unlocked(c, *source)?;
             let s = c.state.sources.get_mut(source).ok_or(Refusal::Unknown("the source"))?;
-            if let Some(what) = reading.fault() {
-                return Err(Refusal::Range(what));
+            if let Some(fault) = reading.fault() {
+                return Err(Refusal::Range(fault.subject()));
             }
             s.reading.clone_from(reading);
             c.rows.insert(Row::Source(*source));
@@ -418,7 +418,7 @@ pub(crate) fn credentials_ok(sealed: &str) -> Applied {
 }
 
 fn put_source(c: &mut Change<'_>, source: &crate::model::Source) -> Applied {
-    if !crate::names::is_source_path(&source.path) {
+    if !source.name().is_valid() {
         return Err(Refusal::Range("the source's path"));
     }
     if !(-50..=50).contains(&source.priority) {
@@ -433,8 +433,8 @@ fn put_source(c: &mut Change<'_>, source: &crate::model::Source) -> Applied {
     if source.nodes.len() > crate::limits::NODES_MAX || source.nodes.iter().any(|n| c.state.device_name(*n).is_none()) {
         return Err(Refusal::Unknown("a node that is to read the source"));
     }
-    if let Some(what) = source.reading.fault() {
-        return Err(Refusal::Range(what));
+    if let Some(fault) = source.reading.fault() {
+        return Err(Refusal::Range(fault.subject()));
     }
     users::may_be(c, source)?;
     let mut record = source.clone();

@@ -9,7 +9,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use crate::model::{NodeId, Source, State};
-use crate::names::SCHEME;
+use crate::names::SourceName;
 
 /// The feature level from which two sources may have one path.
 pub const LEVEL: u32 = 2;
@@ -28,7 +28,7 @@ pub fn meet(a: &[u8], b: &[u8]) -> bool {
 pub fn split(name: &[u8]) -> Option<(&str, &[u8])> {
     let (first, path) = name.split_at_checked(name.iter().position(|b| *b == b'/').unwrap_or(name.len()))?;
     let label = std::str::from_utf8(first.strip_suffix(b":")?).ok()?;
-    (!name.starts_with(SCHEME.as_bytes())).then_some((label, if path.is_empty() { b"/" } else { path }))
+    (!SourceName::parse(name).has_scheme()).then_some((label, if path.is_empty() { b"/" } else { path }))
 }
 
 /// A name without its label.

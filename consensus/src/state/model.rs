@@ -362,6 +362,27 @@ pub struct Source {
     pub write_only: bool,
 }
 
+impl Source {
+    /// A source with the default settings that no backup has read. Without `nodes`, all nodes may read it.
+    pub fn new(id: SourceId, path: Vec<u8>, nodes: Vec<NodeId>) -> Self {
+        Self {
+            id,
+            path,
+            priority: 0,
+            copies: None,
+            excludes: Vec::new(),
+            exclude_caches: false,
+            one_file_system: false,
+            added_ms: 0,
+            grounds: BTreeMap::new(),
+            last_entries: 0,
+            nodes,
+            reading: ReadOptions::default(),
+            write_only: false,
+        }
+    }
+}
+
 /// The newest head.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Head {

@@ -1,7 +1,12 @@
-//! `dfs://name/…`: paths that lie at different places on different nodes. A table of the zone has the place of each
-//! name. Backups of such a source keep its dfs name, so that any node that has a place for the name can pack it.
+//! The names of sources: an absolute path, or `dfs://name/…`.
+//!
+//! A dfs path lies in a different folder on each node. A table of the zone has the folders of each name. Backups of
+//! such a source keep its dfs name, so that any node that has a folder for the name can pack it.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use zoneward_base::ids::NodeId;
@@ -9,8 +14,59 @@ use zoneward_base::ids::NodeId;
 use crate::limits::{NAME_LEN_MAX, PATH_LEN_MAX};
 use crate::model::{Source, State};
 
-/// The beginning of all such paths.
-pub const SCHEME: &str = "dfs://";
+const DFS_SCHEME: &str = "dfs://";
+
+/// The name of a source, or of a member in one, by its kind. The state and catalogs store it as bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SourceName<'a> {
+    /// Any text without a known scheme.
+    Path(&'a [u8]),
+    /// The text after `dfs://`.
+    Dfs(&'a [u8]),
+}
+
+impl<'a> SourceName<'a> {
+    /// Finds the kind of any text. [`Self::is_valid`] checks the rest.
+    pub fn parse(text: &'a [u8]) -> Self {
+        text.strip_prefix(DFS_SCHEME.as_bytes()).map_or(Self::Path(text), Self::Dfs)
+    }
+
+    /// Whether the name begins with `KIND://`, and so is no path of any device.
+    pub fn has_scheme(self) -> bool {
+        !matches!(self, Self::Path(_))
+    }
+
+    /// The key of a dfs path in the zone's table.
+    pub fn dfs_name(self) -> Option<&'a str> {
+        let Self::Dfs(rest) = self else { return None };
+        std::str::from_utf8(rest.split(|b| *b == b'/').next()?).ok()
+    }
+
+    /// The name as it is stored. A dfs path loses doubled slashes and those at its end. A path stays as it is.
+    pub fn normalised(self) -> Vec<u8> {
+        match self {
+            Self::Path(path) => path.to_vec(),
+            // Without its name the path stays invalid, so that it is refused later.
+            Self::Dfs(rest) if rest.starts_with(b"/") => [DFS_SCHEME.as_bytes(), rest].concat(),
+            Self::Dfs(rest) => {
+                let parts: Vec<&[u8]> = rest.split(|b| *b == b'/').filter(|p| !p.is_empty()).collect();
+                [DFS_SCHEME.as_bytes(), &parts.join(&b'/')].concat()
+            }
+        }
+    }
+
+    /// Whether a source may have this name: an absolute path, or a normalised dfs path.
+    pub fn is_valid(self) -> bool {
+        let fits = |scheme: &str, rest: &[u8]| !rest.contains(&0) && scheme.len() + rest.len() <= PATH_LEN_MAX;
+        match self {
+            Self::Path(path) => fits("", path) && path.starts_with(b"/"),
+            Self::Dfs(rest) => {
+                let good = |c: &[u8]| !c.is_empty() && c != b"." && c != b"..";
+                fits(DFS_SCHEME, rest) && self.dfs_name().is_some_and(is_name) && rest.split(|b| *b == b'/').all(good)
+            }
+        }
+    }
+}
 
 /// The places of one name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,65 +100,48 @@ pub fn is_place(path: &str) -> bool {
     path.len() <= PATH_LEN_MAX && !path.contains('\0') && (path == "/" || path.strip_prefix('/').is_some_and(parts))
 }
 
-/// Splits a dfs path into its name and the rest; `None` for every other path.
-fn split(path: &[u8]) -> Option<(&str, &[u8])> {
-    let after = path.strip_prefix(SCHEME.as_bytes())?;
-    let end = after.iter().position(|b| *b == b'/').unwrap_or(after.len());
-    let (name, rest) = after.split_at_checked(end)?;
-    Some((std::str::from_utf8(name).ok()?, rest.strip_prefix(b"/").unwrap_or(rest)))
+/// The path of a dfs name's top folder.
+pub fn dfs_path(name: &str) -> String {
+    [DFS_SCHEME, name].concat()
 }
 
-/// The name in a dfs path.
-pub fn name_of(path: &[u8]) -> Option<&str> {
-    split(path).map(|(name, _)| name)
-}
-
-/// Removes doubled slashes and those at the end from a dfs path. Every other path stays as it is.
-pub fn one_form(path: &[u8]) -> Vec<u8> {
-    let Some(rest) = path.strip_prefix(SCHEME.as_bytes()) else { return path.to_vec() };
-    // A path without a name stays wrong, so that it is refused later.
-    if rest.starts_with(b"/") {
-        return path.to_vec();
+/// The relative path of a name: the prefix of its members in a tar, and its place below the folder of a restore.
+pub fn inside(name: &[u8]) -> Vec<u8> {
+    match SourceName::parse(name) {
+        SourceName::Path(path) => path.strip_prefix(b"/").unwrap_or(path).to_vec(),
+        SourceName::Dfs(rest) => [b"dfs:/", rest].concat(),
     }
-    let parts: Vec<&[u8]> = rest.split(|b| *b == b'/').filter(|p| !p.is_empty()).collect();
-    [SCHEME.as_bytes(), &parts.join(&b'/')].concat()
 }
 
-/// True if a source may have this path: an absolute path, or a normalised dfs path.
-pub fn is_source_path(path: &[u8]) -> bool {
-    if path.contains(&0) || path.len() > PATH_LEN_MAX {
-        return false;
-    }
-    if path.starts_with(b"/") {
-        return true;
-    }
-    let good = |c: &[u8]| !c.is_empty() && c != b"." && c != b"..";
-    split(path).is_some_and(|(name, rest)| {
-        let slash = path.len() > SCHEME.len() + name.len();
-        is_name(name) && (!slash || rest.split(|b| *b == b'/').all(good))
-    })
-}
-
-/// A source's path in a tar, and below the directory that it is restored to: relative, without what makes it absolute.
-pub fn inside(path: &[u8]) -> Vec<u8> {
-    match path.strip_prefix(SCHEME.as_bytes()) {
-        Some(rest) => [b"dfs:/", rest].concat(),
-        None => path.strip_prefix(b"/").unwrap_or(path).to_vec(),
+impl Source {
+    pub fn name(&self) -> SourceName<'_> {
+        SourceName::parse(&self.path)
     }
 }
 
 impl State {
-    /// The place of a path on a node; `None` if its dfs name has no place there.
-    pub fn place_on(&self, node: NodeId, path: &[u8]) -> Option<Vec<u8>> {
-        let Some((name, rest)) = split(path) else { return Some(path.to_vec()) };
-        let at = self.policy.names.get(name)?.at(node)?;
-        let slash: &[u8] = if at.ends_with('/') || rest.is_empty() { b"" } else { b"/" };
-        Some([at.as_bytes(), slash, rest].concat())
+    /// The path of a name on a node; `None` if its dfs name is not mapped there. Other crates ask the source's kind.
+    pub fn place_on(&self, node: NodeId, name: &[u8]) -> Option<Vec<u8>> {
+        match SourceName::parse(name) {
+            SourceName::Path(path) => Some(path.to_vec()),
+            dfs @ SourceName::Dfs(rest) => {
+                let name = dfs.dfs_name()?;
+                let (at, below) = (self.policy.names.get(name)?.at(node)?, rest.get(name.len() + 1..).unwrap_or(&[]));
+                let slash: &[u8] = if at.ends_with('/') || below.is_empty() { b"" } else { b"/" };
+                Some([at.as_bytes(), slash, below].concat())
+            }
+        }
     }
 
-    /// True if a node has a place for a source's path.
+    /// The folder or file that a node reads for a source; `None` if the node is not one of its readers.
+    pub fn folder_read_by(&self, node: NodeId, source: &Source) -> Option<PathBuf> {
+        let place = self.place_on(node, &source.path).filter(|_| source.is_on(node))?;
+        Some(OsString::from_vec(place).into())
+    }
+
+    /// True unless the source has a dfs name that is not mapped on the node.
     pub(crate) fn has_place(&self, node: NodeId, source: &Source) -> bool {
-        name_of(&source.path).is_none_or(|n| self.policy.names.get(n).is_some_and(|m| m.at(node).is_some()))
+        source.name().dfs_name().is_none_or(|n| self.policy.names.get(n).is_some_and(|m| m.at(node).is_some()))
     }
 }
 
@@ -116,7 +155,7 @@ mod tests {
     #[test]
     fn each_dfs_path_has_one_valid_form() {
         for good in ["/", "/a b/c", "dfs://media", "dfs://media/photos", "dfs://m-1_x.y/a b/ü"] {
-            assert!(is_source_path(good.as_bytes()), "{good}");
+            assert!(SourceName::parse(good.as_bytes()).is_valid(), "{good}");
         }
         for bad in [
             "",
@@ -134,7 +173,7 @@ mod tests {
             "/a\0b",
             "http://media",
         ] {
-            assert!(!is_source_path(bad.as_bytes()), "{bad}");
+            assert!(!SourceName::parse(bad.as_bytes()).is_valid(), "{bad}");
         }
         for (given, one) in [
             ("dfs://media/", "dfs://media"),
@@ -143,7 +182,7 @@ mod tests {
             ("dfs:///a/", "dfs:///a/"),
             ("/a//b/", "/a//b/"),
         ] {
-            assert_eq!(one_form(given.as_bytes()), one.as_bytes());
+            assert_eq!(SourceName::parse(given.as_bytes()).normalised(), one.as_bytes());
         }
         assert_eq!(inside(b"dfs://media/photos"), b"dfs:/media/photos");
         assert_eq!((inside(b"/a/b"), inside(b"/")), (b"a/b".to_vec(), Vec::new()));
@@ -151,6 +190,14 @@ mod tests {
             [("/", true), ("/mnt/a", true), ("mnt", false), ("/mnt/", false), ("/a/../b", false), ("", false)]
         {
             assert_eq!(is_place(place), good, "{place}");
+        }
+    }
+
+    #[test]
+    fn the_limit_of_a_name_counts_its_scheme() {
+        for start in ["/", "dfs://media/"] {
+            let of_len = |len: usize| SourceName::parse(format!("{start:a<len$}").as_bytes()).is_valid();
+            assert!(of_len(PATH_LEN_MAX) && !of_len(PATH_LEN_MAX + 1), "{start}");
         }
     }
 
@@ -174,6 +221,8 @@ mod tests {
         s::done(&mut state, 900, &s::put_source(8, b"dfs://share/a", 1));
         let source = state.sources[&s::source(8)].clone();
         assert!(state.can_read(me, &source) && !state.can_read(other, &source));
+        assert_eq!(state.folder_read_by(me, &source), Some("/mnt/share/a".into()));
+        assert_eq!(state.folder_read_by(me, &Source { nodes: vec![other], ..source }), None);
         assert_eq!(say(&mut state, "share", None, Some("/")), Outcome::Done);
         assert_eq!(place(&state, other, "dfs://share/a"), Some("/a".into()));
         assert_eq!(place(&state, me, "dfs://share"), Some("/mnt/share".into()), "what is said of one node goes before");

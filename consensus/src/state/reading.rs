@@ -61,6 +61,27 @@ impl SnapshotKind {
     }
 }
 
+/// The invalid part of [`ReadOptions`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadFault {
+    /// A command is empty, too long, or has a NUL.
+    Command,
+    TimeLimit,
+    /// Only one of [`SnapshotKind::Command`] and its command is set.
+    SnapshotCommand,
+}
+
+impl ReadFault {
+    /// The words for the part in a refusal.
+    pub fn subject(self) -> &'static str {
+        match self {
+            Self::Command => "a command of the source",
+            Self::TimeLimit => "the time limit of the source's commands",
+            Self::SnapshotCommand => "the snapshot's command",
+        }
+    }
+}
+
 impl ReadOptions {
     /// The commands, each with its purpose.
     pub fn commands(&self) -> impl Iterator<Item = (&'static str, &str)> {
@@ -69,16 +90,16 @@ impl ReadOptions {
     }
 
     /// The first invalid field, if there is one.
-    pub fn fault(&self) -> Option<&'static str> {
+    pub fn fault(&self) -> Option<ReadFault> {
         let bad = |c: &str| c.trim().is_empty() || c.len() > HOOK_LEN_MAX || c.contains('\0');
         if self.commands().any(|(_, c)| bad(c)) {
-            return Some("a command of the source");
+            return Some(ReadFault::Command);
         }
         if !(1..=HOOK_S_MAX).contains(&self.limit_s) {
-            return Some("the time limit of the source's commands");
+            return Some(ReadFault::TimeLimit);
         }
         if (self.snapshot == SnapshotKind::Command) != self.snapshot_command.is_some() {
-            return Some("the snapshot's command");
+            return Some(ReadFault::SnapshotCommand);
         }
         None
     }
@@ -101,13 +122,25 @@ mod tests {
         let with = |r: ReadOptions| r.fault();
         let long = "x".repeat(HOOK_LEN_MAX + 1);
         for bad in ["", "  ", "a\0b", long.as_str()] {
-            assert!(with(ReadOptions { before: Some(bad.into()), ..ReadOptions::default() }).is_some());
-            assert!(with(ReadOptions { after: Some(bad.into()), ..ReadOptions::default() }).is_some());
+            assert_eq!(
+                with(ReadOptions { before: Some(bad.into()), ..ReadOptions::default() }),
+                Some(ReadFault::Command)
+            );
+            assert_eq!(
+                with(ReadOptions { after: Some(bad.into()), ..ReadOptions::default() }),
+                Some(ReadFault::Command)
+            );
         }
-        assert!(with(ReadOptions { limit_s: 0, ..ReadOptions::default() }).is_some());
-        assert!(with(ReadOptions { limit_s: HOOK_S_MAX + 1, ..ReadOptions::default() }).is_some());
-        assert!(with(ReadOptions { snapshot: SnapshotKind::Command, ..ReadOptions::default() }).is_some());
-        assert!(with(ReadOptions { snapshot_command: Some("make".into()), ..ReadOptions::default() }).is_some());
+        assert_eq!(with(ReadOptions { limit_s: 0, ..ReadOptions::default() }), Some(ReadFault::TimeLimit));
+        assert_eq!(with(ReadOptions { limit_s: HOOK_S_MAX + 1, ..ReadOptions::default() }), Some(ReadFault::TimeLimit));
+        assert_eq!(
+            with(ReadOptions { snapshot: SnapshotKind::Command, ..ReadOptions::default() }),
+            Some(ReadFault::SnapshotCommand)
+        );
+        assert_eq!(
+            with(ReadOptions { snapshot_command: Some("make".into()), ..ReadOptions::default() }),
+            Some(ReadFault::SnapshotCommand)
+        );
         let command = ReadOptions {
             snapshot: SnapshotKind::Command,
             snapshot_command: Some("make".into()),

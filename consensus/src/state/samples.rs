@@ -94,19 +94,10 @@ pub fn add_target(n: u8, domain: Option<&str>) -> Command {
 
 pub fn put_source(n: u8, path: &[u8], priority: i32) -> Command {
     let source = Source {
-        id: source(n),
-        path: path.to_vec(),
         priority,
-        copies: None,
         excludes: vec!["*.tmp".into()],
         exclude_caches: true,
-        one_file_system: false,
-        added_ms: 0,
-        grounds: Default::default(),
-        last_entries: 0,
-        nodes: Vec::new(),
-        reading: ReadOptions::default(),
-        write_only: false,
+        ..Source::new(source(n), path.to_vec(), Vec::new())
     };
     Command::PutSource { source }
 }

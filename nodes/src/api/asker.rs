@@ -3,10 +3,10 @@
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpMessage, HttpRequest};
-use zoneward_actors::sources::allowed::is_allowed_for_setup;
 use zoneward_actors::home::HomeError;
 use zoneward_actors::home::consent::Consent;
 use zoneward_actors::log::chain;
+use zoneward_actors::sources::allowed::is_allowed_for_setup;
 use zoneward_sectors::ids::Digest;
 
 use super::changes::aside;

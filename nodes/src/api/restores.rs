@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use zoneward_actors::node::Node;
 use zoneward_actors::node::restore_queue::{Ask, PATHS_MAX, check_new, folder_around, held_paths};
 use zoneward_consensus::model::{Source, State};
-use zoneward_consensus::names::SCHEME;
+use zoneward_consensus::names::SourceName;
 use zoneward_sectors::extract::Overwrite;
 use zoneward_sectors::ids::{NodeId, RestoreId};
 
@@ -163,7 +163,7 @@ fn ask_of(node: &Arc<Node>, state: &State, new: &NewRestore) -> Result<Ask, Prob
 /// The names under which device `me` shows a requested path.
 fn names_of(state: &State, me: NodeId, sources: &[&Source], text: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     let (device, path) = device_and_path(state, text);
-    let is_absolute = path.starts_with(b"/") || path.starts_with(SCHEME.as_bytes());
+    let is_absolute = path.starts_with(b"/") || SourceName::parse(path).has_scheme();
     if !is_absolute || path.contains(&0) || path.split(|b| *b == b'/').any(|c| c == b"." || c == b"..") {
         return Err("an absolute path without . and ..".into());
     }

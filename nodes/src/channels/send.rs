@@ -9,8 +9,8 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use zoneward_actors::sources::{allowed, run};
 use zoneward_actors::log::chain;
+use zoneward_actors::sources::{allowed, run};
 use zoneward_sectors::kernel::memory_file;
 
 use super::{Undelivered, Way};

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
-use zoneward_consensus::names::{SCHEME, is_name, is_place};
+use zoneward_consensus::names::{SourceName, dfs_path, is_name, is_place};
 
 use super::{absolute, node_by_name, open};
 use crate::cli::{DfsCommand, Global};
@@ -24,16 +24,21 @@ pub fn dfs(g: &Global, out: Out, command: DfsCommand) -> Result<i32, Failure> {
             let old = mapped.and_then(|m| node.map_or(m.everywhere.as_ref(), |id| m.nodes.get(&id))).cloned();
             zone.propose(Command::MapName { name: name.clone(), node, path: Some(path.clone()) })?;
             if let Some(old) = old.filter(|old| *old != path) {
-                out.warn(format!("{} no longer lies at {old}", [SCHEME, &name].concat()));
+                out.warn(format!("{} no longer lies at {old}", dfs_path(&name)));
             }
-            Some(format!("{SCHEME}{name} lies at {path} {}", if node.is_some() { "there" } else { "on all nodes" }))
+            Some(format!(
+                "{} lies at {path} {}",
+                dfs_path(&name),
+                if node.is_some() { "there" } else { "on all nodes" }
+            ))
         }
         DfsCommand::Unmap { name, node } => {
             let name = plain(&name)?;
             let node = one(zone.state(), &node)?;
             zone.propose(Command::MapName { name: name.clone(), node, path: None })?;
             Some(format!(
-                "{SCHEME}{name} is forgotten {}",
+                "{} is forgotten {}",
+                dfs_path(&name),
                 if node.is_some() { "there" } else { "on nodes that have no path of their own for it" }
             ))
         }
@@ -57,17 +62,21 @@ fn list(out: Out, state: &State) {
     })).collect::<Vec<_>>()}));
     for (name, m) in names {
         if let Some(path) = &m.everywhere {
-            out.answer(format!("{SCHEME}{name:<12} {path}"));
+            out.answer(format!("{:<18} {path}", dfs_path(name)));
         }
         for (id, path) in &m.nodes {
-            out.answer(format!("{SCHEME}{name:<12} {path}  on {}", node(id)));
+            out.answer(format!("{:<18} {path}  on {}", dfs_path(name), node(id)));
         }
     }
 }
 
 /// A name, with or without the scheme.
 fn plain(text: &str) -> Result<String, Failure> {
-    let name = text.strip_prefix(SCHEME).unwrap_or(text).trim_end_matches('/');
+    let name = match SourceName::parse(text.as_bytes()) {
+        SourceName::Dfs(rest) => String::from_utf8_lossy(rest),
+        _ => text.into(),
+    };
+    let name = name.trim_end_matches('/');
     if is_name(name) {
         return Ok(name.to_owned());
     }

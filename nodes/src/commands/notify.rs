@@ -9,10 +9,10 @@ use std::io::IsTerminal;
 
 use hyper::Method;
 use serde_json::{Value, json};
-use zoneward_actors::sources::allowed;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::log::chain;
 use zoneward_actors::places::Places;
+use zoneward_actors::sources::allowed;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::secrets::keepers;
 use zoneward_sectors::ids::NodeId;

@@ -11,18 +11,18 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use zoneward_actors::sources::devices_of;
-use zoneward_actors::sources::folder::permitted::{is_permitted, note_share};
 use zoneward_actors::sources::allowed;
+use zoneward_actors::sources::devices_of;
 use zoneward_actors::sources::folder::mounts::share_of;
-use zoneward_actors::sources::folder::rules::{own_place};
+use zoneward_actors::sources::folder::permitted::{is_permitted, note_share};
+use zoneward_actors::sources::{self, Here};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::{CommandError, ZoneError};
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, Source, Standing, TaskState};
-use zoneward_consensus::names;
-use zoneward_consensus::reading::{ReadOptions, SnapshotKind};
+use zoneward_consensus::names::SourceName;
+use zoneward_consensus::reading::{ReadFault, ReadOptions, SnapshotKind};
 use zoneward_sectors::glob::{Excludes, PatternError};
 use zoneward_sectors::ids::{NodeId, SourceId};
 
@@ -192,8 +192,8 @@ fn has_taken(c: &Checkpoint, source: SourceId) -> bool {
 /// Makes a path a source, or changes the settings of one. A dry run changes only what [`put_back`] can undo.
 pub(crate) fn remember(zone: &mut Zone, a: &SourceArgs, dry_run: bool) -> Result<Remembered, Failure> {
     if let Some(name) = dfs_name(&a.path) {
-        let raw = names::one_form(a.path.as_os_str().as_bytes());
-        if !names::is_source_path(&raw) || !zone.state().policy.names.contains_key(&name) {
+        let raw = SourceName::parse(a.path.as_os_str().as_bytes()).normalised();
+        if !SourceName::parse(&raw).is_valid() || !zone.state().policy.names.contains_key(&name) {
             return Err(Failure::new(
                 table::BAD_DFS_NAME,
                 format!("{} is not a dfs name that the zone knows", a.path.display()),
@@ -231,9 +231,10 @@ pub(crate) fn remember(zone: &mut Zone, a: &SourceArgs, dry_run: bool) -> Result
 fn path_here(zone: &Zone, typed: &Path) -> Result<PathBuf, Failure> {
     let (path, note) = paths::kept(zone.state(), zone.node(), typed)?;
     note.iter().for_each(|n| crate::output::tell(&format!("warning: {n}")));
-    if let Some(why) = own_place(zone.home.dir(), &path)? {
-        return Err(ZoneError::OwnSource { path, why }.into());
-    }
+    sources::check(
+        Here::of(zone),
+        &Source::new(SourceId::default(), path.as_os_str().as_bytes().to_vec(), Vec::new()),
+    )?;
     for target in paths::targets_met(zone.state(), &path, |t| !zone.not_at_hand().any(|u| u.target == t)) {
         let path = path.display();
         crate::output::tell(&format!(
@@ -301,7 +302,7 @@ fn propose(zone: &mut Zone, source: Source, dry_run: bool) -> Result<(), Failure
 
 /// The name, if it is a dfs path.
 fn dfs_name(path: &Path) -> Option<String> {
-    names::name_of(path.as_os_str().as_bytes()).map(str::to_owned)
+    SourceName::parse(path.as_os_str().as_bytes()).dfs_name().map(str::to_owned)
 }
 
 /// Refuses invalid patterns.
@@ -385,19 +386,14 @@ fn put(
     let before = old.as_ref().map(|s| s.excludes.clone()).unwrap_or_default();
     let (excludes, notes) = excludes(&before, &a.rules, patterns)?;
     let mut source = Source {
-        id: old.as_ref().map_or_else(SourceId::random, |s| s.id),
-        path,
         priority: a.priority.or(old.as_ref().map(|s| s.priority)).unwrap_or(0),
         copies: a.copies.or(old.as_ref().and_then(|s| s.copies)),
         excludes,
         exclude_caches: a.rules.exclude_caches.unwrap_or(old.as_ref().is_some_and(|s| s.exclude_caches)),
         one_file_system: a.rules.one_file_system.unwrap_or(old.as_ref().is_some_and(|s| s.one_file_system)),
-        added_ms: 0,
-        grounds: Default::default(),
-        last_entries: 0,
-        nodes,
         reading,
         write_only: !a.zone_readable && (a.write_only || old.as_ref().is_some_and(|s| s.write_only)),
+        ..Source::new(old.as_ref().map_or_else(SourceId::random, |s| s.id), path, nodes)
     };
     note_share(zone.state(), zone.node(), &mut source);
     make_way(zone, &source, dry_run)?;
@@ -464,10 +460,10 @@ fn reading_of(mut r: ReadOptions, a: &ReadingArgs) -> Result<ReadOptions, Failur
     }
     match r.fault() {
         None => Ok(r),
-        Some("the snapshot's command") => {
+        Some(ReadFault::SnapshotCommand) => {
             Err(Failure::new(table::BAD_HOOK, "--snapshot command and --snapshot-command CMD go together"))
         }
-        Some(what) => Err(Failure::new(table::BAD_HOOK, format!("{what} cannot be used"))
+        Some(fault) => Err(Failure::new(table::BAD_HOOK, format!("{} cannot be used", fault.subject()))
             .why(format!("it may have at most {} bytes", zoneward_consensus::limits::HOOK_LEN_MAX))),
     }
 }

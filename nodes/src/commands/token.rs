@@ -1,7 +1,7 @@
 //! `token`: tokens for the REST API.
 
-use zoneward_actors::sources::allowed::allow_for_setup;
 use zoneward_actors::clock::now_ms;
+use zoneward_actors::sources::allowed::allow_for_setup;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Scope, Token};

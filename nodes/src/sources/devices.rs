@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use zoneward_actors::sources::devices_of;
 use zoneward_actors::node::NodeReport;
+use zoneward_actors::sources::devices_of;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::devices::{self, Ambiguous};
 use zoneward_consensus::model::{Source, Standing, State};

@@ -5,11 +5,11 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::sources::folder::link::follow;
-use zoneward_actors::sources::folder::{not_storable};
 use zoneward_actors::home::real;
 use zoneward_actors::log::chain;
 use zoneward_actors::mounts::probe::refuse_silent;
+use zoneward_actors::sources::folder::link::follow;
+use zoneward_actors::sources::folder::not_storable;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::{Source, State, Target};
 use zoneward_sectors::ids::{NodeId, TargetId};

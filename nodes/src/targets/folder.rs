@@ -1,7 +1,5 @@
 //! Doubts about a folder that is to become a target. It may pass every test, and yet lie on the wrong disk.
 
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
 use zoneward_actors::home::real;
@@ -72,8 +70,7 @@ pub fn of_place(folder: &Path) -> Vec<Doubt> {
 /// All doubts about a folder of the node `me`, the worst first.
 pub fn doubts(folder: &Path, home: &Path, state: &State, me: NodeId) -> Vec<Doubt> {
     let (mut all, folder) = (of_place(folder), real(folder));
-    let own = state.sources.values().filter(|s| s.is_on(me)).filter_map(|s| state.place_on(me, &s.path));
-    let sources: Vec<PathBuf> = own.map(|path| OsString::from_vec(path).into()).collect();
+    let sources: Vec<PathBuf> = state.sources.values().filter_map(|s| state.folder_read_by(me, s)).collect();
     let there = folder.ancestors().find(|above| above.exists()).unwrap_or(&folder);
     let near = on_disk_of(there, &sources);
     // Only a source on the folder's own disk is touched: another may be a share that does not answer.

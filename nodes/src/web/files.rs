@@ -12,6 +12,7 @@ use std::time::Duration;
 use actix_web::get;
 use actix_web::web::Data;
 use maud::{Markup, html};
+use zoneward_consensus::names::SourceName;
 
 #[cfg(test)]
 pub use self::examples::examples;
@@ -75,9 +76,10 @@ pub fn exact(fields: &Fields, key: &str) -> Option<String> {
 
 /// The folder around a path, and the path's last name.
 pub fn parted(path: &str) -> (&str, &str) {
+    let is_scheme = |above: &str| SourceName::parse(path.as_bytes()).has_scheme() && !above.contains("//");
     match path.rsplit_once('/') {
         Some(("", last)) if !last.is_empty() => ("/", last),
-        Some((above, last)) if above != "dfs:/" && !last.is_empty() => (above, last),
+        Some((above, last)) if !is_scheme(above) && !last.is_empty() => (above, last),
         _ => ("/", path),
     }
 }

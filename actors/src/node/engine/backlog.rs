@@ -6,13 +6,10 @@ use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, Source, State, TaskState};
 use zoneward_sectors::ids::{NodeId, SourceId};
 
-use crate::sources::folder::permitted::to_read;
-use crate::sources::survey::{Base, Compare};
-use crate::sources::folder::rules::{Rules, left_out};
-use crate::sources::folder::scan::{survey};
 use crate::clock::now_ms;
-use crate::mounts::probe::refuse_silent;
 use crate::node::Node;
+use crate::sources::survey::{Base, Compare};
+use crate::sources::{self, Here, Pass, Purpose};
 use crate::zone::errors::ZoneError;
 use crate::zone::{Authority, Zone};
 
@@ -68,22 +65,19 @@ pub fn look(node: &Arc<Node>, id: SourceId) -> Result<Option<Backlog>, ZoneError
     let state = node.view();
     let Some(source) = state.sources.get(&id) else { return Ok(None) };
     let unknown = || Ok(Some(Backlog { source: id, bytes: None, files: 0, at_ms: now_ms() }));
-    let live = match to_read(&zone, source) {
+    match sources::admit(Here::of(&zone), source) {
         Err(ZoneError::PathNotAllowed { .. }) => return unknown(),
-        live => live?,
-    };
-    let left_out = left_out(source)?;
-    refuse_silent(&live, &|inside| left_out(inside, true), source.one_file_system, &node.stop)?;
+        admitted => admitted?,
+    }
     let opener = zone.opener();
     // No comparison is possible if only the owner can read the catalog and this node has not cached it.
     if !zone.catalogs(&opener).are_open(&state.base_chain(id, CheckpointKind::Incremental)) {
         return unknown();
     }
     let entries = zone.catalogs(&opener).entries(&state.base_chain(id, CheckpointKind::Incremental))?;
-    let base = Base { entries, gone: Arc::default() };
-    let rules = Rules::of(&zone, source, &live)?;
-    let found = survey(&rules, &live, &live, base, Compare::Changes, node.threads_now(), &node.stop)?;
-    let counts = found.scanned.counts;
+    let base = Base { entries, gone: Arc::default(), compare: Compare::Changes };
+    let pass = Pass { zone: &zone, purpose: Purpose::Backlog, allow_empty: true, stop: &node.stop };
+    let counts = sources::prepare(pass, source)?.survey(base, node.threads_now(), &node.stop)?.scanned.counts;
     let (bytes, files) = (Some(counts.changed_bytes), counts.new + counts.changed);
     Ok(Some(Backlog { source: id, bytes, files, at_ms: now_ms() }))
 }
@@ -95,19 +89,12 @@ mod tests {
 
     fn source(i: u8, nodes: &[u8]) -> Source {
         Source {
-            id: SourceId([i; 16]),
-            path: format!("/{i}").into_bytes(),
-            priority: 0,
-            copies: None,
-            excludes: Vec::new(),
-            exclude_caches: false,
-            one_file_system: false,
             added_ms: 1000,
-            grounds: Default::default(),
-            last_entries: 0,
-            nodes: nodes.iter().map(|n| NodeId([*n; 16])).collect(),
-            reading: Default::default(),
-            write_only: false,
+            ..Source::new(
+                SourceId([i; 16]),
+                format!("/{i}").into_bytes(),
+                nodes.iter().map(|n| NodeId([*n; 16])).collect(),
+            )
         }
     }
 

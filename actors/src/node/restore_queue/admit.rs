@@ -11,10 +11,10 @@ use zoneward_sectors::ids::NodeId;
 use zoneward_targets::Url;
 
 use super::{Ask, WAITING_MAX};
-use crate::sources::folder::{located};
 use crate::home::{real, target_around};
 use crate::node::Node;
 use crate::paths::is_within;
+use crate::sources::folder::located;
 
 /// Why a restore is not taken.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

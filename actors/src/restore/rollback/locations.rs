@@ -4,8 +4,8 @@
 //! holds the link too. A source that is rolled back alone follows links, as its backups do. If they lead to another
 //! source, it is left unchanged and reported.
 
-use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use zoneward_consensus::model::Source;
@@ -14,10 +14,11 @@ use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::entry::{Entry, Kind, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
-use crate::sources::folder::link::{Led, follow};
 use crate::log::chain;
 use crate::restore::tree::{Region, region};
 use crate::restore::{Held, origin, sources_of};
+use crate::sources::folder::link::{Led, follow};
+use crate::sources::live_path;
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::Opener;
@@ -73,7 +74,7 @@ impl<'a> Locations<'a> {
         let later: Vec<Held> = later.map(empty).collect();
         held.extend(later);
         let lying = |held: Held| {
-            let name = PathBuf::from(OsString::from_vec(state.place_on(zone.node(), &held.path)?));
+            let name = live_path(state, zone.node(), &held.path)?;
             let led = follow(&name).map_err(|e| chain(&e));
             Some(Location { held, name, led, at: None, stays: None })
         };

@@ -1,7 +1,7 @@
 //! Plans a rollback: the sources that it covers on this node, their places and sizes, and why others are left out.
 
 use std::collections::BTreeSet;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,15 +21,16 @@ use super::journal::{Attributes, Bytes, Step, Swap};
 use super::locations::{Location, Locations};
 use super::logs::{keep_with_databases, logs_of};
 use super::room::{Needs, Short, short};
-use crate::sources::folder::mounts::{away, files_of, ground_of, in_words, mounts_in, on_other};
-use crate::sources::folder::rules::{left_out};
-use crate::sources::folder::link::as_led;
-use crate::sources::folder::own::is_of_rollback;
 use crate::copies::keyless::closed;
 use crate::home::real;
 use crate::mounts::probe::silent_in;
 use crate::paths::FOLDER_PREFIX;
 use crate::restore::{Held, sources_of};
+use crate::sources::folder::link::as_led;
+use crate::sources::folder::mounts::{away, ground_of, in_words, mounts_in, on_other};
+use crate::sources::folder::own::is_of_rollback;
+use crate::sources::folder::rules::left_out;
+use crate::sources::{files_of, live_path};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -147,7 +148,7 @@ pub fn outlook(zone: &Zone, checkpoint: CheckpointId) -> Result<Outlook, Rollbac
     }
     let is_here = |l: &Left| state.sources.get(&l.source).is_some_and(|s| s.is_on(zone.node()));
     for left in out.left.iter_mut().filter(|l| l.why == LeftWhy::NotHeld && is_here(l)) {
-        let place = state.place_on(zone.node(), &left.path).map(|at| real(&PathBuf::from(OsString::from_vec(at))));
+        let place = live_path(state, zone.node(), &left.path).map(|at| real(&at));
         let with = place.and_then(|place| around.iter().find(|(o, swap)| takes_along(&o.real, swap, &place)));
         left.why = with.map_or(LeftWhy::NotHeld, |(o, _)| LeftWhy::Along(o.source.path.clone()));
     }
@@ -241,8 +242,7 @@ fn look(
     let swap = Swap { after, files: counts.files, bytes: counts.bytes, ..swap };
     let task = task_of(zone.state(), checkpoint, c.source.id);
     let mut notes = notes(c.source, &swap, task);
-    let place = zone.state().place_on(zone.node(), &c.source.path);
-    if place.is_some_and(|place| Path::new(OsStr::from_bytes(&place)).is_symlink()) {
+    if live_path(zone.state(), zone.node(), &c.source.path).is_some_and(|place| place.is_symlink()) {
         notes.push(format!("it is a link, and its current destination goes back: {}", c.real.display()));
     }
     Ok(Ok(Planned { swap, as_of_ms: task.map_or(0, |t| t.as_of_ms), notes, needs: counts.needs }))

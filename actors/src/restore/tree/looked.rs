@@ -9,7 +9,7 @@ use zoneward_sectors::shown::show_path;
 use zoneward_sectors::walk::Filter;
 
 use crate::path_warnings::is_cut;
-use crate::sources::folder::rules::{left_out};
+use crate::sources::folder::rules::left_out;
 
 /// When a source was read, and by which checkpoint: time stands still where a clock was ahead.
 pub(super) type Moment = (u64, Option<u64>);

@@ -7,7 +7,7 @@ use zoneward_sectors::entry::{Entry, Kind, Meta, Stamp};
 use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::*;
-use crate::sources::folder::rules::{left_out};
+use crate::sources::folder::rules::left_out;
 
 fn entry(path: &str, kind: Kind, size: u64) -> Entry {
     let (mtime, ctime) = (Stamp::default(), Stamp::default());
@@ -18,19 +18,8 @@ fn entry(path: &str, kind: Kind, size: u64) -> Entry {
 
 fn source(path: &str, excludes: &[&str]) -> Source {
     Source {
-        id: SourceId::random(),
-        path: path.into(),
-        priority: 0,
-        copies: None,
         excludes: excludes.iter().map(|e| (*e).to_owned()).collect(),
-        exclude_caches: false,
-        one_file_system: false,
-        added_ms: 0,
-        grounds: Default::default(),
-        last_entries: 0,
-        nodes: vec![NodeId([1; 16])],
-        reading: Default::default(),
-        write_only: false,
+        ..Source::new(SourceId::random(), path.into(), vec![NodeId([1; 16])])
     }
 }
 

@@ -37,6 +37,7 @@ use crate::home::kits;
 use crate::home::{Home, io_at};
 use crate::restore::tree::region_of;
 use crate::restore::{Held, sources_of};
+use crate::sources::live_path;
 use crate::work::foreground;
 use crate::zone::errors::ZoneError;
 use crate::zone::init::{TargetAccess, clear_unfinished, create_target, put_owner_key};
@@ -154,19 +155,14 @@ fn without_the_zone(source: Source) -> Source {
         source;
     let snapshot = if reading.snapshot == SnapshotKind::Command { SnapshotKind::Auto } else { reading.snapshot };
     Source {
-        id,
-        path,
         priority,
         copies,
         excludes,
         exclude_caches,
         one_file_system,
-        added_ms: 0,
-        grounds: Default::default(),
-        last_entries: 0,
-        nodes: Vec::new(),
         reading: ReadOptions { snapshot, ..ReadOptions::default() },
         write_only,
+        ..Source::new(id, path, Vec::new())
     }
 }
 
@@ -381,8 +377,8 @@ fn secrets_in(zone: &Zone, checkpoint: CheckpointId, held: &Held) -> Result<Secr
     for told in region_of(zone, &zone.opener(), checkpoint, held)? {
         finder.see(&told?.entry.path);
     }
-    let place = zone.state().place_on(zone.node(), &held.path).unwrap_or_else(|| held.path.clone());
-    let place = Path::new(OsStr::from_bytes(&place));
+    let place = live_path(zone.state(), zone.node(), &held.path);
+    let place = place.as_deref().unwrap_or(Path::new(OsStr::from_bytes(&held.path)));
     let kits = kits::noted(zone.home.dir())?.into_iter();
     let kits = kits.filter_map(|kit| Some(kit.strip_prefix(place).ok()?.as_os_str().as_bytes().to_vec()));
     let all = homes::around(place).is_some_and(|home| home != place);

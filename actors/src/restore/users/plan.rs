@@ -245,7 +245,7 @@ fn place_one(
     let was = &o.name;
     let place = match asked.at.get(was) {
         Some(p) => real_parent(p),
-        None if names::name_of(was).is_some() => {
+        None if names::SourceName::parse(was).has_scheme() => {
             said.clashes.push(format!("{} needs a place here: --at {0}=PATH", shown(was)));
             return None;
         }
@@ -259,20 +259,15 @@ fn place_one(
         o.source.clone();
     let reading = ReadOptions { snapshot: reading.snapshot, ..ReadOptions::default() };
     let source = Source {
-        id: SourceId::random(),
-        path: place.into_os_string().into_vec(),
         priority,
         copies,
         excludes,
         exclude_caches,
         one_file_system,
-        added_ms: 0,
-        grounds: Default::default(),
-        last_entries: 0,
-        nodes: vec![node],
         // Commands of another machine are not taken, whatever the export says.
         reading: if reading.fault().is_some() { ReadOptions::default() } else { reading },
         write_only,
+        ..Source::new(SourceId::random(), place.into_os_string().into_vec(), vec![node])
     };
     let lowered = granted.lowered(source.clone());
     if lowered.priority != source.priority {

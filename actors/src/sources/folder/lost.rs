@@ -9,10 +9,11 @@ use zoneward_consensus::model::{CheckpointKind, Source};
 use zoneward_sectors::walk::Filter;
 
 use super::link::{as_led, follow_on};
-use super::{place_of, source_path};
-use crate::sources::folder::mounts::{away, files_of, ground_of, holds, is_mounted, point};
+use super::place_of;
 use crate::mounts::probe::{Shares, is_read};
 use crate::paths::typed;
+use crate::sources::folder::mounts::{away, ground_of, holds, is_mounted, point};
+use crate::sources::{files_of, source_path};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -63,8 +64,8 @@ fn mounts_in(zone: &Zone, source: &Source, live: &Path, left_out: &Filter) -> Re
     Ok(lost.map(|b| Lost { path: point(b).0.into(), why: why(), mount: Some(b.clone()) }).collect())
 }
 
-/// Those of these folders in a source in which something was stored. All, if nobody can tell here.
-fn stored_in(zone: &Zone, source: &Source, mut folders: BTreeSet<String>) -> BTreeSet<String> {
+/// Those of these folders in a source in which something was stored. All, if the catalog cannot be read here.
+pub(super) fn stored_in(zone: &Zone, source: &Source, mut folders: BTreeSet<String>) -> BTreeSet<String> {
     if folders.is_empty() {
         return folders;
     }

@@ -13,12 +13,12 @@ use std::sync::Arc;
 
 use rustix::fs::{AtFlags, statvfs};
 use zoneward_consensus::limits::MOUNTS_MAX;
-use zoneward_consensus::model::{SourceMounts, State};
+use zoneward_consensus::model::SourceMounts;
 use zoneward_sectors::entry::Kind;
-use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::kernel;
 use zoneward_sectors::walk::{Found, OWN_MOUNTS, Walk, WalkOptions};
 
+use super::root_mount::RootMount;
 use crate::home::real;
 use crate::mounts::birth::Birth;
 use crate::mounts::probe::silent_in;
@@ -31,9 +31,6 @@ const BY_UUID: &str = "/dev/disk/by-uuid";
 const IN_MEMORY: [&str; 2] = ["ramfs", "tmpfs"];
 /// Stands between the kind of such a file system and its place.
 const AT: &str = " at ";
-
-/// The kind of a ground that is no mount point.
-const PLAIN: &str = "a plain directory";
 
 /// Ends the name of a folder that something was mounted on which does not last, such as `tmpfs`.
 const PASSING: char = '/';
@@ -84,8 +81,7 @@ pub fn share_of(path: &Path) -> Option<String> {
 
 /// Whether a ground lies on a share, as [`share_of`] names it.
 pub(crate) fn is_on_share(ground: &SourceMounts, share: &str) -> bool {
-    let here = SourceMounts { mount: share.to_owned(), below: Vec::new() };
-    parts(&here).1.is_some_and(|identity| parts(ground).1 == Some(identity))
+    RootMount::parse(share).identity.is_some_and(|identity| RootMount::of(ground).identity == Some(identity))
 }
 
 /// Where something is mounted inside a directory, or on it if that is asked for.
@@ -103,15 +99,12 @@ fn mount_of(path: &Path, mounts: &[Mount]) -> Result<(String, Option<Birth>), Zo
     };
     let here = mount_id(path)?;
     let mount = mounts.iter().find(|m| Some(m.id) == here);
-    let is_mount = match path.parent() {
+    let is_mount_point = match path.parent() {
         Some(parent) => mount_id(parent)? != here && !mount.is_some_and(|m| m.repeats(mounts)),
         None => true,
     };
-    let kind = if is_mount { "a mounted file system" } else { PLAIN };
-    let text = match mount.and_then(|m| identity(path, m, mounts)) {
-        Some(identity) => format!("{kind} ({identity})"),
-        None => kind.into(),
-    };
+    let identity = mount.and_then(|m| identity(path, m, mounts));
+    let text = RootMount { is_mount_point, identity: identity.as_deref() }.to_string();
     Ok((text, mount.and_then(|m| Birth::of(path, m, mounts))))
 }
 
@@ -199,20 +192,20 @@ fn text(path: &Path) -> String {
     String::from_utf8_lossy(path.as_os_str().as_bytes()).into_owned()
 }
 
-/// A directory that is mounted or not, and the identity of its file system.
-fn parts(g: &SourceMounts) -> (&str, Option<&str>) {
-    g.mount.split_once(" (").map_or((&g.mount, None), |(kind, i)| (kind, Some(i.trim_end_matches(')'))))
-}
-
 /// Whether a ground may say nothing: before Linux 5.8, older releases took every place for a plain directory without an
 /// identity.
 pub(crate) fn is_blind(was: &SourceMounts) -> bool {
-    was.mount == PLAIN && !kernel::statx_tells_mounts()
+    RootMount::of(was) == RootMount { is_mount_point: false, identity: None } && !kernel::statx_tells_mounts()
+}
+
+/// Whether a root has become a mount point, or has ceased to be one.
+fn has_other_edge(was: &SourceMounts, now: &SourceMounts) -> bool {
+    RootMount::of(was).is_mount_point != RootMount::of(now).is_mount_point && !is_blind(was)
 }
 
 /// Whether two grounds lie on one file system; `None` if nothing tells.
 pub(crate) fn is_same_disk(a: &SourceMounts, b: &SourceMounts) -> Option<bool> {
-    let known = |g| (parts(g).1, g.below.iter().find_map(|b| Birth::parse(b)));
+    let known = |g| (RootMount::of(g).identity, g.below.iter().find_map(|b| Birth::parse(b)));
     match (known(a), known(b)) {
         ((Some(a), _), (Some(b), _)) => Some(is_same(a, b)),
         ((_, Some(a)), (_, Some(b))) => a.is_same_disk(b),
@@ -231,18 +224,18 @@ pub(crate) fn on_other(was: &SourceMounts, now: &SourceMounts) -> bool {
 
 /// Where the file system in memory was mounted that a source lay on.
 pub(crate) fn memory_at(was: &SourceMounts) -> Option<&Path> {
-    let (kind, at) = parts(was).1?.split_once(AT)?;
+    let (kind, at) = RootMount::of(was).identity?.split_once(AT)?;
     IN_MEMORY.contains(&kind).then_some(Path::new(at))
 }
 
 /// How two grounds differ: before, and now.
 pub(crate) fn in_words(was: &SourceMounts, now: &SourceMounts) -> (String, String) {
-    let ((kind, identity), (kind_now, identity_now)) = (parts(was), parts(now));
-    if kind != kind_now {
-        return (was.mount.clone(), now.mount.clone());
+    let (before, after) = (RootMount::of(was), RootMount::of(now));
+    if before.is_mount_point != after.is_mount_point {
+        return (before.to_string(), after.to_string());
     }
     let on = |identity: Option<&str>| identity.map_or_else(|| "on another file system".into(), |i| format!("on {i}"));
-    match (identity, identity_now) {
+    match (before.identity, after.identity) {
         (None, None) if on_other(was, now) => (on(None), on(Some("xfs"))),
         (None, None) => (on(None), "on the one around it".into()),
         (was, now) => (on(was), on(now)),
@@ -253,7 +246,7 @@ pub(crate) fn in_words(was: &SourceMounts, now: &SourceMounts) -> (String, Strin
 /// unchanged.
 pub fn moved(path: &Path, was: &SourceMounts, now: &SourceMounts) -> Option<(PathBuf, String, String)> {
     // The same disk may be mounted whole or in parts: a service sees it otherwise than a person does.
-    if !is_same_disk(was, now).unwrap_or_else(|| parts(was).0 == parts(now).0 || is_blind(was)) {
+    if !is_same_disk(was, now).unwrap_or_else(|| !has_other_edge(was, now)) {
         let (was, now) = in_words(was, now);
         return Some((path.to_owned(), was, now));
     }
@@ -274,13 +267,6 @@ pub(crate) fn away(
         let (was, now) = in_words(was, now);
         part.then(|| (path.to_owned(), was, now))
     })
-}
-
-/// Files that the newest checkpoint holds of a source.
-pub(crate) fn files_of(state: &State, source: SourceId) -> u64 {
-    let complete = state.complete();
-    let task = complete.iter().rev().find_map(|c| c.tasks.iter().find(|t| t.source == source));
-    task.map_or(0, |t| t.stats.files)
 }
 
 /// Whether at least so many files lie at a path. What cannot be looked at counts as if they did.
@@ -325,10 +311,10 @@ pub(crate) fn emptied<'a>(
 /// Whether the same disk shows itself in another way: as services see it and after a rollback of btrfs, but also where a part
 /// of it that was mounted there is not.
 pub(crate) fn shows_otherwise(was: &SourceMounts, now: &SourceMounts) -> bool {
-    let ((kind, identity), (kind_now, identity_now)) = (parts(was), parts(now));
+    let identities = (RootMount::of(was).identity, RootMount::of(now).identity);
     // An identity has two forms, which cannot be compared to the end.
-    let other = matches!((identity, identity_now), (Some(a), Some(b)) if a != b && a.len() == b.len());
-    (kind != kind_now && !is_blind(was)) || other
+    let other = matches!(identities, (Some(a), Some(b)) if a != b && a.len() == b.len());
+    has_other_edge(was, now) || other
 }
 
 #[cfg(test)]

@@ -6,9 +6,9 @@ use std::path::Path;
 use zoneward_sectors::extract::NEW_PREFIX;
 use zoneward_sectors::shown::show_path;
 
-use crate::sources::folder::snapshot::BTRFS_PREFIX;
 use crate::paths::FOLDER_PREFIX;
 use crate::paths::STAGED_PREFIX;
+use crate::sources::folder::snapshot::BTRFS_PREFIX;
 use crate::zone::Zone;
 
 /// How the line begins that names them.

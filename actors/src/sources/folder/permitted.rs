@@ -1,25 +1,17 @@
 //! Decides whether this node may read a source: its path, with links followed, must lie in an allowed one.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
 use zoneward_consensus::model::{Source, SourceMounts, State};
 use zoneward_sectors::ids::NodeId;
 
-use crate::sources::folder::mounts::{is_on_share, share_of};
-use crate::sources::folder::link::follow;
-use crate::sources::folder::{located};
-use crate::sources::{source_path};
 use crate::home::consent::Consent;
 use crate::log::dropped;
-use crate::zone::Zone;
+use crate::sources::folder::link::follow;
+use crate::sources::folder::mounts::{is_on_share, share_of};
+use crate::sources::{Here, live_path, source_path};
 use crate::zone::errors::ZoneError;
-
-fn place(state: &State, node: NodeId, source: &Source) -> Option<PathBuf> {
-    state.place_on(node, &source.path).map(|p| OsString::from_vec(p).into())
-}
 
 /// Whether a place is an allowed path, or leads into one. A link that was allowed itself may lead anywhere.
 pub(crate) fn is_listed(allowed: &BTreeSet<PathBuf>, place: &Path) -> bool {
@@ -44,30 +36,31 @@ fn share_at(place: &Path) -> Option<String> {
 /// Records in a new source for other devices the network share on which this one finds it.
 pub fn note_share(state: &State, me: NodeId, source: &mut Source) {
     let is_for_others = source.nodes != [me] && !state.sources.contains_key(&source.id);
-    let share = place(state, me, source).filter(|_| is_for_others).and_then(|place| share_at(&place));
+    let share = live_path(state, me, &source.path).filter(|_| is_for_others).and_then(|place| share_at(&place));
     source.grounds.extend(share.map(|mount| (me, SourceMounts { mount, below: Vec::new() })));
 }
 
 /// Whether this node may read a source; `None` if it is not one of its readers.
 pub fn is_permitted(consent: Consent<'_>, source: &Source) -> Result<Option<bool>, ZoneError> {
-    let Some(place) = place(consent.state, consent.me, source).filter(|_| source.is_on(consent.me)) else {
+    let Some(place) = consent.state.folder_read_by(consent.me, source) else {
         return Ok(None);
     };
     Ok(Some(is_listed(&consent.paths()?, &place) || is_common(consent.me, source, &place)))
 }
 
-/// Like [`located`], for a source that is about to be read. A refusal tells the zone nothing about the path.
-pub(crate) fn to_read(zone: &Zone, source: &Source) -> Result<PathBuf, ZoneError> {
-    let (state, me, consent) = (zone.state(), zone.node(), zone.consent());
+/// Fails unless this node may read a source. The refusal reveals nothing about the path to the zone.
+pub(super) fn require(here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
+    let Here { home, state, node: me } = here;
+    let consent = Consent { home, state, me };
     consent.begin();
-    if let Some(place) = place(state, me, source)
+    if let Some(place) = live_path(state, me, &source.path)
         && !is_listed(&consent.paths()?, &place)
     {
         if !is_common(me, source, &place) {
             return Err(ZoneError::PathNotAllowed { path: source_path(source), device: state.label(me) });
         }
-        // It stays allowed when the other device leaves the zone.
+        // The path stays allowed when the other device leaves the zone.
         dropped("allow a source on a common share", consent.allow(&place));
     }
-    located(state, me, source)
+    Ok(())
 }

@@ -1,13 +1,8 @@
 //! Prepares a source on the node that packs it: the command before, a snapshot, the command after.
 //!
 //! If `before` fails, the source keeps its last backup and the others continue. `after` runs whenever `before` was
-//! started, or would have been, as soon as the live tree is no longer needed. Files are read at [`Ready::root`] and
+//! started, or would have been, as soon as the live tree is no longer needed. Files are read at [`Prepared::root`] and
 //! stored under the source's own path.
-
-pub mod allowed;
-pub mod run;
-pub mod snapshot;
-pub mod sqlite;
 
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
@@ -18,9 +13,11 @@ use std::time::Duration;
 use zoneward_consensus::model::Source;
 use zoneward_consensus::reading::{ReadOptions, SnapshotKind};
 
-use self::run::{RunError, run};
-use self::snapshot::{SnapshotError, Taken};
+use super::snapshot::{self, SnapshotError, Taken};
+use super::sqlite;
 use crate::log::chain;
+use crate::sources::allowed;
+use crate::sources::run::{RunError, run};
 use crate::zone::errors::ZoneError;
 
 /// The outcome that is passed to the command after a source.
@@ -43,10 +40,10 @@ impl Outcome {
     }
 }
 
-/// A source that is ready to be read. Dropping it counts as a failure: `after` runs, and the snapshot goes.
+/// A folder after its `before` command and its snapshot. Dropping it counts as a failure: `after` runs, and the snapshot goes.
 #[derive(Debug)]
-pub struct Ready {
-    /// Where it is read.
+pub struct Prepared {
+    /// The folder to read.
     pub root: PathBuf,
     /// Each file is read through a clone that shares its blocks.
     pub clones: bool,
@@ -58,7 +55,7 @@ pub struct Ready {
     taken: Option<Taken>,
 }
 
-impl Ready {
+impl Prepared {
     /// The live tree, without commands.
     pub fn live(root: PathBuf) -> Self {
         Self { root, clones: false, notes: Vec::new(), failed: 0, after: None, taken: None }
@@ -81,28 +78,28 @@ impl Ready {
     }
 }
 
-impl Drop for Ready {
+impl Drop for Prepared {
     fn drop(&mut self) {
         self.end(Outcome::Failed);
     }
 }
 
-/// The node that packs, as commands are told of it.
+/// The node that runs the commands.
 #[derive(Clone, Copy, Debug)]
-pub struct Here<'a> {
+pub struct HookHost<'a> {
     pub home: &'a Path,
     /// The node's name.
     pub node: &'a str,
 }
 
-/// The command after a source, and what it is told.
+/// The command after a source.
 #[derive(Debug)]
 struct After(Shell);
 
 impl After {
     fn run(mut self, outcome: Outcome) -> Result<(), RunError> {
         self.0.command.env("ZONEWARD_OUTCOME", outcome.name());
-        // It runs to its end even if the backup is interrupted: what `before` stopped has to go on.
+        // It runs to its end even if the backup is interrupted: a service that `before` stopped must start again.
         self.0.run(None).map(|_| ())
     }
 }
@@ -115,11 +112,11 @@ struct Shell {
 }
 
 impl Shell {
-    fn new(here: Here<'_>, source: &Source, live: &Path, what: &str, text: &str) -> Self {
+    fn new(host: HookHost<'_>, source: &Source, live: &Path, what: &str, text: &str) -> Self {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", text]);
         command.env("ZONEWARD_HOOK", what).env("ZONEWARD_SOURCE", live);
-        command.env("ZONEWARD_SOURCE_ID", source.id.to_string()).env("ZONEWARD_NODE", here.node);
+        command.env("ZONEWARD_SOURCE_ID", source.id.to_string()).env("ZONEWARD_NODE", host.node);
         Self { command, limit: Duration::from_secs(source.reading.limit_s.into()) }
     }
 
@@ -129,15 +126,20 @@ impl Shell {
 }
 
 /// Makes a source ready to be read: `live` is where it lies on this node.
-pub fn make_ready(here: Here<'_>, source: &Source, live: PathBuf, stop: &AtomicBool) -> Result<Ready, ZoneError> {
+pub fn make_ready(
+    host: HookHost<'_>,
+    source: &Source,
+    live: PathBuf,
+    stop: &AtomicBool,
+) -> Result<Prepared, ZoneError> {
     let reading = &source.reading;
-    let mut ready = Ready::live(live.clone());
-    if let Some(what) = allowed::first_not_allowed(here.home, source.id, reading)? {
+    let mut ready = Prepared::live(live.clone());
+    if let Some(what) = allowed::first_not_allowed(host.home, source.id, reading)? {
         return Err(ZoneError::NotAllowed { path: live, what });
     }
-    let shell = |what: &str, text: &str| Shell::new(here, source, &live, what, text);
-    sqlite::sweep(here.home);
-    ready.notes = snapshot::sweep(here.home);
+    let shell = |what: &str, text: &str| Shell::new(host, source, &live, what, text);
+    sqlite::sweep(host.home);
+    ready.notes = snapshot::sweep(host.home);
     ready.failed = ready.notes.len() as u64;
     ready.after = reading.after.as_deref().map(|text| After(shell("after", text)));
     if let Some(text) = &reading.before
@@ -156,7 +158,7 @@ pub fn make_ready(here: Here<'_>, source: &Source, live: PathBuf, stop: &AtomicB
         })?;
         return Ok(ready);
     }
-    let done = take(here, source, reading, &live, &mut ready);
+    let done = take(host, source, reading, &live, &mut ready);
     match done {
         Ok(()) => Ok(ready),
         Err(e) if reading.snapshot == SnapshotKind::Auto => {
@@ -168,11 +170,11 @@ pub fn make_ready(here: Here<'_>, source: &Source, live: PathBuf, stop: &AtomicB
 }
 
 fn take(
-    here: Here<'_>,
+    host: HookHost<'_>,
     source: &Source,
     reading: &ReadOptions,
     live: &Path,
-    ready: &mut Ready,
+    ready: &mut Prepared,
 ) -> Result<(), SnapshotError> {
     let kind = match reading.snapshot {
         SnapshotKind::Auto => match own_kind(live) {
@@ -189,7 +191,7 @@ fn take(
         }
         kind => kind,
     };
-    let taken = snapshot::take(here.home, kind, live, source.one_file_system)?;
+    let taken = snapshot::take(host.home, kind, live, source.one_file_system)?;
     ready.root.clone_from(&taken.read);
     ready.taken = Some(taken);
     if let Some(after) = ready.after.take()
@@ -205,7 +207,7 @@ fn take(
 fn own_kind(path: &Path) -> Option<SnapshotKind> {
     const BTRFS: i64 = 0x9123_683e;
     const ZFS: i64 = 0x2fc1_2fc1;
-    // A path that cannot be looked at is the survey's to tell.
+    // The survey reports a path that cannot be examined.
     match rustix::fs::statfs(path).map(|s| s.f_type) {
         Ok(BTRFS) => Some(SnapshotKind::Btrfs),
         Ok(ZFS) => Some(SnapshotKind::Zfs),

@@ -1,9 +1,8 @@
 //! The rules that exclude paths from a source: its patterns, and Zoneward's own files.
 
 use std::collections::BTreeSet;
-use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use zoneward_consensus::model::{Source, SourceMounts};
@@ -15,12 +14,13 @@ use zoneward_sectors::walk::{Filter, Found, Spill, Walk, WalkOptions, Why};
 
 use super::lost::Lost;
 use super::own::{self, is_own, only_looks_so};
-use super::source_path;
-use super::weigh::{LeftOut, Scales};
-use crate::sources::folder::mounts::is_mounted;
+use super::weigh::Scales;
 use crate::home::{INDEX, kits, real};
 use crate::mounts::Mount;
 use crate::mounts::probe::{is_read, silent_in};
+use crate::sources::folder::mounts::is_mounted;
+use crate::sources::source_path;
+use crate::sources::survey::LeftOut;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -67,23 +67,33 @@ fn fits(patterns: &Excludes, top: &[u8], path: &[u8], is_dir: bool) -> bool {
     !patterns.is_empty() && patterns.matches(path, &[top, b"/", path].concat(), is_dir)
 }
 
-/// Why a place is not to be stored: it is Zoneward's own. `home` is that of this node.
-pub fn own_place(home: &Path, place: &Path) -> Result<Option<String>, ZoneError> {
-    let place = real(place);
-    if let Some(home) = homes::keys_around(&place) {
-        return Ok(Some(format!("{} is the home of a zone", home.display())));
-    }
-    let is_kit = !kits::among(home, |kit| kit == place)?.is_empty();
-    Ok(is_kit.then(|| "it is a recovery kit".to_owned()))
+/// Refuses a source at `live` that lies in the home of any zone, or is a recovery kit. `home` is that of this node.
+pub(super) fn refuse_own(home: &Path, source: &Source, live: &Path) -> Result<(), ZoneError> {
+    let place = real(live);
+    let why = match homes::keys_around(&place) {
+        Some(home) => format!("{} is the home of a zone", home.display()),
+        None if kits::among(home, |kit| kit == place)?.is_empty() => return Ok(()),
+        None => "it is a recovery kit".to_owned(),
+    };
+    Err(ZoneError::OwnSource { path: source_path(source), why })
+}
+
+/// The error that names the pattern which excludes `path`, and with it all files of a source.
+pub(super) fn all_left_out(source: &Source, path: &[u8]) -> ZoneError {
+    let is_cause = |pattern: &&String| {
+        let one = Excludes::new(std::slice::from_ref(*pattern), false);
+        one.is_ok_and(|one| [true, false].iter().any(|is_dir| fits(&one, &source.path, path, *is_dir)))
+    };
+    let pattern = source.excludes.iter().find(is_cause).cloned().unwrap_or_default();
+    let error = PatternError { line: None, pattern, problem: PatternProblem::Everything };
+    ZoneError::Pattern { path: source_path(source), source: error }
 }
 
 impl Rules {
     /// The rules of a source that lies at `live`, for the node with this home. A home is no source, nor is anything in it.
     pub fn new(source: &Source, home: &Path, live: &Path) -> Result<Self, ZoneError> {
+        refuse_own(home, source, live)?;
         let place = real(live);
-        if let Some(why) = own_place(home, &place)? {
-            return Err(ZoneError::OwnSource { path: source_path(source), why });
-        }
         // In a folder that is left out nothing is touched: it may be a share that does not answer.
         let left_out = left_out(source)?;
         let is_seen = |folder: &Path| is_read(&place, folder, &|inside| left_out(inside, true));
@@ -118,7 +128,7 @@ impl Rules {
     }
 
     /// Also keeps the last version of these paths.
-    pub fn keeping(self, lost: Vec<Lost>) -> Self {
+    pub(super) fn keeping(self, lost: Vec<Lost>) -> Self {
         Self { lost: Arc::new(lost), ..self }
     }
 
@@ -136,21 +146,10 @@ impl Rules {
         &self.lost
     }
 
-    /// The line that names what a scan left out as Zoneward's own. This node's home is no news.
+    /// The line that names the files that a scan excluded as Zoneward's own. This node's home is no news.
     pub fn own_line(&self, counts: &Counts) -> Option<String> {
         let others: Vec<_> = counts.own_paths.iter().filter(|p| self.home.as_ref() != Some(*p)).cloned().collect();
         own::line(counts.own - (counts.own_paths.len() - others.len()) as u64, &others)
-    }
-
-    /// Says which pattern it is that leaves out all that a source held.
-    pub(super) fn all_left_out(&self, source: &Source, path: &[u8]) -> ZoneError {
-        let is_it = |pattern: &&String| {
-            let one = Excludes::new(std::slice::from_ref(*pattern), false);
-            one.is_ok_and(|one| [true, false].iter().any(|is_dir| fits(&one, &self.top, path, *is_dir)))
-        };
-        let pattern = source.excludes.iter().find(is_it).cloned().unwrap_or_default();
-        let source = PatternError { line: None, pattern, problem: PatternProblem::Everything };
-        ZoneError::Pattern { path: PathBuf::from(OsStr::from_bytes(&self.top)), source }
     }
 
     /// Also measures how much each pattern excludes.
@@ -169,7 +168,7 @@ impl Rules {
         self.one_file_system
     }
 
-    /// Begins to scan what lies at `root`, which is no snapshot if it is `live`.
+    /// Begins to scan `root`, which is no snapshot if it is `live`.
     pub(super) fn walk(&self, root: &Path, live: bool, threads: usize) -> Result<Watched, ZoneError> {
         let (rules, top) = (self.clone(), root.to_owned());
         let out: Filter = Arc::new(move |path: &[u8], is_dir| {
@@ -197,11 +196,11 @@ impl Rules {
 
 /// Whether databases in use at `root` are stored as whole copies. A snapshot of a folder has them with their logs, of one
 /// moment. A source that is the database alone has no log.
-pub(crate) fn copies_databases(root: &Path, live: bool) -> bool {
+pub(super) fn copies_databases(root: &Path, live: bool) -> bool {
     live || !root.is_dir()
 }
 
-/// A scan that tells what is our own from what patterns leave out.
+/// A walk that separates Zoneward's own files from those that patterns exclude.
 #[derive(Debug)]
 pub struct Watched {
     walk: Walk,

@@ -3,20 +3,34 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use zoneward_consensus::model::{CheckpointKind, Source, SourceMounts};
+use zoneward_consensus::model::{Source, SourceMounts};
 use zoneward_sectors::diff::Counts;
-use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::walk::Filter;
 
-use crate::sources::folder::mounts::{away, emptied, files_of, holds, with_mounts};
-use crate::sources::{source_path};
+use super::link::as_led;
+use super::lost::stored_in;
+use super::rules::{all_left_out, left_out};
 use crate::mounts::probe::is_read;
+use crate::sources::folder::mounts::{away, emptied, holds, with_mounts};
+use crate::sources::survey::Survey;
+use crate::sources::{files_of, source_path};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
+/// Refuses a folder whose scan shows that it was emptied, exchanged or wholly excluded.
+pub(super) fn check(zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
+    let (live, counts) = (&scan.live, &scan.scanned.counts);
+    if let Some(path) = scan.newly_out.as_ref().filter(|_| counts.files == 0 && files_of(zone.state(), source.id) > 0) {
+        return Err(all_left_out(source, path));
+    }
+    refuse_unrestored(zone, source, live, counts)?;
+    let known = as_led(zone.state(), zone.node(), source);
+    LastBackup::of(zone, &known, live, &scan.ground, &left_out(source)?).refuse_suspicious(live, &scan.ground, counts)
+}
+
 /// A source as it was at its last backup.
 #[derive(Debug)]
-pub(super) struct LastBackup {
+struct LastBackup {
     path: PathBuf,
     /// The disk that it lay on, if this node read it.
     ground: Option<SourceMounts>,
@@ -27,11 +41,11 @@ pub(super) struct LastBackup {
 
 impl LastBackup {
     /// A mount inside counts if it is read now and held something. All others may come and go.
-    pub fn of(zone: &Zone, source: &Source, live: &Path, now: &SourceMounts, left_out: &Filter) -> Self {
+    fn of(zone: &Zone, source: &Source, live: &Path, now: &SourceMounts, left_out: &Filter) -> Self {
         let ground = source.grounds.get(&zone.node()).map(|was| {
             let was = with_mounts(was, |b| is_read(live, &live.join(b), &|inside| left_out(inside, true)));
             let lost: BTreeSet<String> = emptied(live, &was, now).cloned().collect();
-            let bare = bare(zone, source.id, lost);
+            let bare = &lost - &stored_in(zone, source, lost.clone());
             with_mounts(&was, |b| !bare.contains(b))
         });
         let files = files_of(zone.state(), source.id);
@@ -39,7 +53,7 @@ impl LastBackup {
     }
 
     /// Refuses a source that held files and is empty now, or lies elsewhere.
-    pub fn refuse_suspicious(self, live: &Path, now: &SourceMounts, c: &Counts) -> Result<(), ZoneError> {
+    fn refuse_suspicious(self, live: &Path, now: &SourceMounts, c: &Counts) -> Result<(), ZoneError> {
         if let Some((at, was, now)) = self.ground.and_then(|was| away(live, &was, now, self.files)) {
             return Err(ZoneError::DiskChanged { path: self.path, at, was, now });
         }
@@ -53,7 +67,7 @@ impl LastBackup {
 }
 
 /// Refuses a device's first backup of a source that it took over, if most of the stored files are missing there.
-pub(super) fn refuse_unrestored(zone: &Zone, source: &Source, live: &Path, c: &Counts) -> Result<(), ZoneError> {
+fn refuse_unrestored(zone: &Zone, source: &Source, live: &Path, c: &Counts) -> Result<(), ZoneError> {
     if source.nodes.is_empty() || source.grounds.contains_key(&zone.node()) {
         return Ok(());
     }
@@ -63,26 +77,6 @@ pub(super) fn refuse_unrestored(zone: &Zone, source: &Source, live: &Path, c: &C
         return Err(ZoneError::SourceUnrestored { path: source_path(source) });
     }
     Ok(())
-}
-
-/// Those of these folders in a source in which nothing was stored. None, if what was stored cannot be read here.
-fn bare(zone: &Zone, source: SourceId, mut folders: BTreeSet<String>) -> BTreeSet<String> {
-    let newest = zone.state().base_chain(source, CheckpointKind::Incremental);
-    let opener = zone.opener();
-    let catalogs = zone.catalogs(&opener);
-    if folders.is_empty() || !catalogs.are_open(&newest) {
-        return BTreeSet::new();
-    }
-    let Ok(entries) = catalogs.entries(&newest) else { return BTreeSet::new() };
-    for e in entries {
-        let Ok(e) = e else { return BTreeSet::new() };
-        let holds = |folder: &String| e.path.strip_prefix(folder.as_bytes()).is_some_and(|rest| rest.starts_with(b"/"));
-        folders.retain(|folder| !holds(folder));
-        if folders.is_empty() {
-            break;
-        }
-    }
-    folders
 }
 
 #[cfg(test)]

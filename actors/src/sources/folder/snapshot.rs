@@ -17,8 +17,8 @@ use zoneward_consensus::reading::SnapshotKind;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SourceId;
 
-use super::run::{RunError, run};
 use crate::mounts::{first_below, mounts};
+use crate::sources::run::{RunError, run};
 
 /// The time limit for one call of a file system's tool.
 const TOOL: Duration = Duration::from_secs(120);

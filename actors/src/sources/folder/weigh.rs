@@ -11,22 +11,10 @@ use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::walk::{Found, Walk, WalkOptions};
 
 use crate::mounts::probe::silent_in;
+use crate::sources::survey::LeftOut;
 
 /// Paths that are named for each pattern.
 const NAMED_MAX: usize = 3;
-
-/// The entries that a pattern excludes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LeftOut {
-    pub pattern: String,
-    /// Files, folders and all else, with what lies in them.
-    pub entries: u64,
-    pub bytes: u64,
-    /// The first paths that it fits, inside the source.
-    pub paths: Vec<Vec<u8>>,
-    /// It fits only what lies in what others leave out.
-    pub inside_others: bool,
-}
 
 struct Pattern {
     rule: Excludes,

@@ -7,7 +7,7 @@ use crate::audits::Audits;
 use crate::command::Command;
 use crate::limits::{CRON_LEN_MAX, DFS_NAMES_MAX, LIMITS_MAX, SCHEDULES_MAX, WHY_LEN_MAX};
 use crate::model::CheckpointKind;
-use crate::names::{is_name, is_place, name_of};
+use crate::names::{is_name, is_place};
 use crate::policy::{Conditions, Limit, Maintenance, Schedule};
 
 pub fn put_schedule(c: &mut Change<'_>, name: &str, schedule: &Schedule) -> Applied {
@@ -105,7 +105,7 @@ pub fn map_name(c: &mut Change<'_>, name: &str, node: Option<NodeId>, path: Opti
         return Err(Refusal::Unknown("the name"));
     }
     if next.is_empty() {
-        if c.state.sources.values().any(|s| name_of(&s.path) == Some(name)) {
+        if c.state.sources.values().any(|s| s.name().dfs_name() == Some(name)) {
             return Err(Refusal::State("a name that a source uses"));
         }
         c.state.policy.names.remove(name);

@@ -8,14 +8,15 @@ use std::sync::Arc;
 use actix_web::web;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
+use zoneward_actors::log::chain;
 use zoneward_actors::sources::devices_of;
 use zoneward_actors::sources::folder::permitted::{is_permitted, note_share};
-use zoneward_actors::log::chain;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::devices::meet;
+use zoneward_consensus::edit_check;
 use zoneward_consensus::model::{Source, State};
-use zoneward_consensus::{edit_check, names};
+use zoneward_consensus::names::SourceName;
 use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::Basis;
@@ -150,11 +151,11 @@ pub async fn allow(api: &web::Data<Api>, id: &str, basis: Basis<'_>) -> Result<(
     let source = known_source(&state, id)?.clone();
     basis.check(edit_check::of_source(&source))?;
     let warnings = api.noticed.of(&source).into_iter().filter(|w| w != NOT_ALLOWED).collect();
-    let (id, place) = (source.id, state.place_on(node.id(), &source.path).filter(|_| source.is_on(node.id())));
+    let (id, place) = (source.id, state.folder_read_by(node.id(), &source));
     let (Some(place), Some(parts)) = (place, node.parts.clone()) else {
         return Err(Problem::conflict("this node does not read the source"));
     };
-    let allowed = aside(move || parts.consent(&state).allow(Path::new(OsStr::from_bytes(&place)))).await?;
+    let allowed = aside(move || parts.consent(&state).allow(&place)).await?;
     allowed.map_err(|e| Problem::internal(api.outside(&chain(&e))))?;
     api.noticed.put(&api.now(), id, warnings);
     Ok(())
@@ -184,25 +185,6 @@ async fn with_consent(
     aside(decide).await?.map_err(|e| Problem::internal(chain(&e)))
 }
 
-/// A source with the usual settings.
-pub fn plain(id: SourceId, path: Vec<u8>, nodes: Vec<NodeId>) -> Source {
-    Source {
-        id,
-        path,
-        priority: 0,
-        copies: None,
-        excludes: Vec::new(),
-        exclude_caches: false,
-        one_file_system: false,
-        added_ms: 0,
-        grounds: Default::default(),
-        last_entries: 0,
-        nodes,
-        reading: Default::default(),
-        write_only: false,
-    }
-}
-
 /// A source as it is to be kept, and what there is to say of it.
 async fn new_source(
     api: &web::Data<Api>,
@@ -210,7 +192,7 @@ async fn new_source(
     id: SourceId,
     new: NewSource,
 ) -> Result<(Source, Vec<String>), Problem> {
-    let named = new.path.starts_with(names::SCHEME);
+    let named = SourceName::parse(new.path.as_bytes()).has_scheme();
     let nodes = match &new.nodes {
         Some(asked) => readers(state, asked)?,
         // Any node on which the name lies.
@@ -232,7 +214,7 @@ async fn new_source(
         excludes: new.excludes,
         exclude_caches: new.exclude_caches,
         one_file_system: new.one_file_system,
-        ..plain(id, path, nodes)
+        ..Source::new(id, path, nodes)
     };
     check(&source)?;
     if let Some(s) = state.sources_at(&source.path).into_iter().find(|s| !s.clashes(&source)) {
@@ -285,9 +267,9 @@ async fn meant_path(state: &State, text: String) -> Result<Vec<u8>, Problem> {
 
 /// A dfs path whose name the zone knows, in its one form.
 fn dfs_path(state: &State, text: &[u8]) -> Result<Vec<u8>, Problem> {
-    let path = names::one_form(text);
-    let known = names::name_of(&path).is_some_and(|name| state.policy.names.contains_key(name));
-    match known && names::is_source_path(&path) {
+    let path = SourceName::parse(text).normalised();
+    let known = SourceName::parse(&path).dfs_name().is_some_and(|name| state.policy.names.contains_key(name));
+    match known && SourceName::parse(&path).is_valid() {
         true => Ok(path),
         false => Err(Problem::value("/path", "the zone does not know this dfs name")),
     }

@@ -9,16 +9,17 @@ use std::time::{Duration, Instant};
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::sources::survey::{Compare};
-use zoneward_actors::sources::folder::rules::{Rules};
-use zoneward_actors::sources::folder::scan::{scan};
 use zoneward_actors::home::real;
 use zoneward_actors::log::chain;
 use zoneward_actors::mounts::probe::refuse_silent;
+use zoneward_actors::sources::folder::rules::Rules;
+use zoneward_actors::sources::folder::scan::scan;
+use zoneward_actors::sources::survey::Compare;
 use zoneward_actors::zone::errors::ZoneError;
+use zoneward_consensus::model::Source;
 use zoneward_sectors::ids::SourceId;
 
-use crate::api::actions::sources::{plain, targets_in};
+use crate::api::actions::sources::targets_in;
 use crate::api::changes::aside;
 use crate::api::{Api, Problem};
 
@@ -113,7 +114,8 @@ pub async fn estimate(api: &Data<Api>, at: &str) -> Result<Estimate, Problem> {
 }
 
 fn count(api: &Api, path: &Path, begun: Instant) -> Result<Estimate, ZoneError> {
-    let (source, live) = (plain(SourceId::default(), path.as_os_str().as_bytes().to_vec(), Vec::new()), real(path));
+    let (source, live) =
+        (Source::new(SourceId::default(), path.as_os_str().as_bytes().to_vec(), Vec::new()), real(path));
     refuse_silent(&live, &|_| false, false, &api.node.stop)?;
     let rules = Rules::new(&source, &api.home, &live)?;
     let mut scan = scan(&rules, &live, &live, std::iter::empty(), &Arc::default(), Compare::Changes, 1)?;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
-use zoneward_actors::sources::folder::permitted::is_permitted;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::log::chain;
+use zoneward_actors::sources::folder::permitted::is_permitted;
 use zoneward_consensus::levels::{Distance, Place};
 use zoneward_consensus::model::{Node, Source, State, Target};
 

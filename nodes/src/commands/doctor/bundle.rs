@@ -3,9 +3,7 @@
 //! Every field is named here. No record is written whole, so a new field of the state never gets in unnoticed.
 //! Sentences, keys and commands of troubles hold names, and stay out.
 
-use std::ffi::OsStr;
 use std::io::Write;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -168,10 +166,10 @@ impl Bundle<'_> {
     }
 
     fn source(&self, s: &Source) -> Value {
-        let place = self.me.filter(|me| self.state.can_read(*me, s)).and_then(|me| self.state.place_on(me, &s.path));
+        let place = self.me.and_then(|me| self.state.folder_read_by(me, s));
         json!({
             "name": self.alias(&Subject::Source(s.id.to_string())), "devices": self.devices(&s.nodes),
-            "file_system": place.and_then(|path| self.file_system(Path::new(OsStr::from_bytes(&path)))),
+            "file_system": place.and_then(|path| self.file_system(&path)),
             "priority": s.priority, "copies": self.state.copies_wanted(s), "entries": s.last_entries,
             "excludes": s.excludes.len(), "commands": s.reading.commands().count(), "snapshot": s.reading.snapshot,
             "one_file_system": s.one_file_system, "write_only": s.write_only,

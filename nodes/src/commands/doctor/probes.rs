@@ -1,7 +1,5 @@
 //! Tries each target, and each source of this device. All are tried at once, and none can hold up the answer.
 
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -80,7 +78,7 @@ fn target(zone: &Zone, t: &model::Target) -> Option<Probe> {
 /// `None` if this device does not read the source.
 fn source(zone: &Zone, s: &Source) -> Option<Probe> {
     let (state, me) = (zone.state(), zone.node());
-    let place = PathBuf::from(OsString::from_vec(state.place_on(me, &s.path).filter(|_| state.can_read(me, s))?));
+    let place = state.folder_read_by(me, s)?;
     let (subject, path) = (Subject::source(state, s), path_text(&state.full_name(s)));
     let about = move |kind| Trouble::new(kind, subject.clone());
     let (asked, is_prepared) = (s.reading.snapshot, s.reading.before.is_some() || s.reading.snapshot_command.is_some());

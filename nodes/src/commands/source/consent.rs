@@ -1,12 +1,11 @@
 //! `source allow` and `source disallow`: what this device lets the zone read and run.
 
-use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStringExt;
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::sources::folder::permitted::is_permitted;
-use zoneward_actors::sources::allowed;
 use zoneward_actors::home::real;
+use zoneward_actors::sources::allowed;
+use zoneward_actors::sources::folder::permitted::is_permitted;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{Source, Standing};
 use zoneward_sectors::ids::NodeId;
@@ -19,8 +18,7 @@ use crate::words::next;
 
 /// The path of a source on this device, if this device reads it.
 pub(super) fn place_here(zone: &Zone, source: &Source) -> Option<PathBuf> {
-    let place = zone.state().place_on(zone.node(), &source.path).filter(|_| source.is_on(zone.node()));
-    place.map(|p| OsString::from_vec(p).into())
+    zone.state().folder_read_by(zone.node(), source)
 }
 
 /// Allows a source with its commands, or a folder that is no source yet.

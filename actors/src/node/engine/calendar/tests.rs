@@ -18,21 +18,7 @@ fn n(i: u8) -> NodeId {
 }
 
 fn source(i: u8, nodes: &[u8]) -> Source {
-    Source {
-        id: SourceId([i; 16]),
-        path: format!("/{i}").into_bytes(),
-        priority: 0,
-        copies: None,
-        excludes: Vec::new(),
-        exclude_caches: false,
-        one_file_system: false,
-        added_ms: 0,
-        grounds: Default::default(),
-        last_entries: 0,
-        nodes: nodes.iter().copied().map(n).collect(),
-        reading: Default::default(),
-        write_only: false,
-    }
+    Source::new(SourceId([i; 16]), format!("/{i}").into_bytes(), nodes.iter().copied().map(n).collect())
 }
 
 /// Two nodes, a shared source, and one of the second node alone. The zone was made at midnight of day 1, UTC.

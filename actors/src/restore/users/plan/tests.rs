@@ -8,19 +8,14 @@ fn offered(source: Source) -> Offered {
 
 fn source(n: u8, path: &Path, priority: i32, copies: Option<u8>) -> Source {
     Source {
-        id: SourceId([n; 16]),
-        path: path.as_os_str().as_encoded_bytes().to_vec(),
         priority,
         copies,
         excludes: vec!["*.tmp".into()],
         exclude_caches: true,
-        one_file_system: false,
         added_ms: 9,
-        grounds: Default::default(),
         last_entries: 9,
-        nodes: vec![NodeId([9; 16])],
         reading: ReadOptions { before: Some("evil".into()), ..ReadOptions::default() },
-        write_only: false,
+        ..Source::new(SourceId([n; 16]), path.as_os_str().as_encoded_bytes().to_vec(), vec![NodeId([9; 16])])
     }
 }
 

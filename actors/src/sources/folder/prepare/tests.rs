@@ -16,19 +16,8 @@ impl Fixture {
             fs::create_dir(dir.path().join(d)).unwrap();
         }
         let source = Source {
-            id: SourceId([7; 16]),
-            path: dir.path().join("data").into_os_string().into_vec(),
-            priority: 0,
-            copies: None,
-            excludes: Vec::new(),
-            exclude_caches: false,
-            one_file_system: false,
-            added_ms: 0,
-            grounds: Default::default(),
-            last_entries: 0,
-            nodes: Vec::new(),
             reading,
-            write_only: false,
+            ..Source::new(SourceId([7; 16]), dir.path().join("data").into_os_string().into_vec(), Vec::new())
         };
         allowed::allow(&dir.path().join("home"), source.id, &source.reading).unwrap();
         Self { dir, source }
@@ -38,10 +27,10 @@ impl Fixture {
         self.dir.path().join(name)
     }
 
-    fn ready(&self, stop: bool) -> Result<Ready, ZoneError> {
+    fn ready(&self, stop: bool) -> Result<Prepared, ZoneError> {
         let home = self.path("home");
-        let here = Here { home: &home, node: "attic" };
-        make_ready(here, &self.source, self.path("data"), &AtomicBool::new(stop))
+        let host = HookHost { home: &home, node: "attic" };
+        make_ready(host, &self.source, self.path("data"), &AtomicBool::new(stop))
     }
 
     fn log(&self) -> String {
@@ -143,8 +132,8 @@ fn an_unavailable_snapshot_fails_the_source_unless_its_kind_is_auto() {
         let mut place = Fixture::new(ReadOptions { snapshot: kind, ..hooks("true") });
         place.source.one_file_system = true;
         let home = place.path("home");
-        let here = Here { home: &home, node: "attic" };
-        let ready = make_ready(here, &place.source, "/proc/sys".into(), &AtomicBool::new(false));
+        let host = HookHost { home: &home, node: "attic" };
+        let ready = make_ready(host, &place.source, "/proc/sys".into(), &AtomicBool::new(false));
         ready.map(|mut r| {
             r.end(Outcome::Read);
             (r.notes.clone(), r.root.clone())

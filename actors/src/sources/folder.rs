@@ -1,0 +1,82 @@
+//! The kind of source that is a folder or a file, named by its path or by a dfs name.
+
+pub mod fit;
+pub mod link;
+mod lost;
+pub mod mounts;
+pub mod own;
+pub mod permitted;
+mod prepare;
+pub(crate) mod root_mount;
+pub mod rules;
+mod sanity_check;
+pub mod scan;
+pub(crate) mod snapshot;
+mod sqlite;
+pub(super) mod tree;
+mod weigh;
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::FileTypeExt;
+use std::path::{Path, PathBuf};
+
+use zoneward_consensus::model::{Source, State};
+use zoneward_sectors::ids::NodeId;
+
+use self::tree::Tree;
+use super::ready::Ready;
+use super::survey::Survey;
+use super::{Here, Pass, SourceKind, live_path, source_path};
+use crate::zone::Zone;
+use crate::zone::errors::ZoneError;
+
+pub(super) struct Folder;
+
+impl SourceKind for Folder {
+    fn check_allowed(&self, here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
+        permitted::require(here, source)
+    }
+
+    /// A missing path passes, because the command before the source may make it.
+    fn check(&self, here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
+        rules::refuse_own(here.home, source, &located(here.state, here.node, source)?)
+    }
+
+    fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<Ready, ZoneError> {
+        let here = Here::of(pass.zone);
+        // A link may lead elsewhere since the source was admitted.
+        permitted::require(here, source)?;
+        Tree::open(pass, source, located(here.state, here.node, source)?).map(Ready::Folder)
+    }
+
+    fn check_scan(&self, zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {
+        sanity_check::check(zone, source, scan)
+    }
+
+    fn live_path(&self, state: &State, node: NodeId, name: &[u8]) -> Option<PathBuf> {
+        state.place_on(node, name).map(|path| OsString::from_vec(path).into())
+    }
+}
+
+/// Why a source that lies here would be stored as a name without content.
+pub fn not_storable(place: &Path) -> Option<&'static str> {
+    let kind = place.metadata().ok()?.file_type();
+    if kind.is_block_device() {
+        return Some(
+            "it is a disk, and only files and folders are stored: mount it and name its folder, or write an image of it to a file",
+        );
+    }
+    (!kind.is_dir() && !kind.is_file())
+        .then_some("it is a device, pipe or socket, and only files and folders are stored: write its content to a file")
+}
+
+/// The path of a source on a node, with links not followed.
+fn place_of(state: &State, node: NodeId, source: &Source) -> Result<PathBuf, ZoneError> {
+    live_path(state, node, &source.path).ok_or_else(|| ZoneError::Unmapped { path: source_path(source) })
+}
+
+/// The current path of a source on a node: all links are followed, its own too.
+pub fn located(state: &State, node: NodeId, source: &Source) -> Result<PathBuf, ZoneError> {
+    Ok(link::follow(&place_of(state, node, source)?)?.path)
+}
