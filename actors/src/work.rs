@@ -20,7 +20,7 @@ use zoneward_sectors::pack::Progress;
 use zoneward_targets::TargetError;
 
 use crate::backup::plan_source::Surveyed;
-use crate::backup::repack::{self, Rewritten};
+use crate::backup::repack::rewrite::{self, Rewritten};
 use crate::backup::{Event, Packed, pack_sources};
 use crate::copies::copy_sector::{CopyProgress, Unfinished, copy_sector};
 use crate::copies::target_capacity::target_error;
@@ -130,7 +130,7 @@ fn pack(zone: &mut Zone, checkpoint: CheckpointId, work: &[Work], cx: Context<'_
     let source = |w: &Work| if let Work::Pack { source, .. } = w { Some(*source) } else { None };
     let sources: Vec<_> = work.iter().filter_map(source).collect();
     if zone.state().checkpoints.get(&checkpoint).is_some_and(|c| c.rewrite.is_some()) {
-        let rewritten = repack::or_give_up(zone, checkpoint, &sources, cx.threads, cx.pack)?;
+        let rewritten = rewrite::or_give_up(zone, checkpoint, &sources, cx.threads, cx.pack)?;
         return Ok(Done { rewritten, ..Done::default() });
     }
     let others = |nodes: &[NodeId]| cx.daemon.is_some_and(|d| d.answers(nodes));

@@ -2,10 +2,10 @@
 //! without a daemon.
 
 use zoneward_actors::backup::dropped;
-use zoneward_actors::backup::repack::Rewritten;
+use zoneward_actors::backup::repack::rewrite::Rewritten;
 use zoneward_actors::backup::retention::Applied;
-use zoneward_actors::sources::survey::{LeftOut};
-use zoneward_actors::sources::folder::{own};
+use zoneward_actors::sources::folder::own;
+use zoneward_actors::sources::survey::LeftOut;
 use zoneward_actors::work::checkpoint::{BackupReport, Synthetic};
 use zoneward_consensus::model::{Checkpoint, RawSector, RefusedSource, Source, State, TaskState, TaskStats};
 use zoneward_consensus::turns::How;

@@ -1,31 +1,26 @@
-//! Rewrites catalogs from stored data, and moves live content out of sectors that are mostly dead.
+//! Chooses the sectors that a prune empties: those that are mostly dead.
 //!
-//! The chains of one source form a tree of layers. Kept checkpoints use only some of its nodes. The layers between two
-//! such nodes are a *run*. A run can become one layer, because nobody needs the states in between. Content that no run
-//! names is dead. A run that names content in a sector to be deleted is rewritten, and that content moves to new
-//! sectors. All chains change at once, when the checkpoint of this work is stored.
+//! Content is dead if no run of a kept checkpoint names it. `runs` finds the runs, and `rewrite` moves the live content.
 
 pub mod dead_data;
 pub mod readers;
+pub mod rewrite;
+mod runs;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{Checkpoint, Layer, Rebased, Rewrite, State, TaskStats};
-use zoneward_consensus::names;
+use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::retention_rules;
 use zoneward_sectors::catalog::{CatalogError, Line};
 use zoneward_sectors::entry::Extent;
 use zoneward_sectors::ids::{CheckpointId, LayerId, SectorId, SourceId};
-use zoneward_sectors::index::ChunkIndex;
-use zoneward_sectors::pack::{Moving, PackError, Packer, Progress, Settings, Task};
 use zoneward_targets::limits::RESERVE_LEN_MIN;
 
-use crate::backup::sector_provider::{Group, Provider};
+use self::runs::{Run, Runs};
 use crate::home::Home;
 use crate::zone::Zone;
-use crate::zone::catalogs::{Catalogs, above_of, accounts_of};
+use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::Opener;
 use crate::zone::errors::ZoneError;
 
@@ -38,97 +33,6 @@ const AROUND: u64 = 1024;
 const CLOSING: u64 = 8 << 10;
 /// Stretches that are remembered before those that came twice are thrown out.
 const SORT_AT: usize = 4 << 20;
-
-/// Layers that can be written as one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Run {
-    source: SourceId,
-    layers: Vec<LayerId>,
-    /// It begins a chain.
-    full: bool,
-}
-
-/// All runs of some chains, and each chain as a path of them.
-#[derive(Debug, Default)]
-struct Runs {
-    runs: Vec<Run>,
-    chains: Vec<(SourceId, Vec<LayerId>, Vec<usize>)>,
-}
-
-/// A node of the tree of layers of one source.
-struct Node {
-    layer: LayerId,
-    parent: Option<usize>,
-    children: BTreeMap<LayerId, usize>,
-    /// A checkpoint that stays looks at it.
-    wanted: bool,
-}
-
-impl Runs {
-    /// Builds it from the checkpoints that are kept.
-    fn of<'a>(checkpoints: impl Iterator<Item = &'a Checkpoint>) -> Self {
-        let mut chains: BTreeMap<SourceId, BTreeSet<Vec<LayerId>>> = BTreeMap::new();
-        for t in checkpoints.flat_map(|c| &c.tasks).filter(|t| !t.layers.is_empty()) {
-            chains.entry(t.source).or_default().insert(t.layers.clone());
-        }
-        let mut out = Self::default();
-        for (source, chains) in chains {
-            out.add(source, chains);
-        }
-        out
-    }
-
-    fn add(&mut self, source: SourceId, chains: BTreeSet<Vec<LayerId>>) {
-        let mut nodes: Vec<Node> = Vec::new();
-        let mut roots: BTreeMap<LayerId, usize> = BTreeMap::new();
-        let mut ends = Vec::new();
-        for chain in &chains {
-            let mut at: Option<usize> = None;
-            for layer in chain {
-                let below = match at.and_then(|i| nodes.get(i)) {
-                    Some(n) => &n.children,
-                    None => &roots,
-                };
-                let next = below.get(layer).copied().unwrap_or_else(|| {
-                    nodes.push(Node { layer: *layer, parent: at, children: BTreeMap::new(), wanted: false });
-                    let new = nodes.len() - 1;
-                    match at.and_then(|i| nodes.get_mut(i)) {
-                        Some(n) => n.children.insert(*layer, new),
-                        None => roots.insert(*layer, new),
-                    };
-                    new
-                });
-                at = Some(next);
-            }
-            if let Some(n) = at.and_then(|i| nodes.get_mut(i)) {
-                n.wanted = true;
-            }
-            ends.extend(at);
-        }
-        // Where a run ends: where somebody looks, and where the ways part.
-        let is_end = |n: &Node| n.wanted || n.children.len() > 1;
-        let mut run_of: HashMap<usize, usize> = HashMap::new();
-        for (i, n) in nodes.iter().enumerate().filter(|(_, n)| is_end(n)) {
-            let (mut layers, mut up) = (vec![n.layer], n.parent);
-            while let Some(p) = up.and_then(|p| nodes.get(p)).filter(|p| !is_end(p)) {
-                layers.push(p.layer);
-                up = p.parent;
-            }
-            layers.reverse();
-            run_of.insert(i, self.runs.len());
-            self.runs.push(Run { source, layers, full: up.is_none() });
-        }
-        for (chain, end) in chains.into_iter().zip(ends) {
-            let (mut path, mut at) = (Vec::new(), Some(end));
-            while let Some(i) = at {
-                path.extend(run_of.get(&i));
-                at = nodes.get(i).and_then(|n| n.parent);
-            }
-            path.reverse();
-            self.chains.push((source, chain, path));
-        }
-    }
-}
 
 /// The content that catalogs still name, by sector.
 #[derive(Debug, Default)]
@@ -211,7 +115,7 @@ impl Outlook {
         self.of_leaving(|s| s.bytes - s.dead)
     }
 
-    /// Whether so much goes that the owner has to say so. What nothing needs was judged when it was forgotten.
+    /// Whether so much goes that the owner has to say so. Unneeded data was judged when it was forgotten.
     pub fn is_much(&self) -> bool {
         self.of_leaving(|s| s.dead) > self.dead_max()
     }
@@ -285,12 +189,12 @@ impl Reading {
         let catalogs = Catalogs { home: &self.home, state: &self.state, opener: &self.opener };
         let full = run.full;
         let lines = catalogs.entries(&run.layers)?.lines();
-        // In a whole catalog nothing is gone: what it does not name is not there.
+        // A whole catalog needs no lines for deleted paths.
         Ok(lines.filter(move |l| !(full && matches!(l, Ok(Line::Gone(_))))))
     }
 }
 
-/// Looks at all that checkpoints hold: what is alive of each sector, and which are to go.
+/// Measures the live content of each sector, and chooses the sectors to empty.
 pub fn outlook(zone: &Zone, max_waste: u8) -> Result<Outlook, ZoneError> {
     let reading = Reading::of(zone);
     look(&reading, &Runs::of(staying(zone.state())), max_waste)
@@ -368,123 +272,6 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
     Ok(out)
 }
 
-/// The result of rewriting.
-#[derive(Debug, Default)]
-pub struct Rewritten {
-    pub sectors: u64,
-    pub stored_bytes: u64,
-    /// Layers that were written.
-    pub layers: u64,
-    /// Content that could not be moved, and why.
-    pub unmoved_bytes: u64,
-    pub unmoved_why: Option<String>,
-    /// Room was short. With the room that this has freed, another prune frees more.
-    pub is_part: bool,
-}
-
-/// Does the work of a synthetic checkpoint, and gives it up if that fails: while it runs, no room is freed.
-pub(crate) fn or_give_up(
-    zone: &mut Zone,
-    checkpoint: CheckpointId,
-    sources: &[SourceId],
-    threads: usize,
-    progress: &Arc<Progress>,
-) -> Result<Rewritten, ZoneError> {
-    match rewrite(zone, checkpoint, sources, threads, progress) {
-        Ok(done) => Ok(done),
-        // Another node goes on, or this one when there is a majority again.
-        Err(e @ (ZoneError::Interrupted | ZoneError::Command(_))) => Err(e),
-        Err(e) => {
-            // The first failure says more than this one would.
-            crate::log::dropped("give up a checkpoint", zone.propose(Command::AbandonCheckpoint { checkpoint }));
-            Err(e)
-        }
-    }
-}
-
-/// One run to be written, and as which layer.
-struct Todo {
-    run: usize,
-    layer: LayerId,
-    group: Group,
-    priority: i32,
-}
-
-/// Does the work of these sources of a synthetic checkpoint.
-fn rewrite(
-    zone: &mut Zone,
-    checkpoint: CheckpointId,
-    sources: &[SourceId],
-    threads: usize,
-    progress: &Arc<Progress>,
-) -> Result<Rewritten, ZoneError> {
-    let known = zone.state().checkpoints.get(&checkpoint);
-    let wish: Rewrite =
-        known.and_then(|c| c.rewrite.clone()).ok_or(ZoneError::State { what: "a synthetic checkpoint" })?;
-    let reading = Reading::of(zone);
-    let mut out = Rewritten::default();
-    let (runs, leave) = match wish.max_waste {
-        Some(max_waste) => {
-            let runs = Runs::of(staying(&reading.state));
-            let mut outlook = look(&reading, &runs, max_waste)?;
-            out.is_part = outlook.limit(wish.much, room(zone));
-            (runs, outlook.leave)
-        }
-        None => (newest_alone(&reading.state), BTreeSet::new()),
-    };
-    let closed = reading.closed(&runs);
-    let mine = |r: &Run| sources.contains(&r.source) && !closed.contains(&r.source);
-    let mut todo = Vec::new();
-    for (i, run) in runs.runs.iter().enumerate().filter(|(_, r)| mine(r)) {
-        let layers: Vec<&Layer> = run.layers.iter().filter_map(|l| reading.state.layers.get(l)).collect();
-        let names = |l: &&Layer| {
-            let refs = l.refs.iter().flatten().any(|s| leave.contains(s));
-            refs || l.refs.is_none() || l.parts.iter().any(|p| leave.contains(&p.sector))
-        };
-        if layers.iter().any(names) || (wish.max_waste.is_none() && run.layers.len() > 1) {
-            let (copies, priority) = group_of(&reading.state, run, &layers);
-            let write_only = reading.state.source_ever(run.source).is_some_and(|s| s.write_only);
-            let group = Group { copies, write_only };
-            todo.push(Todo { run: i, layer: LayerId::random(), group, priority });
-        }
-    }
-    let mut groups: BTreeMap<std::cmp::Reverse<Group>, Vec<&Todo>> = BTreeMap::new();
-    todo.iter().for_each(|t| groups.entry(std::cmp::Reverse(t.group)).or_default().push(t));
-    // Moved content: one index for sources that the zone may read, one for write-only sources.
-    let moved = [(); 2].map(|()| ChunkIndex::temporary(&zone.home.index(), zone.table()));
-    for (of, group) in groups {
-        let moved = &moved[usize::from(of.0.write_only)];
-        write_group(zone, checkpoint, of.0, &group, &runs, &leave, &reading, moved, threads, progress, &mut out)?;
-    }
-    let new: HashMap<usize, LayerId> = todo.iter().map(|t| (t.run, t.layer)).collect();
-    for source in sources {
-        let of = runs.chains.iter().filter(|(s, _, path)| s == source && path.iter().any(|r| new.contains_key(r)));
-        let chains: Vec<Rebased> = of
-            .map(|(_, old, path)| {
-                let layers = path.iter().flat_map(|r| match (new.get(r), runs.runs.get(*r)) {
-                    (Some(l), _) => vec![*l],
-                    (None, Some(run)) => run.layers.clone(),
-                    (None, None) => Vec::new(),
-                });
-                Rebased { source: *source, old: old.clone(), new: layers.collect() }
-            })
-            .collect();
-        for some in chains.chunks(CHAINS_EACH) {
-            zone.propose(Command::Rebase { checkpoint, chains: some.to_vec() })?;
-        }
-        let stats = TaskStats::default();
-        zone.propose(Command::FinishTask {
-            checkpoint,
-            source: *source,
-            stats,
-            warnings: Vec::new(),
-            ground: None,
-            entries: 0,
-        })?;
-    }
-    Ok(out)
-}
-
 /// Bytes of content that can be moved before anything is deleted; `None` if a target does not tell. A quarter of the
 /// free room is left for catalogs.
 fn room(zone: &Zone) -> Option<u64> {
@@ -493,143 +280,9 @@ fn room(zone: &Zone) -> Option<u64> {
     free?.into_iter().max().map(|free| free / 4 * 3 + RESERVE_LEN_MIN / 2)
 }
 
-/// Chains in one command.
-const CHAINS_EACH: usize = 256;
-
-/// The chains of the newest checkpoint alone, each to be one layer.
-fn newest_alone(state: &State) -> Runs {
-    Runs::of(state.complete().last().copied().into_iter())
-}
-
-/// How many copies what a run names is to have, and its priority.
-fn group_of(state: &State, run: &Run, layers: &[&Layer]) -> (u8, i32) {
-    let sectors = layers.iter().flat_map(|l| l.parts.iter().map(|p| p.sector).chain(l.refs.iter().flatten().copied()));
-    let had = sectors.filter_map(|s| state.sectors.get(&s)).map(|s| s.copies_wanted).max().unwrap_or(1);
-    match state.source_ever(run.source) {
-        Some(s) => (state.copies_wanted(s).max(if state.sources.contains_key(&s.id) { 1 } else { had }), s.priority),
-        None => (had, 0),
-    }
-}
-
-#[allow(clippy::too_many_arguments)] // One private step, with all of its context.
-fn write_group(
-    zone: &mut Zone,
-    checkpoint: CheckpointId,
-    of: Group,
-    group: &[&Todo],
-    runs: &Runs,
-    leave: &BTreeSet<SectorId>,
-    reading: &Reading,
-    moved: &ChunkIndex,
-    threads: usize,
-    progress: &Arc<Progress>,
-    out: &mut Rewritten,
-) -> Result<(), ZoneError> {
-    let settings = Settings::of_stored(threads, reading.state.zone.as_ref().map_or(3, |z| z.zstd_level));
-    let leaves: HashSet<u32> = leave.iter().map(|s| zone.table().number(*s)).collect();
-    let moving = Moving { sectors: &reading.opener, leaves: &leaves, foreign: None };
-    for t in group {
-        let Some(run) = runs.runs.get(t.run) else { continue };
-        zone.propose(Command::OpenLayer { layer: t.layer, checkpoint, source: run.source, full: run.full })?;
-    }
-    let priority = group.iter().map(|t| t.priority).min().unwrap_or(0);
-    let (keys, table) = (zone.keys().clone(), zone.table().clone());
-    let mut provider = Provider::new(zone, checkpoint, of, priority)?;
-    let mut packer = Packer::new(&settings, moved, &table, keys.gear(), *keys.fingerprint_key(), &mut provider)?;
-    let mut write = |t: &Todo| -> Result<(), Failed> {
-        let Some(run) = runs.runs.get(t.run) else { return Ok(()) };
-        let prefix = reading.state.source_ever(run.source).map(|s| names::inside(&s.path)).unwrap_or_default();
-        let root = std::path::PathBuf::new();
-        let (clones, still, databases) = (false, true, None);
-        // A sector that is lost must not keep the rest from being moved.
-        let above = above_of(&reading.state, &reading.opener, &run.layers).unwrap_or_else(|e| {
-            tracing::warn!(error = %crate::log::chain(&e), "the modes of the folders above a source are not carried over");
-            Vec::new()
-        });
-        let accounts = accounts_of(&reading.state, &reading.opener, &run.layers).unwrap_or_else(|e| {
-            tracing::warn!(error = %crate::log::chain(&e), "the names of the owners in a source are not carried over");
-            Default::default()
-        });
-        let task = Task {
-            source: run.source,
-            layer: t.layer,
-            prefix,
-            root,
-            above,
-            accounts,
-            clones,
-            still,
-            databases,
-            estimate: 0,
-        };
-        let lines = reading.lines(run).map_err(Failed::Zone)?;
-        let report = packer.run_moving(&task, lines, moving, 0, progress).map_err(Failed::Pack)?;
-        out.layers += 1;
-        out.unmoved_bytes += report.unmoved_bytes;
-        out.unmoved_why = out.unmoved_why.take().or(report.unmoved_why);
-        Ok(())
-    };
-    let mut done = group.iter().try_for_each(|t| write(t));
-    if done.is_ok() {
-        done = packer.finish().map_err(Failed::Pack);
-    }
-    out.sectors += provider.sectors;
-    out.stored_bytes += provider.stored_bytes;
-    match done {
-        Ok(()) => Ok(()),
-        Err(e) => {
-            provider.abandon();
-            Err(match e {
-                Failed::Pack(PackError::Interrupted) => ZoneError::Interrupted,
-                Failed::Pack(e) => e.into(),
-                Failed::Zone(e) => e,
-            })
-        }
-    }
-}
-
-enum Failed {
-    Zone(ZoneError),
-    Pack(PackError),
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn l(n: u8) -> LayerId {
-        LayerId([n; 16])
-    }
-
-    fn runs(chains: &[&[u8]]) -> Runs {
-        let mut out = Runs::default();
-        let chains = chains.iter().map(|c| c.iter().map(|n| l(*n)).collect()).collect();
-        out.add(SourceId([1; 16]), chains);
-        out
-    }
-
-    /// Runs with whether they begin a chain, and each chain's path.
-    type Shown = (Vec<(Vec<u8>, bool)>, Vec<Vec<usize>>);
-
-    fn shown(r: &Runs) -> Shown {
-        let n = |l: &LayerId| l.0[0];
-        let runs = r.runs.iter().map(|r| (r.layers.iter().map(n).collect(), r.full)).collect();
-        (runs, r.chains.iter().map(|(_, _, path)| path.clone()).collect())
-    }
-
-    #[test]
-    fn unused_layers_between_two_used_ones_form_one_run() {
-        let r = runs(&[&[1, 2, 3, 4, 5]]);
-        assert_eq!(shown(&r), (vec![(vec![1, 2, 3, 4, 5], true)], vec![vec![0]]));
-        let r = runs(&[&[1, 2, 3], &[1, 2, 3, 4, 5]]);
-        assert_eq!(shown(&r), (vec![(vec![1, 2, 3], true), (vec![4, 5], false)], vec![vec![0], vec![0, 1]]));
-        // Differential: the ways part where nobody looks.
-        let r = runs(&[&[1, 2], &[1, 3, 4]]);
-        let all = (vec![(vec![1], true), (vec![2], false), (vec![3, 4], false)], vec![vec![0, 1], vec![0, 2]]);
-        assert_eq!(shown(&r), all);
-        let r = runs(&[&[1], &[2, 3]]);
-        assert_eq!(shown(&r), (vec![(vec![1], true), (vec![2, 3], true)], vec![vec![0], vec![1]]));
-    }
 
     #[test]
     fn a_prune_takes_the_deadest_sectors_that_the_limit_and_the_room_allow() {

@@ -15,7 +15,7 @@ use super::foreground::{self, Leftovers, Settled};
 use super::until_it_fits;
 use crate::at_once;
 use crate::backup::plan_source::{PackOptions, Surveyed, plan_source};
-use crate::backup::repack::Rewritten;
+use crate::backup::repack::rewrite::Rewritten;
 use crate::backup::source_report::unpacked;
 use crate::backup::{Event, Packed, SourceReport, retention};
 use crate::heads::freshness::Heads;
