@@ -92,7 +92,7 @@ pub struct Api {
     reports: Mutex<Option<(Instant, Reports)>>,
     /// Held while the nodes are asked for their reports.
     asking: Mutex<()>,
-    pub(crate) past: crate::activity_log::ActivityLog,
+    pub(crate) past: zoneward_ops::activity_log::ActivityLog,
     pub(crate) marks: watch::Marks,
     rates: rate::Rates,
     failures: rate::Failures,
@@ -120,7 +120,7 @@ impl Api {
             node,
             health,
             console_auth,
-            past: crate::activity_log::ActivityLog::new(&home),
+            past: zoneward_ops::activity_log::ActivityLog::new(&home),
             home,
             asking: Mutex::default(),
             marks: watch::Marks::default(),

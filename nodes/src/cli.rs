@@ -1,5 +1,7 @@
 //! The command line: what can be typed. Words and shapes follow what users of restic, Garage and etcd expect.
 
+#[cfg(test)]
+mod advice_tests;
 mod console;
 mod keep;
 mod node;
@@ -87,8 +89,8 @@ pub struct Global {
     #[arg(long, global = true)]
     pub no_progress: bool,
     /// Language of messages: en or zh-CN [default: from LC_ALL, LC_MESSAGES or LANG]
-    #[arg(long, global = true, value_name = "LANG", value_parser = crate::words::Lang::parse)]
-    pub lang: Option<crate::words::Lang>,
+    #[arg(long, global = true, value_name = "LANG", value_parser = zoneward_ops::words::Lang::parse)]
+    pub lang: Option<zoneward_ops::words::Lang>,
     /// Write a log of this level to standard error [default: info for `up` and `target serve`, else off]
     #[arg(long, env = "ZONEWARD_LOG", global = true, value_name = "LEVEL")]
     pub log: Option<Level>,
@@ -229,7 +231,7 @@ pub struct InitArgs {
     #[arg(long, default_value = "home")]
     pub name: String,
     /// Smallest sector class: a power of two from 4KiB to 64GiB
-    #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = crate::units::parse_class)]
+    #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = zoneward_ops::units::parse_class)]
     pub sector_min: u8,
     /// Size of the owner's RSA key in bits
     #[arg(long, value_name = "BITS", default_value = "3072", value_parser = ["3072", "4096"])]
@@ -307,7 +309,7 @@ pub struct CheckArgs {
     #[arg(long)]
     pub read_data: bool,
     /// Read a random part of the stored bytes, in percent
-    #[arg(long, value_name = "PERCENT", conflicts_with = "read_data", value_parser = crate::units::parse_percent)]
+    #[arg(long, value_name = "PERCENT", conflicts_with = "read_data", value_parser = zoneward_ops::units::parse_percent)]
     pub read_data_subset: Option<f64>,
 }
 
@@ -445,7 +447,7 @@ pub enum TokenCommand {
         #[arg(long)]
         label: String,
         /// Scope: what the token permits (repeatable) [default: status:read]
-        #[arg(long, value_name = "SCOPE", value_parser = crate::units::parse_scope)]
+        #[arg(long, value_name = "SCOPE", value_parser = zoneward_ops::units::parse_scope)]
         scope: Vec<zoneward_consensus::model::Scope>,
         /// Days until the token expires
         #[arg(long, value_name = "N", default_value_t = 90, value_parser = clap::value_parser!(u16).range(1..=366))]

@@ -51,15 +51,15 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::State;
 use zoneward_consensus::names::SourceName;
 use zoneward_consensus::store::StoreError;
+use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::homes::{holds_zone, may_mean_service};
+use zoneward_ops::kit::file::Settled;
+use zoneward_ops::machine::threads;
 use zoneward_sectors::ids::NodeId;
 
 use crate::cli::{Cli, Command, Global, KeyCommand, TargetCommand};
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::presence::is_expected;
-use crate::errors::{Failure, exit, table};
-use crate::homes::{holds_zone, may_mean_service};
-use crate::kit::file::Settled;
-use crate::machine::threads;
 use crate::output::Out;
 
 /// Help for a pattern that cannot be used.
@@ -68,7 +68,7 @@ const PATTERNS: &str = "docs/excludes.md explains patterns; nothing was changed"
 /// The home: flag, environment, or the usual one.
 pub(crate) fn home(g: &Global) -> Result<PathBuf, Failure> {
     let none = || Failure::new(table::NO_HOME, "there is no home folder").help("give --home DIR or set ZONEWARD_HOME");
-    g.home.clone().or_else(|| crate::homes::Caller::this().home()).ok_or_else(none)
+    g.home.clone().or_else(|| zoneward_ops::homes::Caller::this().home()).ok_or_else(none)
 }
 
 /// Opens the zone: through the home's daemon if one runs, otherwise directly.
@@ -142,7 +142,7 @@ fn open_home(g: &Global) -> Result<Zone, Failure> {
         opened => {
             let zone = opened?;
             // A change of keys may have been interrupted. Trouble with the kit's disk must not stop the zone's work.
-            let said = match crate::kit::file::settle(&zone.home, true) {
+            let said = match zoneward_ops::kit::file::settle(&zone.home, true) {
                 Ok(None) => None,
                 Ok(Some(Settled::InPlace)) => Some(
                     "a change of keys was cut after it took effect: the new recovery kit is in its place. The old kit \
@@ -178,8 +178,8 @@ pub(crate) fn serving(g: &Global) -> Option<Client> {
 pub(crate) fn daemon_for(g: &Global, why: &str) -> Result<Client, Failure> {
     serving(g).ok_or_else(|| {
         let empty = home(g).ok().filter(|dir| holds_zone(dir) == Some(false));
-        let help =
-            empty.map_or_else(|| "start it: zoneward up".to_owned(), |dir| crate::errors::convert::no_zone(&dir));
+        let help = empty
+            .map_or_else(|| "start it: zoneward up".to_owned(), |dir| zoneward_ops::errors::convert::no_zone(&dir));
         Failure::new(table::NO_DAEMON, "no daemon runs in this home").why(why).help(help)
     })
 }
@@ -335,9 +335,9 @@ pub fn usage_error(e: &clap::Error, args: &[std::ffi::OsString]) -> i32 {
         let text = e.to_string();
         let what = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
         let what = what.split_whitespace().collect::<Vec<_>>().join(" ");
-        Failure::new(table::BAD_COMMAND_LINE, what)
-            .help("zoneward COMMAND --help lists the commands and options")
-            .put();
+        let failure =
+            Failure::new(table::BAD_COMMAND_LINE, what).help("zoneward COMMAND --help lists the commands and options");
+        crate::output::put_failure(&failure);
     }
     let text = e.render().to_string();
     match text.strip_prefix("error: ") {

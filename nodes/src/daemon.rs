@@ -5,7 +5,6 @@ pub(crate) mod day;
 pub mod local;
 pub(crate) mod notify;
 pub(crate) mod patience;
-pub mod ports;
 pub(crate) mod presence;
 mod socket;
 mod through;
@@ -30,9 +29,9 @@ use zoneward_actors::zone::ZoneParts;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::store::Store;
+use zoneward_ops::errors::{Failure, table};
 
 use crate::console_auth::ConsoleAuth;
-use crate::errors::{Failure, table};
 use crate::shutdown;
 
 /// Where nodes talk to each other unless something else is said.

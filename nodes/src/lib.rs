@@ -1,8 +1,8 @@
 //! The `zoneward` program: the command line, the daemon and the REST API. This crate puts the other crates together,
 //! reads the options, sets up the log, and turns results into text, JSON and exit codes.
 //!
-//! **It never edits the zone's state itself, and never packs or copies a sector itself.** It proposes commands to
-//! `zoneward_consensus` and hands work to `zoneward_actors`.
+//! **It never edits the zone's state itself, and never packs or copies a sector itself.** It calls the operations of
+//! `zoneward_ops`, which also has the errors, texts, troubles and notices, and hands work to `zoneward_actors`.
 //!
 //! Start at [`run`]. A folder uses only those below it in this table:
 //!
@@ -12,61 +12,34 @@
 //! | [`cli`] | commands, options and help texts |
 //! | `web` | the pages of the console |
 //! | [`api`] | the REST API, and the questions and changes that it shares with the console |
-//! | `notices` | when people are told of troubles, and by which device |
-//! | `troubles` | the list of what is wrong. `words` has its sentences |
 //! | [`daemon`] | a running node, and its socket for the command line |
 //! | [`console_auth`] | who may use the console: codes, sign-ins, password, certificate |
-//! | [`channels`] | mail, ntfy and the other ways of notices, and the record of what they were told |
-//! | `errors::convert` | a number and advice for each error of the other crates |
-//! | [`kit`] | the recovery kit |
-//! | [`words`] | texts in English and Chinese |
-//! | `advice` | printed commands, completed for their reader |
-//! | `targets` | names, addresses and tests of targets |
-//! | `sources` | paths and patterns as a person gives them |
-//! | [`errors`] | [`Failure`], and the table of error numbers |
+//! | `output`, `progress`, `summary`, `log` | printing |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
-mod activity_log;
-mod advice;
 pub mod api;
-pub mod channels;
 pub mod cli;
 mod commands;
 pub mod console_auth;
 pub mod daemon;
 mod disk_full;
-pub mod errors;
-mod homes;
-mod interrupt;
-mod keeping;
-pub mod kit;
 mod log;
-mod machine;
 mod no_core;
-mod notices;
-mod observations;
 mod output;
 mod passphrase;
 mod progress;
 mod qr;
 mod shutdown;
-mod sources;
 mod summary;
-mod targets;
-mod terms;
-mod troubles;
-pub mod units;
 pub mod version;
 mod web;
-mod window;
-pub mod words;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::{CommandFactory, Parser};
-
-use crate::errors::{Failure, table};
-use crate::words::Lang;
+use zoneward_ops::advice;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::words::{self, Lang};
 
 /// Runs a command line and returns the exit code.
 pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
@@ -85,7 +58,8 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
         Err(e) => return commands::usage_error(&e, &args),
     };
     let json = cli.global.json;
-    advice::set_reader(cli.global.home.as_deref());
+    let commands = || command_tree().get_subcommands().map(|c| c.get_name().to_owned()).collect();
+    advice::set_reader(cli.global.home.as_deref(), commands);
     if let Some(level) = cli.log_level() {
         log::start(level, cli.global.log_format);
     }
@@ -94,7 +68,7 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     let code = match done {
         Ok(code) => code,
         Err(failure) => {
-            failure.show(json);
+            output::show_failure(&failure, json);
             failure.exit
         }
     };
@@ -102,7 +76,7 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     if output::is_lost() && code == 0 {
         let failure = Failure::new(table::STDOUT_UNWRITABLE, "the answer cannot be written")
             .help("is the disk full? The command itself took effect: see zoneward status");
-        failure.show(false);
+        output::show_failure(&failure, false);
         return failure.exit;
     }
     code

@@ -22,11 +22,12 @@ use tracing_subscriber::fmt::layer as lines;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use zoneward_actors::clock::now_ms;
+use zoneward_ops::escape::one_line;
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::ids::hex;
 use zoneward_sectors::repeats::Repeats;
 
-use crate::output::{one_line, tell};
+use crate::output::tell;
 
 /// The header with the id of a request.
 pub const REQUEST_ID: &str = "x-request-id";
@@ -96,7 +97,7 @@ pub fn start(level: Level, format: Format) {
     };
     if begun.is_ok() {
         QUEUE.get_or_init(|| send);
-        zoneward_actors::zone::failure_log::number_by(crate::errors::convert::number);
+        zoneward_actors::zone::failure_log::number_by(zoneward_ops::errors::convert::number);
         zoneward_consensus::store::events::tell_since(now_ms().saturating_sub(OLD_MS));
     }
 }

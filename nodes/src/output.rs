@@ -1,13 +1,12 @@
 //! Where answers go: the answer to standard output, everything else to standard error. Lines for a person are
 //! translated here.
 
-use std::borrow::Cow;
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use zoneward_sectors::shown::steers;
-
-use crate::words::local;
+use zoneward_ops::errors::Failure;
+use zoneward_ops::escape::{harmless, one_line};
+use zoneward_ops::words::local;
 
 /// How this run speaks.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +41,7 @@ impl Out {
 
     /// Like [`answer`](Self::answer), for a line that advises a command.
     pub fn advise(&self, line: impl AsRef<str>) {
-        self.answer(crate::advice::completed(line.as_ref().into()));
+        self.answer(zoneward_ops::advice::completed(line.as_ref().into()));
     }
 
     /// The answer as JSON, if that was asked for. Every line says what it is in `type`; one that is the whole answer is
@@ -104,6 +103,24 @@ pub fn is_lost() -> bool {
     LOST.load(Ordering::Relaxed)
 }
 
+/// Shows a failure: as JSON on standard output for programs, and as lines on standard error for people.
+pub fn show_failure(failure: &Failure, json: bool) {
+    if json {
+        put_failure(failure);
+    }
+    tell(&failure.to_string());
+}
+
+/// Writes a failure as JSON on standard output.
+pub fn put_failure(failure: &Failure) {
+    let Failure { code, exit, what, why, help, .. } = failure;
+    let v = serde_json::json!({
+        "type": "error", "schema": "zoneward.error/1", "code": format!("ZW-{code}"), "exit": exit,
+        "what": what, "why": why, "help": help,
+    });
+    put(&v.to_string());
+}
+
 /// A line for a person, on standard error.
 pub fn tell(line: &str) {
     tell_as_it_is(&local(line));
@@ -119,23 +136,6 @@ pub fn show(text: &str) {
     let mut err = std::io::stderr().lock();
     // A failure of standard error cannot be reported anywhere.
     let _ = err.write_all(text.as_bytes()).and_then(|()| err.flush());
-}
-
-/// Text without what would steer a terminal, or look like another line: names in it may come from anybody.
-pub fn one_line(text: &str) -> String {
-    escaped(text, steers).into_owned()
-}
-
-/// Lines for a person: they may have line ends and tabs, but nothing else that steers a terminal.
-fn harmless(text: &str) -> Cow<'_, str> {
-    escaped(text, |c| steers(c) && c != '\n' && c != '\t')
-}
-
-fn escaped(text: &str, is_bad: impl Fn(char) -> bool) -> Cow<'_, str> {
-    if !text.contains(&is_bad) {
-        return text.into();
-    }
-    text.chars().map(|c| if is_bad(c) { c.escape_default().to_string() } else { c.to_string() }).collect()
 }
 
 /// The columns that a character takes on a terminal: two for Chinese, Japanese, Korean and pictures.

@@ -8,12 +8,12 @@ use std::path::Path;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
+use zoneward_ops::errors::{Failure, exit, table, typed};
+use zoneward_ops::words::local;
 use zoneward_sectors::keyfile::{WORD_COUNT, Words, WordsError, sealed_form};
 use zoneward_sectors::text::{self, TextError};
 
-use crate::errors::{Failure, exit, table, typed};
 use crate::output::{show, tell};
-use crate::words::local;
 
 /// Bytes of a file with a secret.
 const FILE_LEN_MAX: u64 = 4096;

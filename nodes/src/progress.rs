@@ -9,13 +9,13 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use zoneward_actors::backup::Event;
+use zoneward_ops::units;
+use zoneward_ops::words::local;
 use zoneward_sectors::pack::Progress;
 
 use self::rate::Rate;
 use crate::cli::Global;
 use crate::output::cut;
-use crate::units;
-use crate::words::local;
 
 /// The figures of a progress line.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ pub struct Meter {
 impl Meter {
     /// Sets the label; the file under way was of the one before.
     pub fn label(&self, text: String) {
-        *self.label.lock().unwrap_or_else(|e| e.into_inner()) = crate::output::one_line(&text);
+        *self.label.lock().unwrap_or_else(|e| e.into_inner()) = zoneward_ops::escape::one_line(&text);
         self.file.lock().unwrap_or_else(|e| e.into_inner()).clear();
     }
 
@@ -111,7 +111,7 @@ impl Drop for Display {
 
 /// Shows the progress of packing in this process. `work` gets the counters to fill, and a receiver for its events.
 pub fn while_packing<T>(g: &Global, work: impl FnOnce(&Arc<Progress>, &mut dyn FnMut(Event<'_>)) -> T) -> T {
-    let progress = Arc::new(Progress { stop: crate::interrupt::stop(), ..Progress::default() });
+    let progress = Arc::new(Progress { stop: zoneward_ops::interrupt::stop(), ..Progress::default() });
     let meter = Arc::new(Meter { bytes: true.into(), ..Meter::default() });
     let packing = Arc::new(AtomicBool::new(false));
     let _shown = {
@@ -186,7 +186,7 @@ fn text_line(meter: &Meter, rate: &Rate) -> String {
     } else {
         line.push_str(&amount(done));
     }
-    if crate::interrupt::stop().load(Ordering::Relaxed) {
+    if zoneward_ops::interrupt::stop().load(Ordering::Relaxed) {
         return cut(&format!("{line}  {}", local("stopping (Ctrl-C again: at once)")), width());
     }
     if let Some(still) = rate.stalled(total) {

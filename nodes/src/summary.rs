@@ -9,11 +9,11 @@ use zoneward_actors::sources::survey::LeftOut;
 use zoneward_actors::work::checkpoint::{BackupReport, Synthetic};
 use zoneward_consensus::model::{Checkpoint, RawSector, RefusedSource, Source, State, TaskState, TaskStats};
 use zoneward_consensus::turns::How;
+use zoneward_ops::errors::{Failure, exit, table, typed};
+use zoneward_ops::units::{bytes, count, duration, plural, show_path};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
-use crate::errors::{Failure, exit, table, typed};
 use crate::output::Out;
-use crate::units::{bytes, count, duration, plural, show_path};
 
 /// The result of one source.
 #[derive(Debug)]
@@ -132,7 +132,7 @@ impl Summary {
             left_out: s.left_out.clone(),
             // This line also names this node's home. The line in the checkpoint does not.
             own: own::line(s.counts.own, &s.counts.own_paths),
-            ..SourceSummary::new(s.source, crate::units::shown(&s.path), s.stats(), s.warnings())
+            ..SourceSummary::new(s.source, zoneward_ops::units::shown(&s.path), s.stats(), s.warnings())
         });
         Self {
             dry_run: r.checkpoint.is_none(),
@@ -140,7 +140,7 @@ impl Summary {
             seq: r.seq,
             resumed: r.resumed,
             sources: sources.collect(),
-            refused: r.refused.iter().map(crate::errors::convert::of_source).collect(),
+            refused: r.refused.iter().map(zoneward_ops::errors::convert::of_source).collect(),
             sectors: r.sectors,
             stored_bytes: r.stored_bytes,
             copies_made: r.settled.copies_made,
@@ -228,7 +228,7 @@ impl Summary {
         if let Some(Rewritten { unmoved_why: Some(why), unmoved_bytes, .. }) = &self.rewritten {
             out.warn(format!("{} could not be moved, so their sectors stay: {why}", bytes(*unmoved_bytes)));
         }
-        self.refused.iter().for_each(|f| f.show(false));
+        self.refused.iter().for_each(|f| crate::output::show_failure(f, false));
         self.waiting.iter().map(Waiting::text).filter(|w| !self.failed.contains(w)).for_each(|w| out.say(w));
         out.json(document);
         match self.checkpoint {
@@ -328,7 +328,7 @@ impl SourceSummary {
             out.say(format!("  {own}"));
         }
         for l in &self.left_out {
-            let pattern = crate::output::one_line(&l.pattern);
+            let pattern = zoneward_ops::escape::one_line(&l.pattern);
             if l.entries > 0 {
                 let more = if l.entries > l.paths.len() as u64 { ", …" } else { "" };
                 let paths = l.paths.iter().map(|p| show_path(p)).collect::<Vec<_>>().join(", ");

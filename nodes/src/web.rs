@@ -8,8 +8,8 @@
 macro_rules! say {
     ($visit:expr, $en:literal, $zh:literal $(, $name:ident = $value:expr)* $(,)?) => {
         match $visit.lang {
-            $crate::words::Lang::En => format!($en $(, $name = $value)*),
-            $crate::words::Lang::Zh => format!($zh $(, $name = $value)*),
+            zoneward_ops::words::Lang::En => format!($en $(, $name = $value)*),
+            zoneward_ops::words::Lang::Zh => format!($zh $(, $name = $value)*),
         }
     };
 }

@@ -3,12 +3,12 @@
 use actix_web::{get, web};
 use serde::Deserialize;
 use utoipa::IntoParams;
+use zoneward_ops::activity_log::DAYS_MAX;
 
 use super::page::Look;
 use super::queries::activity::{ActivityView, DAYS};
 use super::queries::overview::OverviewView;
 use super::{Api, HttpResult, Problem, queries, reply};
-use crate::activity_log::DAYS_MAX;
 
 /// The zone at a glance: how safe it is, at most three things to do, the backlog, room, the last 30 days.
 #[utoipa::path(tag = "zone", security(("token" = ["status:read"])), params(Look), responses((status = 200, body = OverviewView)))]

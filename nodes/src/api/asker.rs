@@ -7,12 +7,12 @@ use zoneward_actors::home::HomeError;
 use zoneward_actors::home::consent::Consent;
 use zoneward_actors::log::chain;
 use zoneward_actors::sources::allowed::is_allowed_for_setup;
+use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::ids::Digest;
 
 use super::changes::aside;
 use super::front::Login;
 use super::{Api, Problem};
-use crate::errors::{Failure, table};
 
 #[derive(Clone, Copy, Debug)]
 pub enum Asker {

@@ -22,11 +22,11 @@ use zoneward_actors::restore::history::{History, Watch, aside};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::State;
+use zoneward_ops::errors::Failure;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::CheckpointId;
 
 use super::{Api, Problem};
-use crate::errors::Failure;
 
 /// Questions of one lane that are worked on at once.
 const AT_ONCE: usize = 2;

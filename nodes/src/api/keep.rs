@@ -14,6 +14,9 @@ use zoneward_consensus::edit_check;
 use zoneward_consensus::limits::{GRACE_S_MAX, TAG_LEN_MAX, TAGS_MAX};
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::retention_rules::{Rules, grace_is_over, held_back};
+use zoneward_ops::errors::Failure;
+use zoneward_ops::units::utc_time;
+use zoneward_ops::words::holds::hold_text;
 use zoneward_sectors::ids::{CheckpointId, Digest};
 
 use super::changes::{aside, change, commit};
@@ -21,10 +24,6 @@ use super::page::Look;
 use super::reads::find_checkpoint;
 use super::views::CheckpointView;
 use super::{Api, HttpResult, Problem, reply};
-use crate::errors::Failure;
-use crate::keeping;
-use crate::units::utc_time;
-use crate::words::holds::hold_text;
 
 /// Tags of a checkpoint, all of them.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -184,7 +183,7 @@ pub async fn undelete(api: web::Data<Api>, req: HttpRequest, path: web::Path<Str
         return Err(Problem::conflict("the checkpoint is not forgotten"));
     }
     let id = c.id;
-    let state = change_all(&api, digest, keeping::undelete(&state, &[id]).map_err(refused)?).await?;
+    let state = change_all(&api, digest, zoneward_ops::retention::undelete(&state, &[id]).map_err(refused)?).await?;
     show(&api, &req, &state, id).await
 }
 
@@ -206,7 +205,7 @@ pub async fn set_tags(
     let tags = body.into_inner().tags;
     tags_fit(&tags, "/tags")?;
     let id = c.id;
-    let state = change_all(&api, digest, keeping::retag(&state, c, tags).map_err(refused)?).await?;
+    let state = change_all(&api, digest, zoneward_ops::retention::retag(&state, c, tags).map_err(refused)?).await?;
     show(&api, &req, &state, id).await
 }
 
@@ -287,7 +286,7 @@ pub async fn set_retention(api: web::Data<Api>, req: HttpRequest, body: web::Jso
     }
     let on = prune.map_or(state.policy.auto_prune, |p| p == Pruning::Auto);
     let (node, seen) = (api.node.clone(), state.clone());
-    let switch = aside(move || keeping::auto_prune(&seen, node.id(), on, || Some(node.reports())));
+    let switch = aside(move || zoneward_ops::retention::auto_prune(&seen, node.id(), on, || Some(node.reports())));
     let switch = switch.await?.map_err(refused)?;
     // Several commands, the harmless one first: each says what it was made from.
     if grace_s != state.policy.grace_s {

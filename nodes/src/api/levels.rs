@@ -8,12 +8,12 @@ use utoipa::ToSchema;
 use zoneward_actors::clock::now_ms;
 use zoneward_consensus::levels::{Cause, Level, Levels};
 use zoneward_consensus::model::State;
+use zoneward_ops::troubles::Kind;
+use zoneward_ops::words::{self, Ladder, Lang};
 
 pub use self::kept::Kept;
 use super::page::Look;
 use super::{Api, HttpResult, Reports, reply};
-use crate::troubles::Kind;
-use crate::words::{self, Ladder, Lang};
 
 /// Both levels of the zone.
 #[derive(Debug, Serialize, ToSchema)]
@@ -74,7 +74,7 @@ pub struct FindingView {
 /// The levels as this node computes them now.
 pub fn of_now(api: &Api, state: &State, reports: &Reports) -> Levels {
     let now = now_ms();
-    api.levels.of(state, crate::observations::of_node(&api.node, state, reports, now), now)
+    api.levels.of(state, zoneward_ops::observations::of_node(&api.node, state, reports, now), now)
 }
 
 fn view(api: &Api, ladder: Ladder, level: &Level) -> LevelView {

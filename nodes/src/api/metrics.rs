@@ -15,12 +15,12 @@ use zoneward_consensus::levels::{DAY_MS, Levels};
 use zoneward_consensus::model::{Checkpoint, CheckpointState, CopyState, Standing, State, TaskState};
 use zoneward_consensus::raft::{Metrics, Role};
 use zoneward_consensus::terms::Outlook;
+use zoneward_ops::troubles::{Severity, Subject, Trouble};
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 
 use self::names::source_names;
 use super::troubles::{Found, find};
 use super::{Api, HttpResult, Problem, views};
-use crate::troubles::{Severity, Subject, Trouble};
 
 /// Every metric: name, type, meaning.
 pub const METRICS: [(&str, &str, &str); 30] = [
@@ -337,9 +337,11 @@ fn looked_at(c: &Checkpoint, id: SourceId) -> Option<bool> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::troubles::tests::kinds;
     use std::collections::BTreeSet;
+
+    use zoneward_ops::troubles::fixtures::kinds;
+
+    use super::*;
 
     /// Words of ours in a text.
     fn names(text: &str) -> BTreeSet<String> {

@@ -8,8 +8,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-
-use crate::units::show_path;
+use zoneward_ops::units::show_path;
 
 /// A name as one segment of a URL.
 pub fn segment(name: &str) -> String {

@@ -8,8 +8,7 @@ use utoipa::ToSchema;
 use zoneward_actors::log::chain;
 use zoneward_actors::zone::errors::CommandError;
 use zoneward_consensus::RefusalCode;
-
-use crate::errors::{Failure, table};
+use zoneward_ops::errors::{Failure, table};
 
 /// The media type of every failure.
 pub const PROBLEM: &str = "application/problem+json";
@@ -226,7 +225,7 @@ impl Problem {
                 RefusalCode::Unknown => Self { status: StatusCode::NOT_FOUND, ..Self::refused(text) },
                 RefusalCode::Range => Self { status: StatusCode::UNPROCESSABLE_ENTITY, ..Self::refused(text) },
                 RefusalCode::Maintenance => {
-                    Self::new(StatusCode::CONFLICT, crate::errors::convert::in_maintenance(text))
+                    Self::new(StatusCode::CONFLICT, zoneward_ops::errors::convert::in_maintenance(text))
                 }
                 RefusalCode::Member => Self::new(
                     StatusCode::CONFLICT,
@@ -242,7 +241,7 @@ impl Problem {
                 Self::unavailable(Failure::new(table::NO_LEADER, "no leader was found").why(text))
             }
             CommandError::NoMajority { sent, .. } => {
-                Self::unavailable(crate::errors::convert::no_majority(text, *sent))
+                Self::unavailable(zoneward_ops::errors::convert::no_majority(text, *sent))
             }
             CommandError::Unknown => {
                 Self::unavailable(Failure::new(table::OUTCOME_UNKNOWN, "the zone's majority gave no answer").why(text))

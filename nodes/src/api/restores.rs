@@ -11,6 +11,7 @@ use zoneward_actors::node::Node;
 use zoneward_actors::node::restore_queue::{Ask, PATHS_MAX, check_new, folder_around, held_paths};
 use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::names::SourceName;
+use zoneward_ops::sources::devices::{device_and_path, held, listed};
 use zoneward_sectors::extract::Overwrite;
 use zoneward_sectors::ids::{NodeId, RestoreId};
 
@@ -21,7 +22,6 @@ use super::queries::files::dry_run::{DryRunView, dry_run};
 use super::queries::files::preview::{PreviewView, preview};
 use super::queries::restores::RestoreView;
 use super::{Api, HttpResult, Problem, actions, files, queries, reply};
-use crate::sources::devices::{device_and_path, held, listed};
 
 /// A restore to be made.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]

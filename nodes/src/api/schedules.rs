@@ -17,6 +17,8 @@ use zoneward_consensus::limits::LIMITS_MAX;
 use zoneward_consensus::model::{CheckpointKind, State};
 use zoneward_consensus::policy::{Conditions, Limit, Schedule};
 use zoneward_consensus::turns::{Fit, OFF_MS};
+use zoneward_ops::units::utc_time;
+use zoneward_ops::window::show_window;
 
 use super::actions::backups::Kind;
 use super::actions::schedules::{NewSchedule, window};
@@ -25,8 +27,6 @@ use super::changes::change;
 use super::names::segment;
 use super::page::{List, Look, Page};
 use super::{Api, HttpResult, Problem, Reports, reply};
-use crate::units::utc_time;
-use crate::window::show_window;
 
 /// A schedule and how it stands.
 #[derive(Debug, Default, Serialize, ToSchema)]

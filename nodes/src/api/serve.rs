@@ -9,13 +9,13 @@ use std::time::Duration;
 use actix_web::dev::{ServerHandle, ServiceFactory, ServiceRequest, ServiceResponse};
 use actix_web::middleware::from_fn;
 use actix_web::{App, HttpServer, web};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::ports::Missed;
 
 use super::{Api, BODY_LEN_MAX, Problem, connection, document, envelope, front, tls};
 use crate::console_auth::Addresses;
 use crate::console_auth::certificate::Certificate;
 use crate::daemon::Daemon;
-use crate::daemon::ports::Missed;
-use crate::errors::{Failure, table};
 use crate::shutdown;
 
 /// Where the API listens unless something else is said.

@@ -9,11 +9,11 @@ use zoneward_actors::clock::now_ms;
 use zoneward_consensus::levels::Levels;
 use zoneward_consensus::model::State;
 use zoneward_consensus::terms::Outlook;
+use zoneward_ops::troubles::{Brief, Here, Sight, Subject, Trouble, TroubleView, brief, device_name};
 use zoneward_sectors::ids::TargetId;
 
 use super::page::{List, Page};
 use super::{Api, HttpResult, Problem, Reports, reply};
-use crate::troubles::{Brief, Here, Sight, Subject, Trouble, TroubleView, brief, device_name};
 
 /// The troubles, and the figures that were computed for them.
 pub struct Found {
@@ -27,9 +27,9 @@ pub struct Found {
 pub async fn find(api: web::Data<Api>, state: Arc<State>, reports: Reports) -> Result<Found, Problem> {
     let found = web::block(move || {
         let (now_ms, levels) = (now_ms(), super::levels::of_now(&api, &state, &reports));
-        let here = Here::of_node(&api.node, &api.health, crate::terms::of_reports(&state, &reports, now_ms));
+        let here = Here::of_node(&api.node, &api.health, zoneward_ops::terms::of_reports(&state, &reports, now_ms));
         let sight = Sight { state: &state, reports: &reports, levels: &levels, here: &here, now_ms };
-        let all = crate::troubles::troubles(sight);
+        let all = zoneward_ops::troubles::troubles(sight);
         Found { brief: brief(sight, &all), troubles: all, levels, outlooks: here.outlooks }
     });
     found.await.map_err(|_| Problem::internal("the node stops"))

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_consensus::model::{Checkpoint, Copy, RawSector, RefusedSource, State, Task};
+use zoneward_ops::units::{show_path, utc_time};
 use zoneward_sectors::ids::{NodeId, SectorId};
 
 pub use self::node::{NodeView, is_up};
@@ -19,7 +20,6 @@ pub use self::source::{SourceView, Stored};
 pub use self::target::TargetView;
 use super::waits::{self, WaitView};
 use super::{Api, Problem};
-use crate::units::{show_path, utc_time};
 
 /// A value of one of the model's enumerations as its JSON has it.
 fn word(v: impl Serialize) -> String {
@@ -303,8 +303,9 @@ fn copy(c: &Copy) -> CopyView {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use zoneward_consensus::model::{CheckpointKind, CheckpointState, CopyState, SectorState, Standing};
+
+    use super::*;
 
     #[test]
     fn enum_values_have_the_same_names_as_in_the_state() {

@@ -8,12 +8,12 @@ use zoneward_actors::node::engine::turns::fit_of;
 use zoneward_consensus::model::{Checkpoint, CheckpointState, Source, State, Target, TaskState};
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::turns::{How, OFF_MS, hindrance};
+use zoneward_ops::status::actors;
+use zoneward_ops::units::utc_time;
 use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::views::is_up;
 use super::{Api, Problem, Reports};
-use crate::daemon::local::actors;
-use crate::units::utc_time;
 
 /// One reason why a backup does not go on.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]

@@ -9,14 +9,14 @@ use actix_web::web::Data;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::home::is_being_wiped;
 use zoneward_actors::log::dropped;
+use zoneward_ops::activity_log::Event;
+use zoneward_ops::troubles::Notes;
 use zoneward_sectors::ids::TargetId;
 
 use super::queries::overview::BacklogView;
 use super::views::is_up;
 use super::{Api, Reports, levels, queries};
-use crate::activity_log::Event;
 use crate::shutdown;
-use crate::troubles::Notes;
 
 const TICK: Duration = Duration::from_secs(1);
 /// How often the past is brought up to date, and the level is looked at. A level counts once it was seen twice.

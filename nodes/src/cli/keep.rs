@@ -25,7 +25,7 @@ pub struct KeepArgs {
     #[arg(short = 'y', long, value_name = "N")]
     pub keep_yearly: Option<u32>,
     /// Keep all checkpoints younger than this, counted from the newest: 30d, 12h, …
-    #[arg(long, value_name = "TIME", value_parser = crate::units::parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::units::parse_time)]
     pub keep_within: Option<u32>,
     /// Keep all checkpoints with this tag (repeatable)
     #[arg(long, value_name = "TAG")]
@@ -87,7 +87,7 @@ pub enum RetentionCommand {
         #[arg(long, value_name = "auto|off")]
         prune: Option<Pruning>,
         /// Time in which `undelete` can bring back forgotten checkpoints [initially: 7d]
-        #[arg(long, value_name = "TIME", value_parser = crate::units::parse_time)]
+        #[arg(long, value_name = "TIME", value_parser = zoneward_ops::units::parse_time)]
         grace: Option<u32>,
         /// Confirm as the owner (asks for the passphrase). Needed to make that time shorter
         #[arg(long, requires = "grace")]
@@ -114,7 +114,7 @@ pub enum Retention {
 #[derive(Debug, Args)]
 pub struct PruneArgs {
     /// Unneeded data that may stay, in percent of what is kept. With more of it, less has to be written again
-    #[arg(long, value_name = "PERCENT", default_value_t = MAX_WASTE, value_parser = crate::units::parse_whole_percent::<0>)]
+    #[arg(long, value_name = "PERCENT", default_value_t = MAX_WASTE, value_parser = zoneward_ops::units::parse_whole_percent::<0>)]
     pub max_waste: u8,
     /// Free the space. Without this, it is only shown
     #[arg(long)]

@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-
-use crate::channels::Tls;
+use zoneward_ops::channels::Tls;
 
 #[derive(Debug, Args)]
 pub struct NotifyArgs {
@@ -118,7 +117,7 @@ pub struct MailArgs {
     pub from: Option<String>,
     /// Encryption [default: implicit on port 465, else starttls]
     #[arg(long, value_name = "KIND")]
-    pub tls: Option<Tls>,
+    pub tls: Option<TlsMode>,
     /// PEM file with a certificate authority to trust besides the system's
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
@@ -184,4 +183,24 @@ pub struct TelegramArgs {
     pub ca_file: Option<PathBuf>,
     #[command(flatten)]
     pub channel: ChannelArgs,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub enum TlsMode {
+    /// TLS from the first byte, usually on port 465
+    Implicit,
+    /// STARTTLS, usually on port 587. A server without it is refused
+    Starttls,
+    /// No encryption: only to a server on this device, and without a password
+    None,
+}
+
+impl From<TlsMode> for Tls {
+    fn from(mode: TlsMode) -> Self {
+        match mode {
+            TlsMode::Implicit => Self::Implicit,
+            TlsMode::Starttls => Self::Starttls,
+            TlsMode::None => Self::None,
+        }
+    }
 }

@@ -78,10 +78,10 @@ pub struct ConditionArgs {
     #[arg(long, value_name = "skip|run")]
     pub metered: Option<Permit>,
     /// Percent of its cores that other programs may use while a node counts as idle [initially: 50]
-    #[arg(long, value_name = "PERCENT", value_parser = crate::units::parse_whole_percent::<0>)]
+    #[arg(long, value_name = "PERCENT", value_parser = zoneward_ops::units::parse_whole_percent::<0>)]
     pub idle_load: Option<u8>,
     /// Percent of the time that programs may wait for disks while a node counts as idle [initially: 20]
-    #[arg(long, value_name = "PERCENT", value_parser = crate::units::parse_whole_percent::<0>)]
+    #[arg(long, value_name = "PERCENT", value_parser = zoneward_ops::units::parse_whole_percent::<0>)]
     pub idle_io: Option<u8>,
 }
 
@@ -89,17 +89,17 @@ pub struct ConditionArgs {
 #[derive(Debug, Args)]
 pub struct AuditArgs {
     /// Time in which a part of each copy (16 random MiB) is checked once, as in 7d or 12h [initially: 7d]
-    #[arg(long, value_name = "TIME", value_parser = crate::units::parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::units::parse_time)]
     pub every: Option<u32>,
     /// Time in which each copy is read once in full. Use never to turn this off [initially: 30d]
-    #[arg(long, value_name = "TIME|never", value_parser = crate::units::parse_time_or_never)]
+    #[arg(long, value_name = "TIME|never", value_parser = zoneward_ops::units::parse_time_or_never)]
     pub read_all: Option<u32>,
     /// Time in which each copy on an s3:// target is read once in full. Reading there often costs money. Use never to
     /// turn this off [initially: 180d]
-    #[arg(long, value_name = "TIME|never", value_parser = crate::units::parse_time_or_never)]
+    #[arg(long, value_name = "TIME|never", value_parser = zoneward_ops::units::parse_time_or_never)]
     pub read_all_s3: Option<u32>,
     /// Time after which a copy counts as lost if its target did not answer three times [initially: 24h]
-    #[arg(long, value_name = "TIME", value_parser = crate::units::parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::units::parse_time)]
     pub silence: Option<u32>,
 }
 
@@ -109,10 +109,10 @@ pub struct LimitArgs {
     #[arg(long, value_name = "FROM-TO", required_unless_present = "clear")]
     pub window: Option<String>,
     /// Bytes per second that each node may send to targets, as in 5MiB
-    #[arg(long, value_name = "SIZE", value_parser = crate::units::parse_rate)]
+    #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::units::parse_rate)]
     pub upload: Option<u64>,
     /// Percent of its cores that each node may use for the work
-    #[arg(long, value_name = "PERCENT", value_parser = crate::units::parse_whole_percent::<1>)]
+    #[arg(long, value_name = "PERCENT", value_parser = zoneward_ops::units::parse_whole_percent::<1>)]
     pub cpu: Option<u8>,
     /// Remove all limits
     #[arg(long, conflicts_with_all = ["window", "upload", "cpu"])]

@@ -106,7 +106,7 @@ pub struct ReadingArgs {
     pub hook_limit: Option<u32>,
     /// Read the source from a snapshot: btrfs, zfs, lvm, or command for one of your own. auto takes btrfs or ZFS where
     /// it can. reflink clones each file. off reads the live files [initially: auto]
-    #[arg(long, value_name = "KIND", value_parser = crate::units::parse_snapshot)]
+    #[arg(long, value_name = "KIND", value_parser = zoneward_ops::units::parse_snapshot)]
     pub snapshot: Option<zoneward_consensus::reading::SnapshotKind>,
     /// Command that makes a snapshot and prints the path to read. Use it with --snapshot command
     #[arg(long, value_name = "CMD")]

@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use zoneward_consensus::terms::Price;
-
-use crate::terms::Said;
+use zoneward_ops::terms::Said;
 
 #[derive(Debug, Subcommand)]
 pub enum TargetCommand {
@@ -52,7 +51,7 @@ pub enum TargetCommand {
         /// Name of the target
         target: String,
         /// Amount of data to write and read
-        #[arg(long, value_name = "SIZE", default_value = "64MiB", value_parser = crate::units::parse_rate)]
+        #[arg(long, value_name = "SIZE", default_value = "64MiB", value_parser = zoneward_ops::units::parse_rate)]
         size: u64,
     },
     /// Copy all data of a target to other targets, and store nothing new on it. Use this before you remove it
@@ -103,13 +102,13 @@ pub struct SetTargetArgs {
     #[arg(long)]
     pub domain: Option<String>,
     /// Price: 4.99EUR/month, or 5.49EUR/TiB/month for the space in use. '' removes it
-    #[arg(long, value_name = "PRICE", value_parser = crate::terms::parse_price)]
+    #[arg(long, value_name = "PRICE", value_parser = zoneward_ops::terms::parse_price)]
     pub price: Option<Said<Price>>,
     /// Day until which the target is paid for, as in 2027-03-01. '' removes it
-    #[arg(long, value_name = "DATE", value_parser = crate::terms::parse_day)]
+    #[arg(long, value_name = "DATE", value_parser = zoneward_ops::terms::parse_day)]
     pub paid_until: Option<Said<u64>>,
     /// Space that this zone may use there, as in 2TiB. '' removes the limit
-    #[arg(long, value_name = "SIZE", value_parser = crate::terms::parse_quota)]
+    #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::terms::parse_quota)]
     pub quota: Option<Said<u64>>,
 }
 
@@ -128,13 +127,13 @@ pub struct ServeArgs {
     #[arg(long, value_name = "N", default_value_t = 7, value_parser = clap::value_parser!(u32).range(0..=3650))]
     pub lock_days: u32,
     /// Largest sector class that the server accepts
-    #[arg(long, value_name = "SIZE", default_value = "64GiB", value_parser = crate::units::parse_class)]
+    #[arg(long, value_name = "SIZE", default_value = "64GiB", value_parser = zoneward_ops::units::parse_class)]
     pub largest: u8,
     /// Tell zones that every sector takes the space of its whole class
     #[arg(long)]
     pub fixed: bool,
     /// Price of a GiB per month, as in 'EUR 0.004'. Zones see it. Nothing is billed
-    #[arg(long, value_name = "PRICE", value_parser = crate::units::parse_price)]
+    #[arg(long, value_name = "PRICE", value_parser = zoneward_ops::units::parse_price)]
     pub price: Option<zoneward_targets::protocol::Price>,
     /// File with your own certificate chain (PEM) [default: one that is made at the first start]
     #[arg(long, value_name = "FILE", requires = "key")]
@@ -143,7 +142,7 @@ pub struct ServeArgs {
     #[arg(long, value_name = "FILE", requires = "certificate")]
     pub key: Option<PathBuf>,
     /// Bytes per second that the server reads to check its data
-    #[arg(long, value_name = "SIZE", default_value = "128MiB", value_parser = crate::units::parse_rate)]
+    #[arg(long, value_name = "SIZE", default_value = "128MiB", value_parser = zoneward_ops::units::parse_rate)]
     pub scrub_rate: u64,
     /// Send a notice when an account has stored nothing for so many days. `notify add --data DIR` says to whom
     /// [default: 3]
@@ -162,7 +161,7 @@ pub enum TargetTokenCommand {
         #[arg(long, value_name = "NAME")]
         account: String,
         /// Space for the account, as in 500GiB [default: unchanged; the whole disk for a new account]
-        #[arg(long, value_name = "SIZE", value_parser = crate::units::parse_rate)]
+        #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::units::parse_rate)]
         quota: Option<u64>,
         /// Role of the token: writer, auditor or marker (repeatable) [default: all three]
         #[arg(long, value_name = "ROLE", value_parser = zoneward_targets::protocol::Role::parse)]

@@ -68,7 +68,7 @@ fn parse_quota(text: &str) -> Result<Quota, String> {
     if text == "any" {
         return Ok(Quota(None));
     }
-    crate::units::parse_size(text).map(|n| Quota(Some(n)))
+    zoneward_ops::units::parse_size(text).map(|n| Quota(Some(n)))
 }
 
 #[derive(Debug, Args)]

@@ -18,13 +18,13 @@ use zoneward_actors::work::checkpoint::backup as run_backup;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, State};
 use zoneward_consensus::turns::{Fit, How, hindrance};
+use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::glob::parse_patterns_file;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
 use super::source::{self, Remembered};
 use super::{open, threads};
 use crate::cli::{BackupArgs, Global, ReadingArgs, RuleArgs, SourceArgs};
-use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter, while_packing};
 use crate::summary::{Summary, Waiting};
@@ -261,7 +261,7 @@ fn index(g: &Global, a: &BackupArgs, zone: Zone) {
     // The result is told, so other commands may have the home.
     let home = zone.home.dir().to_owned();
     drop(zone);
-    let watch = Arc::new(Watch { stop: crate::interrupt::stop(), ..Watch::default() });
+    let watch = Arc::new(Watch { stop: zoneward_ops::interrupt::stop(), ..Watch::default() });
     let (meter, seen) = (Arc::new(Meter::default()), watch.clone());
     meter.label("indexing the file names".into());
     let refresh = move |m: &Meter| {

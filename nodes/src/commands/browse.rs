@@ -13,6 +13,8 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::bare;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, TaskState};
 use zoneward_consensus::retention_rules::grace_is_over;
+use zoneward_ops::errors::{Failure, exit, table, typed};
+use zoneward_ops::units::{bytes, local_time, plural, show_path, utc_time};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::CheckpointId;
@@ -24,9 +26,7 @@ use super::source::find_source_ever;
 use super::stored_names::{Listed, Spot, meant, other_name, patterns};
 use super::{PATTERNS, open, threads};
 use crate::cli::{CatArgs, CheckpointsArgs, FindArgs, Global, LsArgs};
-use crate::errors::{Failure, exit, table, typed};
 use crate::output::Out;
-use crate::units::{bytes, local_time, plural, show_path, utc_time};
 
 /// Help for a path that no checkpoint in question holds.
 pub(super) const FIND: &str = "zoneward find PATTERN looks in all checkpoints";

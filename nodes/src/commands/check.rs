@@ -12,14 +12,14 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::CopyState;
 use zoneward_consensus::store::StoreError;
+use zoneward_ops::errors::{Failure, exit};
+use zoneward_ops::units::{bytes, count, duration, plural, show_path};
 use zoneward_sectors::ids::{CopyId, SectorId};
 
 use super::{majority, open, threads};
 use crate::cli::{CheckArgs, Global};
-use crate::errors::{Failure, exit};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
-use crate::units::{bytes, count, duration, plural, show_path};
 
 /// A majority that was missing may be back after a check of this length, so the voters are asked again.
 const ASK_AGAIN: Duration = Duration::from_secs(10);
@@ -86,7 +86,7 @@ fn note(zone: &mut Zone, report: &CheckReport, depth: Depth) -> Result<(), Failu
 
 /// Runs a check with its progress shown.
 pub(crate) fn run(g: &Global, zone: &Zone, depth: Depth) -> Result<CheckReport, Failure> {
-    let progress = Arc::new(CheckProgress { stop: crate::interrupt::stop(), ..CheckProgress::default() });
+    let progress = Arc::new(CheckProgress { stop: zoneward_ops::interrupt::stop(), ..CheckProgress::default() });
     let meter = Arc::new(Meter { bytes: true.into(), ..Meter::default() });
     let shown = {
         let progress = progress.clone();
@@ -130,7 +130,7 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
         "secrets": r.secrets.iter().map(|(path, seqs)| serde_json::json!({"path": show_path(path), "checkpoints": seqs})).collect::<Vec<_>>(),
     }));
     // The words in capitals stay in every language: scripts look for them.
-    let finding = |line: String| out.answer(crate::words::local(&line));
+    let finding = |line: String| out.answer(zoneward_ops::words::local(&line));
     for f in &r.findings {
         let target = f.target.as_ref().map_or_else(String::new, |t| format!("target {}: ", name(t)));
         let sector = f.sector.map_or_else(String::new, |s| format!("sector {s}: "));

@@ -4,6 +4,8 @@ use std::io::IsTerminal;
 use std::path::Path;
 
 use zoneward_actors::clock::now_ms;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::ports::Missed;
 
 use super::ui::{invitation, link, local_url, tls_url};
 use crate::api::{self, Listener, Listeners};
@@ -11,8 +13,6 @@ use crate::cli::{ConsoleArgs, Global};
 use crate::console_auth::certificate::Certificate;
 use crate::console_auth::{ConsoleAuth, Invitation, leave_code};
 use crate::daemon::Daemon;
-use crate::daemon::ports::Missed;
-use crate::errors::{Failure, table};
 use crate::output::Out;
 
 /// The addresses and files of the options. They are taken before the node starts, so that a mistake costs no start.

@@ -3,10 +3,10 @@
 use zoneward_actors::health::suspects::examine;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::copy_reader::Suspects;
+use zoneward_ops::errors::Failure;
 
 use super::majority;
 use crate::cli::Global;
-use crate::errors::Failure;
 
 /// Records the damage that a zone's readers met, and returns whether there was any. A failure is only a warning: the
 /// files matter more, and the home may be read-only or busy.
@@ -24,7 +24,7 @@ pub(super) fn record_later(g: &Global, suspects: &Suspects) {
 
 fn mark(g: &Global, zone: &mut Zone, suspects: &Suspects) -> Result<u64, Failure> {
     majority::need(g)?;
-    Ok(examine(zone, suspects, &crate::interrupt::stop())?)
+    Ok(examine(zone, suspects, &zoneward_ops::interrupt::stop())?)
 }
 
 fn tell(g: &Global, marked: Result<u64, Failure>) -> bool {

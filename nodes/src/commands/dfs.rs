@@ -5,10 +5,10 @@ use std::path::Path;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_consensus::names::{SourceName, dfs_path, is_name, is_place};
+use zoneward_ops::errors::{Failure, table};
 
 use super::{absolute, node_by_name, open};
 use crate::cli::{DfsCommand, Global};
-use crate::errors::{Failure, table};
 use crate::output::Out;
 
 pub fn dfs(g: &Global, out: Out, command: DfsCommand) -> Result<i32, Failure> {

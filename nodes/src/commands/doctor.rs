@@ -17,16 +17,17 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::levels::Cause;
 use zoneward_consensus::model::{Scope, State};
 use zoneward_consensus::secrets::keepers;
+use zoneward_ops::channels::delivery_state::DeliveryFile;
+use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::escape::one_line;
+use zoneward_ops::status::Status;
+use zoneward_ops::troubles::{Area, Kind, Severity, Subject, Trouble, TroubleView, device_name};
+use zoneward_ops::words::{Lang, troubles as words};
 
 use super::{node, open, serving, status};
-use crate::channels::delivery_state::DeliveryFile;
 use crate::cli::Global;
 use crate::daemon::client::Client;
-use crate::daemon::local::Status;
-use crate::errors::{Failure, exit, table};
-use crate::output::{Out, one_line};
-use crate::troubles::{Area, Kind, Severity, Subject, Trouble, TroubleView, device_name};
-use crate::words::{Lang, troubles as words};
+use crate::output::Out;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -126,7 +127,7 @@ pub fn doctor(g: &Global, out: Out, bundle: Option<&Path>) -> Result<i32, Failur
         });
     }
     out.json(&json!({
-        "schema": "zoneward.doctor/1", "well": open == 0, "bundle": bundle.map(crate::units::shown),
+        "schema": "zoneward.doctor/1", "well": open == 0, "bundle": bundle.map(zoneward_ops::units::shown),
         "checks": lines.iter().map(Line::json).collect::<Vec<_>>(),
     }));
     Ok(if open == 0 { exit::OK } else { exit::INCOMPLETE })

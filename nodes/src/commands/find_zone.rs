@@ -11,6 +11,9 @@ use zeroize::Zeroizing;
 use zoneward_actors::restore::recover::{ZoneOn, is_owners, replaced_keys};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::{Copy as BackupCopy, State};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::kit::grouped;
+use zoneward_ops::units::plural;
 use zoneward_sectors::fsx;
 use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{Digest, ZoneAlias};
@@ -18,10 +21,7 @@ use zoneward_sectors::keyfile::{FILE_LEN_MAX, Opened, Opener, OwnerKeyFile, Secr
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::Target;
 
-use crate::errors::{Failure, table};
-use crate::kit::grouped;
 use crate::output::Out;
-use crate::units::plural;
 
 /// Zones of one target that a passphrase is tried on.
 const TRIED_MAX: usize = 16;

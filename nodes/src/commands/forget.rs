@@ -14,17 +14,17 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::owner::{Act, OwnerWord, message};
 use zoneward_consensus::retention_rules::{Rules, grace_is_over, held_back};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::retention;
+use zoneward_ops::units::{local_time, plural, span};
+use zoneward_ops::words::holds::hold_text;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::CheckpointId;
 
 use super::keys::{Unlocked, unlock};
 use super::open;
 use crate::cli::{ForgetArgs, Global, UndeleteArgs};
-use crate::errors::{Failure, table};
-use crate::keeping;
 use crate::output::Out;
-use crate::units::{local_time, plural, span};
-use crate::words::holds::hold_text;
 pub use rules::retention;
 pub use tags::tag;
 pub(super) use tags::{add_tags, tags_ok};
@@ -222,7 +222,7 @@ pub fn undelete(g: &Global, out: Out, a: &UndeleteArgs) -> Result<i32, Failure> 
                 .help("zoneward checkpoints --forgotten lists the forgotten ones"));
         }
     }
-    let commands = keeping::undelete(zone.state(), &ids)?;
+    let commands = retention::undelete(zone.state(), &ids)?;
     let tagged: Vec<String> = commands
         .iter()
         .filter_map(|command| match command {

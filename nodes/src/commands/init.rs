@@ -8,6 +8,11 @@ use zoneward_actors::home::target_around;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::init::{NewZone, init as make_zone};
 use zoneward_consensus::command::Command;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::kit::file::refuse_foreign;
+use zoneward_ops::kit::{KitInput, logins, render_html};
+use zoneward_ops::retention::{SET_STANDARD, standard};
+use zoneward_ops::units;
 use zoneward_sectors::fsx;
 use zoneward_sectors::keyfile::{FILE_LEN_MAX, OwnerKeyFile, Words, printed};
 use zoneward_sectors::owner::RsaSize;
@@ -18,12 +23,8 @@ use super::question::{agrees, is_person};
 use super::target::code::given;
 use super::target_place::{apart, separate, warn_of_caveat, warn_of_folder};
 use crate::cli::{Global, InitArgs, Retention};
-use crate::errors::{Failure, table};
-use crate::keeping::{SET_STANDARD, standard};
-use crate::kit::file::refuse_foreign;
-use crate::kit::{KitInput, logins, render_html};
 use crate::output::Out;
-use crate::{passphrase, units};
+use crate::passphrase;
 
 pub(crate) fn rsa_size(bits: &str) -> RsaSize {
     if bits == "4096" { RsaSize::Rsa4096 } else { RsaSize::Rsa3072 }
@@ -151,7 +152,7 @@ fn report(out: Out, zone: &Zone, kit: &Path) {
     let targets: Vec<_> =
         zone.state().targets.values().map(|t| serde_json::json!({"id": t.id, "name": t.name, "url": t.url})).collect();
     out.json(&serde_json::json!({
-        "schema": "zoneward.init/1", "zone": z.id, "name": z.name, "home": crate::units::shown(zone.home.dir()), "recovery_kit": crate::units::shown(kit),
+        "schema": "zoneward.init/1", "zone": z.id, "name": z.name, "home": zoneward_ops::units::shown(zone.home.dir()), "recovery_kit": zoneward_ops::units::shown(kit),
         "owner_fingerprint": z.owner_fingerprint, "targets": targets,
     }));
     out.say(format!("zone {} made in {}", z.name, zone.home.dir().display()));

@@ -12,6 +12,9 @@ use zoneward_actors::zone::init::{put_owner_key, try_owner_key};
 use zoneward_actors::zone::{Zone, sealed_key};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::Standing;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::kit::file::{refuse_foreign, settle, stage};
+use zoneward_ops::terms::day;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::keyfile::{KeyFileError, Opened, Opener, OwnerKeyFile, Secret, Words};
@@ -21,11 +24,8 @@ use zoneward_targets::ObjectName;
 use super::init::{kit_for, rsa_size};
 use super::open;
 use crate::cli::{Global, KeyCommand};
-use crate::errors::{Failure, table};
-use crate::kit::file::{refuse_foreign, settle, stage};
 use crate::output::Out;
 use crate::passphrase;
-use crate::terms::day;
 
 const DAY_S: u32 = 86_400;
 
@@ -246,7 +246,7 @@ fn kit_path(zone: &Zone, kit: Option<&Path>) -> std::path::PathBuf {
 
 fn tell_kit(out: Out, zone: &Zone, kit: &Path) {
     let fingerprint = zone.state().zone.as_ref().map(|z| z.owner_fingerprint);
-    out.json(&serde_json::json!({"schema": "zoneward.key/1", "recovery_kit": crate::units::shown(kit), "owner_fingerprint": fingerprint}));
+    out.json(&serde_json::json!({"schema": "zoneward.key/1", "recovery_kit": zoneward_ops::units::shown(kit), "owner_fingerprint": fingerprint}));
     out.say(format!("The new recovery kit is in {}", kit.display()));
     out.say(
         "Print it, store it outside this zone, delete the file. Older kits no longer open this zone: destroy them.",
@@ -310,12 +310,12 @@ fn same_words(g: &Global, out: Out, kit: Option<&Path>) -> Result<i32, Failure> 
     }
     stage(&zone.home, kit_for(&zone, &words, &opened.file, &kit)?.as_bytes(), &kit, &bytes)?;
     settle(&zone.home, false)?;
-    crate::kit::logins::note(&zone)?;
-    if let Err(e) = crate::kit::proof::Proof::of(zone.state()).write(&zone.home) {
+    zoneward_ops::kit::logins::note(&zone)?;
+    if let Err(e) = zoneward_ops::kit::proof::Proof::of(zone.state()).write(&zone.home) {
         out.warn(format!("the home cannot note that the words were tried, so status will ask for them again: {e}"));
     }
     out.json(&serde_json::json!({
-        "schema": "zoneward.key/1", "recovery_kit": crate::units::shown(&kit), "same_words": true,
+        "schema": "zoneward.key/1", "recovery_kit": zoneward_ops::units::shown(&kit), "same_words": true,
         "owner_fingerprint": zone.state().zone.as_ref().map(|z| z.owner_fingerprint),
     }));
     out.say(format!("The words are right. The kit with today's targets is in {}", kit.display()));
@@ -417,7 +417,7 @@ fn replace_with_kit(
     let replaced = replace(zone, keys, file);
     // Where a target still holds the old keys, the old kit is still needed.
     settle(&zone.home, replaced.is_err())?;
-    replaced.and_then(|()| crate::kit::logins::note(zone))
+    replaced.and_then(|()| zoneward_ops::kit::logins::note(zone))
 }
 
 /// Replaces key file and kit, and then the key for new sectors if that is another one.

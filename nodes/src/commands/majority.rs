@@ -1,13 +1,14 @@
 //! Asks for the zone's majority before a command begins. Otherwise the command would find out only at its first change,
 //! after it has opened targets, read data or asked for a passphrase.
 
+use zoneward_ops::errors::Failure;
+
 use super::node::client_failed;
 use super::serving;
 use crate::cli::{
     Command, DfsCommand, Global, KeyCommand, NodeCommand, RetentionCommand, ScheduleCommand, SourceCommand,
     TargetCommand, TokenCommand, UserCommand,
 };
-use crate::errors::Failure;
 
 /// Fails if the command changes the zone, and the zone has no majority.
 pub(super) fn before(g: &Global, command: &Command) -> Result<(), Failure> {

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use clap::CommandFactory;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::units;
 
 use crate::cli::Cli;
-use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::units;
 
 /// Writes manual pages, from the same tree as the help.
 pub fn man(out: Out, dir: Option<&Path>) -> Result<i32, Failure> {

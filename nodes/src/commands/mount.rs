@@ -18,16 +18,15 @@ use zoneward_actors::restore::mount::{Shown, View};
 use zoneward_actors::restore::sources_of;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::Checkpoint;
+use zoneward_ops::errors::convert::OWNER_KEY;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::units::{local_stamp, plural, shown};
 use zoneward_sectors::entry::Stamp;
 use zoneward_targets::Url;
 
 use super::{absolute, damage, open};
 use crate::cli::{Global, MountArgs};
-use crate::errors::convert::OWNER_KEY;
-use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::units::{local_stamp, plural, shown};
-
 use fs::{Fs, Teller};
 
 /// How often the stop flag is checked.
@@ -98,7 +97,7 @@ fn cannot(e: &io::Error) -> Failure {
 }
 
 pub fn mount(g: &Global, out: Out, a: &MountArgs) -> Result<i32, Failure> {
-    let stop = crate::interrupt::stop();
+    let stop = zoneward_ops::interrupt::stop();
     let dir = absolute(&a.dir)?;
     let zone = open(g)?;
     check_place(&zone, &dir)?;
@@ -180,8 +179,8 @@ fn serve(
     }));
     let what = plural(all.len() as u64, "checkpoint is", "checkpoints are");
     let at = dir.as_os_str().as_encoded_bytes();
-    out.say(format!("{what} mounted at {}, read-only", crate::units::show_path(at)));
-    out.say(format!("Ctrl-C here ends it, or: umount {}", crate::words::next::path(at)));
+    out.say(format!("{what} mounted at {}, read-only", zoneward_ops::units::show_path(at)));
+    out.say(format!("Ctrl-C here ends it, or: umount {}", zoneward_ops::words::next::path(at)));
     loop {
         match ends.recv_timeout(LOOK) {
             Ok(Ok(())) => break,

@@ -19,6 +19,9 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Standing, Wipe};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::status::Status;
+use zoneward_ops::units::duration;
 use zoneward_sectors::cert::NodeCertificate;
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::limits::INVITE_ADDRESSES_MAX;
@@ -29,10 +32,8 @@ pub(super) use self::compare::is_watched;
 use super::{keys, node_by_name, open, serving};
 use crate::cli::{Global, InviteArgs, NodeCommand};
 use crate::daemon::client::{Client, ClientError};
-use crate::daemon::local::{NewInvite, Signed, Status};
-use crate::errors::{Failure, table};
+use crate::daemon::local::{NewInvite, Signed};
 use crate::output::{Out, cell};
-use crate::units::duration;
 use crate::version::split;
 
 /// How often a waiting command asks the daemon again, ms.
@@ -212,7 +213,7 @@ pub(crate) fn line(id: NodeId, n: &Known, me: NodeId) -> String {
     };
     let version = if n.version.is_empty() { "not started yet" } else { &n.version };
     let cells = [cell(n.standing, 9), cell(&n.role, 8), cell(version, 15)].join(" ");
-    format!("{:<14} {cells} {:<22} {}", n.name, n.address, crate::words::local(&heard))
+    format!("{:<14} {cells} {:<22} {}", n.name, n.address, zoneward_ops::words::local(&heard))
 }
 
 pub(super) fn need_daemon(g: &Global) -> Result<Client, Failure> {
@@ -265,7 +266,7 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
     client.send(Method::POST, "/local/invites", &new).map_err(client_failed)?;
     let token = invite.token_hash();
     out.json(&serde_json::json!({
-        "type": "invite", "schema": "zoneward.invite/1", "code": *text, "expires": crate::units::utc_time(expires * 1000),
+        "type": "invite", "schema": "zoneward.invite/1", "code": *text, "expires": zoneward_ops::units::utc_time(expires * 1000),
         "zone": id, "fingerprint": zone_fingerprint(zone.owner().sign_public()),
     }));
     if !out.json {
@@ -331,7 +332,7 @@ fn attend(
     comparison: &mut Comparison,
     mut sign: impl FnMut(NodeId, String, u32) -> Result<String, Failure>,
 ) -> Result<NodeId, Failure> {
-    let stop = crate::interrupt::stop();
+    let stop = zoneward_ops::interrupt::stop();
     let path = format!("/local/invites/{token}");
     loop {
         match look_at_invite(client, new, token).map_err(client_failed)? {

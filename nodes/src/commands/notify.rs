@@ -10,11 +10,19 @@ use std::io::IsTerminal;
 use hyper::Method;
 use serde_json::{Value, json};
 use zoneward_actors::clock::now_ms;
-use zoneward_actors::log::chain;
 use zoneward_actors::places::Places;
 use zoneward_actors::sources::allowed;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::secrets::keepers;
+use zoneward_ops::channels::delivery_state::{DeliveryFile, DeliveryState, Post};
+use zoneward_ops::channels::send::{Message, send};
+use zoneward_ops::channels::{CHANNELS_MAX, Channel, Service, Undelivered, Way};
+use zoneward_ops::errors::{Failure, exit, table, typed};
+use zoneward_ops::escape::one_line;
+use zoneward_ops::notices::{self, Sender};
+use zoneward_ops::troubles::{Kind, Subject, Trouble, device_name};
+use zoneward_ops::units::{local_time, utc_time};
+use zoneward_ops::words::{Lang, local};
 use zoneward_sectors::ids::NodeId;
 
 pub(super) use self::recovered::inherit;
@@ -22,28 +30,11 @@ pub(super) use self::server::watch;
 use self::settings::Settings;
 use super::init::host_name;
 use super::{home, node, open, serving, status};
-use crate::channels::delivery_state::{DeliveryFile, DeliveryState, DeliveryStateError, Post};
-use crate::channels::send::{Message, send};
-use crate::channels::{CHANNELS_MAX, Channel, Service, Undelivered, Way};
 use crate::cli::{BackupArgs, Global, NotifyAdd, NotifyArgs, NotifyCommand};
 use crate::daemon::client::ClientError;
-use crate::errors::{Failure, exit, table, typed};
-use crate::notices::{self, Sender};
-use crate::output::{Out, one_line};
-use crate::troubles::{Kind, Subject, Trouble, device_name};
-use crate::units::{local_time, utc_time};
-use crate::words::{Lang, local};
+use crate::output::Out;
 
 const NAME_LEN_MAX: usize = 40;
-
-impl From<DeliveryStateError> for Failure {
-    fn from(e: DeliveryStateError) -> Self {
-        Failure::new(table::CHANNELS_UNUSABLE, "the list of channels cannot be used").why(chain(&e)).help(
-            "check the disk. If the file is damaged, delete it: another device brings the channels back, or you add \
-             them again",
-        )
-    }
-}
 
 pub fn notify(g: &Global, out: Out, a: NotifyArgs) -> Result<i32, Failure> {
     let (opened, host, accounts);
@@ -82,14 +73,14 @@ pub fn after_backup(g: &Global, out: Out, a: &BackupArgs, failure: Option<&Failu
         let Some(zone) = super::open_home(g).ok().filter(|zone| zone.state().nodes.len() == 1) else { return Ok(()) };
         let mut troubles = status::look(&zone, None, &Places::load(zone.home.dir())).troubles;
         troubles.extend(failure.map(|f| Trouble::new(Kind::BackupFailed { code: f.code }, Subject::Zone)));
-        for (name, why) in notices::without_daemon(&zone, &troubles, &crate::interrupt::stop())? {
+        for (name, why) in notices::without_daemon(&zone, &troubles, &zoneward_ops::interrupt::stop())? {
             out.warn(format!("a notice did not arrive through {name}: {why}"));
         }
         Ok(())
     };
     if !a.dry_run
         && !is_no_news
-        && !crate::interrupt::is_set()
+        && !zoneward_ops::interrupt::is_set()
         && let Err(f) = tell()
     {
         out.warn(format!("no notice was sent: {}", f.why.unwrap_or(f.what)));
@@ -206,7 +197,7 @@ impl Run<'_> {
             self.out.say("a trouble is open, or the daily ping was missed. So the test tells the monitor of a failure");
         }
         let message = Message { well, ..notices::test_message(self.sender, channel.lang(), now_ms()) };
-        send(&channel.way, self.shelf.home(), &message, &crate::interrupt::stop())
+        send(&channel.way, self.shelf.home(), &message, &zoneward_ops::interrupt::stop())
     }
 
     fn add(&self, what: &NotifyAdd) -> Result<i32, Failure> {

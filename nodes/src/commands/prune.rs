@@ -15,6 +15,8 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::Checkpoint;
 use zoneward_consensus::owner::{Act, OwnerWord};
+use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::units::{bytes, plural};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::pack::Progress;
 
@@ -23,11 +25,9 @@ use super::forget::word_of;
 use super::keys::{Unlocked, unlock};
 use super::{open, serving, threads};
 use crate::cli::{Global, PruneArgs};
-use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::progress::while_packing;
 use crate::summary::Summary;
-use crate::units::{bytes, plural};
 pub(super) use upkeep::after_backup;
 
 /// The most rounds of a prune on targets that are short of room. Each has more room than the one before.

@@ -3,12 +3,12 @@
 use std::io::{BufRead, Read};
 
 use zeroize::Zeroizing;
+use zoneward_ops::words::local;
 
 use super::{keys, node};
 use crate::cli::Global;
 use crate::output::{Out, show};
 use crate::passphrase;
-use crate::words::local;
 
 /// True if a person watches, and no script gave the passphrase.
 pub(super) fn is_person(g: &Global, out: Out) -> bool {

@@ -3,12 +3,12 @@
 use zoneward_actors::node::removal::ask_peers;
 use zoneward_actors::restore::recover::{History, Note, Obstacle, WentOn, go_on_alone};
 use zoneward_actors::zone::{Zone, sealed_key};
+use zoneward_ops::errors::{Failure, table};
 
 use super::keys::{NO_PASSPHRASE, adopt, needs_newest_words, newer_files, unlock};
 use super::question::{agrees, is_person};
 use super::{home, open, serving};
 use crate::cli::{Global, ZoneCommand};
-use crate::errors::{Failure, table};
 use crate::output::Out;
 
 pub fn zone(g: &Global, out: Out, command: ZoneCommand) -> Result<i32, Failure> {

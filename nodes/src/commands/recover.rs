@@ -21,6 +21,9 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::init::{TargetAccess, put_owner_key};
 use zoneward_actors::zone::{Zone, sealed_key};
 use zoneward_consensus::store::Store;
+use zoneward_ops::errors::{Failure, exit, table, typed};
+use zoneward_ops::kit::grouped;
+use zoneward_ops::units::{bytes, local_time, plural, show_path, utc_time};
 use zoneward_sectors::extract::Overwrite;
 use zoneward_sectors::ids::Digest;
 use zoneward_sectors::keyfile::{OwnerKeyFile, Words};
@@ -37,11 +40,8 @@ use super::{absolute, home, open, threads};
 use crate::cli::{Global, RecoverArgs};
 use crate::commands::node::is_watched;
 use crate::commands::question::{agrees, is_person};
-use crate::errors::{Failure, exit, table, typed};
-use crate::kit::grouped;
 use crate::output::Out;
 use crate::passphrase;
-use crate::units::{bytes, local_time, plural, show_path, utc_time};
 
 /// Refuses a command that writes while the zone is still being recovered.
 pub(crate) fn refuse_while_pending(dir: &Path) -> Result<(), Failure> {
@@ -205,7 +205,7 @@ fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(Own
     take_over(dir, found, &owner, (&file, is_shown), (target.id(), &place), &name, replaces).map_err(failed)?;
     // The login that was given has outlasted the loss of the zone, as the kit must.
     let state = Store::read_only(&Home::guest(dir).state()).map_err(ZoneError::from)?;
-    crate::kit::logins::note_of(dir, state.targets.get(&target.id()).into_iter())?;
+    zoneward_ops::kit::logins::note_of(dir, state.targets.get(&target.id()).into_iter())?;
     waiting.iter().chain(&channels).for_each(|line| out.say(line));
     match lacking {
         Some(key) => out.warn(format!(

@@ -20,6 +20,10 @@ use zoneward_actors::restore::{
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::{bare, split};
+use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::sources::devices::listed;
+use zoneward_ops::units::{bytes, duration, plural, show_path};
+use zoneward_ops::words::next;
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::extract::{ExtractError, Moved, Overwrite};
 use zoneward_sectors::glob::Excludes;
@@ -31,12 +35,8 @@ use zoneward_targets::Url;
 use super::stored_names::{Spot, meant, name, one_name, patterns};
 use super::{PATTERNS, absolute, damage, open, threads};
 use crate::cli::{Global, OverwriteWhen, RestoreArgs};
-use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
-use crate::sources::devices::listed;
-use crate::units::{bytes, duration, plural, show_path};
-use crate::words::next;
 
 fn globs(patterns: &[String]) -> Result<Excludes, Failure> {
     Excludes::new(patterns, false)
@@ -267,7 +267,7 @@ fn not_to(to: &Path, why: impl Into<String>) -> Failure {
 
 /// Runs a restore with its progress shown.
 pub(crate) fn run(g: &Global, zone: &Zone, request: &RestoreRequest<'_>) -> Result<RestoreReport, Failure> {
-    let progress = Arc::new(Progress { stop: crate::interrupt::stop(), ..Progress::default() });
+    let progress = Arc::new(Progress { stop: zoneward_ops::interrupt::stop(), ..Progress::default() });
     run_by_source(g, zone, request, progress, &mut |_, _| {})
 }
 
@@ -384,7 +384,7 @@ pub(super) fn missing(zone: &Zone, checkpoint: CheckpointId, s: &Selection) -> R
 
 fn dry_run(zone: &Zone, out: Out, request: &RestoreRequest<'_>) -> Result<i32, Failure> {
     let mut sums = Sums::default();
-    let progress = Progress { stop: crate::interrupt::stop(), ..Progress::default() };
+    let progress = Progress { stop: zoneward_ops::interrupt::stop(), ..Progress::default() };
     let Foresight { left_by_cut: left, owners } =
         foresee_checkpoint(zone, request, &progress, &mut |path, fate, wish| {
             let Foreseen { action: word, kept, why } = sums.add(&fate, wish);
@@ -432,7 +432,7 @@ pub(crate) fn tell(out: Out, r: &RestoreReport, to: Option<&std::path::Path>, se
     }
     let place = to.map_or_else(|| "its place".to_owned(), |p| show_path(p.as_os_str().as_encoded_bytes()));
     out.json(&serde_json::json!({
-        "type": "summary", "schema": "zoneward.restore/1", "dry_run": false, "to": to.map(crate::units::shown), "files": r.files, "dirs": r.dirs,
+        "type": "summary", "schema": "zoneward.restore/1", "dry_run": false, "to": to.map(zoneward_ops::units::shown), "files": r.files, "dirs": r.dirs,
         "others": r.others, "bytes": r.bytes, "kept": r.kept, "failed": r.failed_count, "damaged": r.damage_count,
         "unreachable": r.unreachable_count, "warnings": r.warnings_count, "seconds": seconds, "complete": r.failed_count == 0, "homes": r.homes.iter().map(|p| show_path(p)).collect::<Vec<_>>(), "bad_copies": r.bad_copies,
         "stayed": r.stayed, "owner_warnings": r.owners, "put_aside_count": r.put_aside_count,

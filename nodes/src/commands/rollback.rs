@@ -9,16 +9,15 @@ use std::time::Instant;
 use zoneward_actors::log::chain;
 use zoneward_actors::restore::rollback::{self, Done, Journal, LeftWhy, Outlook, Phase, RollbackError};
 use zoneward_actors::zone::Zone;
+use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::units::{bytes, count, show_path};
+use zoneward_ops::words::rollback::{GO_ON, RELEASE, RELEASE_UNDONE, how_on};
 use zoneward_sectors::restore::Progress;
 
 use super::{open, threads};
 use crate::cli::{Global, RollbackArgs};
-use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
-use crate::units::{bytes, count, show_path};
-use crate::words::rollback::{GO_ON, RELEASE, RELEASE_UNDONE, how_on};
-
 pub(super) use report::maintenance;
 
 pub fn rollback(g: &Global, out: Out, a: &RollbackArgs) -> Result<i32, Failure> {
@@ -131,7 +130,7 @@ fn with_progress(
     journal: &mut Journal,
     run: impl FnOnce(&mut Journal, &Progress) -> Result<Done, RollbackError>,
 ) -> Result<Done, RollbackError> {
-    let progress = Arc::new(Progress { stop: crate::interrupt::stop(), ..Progress::default() });
+    let progress = Arc::new(Progress { stop: zoneward_ops::interrupt::stop(), ..Progress::default() });
     let meter = Arc::new(Meter::default());
     meter.bytes.store(true, Ordering::Relaxed);
     meter.total.store(journal.bytes(), Ordering::Relaxed);
@@ -184,7 +183,7 @@ pub(super) fn refuse_in_maintenance(zone: &mut Zone) -> Result<(), Failure> {
     let concerns = |node| !state.is_parallel() || node == zone.node();
     let Some((node, m)) = state.in_maintenance().find(|(node, _)| concerns(*node)) else { return Ok(()) };
     let name = state.nodes.get(&node).map_or_else(|| node.to_string(), |n| n.name.clone());
-    Err(crate::errors::convert::in_maintenance(format!("{name}: {} is under way", m.reason)))
+    Err(zoneward_ops::errors::convert::in_maintenance(format!("{name}: {} is under way", m.reason)))
 }
 
 /// A step's error, with help for the phase in which it ended.

@@ -12,15 +12,15 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{CheckpointKind, State};
 use zoneward_consensus::policy::{Conditions, DAY_MIN, Limit, Schedule};
 use zoneward_consensus::turns::Fit;
+use zoneward_ops::errors::{Failure, table, typed};
+use zoneward_ops::status::Status;
+use zoneward_ops::units::{bytes, duration, local_time, show_path, utc_time};
+use zoneward_ops::window::{parse_window, show_window};
 use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::{open, serving, source};
 use crate::cli::{AuditArgs, ConditionArgs, Global, Kind, LimitArgs, Permit, ScheduleArgs, ScheduleCommand};
-use crate::daemon::local::Status;
-use crate::errors::{Failure, table, typed};
 use crate::output::Out;
-use crate::units::{bytes, duration, local_time, show_path, utc_time};
-use crate::window::{parse_window, show_window};
 
 /// A node that was heard longer ago counts as away, ms.
 const FRESH_MS: u64 = 10_000;

@@ -8,17 +8,17 @@ use zoneward_actors::home::{Home, HomeError};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::{Zone, at_rest};
 use zoneward_consensus::store::Store;
+use zoneward_ops::channels::delivery_state::DeliveryFile;
+use zoneward_ops::channels::send::send;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::notices::{Sender, failure_message};
 use zoneward_sectors::fsx;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 
 use super::keys::{OTHER_KEY_FILE, unlock_file};
 use super::question::{agrees, is_person};
 use super::{home, serving};
-use crate::channels::delivery_state::DeliveryFile;
-use crate::channels::send::send;
 use crate::cli::Global;
-use crate::errors::{Failure, table};
-use crate::notices::{Sender, failure_message};
 use crate::output::Out;
 
 /// The pause between two notices of a home that does not open. Its service tries again every few seconds.
@@ -97,7 +97,7 @@ pub(super) fn tell_failure(g: &Global, out: Out, failure: &Failure) {
         let (book, mut arrived) = (shelf.read()?, false);
         for (_, channel) in book.live().filter(|(_, channel)| channel.can_be_used_by(me)) {
             let message = failure_message(Sender::Node { state: &state, me }, channel.lang(), now_ms(), failure.code);
-            match send(&channel.way, shelf.home(), &message, &crate::interrupt::stop()) {
+            match send(&channel.way, shelf.home(), &message, &zoneward_ops::interrupt::stop()) {
                 Ok(_) => arrived = true,
                 Err(why) => {
                     arrived |= why.in_part;

@@ -7,6 +7,8 @@ use zoneward_actors::log::chain;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::RawSector;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::units::{bytes, local_time, show_path, utc_time};
 use zoneward_sectors::frames::FrameReader;
 use zoneward_sectors::limits::SEGMENT_LEN;
 use zoneward_sectors::pax::Reader;
@@ -14,9 +16,7 @@ use zoneward_sectors::sector_reader::SectorReader;
 
 use super::open;
 use crate::cli::{Global, SectorCommand};
-use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::units::{bytes, local_time, show_path, utc_time};
 
 fn find<'a>(zone: &'a Zone, text: &str) -> Result<&'a RawSector, Failure> {
     let fits: Vec<_> =

@@ -5,11 +5,11 @@ use std::process::{Command, Stdio};
 
 use zoneward_actors::home::real;
 use zoneward_actors::restore::recover::pending;
+use zoneward_ops::errors::{Failure, exit, typed};
 
 use super::doctor::units::{self, Unit};
 use super::home;
 use crate::cli::Global;
-use crate::errors::{Failure, exit, typed};
 use crate::output::Out;
 
 /// The enabled unit that runs `up` in this home, if systemd runs. A unit that is not enabled is not wanted.

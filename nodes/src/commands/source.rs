@@ -23,22 +23,20 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, Source, Standing, TaskState};
 use zoneward_consensus::names::SourceName;
 use zoneward_consensus::reading::{ReadFault, ReadOptions, SnapshotKind};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::sources::devices::{self, Before};
+use zoneward_ops::sources::paths;
+use zoneward_ops::sources::patterns::Refused;
+use zoneward_ops::sources::typed_patterns::{Notes, PatternResolver};
+use zoneward_ops::units::{show_path, shown};
+use zoneward_ops::words::next;
 use zoneward_sectors::glob::{Excludes, PatternError};
 use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::{PATTERNS, open, stored_names};
 use crate::cli::{Global, ReadingArgs, RuleArgs, SourceArgs, SourceCommand};
-use crate::errors::{Failure, table};
-use crate::output::Out;
-use crate::sources::patterns::Refused;
-use crate::units::{show_path, shown};
-
 use crate::daemon::client::Client;
-use crate::sources::devices::{self, Before};
-use crate::sources::paths;
-use crate::sources::typed_patterns::{Notes, PatternResolver};
-use crate::words::next;
-
+use crate::output::Out;
 pub(super) use consent::tell_readers;
 pub(super) use lookup::{find_source, find_source_ever};
 
@@ -123,7 +121,7 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
         for pattern in &s.excludes {
             let slip = Excludes::new(std::slice::from_ref(pattern), false).err();
             let slip = slip.map_or_else(String::new, |e| format!("  CANNOT BE USED: it {}", e.problem));
-            out.answer(format!("      leaves out: {}{slip}", crate::output::one_line(pattern)));
+            out.answer(format!("      leaves out: {}{slip}", zoneward_ops::escape::one_line(pattern)));
         }
         if s.exclude_caches {
             out.answer("      leaves out the content of caches (--exclude-caches)");
@@ -135,7 +133,7 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
             out.answer(format!("      snapshot: {}", s.reading.snapshot.name()));
         }
         for (what, text) in s.reading.commands() {
-            out.answer(format!("      {what}: {}", crate::output::one_line(text)));
+            out.answer(format!("      {what}: {}", zoneward_ops::escape::one_line(text)));
         }
     }
     if state.nodes.len() > 1 && !allowed.is_empty() {
@@ -368,7 +366,7 @@ fn tell_dropped(zone: &Zone, r: &Remembered) {
     dropped::of_change(zone.state(), old, new);
     let gone: Vec<&str> = old.excludes.iter().filter(|p| !new.excludes.contains(p)).map(String::as_str).collect();
     if !gone.is_empty() {
-        let (path, gone) = (show_path(&new.path), crate::output::one_line(&gone.join(", ")));
+        let (path, gone) = (show_path(&new.path), zoneward_ops::escape::one_line(&gone.join(", ")));
         crate::output::tell(&format!("note: {path}: no longer left out: {gone}"));
     }
 }

@@ -11,18 +11,19 @@ use zoneward_actors::zone::{Zone, at_rest};
 use zoneward_consensus::keyless::with_keys;
 use zoneward_consensus::levels::{Levels, levels};
 use zoneward_consensus::model::{CheckpointState, State, TaskState};
+use zoneward_ops::errors::Failure;
+use zoneward_ops::escape::one_line;
+use zoneward_ops::observations::seen;
+use zoneward_ops::status::Status;
+use zoneward_ops::troubles::{Area, Brief, Here, Kind, Sight, Trouble, TroubleView, brief, device_name, troubles};
+use zoneward_ops::units::{bytes, count, duration, local_time, plural, utc_time};
+use zoneward_ops::words::{self, Ladder, Lang, local};
 use zoneward_sectors::headcode::HeadCode;
 use zoneward_transport::zone_fingerprint;
 
 use super::{node, open, schedule, serving};
 use crate::cli::Global;
-use crate::daemon::local::Status;
-use crate::errors::Failure;
-use crate::observations::seen;
-use crate::output::{Out, cell, one_line};
-use crate::troubles::{Area, Brief, Here, Kind, Sight, Trouble, TroubleView, brief, device_name, troubles};
-use crate::units::{bytes, count, duration, local_time, plural, utc_time};
-use crate::words::{self, Ladder, Lang, local};
+use crate::output::{Out, cell};
 
 /// How the zone is at one moment.
 pub(super) struct Look {
@@ -38,7 +39,7 @@ pub(super) fn look(zone: &Zone, served: Option<&Status>, places: &Places) -> Loo
     let reports = served.map_or(&none, |s| &s.reports);
     let sight = Sight { state, reports, levels: &levels, here: &Here::of_zone(zone, served), now_ms };
     let troubles = troubles(sight);
-    let room = crate::keeping::room::lines(state, &sight.here.outlooks);
+    let room = zoneward_ops::retention::room::lines(state, &sight.here.outlooks);
     Look { brief: brief(sight, &troubles), room, levels, troubles }
 }
 
@@ -243,7 +244,7 @@ fn json(zone: &Zone, served: Option<&Status>, Look { levels, troubles, brief, ..
     let (copies, stored_bytes) = stored(state);
     let z = state.zone.as_ref();
     serde_json::json!({
-        "schema": "zoneward.status/1", "zone": z.map(|z| z.id), "name": z.map(|z| &z.name), "home": crate::units::shown(zone.home.dir()),
+        "schema": "zoneward.status/1", "zone": z.map(|z| z.id), "name": z.map(|z| &z.name), "home": zoneward_ops::units::shown(zone.home.dir()),
         "owner_fingerprint": z.map(|z| z.owner_fingerprint), "fingerprint": zone_fingerprint(zone.owner().sign_public()), "nodes": state.nodes.len(), "sources": state.sources.len(),
         "targets": state.targets.len(), "checkpoints": state.complete().len(), "last_checkpoint": last,
         "sectors": state.sectors.values().filter(|s| s.is_sealed()).count(), "copies": copies,
@@ -275,7 +276,7 @@ pub fn top(g: &Global, out: Out) -> Result<i32, Failure> {
     if out.json || !screen.is_terminal() {
         return status(g, out, false);
     }
-    let stop = crate::interrupt::stop();
+    let stop = zoneward_ops::interrupt::stop();
     let mut zone = open(g)?;
     let client = serving(g);
     let places = Places::load(zone.home.dir());

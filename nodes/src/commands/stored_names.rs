@@ -13,6 +13,10 @@ use zoneward_actors::restore::history::{History, Item, Order};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::{bare, labelled, split};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::sources::devices::{device_and_path, held, listed};
+use zoneward_ops::sources::paths::other_names;
+use zoneward_ops::sources::typed_patterns::PatternResolver;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::{CheckpointId, NodeId};
 
@@ -20,10 +24,6 @@ pub(super) use self::gone::versions_of;
 pub(super) use self::spot::Spot;
 use super::as_stored;
 use super::restore::{Selection, missing};
-use crate::errors::{Failure, table};
-use crate::sources::devices::{device_and_path, held, listed};
-use crate::sources::paths::other_names;
-use crate::sources::typed_patterns::PatternResolver;
 
 /// The device that a typed path names, if any, and the path as checkpoints spell it.
 pub(super) fn typed(zone: &Zone, text: &Path) -> Result<(Option<NodeId>, Vec<u8>), Failure> {

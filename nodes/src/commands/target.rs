@@ -13,17 +13,17 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::State;
 use zoneward_consensus::terms::Price;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::targets::place::is_free;
+use zoneward_ops::targets::{free_name, name_fits};
+use zoneward_ops::terms::Said;
+use zoneward_ops::units::{bytes, plural};
 use zoneward_sectors::ids::TargetId;
 
 use super::open;
 use super::target_place::{parse_url, read_credentials};
 use crate::cli::{Global, SetTargetArgs, TargetCommand};
-use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::targets::place::is_free;
-use crate::targets::{free_name, name_fits};
-use crate::terms::Said;
-use crate::units::{bytes, plural};
 use code::{Given, given};
 
 pub(super) fn find_target(state: &State, name: &str) -> Result<TargetId, Failure> {
@@ -72,7 +72,7 @@ fn set_terms(
     quota: Option<Said<u64>>,
 ) -> Result<(), Failure> {
     let old = zone.state().targets.get(&target).map(|t| t.terms.clone()).unwrap_or_default();
-    let command = Command::SetTerms { target, terms: crate::terms::changed(old, price, paid_until, quota) };
+    let command = Command::SetTerms { target, terms: zoneward_ops::terms::changed(old, price, paid_until, quota) };
     let command = match edit_check::before(zone.state(), &command) {
         Some(seen) => Command::IfSeen { seen, command: Box::new(command) },
         None => command,

@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use zoneward_actors::zone::init::TargetAccess;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::targets::folder;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::{Credentials, DirectoryTarget, TargetError, Url, marker_text};
 
-use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::targets::folder;
-pub(crate) use crate::targets::place::{apart, parse_url, separate};
+pub(crate) use zoneward_ops::targets::place::{apart, parse_url, separate};
 
 /// Pairs a URL with its credentials. A network target needs the file; a directory ignores it.
 pub(crate) fn place(url: Url, credentials: Option<&Path>) -> Result<TargetAccess, Failure> {
@@ -88,7 +88,7 @@ pub(super) fn write_marker(id: TargetId) -> String {
 
 /// A target of a lost zone that does not open. Any marker lets a recovery read the backups, which know the right one.
 pub(super) fn unopened(e: TargetError) -> Failure {
-    let failure = crate::errors::convert::from_target(&e);
+    let failure = zoneward_ops::errors::convert::from_target(&e);
     match e {
         TargetError::Unplugged { .. } | TargetError::BadMarker { .. } => failure.help(format!(
             "is this the right place? If it holds zones/ and only its marker is lost or damaged, {}",

@@ -5,14 +5,14 @@ use zoneward_actors::sources::allowed::allow_for_setup;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Scope, Token};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::units::utc_time;
 use zoneward_sectors::ids::TokenId;
 
 use super::open;
 use crate::api::token::Secret;
 use crate::cli::{Global, TokenCommand};
-use crate::errors::{Failure, table};
 use crate::output::{Out, tell};
-use crate::units::utc_time;
 
 const DAY_MS: u64 = 24 * 3_600_000;
 

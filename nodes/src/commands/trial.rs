@@ -11,6 +11,8 @@ use zoneward_actors::work::checkpoint::BackupRequest;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::init::{NewZone, TargetAccess, init};
 use zoneward_consensus::model::CheckpointKind;
+use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::units::{bytes, duration, plural, show_path};
 use zoneward_sectors::extract::Overwrite;
 use zoneward_sectors::owner::RsaSize;
 use zoneward_targets::Url;
@@ -18,9 +20,7 @@ use zoneward_targets::Url;
 use super::init::{host_name, write_kit};
 use super::threads;
 use crate::cli::{Global, SourceArgs, TryArgs};
-use crate::errors::{Failure, exit, table};
 use crate::output::Out;
-use crate::units::{bytes, duration, plural, show_path};
 
 fn failed(what: &str, e: impl std::fmt::Display) -> Failure {
     Failure::new(table::TRIAL_FAILED, what.to_owned()).why(e.to_string())
@@ -80,7 +80,7 @@ pub fn trial(g: &Global, out: Out, a: &TryArgs) -> Result<i32, Failure> {
     out.say(format!("look around:          zoneward --home {} status", home.display()));
     out.say("make your own:        zoneward init --target file:///where/backups/go");
     out.say(format!("clean up:             rm -r {}", work.display()));
-    out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.try/1", "work": crate::units::shown(&work), "home": crate::units::shown(&home), "restored": crate::units::shown(&restored), "same": code == 0}));
+    out.json(&serde_json::json!({"type": "summary", "schema": "zoneward.try/1", "work": zoneward_ops::units::shown(&work), "home": zoneward_ops::units::shown(&home), "restored": zoneward_ops::units::shown(&restored), "same": code == 0}));
     Ok(code)
 }
 

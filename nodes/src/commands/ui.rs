@@ -3,15 +3,15 @@
 use std::net::SocketAddr;
 
 use hyper::Method;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::units::utc_time;
 use zoneward_transport::Interfaces;
 
 use super::node::client_failed;
 use crate::cli::Global;
 use crate::console_auth::{Addresses, Invitation};
 use crate::daemon::client::ClientError;
-use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::units::utc_time;
 
 /// The console's address on this device.
 pub(super) fn local_url(places: &Addresses) -> Option<String> {

@@ -15,17 +15,17 @@ use zoneward_actors::node::wipe;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::notices::Notifier;
+use zoneward_ops::ports::{self, Missed};
 use zoneward_transport::{Broken, Invite, InviteError, JoinError};
 
 use super::{console, home, serving, threads};
 use crate::cli::{ConsoleArgs, Global, JoinArgs, UpArgs};
 use crate::daemon::client::{Client, ClientError};
-use crate::daemon::ports::{self, Missed};
 use crate::daemon::presence::Presence;
 use crate::daemon::{Daemon, Settings, day, notify};
 use crate::disk_full;
-use crate::errors::{Failure, table};
-use crate::notices::Notifier;
 use crate::output::Out;
 use crate::version::{COMMIT, RELEASE};
 
@@ -94,7 +94,7 @@ pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
         return wiped(out, false, &wipe::finish(&dir)?);
     }
     super::recover::refuse_while_pending(&dir)?;
-    let stop = crate::interrupt::stop();
+    let stop = zoneward_ops::interrupt::stop();
     // After a restart, the API listens on the same address.
     let mut place = a.api.clone();
     let mut again = None::<Instant>;
@@ -152,7 +152,7 @@ fn run(
     let missed: Vec<Missed> = taken.missed.iter().cloned().chain(own).collect();
     ports::missed().clone_from(&missed);
     let daemon = match Daemon::start(dir, any_port.as_ref().unwrap_or(settings), stop) {
-        Err(f) if f.is(table::NO_ZONE) && !crate::homes::may_mean_service(dir) => {
+        Err(f) if f.is(table::NO_ZONE) && !zoneward_ops::homes::may_mean_service(dir) => {
             return Err(f.help(
                 "make a zone: zoneward init --target URL; join one: zoneward join CODE (a member prints the code: zoneward \
                  node invite); or bring a lost one back: zoneward recover --target URL",

@@ -17,6 +17,10 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::State;
 use zoneward_consensus::users::{Rights, User};
+use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::kit::file::refuse_foreign;
+use zoneward_ops::kit::{KitInput, render_html};
+use zoneward_ops::units::{bytes, local_time, plural, show_path, shown};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{SourceId, UserId, ZoneId};
 use zoneward_sectors::keyfile::OwnerKeyFile;
@@ -25,12 +29,8 @@ use super::init::{kit_is_apart, printed_keys, rsa_size};
 use super::open;
 use super::source::find_source;
 use crate::cli::{Global, RightsArgs, SetUserArgs, UserArgs, UserCommand, UserKeyArgs};
-use crate::errors::{Failure, exit, table};
-use crate::kit::file::refuse_foreign;
-use crate::kit::{KitInput, render_html};
 use crate::output::Out;
 use crate::passphrase;
-use crate::units::{bytes, local_time, plural, show_path, shown};
 
 pub fn user(g: &Global, out: Out, command: UserCommand) -> Result<i32, Failure> {
     let said = match command {

@@ -10,12 +10,12 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tracing::warn;
 use zeroize::Zeroizing;
+use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::Digest;
 
 use super::lock;
-use crate::errors::{Failure, table};
 
 /// In the home: the device's own key and certificate. They are one file, so a crash cannot part them.
 const OWN: &str = "secrets/console-tls.pem";

@@ -28,8 +28,9 @@ use zoneward_consensus::already_done::took_effect;
 use zoneward_consensus::command::{Command, LEVEL};
 use zoneward_consensus::limits::EXPORT_LEN_MAX;
 use zoneward_consensus::model::State;
+use zoneward_ops::status::Status;
 
-use super::local::{Refused, Status};
+use super::local::Refused;
 use super::patience::{LIMIT, Patience, UNNOTICED, blink};
 use super::presence::is_expected;
 use crate::log::{REQUEST_ID, request_id};

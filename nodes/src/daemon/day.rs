@@ -1,8 +1,7 @@
 //! The length of a day, which tests shorten.
 
 use zoneward_consensus::habit::DAY_MS;
-
-use crate::errors::{Failure, table};
+use zoneward_ops::errors::{Failure, table};
 
 /// The day by which a node judges whether it stays on.
 pub(super) const OF_HABITS: &str = "ZONEWARD_TEST_DAY_MS";

@@ -1,7 +1,7 @@
 //! The daemon's routes on the socket in its home: the state, commands, and the node's health. For this release's own
 //! command line; programs use the REST API.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -16,22 +16,21 @@ use serde::{Deserialize, Serialize};
 use tracing::{Instrument, Span, debug, error_span};
 use zoneward_actors::log::chain;
 use zoneward_actors::log::millis;
-use zoneward_actors::node::engine::chores::ChoreReport;
-use zoneward_actors::node::engine::{Health, HealthBoard};
+use zoneward_actors::node::engine::HealthBoard;
 use zoneward_actors::node::join::{close_invite, open_invite};
 use zoneward_actors::node::mandates::collect;
 use zoneward_actors::node::peer_calls::{MemberChange, change_members};
-use zoneward_actors::node::{Node, NodeReport, role_name};
+use zoneward_actors::node::{Node, role_name};
 use zoneward_actors::zone::Authority;
 use zoneward_actors::zone::errors::CommandError;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::raft::Peer;
+use zoneward_ops::channels::exchange;
+use zoneward_ops::status::{Status, actors};
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_transport::Invite;
 
-use crate::channels::exchange;
 use crate::console_auth::ConsoleAuth;
 use crate::log::{REQUEST_ID, is_request_id, request_id};
 
@@ -43,37 +42,6 @@ pub struct Shared {
     pub node: Arc<Node>,
     pub health: HealthBoard,
     pub console_auth: Arc<ConsoleAuth>,
-}
-
-/// How the node and the zone do.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Status {
-    pub node: NodeId,
-    /// Where others reach it.
-    pub address: String,
-    /// All its addresses, the best first. Daemons without a network and those of older releases send none.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub addresses: Vec<String>,
-    /// It has just lost the other nodes, and has not tried all ways to find them yet.
-    #[serde(default)]
-    pub searching: bool,
-    pub version: String,
-    pub leader: Option<NodeId>,
-    pub role: String,
-    pub term: u64,
-    pub applied: u64,
-    pub voters: Vec<NodeId>,
-    pub learners: Vec<NodeId>,
-    pub members: BTreeMap<NodeId, Peer>,
-    pub reports: BTreeMap<NodeId, NodeReport>,
-    /// Damage that was found and mended when the node started.
-    pub repaired: Option<String>,
-    pub actors: BTreeMap<String, Health>,
-    /// The last run of each chore. Daemons of older releases send none.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub chores: Vec<ChoreReport>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub missed_ports: Vec<super::ports::Missed>,
 }
 
 /// Why something was not done, as it travels to the command line.
@@ -252,16 +220,10 @@ async fn status(shared: web::Data<Shared>) -> HttpResponse {
         members: node.cluster.members(),
         reports,
         repaired: m.repaired,
-        missed_ports: super::ports::missed().clone(),
+        missed_ports: zoneward_ops::ports::missed().clone(),
         actors: actors(&shared.health),
         chores: node.chores.report(),
     })
-}
-
-/// How the actors do, by name.
-pub fn actors(health: &HealthBoard) -> BTreeMap<String, Health> {
-    let board = health.lock().unwrap_or_else(|e| e.into_inner());
-    board.iter().map(|(name, h)| ((*name).to_owned(), h.clone())).collect()
 }
 
 /// Brings a command through; answers the state with it.

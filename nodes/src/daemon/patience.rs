@@ -5,9 +5,10 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use zoneward_actors::node::requests::RESTART;
+use zoneward_ops::escape::one_line;
 
 use super::client::{ClientError, WAIT};
-use crate::output::{one_line, tell};
+use crate::output::tell;
 
 /// How long a command looks for its daemon.
 pub const LIMIT: Duration = Duration::from_secs(90);
@@ -85,7 +86,7 @@ impl Patience {
 /// The pause between two tries. Fails after Ctrl-C.
 pub fn blink() -> Result<(), ClientError> {
     std::thread::sleep(LOOK);
-    if crate::interrupt::is_set() { Err(ClientError::Interrupted) } else { Ok(()) }
+    if zoneward_ops::interrupt::is_set() { Err(ClientError::Interrupted) } else { Ok(()) }
 }
 
 #[cfg(test)]

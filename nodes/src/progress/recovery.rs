@@ -7,11 +7,11 @@ use std::time::Instant;
 use zoneward_actors::paths::is_within;
 use zoneward_actors::restore::{Held, RestoreRequest, Stage, sources_of};
 use zoneward_actors::zone::Zone;
+use zoneward_ops::units::{show_path, shown};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::restore::Progress;
 
 use super::rate::Rate;
-use crate::units::{show_path, shown};
 
 /// A recovery at one moment.
 #[derive(Clone, Debug, Default)]
@@ -75,7 +75,7 @@ impl Course {
             sources: sources_of(zone, request.checkpoint).into_iter().filter_map(coming).collect(),
             ..Recovering::default()
         };
-        let progress = Arc::new(Progress { stop: crate::interrupt::stop(), ..Progress::default() });
+        let progress = Arc::new(Progress { stop: zoneward_ops::interrupt::stop(), ..Progress::default() });
         Self { progress, known: Mutex::new(Known { view, before: 0, rate: Rate::new(Instant::now()) }) }
     }
 

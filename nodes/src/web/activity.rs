@@ -8,19 +8,19 @@ use actix_web::http::StatusCode;
 use actix_web::web::{Data, Path, ServiceConfig};
 use actix_web::{get, post};
 use maud::{Markup, html};
+use zoneward_ops::activity_log::{Event, Outcome};
+use zoneward_ops::troubles::Headline;
+use zoneward_ops::units::bytes;
+use zoneward_ops::words;
 use zoneward_sectors::ids::CheckpointId;
 
 use super::form::Fields;
 use super::parts::{Tone, english, heading, name, post, state};
 use super::{Answer, Entry, Page, Visit, days, work};
-use crate::activity_log::{Event, Outcome};
 use crate::api::actions::backups::NewCheckpoint;
 use crate::api::queries::activity::{ActivityView, DAYS, PastView};
 use crate::api::schedules::ScheduleView;
 use crate::api::{Api, actions, queries};
-use crate::troubles::Headline;
-use crate::units::bytes;
-use crate::words;
 
 /// Cards for steps outside backups.
 const STEPS_MAX: usize = 8;

@@ -1,9 +1,9 @@
 //! The last days as a row of bars. Height and filling tell the result, and not colour alone.
 
 use maud::{Markup, html};
+use zoneward_ops::activity_log::Outcome;
 
 use super::Visit;
-use crate::activity_log::Outcome;
 use crate::api::queries::activity::DayView;
 
 const STEP: usize = 20;

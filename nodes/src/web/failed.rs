@@ -2,11 +2,11 @@
 
 use actix_web::http::StatusCode;
 use maud::{Markup, html};
+use zoneward_ops::words::{capital, translated};
 
 use super::parts::{Tone, callout, english_sentence, told};
 use super::{Entry, Page, Visit};
 use crate::api::Problem;
-use crate::words::{capital, translated};
 
 pub fn no_page() -> Problem {
     Problem::not_found("no page has this address")

@@ -16,6 +16,8 @@ use zoneward_consensus::names::SourceName;
 
 #[cfg(test)]
 pub use self::examples::examples;
+use zoneward_ops::errors::typed;
+
 pub use self::rows::fitting;
 use super::form::Fields;
 use super::parts::{Tone, callout, command, english_sentence, name};
@@ -24,7 +26,6 @@ use super::{Answer, Entry, Page, Visit};
 use crate::api::download::download;
 use crate::api::queries::files::{self as queries, FilesView, Manner, Pending};
 use crate::api::{Api, PAGE, Problem};
-use crate::errors::typed;
 
 /// How long a page waits for its list, before it says that this is being read.
 pub const PATIENCE: Duration = Duration::from_millis(1000);

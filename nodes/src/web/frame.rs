@@ -3,12 +3,12 @@
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
+use zoneward_ops::words::Lang;
 
 use super::parts::{Icon, Tone, icon};
 use super::{Visit, assets};
 use crate::api::Api;
 use crate::api::queries::top::Top;
-use crate::words::Lang;
 
 /// Seconds after which a browser without script loads a busy page again.
 const RELOAD_S: u32 = 30;

@@ -9,13 +9,13 @@ use actix_web::http::{Method, StatusCode};
 use actix_web::middleware::Next;
 use actix_web::web::{Data, PayloadConfig};
 use actix_web::{Error, HttpMessage, HttpRequest, HttpResponse};
+use zoneward_ops::errors::{Failure, table};
 
 use super::visit::{asked_lang, cookies, header};
 use super::{Answer, Visit, failed, frame, language, live, login};
 use crate::api::actions::browsers::admit;
 use crate::api::{Api, BODY_LEN_MAX, Problem, connection, problem_of, queries};
 use crate::console_auth::browsers::Standing;
-use crate::errors::{Failure, table};
 
 /// The tests in the browser read this file too.
 const HEADERS: &str = include_str!("assets/headers.txt");

@@ -4,6 +4,9 @@ use actix_web::web::Data;
 use actix_web::{get, post};
 use maud::{Markup, html};
 use zoneward_consensus::levels::Cause;
+use zoneward_ops::troubles::{Headline, Kind, TroubleView};
+use zoneward_ops::units::bytes;
+use zoneward_ops::words::{self, Ladder};
 
 use super::form::Fields;
 use super::parts::{Tone, callout, figure, gap, name, post, state, verdict};
@@ -12,9 +15,6 @@ use super::{Answer, Entry, Page, Visit, days, frame, to_do, work};
 use crate::api::queries::overview::OverviewView;
 use crate::api::views::SourceView;
 use crate::api::{Api, actions, queries};
-use crate::troubles::{Headline, Kind, TroubleView};
-use crate::units::bytes;
-use crate::words::{self, Ladder};
 
 /// Sources that Home lists. Setup has all.
 const SOURCES_MAX: usize = 12;

@@ -4,11 +4,11 @@
 //! to the folder of the page that set it. So only pages at the top set one.
 
 use actix_web::{HttpResponse, get};
+use zoneward_ops::words::Lang;
 
 use super::Visit;
 use super::form::Fields;
 use super::visit::{encoded, own_page};
-use crate::words::Lang;
 
 /// The value of `Set-Cookie`, for a page at the top.
 pub fn cookie(v: &Visit) -> Option<&'static str> {

@@ -1,11 +1,11 @@
 //! The pieces that pages are made of. `assets/app.css` has their look.
 
 use maud::{Markup, Render, html};
+use zoneward_ops::troubles::Headline;
+use zoneward_ops::units::bytes;
+use zoneward_ops::words::{self, Lang, translated};
 
 use super::Visit;
-use crate::troubles::Headline;
-use crate::units::bytes;
-use crate::words::{self, Lang, translated};
 
 /// The colour of a state. A shape and words always go with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,7 +119,7 @@ pub fn english_sentence(v: &Visit, text: &str) -> Markup {
 /// A text in the visitor's language that holds names and paths. In a Chinese one, the words of the system or of a server
 /// are marked as English.
 pub fn told(v: &Visit, text: &str) -> Markup {
-    let text = crate::advice::completed(text.into());
+    let text = zoneward_ops::advice::completed(text.into());
     let is_latin = |c: char| c < '\u{2e80}';
     let mut pieces: Vec<String> = Vec::new();
     for c in text.chars() {
@@ -194,7 +194,7 @@ pub fn figure(label: impl Render, value: impl Render, note: impl Render) -> Mark
 
 /// A command to type, with a button that copies it.
 pub fn command(v: &Visit, text: &str) -> Markup {
-    let text = crate::advice::completed(text.into());
+    let text = zoneward_ops::advice::completed(text.into());
     // A line must not end at a hyphen: on paper, nobody could tell whether a space follows.
     let words = html! {
         @for (n, word) in text.split(' ').enumerate() {

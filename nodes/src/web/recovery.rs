@@ -13,11 +13,12 @@ use zoneward_consensus::levels::Cause;
 
 #[cfg(test)]
 pub use self::examples::examples;
+use zoneward_ops::troubles::Kind;
+
 use super::parts::{Icon, Tone, callout, command, hero, name, state};
 use super::{Answer, Entry, Page, Visit, to_do, work};
 use crate::api::Api;
 use crate::api::queries::recovery::{self as queries, RecoveryView};
-use crate::troubles::Kind;
 
 const PRINT_AGAIN: &str = "zoneward key show-recovery --same-words";
 

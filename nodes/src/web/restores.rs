@@ -12,13 +12,14 @@ use zoneward_sectors::ids::RestoreId;
 
 #[cfg(test)]
 pub use self::examples::examples;
+use zoneward_ops::units::{bytes, count};
+
 use super::files::fitting;
 use super::parts::{Progress, Tone, back, callout, english, hero, name, post as button, running};
 use super::visit::encoded;
 use super::{Answer, Entry, Page, Visit};
 use crate::api::queries::restores::{self as queries, RestoreView};
 use crate::api::{Api, actions};
-use crate::units::{bytes, count};
 
 /// Paths that are listed, of those that were chosen.
 const PATHS_SHOWN: usize = 6;

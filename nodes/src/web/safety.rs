@@ -9,12 +9,13 @@ use maud::{Markup, html};
 
 #[cfg(test)]
 pub use self::examples::examples;
+use zoneward_ops::troubles::Severity;
+use zoneward_ops::words::{self, Ladder, capital};
+
 use super::parts::{Tone, back, verdict};
 use super::{Answer, Entry, Page, Visit, frame, to_do};
 use crate::api::queries::overview::Safety;
 use crate::api::{Api, queries};
-use crate::troubles::Severity;
-use crate::words::{self, Ladder, capital};
 
 /// Troubles on the page, the worst first. `zoneward status --all` has all.
 const SHOWN_MAX: usize = 30;

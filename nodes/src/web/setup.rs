@@ -19,12 +19,13 @@ use maud::{Markup, html};
 
 #[cfg(test)]
 pub use self::examples::examples;
+use zoneward_ops::units::bytes;
+
 use self::states::{Standing, named};
 use super::parts::{Tone, back, heading, name, state};
 use super::{Answer, Entry, Page, Visit};
 use crate::api::queries::setup::Setup;
 use crate::api::{Api, queries};
-use crate::units::bytes;
 
 pub fn configure(config: &mut ServiceConfig) {
     config.service(show).service((schedule::show, schedule::save));

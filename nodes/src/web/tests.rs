@@ -6,16 +6,17 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
+use zoneward_ops::words::Lang;
+
 use super::{Visit, assets, examples, frame};
 use crate::api::queries::top::Top;
-use crate::words::Lang;
 
 /// The moment of all examples: 18 December 2026, 09:30 UTC.
 pub const NOW_MS: u64 = 1_797_586_200_000;
 
 /// A moment before that of the examples, as the structs of REST have it.
 pub fn hours_ago(hours: f64) -> String {
-    crate::units::utc_time((NOW_MS as f64 - hours * 3_600_000.0) as u64)
+    zoneward_ops::units::utc_time((NOW_MS as f64 - hours * 3_600_000.0) as u64)
 }
 
 pub fn visit(lang: Lang) -> Visit {

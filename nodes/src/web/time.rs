@@ -3,9 +3,9 @@
 use jiff::civil::Date;
 use jiff::{Timestamp, Zoned};
 use maud::{Markup, html};
+use zoneward_ops::units::utc_time;
 
 use super::Visit;
-use crate::units::utc_time;
 
 /// A moment: milliseconds, or RFC 3339 as the structs of REST have it.
 pub trait Moment {
@@ -58,7 +58,7 @@ impl Visit {
 
     /// The same for a cell or a figure: with a capital, as a `time` element.
     pub fn moment(&self, at: &impl Moment) -> Markup {
-        html! { time datetime=(utc_time(at.ms())) { (crate::words::capital(&self.when(at))) } }
+        html! { time datetime=(utc_time(at.ms())) { (zoneward_ops::words::capital(&self.when(at))) } }
     }
 
     /// A span in its largest unit: `40 seconds`, `6 minutes`, `3 days`.

@@ -2,12 +2,12 @@
 
 use maud::{Markup, html};
 use zoneward_consensus::levels::{Cause, Next};
+use zoneward_ops::troubles::{Area, Kind, Severity, Subject, Trouble, TroubleView};
+use zoneward_ops::words::{self, Lang, capital};
 
 use super::Visit;
 use super::parts::{Tone, callout, command, gap, name, post, told};
 use super::visit::encoded;
-use crate::troubles::{Area, Kind, Severity, Subject, Trouble, TroubleView};
-use crate::words::{self, Lang, capital};
 
 /// How the console helps with a trouble.
 enum Cure {

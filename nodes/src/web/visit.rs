@@ -11,10 +11,10 @@ use actix_web::{FromRequest, HttpRequest, HttpResponse};
 use jiff::tz::TimeZone;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use zoneward_actors::clock::now_ms;
+use zoneward_ops::words::Lang;
 
 use super::{Answer, Page, frame};
 use crate::api::{Api, queries};
-use crate::words::Lang;
 
 /// The cookie that keeps the language that was last chosen.
 const LANG_COOKIE: &str = "zoneward-lang";
@@ -81,8 +81,8 @@ impl Visit {
     /// A number of things: `2 files`, `2 个文件`. `zh` begins with its measure word.
     pub fn many(&self, n: u64, one: &str, several: &str, zh: &str) -> String {
         match self.lang {
-            Lang::En => crate::units::plural(n, one, several),
-            Lang::Zh => format!("{} {zh}", crate::units::count(n)),
+            Lang::En => zoneward_ops::units::plural(n, one, several),
+            Lang::Zh => format!("{} {zh}", zoneward_ops::units::count(n)),
         }
     }
 }

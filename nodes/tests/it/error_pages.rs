@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zoneward::errors::table;
+use zoneward_ops::errors::table;
 
 /// The number and the exit codes of each row. A row begins like `| ZW-1655 (5, 7 or 1) |`.
 fn documented() -> Vec<(u16, Vec<i32>)> {

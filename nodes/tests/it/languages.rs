@@ -7,7 +7,7 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use zoneward::words::catalog::Piece;
+use zoneward_ops::words::catalog::Piece;
 
 use crate::json::lasting;
 use crate::support::{Bench, Running, Zone, daemon, fill, json_lines, text};

@@ -113,7 +113,7 @@ async fn try_to_begin(
     match sources.iter().filter(needed).find_map(|id| state.obstacle(*id)) {
         Some(Obstacle::Running(c)) => return Err(Problem::conflict(format!("checkpoint {} is being made", c.seq))),
         Some(Obstacle::Maintenance(_)) => {
-            let failure = crate::errors::convert::in_maintenance(Refusal::Maintenance.to_string());
+            let failure = zoneward_ops::errors::convert::in_maintenance(Refusal::Maintenance.to_string());
             return Err(Problem::new(actix_web::http::StatusCode::CONFLICT, failure));
         }
         None => {}

@@ -6,13 +6,13 @@ use tokio::sync::Mutex;
 use tracing::info;
 use zeroize::Zeroizing;
 use zoneward_actors::clock::now_ms;
+use zoneward_ops::activity_log::Event;
+use zoneward_ops::errors::{Failure, table};
 
-use crate::activity_log::Event;
 use crate::api::{Api, Problem};
 use crate::console_auth::browsers::{Standing, Visitor};
 use crate::console_auth::codes::Spent;
 use crate::console_auth::password::{LENGTH, Password};
-use crate::errors::{Failure, table};
 
 /// Why a browser was not signed in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

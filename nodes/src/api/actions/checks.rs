@@ -12,16 +12,16 @@ use zoneward_actors::mounts::probe::refuse_silent;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::init::{TargetAccess, add_target, credentials_of, try_target};
+use zoneward_ops::errors::Failure;
+use zoneward_ops::targets::folder::{self, Doubt};
+use zoneward_ops::targets::probe::{self, Finding, Probe};
+use zoneward_ops::units::utc_time;
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_targets::{Target, TargetError, Url};
 
 use super::targets::Candidate;
 use crate::api::queries::setup::known_target;
 use crate::api::{Api, Problem};
-use crate::errors::Failure;
-use crate::targets::folder::{self, Doubt};
-use crate::targets::probe::{self, Finding, Probe};
-use crate::units::utc_time;
 
 /// Tests that run at once.
 const RUNNING_MAX: usize = 4;

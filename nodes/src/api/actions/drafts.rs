@@ -10,6 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use zeroize::Zeroizing;
 use zoneward_consensus::hosts::is_site_domain;
+use zoneward_ops::targets::folder::Doubt;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::CopyId;
 use zoneward_targets::{Credentials, Url};
@@ -18,7 +19,6 @@ use super::checks::{self, Check, Outcome};
 use super::targets::{Candidate, NewTarget};
 use crate::api::changes::aside;
 use crate::api::{Api, Problem};
-use crate::targets::folder::Doubt;
 
 /// Drafts that are kept. A further one ends the oldest.
 const KEPT_MAX: usize = 8;

@@ -2,10 +2,10 @@
 
 use actix_web::web::{self, Data};
 use zoneward_actors::clock::now_ms;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::troubles::Notes;
 
 use crate::api::{Api, Problem, troubles};
-use crate::errors::{Failure, table};
-use crate::troubles::Notes;
 
 /// A trouble that is over needs nothing.
 pub async fn put_off(api: &Data<Api>, key: String) -> Result<(), Problem> {

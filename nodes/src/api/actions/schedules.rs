@@ -12,12 +12,12 @@ use zoneward_consensus::edit_check;
 use zoneward_consensus::limits::NAME_LEN_MAX;
 use zoneward_consensus::model::State;
 use zoneward_consensus::policy::{Schedule, Window};
+use zoneward_ops::window::parse_window;
 
 use super::Basis;
 use crate::api::actions::backups::Kind;
 use crate::api::changes::change;
 use crate::api::{Api, Problem};
-use crate::window::parse_window;
 
 /// Minutes that a schedule waits for idle nodes at most: a week.
 const IDLE_WAIT_MAX: u32 = 7 * 24 * 60;

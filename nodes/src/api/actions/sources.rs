@@ -17,6 +17,10 @@ use zoneward_consensus::devices::meet;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::names::SourceName;
+use zoneward_ops::sources::devices;
+use zoneward_ops::sources::paths::{kept, targets_met};
+use zoneward_ops::sources::patterns::Refused;
+use zoneward_ops::sources::typed_patterns::PatternResolver;
 use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::Basis;
@@ -25,10 +29,6 @@ use crate::api::changes::{self, aside, commit};
 use crate::api::names::{on_this_device, unescaped};
 use crate::api::queries::setup::known_source;
 use crate::api::{Api, Problem};
-use crate::sources::devices;
-use crate::sources::paths::{kept, targets_met};
-use crate::sources::patterns::Refused;
-use crate::sources::typed_patterns::PatternResolver;
 
 /// Patterns of one source.
 const EXCLUDES_MAX: usize = 1000;

@@ -16,6 +16,10 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::limits::NAME_LEN_MAX;
 use zoneward_consensus::model::{State, Target};
+use zoneward_ops::errors::Failure;
+use zoneward_ops::targets::place::{is_free, parse_code, parse_url};
+use zoneward_ops::targets::{free_name, name_fits};
+use zoneward_ops::terms::{self, Said};
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::code::{TargetCode, is_code};
 use zoneward_targets::{Credentials, Url};
@@ -24,10 +28,6 @@ use super::Basis;
 use crate::api::changes::{self, aside, ask_zone};
 use crate::api::queries::setup::known_target;
 use crate::api::{Api, Problem};
-use crate::errors::Failure;
-use crate::targets::place::{is_free, parse_code, parse_url};
-use crate::targets::{free_name, name_fits};
-use crate::terms::{self, Said};
 
 /// A place that is to become a target. It has no `Debug`: a code may hold secrets.
 #[derive(Deserialize, ToSchema)]

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_consensus::model::{Source, State};
+use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::SourceId;
-
-use crate::units::show_path;
 
 /// A name for each source: the last part of its path, with a number where several have the same, by age.
 pub fn source_names(state: &State) -> BTreeMap<SourceId, String> {
@@ -33,8 +32,9 @@ pub fn source_names(state: &State) -> BTreeMap<SourceId, String> {
 
 #[cfg(test)]
 mod tests {
+    use zoneward_ops::troubles::fixtures::source;
+
     use super::*;
-    use crate::troubles::tests::source;
 
     /// The names of these paths, the oldest first. Ids are in the opposite order.
     fn names(paths: &[&str]) -> Vec<String> {

@@ -40,9 +40,9 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use zoneward_consensus::model::CheckpointState::{Abandoned, Published, Running, Stored};
+    use zoneward_ops::troubles::fixtures::add_checkpoint;
 
     use super::*;
-    use crate::troubles::tests::add_checkpoint;
 
     #[test]
     fn the_count_does_not_fall_when_checkpoints_are_deleted_or_the_node_restarts() {

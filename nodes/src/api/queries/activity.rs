@@ -12,15 +12,15 @@ use utoipa::ToSchema;
 use zoneward_actors::clock::now_ms;
 use zoneward_consensus::limits::STAGED_MAX;
 use zoneward_consensus::model::{Checkpoint, CheckpointState, Node, Standing, State, TaskState};
+use zoneward_ops::activity_log::{Event, Line, Outcome};
+use zoneward_ops::units::{show_path, utc_time};
 
-use crate::activity_log::{Event, Line, Outcome};
 use crate::api::queries::restores::RestoreView;
 use crate::api::schedules::{self, ScheduleView};
 use crate::api::steps::{self, StepView};
 use crate::api::views::CheckpointView;
 use crate::api::waits::{self, WaitView};
 use crate::api::{Api, Problem, Reports};
-use crate::units::{show_path, utc_time};
 
 /// Days that are summed up unless more are asked for.
 pub const DAYS: u64 = 30;
@@ -327,9 +327,10 @@ pub async fn backup(api: &Data<Api>, id: &str) -> Result<Backup, Problem> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::troubles::tests::{House, node};
     use Outcome::{Done, Failed, Partial, Stopped};
+    use zoneward_ops::troubles::fixtures::{House, node};
+
+    use super::*;
 
     #[test]
     fn temporary_room_is_limited_by_two_sectors_or_the_free_room_of_each_device_that_takes_work() {

@@ -3,10 +3,10 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::clock::now_ms;
+use zoneward_ops::units::utc_time;
 
 use crate::api::Api;
 use crate::console_auth::browsers::Browser;
-use crate::units::utc_time;
 
 /// Who can use the console of the node that answers.
 #[derive(Clone, Debug, Serialize, ToSchema)]

@@ -12,13 +12,13 @@ use zoneward_actors::log::chain;
 use zoneward_actors::mounts::probe::refuse_silent;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::State;
+use zoneward_ops::units::show_path;
 use zoneward_sectors::fsx;
 
 use crate::api::actions::sources::path_of;
 use crate::api::changes::aside;
 use crate::api::names::on_this_device;
 use crate::api::{Api, Problem};
-use crate::units::show_path;
 
 /// Names in one answer.
 const NAMES_MAX: usize = 300;

@@ -7,6 +7,8 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::engine::backlog::backed_up_ms;
 use zoneward_consensus::model::State;
+use zoneward_ops::troubles::{Headline, TroubleView};
+use zoneward_ops::units::utc_time;
 
 use super::activity::{self, DayView, RunningView};
 use super::top::Top;
@@ -15,8 +17,6 @@ use crate::api::queries::restores::RestoreView;
 use crate::api::troubles::{self, Found};
 use crate::api::views::SourceView;
 use crate::api::{Api, Problem, Reports};
-use crate::troubles::{Headline, TroubleView};
-use crate::units::utc_time;
 
 /// A zone that mends itself is mentioned once that has taken so long.
 const MENDING: Duration = Duration::from_secs(60);

@@ -6,10 +6,10 @@ use std::os::unix::ffi::OsStrExt;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::node::restore_queue::{Job, Stage};
+use zoneward_ops::units::{show_path, utc_time};
 
 use crate::api::reads::id;
 use crate::api::{Api, Problem};
-use crate::units::{show_path, utc_time};
 
 /// Something that was there, in no checkpoint, and is kept elsewhere now.
 #[derive(Clone, Debug, Serialize, ToSchema)]

@@ -10,13 +10,13 @@ use zoneward_actors::log::chain;
 use zoneward_actors::sources::folder::permitted::is_permitted;
 use zoneward_consensus::levels::{Distance, Place};
 use zoneward_consensus::model::{Node, Source, State, Target};
+use zoneward_ops::troubles::Trouble;
 
 use crate::api::changes::aside;
 use crate::api::reads::id;
 use crate::api::schedules::{self, ScheduleView};
 use crate::api::views::{NodeView, SourceView, Stored, TargetView};
 use crate::api::{Api, Problem, Reports, troubles};
-use crate::troubles::Trouble;
 
 /// The lists of `/sources`, `/targets`, `/nodes`, `/schedules` and `/troubles` at one revision.
 #[derive(Debug, Default)]

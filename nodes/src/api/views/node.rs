@@ -6,11 +6,11 @@ use zoneward_consensus::edit_check;
 use zoneward_consensus::habit::Habit;
 use zoneward_consensus::levels::SILENT_MS;
 use zoneward_consensus::model::Node;
+use zoneward_ops::units::utc_time;
 use zoneward_sectors::ids::NodeId;
 
 use super::word;
 use crate::api::{Api, Reports};
-use crate::units::utc_time;
 use crate::version;
 
 /// A node.

@@ -8,11 +8,11 @@ use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::engine::calendar;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::{RefusedSource, Source, State, Task, TaskState};
+use zoneward_ops::troubles::device_name;
+use zoneward_ops::units::{show_path, utc_time};
 use zoneward_sectors::ids::{SectorId, SourceId};
 
 use crate::api::Api;
-use crate::troubles::device_name;
-use crate::units::{show_path, utc_time};
 
 /// A source.
 #[derive(Clone, Debug, Serialize, ToSchema)]

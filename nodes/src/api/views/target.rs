@@ -7,12 +7,12 @@ use zoneward_consensus::edit_check;
 use zoneward_consensus::levels::{Answer, Place};
 use zoneward_consensus::model::{State, Target};
 use zoneward_consensus::terms::{Price, outlook};
+use zoneward_ops::terms;
+use zoneward_ops::troubles::device_name;
+use zoneward_ops::units::utc_time;
 
 use super::{is_up, word};
 use crate::api::{Api, Reports};
-use crate::terms;
-use crate::troubles::device_name;
-use crate::units::utc_time;
 
 /// A Backup Target.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -112,7 +112,7 @@ impl TargetView {
     pub fn of(api: &Api, state: &State, t: &Target, reports: &Reports) -> Self {
         let now = zoneward_actors::clock::now_ms();
         let o = outlook(state, t, terms::heard(reports, t.id), now);
-        let seen = crate::observations::of_node(&api.node, state, reports, now);
+        let seen = zoneward_ops::observations::of_node(&api.node, state, reports, now);
         let up = seen.targets.get(&t.id) == Some(&Answer::Yes);
         let heard = reports.values().filter(|r| !up && is_up(reports, r.node));
         // This node's own report may be a second older than `up`.

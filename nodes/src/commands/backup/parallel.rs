@@ -8,12 +8,12 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, Source, State, TaskState};
 use zoneward_consensus::parallel::{Obstacle, openings};
 use zoneward_consensus::turns::{How, OFF_MS, Seen, hindrance, is_stalled};
+use zoneward_ops::errors::Failure;
+use zoneward_ops::status::Status;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
 use super::via_daemon::{Followed, begins_after, given_up, removed, say_all, seen, stuck};
 use super::watch::{BackupWatch, PATIENCE};
-use crate::daemon::local::Status;
-use crate::errors::Failure;
 use crate::output::Out;
 use crate::summary::Waiting;
 
@@ -85,7 +85,7 @@ pub fn follow(
         awaited.dedup_by_key(|c| c.seq);
         let Some(first) = awaited.first() else {
             return match followed.waiting.iter().find(|w| w.how == How::RollingBack && begun.is_empty()) {
-                Some(w) => Err(crate::errors::convert::in_maintenance(w.how.text(&w.name))),
+                Some(w) => Err(zoneward_ops::errors::convert::in_maintenance(w.how.text(&w.name))),
                 None => Ok(followed),
             };
         };

@@ -6,11 +6,11 @@ use zoneward_actors::work::foreground::tidy;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::Checkpoint;
+use zoneward_ops::errors::Failure;
 use zoneward_sectors::ids::SourceId;
 
 use super::via_daemon::say_all;
 use crate::commands::source::find_source_ever;
-use crate::errors::Failure;
 use crate::output::Out;
 
 /// Gives up the checkpoints that read the named sources. Without names: those of this device, and a prune.

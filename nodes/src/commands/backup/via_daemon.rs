@@ -14,17 +14,17 @@ use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, CheckpointState, RefusedSource, State, TaskState};
 use zoneward_consensus::turns::{self, Fit, How, OFF_MS, hindrance};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::status::Status;
+use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
 use super::parallel::{self, Begun};
 use super::watch::{BackupWatch, PATIENCE};
 use super::{Made, being_made};
 use crate::cli::Global;
-use crate::daemon::local::Status;
-use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::summary::{Summary, Waiting};
-use crate::units::show_path;
 
 /// Backs up what was asked for. `named`: the sources were named one by one.
 pub fn backup(

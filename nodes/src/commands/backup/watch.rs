@@ -13,6 +13,9 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{CheckpointState, Lease, Node, Source, Standing, State, Task, TaskState};
 use zoneward_consensus::plan::{Work, plan};
 use zoneward_consensus::turns::{Fit, outlasts_silence};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::status::Status;
+use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, TargetId};
 
 use super::outage::{self, Outages};
@@ -21,11 +24,8 @@ use crate::cli::Global;
 use crate::commands::node::{SILENT_MS, client_failed};
 use crate::commands::serving;
 use crate::daemon::client::{Client, ClientError};
-use crate::daemon::local::Status;
-use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
-use crate::units::show_path;
 
 /// How often the daemon is asked, ms.
 const LOOK_MS: u64 = 250;
@@ -62,7 +62,7 @@ impl BackupWatch {
         let meter = Arc::new(Meter::default());
         meter.bytes.store(true, Ordering::Relaxed);
         let shown = Display::start(g, meter.clone(), |_| {});
-        let (stop, still_since) = (crate::interrupt::stop(), Instant::now());
+        let (stop, still_since) = (zoneward_ops::interrupt::stop(), Instant::now());
         let (out, watched, outages) = (g.out(), Vec::new(), Outages::default());
         Ok(Self { client, meter, out, shown, stop, still_since, seen: None, away: None, watched, outages })
     }

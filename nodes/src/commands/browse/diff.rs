@@ -8,14 +8,14 @@ use zoneward_actors::restore::history::{History, Item, Order};
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::devices::bare;
 use zoneward_consensus::names;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::units::show_path;
 use zoneward_sectors::entry::{Kind, path_cmp};
 
 use super::{FIND, to_look};
 use crate::cli::{DiffArgs, Global};
 use crate::commands::stored_names::{Listed, Spot, hold, name, one_name};
-use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::units::show_path;
 
 /// The difference between two entries of one path, as a word.
 fn difference(a: &Item, b: &Item) -> Option<&'static str> {

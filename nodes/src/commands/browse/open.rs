@@ -4,10 +4,10 @@ use zoneward_actors::clock::now_ms;
 use zoneward_actors::home::is_being_wiped;
 use zoneward_actors::log::dropped;
 use zoneward_actors::zone::Zone;
+use zoneward_ops::errors::Failure;
 
 use crate::cli::Global;
 use crate::commands::{home, node, open, serving};
-use crate::errors::Failure;
 
 /// Takes no lock and opens no target. So a look keeps no backup out, and waits for no target that is away.
 pub(super) fn to_look(g: &Global) -> Result<Zone, Failure> {

@@ -4,15 +4,15 @@ use serde_json::{Value, json};
 use zoneward_actors::restore::history::{Item, Kept, Moment, Version};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::bare;
+use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::units::{bytes, local_time, plural, show_path, utc_time};
+use zoneward_ops::words::{local, next};
 use zoneward_sectors::entry::Kind;
 
 use super::{FIND, changed_at, entry_json, kind_name, to_look};
 use crate::cli::{Global, VersionsArgs};
 use crate::commands::stored_names::{one_name, versions_of};
-use crate::errors::{Failure, exit, table};
 use crate::output::Out;
-use crate::units::{bytes, local_time, plural, show_path, utc_time};
-use crate::words::{local, next};
 
 pub fn versions(g: &Global, out: Out, a: &VersionsArgs) -> Result<i32, Failure> {
     let zone = to_look(g)?;

@@ -14,16 +14,16 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::LEVEL;
 use zoneward_consensus::model::{Node, Source, State, Target};
 use zoneward_consensus::policy::Schedule;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::status::Status;
+use zoneward_ops::troubles::Subject;
+use zoneward_ops::units::utc_time;
 use zoneward_sectors::ids::NodeId;
 use zoneward_targets::Url;
 
 use super::Line;
 use crate::daemon::client::Client;
-use crate::daemon::local::Status;
-use crate::errors::{Failure, table};
 use crate::log::recent::Entry;
-use crate::troubles::Subject;
-use crate::units::utc_time;
 use crate::version;
 
 pub fn write(
@@ -72,7 +72,7 @@ impl Bundle<'_> {
             "program": {"version": version::RELEASE, "commit": version::COMMIT, "feature_level": LEVEL},
             "machine": {
                 "kernel": rustix::system::uname().release().to_string_lossy(), "architecture": std::env::consts::ARCH,
-                "threads": crate::machine::threads(), "root": rustix::process::geteuid().is_root(),
+                "threads": zoneward_ops::machine::threads(), "root": rustix::process::geteuid().is_root(),
                 "home_file_system": self.file_system(home),
             },
             "checks": lines.iter().map(|line| self.line(line)).collect::<Value>(),

@@ -5,8 +5,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use zoneward_actors::mounts::{mount_of, mounts};
-
-use crate::troubles::{Kind, Subject, Trouble};
+use zoneward_ops::troubles::{Kind, Subject, Trouble};
 
 const FREE_MIN: u64 = 1 << 30;
 const FREE_PERCENT_MIN: u64 = 5;

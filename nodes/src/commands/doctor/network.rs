@@ -4,9 +4,8 @@ use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 
 use zoneward_consensus::habit::Habit;
 use zoneward_consensus::levels::SILENT_MS;
-
-use crate::daemon::local::Status;
-use crate::troubles::{Kind, Severity, Subject, Trouble};
+use zoneward_ops::status::Status;
+use zoneward_ops::troubles::{Kind, Severity, Subject, Trouble};
 
 pub fn check(status: &Status, now_ms: u64, me: &Subject) -> Vec<Trouble> {
     let others: Vec<_> = status.members.iter().filter(|(id, _)| **id != status.node).collect();

@@ -10,11 +10,10 @@ use zoneward_actors::mounts::{mount_of, mounts};
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{self, Source};
 use zoneward_consensus::reading::SnapshotKind;
+use zoneward_ops::targets::probe::takes_bytes;
+use zoneward_ops::troubles::{Kind, Severity, Subject, Trouble};
+use zoneward_ops::words::next::path_text;
 use zoneward_targets::ObjectName;
-
-use crate::targets::probe::takes_bytes;
-use crate::troubles::{Kind, Severity, Subject, Trouble};
-use crate::words::next::path_text;
 
 /// The time for all probes together.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -70,7 +69,7 @@ fn target(zone: &Zone, t: &model::Target) -> Option<Probe> {
         match read.and_then(|()| if takes_writes { takes_bytes(&*open, alias) } else { Ok(true) }) {
             Ok(true) => None,
             Ok(false) => Some(fails(None, "it did not keep what was written".into())),
-            Err(e) => Some(fails(Some(crate::errors::convert::from_target(&e).code.into()), chain(&e))),
+            Err(e) => Some(fails(Some(zoneward_ops::errors::convert::from_target(&e).code.into()), chain(&e))),
         }
     }))
 }

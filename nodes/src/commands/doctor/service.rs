@@ -6,12 +6,12 @@ use std::path::Path;
 use zoneward_actors::home::real;
 use zoneward_consensus::command::LEVEL;
 use zoneward_consensus::model::State;
+use zoneward_ops::homes::{self, Caller};
+use zoneward_ops::status::Status;
+use zoneward_ops::troubles::{Kind, Severity, Subject, Trouble};
 
 use super::units::{self, Unit};
 use crate::daemon::client::Client;
-use crate::daemon::local::Status;
-use crate::homes::{self, Caller};
-use crate::troubles::{Kind, Severity, Subject, Trouble};
 
 /// The services found on this device.
 #[derive(Default)]

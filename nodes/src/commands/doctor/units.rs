@@ -8,8 +8,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use zoneward_ops::homes::{Caller, holds_zone};
+
 use super::network::port_of;
-use crate::homes::{Caller, holds_zone};
 
 /// An enabled service that runs `up`, or a timer whose service runs `backup`.
 #[derive(Clone, Debug, PartialEq, Eq)]

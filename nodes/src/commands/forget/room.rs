@@ -7,10 +7,10 @@ use zoneward_actors::log::chain;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
 use zoneward_consensus::retention_rules::needed;
+use zoneward_ops::units::bytes;
 use zoneward_sectors::ids::CheckpointId;
 
 use crate::output::Out;
-use crate::units::bytes;
 
 /// Bytes of all copies together.
 #[derive(Clone, Copy)]

@@ -6,15 +6,15 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::owner::Act;
 use zoneward_consensus::retention_rules::{Rules, grace_is_over};
+use zoneward_ops::errors::{Failure, table, typed};
+use zoneward_ops::retention;
+use zoneward_ops::units::{show_path, span};
+use zoneward_ops::words::holds::{hold_text, way_on};
 
 use super::{in_grace, owner_word, tags};
 use crate::cli::{Global, KeepArgs, Pruning, RetentionCommand};
 use crate::commands::{open, serving};
-use crate::errors::{Failure, table, typed};
-use crate::keeping;
 use crate::output::Out;
-use crate::units::{show_path, span};
-use crate::words::holds::{hold_text, way_on};
 
 pub(super) fn of(a: &KeepArgs) -> Rules {
     let n = |n: Option<u32>| n.unwrap_or(0);
@@ -88,7 +88,7 @@ pub fn retention(g: &Global, out: Out, command: RetentionCommand) -> Result<i32,
             }
             let on = prune.map_or(zone.state().policy.auto_prune, |p| p == Pruning::Auto);
             let ask = || Some(serving(g)?.status().ok()?.reports);
-            let switch = keeping::auto_prune(zone.state(), zone.node(), on, ask)?;
+            let switch = retention::auto_prune(zone.state(), zone.node(), on, ask)?;
             grace.map(|grace_s| set_grace(g, &mut zone, grace_s, owner)).transpose()?;
             match rules {
                 Some(rules) => set_rules(out, &mut zone, rules, &keep)?,

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use zoneward_actors::backup::retention::own_rules;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
+use zoneward_ops::errors::{Failure, table, typed};
+use zoneward_ops::retention;
 use zoneward_sectors::ids::CheckpointId;
 
 use super::{find, line};
 use crate::cli::{Global, TagArgs};
 use crate::commands::open;
-use crate::errors::{Failure, table, typed};
-use crate::keeping;
 use crate::output::Out;
 
 /// Refuses invalid tags. Commas are reserved for lists.
@@ -66,7 +66,7 @@ pub fn add_tags(out: Out, zone: &mut Zone, made: &[CheckpointId], tags: &[String
 fn change(zone: &mut Zone, id: CheckpointId, add: &[String], remove: &[String]) -> Result<(), Failure> {
     let Some(c) = zone.state().checkpoints.get(&id) else { return Ok(()) };
     let tags = c.tags.iter().chain(add).filter(|tag| !remove.contains(tag)).cloned().collect();
-    Ok(keeping::retag(zone.state(), c, tags)?.into_iter().try_for_each(|command| zone.propose(command))?)
+    Ok(retention::retag(zone.state(), c, tags)?.into_iter().try_for_each(|command| zone.propose(command))?)
 }
 
 /// One of `all` that differs from `tag` only in the case of its letters, or in spaces around it.

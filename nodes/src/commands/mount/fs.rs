@@ -78,7 +78,7 @@ impl Teller {
         }
         told.insert(text.to_owned(), Instant::now());
         drop(told);
-        crate::output::tell(&format!("error: {}", crate::output::one_line(text)));
+        crate::output::tell(&format!("error: {}", zoneward_ops::escape::one_line(text)));
     }
 }
 

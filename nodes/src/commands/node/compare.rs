@@ -4,12 +4,13 @@ use std::io::IsTerminal;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{QueueSelector, tcflush, tcgetpgrp};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::escape::one_line;
+use zoneward_ops::words::local;
 use zoneward_sectors::ids::NodeId;
 
 use crate::commands::question::is_yes;
-use crate::errors::{Failure, table};
-use crate::output::{Out, one_line, show};
-use crate::words::local;
+use crate::output::{Out, show};
 
 /// Whether a person watches, and can be asked. A script may have a terminal too, but it takes the output.
 pub(in crate::commands) fn is_watched(out: Out) -> bool {

@@ -8,6 +8,7 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::heads::needs_word;
 use zoneward_consensus::model::State;
 use zoneward_consensus::roster::{LEVEL, Role};
+use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
 
@@ -17,7 +18,6 @@ use crate::cli::Global;
 use crate::commands::keys::{self, Unlocked};
 use crate::commands::{open, serving};
 use crate::daemon::client::Client;
-use crate::errors::{Failure, table};
 use crate::output::{Out, cell};
 use crate::passphrase;
 
@@ -30,7 +30,7 @@ pub(super) fn confirm(g: &Global, out: Out) -> Result<i32, Failure> {
         voters = client.status().map_err(client_failed)?.voters.into_iter().collect();
         let reports = || client.status().ok().map(|status| status.reports);
         if zone.state().feature_level() < LEVEL
-            && let Some(advice) = crate::sources::devices::obstacle(zone.state(), zone.node(), reports)
+            && let Some(advice) = zoneward_ops::sources::devices::obstacle(zone.state(), zone.node(), reports)
         {
             return Err(Failure::new(table::ROSTER_HELD_BACK, "not every device is known to understand a signed list")
                 .help(advice));

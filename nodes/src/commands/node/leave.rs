@@ -12,6 +12,10 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::heads::is_majority;
 use zoneward_consensus::mandate::behind;
 use zoneward_consensus::model::{Source, Standing, State};
+use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::sources::devices::restore_step;
+use zoneward_ops::status::Status;
+use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::NodeId;
 
 use super::confirm::{complete, owner_if_there};
@@ -20,11 +24,8 @@ use crate::cli::Global;
 use crate::commands::keys::Unlocked;
 use crate::commands::{node_by_name, open, serving};
 use crate::daemon::client::Client;
-use crate::daemon::local::{MandatesWanted, Status};
-use crate::errors::{Failure, exit, table};
+use crate::daemon::local::MandatesWanted;
 use crate::output::Out;
-use crate::sources::devices::restore_step;
-use crate::units::show_path;
 
 /// How long a leaving node may take to finish its work.
 const DRAIN: Duration = Duration::from_secs(3600);
@@ -280,7 +281,7 @@ fn drain(zone: &mut Zone, out: Out, id: NodeId) -> Result<(), Failure> {
 /// Waits until a node holds no work.
 pub(super) fn ended(zone: &mut Zone, out: Out, holds: impl Fn(&State) -> bool) -> Result<(), Failure> {
     zoneward_actors::work::foreground::end_stale_leases(zone)?;
-    let (until, stop) = (Instant::now() + DRAIN, crate::interrupt::stop());
+    let (until, stop) = (Instant::now() + DRAIN, zoneward_ops::interrupt::stop());
     let mut said = false;
     while holds(zone.state()) {
         if !said {
@@ -359,7 +360,7 @@ pub(super) fn lost_device(state: &State, name: &str) -> Result<NodeId, Failure> 
     }
     let failure = Failure::new(table::NO_SUCH_NODE, format!("no lost device is called {name:?}"));
     if state.nodes.values().any(|n| n.name == name) {
-        let name = crate::errors::typed(name);
+        let name = zoneward_ops::errors::typed(name);
         return Err(failure
             .help(format!("it is still in the zone. Invite without --as, then: zoneward node replace {name} NEW")));
     }

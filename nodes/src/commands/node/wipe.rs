@@ -12,6 +12,8 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Node, Standing, State, Wipe};
 use zoneward_consensus::roster::Role;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::units::plural;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
 
@@ -21,9 +23,7 @@ use super::{LOOK_MS, client_failed, need_daemon, show};
 use crate::cli::Global;
 use crate::commands::{node_by_name, open};
 use crate::daemon::client::Client;
-use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::units::plural;
 
 /// How long a node that is heard may take to wipe its home.
 const WIPE: Duration = Duration::from_secs(900);
@@ -207,7 +207,7 @@ fn pending() -> Failure {
 
 /// Waits until something is so. `false` if the time is over first, or the person interrupts.
 fn within(time: Duration, mut is_so: impl FnMut() -> Result<bool, Failure>) -> Result<bool, Failure> {
-    let (until, stop) = (Instant::now() + time, crate::interrupt::stop());
+    let (until, stop) = (Instant::now() + time, zoneward_ops::interrupt::stop());
     while !is_so()? {
         if stop.load(std::sync::atomic::Ordering::Relaxed) || Instant::now() > until {
             return Ok(false);

@@ -3,9 +3,8 @@
 use zeroize::Zeroizing;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::restore::recover::Found;
-
-use crate::channels::delivery_state::DeliveryState;
-use crate::output::one_line;
+use zoneward_ops::channels::delivery_state::DeliveryState;
+use zoneward_ops::escape::one_line;
 
 /// Leaves in `found` the channels that a new device can use. Returns what to say once they are in its home.
 pub fn inherit(found: &mut Found) -> Vec<String> {

@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
+use zoneward_ops::channels::delivery_state::DeliveryFile;
+use zoneward_ops::errors::{Failure, table, typed};
+use zoneward_ops::notices::Watch;
 use zoneward_sectors::fsx;
 
-use crate::channels::delivery_state::DeliveryFile;
 use crate::cli::ServeArgs;
 use crate::commands::init::host_name;
 use crate::daemon::day;
-use crate::errors::{Failure, table, typed};
-use crate::notices::Watch;
 use crate::output::Out;
 
 /// A weekend without a backup is no reason to worry.

@@ -3,12 +3,12 @@
 use std::io::IsTerminal;
 use std::path::Path;
 
+use zoneward_ops::channels::{Chat, Mail, Service, Way, Web, certificates};
+use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::Digest;
 
-use crate::channels::{Chat, Mail, Service, Way, Web, certificates};
 use crate::cli::{ChannelArgs, GuardedRobotArgs, MailArgs, NotifyAdd, RobotArgs, TelegramArgs, WebArgs};
-use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::passphrase;
 
@@ -77,7 +77,7 @@ fn ca(file: Option<&Path>) -> Result<Option<String>, Failure> {
 }
 
 fn mail(out: Out, a: &MailArgs) -> Result<Mail, Failure> {
-    let (host, port, tls) = Mail::server(&a.server, a.tls).map_err(bad)?;
+    let (host, port, tls) = Mail::server(&a.server, a.tls.map(Into::into)).map_err(bad)?;
     let from = a.from.iter().chain(a.user.iter().filter(|user| user.contains('@'))).chain(&a.to).next();
     let (from, login) = (from.cloned().unwrap_or_default(), a.user.clone().map(|user| (user, String::new())));
     let mut mail = Mail { to: a.to.clone(), from, host, port, tls, login, ca: ca(a.ca_file.as_deref())? };

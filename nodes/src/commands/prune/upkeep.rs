@@ -7,21 +7,21 @@ use zoneward_actors::backup::repack::dead_data::DeadData;
 use zoneward_actors::backup::retention::unkept;
 use zoneward_actors::work::checkpoint::synthesize;
 use zoneward_actors::zone::Zone;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::units::{bytes, plural};
+use zoneward_ops::words::holds::{hold_text, way_on};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::pack::Progress;
 
 use super::{threads, waiting_for_room, with_progress};
 use crate::cli::Global;
-use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::units::{bytes, plural};
-use crate::words::holds::{hold_text, way_on};
 
 /// Nothing here changes the result of the backup. After a failure there is a prune only if the target was full.
 pub fn after_backup(g: &Global, out: Out, zone: &mut Zone, failure: Option<&Failure>) {
     let is_unfinished = failure.is_none_or(|f| f.is(table::CHECKPOINT_STUCK));
     if is_unfinished && waiting_for_room(g, zone).is_ok_and(|all| !all.is_empty()) {
-        out.warn(crate::keeping::make_room());
+        out.warn(zoneward_ops::retention::make_room());
     }
     if failure.is_some_and(|f| !f.is(table::TARGET_FULL)) {
         return;
@@ -44,7 +44,7 @@ fn prune(g: &Global, out: Out, zone: &mut Zone) -> Result<(), Failure> {
         let mut run = |p: &Arc<Progress>| synthesize(zone, CheckpointId::random(), Some(MAX_WASTE), None, threads(), p);
         // In JSON, the result of the backup stays the last line.
         let made = match g.json {
-            true => run(&Arc::new(Progress { stop: crate::interrupt::stop(), ..Progress::default() }))?,
+            true => run(&Arc::new(Progress { stop: zoneward_ops::interrupt::stop(), ..Progress::default() }))?,
             false => with_progress(g, run)?,
         };
         made.settled.failed.iter().for_each(|f| out.warn(f));
@@ -62,7 +62,7 @@ fn prune(g: &Global, out: Out, zone: &mut Zone) -> Result<(), Failure> {
         dead = DeadData::of_home(zone, false)?.unwrap_or(dead);
     }
     if let Some(due) = dead.left_to_a_person(zone.state()) {
-        let command = crate::keeping::prune_command(due.is_much);
+        let command = zoneward_ops::retention::prune_command(due.is_much);
         out.say(format!("a prune would free about {}: {command}", bytes(due.freed)));
     }
     Ok(())

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use zoneward_actors::restore::recover::{Found, Gap, Note, gap};
 use zoneward_consensus::model::{Checkpoint, State};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::units::{local_time, plural};
 use zoneward_sectors::headcode::HeadCode;
 use zoneward_sectors::ids::TargetId;
 
 use crate::cli::RecoverArgs;
 use crate::commands::question::agrees;
-use crate::errors::{Failure, table};
 use crate::output::Out;
-use crate::units::{local_time, plural};
 
 /// The head that the user wrote down.
 pub(super) fn head_code(a: &RecoverArgs) -> Result<Option<HeadCode>, Failure> {

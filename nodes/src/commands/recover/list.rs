@@ -6,13 +6,13 @@ use serde_json::json;
 use zoneward_actors::log::chain;
 use zoneward_actors::restore::recover::Doubt;
 use zoneward_consensus::model::{State, Task};
+use zoneward_ops::errors::{Failure, exit};
+use zoneward_ops::targets::probe::read_some;
+use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, utc_time};
 use zoneward_targets::TargetError;
 
 use super::Seen;
-use crate::errors::{Failure, exit};
 use crate::output::Out;
-use crate::targets::probe::read_some;
-use crate::units::{bytes, duration, local_time, plural, show_path, utc_time};
 
 /// The target's speed is measured on at most so many bytes, and for about so long.
 const SAMPLE_BYTES: u64 = 64 << 20;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use zoneward_actors::restore::RestoreRequest;
 use zoneward_actors::zone::Zone;
+use zoneward_ops::errors::Failure;
 use zoneward_sectors::restore::RestoreReport;
 
 use crate::api::{self, Listener};
 use crate::cli::Global;
 use crate::commands::console::may_show_link;
 use crate::commands::{restore, ui};
-use crate::errors::Failure;
 use crate::output;
 use crate::progress::recovery::Course;
 use crate::web::RecoveryServer;

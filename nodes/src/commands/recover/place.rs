@@ -4,14 +4,15 @@ use std::path::Path;
 
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
+use zoneward_ops::errors::{Failure, table, typed};
+use zoneward_ops::escape::one_line;
+use zoneward_ops::sources::devices::listed;
+use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::NodeId;
 
 use crate::cli::RecoverArgs;
 use crate::commands::question::reply_to;
-use crate::errors::{Failure, table, typed};
-use crate::output::{Out, one_line, tell, tell_as_it_is};
-use crate::sources::devices::listed;
-use crate::units::show_path;
+use crate::output::{Out, tell, tell_as_it_is};
 
 /// Sources of a device that the question shows.
 const SHOWN_MAX: usize = 3;

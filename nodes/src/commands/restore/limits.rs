@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use zoneward_ops::units::plural;
 use zoneward_sectors::extract::Lack;
 use zoneward_sectors::restore::{Limit, RestoreReport};
 
 use super::shown;
 use crate::output::Out;
-use crate::units::plural;
 
 /// The name of a kind for programs, and the sentence for one thing and for several.
 fn words(lack: Lack, is_root: bool) -> (&'static str, [&'static str; 2]) {

@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use zoneward_actors::restore::rollback::{Done, Journal, Left, LeftWhy, Outlook, Phase, Swap, has_late};
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
+use zoneward_ops::escape::one_line;
+use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, shown, utc_time};
+use zoneward_ops::words::rollback::{self as words, how_on, phase};
 use zoneward_sectors::ids::NodeId;
 
 use crate::commands::restore::limits;
-use crate::output::{Out, one_line};
-use crate::units::{bytes, duration, local_time, plural, show_path, shown, utc_time};
-use crate::words::rollback::{self as words, how_on, phase};
+use crate::output::Out;
 
 /// The path that is rolled back, as the user knows it.
 fn place(s: &Swap) -> PathBuf {

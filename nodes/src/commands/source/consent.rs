@@ -8,13 +8,14 @@ use zoneward_actors::sources::allowed;
 use zoneward_actors::sources::folder::permitted::is_permitted;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{Source, Standing};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::escape::one_line;
+use zoneward_ops::units::{show_path, shown};
+use zoneward_ops::words::next;
 use zoneward_sectors::ids::NodeId;
 
 use super::find_source;
-use crate::errors::{Failure, table};
-use crate::output::{Out, one_line};
-use crate::units::{show_path, shown};
-use crate::words::next;
+use crate::output::Out;
 
 /// The path of a source on this device, if this device reads it.
 pub(super) fn place_here(zone: &Zone, source: &Source) -> Option<PathBuf> {

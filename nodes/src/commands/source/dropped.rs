@@ -1,9 +1,10 @@
 //! Names the settings that a change of a source takes away.
 
 use zoneward_consensus::model::{Source, State};
+use zoneward_ops::escape::one_line;
+use zoneward_ops::units::show_path;
 
-use crate::output::{one_line, tell};
-use crate::units::show_path;
+use crate::output::tell;
 
 /// Names the devices that no longer read a source, and the commands that no longer run.
 pub(super) fn of_change(state: &State, old: &Source, new: &Source) {

@@ -12,14 +12,14 @@ use zoneward_actors::work::foreground::forget_keys;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::{SectorId, SourceId};
 
 use super::find_source;
 use crate::cli::Global;
-use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
-use crate::units::show_path;
 
 /// Has the zone forget the keys of what was stored before the source was write-only.
 pub(super) fn forget_older(g: &Global, out: Out, zone: &mut Zone, text: &OsStr) -> Result<String, Failure> {
@@ -60,7 +60,7 @@ pub(super) fn forget_older(g: &Global, out: Out, zone: &mut Zone, text: &OsStr) 
 
 /// Reads the copies that have no stored id yet, with the progress shown.
 fn identify(g: &Global, out: Out, zone: &mut Zone) -> Result<(), Failure> {
-    let progress = Arc::new(CopyProgress { stop: crate::interrupt::stop(), ..CopyProgress::default() });
+    let progress = Arc::new(CopyProgress { stop: zoneward_ops::interrupt::stop(), ..CopyProgress::default() });
     let (meter, watched) = (Arc::new(Meter { bytes: true.into(), ..Meter::default() }), progress.clone());
     let shown = Display::start(g, meter, move |m| {
         m.done.store(watched.done.load(Ordering::Relaxed), Ordering::Relaxed);

@@ -7,12 +7,12 @@ use std::path::Path;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::devices::Ambiguous;
 use zoneward_consensus::model::Source;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::sources::paths;
+use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::SourceId;
 
 use crate::commands::stored_names::typed;
-use crate::errors::{Failure, table};
-use crate::sources::paths;
-use crate::units::show_path;
 
 /// A source that is backed up, by its path, its name, its id, or the beginning of its id.
 pub(crate) fn find_source(zone: &Zone, text: &OsStr) -> Result<SourceId, Failure> {

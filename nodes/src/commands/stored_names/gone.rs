@@ -8,14 +8,14 @@ use std::path::Path;
 use clap::ValueEnum;
 use zoneward_actors::restore::history::{History, Moment, Versions};
 use zoneward_actors::zone::Zone;
+use zoneward_ops::errors::{Failure, typed};
+use zoneward_ops::sources::paths::other_names;
+use zoneward_ops::units::{local_time, show_path};
+use zoneward_ops::words::next;
 
 use super::{Spot, hold};
 use crate::cli::{Global, RestoreArgs};
 use crate::commands::browse::FIND;
-use crate::errors::{Failure, typed};
-use crate::sources::paths::other_names;
-use crate::units::{local_time, show_path};
-use crate::words::next;
 
 /// The versions of a name, or else of another name that it has through links.
 pub(in crate::commands) fn versions_of(zone: &Zone, name: &[u8]) -> Result<Versions, Failure> {

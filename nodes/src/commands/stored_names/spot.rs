@@ -5,11 +5,10 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use zoneward_actors::zone::Zone;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::sources::devices::device_and_path;
+use zoneward_ops::words::next;
 use zoneward_sectors::ids::CheckpointId;
-
-use crate::errors::{Failure, table};
-use crate::sources::devices::device_and_path;
-use crate::words::next;
 
 /// A checkpoint, and perhaps a path in it.
 pub(in crate::commands) struct Spot {

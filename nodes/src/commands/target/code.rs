@@ -6,6 +6,8 @@ use std::path::Path;
 use zeroize::Zeroizing;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::init::{TargetAccess, credentials_of};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::targets::place::parse_code;
 use zoneward_targets::Url;
 use zoneward_targets::code::{CodeError, TargetCode, is_code};
 use zoneward_targets::limits::CODE_TEXT_MAX;
@@ -13,10 +15,8 @@ use zoneward_targets::limits::CODE_TEXT_MAX;
 use super::find_target;
 use crate::commands::question;
 use crate::commands::target_place::{parse_url, place, read_credentials};
-use crate::errors::{Failure, table};
 use crate::output::Out;
 use crate::qr;
-use crate::targets::place::parse_code;
 
 /// The argument that means standard input.
 const STDIN: &str = "-";
@@ -155,8 +155,9 @@ fn read_stdin() -> Result<Zeroizing<String>, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use zoneward_targets::Credentials;
+
+    use super::*;
 
     fn code(secret: bool) -> Zeroizing<String> {
         let url: Url = "sftp://nas/~/zone".parse().unwrap();
@@ -167,7 +168,7 @@ mod tests {
     #[test]
     fn what_lets_somebody_in_is_not_taken_from_the_arguments() {
         let e = given(&code(true), None).unwrap_err();
-        assert_eq!((e.code, e.exit), (table::CREDENTIALS_IN_ARGUMENT.number, crate::errors::exit::USAGE));
+        assert_eq!((e.code, e.exit), (table::CREDENTIALS_IN_ARGUMENT.number, zoneward_ops::errors::exit::USAGE));
         assert!(!format!("{e:?}").contains("hunter2") && !format!("{e:?}").contains(&code(true)[..]));
         assert_eq!(
             given(&code(false), None).unwrap_err().code,

@@ -5,20 +5,20 @@ use zoneward_actors::log::chain;
 use zoneward_actors::places::Places;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::levels::Place;
+use zoneward_ops::status::Status;
+use zoneward_ops::terms;
+use zoneward_ops::units::{bytes, local_time, plural, utc_time};
 use zoneward_sectors::ids::TargetId;
 
 use crate::cli::Global;
 use crate::commands::serving;
-use crate::daemon::local::Status;
 use crate::output::Out;
-use crate::terms;
-use crate::units::{bytes, local_time, plural, utc_time};
 
 pub fn list(g: &Global, out: Out, zone: &Zone) {
     // Without a daemon's report, the targets are asked directly.
     let status = serving(g).and_then(|c| c.status().ok());
     let known = terms::of_zone(zone, status.as_ref());
-    let places = crate::observations::places(&Places::load(zone.home.dir()), zone, status.as_ref());
+    let places = zoneward_ops::observations::places(&Places::load(zone.home.dir()), zone, status.as_ref());
     let mut rows = Vec::new();
     for t in zone.state().targets.values() {
         let Some(o) = known.get(&t.id) else { continue };

@@ -5,9 +5,9 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::hosts::is_site_domain;
 use zoneward_consensus::levels::{AllFindings, Distance, Place};
 use zoneward_consensus::model::{State, Target};
+use zoneward_ops::errors::typed;
 use zoneward_sectors::ids::TargetId;
 
-use crate::errors::typed;
 use crate::output::Out;
 
 /// Looks where a new or changed target lies, and says so.

@@ -2,13 +2,13 @@
 
 use zoneward_actors::log::chain;
 use zoneward_actors::zone::Zone;
+use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::targets::probe::{Finding, Probe, Step};
+use zoneward_ops::units::bytes;
 use zoneward_targets::{Capabilities, TargetError};
 
 use super::find_target;
-use crate::errors::{Failure, exit, table};
 use crate::output::Out;
-use crate::targets::probe::{Finding, Probe, Step};
-use crate::units::bytes;
 
 /// One thing that was tried.
 struct Tried {

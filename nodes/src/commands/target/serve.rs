@@ -6,35 +6,20 @@ use std::time::Duration;
 
 use tracing::{Level, debug, enabled, error, info, warn};
 use zoneward_actors::clock::now_ms;
-use zoneward_actors::log::chain;
+use zoneward_ops::errors::{Failure, table, typed};
 use zoneward_sectors::ids::hex;
 use zoneward_sectors::repeats::{Repeats, count};
 use zoneward_targets::ServerUrl;
-use zoneward_targets::server::{Event, GivenCertificate, ServeError, Server, Settings, address};
+use zoneward_targets::server::{Event, GivenCertificate, Server, Settings, address};
 use zoneward_transport::Interfaces;
 
 use crate::cli::ServeArgs;
 use crate::commands::init::host_name;
-use crate::errors::{Failure, exit, table, typed};
 use crate::output::Out;
 use crate::version::{COMMIT, RELEASE};
 
 /// How often the stop flag is checked.
 const LOOK: Duration = Duration::from_millis(200);
-
-impl From<ServeError> for Failure {
-    fn from(e: ServeError) -> Self {
-        match &e {
-            ServeError::Busy(_) => Failure::new(table::TARGET_SERVER_FAILED.with_exit(exit::BUSY), chain(&e))
-                .help("a server runs for these zones already; to restart it, stop it first"),
-            ServeError::Io { source, .. } if source.kind() == std::io::ErrorKind::PermissionDenied => {
-                Failure::new(table::TARGET_SERVER_FAILED, chain(&e))
-                    .help("run it as the owner of this file, or give the folder to the current user with chown -R")
-            }
-            _ => Failure::new(table::TARGET_SERVER_FAILED, chain(&e)),
-        }
-    }
-}
 
 /// An event as text for the operator.
 fn told(event: &Event) -> String {
@@ -105,7 +90,7 @@ pub fn serve(out: Out, a: &ServeArgs) -> Result<i32, Failure> {
     })?;
     let server = Server::open(&a.data, settings, Box::new(|event| tell(&event)))?;
     let mut watch = crate::commands::notify::watch(out, a)?;
-    let stop = crate::interrupt::stop();
+    let stop = zoneward_ops::interrupt::stop();
     let running = server.start(listener)?;
     let host = a.host.clone().unwrap_or_else(|| own_host(running.address.ip())).to_lowercase();
     let pin = server.fingerprint();

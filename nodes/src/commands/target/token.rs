@@ -3,29 +3,14 @@
 use std::net::Ipv6Addr;
 use std::path::Path;
 
-use zoneward_actors::log::chain;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::units::{bytes, utc_time};
 use zoneward_targets::code::TargetCode;
-use zoneward_targets::server::{NewToken, TokenError, TokenFile, TokenRecord, Tokens, address};
+use zoneward_targets::server::{NewToken, TokenFile, TokenRecord, Tokens, address};
 use zoneward_targets::{Credentials, ServerUrl, Url};
 
 use crate::cli::TargetTokenCommand;
-use crate::errors::{Failure, exit, table};
 use crate::output::{Out, tell};
-use crate::units::{bytes, utc_time};
-
-impl From<TokenError> for Failure {
-    fn from(e: TokenError) -> Self {
-        match &e {
-            TokenError::BadName => Failure::new(table::TARGET_TOKENS_UNUSABLE.with_exit(exit::USAGE), e.to_string())
-                .help("as in --account ann"),
-            TokenError::NoSuchToken(_) => {
-                Failure::new(table::TARGET_TOKENS_UNUSABLE, e.to_string()).help("zoneward target token ls lists them")
-            }
-            _ => Failure::new(table::TARGET_TOKENS_UNUSABLE, chain(&e))
-                .help("run it as the user who serves this folder, or as root; --data names the folder of the server"),
-        }
-    }
-}
 
 pub fn token(out: Out, command: TargetTokenCommand) -> Result<i32, Failure> {
     match command {

@@ -12,6 +12,9 @@ use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::Checkpoint;
 use zoneward_consensus::users::User;
+use zoneward_ops::errors::convert::OWNER_KEY;
+use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, utc_time};
 use zoneward_sectors::pack::{PackError, Progress};
 use zoneward_sectors::restore::RestoreReport;
 use zoneward_targets::Url;
@@ -20,11 +23,8 @@ use super::{find_user, path_of, refuse_locked};
 use crate::cli::{Global, UserExportArgs};
 use crate::commands::target_place::{apart, parse_url, place, separate};
 use crate::commands::{open, threads};
-use crate::errors::convert::OWNER_KEY;
-use crate::errors::{Failure, exit, table};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
-use crate::units::{bytes, duration, local_time, plural, show_path, utc_time};
 
 pub fn export(g: &Global, out: Out, a: &UserExportArgs) -> Result<i32, Failure> {
     let zone = open(g)?;
@@ -69,7 +69,7 @@ fn checkpoint_of<'z>(zone: &'z Zone, user: &User, asked: Option<&str>) -> Result
 }
 
 fn with_progress(g: &Global, zone: &Zone, wish: &Wish<'_>) -> Result<Exported, Failure> {
-    let progress = Arc::new(Progress { stop: crate::interrupt::stop(), ..Progress::default() });
+    let progress = Arc::new(Progress { stop: zoneward_ops::interrupt::stop(), ..Progress::default() });
     let meter = Arc::new(Meter::default());
     meter.bytes.store(true, Ordering::Relaxed);
     meter.label("exporting".to_owned());

@@ -16,6 +16,9 @@ use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::init::TargetAccess;
 use zoneward_consensus::devices;
+use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::escape::one_line;
+use zoneward_ops::units::{bytes, duration, plural, show_path, shown};
 use zoneward_sectors::restore::{Progress, RestoreReport};
 use zoneward_targets::Target;
 
@@ -27,11 +30,9 @@ use crate::commands::recover::refuse_while_pending;
 use crate::commands::restore::limits;
 use crate::commands::target_place::{existing, parse_url, place};
 use crate::commands::{absolute, as_stored, home, open, threads};
-use crate::errors::{Failure, exit, table};
-use crate::output::{Out, one_line};
+use crate::output::Out;
 use crate::passphrase;
 use crate::progress::{Display, Meter};
-use crate::units::{bytes, duration, plural, show_path, shown};
 
 pub fn import(g: &Global, out: Out, a: &UserImportArgs) -> Result<i32, Failure> {
     refuse_while_pending(&home(g)?)?;
@@ -127,7 +128,7 @@ fn look(out: Out, zone: &Zone, a: &UserImportArgs, from: &TargetAccess, dir: &Pa
     show(out, &plan, &said);
     if let Some(e) = refusal(&plan, &said, a.fewer_rights) {
         return if a.dry_run {
-            e.show(out.json);
+            crate::output::show_failure(&e, out.json);
             Ok(Looked::Only(e.exit))
         } else {
             Err(e)
@@ -230,7 +231,7 @@ fn with_progress(
     plan: &mut Plan,
     whole: bool,
 ) -> Result<RestoreReport, Failure> {
-    let progress = Arc::new(Progress { stop: crate::interrupt::stop(), ..Progress::default() });
+    let progress = Arc::new(Progress { stop: zoneward_ops::interrupt::stop(), ..Progress::default() });
     let meter = Arc::new(Meter::default());
     meter.bytes.store(true, Ordering::Relaxed);
     meter.total.store(plan.sources.iter().map(|s| s.bytes).sum(), Ordering::Relaxed);

@@ -1,12 +1,12 @@
 //! One backup: did it take everything?
 
 use maud::{Markup, html};
+use zoneward_ops::activity_log::Outcome;
+use zoneward_ops::units::{bytes, count};
 
 use super::stop_button;
-use crate::activity_log::Outcome;
 use crate::api::queries::activity::{Backup, RunningSource, RunningView};
 use crate::api::views::{RefusedView, TaskView};
-use crate::units::{bytes, count};
 use crate::web::parts::{Tone, back, callout, english, english_sentence, heading, name, state};
 use crate::web::time::Moment;
 use crate::web::visit::encoded;

@@ -1,14 +1,15 @@
 //! Made-up work for Activity.
 
+use zoneward_ops::activity_log::{Event, Outcome};
+use zoneward_ops::units::utc_time;
+
 use super::{backup, page};
-use crate::activity_log::{Event, Outcome};
 use crate::api::queries::activity::{ActivityView, Backup, PastView, RunningView};
 use crate::api::queries::restores::RestoreView;
 use crate::api::schedules::ScheduleView;
 use crate::api::steps::StepView;
 use crate::api::views::{CheckpointView, RefusedView, TaskView};
 use crate::api::waits::WaitView;
-use crate::units::utc_time;
 use crate::web::Example;
 use crate::web::home::examples::{days, running};
 use crate::web::tests::{NOW_MS, hours_ago};

@@ -1,9 +1,10 @@
+use zoneward_ops::words::Lang;
+
 use super::{Asked, page, versions};
 use crate::api::queries::files::versions::{VersionView, VersionsView};
 use crate::api::queries::files::{FileView, FilesView, MomentView, Pending};
 use crate::web::tests::{hours_ago, visit};
 use crate::web::{Example, Page, Visit};
-use crate::words::Lang;
 
 const AT: &str = "/home/ann/Documents";
 

@@ -1,11 +1,11 @@
 //! The table of a folder or a search. It ends where the page would grow too large.
 
 use maud::{Markup, html};
+use zoneward_ops::units::bytes;
 use zoneward_sectors::crypto::sha256;
 
 use super::{Asked, parted, versions};
 use crate::api::queries::files::{FileView, FilesView};
-use crate::units::bytes;
 use crate::web::Visit;
 use crate::web::parts::{Icon, icon, name};
 use crate::web::restores::new_address;

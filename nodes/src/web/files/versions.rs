@@ -3,13 +3,13 @@
 use actix_web::get;
 use actix_web::web::Data;
 use maud::{Markup, html};
+use zoneward_ops::errors::typed;
+use zoneward_ops::units::bytes;
 
 use super::rows::fitting;
 use super::{PATIENCE, being_read, exact, owner_only, parted, restore_command};
 use crate::api::queries::files::versions::{self as queries, VersionView, VersionsView};
 use crate::api::{Api, PAGE};
-use crate::errors::typed;
-use crate::units::bytes;
 use crate::web::form::Fields;
 use crate::web::parts::{Tone, back, heading, name, state};
 use crate::web::restores::new_address;
@@ -81,8 +81,11 @@ fn list(v: &Visit, f: &VersionsView, taken: usize) -> Markup {
 
 fn row(v: &Visit, path: &str, version: &VersionView) -> Markup {
     let (from, to) = (v.when(&version.first.started), v.when(&version.last.started));
-    let span =
-        if from == to { crate::words::capital(&from) } else { say!(v, "From {from} to {to}", "{from} 至 {to}") };
+    let span = if from == to {
+        zoneward_ops::words::capital(&from)
+    } else {
+        say!(v, "From {from} to {to}", "{from} 至 {to}")
+    };
     let Some(file) = &version.file else {
         let why = if version.left_out {
             say!(v, "Not backed up", "未备份")

@@ -1,14 +1,14 @@
 //! Made-up zones for Home. Safety and Activity take parts of them.
 
 use zoneward_consensus::levels::{About, Cause, DAY_MS};
+use zoneward_ops::activity_log::Outcome;
+use zoneward_ops::troubles::{Kind, Subject, Trouble, TroubleView, note_hindrances};
 
 use super::page;
-use crate::activity_log::Outcome;
 use crate::api::levels::LevelView;
 use crate::api::queries::activity::{DayView, RunningSource, RunningView};
 use crate::api::queries::overview::{BacklogView, OverviewView, PaidView, RoomView};
 use crate::api::views::{SourceView, examples};
-use crate::troubles::{Kind, Subject, Trouble, TroubleView, note_hindrances};
 use crate::web::Example;
 use crate::web::tests::{NOW_MS, hours_ago};
 

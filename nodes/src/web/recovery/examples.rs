@@ -1,12 +1,12 @@
 use zoneward_actors::restore::Stage;
 use zoneward_actors::restore::rollback::Phase;
 use zoneward_consensus::levels::Cause;
+use zoneward_ops::troubles::{Kind, Subject, Trouble, TroubleView};
 
 use super::{page, running, sheet};
 use crate::api::queries::recovery::{RecoveryView, StartView};
 use crate::api::steps::StepView;
 use crate::progress::recovery::{Coming, Recovering};
-use crate::troubles::{Kind, Subject, Trouble, TroubleView};
 use crate::web::tests::hours_ago;
 use crate::web::{Example, Page, Visit};
 

@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 use zoneward_actors::restore::Stage;
+use zoneward_ops::units::bytes;
 
 use crate::progress::recovery::{Coming, Recovering};
-use crate::units::bytes;
 use crate::web::parts::{Icon, Progress, Tone, callout, hero, name, running, state};
 use crate::web::{Page, Visit, work};
 

@@ -38,7 +38,7 @@ pub fn page(v: &Visit, r: &RecoveryView) -> Page {
     let about = html! {
         (say!(v, "For the zone ", "适用于区域 ")) strong { (name(&r.zone)) }
         (say!(v, ", as of {day}. This sheet has no secret. Keep it with the recovery kit.", "，截至 {day}。本页不含任何机密，请与恢复套件放在一起。",
-            day = crate::units::local_time(v.now_ms).split(' ').next().unwrap_or_default()))
+            day = zoneward_ops::units::local_time(v.now_ms).split(' ').next().unwrap_or_default()))
         span.unprinted { (say!(v, " Print it from your browser’s menu.", "可通过浏览器菜单打印。")) }
     };
     let body = html! {

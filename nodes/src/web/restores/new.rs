@@ -5,18 +5,18 @@ use actix_web::{get, post};
 use maud::{Markup, html};
 use zoneward_actors::node::Node;
 use zoneward_actors::node::restore_queue::Ask;
+use zoneward_ops::units::bytes;
+use zoneward_ops::words::{Lang, capital};
 use zoneward_sectors::ids::RestoreId;
 
 use super::paths;
 use crate::api::queries::files::preview::{PreviewView, into_new_folder, preview};
 use crate::api::{Api, Problem, actions};
-use crate::units::bytes;
 use crate::web::files::{PATIENCE, exact, owner_only, parted, restore_command};
 use crate::web::form::{Field, Fields};
 use crate::web::parts::{Tone, back, callout, english, heading, name};
 use crate::web::visit::encoded;
 use crate::web::{Answer, Entry, Page, Visit, failed};
-use crate::words::{Lang, capital};
 
 /// The choice, which stays in the address also when the form is sent.
 #[derive(Clone)]

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use zoneward_actors::restore::rollback::Phase;
 use zoneward_consensus::levels::{About, Cause, DAY_MS};
 use zoneward_consensus::model::Standing;
+use zoneward_ops::troubles::{Area, Headline, Kind, Subject, Trouble, TroubleView};
 
 use super::{SHOWN_MAX, page};
 use crate::api::levels::LevelsView;
 use crate::api::queries::overview::Safety;
-use crate::troubles::{Area, Headline, Kind, Subject, Trouble, TroubleView};
 use crate::web::home::examples::{level, no_target_answers, stale, troubles_of_a_bad_day};
 use crate::web::tests::NOW_MS;
 use crate::web::{Example, Page, Visit};
@@ -28,7 +28,7 @@ fn one(cause: Cause) -> Vec<TroubleView> {
 fn causes() -> Vec<Cause> {
     let source = || About { path: b"/srv/photos".into(), others: 0 };
     let (node, target, standing) = (|| "laptop".to_owned(), || "usb".to_owned(), Standing::Member);
-    let mut all = crate::words::tests::causes();
+    let mut all = zoneward_ops::troubles::fixtures::causes();
     all.retain(|cause| !matches!(cause, Cause::AllSurvives | Cause::AllWorks | Cause::NoDaemon));
     all.extend([
         Cause::Unread {

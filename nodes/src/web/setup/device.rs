@@ -3,6 +3,8 @@
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
 use maud::{Markup, html};
+use zoneward_ops::errors::typed;
+use zoneward_ops::units::bytes;
 
 use super::retry::{self, Retry};
 use super::states::{self, named};
@@ -12,8 +14,6 @@ use crate::api::actions::{self, Basis};
 use crate::api::queries::setup::Setup;
 use crate::api::views::{NodeView, SourceView};
 use crate::api::{Api, queries};
-use crate::errors::typed;
-use crate::units::bytes;
 use crate::web::form::{Field, Fields};
 use crate::web::parts::{self, Icon, Tone, callout, command, hero, name};
 use crate::web::time::Moment;

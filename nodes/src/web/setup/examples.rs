@@ -1,5 +1,8 @@
 //! The pages of Setup in each state, for a household of two devices.
 
+use zoneward_ops::targets::folder::Doubt;
+use zoneward_ops::troubles::{Kind, Subject, Trouble};
+
 use super::retry::Retry;
 use super::{device, new_source, new_target, page, schedule, source, target};
 use crate::api::Problem;
@@ -11,8 +14,6 @@ use crate::api::queries::setup::{Allowed, Setup};
 use crate::api::schedules::ScheduleView;
 use crate::api::views::examples::{self as made, id};
 use crate::api::views::{NodeView, TargetView};
-use crate::targets::folder::Doubt;
-use crate::troubles::{Kind, Subject, Trouble};
 use crate::web::form::Fields;
 use crate::web::tests::hours_ago;
 use crate::web::{Example, Page, Visit};

@@ -1,9 +1,9 @@
 //! The test of a target, line by line.
 
 use maud::{Markup, html};
+use zoneward_ops::units::bytes;
 
 use crate::api::actions::checks::{Check, Line, Outcome, Step};
-use crate::units::bytes;
 use crate::web::Visit;
 use crate::web::parts::{Tone, english_sentence, name, state};
 

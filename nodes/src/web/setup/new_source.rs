@@ -3,6 +3,7 @@
 use actix_web::web::Data;
 use actix_web::{get, post};
 use maud::{Markup, html};
+use zoneward_ops::units::bytes;
 use zoneward_sectors::ids::SourceId;
 
 use super::retry::Retry;
@@ -16,7 +17,6 @@ use crate::api::queries::folders::{Folders, Usual};
 use crate::api::queries::setup::Setup;
 use crate::api::views::NodeView;
 use crate::api::{Api, Problem, queries};
-use crate::units::bytes;
 use crate::web::form::{Field, Fields};
 use crate::web::parts::{Tone, back, callout, english, heading, name};
 use crate::web::visit::encoded;

@@ -68,7 +68,7 @@ pub async fn picture(api: Data<Api>, v: Visit, body: Payload) -> Answer {
             v,
             "The code in this picture cannot be used: {why}",
             "图片中的代码无法使用：{why}",
-            why = crate::words::translated(v.lang, &e.detail)
+            why = zoneward_ops::words::translated(v.lang, &e.detail)
         ),
         None => say!(
             v,
@@ -135,7 +135,7 @@ pub fn address_page(v: &Visit, retry: &Retry, note: Option<String>) -> Page {
 /// The address without the fingerprint, which is shown apart.
 fn address(url: &Url) -> String {
     match url {
-        Url::File(folder) => crate::units::shown(folder),
+        Url::File(folder) => zoneward_ops::units::shown(folder),
         url => url.to_string().split('#').next().unwrap_or_default().to_owned(),
     }
 }

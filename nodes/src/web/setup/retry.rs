@@ -2,12 +2,12 @@
 
 use actix_web::http::StatusCode;
 use maud::{Markup, html};
+use zoneward_ops::words::capital;
 
 use crate::api::Problem;
 use crate::web::form::Fields;
 use crate::web::parts::{Tone, callout, english};
 use crate::web::{Page, Visit, failed};
-use crate::words::capital;
 
 /// The last try of a form on the page, if there was one.
 #[derive(Default)]

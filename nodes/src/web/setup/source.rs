@@ -5,6 +5,8 @@ use actix_web::{get, post};
 use maud::{Markup, html};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::RefusedSource;
+use zoneward_ops::errors::typed;
+use zoneward_ops::units::bytes;
 
 use super::retry::{self, Retry, untrimmed, with_stored};
 use super::states::{self, named};
@@ -14,8 +16,6 @@ use crate::api::actions::{self, Asker, Basis};
 use crate::api::queries::setup::{Allowed, Setup};
 use crate::api::views::SourceView;
 use crate::api::{Api, Problem, queries};
-use crate::errors::typed;
-use crate::units::bytes;
 use crate::web::form::{Field, Fields};
 use crate::web::parts::{self, Tone, callout, command, english, figure, name};
 use crate::web::visit::encoded;

@@ -4,11 +4,11 @@ use maud::{Markup, html};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::levels::Cause;
 use zoneward_consensus::model::RefusedSource;
+use zoneward_ops::troubles::{Kind, Severity, Trouble};
+use zoneward_ops::units::bytes;
 
 use crate::api::queries::setup::Setup;
 use crate::api::views::{NodeView, SourceView, TargetView};
-use crate::troubles::{Kind, Severity, Trouble};
-use crate::units::bytes;
 use crate::web::Visit;
 use crate::web::parts::{Tone, callout, hero, name};
 use crate::web::to_do::{commands, said, sentence};
@@ -68,7 +68,7 @@ fn others<'a>(setup: &'a Setup, id: &'a str) -> impl Iterator<Item = &'a Trouble
         | Kind::TargetFull { .. }
         | Kind::TargetExpires { .. } => true,
         // The kit is a matter of the zone, and has its place under Recovery.
-        other => other.area() == crate::troubles::Area::Kit,
+        other => other.area() == zoneward_ops::troubles::Area::Kit,
     };
     let own = setup.troubles.iter().filter(move |(of, _)| of == id).map(|(_, trouble)| trouble);
     own.filter(move |t| t.severity > Severity::Info && !is_told(&t.kind))

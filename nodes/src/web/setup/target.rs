@@ -3,6 +3,7 @@
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
 use maud::{Markup, html};
+use zoneward_ops::units::bytes;
 
 use super::lines::lines;
 use super::retry::Retry;
@@ -14,7 +15,6 @@ use crate::api::actions::{self, Basis};
 use crate::api::queries::setup::Setup;
 use crate::api::views::TargetView;
 use crate::api::{Api, Problem, queries};
-use crate::units::bytes;
 use crate::web::form::{Field, Fields};
 use crate::web::parts::{self, Tone, back, callout, english, figure, heading, name};
 use crate::web::{Answer, Entry, Page, Visit};

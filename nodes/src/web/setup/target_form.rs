@@ -303,8 +303,9 @@ fn about(v: &Visit, name: &str) -> (String, Option<Markup>, Option<Step>) {
 
 #[cfg(test)]
 mod tests {
+    use zoneward_ops::terms::parse_price;
+
     use super::with_point;
-    use crate::terms::parse_price;
 
     #[test]
     fn a_comma_that_may_group_thousands_is_refused() {

@@ -1,10 +1,11 @@
 //! Sentences that the example pages must say, or must not.
 
+use zoneward_ops::troubles::fixtures::kinds;
+use zoneward_ops::troubles::{Subject, Trouble};
+use zoneward_ops::words::{self, Lang};
+
 use super::visit;
-use crate::troubles::tests::kinds;
-use crate::troubles::{Subject, Trouble};
 use crate::web::{examples, to_do};
-use crate::words::{self, Lang};
 
 fn without_tags(html: &str) -> String {
     html.split('<').map(|part| part.split_once('>').map_or(part, |(_, text)| text)).collect()

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use zoneward::words::catalog::{Entry, FILES, Hole, Piece, entries};
-use zoneward::words::{Lang, translated};
+use zoneward_ops::words::catalog::{Entry, FILES, Hole, Piece, entries};
+use zoneward_ops::words::{Lang, translated};
 
 use super::sources::{Text, strings, texts};
 
@@ -55,7 +55,7 @@ fn every_text_of_the_code_has_its_chinese() {
     };
     assert!(
         lacking.is_empty(),
-        "Add these entries to the named files in nodes/src/words/catalog/ (docs/dev/architecture.md, \"Texts in two \
+        "Add these entries to the named files in nodes/ops/src/words/catalog/ (docs/dev/architecture.md, \"Texts in two \
          languages\"). If a text never reaches a person, add its English as a line to \
          nodes/tests/it/languages/english.txt instead.\n\n{}",
         lacking.values().map(to_add).collect::<String>()

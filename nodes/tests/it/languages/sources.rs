@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 /// The folders of the program's code, with the file of the catalog that has their texts.
-const CODE: [(&str, &str); 17] = [
+const CODE: &[(&str, &str)] = &[
     // The parts of the API whose failures and reasons a page shows.
     ("nodes/src/api/actions", "console.txt"),
     ("nodes/src/api/queries", "console.txt"),
@@ -16,6 +16,7 @@ const CODE: [(&str, &str); 17] = [
     (PAGES, "console.txt"),
     ("nodes/src/commands", "commands.txt"),
     ("nodes/src", "nodes.txt"),
+    ("nodes/ops/src", "nodes.txt"),
     ("actors/src", "actors.txt"),
     ("consensus/src", "consensus.txt"),
     ("sectors/base/src", "sectors.txt"),
@@ -31,21 +32,21 @@ const PAGES: &str = "nodes/src/web";
 const OF_FAILURES: [&str; 7] = ["new", "why", "help", "not_found", "conflict", "value", "malformed"];
 
 /// Files and folders of these names are for tests.
-const FOR_TESTS: [&str; 7] = ["examples", "tests", "testing", "samples", "sim", "conformance", "served"];
+const FOR_TESTS: [&str; 8] = ["examples", "fixtures", "tests", "testing", "samples", "sim", "conformance", "served"];
 
 /// Code that speaks to programs only, or has each text in both languages itself.
 const NOT_TRANSLATED: &[&str] = &[
     "nodes/src/api",
-    "nodes/src/kit.rs",
+    "nodes/ops/src/kit.rs",
     "nodes/src/log/recent.rs",
-    "nodes/src/troubles",
-    "nodes/src/words/catalog",
-    "nodes/src/words/en.rs",
-    "nodes/src/words/matching.rs",
-    "nodes/src/words/next.rs",
-    "nodes/src/words/notices",
-    "nodes/src/words/system.rs",
-    "nodes/src/words/troubles",
+    "nodes/ops/src/troubles",
+    "nodes/ops/src/words/catalog",
+    "nodes/ops/src/words/en.rs",
+    "nodes/ops/src/words/matching.rs",
+    "nodes/ops/src/words/next.rs",
+    "nodes/ops/src/words/notices",
+    "nodes/ops/src/words/system.rs",
+    "nodes/ops/src/words/troubles",
     "actors/src/zone/failure_log.rs",
     "consensus/src/store/events.rs",
 ];
@@ -106,7 +107,7 @@ pub fn is_han(c: char) -> bool {
 /// All texts of the repository at `root`.
 pub fn texts(root: &Path) -> Vec<Text> {
     let mut all = Vec::new();
-    for (code, file) in CODE {
+    for &(code, file) in CODE {
         walk(root, Path::new(code), file, &mut all);
     }
     all

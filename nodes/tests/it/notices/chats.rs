@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use serde_json::{Value, json};
-use zoneward::channels::delivery_state::{DeliveryFile, DeliveryState};
-use zoneward::channels::exchange::Peer;
+use zoneward_ops::channels::delivery_state::{DeliveryFile, DeliveryState};
+use zoneward_ops::channels::exchange::Peer;
 
 use super::channels::{add, bench, fail_backup, names, secret};
 use super::servers::Recorder;

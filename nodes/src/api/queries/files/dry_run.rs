@@ -10,12 +10,12 @@ use zoneward_actors::node::restore_queue::{Ask, foresee};
 use zoneward_actors::restore::foreseen::{Foreseen, Sums};
 use zoneward_actors::restore::history::{History, Watch};
 use zoneward_actors::zone::errors::ZoneError;
+use zoneward_ops::units::show_path;
 use zoneward_sectors::restore::Fate;
 
 use super::all_held;
 use crate::api::file_jobs::{Lane, run_job_once};
 use crate::api::{Api, PAGE_MAX, Problem};
-use crate::units::show_path;
 
 /// How long a request waits for the answer.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -18,6 +18,8 @@ use zoneward_actors::restore::history::{History, Item, Moment};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::meet;
+use zoneward_ops::troubles::device_name;
+use zoneward_ops::units::show_path;
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::ids::CheckpointId;
 
@@ -26,8 +28,6 @@ use crate::api::changes::ask_zone;
 use crate::api::file_jobs::{Lane, run_job};
 use crate::api::names::on_this_device;
 use crate::api::{Api, Problem};
-use crate::troubles::device_name;
-use crate::units::show_path;
 
 /// A restore that has not been started.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]

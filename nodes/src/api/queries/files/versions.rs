@@ -9,13 +9,13 @@ use utoipa::ToSchema;
 use zoneward_actors::restore::history::{History, Kept, Version};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
+use zoneward_ops::units::{show_path, utc_time};
 use zoneward_sectors::entry::Extent;
 use zoneward_sectors::ids::{SectorId, TargetId};
 
 use super::{FileView, MomentView, Pending, stored_name};
 use crate::api::file_jobs::{Lane, run_job};
 use crate::api::{Api, Problem};
-use crate::units::{show_path, utc_time};
 
 /// Checkpoints in a row that hold the same content at a path, or that all lack it.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]

@@ -1,0 +1,96 @@
+//! Errors as a person sees them: what, why, what to do, with a stable code and an exit code.
+
+pub mod convert;
+pub mod table;
+
+use std::fmt;
+
+use crate::escape::one_line;
+
+/// Exit codes (`docs/cli.md`). Any other code is a failure; codes may be added.
+pub mod exit {
+    pub const OK: i32 = 0;
+    pub const FAILED: i32 = 1;
+    pub const USAGE: i32 = 2;
+    pub const INCOMPLETE: i32 = 3;
+    pub const REFUSED: i32 = 4;
+    pub const DAMAGE: i32 = 5;
+    pub const TARGET: i32 = 7;
+    pub const HOOK: i32 = 8;
+    pub const NO_ZONE: i32 = 10;
+    pub const BUSY: i32 = 11;
+    pub const WRONG_KEY: i32 = 12;
+    pub const NOT_PERMITTED: i32 = 13;
+    pub const INTERRUPTED: i32 = 130;
+}
+
+/// A kind of error: one row of the [`table`].
+#[derive(Clone, Copy, Debug)]
+pub struct Kind {
+    /// Stable and searchable: 1001 is shown as `ZW-1001`.
+    pub number: u16,
+    pub exit: i32,
+    /// Every exit code that this number can have. The usual one comes first.
+    pub exits: &'static [i32],
+}
+
+impl Kind {
+    const fn new(number: u16, exits: &'static [i32]) -> Self {
+        Self { number, exit: exits[0], exits }
+    }
+
+    /// Chooses among the exit codes that the table lists for this number.
+    pub fn with_exit(self, exit: i32) -> Self {
+        debug_assert!(self.exits.contains(&exit), "the table lacks exit code {exit} for ZW-{}", self.number);
+        Self { exit, ..self }
+    }
+}
+
+/// An error with all that is shown of it.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    /// Stable number, searchable: `ZW-1001`.
+    pub code: u16,
+    pub exit: i32,
+    pub what: String,
+    pub why: Option<String>,
+    pub help: Option<String>,
+}
+
+impl Failure {
+    pub fn new(kind: Kind, what: impl Into<String>) -> Self {
+        Self { code: kind.number, exit: kind.exit, what: what.into(), why: None, help: None }
+    }
+
+    /// Whether the failure has this kind's number.
+    pub fn is(&self, kind: Kind) -> bool {
+        self.code == kind.number
+    }
+
+    pub fn why(mut self, why: impl Into<String>) -> Self {
+        self.why = Some(why.into());
+        self
+    }
+
+    pub fn help(mut self, help: impl Into<String>) -> Self {
+        self.help = Some(help.into());
+        self
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "error[ZW-{}] {}", self.code, one_line(&self.what))?;
+        if let Some(why) = &self.why {
+            write!(f, "\n  because: {}", one_line(why))?;
+        }
+        if let Some(help) = &self.help {
+            write!(f, "\n  help: {}", one_line(help))?;
+        }
+        Ok(())
+    }
+}
+
+impl std::error::Error for Failure {}
+
+pub use zoneward_actors::paths::typed;

@@ -1,0 +1,408 @@
+//! Errors of the crates below as failures with a code, an exit code and a next step.
+
+mod files;
+
+use std::path::Path;
+
+use rustix::io::Errno;
+use zoneward_actors::home::HomeError;
+use zoneward_actors::log::chain;
+use zoneward_actors::zone::errors::CommandError;
+use zoneward_actors::zone::errors::ZoneError;
+use zoneward_consensus::RefusalCode;
+use zoneward_consensus::apply::Refusal;
+use zoneward_consensus::model::NoSuchCheckpoint;
+use zoneward_consensus::store::StoreError;
+use zoneward_sectors::restore::RestoreError;
+use zoneward_targets::server::{ServeError, TokenError};
+use zoneward_targets::{Op, Retry, TargetError};
+use zoneward_transport::identity::IdentityError;
+
+use crate::channels::delivery_state::DeliveryStateError;
+use crate::errors::{Failure, exit, table, typed};
+use files::{ANEW, mend};
+
+impl From<HomeError> for Failure {
+    fn from(e: HomeError) -> Self {
+        Self::from(&e)
+    }
+}
+
+impl From<&HomeError> for Failure {
+    fn from(e: &HomeError) -> Self {
+        match e {
+            HomeError::NoZone(home) => {
+                Failure::new(table::NO_ZONE, format!("there is no zone in {}", home.display())).help(no_zone(home))
+            }
+            HomeError::Exists(home) => {
+                Failure::new(table::ZONE_EXISTS, format!("{} holds a zone already", home.display()))
+                    .help("zoneward status shows it, zoneward backup PATH uses it; another zone needs another --home")
+            }
+            HomeError::Busy { pid, .. } if pid.is_empty() => {
+                Failure::new(table::HOME_BUSY, e.to_string()).help("wait until it is done; there is no lock to remove")
+            }
+            HomeError::Busy { pid, .. } => Failure::new(table::HOME_BUSY, e.to_string())
+                .help(format!("wait until it is done (ps -p {pid} shows it); there is no lock to remove")),
+            HomeError::OnlySeen(_) => {
+                Failure::new(table::HOME_BUSY, e.to_string()).help("run it again when the home is free")
+            }
+            HomeError::Wiping(_) => Failure::new(table::HOME_BEING_WIPED, e.to_string())
+                .help("zoneward up finishes it; then the folder can be removed, or used to join a zone as a new node"),
+            HomeError::NoModes(_) => Failure::new(table::SECRET_EXPOSED, e.to_string())
+                .help("give a --home on a disk of this computer; a stick with FAT can hold a target"),
+            HomeError::Io { path, source, .. } => Failure::new(table::HOME_IO, chain(e)).help(mend(path, source)),
+        }
+    }
+}
+
+/// Advice for a home without a zone.
+pub fn no_zone(home: &std::path::Path) -> String {
+    let help = "was its home lost? zoneward recover --target URL brings it back. Is there none yet? zoneward init \
+                --target URL makes one. Is it elsewhere? Name its folder: --home DIR";
+    if crate::homes::may_mean_service(home) {
+        return format!(
+            "the zone of this device's service needs root: type sudo before the command. Otherwise: {help}"
+        );
+    }
+    match std::env::var_os("SUDO_USER").filter(|_| rustix::process::geteuid().is_root()) {
+        Some(_) => {
+            format!(
+                "sudo does not look in your own home; for that: sudo zoneward --home ~/.zoneward. Otherwise: {help}"
+            )
+        }
+        None => help.to_owned(),
+    }
+}
+
+/// The number under which an error is explained.
+pub fn number(e: &ZoneError) -> u16 {
+    Failure::from(e).code
+}
+
+impl From<ZoneError> for Failure {
+    fn from(e: ZoneError) -> Self {
+        Self::from(&e)
+    }
+}
+
+impl From<&ZoneError> for Failure {
+    fn from(e: &ZoneError) -> Self {
+        let text = chain(e);
+        match e {
+            ZoneError::Home(e) => e.into(),
+            ZoneError::Store(StoreError::Busy) => {
+                Failure::new(table::HOME_BUSY, text).help("wait until the other process is done")
+            }
+            ZoneError::Store(StoreError::Clustered(_)) => Failure::new(table::DAEMON_NEEDED, text)
+                .help("its nodes decide together: start zoneward up, then run this command again"),
+            ZoneError::Store(StoreError::Refused(Refusal::Maintenance)) => in_maintenance(text),
+            ZoneError::Store(StoreError::Refused(_)) => refused(text),
+            ZoneError::Store(StoreError::Damaged(_)) => Failure::new(table::STATE_DAMAGED, text).help(ANEW),
+            ZoneError::Store(StoreError::Open { path, source }) => {
+                Failure::new(table::STATE_IO, text).help(mend(path, source))
+            }
+            ZoneError::Store(_) => Failure::new(table::STATE_IO, text),
+            ZoneError::Witness => {
+                Failure::new(table::NODE_IS_WITNESS, text).help("ask another node: zoneward node ls there shows them all")
+            }
+            ZoneError::Forged(_) => Failure::new(table::STATE_FORGED, text)
+                .help("the device that sent it cannot be trusted: switch it off, then join again with an empty home"),
+            ZoneError::Served => Failure::new(table::DAEMON_RUNNING, text)
+                .help("end zoneward up (Ctrl-C, or systemctl stop zoneward), then run this again"),
+            ZoneError::Command(e) => of_command(e),
+            ZoneError::Cluster(_) => Failure::new(table::CLUSTER_NOT_STARTED, text)
+                .help("is another program listening there? zoneward up --listen ADDR"),
+            ZoneError::SecretAway { .. } => Failure::new(table::NEWEST_SECRET_MISSING, text)
+                .help("start another node of the zone: zoneward node ls shows who answers. Nothing was changed"),
+            ZoneError::Unsigned { .. } => Failure::new(table::HEAD_UNSIGNED, text)
+                .help("start the zone's daemons: zoneward node ls shows who answers. They then publish the head"),
+            ZoneError::LeaseEnded => {
+                Failure::new(table::LEASE_ENDED, text).help("nothing to do here: zoneward status shows the progress")
+            }
+            ZoneError::Target(t) => from_target(t),
+            ZoneError::NoTarget(_) => Failure::new(table::NO_USABLE_TARGET, text)
+                .help("is the target mounted and switched on? zoneward target ls says why; zoneward target resume ends a pause"),
+            ZoneError::TargetUrl(_) => {
+                Failure::new(table::BAD_TARGET_URL, text).help("zoneward target set NAME --url URL gives it another one")
+            }
+            ZoneError::SourceEmpty { .. } | ZoneError::SourceUnrestored { .. } | ZoneError::SourceMoved { .. } | ZoneError::DiskChanged { .. } | ZoneError::Source { .. } => of_source(e),
+            ZoneError::Hook { .. }
+            | ZoneError::Snapshot { .. }
+            | ZoneError::NotAllowed { .. }
+            | ZoneError::PathNotAllowed { .. }
+            | ZoneError::Pattern { .. }
+            | ZoneError::OwnSource { .. }
+            | ZoneError::Elsewhere { .. }
+            | ZoneError::Unmapped { .. }
+            | ZoneError::SourceSilent { .. } => of_source(e),
+            ZoneError::OwnerOnly(_) => Failure::new(table::OWNER_KEY_NEEDED, text).help(OWNER_KEY),
+            ZoneError::Sealed(_) => Failure::new(table::SEALED_ELSEWHERE, text).help(
+                "no backup runs until this is mended. This user must be able to open /dev/tpmrm0. If the board or its \
+                 TPM is another one: zoneward key unseal",
+            ),
+            ZoneError::NoTpm(_) => Failure::new(table::NO_TPM, text)
+                .help("nothing was changed. It needs systemd 250, a TPM 2.0, and the right to open /dev/tpmrm0"),
+            ZoneError::Exposed(_) => Failure::new(table::SECRET_EXPOSED, text),
+            ZoneError::OlderHome { .. } => Failure::new(table::OLDER_HOME, text).help(
+                "nothing was changed on the target. Is there a newer copy of this home? Put it back. Is it lost? zoneward \
+                 --home DIR recover --target URL brings the newest state. To go on with this older one: zoneward backup \
+                 --allow-older-home. After zoneward zone recover-quorum, run that again",
+            ),
+            ZoneError::KeysWithoutState(_) => Failure::new(table::KEYS_WITHOUT_STATE, text).help(ANEW),
+            ZoneError::Unfinished => Failure::new(table::ZONE_UNFINISHED, text)
+                .help("otherwise recover the zone from a target: zoneward --home DIR recover --target URL"),
+            ZoneError::Identity(IdentityError::Io { path, source, .. }) => {
+                Failure::new(table::HOME_IO, text).help(mend(path, source))
+            }
+            ZoneError::Identity(IdentityError::Readable { .. }) => Failure::new(table::SECRET_EXPOSED, text),
+            ZoneError::Secret(_) | ZoneError::Identity(_) | ZoneError::State { .. } => {
+                Failure::new(table::SECRET_DAMAGED, text).help(ANEW)
+            }
+            ZoneError::Interrupted => Failure::new(table::INTERRUPTED, "interrupted")
+                .help("run it again: it continues after the last sealed sector"),
+            ZoneError::Restore(RestoreError::Interrupted) => ZoneError::Interrupted.into(),
+            e if e.is_damage() => Failure::new(table::DATA_DAMAGED, text)
+                .help("zoneward check --read-data names the affected files; all others can be restored"),
+            ZoneError::Catalogs(_) | ZoneError::Read(_) | ZoneError::NoCopy(_)
+                if e.needs_owner_key() =>
+            {
+                Failure::new(table::OWNER_KEY_NEEDED, text).help(OWNER_KEY)
+            }
+            ZoneError::Catalogs(_) | ZoneError::Read(_) | ZoneError::NoCopy(_) => {
+                Failure::new(table::DATA_UNREACHABLE, text)
+                    .help("nothing is known to be damaged: try again when the target, or its disk, can be read")
+            }
+            e => match of_target(e) {
+                Some(t) => from_target(t),
+                None => Failure::new(table::WORK_FAILED, text)
+                    .help("nothing that was acknowledged is lost; fix the cause and run it again"),
+            },
+        }
+    }
+}
+
+/// Advice for data that only the owner's key opens.
+pub const OWNER_KEY: &str = "add --with-owner-key: it asks for the passphrase, or the 24 words of the recovery kit";
+
+/// Sources that are half of one state and half of another are not backed up.
+pub fn in_maintenance(why: String) -> Failure {
+    Failure::new(table::IN_MAINTENANCE, "nothing is backed up now")
+        .why(why)
+        .help("zoneward rollback on that node shows the state of the rollback and how to end it")
+}
+
+/// A change that the zone's state refuses.
+fn refused(text: String) -> Failure {
+    Failure::new(table::CHANGE_REFUSED, text).help("nothing was changed; zoneward status shows the zone's state")
+}
+
+/// Too few voters answer. `sent`: they went away while the command was under way.
+pub fn no_majority(text: String, sent: bool) -> Failure {
+    let cure =
+        "switch these devices on and start zoneward up there. If they are lost for good: zoneward zone recover-quorum";
+    match sent {
+        false => Failure::new(table::NO_LEADER, text).help(cure),
+        true => Failure::new(table::OUTCOME_UNKNOWN, text)
+            .why("the command was under way, and may still take effect when they are back")
+            .help(cure),
+    }
+}
+
+/// A command that did not come through.
+fn of_command(e: &CommandError) -> Failure {
+    let text = chain(e);
+    match e {
+        CommandError::Refused { code: RefusalCode::Maintenance, .. } => in_maintenance(text),
+        CommandError::Refused { code: RefusalCode::Member, .. } => Failure::new(table::NOT_A_MEMBER, text)
+            .help("zoneward node ls on another device lists the zone. To come back, join again with an empty home"),
+        CommandError::Refused { .. } => refused(text),
+        CommandError::NoLeader => Failure::new(table::NO_LEADER, text)
+            .help("start zoneward up on the others. If more than half of them are lost: zoneward zone recover-quorum"),
+        CommandError::NoMajority { sent, .. } => no_majority(text, *sent),
+        CommandError::Unknown => {
+            Failure::new(table::OUTCOME_UNKNOWN, text).help("zoneward status shows whether the command took effect")
+        }
+        CommandError::Busy | CommandError::Decode(_) | CommandError::Stopped(_) => {
+            Failure::new(table::COMMAND_NOT_DELIVERED, text).help("zoneward status shows this node's state")
+        }
+    }
+}
+
+/// A source's trouble.
+pub fn of_source(e: &ZoneError) -> Failure {
+    let text = chain(e);
+    match e {
+        ZoneError::SourceEmpty { path, .. } => Failure::new(table::SOURCE_EMPTY, text).help(format!(
+            "is its disk mounted? Stored data stays. If it should be empty: zoneward backup {} --allow-empty",
+            named(path)
+        )),
+        ZoneError::SourceUnrestored { .. } => Failure::new(table::SOURCE_EMPTY, text)
+            .help("zoneward restore latest --in-place brings them back. Stored data stays"),
+        ZoneError::SourceMoved { .. } => Failure::new(table::SOURCE_MOVED, text),
+        ZoneError::DiskChanged { path, .. } => Failure::new(table::SOURCE_MOVED, text).help(format!(
+            "mount the right disk. Stored data stays. If this one is right: zoneward backup {} --allow-empty",
+            named(path)
+        )),
+        ZoneError::Hook { what: "before", .. } => Failure::new(table::HOOK_FAILED, text)
+            .help("fix the command, or set another one: zoneward source set PATH --before CMD. Stored data stays"),
+        ZoneError::Hook { .. } => Failure::new(table::HOOK_FAILED, text).help(
+            "fix the command, or set another one: zoneward source set PATH --snapshot-command CMD. Stored data stays",
+        ),
+        ZoneError::Snapshot { .. } => Failure::new(table::SNAPSHOT_FAILED, text)
+            .help("to read the live files when no snapshot can be made: zoneward source set PATH --snapshot auto"),
+        ZoneError::SourceSilent { .. } => Failure::new(table::SOURCE_SILENT, text)
+            .help("is its server on? umount -l ends the wait, --exclude leaves it out. Stored data stays"),
+        ZoneError::Unmapped { .. } => {
+            Failure::new(table::DFS_UNMAPPED, text).help("set its path: zoneward dfs map NAME PATH --node NODE")
+        }
+        ZoneError::OwnSource { path, .. } => Failure::new(table::SOURCE_IS_HOME_OR_KIT, text).help(format!(
+            "every backup already holds what is needed from it; remove the source: zoneward source remove {}",
+            named(path)
+        )),
+        ZoneError::Pattern { path, .. } => Failure::new(table::SOURCE_PATTERN_UNUSABLE, text)
+            .help(format!("remove the pattern: zoneward source set {} --no-exclude PATTERN", named(path))),
+        ZoneError::Elsewhere { .. } => Failure::new(table::SOURCE_NEEDS_DAEMON, text)
+            .help("its own device backs it up; zoneward up lets the devices speak with each other"),
+        ZoneError::PathNotAllowed { path, .. } => Failure::new(table::SOURCE_NOT_ALLOWED, text)
+            .help(format!("another device added it. If the zone may read it: zoneward source allow {}", named(path))),
+        ZoneError::NotAllowed { path, .. } => Failure::new(table::HOOK_NOT_ALLOWED, text)
+            .help(format!("check the command, then allow it on that node: zoneward source allow {}", named(path))),
+        ZoneError::Source { path, .. } => Failure::new(table::SOURCE_UNREADABLE, text).help(format!(
+            "is its disk mounted, and may this user read it? To stop backing it up: zoneward source remove {}",
+            named(path)
+        )),
+        _ => Failure::new(table::SOURCE_UNREADABLE, text).help("zoneward source ls shows what is backed up, and how"),
+    }
+}
+
+/// A path as it is typed.
+fn named(path: &Path) -> String {
+    typed(&path.display().to_string())
+}
+
+/// The target's own error, where one lies at the bottom of another: a full or read-only target says so.
+fn of_target<'e>(e: &'e (dyn std::error::Error + 'static)) -> Option<&'e TargetError> {
+    let mut next = Some(e);
+    while let Some(e) = next {
+        if let Some(t) = e.downcast_ref::<TargetError>() {
+            return Some(t);
+        }
+        // Transparent: it hides what it holds from those who ask for its source.
+        if let Some(ZoneError::Target(t)) = e.downcast_ref::<ZoneError>() {
+            return Some(t);
+        }
+        let inner = e.downcast_ref::<std::io::Error>().and_then(|io| io.get_ref());
+        if let Some(t) = inner.and_then(|x| x.downcast_ref::<TargetError>()) {
+            return Some(t);
+        }
+        next = inner.map(|x| x as &(dyn std::error::Error + 'static)).or_else(|| e.source());
+    }
+    None
+}
+
+/// A target's trouble.
+pub fn from_target(e: &TargetError) -> Failure {
+    let kind = match e {
+        TargetError::Unplugged { .. } => table::TARGET_UNPLUGGED,
+        TargetError::Full { .. } => table::TARGET_FULL,
+        TargetError::Denied { .. } | TargetError::Archived { .. } => table::TARGET_DENIED,
+        TargetError::Busy { .. } => table::TARGET_BUSY,
+        TargetError::Auth { .. } => table::CREDENTIALS_REFUSED,
+        TargetError::Clock { .. } => table::CLOCK_WRONG,
+        TargetError::Throttled { .. } => table::TARGET_THROTTLED,
+        TargetError::Unreachable { .. } => table::TARGET_UNREACHABLE,
+        TargetError::Protocol { .. } => table::TARGET_PROTOCOL,
+        TargetError::OtherTarget { .. } | TargetError::Foreign { .. } => table::OTHER_TARGET,
+        TargetError::BadMarker { .. } => table::OTHER_TARGET.with_exit(exit::TARGET),
+        TargetError::Untrusted { .. } => table::TARGET_UNTRUSTED,
+        TargetError::Locked { .. } => table::TARGET_LOCKED,
+        TargetError::TakesLess { .. } => table::TARGET_UPLOAD_LIMIT,
+        TargetError::FilesEnd { .. } => table::TARGET_FILE_SIZE_LIMIT,
+        _ => table::TARGET_FAILED,
+    };
+    let f = Failure::new(kind, chain(e));
+    match (e, e.retry()) {
+        (TargetError::Auth { .. }, _) => f.help(
+            "fix the file of credentials; if the zone already has this target, run: zoneward target credentials NAME \
+             --credentials-file FILE",
+        ),
+        (TargetError::FilesEnd { .. }, _) => f.help("run the command again"),
+        (TargetError::OtherTarget { op: Op::CreateTarget, what, .. }, _) => f.help(taken(what)),
+        (TargetError::Full { .. }, _) => f.help(crate::retention::make_room()),
+        (TargetError::Denied { source, .. }, _) if source.raw_os_error() == Some(Errno::ROFS.raw_os_error()) => {
+            f.help("its disk is read-only, perhaps after a disk error (dmesg says more): mount it for writing")
+        }
+        (TargetError::Denied { source, .. }, _) if source.raw_os_error().is_none() => f.help(
+            "check the target's URL, and on its server the rights of this user or key (docs/targets.md lists them)",
+        ),
+        (TargetError::Denied { .. }, _) => {
+            f.help("if the folder is yours: sudo chown -R \"$(id -u):$(id -g)\" FOLDER; then run the command again")
+        }
+        (_, Retry::Later) => f.help("try again when it can be reached"),
+        (_, Retry::Operator) => f.help("fix the cause, then run the command again"),
+        (_, Retry::Never) => f,
+    }
+}
+
+/// A place that was to become a target holds somebody's backups: perhaps those of a zone whose home burnt.
+fn taken(place: &str) -> String {
+    let place = typed(place);
+    format!(
+        "if these backups are yours and their zone's home is lost: zoneward recover --target {place}. Otherwise name another place"
+    )
+}
+
+impl From<NoSuchCheckpoint> for Failure {
+    fn from(e: NoSuchCheckpoint) -> Self {
+        Failure::new(table::NO_SUCH_CHECKPOINT, e.to_string()).help("zoneward checkpoints lists them")
+    }
+}
+
+impl From<DeliveryStateError> for Failure {
+    fn from(e: DeliveryStateError) -> Self {
+        Failure::new(table::CHANNELS_UNUSABLE, "the list of channels cannot be used").why(chain(&e)).help(
+            "check the disk. If the file is damaged, delete it: another device brings the channels back, or you add \
+             them again",
+        )
+    }
+}
+
+impl From<ServeError> for Failure {
+    fn from(e: ServeError) -> Self {
+        match &e {
+            ServeError::Busy(_) => Failure::new(table::TARGET_SERVER_FAILED.with_exit(exit::BUSY), chain(&e))
+                .help("a server runs for these zones already; to restart it, stop it first"),
+            ServeError::Io { source, .. } if source.kind() == std::io::ErrorKind::PermissionDenied => {
+                Failure::new(table::TARGET_SERVER_FAILED, chain(&e))
+                    .help("run it as the owner of this file, or give the folder to the current user with chown -R")
+            }
+            _ => Failure::new(table::TARGET_SERVER_FAILED, chain(&e)),
+        }
+    }
+}
+
+impl From<TokenError> for Failure {
+    fn from(e: TokenError) -> Self {
+        match &e {
+            TokenError::BadName => Failure::new(table::TARGET_TOKENS_UNUSABLE.with_exit(exit::USAGE), e.to_string())
+                .help("as in --account ann"),
+            TokenError::NoSuchToken(_) => {
+                Failure::new(table::TARGET_TOKENS_UNUSABLE, e.to_string()).help("zoneward target token ls lists them")
+            }
+            _ => Failure::new(table::TARGET_TOKENS_UNUSABLE, chain(&e))
+                .help("run it as the user who serves this folder, or as root; --data names the folder of the server"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn help_for_a_failed_command_names_the_option_that_sets_it() {
+        let help = |what| of_source(&ZoneError::Hook { path: "/a".into(), what, why: String::new() }).help.unwrap();
+        assert!(help("before").contains("--before CMD"));
+        assert!(help("that makes a snapshot of").contains("--snapshot-command CMD"));
+    }
+}

@@ -1,0 +1,88 @@
+//! The sheet with the logins of targets. After a fire nothing else has them: the zone's own copy lies behind them.
+
+use std::path::Path;
+
+use qrcode::{EcLevel, QrCode};
+use zeroize::Zeroizing;
+use zoneward_actors::home::HomeError;
+use zoneward_actors::places;
+use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::init::credentials_of;
+use zoneward_consensus::model::Target;
+use zoneward_targets::code::TargetCode;
+
+use super::{LISTED_BYTES_MAX, NAME_CHARS_MAX, escape, qr_svg, shown};
+use crate::errors::Failure;
+
+const SHEET: &str = include_str!("logins.html");
+/// Letters of a group, and groups of a line.
+const GROUP_LEN: usize = 5;
+const LINE_GROUPS: usize = 10;
+
+/// The details that let somebody in to one target.
+#[derive(Debug)]
+pub struct Login {
+    pub name: String,
+    pub code: TargetCode,
+}
+
+/// The logins of all targets that need one.
+pub fn of_zone(zone: &Zone) -> Result<Vec<Login>, Failure> {
+    let mut all = Vec::new();
+    for target in zone.state().targets.values() {
+        if let (Some(credentials), Ok(url)) = (credentials_of(zone, target.id)?, target.url.parse()) {
+            all.push(Login { name: target.name.clone(), code: TargetCode::with_credentials(&url, &credentials) });
+        }
+    }
+    Ok(all)
+}
+
+/// Notes that a kit with today's logins was written.
+pub fn note(zone: &Zone) -> Result<(), Failure> {
+    note_of(zone.home.dir(), zone.state().targets.values())
+}
+
+/// Notes that the logins of these targets are kept outside the zone.
+pub fn note_of<'a>(home: &Path, targets: impl Iterator<Item = &'a Target>) -> Result<(), Failure> {
+    let noted = places::logins::note(home, &targets.filter_map(Target::login).collect());
+    Ok(noted.map_err(|source| HomeError::Io { what: "write", path: home.to_owned(), source })?)
+}
+
+/// The sheet, or nothing if no target needs a login.
+pub(super) fn sheet(logins: &[Login]) -> Zeroizing<String> {
+    let Some((before, after)) = SHEET.split_once("{{logins}}").filter(|_| !logins.is_empty()) else {
+        return Zeroizing::default();
+    };
+    let texts: Vec<_> = logins.iter().map(|login| Zeroizing::new(login.code.to_text().to_uppercase())).collect();
+    // Room for all of it at once: a text that grows leaves copies behind.
+    let room: usize = texts.iter().map(|text| 2 * text.len() + 524_288).sum();
+    let mut out = Zeroizing::new(String::with_capacity(SHEET.len() + room));
+    out.push_str(before);
+    for (login, text) in logins.iter().zip(&texts) {
+        let (name, url) = (shown(&login.name, NAME_CHARS_MAX), shown(&login.code.url.to_string(), LISTED_BYTES_MAX));
+        out.push_str(&format!(
+            "<div class=\"key\"><h2>{}</h2><p class=\"urls mono\">{}</p>",
+            escape(&name),
+            escape(&url)
+        ));
+        // A long private key fits into no QR code.
+        if QrCode::with_error_correction_level(text.as_str(), EcLevel::M).is_ok() {
+            out.push_str("<div class=\"login\" role=\"img\" aria-label=\"QR code of the login\">");
+            out.push_str(&qr_svg(text));
+            out.push_str("</div>");
+        }
+        out.push_str("<pre>");
+        for (n, letter) in text.chars().enumerate() {
+            match n {
+                0 => {}
+                n if n % (GROUP_LEN * LINE_GROUPS) == 0 => out.push('\n'),
+                n if n % GROUP_LEN == 0 => out.push(' '),
+                _ => {}
+            }
+            out.push(letter);
+        }
+        out.push_str("</pre></div>");
+    }
+    out.push_str(after);
+    out
+}

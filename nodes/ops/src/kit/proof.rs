@@ -1,0 +1,40 @@
+//! The note that the owner typed the 24 words on this device, and which targets the kit listed then.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use zoneward_actors::home::Home;
+use zoneward_consensus::model::State;
+use zoneward_sectors::crypto::sha256;
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::Digest;
+
+const FILE: &str = "kit-proved.json";
+const LEN_MAX: u64 = 1 << 16;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Proof {
+    /// Hash of the key file that the words opened; `None` for the zone's first one.
+    pub key_file: Option<Digest>,
+    /// Hashes of the targets' URLs.
+    pub targets: BTreeSet<Digest>,
+}
+
+impl Proof {
+    /// The proof of a kit that is written now.
+    pub fn of(state: &State) -> Self {
+        Self {
+            key_file: state.zone.as_ref().and_then(|z| z.owner_files.last().copied()),
+            targets: state.targets.values().map(|t| sha256(&[t.url.as_bytes()])).collect(),
+        }
+    }
+
+    /// A note that cannot be read proves nothing, so the owner is asked again.
+    pub fn read(home: &Home) -> Option<Self> {
+        serde_json::from_slice(&fsx::read_limited(&home.dir().join(FILE), LEN_MAX).ok()?).ok()
+    }
+
+    pub fn write(&self, home: &Home) -> std::io::Result<()> {
+        fsx::write_durably(&home.dir().join(FILE), &serde_json::to_vec(self)?, 0o600)
+    }
+}

@@ -1,0 +1,45 @@
+//! The operations on a zone, and the rules and texts that they share. The command line, the REST API and the console
+//! only parse a request, call an operation and show its result.
+//!
+//! **This crate prints nothing, and knows neither clap, actix-web nor maud.** An operation is one blocking function. It
+//! takes a [`Context`] and a request, and returns an [`Outcome`] or a [`Failure`](errors::Failure).
+//!
+//! | module | holds |
+//! | --- | --- |
+//! | [`sources`] | sources: their paths and patterns as a person gives them |
+//! | [`targets`] | targets: their names, addresses and tests. [`terms`] has their prices and quotas |
+//! | [`retention`] | changes to what a zone keeps |
+//! | [`notices`] | when people are told of troubles, and by which device |
+//! | [`channels`] | mail, ntfy and the other ways of notices, and the record of what they delivered |
+//! | [`troubles`] | the list of what is wrong. [`observations`] collects the facts for the two levels |
+//! | [`activity_log`] | the record of past backups and repairs |
+//! | [`status`] | a daemon's report on itself and the zone. [`ports`] has the ports that it did not get |
+//! | [`kit`] | the recovery kit |
+//! | [`words`] | texts in English and Chinese. [`advice`] completes their commands for the reader |
+//! | [`errors`] | [`Failure`](errors::Failure), the table of error numbers, and a number for each error of other crates |
+//! | [`units`], [`window`], [`escape`] | sizes, times, paths and windows of the day as text |
+//! | [`homes`], [`machine`], [`interrupt`] | this process's usual home, threads and stop signal |
+#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
+pub mod activity_log;
+pub mod advice;
+pub mod channels;
+pub mod errors;
+pub mod escape;
+pub mod homes;
+pub mod interrupt;
+pub mod kit;
+pub mod machine;
+pub mod notices;
+pub mod observations;
+pub mod ports;
+pub mod retention;
+pub mod sources;
+pub mod status;
+pub mod targets;
+pub mod terms;
+pub mod troubles;
+pub mod units;
+pub mod window;
+pub mod words;

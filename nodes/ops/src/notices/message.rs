@@ -1,0 +1,177 @@
+//! Puts a letter into words, and into JSON.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use zoneward_consensus::model::{State, TaskState};
+use zoneward_sectors::ids::NodeId;
+
+use super::letters::{Letter, News};
+use crate::channels::delivery_state::{Case, Line, Stage};
+use crate::channels::send::{Message, Urgency};
+use crate::escape::one_line;
+use crate::troubles::{Kind, Subject, Trouble, device_name};
+use crate::units::utc_time;
+use crate::words::notices as words;
+use crate::words::{Lang, troubles::on_device};
+
+/// Bytes of troubles in one text. With the rest it stays below ntfy's limit of 4,096.
+const TROUBLES_LEN_MAX: usize = 2800;
+/// Accounts that a server's proof of life names, for the same reason.
+const ACCOUNTS_MAX: usize = 10;
+
+#[derive(Clone, Copy)]
+pub enum Sender<'a> {
+    Node {
+        state: &'a State,
+        me: NodeId,
+    },
+    /// A target server, with the time at which each account last stored something.
+    Server {
+        host: &'a str,
+        accounts: &'a BTreeMap<String, u64>,
+    },
+}
+
+impl Sender<'_> {
+    /// Its id in the book. A server is the only one that uses its book.
+    pub fn id(self) -> NodeId {
+        match self {
+            Self::Node { me, .. } => me,
+            Self::Server { .. } => NodeId([0; 16]),
+        }
+    }
+
+    pub fn name_of(self, device: NodeId) -> String {
+        match self {
+            Self::Node { state, .. } => device_name(state, device),
+            Self::Server { host, .. } => host.to_owned(),
+        }
+    }
+}
+
+/// Who writes, and when.
+#[derive(Clone, Copy)]
+pub struct From<'a> {
+    pub sender: Sender<'a>,
+    pub lang: Lang,
+    pub now_ms: u64,
+}
+
+impl From<'_> {
+    fn message(self, kind: &str, summary: &str, mut paragraphs: Vec<String>, troubles: Vec<Value>) -> Message {
+        let me = self.sender.name_of(self.sender.id());
+        let zone = match self.sender {
+            Sender::Node { state, .. } => Some(state.zone.as_ref().map_or("", |z| &z.name)),
+            Sender::Server { .. } => None,
+        };
+        paragraphs.push(words::sent_by(self.lang, &me));
+        let (title, text) = (words::title(self.lang, zone.unwrap_or(&me), summary), paragraphs.join("\n\n"));
+        let json = json!({
+            "schema": "zoneward.notice/1", "id": NodeId::random(), "type": kind, "time": utc_time(self.now_ms),
+            "zone": zone, "sender": me, "title": title, "text": text, "troubles": troubles,
+        });
+        Message { title, text, urgency: Urgency::Low, well: true, json }
+    }
+
+    fn proof(self) -> String {
+        match self.sender {
+            Sender::Node { state, .. } => self.proof_of_zone(state),
+            Sender::Server { accounts, .. } => {
+                let line =
+                    |(name, ms): (&String, &u64)| words::account(self.lang, name, self.now_ms.saturating_sub(*ms));
+                let more = accounts.len().checked_sub(ACCOUNTS_MAX).filter(|n| *n > 0).map(|n| format!("… +{n}"));
+                accounts.iter().take(ACCOUNTS_MAX).map(line).chain(more).collect::<Vec<_>>().join("\n")
+            }
+        }
+    }
+
+    /// Each device with the age of its stalest source, and the size of all copies.
+    fn proof_of_zone(self, state: &State) -> String {
+        let complete = state.complete();
+        let newest = |source| {
+            let tasks = complete.iter().flat_map(|c| &c.tasks);
+            tasks.filter(|t| t.source == source && t.state == TaskState::Done).map(|t| t.as_of_ms).max()
+        };
+        let device = |node: &zoneward_consensus::model::Node| {
+            let own: Vec<_> =
+                state.sources.values().filter(|s| state.can_read(node.id, s)).map(|s| newest(s.id)).collect();
+            let age_ms = own.iter().min()?.map(|ms| self.now_ms.saturating_sub(ms));
+            Some(words::device(self.lang, &node.name, own.len() as u64, age_ms))
+        };
+        let stored = state.copies.values().filter(|c| c.is_stored()).map(|c| c.stored_len).sum();
+        let all = words::stored(self.lang, complete.len() as u64, stored, state.targets.len() as u64);
+        state.nodes.values().filter_map(device).chain([all]).collect::<Vec<_>>().join("\n")
+    }
+
+    fn paragraph(self, news: News, case: &Case) -> String {
+        let (what, advice) = if self.lang == Lang::Zh { &case.line.zh } else { &case.line.en };
+        // Such a sentence says "here" or "this node".
+        let seen_by = case.owner.map(|id| format!("[{}] ", self.sender.name_of(id))).unwrap_or_default();
+        let what = format!("{seen_by}{what}");
+        let mut lines = match (news, case.stage) {
+            (_, Stage::Over(ms)) => {
+                return one_line(&words::resolved(self.lang, ms.saturating_sub(case.since_ms), &what));
+            }
+            (News::New, _) => vec![words::new(self.lang, case.since_ms, &what)],
+            _ => vec![words::still(self.lang, self.now_ms.saturating_sub(case.since_ms), &what)],
+        };
+        lines.extend(advice.iter().map(|advice| words::advice(self.lang, advice)));
+        let commands = on_device(self.lang, case.line.commands.clone(), case.line.device.as_deref());
+        lines.extend(commands.iter().map(|command| format!("  {}", crate::advice::completed(command.into()))));
+        lines.iter().map(|line| one_line(line)).collect::<Vec<_>>().join("\n")
+    }
+}
+
+fn line_json(news: News, key: &str, line: &Line, since_ms: u64) -> Value {
+    json!({
+        "state": news, "key": key, "kind": line.kind, "severity": line.severity, "subject": line.subject,
+        "since": utc_time(since_ms), "text": line.en.0, "commands": line.commands, "device": line.device,
+    })
+}
+
+pub fn of_letter(letter: &Letter, from: From<'_>) -> Message {
+    let count = |which| letter.cases.iter().filter(|(news, ..)| *news == which).count();
+    let (new, still) = (count(News::New), count(News::Still));
+    let (mut paragraphs, mut len) = (Vec::new(), 0);
+    for (news, _, case) in &letter.cases {
+        let paragraph = from.paragraph(*news, case);
+        len += paragraph.len() + 2;
+        if len > TROUBLES_LEN_MAX {
+            paragraphs.push(words::more(from.lang, letter.cases.len() - paragraphs.len()));
+            break;
+        }
+        paragraphs.push(paragraph);
+    }
+    if letter.proof || letter.cases.is_empty() {
+        paragraphs.push(from.proof());
+    }
+    let urgency = match new + still {
+        _ if letter.has_new_error() => Urgency::High,
+        0 => Urgency::Low,
+        _ => Urgency::Usual,
+    };
+    let summary = words::summary(from.lang, new, still, count(News::Resolved));
+    let troubles =
+        letter.cases.iter().map(|(news, key, case)| line_json(*news, key, &case.line, case.since_ms)).collect();
+    let message = from.message(if letter.proof { "proof" } else { "troubles" }, &summary, paragraphs, troubles);
+    Message { urgency, well: letter.well, ..message }
+}
+
+/// The one trouble of a device whose zone does not open, so that it can make no round.
+pub fn failure_message(sender: Sender<'_>, lang: Lang, now_ms: u64, code: u16) -> Message {
+    let trouble = Trouble::new(Kind::BackupFailed { code }, Subject::Zone);
+    let (line, text) = (super::cases::line(&trouble), crate::words::troubles::text(lang, &trouble));
+    let json = line_json(News::New, &trouble.key, &line, now_ms);
+    let from = From { sender, lang, now_ms };
+    let message = from.message("troubles", &words::summary(lang, 1, 0, 0), vec![text], vec![json]);
+    Message { urgency: Urgency::High, well: false, ..message }
+}
+
+pub fn test_message(sender: Sender<'_>, lang: Lang, now_ms: u64) -> Message {
+    let (summary, text) = words::test(lang);
+    Message {
+        urgency: Urgency::Usual,
+        ..From { sender, lang, now_ms }.message("test", summary, vec![text.into()], vec![])
+    }
+}

@@ -1,0 +1,47 @@
+//! A daemon's report on itself and the zone, as it sends it to the command line.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use zoneward_actors::node::NodeReport;
+use zoneward_actors::node::engine::chores::ChoreReport;
+use zoneward_actors::node::engine::{Health, HealthBoard};
+use zoneward_consensus::raft::Peer;
+use zoneward_sectors::ids::NodeId;
+
+/// How the node and the zone do.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Status {
+    pub node: NodeId,
+    /// Where others reach it.
+    pub address: String,
+    /// All its addresses, the best first. Daemons without a network and those of older releases send none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<String>,
+    /// It has just lost the other nodes, and has not tried all ways to find them yet.
+    #[serde(default)]
+    pub searching: bool,
+    pub version: String,
+    pub leader: Option<NodeId>,
+    pub role: String,
+    pub term: u64,
+    pub applied: u64,
+    pub voters: Vec<NodeId>,
+    pub learners: Vec<NodeId>,
+    pub members: BTreeMap<NodeId, Peer>,
+    pub reports: BTreeMap<NodeId, NodeReport>,
+    /// Damage that was found and mended when the node started.
+    pub repaired: Option<String>,
+    pub actors: BTreeMap<String, Health>,
+    /// The last run of each chore. Daemons of older releases send none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub chores: Vec<ChoreReport>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missed_ports: Vec<crate::ports::Missed>,
+}
+
+/// How the actors do, by name.
+pub fn actors(health: &HealthBoard) -> BTreeMap<String, Health> {
+    let board = health.lock().unwrap_or_else(|e| e.into_inner());
+    board.iter().map(|(name, h)| ((*name).to_owned(), h.clone())).collect()
+}

@@ -1,0 +1,128 @@
+//! The commands that mend a trouble, or that show more where no command can mend it.
+
+use zoneward_actors::restore::rollback::Phase;
+
+use super::{Kind, THAT_WAS_ME, Trouble};
+use crate::errors::typed;
+use crate::homes::{OWN, SERVICE};
+use crate::retention::{FORGET_NOW, prune_command};
+use crate::words::holds;
+
+fn systemctl(user: bool, verb: &str, unit: &str) -> String {
+    format!("{} {verb} {}", if user { "systemctl --user" } else { "sudo systemctl" }, typed(unit))
+}
+
+/// Changes the settings of the system's service.
+const EDIT_SETTINGS: &str = "sudoedit /etc/default/zoneward && sudo systemctl restart zoneward";
+
+/// Puts a link to a home where the shipped unit looks. It fails if another zone is there.
+fn link_home(user: bool, home: &str) -> String {
+    let home = typed(home);
+    if user { format!("ln -sT {home} ~/{OWN}") } else { format!("sudo rmdir {SERVICE}; sudo ln -sT {home} {SERVICE}") }
+}
+
+impl Trouble {
+    /// The commands, the most likely first. Words in capitals are for the reader to fill in.
+    pub fn commands(&self) -> Vec<String> {
+        let name = typed(self.subject.name());
+        let sudo = if crate::advice::needs_sudo() { "sudo " } else { "" };
+        let one = match &self.kind {
+            Kind::Level(cause) => return crate::words::next::commands(&cause.next()),
+            Kind::TargetFull { .. } | Kind::NoRoom { .. } => {
+                return vec![format!("{FORGET_NOW} && {}", prune_command(true)), "zoneward target add URL".into()];
+            }
+            Kind::RulesWait { unchecked: true, .. } => holds::CHECK.into(),
+            Kind::RulesWait { .. } => holds::CONFIRM.into(),
+            Kind::PruneDue { needs_owner, .. } => prune_command(*needs_owner).into(),
+            Kind::TargetFails { has_credentials: true, .. } => {
+                return vec![
+                    format!("zoneward target test {name}"),
+                    format!("zoneward target credentials {name} --credentials-file FILE"),
+                ];
+            }
+            Kind::RecoveryUnfinished {} => {
+                return vec!["zoneward recover --in-place".into(), "zoneward recover --finish".into()];
+            }
+            // Their sentences say what to do.
+            Kind::ZoneUnopened { .. } | Kind::HomeUnchecked { .. } => return Vec::new(),
+            Kind::BackupCut {} | Kind::BackupFailed { .. } | Kind::FilesUnsteady { .. } => "zoneward backup".into(),
+            Kind::SecretStale { keepers: 1, .. } => "zoneward backup".into(),
+            Kind::SecretStale { .. } | Kind::DatesStuck { .. } | Kind::ReleaseOlder { .. } => "zoneward node ls".into(),
+            Kind::DeviceRemoved { .. } => "zoneward --home DIR join CODE".into(),
+            Kind::RosterMissing {}
+            | Kind::RemovalUnconfirmed { .. }
+            | Kind::WipeUnconfirmed { .. }
+            | Kind::VotersUnconfirmed {} => "zoneward node confirm".into(),
+            Kind::Rollback { phase: Phase::Staging | Phase::Swapping, .. } => "zoneward rollback --apply".into(),
+            Kind::Rollback { phase: Phase::Undoing, .. } => "zoneward rollback --undo".into(),
+            Kind::Rollback { .. } => "zoneward rollback --release".into(),
+            Kind::RollbackUnreadable { .. } | Kind::RollbackUnreported {} | Kind::Maintenance { .. } => {
+                "zoneward rollback".into()
+            }
+            Kind::ActorWaits { .. } | Kind::ChoreFails { .. } => format!("{sudo}journalctl -e -t zoneward"),
+            Kind::SourcePassed { .. } => "zoneward doctor".into(),
+            Kind::BacklogGrows { .. } => "zoneward top".into(),
+            Kind::Searching {} => "zoneward status".into(),
+            Kind::StateRepaired { .. } => "sudo smartctl -H DISK".into(),
+            Kind::ClockWrong { .. } | Kind::DatesAhead { .. } => "sudo timedatectl set-ntp true".into(),
+            Kind::TargetUnusable { .. } | Kind::TargetFails { .. } => format!("zoneward target test {name}"),
+            Kind::TargetRolledBack { .. } | Kind::TargetArchived { .. } => "zoneward check".into(),
+            Kind::PortTaken { address, .. } => {
+                format!("ss -tulpn sport = :{}", address.rsplit(':').next().unwrap_or_default())
+            }
+            Kind::TargetLeaving { sectors: 0 } => format!("zoneward target remove {name}"),
+            Kind::TargetLeaving { .. } | Kind::TargetServerOlder {} => "zoneward target ls".into(),
+            Kind::TargetExpires { paid: true, .. } => format!("zoneward target set {name} --paid-until DATE"),
+            Kind::TargetExpires { .. } => format!("zoneward target credentials {name} --credentials-file FILE"),
+            Kind::BackupLate { path, .. }
+            | Kind::SourceLate { path, .. }
+            | Kind::Backlog { path, .. }
+            | Kind::CommandFailed { path, .. }
+            | Kind::SourceUnopened { path, .. } => format!("zoneward backup {}", typed(path)),
+            Kind::SuddenChange { checkpoint, before, .. } => {
+                let look = match before {
+                    Some(before) => format!("zoneward diff {before} {checkpoint}"),
+                    None => format!("zoneward ls {checkpoint}"),
+                };
+                return vec![look, format!("zoneward tag {checkpoint} --add {THAT_WAS_ME}")];
+            }
+            // No plain `rm`: the file may be the only place where the words are.
+            Kind::KitInHome { path } if crate::advice::needs_sudo() => {
+                return vec![
+                    format!("sudo install -m 600 -o \"$USER\" {} ~/recovery-kit.html", typed(path)),
+                    "xdg-open ~/recovery-kit.html".into(),
+                    format!("sudo rm -i {} ~/recovery-kit.html", typed(path)),
+                ];
+            }
+            Kind::KitInHome { path } => format!("xdg-open {}", typed(path)),
+            Kind::KitUnproved {} | Kind::KitOutdated {} => "zoneward key show-recovery --same-words".into(),
+            Kind::NoService { user, elsewhere: None } => systemctl(*user, "enable --now", "zoneward"),
+            Kind::NoService { user, elsewhere: Some(home) } => {
+                format!("{} && {}", link_home(*user, home), systemctl(*user, "enable --now", "zoneward"))
+            }
+            Kind::NoticeUndelivered { channel } => format!("zoneward notify test {}", typed(channel)),
+            Kind::ChannelsUnreadable { .. } => "zoneward notify ls".into(),
+            Kind::AccountSilent { .. } => "zoneward target token ls --data DIR".into(),
+            Kind::NobodyTold {} => "zoneward notify add mail ADDRESS --server HOST --user USER".into(),
+            Kind::ServiceStopped { unit, user } => systemctl(*user, "restart", unit),
+            Kind::ServiceNeedsLogin { .. } => "loginctl enable-linger".into(),
+            Kind::PortShared { unit, user: false, .. } if unit == "zoneward.service" => EDIT_SETTINGS.into(),
+            Kind::PortShared { unit, user, .. } => systemctl(*user, "edit", unit),
+            Kind::DaemonDiffers { user, .. } => systemctl(*user, "restart", "zoneward"),
+            Kind::DaemonSilent { unit: Some(unit), user, .. } => systemctl(*user, "restart", unit),
+            Kind::DaemonSilent { unit: None, pid, .. } => {
+                let pid = pid.map_or_else(|| "PID".to_owned(), |pid| pid.to_string());
+                return vec![format!("{sudo}kill -KILL {pid}"), "zoneward up".into()];
+            }
+            Kind::NoSchedule { schedule } => format!("zoneward schedule set {} --resume", typed(schedule)),
+            Kind::NobodyHeard { port } => format!("sudo ufw allow {port}/udp"),
+            Kind::AddressForeign { .. } => return vec![EDIT_SETTINGS.into(), "zoneward up --address HOST:PORT".into()],
+            Kind::SnapshotToolMissing { package, .. } => format!("sudo apt install {package}"),
+            Kind::SnapshotNeedsRoot { path } => format!("zoneward source set {} --snapshot off", typed(path)),
+            Kind::HomeFull { path, .. } => format!("{sudo}df -h {}", typed(path)),
+            Kind::HomeOpen { path } => format!("{sudo}chmod 700 {}", typed(path)),
+            Kind::HomeUnfit { .. } => "zoneward --home DIR up".into(),
+        };
+        vec![one]
+    }
+}

@@ -1,0 +1,203 @@
+//! Sample zones, troubles and causes for tests.
+#![allow(clippy::unwrap_used, clippy::new_without_default)]
+
+use serde_json::{Value, json};
+use zoneward_actors::restore::rollback::Phase;
+use zoneward_consensus::levels::{About, Answer, Cluster, Seen, Spare, levels};
+use zoneward_consensus::model::{Checkpoint, Standing, Task};
+use zoneward_consensus::terms::Outlook;
+use zoneward_sectors::ids::{CheckpointId, SourceId, TargetId, ZoneAlias};
+
+use super::*;
+use crate::words::{self, Lang};
+
+pub const HOUR_MS: u64 = 3_600_000;
+pub const USB: TargetId = TargetId([1; 16]);
+
+/// Values for facts.
+pub trait Example {
+    fn example(n: usize) -> Self;
+}
+
+macro_rules! examples {
+    ($($type:ty = $values:expr;)*) => {
+        $(impl Example for $type {
+            fn example(n: usize) -> Self {
+                $values.into_iter().cycle().nth(n).unwrap()
+            }
+        })*
+    };
+}
+
+examples! {
+    u16 = [7441];
+    u64 = [0, 1, 90_000];
+    i64 = [-3, 0, 900_000];
+    bool = [true, false];
+    Option<u64> = [None, Some(4)];
+    String = ["/ann's files".to_owned()];
+    Option<String> = [None, Some("/ann's zone".to_owned())];
+    Vec<String> = [vec!["nas".to_owned()]];
+    Vec<(String, u64)> = [vec![("index".to_owned(), 9)]];
+    Phase = [Phase::Staging, Phase::Swapping, Phase::Swapped, Phase::Undoing, Phase::Undone, Phase::Releasing];
+}
+
+/// One of each cause, and of those whose advice differs by what they carry.
+pub fn causes() -> Vec<Cause> {
+    let source = || About { path: b"/home/ann/my files".to_vec(), others: 2 };
+    let node = || "nas".to_owned();
+    let target = || "usb 2".to_owned();
+    let mut all = vec![
+        Cause::AllSurvives,
+        Cause::NoSources,
+        Cause::NoTargets,
+        Cause::NeverStored { source: source() },
+        Cause::StoredInPart { source: source() },
+        Cause::Stale { source: source(), age_ms: 90_000_000 },
+        Cause::OneDisk { source: source(), target: target() },
+        Cause::OneDevice { source: source(), device: node(), spare: None },
+        Cause::OneDevice { source: source(), device: node(), spare: Some(Spare::NextBackup) },
+        Cause::OneDevice { source: source(), device: node(), spare: Some(Spare::Copies(3)) },
+        Cause::LoginUnprinted { target: target() },
+        Cause::TargetMissing { target: target() },
+        Cause::SameDisk { source: source(), target: target(), spare: None },
+        Cause::DiskUnknown { source: source(), target: target(), spare: None },
+        Cause::PlaceUnknown { source: source(), target: target() },
+        Cause::OneSite { source: source(), spare: None },
+        Cause::Unread { source: source(), paths: 2, first: "a: permission denied".into() },
+        Cause::Lost { source: source() },
+        Cause::AllLost,
+        Cause::CopiesMissing { copies: 1, short: false },
+        Cause::CopiesMissing { copies: 2, short: true },
+        Cause::CopiesDamaged { copies: 3, targets: vec![target(), "nas".into()] },
+        Cause::Unaudited { copies: 1, target: target() },
+        Cause::OlderDamaged { sectors: 1 },
+        Cause::OriginalGone { source: source(), node: node() },
+        Cause::Refused {
+            source: source(),
+            code: zoneward_consensus::model::RefusedSource::MOVED,
+            why: "not mounted".into(),
+        },
+        Cause::WrongTarget { target: target() },
+        Cause::AllWorks,
+        Cause::OneNode,
+        Cause::OneWay { node: node() },
+        Cause::FewNodes { voters: 2, working: 2 },
+        Cause::FewNodes { voters: 3, working: 1 },
+        Cause::Electing,
+        Cause::NoDaemon,
+        Cause::NobodyWorks { node: node() },
+        Cause::AllPaused { target: target() },
+        Cause::TargetAway { target: target(), all: true },
+        Cause::TargetAway { target: target(), all: false },
+        Cause::Unreadable { source: source(), target: Some(target()), gone: false },
+        Cause::Unreadable { source: source(), target: None, gone: false },
+        Cause::Unreadable { source: source(), target: None, gone: true },
+        Cause::SourceWaits { source: source(), node: node(), standing: None },
+    ];
+    for standing in [Standing::Member, Standing::Draining, Standing::Faulty, Standing::Witness, Standing::Standby] {
+        all.push(Cause::NodeDown { node: node(), standing });
+        all.push(Cause::NoMajority { heard: 1, voters: 3, node: node(), standing });
+        all.push(Cause::NothingWorks { node: node(), standing });
+        all.push(Cause::SourceWaits { source: source(), node: node(), standing: Some(standing) });
+    }
+    all
+}
+
+/// Every kind, with several sets of facts.
+pub fn kinds() -> Vec<Kind> {
+    (0..6).flat_map(Kind::examples).chain(causes().into_iter().map(Kind::Level)).collect()
+}
+
+pub fn outlook_texts(target: &str, outlook: &Outlook) -> Vec<String> {
+    rules::of_outlook(target, outlook).iter().map(|t| words::troubles::text(Lang::En, t)).collect()
+}
+
+pub fn record<T: serde::de::DeserializeOwned>(fields: Value) -> T {
+    serde_json::from_value(fields).unwrap()
+}
+
+pub fn node(n: u8) -> NodeId {
+    NodeId([n; 16])
+}
+
+pub fn source(n: u8, path: &str) -> Source {
+    record(json!({
+        "id": SourceId([n; 16]), "path": path, "priority": 0, "excludes": [], "exclude_caches": false,
+        "one_file_system": false, "added_ms": 0, "last_entries": 0, "nodes": [node(n)],
+    }))
+}
+
+/// Adds a published checkpoint of all sources.
+pub fn add_checkpoint(state: &mut State, at_ms: u64) -> &mut Checkpoint {
+    state.next_seq += 1;
+    let id = CheckpointId([state.next_seq as u8; 16]);
+    let task = |id| {
+        record(json!({"source": id, "state": "done", "layers": [], "as_of_ms": at_ms, "stats": {}, "warnings": []}))
+    };
+    let tasks: Vec<Task> = state.sources.keys().map(task).collect();
+    state.checkpoints.entry(id).or_insert(record(json!({
+        "id": id, "seq": state.next_seq, "kind": "full", "state": "published", "node": node(0), "started_ms": at_ms,
+        "tasks": tasks,
+    })))
+}
+
+/// A desk, a NAS with a disk, and a laptop whose source was backed up at 02:00 on the first day.
+pub struct House {
+    pub state: State,
+    pub reports: BTreeMap<NodeId, NodeReport>,
+    pub here: Here,
+    pub off: Vec<NodeId>,
+    pub unplugged: bool,
+}
+
+impl House {
+    pub fn new() -> Self {
+        let (mut state, mut reports) = (State::default(), BTreeMap::new());
+        for (id, name) in [(node(0), "desk"), (node(1), "nas"), (node(2), "laptop")] {
+            let known = json!({"id": id, "name": name, "public_key": "", "certificate": "", "joined_ms": 0});
+            state.nodes.insert(id, record(known));
+            let report = json!({
+                "node": id, "version": "0.9.0", "incarnation": 1, "started_ms": 0, "at_ms": 0, "role": "follower",
+                "term": 1, "applied": 1, "steps": [], "away": {},
+            });
+            reports.insert(id, record(report));
+        }
+        let usb = json!({
+            "id": USB, "name": "usb", "url": "file:///usb", "alias": ZoneAlias([1; 16]), "added_ms": 0, "paused": false,
+            "reached_by": [node(1)],
+        });
+        state.targets.insert(USB, record(usb));
+        state.sources.insert(SourceId([2; 16]), source(2, "/photos"));
+        state.policy.schedules.values_mut().for_each(|s| s.time_zone = Some("UTC".into()));
+        add_checkpoint(&mut state, 2 * HOUR_MS);
+        Self {
+            state,
+            reports,
+            here: Here { daemon: Some(Default::default()), ..Here::default() },
+            off: Vec::new(),
+            unplugged: false,
+        }
+    }
+
+    pub fn report(&mut self, n: u8) -> &mut NodeReport {
+        self.reports.get_mut(&node(n)).unwrap()
+    }
+
+    pub fn at(&mut self, now_ms: u64) -> Vec<Trouble> {
+        self.look(now_ms).0
+    }
+
+    pub fn look(&mut self, now_ms: u64) -> (Vec<Trouble>, Brief) {
+        self.reports.values_mut().filter(|r| !self.off.contains(&r.node)).for_each(|r| r.at_ms = now_ms);
+        let Self { state, reports, here, off, unplugged } = &*self;
+        let heard_ms = reports.values().map(|r| (r.node, r.at_ms)).collect();
+        let cluster = Some(Cluster { leader: Some(node(0)), voters: reports.keys().copied().collect(), heard_ms });
+        let targets = [(USB, if *unplugged || off.contains(&node(1)) { Answer::Away } else { Answer::Yes })].into();
+        let levels = levels(state, &Seen { me: here.me, cluster, targets, ..Seen::default() }, now_ms);
+        let sight = Sight { state, reports, levels: &levels, here, now_ms };
+        let all = troubles(sight);
+        let first = brief(sight, &all);
+        (all, first)
+    }
+}

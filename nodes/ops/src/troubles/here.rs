@@ -1,0 +1,163 @@
+//! Facts that only this device knows. This is the one part of the list that reads files or asks targets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use zoneward_actors::backup::repack::dead_data::DeadData;
+use zoneward_actors::home::Home;
+use zoneward_actors::log::chain;
+use zoneward_actors::node::Node;
+use zoneward_actors::node::engine::chores::ChoreReport;
+use zoneward_actors::node::engine::{Health, HealthBoard};
+use zoneward_actors::restore::recover::pending;
+use zoneward_actors::restore::rollback::{Journal, Phase};
+use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::copy_reader::Targets;
+use zoneward_consensus::terms::Outlook;
+use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_targets::ObjectName;
+
+use super::Notes;
+use crate::channels::delivery_state::{DeliveryFile, DeliveryState};
+use crate::kit::proof::Proof;
+use crate::status::{Status, actors};
+
+/// The observations of one device.
+#[derive(Debug, Default)]
+pub struct Here {
+    pub me: NodeId,
+    pub outlooks: BTreeMap<TargetId, Outlook>,
+    pub(super) daemon: Option<Daemon>,
+    /// Another process holds the home, so a running backup may be alive.
+    pub(super) is_guest: bool,
+    /// Targets that it cannot use, not even through another device, and why.
+    pub(super) unusable: BTreeMap<TargetId, String>,
+    /// Target servers that run an older release.
+    pub(super) older_servers: BTreeSet<TargetId>,
+    /// How far the zone's dates were ahead of its clock.
+    pub(super) dates_ahead_ms: Option<u64>,
+    /// The devices that no longer accept its key.
+    pub(super) refused_by: Vec<String>,
+    /// Its measurement of dead data. Daemons put theirs into their reports.
+    pub(super) dead_data: Option<DeadData>,
+    /// Its rollback, or why the journal cannot be read.
+    pub(super) rollback: Option<Result<Rollback, String>>,
+    /// Its recovery is unfinished, and when that began if the note can be read.
+    pub(super) recovery: Option<Option<u64>>,
+    /// The path of a recovery kit that lies in the home.
+    pub(super) kit: Option<String>,
+    pub(super) proof: Option<Proof>,
+    pub(super) notes: Notes,
+    /// The channels through which notices do not arrive, and since when.
+    pub(super) failing_channels: Vec<(String, u64)>,
+    /// Why its list of channels cannot be read.
+    pub(super) channels_unreadable: Option<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Daemon {
+    pub searching: bool,
+    pub repaired: Option<String>,
+    pub actors: BTreeMap<String, Health>,
+    pub chores: Vec<ChoreReport>,
+    pub missed_ports: Vec<crate::ports::Missed>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rollback {
+    pub checkpoint: u64,
+    pub phase: Phase,
+    pub started_ms: u64,
+}
+
+impl Here {
+    /// The observations of a command. `status` is the answer of the home's daemon.
+    pub fn of_zone(zone: &Zone, status: Option<&Status>) -> Self {
+        Self {
+            me: zone.node(),
+            outlooks: crate::terms::of_zone(zone, status),
+            daemon: status.map(|s| Daemon {
+                searching: s.searching,
+                repaired: s.repaired.clone(),
+                actors: s.actors.clone(),
+                chores: s.chores.clone(),
+                missed_ports: s.missed_ports.clone(),
+            }),
+            unusable: zone.unreachable().iter().map(|u| (u.target, chain(&u.error))).collect(),
+            older_servers: older_servers(zone.targets()),
+            dates_ahead_ms: zone.ahead_ms(),
+            dead_data: if status.is_none() { dead_data(zone) } else { None },
+            ..Self::of_home(&zone.home)
+        }
+    }
+
+    /// The observations of a running node.
+    pub fn of_node(node: &Node, health: &HealthBoard, outlooks: BTreeMap<TargetId, Outlook>) -> Self {
+        let own = node.report();
+        let is_lent = |id: &TargetId| own.through.get(id).is_some_and(Option::is_some);
+        Self {
+            me: node.id(),
+            outlooks,
+            daemon: Some(Daemon {
+                searching: node.cluster.is_searching(),
+                repaired: node.cluster.metrics().repaired,
+                actors: actors(health),
+                chores: node.chores.report(),
+                missed_ports: crate::ports::missed().clone(),
+            }),
+            unusable: own.away.into_iter().filter(|(id, _)| !is_lent(id)).collect(),
+            older_servers: last_older_servers(node.reached()),
+            ..node.parts.as_ref().map(|parts| Self::of_home(&parts.home)).unwrap_or_default()
+        }
+    }
+
+    fn of_home(home: &Home) -> Self {
+        let rollback = |j: Journal| Rollback { checkpoint: j.seq, phase: j.phase, started_ms: j.started_ms };
+        let book = DeliveryFile::of_home(home.dir()).read();
+        let failing = |book: &DeliveryState| {
+            book.live().filter_map(|(id, channel)| Some((channel.name.clone(), book.post(id).failing_ms?))).collect()
+        };
+        Self {
+            is_guest: home.is_guest(),
+            failing_channels: book.as_ref().map(failing).unwrap_or_default(),
+            channels_unreadable: book.err().map(|e| chain(&e)),
+            rollback: Journal::read(home).map(|j| j.map(rollback)).map_err(|e| chain(&e)).transpose(),
+            recovery: pending(home.dir()).transpose().map(|note| note.ok().map(|p| p.begun_ms)),
+            kit: Some(home.recovery_kit()).filter(|kit| kit.exists()).map(|kit| kit.display().to_string()),
+            proof: Proof::read(home),
+            notes: Notes::read(home.dir()),
+            refused_by: zoneward_actors::node::removal::refused_by(home.dir()),
+            ..Self::default()
+        }
+    }
+}
+
+/// Catalogs that cannot be read are the trouble of their target or copy. The next backup says it too.
+fn dead_data(zone: &Zone) -> Option<DeadData> {
+    DeadData::of_home(zone, false).unwrap_or_else(|e| {
+        tracing::debug!(error = chain(&e), "the dead data cannot be measured");
+        None
+    })
+}
+
+/// The last answer of [`older_servers`]. They are asked in the background: a scrape must not wait for a server.
+fn last_older_servers(open: Targets) -> BTreeSet<TargetId> {
+    const ASK_EVERY: Duration = Duration::from_secs(600);
+    static LAST: Mutex<(Option<Instant>, BTreeSet<TargetId>)> = Mutex::new((None, BTreeSet::new()));
+    let lock = || LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut last = lock();
+    if !open.is_empty() && last.0.is_none_or(|at| at.elapsed() > ASK_EVERY) {
+        last.0 = Some(Instant::now());
+        let asking = std::thread::Builder::new().spawn(move || {
+            let older = older_servers(&open);
+            lock().1 = older;
+        });
+        zoneward_actors::log::dropped("ask target servers for their release", asking);
+    }
+    last.1.clone()
+}
+
+fn older_servers(open: &Targets) -> BTreeSet<TargetId> {
+    open.iter().filter(|(_, target)| !target.keeps(ObjectName::SecondOwnerKey)).map(|(id, _)| *id).collect()
+}

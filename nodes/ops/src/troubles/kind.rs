@@ -1,0 +1,199 @@
+//! The table of kinds. Their names and the names of their facts are public: programs and alerts rely on them.
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use zoneward_actors::restore::rollback::Phase;
+use zoneward_consensus::levels::Cause;
+
+use super::{Severity, causes};
+
+/// The check of `doctor` that a kind belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Area {
+    Zone,
+    Service,
+    Devices,
+    Clock,
+    Target,
+    Source,
+    Home,
+    Kit,
+    Notices,
+}
+
+macro_rules! kinds {
+    ($($kind:ident { $($fact:ident: $type:ty),* } = $name:literal, $severity:ident, $area:ident;)*) => {
+        /// The kind of a trouble, with its facts. The subject is not repeated here.
+        #[derive(Clone, Debug, PartialEq)]
+        pub enum Kind {
+            /// A finding of the reliability or availability level.
+            Level(Cause),
+            $($kind { $($fact: $type),* },)*
+        }
+
+        impl Kind {
+            fn row(&self) -> (&'static str, Severity, Area) {
+                match self {
+                    Self::Level(cause) => causes::row(cause),
+                    $(Self::$kind { .. } => ($name, Severity::$severity, Area::$area),)*
+                }
+            }
+
+            /// The facts as a JSON object.
+            pub fn facts(&self) -> Value {
+                match self {
+                    Self::Level(cause) => causes::facts(cause),
+                    $(Self::$kind { $($fact),* } => json!({ $((stringify!($fact)): $fact),* }),)*
+                }
+            }
+
+            /// One of each kind in the table. Facts vary with `n`.
+            #[cfg(any(test, feature = "fixtures"))]
+            pub fn examples(n: usize) -> Vec<Self> {
+                vec![$(Self::$kind { $($fact: super::fixtures::Example::example(n)),* }),*]
+            }
+        }
+    };
+}
+
+kinds! {
+    BackupCut {} = "backup-cut", Warning, Zone;
+    RecoveryUnfinished {} = "recovery-unfinished", Error, Zone;
+    SecretStale { holders: u64, keepers: u64 } = "secret-stale", Warning, Zone;
+    DeviceRemoved { devices: Vec<String> } = "device-removed", Error, Devices;
+    RosterMissing {} = "roster-missing", Warning, Devices;
+    RemovalUnconfirmed { devices: Vec<String> } = "removal-unconfirmed", Warning, Devices;
+    WipeUnconfirmed { devices: Vec<String> } = "wipe-unconfirmed", Warning, Devices;
+    VotersUnconfirmed {} = "voters-unconfirmed", Warning, Devices;
+    FilesUnsteady { files: u64 } = "files-unsteady", Info, Zone;
+    NoRoom { checkpoint: u64 } = "no-room", Warning, Zone;
+    RulesWait { checkpoints: u64, unchecked: bool } = "rules-wait", Warning, Zone;
+    PruneDue { bytes: u64, of: u64, needs_owner: bool } = "prune-due", Info, Zone;
+    Rollback { checkpoint: u64, phase: Phase } = "rollback", Info, Zone;
+    RollbackUnreadable { why: String } = "rollback-unreadable", Warning, Zone;
+    RollbackUnreported {} = "rollback-unreported", Info, Zone;
+    Maintenance { reason: String, whole_zone: bool } = "maintenance", Warning, Zone;
+
+    ActorWaits { actor: String, why: String } = "actor-waits", Warning, Service;
+    ChoreFails { chore: String, why: String } = "chore-fails", Warning, Service;
+    PortTaken { option: String, address: String } = "port-taken", Warning, Service;
+    Searching {} = "searching", Info, Devices;
+    ReleaseOlder { version: String } = "release-older", Info, Devices;
+    StateRepaired { what: String } = "state-repaired", Warning, Home;
+
+    ClockWrong { ahead_ms: i64 } = "clock-wrong", Warning, Clock;
+    DatesAhead { ahead_ms: u64 } = "dates-ahead", Warning, Clock;
+    DatesStuck { ahead_ms: u64, devices: Vec<String> } = "dates-stuck", Warning, Clock;
+
+    TargetUnusable { why: String } = "target-unusable", Warning, Target;
+    TargetRolledBack { showed: String } = "target-rolled-back", Error, Target;
+    TargetArchived { sectors: u64 } = "target-archived", Error, Target;
+    TargetServerOlder {} = "target-server-older", Warning, Target;
+    TargetLeaving { sectors: u64 } = "target-leaving", Info, Target;
+    TargetExpires { until_ms: u64, days: i64, paid: bool } = "target-expires", Warning, Target;
+    TargetFull { free_bytes: u64, days: u64 } = "target-full", Warning, Target;
+
+    BackupLate { path: String, age_ms: u64, schedule: String } = "backup-late", Warning, Source;
+    SourceLate { path: String, late_ms: u64, off: Option<String> } = "source-late", Info, Source;
+    BacklogGrows { bytes: u64, before: u64 } = "backlog-grows", Info, Zone;
+    Backlog { path: String, bytes: u64, files: u64, age_ms: u64 } = "backlog", Warning, Source;
+    SourcePassed { node: String, why: String } = "source-passed", Info, Source;
+    CommandFailed { path: String, failures: u64 } = "command-failed", Warning, Source;
+    SuddenChange { checkpoint: u64, before: Option<u64>, files: u64, of: u64 } = "sudden-change", Error, Source;
+
+    KitInHome { path: String } = "kit-in-home", Warning, Kit;
+    KitUnproved {} = "kit-unproved", Warning, Kit;
+    KitOutdated {} = "kit-outdated", Warning, Kit;
+
+    NoticeUndelivered { channel: String } = "notice-undelivered", Warning, Notices;
+    ChannelsUnreadable { why: String } = "channels-unreadable", Warning, Notices;
+
+    // Only a notice at the end of a backup without a daemon has this one: the state keeps no trace of it.
+    BackupFailed { code: u16 } = "backup-failed", Warning, Zone;
+
+    // Only a target server has this one.
+    AccountSilent { account: String, age_ms: u64 } = "account-silent", Warning, Target;
+
+    // Only `doctor` looks for the rest.
+    ZoneUnopened { code: u16, why: String } = "zone-unopened", Error, Zone;
+    NoService { user: bool, elsewhere: Option<String> } = "no-service", Warning, Service;
+    ServiceStopped { unit: String, user: bool } = "service-stopped", Error, Service;
+    ServiceNeedsLogin { unit: String } = "service-needs-login", Info, Service;
+    PortShared { port: u16, unit: String, user: bool, other_home: String } = "port-shared", Error, Service;
+    DaemonDiffers { version: String, user: bool } = "daemon-differs", Warning, Service;
+    DaemonSilent { unit: Option<String>, user: bool, pid: Option<u64> } = "daemon-silent", Error, Service;
+    NoSchedule { schedule: String } = "no-schedule", Warning, Service;
+    NobodyHeard { port: u16 } = "nobody-heard", Warning, Devices;
+    AddressForeign { address: String } = "address-foreign", Warning, Devices;
+    TargetFails { code: Option<u64>, why: String, has_credentials: bool } = "target-fails", Error, Target;
+    SourceUnopened { path: String, why: String } = "source-unopened", Error, Source;
+    SnapshotToolMissing { tool: String, package: String } = "snapshot-tool-missing", Warning, Source;
+    SnapshotNeedsRoot { path: String } = "snapshot-needs-root", Warning, Source;
+    HomeFull { path: String, free_bytes: u64, largest: Vec<(String, u64)> } = "home-full", Warning, Home;
+    HomeOpen { path: String } = "home-open", Warning, Home;
+    HomeUnfit { file_system: String } = "home-unfit", Warning, Home;
+    HomeUnchecked { why: String } = "home-unchecked", Warning, Home;
+    NobodyTold {} = "nobody-told", Warning, Notices;
+}
+
+impl Kind {
+    pub fn name(&self) -> &'static str {
+        self.row().0
+    }
+
+    /// The usual severity.
+    pub(super) fn severity(&self) -> Severity {
+        self.row().1
+    }
+
+    /// Whether only the device that has this trouble lists it.
+    pub fn is_local(&self) -> bool {
+        matches!(
+            self,
+            Self::BackupCut {}
+                | Self::RecoveryUnfinished {}
+                | Self::Rollback { .. }
+                | Self::RollbackUnreadable { .. }
+                | Self::RollbackUnreported {}
+                | Self::ActorWaits { .. }
+                | Self::ChoreFails { .. }
+                | Self::BacklogGrows { .. }
+                | Self::Searching {}
+                | Self::PortTaken { .. }
+                | Self::DeviceRemoved { .. }
+                | Self::StateRepaired { .. }
+                | Self::DatesAhead { .. }
+                | Self::TargetUnusable { .. }
+                | Self::KitInHome { .. }
+                | Self::KitUnproved {}
+                | Self::KitOutdated {}
+                | Self::ChannelsUnreadable { .. }
+        )
+    }
+
+    /// The fact that is free text or the name of a file, if there is one.
+    pub(super) fn detail(&mut self) -> Option<&mut String> {
+        match self {
+            Self::Level(Cause::Unread { first: text, .. } | Cause::Refused { why: text, .. })
+            | Self::RollbackUnreadable { why: text }
+            | Self::Maintenance { reason: text, .. }
+            | Self::ActorWaits { why: text, .. }
+            | Self::ChoreFails { why: text, .. }
+            | Self::StateRepaired { what: text }
+            | Self::TargetUnusable { why: text }
+            | Self::SourcePassed { why: text, .. }
+            | Self::KitInHome { path: text }
+            | Self::ChannelsUnreadable { why: text }
+            | Self::ZoneUnopened { why: text, .. }
+            | Self::TargetFails { why: text, .. }
+            | Self::SourceUnopened { why: text, .. }
+            | Self::HomeUnchecked { why: text } => Some(text),
+            _ => None,
+        }
+    }
+
+    pub fn area(&self) -> Area {
+        self.row().2
+    }
+}

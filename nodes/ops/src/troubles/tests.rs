@@ -1,0 +1,200 @@
+//! The rules on simulated time, and the words and commands of every kind.
+
+use zoneward_consensus::habit::Habit;
+use zoneward_consensus::levels::DAY_MS;
+use zoneward_consensus::model::RefusedSource;
+
+use super::fixtures::*;
+use super::*;
+use crate::words::{self, Lang};
+
+impl House {
+    fn asked(&mut self, now_ms: u64) -> Vec<String> {
+        self.look(now_ms).1.to_do.into_iter().map(|t| t.key).collect()
+    }
+
+    /// The keys of warnings and errors.
+    fn alarms(&mut self, now_ms: u64) -> Vec<String> {
+        self.at(now_ms).into_iter().filter(|t| t.severity > Severity::Info).map(|t| t.key).collect()
+    }
+}
+
+#[test]
+fn a_backup_is_late_at_the_second_missed_turn_and_every_node_says_the_same() {
+    let (mut h, second) = (House::new(), 2 * DAY_MS + HOUR_MS);
+    assert_eq!(h.alarms(second - 1), [""; 0]);
+    for n in 0..3 {
+        h.here.me = node(n);
+        let late = h.at(second + u64::from(n) * DAY_MS).remove(0);
+        assert_eq!(
+            (&*late.key, late.since_ms, late.device.as_deref()),
+            ("backup-late//photos", Some(second), Some("laptop"))
+        );
+        assert_eq!(words::troubles::commands(Lang::En, &late, "nas"), ["zoneward backup /photos  # on laptop"]);
+    }
+    h.state.policy.schedules.values_mut().for_each(|s| s.paused = true);
+    assert_eq!(h.alarms(5 * DAY_MS), [""; 0]);
+}
+
+#[test]
+fn a_silent_nas_is_one_alarm_and_its_disk_is_no_second() {
+    let mut h = House::new();
+    h.at(3 * HOUR_MS);
+    h.off = vec![node(1)];
+    h.here.unusable.insert(USB, "not there".into());
+    assert_eq!(h.alarms(4 * HOUR_MS), ["device-silent/nas"]);
+    let all = h.at(4 * HOUR_MS);
+    assert_eq!(all[0].since_ms, Some(3 * HOUR_MS));
+    let because = |key| all.iter().find(|t| t.key == key).unwrap().because.as_deref();
+    assert_eq!(because("target-away/usb"), Some("device-silent/nas"));
+    assert_eq!(because("target-unusable/usb#desk"), Some("target-away/usb"));
+    h.report(1).habit = Some(Habit::Sleeps);
+    assert_eq!(h.alarms(4 * HOUR_MS), ["target-away/usb"]);
+}
+
+#[test]
+fn a_laptop_may_sleep_for_a_week() {
+    let mut h = House::new();
+    h.report(2).habit = Some(Habit::Sleeps);
+    h.off = vec![node(2)];
+    assert_eq!(h.alarms(7 * DAY_MS - 1), [""; 0]);
+    assert_eq!(h.alarms(7 * DAY_MS), ["device-silent/laptop"]);
+}
+
+#[test]
+fn a_sleeping_laptop_is_named_three_hours_after_its_turn_and_can_be_put_off() {
+    let (mut h, late, key) = (House::new(), DAY_MS + 4 * HOUR_MS, "source-late//photos".to_owned());
+    h.report(2).habit = Some(Habit::Sleeps);
+    h.off = vec![node(2)];
+    assert!(!h.asked(late - 1).contains(&key) && h.asked(late).contains(&key));
+    let told = h.at(late).into_iter().find(|t| t.key == key).unwrap();
+    assert_eq!(words::troubles::text(Lang::En, &told), "the backup of /photos is 3 hours late: laptop is off");
+    let more = h.look(late).1.more;
+    h.here.notes.put_off(&key, late);
+    assert!(!h.asked(late).contains(&key));
+    assert_eq!(h.look(late).1.more, more + 1);
+}
+
+#[test]
+fn three_things_are_asked_for_and_none_is_put_off_while_important_files_are_in_danger() {
+    let mut h = House::new();
+    h.here.failing_channels = (0..5).map(|n| (n.to_string(), 0)).collect();
+    let (all, first) = h.look(30 * DAY_MS);
+    assert_eq!((first.headline, first.to_do.len(), first.may_put_off), (Headline::Level(5), 3, false));
+    assert!(matches!(first.to_do[0].kind, Kind::Level(_)) && first.more >= 3, "{first:?}");
+    all.iter().for_each(|t| h.here.notes.put_off(&t.key, 30 * DAY_MS));
+    assert_eq!(h.look(30 * DAY_MS).1.to_do, first.to_do);
+    h.state.checkpoints.clear();
+    assert_eq!(h.look(30 * DAY_MS).1.headline, Headline::Empty);
+}
+
+#[test]
+fn a_zone_that_holds_nothing_may_put_off_its_first_target_for_a_week() {
+    let mut h = House::new();
+    h.state.checkpoints.clear();
+    h.state.targets.clear();
+    let asked = h.asked(DAY_MS);
+    assert_eq!(asked[..2], ["never-stored", "no-targets"]);
+    assert!(h.look(DAY_MS).1.may_put_off);
+    h.here.notes.put_off("no-targets", DAY_MS);
+    let first = h.look(8 * DAY_MS - 1).1;
+    assert!(first.headline == Headline::Empty && first.to_do.iter().all(|t| !asked[..2].contains(&t.key)), "{first:?}");
+    assert_eq!(h.asked(8 * DAY_MS)[..2], asked[..2]);
+    // With a backup there is something to lose.
+    add_checkpoint(&mut h.state, 0);
+    h.here.notes.put_off("no-targets", 30 * DAY_MS);
+    assert!(!h.look(30 * DAY_MS).1.may_put_off && h.asked(30 * DAY_MS).contains(&"no-targets".into()));
+}
+
+#[test]
+fn removing_the_only_source_is_no_good_news() {
+    let mut h = House::new();
+    h.here.failing_channels = (0..5).map(|n| (n.to_string(), 0)).collect();
+    h.state.sources.clear();
+    let first = h.look(30 * DAY_MS).1;
+    assert_eq!((first.headline, &*first.to_do[0].key), (Headline::NoSources, "no-sources"));
+}
+
+#[test]
+fn a_trouble_that_needs_a_backup_names_what_hinders_it() {
+    let mut h = House::new();
+    let hindrance =
+        |h: &mut House| h.at(30 * DAY_MS).into_iter().find(|t| t.key == "backup-stale").unwrap().hindered_by;
+    assert_eq!(hindrance(&mut h), None);
+    h.unplugged = true;
+    assert_eq!(hindrance(&mut h).unwrap(), "target-away/usb");
+    (h.unplugged, h.off) = (false, vec![node(2)]);
+    h.report(2).at_ms = 0;
+    assert_eq!(hindrance(&mut h).unwrap(), "device-silent/laptop");
+
+    let source = || zoneward_consensus::levels::About { path: b"/db".into(), others: 0 };
+    for (code, is_hindered) in [(RefusedSource::HOOK, true), (RefusedSource::GONE, false)] {
+        let refused = Cause::Refused { source: source(), code, why: String::new() };
+        let causes = [Cause::OneDisk { source: source(), target: "usb".into() }, refused];
+        let mut all = causes.map(|cause| Trouble::new(Kind::Level(cause), Subject::Zone));
+        note_hindrances(&mut all);
+        assert_eq!(all[0].hindered_by.is_some(), is_hindered);
+    }
+}
+
+#[test]
+fn a_terminal_tells_a_choice_from_steps() {
+    let commands =
+        |cause| words::troubles::commands(Lang::En, &Trouble::new(Kind::Level(cause), Subject::Zone), "desk");
+    let standing = zoneward_consensus::model::Standing::Member;
+    let lost = Cause::NoMajority { heard: 1, voters: 3, node: "nas".into(), standing };
+    assert_eq!(commands(lost), ["zoneward up", "zoneward zone recover-quorum  # or else"]);
+    assert!(!commands(Cause::AllLost).concat().contains('#'));
+}
+
+#[test]
+fn a_refused_source_is_dated_by_its_first_refusal_and_is_not_also_late() {
+    let mut h = House::new();
+    for day in 1..4 {
+        let c = add_checkpoint(&mut h.state, day * DAY_MS);
+        c.refused.push(RefusedSource { source: c.tasks.remove(0).source, code: RefusedSource::EMPTY, why: "".into() });
+    }
+    assert_eq!(h.alarms(4 * DAY_MS), ["source-refused//photos"]);
+    assert_eq!(h.at(4 * DAY_MS)[0].since_ms, Some(DAY_MS));
+    add_checkpoint(&mut h.state, 4 * DAY_MS).tasks[0].stats.hooks_failed = 1;
+    assert_eq!(h.alarms(4 * DAY_MS), ["command-failed//photos"]);
+}
+
+#[test]
+fn the_odd_clock_and_the_older_release_are_named() {
+    let mut h = House::new();
+    for (ahead_ms, alarms) in [(300_000, &[][..]), (300_001, &["clock-wrong/desk"])] {
+        for n in [1, 2] {
+            h.report(n).clock_ahead_ms = ahead_ms;
+            h.report(n).version = "0.10.0".into();
+        }
+        assert_eq!(h.alarms(DAY_MS), alarms);
+    }
+    let older: Vec<_> = h.at(DAY_MS).into_iter().map(|t| t.key).filter(|key| key.starts_with("release")).collect();
+    assert_eq!(older, ["release-older/desk"]);
+}
+
+#[test]
+fn a_desktop_that_is_off_for_the_night_is_no_alarm() {
+    let (mut h, evening) = (House::new(), 20 * HOUR_MS);
+    h.report(2).habit = Some(Habit::Steady);
+    h.at(evening);
+    h.off = vec![node(2)];
+    let morning = evening + 12 * HOUR_MS;
+    assert_eq!(h.alarms(morning), [""; 0]);
+    assert!(h.asked(morning).iter().all(|key| !key.contains("laptop") && !key.contains("late")));
+    assert_eq!(h.alarms(evening + NIGHT_MS), ["device-silent/laptop"]);
+}
+
+#[test]
+fn the_first_line_tells_the_worst_fact() {
+    let mut h = House::new();
+    h.state.targets.get_mut(&USB).unwrap().domain = Some("uncle".into());
+    let calm = h.look(3 * HOUR_MS).1.headline;
+    assert!(matches!(calm, Headline::Level(..=3)), "{calm:?}");
+    h.here.recovery = Some(None);
+    assert_eq!(h.look(3 * HOUR_MS).1.headline, Headline::Attention);
+    h.unplugged = true;
+    assert_eq!(h.look(3 * HOUR_MS).1.headline, Headline::Stopped);
+    assert_eq!([Headline::of(5, 6, true), Headline::of(6, 7, true)], [Headline::Unreadable, Headline::Level(6)]);
+}

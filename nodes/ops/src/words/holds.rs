@@ -1,0 +1,36 @@
+//! Reasons why checkpoints are not forgotten without the owner. English only.
+
+use zoneward_consensus::model::State;
+use zoneward_consensus::retention_rules::{Hold, Sudden};
+
+use crate::units::{bytes, show_path};
+
+pub(crate) const CHECK: &str = "zoneward check";
+pub(crate) const CONFIRM: &str = "zoneward forget --apply --owner";
+
+/// A sudden change in words.
+pub(super) fn sudden_text(path: &str, seq: u64, files: u64, of: u64) -> String {
+    format!("in checkpoint {seq}, {files} of {of} files of {path} had changed or gone at once")
+}
+
+/// Why forgetting waits for the owner.
+pub fn hold_text(state: &State, hold: &Hold) -> String {
+    let path = |id| state.source_ever(id).map_or_else(|| id.to_string(), |s| show_path(&state.full_name(s)));
+    match hold {
+        Hold::LastVerified(source) => {
+            format!("{} has no other checkpoint that was checked and found whole", path(*source))
+        }
+        Hold::Pinned(Sudden { source, seq, files, of }) => {
+            format!(
+                "it holds the files from before a sudden change: {}",
+                sudden_text(&path(*source), *seq, *files, *of)
+            )
+        }
+        Hold::Much { gone, of } => format!("{} of {} would no longer be needed", bytes(*gone), bytes(*of)),
+    }
+}
+
+/// The command after which the zone's own rules go on.
+pub fn way_on(hold: &Hold) -> &'static str {
+    if matches!(hold, Hold::LastVerified(_)) { CHECK } else { CONFIRM }
+}

@@ -1,0 +1,126 @@
+//! The commands that levels and troubles advise are commands that the program takes.
+
+use clap::{CommandFactory, Parser};
+use zoneward_consensus::levels::{Cause, Next};
+use zoneward_ops::troubles::fixtures::{causes, kinds};
+use zoneward_ops::troubles::{Kind, Subject, Trouble};
+use zoneward_ops::words::{self, Lang, next};
+
+use super::Cli;
+
+/// A number for each kind of cause: a new kind does not compile until it has one, and fails until it is in the list.
+fn number(c: &Cause) -> usize {
+    match c {
+        Cause::AllSurvives => 0,
+        Cause::NoSources => 1,
+        Cause::NoTargets => 2,
+        Cause::NeverStored { .. } => 3,
+        Cause::StoredInPart { .. } => 4,
+        Cause::Stale { .. } => 5,
+        Cause::OneDisk { .. } => 6,
+        Cause::OneDevice { .. } => 7,
+        Cause::OneSite { .. } => 8,
+        Cause::Unread { .. } => 9,
+        Cause::Lost { .. } => 10,
+        Cause::AllLost => 11,
+        Cause::CopiesMissing { .. } => 12,
+        Cause::CopiesDamaged { .. } => 13,
+        Cause::OlderDamaged { .. } => 14,
+        Cause::OriginalGone { .. } => 15,
+        Cause::Refused { .. } => 16,
+        Cause::WrongTarget { .. } => 17,
+        Cause::AllWorks => 18,
+        Cause::OneNode => 19,
+        Cause::FewNodes { .. } => 20,
+        Cause::NodeDown { .. } => 21,
+        Cause::SourceWaits { .. } => 22,
+        Cause::Electing => 23,
+        Cause::NoDaemon => 24,
+        Cause::NobodyWorks { .. } => 25,
+        Cause::NoMajority { .. } => 26,
+        Cause::AllPaused { .. } => 27,
+        Cause::TargetAway { .. } => 28,
+        Cause::Unreadable { .. } => 29,
+        Cause::NothingWorks { .. } => 30,
+        Cause::Unaudited { .. } => 31,
+        Cause::SameDisk { .. } => 32,
+        Cause::DiskUnknown { .. } => 33,
+        Cause::PlaceUnknown { .. } => 34,
+        Cause::OneWay { .. } => 35,
+        Cause::LoginUnprinted { .. } => 36,
+        Cause::TargetMissing { .. } => 37,
+    }
+}
+
+/// The words of a command line; quotes and backslashes as a shell reads them.
+fn words(line: &str) -> Vec<String> {
+    let (mut all, mut word, mut quoted) = (Vec::new(), String::new(), false);
+    let mut chars = line.chars();
+    while let Some(c) = chars.next() {
+        match c {
+            '\'' => quoted = !quoted,
+            '\\' if !quoted => word.extend(chars.next()),
+            ' ' if !quoted => all.push(std::mem::take(&mut word)),
+            c => word.push(c),
+        }
+    }
+    assert!(!quoted, "{line}");
+    all.push(word);
+    all
+}
+
+#[test]
+fn every_advice_is_a_command_that_the_program_takes() {
+    let known: std::collections::BTreeSet<usize> = causes().iter().map(number).collect();
+    assert_eq!(known, (0..38).collect());
+    for c in causes() {
+        let commands = next::commands(&c.next());
+        assert!(!commands.is_empty(), "{c:?}");
+        for line in commands {
+            let words = words(&line);
+            let mut at = Cli::command();
+            for w in words.iter().skip(1) {
+                if at.get_subcommands().next().is_none() {
+                    break;
+                }
+                let found = at.find_subcommand(w).cloned();
+                at = found.unwrap_or_else(|| panic!("{line}: there is no {w} (for {c:?})"));
+            }
+            assert!(!at.is_hide_set(), "{line}");
+            let parsed = Cli::try_parse_from(&words);
+            assert!(parsed.is_ok(), "{line}: {}", parsed.unwrap_err());
+        }
+    }
+}
+
+#[test]
+fn names_of_sources_and_targets_stay_one_word() {
+    assert_eq!(words("zoneward backup '/a b'"), ["zoneward", "backup", "/a b"]);
+    let fix = |path: &[u8]| next::commands(&Next::FixPaths { path: path.to_vec() }).remove(0);
+    assert_eq!(words(&fix(b"/it's")), ["zoneward", "backup", "/it's"].map(str::to_owned));
+    assert_eq!(fix("/照片/夏".as_bytes()), "zoneward backup /照片/夏");
+    assert!(!fix(b"/a\x1b[2Jb\n").contains(['\x1b', '\n']));
+}
+
+#[test]
+fn every_kind_has_both_languages_commands_that_parse_and_a_row_with_its_facts() {
+    let is_chinese = |t: String| t.chars().any(|c| ('\u{4e00}'..='\u{9fff}').contains(&c));
+    let page = include_str!("../../../docs/dev/troubles.md");
+    for kind in kinds().into_iter().filter(|k| !matches!(k, Kind::Level(Cause::AllSurvives | Cause::AllWorks))) {
+        let (name, t) = (kind.name(), Trouble::new(kind, Subject::Target("usb disk".into())));
+        assert_eq!(
+            [Lang::En, Lang::Zh].map(|lang| is_chinese(words::troubles::text(lang, &t))),
+            [false, true],
+            "{name}"
+        );
+        for line in t.commands().iter().flat_map(|c| c.split(" && ")).filter(|c| c.starts_with("zoneward ")) {
+            let parsed = Cli::try_parse_from(words(&line.replace("DATE", "2030-01-01")));
+            assert!(parsed.is_ok(), "{line}: {}", parsed.unwrap_err());
+        }
+        let start = format!("| `{name}` | {}", t.severity.name());
+        let row = page.lines().find(|l| l.starts_with(&start)).unwrap_or_else(|| panic!("no row {start}"));
+        for fact in t.kind.facts().as_object().unwrap().keys() {
+            assert!(row.contains(&format!("`{fact}`")), "{name}: {fact}");
+        }
+    }
+}
