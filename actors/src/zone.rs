@@ -121,6 +121,12 @@ impl Zone {
         &self.state
     }
 
+    /// Takes a state that includes every command committed so far, and returns it.
+    pub fn confirm(&mut self) -> Result<Arc<State>, ZoneError> {
+        self.state = self.authority.confirmed_view()?;
+        Ok(self.shared_state())
+    }
+
     /// How far the zone's dates were ahead of this device's clock. The state shows them corrected.
     pub fn ahead_ms(&self) -> Option<u64> {
         self.authority.ahead_ms()

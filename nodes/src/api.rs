@@ -49,15 +49,14 @@ pub(crate) mod views;
 pub(crate) mod waits;
 mod watch;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use zoneward_actors::node::Node;
 use zoneward_actors::node::engine::HealthBoard;
-use zoneward_actors::node::{Node, NodeReport};
 use zoneward_consensus::model::State;
-use zoneward_sectors::ids::NodeId;
+use zoneward_ops::Reports;
 
 use crate::console_auth::ConsoleAuth;
 
@@ -107,9 +106,6 @@ pub struct Api {
     checks: actions::checks::Checks,
     drafts: actions::drafts::Drafts,
 }
-
-/// Each node's own report.
-pub type Reports = Arc<BTreeMap<NodeId, NodeReport>>;
 
 /// A handler's response, or the reason why the request was not served.
 type HttpResult = Result<actix_web::HttpResponse, Problem>;

@@ -55,6 +55,7 @@ use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::homes::{holds_zone, may_mean_service};
 use zoneward_ops::kit::file::Settled;
 use zoneward_ops::machine::threads;
+use zoneward_ops::{Context, Outcome};
 use zoneward_sectors::ids::NodeId;
 
 use crate::cli::{Cli, Command, Global, KeyCommand, TargetCommand};
@@ -167,6 +168,22 @@ fn with_owner(g: &Global, mut zone: Zone) -> Result<Zone, Failure> {
         zone.use_owner_keys(unlocked.keys);
     }
     Ok(zone)
+}
+
+/// The context of this command's operations.
+pub(crate) fn context<'a>(g: &'a Global, zone: &'a mut Zone) -> Context<'a> {
+    Context::of_zone(zone, || Some(serving(g)?.status().ok()?.reports.into()))
+}
+
+/// Runs an operation, prints its warnings, and returns its value.
+pub(crate) fn operate<T>(
+    g: &Global,
+    zone: &mut Zone,
+    operation: impl FnOnce(&Context) -> Result<Outcome<T>, Failure>,
+) -> Result<T, Failure> {
+    let Outcome { value, warnings } = operation(&context(g, zone))?;
+    warnings.iter().for_each(|warning| g.out().warn(warning));
+    Ok(value)
 }
 
 /// The daemon that serves the home, if one does.

@@ -56,7 +56,7 @@ impl Zone {
         ZoneParts::of(home, &authority.view())?.handle(authority, None, Targets::new())
     }
 
-    pub(crate) fn shared_state(&self) -> Arc<State> {
+    pub fn shared_state(&self) -> Arc<State> {
         self.state.clone()
     }
 

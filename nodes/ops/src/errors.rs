@@ -1,10 +1,12 @@
 //! Errors as a person sees them: what, why, what to do, with a stable code and an exit code.
 
 pub mod convert;
+mod fault;
 pub mod table;
 
 use std::fmt;
 
+pub use self::fault::{Fault, Field};
 use crate::escape::one_line;
 
 /// Exit codes (`docs/cli.md`). Any other code is a failure; codes may be added.
@@ -55,11 +57,12 @@ pub struct Failure {
     pub what: String,
     pub why: Option<String>,
     pub help: Option<String>,
+    pub fault: Option<Box<Fault>>,
 }
 
 impl Failure {
     pub fn new(kind: Kind, what: impl Into<String>) -> Self {
-        Self { code: kind.number, exit: kind.exit, what: what.into(), why: None, help: None }
+        Self { code: kind.number, exit: kind.exit, what: what.into(), why: None, help: None, fault: None }
     }
 
     /// Whether the failure has this kind's number.

@@ -9,6 +9,7 @@
 //! | [`sources`] | sources: their paths and patterns as a person gives them |
 //! | [`targets`] | targets: their names, addresses and tests. [`terms`] has their prices and quotas |
 //! | [`retention`] | changes to what a zone keeps |
+//! | [`nodes`] | the names of nodes, and whether they take work |
 //! | [`notices`] | when people are told of troubles, and by which device |
 //! | [`channels`] | mail, ntfy and the other ways of notices, and the record of what they delivered |
 //! | [`troubles`] | the list of what is wrong. [`observations`] collects the facts for the two levels |
@@ -25,12 +26,14 @@
 pub mod activity_log;
 pub mod advice;
 pub mod channels;
+mod context;
 pub mod errors;
 pub mod escape;
 pub mod homes;
 pub mod interrupt;
 pub mod kit;
 pub mod machine;
+pub mod nodes;
 pub mod notices;
 pub mod observations;
 pub mod ports;
@@ -43,3 +46,5 @@ pub mod troubles;
 pub mod units;
 pub mod window;
 pub mod words;
+
+pub use context::{Asker, Context, Outcome, Reports};

@@ -11,5 +11,4 @@ pub mod schedules;
 pub mod sources;
 pub mod targets;
 
-pub use super::asker::Asker;
 pub use super::changes::Basis;

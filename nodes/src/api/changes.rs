@@ -7,10 +7,11 @@ use actix_web::{HttpMessage, HttpRequest, web};
 use serde::Serialize;
 use tracing::Span;
 use zoneward_actors::node::Node;
-use zoneward_actors::zone::errors::{CommandError, ZoneError};
-use zoneward_consensus::RefusalCode;
+use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
+use zoneward_ops::errors::Failure;
+use zoneward_ops::{Asker, Context};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::Digest;
 
@@ -63,14 +64,18 @@ pub async fn ask_zone<T: Send + 'static>(
 ) -> Result<T, Problem> {
     let (node, span) = (api.node.clone(), Span::current());
     let done = web::block(move || span.in_scope(|| call(&node))).await;
-    done.map_err(|_| Problem::internal("the node stops"))?.map_err(|e| match e {
-        ZoneError::Command(e) => Problem::of_command(&e),
-        ZoneError::Interrupted => Problem::of_command(&CommandError::Unknown),
-        ZoneError::LeaseEnded => {
-            Problem::of_command(&CommandError::Refused { code: RefusalCode::Lease, text: e.to_string() })
-        }
-        e => Problem::internal(e.to_string()),
-    })
+    done.map_err(|_| Problem::internal("the node stops"))?.map_err(|e| Problem::of_zone(api, &e))
+}
+
+/// Runs an operation away from the server's own threads.
+pub async fn operate<T: Send + 'static>(
+    api: &web::Data<Api>,
+    asker: Asker,
+    operation: impl FnOnce(&Context) -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Problem> {
+    let (own, span) = (api.clone(), Span::current());
+    let run = move || operation(&Context::of_node(&own.node, &own.home, asker, || Arc::new(own.node.reports())));
+    aside(move || span.in_scope(run)).await?.map_err(|failure| Problem::of_failure(api, failure))
 }
 
 /// Derives the id of a POST's result from token, route, key and body. A repeated request finds the first one's result,

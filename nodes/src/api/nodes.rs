@@ -5,6 +5,7 @@ use zoneward_consensus::edit_check;
 
 use super::actions::nodes::NodePatch;
 use super::actions::{self, Basis};
+use super::asker::of_token;
 use super::reads::id;
 use super::views::NodeView;
 use super::{Api, HttpResult, Problem, reply};
@@ -20,7 +21,8 @@ pub async fn change_node(
     path: web::Path<String>,
     body: web::Json<NodePatch>,
 ) -> HttpResult {
-    let state = actions::nodes::change(&api, &path, Basis::IfMatch(&req), body.into_inner()).await?;
+    let state =
+        actions::nodes::change(&api, of_token(&api, &req), &path, Basis::IfMatch(&req), body.into_inner()).await?;
     let n = state.nodes.get(&id(&path)?).ok_or_else(|| Problem::conflict("the node was removed meanwhile"))?;
     let reports = api.reports().await?;
     reply::seen(&req, state.revision, Some(&edit_check::of_node(n)), &NodeView::of(&api, n, &reports))

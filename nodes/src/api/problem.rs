@@ -6,9 +6,11 @@ use actix_web::{HttpResponse, ResponseError};
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::log::chain;
-use zoneward_actors::zone::errors::CommandError;
+use zoneward_actors::zone::errors::{CommandError, ZoneError};
 use zoneward_consensus::RefusalCode;
-use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::errors::{Failure, Fault, table};
+
+use super::Api;
 
 /// The media type of every failure.
 pub const PROBLEM: &str = "application/problem+json";
@@ -213,6 +215,43 @@ impl Problem {
             StatusCode::INTERNAL_SERVER_ERROR,
             Failure::new(table::API_INTERNAL, "the node could not answer").why(why),
         )
+    }
+
+    /// The failure of an operation.
+    pub fn of_failure(api: &Api, mut failure: Failure) -> Self {
+        let outside = |text: &str| api.outside(text);
+        match failure.fault.take().map(|fault| *fault) {
+            Some(Fault::Value(field)) => Self::value(&field.name, outside(&field.detail)),
+            Some(Fault::Field(name)) => {
+                let (what, why) = (outside(&failure.what), failure.why.as_deref().map(outside));
+                let detail = why.clone().unwrap_or_else(|| what.clone());
+                // The advice is about options of the command line, so it is left out.
+                Self::new(StatusCode::UNPROCESSABLE_ENTITY, Failure { what, why, help: None, ..failure })
+                    .at(name, detail)
+            }
+            Some(Fault::Conflict { why, field: None }) => Self::conflict(outside(&why)),
+            Some(Fault::Conflict { why, field: Some(field) }) => {
+                Self::conflict(outside(&why)).at(field.name, outside(&field.detail))
+            }
+            Some(Fault::Missing(why)) => Self::not_found(&why),
+            Some(Fault::Owner { why, command }) => Self::owner(&why, &command),
+            Some(Fault::Zone(e)) => Self::of_zone(api, &e),
+            None if failure.is(table::IN_MAINTENANCE) => Self::new(StatusCode::CONFLICT, failure),
+            None => {
+                Self::internal(outside(&[failure.what].into_iter().chain(failure.why).collect::<Vec<_>>().join(": ")))
+            }
+        }
+    }
+
+    pub fn of_zone(api: &Api, e: &ZoneError) -> Self {
+        match e {
+            ZoneError::Command(e) => Self::of_command(e),
+            ZoneError::Interrupted => Self::of_command(&CommandError::Unknown),
+            ZoneError::LeaseEnded => {
+                Self::of_command(&CommandError::Refused { code: RefusalCode::Lease, text: e.to_string() })
+            }
+            e => Self::internal(api.outside(&chain(e))),
+        }
     }
 
     /// A command that the zone did not take.

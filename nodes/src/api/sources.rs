@@ -10,7 +10,7 @@ use zoneward_sectors::ids::SourceId;
 
 use super::actions::sources::{NewSource, SourcePatch};
 use super::actions::{self, Basis};
-use super::asker::{Asker, need_setup};
+use super::asker::{need_setup, of_token};
 use super::changes::{Before, Once};
 use super::queries::estimate::Estimate;
 use super::queries::folders::Folders;
@@ -30,7 +30,7 @@ pub async fn add_source(api: web::Data<Api>, req: HttpRequest, body: web::Json<N
     let state = match once.before(&state.sources, SourceId) {
         Before::Other => return Err(Problem::key_reused()),
         Before::Same => state,
-        Before::Nothing => actions::sources::add(&api, Asker::token(&api, &req), made, body.into_inner()).await?,
+        Before::Nothing => actions::sources::add(&api, of_token(&api, &req), made, body.into_inner()).await?,
     };
     show(&api, &req, &state, made, StatusCode::CREATED)
 }
@@ -53,7 +53,7 @@ pub async fn change_source(
     path: web::Path<String>,
     body: web::Json<SourcePatch>,
 ) -> HttpResult {
-    let by = Asker::token(&api, &req);
+    let by = of_token(&api, &req);
     let state = actions::sources::change(&api, by, &path, Basis::IfMatch(&req), body.into_inner()).await?;
     show(&api, &req, &state, id(&path)?, StatusCode::OK)
 }

@@ -20,6 +20,7 @@ use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Standing, Wipe};
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::nodes::{self, ChangeNode};
 use zoneward_ops::status::Status;
 use zoneward_ops::units::duration;
 use zoneward_sectors::cert::NodeCertificate;
@@ -29,7 +30,7 @@ use zoneward_transport::{Invite, Role, zone_fingerprint};
 
 use self::compare::Comparison;
 pub(super) use self::compare::is_watched;
-use super::{keys, node_by_name, open, serving};
+use super::{context, keys, node_by_name, open, operate, serving};
 use crate::cli::{Global, InviteArgs, NodeCommand};
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::local::{NewInvite, Signed};
@@ -89,14 +90,7 @@ fn set(
 ) -> Result<i32, Failure> {
     let mut zone = open(g)?;
     let id = node_by_name(zone.state(), node)?;
-    if zone.state().nodes.get(&id).is_some_and(|n| n.standing == Standing::Witness) && standing.is_some() {
-        return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, "a witness holds no work")
-            .help("zoneward node remove takes it out"));
-    }
-    // A witness that was marked as broken comes back as a witness.
-    let is_witness = zone.state().role(id) == Some(zoneward_consensus::roster::Role::Witness);
-    let standing = standing.map(|s| if is_witness && s == Standing::Member { Standing::Witness } else { s });
-    zone.propose(Command::SetNode { node: id, name, standing })?;
+    operate(g, &mut zone, |cx| nodes::change(cx, ChangeNode { node: id, name, standing, seen: None }))?;
     out.say(said);
     show(out, &zone, serving(g).and_then(|c| c.status().ok()).as_ref());
     Ok(0)
@@ -244,7 +238,7 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
         a.name.clone().or_else(|| lost.and_then(|id| zone.state().device_name(id).map(str::to_owned)).filter(is_free));
     confirm::tell_cut_off(out, &zone);
     let unlocked = keys::unlock(g, &zone)?;
-    name.iter().try_for_each(|name| wipe::free_name(&mut zone, name))?;
+    name.iter().try_for_each(|name| nodes::free_name(&context(g, &mut zone), name))?;
     let role = if a.witness { Role::Witness } else { Role::Full };
     let expires = now_ms() / 1000 + u64::from(a.ttl_minutes) * 60;
     let id = zone.state().zone.as_ref().map(|z| z.id).unwrap_or_default();

@@ -18,7 +18,6 @@ use crate::clock::now_ms;
 use crate::node::machine_load::MachineLoad;
 use crate::node::{Node, NodeReport};
 use crate::zone::Authority;
-use crate::zone::errors::CommandError;
 use crate::zone::errors::ZoneError;
 
 /// A device that is back is asked so often what it runs on.
@@ -159,7 +158,7 @@ pub(super) fn step(node: &Arc<Node>) -> Result<bool, ZoneError> {
     }
     let commands = let_go_any(node, &state);
     if !commands.is_empty() {
-        return if found_target(node, &state, &commands) { Ok(false) } else { say_all(node, commands) };
+        return Ok(!found_target(node, &state, &commands) && propose_all(commands, |c| node.propose(c))?.any_accepted);
     }
     let seen = |id| fit(node, &state, id, OFF_MS);
     let next = turns::following(&state, &seen, false);
@@ -215,25 +214,38 @@ pub(super) fn begin(
     if !began(node, command(checkpoint, opening.sources.clone()))? {
         return Ok(false);
     }
-    say_all(node, opening.commands(checkpoint))?;
+    propose_all(opening.commands(checkpoint), |c| node.propose(c))?;
     if let Some(kind) = node.view().checkpoints.get(&checkpoint).map(|c| c.kind) {
-        say_all(node, all.map(|other| other.open(CheckpointId::random(), kind, false)).collect())?;
+        let others = all.map(|other| other.open(CheckpointId::random(), kind, false)).collect();
+        propose_all(others, |c| node.propose(c))?;
     }
     Ok(true)
 }
 
-/// Says one after another. What the zone has moved past, a device that is back took: then the checkpoint is not given up.
-pub fn say_all(node: &Arc<Node>, commands: Vec<Command>) -> Result<bool, ZoneError> {
-    let (mut did, mut taken) = (false, false);
+/// The zone's answers to several commands.
+#[derive(Debug, Default)]
+pub struct Proposed {
+    pub any_accepted: bool,
+    pub refusals: Vec<ZoneError>,
+}
+
+/// Proposes the commands in order. A refusal is no failure, because another node may have been faster. After one, no
+/// checkpoint is given up: a device that is back may have taken the refused task.
+pub fn propose_all<T>(
+    commands: Vec<Command>,
+    mut propose: impl FnMut(Command) -> Result<T, ZoneError>,
+) -> Result<Proposed, ZoneError> {
+    let mut proposed = Proposed::default();
     for command in commands {
-        if taken && matches!(command, Command::AbandonCheckpoint { .. }) {
+        if !proposed.refusals.is_empty() && matches!(command, Command::AbandonCheckpoint { .. }) {
             break;
         }
-        match node.propose(command) {
-            Ok(_) => did = true,
-            Err(ZoneError::Command(CommandError::Refused { .. }) | ZoneError::LeaseEnded) => taken = true,
+        match propose(command) {
+            Ok(_) => proposed.any_accepted = true,
+            // The refusal "another node holds the lease" arrives as an error of its own.
+            Err(e) if e.is_refusal() || matches!(e, ZoneError::LeaseEnded) => proposed.refusals.push(e),
             Err(e) => return Err(e),
         }
     }
-    Ok(did)
+    Ok(proposed)
 }

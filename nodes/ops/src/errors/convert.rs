@@ -19,7 +19,7 @@ use zoneward_targets::{Op, Retry, TargetError};
 use zoneward_transport::identity::IdentityError;
 
 use crate::channels::delivery_state::DeliveryStateError;
-use crate::errors::{Failure, exit, table, typed};
+use crate::errors::{Failure, Fault, exit, table, typed};
 use files::{ANEW, mend};
 
 impl From<HomeError> for Failure {
@@ -81,7 +81,7 @@ pub fn number(e: &ZoneError) -> u16 {
 
 impl From<ZoneError> for Failure {
     fn from(e: ZoneError) -> Self {
-        Self::from(&e)
+        Self::from(&e).with_fault(Fault::Zone(e.into()))
     }
 }
 

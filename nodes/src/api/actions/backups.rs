@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use actix_web::web;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-use zoneward_actors::node::engine::turns::{fit_of, say_all, separation};
+use zoneward_actors::node::engine::turns::{fit_of, propose_all, separation};
+use zoneward_actors::zone::Authority;
 use zoneward_consensus::Refusal;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{CheckpointKind, CheckpointState, State};
@@ -193,7 +194,7 @@ async fn free(api: &web::Data<Api>, mut state: Arc<State>) -> Result<Arc<State>,
 
 /// Says what the zone may have moved past.
 async fn say(api: &web::Data<Api>, commands: Vec<Command>) -> Result<Arc<State>, Problem> {
-    ask_zone(api, |node| node.with_majority(|node| say_all(node, commands))).await?;
+    ask_zone(api, |node| node.with_majority(|node| propose_all(commands, |c| node.propose(c)))).await?;
     api.view(None).await
 }
 

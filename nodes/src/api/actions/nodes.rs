@@ -5,13 +5,15 @@ use std::sync::Arc;
 use actix_web::web;
 use serde::Deserialize;
 use utoipa::ToSchema;
-use zoneward_consensus::command::Command;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::{Standing, State};
+use zoneward_ops::Asker;
+use zoneward_ops::nodes::{self, ChangeNode};
 
 use super::Basis;
+use crate::api::changes::operate;
 use crate::api::queries::setup::known_node;
-use crate::api::{Api, Problem, changes};
+use crate::api::{Api, Problem};
 
 /// Changes to a node. Fields that are not named stay.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -35,17 +37,22 @@ pub enum Drain {
     Standby,
 }
 
-pub async fn change(api: &web::Data<Api>, id: &str, basis: Basis<'_>, body: NodePatch) -> Result<Arc<State>, Problem> {
+pub async fn change(
+    api: &web::Data<Api>,
+    by: Asker,
+    id: &str,
+    basis: Basis<'_>,
+    body: NodePatch,
+) -> Result<Arc<State>, Problem> {
     let state = api.now();
     let old = known_node(&state, id)?;
-    let seen = basis.check(edit_check::of_node(old))?;
-    if body.standing.is_some() && old.standing == Standing::Witness {
-        return Err(Problem::conflict("a witness holds no work"));
-    }
+    let seen = Some(basis.check(edit_check::of_node(old))?);
     let standing = body.standing.map(|s| match s {
         Drain::Member => Standing::Member,
         Drain::Draining => Standing::Draining,
         Drain::Standby => Standing::Standby,
     });
-    changes::change(api, seen, Command::SetNode { node: old.id, name: body.name, standing }).await
+    let request = ChangeNode { node: old.id, name: body.name, standing, seen };
+    operate(api, by, |cx| nodes::change(cx, request)).await?;
+    Ok(api.now())
 }

@@ -17,6 +17,7 @@ use zoneward_consensus::devices::meet;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::names::SourceName;
+use zoneward_ops::Asker;
 use zoneward_ops::sources::devices;
 use zoneward_ops::sources::paths::{kept, targets_met};
 use zoneward_ops::sources::patterns::Refused;
@@ -24,7 +25,6 @@ use zoneward_ops::sources::typed_patterns::PatternResolver;
 use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::Basis;
-use crate::api::asker::Asker;
 use crate::api::changes::{self, aside, commit};
 use crate::api::names::{on_this_device, unescaped};
 use crate::api::queries::setup::known_source;

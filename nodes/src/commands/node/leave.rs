@@ -13,6 +13,7 @@ use zoneward_consensus::heads::is_majority;
 use zoneward_consensus::mandate::behind;
 use zoneward_consensus::model::{Source, Standing, State};
 use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::nodes;
 use zoneward_ops::sources::devices::restore_step;
 use zoneward_ops::status::Status;
 use zoneward_ops::units::show_path;
@@ -21,6 +22,7 @@ use zoneward_sectors::ids::NodeId;
 use super::confirm::{complete, owner_if_there};
 use super::{LOOK_MS, SILENT_MS, client_failed, need_daemon, show};
 use crate::cli::Global;
+use crate::commands::context;
 use crate::commands::keys::Unlocked;
 use crate::commands::{node_by_name, open, serving};
 use crate::daemon::client::Client;
@@ -210,9 +212,9 @@ pub(super) fn take_out(
     };
     if is_heard(&status, id) && matches!(before, Standing::Member | Standing::Draining | Standing::Standby) {
         let begun = before == Standing::Member;
-        let drained = drain(&mut zone, out, id).and_then(|()| leave(&mut zone));
+        let drained = drain(g, &mut zone, out, id).and_then(|()| leave(&mut zone));
         if let Err(failed) = drained {
-            return Err(if begun { taken_back(&mut zone, id, node, before, failed) } else { failed });
+            return Err(if begun { taken_back(g, &mut zone, id, node, before, failed) } else { failed });
         }
     } else if member {
         // After an interrupted removal, the node may be in the state but no longer a member.
@@ -260,8 +262,8 @@ pub(super) fn not_this(zone: &Zone, id: NodeId) -> Result<(), Failure> {
 }
 
 /// Restores the node's standing after a failed removal. If that fails too, the help names the command for it.
-fn taken_back(zone: &mut Zone, id: NodeId, node: &str, before: Standing, failed: Failure) -> Failure {
-    let back = zone.propose(Command::SetNode { node: id, name: None, standing: Some(before) });
+fn taken_back(g: &Global, zone: &mut Zone, id: NodeId, node: &str, before: Standing, failed: Failure) -> Failure {
+    let back = nodes::set_standing(&context(g, zone), id, before);
     match back {
         Ok(()) => failed.help(format!("{node} stays in the zone, as it was; try again")),
         Err(_) => {
@@ -270,10 +272,10 @@ fn taken_back(zone: &mut Zone, id: NodeId, node: &str, before: Standing, failed:
     }
 }
 
-fn drain(zone: &mut Zone, out: Out, id: NodeId) -> Result<(), Failure> {
+fn drain(g: &Global, zone: &mut Zone, out: Out, id: NodeId) -> Result<(), Failure> {
     let standing = zone.state().nodes.get(&id).map(|n| n.standing);
     if !matches!(standing, Some(Standing::Draining | Standing::Standby)) {
-        zone.propose(Command::SetNode { node: id, name: None, standing: Some(Standing::Draining) })?;
+        nodes::set_standing(&context(g, zone), id, Standing::Draining)?;
     }
     ended(zone, out, |s| s.leases.values().any(|l| l.node == id))
 }
@@ -312,9 +314,8 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
         return Err(Failure::new(table::SUCCESSOR_TAKES_NO_WORK, format!("{new} takes no work"))
             .help(format!("let it take work: zoneward node drain {new} --undo")));
     }
-    if keep && standing(old_id) == Some(Standing::Witness) {
-        return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, "a witness holds no work")
-            .help("zoneward node remove takes it out"));
+    if keep {
+        nodes::refuse_witness(zone.state(), old_id)?;
     }
     move_sources(&mut zone, out, old_id, new_id)?;
     if !zone.state().nodes.contains_key(&old_id) {
@@ -327,7 +328,7 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
         out.say(format!("dfs://{name} has no path on {new} yet: zoneward dfs map {name} PATH --node {new}"));
     }
     if keep {
-        zone.propose(Command::SetNode { node: old_id, name: None, standing: Some(Standing::Standby) })?;
+        nodes::set_standing(&context(g, &mut zone), old_id, Standing::Standby)?;
         out.say(format!(
             "{old} is on standby: it takes no work and keeps its data. To undo that: zoneward node standby {old} \
              --undo. To wipe it: zoneward node wipe {old}"
@@ -336,7 +337,7 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
         show(out, &zone, Some(&status));
         return Ok(0);
     }
-    zone.propose(Command::SetNode { node: old_id, name: None, standing: Some(Standing::Faulty) })?;
+    nodes::set_standing(&context(g, &mut zone), old_id, Standing::Faulty)?;
     drop(zone);
     remove(g, out, old, true)
 }

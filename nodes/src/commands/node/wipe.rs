@@ -13,6 +13,7 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Node, Standing, State, Wipe};
 use zoneward_consensus::roster::Role;
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::nodes;
 use zoneward_ops::units::plural;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
@@ -21,6 +22,7 @@ use super::confirm::owner_if_there;
 use super::leave::{Votes, change, ended, is_heard, not_this, stuck, take_out, tell_secrets, walk};
 use super::{LOOK_MS, client_failed, need_daemon, show};
 use crate::cli::Global;
+use crate::commands::context;
 use crate::commands::{node_by_name, open};
 use crate::daemon::client::Client;
 use crate::output::Out;
@@ -67,7 +69,7 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
     }
     if zone.state().awaits_signature(id) {
         client.need_majority().map_err(client_failed)?;
-        let Some(owner) = signer else { return cut_off(out, &client, &mut zone, &known) };
+        let Some(owner) = signer else { return cut_off(g, out, &client, &mut zone, &known) };
         zone.propose_signed(owner, None)?;
     }
     if is_cut_off && known.wipe != Some(Wipe::Done) {
@@ -112,7 +114,7 @@ fn tell_end(out: Out, node: &str, done: bool, asked: bool) {
 }
 
 /// Takes all links from a marked node. It has to hear of its mark first, or its daemon would end like a removed one's.
-fn cut_off(out: Out, client: &Client, zone: &mut Zone, known: &Node) -> Result<i32, Failure> {
+fn cut_off(g: &Global, out: Out, client: &Client, zone: &mut Zone, known: &Node) -> Result<i32, Failure> {
     let (id, node, revision) = (known.id, &known.name, zone.state().revision);
     if known.wipe.is_none() {
         within(ANSWER, || {
@@ -121,7 +123,7 @@ fn cut_off(out: Out, client: &Client, zone: &mut Zone, known: &Node) -> Result<i
         })?;
     }
     if client.status().map_err(client_failed)?.members.contains_key(&id) {
-        zone.propose(Command::SetNode { node: id, name: None, standing: Some(Standing::Faulty) })?;
+        nodes::set_standing(&context(g, zone), id, Standing::Faulty)?;
         change(client, &MemberChange::Remove { node: id })?;
         if zone.state().role(id) == Some(Role::Full) {
             tell_secrets(out, zone.state());
@@ -168,13 +170,6 @@ pub(super) fn finish_all(out: Out, client: &Client, zone: &mut Zone, owner: &dyn
         zone.propose_signed(owner, Some(Command::RemoveNode { node: id }))?;
     }
     Ok(())
-}
-
-/// Takes its name from a node that only waits for its wipe, because a new device is to have it.
-pub(super) fn free_name(zone: &mut Zone, name: &str) -> Result<(), Failure> {
-    let holder = zone.state().nodes.values().find(|n| n.name == name && n.wipe.is_some()).map(|n| n.id);
-    let Some(node) = holder.filter(|_| zone.state().roster().is_some()) else { return Ok(()) };
-    Ok(zone.propose(Command::SetNode { node, name: Some(format!("old-{:.8}", node.to_string())), standing: None })?)
 }
 
 fn is_wiped(zone: &mut Zone, id: NodeId) -> bool {

@@ -3,6 +3,7 @@
 use actix_web::web::{Data, Path};
 use actix_web::{get, post};
 use maud::{Markup, html};
+use zoneward_ops::Asker;
 use zoneward_ops::errors::typed;
 use zoneward_ops::units::bytes;
 
@@ -46,7 +47,7 @@ pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
         _ => None,
     };
     let patch = NodePatch { name: fields.has("name").then(|| fields.text("name")), standing };
-    match actions::nodes::change(&api, &id, Basis::Form(&fields.text("seen")), patch).await {
+    match actions::nodes::change(&api, Asker::Browser, &id, Basis::Form(&fields.text("seen")), patch).await {
         Ok(_) => Ok(v.redirect(format!("devices/{id}{}", if standing.is_none() { "?saved#settings" } else { "" }))),
         Err(problem) => draw(&api, &v, &id, Retry::of(fields, problem)).await,
     }

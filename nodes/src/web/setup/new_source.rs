@@ -3,6 +3,7 @@
 use actix_web::web::Data;
 use actix_web::{get, post};
 use maud::{Markup, html};
+use zoneward_ops::Asker;
 use zoneward_ops::units::bytes;
 use zoneward_sectors::ids::SourceId;
 
@@ -10,8 +11,8 @@ use super::retry::Retry;
 use super::source::Settings;
 use super::states::named;
 use super::up;
+use crate::api::actions;
 use crate::api::actions::sources::NewSource;
-use crate::api::actions::{self, Asker};
 use crate::api::queries::estimate::{Counting, Estimate};
 use crate::api::queries::folders::{Folders, Usual};
 use crate::api::queries::setup::Setup;

@@ -5,6 +5,7 @@ use actix_web::{get, post};
 use maud::{Markup, html};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::RefusedSource;
+use zoneward_ops::Asker;
 use zoneward_ops::errors::typed;
 use zoneward_ops::units::bytes;
 
@@ -12,7 +13,7 @@ use super::retry::{self, Retry, untrimmed, with_stored};
 use super::states::{self, named};
 use super::up;
 use crate::api::actions::sources::SourcePatch;
-use crate::api::actions::{self, Asker, Basis};
+use crate::api::actions::{self, Basis};
 use crate::api::queries::setup::{Allowed, Setup};
 use crate::api::views::SourceView;
 use crate::api::{Api, Problem, queries};

@@ -1,0 +1,186 @@
+//! The surroundings of an operation: the zone's authority, the home, the nodes' reports, and who asks.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use zoneward_actors::home::HomeError;
+use zoneward_actors::home::consent::Consent;
+use zoneward_actors::node::engine::turns::{self, Proposed};
+use zoneward_actors::node::{Node, NodeReport};
+use zoneward_actors::zone::errors::ZoneError;
+use zoneward_actors::zone::{Authority, Zone};
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::{Digest, NodeId, TargetId};
+
+use crate::errors::Failure;
+
+/// Each node's own report.
+pub type Reports = Arc<BTreeMap<NodeId, NodeReport>>;
+
+/// Who asks for a change. A token's scopes hold in the whole zone, but the files and the network of one device open only
+/// to those whom somebody on that device let in (decision 0101).
+#[derive(Clone, Copy, Debug)]
+pub enum Asker {
+    /// A command that was typed on this device.
+    Typed,
+    /// A browser that is signed in to this device's console.
+    Browser,
+    /// A token by its hash; `None` if it was revoked meanwhile.
+    Token(Option<Digest>),
+}
+
+impl Asker {
+    /// Whether a source that they name counts as typed on this device.
+    pub fn is_of_this_device(self, consent: Consent<'_>) -> Result<bool, HomeError> {
+        match self {
+            Self::Typed | Self::Browser => Ok(true),
+            Self::Token(hash) => hash.map_or(Ok(false), |hash| consent.is_own_token(hash)),
+        }
+    }
+}
+
+/// The result of an operation, and the warnings for the asker.
+#[derive(Debug)]
+pub struct Outcome<T> {
+    pub value: T,
+    pub warnings: Vec<String>,
+}
+
+impl<T> Outcome<T> {
+    pub fn new(value: T) -> Self {
+        Self::with_warnings(value, Vec::new())
+    }
+
+    pub fn with_warnings(value: T, warnings: Vec<String>) -> Self {
+        Self { value, warnings }
+    }
+}
+
+/// The way to the zone's authority.
+enum Access<'a> {
+    /// A command's handle: on the home's own store, or on the daemon that serves the home.
+    Zone(RefCell<&'a mut Zone>),
+    /// The running node itself. It may be a witness, which has no handle.
+    Node(&'a Arc<Node>),
+}
+
+pub struct Context<'a> {
+    pub asker: Asker,
+    access: Access<'a>,
+    me: NodeId,
+    home: PathBuf,
+    reports: Box<dyn Fn() -> Option<Reports> + 'a>,
+}
+
+impl<'a> Context<'a> {
+    /// The context of a typed command. `reports` asks the home's daemon, and returns `None` if there is none.
+    pub fn of_zone(zone: &'a mut Zone, reports: impl Fn() -> Option<Reports> + 'a) -> Self {
+        let (me, home) = (zone.node(), zone.home.dir().to_owned());
+        Self { asker: Asker::Typed, access: Access::Zone(RefCell::new(zone)), me, home, reports: Box::new(reports) }
+    }
+
+    /// The context of a request to a running node.
+    pub fn of_node(node: &'a Arc<Node>, home: &Path, asker: Asker, reports: impl Fn() -> Reports + 'a) -> Self {
+        let reports = Box::new(move || Some(reports()));
+        Self { asker, access: Access::Node(node), me: node.id(), home: home.to_owned(), reports }
+    }
+
+    pub fn me(&self) -> NodeId {
+        self.me
+    }
+
+    pub fn home(&self) -> &Path {
+        &self.home
+    }
+
+    /// Whether daemons do the zone's work. If not, the command itself has to.
+    pub fn has_workers(&self) -> bool {
+        match &self.access {
+            Access::Zone(zone) => zone.borrow().has_workers(),
+            Access::Node(node) => node.has_workers(),
+        }
+    }
+
+    /// The state that is known here. A command knows it as of its last change or refresh.
+    pub fn state(&self) -> Arc<State> {
+        match &self.access {
+            Access::Zone(zone) => zone.borrow().shared_state(),
+            Access::Node(node) => node.view(),
+        }
+    }
+
+    /// Like [`Self::state`], but a command first asks its daemon for a newer one.
+    pub fn newest_state(&self) -> Arc<State> {
+        if let Access::Zone(zone) = &self.access {
+            zone.borrow_mut().refresh();
+        }
+        self.state()
+    }
+
+    /// A state that includes every command committed so far.
+    pub fn confirmed_state(&self) -> Result<Arc<State>, Failure> {
+        Ok(match &self.access {
+            Access::Zone(zone) => zone.borrow_mut().confirm()?,
+            Access::Node(node) => node.confirmed_view()?,
+        })
+    }
+
+    /// Asks the nodes for their reports. A node that is off takes a second. `None`: no daemon runs here.
+    pub fn reports(&self) -> Option<Reports> {
+        (self.reports)()
+    }
+
+    /// The paths that this device lets the zone back up; `None` on a witness.
+    pub fn consent<'s>(&'s self, state: &'s State) -> Option<Consent<'s>> {
+        let is_witness = matches!(self.access, Access::Node(node) if node.parts.is_none());
+        (!is_witness).then_some(Consent { home: &self.home, state, me: self.me })
+    }
+
+    /// Whether this device can use the target now, without the help of another one.
+    pub fn reaches(&self, target: TargetId) -> bool {
+        match &self.access {
+            Access::Zone(zone) => !zone.borrow().not_at_hand().any(|u| u.target == target),
+            Access::Node(node) => node.reaches(target),
+        }
+    }
+
+    /// Commits a command, and returns a state that includes it. Only a typed command notes this device's consent to it.
+    pub fn propose(&self, command: Command) -> Result<Arc<State>, Failure> {
+        match &self.access {
+            Access::Zone(zone) => zone.borrow_mut().propose(command)?,
+            Access::Node(node) => return Ok(node.request(command)?),
+        }
+        Ok(self.state())
+    }
+
+    /// Like [`Self::propose`], for a record that must still have the settings `seen`. The zone compares when it applies
+    /// the change, so only one of two racing clients wins.
+    pub fn propose_if(&self, seen: Option<Digest>, command: Command) -> Result<Arc<State>, Failure> {
+        self.propose(match seen {
+            Some(seen) => Command::IfSeen { seen, command: Box::new(command) },
+            None => command,
+        })
+    }
+
+    /// Proposes commands by [`turns::propose_all`].
+    pub fn propose_all(&self, commands: Vec<Command>) -> Result<Proposed, Failure> {
+        Ok(match &self.access {
+            Access::Zone(zone) => turns::propose_all(commands, |command| zone.borrow_mut().propose(command))?,
+            Access::Node(node) => node.with_majority(|node| turns::propose_all(commands, |c| node.propose(c)))?,
+        })
+    }
+
+    /// Runs work that needs the zone's keys or targets. A node begins it only if the zone has a majority.
+    pub fn with_zone<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Zone) -> Result<T, ZoneError> + Send + 'static,
+    ) -> Result<T, Failure> {
+        Ok(match &self.access {
+            Access::Zone(zone) => work(&mut zone.borrow_mut())?,
+            Access::Node(node) => node.with_majority(|node| work(&mut node.zone(None)?))?,
+        })
+    }
+}

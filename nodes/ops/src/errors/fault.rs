@@ -1,0 +1,69 @@
+//! The part of a request that a [`Failure`] is about. The command line shows only the failure's own number and texts.
+//! The REST API chooses its status, number and pointer by the fault.
+
+use std::sync::Arc;
+
+use zoneward_actors::zone::errors::ZoneError;
+
+use super::Failure;
+
+/// A field of a request, as the REST API names it, and why its value is refused.
+#[derive(Clone, Debug)]
+pub struct Field {
+    /// A JSON Pointer into the body, or the name of a parameter.
+    pub name: String,
+    pub detail: String,
+}
+
+#[derive(Clone, Debug)]
+pub enum Fault {
+    /// A value is not valid.
+    Value(Field),
+    /// The value of this field is not valid, and the failure's own number and texts say why.
+    Field(String),
+    /// The request conflicts with the zone's state.
+    Conflict { why: String, field: Option<Field> },
+    /// The request is about a record that does not exist.
+    Missing(String),
+    /// Only the owner may do this, by typing `command`.
+    Owner { why: String, command: String },
+    /// The request was in order, and the zone failed or refused.
+    Zone(Arc<ZoneError>),
+}
+
+impl Failure {
+    /// Marks the failure as [`Fault::Value`].
+    pub fn at(self, field: impl Into<String>, detail: impl Into<String>) -> Self {
+        self.with_fault(Fault::Value(Field { name: field.into(), detail: detail.into() }))
+    }
+
+    /// Marks the failure as [`Fault::Field`].
+    pub fn in_field(self, field: impl Into<String>) -> Self {
+        self.with_fault(Fault::Field(field.into()))
+    }
+
+    /// Marks the failure as [`Fault::Conflict`].
+    pub fn conflict(self, why: impl Into<String>) -> Self {
+        self.with_fault(Fault::Conflict { why: why.into(), field: None })
+    }
+
+    /// Like [`Self::conflict`], and names the field.
+    pub fn conflict_at(self, why: impl Into<String>, field: impl Into<String>, detail: impl Into<String>) -> Self {
+        let field = Some(Field { name: field.into(), detail: detail.into() });
+        self.with_fault(Fault::Conflict { why: why.into(), field })
+    }
+
+    /// Marks the failure as [`Fault::Missing`].
+    pub fn missing(self, why: impl Into<String>) -> Self {
+        self.with_fault(Fault::Missing(why.into()))
+    }
+
+    /// Marks the failure as [`Fault::Owner`].
+    pub fn for_owner(self, why: impl Into<String>, command: impl Into<String>) -> Self {
+        self.with_fault(Fault::Owner { why: why.into(), command: command.into() })
+    }
+
+    pub(super) fn with_fault(self, fault: Fault) -> Self {
+        Self { fault: Some(Box::new(fault)), ..self }
+    }
+}

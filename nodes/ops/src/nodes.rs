@@ -1,0 +1,56 @@
+//! Renames nodes, and changes whether they take work.
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Standing, State};
+use zoneward_consensus::roster::Role;
+use zoneward_sectors::ids::{Digest, NodeId};
+
+use crate::errors::{Failure, table};
+use crate::{Context, Outcome};
+
+/// Changes to a node. Fields that are `None` stay.
+#[derive(Debug)]
+pub struct ChangeNode {
+    pub node: NodeId,
+    pub name: Option<String>,
+    pub standing: Option<Standing>,
+    /// The node's settings as the asker saw them.
+    pub seen: Option<Digest>,
+}
+
+pub fn change(cx: &Context, request: ChangeNode) -> Result<Outcome<()>, Failure> {
+    let ChangeNode { node, name, standing, seen } = request;
+    let standing = standing.map(|asked| fitting_standing(&cx.state(), node, asked)).transpose()?;
+    cx.propose_if(seen, Command::SetNode { node, name, standing }).map(|_| Outcome::new(()))
+}
+
+fn fitting_standing(state: &State, node: NodeId, asked: Standing) -> Result<Standing, Failure> {
+    refuse_witness(state, node)?;
+    // A witness that was marked as broken comes back as a witness.
+    Ok(if asked == Standing::Member && state.role(node) == Some(Role::Witness) { Standing::Witness } else { asked })
+}
+
+/// Refuses a change that makes sense only for a node that holds work.
+pub fn refuse_witness(state: &State, node: NodeId) -> Result<(), Failure> {
+    if state.nodes.get(&node).is_some_and(|n| n.standing == Standing::Witness) {
+        let what = "a witness holds no work";
+        return Err(Failure::new(table::WITNESS_HOLDS_NO_WORK, what)
+            .help("zoneward node remove takes it out")
+            .conflict(what));
+    }
+    Ok(())
+}
+
+/// Sets the standing as a step of removing, replacing or wiping a node. Unlike [`change`], this takes a witness too.
+pub fn set_standing(cx: &Context, node: NodeId, standing: Standing) -> Result<(), Failure> {
+    cx.propose(Command::SetNode { node, name: None, standing: Some(standing) }).map(drop)
+}
+
+/// Takes the name from a node that only waits for its wipe, because a new device is to have that name.
+pub fn free_name(cx: &Context, name: &str) -> Result<(), Failure> {
+    let state = cx.state();
+    let holder = state.nodes.values().find(|n| n.name == name && n.wipe.is_some()).map(|n| n.id);
+    let Some(node) = holder.filter(|_| state.roster().is_some()) else { return Ok(()) };
+    let name = Some(format!("old-{:.8}", node.to_string()));
+    cx.propose(Command::SetNode { node, name, standing: None }).map(drop)
+}
