@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 use crate::support::{LIMIT, Running, first_line, start, text, until, until_or_tell, zoneward};
 
-struct Daemon {
+pub(crate) struct Daemon {
     /// The first to go: it works in the folder.
     _up: Running,
     dir: std::sync::Arc<tempfile::TempDir>,
@@ -33,27 +33,27 @@ struct Daemon {
 }
 
 /// An answer.
-struct Answer {
-    status: u16,
+pub(crate) struct Answer {
+    pub status: u16,
     head: String,
-    body: Vec<u8>,
+    pub body: Vec<u8>,
 }
 
 impl Answer {
-    fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.head.lines().skip(1).find_map(|l| {
             let (k, v) = l.split_once(':')?;
             k.eq_ignore_ascii_case(name).then(|| v.trim())
         })
     }
 
-    fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|e| panic!("{e}: {}", String::from_utf8_lossy(&self.body)))
     }
 
     /// It is a problem of this status and number.
     #[track_caller]
-    fn problem(&self, status: u16, code: u16) -> Value {
+    pub fn problem(&self, status: u16, code: u16) -> Value {
         let text = String::from_utf8_lossy(&self.body).into_owned();
         assert_eq!((self.status, self.header("content-type")), (status, Some("application/problem+json")), "{text}");
         let v = self.json();
@@ -65,7 +65,7 @@ impl Answer {
     }
 
     #[track_caller]
-    fn ok(&self, status: u16) -> Value {
+    pub fn ok(&self, status: u16) -> Value {
         assert_eq!(self.status, status, "{}", String::from_utf8_lossy(&self.body));
         self.json()
     }
@@ -78,7 +78,7 @@ fn command(home: &std::path::Path, args: &[&str]) -> Command {
 }
 
 impl Daemon {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let (home, target) = (dir.path().join("home"), dir.path().join("target"));
         let args = ["init", "--target", target.to_str().unwrap(), "--sector-min", "1MiB"];
@@ -95,7 +95,7 @@ impl Daemon {
     }
 
     /// Another node of this one's zone.
-    fn join(&self, name: &'static str) -> Self {
+    pub fn join(&self, name: &'static str) -> Self {
         let (mut stays, code) = first_line(&mut command(&self.home(), &["--quiet", "node", "invite", "--name", name]));
         let joined = command(&self.dir.path().join(name), &["join", code.trim()]).output().unwrap();
         assert!(joined.status.success(), "{}", text(&joined));
@@ -103,11 +103,11 @@ impl Daemon {
         Self::start(self.dir.clone(), name)
     }
 
-    fn home(&self) -> std::path::PathBuf {
+    pub fn home(&self) -> std::path::PathBuf {
         self.dir.path().join(self.home)
     }
 
-    fn run(&self, args: &[&str]) -> Output {
+    pub fn run(&self, args: &[&str]) -> Output {
         command(&self.home(), args).output().unwrap()
     }
 
@@ -145,7 +145,7 @@ impl Daemon {
         parse(&all)
     }
 
-    fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: Option<&str>) -> Answer {
+    pub fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: Option<&str>) -> Answer {
         let mut head = format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n");
         headers.iter().for_each(|(k, v)| head.push_str(&format!("{k}: {v}\r\n")));
         if let Some(body) = body {
@@ -157,7 +157,7 @@ impl Daemon {
         until("a request is taken", || Some(self.raw(head.as_bytes())).filter(|a| a.status != 429))
     }
 
-    fn get(&self, token: &str, path: &str) -> Answer {
+    pub fn get(&self, token: &str, path: &str) -> Answer {
         self.send("GET", path, &[("Authorization", &bearer(token))], None)
     }
 
@@ -199,7 +199,7 @@ impl Daemon {
     }
 }
 
-fn bearer(token: &str) -> String {
+pub(crate) fn bearer(token: &str) -> String {
     format!("Bearer {token}")
 }
 

@@ -48,6 +48,7 @@ mod newcomers;
 mod notices;
 mod over_s3;
 mod owner_key;
+mod parity;
 mod path_in_checkpoint;
 mod places;
 mod placing;
