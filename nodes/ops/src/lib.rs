@@ -9,6 +9,7 @@
 //! | [`sources`] | sources: their paths and patterns as a person gives them |
 //! | [`targets`] | targets: their names, addresses and tests. [`terms`] has their prices and quotas |
 //! | [`retention`] | changes to what a zone keeps |
+//! | [`backups`] | beginning, following and stopping the backups that daemons make |
 //! | [`nodes`] | the names of nodes, and whether they take work |
 //! | [`notices`] | when people are told of troubles, and by which device |
 //! | [`channels`] | mail, ntfy and the other ways of notices, and the record of what they delivered |
@@ -25,6 +26,7 @@
 
 pub mod activity_log;
 pub mod advice;
+pub mod backups;
 pub mod channels;
 mod context;
 pub mod errors;

@@ -6,6 +6,7 @@ use zoneward_consensus::edit_check;
 use zoneward_sectors::ids::CheckpointId;
 
 use super::actions::backups::{self, NewCheckpoint};
+use super::asker::of_token;
 use super::changes::{Before, Once};
 use super::views::CheckpointView;
 use super::{Api, HttpResult, Problem, reply};
@@ -22,7 +23,7 @@ pub async fn make_checkpoint(api: web::Data<Api>, req: HttpRequest, body: web::J
     match once.before(&state.checkpoints, CheckpointId) {
         Before::Other => return Err(Problem::key_reused()),
         Before::Same => {}
-        Before::Nothing => state = backups::begin(&api, made, &body).await?,
+        Before::Nothing => state = backups::begin(&api, of_token(&api, &req), made, &body).await?,
     }
     let c = state.checkpoints.get(&made).ok_or_else(|| Problem::internal("the checkpoint is gone"))?;
     let checkpoint = CheckpointView::of(&api, &state, c, true).await?;
@@ -37,7 +38,7 @@ pub async fn make_checkpoint(api: web::Data<Api>, req: HttpRequest, body: web::J
     params(("id" = String, Path, description = "The checkpoint's id or number")),
     responses((status = 204, description = "Given up")))]
 #[post("/api/v1/checkpoints/{id}/stop")]
-pub async fn stop_checkpoint(api: web::Data<Api>, named: web::Path<String>) -> HttpResult {
-    backups::stop(&api, &named).await?;
+pub async fn stop_checkpoint(api: web::Data<Api>, req: HttpRequest, named: web::Path<String>) -> HttpResult {
+    backups::stop(&api, of_token(&api, &req), &named).await?;
     Ok(reply::gone(api.now().revision))
 }

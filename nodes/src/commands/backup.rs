@@ -1,10 +1,7 @@
 //! `backup`.
 
-mod outage;
-mod parallel;
 mod stop;
 pub(super) mod via_daemon;
-mod watch;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,16 +15,18 @@ use zoneward_actors::work::checkpoint::backup as run_backup;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, State};
 use zoneward_consensus::turns::{Fit, How, hindrance};
+use zoneward_ops::backups::{self, Waiting};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::glob::parse_patterns_file;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
+use super::context;
 use super::source::{self, Remembered};
 use super::{open, threads};
 use crate::cli::{BackupArgs, Global, ReadingArgs, RuleArgs, SourceArgs};
 use crate::output::Out;
 use crate::progress::{Display, Meter, while_packing};
-use crate::summary::{Summary, Waiting};
+use crate::summary::Summary;
 
 /// The exclude rules of the command line, with the patterns from `--exclude-from`.
 fn rules(a: &BackupArgs) -> Result<RuleArgs, Failure> {
@@ -123,9 +122,7 @@ fn chosen_sources(zone: &mut Zone, a: &BackupArgs, remembered: &mut Vec<Remember
             .help("name one: zoneward backup PATH"));
     }
     if ids.is_empty() {
-        return Err(Failure::new(table::NOTHING_TO_BACK_UP, "there is nothing to back up")
-            .why("the zone knows no source yet")
-            .help("name one: zoneward backup PATH"));
+        return Err(backups::no_source());
     }
     Ok(Chosen { sources: ids, missing, waiting })
 }
@@ -134,8 +131,8 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     super::recover::refuse_while_pending(&super::home(g)?)?;
     let mut zone = open(g)?;
     if a.stop {
-        via_daemon::need_majority(g, &mut zone)?;
-        return stop::stop(out, &mut zone, &a.paths);
+        via_daemon::need_majority(g, &zone)?;
+        return stop::stop(g, out, &mut zone, &a.paths);
     }
     for u in zone.unreachable() {
         out.warn(format!("target {} cannot be used: {}", u.name, chain(&u.error)));
@@ -147,8 +144,8 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
             return Err(Failure::new(table::NO_USABLE_TARGET, "the zone has no target yet")
                 .help("add one: zoneward target add URL"));
         }
-        via_daemon::need_majority(g, &mut zone)?;
-        via_daemon::pass_rollbacks(g, &mut zone)?;
+        via_daemon::need_majority(g, &zone)?;
+        backups::pass_rollbacks(&context(g, &mut zone), || via_daemon::watch(g))?;
         super::rollback::refuse_in_maintenance(&mut zone)?;
     }
     if a.synthetic {
@@ -231,14 +228,6 @@ fn tag_unfinished(
     zone.refresh();
     let own: Vec<CheckpointId> = zone.state().running_all().into_iter().filter(|c| is_own(c)).map(|c| c.id).collect();
     if own.is_empty() { Ok(()) } else { super::forget::add_tags(out, zone, &own, &a.tag) }
-}
-
-/// Names a running checkpoint, and its device if several back up at once.
-pub(crate) fn being_made(state: &State, c: &Checkpoint) -> String {
-    let devices = state.devices_in(c);
-    let on =
-        if state.is_parallel() && !devices.is_empty() { format!(" on {}", devices.join(", ")) } else { String::new() };
-    format!("checkpoint {} is being made{on}", c.seq)
 }
 
 /// The running checkpoints, for programs.

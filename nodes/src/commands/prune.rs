@@ -7,14 +7,13 @@ use std::time::Instant;
 
 use zoneward_actors::backup::Event;
 use zoneward_actors::backup::repack::{Outlook, outlook};
-use zoneward_actors::node::engine::no_room;
 use zoneward_actors::work::checkpoint::synthesize;
 use zoneward_actors::work::foreground;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::Checkpoint;
 use zoneward_consensus::owner::{Act, OwnerWord};
+use zoneward_ops::backups;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::units::{bytes, plural};
 use zoneward_sectors::ids::CheckpointId;
@@ -23,7 +22,8 @@ use zoneward_sectors::pack::Progress;
 use super::backup::via_daemon;
 use super::forget::word_of;
 use super::keys::{Unlocked, unlock};
-use super::{open, serving, threads};
+use super::{context, operate};
+use super::{open, threads};
 use crate::cli::{Global, PruneArgs};
 use crate::output::Out;
 use crate::progress::while_packing;
@@ -66,7 +66,9 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         return Ok(0);
     }
     let owner = a.owner.then(|| unlock(g, &zone)).transpose()?;
-    give_up_for_room(g, out, &mut zone)?;
+    for seq in operate(g, &mut zone, backups::give_up_for_room)? {
+        out.say(format!("checkpoint {seq} found no room, and is given up. Afterwards: zoneward backup"));
+    }
     let (started, lacks_room) = (Instant::now(), zone.has_workers() && seen.lacks_room(&zone));
     let made = in_rounds(g, &mut zone, a.max_waste, owner.as_ref())?;
     let seconds = started.elapsed().as_secs_f64();
@@ -80,23 +82,6 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
         out.warn(PART);
     }
     Ok(code)
-}
-
-/// The backups that daemons cannot finish, because their target is full.
-fn waiting_for_room<'z>(g: &Global, zone: &'z Zone) -> Result<Vec<&'z Checkpoint>, Failure> {
-    let daemon = (zone.has_workers() && zone.state().running().is_some()).then(|| serving(g)).flatten();
-    let status = daemon.map(|daemon| daemon.status()).transpose().map_err(super::node::client_failed)?;
-    Ok(no_room::waiting(zone.state(), status.iter().flat_map(|s| s.reports.values()).filter_map(|r| r.no_room)))
-}
-
-/// Gives up a backup that waits for the very room that it keeps a prune from freeing.
-fn give_up_for_room(g: &Global, out: Out, zone: &mut Zone) -> Result<(), Failure> {
-    let waiting = if zone.state().is_parallel() { Vec::new() } else { waiting_for_room(g, zone)? };
-    for (checkpoint, seq) in waiting.into_iter().map(|c| (c.id, c.seq)).collect::<Vec<_>>() {
-        zone.propose(Command::AbandonCheckpoint { checkpoint })?;
-        out.say(format!("checkpoint {seq} found no room, and is given up. Afterwards: zoneward backup"));
-    }
-    Ok(())
 }
 
 /// Prunes. Where room is short it frees some first, and goes on with that. Without the owner there is one round.
@@ -147,7 +132,7 @@ fn rewrite(
     owner: Option<OwnerWord>,
 ) -> Result<Summary, Failure> {
     if zone.has_workers() {
-        via_daemon::make_way(g, zone)?;
+        backups::make_way(&context(g, zone), || via_daemon::watch(g))?;
         zone.propose(Command::OpenRewrite { checkpoint, max_waste, owner })?;
         return via_daemon::wait_for(g, zone, checkpoint);
     }

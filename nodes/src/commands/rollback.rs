@@ -9,6 +9,7 @@ use std::time::Instant;
 use zoneward_actors::log::chain;
 use zoneward_actors::restore::rollback::{self, Done, Journal, LeftWhy, Outlook, Phase, RollbackError};
 use zoneward_actors::zone::Zone;
+use zoneward_ops::backups;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::units::{bytes, count, show_path};
 use zoneward_ops::words::rollback::{GO_ON, RELEASE, RELEASE_UNDONE, how_on};
@@ -93,7 +94,7 @@ fn to_checkpoint(
     refuse_short(&seen)?;
     let partly = seen.left.iter().any(|l| matches!(l.why, LeftWhy::Here(_)));
     report::left(out, zone, seen.seq, &seen.left);
-    super::backup::via_daemon::make_way(g, zone)?;
+    backups::make_way(&super::context(g, zone), || super::backup::via_daemon::watch(g))?;
     let mut journal = rollback::begin(zone, seen).map_err(failure)?;
     go_on(g, out, zone, &mut journal, partly)
 }
@@ -179,11 +180,7 @@ fn settle(zone: &mut Zone) -> Result<(), Failure> {
 /// Refuses to read sources while a rollback has changed only a part of them.
 pub(super) fn refuse_in_maintenance(zone: &mut Zone) -> Result<(), Failure> {
     settle(zone)?;
-    let state = zone.state();
-    let concerns = |node| !state.is_parallel() || node == zone.node();
-    let Some((node, m)) = state.in_maintenance().find(|(node, _)| concerns(*node)) else { return Ok(()) };
-    let name = state.nodes.get(&node).map_or_else(|| node.to_string(), |n| n.name.clone());
-    Err(zoneward_ops::errors::convert::in_maintenance(format!("{name}: {} is under way", m.reason)))
+    backups::refuse_in_maintenance(zone.state(), zone.node())
 }
 
 /// A step's error, with help for the phase in which it ended.

@@ -147,7 +147,7 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
     }
     for c in state.running_all().into_iter().filter(|_| served.is_some()) {
         let done = c.tasks.iter().filter(|t| t.state != TaskState::Running).count();
-        out.push(format!("{}: {done} of {} sources done", super::backup::being_made(state, c), c.tasks.len()));
+        out.push(format!("{}: {done} of {} sources done", zoneward_ops::backups::being_made(state, c), c.tasks.len()));
     }
     match state.complete().last() {
         Some(c) => out.push(format!(

@@ -8,6 +8,7 @@ use actix_web::http::StatusCode;
 use actix_web::web::{Data, Path, ServiceConfig};
 use actix_web::{get, post};
 use maud::{Markup, html};
+use zoneward_ops::Asker;
 use zoneward_ops::activity_log::{Event, Outcome};
 use zoneward_ops::troubles::Headline;
 use zoneward_ops::units::bytes;
@@ -44,8 +45,13 @@ async fn one(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
 async fn begin(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     let sources: Vec<_> = Some(fields.text("source")).into_iter().filter(|id| !id.is_empty()).collect();
     let back = if sources.is_empty() { "" } else { "activity" };
-    match actions::backups::begin(&api, CheckpointId::random(), &NewCheckpoint { sources, ..NewCheckpoint::default() })
-        .await
+    match actions::backups::begin(
+        &api,
+        Asker::Browser,
+        CheckpointId::random(),
+        &NewCheckpoint { sources, ..NewCheckpoint::default() },
+    )
+    .await
     {
         Ok(_) => Ok(v.redirect(back)),
         // A second click, or a schedule that came first: the page shows the backup that is in the way.
@@ -58,7 +64,7 @@ async fn begin(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
 
 #[post("/activity/{id}/stop")]
 async fn stop(api: Data<Api>, v: Visit, id: Path<String>) -> Answer {
-    match actions::backups::stop(&api, &id).await {
+    match actions::backups::stop(&api, Asker::Browser, &id).await {
         // It ended before the click arrived, and the list says how.
         Err(problem) if problem.status != StatusCode::CONFLICT => Err(problem),
         _ => Ok(v.redirect("activity")),

@@ -186,7 +186,10 @@ impl Sight<'_> {
         }
         // Every node reports this one, so it is the one that warns.
         for (node, m) in self.state.in_maintenance() {
-            let kind = Kind::Maintenance { reason: m.reason.clone(), whole_zone: !self.state.is_parallel() };
+            let kind = Kind::Maintenance {
+                reason: m.reason.clone(),
+                whole_zone: crate::backups::maintenance_stops_zone(self.state),
+            };
             all.push(self.on_device(node, kind).since(m.since_ms));
             if node == me && !under_way {
                 all.push(self.on_device(me, Kind::RollbackUnreported {}));

@@ -7,20 +7,21 @@ use zoneward_actors::backup::repack::dead_data::DeadData;
 use zoneward_actors::backup::retention::unkept;
 use zoneward_actors::work::checkpoint::synthesize;
 use zoneward_actors::zone::Zone;
+use zoneward_ops::backups::waiting_for_room;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::units::{bytes, plural};
 use zoneward_ops::words::holds::{hold_text, way_on};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::pack::Progress;
 
-use super::{threads, waiting_for_room, with_progress};
+use super::{context, threads, with_progress};
 use crate::cli::Global;
 use crate::output::Out;
 
 /// Nothing here changes the result of the backup. After a failure there is a prune only if the target was full.
 pub fn after_backup(g: &Global, out: Out, zone: &mut Zone, failure: Option<&Failure>) {
     let is_unfinished = failure.is_none_or(|f| f.is(table::CHECKPOINT_STUCK));
-    if is_unfinished && waiting_for_room(g, zone).is_ok_and(|all| !all.is_empty()) {
+    if is_unfinished && !waiting_for_room(&context(g, zone)).is_empty() {
         out.warn(zoneward_ops::retention::make_room());
     }
     if failure.is_some_and(|f| !f.is(table::TARGET_FULL)) {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use zoneward_actors::restore::rollback::{Done, Journal, Left, LeftWhy, Outlook, Phase, Swap, has_late};
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::State;
+use zoneward_ops::backups::maintenance_stops_zone;
 use zoneward_ops::escape::one_line;
 use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, shown, utc_time};
 use zoneward_ops::words::rollback::{self as words, how_on, phase};
@@ -145,7 +146,9 @@ fn quiet_nodes(zone: &Zone) -> Vec<String> {
     let state = zone.state();
     let others = state.in_maintenance().filter(|(node, _)| *node != zone.node());
     others
-        .map(|(node, m)| words::maintenance(&node_name(state, node), &m.reason, m.since_ms, !state.is_parallel()))
+        .map(|(node, m)| {
+            words::maintenance(&node_name(state, node), &m.reason, m.since_ms, maintenance_stops_zone(state))
+        })
         .collect()
 }
 

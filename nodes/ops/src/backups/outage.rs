@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use zoneward_consensus::model::State;
-use zoneward_ops::status::Status;
 use zoneward_sectors::ids::{NodeId, TargetId};
 
 use super::watch::{fresh, reaching};
+use crate::status::Status;
 
 /// A minute of outage, the minute until a distant target is asked again, and the pause of a step that failed.
 pub const LIMIT: Duration = Duration::from_secs(180);

@@ -1,21 +1,20 @@
-//! `backup` in a zone whose devices back up at once. Each source is begun as soon as no earlier checkpoint reads it.
+//! Follows a backup in a zone whose devices back up at once. Each source is begun as soon as no earlier checkpoint reads it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use zoneward_actors::work::checkpoint::BackupRequest;
-use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, Source, State, TaskState};
 use zoneward_consensus::parallel::{Obstacle, openings};
 use zoneward_consensus::turns::{How, OFF_MS, Seen, hindrance, is_stalled};
-use zoneward_ops::errors::Failure;
-use zoneward_ops::status::Status;
 use zoneward_sectors::ids::{CheckpointId, NodeId, SourceId};
 
-use super::via_daemon::{Followed, begins_after, given_up, removed, say_all, seen, stuck};
+use super::run::{Finished, begins_after, given_up, stuck};
 use super::watch::{BackupWatch, PATIENCE};
-use crate::output::Out;
-use crate::summary::Waiting;
+use super::{Waiting, all_accepted, removed, seen};
+use crate::Context;
+use crate::errors::Failure;
+use crate::status::Status;
 
 /// The checkpoint of each source that was begun after the backup was typed.
 pub type Begun = BTreeMap<SourceId, CheckpointId>;
@@ -33,80 +32,79 @@ enum Stands<'a> {
     Waits(Option<NodeId>, How),
 }
 
-/// Stays until each source was read, or waits for a device that cannot read it now. An earlier backup of another device
+/// Waits until each source was read, or waits for a device that cannot read it now. An earlier backup of another device
 /// may take days. It is waited for only briefly, unless its source was `named`.
 pub fn follow(
-    out: Out,
-    stay: &mut BackupWatch,
-    zone: &mut Zone,
+    cx: &Context,
+    watch: &mut BackupWatch,
     request: &BackupRequest,
     named: bool,
     mut begun: Begun,
-) -> Result<Followed, Failure> {
+) -> Result<Finished, Failure> {
     let (started, mut told) = (Instant::now(), BTreeSet::new());
-    let mut status = stay.look_well(zone)?;
+    let mut status = watch.look_well(cx)?;
     loop {
-        begin_free(zone, &status, request, &mut begun)?;
-        status = stay.look(zone)?;
-        let state = zone.state();
+        begin_free(cx, &status, request, &mut begun)?;
+        status = watch.look(cx)?;
+        let state = &*cx.state();
         let sources: Vec<&Source> = request.sources.iter().filter_map(|id| state.sources.get(id)).collect();
         if sources.is_empty() {
             return Err(removed());
         }
-        let (mut followed, mut awaited, mut free) = (Followed::default(), Vec::new(), false);
+        let (mut finished, mut awaited, mut free) = (Finished::default(), Vec::new(), false);
         for source in sources {
-            let patient = named || state.can_read(zone.node(), source) || started.elapsed() < PATIENCE;
-            match stands(state, source, &begun, &seen(state, &status, OFF_MS))? {
-                Stands::Took(id) => drop(followed.took.insert(source.id, id)),
+            let patient = named || state.can_read(cx.me(), source) || started.elapsed() < PATIENCE;
+            match stands(state, source, &begun, &seen(state, &status.reports, OFF_MS))? {
+                Stands::Took(id) => drop(finished.took.insert(source.id, id)),
                 Stands::Reading(c) => awaited.push(c),
                 Stands::Behind(c) if patient => {
                     if told.insert(c.id) {
-                        out.say(begins_after(state, c));
+                        watch.say(&begins_after(state, c));
                     }
                     awaited.push(c);
                 }
                 Stands::Behind(_) => {
-                    Waiting::add(&mut followed.waiting, state, state.readers(source).next(), How::Busy, source);
+                    Waiting::add(&mut finished.waiting, state, state.readers(source).next(), How::Busy, source);
                 }
                 Stands::Free => free = true,
                 Stands::Waits(device, how) => {
                     // No checkpoint records the request for a source that an earlier one still reads.
                     let earlier = state.reading(source.id).filter(|_| !begun.contains_key(&source.id));
                     let behind = earlier.filter(|c| !will_answer(state, c, request)).map(|c| c.seq);
-                    Waiting::add_behind(&mut followed.waiting, state, device, how, source, behind);
+                    Waiting::add_behind(&mut finished.waiting, state, device, how, source, behind);
                 }
             }
         }
         if free {
-            stay.blink(zone)?;
+            watch.blink(cx)?;
             continue;
         }
         awaited.sort_by_key(|c| c.seq);
         awaited.dedup_by_key(|c| c.seq);
         let Some(first) = awaited.first() else {
-            return match followed.waiting.iter().find(|w| w.how == How::RollingBack && begun.is_empty()) {
-                Some(w) => Err(zoneward_ops::errors::convert::in_maintenance(w.how.text(&w.name))),
-                None => Ok(followed),
+            return match finished.waiting.iter().find(|w| w.how == How::RollingBack && begun.is_empty()) {
+                Some(w) => Err(crate::errors::convert::in_maintenance(w.how.text(&w.name))),
+                None => Ok(finished),
             };
         };
         let ids: Vec<CheckpointId> = awaited.iter().map(|c| c.id).collect();
-        match stay.watch(state, &status, &ids) {
+        match watch.progress(state, &status, &ids) {
             (left, still) if still > PATIENCE && begun.is_empty() => return Err(stuck(first.seq, &left)),
-            (waits, still) if still > PATIENCE => return Ok(Followed { waits, ..followed }),
-            _ => stay.pause_beside(zone, &ids)?,
+            (waits, still) if still > PATIENCE => return Ok(Finished { waits, ..finished }),
+            _ => watch.pause_beside(cx, &ids)?,
         }
     }
 }
 
 /// Begins checkpoints for the sources that have none yet, as far as nothing is in their way.
-fn begin_free(zone: &mut Zone, status: &Status, request: &BackupRequest, begun: &mut Begun) -> Result<(), Failure> {
+fn begin_free(cx: &Context, status: &Status, request: &BackupRequest, begun: &mut Begun) -> Result<(), Failure> {
     let rest: Vec<SourceId> = request.sources.iter().copied().filter(|id| !begun.contains_key(id)).collect();
-    let all = openings(zone.state(), &rest, zone.node(), &seen(zone.state(), status, OFF_MS));
-    for opening in all {
+    let state = cx.state();
+    for opening in openings(&state, &rest, cx.me(), &seen(&state, &status.reports, OFF_MS)) {
         let checkpoint = CheckpointId::random();
-        if say_all(zone, vec![opening.open(checkpoint, request.kind, request.allow_empty)])? {
+        if all_accepted(cx, vec![opening.open(checkpoint, request.kind, request.allow_empty)])? {
             begun.extend(opening.sources.iter().map(|id| (*id, checkpoint)));
-            say_all(zone, opening.commands(checkpoint))?;
+            all_accepted(cx, opening.commands(checkpoint))?;
         }
     }
     Ok(())

@@ -9,23 +9,19 @@ use zoneward_actors::backup::Event;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::node::NodeReport;
 use zoneward_actors::node::engine::turns::fit_of;
-use zoneward_actors::zone::Zone;
-use zoneward_consensus::model::{CheckpointState, Lease, Node, Source, Standing, State, Task, TaskState};
+use zoneward_consensus::command::Command;
+use zoneward_consensus::levels::SILENT_MS;
+use zoneward_consensus::model::{Checkpoint, CheckpointState, Lease, Node, Source, Standing, State, Task, TaskState};
 use zoneward_consensus::plan::{Work, plan};
-use zoneward_consensus::turns::{Fit, outlasts_silence};
-use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::status::Status;
-use zoneward_ops::units::show_path;
+use zoneward_consensus::turns::{Fit, OFF_MS, outlasts_silence, patience_ms};
 use zoneward_sectors::ids::{CheckpointId, NodeId, SectorId, TargetId};
 
+use super::absence::{Absence, Absent};
 use super::outage::{self, Outages};
-use super::via_daemon::stopped;
-use crate::cli::Global;
-use crate::commands::node::{SILENT_MS, client_failed};
-use crate::commands::serving;
-use crate::daemon::client::{Client, ClientError};
-use crate::output::Out;
-use crate::progress::{Display, Meter};
+use crate::Context;
+use crate::errors::{Failure, table};
+use crate::status::Status;
+use crate::units::show_path;
 
 /// How often the daemon is asked, ms.
 const LOOK_MS: u64 = 250;
@@ -38,42 +34,64 @@ const LOOKS: usize = 3;
 /// Work that makes no progress for this long is left to the daemons.
 pub const PATIENCE: Duration = Duration::from_secs(8);
 
+/// The front of a person who waits: it asks the home's daemon, and shows the progress.
+pub trait Observer {
+    fn status(&self) -> Result<Status, Failure>;
+    /// Fails unless a majority of the voters answers.
+    fn need_majority(&self) -> Result<(), Failure>;
+    fn say(&self, line: &str);
+    fn warn(&self, line: &str);
+    /// Names the current step.
+    fn label(&self, label: String);
+    fn bytes(&self, done: u64, total: u64);
+}
+
+/// The reason why a running checkpoint waits.
+pub(super) enum Holds {
+    /// It moves, or may soon.
+    Nothing,
+    /// Devices that are away; these commands end its waiting.
+    Devices(Vec<Command>),
+    /// Something else, in words.
+    Other(Vec<String>),
+}
+
 /// Looks at the zone again and again, and shows how far it is.
 pub struct BackupWatch {
-    client: Client,
-    meter: Arc<Meter>,
-    out: Out,
-    shown: Display,
+    observer: Box<dyn Observer>,
     stop: Arc<AtomicBool>,
     still_since: Instant,
     seen: Option<(Vec<String>, usize, usize, Option<u64>)>,
-    /// The checkpoint that only waits for devices that are away, and since when.
-    away: Option<(CheckpointId, Instant)>,
+    absence: Absence,
     /// The checkpoints that were last waited for.
     watched: Vec<CheckpointId>,
     outages: Outages,
 }
 
 impl BackupWatch {
-    /// Fails without a majority, because nothing would move.
-    pub fn begin(g: &Global) -> Result<Self, Failure> {
-        let client = serving(g).ok_or_else(stopped)?;
-        client.need_majority().map_err(client_failed)?;
-        let meter = Arc::new(Meter::default());
-        meter.bytes.store(true, Ordering::Relaxed);
-        let shown = Display::start(g, meter.clone(), |_| {});
-        let (stop, still_since) = (zoneward_ops::interrupt::stop(), Instant::now());
-        let (out, watched, outages) = (g.out(), Vec::new(), Outages::default());
-        Ok(Self { client, meter, out, shown, stop, still_since, seen: None, away: None, watched, outages })
+    pub fn new(observer: impl Observer + 'static) -> Self {
+        Self {
+            observer: Box::new(observer),
+            stop: crate::interrupt::stop(),
+            still_since: Instant::now(),
+            seen: None,
+            absence: Absence::default(),
+            watched: Vec::new(),
+            outages: Outages::default(),
+        }
+    }
+
+    pub(super) fn say(&self, line: &str) {
+        self.observer.say(line);
     }
 
     /// How the zone does now, once the outage of a needed target is over or has lasted too long. Fails if the zone has
     /// lost its majority.
-    pub fn look(&mut self, zone: &mut Zone) -> Result<Status, Failure> {
+    pub(super) fn look(&mut self, cx: &Context) -> Result<Status, Failure> {
         let (mut has_waited, mut told) = (false, false);
         loop {
-            let status = self.run_job_once(zone)?;
-            let state = zone.state();
+            let status = self.run_job_once(cx)?;
+            let state = &*cx.state();
             let Some(target) = self.awaited(state, &status) else {
                 if has_waited {
                     // The daemon may be between two steps, and that is no standstill yet.
@@ -90,8 +108,7 @@ impl BackupWatch {
             let moves = steps.any(|s| s.work.iter().any(sends) && s.still_seconds < PATIENCE.as_secs());
             if !moves && !std::mem::replace(&mut told, true) {
                 let (name, limit) = (target_name(state, target), outage::LIMIT.as_secs());
-                self.shown.clear();
-                self.out.warn(format!("stalled: target {name} has gone away; waiting up to {limit} s for it"));
+                self.observer.warn(&format!("stalled: target {name} has gone away; waiting up to {limit} s for it"));
             }
             self.pause()?;
         }
@@ -109,67 +126,75 @@ impl BackupWatch {
         gone.into_iter().find(is_needed)
     }
 
-    fn run_job_once(&self, zone: &mut Zone) -> Result<Status, Failure> {
-        let status = self.client.status().map_err(client_failed)?;
-        zone.refresh();
-        let is_off = |id: &&NodeId| fit_of(zone.state(), &status.reports, **id, MISSED_MS) == Fit::Off;
+    fn run_job_once(&self, cx: &Context) -> Result<Status, Failure> {
+        let status = self.observer.status()?;
+        let state = cx.newest_state();
+        let is_off = |id: &&NodeId| fit_of(&state, &status.reports, **id, MISSED_MS) == Fit::Off;
         if status.voters.iter().filter(is_off).count() * 2 >= status.voters.len() {
             let goes_on = "work that has begun goes on by itself when they are back";
-            self.client.need_majority().map_err(|e| match &e {
-                ClientError::Refused(r) if r.lacks_majority() => client_failed(e).why(goes_on),
-                _ => client_failed(e),
-            })?;
+            let lacks_majority = |f: &Failure| f.is(table::NO_LEADER) || f.is(table::OUTCOME_UNKNOWN);
+            self.observer.need_majority().map_err(|f| if lacks_majority(&f) { f.why(goes_on) } else { f })?;
         }
         Ok(status)
     }
 
     /// Like [`look`](Self::look), but asks again if a device is silent: a busy one does not answer at once.
-    pub fn look_well(&mut self, zone: &mut Zone) -> Result<Status, Failure> {
-        let mut status = self.look(zone)?;
+    pub(super) fn look_well(&mut self, cx: &Context) -> Result<Status, Failure> {
+        let mut status = self.look(cx)?;
         for _ in 1..LOOKS {
             let works = |n: &&Node| n.standing == Standing::Member;
-            let silent = |n: &Node| fit_of(zone.state(), &status.reports, n.id, SILENT_MS) == Fit::Off;
-            if !zone.state().nodes.values().filter(works).any(silent) {
+            let silent = |n: &Node| fit_of(&cx.state(), &status.reports, n.id, SILENT_MS) == Fit::Off;
+            if !cx.state().nodes.values().filter(works).any(silent) {
                 break;
             }
             self.pause()?;
-            status = self.look(zone)?;
+            status = self.look(cx)?;
         }
         Ok(status)
     }
 
-    /// For how long a checkpoint has waited for devices that are away and for nothing else; `None`: it does not.
-    pub fn away(&mut self, checkpoint: CheckpointId, waits: bool) -> Option<Duration> {
-        let known = self.away.filter(|(id, _)| *id == checkpoint).map_or_else(Instant::now, |(_, since)| since);
-        self.away = waits.then_some((checkpoint, known));
-        waits.then(|| known.elapsed())
+    /// Shows how far a running checkpoint is, and returns why it waits.
+    pub(super) fn holds(&mut self, state: &State, status: &Status, c: &Checkpoint) -> Holds {
+        let (left, still) = self.progress(state, status, &[c.id]);
+        // A device that has stored something counts as off later. Giving up before that would blame something else.
+        let limit = PATIENCE + Duration::from_millis(patience_ms(state, c).saturating_sub(OFF_MS));
+        match self.absence.look(state, &status.reports, c) {
+            Absent::Nobody if still > limit => Holds::Other(left),
+            Absent::GivenUp(commands) => Holds::Devices(commands),
+            _ => Holds::Nothing,
+        }
     }
 
     /// Whether the checkpoint only waited for absent devices at the last look.
-    pub fn is_away(&self) -> bool {
-        self.away.is_some()
+    pub(super) fn awaits_devices(&self) -> bool {
+        self.absence.is_waiting()
     }
 
     /// Waits until one of these checkpoints has ended, but not for long.
-    pub fn pause_beside(&self, zone: &mut Zone, checkpoints: &[CheckpointId]) -> Result<(), Failure> {
+    pub(super) fn pause_beside(&self, cx: &Context, checkpoints: &[CheckpointId]) -> Result<(), Failure> {
         let until = Instant::now() + Duration::from_millis(LOOK_MS);
         let runs = |state: &State, id| state.checkpoints.get(id).is_some_and(|c| c.is_running());
-        while Instant::now() < until && checkpoints.iter().all(|id| runs(zone.state(), id)) {
-            self.blink(zone)?;
+        while Instant::now() < until && checkpoints.iter().all(|id| runs(&cx.state(), id)) {
+            self.blink(cx)?;
         }
         Ok(())
     }
 
     /// Looks at the state again, a little later.
-    pub fn blink(&self, zone: &mut Zone) -> Result<(), Failure> {
+    pub(super) fn blink(&self, cx: &Context) -> Result<(), Failure> {
         self.interrupted()?;
         std::thread::sleep(Duration::from_millis(BESIDE_MS));
-        zone.refresh();
+        cx.newest_state();
         Ok(())
     }
 
     /// Shows how far these checkpoints are. Returns their remaining work in words, and for how long it has not moved.
-    pub fn watch(&mut self, state: &State, status: &Status, checkpoints: &[CheckpointId]) -> (Vec<String>, Duration) {
+    pub(super) fn progress(
+        &mut self,
+        state: &State,
+        status: &Status,
+        checkpoints: &[CheckpointId],
+    ) -> (Vec<String>, Duration) {
         self.watched = checkpoints.to_vec();
         checkpoints.iter().rev().for_each(|id| self.show(state, *id, status));
         let scope = Scope::of(state, checkpoints);
@@ -195,7 +220,7 @@ impl BackupWatch {
     }
 
     /// Waits a moment, unless the person has had enough.
-    pub fn pause(&self) -> Result<(), Failure> {
+    pub(super) fn pause(&self) -> Result<(), Failure> {
         self.interrupted()?;
         std::thread::sleep(Duration::from_millis(LOOK_MS));
         Ok(())
@@ -210,25 +235,24 @@ impl BackupWatch {
     }
 
     fn show(&self, state: &State, checkpoint: CheckpointId, status: &Status) {
-        let meter = &self.meter;
         let mine = |w: &Work| matches!(w, Work::Pack { checkpoint: c, .. } if *c == checkpoint);
         let steps = status.reports.values().flat_map(|r| &r.steps);
         let packing: Vec<_> = steps.filter(|s| s.work.iter().any(mine)).collect();
         if let Some(step) = packing.first() {
-            meter.total.store(packing.iter().map(|s| s.total_bytes).sum(), Ordering::Relaxed);
-            meter.done.store(packing.iter().map(|s| s.done_bytes).sum(), Ordering::Relaxed);
-            meter.label(step.label.clone());
+            self.observer
+                .bytes(packing.iter().map(|s| s.done_bytes).sum(), packing.iter().map(|s| s.total_bytes).sum());
+            self.observer.label(step.label.clone());
         } else if state.checkpoints.get(&checkpoint).is_some_and(|c| c.is_complete()) {
-            meter.label(Event::FINISHING.into());
+            self.observer.label(Event::FINISHING.into());
         }
     }
 
-    /// Stays with checkpoints until nothing of them is left to be done; answers what still waits, in words.
-    pub fn attend(&mut self, zone: &mut Zone, checkpoints: &[CheckpointId]) -> Result<Vec<String>, Failure> {
+    /// Waits until these checkpoints are done or stand still. Returns the remaining work in words.
+    pub(super) fn attend(&mut self, cx: &Context, checkpoints: &[CheckpointId]) -> Result<Vec<String>, Failure> {
         loop {
-            let status = self.look(zone)?;
-            let state = zone.state();
-            let (left, still) = self.watch(state, &status, checkpoints);
+            let status = self.look(cx)?;
+            let state = &*cx.state();
+            let (left, still) = self.progress(state, &status, checkpoints);
             let alive = |id| state.checkpoints.get(id).is_some_and(|c| c.state != CheckpointState::Abandoned);
             if left.is_empty() || !checkpoints.iter().any(alive) {
                 return Ok(Vec::new());

@@ -1,0 +1,103 @@
+//! Begins, follows and stops the backups that daemons make.
+//!
+//! Devices back up at once, or in turns while the zone has a node of the first release. Of the code above the actors,
+//! only this module decides by that.
+//!
+//! A program or a browser calls [`begin`], which returns as soon as the checkpoints are open. A typed command calls
+//! [`run`], which waits for them. Both give up a checkpoint in their way by the one rule in `absence`.
+
+mod absence;
+mod begin;
+mod in_turns;
+mod outage;
+mod parallel;
+mod run;
+mod stop;
+mod waiting;
+mod watch;
+
+use std::collections::BTreeMap;
+
+use zoneward_actors::node::NodeReport;
+use zoneward_actors::node::engine::turns::{fit_of, separation};
+use zoneward_actors::zone::errors::ZoneError;
+use zoneward_consensus::RefusalCode;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Checkpoint, State};
+use zoneward_consensus::turns::Fit;
+use zoneward_sectors::ids::{NodeId, SourceId};
+
+pub use self::begin::{BeginBackup, begin, companions};
+pub use self::run::{Finished, make_way, pass_rollbacks, run, wait_for};
+pub use self::stop::{Stop, give_up_for_room, stop, waiting_for_room};
+pub use self::waiting::Waiting;
+pub use self::watch::{BackupWatch, Observer};
+use crate::Context;
+use crate::errors::convert::in_maintenance;
+use crate::errors::{Failure, table};
+
+/// The failure of a backup of all sources in a zone that has none.
+pub fn no_source() -> Failure {
+    Failure::new(table::NOTHING_TO_BACK_UP, "there is nothing to back up")
+        .why("the zone knows no source yet")
+        .help("name one: zoneward backup PATH")
+        .conflict("the zone has no source yet")
+}
+
+/// Whether a rollback on one device stops the backups of all.
+pub fn maintenance_stops_zone(state: &State) -> bool {
+    !state.is_parallel()
+}
+
+/// Refuses to read this device's sources while a rollback has changed only a part of them.
+pub fn refuse_in_maintenance(state: &State, me: NodeId) -> Result<(), Failure> {
+    let concerns = |node| maintenance_stops_zone(state) || node == me;
+    let Some((node, m)) = state.in_maintenance().find(|(node, _)| concerns(*node)) else { return Ok(()) };
+    let name = state.nodes.get(&node).map_or_else(|| node.to_string(), |n| n.name.clone());
+    Err(in_maintenance(format!("{name}: {} is under way", m.reason)))
+}
+
+/// Names a running checkpoint, and its device if several back up at once.
+pub fn being_made(state: &State, c: &Checkpoint) -> String {
+    let devices = state.devices_in(c);
+    let on =
+        if state.is_parallel() && !devices.is_empty() { format!(" on {}", devices.join(", ")) } else { String::new() };
+    format!("checkpoint {} is being made{on}", c.seq)
+}
+
+/// The failure of a command whose daemon went away.
+pub fn daemon_stopped() -> Failure {
+    Failure::new(table::NO_DAEMON, "the daemon has just stopped")
+}
+
+fn removed() -> Failure {
+    let what = "the sources were removed meanwhile";
+    Failure::new(table::CHECKPOINT_GIVEN_UP, what).conflict(what)
+}
+
+/// The fitness of each device by its report. One that was not heard for `off_ms` is off.
+fn seen(state: &State, reports: &BTreeMap<NodeId, NodeReport>, off_ms: u64) -> impl Fn(NodeId) -> Fit {
+    move |id| fit_of(state, reports, id, off_ms)
+}
+
+/// Lets the devices back up at once from now on, if a backup of `wanted` would wait for another device. Returns whether
+/// they do.
+fn separate(cx: &Context, reports: &BTreeMap<NodeId, NodeReport>, wanted: &[SourceId]) -> Result<bool, Failure> {
+    if let Some(command) = separation(&cx.state(), reports, wanted, cx.me()) {
+        cx.propose(command)?;
+    }
+    Ok(cx.state().is_parallel())
+}
+
+/// Proposes the commands, and returns whether all were accepted. A refusal is a failure unless the command came late.
+fn all_accepted(cx: &Context, commands: Vec<Command>) -> Result<bool, Failure> {
+    let refusals = cx.propose_all(commands)?.refusals;
+    let accepted = refusals.is_empty();
+    refusals.into_iter().find(|e| !came_late(e)).map_or(Ok(accepted), |e| Err(e.into()))
+}
+
+/// Whether a command was refused only because another checkpoint, a packer or the leader was faster. A source that was
+/// never stored leaves its checkpoint without a trace, so "unknown" counts too.
+fn came_late(e: &ZoneError) -> bool {
+    matches!(e, ZoneError::LeaseEnded) || matches!(e.refusal(), Some(RefusalCode::State | RefusalCode::Unknown))
+}

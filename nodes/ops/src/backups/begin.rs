@@ -1,0 +1,135 @@
+//! Opens the checkpoints of one request, one for each device, and does not wait for them.
+
+use std::time::{Duration, Instant};
+
+use zoneward_actors::node::engine::turns::separation;
+use zoneward_consensus::Refusal;
+use zoneward_consensus::model::{Checkpoint, CheckpointKind, State};
+use zoneward_consensus::parallel::{Obstacle, is_needed, openings};
+use zoneward_consensus::turns::OFF_MS;
+use zoneward_sectors::crypto::sha256;
+use zoneward_sectors::ids::{CheckpointId, SourceId};
+
+use super::absence::{Absence, Absent};
+use super::{daemon_stopped, no_source, removed, seen, separate};
+use crate::errors::convert::in_maintenance;
+use crate::errors::{Failure, table};
+use crate::{Context, Outcome, Reports};
+
+/// How often a request looks anew after another one was quicker.
+const TRIES: u32 = 3;
+/// How long a checkpoint may take to close that no longer waits for a device.
+const CLOSE: Duration = Duration::from_secs(5);
+/// The pause between two looks at such a checkpoint.
+const CLOSE_LOOK: Duration = Duration::from_millis(50);
+/// The pause before absent devices are asked again.
+const ASK_AGAIN: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub struct BeginBackup {
+    /// The id of the first checkpoint. The ids of the others follow from it.
+    pub first: CheckpointId,
+    pub kind: CheckpointKind,
+    /// Empty: all sources.
+    pub sources: Vec<SourceId>,
+    pub allow_empty: bool,
+    /// The reports that the caller has at hand. Asking anew takes a second if a device is off.
+    pub recent_reports: Reports,
+}
+
+/// Begins a backup. Sources of a busy other device are left out, unless the request names them. A zone without a
+/// usable target postpones the backup until it has one.
+pub fn begin(cx: &Context, request: BeginBackup) -> Result<Outcome<()>, Failure> {
+    let state = cx.state();
+    let sources = match &request.sources[..] {
+        [] if state.sources.is_empty() => return Err(no_source()),
+        [] => state.sources.keys().copied().collect(),
+        named => named.to_vec(),
+    };
+    // Until the zone lets devices back up at once, any checkpoint that begins in the same moment is in the way.
+    for _ in 1..TRIES {
+        if try_to_begin(cx, &request, &sources)?.is_ok() {
+            return Ok(Outcome::new(()));
+        }
+    }
+    try_to_begin(cx, &request, &sources)?.map(Outcome::new)
+}
+
+/// The inner error: the zone refused, because another checkpoint began after this request had looked.
+fn try_to_begin(cx: &Context, request: &BeginBackup, sources: &[SourceId]) -> Result<Result<(), Failure>, Failure> {
+    let BeginBackup { first, kind, allow_empty, .. } = *request;
+    let (me, state, mut reports) = (cx.me(), cx.confirmed_state()?, request.recent_reports.clone());
+    if is_needed(&state, sources, Some(me)) && separation(&state, &reports, sources, me).is_none() {
+        // The recent reports may be older than a device that has just joined.
+        reports = fresh_reports(cx)?;
+    }
+    if !separate(cx, &reports, sources)? {
+        reports = end_wait_for_absent(cx, reports)?;
+    }
+    let state = &*cx.state();
+    let all = openings(state, sources, me, &seen(state, &reports, OFF_MS));
+    let is_mine = |id: &SourceId| state.sources.get(id).is_some_and(|s| state.can_read(me, s));
+    let needed = |id: &&SourceId| all.is_empty() || !request.sources.is_empty() || is_mine(id);
+    match sources.iter().filter(needed).find_map(|id| state.obstacle(*id)) {
+        Some(Obstacle::Running(c)) => return Err(busy(c)),
+        Some(Obstacle::Maintenance(_)) => return Err(in_maintenance(Refusal::Maintenance.to_string())),
+        None => {}
+    }
+    let mut all = all.into_iter();
+    let own = all.next().ok_or_else(removed)?;
+    if let Err(refused) = cx.propose(own.open(first, kind, allow_empty)) {
+        let now = cx.confirmed_state()?;
+        let is_overtaken = !now.checkpoints.contains_key(&first) && now.next_seq > state.next_seq;
+        return if is_overtaken { Ok(Err(refused)) } else { Err(refused) };
+    }
+    let mut rest = own.commands(first);
+    rest.extend(all.zip(further_ids(first)).map(|(other, id)| other.open(id, kind, allow_empty)));
+    if !rest.is_empty() {
+        cx.propose_all(rest)?;
+    }
+    Ok(Ok(()))
+}
+
+/// Refuses while a checkpoint is being made, unless all that is left of it waits for absent devices. Returns the newest
+/// reports.
+fn end_wait_for_absent(cx: &Context, mut reports: Reports) -> Result<Reports, Failure> {
+    let (begun, mut absence) = (cx.state(), Absence::default());
+    let Some(first) = begun.running() else { return Ok(reports) };
+    loop {
+        let state = cx.newest_state();
+        let Some(c) = state.running() else { return Ok(reports) };
+        match absence.look(&state, &reports, c) {
+            Absent::Awaited if c.id == first.id => std::thread::sleep(ASK_AGAIN),
+            Absent::GivenUp(commands) if c.id == first.id => break cx.propose_all(commands).map(drop)?,
+            _ => return Err(busy(first)),
+        }
+        reports = fresh_reports(cx)?;
+    }
+    let until = Instant::now() + CLOSE;
+    while cx.newest_state().running().is_some_and(|c| c.id == first.id) {
+        if Instant::now() > until {
+            return Err(busy(first));
+        }
+        std::thread::sleep(CLOSE_LOOK);
+    }
+    fresh_reports(cx)
+}
+
+fn fresh_reports(cx: &Context) -> Result<Reports, Failure> {
+    cx.reports().ok_or_else(daemon_stopped)
+}
+
+fn busy(c: &Checkpoint) -> Failure {
+    let what = format!("checkpoint {} is being made", c.seq);
+    Failure::new(table::CONFLICT, &what).conflict(what)
+}
+
+/// The ids of a request's further checkpoints follow from the first, so that a repeated request finds them.
+fn further_ids(first: CheckpointId) -> impl Iterator<Item = CheckpointId> {
+    (0u32..).filter_map(move |n| sha256(&[&first.0, &n.to_be_bytes()]).0.first_chunk().copied().map(CheckpointId))
+}
+
+/// The further checkpoints of the request that began `first`.
+pub fn companions(state: &State, first: CheckpointId) -> impl Iterator<Item = &Checkpoint> {
+    further_ids(first).take(state.sources_ever().count()).filter_map(|id| state.checkpoints.get(&id))
+}

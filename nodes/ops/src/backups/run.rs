@@ -1,0 +1,123 @@
+//! A backup that a person waits for. The devices read their sources after the command was typed: [`super::in_turns`], or
+//! all at once ([`super::parallel`]). The command waits for all work that is possible now, and names the absent devices.
+
+use std::collections::BTreeMap;
+
+use zoneward_actors::work::checkpoint::BackupRequest;
+use zoneward_actors::work::foreground::lost_sectors;
+use zoneward_consensus::model::{Checkpoint, CheckpointState, State, TaskState};
+use zoneward_sectors::ids::{CheckpointId, SourceId};
+
+use super::in_turns::{self, InTurns};
+use super::parallel::{self, Begun};
+use super::watch::{BackupWatch, Holds};
+use super::{Waiting, all_accepted, being_made, separate};
+use crate::errors::{Failure, table};
+use crate::{Context, Outcome};
+
+/// The result of a backup for each source.
+#[derive(Debug, Default)]
+pub struct Finished {
+    /// The checkpoint that read each source, or says why not.
+    pub took: BTreeMap<SourceId, CheckpointId>,
+    /// The remaining work, in words.
+    pub waits: Vec<String>,
+    pub waiting: Vec<Waiting>,
+}
+
+impl Finished {
+    /// The checkpoints, oldest first.
+    pub fn checkpoints(&self, state: &State) -> Vec<CheckpointId> {
+        let mut all: Vec<&Checkpoint> = self.took.values().filter_map(|id| state.checkpoints.get(id)).collect();
+        all.sort_by_key(|c| c.seq);
+        all.dedup_by_key(|c| c.seq);
+        all.into_iter().map(|c| c.id).collect()
+    }
+}
+
+/// Has the daemons make a backup, and waits for it. `named`: the sources were named one by one.
+pub fn run(
+    cx: &Context,
+    mut watch: BackupWatch,
+    request: &BackupRequest,
+    named: bool,
+) -> Result<Outcome<Finished>, Failure> {
+    let in_turns = match in_turns::begin(cx, &mut watch, request)? {
+        Some(first) => in_turns::follow(cx, &mut watch, request, first)?,
+        None => InTurns::Switched(Begun::new()),
+    };
+    let mut finished = match in_turns {
+        InTurns::Ended(finished) => finished,
+        InTurns::Switched(begun) => parallel::follow(cx, &mut watch, request, named, begun)?,
+    };
+    let checkpoints = finished.checkpoints(&cx.state());
+    if finished.waits.is_empty() && !checkpoints.is_empty() {
+        finished.waits = watch.attend(cx, &checkpoints)?;
+    }
+    finished.waits.extend(lost_sectors(&cx.state()));
+    // A waiting source makes the backup incomplete only if it was named, or belongs to this device.
+    let asked = |w: &&Waiting| named || w.device == Some(cx.me());
+    finished.waits.extend(finished.waiting.iter().filter(asked).map(Waiting::text));
+    Ok(Outcome::new(finished))
+}
+
+/// Waits for a checkpoint that the daemons make. Returns the remaining work in words.
+pub fn wait_for(cx: &Context, mut watch: BackupWatch, checkpoint: CheckpointId) -> Result<Vec<String>, Failure> {
+    let mut waits = watch.attend(cx, &[checkpoint])?;
+    let state = cx.state();
+    waits.extend(lost_sectors(&state));
+    match state.checkpoints.get(&checkpoint).map(|c| c.state) {
+        None => Err(Failure::new(table::CHECKPOINT_GIVEN_UP, "the checkpoint is gone")),
+        Some(CheckpointState::Abandoned) => Err(given_up()),
+        Some(_) => Ok(waits),
+    }
+}
+
+/// Keeps another device's rollback from holding up this device's backup, if all nodes can follow. `watch` is called
+/// only if a rollback is in the way.
+pub fn pass_rollbacks(cx: &Context, watch: impl FnOnce() -> Result<BackupWatch, Failure>) -> Result<(), Failure> {
+    let state = cx.state();
+    if cx.has_workers() && !state.is_parallel() && state.in_maintenance().next().is_some() {
+        let own: Vec<SourceId> = state.sources.values().filter(|s| state.can_read(cx.me(), s)).map(|s| s.id).collect();
+        let status = watch()?.look_well(cx)?;
+        separate(cx, &status.reports, &own)?;
+    }
+    Ok(())
+}
+
+/// Ends a running checkpoint that only waits for absent devices, so that a prune or a rollback can begin. Where devices
+/// back up at once, no checkpoint is in the way, and `watch` is not called.
+pub fn make_way(cx: &Context, watch: impl FnOnce() -> Result<BackupWatch, Failure>) -> Result<(), Failure> {
+    if !cx.has_workers() || cx.state().is_parallel() || cx.state().running().is_none() {
+        return Ok(());
+    }
+    let mut watch = watch()?;
+    let mut status = watch.look_well(cx)?;
+    while !separate(cx, &status.reports, &[])? {
+        let state = cx.state();
+        let Some(c) = state.running() else { break };
+        // Its last sources may be refused already: then it is closed in a moment.
+        let closing = c.tasks.iter().all(|t| t.state != TaskState::Running);
+        match watch.holds(&state, &status, c) {
+            Holds::Devices(commands) => drop(all_accepted(cx, commands)?),
+            Holds::Nothing if closing || watch.awaits_devices() => watch.pause_beside(cx, &[c.id])?,
+            _ => break,
+        }
+        status = watch.look(cx)?;
+    }
+    Ok(())
+}
+
+pub(super) fn stuck(seq: u64, left: &[String]) -> Failure {
+    Failure::new(table::CHECKPOINT_STUCK, format!("checkpoint {seq} comes first, and waits"))
+        .why(left.join("; "))
+        .help("this backup has not begun: fix the reason why that checkpoint waits, then run the backup again")
+}
+
+pub(super) fn begins_after(state: &State, c: &Checkpoint) -> String {
+    format!("{}; this backup begins after it", being_made(state, c))
+}
+
+pub(super) fn given_up() -> Failure {
+    Failure::new(table::CHECKPOINT_GIVEN_UP, "the checkpoint was given up meanwhile")
+}

@@ -1,0 +1,60 @@
+//! Gives up running checkpoints. Earlier ones are untouched.
+
+use zoneward_actors::node::engine::no_room;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::Checkpoint;
+use zoneward_sectors::ids::{CheckpointId, SourceId};
+
+use super::all_accepted;
+use crate::errors::{Failure, table};
+use crate::{Context, Outcome};
+
+/// The checkpoints to give up.
+#[derive(Debug)]
+pub enum Stop {
+    /// Those that read a source of this device, and a prune.
+    Own,
+    /// Those that read one of these sources.
+    Sources(Vec<SourceId>),
+    /// This one. It is a failure if it has ended.
+    Checkpoint { id: CheckpointId, seq: u64 },
+}
+
+/// Returns the id and the number of each checkpoint that was given up.
+pub fn stop(cx: &Context, which: Stop) -> Result<Outcome<Vec<(CheckpointId, u64)>>, Failure> {
+    let state = cx.state();
+    let is_own = |id| state.source_ever(id).is_some_and(|s| state.can_read(cx.me(), s));
+    let is_meant = |c: &&Checkpoint| match &which {
+        Stop::Own => c.rewrite.is_some() || c.reads().any(is_own),
+        Stop::Sources(sources) => c.reads().any(|id| sources.contains(&id)),
+        Stop::Checkpoint { id, .. } => c.id == *id,
+    };
+    let mut stopped = Vec::new();
+    for c in state.running_all().into_iter().filter(is_meant) {
+        if all_accepted(cx, vec![Command::AbandonCheckpoint { checkpoint: c.id }])? {
+            stopped.push((c.id, c.seq));
+        }
+    }
+    match which {
+        Stop::Checkpoint { seq, .. } if stopped.is_empty() => {
+            let what = format!("checkpoint {seq} is no longer being made");
+            Err(Failure::new(table::CONFLICT, &what).conflict(what))
+        }
+        _ => Ok(Outcome::new(stopped)),
+    }
+}
+
+/// The id and the number of each backup that daemons cannot finish, because its target is full.
+pub fn waiting_for_room(cx: &Context) -> Vec<(CheckpointId, u64)> {
+    let state = cx.state();
+    let reports = (cx.has_workers() && state.running().is_some()).then(|| cx.reports()).flatten();
+    let full = reports.iter().flat_map(|all| all.values()).filter_map(|r| r.no_room);
+    no_room::waiting(&state, full).into_iter().map(|c| (c.id, c.seq)).collect()
+}
+
+/// Gives up each backup that waits for the very room that it keeps a prune from freeing. Returns their numbers.
+pub fn give_up_for_room(cx: &Context) -> Result<Outcome<Vec<u64>>, Failure> {
+    let waiting = if cx.state().is_parallel() { Vec::new() } else { waiting_for_room(cx) };
+    let give_up = |(checkpoint, seq)| cx.propose(Command::AbandonCheckpoint { checkpoint }).map(|_| seq);
+    waiting.into_iter().map(give_up).collect::<Result<_, _>>().map(Outcome::new)
+}

@@ -1,0 +1,75 @@
+//! Sources that a backup leaves for later, because their device cannot read them now.
+
+use zoneward_consensus::model::{Source, State};
+use zoneward_consensus::turns::How;
+use zoneward_sectors::ids::NodeId;
+
+use crate::units::show_path;
+
+/// Sources that wait for a device.
+#[derive(Debug)]
+pub struct Waiting {
+    pub device: Option<NodeId>,
+    pub name: String,
+    pub how: How,
+    /// The number of an earlier, unfinished checkpoint of these sources. The zone then does not remember the request.
+    pub behind: Option<u64>,
+    pub paths: Vec<String>,
+    /// The paths, with their devices if several have them.
+    pub names: Vec<String>,
+}
+
+impl Waiting {
+    /// Adds a source to those that wait for the same.
+    pub fn add(all: &mut Vec<Self>, state: &State, device: Option<NodeId>, how: How, source: &Source) {
+        Self::add_behind(all, state, device, how, source, None);
+    }
+
+    /// Like [`Self::add`], for a source that an earlier checkpoint may still hold.
+    pub fn add_behind(
+        all: &mut Vec<Self>,
+        state: &State,
+        device: Option<NodeId>,
+        how: How,
+        source: &Source,
+        behind: Option<u64>,
+    ) {
+        let (path, full) = (show_path(&source.path), show_path(&state.full_name(source)));
+        if let Some(w) = all.iter_mut().find(|w| w.device == device && w.how == how && w.behind == behind) {
+            w.names.push(full);
+            return w.paths.push(path);
+        }
+        let name = device.and_then(|id| state.nodes.get(&id)).map_or_else(String::new, |n| n.name.clone());
+        all.push(Self { device, name, how, behind, paths: vec![path], names: vec![full] });
+    }
+
+    /// For whom, and until when.
+    pub fn text(&self) -> String {
+        let (name, said) = (&self.name, self.how.text(&self.name));
+        if let Some(seq) = self.behind.filter(|_| self.how != How::Nobody) {
+            return format!(
+                "{said}: its checkpoint {seq} is unfinished, so this request is not remembered. Repeat it after that one ends"
+            );
+        }
+        match self.how {
+            How::Off => format!("{said}: backed up when it is back"),
+            How::NoTarget => format!("{said}: backed up when it does"),
+            How::Unasked => format!("{said}: the zone's schedules back it up, or a backup while zoneward up runs here"),
+            How::Draining => format!("{said}: backed up after zoneward node drain {name} --undo"),
+            How::Standby => format!("{said}: backed up after zoneward node standby {name} --undo"),
+            How::Faulty => format!("{said}: backed up after zoneward node mark-faulty {name} --undo, or node replace"),
+            How::Busy | How::RollingBack => format!("{said}: this backup does not wait for it"),
+            How::Nobody => {
+                format!(
+                    "{}: {said}: zoneward node invite --as DEVICE, source set PATH --node NAME, or source remove",
+                    self.names.join(", ")
+                )
+            }
+        }
+    }
+
+    pub fn json(&self) -> serde_json::Value {
+        let name = self.device.map(|_| &self.name);
+        serde_json::json!({"device": name, "id": self.device, "why": self.how.word(), "sources": self.paths, "behind": self.behind})
+    }
+}
