@@ -1,7 +1,7 @@
 //! The commands. Each opens the zone, calls the steps and prints the result.
 
 mod backup;
-pub(crate) mod browse;
+mod browse;
 mod check;
 mod console;
 mod damage;
@@ -27,7 +27,7 @@ mod seal;
 mod sector;
 mod service;
 mod source;
-pub(crate) mod status;
+mod status;
 mod stored_names;
 mod target;
 mod target_place;
@@ -72,27 +72,32 @@ pub(crate) fn home(g: &Global) -> Result<PathBuf, Failure> {
     g.home.clone().or_else(|| zoneward_ops::homes::Caller::this().home()).ok_or_else(none)
 }
 
-/// Opens the zone: through the home's daemon if one runs, otherwise directly.
-pub(crate) fn open(g: &Global) -> Result<Zone, Failure> {
-    with_owner(g, open_home(g)?)
+/// The use that a command makes of the zone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// It may change the zone, and so needs the home.
+    Change,
+    /// It only looks, or restores. That works in a home that cannot be locked or written.
+    Read,
+    /// It is `status`. That works beside another command, but must not hide a home that cannot be written.
+    Report,
 }
 
-/// Whether this run's command only looks, or restores.
-static READS: AtomicBool = AtomicBool::new(false);
+/// Opens the zone for a command that may change it.
+pub(crate) fn open(g: &Global) -> Result<Zone, Failure> {
+    open_for(g, Purpose::Change)
+}
 
-/// Whether it is `status`. That works beside another command, but must not hide a home that cannot be written.
-static REPORTS: AtomicBool = AtomicBool::new(false);
+/// Opens the zone: through the home's daemon if one runs, otherwise directly.
+pub(crate) fn open_for(g: &Global, purpose: Purpose) -> Result<Zone, Failure> {
+    with_owner(g, open_home(g, purpose)?)
+}
 
 /// Whether the command was typed while a daemon was expected.
 static AWAITED: AtomicBool = AtomicBool::new(false);
 
 /// How long such a command waits for another one that took the home when the daemon did not come.
 const TURN: Duration = Duration::from_secs(30);
-
-fn only_reads(command: &Command) -> bool {
-    use Command::{Cat, Checkpoints, Diff, Find, Ls, Mount, Restore, Versions};
-    matches!(command, Checkpoints(_) | Ls(_) | Find(_) | Versions(_) | Diff(_) | Cat(_) | Restore(_) | Mount(_))
-}
 
 /// Whether the home exists but cannot be locked or written. Reading it is still possible.
 fn is_in_the_way(e: &ZoneError) -> bool {
@@ -103,16 +108,17 @@ fn is_in_the_way(e: &ZoneError) -> bool {
     }
 }
 
-fn open_home(g: &Global) -> Result<Zone, Failure> {
+fn open_home(g: &Global, purpose: Purpose) -> Result<Zone, Failure> {
     let dir = home(g)?;
     let mut since = None;
     let mut waits_its_turn = || {
-        let [awaited, reads, reports] = [&AWAITED, &READS, &REPORTS].map(|flag| flag.load(Ordering::Relaxed));
         let begin = || {
             g.out().warn(format!("another command works in this home; waiting up to {} s", TURN.as_secs()));
             Instant::now()
         };
-        awaited && !reads && !reports && since.get_or_insert_with(begin).elapsed() < TURN
+        purpose == Purpose::Change
+            && AWAITED.load(Ordering::Relaxed)
+            && since.get_or_insert_with(begin).elapsed() < TURN
     };
     let opened = loop {
         let daemon = find_daemon(g, &dir);
@@ -135,8 +141,8 @@ fn open_home(g: &Global) -> Result<Zone, Failure> {
             Err(Failure::new(table::ZONE_UNFINISHED, "this home joined a zone, but does not have its state yet")
                 .help("start it, so that it gets the zone's state: zoneward up"))
         }
-        Err(e) if READS.load(Ordering::Relaxed) && is_in_the_way(&e) => Ok(Zone::read_only(&dir).map_err(|_| e)?),
-        Err(e @ ZoneError::Home(HomeError::Busy { .. })) if REPORTS.load(Ordering::Relaxed) => {
+        Err(e) if purpose == Purpose::Read && is_in_the_way(&e) => Ok(Zone::read_only(&dir).map_err(|_| e)?),
+        Err(e @ ZoneError::Home(HomeError::Busy { .. })) if purpose == Purpose::Report => {
             let busy = e.to_string();
             Ok(Zone::read_only(&dir).inspect(|_| g.out().warn(busy)).map_err(|_| e)?)
         }
@@ -229,8 +235,6 @@ pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure>
 /// Runs a command; answers the exit code.
 pub fn run(cli: Cli) -> Result<i32, Failure> {
     let (g, out) = (&cli.global, cli.global.out());
-    READS.store(only_reads(&cli.command), Ordering::Relaxed);
-    REPORTS.store(matches!(cli.command, Command::Status { .. }), Ordering::Relaxed);
     majority::before(g, &cli.command)?;
     let makes_home = matches!(cli.command, Command::Init(_) | Command::Join(_) | Command::Recover(_));
     if makes_home && home(g).is_ok_and(|dir| holds_zone(&dir) == Some(false) && may_mean_service(&dir)) {

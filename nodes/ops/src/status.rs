@@ -1,4 +1,5 @@
-//! A daemon's report on itself and the zone, as it sends it to the command line.
+//! A daemon's report on itself and the zone, as it sends it to the command line, and figures of the
+//! zone that `status` and the console share.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,9 @@ use serde::{Deserialize, Serialize};
 use zoneward_actors::node::NodeReport;
 use zoneward_actors::node::engine::chores::ChoreReport;
 use zoneward_actors::node::engine::{Health, HealthBoard};
+use zoneward_consensus::model::State;
 use zoneward_consensus::raft::Peer;
+use zoneward_sectors::headcode::HeadCode;
 use zoneward_sectors::ids::NodeId;
 
 /// How the node and the zone do.
@@ -44,4 +47,15 @@ pub struct Status {
 pub fn actors(health: &HealthBoard) -> BTreeMap<String, Health> {
     let board = health.lock().unwrap_or_else(|e| e.into_inner());
     board.iter().map(|(name, h)| ((*name).to_owned(), h.clone())).collect()
+}
+
+/// The oldest time of a copy's last full read; `None` if some copy was never read.
+pub fn all_read(state: &State) -> Option<u64> {
+    let read = state.copies.values().filter(|c| c.is_stored()).map(|c| c.read_ms.unwrap_or(0)).min();
+    read.filter(|t| *t > 0)
+}
+
+/// The newest head, to be kept outside the zone.
+pub fn head_code(state: &State) -> Option<HeadCode> {
+    state.head.as_ref().map(|h| HeadCode::of(h.n, &h.payload_hash))
 }

@@ -1,5 +1,6 @@
 //! Sizes, times and percentages as people write and read them.
 
+use zoneward_sectors::entry::Kind;
 pub use zoneward_sectors::shown::show_path;
 
 /// Bytes in binary units, three figures: `31.0 GiB`.
@@ -208,6 +209,19 @@ pub fn parse_snapshot(text: &str) -> Result<zoneward_consensus::reading::Snapsho
     use zoneward_consensus::reading::SnapshotKind;
     let names = || SnapshotKind::ALL.map(SnapshotKind::name).join(", ");
     SnapshotKind::ALL.into_iter().find(|k| k.name() == text).ok_or_else(|| format!("it must be one of {}", names()))
+}
+
+/// The name of a kind of entry, in JSON and in listings.
+pub fn kind_name(kind: Kind) -> &'static str {
+    match kind {
+        Kind::File => "file",
+        Kind::Dir => "dir",
+        Kind::Symlink => "symlink",
+        Kind::HardLink => "hardlink",
+        Kind::Fifo => "fifo",
+        Kind::CharDevice => "chardev",
+        Kind::BlockDevice => "blockdev",
+    }
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use zoneward_consensus::devices::bare;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, TaskState};
 use zoneward_consensus::retention_rules::grace_is_over;
 use zoneward_ops::errors::{Failure, exit, table, typed};
-use zoneward_ops::units::{bytes, local_time, plural, show_path, utc_time};
+use zoneward_ops::units::{bytes, kind_name, local_time, plural, show_path, utc_time};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
 use zoneward_sectors::ids::CheckpointId;
@@ -24,7 +24,7 @@ use self::open::to_look;
 pub use self::versions::versions;
 use super::source::find_source_ever;
 use super::stored_names::{Listed, Spot, meant, other_name, patterns};
-use super::{PATTERNS, open, threads};
+use super::{PATTERNS, Purpose, open_for, threads};
 use crate::cli::{CatArgs, CheckpointsArgs, FindArgs, Global, LsArgs};
 use crate::output::Out;
 
@@ -34,18 +34,6 @@ pub(super) const FIND: &str = "zoneward find PATTERN looks in all checkpoints";
 const HINT_MAX: usize = 100;
 /// Times that are this close count as one date: they may come from the clocks of two devices.
 const SAME_DATE_MS: u64 = 60_000;
-
-pub(crate) fn kind_name(kind: Kind) -> &'static str {
-    match kind {
-        Kind::File => "file",
-        Kind::Dir => "dir",
-        Kind::Symlink => "symlink",
-        Kind::HardLink => "hardlink",
-        Kind::Fifo => "fifo",
-        Kind::CharDevice => "chardev",
-        Kind::BlockDevice => "blockdev",
-    }
-}
 
 fn checkpoint_json(zone: &Zone, c: &Checkpoint) -> serde_json::Value {
     let tasks: Vec<_> = c
@@ -267,7 +255,7 @@ pub fn cat(g: &Global, a: &CatArgs) -> Result<i32, Failure> {
     if a.path.is_none() && !a.checkpoint.as_encoded_bytes().contains(&b':') {
         return Err(no_path());
     }
-    let mut zone = open(g)?;
+    let mut zone = open_for(g, Purpose::Read)?;
     let spot = Spot::new(&zone, &a.checkpoint)?.with(&a.path)?;
     let done = print_file(g, &zone, &spot, spot.path.as_ref().ok_or_else(no_path)?);
     super::damage::record(g, &mut zone);

@@ -5,7 +5,7 @@ use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::copy_reader::Suspects;
 use zoneward_ops::errors::Failure;
 
-use super::majority;
+use super::{Purpose, majority};
 use crate::cli::Global;
 
 /// Records the damage that a zone's readers met, and returns whether there was any. A failure is only a warning: the
@@ -18,7 +18,7 @@ pub(super) fn record(g: &Global, zone: &mut Zone) -> bool {
 /// Like [`record`], for a command that has let go of the home.
 pub(super) fn record_later(g: &Global, suspects: &Suspects) {
     if !suspects.is_empty() {
-        tell(g, super::open_home(g).and_then(|mut zone| mark(g, &mut zone, suspects)));
+        tell(g, super::open_home(g, Purpose::Read).and_then(|mut zone| mark(g, &mut zone, suspects)));
     }
 }
 

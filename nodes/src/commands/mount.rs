@@ -24,7 +24,7 @@ use zoneward_ops::units::{local_stamp, plural, shown};
 use zoneward_sectors::entry::Stamp;
 use zoneward_targets::Url;
 
-use super::{absolute, damage, open};
+use super::{Purpose, absolute, damage, open_for};
 use crate::cli::{Global, MountArgs};
 use crate::output::Out;
 use fs::{Fs, Teller};
@@ -99,7 +99,7 @@ fn cannot(e: &io::Error) -> Failure {
 pub fn mount(g: &Global, out: Out, a: &MountArgs) -> Result<i32, Failure> {
     let stop = zoneward_ops::interrupt::stop();
     let dir = absolute(&a.dir)?;
-    let zone = open(g)?;
+    let zone = open_for(g, Purpose::Read)?;
     check_place(&zone, &dir)?;
     let (shown_all, bytes) = what_is_shown(&zone, a.checkpoint.as_deref())?;
     for t in zone.unreachable() {

@@ -70,7 +70,10 @@ pub fn after_backup(g: &Global, out: Out, a: &BackupArgs, failure: Option<&Failu
             return Ok(());
         }
         // The backup has said why a zone does not open.
-        let Some(zone) = super::open_home(g).ok().filter(|zone| zone.state().nodes.len() == 1) else { return Ok(()) };
+        let Some(zone) = super::open_home(g, super::Purpose::Change).ok().filter(|zone| zone.state().nodes.len() == 1)
+        else {
+            return Ok(());
+        };
         let mut troubles = status::look(&zone, None, &Places::load(zone.home.dir())).troubles;
         troubles.extend(failure.map(|f| Trouble::new(Kind::BackupFailed { code: f.code }, Subject::Zone)));
         for (name, why) in notices::without_daemon(&zone, &troubles, &zoneward_ops::interrupt::stop())? {

@@ -33,7 +33,7 @@ use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport};
 use zoneward_targets::Url;
 
 use super::stored_names::{Spot, meant, name, one_name, patterns};
-use super::{PATTERNS, absolute, damage, open, threads};
+use super::{PATTERNS, Purpose, absolute, damage, open_for, threads};
 use crate::cli::{Global, OverwriteWhen, RestoreArgs};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
@@ -108,7 +108,7 @@ fn rule(when: OverwriteWhen) -> Overwrite {
 }
 
 pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
-    let mut zone = open(g)?;
+    let mut zone = open_for(g, Purpose::Read)?;
     let done = restore_from(g, out, &zone, a);
     // A dry run changes nothing.
     if !a.dry_run && !damage::record(g, &mut zone) && matches!(done, Ok(exit::DAMAGE)) {

@@ -14,14 +14,13 @@ use zoneward_consensus::model::{CheckpointState, State, TaskState};
 use zoneward_ops::errors::Failure;
 use zoneward_ops::escape::one_line;
 use zoneward_ops::observations::seen;
-use zoneward_ops::status::Status;
+use zoneward_ops::status::{Status, all_read, head_code};
 use zoneward_ops::troubles::{Area, Brief, Here, Kind, Sight, Trouble, TroubleView, brief, device_name, troubles};
 use zoneward_ops::units::{bytes, count, duration, local_time, plural, utc_time};
 use zoneward_ops::words::{self, Ladder, Lang, local};
-use zoneward_sectors::headcode::HeadCode;
 use zoneward_transport::zone_fingerprint;
 
-use super::{node, open, schedule, serving};
+use super::{Purpose, node, open, open_for, schedule, serving};
 use crate::cli::Global;
 use crate::output::{Out, cell};
 
@@ -224,17 +223,6 @@ fn stored(state: &State) -> (u64, u64) {
     state.copies.values().filter(|c| c.is_stored()).fold((0, 0), |(n, b), c| (n + 1, b + c.stored_len))
 }
 
-/// The oldest time of a copy's last full read; `None` if some copy was never read.
-pub(crate) fn all_read(state: &State) -> Option<u64> {
-    let read = state.copies.values().filter(|c| c.is_stored()).map(|c| c.read_ms.unwrap_or(0)).min();
-    read.filter(|t| *t > 0)
-}
-
-/// The newest head, to be kept outside the zone.
-pub(crate) fn head_code(state: &State) -> Option<HeadCode> {
-    state.head.as_ref().map(|h| HeadCode::of(h.n, &h.payload_hash))
-}
-
 fn json(zone: &Zone, served: Option<&Status>, Look { levels, troubles, brief, .. }: &Look) -> serde_json::Value {
     let state = zone.state();
     let last = state.complete().last().copied().map(|c| {
@@ -261,7 +249,7 @@ fn json(zone: &Zone, served: Option<&Status>, Look { levels, troubles, brief, ..
 
 /// A pipe gets all lines, since scripts search them.
 pub fn status(g: &Global, out: Out, all: bool) -> Result<i32, Failure> {
-    let zone = open(g)?;
+    let zone = open_for(g, Purpose::Report)?;
     let served = serving(g).map(|c| c.status()).transpose().map_err(node::client_failed)?;
     let now = look(&zone, served.as_ref(), &Places::load(zone.home.dir()));
     out.json(&json(&zone, served.as_ref(), &now));

@@ -18,6 +18,7 @@ use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::split;
 use zoneward_consensus::model::{Checkpoint, State};
+use zoneward_ops::units::kind_name;
 use zoneward_ops::units::{show_path, utc_time};
 use zoneward_sectors::entry::{Kind, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, SectorId};
@@ -26,7 +27,6 @@ pub use crate::api::file_jobs::Pending;
 use crate::api::file_jobs::{Lane, run_job};
 use crate::api::names::unescaped;
 use crate::api::{Api, Problem};
-use crate::commands::browse::kind_name;
 
 /// Hits of one search.
 pub const HITS_MAX: usize = 200;

@@ -6,12 +6,12 @@ use utoipa::ToSchema;
 use zoneward_consensus::levels::Cause;
 use zoneward_consensus::model::{State, Target};
 use zoneward_ops::errors::typed;
+use zoneward_ops::status::{all_read, head_code};
 use zoneward_ops::troubles::{Kind, TroubleView, device_name};
 use zoneward_ops::units::utc_time;
 
 use crate::api::steps::{self, StepView};
 use crate::api::{Api, Problem, troubles};
-use crate::commands::status::{all_read, head_code};
 
 /// The zone's readiness for a loss. It has no secret.
 #[derive(Debug, Default, Serialize, ToSchema)]

@@ -7,13 +7,13 @@ use zoneward_actors::zone::Zone;
 use zoneward_ops::errors::Failure;
 
 use crate::cli::Global;
-use crate::commands::{home, node, open, serving};
+use crate::commands::{Purpose, home, node, open_for, serving};
 
 /// Takes no lock and opens no target. So a look keeps no backup out, and waits for no target that is away.
 pub(super) fn to_look(g: &Global) -> Result<Zone, Failure> {
     let dir = home(g)?;
     if g.with_owner_key || is_being_wiped(&dir) {
-        return open(g);
+        return open_for(g, Purpose::Read);
     }
     if let Some(client) = serving(g) {
         let (home, authority) = client.authority().map_err(node::client_failed)?;
@@ -24,7 +24,7 @@ pub(super) fn to_look(g: &Global) -> Result<Zone, Failure> {
         // The usual way corrects dates that are ahead, and explains each failure.
         other => {
             dropped("look at the zone without its lock", other);
-            open(g)
+            open_for(g, Purpose::Read)
         }
     }
 }
