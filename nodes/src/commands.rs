@@ -63,9 +63,6 @@ use crate::daemon::client::{Client, ClientError};
 use crate::daemon::presence::is_expected;
 use crate::output::Out;
 
-/// Help for a pattern that cannot be used.
-const PATTERNS: &str = "docs/excludes.md explains patterns; nothing was changed";
-
 /// The home: flag, environment, or the usual one.
 pub(crate) fn home(g: &Global) -> Result<PathBuf, Failure> {
     let none = || Failure::new(table::NO_HOME, "there is no home folder").help("give --home DIR or set ZONEWARD_HOME");

@@ -6,7 +6,8 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`sources`] | sources: their paths and patterns as a person gives them |
+//! | [`sources`] | adding, changing, allowing and removing sources; their paths and patterns as a person gives them |
+//! | [`schedules`] | schedules, and the conditions, audits and limits of scheduled work |
 //! | [`targets`] | targets: their names, addresses and tests. [`terms`] has their prices and quotas |
 //! | [`retention`] | changes to what a zone keeps |
 //! | [`backups`] | beginning, following and stopping the backups that daemons make |
@@ -40,6 +41,7 @@ pub mod notices;
 pub mod observations;
 pub mod ports;
 pub mod retention;
+pub mod schedules;
 pub mod sources;
 pub mod status;
 pub mod targets;

@@ -1,6 +1,29 @@
-//! Paths and patterns of sources as a person gives them, on the command line or through the API.
+//! Operations on sources, and the paths and patterns of sources as a person gives them.
 
+mod add;
+mod change;
+pub mod consent;
 pub mod devices;
 pub mod paths;
 pub mod patterns;
+mod settings;
 pub mod typed_patterns;
+
+use zoneward_consensus::model::{Source, State};
+use zoneward_sectors::ids::SourceId;
+
+pub use self::add::{AddSource, IfKnown, Readers, SharedPath, add};
+pub use self::change::{Change, ChangeSource, Note, change, forget_older_keys, hand_over, remove, undo};
+pub use self::settings::{PatternChange, ReadChange, Settings};
+use crate::errors::{Failure, table};
+
+/// The failure for a path or id that means no source.
+pub fn no_source(shown: &str) -> Failure {
+    Failure::new(table::NO_SUCH_SOURCE, format!("{shown} is not a source"))
+        .help("zoneward source ls lists them; zoneward find PATTERN looks for files")
+        .missing("no source has this id")
+}
+
+fn known(state: &State, id: SourceId) -> Result<&Source, Failure> {
+    state.sources.get(&id).ok_or_else(|| no_source(&id.to_string()))
+}

@@ -124,7 +124,7 @@ pub async fn metrics(api: web::Data<Api>) -> HttpResult {
         steps: api.node.board.report(),
         levels,
         troubles,
-        stands: super::schedules::stands(&state, &reports),
+        stands: zoneward_ops::schedules::stands(&state, Some(&reports)),
         outlooks,
         now_ms,
     };

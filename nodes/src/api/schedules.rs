@@ -1,29 +1,25 @@
 //! When the zone backs itself up, and what it may use meanwhile: schedules, conditions, limits by the hour.
 
-use std::collections::BTreeMap;
-
 use actix_web::http::StatusCode;
 use actix_web::http::header::IF_MATCH;
 use actix_web::{HttpRequest, delete, get, put, web};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::node::engine::calendar::{self, Stands};
-use zoneward_actors::node::engine::turns::fit_of;
+use zoneward_actors::node::engine::calendar::Stands;
 use zoneward_consensus::audits::Audits;
-use zoneward_consensus::command::Command;
 use zoneward_consensus::edit_check;
-use zoneward_consensus::limits::LIMITS_MAX;
 use zoneward_consensus::model::{CheckpointKind, State};
 use zoneward_consensus::policy::{Conditions, Limit, Schedule};
-use zoneward_consensus::turns::{Fit, OFF_MS};
+use zoneward_ops::schedules::limits::{NewLimit, SetLimits};
+use zoneward_ops::schedules::{self as ops, settings};
 use zoneward_ops::units::utc_time;
 use zoneward_ops::window::show_window;
 
 use super::actions::backups::Kind;
-use super::actions::schedules::{NewSchedule, window};
+use super::actions::schedules::NewSchedule;
 use super::actions::{self, Basis};
-use super::changes::change;
+use super::asker::of_token;
+use super::changes::operate;
 use super::names::segment;
 use super::page::{List, Look, Page};
 use super::{Api, HttpResult, Problem, Reports, reply};
@@ -122,29 +118,14 @@ pub struct LimitView {
     pub cpu_percent: Option<u8>,
 }
 
-/// How all schedules stand now.
-pub fn stands(state: &State, reports: &Reports) -> BTreeMap<String, Stands> {
-    let able = reports.iter().filter(|(id, _)| fit_of(state, reports, **id, OFF_MS) == Fit::Able);
-    calendar::look(state, now_ms(), &able.map(|(id, r)| (*id, r.machine_load)).collect())
-}
-
 /// All schedules, by name.
 pub fn all(state: &State, reports: &Reports) -> Vec<ScheduleView> {
-    let stands = stands(state, reports);
+    let stands = ops::stands(state, Some(reports));
     state.policy.schedules.iter().map(|(name, s)| view(name, s, stands.get(name))).collect()
 }
 
 pub fn view(name: &str, s: &Schedule, stands: Option<&Stands>) -> ScheduleView {
-    let (state, at, why) = match stands {
-        Some(Stands::Paused) | None => ("paused", None, None),
-        Some(Stands::Next(at)) => ("next", Some(*at), None),
-        Some(Stands::Waits(at, wait)) => {
-            let word = serde_json::to_value(wait).ok().and_then(|v| v.as_str().map(str::to_owned));
-            ("waits", Some(*at), word)
-        }
-        Some(Stands::Begins(_)) => ("begins", None, None),
-        Some(Stands::Unreadable(why)) => ("unreadable", None, Some(why.clone())),
-    };
+    let (state, at, why) = ops::state_fields(stands);
     ScheduleView {
         name: name.into(),
         cron: s.cron.clone(),
@@ -172,7 +153,7 @@ pub fn view(name: &str, s: &Schedule, stands: Option<&Stands>) -> ScheduleView {
 #[get("/api/v1/schedules")]
 pub async fn schedules(api: web::Data<Api>, req: HttpRequest, q: web::Query<Page>) -> HttpResult {
     let (state, reports) = (api.view(q.min_revision).await?, api.reports().await?);
-    let stands = stands(&state, &reports);
+    let stands = ops::stands(&state, Some(&reports));
     let all = &state.policy.schedules;
     let (names, next) = q.of(|after: Option<String>| {
         all.keys().filter(move |n| after.as_ref().is_none_or(|a| *n > a)).map(|n| (n.clone(), n))
@@ -196,7 +177,7 @@ pub async fn schedule(
 
 fn show(req: &HttpRequest, state: &State, reports: &Reports, name: &str, status: StatusCode) -> HttpResult {
     let s = known(state, name)?;
-    let view = view(name, s, stands(state, reports).get(name));
+    let view = view(name, s, ops::stands(state, Some(reports)).get(name));
     let location = (status == StatusCode::CREATED).then(|| format!("/api/v1/schedules/{}", segment(name)));
     reply::with_status(req, status, state.revision, Some(&edit_check::of_schedule(name, Some(s))), &view, location)
 }
@@ -219,7 +200,7 @@ pub async fn put_schedule(
     let name = path.into_inner();
     let is_known = api.now().policy.schedules.contains_key(&name);
     let basis = (is_known || req.headers().contains_key(IF_MATCH)).then_some(Basis::IfMatch(&req));
-    let state = actions::schedules::put(&api, &name, basis, body.into_inner()).await?;
+    let state = actions::schedules::put(&api, of_token(&api, &req), &name, basis, body.into_inner()).await?;
     let status = if is_known { StatusCode::OK } else { StatusCode::CREATED };
     show(&req, &state, &api.reports().await?, &name, status)
 }
@@ -234,8 +215,8 @@ pub async fn remove_schedule(api: web::Data<Api>, req: HttpRequest, path: web::P
     let name = path.into_inner();
     let digest = edit_check::of_schedule(&name, Some(known(&state, &name)?));
     reply::if_match(&req, &digest)?;
-    let state = change(&api, digest, Command::RemoveSchedule { name }).await?;
-    Ok(reply::gone(state.revision))
+    operate(&api, of_token(&api, &req), move |cx| ops::remove(cx, &name, Some(digest))).await?;
+    Ok(reply::gone(api.now().revision))
 }
 
 /// When scheduled work is left alone, and what counts as idle.
@@ -263,14 +244,9 @@ pub async fn set_conditions(api: web::Data<Api>, req: HttpRequest, body: web::Js
     let digest = edit_check::of_conditions(&state.policy.conditions);
     reply::if_match(&req, &digest)?;
     let ConditionsView { on_battery, on_metered, idle_load_percent, idle_io_percent } = body.into_inner();
-    for (pointer, percent) in [("/idle_load_percent", idle_load_percent), ("/idle_io_percent", idle_io_percent)] {
-        if percent > 100 {
-            return Err(Problem::value(pointer, "0 … 100"));
-        }
-    }
     let wanted = Conditions { on_battery, on_metered, idle_load_percent, idle_io_percent };
-    let state = change(&api, digest, Command::SetConditions { conditions: wanted }).await?;
-    show_conditions(&req, &state)
+    operate(&api, of_token(&api, &req), move |cx| settings::set_conditions(cx, wanted, Some(digest))).await?;
+    show_conditions(&req, &api.now())
 }
 
 /// How stored copies are looked after.
@@ -308,14 +284,8 @@ pub async fn set_audits(api: web::Data<Api>, req: HttpRequest, body: web::Json<A
         paid_read_s: v.s3_read_seconds,
         silence_s: v.silence_seconds,
     };
-    if !wanted.is_valid() {
-        return Err(Problem::value(
-            "/every_seconds",
-            "must be above 0, and no longer than the times for full reads unless those are 0; no time may exceed ten years",
-        ));
-    }
-    let state = change(&api, digest, Command::SetAudits { audits: wanted }).await?;
-    show_audits(&req, &state)
+    operate(&api, of_token(&api, &req), move |cx| settings::set_audits(cx, wanted, Some(digest))).await?;
+    show_audits(&req, &api.now())
 }
 
 /// What work may use in some hours of the day.
@@ -346,20 +316,12 @@ pub async fn set_limits(api: web::Data<Api>, req: HttpRequest, body: web::Json<L
     let state = api.view(None).await?;
     let digest = edit_check::of_limits(&state.policy.limits);
     reply::if_match(&req, &digest)?;
-    if body.limits.len() > LIMITS_MAX {
-        return Err(Problem::value("/limits", format!("at most {LIMITS_MAX}")));
-    }
-    let mut all = Vec::new();
-    for (i, l) in body.limits.iter().enumerate() {
-        if l.upload_bytes_per_second == Some(0) {
-            return Err(Problem::value(&format!("/limits/{i}/upload_bytes_per_second"), "1 or more, or null"));
-        }
-        if l.cpu_percent.is_some_and(|p| !(1..=100).contains(&p)) {
-            return Err(Problem::value(&format!("/limits/{i}/cpu_percent"), "1 … 100, or null"));
-        }
-        let window = window(&l.window, &format!("/limits/{i}/window"))?;
-        all.push(Limit { window, upload_bytes_s: l.upload_bytes_per_second, cpu_percent: l.cpu_percent });
-    }
-    let state = change(&api, digest, Command::SetLimits { limits: all }).await?;
-    show_limits(&req, &state)
+    let limit = |l: LimitView| NewLimit {
+        window: l.window,
+        upload_bytes_s: l.upload_bytes_per_second,
+        cpu_percent: l.cpu_percent,
+    };
+    let request = SetLimits::All(body.into_inner().limits.into_iter().map(limit).collect());
+    operate(&api, of_token(&api, &req), move |cx| ops::limits::set(cx, &request, Some(digest))).await?;
+    show_limits(&req, &api.now())
 }

@@ -64,7 +64,7 @@ pub async fn change_source(
     responses((status = 204, description = "It is no longer backed up")))]
 #[delete("/api/v1/sources/{id}")]
 pub async fn remove_source(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
-    Ok(reply::gone(actions::sources::remove(&api, &path, Basis::IfMatch(&req)).await?.revision))
+    Ok(reply::gone(actions::sources::remove(&api, of_token(&api, &req), &path, Basis::IfMatch(&req)).await?.revision))
 }
 
 /// Whether the answering node may read a source.
@@ -82,7 +82,7 @@ pub async fn source_allowed(api: web::Data<Api>, path: web::Path<String>) -> Htt
 #[post("/api/v1/sources/{id}/allow")]
 pub async fn allow_source(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
     need_setup(&api, &req).await?;
-    actions::sources::allow(&api, &path, Basis::IfMatch(&req)).await?;
+    actions::sources::allow(&api, of_token(&api, &req), &path, Basis::IfMatch(&req)).await?;
     reply::of_now(&queries::setup::allowed(&api, &path).await?)
 }
 

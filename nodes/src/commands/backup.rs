@@ -17,11 +17,12 @@ use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Sta
 use zoneward_consensus::turns::{Fit, How, hindrance};
 use zoneward_ops::backups::{self, Waiting};
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::sources::Change;
 use zoneward_sectors::glob::parse_patterns_file;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
 use super::context;
-use super::source::{self, Remembered};
+use super::source;
 use super::{open, threads};
 use crate::cli::{BackupArgs, Global, ReadingArgs, RuleArgs, SourceArgs};
 use crate::output::Out;
@@ -48,7 +49,7 @@ fn rules(a: &BackupArgs) -> Result<RuleArgs, Failure> {
         let text = zoneward_sectors::text::decode(&bytes).map_err(|e| fail(e.to_string()))?;
         all.exclude.extend(parse_patterns_file(&text).map_err(|e| fail(e.to_string()))?);
     }
-    source::check(&all)?;
+    source::patterns(&all).check()?;
     Ok(all)
 }
 
@@ -69,7 +70,12 @@ pub(super) struct Made {
 }
 
 /// The sources to back up. Those that are named are put into `remembered`.
-fn chosen_sources(zone: &mut Zone, a: &BackupArgs, remembered: &mut Vec<Remembered>) -> Result<Chosen, Failure> {
+fn chosen_sources(
+    g: &Global,
+    zone: &mut Zone,
+    a: &BackupArgs,
+    remembered: &mut Vec<Change>,
+) -> Result<Chosen, Failure> {
     let rules = rules(a)?;
     let (mut ids, mut missing) = (Vec::new(), Vec::new());
     for path in &a.paths {
@@ -84,7 +90,7 @@ fn chosen_sources(zone: &mut Zone, a: &BackupArgs, remembered: &mut Vec<Remember
             zone_readable: false,
             reading: ReadingArgs::default(),
         };
-        let r = match source::remember(zone, &args, a.dry_run) {
+        let r = match source::remember(g, zone, &args, a.dry_run) {
             Ok(r) => r,
             Err(e) if source::UNREADABLE.contains(&e.code) && a.paths.len() > 1 => {
                 missing.push(e);
@@ -92,10 +98,10 @@ fn chosen_sources(zone: &mut Zone, a: &BackupArgs, remembered: &mut Vec<Remember
             }
             Err(e) => return Err(e),
         };
-        if !ids.contains(&r.id) {
-            ids.push(r.id);
+        if !ids.contains(&r.source.id) {
+            ids.push(r.source.id);
         }
-        source::tell_patterns(zone, &r, a.dry_run);
+        source::tell_patterns(&r, a.dry_run);
         remembered.push(r);
     }
     let mut waiting = Vec::new();
@@ -164,7 +170,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     let (last_seq, mut remembered) = (zone.state().next_seq, Vec::new());
     let cut: Vec<CheckpointId> = zone.state().running_all().iter().map(|c| c.id).collect();
     let mut asked = Vec::new();
-    let done = chosen_sources(&mut zone, a, &mut remembered).and_then(|Chosen { sources, missing, waiting }| {
+    let done = chosen_sources(g, &mut zone, a, &mut remembered).and_then(|Chosen { sources, missing, waiting }| {
         missing.iter().for_each(|f| out.warn(format!("{}: the other paths are backed up", f.what)));
         asked.clone_from(&sources);
         let request = BackupRequest {
@@ -206,7 +212,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
         Ok(made) => super::forget::add_tags(out, &mut zone, &made.checkpoints, &a.tag).map(|()| made.code),
         Err(e) => Err(e),
     };
-    let back = source::put_back(&mut zone, remembered, |c| !a.dry_run && (is_new(c) || is_resumed(c)));
+    let back = source::put_back(g, &mut zone, remembered, |c| !a.dry_run && (is_new(c) || is_resumed(c)));
     if !a.dry_run {
         super::prune::after_backup(g, out, &mut zone, done.as_ref().err());
     }

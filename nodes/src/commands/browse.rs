@@ -14,6 +14,7 @@ use zoneward_consensus::devices::bare;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, TaskState};
 use zoneward_consensus::retention_rules::grace_is_over;
 use zoneward_ops::errors::{Failure, exit, table, typed};
+use zoneward_ops::sources::patterns;
 use zoneward_ops::units::{bytes, kind_name, local_time, plural, show_path, utc_time};
 use zoneward_sectors::entry::Kind;
 use zoneward_sectors::glob::Excludes;
@@ -24,7 +25,7 @@ use self::open::to_look;
 pub use self::versions::versions;
 use super::source::find_source_ever;
 use super::stored_names::{Listed, Spot, meant, other_name, patterns};
-use super::{PATTERNS, Purpose, open_for, threads};
+use super::{Purpose, open_for, threads};
 use crate::cli::{CatArgs, CheckpointsArgs, FindArgs, Global, LsArgs};
 use crate::output::Out;
 
@@ -200,8 +201,9 @@ pub fn ls(g: &Global, out: Out, a: &LsArgs) -> Result<i32, Failure> {
 
 pub fn find(g: &Global, out: Out, a: &FindArgs) -> Result<i32, Failure> {
     let zone = to_look(g)?;
-    let rules = Excludes::new(&patterns(&zone, std::slice::from_ref(&a.pattern)), false)
-        .map_err(|e| Failure::new(table::BAD_PATTERN, "the pattern is wrong").why(e.to_string()).help(PATTERNS))?;
+    let rules = Excludes::new(&patterns(&zone, std::slice::from_ref(&a.pattern)), false).map_err(|e| {
+        Failure::new(table::BAD_PATTERN, "the pattern is wrong").why(e.to_string()).help(patterns::HELP)
+    })?;
     let chosen: Vec<(CheckpointId, u64)> = match &a.checkpoint {
         Some(text) => zone.state().find_checkpoint(text).map(|c| vec![(c.id, c.seq)])?,
         None => zone.state().complete().iter().map(|c| (c.id, c.seq)).collect(),

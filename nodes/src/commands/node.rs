@@ -296,7 +296,7 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
             );
             out.say(format!("node {name} ({:.8}) belongs to the zone now", node.to_string()));
             zone.refresh();
-            lost.map_or(Ok(()), |lost| leave::move_sources(&mut zone, out, lost, node))?;
+            lost.map_or(Ok(()), |lost| leave::move_sources(g, &mut zone, out, lost, node))?;
             Ok(0)
         }
         Err(f) => {

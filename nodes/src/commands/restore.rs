@@ -22,6 +22,7 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::{bare, split};
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::sources::devices::listed;
+use zoneward_ops::sources::patterns;
 use zoneward_ops::units::{bytes, duration, plural, show_path};
 use zoneward_ops::words::next;
 use zoneward_sectors::entry::Kind;
@@ -33,14 +34,14 @@ use zoneward_sectors::restore::{Progress, RestoreError, RestoreReport};
 use zoneward_targets::Url;
 
 use super::stored_names::{Spot, meant, name, one_name, patterns};
-use super::{PATTERNS, Purpose, absolute, damage, open_for, threads};
+use super::{Purpose, absolute, damage, open_for, threads};
 use crate::cli::{Global, OverwriteWhen, RestoreArgs};
 use crate::output::Out;
 use crate::progress::{Display, Meter};
 
 fn globs(patterns: &[String]) -> Result<Excludes, Failure> {
     Excludes::new(patterns, false)
-        .map_err(|e| Failure::new(table::BAD_PATTERN, "a pattern is wrong").why(e.to_string()).help(PATTERNS))
+        .map_err(|e| Failure::new(table::BAD_PATTERN, "a pattern is wrong").why(e.to_string()).help(patterns::HELP))
 }
 
 /// The files to restore, by name.
@@ -164,7 +165,7 @@ fn restore_from(g: &Global, out: Out, zone: &Zone, a: &RestoreArgs) -> Result<i3
     let total = run(g, zone, &request)?;
     if !a.include.is_empty() && total.files + total.dirs + total.others + total.failed_count == 0 {
         let text = format!("nothing in checkpoint {} matches these patterns", spot.text);
-        return Err(Failure::new(table::NO_SUCH_PATH, text).help(PATTERNS));
+        return Err(Failure::new(table::NO_SUCH_PATH, text).help(patterns::HELP));
     }
     let code = tell(out, &total, to.as_deref(), started.elapsed().as_secs_f64());
     if total.no_room && a.overwrite != Some(OverwriteWhen::Always) {

@@ -160,7 +160,9 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
     if let Some(code) = head_code(state) {
         out.push(format!("head {code}  (write it down: with it, recover --head refuses an older state)"));
     }
-    for (name, stands) in schedule::stands(state, served).into_iter().filter(|_| served.is_some()) {
+    for (name, stands) in
+        zoneward_ops::schedules::stands(state, served.map(|s| &s.reports)).into_iter().filter(|_| served.is_some())
+    {
         out.push(format!("schedule {name}: {}", schedule::text(&stands)));
     }
     let (copies, stored) = stored(state);

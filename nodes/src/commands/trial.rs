@@ -100,7 +100,7 @@ fn run(g: &Global, out: Out, zone: &mut Zone, source: &Path, restored: &Path) ->
         zone_readable: false,
         reading: Default::default(),
     };
-    let id = super::source::remember(zone, &args, false)?.id;
+    let id = super::source::remember(g, zone, &args, false)?.source.id;
     let request = BackupRequest {
         sources: vec![id],
         kind: CheckpointKind::Incremental,

@@ -4,6 +4,7 @@
 //! Paths and ids differ between the zones, so requests and states name them by the placeholders of [`Side::names`].
 
 mod schedules;
+mod sources;
 
 use std::path::{Path, PathBuf};
 use std::process::Output;

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use zoneward_actors::zone::errors::ZoneError;
+use zoneward_actors::zone::errors::{CommandError, ZoneError};
+use zoneward_consensus::{Refusal, RefusalCode};
 
 use super::Failure;
 
@@ -32,6 +33,20 @@ pub enum Fault {
 }
 
 impl Failure {
+    /// The zone's own refusal of a value, for an operation that checks the value first in order to name its field.
+    pub(crate) fn out_of_range(subject: &'static str) -> Self {
+        let refusal = Refusal::Range(subject);
+        ZoneError::from(CommandError::Refused { code: refusal.code(), text: refusal.to_string() }).into()
+    }
+
+    /// The kind of refusal, if the zone refused a command.
+    pub(crate) fn refusal(&self) -> Option<RefusalCode> {
+        match self.fault.as_deref()? {
+            Fault::Zone(e) => e.refusal(),
+            _ => None,
+        }
+    }
+
     /// Marks the failure as [`Fault::Value`].
     pub fn at(self, field: impl Into<String>, detail: impl Into<String>) -> Self {
         self.with_fault(Fault::Value(Field { name: field.into(), detail: detail.into() }))

@@ -42,7 +42,7 @@ impl From<Ambiguous> for Failure {
 
 /// The step needed before a source is added, or gets other readers.
 #[derive(Debug)]
-pub enum Before {
+pub(super) enum Before {
     Nothing,
     /// The zone rises to the level that keeps devices apart.
     Raise,
@@ -51,13 +51,13 @@ pub enum Before {
 }
 
 /// The command for [`Before::Raise`].
-pub fn raise() -> Command {
+pub(super) fn raise() -> Command {
     Command::SeparateDevices { former_nodes: Vec::new() }
 }
 
 /// Checks a source against those of other devices. `obstacle` tells why the zone cannot rise, and is asked only if it
 /// has to.
-pub fn before_put(
+pub(super) fn before_put(
     state: &State,
     source: &Source,
     obstacle: impl FnOnce() -> Option<String>,

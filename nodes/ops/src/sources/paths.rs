@@ -19,7 +19,7 @@ use crate::errors::{Failure, table};
 
 /// The path under which a source is kept, and what a person should know of that. Links above it are followed now, and its own at
 /// each backup, unless others could change it.
-pub fn kept(state: &State, me: NodeId, path: &Path) -> Result<(PathBuf, Option<String>), Failure> {
+pub(super) fn kept(state: &State, me: NodeId, path: &Path) -> Result<(PathBuf, Option<String>), Failure> {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     refuse_silent(&absolute, &|_| true, true, &crate::interrupt::stop()).map_err(ZoneError::from)?;
     let real = std::fs::canonicalize(path).map_err(|e| {

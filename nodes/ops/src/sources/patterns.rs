@@ -9,6 +9,8 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::glob::PatternError;
 use zoneward_sectors::ids::NodeId;
 
+/// Help for a pattern that cannot be used.
+pub const HELP: &str = "docs/excludes.md explains patterns; nothing was changed";
 /// Characters that mean more than themselves.
 const SPECIAL: [char; 4] = ['*', '?', '[', '\\'];
 /// Links on one way; the kernel follows as many.

@@ -5,22 +5,15 @@ use std::sync::Arc;
 use actix_web::web;
 use serde::Deserialize;
 use utoipa::ToSchema;
-use zoneward_actors::clock::now_ms;
-use zoneward_actors::node::engine::calendar;
-use zoneward_consensus::command::Command;
 use zoneward_consensus::edit_check;
-use zoneward_consensus::limits::NAME_LEN_MAX;
 use zoneward_consensus::model::State;
-use zoneward_consensus::policy::{Schedule, Window};
-use zoneward_ops::window::parse_window;
+use zoneward_ops::Asker;
+use zoneward_ops::schedules::{self, SetSchedule};
 
 use super::Basis;
 use crate::api::actions::backups::Kind;
-use crate::api::changes::change;
+use crate::api::changes::operate;
 use crate::api::{Api, Problem};
-
-/// Minutes that a schedule waits for idle nodes at most: a week.
-const IDLE_WAIT_MAX: u32 = 7 * 24 * 60;
 
 /// A schedule as it is to be: what is not named is as for a new one.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -47,13 +40,12 @@ pub struct NewSchedule {
 /// Puts a schedule in the place of the one that was seen. Without a `basis` it must be new.
 pub async fn put(
     api: &web::Data<Api>,
+    by: Asker,
     name: &str,
     basis: Option<Basis<'_>>,
     new: NewSchedule,
 ) -> Result<Arc<State>, Problem> {
-    if name.len() > NAME_LEN_MAX || name.chars().any(char::is_control) {
-        return Err(Problem::value("name", format!("at most {NAME_LEN_MAX} bytes without control characters")));
-    }
+    schedules::check_name(name).map_err(|e| Problem::of_failure(api, e))?;
     let state = api.now();
     let old = state.policy.schedules.get(name);
     let seen = match (old, basis) {
@@ -61,38 +53,20 @@ pub async fn put(
         (None, None) => edit_check::of_schedule(name, None),
         _ => return Err(Problem::stale()),
     };
-    change(api, seen, Command::PutSchedule { name: name.to_owned(), schedule: wanted(&state, new)? }).await
-}
-
-fn wanted(state: &State, new: NewSchedule) -> Result<Schedule, Problem> {
-    calendar::parse(&new.cron, None).map_err(|why| Problem::value("/cron", why))?;
-    calendar::parse(&new.cron, new.time_zone.as_deref()).map_err(|why| Problem::value("/time_zone", why))?;
-    let window = new.window.as_deref().map(|t| window(t, "/window")).transpose()?;
-    if new.idle_wait_minutes > IDLE_WAIT_MAX {
-        return Err(Problem::value("/idle_wait_minutes", format!("0 … {IDLE_WAIT_MAX}")));
-    }
-    let mut sources = Vec::new();
-    for (i, text) in new.sources.iter().enumerate() {
-        let found = text.parse().ok().filter(|id| state.sources.contains_key(id));
-        sources.push(found.ok_or_else(|| Problem::value(&format!("/sources/{i}"), "no source has this id"))?);
-    }
-    let wanted = Schedule {
-        cron: new.cron,
-        time_zone: new.time_zone,
-        window,
-        sources,
-        checkpoint_kind: new.kind.into(),
-        idle_wait_min: new.idle_wait_minutes,
-        paused: new.paused,
-        since_ms: 0,
-        begun_ms: 0,
+    let id = |(i, text): (usize, &String)| {
+        text.parse().map_err(|_| Problem::value(&format!("/sources/{i}"), "no source has this id"))
     };
-    if !calendar::meets_window(&wanted, now_ms()) {
-        return Err(Problem::value("/window", "the time of /cron never falls in this window"));
-    }
-    Ok(wanted)
-}
-
-pub fn window(text: &str, pointer: &str) -> Result<Window, Problem> {
-    parse_window(text).map_err(|_| Problem::value(pointer, "a window of the day, as in 22:00-06:00"))
+    let request = SetSchedule {
+        name: name.to_owned(),
+        cron: Some(new.cron),
+        time_zone: Some(new.time_zone),
+        window: Some(new.window),
+        sources: Some(new.sources.iter().enumerate().map(id).collect::<Result<_, _>>()?),
+        kind: Some(new.kind.into()),
+        idle_wait_min: Some(new.idle_wait_minutes),
+        paused: Some(new.paused),
+        seen: Some(seen),
+    };
+    operate(api, by, |cx| schedules::set(cx, request)).await?;
+    Ok(api.now())
 }

@@ -15,6 +15,7 @@ use zoneward_consensus::model::{Source, Standing, State};
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::nodes;
 use zoneward_ops::sources::devices::restore_step;
+use zoneward_ops::sources::hand_over;
 use zoneward_ops::status::Status;
 use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::NodeId;
@@ -24,6 +25,7 @@ use super::{LOOK_MS, SILENT_MS, client_failed, need_daemon, show};
 use crate::cli::Global;
 use crate::commands::context;
 use crate::commands::keys::Unlocked;
+use crate::commands::operate;
 use crate::commands::{node_by_name, open, serving};
 use crate::daemon::client::Client;
 use crate::daemon::local::MandatesWanted;
@@ -317,7 +319,7 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
     if keep {
         nodes::refuse_witness(zone.state(), old_id)?;
     }
-    move_sources(&mut zone, out, old_id, new_id)?;
+    move_sources(g, &mut zone, out, old_id, new_id)?;
     if !zone.state().nodes.contains_key(&old_id) {
         show(out, &zone, serving(g).and_then(|client| client.status().ok()).as_ref());
         return Ok(0);
@@ -369,7 +371,7 @@ pub(super) fn lost_device(state: &State, name: &str) -> Result<NodeId, Failure> 
 }
 
 /// Gives a device's sources to another one. Where that has a source of its own, the old one's stay under its name.
-pub(super) fn move_sources(zone: &mut Zone, out: Out, old: NodeId, new: NodeId) -> Result<(), Failure> {
+pub(super) fn move_sources(g: &Global, zone: &mut Zone, out: Out, old: NodeId, new: NodeId) -> Result<(), Failure> {
     let sources: Vec<Source> = zone.state().sources.values().filter(|s| s.nodes.contains(&old)).cloned().collect();
     let own: Vec<Source> = zone.state().sources.values().filter(|s| s.is_on(new)).cloned().collect();
     let label = zone.state().label(new);
@@ -384,15 +386,10 @@ pub(super) fn move_sources(zone: &mut Zone, out: Out, old: NodeId, new: NodeId) 
             ));
             continue;
         }
-        let (before, mut source) = (source, source.clone());
-        source.nodes.retain(|n| *n != old && *n != new && zone.state().device_name(*n).is_some());
-        source.nodes.push(new);
-        source.nodes.sort();
+        let (before, source) = (source, operate(g, zone, |cx| hand_over(cx, source.id, old, new))?);
         out.say(format!("{} is read by {label} from now on", show_path(&source.path)));
         crate::commands::source::tell_readers(zone, out, &source, Some(before));
-        let step = restore_step(zone.state(), &source, &before.nodes);
-        zone.propose(Command::PutSource { source })?;
-        if let Some(step) = step {
+        if let Some(step) = restore_step(zone.state(), &source, &before.nodes) {
             out.say(step);
         }
     }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -10,26 +9,21 @@ use zoneward_actors::copies::copy_sector::CopyProgress;
 use zoneward_actors::health::identify::identify_all;
 use zoneward_actors::work::foreground::forget_keys;
 use zoneward_actors::zone::Zone;
-use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
-use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::units::show_path;
+use zoneward_ops::errors::Failure;
+use zoneward_ops::sources::forget_older_keys;
 use zoneward_sectors::ids::{SectorId, SourceId};
 
 use super::find_source;
 use crate::cli::Global;
+use crate::commands::operate;
 use crate::output::Out;
 use crate::progress::{Display, Meter};
 
 /// Has the zone forget the keys of what was stored before the source was write-only.
 pub(super) fn forget_older(g: &Global, out: Out, zone: &mut Zone, text: &OsStr) -> Result<String, Failure> {
     let id = find_source(zone, text)?;
-    if !zone.state().sources.get(&id).is_some_and(|s| s.write_only) {
-        return Err(Failure::new(table::NOT_WRITE_ONLY, format!("{} is not write-only", show_path(text.as_bytes())))
-            .why("the zone could still read its later backups")
-            .help("first: zoneward source set PATH --write-only"));
-    }
-    zone.propose(Command::SetWriteOnly { source: id, write_only: true, older: true })?;
+    operate(g, zone, |cx| forget_older_keys(cx, id))?;
     if !zone.has_workers() {
         identify(g, out, zone)?;
     }

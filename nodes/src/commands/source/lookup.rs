@@ -7,8 +7,8 @@ use std::path::Path;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::devices::Ambiguous;
 use zoneward_consensus::model::Source;
-use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::sources::paths;
+use zoneward_ops::errors::Failure;
+use zoneward_ops::sources::{self, paths};
 use zoneward_ops::units::show_path;
 use zoneward_sectors::ids::SourceId;
 
@@ -50,6 +50,5 @@ fn is_id(text: &OsStr, id: SourceId) -> bool {
 }
 
 fn no_source(text: &OsStr) -> Failure {
-    Failure::new(table::NO_SUCH_SOURCE, format!("{} is not a source", show_path(text.as_bytes())))
-        .help("zoneward source ls lists them; zoneward find PATTERN looks for files")
+    sources::no_source(&show_path(text.as_bytes()))
 }

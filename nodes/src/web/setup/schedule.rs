@@ -3,6 +3,7 @@
 use actix_web::web::Data;
 use actix_web::{get, post};
 use maud::{Markup, html};
+use zoneward_ops::Asker;
 
 use super::retry::{Retry, with_stored};
 use super::up;
@@ -99,7 +100,7 @@ pub async fn save(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     let saved = async {
         let old = queries::setup::setup(&api).await?.schedules.into_iter().find(|s| s.name == schedule);
         let basis = (!seen.is_empty()).then_some(Basis::Form(&seen));
-        actions::schedules::put(&api, &schedule, basis, typed(&fields, old)?).await
+        actions::schedules::put(&api, Asker::Browser, &schedule, basis, typed(&fields, old)?).await
     };
     match saved.await {
         Ok(_) => Ok(v.redirect("setup#schedules")),

@@ -57,7 +57,7 @@ pub async fn save(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) ->
 
 #[post("/sources/{id}/allow")]
 pub async fn allow(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> Answer {
-    match actions::sources::allow(&api, &id, Basis::Form(&fields.text("seen"))).await {
+    match actions::sources::allow(&api, Asker::Browser, &id, Basis::Form(&fields.text("seen"))).await {
         Ok(()) => Ok(v.redirect(format!("sources/{id}"))),
         Err(problem) => draw(&api, &v, &id, Retry::of(fields, problem)).await,
     }
@@ -65,7 +65,7 @@ pub async fn allow(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -
 
 #[post("/sources/{id}/remove")]
 pub async fn remove(api: Data<Api>, v: Visit, id: Path<String>, fields: Fields) -> Answer {
-    match actions::sources::remove(&api, &id, Basis::Form(&fields.text("seen"))).await {
+    match actions::sources::remove(&api, Asker::Browser, &id, Basis::Form(&fields.text("seen"))).await {
         Ok(_) => Ok(v.redirect("setup")),
         Err(problem) => draw(&api, &v, &id, Retry::of(fields, problem)).await,
     }

@@ -1,0 +1,195 @@
+//! Operations on schedules, and on the settings that all scheduled work follows.
+
+pub mod limits;
+pub mod settings;
+
+use std::collections::BTreeMap;
+
+use zoneward_actors::clock::now_ms;
+use zoneward_actors::node::NodeReport;
+use zoneward_actors::node::engine::calendar::{self, Stands};
+use zoneward_actors::node::engine::turns::fit_of;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::limits::NAME_LEN_MAX;
+use zoneward_consensus::model::{CheckpointKind, State};
+use zoneward_consensus::policy::{Schedule, Window};
+use zoneward_consensus::turns::{Fit, OFF_MS};
+use zoneward_sectors::ids::{Digest, NodeId, SourceId};
+
+use crate::errors::{Failure, table, typed};
+use crate::units::show_path;
+use crate::window::{parse_window, show_window};
+use crate::{Context, Outcome};
+
+/// Minutes that a schedule waits for idle nodes at most: a week.
+const IDLE_WAIT_MAX: u32 = 7 * 24 * 60;
+
+/// A new schedule, or changes to one. A field that is `None` stays as it is, or gets the default.
+#[derive(Debug)]
+pub struct SetSchedule {
+    pub name: String,
+    pub cron: Option<String>,
+    /// `Some(None)`: that of the leading node.
+    pub time_zone: Option<Option<String>>,
+    /// As in `22:00-06:00`. `Some(None)`: any hour.
+    pub window: Option<Option<String>>,
+    /// An empty list means all sources, also later ones.
+    pub sources: Option<Vec<SourceId>>,
+    pub kind: Option<CheckpointKind>,
+    pub idle_wait_min: Option<u32>,
+    pub paused: Option<bool>,
+    /// The settings that the change is based on. The zone refuses the change if they differ by then.
+    pub seen: Option<Digest>,
+}
+
+/// Adds or changes a schedule. Returns the schedule as it was before.
+pub fn set(cx: &Context, request: SetSchedule) -> Result<Outcome<Option<Schedule>>, Failure> {
+    let (name, seen) = (request.name.clone(), request.seen);
+    check_name(&name)?;
+    let state = cx.state();
+    let old = state.policy.schedules.get(&name).cloned();
+    let stays_paused = request.paused.is_none() && old.as_ref().is_some_and(|s| s.paused);
+    let schedule = changed(&state, old.clone().unwrap_or_else(nightly), request)?;
+    let state = cx.propose_if(seen, Command::PutSchedule { name: name.clone(), schedule })?;
+    let mut warnings = old.as_ref().map(|old| dropped_sources(&state, &name, old)).unwrap_or_default();
+    if stays_paused {
+        warnings.push(format!("schedule {name} is still paused: zoneward schedule set {} --resume", typed(&name)));
+    }
+    Ok(Outcome::with_warnings(old, warnings))
+}
+
+/// Removes a schedule. Its checkpoints stay.
+pub fn remove(cx: &Context, name: &str, seen: Option<Digest>) -> Result<Outcome<()>, Failure> {
+    let old = known(&cx.state(), name)?.clone();
+    let state = cx.propose_if(seen, Command::RemoveSchedule { name: name.to_owned() })?;
+    Ok(Outcome::with_warnings((), dropped_sources(&state, name, &old)))
+}
+
+fn known<'a>(state: &'a State, name: &str) -> Result<&'a Schedule, Failure> {
+    state.policy.schedules.get(name).ok_or_else(|| {
+        Failure::new(table::NO_SUCH_SCHEDULE, format!("no schedule is called {name:?}"))
+            .help("zoneward schedule ls lists them")
+            .missing("no schedule has this name")
+    })
+}
+
+pub fn check_name(name: &str) -> Result<(), Failure> {
+    if name.len() > NAME_LEN_MAX || name.chars().any(char::is_control) {
+        let detail = format!("at most {NAME_LEN_MAX} bytes without control characters");
+        return Err(Failure::out_of_range("the name").at("name", detail));
+    }
+    Ok(())
+}
+
+/// The defaults of a new schedule: each night at one, busy or not.
+fn nightly() -> Schedule {
+    Schedule {
+        cron: "0 1 * * *".into(),
+        time_zone: None,
+        window: None,
+        sources: Vec::new(),
+        checkpoint_kind: CheckpointKind::Incremental,
+        idle_wait_min: 0,
+        paused: false,
+        since_ms: 0,
+        begun_ms: 0,
+    }
+}
+
+/// Applies a request to a schedule, and checks the result.
+fn changed(state: &State, old: Schedule, request: SetSchedule) -> Result<Schedule, Failure> {
+    let (cron, time_zone) = (request.cron.unwrap_or(old.cron), request.time_zone.unwrap_or(old.time_zone));
+    check_cron(&cron, time_zone.as_deref())?;
+    let window = match request.window {
+        Some(text) => text.map(|text| window_at(&text, "/window")).transpose()?,
+        None => old.window,
+    };
+    let idle_wait_min = request.idle_wait_min.unwrap_or(old.idle_wait_min);
+    if idle_wait_min > IDLE_WAIT_MAX {
+        return Err(Failure::out_of_range("the time to wait").at("/idle_wait_minutes", format!("0 … {IDLE_WAIT_MAX}")));
+    }
+    if let Some((i, id)) = request.sources.iter().flatten().enumerate().find(|(_, id)| !state.sources.contains_key(id))
+    {
+        return Err(crate::sources::no_source(&id.to_string()).at(format!("/sources/{i}"), "no source has this id"));
+    }
+    let schedule = Schedule {
+        cron,
+        time_zone,
+        window,
+        sources: request.sources.unwrap_or(old.sources),
+        checkpoint_kind: request.kind.unwrap_or(old.checkpoint_kind),
+        idle_wait_min,
+        paused: request.paused.unwrap_or(old.paused),
+        ..old
+    };
+    if !calendar::meets_window(&schedule, now_ms()) {
+        let (cron, window) = (&schedule.cron, window.map_or_else(String::new, show_window));
+        return Err(Failure::new(
+            table::SCHEDULE_OUTSIDE_WINDOW,
+            format!("the cron line {cron:?} never falls into {window}"),
+        )
+        .why("the schedule may begin only between these hours")
+        .help("change --cron or --window; --window any removes the window")
+        .at("/window", "the time of /cron never falls in this window"));
+    }
+    Ok(schedule)
+}
+
+fn check_cron(cron: &str, time_zone: Option<&str>) -> Result<(), Failure> {
+    let unusable = |field: &str, why: String| {
+        let line = time_zone.map_or_else(String::new, |z| format!(" in {z}"));
+        Failure::new(table::BAD_CRON, format!("the cron line {cron:?}{line} cannot be used"))
+            .why(why.clone())
+            .help("minute hour day month weekday, for example '30 2 * * *' for half past two each night")
+            .at(field, why)
+    };
+    calendar::parse(cron, None).map_err(|why| unusable("/cron", why))?;
+    calendar::parse(cron, time_zone).map_err(|why| unusable("/time_zone", why))?;
+    Ok(())
+}
+
+/// Parses the window in a field of a request.
+fn window_at(text: &str, field: &str) -> Result<Window, Failure> {
+    parse_window(text).map_err(|e| e.at(field, "a window of the day, as in 22:00-06:00"))
+}
+
+/// Warns of the sources that a schedule had and has no longer.
+fn dropped_sources(state: &State, name: &str, old: &Schedule) -> Vec<String> {
+    let has = |s: &Schedule, id: SourceId| s.sources.is_empty() || s.sources.contains(&id);
+    let (new, mut warnings) = (state.policy.schedules.get(name), Vec::new());
+    for source in state.sources.values().filter(|x| has(old, x.id) && !new.is_some_and(|new| has(new, x.id))) {
+        let path = show_path(&state.full_name(source));
+        if !state.policy.schedules.values().any(|s| !s.paused && has(s, source.id)) {
+            warnings.push(format!("{path} has left schedule {name}, and no other one backs it up"));
+        } else if new.is_some() {
+            warnings.push(format!("{path} has left schedule {name}"));
+        }
+    }
+    warnings
+}
+
+/// How all schedules stand now. Without a daemon there are no reports, and all nodes count as idle.
+pub fn stands(state: &State, reports: Option<&BTreeMap<NodeId, NodeReport>>) -> BTreeMap<String, Stands> {
+    let loads = match reports {
+        Some(reports) => {
+            let able = reports.iter().filter(|(id, _)| fit_of(state, reports, **id, OFF_MS) == Fit::Able);
+            able.map(|(id, r)| (*id, r.machine_load)).collect()
+        }
+        None => state.nodes.keys().map(|id| (*id, Default::default())).collect(),
+    };
+    calendar::look(state, now_ms(), &loads)
+}
+
+/// The fields `state`, `at` (in ms) and `why` of a schedule in JSON.
+pub fn state_fields(stands: Option<&Stands>) -> (&'static str, Option<u64>, Option<String>) {
+    match stands {
+        Some(Stands::Paused) | None => ("paused", None, None),
+        Some(Stands::Next(at)) => ("next", Some(*at), None),
+        Some(Stands::Waits(at, wait)) => {
+            let word = serde_json::to_value(wait).ok().and_then(|v| v.as_str().map(str::to_owned));
+            ("waits", Some(*at), word)
+        }
+        Some(Stands::Begins(_)) => ("begins", None, None),
+        Some(Stands::Unreadable(why)) => ("unreadable", None, Some(why.clone())),
+    }
+}

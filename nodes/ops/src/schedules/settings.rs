@@ -1,0 +1,33 @@
+//! The conditions for scheduled work, and the times of audits.
+
+use zoneward_consensus::audits::Audits;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::policy::Conditions;
+use zoneward_sectors::ids::Digest;
+
+use crate::errors::{Failure, table};
+use crate::{Context, Outcome};
+
+pub fn set_conditions(cx: &Context, conditions: Conditions, seen: Option<Digest>) -> Result<Outcome<()>, Failure> {
+    let percents =
+        [("/idle_load_percent", conditions.idle_load_percent), ("/idle_io_percent", conditions.idle_io_percent)];
+    if let Some((field, _)) = percents.into_iter().find(|(_, percent)| *percent > 100) {
+        return Err(Failure::out_of_range("a percentage").at(field, "0 … 100"));
+    }
+    cx.propose_if(seen, Command::SetConditions { conditions })?;
+    Ok(Outcome::new(()))
+}
+
+pub fn set_audits(cx: &Context, audits: Audits, seen: Option<Digest>) -> Result<Outcome<()>, Failure> {
+    if !audits.is_valid() {
+        return Err(Failure::new(table::BAD_AUDIT_TIMES, "these audit times cannot be used")
+            .why("a time is longer than ten years, or copies would be read whole more often than they are sampled")
+            .help("give --read-all and --read-all-s3 a time no shorter than --every, or never")
+            .at(
+                "/every_seconds",
+                "must be above 0, and no longer than the times for full reads unless those are 0; no time may exceed ten years",
+            ));
+    }
+    cx.propose_if(seen, Command::SetAudits { audits })?;
+    Ok(Outcome::new(()))
+}

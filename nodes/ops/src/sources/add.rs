@@ -1,0 +1,177 @@
+//! Adds a source: finds its stored path and its readers, and the source that has them already.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use zoneward_actors::sources::devices_of;
+use zoneward_actors::sources::folder::mounts::share_of;
+use zoneward_consensus::model::{Source, Standing, State};
+use zoneward_consensus::names::SourceName;
+use zoneward_sectors::ids::{NodeId, SourceId};
+
+use super::change::{Change, Note, Put, check_here, refuse_own};
+use super::paths;
+use super::settings::{Settings, checked_readers};
+use crate::errors::{Failure, table};
+use crate::units::show_path;
+use crate::{Context, Outcome};
+
+#[derive(Debug)]
+pub struct AddSource {
+    /// The id of the source, if it is new.
+    pub id: SourceId,
+    /// A path or a dfs name. A path that is not resolved on this device must be absolute, without `.` and `..`.
+    pub path: PathBuf,
+    pub readers: Readers,
+    pub settings: Settings,
+    pub if_known: IfKnown,
+    pub shared_path: SharedPath,
+    /// Changes only what [`undo`](super::undo) can take back.
+    pub dry_run: bool,
+}
+
+/// The devices that read a source.
+#[derive(Debug)]
+pub enum Readers {
+    /// A known source keeps its readers. A new one gets this device, or all devices if it has a dfs name.
+    Default,
+    /// Like `Default`, for the path on this named device.
+    Device(NodeId),
+    /// Exactly these; all devices if the list is empty.
+    These(Vec<NodeId>),
+}
+
+/// The answer to a path that is a source already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfKnown {
+    /// Changes that source and allows it on this device. Another device's source on the same network share counts too.
+    Change,
+    Refuse,
+}
+
+/// The treatment of a path that both this device and others read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SharedPath {
+    /// It must exist here, and the links above it are followed, like a path of this device alone.
+    Resolve,
+    /// It is stored as it is given. Any device may answer a request, also one on which the share is not mounted.
+    Literal,
+}
+
+/// Makes a path a source.
+pub fn add(cx: &Context, request: AddSource) -> Result<Outcome<Change>, Failure> {
+    let (state, me) = (cx.state(), cx.me());
+    let name = SourceName::parse(request.path.as_os_str().as_bytes());
+    let is_dfs = name.has_scheme();
+    let asked = match &request.readers {
+        Readers::Default if is_dfs => Vec::new(),
+        Readers::Default => vec![me],
+        Readers::Device(device) => vec![*device],
+        Readers::These(nodes) => checked_readers(&state, nodes)?,
+    };
+    // Another device's path is not looked up on this disk.
+    let is_here = !is_dfs && (asked.is_empty() || asked.contains(&me));
+    let is_resolved = is_here && (asked == [me] || request.shared_path == SharedPath::Resolve);
+    let (path, link_warning) = match (is_dfs, is_resolved) {
+        (true, _) => (dfs_path(&state, name, &request.path)?, None),
+        (_, true) => resolved(&state, me, &request.path)?,
+        _ => (request.path.as_os_str().as_bytes().to_vec(), None),
+    };
+    request.settings.check()?;
+    let new = Source::new(request.id, path, asked);
+    let folder = Path::new(OsStr::from_bytes(&new.path)).to_owned();
+    match is_resolved {
+        true => check_here(cx, &state, &new).map_err(|e| Failure::from(e).in_field("/path"))?,
+        false => refuse_own(cx, &state, &new, "/path")?,
+    }
+    let targets = if is_here { paths::targets_met(&state, &folder, |t| cx.reaches(t)) } else { Vec::new() };
+    let mut notes: Vec<Note> = targets.into_iter().map(Note::HoldsTarget).collect();
+    let old = match request.if_known {
+        IfKnown::Refuse => refuse_known(&state, &new, link_warning.as_deref()).map(|()| None)?,
+        IfKnown::Change if is_dfs => state.sources_at(&new.path).pop(),
+        IfKnown::Change => known(&state, me, &new, &request.readers, &mut notes)?,
+    };
+    let source = match (old, &request.readers) {
+        (None, _) => new,
+        (Some(old), Readers::These(_)) => Source { nodes: new.nodes, ..old.clone() },
+        (Some(old), _) => old.clone(),
+    };
+    let was_listed = cx.consent(&state).map(|c| c.paths()).transpose()?.is_some_and(|all| all.contains(&folder));
+    let put = Put { settings: &request.settings, dry_run: request.dry_run, seen: None, notes };
+    let mut change = put.run(cx, old.cloned(), source)?;
+    // Naming a source that another device added allows it too. A dfs name does not: it may lead anywhere by now.
+    let state = cx.state();
+    if let Some(consent) = cx.consent(&state).filter(|_| !is_dfs && request.if_known == IfKnown::Change)
+        && cx.asker.is_of_this_device(consent)?
+    {
+        consent.allow_source(&change.source, |node| node != me || is_here)?;
+        change.allowed = (is_here && !was_listed && change.source.is_on(me)).then_some(folder);
+    }
+    Ok(Outcome::with_warnings(change, link_warning.into_iter().collect()))
+}
+
+/// A dfs path whose name the zone knows, normalised.
+fn dfs_path(state: &State, name: SourceName<'_>, typed: &Path) -> Result<Vec<u8>, Failure> {
+    let path = name.normalised();
+    let name = SourceName::parse(&path);
+    if name.is_valid() && name.dfs_name().is_some_and(|name| state.policy.names.contains_key(name)) {
+        return Ok(path);
+    }
+    Err(Failure::new(table::BAD_DFS_NAME, format!("{} is not a dfs name that the zone knows", typed.display()))
+        .help("zoneward dfs map NAME PATH defines one; zoneward dfs ls lists them")
+        .at("/path", "the zone does not know this dfs name"))
+}
+
+/// The stored path of a folder on this device, and a warning if it is a link that is not followed later.
+fn resolved(state: &State, me: NodeId, typed: &Path) -> Result<(Vec<u8>, Option<String>), Failure> {
+    let (path, warning) = paths::kept(state, me, typed).map_err(|e| {
+        let detail = format!("this node cannot read it: {}", e.why.as_ref().unwrap_or(&e.what));
+        e.at("/path", detail)
+    })?;
+    Ok((path.into_os_string().into_encoded_bytes(), warning))
+}
+
+fn whose(state: &State, s: &Source) -> String {
+    format!("{} is a source of {}", show_path(&s.path), devices_of(state, s))
+}
+
+fn refuse_known(state: &State, new: &Source, link_warning: Option<&str>) -> Result<(), Failure> {
+    let Some(s) = state.sources_at(&new.path).into_iter().find(|s| !s.clashes(new)) else { return Ok(()) };
+    let what = match s.nodes.is_empty() {
+        true => "there is a source of this path".to_owned(),
+        false => format!("there is a source of this path: {} reads it", devices_of(state, s)),
+    };
+    let why = what.clone() + &link_warning.map_or_else(String::new, |warning| format!("; {warning}"));
+    Err(Failure::new(table::CONFLICT, what).conflict(why))
+}
+
+/// The source that the readers of `new` have at its path already. Another device's folder may hold other files.
+fn known<'s>(
+    state: &'s State,
+    me: NodeId,
+    new: &Source,
+    readers: &Readers,
+    notes: &mut Vec<Note>,
+) -> Result<Option<&'s Source>, Failure> {
+    let mut there = state.sources_at(&new.path);
+    there.sort_by_key(|s| !s.is_on(me));
+    let are_named = matches!(readers, Readers::These(nodes) if !nodes.is_empty());
+    let works = |n: &NodeId| state.nodes.get(n).is_some_and(|n| n.standing == Standing::Member);
+    if let Some(s) = there.iter().find(|s| !s.clashes(new)) {
+        if are_named && s.nodes.iter().any(|n| works(n) && !new.nodes.contains(n)) {
+            let set = format!("zoneward source set {}", show_path(&state.full_name(s)));
+            return Err(Failure::new(table::SOURCE_OF_OTHER_DEVICE, whose(state, s))
+                .help(format!("name all of them, or change its devices: {set} --node NAME")));
+        }
+        return Ok(Some(s));
+    }
+    let is_mine = !are_named && new.nodes == [me] && !there.is_empty();
+    let share = is_mine.then(|| share_of(Path::new(OsStr::from_bytes(&new.path)))).flatten();
+    if let Some(s) = there.iter().find(|s| s.grounds.values().any(|g| Some(&g.mount) == share.as_ref())) {
+        notes.push(Note::SameShare(whose(state, s)));
+        return Ok(Some(s));
+    }
+    notes.extend(there.iter().map(|s| Note::SamePath(whose(state, s))));
+    Ok(None)
+}

@@ -1,0 +1,227 @@
+//! Changes and removes sources.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use zoneward_actors::sources::folder::permitted::note_share;
+use zoneward_actors::sources::{self, Here, allowed};
+use zoneward_actors::zone::errors::ZoneError;
+use zoneward_consensus::RefusalCode;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{Source, State};
+use zoneward_sectors::ids::{Digest, NodeId, SourceId};
+
+use super::devices::{self, Before};
+use super::known;
+use super::settings::{Settings, checked_readers};
+use super::typed_patterns::Notes;
+use crate::errors::{Failure, table};
+use crate::units::show_path;
+use crate::{Context, Outcome};
+
+/// How long this node may take to learn of a source that the leader has.
+const CATCH_UP: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub struct ChangeSource {
+    pub id: SourceId,
+    /// The new readers; all devices if the list is empty.
+    pub readers: Option<Vec<NodeId>>,
+    pub settings: Settings,
+    /// The settings that the change is based on. The zone refuses the change if they differ by then.
+    pub seen: Option<Digest>,
+}
+
+/// The result of adding or changing a source.
+#[derive(Debug)]
+pub struct Change {
+    /// The source with its new settings.
+    pub source: Source,
+    /// `None` if the source is new.
+    pub before: Option<Source>,
+    pub notes: Vec<Note>,
+    pub pattern_notes: Notes,
+    /// Whether [`Command::PutSource`] was proposed.
+    was_put: bool,
+    /// The path that the change put on this device's list.
+    pub(super) allowed: Option<PathBuf>,
+}
+
+/// A finding about a source's path. Each front words it.
+#[derive(Debug)]
+pub enum Note {
+    /// The folder holds files of the target of this name.
+    HoldsTarget(String),
+    /// The path is another device's source on the same network share, and that source was taken. The text names both.
+    SameShare(String),
+    /// Another device has a source of this path too. The text names both.
+    SamePath(String),
+    /// The first release would show the source as one tree with another device's. The text is the whole warning.
+    Mixed(String),
+}
+
+impl Change {
+    /// Whether [`undo`] has anything to take back.
+    pub fn is_undoable(&self) -> bool {
+        self.was_put || self.allowed.is_some()
+    }
+}
+
+/// Changes the readers and settings of a source.
+pub fn change(cx: &Context, request: ChangeSource) -> Result<Outcome<Change>, Failure> {
+    let state = cx.state();
+    let old = known(&state, request.id)?;
+    let nodes = request.readers.map(|nodes| checked_readers(&state, &nodes)).transpose()?;
+    request.settings.check()?;
+    let source = Source { nodes: nodes.unwrap_or_else(|| old.nodes.clone()), ..old.clone() };
+    if !old.is_on(cx.me()) {
+        refuse_own(cx, &state, &source, "/nodes")?;
+    }
+    let put = Put { settings: &request.settings, dry_run: false, seen: request.seen, notes: Vec::new() };
+    put.run(cx, Some(old.clone()), source).map(Outcome::new)
+}
+
+/// Stops backing a source up. Its checkpoints stay.
+pub fn remove(cx: &Context, id: SourceId, seen: Option<Digest>) -> Result<Outcome<()>, Failure> {
+    let before = cx.state();
+    known(&before, id)?;
+    cx.propose_if(seen, Command::RemoveSource { source: id })?;
+    let schedules = before.policy.schedules.iter();
+    let emptied = schedules.filter(|(_, s)| !s.sources.is_empty() && s.sources.iter().all(|source| *source == id));
+    let warnings = emptied.map(|(name, _)| format!("schedule {name} had no other source, and is removed too"));
+    Ok(Outcome::with_warnings((), warnings.collect()))
+}
+
+/// Takes back the readers, settings and consent that a backup or a dry run gave to a source.
+pub fn undo(cx: &Context, change: Change) -> Result<Outcome<()>, Failure> {
+    if change.was_put {
+        cx.propose(match change.before {
+            Some(source) => Command::PutSource { source },
+            None => Command::RemoveSource { source: change.source.id },
+        })?;
+    }
+    if let Some((path, consent)) = change.allowed.zip(cx.consent(&cx.state())) {
+        consent.disallow(&path)?;
+    }
+    Ok(Outcome::new(()))
+}
+
+/// Gives a source of a device that leaves to its successor. Returns the changed source.
+pub fn hand_over(cx: &Context, id: SourceId, from: NodeId, to: NodeId) -> Result<Outcome<Source>, Failure> {
+    let state = cx.state();
+    let mut source = known(&state, id)?.clone();
+    source.nodes.retain(|n| *n != from && *n != to && state.device_name(*n).is_some());
+    source.nodes.push(to);
+    source.nodes.sort();
+    cx.propose(Command::PutSource { source: source.clone() })?;
+    Ok(Outcome::new(source))
+}
+
+/// Marks the older sectors of a write-only source, so that the zone forgets their keys too.
+pub fn forget_older_keys(cx: &Context, id: SourceId) -> Result<Outcome<()>, Failure> {
+    let state = cx.state();
+    let source = known(&state, id)?;
+    if !source.write_only {
+        let name = show_path(&state.name_on(cx.me(), source));
+        return Err(Failure::new(table::NOT_WRITE_ONLY, format!("{name} is not write-only"))
+            .why("the zone could still read its later backups")
+            .help("first: zoneward source set PATH --write-only"));
+    }
+    cx.propose(Command::SetWriteOnly { source: id, write_only: true, older: true })?;
+    Ok(Outcome::new(()))
+}
+
+/// Fails if this device is to read a source, and may not or cannot.
+pub(super) fn check_here(cx: &Context, state: &State, source: &Source) -> Result<(), ZoneError> {
+    match state.can_read(cx.me(), source) {
+        true => sources::check(Here { home: cx.home(), state, node: cx.me() }, source),
+        false => Ok(()),
+    }
+}
+
+/// Like [`check_here`], for a source that need not be readable now: only a home or a recovery kit is refused. The other
+/// faults may pass, and each backup reports them.
+pub(super) fn refuse_own(cx: &Context, state: &State, source: &Source, field: &str) -> Result<(), Failure> {
+    match check_here(cx, state, source) {
+        Err(e @ ZoneError::OwnSource { .. }) => Err(Failure::from(e).in_field(field)),
+        Err(e @ ZoneError::Interrupted) => Err(e.into()),
+        _ => Ok(()),
+    }
+}
+
+/// The steps that adding and changing share, once a source's path and readers are known.
+pub(super) struct Put<'a> {
+    pub settings: &'a Settings,
+    pub dry_run: bool,
+    pub seen: Option<Digest>,
+    pub notes: Vec<Note>,
+}
+
+impl Put<'_> {
+    pub fn run(mut self, cx: &Context, before: Option<Source>, mut source: Source) -> Result<Change, Failure> {
+        let pattern_notes = self.settings.apply(cx, &mut source)?;
+        self.make_way(cx, &source)?;
+        // The consent comes before the zone learns of the source, because a backup may begin at once.
+        let state = cx.state();
+        if let Some(consent) = cx.consent(&state)
+            && cx.asker.is_of_this_device(consent)?
+        {
+            note_share(&state, cx.me(), &mut source);
+            consent.note(&Command::PutSource { source: source.clone() })?;
+            allowed::allow(cx.home(), source.id, &self.settings.reading.commands())?;
+        }
+        // `PutSource` changes neither of these two fields in a known source.
+        let (id, reading, write_only) = (source.id, source.reading.clone(), source.write_only);
+        let is_same =
+            before.as_ref().is_some_and(|old| source == Source { reading: reading.clone(), write_only, ..old.clone() });
+        // Only the zone knows whether the settings that were seen are the newest.
+        let was_put = !is_same || self.seen.is_some();
+        if was_put {
+            self.propose(cx, &source)?;
+        }
+        if before.as_ref().is_some_and(|old| old.reading != reading) {
+            cx.propose(Command::SetReading { source: id, reading })?;
+        }
+        if before.as_ref().is_some_and(|old| old.write_only != write_only) {
+            cx.propose(Command::SetWriteOnly { source: id, write_only, older: false })?;
+        }
+        Ok(Change { source, before, notes: self.notes, pattern_notes, was_put, allowed: None })
+    }
+
+    /// Raises the zone's level if the source is the first that clashes with another device's.
+    fn make_way(&mut self, cx: &Context, source: &Source) -> Result<(), Failure> {
+        let state = cx.state();
+        let obstacle = || match self.dry_run {
+            true => Some("a dry run does not ask them: run zoneward source add PATH first".to_owned()),
+            false => devices::obstacle(&state, cx.me(), || cx.reports().map(Arc::unwrap_or_clone)),
+        };
+        let step = devices::before_put(&state, source, obstacle).map_err(|e| {
+            let parts: Vec<&str> =
+                [Some(&e.what), e.why.as_ref(), e.help.as_ref()].into_iter().flatten().map(String::as_str).collect();
+            let why = parts.join("; ");
+            e.conflict(why)
+        })?;
+        match step {
+            Before::Nothing => {}
+            Before::Raise => drop(cx.propose(devices::raise())?),
+            Before::Warn(text) => self.notes.push(Note::Mixed(text)),
+        }
+        Ok(())
+    }
+
+    /// Another device may have added the same path a moment ago, and this node learns of that late.
+    fn propose(&mut self, cx: &Context, source: &Source) -> Result<(), Failure> {
+        let (seen, command) = (self.seen, Command::PutSource { source: source.clone() });
+        match cx.propose_if(seen, command.clone()) {
+            Err(e) if e.refusal() == Some(RefusalCode::Exists) => {}
+            done => return done.map(drop),
+        }
+        let until = Instant::now() + CATCH_UP;
+        while cx.newest_state().sources_at(&source.path).iter().all(|s| s.id == source.id) && Instant::now() < until {
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        self.make_way(cx, source)?;
+        cx.propose_if(seen, command).map(drop)
+    }
+}

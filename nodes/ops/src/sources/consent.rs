@@ -1,0 +1,68 @@
+//! The paths and commands that this device lets the zone read and run.
+
+use std::path::{Path, PathBuf};
+
+use zoneward_actors::sources::allowed;
+use zoneward_actors::sources::folder::permitted::is_permitted;
+use zoneward_sectors::ids::SourceId;
+
+use super::known;
+use crate::errors::{Failure, table};
+use crate::units::shown;
+use crate::{Context, Outcome};
+
+#[derive(Debug)]
+pub struct Allow {
+    pub source: Option<SourceId>,
+    /// The folder that is allowed if there is no source, or if this device does not read it.
+    pub folder: Option<PathBuf>,
+    /// Allows the source's commands too, as they are now. Only the command line does, which shows them.
+    pub with_commands: bool,
+}
+
+#[derive(Debug)]
+pub struct Allowed {
+    pub path: Option<PathBuf>,
+    /// Whether the source's commands were allowed.
+    pub commands: bool,
+}
+
+/// Lets the zone read a source or a folder on this device. The front checks that the asker may decide that.
+pub fn allow(cx: &Context, request: Allow) -> Result<Outcome<Allowed>, Failure> {
+    let state = cx.state();
+    let source = request.source.map(|id| known(&state, id)).transpose()?;
+    let path = source.and_then(|s| state.folder_read_by(cx.me(), s)).or(request.folder);
+    let commands =
+        source.filter(|s| request.with_commands && (path.is_none() || s.reading.commands().next().is_some()));
+    let Some(consent) = cx.consent(&state).filter(|_| path.is_some() || commands.is_some()) else {
+        return Err(not_a_reader());
+    };
+    path.as_ref().map(|path| consent.allow(path)).transpose()?;
+    commands.map(|s| allowed::allow(cx.home(), s.id, &s.reading)).transpose()?;
+    Ok(Outcome::new(Allowed { path, commands: commands.is_some() }))
+}
+
+fn not_a_reader() -> Failure {
+    let why = "this node does not read the source";
+    Failure::new(table::CONFLICT, why).conflict(why)
+}
+
+/// Takes a typed path, or that of the source which it means, off this device's list. Returns the listed path.
+pub fn disallow(cx: &Context, typed: &Path, source: Option<SourceId>) -> Result<Outcome<PathBuf>, Failure> {
+    let state = cx.state();
+    let consent = cx.consent(&state).ok_or_else(not_a_reader)?;
+    let source = source.and_then(|id| state.sources.get(&id));
+    let of_source = source.and_then(|s| state.folder_read_by(cx.me(), s));
+    let meant = [of_source, std::path::absolute(typed).ok(), Some(zoneward_actors::home::real(typed))];
+    let listed = consent.paths()?;
+    let Some(path) = meant.into_iter().flatten().find(|path| listed.contains(path)) else {
+        return Err(Failure::new(table::NO_SUCH_SOURCE, format!("{} is not on this device's list", shown(typed)))
+            .help("zoneward source ls shows the allowed paths"));
+    };
+    consent.disallow(&path)?;
+    let is_common = source.map(|s| is_permitted(consent, s)).transpose()?.flatten() == Some(true);
+    let warning = (is_common || consent.paths()?.iter().any(|above| path.starts_with(above))).then(|| {
+        "it can still be read: it lies in another allowed path, or on a share that another device has too".to_owned()
+    });
+    Ok(Outcome::with_warnings(path, warning.into_iter().collect()))
+}

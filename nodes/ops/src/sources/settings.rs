@@ -1,0 +1,159 @@
+//! Changes to the settings of a source, and their checks.
+
+use std::collections::BTreeSet;
+
+use zoneward_consensus::limits::{COPIES_MAX, HOOK_LEN_MAX};
+use zoneward_consensus::model::{Source, State};
+use zoneward_consensus::reading::{ReadFault, ReadOptions, SnapshotKind};
+use zoneward_sectors::glob::{Excludes, PatternError};
+use zoneward_sectors::ids::NodeId;
+
+use super::patterns::Refused;
+use super::typed_patterns::{Notes, PatternResolver};
+use crate::errors::{Failure, table};
+use crate::{Asker, Context};
+
+/// A setting that is `None` stays as it is, or gets the default in a new source.
+#[derive(Debug, Default)]
+pub struct Settings {
+    pub priority: Option<i32>,
+    /// `Some(None)`: by priority.
+    pub copies: Option<Option<u8>>,
+    pub patterns: PatternChange,
+    pub exclude_caches: Option<bool>,
+    pub one_file_system: Option<bool>,
+    pub write_only: Option<bool>,
+    /// Only the command line sets this: the commands in it may run on this device from then on.
+    pub reading: ReadChange,
+}
+
+/// Changes to exclude patterns, in the order in which they apply.
+#[derive(Debug, Default)]
+pub struct PatternChange {
+    pub replace: Option<Vec<String>>,
+    pub add: Vec<String>,
+    pub remove: Vec<String>,
+}
+
+/// Changes to a source's commands and snapshot. A blank command removes the old one.
+#[derive(Debug, Default)]
+pub struct ReadChange {
+    pub before: Option<String>,
+    pub after: Option<String>,
+    pub limit_s: Option<u32>,
+    pub snapshot: Option<SnapshotKind>,
+    pub snapshot_command: Option<String>,
+}
+
+impl Settings {
+    /// Refuses numbers that the zone would refuse, and names the field.
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        if self.priority.is_some_and(|n| !(-50..=50).contains(&n)) {
+            return Err(Failure::out_of_range("the priority").at("/priority", "-50 … 50"));
+        }
+        if self.copies.flatten().is_some_and(|n| !(1..=COPIES_MAX).contains(&n)) {
+            return Err(Failure::out_of_range("the number of copies").at("/copies", format!("1 … {COPIES_MAX}")));
+        }
+        Ok(())
+    }
+
+    /// Applies the settings to a source that has its path and readers. Returns notes on the new patterns.
+    pub(super) fn apply(&self, cx: &Context, source: &mut Source) -> Result<Notes, Failure> {
+        source.priority = self.priority.unwrap_or(source.priority);
+        source.copies = self.copies.unwrap_or(source.copies);
+        source.exclude_caches = self.exclude_caches.unwrap_or(source.exclude_caches);
+        source.one_file_system = self.one_file_system.unwrap_or(source.one_file_system);
+        source.write_only = self.write_only.unwrap_or(source.write_only);
+        self.reading.apply(&mut source.reading)?;
+        self.patterns.apply(cx, source)
+    }
+}
+
+impl PatternChange {
+    /// Refuses invalid patterns before their source is known.
+    pub fn check(&self) -> Result<(), Failure> {
+        let all: Vec<String> = self.replace.iter().flatten().chain(&self.add).cloned().collect();
+        Excludes::new(&all, false).map(drop).map_err(invalid)
+    }
+
+    fn apply(&self, cx: &Context, source: &mut Source) -> Result<Notes, Failure> {
+        // The resolver touches the source's disk, which may not answer.
+        if self.replace.is_none() && self.add.is_empty() && self.remove.is_empty() {
+            return Ok(Notes::default());
+        }
+        let resolver = PatternResolver::of(&source.path, &source.nodes, cx.me());
+        let mut resolver = if matches!(cx.asker, Asker::Typed) { resolver } else { resolver.elsewhere() };
+        let mut take = |patterns: &[String]| {
+            resolver.take(patterns).map_err(|e| match e {
+                Refused::Slip(e) => invalid(e),
+                Refused::Zone(e) => e.into(),
+            })
+        };
+        let mut all = self.replace.as_deref().map_or_else(|| Ok(source.excludes.clone()), &mut take)?;
+        all.extend(take(&self.add)?);
+        for gone in &self.remove {
+            // An invalid pattern can be removed too.
+            let (led, here) = (resolver.led(gone)?, resolver.from_here(gone));
+            let count = all.len();
+            all.retain(|p| p != gone && *p != led && Some(p) != here.as_ref());
+            if all.len() == count {
+                return Err(Failure::new(table::BAD_PATTERN, format!("{gone:?} is not a pattern of this source"))
+                    .help("zoneward source ls shows them; nothing was changed"));
+            }
+        }
+        let notes = resolver.look(&mut all, &source.excludes);
+        let mut seen = BTreeSet::new();
+        all.retain(|p| seen.insert(p.clone()));
+        source.excludes = all;
+        Ok(notes)
+    }
+}
+
+fn invalid(e: PatternError) -> Failure {
+    Failure::new(table::BAD_PATTERN, "a pattern is wrong")
+        .why(e.to_string())
+        .help(super::patterns::HELP)
+        .at("/excludes", e.to_string())
+}
+
+impl ReadChange {
+    /// The commands of this change, without those that the source had before.
+    pub fn commands(&self) -> ReadOptions {
+        let (before, after, snapshot_command) =
+            (self.before.clone(), self.after.clone(), self.snapshot_command.clone());
+        ReadOptions { before, after, snapshot_command, ..ReadOptions::default() }
+    }
+
+    fn apply(&self, options: &mut ReadOptions) -> Result<(), Failure> {
+        let put = |old: &mut Option<String>, new: &Option<String>| {
+            if let Some(text) = new {
+                *old = Some(text.clone()).filter(|t| !t.trim().is_empty());
+            }
+        };
+        put(&mut options.before, &self.before);
+        put(&mut options.after, &self.after);
+        put(&mut options.snapshot_command, &self.snapshot_command);
+        options.limit_s = self.limit_s.unwrap_or(options.limit_s);
+        options.snapshot = self.snapshot.unwrap_or(options.snapshot);
+        if options.snapshot != SnapshotKind::Command && self.snapshot_command.is_none() {
+            options.snapshot_command = None;
+        }
+        match options.fault() {
+            None => Ok(()),
+            Some(ReadFault::SnapshotCommand) => {
+                Err(Failure::new(table::BAD_HOOK, "--snapshot command and --snapshot-command CMD go together"))
+            }
+            Some(fault) => Err(Failure::new(table::BAD_HOOK, format!("{} cannot be used", fault.subject()))
+                .why(format!("it may have at most {HOOK_LEN_MAX} bytes"))),
+        }
+    }
+}
+
+/// The readers of a request as the state keeps them: sorted, and each once. A device that has left still counts.
+pub(super) fn checked_readers(state: &State, asked: &[NodeId]) -> Result<Vec<NodeId>, Failure> {
+    if let Some((i, id)) = asked.iter().enumerate().find(|(_, id)| state.device_name(**id).is_none()) {
+        let failure = Failure::new(table::NO_SUCH_NODE, format!("no node is called {:?}", id.to_string()));
+        return Err(failure.at(format!("/nodes/{i}"), "no node has this id"));
+    }
+    Ok(asked.iter().copied().collect::<BTreeSet<_>>().into_iter().collect())
+}

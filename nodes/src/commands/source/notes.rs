@@ -1,0 +1,92 @@
+//! Prints the consequences of a change to a source.
+
+use zoneward_actors::zone::Zone;
+use zoneward_consensus::model::{Source, Standing, State};
+use zoneward_ops::escape::one_line;
+use zoneward_ops::sources::{Change, Note};
+use zoneward_ops::units::show_path;
+use zoneward_ops::words::next;
+use zoneward_sectors::ids::NodeId;
+
+use crate::output::{Out, tell};
+
+/// Prints the notes on the source's path.
+pub(super) fn tell_path(change: &Change) {
+    let path = show_path(&change.source.path);
+    for note in &change.notes {
+        tell(&match note {
+            Note::HoldsTarget(target) => {
+                format!("note: {path} holds files of the target {target}: the zone's backups are left out")
+            }
+            Note::SameShare(whose) => format!("note: {whose}, on the same share. To let any device read it: --shared"),
+            Note::SamePath(whose) => format!("note: {whose} too. Each device's folder is backed up separately"),
+            Note::Mixed(text) => format!("note: {text}"),
+        });
+    }
+}
+
+/// Prints how the typed patterns are understood, and which match nothing.
+pub(crate) fn tell_patterns(change: &Change, is_try: bool) {
+    let path = show_path(&change.source.path);
+    change.pattern_notes.texts(is_try).iter().for_each(|n| tell(&format!("warning: {path}: {n}")));
+}
+
+/// Names the readers, commands and patterns that a change took away, so that nobody loses one by mistake.
+pub(super) fn tell_dropped(state: &State, change: &Change) {
+    let (Some(old), new) = (&change.before, &change.source) else { return };
+    let path = show_path(&new.path);
+    let gone = state.nodes.keys().filter(|id| old.is_on(**id) && !new.is_on(**id));
+    let gone: Vec<String> = gone.map(|id| state.label(*id)).collect();
+    if !gone.is_empty() {
+        tell(&format!("note: {path}: no longer read by: {}", gone.join(", ")));
+    }
+    for (_, text) in old.reading.commands().filter(|old| !new.reading.commands().any(|new| new == *old)) {
+        tell(&format!("note: {path}: this command no longer runs: {}", one_line(text)));
+    }
+    let gone: Vec<&str> = old.excludes.iter().filter(|p| !new.excludes.contains(p)).map(String::as_str).collect();
+    if !gone.is_empty() {
+        tell(&format!("note: {path}: no longer left out: {}", one_line(&gone.join(", "))));
+    }
+}
+
+/// Explains that a switch to or from write-only does not change earlier backups.
+pub(super) fn tell_write_only(state: &State, out: Out, change: &Change) {
+    let s = &change.source;
+    let is_switched = change.before.as_ref().is_some_and(|old| old.write_only != s.write_only);
+    if !is_switched || !state.layers.values().any(|l| l.source == s.id) {
+        return;
+    }
+    match s.write_only {
+        true => out.say(format!(
+            "the zone can still read its earlier backups. To end that: zoneward source forget-keys {}",
+            show_path(&state.full_name(s))
+        )),
+        false => out.say("its earlier data stays as it is: only the owner's key opens it"),
+    }
+}
+
+/// Explains that the source's other readers have to allow its new commands.
+pub(super) fn tell_commands(zone: &Zone, out: Out, source: &Source) {
+    let state = zone.state();
+    if state.nodes.keys().any(|n| *n != zone.node() && state.can_read(*n, source)) {
+        out.say(format!(
+            "other nodes that read it run these commands once they are allowed there: zoneward source allow {}",
+            show_path(&state.full_name(source))
+        ));
+    }
+}
+
+/// Names the other devices that got a source, and what they need. `before` are its earlier readers.
+pub(crate) fn tell_readers(zone: &Zone, out: Out, source: &Source, before: Option<&Source>) {
+    let state = zone.state();
+    let is_new = |id: NodeId| id != zone.node() && source.is_on(id) && !before.is_some_and(|s| s.is_on(id));
+    let others = state.nodes.values().filter(|n| n.standing != Standing::Witness && is_new(n.id));
+    let others: Vec<String> = others.map(|n| state.label(n.id)).collect();
+    if !others.is_empty() {
+        out.say(format!(
+            "next, on {}, unless it is this machine and user or has the same network share: zoneward source allow {}",
+            others.join(", "),
+            next::path(&source.path)
+        ));
+    }
+}

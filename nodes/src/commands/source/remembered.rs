@@ -1,0 +1,80 @@
+//! Sources that `source add`, `backup` and `try` name: adds them, and undoes that if no backup takes them.
+
+use zoneward_actors::zone::Zone;
+use zoneward_consensus::model::{Checkpoint, TaskState};
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::sources::{self, Change};
+use zoneward_sectors::ids::SourceId;
+
+use super::{notes, request};
+use crate::cli::{Global, SourceArgs};
+use crate::commands::operate;
+
+/// Numbers of the errors for a path that is not there or cannot be read, and for one that does not answer.
+pub(crate) const UNREADABLE: [u16; 2] = [table::SOURCE_UNREADABLE.number, table::SOURCE_SILENT.number];
+
+/// Makes a path a source, or changes the settings of one. A dry run changes only what [`put_back`] can undo.
+pub(crate) fn remember(g: &Global, zone: &mut Zone, a: &SourceArgs, dry_run: bool) -> Result<Change, Failure> {
+    let request = request::add(zone, a, dry_run)?;
+    operate(g, zone, |cx| sources::add(cx, request)).inspect(notes::tell_path)
+}
+
+/// Undoes the changes to sources that no backup took: a dry run or a refused backup changes no setting. Reports the
+/// changes to the other sources. `counts` selects the checkpoints that the command may have begun or resumed.
+pub(crate) fn put_back(
+    g: &Global,
+    zone: &mut Zone,
+    changes: Vec<Change>,
+    counts: impl Fn(&Checkpoint) -> bool,
+) -> Result<(), Failure> {
+    zone.refresh();
+    for change in changes.into_iter().filter(Change::is_undoable) {
+        match zone.state().checkpoints.values().any(|c| counts(c) && has_taken(c, change.source.id)) {
+            true => notes::tell_dropped(zone.state(), &change),
+            false => operate(g, zone, |cx| sources::undo(cx, change))?,
+        }
+    }
+    Ok(())
+}
+
+/// Whether a checkpoint read a source, or put it off until its device is back.
+fn has_taken(c: &Checkpoint, source: SourceId) -> bool {
+    let read = c.tasks.iter().any(|t| t.source == source && t.state != TaskState::Carried);
+    read || c.refused.iter().any(|r| r.source == source && r.was_away())
+}
+
+#[cfg(test)]
+mod tests {
+    use zoneward_consensus::model::{CheckpointKind, CheckpointState, RefusedSource};
+    use zoneward_sectors::ids::{CheckpointId, NodeId};
+
+    use super::*;
+
+    #[test]
+    fn a_source_that_waits_for_its_device_was_taken() {
+        let id = SourceId([1; 16]);
+        let refused = |code| Checkpoint {
+            id: CheckpointId([1; 16]),
+            seq: 1,
+            kind: CheckpointKind::Incremental,
+            state: CheckpointState::Abandoned,
+            node: NodeId([1; 16]),
+            started_ms: 0,
+            finished_ms: None,
+            tasks: Vec::new(),
+            refused: vec![RefusedSource { source: id, code, why: String::new() }],
+            allow_empty: false,
+            tags: Default::default(),
+            forgotten: None,
+            credit_ms: 0,
+            stamped_ms: None,
+            rewrite: None,
+            interrupted: false,
+        };
+        assert!(has_taken(&refused(RefusedSource::AWAY), id) && has_taken(&refused(RefusedSource::NEXT), id));
+        assert!(
+            !has_taken(&refused(table::SOURCE_UNREADABLE.number), id)
+                && !has_taken(&refused(RefusedSource::AWAY), SourceId([2; 16]))
+        );
+    }
+}

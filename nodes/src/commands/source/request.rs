@@ -1,0 +1,76 @@
+//! Turns the options of `source add` and `source set` into requests.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+
+use zoneward_actors::zone::Zone;
+use zoneward_consensus::names::SourceName;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::sources::{
+    AddSource, ChangeSource, IfKnown, PatternChange, ReadChange, Readers, Settings, SharedPath,
+};
+use zoneward_sectors::ids::{NodeId, SourceId};
+
+use super::find_source;
+use crate::cli::{RuleArgs, SourceArgs};
+use crate::commands::{node_by_name, stored_names};
+
+pub(super) fn add(zone: &Zone, a: &SourceArgs, dry_run: bool) -> Result<AddSource, Failure> {
+    let (device, plain) = stored_names::typed(zone, &a.path)?;
+    if device.is_some() && (a.shared || !a.node.is_empty()) {
+        return Err(Failure::new(table::BAD_COMMAND_LINE, "DEVICE:PATH does not go with --node or --shared")
+            .help("zoneward source set DEVICE:PATH --node NAME gives a source to another device"));
+    }
+    let nodes = readers(zone, a)?;
+    // In a path of this device, `..` may follow a link. So only the disk can tell what it means.
+    let is_here = device.is_none() && nodes.as_ref().is_none_or(|all| all.is_empty() || all.contains(&zone.node()));
+    let is_dfs = SourceName::parse(a.path.as_os_str().as_bytes()).has_scheme();
+    Ok(AddSource {
+        id: SourceId::random(),
+        path: if is_here || is_dfs { a.path.clone() } else { OsStr::from_bytes(&plain).into() },
+        readers: device.map(Readers::Device).or(nodes.map(Readers::These)).unwrap_or(Readers::Default),
+        settings: settings(a),
+        if_known: IfKnown::Change,
+        shared_path: SharedPath::Resolve,
+        dry_run,
+    })
+}
+
+pub(super) fn change(zone: &Zone, a: &SourceArgs) -> Result<ChangeSource, Failure> {
+    let id = find_source(zone, a.path.as_os_str())?;
+    Ok(ChangeSource { id, readers: readers(zone, a)?, settings: settings(a), seen: None })
+}
+
+/// The nodes of `--node`, or none for `--shared`. `None` without either option.
+fn readers(zone: &Zone, a: &SourceArgs) -> Result<Option<Vec<NodeId>>, Failure> {
+    let named = || a.node.iter().map(|name| node_by_name(zone.state(), name)).collect();
+    (a.shared || !a.node.is_empty()).then(named).transpose()
+}
+
+fn settings(a: &SourceArgs) -> Settings {
+    Settings {
+        priority: a.priority,
+        copies: a.copies.map(Some),
+        patterns: patterns(&a.rules),
+        exclude_caches: a.rules.exclude_caches,
+        one_file_system: a.rules.one_file_system,
+        write_only: (a.write_only || a.zone_readable).then_some(a.write_only),
+        reading: ReadChange {
+            before: a.reading.before.clone(),
+            after: a.reading.after.clone(),
+            limit_s: a.reading.hook_limit,
+            snapshot: a.reading.snapshot,
+            snapshot_command: a.reading.snapshot_command.clone(),
+        },
+    }
+}
+
+pub(crate) fn patterns(a: &RuleArgs) -> PatternChange {
+    // An empty pattern stands for none.
+    let given = |patterns: &[String]| patterns.iter().filter(|p| !p.is_empty()).cloned().collect();
+    PatternChange {
+        replace: (!a.exclude.is_empty()).then(|| given(&a.exclude)),
+        add: given(&a.also_exclude),
+        remove: a.no_exclude.clone(),
+    }
+}
