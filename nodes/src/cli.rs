@@ -33,12 +33,12 @@ pub use source::*;
 pub use target::*;
 pub use user::*;
 
-/// Encrypted backups of your own devices, on places you need not trust.
+/// Encrypted backups of your own devices, on storage you need not trust.
 #[derive(Debug, Parser)]
 #[command(
     name = "zoneward",
     version = crate::version::BANNER,
-    about = "Encrypted backups of your own devices, on places you need not trust",
+    about = "Encrypted backups of your own devices, on storage you need not trust",
     disable_help_subcommand = true,
     after_help = concat!(
         "First steps:\n",
@@ -88,7 +88,7 @@ pub struct Global {
     /// Show no progress, not even on a terminal
     #[arg(long, global = true)]
     pub no_progress: bool,
-    /// Language of messages: en or zh-CN [default: from LC_ALL, LC_MESSAGES or LANG]
+    /// Language of messages and help: en or zh-CN [default: from LC_ALL, LC_MESSAGES or LANG]
     #[arg(long, global = true, value_name = "LANG", value_parser = zoneward_ops::words::Lang::parse)]
     pub lang: Option<zoneward_ops::words::Lang>,
     /// Write a log of this level to standard error [default: info for `up` and `target serve`, else off]
@@ -112,40 +112,40 @@ pub enum Command {
     Init(InitArgs),
     /// Back up all sources, or the ones that you name. The zone remembers new ones
     Backup(BackupArgs),
-    /// List checkpoints. Each one is a backup of the zone at one moment
+    /// List backups. Each one holds the zone's sources as they were at one moment
     #[command(visible_alias = "snapshots")]
     Checkpoints(CheckpointsArgs),
-    /// List the files in a checkpoint
+    /// List the files in a backup
     Ls(LsArgs),
-    /// Find files in checkpoints by a pattern
+    /// Find files in backups by a pattern
     Find(FindArgs),
-    /// List the versions of a file in all checkpoints
+    /// List the versions of a file in all backups
     Versions(VersionsArgs),
-    /// Show the differences between two checkpoints
+    /// Show the differences between two backups
     Diff(DiffArgs),
-    /// Print a file from a checkpoint
+    /// Print a file from a backup
     Cat(CatArgs),
-    /// Restore a checkpoint, or some files from it
+    /// Restore a backup, or some files from it
     Restore(RestoreArgs),
-    /// Put all sources of this node back to a checkpoint, in place. Replaced files are kept. Changes nothing without
-    /// --apply
+    /// Put all sources of this device back to how they were in a backup. Replaced files are kept. Changes nothing
+    /// without --apply
     Rollback(RollbackArgs),
-    /// Mount checkpoints as a read-only file system, until Ctrl-C
+    /// Mount backups as a read-only file system, until Ctrl-C
     Mount(MountArgs),
-    /// Bring a lost zone back on this machine. Needs one target, and the 24 words or the passphrase
+    /// Bring a lost zone back on this device. Needs one target, and the 24 words or the passphrase
     Recover(RecoverArgs),
     /// Check that all stored data is there and undamaged
     Check(CheckArgs),
-    /// Forget checkpoints that you name, or that no rule keeps. Changes nothing without --apply
+    /// Forget backups that you name, or that no rule keeps. Changes nothing without --apply
     Forget(ForgetArgs),
     /// Undo `forget`
     Undelete(UndeleteArgs),
-    /// Show or set the rules that decide which checkpoints are kept
+    /// Show or set the rules that decide which backups are kept
     #[command(subcommand)]
     Retention(RetentionCommand),
-    /// Free space that no checkpoint needs any more. Changes nothing without --apply
+    /// Free space that no backup needs any more. Changes nothing without --apply
     Prune(PruneArgs),
-    /// Add tags to checkpoints, or remove them. Rules can keep checkpoints by their tags
+    /// Add tags to backups, or remove them. Rules can keep backups by their tags
     Tag(TagArgs),
     /// Show how safe the backups are, why, and what to do next
     Status {
@@ -163,7 +163,7 @@ pub enum Command {
     },
     /// Be told of troubles by mail, ntfy, Gotify, a webhook, a ping or a command
     Notify(NotifyArgs),
-    /// Run this node until Ctrl-C. It makes scheduled backups and shares the work with other nodes
+    /// Run this device's daemon until Ctrl-C. It makes scheduled backups and shares the work with other devices
     Up(UpArgs),
     /// Print a link that opens the web console of this device in a browser. It works once
     Ui {
@@ -171,9 +171,9 @@ pub enum Command {
         #[arg(long)]
         phone: bool,
     },
-    /// Add this device to a zone. Needs a code from `node invite` on another node
+    /// Add this device to a zone. Needs a code from `node invite` on a device of that zone
     Join(JoinArgs),
-    /// List, invite, replace and remove the nodes of the zone
+    /// List, invite, replace and remove the devices of the zone
     #[command(subcommand)]
     Node(NodeCommand),
     /// Change the zone as a whole. Only its owner can do this
@@ -185,10 +185,10 @@ pub enum Command {
     /// List, add, change and remove sources: the folders that the zone backs up
     #[command(subcommand)]
     Source(SourceCommand),
-    /// Give one name, dfs://NAME/…, to a share that has different paths on different nodes
+    /// Give one name, dfs://NAME/…, to a share that has different paths on different devices
     #[command(subcommand)]
     Dfs(DfsCommand),
-    /// List, add, change and remove targets: the places that store the backups
+    /// List, add, change and remove targets: the disks, buckets and servers that store the backups
     #[command(subcommand)]
     Target(TargetCommand),
     /// Set when the zone backs itself up, and how much it may use meanwhile
@@ -220,7 +220,7 @@ pub enum Command {
 
 #[derive(Debug, Args)]
 pub struct InitArgs {
-    /// Place for the backups: a path, file:///path, s3://host/bucket/folder, … Use - to read a target's code from
+    /// Where the backups go: a path, file:///path, s3://host/bucket/folder, … Use - to read a target's code from
     /// standard input (repeatable) [default: none yet; `target add` adds one]
     #[arg(long, value_name = "URL")]
     pub target: Vec<String>,
@@ -267,10 +267,10 @@ pub struct BackupArgs {
     pub exclude_from: Vec<PathBuf>,
     #[command(flatten)]
     pub rules: RuleArgs,
-    /// Back up a mount that all nodes share. Any of them may read it
+    /// Back up a mount that all devices share. Any of them may read it
     #[arg(long, requires = "paths", conflicts_with = "node")]
     pub shared: bool,
-    /// Node that can read the source (repeatable) [default: unchanged; this node for a new source]
+    /// Device that can read the source (repeatable) [default: unchanged; this device for a new source]
     #[arg(long, requires = "paths", value_name = "NODE")]
     pub node: Vec<String>,
     /// Show what would be backed up. Changes nothing
@@ -282,7 +282,7 @@ pub struct BackupArgs {
     /// Store all changes since the last full backup, not only those since the last backup
     #[arg(long)]
     pub differential: bool,
-    /// Write the newest checkpoint's catalogs in full again, from stored data. Reads no source
+    /// Write the newest backup's catalogs in full again, from stored data. Reads no source
     #[arg(long, conflicts_with_all = ["full", "differential", "paths", "dry_run", "allow_older_home"])]
     pub synthetic: bool,
     /// Give up the running backup of this device, or that of the named sources. The data that it stored is deleted
@@ -291,14 +291,14 @@ pub struct BackupArgs {
         "shared", "node", "exclude_from", "RuleArgs",
     ])]
     pub stop: bool,
-    /// Tag for the new checkpoint (repeatable)
+    /// Tag for the new backup (repeatable)
     #[arg(long, value_name = "TAG")]
     pub tag: Vec<String>,
     /// Back up a source that held files and is empty now, or that lies on another disk now. Without this, it is
     /// refused, because its disk may not be mounted
     #[arg(long)]
     pub allow_empty: bool,
-    /// Continue with this home although a target holds newer checkpoints. The zone loses those
+    /// Continue with this home although a target holds newer backups. The zone loses those
     #[arg(long)]
     pub allow_older_home: bool,
 }
@@ -331,21 +331,21 @@ pub enum SectorCommand {
 pub enum DfsCommand {
     /// List names and their paths
     Ls,
-    /// Set the path of a name, on all nodes or on one
+    /// Set the path of a name, on all devices or on one
     Map {
         /// Name, with or without dfs://
         name: String,
         /// Path of the share
         path: PathBuf,
-        /// Set the path on this node only. It counts there before the path for all nodes
+        /// Set the path on the named device only. It counts there before the path for all devices
         #[arg(long, value_name = "NODE")]
         node: Option<String>,
     },
-    /// Remove the path of a name, for all nodes or on one
+    /// Remove the path of a name, for all devices or on one
     Unmap {
         /// Name, with or without dfs://
         name: String,
-        /// Remove the path on this node only
+        /// Remove the path on the named device only
         #[arg(long, value_name = "NODE")]
         node: Option<String>,
     },
@@ -353,10 +353,10 @@ pub enum DfsCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum ZoneCommand {
-    /// Continue with this node alone. Use this when more than half of the votes are lost for good (asks for the
+    /// Continue with this device alone. Use this when more than half of the votes are lost for good (asks for the
     /// passphrase)
     RecoverQuorum {
-        /// Name of the zone. It confirms that all other nodes are off and stay off. Without it, nothing is changed
+        /// Name of the zone. It confirms that all other devices are off and stay off. Without it, nothing is changed
         #[arg(long, value_name = "ZONE")]
         confirm: Option<String>,
         /// Continue with this device's state, even if it is older or the device was removed. Newer backups are lost
@@ -417,13 +417,13 @@ pub struct TryArgs {
 
 #[derive(Debug, Args)]
 pub struct UpArgs {
-    /// Address to listen on for other nodes (UDP)
+    /// Address to listen on for other devices (UDP)
     #[arg(long, value_name = "ADDR", env = "ZONEWARD_LISTEN", default_value = crate::daemon::LISTEN)]
     pub listen: String,
-    /// Address that other nodes use to reach this one, as host:port [default: this device's address on the network]
+    /// Address that other devices use to reach this one, as host:port [default: this device's address on the network]
     #[arg(long, value_name = "HOST:PORT", env = "ZONEWARD_ADDRESS")]
     pub address: Option<String>,
-    /// Do not announce this node on the local network, and do not look for other nodes there (mDNS)
+    /// Do not announce this device on the local network, and do not look for other devices there (mDNS)
     #[arg(long, env = "ZONEWARD_NO_DISCOVERY", value_parser = clap::builder::FalseyValueParser::new())]
     pub no_discovery: bool,
     /// Number of threads for packing and copying [default: one for each core]

@@ -6,47 +6,47 @@ use zoneward_actors::backup::repack::MAX_WASTE;
 /// Rules that keep checkpoints. Each is a reason to keep one.
 #[derive(Clone, Debug, Default, Args)]
 pub struct KeepArgs {
-    /// Keep the newest N checkpoints of each device
+    /// Keep the newest N backups of each device
     #[arg(short = 'l', long, value_name = "N")]
     pub keep_last: Option<u32>,
-    /// Keep the newest checkpoint of each of the last N hours that have one
+    /// Keep the newest backup of each of the last N hours that have one
     #[arg(short = 'H', long, value_name = "N")]
     pub keep_hourly: Option<u32>,
-    /// Keep the newest checkpoint of each of the last N days that have one
+    /// Keep the newest backup of each of the last N days that have one
     #[arg(short = 'd', long, value_name = "N")]
     pub keep_daily: Option<u32>,
-    /// Keep the newest checkpoint of each of the last N weeks that have one
+    /// Keep the newest backup of each of the last N weeks that have one
     #[arg(short = 'w', long, value_name = "N")]
     pub keep_weekly: Option<u32>,
-    /// Keep the newest checkpoint of each of the last N months that have one
+    /// Keep the newest backup of each of the last N months that have one
     #[arg(short = 'm', long, value_name = "N")]
     pub keep_monthly: Option<u32>,
-    /// Keep the newest checkpoint of each of the last N years that have one
+    /// Keep the newest backup of each of the last N years that have one
     #[arg(short = 'y', long, value_name = "N")]
     pub keep_yearly: Option<u32>,
-    /// Keep all checkpoints younger than this, counted from the newest: 30d, 12h, …
+    /// Keep all backups younger than this, counted from the newest: 30d, 12h, …
     #[arg(long, value_name = "TIME", value_parser = zoneward_ops::units::parse_time)]
     pub keep_within: Option<u32>,
-    /// Keep all checkpoints with this tag (repeatable)
+    /// Keep all backups with this tag (repeatable)
     #[arg(long, value_name = "TAG")]
     pub keep_tag: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct ForgetArgs {
-    /// Checkpoints to forget: numbers, ids or beginnings of ids [default: all that no rule keeps]
+    /// Backups to forget: numbers, ids or beginnings of ids [default: all that no rule keeps]
     #[arg(conflicts_with = "KeepArgs")]
     pub checkpoints: Vec<String>,
     #[command(flatten)]
     pub keep: KeepArgs,
-    /// Forget the older half of each source's checkpoints, to make room. Tags that the zone's rules keep still count
+    /// Forget the older half of each source's backups, to make room. Tags that the zone's rules keep still count
     #[arg(long, conflicts_with_all = ["KeepArgs", "checkpoints"])]
     pub older_half: bool,
     /// Forget them. Without this, they are only shown
     #[arg(long)]
     pub apply: bool,
-    /// Confirm as the owner (asks for the passphrase). Needed to delete much at once, or the last verified checkpoint
-    /// of a source
+    /// Confirm as the owner (asks for the passphrase). Needed to delete much at once, or the last verified backup of a
+    /// source
     #[arg(long, requires = "apply")]
     pub owner: bool,
     /// Skip the time in which `undelete` can bring them back. Asks for the owner's passphrase
@@ -56,14 +56,14 @@ pub struct ForgetArgs {
 
 #[derive(Debug, Args)]
 pub struct UndeleteArgs {
-    /// Checkpoints to bring back: numbers, ids or beginnings of ids
+    /// Backups to bring back: numbers, ids or beginnings of ids
     #[arg(required = true)]
     pub checkpoints: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct TagArgs {
-    /// Checkpoints: latest, numbers, ids or beginnings of ids
+    /// Backups: latest, numbers, ids or beginnings of ids
     #[arg(required = true)]
     pub checkpoints: Vec<String>,
     /// Tag to add (repeatable)
@@ -78,22 +78,22 @@ pub struct TagArgs {
 pub enum RetentionCommand {
     /// Show the rules and what they keep now
     Show,
-    /// Set the rules, in place of the old ones. After each backup, the zone forgets the checkpoints that no rule keeps
+    /// Set the rules. They replace the old ones. After each backup, the zone forgets the backups that no rule keeps
     Set {
         #[command(flatten)]
         keep: KeepArgs,
-        /// With auto, the zone frees the room of forgotten checkpoints by itself. That needs this release on every
-        /// device [initially: off]
+        /// With auto, the zone frees the room of forgotten backups by itself. That needs this release on every device
+        /// [initially: off]
         #[arg(long, value_name = "auto|off")]
         prune: Option<Pruning>,
-        /// Time in which `undelete` can bring back forgotten checkpoints [initially: 7d]
+        /// Time in which `undelete` can bring back forgotten backups [initially: 7d]
         #[arg(long, value_name = "TIME", value_parser = zoneward_ops::units::parse_time)]
         grace: Option<u32>,
         /// Confirm as the owner (asks for the passphrase). Needed to make that time shorter
         #[arg(long, requires = "grace")]
         owner: bool,
     },
-    /// Remove the rules. All checkpoints are kept then
+    /// Remove the rules. All backups are kept then
     Clear,
 }
 

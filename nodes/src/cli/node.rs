@@ -22,85 +22,86 @@ pub struct InviteArgs {
     /// Let in the first device that has the code, without a question. Scripts never get the question
     #[arg(long)]
     pub yes: bool,
-    /// Name of the new node [default: node-2, node-3, …]
+    /// Name of the new device [default: node-2, node-3, …]
     #[arg(long)]
     pub name: Option<String>,
-    /// Lost device whose name and sources the new node takes, as after a recovery
+    /// Lost device whose name and sources the new device takes, as after a recovery
     #[arg(long = "as", value_name = "DEVICE", conflicts_with = "witness")]
     pub replaces: Option<String>,
     /// Minutes until the code expires
     #[arg(long, value_name = "MIN", default_value_t = 60, value_parser = clap::value_parser!(u16).range(1..=10_080))]
     pub ttl_minutes: u16,
-    /// Invite a witness: a node that votes and holds no data
+    /// Invite a witness: a device that votes and holds no data
     #[arg(long)]
     pub witness: bool,
-    /// Address that the new node uses to reach this one [default: up to four of this node's addresses]
+    /// Address that the new device uses to reach this one [default: up to four of this device's addresses]
     #[arg(long, value_name = "HOST:PORT")]
     pub address: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// List nodes with their standing, role and release, and when each was last heard
+    /// List devices with their standing, role and release, and when each was last heard
     Ls,
-    /// Print a code that lets a new node join, and wait until it has joined
+    /// Print a code that lets a new device join, and wait until it has joined
     Invite(InviteArgs),
     /// Show the zone's devices and sign that list with the owner's key. From then on, only the owner lets devices in
     Confirm,
-    /// Give a node no new work, and let it finish what it has begun. Use this before you turn it off
+    /// Give a device no new work, and let it finish what it has begun. Use this before you turn it off
     Drain {
-        /// Name or id of the node
+        /// Name or id of the device
         node: String,
-        /// Give the node work again
+        /// Give the device work again
         #[arg(long)]
         undo: bool,
     },
-    /// Mark a node as broken. The zone no longer waits for it. Use this if it will not come back soon
+    /// Mark a device as broken. The zone no longer waits for it. Use this if it will not come back soon
     MarkFaulty {
-        /// Name or id of the node
+        /// Name or id of the device
         node: String,
-        /// Give the node work again
+        /// Give the device work again
         #[arg(long)]
         undo: bool,
     },
-    /// Remove a node from the zone. Other nodes no longer accept it. Without the passphrase, the owner confirms it later
+    /// Remove a device from the zone. Other devices no longer accept it. Without the passphrase, the owner confirms it
+    /// later
     Remove {
-        /// Name or id of the node
+        /// Name or id of the device
         node: String,
-        /// Remove the node even if some sources can be read by it alone. Their stored data stays
+        /// Remove the device even if some sources can be read by it alone. Their stored data stays
         #[arg(short, long)]
         yes: bool,
     },
-    /// Put a new node in the place of an old one. It takes over the sources, and the old node is removed
+    /// Replace an old device with a new one. The new one takes over the sources, and the old device is removed
     Replace {
-        /// Name or id of the old node
+        /// Name or id of the old device
         old: String,
-        /// Name or id of the new node, which has joined already
+        /// Name or id of the new device, which has joined already
         new: String,
-        /// Keep the old node on standby. It takes no work and keeps its data until you wipe it
+        /// Keep the old device on standby. It takes no work and keeps its data until you wipe it
         #[arg(long)]
         keep: bool,
     },
-    /// Put a node on standby. It takes no work and keeps its data. Use this when another node took its place
+    /// Put a device on standby. It takes no work and keeps its data. Use this when another device has replaced it
     Standby {
-        /// Name or id of the node
+        /// Name or id of the device
         node: String,
-        /// Give the node work again
+        /// Give the device work again
         #[arg(long)]
         undo: bool,
     },
-    /// Delete the keys and all zone data on a node, and remove it from the zone. The node must be on standby or marked
-    /// as broken. Without the passphrase it is cut off, and wiped after `node confirm`
+    /// Delete the keys and all zone data on a device, and remove it from the zone. The device must be on standby or
+    /// marked as broken. Without the passphrase it is cut off, and wiped after `node confirm`
     Wipe {
-        /// Name or id of the node
+        /// Name or id of the device
         node: String,
-        /// Name of the node, again. Wiping cannot be undone
+        /// Name of the device, again. Wiping cannot be undone
         #[arg(long, value_name = "NAME")]
         confirm: Option<String>,
     },
-    /// Rename a node
+    /// Rename a device
     Rename {
-        /// Name or id of the node
+        /// Name or id of the device
         node: String,
         /// New name
         name: String,

@@ -10,20 +10,20 @@ pub struct CheckpointsArgs {
     /// Show only the newest N
     #[arg(long, value_name = "N")]
     pub last: Option<usize>,
-    /// Show only checkpoints that hold this source
+    /// Show only backups that hold this source
     #[arg(long, value_name = "PATH")]
     pub source: Option<PathBuf>,
-    /// Show only checkpoints with this tag
+    /// Show only backups with this tag
     #[arg(long, value_name = "TAG")]
     pub tag: Option<String>,
-    /// Show the forgotten checkpoints that `undelete` can still bring back
+    /// Show the forgotten backups that `undelete` can still bring back
     #[arg(long)]
     pub forgotten: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct LsArgs {
-    /// Checkpoint: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
+    /// Backup: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
     #[arg(default_value = "latest")]
     pub checkpoint: OsString,
     /// Absolute path to list, with everything below it [default: everything]
@@ -37,7 +37,7 @@ pub struct LsArgs {
 pub struct FindArgs {
     /// Pattern for a name, as in '*.jpg'. With a / in it, it is for the whole path
     pub pattern: String,
-    /// Checkpoint to search [default: all]
+    /// Backup to search [default: all]
     #[arg(long, value_name = "CP")]
     pub checkpoint: Option<String>,
 }
@@ -50,9 +50,9 @@ pub struct VersionsArgs {
 
 #[derive(Debug, Args)]
 pub struct DiffArgs {
-    /// First checkpoint: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
+    /// First backup: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
     pub from: OsString,
-    /// Second checkpoint, named in the same way. Two different paths are compared with each other
+    /// Second backup, named in the same way. Two different paths are compared with each other
     pub to: OsString,
     /// Absolute path to compare, with everything below it [default: everything]
     pub path: Option<PathBuf>,
@@ -60,7 +60,7 @@ pub struct DiffArgs {
 
 #[derive(Debug, Args)]
 pub struct CatArgs {
-    /// Checkpoint: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
+    /// Backup: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
     pub checkpoint: OsString,
     /// Absolute path of the file, unless it is given as CP:PATH
     pub path: Option<PathBuf>,
@@ -69,14 +69,14 @@ pub struct CatArgs {
 #[derive(Debug, Args)]
 #[command(group(clap::ArgGroup::new("destination").required(true).args(["to", "in_place"])))]
 pub struct RestoreArgs {
-    /// Checkpoint: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
+    /// Backup: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
     pub checkpoint: OsString,
     /// Absolute paths to restore, with everything below them [default: everything]
     pub paths: Vec<PathBuf>,
     /// Restore into this folder. Each file gets its full original path there; with CP:PATH, only the part below PATH
     #[arg(long, value_name = "DIR", conflicts_with = "in_place")]
     pub to: Option<PathBuf>,
-    /// Restore to the original places. Files that are already right are left alone
+    /// Restore to the original paths. Files that are already right are left alone
     #[arg(long)]
     pub in_place: bool,
     /// Restore only what matches this pattern (repeatable)
@@ -88,14 +88,14 @@ pub struct RestoreArgs {
     /// Condition for replacing a file that is there [default: its content differs]
     #[arg(long, value_name = "WHEN")]
     pub overwrite: Option<OverwriteWhen>,
-    /// Put aside what is in the restored folders but not in the checkpoint
+    /// Put aside what is in the restored folders but not in the backup
     #[arg(long)]
     pub delete: bool,
     /// Restore to the system's disk what was on another disk, although that one is not mounted. Without this, the
     /// restore is refused
     #[arg(long, requires = "in_place")]
     pub allow_other_disk: bool,
-    /// Keep set-uid bits, capabilities and devices in the files of other devices too
+    /// Keep set-uid bits, capabilities and device files in the files of other devices too
     #[arg(long)]
     pub as_stored: bool,
     /// Give files to the users and groups of the same names, which may have other numbers on this system [default: the
@@ -127,11 +127,11 @@ pub enum OverwriteWhen {
 pub struct MountArgs {
     /// Empty folder to mount on
     pub dir: PathBuf,
-    /// Show only this checkpoint, directly in the folder: latest, its number, its id or the beginning of its id
-    /// [default: all]
+    /// Show only this backup, directly in the folder: latest, its number, its id or the beginning of its id [default:
+    /// all]
     #[arg(long, value_name = "CP")]
     pub checkpoint: Option<String>,
-    /// Let other users of this machine in. Each sees what modes and ACLs allow
+    /// Let other users of this device in. Each sees what modes and ACLs allow
     #[arg(long)]
     pub allow_other: bool,
 }
@@ -153,7 +153,7 @@ pub struct RecoverArgs {
     /// target
     #[arg(long, value_name = "ALIAS")]
     pub zone: Option<String>,
-    /// Name of this node [default: the one given with --as, else the machine's name]
+    /// Name of this device [default: the one given with --as, else its host name]
     #[arg(long, value_name = "NAME")]
     pub node_name: Option<String>,
     /// Lost device whose sources this one takes. Needed if several devices had the same path
@@ -168,7 +168,7 @@ pub struct RecoverArgs {
     /// Restore the files into this folder
     #[arg(long, value_name = "DIR", conflicts_with = "in_place")]
     pub to: Option<PathBuf>,
-    /// Restore the files to their original places. Files that are already right are left alone
+    /// Restore the files to their original paths. Files that are already right are left alone
     #[arg(long)]
     pub in_place: bool,
     /// Only show what can be recovered: the zone, its devices and sources, and how long it takes. Nothing is written
@@ -180,13 +180,13 @@ pub struct RecoverArgs {
     /// Absolute path to restore in this run, with everything below it (repeatable). Use this for what you need first
     #[arg(long, value_name = "PATH")]
     pub only: Vec<PathBuf>,
-    /// Checkpoint to restore: latest, its number, its id or the beginning of its id
+    /// Backup to restore: latest, its number, its id or the beginning of its id
     #[arg(long, value_name = "CP", default_value = "latest")]
     pub checkpoint: String,
     /// Read the restored files again and compare them
     #[arg(long)]
     pub verify: bool,
-    /// Keep set-uid bits, capabilities and devices in the files of other devices too
+    /// Keep set-uid bits, capabilities and device files in the files of other devices too
     #[arg(long)]
     pub as_stored: bool,
     /// Give files to the users and groups of the same names, which may have other numbers on this system [default: the
@@ -197,7 +197,7 @@ pub struct RecoverArgs {
     /// to turn it off [default: 127.0.0.1:7440, or any free port]
     #[arg(long, value_name = "ADDR", env = "ZONEWARD_API")]
     pub api: Option<String>,
-    /// End the recovery, so that backups run again. Use this when the files are in their places
+    /// End the recovery, so that backups run again. Use this when the files are back where they belong
     #[arg(long, conflicts_with_all = ["target", "to", "in_place", "state_only", "only"])]
     pub finish: bool,
 }

@@ -4,11 +4,11 @@ use clap::Args;
 
 #[derive(Debug, Args)]
 pub struct RollbackArgs {
-    /// Checkpoint to go back to: latest, its number, its id or the beginning of its id [default: show the state of the
+    /// Backup to go back to: latest, its number, its id or the beginning of its id [default: show the state of the
     /// rollback]
     #[arg(conflicts_with_all = ["undo", "release", "status"])]
     pub checkpoint: Option<String>,
-    /// Do it. Without this, it is only shown. Without a checkpoint, this continues an interrupted rollback
+    /// Do it. Without this, it is only shown. If no backup is named, this continues an interrupted rollback
     #[arg(long)]
     pub apply: bool,
     /// Bring back what the rollback replaced

@@ -13,7 +13,7 @@ pub enum ScheduleCommand {
         /// Name of the schedule
         name: String,
     },
-    /// Set when scheduled work has to wait, and when a node counts as idle
+    /// Set when scheduled work has to wait, and when a device counts as idle
     Conditions(ConditionArgs),
     /// Set how often stored copies are checked, and when a silent one counts as lost
     Audits(AuditArgs),
@@ -45,7 +45,7 @@ pub struct ScheduleArgs {
     /// a new schedule: '0 1 * * *']
     #[arg(long, value_name = "LINE")]
     pub cron: Option<String>,
-    /// Time zone of the schedule, as in Europe/Berlin. Use local for that of the leading node [in a new schedule:
+    /// Time zone of the schedule, as in Europe/Berlin. Use local for that of the leading device [in a new schedule:
     /// local]
     #[arg(long, value_name = "ZONE")]
     pub time_zone: Option<String>,
@@ -58,7 +58,7 @@ pub struct ScheduleArgs {
     /// Kind of backup [in a new schedule: incremental]
     #[arg(long, value_name = "KIND")]
     pub kind: Option<Kind>,
-    /// Minutes to wait at most until the nodes are idle [in a new schedule: 0]
+    /// Minutes to wait at most until the devices are idle [in a new schedule: 0]
     #[arg(long, value_name = "MIN", value_parser = clap::value_parser!(u32).range(0..=10_080))]
     pub idle_wait: Option<u32>,
     /// Pause the schedule until --resume
@@ -77,10 +77,10 @@ pub struct ConditionArgs {
     /// Skip or run scheduled work on a metered network [initially: skip]
     #[arg(long, value_name = "skip|run")]
     pub metered: Option<Permit>,
-    /// Percent of its cores that other programs may use while a node counts as idle [initially: 50]
+    /// Percent of its cores that other programs may use while a device counts as idle [initially: 50]
     #[arg(long, value_name = "PERCENT", value_parser = zoneward_ops::units::parse_whole_percent::<0>)]
     pub idle_load: Option<u8>,
-    /// Percent of the time that programs may wait for disks while a node counts as idle [initially: 20]
+    /// Percent of the time that programs may wait for disks while a device counts as idle [initially: 20]
     #[arg(long, value_name = "PERCENT", value_parser = zoneward_ops::units::parse_whole_percent::<0>)]
     pub idle_io: Option<u8>,
 }
@@ -108,10 +108,10 @@ pub struct LimitArgs {
     /// Hours of the day, as in 08:00-18:00. 00:00-24:00 is the whole day
     #[arg(long, value_name = "FROM-TO", required_unless_present = "clear")]
     pub window: Option<String>,
-    /// Bytes per second that each node may send to targets, as in 5MiB
+    /// Bytes per second that each device may send to targets, as in 5MiB
     #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::units::parse_rate)]
     pub upload: Option<u64>,
-    /// Percent of its cores that each node may use for the work
+    /// Percent of its cores that each device may use for the work
     #[arg(long, value_name = "PERCENT", value_parser = zoneward_ops::units::parse_whole_percent::<1>)]
     pub cpu: Option<u8>,
     /// Remove all limits

@@ -47,10 +47,10 @@ pub struct SourceArgs {
     pub copies: Option<u8>,
     #[command(flatten)]
     pub rules: RuleArgs,
-    /// Treat the source as a mount that all nodes share. Any of them may back it up
+    /// Treat the source as a mount that all devices share. Any of them may back it up
     #[arg(long, conflicts_with = "node")]
     pub shared: bool,
-    /// Node that can read the source (repeatable) [default: unchanged; this node for a new source]
+    /// Device that can read the source (repeatable) [default: unchanged; this device for a new source]
     #[arg(long, value_name = "NODE")]
     pub node: Vec<String>,
     /// Let only the owner read what is stored from now on. Restoring it asks for the passphrase or the 24 words

@@ -12,7 +12,7 @@ pub enum TargetCommand {
     Ls,
     /// Add a target. The next backup copies to it what is missing there
     Add {
-        /// Place for the backups: a path, file:///path, s3://host/bucket/folder, … The text from `target qr` works too.
+        /// Where the backups go: a path, file:///path, s3://host/bucket/folder, … The text from `target qr` works too.
         /// Use - to read it from standard input
         url: String,
         /// JSON file with the credentials of a target on the network. It must be readable by you only (docs/targets.md)
@@ -21,8 +21,8 @@ pub enum TargetCommand {
         /// Name of the target
         #[arg(long)]
         name: Option<String>,
-        /// Failure domain: one name for targets that can fail together. Copies of a sector never share one. Use site or
-        /// site/NAME for a target in the same place as the nodes. Other names stand for other places
+        /// Place of the target: one name for targets that can fail together. Copies of a sector never share one. Use
+        /// site or site/NAME for a target in the same house as the devices. Other names stand for other places
         #[arg(long)]
         domain: Option<String>,
     },
@@ -44,7 +44,7 @@ pub enum TargetCommand {
         /// Name of the target
         target: String,
     },
-    /// Change the name, address, failure domain, price or space of a target
+    /// Change the name, address, place, price or space of a target
     Set(SetTargetArgs),
     /// Test what a target can do, and how fast it writes and reads. Nothing is left behind
     Test {
@@ -78,9 +78,9 @@ pub enum TargetCommand {
         #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
         credentials_file: PathBuf,
     },
-    /// Run a target server on this machine. It stores backups of other zones and cannot read them
+    /// Run a target server on this device. It stores backups of other zones and cannot read them
     Serve(ServeArgs),
-    /// List, add and remove tokens, which let zones use the target server on this machine
+    /// List, add and remove tokens, which let zones use the target server on this device
     #[command(subcommand)]
     Token(TargetTokenCommand),
 }
@@ -98,7 +98,7 @@ pub struct SetTargetArgs {
     /// JSON file with the credentials for the new address. It must be readable by you only (docs/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE", requires = "url")]
     pub credentials_file: Option<PathBuf>,
-    /// Failure domain (see `target add`). Use none to remove it
+    /// Place of the target (see `target add`). Use none to remove it
     #[arg(long)]
     pub domain: Option<String>,
     /// Price: 4.99EUR/month, or 5.49EUR/TiB/month for the space in use. '' removes it

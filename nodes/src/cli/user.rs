@@ -114,21 +114,20 @@ pub struct UserKeyArgs {
 pub struct UserExportArgs {
     /// Name or id of the user
     pub user: String,
-    /// Place for the export: an empty folder, file:///path, s3://host/bucket/folder, …
+    /// Where the export goes: an empty folder, file:///path, s3://host/bucket/folder, …
     #[arg(long, value_name = "PLACE")]
     pub to: String,
-    /// Checkpoint: latest, its number, its id or the beginning of its id [default: the newest that holds data of the
-    /// user]
+    /// Backup: latest, its number, its id or the beginning of its id [default: the newest that holds data of the user]
     #[arg(long, value_name = "CP")]
     pub checkpoint: Option<String>,
-    /// JSON file with the credentials of a place on the network. It must be readable by you only (docs/targets.md)
+    /// JSON file with the credentials of storage on the network. It must be readable by you only (docs/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub struct UserImportArgs {
-    /// Place of the export: a folder, file:///path, s3://host/bucket/folder, …
+    /// Where the export is: a folder, file:///path, s3://host/bucket/folder, …
     pub from: String,
     /// Show what the user had, what they get here, and what is in the way. Changes nothing
     #[arg(short = 'n', long)]
@@ -145,10 +144,10 @@ pub struct UserImportArgs {
     /// Import even if the user has fewer rights here. Priorities and copies are lowered to fit
     #[arg(long, conflicts_with = "grant")]
     pub fewer_rights: bool,
-    /// Keep the stored owners, set-uid bits, capabilities and devices. Use this only if you trust the export
+    /// Keep the stored owners, set-uid bits, capabilities and device files. Use this only if you trust the export
     #[arg(long)]
     pub as_stored: bool,
-    /// Give up an interrupted import. Files that are not in their places yet are deleted
+    /// Give up an interrupted import. Files that have not reached their destination yet are deleted
     #[arg(long, conflicts_with_all = ["dry_run", "grant", "fewer_rights"])]
     pub give_up: bool,
     /// File whose first line is the user's 24 words or passphrase. Without it, ZONEWARD_USER_PASSPHRASE is used, or you
@@ -158,7 +157,7 @@ pub struct UserImportArgs {
     /// File with the user's key. Use it if the export has none
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// JSON file with the credentials of a place on the network. It must be readable by you only (docs/targets.md)
+    /// JSON file with the credentials of storage on the network. It must be readable by you only (docs/targets.md)
     #[arg(long, env = "ZONEWARD_CREDENTIALS_FILE", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
 }
