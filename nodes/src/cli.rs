@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod advice_tests;
 mod console;
+pub(crate) mod help;
 mod keep;
 mod node;
 mod notify;
@@ -205,6 +206,16 @@ pub enum Command {
     Token(TokenCommand),
     /// Try Zoneward out: back up a folder, check the backup, restore it and compare
     Try(TryArgs),
+    /// Explain an error: what its number means, and what to do
+    Explain {
+        /// Number of the error, as in ZW-1403 or 1403 [default: list all numbers]
+        number: Option<String>,
+    },
+    /// Show the help of a command
+    Help {
+        /// Command, as in `target add` [default: list all commands]
+        command: Vec<String>,
+    },
     /// Print completions for a shell
     Completions {
         /// Shell to print completions for

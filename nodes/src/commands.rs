@@ -7,6 +7,7 @@ mod console;
 mod damage;
 mod dfs;
 mod doctor;
+pub(crate) mod explain;
 mod find_zone;
 mod forget;
 mod init;
@@ -35,6 +36,7 @@ mod token;
 mod trial;
 mod ui;
 mod up;
+pub(crate) mod usage;
 mod user;
 
 use std::ffi::OsString;
@@ -51,7 +53,7 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::State;
 use zoneward_consensus::names::SourceName;
 use zoneward_consensus::store::StoreError;
-use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::homes::{holds_zone, may_mean_service};
 use zoneward_ops::kit::file::Settled;
 use zoneward_ops::machine::threads;
@@ -289,6 +291,10 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::User(c) => user::user(g, out, c),
         Command::Token(c) => token::token(g, out, c),
         Command::Try(a) => trial::trial(g, out, &a),
+        Command::Explain { number } => {
+            explain::explain(out, zoneward_ops::words::Lang::chosen(g.lang), number.as_deref())
+        }
+        Command::Help { command } => Ok(usage::help(g, &command)),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "zoneward", &mut script);
@@ -307,66 +313,6 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
 fn begin(g: &Global, out: Out, code: i32) -> Result<i32, Failure> {
     seal::offer(g, out);
     service::start(g, out, code)
-}
-
-/// Prints the first steps, for `zoneward` without arguments.
-pub fn first_steps() -> i32 {
-    crate::output::tell(
-        "Zoneward: encrypted backups of your own devices, on places you need not trust
-
-First steps
-  zoneward try ~/Documents                    try it out, in a folder of its own
-  zoneward init --target file:///mnt/backup   create a zone and its first target
-  zoneward backup ~/Documents                 back up this folder; the zone remembers it
-  zoneward checkpoints                        list the backups
-  zoneward restore latest --to ~/restored     get the files back
-
-Look      status · ui · checkpoints · ls · find · versions · diff · cat
-Keep      backup · check · doctor · notify · source · target · sector · user · forget · prune · retention
-Recover   restore · rollback · mount · recover · key
-Programs  token (the REST API of zoneward up)
-Other     completions · man · --help
-
-zoneward COMMAND --help says more.",
-    );
-    exit::USAGE
-}
-
-/// Commands of other backup tools, each with a hint.
-const HINTS: [(&str, &str); 6] = [
-    ("list", "zoneward checkpoints"),
-    ("repo-list", "zoneward checkpoints"),
-    ("create", "zoneward backup"),
-    ("extract", "zoneward restore"),
-    ("verify", "zoneward check"),
-    ("unlock", "there are no locks to remove: if another command is in the way, the error names it"),
-];
-
-pub fn usage_error(e: &clap::Error, args: &[std::ffi::OsString]) -> i32 {
-    let code = e.exit_code();
-    if code == 0 {
-        let _ = e.print();
-        return code;
-    }
-    if args.iter().any(|a| a == "--json") {
-        // A program that reads JSON gets the first paragraph in it; the rest is for people.
-        let text = e.to_string();
-        let what = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
-        let what = what.split_whitespace().collect::<Vec<_>>().join(" ");
-        let failure =
-            Failure::new(table::BAD_COMMAND_LINE, what).help("zoneward COMMAND --help lists the commands and options");
-        crate::output::put_failure(&failure);
-    }
-    let text = e.render().to_string();
-    match text.strip_prefix("error: ") {
-        Some(rest) => crate::output::tell(&format!("error[ZW-{}] {}", table::BAD_COMMAND_LINE.number, rest.trim_end())),
-        // A command that lacks its arguments shows its help, which gets no number.
-        None => crate::output::tell_as_it_is(text.trim_end()),
-    }
-    if let Some((_, hint)) = args.get(1).and_then(|w| HINTS.iter().find(|(k, _)| w == k)) {
-        crate::output::tell(&format!("hint: {hint}"));
-    }
-    code
 }
 
 /// Makes a path absolute without following links. A dfs path stays as it is.

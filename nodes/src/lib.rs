@@ -19,6 +19,7 @@
 
 pub mod api;
 pub mod cli;
+mod columns;
 mod commands;
 pub mod console_auth;
 pub mod daemon;
@@ -51,11 +52,11 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
     let parsed = cli::Cli::try_parse_from(&args);
     words::speak(Lang::chosen(parsed.as_ref().map_or_else(|_| Lang::among(&args), |cli| cli.global.lang)));
     if args.len() <= 1 {
-        return commands::first_steps();
+        return commands::usage::first_steps();
     }
     let cli = match parsed {
         Ok(cli) => cli,
-        Err(e) => return commands::usage_error(&e, &args),
+        Err(e) => return commands::usage::not_run(&e, &args),
     };
     let json = cli.global.json;
     let commands = || command_tree().get_subcommands().map(|c| c.get_name().to_owned()).collect();
@@ -69,6 +70,7 @@ pub fn run(args: impl IntoIterator<Item = std::ffi::OsString>) -> i32 {
         Ok(code) => code,
         Err(failure) => {
             output::show_failure(&failure, json);
+            commands::explain::point_to(&failure);
             failure.exit
         }
     };

@@ -39,6 +39,18 @@ impl Out {
         }
     }
 
+    /// The head of a table, or a table that is not the answer itself: not shown when quiet, and not translated.
+    pub fn head(&self, line: impl AsRef<str>) {
+        if !self.quiet {
+            self.answer(line);
+        }
+    }
+
+    /// A line of a table that has no columns of its own. It is translated on a terminal only.
+    pub fn row(&self, line: impl AsRef<str>) {
+        self.answer(crate::columns::listed(line.as_ref()));
+    }
+
     /// Like [`answer`](Self::answer), for a line that advises a command.
     pub fn advise(&self, line: impl AsRef<str>) {
         self.answer(zoneward_ops::advice::completed(line.as_ref().into()));
@@ -136,25 +148,4 @@ pub fn show(text: &str) {
     let mut err = std::io::stderr().lock();
     // A failure of standard error cannot be reported anywhere.
     let _ = err.write_all(text.as_bytes()).and_then(|()| err.flush());
-}
-
-/// The columns that a character takes on a terminal: two for Chinese, Japanese, Korean and pictures.
-fn columns(c: char) -> usize {
-    if c >= '\u{2e80}' || ('\u{1100}'..='\u{115f}').contains(&c) { 2 } else { 1 }
-}
-
-/// The beginning of a text that fits into so many columns.
-pub fn cut(text: &str, width: usize) -> String {
-    let mut used = 0;
-    let fits = |c: &char| {
-        used += columns(*c);
-        used <= width
-    };
-    text.chars().take_while(fits).collect()
-}
-
-/// A word of ours as a cell of a table: translated, and filled up to so many columns.
-pub fn cell(word: &str, width: usize) -> String {
-    let word = local(word);
-    format!("{word}{}", " ".repeat(width.saturating_sub(word.chars().map(columns).sum())))
 }

@@ -15,7 +15,7 @@ use zoneward_sectors::pack::Progress;
 
 use self::rate::Rate;
 use crate::cli::Global;
-use crate::output::cut;
+use crate::columns::{self, cut};
 
 /// The figures of a progress line.
 #[derive(Debug, Default)]
@@ -208,9 +208,7 @@ fn text_line(meter: &Meter, rate: &Rate) -> String {
 }
 
 fn width() -> usize {
-    // A terminal that was never given a size reports 0.
-    let columns = rustix::termios::tcgetwinsize(std::io::stderr()).ok().map(|w| w.ws_col).filter(|n| *n > 0);
-    columns.map_or(79, |n| usize::from(n).max(21) - 1)
+    columns::of_terminal(std::io::stderr()).map_or(79, |n| n.max(21) - 1)
 }
 
 #[cfg(test)]

@@ -125,7 +125,8 @@ impl Summary {
                     "its stored backups are untouched. If it is right as it is: zoneward backup {} --allow-empty",
                     typed(&name)
                 )),
-                _ => failure.help("its stored backups are untouched; docs/errors.md says what to do"),
+                code => failure
+                    .help(format!("its stored backups are untouched; zoneward explain ZW-{code} says what to do")),
             }
         });
         Self {

@@ -128,7 +128,7 @@ impl ZoneError {
     /// The number of [`Self::PathNotAllowed`] among refused sources.
     pub const PATH_NOT_ALLOWED: u16 = 1418;
 
-    /// Number under which people find a source's trouble explained (`docs/errors.md`).
+    /// Number under which people find a source's trouble explained (`zoneward explain`).
     pub fn source_code(&self) -> u16 {
         match self {
             Self::SourceEmpty { .. } | Self::SourceUnrestored { .. } => RefusedSource::EMPTY,

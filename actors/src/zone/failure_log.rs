@@ -14,7 +14,7 @@ use crate::zone::errors::{CommandError, ZoneError};
 
 static NUMBER: OnceLock<fn(&ZoneError) -> u16> = OnceLock::new();
 
-/// Tells how errors are numbered (`docs/errors.md`). The first call counts.
+/// Tells how errors are numbered (`zoneward explain`). The first call counts.
 pub fn number_by(number: fn(&ZoneError) -> u16) {
     NUMBER.get_or_init(|| number);
 }

@@ -13,7 +13,7 @@ use crate::homes::{Caller, SERVICE};
 
 const PROGRAM: &str = "zoneward ";
 /// Commands that are not typed for this home.
-const HOMELESS: [&str; 5] = ["join", "try", "target serve", "target token", "--home"];
+const HOMELESS: [&str; 7] = ["join", "try", "explain", "help", "target serve", "target token", "--home"];
 /// Words of a line whose command is typed on another device.
 const ELSEWHERE: [&str; 5] = ["next, on ", "other device", "that device", "下一步，在", "台设备"];
 

@@ -131,7 +131,7 @@ fn make() -> Value {
     // A description that cannot be made is an empty one, and the test that compares it fails.
     let mut doc = serde_json::to_value(Api::openapi()).unwrap_or_default();
     let failures = json!({
-        "description": "It was not done: docs/errors.md has a row for each result_code",
+        "description": "It was not done: `zoneward explain` explains each result_code",
         "content": {PROBLEM: {"schema": {"$ref": "#/components/schemas/Problem"}}},
     });
     for item in doc["paths"].as_object_mut().into_iter().flat_map(|p| p.values_mut()) {

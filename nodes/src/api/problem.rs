@@ -27,7 +27,7 @@ pub struct FieldError {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Problem)]
 pub struct ProblemBody {
-    /// `urn:zoneward:error:ZW-nnnn`: docs/errors.md has a row for each.
+    /// `urn:zoneward:error:ZW-nnnn`: `zoneward explain` explains each.
     #[serde(rename = "type")]
     pub kind: String,
     pub title: String,

@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use clap::{CommandFactory, Parser};
+use unicode_width::UnicodeWidthStr;
+use zoneward_ops::words::catalog::{FILES, entries};
 
+use super::help::in_chinese;
 use super::{Cli, Level};
 
 /// A command with the words that call it, as `source set`.
@@ -43,6 +46,55 @@ fn every_command_option_and_argument_has_a_help_text() {
         for a in c.get_arguments() {
             assert!(a.get_help().is_some_and(|t| !t.to_string().is_empty()), "{words:?}: {}", a.get_id());
         }
+    }
+}
+
+/// Every text of the help that is ours or that clap adds as an option.
+fn help_texts() -> BTreeSet<String> {
+    let mut all = BTreeSet::new();
+    for (_, c) in commands() {
+        let of_args = c.get_arguments().flat_map(|a| [a.get_help(), a.get_long_help()]);
+        all.extend(of_args.chain([c.get_about(), c.get_long_about()]).flatten().map(ToString::to_string));
+        let values = c.get_arguments().flat_map(clap::Arg::get_possible_values);
+        all.extend(values.filter_map(|value| value.get_help().map(ToString::to_string)));
+        let below = c.get_after_help().map(ToString::to_string).unwrap_or_default();
+        all.extend(below.lines().filter_map(|line| line.rsplit("  ").next()).map(str::to_owned));
+    }
+    all
+}
+
+#[test]
+fn every_help_text_has_its_chinese_and_every_entry_its_text() {
+    let (_, file) = FILES.into_iter().find(|(name, _)| *name == "help.txt").unwrap();
+    let known: BTreeSet<_> = entries(file).map(|entry| entry.unwrap().english.to_owned()).collect();
+    let texts = help_texts();
+    let is_frame = |english: &&String| english.ends_with(':') || english.contains("{}");
+    let (lacking, stale) = (&texts - &known, known.difference(&texts).filter(|e| !is_frame(e)).collect::<Vec<_>>());
+    assert!(lacking.is_empty() && stale.is_empty(), "words/catalog/help.txt: add {lacking:#?}, remove {stale:#?}");
+}
+
+#[test]
+fn the_chinese_help_keeps_every_option_fits_the_terminal_and_has_no_english_left() {
+    const ENGLISH: &str =
+        "Usage: Commands: Arguments: Options: options: values: [default: [env: [alias: [aliases: the of";
+    for (words, _) in commands() {
+        for flag in ["-h", "--help"] {
+            let line = ["zoneward"].into_iter().chain(words.iter().map(String::as_str)).chain([flag]);
+            let chinese = in_chinese(&line.map(Into::into).collect::<Vec<_>>(), 80).unwrap();
+            assert!(!chinese.split_whitespace().any(|word| ENGLISH.split(' ').any(|e| e == word)), "{chinese}");
+            assert!(chinese.lines().all(|line| line.width() <= 80), "{chinese}");
+            assert_eq!(options(&chinese), options(&help(&words)), "{chinese}");
+        }
+    }
+}
+
+/// Commands, options and their values keep their names. Sentences have one word for one thing.
+#[test]
+fn the_help_says_device_backup_and_place() {
+    for text in help_texts() {
+        let prose = text.split('`').step_by(2).collect::<String>().to_lowercase();
+        let mut words = prose.split(|c: char| !c.is_ascii_alphanumeric() && c != '-').map(|w| w.trim_end_matches('s'));
+        assert!(!words.any(|word| ["node", "checkpoint", "domain"].contains(&word)), "{text}");
     }
 }
 

@@ -27,6 +27,7 @@ use super::source::find_source_ever;
 use super::stored_names::{Listed, Spot, meant, other_name, patterns};
 use super::{Purpose, open_for, threads};
 use crate::cli::{CatArgs, CheckpointsArgs, FindArgs, Global, LsArgs};
+use crate::columns::{listed, word};
 use crate::output::Out;
 
 /// Help for a path that no checkpoint in question holds.
@@ -80,16 +81,16 @@ pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Fai
     for c in &shown {
         let unread: u64 = c.tasks.iter().map(|t| t.stats.unread + t.stats.unsteady).sum();
         let note = match (c.state, unread) {
-            (CheckpointState::Stored, _) => "  not published yet".to_owned(),
+            (CheckpointState::Stored, _) => format!("  {}", listed("not published yet")),
             (_, 0) => String::new(),
-            (_, n) => format!("  {n} could not be read, or changed while being read"),
+            (_, n) => listed(&format!("  {n} could not be read, or changed while being read")).into_owned(),
         };
-        let kind = if c.kind == CheckpointKind::Synthetic { "  synthetic" } else { "" };
+        let kind = if c.kind == CheckpointKind::Synthetic { format!("  {}", word("synthetic")) } else { String::new() };
         let tags: Vec<&str> = c.tags.iter().map(String::as_str).collect();
         let tags = if tags.is_empty() { String::new() } else { format!("  [{}]", tags.join(", ")) };
         let gone = c.forgotten.map(|f| match grace_is_over(zone.state(), c) {
-            true => "  leaves with the next backup".to_owned(),
-            false => format!("  forgotten {}", local_time(f.at_ms)),
+            true => format!("  {}", listed("leaves with the next backup")),
+            false => listed(&format!("  forgotten {}", local_time(f.at_ms))).into_owned(),
         });
         let gone = gone.unwrap_or_default();
         let head = format!("{:>5}  {:.8}  {}", c.seq, c.id.to_string(), local_time(c.started_ms));
@@ -97,7 +98,7 @@ pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Fai
         for t in &c.tasks {
             let Some(s) = zone.state().source_ever(t.source) else { continue };
             let as_of = if has_own_date(t.state, t.as_of_ms, c.started_ms) {
-                format!("  as of {}", local_time(t.as_of_ms))
+                format!("  {} {}", word("as of"), local_time(t.as_of_ms))
             } else {
                 String::new()
             };
@@ -152,7 +153,7 @@ fn long_line(e: &Item) -> String {
     let time = changed_at(e.meta.mtime.secs);
     let link = match e.meta.kind {
         Kind::Symlink => format!(" -> {}", show_path(&e.link)),
-        Kind::HardLink => format!(" is {}", show_path(&e.link)),
+        Kind::HardLink => format!(" {} {}", word("is"), show_path(&e.link)),
         _ => String::new(),
     };
     format!("{mode} {:>6} {:>6} {:>12} {time} {}{link}", e.meta.uid, e.meta.gid, e.meta.size, show_path(&e.name))

@@ -9,6 +9,7 @@ use zoneward_ops::errors::{Failure, table};
 
 use super::{absolute, node_by_name, open};
 use crate::cli::{DfsCommand, Global};
+use crate::columns::listed;
 use crate::output::Out;
 
 pub fn dfs(g: &Global, out: Out, command: DfsCommand) -> Result<i32, Failure> {
@@ -65,7 +66,8 @@ fn list(out: Out, state: &State) {
             out.answer(format!("{:<18} {path}", dfs_path(name)));
         }
         for (id, path) in &m.nodes {
-            out.answer(format!("{:<18} {path}  on {}", dfs_path(name), node(id)));
+            let on = format!("on {}", node(id));
+            out.answer(format!("{:<18} {path}  {}", dfs_path(name), listed(&on)));
         }
     }
 }

@@ -5,6 +5,7 @@ pub(super) mod confirm;
 mod leave;
 mod wipe;
 
+use std::borrow::Cow;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
@@ -32,9 +33,10 @@ use self::compare::Comparison;
 pub(super) use self::compare::is_watched;
 use super::{context, keys, node_by_name, open, operate, serving};
 use crate::cli::{Global, InviteArgs, NodeCommand};
+use crate::columns::{left, listed};
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::local::{NewInvite, Signed};
-use crate::output::{Out, cell};
+use crate::output::Out;
 use crate::version::split;
 
 /// How often a waiting command asks the daemon again, ms.
@@ -180,16 +182,17 @@ pub(super) fn show(out: Out, zone: &Zone, status: Option<&Status>) {
         "address": n.address, "this": *id == zone.node(),
     })).collect::<Vec<_>>()}));
     for (id, n) in &all {
-        out.answer(line(*id, n, zone.node()));
+        out.advise(line(*id, n, zone.node(), listed));
     }
-    out.answer(format!("zone fingerprint: {fingerprint} (a device that joins shows the same)"));
+    out.row(format!("zone fingerprint: {fingerprint} (a device that joins shows the same)"));
     if status.is_none() && all.len() > 1 {
-        out.advise("no daemon runs here: zoneward up");
+        let advice = listed("no daemon runs here: zoneward up");
+        out.advise(advice);
     }
 }
 
-/// One node as a line.
-pub(crate) fn line(id: NodeId, n: &Known, me: NodeId) -> String {
+/// One node as a line, with its words translated by `shown`.
+pub(crate) fn line(id: NodeId, n: &Known, me: NodeId, shown: fn(&str) -> Cow<'_, str>) -> String {
     let heard = match n.heard_s {
         _ if id == me => "this node".to_owned(),
         Some(s) if s * 1000 < SILENT_MS => "heard just now".to_owned(),
@@ -206,8 +209,9 @@ pub(crate) fn line(id: NodeId, n: &Known, me: NodeId) -> String {
         Some(Wipe::Done) => "wiped: zoneward node wipe takes it out".to_owned(),
     };
     let version = if n.version.is_empty() { "not started yet" } else { &n.version };
+    let cell = |word, width| left(&shown(word), width);
     let cells = [cell(n.standing, 9), cell(&n.role, 8), cell(version, 15)].join(" ");
-    format!("{:<14} {cells} {:<22} {}", n.name, n.address, zoneward_ops::words::local(&heard))
+    format!("{} {cells} {:<22} {}", left(&n.name, 14), n.address, shown(&heard))
 }
 
 pub(super) fn need_daemon(g: &Global) -> Result<Client, Failure> {

@@ -31,6 +31,7 @@ use self::settings::Settings;
 use super::init::host_name;
 use super::{home, node, open, serving, status};
 use crate::cli::{BackupArgs, Global, NotifyAdd, NotifyArgs, NotifyCommand};
+use crate::columns::{left, listed};
 use crate::daemon::client::ClientError;
 use crate::output::Out;
 
@@ -286,7 +287,8 @@ impl Run<'_> {
             if matches!(channel.way, Way::Command { .. }) {
                 to = format!("{}:{to}", self.sender.name_of(channel.device));
             }
-            self.out.answer(one_line(&format!("{name:<12}  {kind:<8}  {}  {to}  {}", channel.language, local(&how))));
+            let (name, how) = (left(name, 12), listed(&how));
+            self.out.answer(one_line(&format!("{name}  {kind:<8}  {}  {to}  {how}", channel.language)));
         }
         Ok(exit::OK)
     }
@@ -332,7 +334,7 @@ impl Run<'_> {
             })?;
             let sent = sent.map_err(|e| e.why);
             let line = sent.as_deref().map_or_else(|why| format!("the test FAILED: {why}"), was_sent);
-            self.out.answer(format!("{name:<12}  {}", local(&line)));
+            self.out.answer(format!("{}  {}", left(name, 12), listed(&line)));
             failed |= sent.is_err();
             results.push(json!({"name": name, "arrived": sent.is_ok(), "answer": sent.unwrap_or_else(|why| why)}));
         }

@@ -16,6 +16,7 @@ use zoneward_sectors::ids::SourceId;
 
 use super::{open, operate, serving, source};
 use crate::cli::{AuditArgs, ConditionArgs, Global, Kind, LimitArgs, Permit, ScheduleArgs, ScheduleCommand};
+use crate::columns::{left, listed, word};
 use crate::output::Out;
 
 pub fn schedule(g: &Global, out: Out, command: ScheduleCommand) -> Result<i32, Failure> {
@@ -181,25 +182,26 @@ fn lines(state: &State, stands: &BTreeMap<String, Stands>) -> Vec<String> {
     let mut out = Vec::new();
     for (name, s) in &policy.schedules {
         let stands = stands.get(name).map_or_else(String::new, text);
-        let mut more = vec![kind_text(s.checkpoint_kind).to_owned()];
+        let mut more = vec![word(kind_text(s.checkpoint_kind))];
         more.extend(s.time_zone.clone());
-        more.extend(s.window.map(|w| format!("begins within {}", show_window(w))));
+        more.extend(s.window.map(|w| listed(&format!("begins within {}", show_window(w))).into_owned()));
         if s.idle_wait_min > 0 {
-            more.push(format!("waits up to {} min for idle nodes", s.idle_wait_min));
+            more.push(listed(&format!("waits up to {} min for idle nodes", s.idle_wait_min)).into_owned());
         }
         let paths: Vec<String> =
             s.sources.iter().filter_map(|id| state.sources.get(id)).map(|x| show_path(&state.full_name(x))).collect();
-        more.push(if paths.is_empty() { "all sources".into() } else { paths.join(", ") });
-        out.push(format!("{name:<12} {:<14} {stands}", s.cron));
+        more.push(if paths.is_empty() { listed("all sources").into_owned() } else { paths.join(", ") });
+        out.push(format!("{} {:<14} {}", left(name, 12), s.cron, listed(&stands)));
         out.push(format!("{:12} {}", "", more.join("; ")));
     }
+    let mut push = |line: &str| out.push(listed(line).into_owned());
     if policy.schedules.is_empty() {
-        out.push("no schedule: nothing is backed up unless somebody asks for it".into());
+        push("no schedule: nothing is backed up unless somebody asks for it");
     }
-    out.push(format!("scheduled work {}", said_of(&policy.conditions)));
-    out.push(said_of_audits(&policy.audits));
+    push(&format!("scheduled work {}", said_of(&policy.conditions)));
+    push(&said_of_audits(&policy.audits));
     for l in &policy.limits {
-        out.push(format!("limit {}: {}", show_window(l.window), limits::text(l)));
+        push(&format!("limit {}: {}", show_window(l.window), limits::text(l)));
     }
     out
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use zoneward_actors::log::chain;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
-use zoneward_consensus::model::RawSector;
+use zoneward_consensus::model::{CopyState, RawSector};
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::units::{bytes, local_time, show_path, utc_time};
 use zoneward_sectors::frames::FrameReader;
@@ -16,6 +16,7 @@ use zoneward_sectors::sector_reader::SectorReader;
 
 use super::open;
 use crate::cli::{Global, SectorCommand};
+use crate::columns::{left, listed, word};
 use crate::output::Out;
 
 fn find<'a>(zone: &'a Zone, text: &str) -> Result<&'a RawSector, Failure> {
@@ -59,15 +60,18 @@ fn list(zone: &Zone, out: Out) -> Result<i32, Failure> {
                 "challenges": c.stripes.as_ref().map(|s| serde_json::json!({"told": s.next, "left": s.left()})),
             })).collect::<Vec<_>>(),
         }));
-        let on: Vec<String> =
-            copies.iter().map(|c| format!("{} ({:?})", target(&c.target), c.state).to_lowercase()).collect();
+        let on: Vec<String> = copies
+            .iter()
+            .map(|c| format!("{} ({})", target(&c.target).to_lowercase(), word(state_name(c.state))))
+            .collect();
         let kind = match (s.system, keyless.contains(&s.id)) {
             (true, _) => "system",
             (false, true) => "data, write-only",
             (false, false) => "data",
         };
+        let (kind, of) = (left(&word(kind), 6), word("of"));
         out.answer(format!(
-            "{}  {kind:<6}  {:>8} of {:>8}  {}  {}",
+            "{}  {kind}  {:>8} {of} {:>8}  {}  {}",
             s.id,
             bytes(s.raw_len),
             bytes(1 << s.class_log2),
@@ -76,11 +80,21 @@ fn list(zone: &Zone, out: Out) -> Result<i32, Failure> {
         ));
         for c in copies.iter().filter(|c| c.trouble.is_some()) {
             let why = c.trouble.as_deref().unwrap_or_default();
-            out.answer(format!("    {}: {why}", target(&c.target)));
+            out.answer(format!("    {}: {}", target(&c.target), listed(why)));
         }
     }
     out.json(&serde_json::json!({"schema": "zoneward.sectors/1", "sectors": rows}));
     Ok(0)
+}
+
+fn state_name(state: CopyState) -> &'static str {
+    match state {
+        CopyState::Open => "open",
+        CopyState::Stored => "stored",
+        CopyState::Abandoned => "abandoned",
+        CopyState::Damaged => "damaged",
+        CopyState::Lost => "lost",
+    }
 }
 
 /// The tar stream of a sector, frame by frame.

@@ -22,6 +22,7 @@ use zoneward_sectors::glob::Excludes;
 
 use super::{open, operate};
 use crate::cli::{Global, SourceCommand};
+use crate::columns::{left, listed, word};
 use crate::output::Out;
 
 pub(super) use lookup::{find_source, find_source_ever};
@@ -85,8 +86,8 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
     let permitted = state.sources.values().map(|s| Ok((s.id, is_permitted(zone.consent(), s)?)));
     let permitted = permitted.collect::<Result<BTreeMap<_, _>, ZoneError>>()?;
     let labels = |s: &Source| s.nodes.iter().map(|id| state.label(*id)).collect::<Vec<_>>();
-    let column = |s: &Source| if s.nodes.is_empty() { "(shared)".to_owned() } else { labels(s).join(",") };
-    let width = state.sources.values().map(|s| column(s).chars().count()).max().unwrap_or(0);
+    let column = |s: &Source| if s.nodes.is_empty() { word("(shared)") } else { labels(s).join(",") };
+    let width = state.sources.values().map(|s| unicode_width::UnicodeWidthStr::width(&*column(s))).max().unwrap_or(0);
     let all: Vec<_> = state.sources.values().collect();
     out.json(&serde_json::json!({"schema": "zoneward.sources/1", "allowed_paths": allowed, "sources": all.iter().map(|s| serde_json::json!({
         "id": s.id, "path": show_path(&s.path), "priority": s.priority, "copies": state.copies_wanted(s), "write_only": s.write_only, "nodes": s.nodes,
@@ -97,29 +98,32 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
     })).collect::<Vec<_>>()}));
     for s in all {
         let (copies, name) = (state.copies_wanted(s), show_path(&state.name_on(me, s)));
-        out.answer(format!("{:>4}  {copies} copies  {:<width$}  {name}", s.priority, column(s)));
+        let copies = format!("{copies} copies");
+        out.answer(format!("{:>4}  {}  {}  {name}", s.priority, listed(&copies), left(&column(s), width)));
         if permitted.get(&s.id) == Some(&Some(false)) {
-            out.advise(format!("      NOT ALLOWED on this device: zoneward source allow {}", next::path(&s.path)));
+            let advice = format!("      NOT ALLOWED on this device: zoneward source allow {}", next::path(&s.path));
+            out.advise(listed(&advice));
         }
         if s.write_only {
-            out.answer("      write-only: restoring asks for the owner's key");
+            out.row("      write-only: restoring asks for the owner's key");
         }
         for pattern in &s.excludes {
             let slip = Excludes::new(std::slice::from_ref(pattern), false).err();
             let slip = slip.map_or_else(String::new, |e| format!("  CANNOT BE USED: it {}", e.problem));
-            out.answer(format!("      leaves out: {}{slip}", zoneward_ops::escape::one_line(pattern)));
+            let label = word("leaves out:");
+            out.answer(format!("      {label} {}{}", zoneward_ops::escape::one_line(pattern), listed(&slip)));
         }
         if s.exclude_caches {
-            out.answer("      leaves out the content of caches (--exclude-caches)");
+            out.row("      leaves out the content of caches (--exclude-caches)");
         }
         if s.one_file_system {
-            out.answer("      stays on its file system (--one-file-system)");
+            out.row("      stays on its file system (--one-file-system)");
         }
         if s.reading.snapshot != SnapshotKind::Auto {
-            out.answer(format!("      snapshot: {}", s.reading.snapshot.name()));
+            out.answer(format!("      {}: {}", word("snapshot"), s.reading.snapshot.name()));
         }
         for (what, text) in s.reading.commands() {
-            out.answer(format!("      {what}: {}", zoneward_ops::escape::one_line(text)));
+            out.answer(format!("      {}: {}", word(what), zoneward_ops::escape::one_line(text)));
         }
     }
     if state.nodes.len() > 1 && !allowed.is_empty() {

@@ -22,7 +22,8 @@ use zoneward_transport::zone_fingerprint;
 
 use super::{Purpose, node, open, open_for, schedule, serving};
 use crate::cli::Global;
-use crate::output::{Out, cell};
+use crate::columns::left;
+use crate::output::Out;
 
 /// How the zone is at one moment.
 pub(super) struct Look {
@@ -108,7 +109,7 @@ pub(crate) fn step_line(s: &StepReport, node: &str) -> String {
         Some(left) => format!("{}/s  {} left", bytes(s.bytes_per_second), duration(left as f64)),
         None => format!("{}/s", bytes(s.bytes_per_second)),
     };
-    format!("{} {node:<12} {}  {part}  {}", cell(&s.kind, 8), local(&s.label), local(&pace))
+    format!("{} {} {}  {part}  {}", left(&local(&s.kind), 8), left(node, 12), local(&s.label), local(&pace))
 }
 
 fn cluster_lines(out: &mut Vec<String>, zone: &Zone, status: &Status) {
@@ -118,7 +119,7 @@ fn cluster_lines(out: &mut Vec<String>, zone: &Zone, status: &Status) {
         None => "leader: none is heard".into(),
     });
     for (id, n) in node::known(zone, Some(status)) {
-        out.push(format!("  {}", node::line(id, &n, zone.node())));
+        out.push(format!("  {}", node::line(id, &n, zone.node(), local)));
     }
     out.push(format!("  zone fingerprint: {}", zone_fingerprint(zone.owner().sign_public())));
     let steps: Vec<_> = status.reports.values().flat_map(|r| r.steps.iter().map(|s| (r.node, s))).collect();

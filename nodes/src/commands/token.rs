@@ -12,6 +12,7 @@ use zoneward_sectors::ids::TokenId;
 use super::open;
 use crate::api::token::Secret;
 use crate::cli::{Global, TokenCommand};
+use crate::columns::{left, word};
 use crate::output::{Out, tell};
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -85,11 +86,11 @@ fn show(zone: &Zone, out: Out) {
     );
     for t in all {
         let scopes: Vec<&str> = t.scopes.iter().map(|s| s.name()).collect();
-        let over = if t.expires_ms <= now_ms() { "EXPIRED" } else { "until" };
+        let over = word(if t.expires_ms <= now_ms() { "EXPIRED" } else { "until" });
         out.answer(format!(
-            "{:.8}  {:<20} {over} {}  {}",
+            "{:.8}  {} {over} {}  {}",
             t.id.to_string(),
-            t.label,
+            left(&t.label, 20),
             utc_time(t.expires_ms),
             scopes.join(" ")
         ));

@@ -29,6 +29,7 @@ use super::init::{kit_is_apart, printed_keys, rsa_size};
 use super::open;
 use super::source::find_source;
 use crate::cli::{Global, RightsArgs, SetUserArgs, UserArgs, UserCommand, UserKeyArgs};
+use crate::columns::{listed, word};
 use crate::output::Out;
 use crate::passphrase;
 
@@ -286,20 +287,15 @@ fn list(out: Out, state: &State) {
             Some(q) => format!("{} of {}", bytes(used), bytes(q)),
             None => bytes(used),
         };
-        let mut marks = String::new();
-        if u.locked {
-            marks.push_str("  locked");
-        }
-        if u.key.is_none() {
-            marks.push_str("  no key of their own");
-        }
-        out.answer(format!(
-            "{}  {}, {room}; priority up to {}, up to {}{marks}",
-            u.name,
+        let marks = [u.locked.then_some("locked"), u.key.is_none().then_some("no key of their own")];
+        let marks: String = marks.into_iter().flatten().map(|mark| format!("  {}", word(mark))).collect();
+        let rights = format!(
+            "{}, {room}; priority up to {}, up to {}",
             plural(paths.len() as u64, "source", "sources"),
             u.rights.priority_max,
             plural(u.rights.copies_max.into(), "copy", "copies"),
-        ));
+        );
+        out.answer(format!("{}  {}{marks}", u.name, listed(&rights)));
         paths.iter().for_each(|p| out.answer(format!("      {p}")));
     }
 }

@@ -1,6 +1,7 @@
 //! People get Chinese in a Chinese locale, and programs get the same JSON in every locale.
 
 mod catalog;
+mod on_a_terminal;
 mod sources;
 
 use std::fs;
@@ -44,7 +45,7 @@ fn the_first_screen_is_short_and_in_the_language_of_the_locale() {
     let b = Bench::new();
     let (english, chinese) = (b.expect(2, &[]), chinese(&b, 2, ""));
     assert!(english.lines().count() <= 25, "{english}");
-    assert_eq!(english.lines().filter(|line| line.starts_with("  zoneward ")).count(), 5);
+    assert_eq!(english.lines().filter(|line| line.starts_with("  zoneward ")).count(), 12);
     assert_eq!(chinese.lines().count(), english.lines().count());
     assert!(chinese.lines().all(|line| line.is_empty() || line.contains(is_han)), "{chinese}");
 }
@@ -184,7 +185,6 @@ fn errors_are_chinese_for_people_and_the_same_in_json() {
     MISTAKES.iter().for_each(|line| compare(line));
     let missing = in_chinese(b.command(&["backup", "src", "--exclude-from", "missing"])).output().unwrap();
     assert!(text(&missing).contains("没有这个文件或目录（系统错误 2）"), "{}", text(&missing));
-    assert!(chinese(&b, 0, "versions src").contains("无限期保留"));
 
     fs::rename(b.path("target"), b.path("unplugged")).unwrap();
     compare("backup");

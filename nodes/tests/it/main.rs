@@ -18,7 +18,7 @@ mod databases;
 mod devices;
 mod doctor;
 mod end_to_end;
-mod error_pages;
+mod explain;
 mod fire;
 mod first_steps;
 mod forget;

@@ -107,7 +107,7 @@ pub struct Rebased {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusedSource {
     pub source: SourceId,
-    /// Number of the error in `docs/errors.md`: one of the constants of this type.
+    /// Number of the error for `zoneward explain`: one of the constants of this type.
     pub code: u16,
     pub why: String,
 }

@@ -1,4 +1,4 @@
-//! Every error number with its exit code. `docs/errors.md` explains each one, and a test compares the two.
+//! Every error number with its exit code. `zoneward explain` has a text for each one, and a test compares the two.
 //!
 //! Scripts rely on these numbers: never change one, and never give one a new meaning.
 //! Numbers that the zone's state also stores are defined on [`RefusedSource`].
@@ -205,6 +205,7 @@ rows! {
     MANUAL_UNWRITABLE = 1701, FAILED;
     STDOUT_UNWRITABLE = 1702, FAILED;
     BAD_COMMAND_LINE = 1703, USAGE;
+    NO_SUCH_ERROR = 1704, USAGE;
     BUNDLE_UNWRITABLE = 1710, FAILED;
     TRIAL_FAILED = 1801, FAILED;
     TRIAL_FOLDER_NOT_EMPTY = 1802, REFUSED;

@@ -4,16 +4,19 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// The files of the catalog, by name.
-pub const FILES: [(&str, &str); 9] = [
+pub const FILES: [(&str, &str); 12] = [
     ("actors.txt", include_str!("catalog/actors.txt")),
     ("clap.txt", include_str!("catalog/clap.txt")),
     ("commands.txt", include_str!("catalog/commands.txt")),
     ("consensus.txt", include_str!("catalog/consensus.txt")),
     ("console.txt", include_str!("catalog/console.txt")),
+    ("help.txt", include_str!("catalog/help.txt")),
     ("nodes.txt", include_str!("catalog/nodes.txt")),
     ("sectors.txt", include_str!("catalog/sectors.txt")),
+    ("tables.txt", include_str!("catalog/tables.txt")),
     ("targets.txt", include_str!("catalog/targets.txt")),
     ("transport.txt", include_str!("catalog/transport.txt")),
+    ("usage.txt", include_str!("catalog/usage.txt")),
 ];
 
 /// What may stand in the place of a `{}`, and how it is translated.

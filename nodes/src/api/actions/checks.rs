@@ -106,7 +106,7 @@ pub struct Line {
     pub keeps: Option<bool>,
     /// `write`, and `read` if there is a sector to read.
     pub bytes_per_second: Option<u64>,
-    /// Of a step that failed: docs/errors.md has a row for it.
+    /// Of a step that failed: `zoneward explain` explains it.
     pub result_code: Option<u16>,
     pub why: Option<String>,
 }

@@ -78,7 +78,7 @@ pub struct RefusalView {
     /// The first of the backups in a row that refused it.
     #[schema(format = DateTime)]
     pub since: String,
-    /// Of the newest refusal: docs/errors.md has a row for it.
+    /// Of the newest refusal: `zoneward explain` explains it.
     pub result_code: u16,
     pub why: String,
 }

@@ -14,6 +14,7 @@ use zoneward_sectors::entry::{Kind, path_cmp};
 
 use super::{FIND, to_look};
 use crate::cli::{DiffArgs, Global};
+use crate::columns::{self, word};
 use crate::commands::stored_names::{Listed, Spot, hold, name, one_name};
 use crate::output::Out;
 
@@ -114,7 +115,7 @@ pub fn diff(g: &Global, out: Out, a: &DiffArgs) -> Result<i32, Failure> {
         counts[slot] += 1;
         let (path, name, size) = (show_path(bare(&item.name)), show_path(&item.name), item.meta.size);
         out.json(&serde_json::json!({"type": "item", "change": what, "path": path, "name": name, "size": size}));
-        out.answer(format!("{sign} {what:<8} {name}"));
+        out.answer(format!("{sign} {} {name}", columns::left(&word(what), 8)));
     }
     let [gone, added, changed] = counts;
     out.json(&serde_json::json!({

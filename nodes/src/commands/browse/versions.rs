@@ -6,11 +6,12 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::devices::bare;
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::units::{bytes, local_time, plural, show_path, utc_time};
-use zoneward_ops::words::{local, next};
+use zoneward_ops::words::next;
 use zoneward_sectors::entry::Kind;
 
 use super::{FIND, changed_at, entry_json, kind_name, to_look};
 use crate::cli::{Global, VersionsArgs};
+use crate::columns::{left, listed, right, word};
 use crate::commands::stored_names::{one_name, versions_of};
 use crate::output::Out;
 
@@ -25,7 +26,8 @@ pub fn versions(g: &Global, out: Out, a: &VersionsArgs) -> Result<i32, Failure> 
             false => ZoneError::OwnerOnly(vec![show_path(&typed)]).into(),
         });
     };
-    out.say(format!("{:<13} {:<19} {:>10}", "checkpoints", "changed", "size"));
+    let head = [left(&word("checkpoints"), 13), left(&word("changed"), 19), right(&word("size"), 10)];
+    out.head(head.join(" "));
     for version in &found.all {
         out.json(&as_json(&item.name, version));
         out.answer(line(version));
@@ -59,15 +61,15 @@ fn line(v: &Version) -> String {
     let span = if first == last { first.to_string() } else { format!("{first}-{last}") };
     let Some(Item { meta, link, unsteady, .. }) = &v.item else {
         let gone = format!("gone by {}", local_time(v.first.time_ms));
-        return format!("{span:<13} {}", local(&gone));
+        return format!("{span:<13} {}", listed(&gone));
     };
-    let size = if meta.kind == Kind::File { bytes(meta.size) } else { kind_name(meta.kind).to_owned() };
+    let size = if meta.kind == Kind::File { bytes(meta.size) } else { word(kind_name(meta.kind)) };
     let notes = [
         (meta.kind == Kind::Symlink).then(|| format!("  -> {}", show_path(link))),
-        unsteady.then(|| format!("  {}", local("changed while it was read"))),
+        unsteady.then(|| format!("  {}", listed("changed while it was read"))),
     ];
     let notes: String = notes.into_iter().flatten().collect();
-    format!("{span:<13} {} {size:>10}  {}{notes}", changed_at(meta.mtime.secs), local(&kept(v.kept)))
+    format!("{span:<13} {} {}  {}{notes}", changed_at(meta.mtime.secs), right(&size, 10), listed(&kept(v.kept)))
 }
 
 fn kept(kept: Kept) -> String {

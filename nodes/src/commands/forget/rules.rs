@@ -13,6 +13,7 @@ use zoneward_ops::words::holds::{hold_text, way_on};
 
 use super::{in_grace, owner_word, tags};
 use crate::cli::{Global, KeepArgs, Pruning, RetentionCommand};
+use crate::columns::{left, listed, word};
 use crate::commands::{open, serving};
 use crate::output::Out;
 
@@ -163,18 +164,16 @@ fn show(out: Out, state: &State) {
         "forgotten": forgotten.iter().map(|c| c.id).collect::<Vec<_>>(), "due": due(state),
         "needs_owner": waits.as_ref().map(|(_, hold)| hold_text(state, hold)),
     }));
-    match &policy.retention {
-        Some(r) => out.answer(format!("rules      {}", text(r))),
-        None => out.answer("rules      none: every checkpoint is kept"),
+    let row = |label: &str, text: &str| out.advise(left(&word(label), 11) + &listed(text));
+    row("rules", &policy.retention.as_ref().map_or_else(|| "none: every checkpoint is kept".into(), text));
+    row("grace", &span(u64::from(policy.grace_s)));
+    match policy.auto_prune {
+        true => row("prune", &word("auto")),
+        false => row("prune", "off: only zoneward prune --apply frees all the room of forgotten checkpoints"),
     }
-    out.answer(format!("grace      {}", span(u64::from(policy.grace_s))));
-    out.advise(match policy.auto_prune {
-        true => "prune      auto",
-        false => "prune      off: only zoneward prune --apply frees all the room of forgotten checkpoints",
-    });
     let over = forgotten.iter().filter(|c| grace_is_over(state, c)).count();
-    out.answer(format!("forgotten  {} ({over} of them leave with the next backup)", forgotten.len()));
+    row("forgotten", &format!("{} ({over} of them leave with the next backup)", forgotten.len()));
     if let Some((count, hold)) = waits {
-        out.advise(format!("waiting    {count} for the owner ({}): {}", way_on(&hold), hold_text(state, &hold)));
+        row("waiting", &format!("{count} for the owner ({}): {}", way_on(&hold), hold_text(state, &hold)));
     }
 }

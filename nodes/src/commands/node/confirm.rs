@@ -9,16 +9,18 @@ use zoneward_consensus::heads::needs_word;
 use zoneward_consensus::model::State;
 use zoneward_consensus::roster::{LEVEL, Role};
 use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::words::local;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
 
 use super::compare::is_watched;
 use super::{client_failed, need_daemon, wipe};
 use crate::cli::Global;
+use crate::columns::left;
 use crate::commands::keys::{self, Unlocked};
 use crate::commands::{open, serving};
 use crate::daemon::client::Client;
-use crate::output::{Out, cell};
+use crate::output::Out;
 use crate::passphrase;
 
 /// Shows the zone's devices, and signs that list.
@@ -79,8 +81,8 @@ fn show(out: Out, zone: &Zone, voters: &BTreeSet<NodeId>) -> Vec<serde_json::Val
             Role::Witness => "witness",
             Role::Wipe => "to be wiped",
         };
-        let vote = cell(if votes { "voter" } else { "learner" }, 8);
-        out.say(format!("{:<14} {} {vote} {:.8}", n.name, cell(word, 12), n.id.to_string()));
+        let vote = left(&local(if votes { "voter" } else { "learner" }), 8);
+        out.say(format!("{} {} {vote} {:.8}", left(&n.name, 14), left(&local(word), 12), n.id.to_string()));
         all.push(serde_json::json!({"id": n.id, "name": n.name, "role": role, "votes": votes}));
     }
     tell_cut_off(out, zone);

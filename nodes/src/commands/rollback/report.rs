@@ -11,6 +11,7 @@ use zoneward_ops::units::{bytes, duration, local_time, plural, show_path, shown,
 use zoneward_ops::words::rollback::{self as words, how_on, phase};
 use zoneward_sectors::ids::NodeId;
 
+use crate::columns::listed;
 use crate::commands::restore::limits;
 use crate::output::Out;
 
@@ -119,21 +120,24 @@ pub fn status(out: Out, zone: &Zone, journal: Option<&Journal>) {
     json["maintenance"] = maintenance(zone.state());
     out.json(&json);
     match journal {
-        None => out.advise("there is no rollback on this node; zoneward rollback CP shows what one would do"),
+        None => {
+            let advice = listed("there is no rollback on this node; zoneward rollback CP shows what one would do");
+            out.advise(advice);
+        }
         Some(j) => {
-            out.answer(format!(
+            out.row(format!(
                 "rollback to checkpoint {}, begun {}: {}",
                 j.seq,
                 local_time(j.started_ms),
                 phase(j.phase)
             ));
             for s in &j.swaps {
-                out.answer(format!("  {}: {}, kept in {}", text(&place(s)), amount(s.files, s.bytes), text(&s.kept())));
+                out.row(format!("  {}: {}, kept in {}", text(&place(s)), amount(s.files, s.bytes), text(&s.kept())));
             }
-            out.answer(how_on(j.phase));
+            out.row(how_on(j.phase));
         }
     }
-    quiet_nodes(zone).into_iter().for_each(|l| out.answer(l));
+    quiet_nodes(zone).into_iter().for_each(|l| out.row(l));
 }
 
 pub(crate) fn maintenance(state: &State) -> serde_json::Value {

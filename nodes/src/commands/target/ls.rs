@@ -11,6 +11,7 @@ use zoneward_ops::units::{bytes, local_time, plural, utc_time};
 use zoneward_sectors::ids::TargetId;
 
 use crate::cli::Global;
+use crate::columns::{left, listed, right};
 use crate::commands::serving;
 use crate::output::Out;
 
@@ -46,21 +47,23 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
             n => format!("evacuating: {} left", plural(n, "sector", "sectors")),
         };
         let (n, used) = (plural(o.copies, "sector", "sectors"), bytes(o.used_bytes));
-        out.answer(format!("{:<12} {n:>6}  {used:>9}  {}  {state}", t.name, t.url));
+        let (name, n) = (left(&t.name, 12), right(&listed(&n), 6));
+        out.answer(format!("{name} {n}  {used:>9}  {}  {}", t.url, listed(&state)));
         for line in guard.iter().flat_map(guard_lines) {
-            out.answer(format!("{:<12} {line}", ""));
+            out.row(format!("{:<12} {line}", ""));
         }
         if let Some(device) = through {
-            out.answer(format!("{:<12} this device uses it through {device}", ""));
+            let line = format!("this device uses it through {device}");
+            out.row(format!("{:<12} {line}", ""));
         }
-        out.answer(format!("{:<12} {}", "", super::place::text(zone.state(), &places, t)));
+        out.row(format!("{:<12} {}", "", super::place::text(zone.state(), &places, t)));
         if let Some(line) = terms::line(o) {
-            out.answer(format!("{:<12} {line}", ""));
+            out.row(format!("{:<12} {line}", ""));
         }
     }
     for t in zone.state().targets.values() {
         if let Some(m) = &t.misshown {
-            out.answer(format!(
+            out.row(format!(
                 "{}: on {} it showed {}; it was given the newest one again",
                 t.name,
                 local_time(m.at_ms),

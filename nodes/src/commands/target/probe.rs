@@ -8,6 +8,7 @@ use zoneward_ops::units::bytes;
 use zoneward_targets::{Capabilities, TargetError};
 
 use super::find_target;
+use crate::columns::{left, listed, word};
 use crate::output::Out;
 
 /// One thing that was tried.
@@ -28,10 +29,8 @@ pub fn test(zone: &Zone, out: Out, name: &str, size: u64) -> Result<i32, Failure
     let all = Step::ALL.map(|step| Tried { what: step.name(), result: probe.run(step).map(text) });
     let bad = all.iter().filter(|t| t.result.is_err()).count();
     for t in &all {
-        match &t.result {
-            Ok(text) => out.answer(format!("{:<9} {text}", t.what)),
-            Err(e) => out.answer(format!("{:<9} FAILED: {}", t.what, chain(e))),
-        }
+        let text = t.result.as_ref().map_or_else(|e| format!("FAILED: {}", chain(e)), Clone::clone);
+        out.answer(format!("{} {}", left(&word(t.what), 9), listed(&text)));
     }
     out.json(&serde_json::json!({
         "schema": "zoneward.target-test/1", "target": name, "passed": bad == 0,

@@ -10,6 +10,7 @@ use zoneward_targets::server::{NewToken, TokenFile, TokenRecord, Tokens, address
 use zoneward_targets::{Credentials, ServerUrl, Url};
 
 use crate::cli::TargetTokenCommand;
+use crate::columns::{left, listed, right, word};
 use crate::output::{Out, tell};
 
 pub fn token(out: Out, command: TargetTokenCommand) -> Result<i32, Failure> {
@@ -98,8 +99,8 @@ fn show(out: Out, all: &Tokens) {
     out.json(&serde_json::json!({"schema": "zoneward.target-tokens/1", "tokens": rows}));
     for t in &all.tokens {
         let quota = all.accounts.get(&t.account).and_then(|a| a.quota_bytes);
-        let quota = quota.map_or_else(|| "no quota".to_owned(), bytes);
-        let end = t.expires_ms.map_or_else(String::new, |ms| format!("  until {}", utc_time(ms)));
-        out.answer(format!("{}  {:<20} {quota:>10}  {}{end}", t.id, t.account, roles(t).join(" ")));
+        let quota = quota.map_or_else(|| listed("no quota").into_owned(), bytes);
+        let end = t.expires_ms.map_or_else(String::new, |ms| format!("  {} {}", word("until"), utc_time(ms)));
+        out.answer(format!("{}  {} {}  {}{end}", t.id, left(&t.account, 20), right(&quota, 10), roles(t).join(" ")));
     }
 }

@@ -25,6 +25,7 @@ use zoneward_targets::Target;
 use super::export::failed;
 use super::name_fits;
 use crate::cli::{Global, UserImportArgs};
+use crate::columns::{left, right, word};
 use crate::commands::find_zone::{Chosen, choose};
 use crate::commands::recover::refuse_while_pending;
 use crate::commands::restore::limits;
@@ -199,11 +200,11 @@ fn show(out: Out, plan: &Plan, said: &Said) {
         })).collect::<Vec<_>>(),
         "schedules": plan.schedules.keys().collect::<Vec<_>>(),
     }));
-    let quota = |q: Option<u64>| q.map_or_else(|| "any".to_owned(), bytes);
+    let quota = |q: Option<u64>| q.map_or_else(|| word("any"), bytes);
     let name = one_line(&plan.name);
     out.say(format!("user {name}{}", if plan.new { ", new here" } else { "" }));
-    out.say(format!("{:24}{:>16}{:>16}", "", "had", "gets here"));
-    let line = |what: &str, had: String, gets: String| out.say(format!("{what:24}{had:>16}{gets:>16}"));
+    let line = |what, had: String, gets: String| out.head(left(&word(what), 24) + &right(&had, 16) + &right(&gets, 16));
+    line("", word("had"), word("gets here"));
     line("priority up to", plan.had.priority_max.to_string(), plan.granted.priority_max.to_string());
     line("copies up to", plan.had.copies_max.to_string(), plan.granted.copies_max.to_string());
     line("bytes", quota(plan.had.quota_bytes), quota(plan.granted.quota_bytes));

@@ -66,8 +66,9 @@ fn every_text_of_the_code_has_its_chinese() {
 fn every_entry_is_a_text_of_the_code() {
     let (code, all) = (code(), all());
     let in_code = code.iter().map(|text| text.template.as_str()).collect();
-    // The texts of clap are not in our code: a test of the program brings up each of them.
-    let ours = all.iter().filter(|(file, _)| *file != "clap.txt");
+    // The texts of clap are not in our code: a test of the program brings up each of them. The help is made of
+    // comments: a test in cli/tests.rs compares it with its entries.
+    let ours = all.iter().filter(|(file, _)| !["clap.txt", "help.txt"].contains(file));
     let is_stale = |(_, entry): &&(_, Entry<'_>)| strings_of(entry, &in_code).iter().any(|s| !in_code.contains(s));
     let mut unused: Vec<_> = ours.filter(is_stale).map(|(file, entry)| format!("{file}: {}", entry.english)).collect();
     let stale = english().into_iter().filter(|s| !in_code.contains(s));

@@ -49,6 +49,17 @@ impl Terminal {
         })
     }
 
+    /// Runs a command to its end, and returns its exit code and all that it showed.
+    #[track_caller]
+    pub fn run(command: Command) -> (Option<i32>, String) {
+        let mut terminal = Self::start(command);
+        let code = terminal.exit_code();
+        // The reader gives up its share of the screen after the last byte.
+        until("the screen is read", || (Arc::strong_count(&terminal.screen) == 1).then_some(()));
+        let shown = String::from_utf8_lossy(&terminal.screen.lock().unwrap()).replace('\r', "");
+        (code, shown)
+    }
+
     pub fn type_line(&mut self, line: &str) {
         writeln!(self.keys, "{line}").unwrap();
     }
