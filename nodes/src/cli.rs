@@ -80,7 +80,7 @@ pub struct Global {
     /// Read write-only sources too. Asks for the passphrase or the 24 words
     #[arg(long, global = true)]
     pub with_owner_key: bool,
-    /// Print the answer as JSON: one document, or one line for each event (docs/cli.md lists the fields)
+    /// Print the answer as JSON: one document, or one line for each event (docs/dev/json.md lists the fields)
     #[arg(long, global = true)]
     pub json: bool,
     /// Print only the answer, warnings and errors
