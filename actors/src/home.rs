@@ -1,41 +1,9 @@
-//! A node's home: the folder that holds what this node knows and keeps.
-//!
-//! ```text
-//! home.lock          held by the one process that works here; holds its process id
-//! up.lock            held by a daemon from its start to its end
-//! zone.redb          the zone's state
-//! secrets/           zone secret, node key, the key that seals both, and channels for notices, 0600
-//! owner-key.json     the owner's sealed keys
-//! former-keys.json   hashes of the key files that the owner replaced
-//! went-alone.json    where this node went on alone without having asked all targets
-//! catalogs/          local copies of catalog parts, and their indexes
-//! index/             the chunk index (a cache)
-//! short-targets.json targets that take no long sectors, as they were seen last
-//! new-zone           the id of a zone that the first release did not make, and that may leave it behind
-//! lessons/           how each bucket wants to be asked (a cache)
-//! places.json        where the nodes last found targets and sources
-//! pieces/            hashes of the pieces of copies that the zone has no key to (a cache)
-//! spool/             sectors held for another node until all their copies are made: sealed bytes
-//! source-snapshots/  notes on snapshots of sources that have to be removed
-//! databases/         copies of databases in use, as long as they are read
-//! allowed-commands   which commands around sources, and for notices, this node may run
-//! allowed-sources    which paths this node may read for the zone
-//! kits               where recovery kits were written that lie elsewhere
-//! snapshots/         the newest snapshot of the state, for other nodes
-//! incarnation        counts the starts of this node's daemon
-//! zoneward.sock      where the daemon that serves this home listens
-//! recovery.json      while a zone that was lost is brought back: nothing is backed up
-//! rollback.json      while sources are put back to a checkpoint, or what that replaced is kept
-//! rollback.lock      held by the one process that does so
-//! restores/          the restores that were asked for over the REST API
-//! exports/           exports to users that are being written
-//! imports/           exports of users that are being brought in
-//! recovery-kit.html  until it is stored elsewhere
-//! wipe-begun         while all of this is being deleted for good
-//! ```
+//! A node's home: the folder that holds this node's state, keys and caches. [`files`] lists its content.
 
 pub mod consent;
+pub mod files;
 pub(crate) mod fresh;
+mod json_file;
 pub mod kits;
 
 use std::io;
@@ -46,20 +14,7 @@ use zoneward_sectors::ids::{CopyId, Digest, LayerId};
 use zoneward_targets::Url;
 
 use self::fresh::{Fresh, missing, remove_empty};
-
-/// Bytes of [`Home::notices`].
-pub const NOTICES_LEN_MAX: u64 = 4 << 20;
-
-/// The folder of the chunk index. Temporary files of a backup lie there too.
-pub(crate) const INDEX: &str = "index";
-/// The zone's state in a home.
-const STATE: &str = "zone.redb";
-/// Held by a daemon, so that commands know whether to wait for its socket.
-pub const UP_LOCK: &str = "up.lock";
-/// Lies in a home from the beginning of its wiping to the end.
-pub(crate) const WIPE_NOTE: &str = "wipe-begun";
-/// This file lies in the home of a zone that this release made.
-pub(crate) const NEW_ZONE: &str = "new-zone";
+pub use self::json_file::{HomeFile, LoadError};
 
 /// Why a home cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -78,6 +33,16 @@ pub enum HomeError {
     NoModes(PathBuf),
     #[error("cannot {what} {path}")]
     Io { what: &'static str, path: PathBuf, source: io::Error },
+}
+
+/// For callers whose own error names the file.
+impl From<HomeError> for io::Error {
+    fn from(e: HomeError) -> Self {
+        match e {
+            HomeError::Io { source, .. } => source,
+            e => Self::other(e),
+        }
+    }
 }
 
 /// Names the process that holds the home, if it is known.
@@ -125,18 +90,18 @@ pub fn target_around<'u>(path: &Path, targets: &'u [Url]) -> Option<&'u Path> {
 impl Home {
     /// Opens the home of an existing zone.
     pub fn open(dir: &Path) -> Result<Self, HomeError> {
-        let state = dir.join(STATE);
+        let state = files::STATE.path(dir);
         if fsx::size(&state).map_err(io_at("look at", &state))?.is_none() {
             return Err(HomeError::NoZone(dir.to_owned()));
         }
-        fsx::heir::follow(dir, STATE);
+        fsx::heir::follow(dir, files::STATE.name());
         Self::lock(dir)
     }
 
-    /// Enters a home that a daemon serves: the daemon keeps the state, a guest asks it. What a guest writes here itself,
-    /// local copies of catalogs, may be written by several at once.
+    /// Enters a home that a daemon serves: the daemon keeps the state, a guest asks it. Several guests may write
+    /// local copies of catalogs at once.
     pub fn guest(dir: &Path) -> Self {
-        fsx::heir::follow(dir, STATE);
+        fsx::heir::follow(dir, files::STATE.name());
         Self { dir: dir.to_owned(), fresh: None, _lock: None }
     }
 
@@ -147,27 +112,27 @@ impl Home {
 
     /// Where the daemon that serves this home listens.
     pub fn socket(dir: &Path) -> PathBuf {
-        dir.join("zoneward.sock")
+        files::SOCKET.path(dir)
     }
 
     /// Sectors that this node holds for another one until all their copies are made.
     pub fn spool(&self) -> PathBuf {
-        self.dir.join("spool")
+        files::SPOOL.path(&self.dir)
     }
 
     /// The stored bytes of a copy that is staged here.
     pub fn staged(&self, copy: CopyId) -> PathBuf {
-        self.dir.join(format!("spool/{copy}.zws"))
+        self.spool().join(format!("{copy}.zws"))
     }
 
     /// Snapshots of the zone's state, for nodes that were away for long.
     pub fn snapshots(&self) -> PathBuf {
-        self.dir.join("snapshots")
+        files::STATE_SNAPSHOTS.path(&self.dir)
     }
 
     /// Makes a home for a new zone. Dropped before its state has its name, it leaves nothing behind.
     pub fn create(dir: &Path) -> Result<Self, HomeError> {
-        let (folders, locked) = (missing(dir), dir.join("home.lock").exists());
+        let (folders, locked) = (missing(dir), files::HOME_LOCK.path(dir).exists());
         fsx::create_dir_all(dir, 0o700).map_err(io_at("make", dir))?;
         let mut home = Self::lock(dir).inspect_err(|_| remove_empty(&folders))?;
         home.fresh = Some(Fresh::new(dir, folders, !locked));
@@ -179,10 +144,10 @@ impl Home {
             return Err(HomeError::Exists(dir.to_owned()));
         }
         // A recovery that was interrupted before it had a state leaves this note.
-        let note = Self::recovery_in(dir);
+        let note = files::RECOVERY.path(dir);
         fsx::remove_file(&note).map_err(io_at("remove", &note))?;
-        for sub in ["secrets", "catalogs", INDEX] {
-            let path = dir.join(sub);
+        for folder in [files::SECRETS, files::CATALOGS, files::INDEX] {
+            let path = folder.path(dir);
             fsx::create_dir_all(&path, 0o700).map_err(io_at("make", &path))?;
         }
         Ok(home)
@@ -211,7 +176,7 @@ impl Home {
 
     /// Locks a home in order to wipe it.
     pub(crate) fn lock_for_wiping(dir: &Path) -> Result<Self, HomeError> {
-        let file = Self::take(dir, &dir.join("home.lock"))?;
+        let file = Self::take(dir, &files::HOME_LOCK.path(dir))?;
         Ok(Self { dir: dir.to_owned(), fresh: None, _lock: Some(file) })
     }
 
@@ -229,24 +194,14 @@ impl Home {
         Ok(file)
     }
 
-    /// The note of a home whose files are being brought back.
-    pub fn recovery_in(dir: &Path) -> PathBuf {
-        dir.join("recovery.json")
-    }
-
-    /// The journal of a rollback.
-    pub fn rollback(&self) -> PathBuf {
-        self.dir.join("rollback.json")
-    }
-
     /// Taken to change the owner's keys: a daemon may serve the home meanwhile, and guests be several.
     pub fn lock_keys(&self) -> Result<Locked, HomeError> {
-        Self::take(&self.dir, &self.dir.join("keys.lock"))
+        Self::take(&self.dir, &files::KEYS_LOCK.path(&self.dir))
     }
 
     /// Taken to work on a rollback, likewise.
     pub(crate) fn lock_rollback(&self) -> Result<Locked, HomeError> {
-        Self::take(&self.dir, &self.dir.join("rollback.lock"))
+        Self::take(&self.dir, &files::ROLLBACK_LOCK.path(&self.dir))
     }
 
     pub fn dir(&self) -> &Path {
@@ -254,69 +209,64 @@ impl Home {
     }
 
     pub fn state(&self) -> PathBuf {
-        self.dir.join(STATE)
+        files::STATE.path(&self.dir)
     }
 
     /// The state of a zone that is still being made.
     pub fn unfinished_state(&self) -> PathBuf {
-        self.dir.join("zone.redb.new")
+        files::UNFINISHED_STATE.path(&self.dir)
     }
 
     pub fn secrets(&self) -> PathBuf {
-        self.dir.join("secrets")
+        files::SECRETS.path(&self.dir)
     }
 
     pub fn zone_secret(&self) -> PathBuf {
-        self.dir.join("secrets/zone-secret")
+        files::ZONE_SECRET.path(&self.dir)
     }
 
-    /// The channels for notices, and what they were told. This crate only carries the file through a recovery.
+    /// The channels for notices, and their delivery state. This crate only carries the file through a recovery.
     pub fn notices(&self) -> PathBuf {
-        self.secrets().join("notices.json")
+        files::NOTICES.path(&self.dir)
     }
 
     pub fn owner_key(&self) -> PathBuf {
-        self.dir.join("owner-key.json")
+        files::OWNER_KEY.path(&self.dir)
     }
 
     pub fn recovery_kit(&self) -> PathBuf {
-        self.dir.join("recovery-kit.html")
+        files::RECOVERY_KIT.path(&self.dir)
     }
 
     pub fn index(&self) -> PathBuf {
-        self.dir.join(INDEX)
-    }
-
-    /// Which targets take no long sectors.
-    pub(crate) fn short_targets(&self) -> PathBuf {
-        self.dir.join("short-targets.json")
+        files::INDEX.path(&self.dir)
     }
 
     /// How each target wants to be asked.
     pub(crate) fn dialect(&self) -> PathBuf {
-        self.dir.join("lessons")
+        files::S3_DIALECTS.path(&self.dir)
     }
 
     pub fn catalogs(&self) -> PathBuf {
-        self.dir.join("catalogs")
+        files::CATALOGS.path(&self.dir)
     }
 
     /// The local copy of a catalog part: its zstd frames.
     pub fn catalog_part(&self, layer: LayerId, part: u32) -> PathBuf {
-        self.dir.join(format!("catalogs/{layer}-{part:05}.zst"))
+        self.catalogs().join(format!("{layer}-{part:05}.zst"))
     }
 
     /// Hashes of the pieces of copies that the zone has no key to.
     pub(crate) fn all_pieces(&self) -> PathBuf {
-        self.dir.join("pieces")
+        files::PIECES.path(&self.dir)
     }
 
     /// Those of the stored bytes that are known by this id.
     pub(crate) fn pieces(&self, id: Digest) -> PathBuf {
-        self.dir.join(format!("pieces/{id}"))
+        self.all_pieces().join(id.to_string())
     }
 
-    /// Removes cached catalogs of layers that are not `known` any more. What cannot be removed takes room and nothing else.
+    /// Removes cached catalogs of layers that are not `known` any more. One that cannot be removed only takes room.
     pub(crate) fn forget_catalogs(&self, known: impl Fn(&LayerId) -> bool) {
         let Ok(entries) = std::fs::read_dir(self.catalogs()) else { return };
         for entry in entries.flatten() {
@@ -332,8 +282,8 @@ impl Home {
 /// The number of a node's start in this home: one more than the last, durable before it is answered. Peers refuse a node
 /// that shows less than they remember: it runs on an old copy of its disk.
 pub fn next_incarnation(dir: &Path) -> Result<u64, HomeError> {
-    let path = dir.join("incarnation");
-    let last = match fsx::read_limited(&path, 32) {
+    let path = files::INCARNATION.path(dir);
+    let last = match files::INCARNATION.read(dir) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(0),
         read => read.and_then(|bytes| {
             let number = std::str::from_utf8(&bytes).ok().and_then(|text| text.trim().parse::<u64>().ok());
@@ -342,13 +292,13 @@ pub fn next_incarnation(dir: &Path) -> Result<u64, HomeError> {
     };
     let last = last.map_err(io_at("read", &path))?;
     let next = last.saturating_add(1);
-    fsx::write_durably(&path, format!("{next}\n").as_bytes(), 0o600).map_err(io_at("write", &path))?;
+    files::INCARNATION.write(dir, format!("{next}\n").as_bytes())?;
     Ok(next)
 }
 
 /// Whether the wiping of this home has begun.
 pub fn is_being_wiped(dir: &Path) -> bool {
-    std::fs::symlink_metadata(dir.join(WIPE_NOTE)).is_ok()
+    std::fs::symlink_metadata(files::WIPE_MARK.path(dir)).is_ok()
 }
 
 #[cfg(test)]
@@ -359,7 +309,7 @@ mod tests {
     fn every_start_has_a_higher_number() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!([(); 3].map(|()| next_incarnation(dir.path()).unwrap()), [1, 2, 3]);
-        std::fs::write(dir.path().join("incarnation"), "x").unwrap();
+        std::fs::write(files::INCARNATION.path(dir.path()), "x").unwrap();
         // A number that is made up could be lower than one that was shown.
         assert!(matches!(next_incarnation(dir.path()), Err(HomeError::Io { .. })));
     }

@@ -21,20 +21,17 @@ use rustix::fs::{AtFlags, CWD, StatxAttributes};
 use zoneward_consensus::hosts::host_of;
 use zoneward_consensus::levels::{AllFindings, Distance, Findings, Spot};
 use zoneward_consensus::model::{Source, State, Target};
-use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 use zoneward_sectors::kernel::status;
 use zoneward_targets::Url;
 
 use self::disks::Disks;
 use self::folders::Machine;
+use crate::home::{HomeFile, files};
 use crate::log::dropped;
 use crate::mounts::{mount_of, mounts};
 use crate::sync::lock;
 
-/// The file in the home. Its loss only makes places unknown until they are found again.
-pub(crate) const FILE: &str = "places.json";
-const FILE_LEN_MAX: u64 = 16 << 20;
 /// Bytes that are read of a table of the kernel.
 const TABLE_LEN_MAX: u64 = 8 << 20;
 /// How often the same targets and sources are looked at.
@@ -68,10 +65,8 @@ struct Subjects {
 impl Places {
     /// Begins with the findings that a home remembers.
     pub fn load(home: &Path) -> Self {
-        let read = || -> io::Result<AllFindings> {
-            Ok(serde_json::from_slice(&fsx::read_limited(&home.join(FILE), FILE_LEN_MAX)?)?)
-        };
-        let all = or_default("read the places of targets", read());
+        let read = HomeFile::<AllFindings>::of(&files::PLACES, home).load().map(Option::unwrap_or_default);
+        let all = or_default("read the places of targets", read.map_err(io::Error::from));
         Self(Mutex::new(Known { home: Some(home.to_owned()), saved: all.clone(), all, ..Known::default() }))
     }
 
@@ -79,8 +74,8 @@ impl Places {
     pub fn save(&self, home: &Path) {
         let all = self.all();
         if lock(&self.0).saved != all {
-            let write = || fsx::write_durably(&home.join(FILE), &serde_json::to_vec(&all)?, 0o600);
-            dropped("write the places of targets", write().map(|()| lock(&self.0).saved = all));
+            let stored = HomeFile::of(&files::PLACES, home).store(&all);
+            dropped("write the places of targets", stored.map(|()| lock(&self.0).saved = all));
         }
     }
 

@@ -47,7 +47,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::CommandFactory;
-use zoneward_actors::home::HomeError;
+use zoneward_actors::home::{HomeError, files};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::State;
@@ -136,7 +136,7 @@ fn open_home(g: &Global, purpose: Purpose) -> Result<Zone, Failure> {
         }
     };
     match opened {
-        Err(ZoneError::Unfinished) if dir.join("introduction.json").exists() => {
+        Err(ZoneError::Unfinished) if files::INTRODUCTION.path(&dir).exists() => {
             Err(Failure::new(table::ZONE_UNFINISHED, "this home joined a zone, but does not have its state yet")
                 .help("start it, so that it gets the zone's state: zoneward up"))
         }

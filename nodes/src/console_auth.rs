@@ -11,13 +11,13 @@ pub mod watchers;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tracing::warn;
-use zoneward_sectors::fsx;
+use zoneward_actors::home::{HomeFile, files};
 use zoneward_sectors::ids::{Digest, NodeId};
 
 use self::browsers::Browsers;
@@ -25,11 +25,6 @@ use self::codes::Codes;
 use self::guesses::Guesses;
 use self::watchers::Watchers;
 
-/// In the home. A wipe erases this whole folder.
-const FILE: &str = "secrets/console.json";
-/// The hash of the code that `init` made, until a daemon takes it.
-const FIRST_CODE: &str = "secrets/console-code.json";
-const FILE_LEN_MAX: u64 = 64 << 10;
 /// The lock closes after this part of a day without use: 15 minutes.
 const LOCKS_A_DAY: u64 = 96;
 
@@ -58,7 +53,7 @@ pub struct ConsoleAuth {
     pub watchers: Watchers,
     /// `None` until the servers have started.
     pub places: watch::Sender<Option<Addresses>>,
-    file: PathBuf,
+    file: HomeFile<Browsers>,
     browsers: Mutex<Browsers>,
     /// Held while the file is written, so that the newest content is written last.
     writing: Mutex<()>,
@@ -74,33 +69,28 @@ fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
 pub fn leave_code(home: &Path, now_ms: u64) -> io::Result<String> {
     let mut codes = Codes::default();
     let code = codes.make(now_ms);
-    fsx::write_durably(&home.join(FIRST_CODE), &serde_json::to_vec(&codes)?, 0o600)?;
+    HomeFile::of(&files::CONSOLE_CODE, home).store(&codes)?;
     Ok(code)
 }
 
 /// The code counts only once its file is gone. Otherwise it would work again after a restart.
 fn take_left_code(home: &Path) -> io::Result<Codes> {
-    let file = home.join(FIRST_CODE);
-    let bytes = fsx::read_limited(&file, FILE_LEN_MAX)?;
-    fsx::remove_file(&file)?;
-    Ok(serde_json::from_slice(&bytes)?)
+    let file = HomeFile::of(&files::CONSOLE_CODE, home);
+    let Some(codes) = file.load().transpose() else { return Ok(Codes::default()) };
+    file.remove()?;
+    Ok(codes?)
 }
 
 impl ConsoleAuth {
     /// Only the daemon that holds the home opens it. A damaged file must not stop the backups: it lets nobody in.
     pub fn open(home: &Path, node: NodeId, day_ms: u64) -> Self {
-        let file = home.join(FILE);
-        let read = fsx::read_limited(&file, FILE_LEN_MAX).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
-        let mut browsers = read.unwrap_or_else(|e| {
-            if e.kind() != io::ErrorKind::NotFound {
-                warn!(error = %e.kind(), "the console's sign-ins and password cannot be read: zoneward ui signs in anew");
-            }
+        let file = HomeFile::of(&files::CONSOLE, home);
+        let mut browsers = file.load().map(Option::unwrap_or_default).map_err(io::Error::from).unwrap_or_else(|e| {
+            warn!(error = %e.kind(), "the console's sign-ins and password cannot be read: zoneward ui signs in anew");
             Browsers::default()
         });
         let codes = take_left_code(home).unwrap_or_else(|e| {
-            if e.kind() != io::ErrorKind::NotFound {
-                warn!(error = %e.kind(), "the link that init printed cannot be used: zoneward ui makes another");
-            }
+            warn!(error = %e.kind(), "the link that init printed cannot be used: zoneward ui makes another");
             Codes::default()
         });
         browsers.lock_ms = day_ms / LOCKS_A_DAY;
@@ -137,8 +127,8 @@ impl ConsoleAuth {
     /// Writes the sign-ins and the password, if they changed. It waits for the disk.
     pub fn save(&self) -> io::Result<()> {
         let _writing = lock(&self.writing);
-        let Some(bytes) = self.browsers().take_unsaved()? else { return Ok(()) };
-        fsx::write_durably(&self.file, &bytes, 0o600).inspect_err(|_| self.browsers().mark_unsaved())
+        let Some(browsers) = self.browsers().take_unsaved() else { return Ok(()) };
+        Ok(self.file.store(&browsers).inspect_err(|_| self.browsers().mark_unsaved())?)
     }
 
     /// For changes whose loss costs only a new sign-in.
@@ -186,7 +176,7 @@ mod tests {
             secret
         };
         let secrets = std::thread::scope(|s| [(); 8].map(|()| s.spawn(sign_in)).map(|t| t.join().unwrap()));
-        let (file, again) = (home.path().join(FILE), open(home.path()));
+        let (file, again) = (files::CONSOLE.path(home.path()), open(home.path()));
         let text = std::fs::read_to_string(&file).unwrap();
         assert!(secrets.iter().all(|secret| is_in(&again, secret) && !text.contains(secret)));
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
@@ -196,7 +186,7 @@ mod tests {
     fn a_code_that_was_left_counts_for_one_daemon_and_from_when_it_was_made() {
         let home = home();
         let code = leave_code(home.path(), 1).unwrap();
-        assert!(!std::fs::read_to_string(home.path().join(FIRST_CODE)).unwrap().contains(&code));
+        assert!(!std::fs::read_to_string(files::CONSOLE_CODE.path(home.path())).unwrap().contains(&code));
         let console_auth = open(home.path());
         assert_eq!(console_auth.codes().spent(&code, 1 + codes::VALID_MS), Some(codes::Spent::Expired));
         assert_eq!(console_auth.codes().take(&code, 2), Some(Ok(())));
@@ -212,7 +202,7 @@ mod tests {
         std::fs::create_dir(home.path().join("secrets")).unwrap();
         console_auth.save().unwrap();
         assert!(is_in(&open(home.path()), &secret));
-        std::fs::write(home.path().join(FILE), "{\"all\": [").unwrap();
+        std::fs::write(files::CONSOLE.path(home.path()), "{\"all\": [").unwrap();
         assert!(!is_in(&open(home.path()), &secret));
     }
 }

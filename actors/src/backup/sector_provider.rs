@@ -22,12 +22,11 @@ use crate::copies::first_target::first_target;
 use crate::copies::first_target::first_target_but;
 use crate::copies::hashing;
 use crate::copies::new_copy::{TargetOut, mint_copy, record_stripes};
+use crate::home::{HomeFile, files};
 use crate::zone::Zone;
 use crate::zone::catalogs::local_form;
 use crate::zone::errors::ZoneError;
 
-/// Bytes of the note on targets that take no long sectors.
-const SHORT_LEN_MAX: u64 = 1 << 16;
 /// After an interruption, sectors are so many classes smaller. Otherwise a device that never stays on for a whole large
 /// sector would never seal one.
 const SMALLER_CLASSES: u8 = 3;
@@ -78,20 +77,18 @@ fn failed(what: &str, e: impl Into<ZoneError>) -> PackError {
     PackError::Provider(what.to_owned(), Some(Box::new(e.into())))
 }
 
-/// The largest classes of targets that take no long sectors, on whose disks files end early. What was seen of one that is away
-/// now counts too: it gets its copies later.
+/// The largest classes of targets that take no long sectors, on whose disks files end early. A target that is away
+/// counts as last seen, because it gets its copies later.
 fn short_targets(zone: &Zone) -> BTreeMap<TargetId, u8> {
-    let path = zone.home.short_targets();
-    let read = || serde_json::from_slice(&fsx::read_limited(&path, SHORT_LEN_MAX).ok()?).ok();
-    let known: BTreeMap<TargetId, u8> = read().unwrap_or_default();
+    let file = HomeFile::of(&files::SHORT_TARGETS, zone.home.dir());
+    let known: BTreeMap<TargetId, u8> = file.load_if_readable().unwrap_or_default();
     let mut all = known.clone();
     all.retain(|id, _| zone.state().targets.contains_key(id) && zone.target(*id).is_none());
     let classes = zone.targets().iter().map(|(id, t)| (*id, t.capabilities().max_class_log2));
     all.extend(classes.filter(|(_, class_log2)| *class_log2 < CLASS_LOG2_MAX));
     if all != known {
         // Where it cannot be noted, such a target is named when it lacks copies.
-        let text = serde_json::to_vec(&all).unwrap_or_default();
-        crate::log::dropped("note targets that take no long sectors", fsx::write_durably(&path, &text, 0o600));
+        crate::log::dropped("note targets that take no long sectors", file.store(&all));
     }
     all
 }

@@ -8,7 +8,7 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SectorId;
 use zoneward_sectors::sector_writer::Spare;
 
-use crate::home::NEW_ZONE;
+use crate::home::files;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -39,5 +39,5 @@ pub(crate) fn raise_new_zone(zone: &mut Zone, len: u64) -> Result<(), ZoneError>
 /// Whether this home made the zone. An `init` that was killed may have left the mark of another one.
 fn is_new(zone: &Zone) -> bool {
     let id = zone.keys().zone().to_string();
-    fsx::read_limited(&zone.home.dir().join(NEW_ZONE), id.len() as u64).is_ok_and(|mark| mark == id.as_bytes())
+    fsx::read_limited(&files::NEW_ZONE.path(zone.home.dir()), id.len() as u64).is_ok_and(|mark| mark == id.as_bytes())
 }

@@ -3,12 +3,10 @@
 
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::State;
-use zoneward_sectors::fsx;
 
 use crate::heads::headchain::HeadPayload;
-use crate::home::{Home, HomeError, io_at};
+use crate::home::{Home, HomeError, HomeFile, files};
 
-pub(crate) const NOTE: &str = "went-alone.json";
 const STARTS_MAX: usize = 64;
 
 /// The state with which a node went on alone.
@@ -39,18 +37,18 @@ impl Start {
     }
 }
 
+fn file(home: &Home) -> HomeFile<Vec<Start>> {
+    HomeFile::of(&files::WENT_ALONE, home.dir())
+}
+
 /// Most homes have no such note.
 pub(crate) fn read(home: &Home) -> Vec<Start> {
-    let bytes = fsx::read_limited(&home.dir().join(NOTE), 1 << 16).unwrap_or_default();
-    serde_json::from_slice(&bytes).unwrap_or_default()
+    file(home).load_if_readable().unwrap_or_default()
 }
 
 pub(crate) fn write(home: &Home, starts: &[Start]) -> Result<(), HomeError> {
-    let path = home.dir().join(NOTE);
     if starts.is_empty() {
-        return fsx::remove_file(&path).map_err(io_at("remove", &path));
+        return file(home).remove();
     }
-    let newest = starts.get(starts.len().saturating_sub(STARTS_MAX)..).unwrap_or_default();
-    let json = serde_json::to_vec(newest).map_err(std::io::Error::other);
-    json.and_then(|json| fsx::write_durably(&path, &json, 0o600)).map_err(io_at("write", &path))
+    file(home).store(&starts.get(starts.len().saturating_sub(STARTS_MAX)..).unwrap_or_default().to_vec())
 }

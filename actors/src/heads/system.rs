@@ -27,7 +27,7 @@ use crate::copies::first_target::first_target;
 use crate::copies::new_copy::{mint_copy, record_stripes};
 use crate::heads::freshness::{older_home, read_head, unknown_head};
 use crate::heads::headchain::{Chain, HeadCopy, HeadPayload, Pointer};
-use crate::home::NOTICES_LEN_MAX;
+use crate::home::files;
 use crate::zone::errors::ZoneError;
 use crate::zone::{Zone, sealed_key};
 
@@ -49,7 +49,7 @@ pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<
     let state_at = add_member(&mut tar, ".zoneward/system/state.json", &state);
     let secret_at = add_member(&mut tar, ".zoneward/system/zone-secret.json", &secret);
     // A file that cannot be read is a trouble of its own, and stops no backup.
-    let notices = fsx::read_limited(&zone.home.notices(), NOTICES_LEN_MAX).ok().map(zeroize::Zeroizing::new);
+    let notices = files::NOTICES.read(zone.home.dir()).ok().map(zeroize::Zeroizing::new);
     let notices = notices.map(|bytes| add_member(&mut tar, ".zoneward/system/notices.json", &bytes));
     let target = first_target(zone)?;
     let sector = SectorId::random();

@@ -17,6 +17,7 @@ use zoneward_sectors::sector_reader::SectorReadError;
 use zoneward_targets::{ObjectName, Target, TargetError};
 
 use crate::health::verify_copy::{Examined, Room, any_of};
+use crate::home::files;
 use crate::log::chain;
 use crate::zone::Zone;
 use crate::zone::archived;
@@ -251,7 +252,7 @@ impl Checker<'_> {
     /// Checks the owner's key file and the recovery kit in this home.
     fn home(&mut self) {
         let path = self.zone.home.owner_key();
-        let kept = fsx::read_limited(&path, 1 << 16).map_err(|e| e.to_string());
+        let kept = fsx::read_limited(&path, files::OWNER_KEY.len_max).map_err(|e| e.to_string());
         if let Err(why) = kept.and_then(|b| OwnerKeyFile::from_bytes(&b).map(|_| ()).map_err(|e| e.to_string())) {
             let what = format!("{}: {why}; a target has it too, as owner-key.json", path.display());
             self.find(None, None, None, what, true);

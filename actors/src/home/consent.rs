@@ -21,13 +21,9 @@ use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, NodeId};
 
+use super::files::ALLOWED_SOURCES as LIST;
 use super::{HomeError, io_at};
 use crate::log::dropped;
-
-/// The list's name in a home.
-pub(crate) const LIST: &str = "allowed-sources";
-/// Bytes of a list.
-const LIST_LEN_MAX: u64 = 8 << 20;
 
 /// A path in JSON: text if it is UTF-8.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -82,14 +78,14 @@ type Grants = BTreeSet<Grant>;
 
 /// Reads a list; `None` if there is none. A line that cannot be understood allows nothing.
 fn read(file: &Path) -> Result<Option<Grants>, HomeError> {
-    let bytes = match fsx::read_limited(file, LIST_LEN_MAX) {
+    let bytes = match fsx::read_limited(file, LIST.len_max) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read.map_err(io_at("read", file))?,
     };
     let parse = |(i, line): (usize, &[u8])| {
         let grant = serde_json::from_slice(line).ok();
         if grant.is_none() && !line.is_empty() {
-            warn!(line = i + 1, "a line of {LIST} cannot be understood, and allows nothing");
+            warn!(line = i + 1, "a line of {} cannot be understood, and allows nothing", LIST.name());
         }
         grant
     };
@@ -114,7 +110,7 @@ fn edit(file: &Path, first: impl Fn() -> Grants, change: impl Fn(&mut Grants)) -
         serde_json::to_writer(&mut text, grant).map_err(|e| io_at("write", file)(e.into()))?;
         text.push(b'\n');
     }
-    if text.len() as u64 > LIST_LEN_MAX {
+    if text.len() as u64 > LIST.len_max {
         return Err(io_at("write", file)(io::Error::other("the list is full: remove lines that are no longer needed")));
     }
     fsx::write_durably(file, &text, 0o600).map_err(io_at("write", file))
@@ -123,7 +119,7 @@ fn edit(file: &Path, first: impl Fn() -> Grants, change: impl Fn(&mut Grants)) -
 /// Gives the home of a node that joins a list with only these paths: nobody here has seen the zone's sources yet.
 pub(crate) fn begin_with(home: &Path, paths: &[PathBuf]) -> Result<(), HomeError> {
     let grants = || paths.iter().map(|path| Grant::of(path, &[])).collect();
-    edit(&home.join(LIST), Grants::new, |all| *all = grants())
+    edit(&LIST.path(home), Grants::new, |all| *all = grants())
 }
 
 /// The lists of one node.
@@ -143,12 +139,12 @@ impl Consent<'_> {
     }
 
     fn edit_own(&self, change: impl Fn(&mut Grants)) -> Result<(), HomeError> {
-        edit(&self.home.join(LIST), || self.asked(), change)
+        edit(&LIST.path(self.home), || self.asked(), change)
     }
 
     /// Whether the home has a list. Until then it reads all that the state asks for, as the first release did.
     pub(crate) fn has_list(&self) -> bool {
-        self.home.join(LIST).exists()
+        LIST.path(self.home).exists()
     }
 
     /// Makes the list of a home that has none. On a full or read-only disk the next call tries again.
@@ -168,7 +164,7 @@ impl Consent<'_> {
         // A home folder may be shared by several machines.
         let machine = fsx::read_limited(Path::new("/etc/machine-id"), 4096).unwrap_or_default();
         let name = sha256(&[&self.state.zone.as_ref()?.id.0, &machine]).to_string();
-        Some(state_folder()?.join(format!("zoneward/{LIST}-{name:.16}")))
+        Some(state_folder()?.join(format!("zoneward/{}-{name:.16}", LIST.name())))
     }
 
     /// The notes, if only this user can have written them.
@@ -192,7 +188,7 @@ impl Consent<'_> {
     }
 
     fn all(&self) -> Result<Grants, HomeError> {
-        let mut all = read(&self.home.join(LIST))?.unwrap_or_else(|| self.asked());
+        let mut all = read(&LIST.path(self.home))?.unwrap_or_else(|| self.asked());
         all.extend(self.read_notes());
         Ok(all)
     }
@@ -280,7 +276,7 @@ impl Consent<'_> {
 fn state_folder() -> Option<PathBuf> {
     let named = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
     let listed = || {
-        let users = String::from_utf8(fsx::read_limited(Path::new("/etc/passwd"), LIST_LEN_MAX).ok()?).ok()?;
+        let users = String::from_utf8(fsx::read_limited(Path::new("/etc/passwd"), LIST.len_max).ok()?).ok()?;
         let me = rustix::process::geteuid().as_raw().to_string();
         let line = users.lines().find(|line| line.split(':').nth(2) == Some(&me))?;
         line.split(':').nth(5).map(PathBuf::from)
@@ -332,7 +328,7 @@ mod tests {
     fn any_path_is_kept_also_with_many_writers_and_a_damaged_line() {
         let (home, state) = (tempfile::tempdir().unwrap(), State::default());
         let consent = Consent { home: home.path(), state: &state, me: ME };
-        std::fs::write(home.path().join(LIST), "{\"path\":\"/kept\"}\n{\"pa\n").unwrap();
+        std::fs::write(LIST.path(home.path()), "{\"path\":\"/kept\"}\n{\"pa\n").unwrap();
         let odd = |i| PathBuf::from(OsString::from_vec(vec![b'/', b'a' + i, b'\n', 0xff]));
         std::thread::scope(|s| (0..8).for_each(|i| drop(s.spawn(move || consent.allow(&odd(i)).unwrap()))));
         assert!(consent.disallow(&odd(7)).unwrap() && !consent.disallow(&odd(7)).unwrap());

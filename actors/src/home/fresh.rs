@@ -5,24 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The files of a home whose state is not in place yet, innermost first.
-const MADE: [&str; 15] = [
-    "secrets/zone-secret",
-    "secrets/node-identity",
-    "secrets",
-    "catalogs",
-    "index",
-    "zone.redb.new",
-    "owner-key.json",
-    crate::home::NEW_ZONE,
-    "introduction.json",
-    "recovery.json",
-    "export.json",
-    "recovery-kit.html",
-    crate::home::consent::LIST,
-    crate::home::kits::LIST,
-    "home.lock",
-];
+use super::files::{self, Entry};
 
 /// Whether nothing stands at a path. One that cannot be looked at is left alone.
 fn is_free(path: &Path) -> bool {
@@ -52,9 +35,10 @@ pub(super) struct Fresh {
 impl Fresh {
     /// `folders` were made for the home; `lock`: so was its lock.
     pub fn new(home: &Path, folders: Vec<PathBuf>, lock: bool) -> Self {
-        let is_made = |name: &str| is_free(&home.join(name)) || (lock && name == "home.lock");
-        let free = MADE.into_iter().filter(|name| is_made(name)).map(|name| home.join(name)).collect();
-        Self { kept: AtomicBool::new(false), state: home.join(super::STATE), free, folders }
+        let is_made = |entry: &&&Entry| is_free(&entry.path(home)) || (lock && entry.name() == files::HOME_LOCK.name());
+        let initial = files::ALL.iter().filter(|entry| entry.is_initial);
+        let free = initial.filter(is_made).map(|entry| entry.path(home)).collect();
+        Self { kept: AtomicBool::new(false), state: files::STATE.path(home), free, folders }
     }
 
     /// There is a zone: whatever comes of its state, its keys stay.

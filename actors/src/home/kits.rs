@@ -12,13 +12,9 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use zoneward_sectors::fsx;
 
-use crate::home::{HomeError, io_at, real};
+use crate::home::{HomeError, files, io_at, real};
 use crate::mounts::probe::Shares;
 
-/// The list's name in a home.
-pub(crate) const LIST: &str = "kits";
-/// Bytes of the list.
-const LIST_LEN_MAX: u64 = 4 << 20;
 /// Bytes of a kit.
 const KIT_LEN_MAX: u64 = 4 << 20;
 /// A text that every kit contains.
@@ -32,8 +28,8 @@ enum Line {
 }
 
 fn read(home: &Path) -> Result<Vec<PathBuf>, HomeError> {
-    let list = home.join(LIST);
-    let bytes = match fsx::read_limited(&list, LIST_LEN_MAX) {
+    let list = files::KITS.path(home);
+    let bytes = match files::KITS.read(home) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         read => read.map_err(io_at("read", &list))?,
     };
@@ -57,14 +53,14 @@ pub fn note(home: &Path, kit: &Path) -> Result<(), HomeError> {
         return Ok(());
     }
     all.push(kit);
-    let list = home.join(LIST);
+    let list = files::KITS.path(home);
     let line = |path: &PathBuf| {
         let bytes = path.as_os_str().as_bytes();
         let line = std::str::from_utf8(bytes).map_or_else(|_| Line::Bytes(bytes.into()), |t| Line::Text(t.into()));
         serde_json::to_string(&line).map(|json| json + "\n")
     };
     let text: String = all.iter().map(line).collect::<Result<_, _>>().map_err(|e| io_at("write", &list)(e.into()))?;
-    fsx::write_durably(&list, text.as_bytes(), 0o600).map_err(io_at("write", &list))
+    files::KITS.write(home, text.as_bytes())
 }
 
 /// Where kits were written, with the names of those that they replaced or that wait to replace them.
@@ -131,7 +127,7 @@ mod tests {
         assert_eq!(there(&home, &top).unwrap(), kits.iter().chain([&old]).cloned().collect());
         std::fs::write(&kits[0], "a recipe").unwrap();
         assert_eq!(there(&home, &top).unwrap(), BTreeSet::from([kits[1].clone(), old]));
-        std::fs::write(home.join(LIST), "\"/a\"\nnonsense\n").unwrap();
+        std::fs::write(home.join(files::KITS.name()), "\"/a\"\nnonsense\n").unwrap();
         assert!(there(&home, &top).is_err(), "a list that cannot be read hides no kit");
     }
 

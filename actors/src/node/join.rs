@@ -29,7 +29,7 @@ use zoneward_transport::limits::JOIN_CONFIRM_MS_MAX;
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Invite, JoinError, JoinHost, Joiner, Refusal, TokenHash};
 
-use crate::home::{Home, consent, io_at};
+use crate::home::{Home, HomeFile, LoadError, consent, files, io_at};
 use crate::node::Node;
 use crate::node::peer_calls::{MemberChange, alive, change_members};
 use crate::zone::Authority;
@@ -38,8 +38,6 @@ use crate::zone::errors::ZoneError;
 
 /// How long a joiner waits for the owner's signature after the inviting command last looked at the desk, ms.
 const SIGN_MS: u64 = 20_000;
-/// Bytes of what is kept of the introduction.
-const INTRODUCTION_LEN_MAX: u64 = 1 << 20;
 
 /// The data that a joining node receives.
 #[derive(Serialize, Deserialize)]
@@ -78,15 +76,15 @@ pub struct Introduction {
 impl Introduction {
     /// Of a home that joined; `None` for one whose zone was made in it.
     pub fn read(dir: &Path) -> Result<Option<Self>, ZoneError> {
-        let path = dir.join(FILE);
-        match fsx::read_limited(&path, INTRODUCTION_LEN_MAX) {
-            Ok(bytes) => {
-                let parsed = serde_json::from_slice(&bytes).map_err(std::io::Error::other);
-                Ok(Some(parsed.map_err(io_at("understand", &path))?))
-            }
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(e) => Err(io_at("read", &path)(e).into()),
-        }
+        let file = Self::file(dir);
+        file.load().map_err(|e| match e {
+            LoadError::Read(e) => e.into(),
+            LoadError::Damaged(e) => io_at("understand", file.path())(std::io::Error::other(e)).into(),
+        })
+    }
+
+    fn file(dir: &Path) -> HomeFile<Self> {
+        HomeFile::of(&files::INTRODUCTION, dir).indented()
     }
 
     /// The owner's signing key.
@@ -95,9 +93,6 @@ impl Introduction {
         bytes.and_then(|b| b.try_into().ok()).ok_or(ZoneError::State { what: "the introduction of this node" })
     }
 }
-
-/// The file that stores the introduction.
-const FILE: &str = "introduction.json";
 
 /// An invite's progress, as the inviting person sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -332,7 +327,7 @@ impl JoinHost for Host {
                 zoneward_transport::Role::Witness => None,
                 zoneward_transport::Role::Full => {
                     let parts = node.parts.as_ref().ok_or_else(|| failed("a witness has no keys to hand over"))?;
-                    let owner_key = fsx::read_limited(&parts.home.owner_key(), 1 << 16);
+                    let owner_key = files::OWNER_KEY.read(parts.home.dir());
                     let owner_key = owner_key.map_err(|_| failed("the owner's key cannot be read"))?;
                     let zone_secret = STANDARD.encode(parts.keys.secrets().to_json());
                     Some(Keys { zone_secret, owner_key: STANDARD.encode(owner_key) })
@@ -388,8 +383,8 @@ pub fn join(dir: &Path, invite: &Invite, allowed: &[PathBuf], show: impl Fn(Stri
     let home = Home::create(dir)?;
     let bad = |what: &str| JoinFailed::Payload(what.to_owned());
     let (id, file) = (NodeId::random(), home.unfinished_state());
-    let note = home.dir().join(crate::zone::roster::NOTE);
-    for left in [&file, &note, &home.zone_secret(), &home.owner_key(), &home.secrets().join("node-identity")] {
+    let note = files::ON_ROSTER.path(dir);
+    for left in [&file, &note, &home.zone_secret(), &home.owner_key(), &files::NODE_IDENTITY.path(dir)] {
         fsx::remove_file(left).map_err(io_at("remove", left))?;
     }
     let node = Arc::new(NewNode::random(id));
@@ -408,7 +403,6 @@ pub fn join(dir: &Path, invite: &Invite, allowed: &[PathBuf], show: impl Fn(Stri
     if payload.keys.is_none() && invite.role == zoneward_transport::Role::Full {
         return Err(bad("it has no keys"));
     }
-    let write = |path: &Path, bytes: &[u8]| fsx::write_durably(path, bytes, 0o600).map_err(io_at("write", path));
     if let Some(keys) = &payload.keys {
         let secret = ZoneSecrets::from_json(&decode(&keys.zone_secret, "the zone's secret")?);
         let secret = secret.map_err(ZoneError::from)?;
@@ -417,8 +411,8 @@ pub fn join(dir: &Path, invite: &Invite, allowed: &[PathBuf], show: impl Fn(Stri
         if *keyfile.public().sign_public() != owner {
             return Err(bad("the owner's keys are another's"));
         }
-        write(&home.zone_secret(), &secret.to_json())?;
-        write(&home.owner_key(), &keyfile.to_bytes())?;
+        files::ZONE_SECRET.write(home.dir(), &secret.to_json())?;
+        files::OWNER_KEY.write(home.dir(), &keyfile.to_bytes())?;
     }
     node.certified(&home.secrets(), certificate, &owner).map_err(ZoneError::from)?;
     // The address that has just worked is better than the member's own idea. A name that leads there is better still.
@@ -427,10 +421,9 @@ pub fn join(dir: &Path, invite: &Invite, allowed: &[PathBuf], show: impl Fn(Stri
     {
         host.address = joined.addr.to_string();
     }
-    let json = serde_json::to_vec_pretty(&payload.introduction).map_err(|e| JoinFailed::Payload(e.to_string()))?;
-    write(&home.dir().join(FILE), &json)?;
+    Introduction::file(dir).store(&payload.introduction)?;
     if payload.on_roster {
-        write(&note, &[])?;
+        files::ON_ROSTER.write(dir, &[])?;
     }
     consent::begin_with(home.dir(), allowed)?;
     drop(Store::create(&file).map_err(ZoneError::from)?);

@@ -14,20 +14,17 @@ use zoneward_sectors::keyfile::OwnerKeyFile;
 use zoneward_transport::wire::Retry;
 use zoneward_transport::{Boxed, Handler, Refusal, kind};
 
-use crate::home::{Home, io_at};
+use crate::home::{Home, files, io_at};
 use crate::node::Node;
 use crate::node::peer_calls::alive;
 use crate::zone::errors::ZoneError;
 use crate::zone::sealed_key::{has_new_words, newer, retire};
 
-/// Bytes of such a file at most.
-const FILE_LEN_MAX: u64 = 1 << 16;
 /// How long another node may take to hand it over, ms.
 const ASK_MS: u64 = 2_000;
 
 fn read(home: &Home) -> Result<Vec<u8>, ZoneError> {
-    let path = home.owner_key();
-    Ok(fsx::read_limited(&path, FILE_LEN_MAX).map_err(io_at("read", &path))?)
+    Ok(files::OWNER_KEY.read(home.dir()).map_err(io_at("read", &home.owner_key()))?)
 }
 
 /// The nodes that have the owner's key file. The owner may change it on one that is on standby.
@@ -58,7 +55,7 @@ impl Handler for KeyFileHandler {
 /// A kit with old words must not wait to be printed.
 fn retire_kit(home: &Home) -> Result<(), ZoneError> {
     let kit = home.recovery_kit();
-    match fsx::rename(&kit, &kit.with_extension("html.old")) {
+    match fsx::rename(&kit, &files::OLD_RECOVERY_KIT.path(home.dir())) {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),
         done => Ok(done.map_err(io_at("rename", &kit))?),
     }
@@ -81,8 +78,7 @@ pub(crate) fn step(node: &Arc<Node>) -> Result<(), ZoneError> {
                 retire_kit(&parts.home)?;
             }
             retire(&parts.home, &[own])?;
-            let path = parts.home.owner_key();
-            return Ok(fsx::write_durably(&path, &bytes, 0o600).map_err(io_at("write", &path))?);
+            return Ok(files::OWNER_KEY.write(parts.home.dir(), &bytes)?);
         }
     }
     // Whoever has it is away: it is asked for again.

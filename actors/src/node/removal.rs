@@ -7,28 +7,23 @@ use std::time::Duration;
 use tracing::error;
 use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
-use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{CallError, kind};
 
-use crate::home::{Home, io_at, next_incarnation};
+use crate::home::{Home, HomeFile, files, next_incarnation};
 use crate::node::Node;
 use crate::node::cluster::probe;
 use crate::node::join::identity;
 use crate::sync::lock;
 use crate::zone::errors::ZoneError;
 
-/// The names of the nodes that refuse this one. It outlasts the daemon, which ends after a removal.
-pub(super) const NOTE: &str = "refused-by.json";
-const NOTE_LEN_MAX: u64 = 1 << 16;
 /// Without a leader for so long, a node looks whether it still belongs to the zone.
 const QUIET: Duration = Duration::from_secs(4);
 const ASK: Duration = Duration::from_secs(1);
 
 /// The nodes that refused this home's key when its daemon last looked. A note that cannot be read names none.
 pub fn refused_by(home: &Path) -> Vec<String> {
-    let bytes = fsx::read_limited(&home.join(NOTE), NOTE_LEN_MAX).unwrap_or_default();
-    serde_json::from_slice(&bytes).unwrap_or_default()
+    HomeFile::of(&files::REFUSED_BY, home).load_if_readable().unwrap_or_default()
 }
 
 /// How the other nodes met a call of this one, by their names.
@@ -101,7 +96,6 @@ impl Node {
         let Some(home) = self.parts.as_ref().map(|p| p.home.dir()).filter(|home| refused_by(home) != names) else {
             return Ok(());
         };
-        let (path, text) = (home.join(NOTE), serde_json::Value::from(names).to_string());
-        Ok(fsx::write_durably(&path, text.as_bytes(), 0o600).map_err(io_at("write", &path))?)
+        Ok(HomeFile::of(&files::REFUSED_BY, home).store(&names)?)
     }
 }

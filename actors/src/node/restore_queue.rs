@@ -26,7 +26,6 @@ use zoneward_sectors::restore::RestoreReport;
 use zoneward_sectors::shown::show_path;
 
 pub use admit::{Refused, check_new};
-pub(crate) use files::FOLDER;
 pub(crate) use work::run;
 pub use work::{foresee, held_paths};
 

@@ -16,81 +16,16 @@ use std::path::{Path, PathBuf};
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::fsx;
 
-use crate::home::WIPE_NOTE;
+use crate::home::files::{self, Wipe, wiped};
 use crate::home::{Home, HomeError, io_at};
 
-/// Files that open the zone or its owner's keys.
-const FIRST: [&str; 13] = [
-    "recovery-kit.html",
-    "recovery-kit.html.old",
-    "recovery-kit.html.new",
-    "kit-pending.json",
-    "secrets/zone-secret",
-    "secrets/machine-key",
-    "secrets/machine-key.owner",
-    "secrets/notices.json",
-    "owner-key.json",
-    "allowed-commands",
-    crate::home::kits::LIST,
-    // Homes of users' exports and imports that were cut.
-    "imports",
-    "exports",
-];
-/// Files that a daemon does not need in order to talk to the zone.
-const THEN: [&str; 16] = [
-    crate::backup::repack::dead_data::NOTE,
-    crate::home::NEW_ZONE,
-    "databases",
-    crate::zone::sealed_key::FORMER,
-    crate::zone::sealed_key::REMEMBERED,
-    crate::heads::alone::NOTE,
-    "catalogs",
-    "index",
-    "short-targets.json",
-    "lessons",
-    "pieces",
-    "spool",
-    "source-snapshots",
-    "recovery.json",
-    "rollback.json",
-    super::restore_queue::FOLDER,
-];
-/// Files that the daemon needs while it talks to the zone.
-const LAST: &[&str] = &[
-    "secrets",
-    // A daemon without this list would read whatever the state asks for.
-    crate::home::consent::LIST,
-    "introduction.json",
-    crate::places::FILE,
-    crate::places::logins::FILE,
-    "snapshots",
-    "zone.redb",
-    "zone.redb.new",
-    crate::zone::roster::NOTE,
-    super::removal::NOTE,
-    "incarnation",
-    "credited.json",
-    crate::zone::credited_time::IN_STEP,
-    "counted.json",
-    "kit-proved.json",
-    "past.jsonl",
-    "trouble-notes.json",
-    super::awake::FILE,
-    super::awake::NEW_FILE,
-    "keys.lock",
-    "rollback.lock",
-    "zoneward.sock",
-    crate::home::UP_LOCK,
-];
 /// How deep folders of a home lie in each other at most.
 const DEPTH_MAX: usize = 8;
 const PIECE: usize = 64 << 10;
 
 /// From here on it is never a node's home again.
 pub fn begin(home: &Home) -> Result<(), HomeError> {
-    let note = home.dir().join(WIPE_NOTE);
-    fsx::write_durably(&note, b"this home is being wiped: zoneward up finishes it\n", 0o600)
-        .map_err(io_at("write", &note))?;
+    files::WIPE_MARK.write(home.dir(), b"this home is being wiped: zoneward up finishes it\n")?;
     fsx::point("wipe-begun");
     Ok(())
 }
@@ -101,17 +36,17 @@ pub fn secrets(dir: &Path) -> Result<(), HomeError> {
     for why in crate::sources::folder::snapshot::sweep(dir) {
         tracing::debug!(error = why, "an old snapshot of a source stays");
     }
-    erase_all(dir, &FIRST)?;
-    erase_all(dir, &THEN)
+    erase_all(dir, &wiped(Wipe::First))?;
+    erase_all(dir, &wiped(Wipe::Then))
 }
 
-/// Deletes the rest, with nobody working here; answers what lies in the home besides.
+/// Deletes the rest, with nobody working here; returns the foreign files that are left.
 pub fn finish(dir: &Path) -> Result<Vec<PathBuf>, HomeError> {
     let lock = Home::lock_for_wiping(dir)?;
     secrets(dir)?;
     fsx::point("wipe-rest");
-    erase_all(dir, LAST)?;
-    for last in [WIPE_NOTE, "home.lock"] {
+    erase_all(dir, &wiped(Wipe::Last))?;
+    for last in wiped(Wipe::End) {
         let path = dir.join(last);
         fsx::remove_file(&path).and_then(|()| fsx::sync_dir(dir)).map_err(io_at("remove", &path))?;
     }
@@ -120,7 +55,7 @@ pub fn finish(dir: &Path) -> Result<Vec<PathBuf>, HomeError> {
     Ok(left.into_iter().map(|name| dir.join(name)).collect())
 }
 
-/// All of them, also if one cannot be erased; the first failure is answered.
+/// Erases all names, also after a failure. Returns the first failure.
 fn erase_all(dir: &Path, names: &[&str]) -> Result<(), HomeError> {
     let device = fs::metadata(dir).map_err(io_at("look at", dir))?.dev();
     let mut failed = None;
@@ -189,9 +124,13 @@ mod tests {
         for sub in ["secrets", "catalogs", "index", "spool", "snapshots", "mine"] {
             fs::create_dir(at(sub)).unwrap();
         }
-        for file in
-            FIRST.iter().chain(&["zone.redb", "secrets/node-identity", "spool/a.zws", "catalogs/b.zst", "incarnation"])
-        {
+        for file in wiped(Wipe::First).iter().chain(&[
+            "zone.redb",
+            "secrets/node-identity",
+            "spool/a.zws",
+            "catalogs/b.zst",
+            "incarnation",
+        ]) {
             fs::write(at(file), b"secret bytes").unwrap();
         }
         fs::write(at("mine/letter"), "stays").unwrap();
@@ -203,7 +142,7 @@ mod tests {
         let outside = tempfile::tempdir().unwrap();
         fs::write(outside.path().join("source"), "stays").unwrap();
         fs::write(outside.path().join("twice"), "stays").unwrap();
-        let all = [&FIRST[..], &THEN, LAST].concat();
+        let all = [Wipe::First, Wipe::Then, Wipe::Last].map(wiped).concat();
         // Each prefix of the way is a place where it may be cut.
         for cut in 0..=all.len() {
             let dir = home();

@@ -4,19 +4,16 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-use zoneward_sectors::fsx;
 use zoneward_sectors::ids::Digest;
 
-/// The file in the home.
-pub(crate) const FILE: &str = "kit-logins.json";
-const FILE_LEN_MAX: u64 = 1 << 20;
+use crate::home::{HomeFile, files};
 
 /// Notes these logins in the place of the earlier ones.
 pub fn note(home: &Path, logins: &BTreeSet<Digest>) -> io::Result<()> {
-    fsx::write_durably(&home.join(FILE), &serde_json::to_vec(logins)?, 0o600)
+    Ok(HomeFile::of(&files::KIT_LOGINS, home).store(logins)?)
 }
 
 /// A note that cannot be read counts as none, so the owner is asked to print the kit again.
 pub(super) fn read(home: &Path) -> BTreeSet<Digest> {
-    serde_json::from_slice(&fsx::read_limited(&home.join(FILE), FILE_LEN_MAX).unwrap_or_default()).unwrap_or_default()
+    HomeFile::of(&files::KIT_LOGINS, home).load_if_readable().unwrap_or_default()
 }

@@ -7,23 +7,20 @@ use std::path::{Path, PathBuf};
 
 use zoneward_consensus::reading::ReadOptions;
 use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, SourceId};
 
-use crate::home::{HomeError, io_at};
+use crate::home::{HomeError, files, io_at};
 
-/// Bytes of the list.
-const LIST_LEN_MAX: u64 = 1 << 20;
 /// Commands in it; the oldest are not known, so a full list is an error.
 const COMMANDS_MAX: usize = 4096;
 
 fn list(home: &Path) -> PathBuf {
-    home.join("allowed-commands")
+    files::ALLOWED_COMMANDS.path(home)
 }
 
 fn read(home: &Path) -> Result<BTreeSet<String>, HomeError> {
     let path = list(home);
-    match fsx::read_limited(&path, LIST_LEN_MAX) {
+    match files::ALLOWED_COMMANDS.read(home) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
         read => {
             let text = String::from_utf8_lossy(&read.map_err(io_at("read", &path))?).into_owned();
@@ -83,7 +80,7 @@ fn add(home: &Path, lines: impl IntoIterator<Item = String>) -> Result<(), HomeE
         return Err(io_at("write", &path)(why));
     }
     let text: String = all.into_iter().map(|l| l + "\n").collect();
-    fsx::write_durably(&path, text.as_bytes(), 0o600).map_err(io_at("write", &path))
+    files::ALLOWED_COMMANDS.write(home, text.as_bytes())
 }
 
 /// The first command of a source that this node may not run.

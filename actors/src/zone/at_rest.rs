@@ -21,8 +21,9 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, NodeId};
 use zoneward_sectors::owner::{OwnerKeys, OwnerPublic};
 use zoneward_sectors::zonekeys::FILE_LEN_MAX;
-use zoneward_transport::identity::{FILE_NAME, NodeIdentity};
+use zoneward_transport::identity::NodeIdentity;
 
+use crate::home::files::{MACHINE_KEY, NODE_IDENTITY, OWNERS_MACHINE_KEY};
 use crate::home::{Home, io_at};
 use crate::sync::lock;
 use crate::zone::errors::ZoneError;
@@ -31,21 +32,21 @@ const MAGIC: &[u8; 8] = b"zwsealed";
 /// A secret with its seal has at most this many bytes.
 const LEN_MAX: u64 = FILE_LEN_MAX as u64 + 64;
 /// A credential has less than a quarter of this, and this fits a pipe.
-const CREDENTIAL_LEN_MAX: u64 = 4096;
+const CREDENTIAL_LEN_MAX: u64 = MACHINE_KEY.len_max;
 
 /// The credential that this process opened last, and its key. A TPM can take a second.
 static OPENED: Mutex<Option<(Vec<u8>, Secret32)>> = Mutex::new(None);
 
 fn machine_key(home: &Home) -> PathBuf {
-    home.secrets().join("machine-key")
+    MACHINE_KEY.path(home.dir())
 }
 
 fn owners_copy(home: &Home) -> PathBuf {
-    home.secrets().join("machine-key.owner")
+    OWNERS_MACHINE_KEY.path(home.dir())
 }
 
 fn files(home: &Home) -> [PathBuf; 2] {
-    [home.zone_secret(), home.secrets().join(FILE_NAME)]
+    [home.zone_secret(), NODE_IDENTITY.path(home.dir())]
 }
 
 fn label() -> [u8; 32] {

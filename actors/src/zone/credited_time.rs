@@ -10,11 +10,10 @@ use serde::{Deserialize, Serialize};
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_consensus::raft::OwnClock;
-use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 
 use crate::clock::now_ms;
-use crate::home::{Home, io_at};
+use crate::home::{Home, HomeFile, files, io_at};
 use crate::zone::Authority;
 use crate::zone::errors::ZoneError;
 
@@ -22,10 +21,6 @@ use crate::zone::errors::ZoneError;
 const RESTART_MS_MAX: u64 = 24 * 3_600_000;
 /// Time that other nodes may not have reported yet, ms. It also covers clocks that drift.
 const UNREPORTED_MS: u64 = zoneward_consensus::time::SLACK_MS;
-/// The file of the last [`InStep`].
-pub(crate) const IN_STEP: &str = "in-step.json";
-/// Bytes of a file.
-const FILE_LEN_MAX: u64 = 4096;
 
 /// Both clocks at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,18 +56,13 @@ impl Look {
     }
 }
 
-fn path(home: &Home) -> PathBuf {
-    home.dir().join("credited.json")
-}
-
 /// Time since the last look of this home, which is remembered before it is told: it never counts twice.
 fn step(home: &Home) -> Result<u64, ZoneError> {
-    let path = path(home);
+    let file = HomeFile::<Look>::of(&files::CREDITED, home.dir());
     let now = Look::now().map_err(io_at("read the clocks of", home.dir()))?;
     // A home without a look begins to count now; so does one whose look cannot be read.
-    let before = fsx::read_limited(&path, FILE_LEN_MAX).ok().and_then(|b| serde_json::from_slice::<Look>(&b).ok());
-    let bytes = serde_json::to_vec(&now).map_err(|_| ZoneError::State { what: "the time that passed" })?;
-    fsx::write_durably(&path, &bytes, 0o600).map_err(io_at("write", &path))?;
+    let before = file.load_if_readable();
+    file.store(&now)?;
     Ok(before.map_or(0, |b| now.since(&b)))
 }
 
@@ -109,9 +99,7 @@ impl InStep {
 fn note_in_step(home: &Path, look: Look, state: &State) -> Result<(), ZoneError> {
     let Some(zone) = state.zone.as_ref().filter(|z| z.roster.is_some()) else { return Ok(()) };
     let credit_ms = state.nodes.values().map(|n| n.credit_ms).fold(zone.credit_ms, u64::max);
-    let bytes = serde_json::to_vec(&InStep { look, credit_ms });
-    let (bytes, path) = (bytes.map_err(|_| ZoneError::State { what: "the time that passed" })?, home.join(IN_STEP));
-    Ok(fsx::write_durably(&path, &bytes, 0o600).map_err(io_at("write", &path))?)
+    Ok(HomeFile::of(&files::IN_STEP, home).store(&InStep { look, credit_ms })?)
 }
 
 /// Limits the time that a snapshot may claim, by the clocks of this home's machine.
@@ -120,8 +108,7 @@ pub(crate) struct HomeClock(pub PathBuf);
 
 impl OwnClock for HomeClock {
     fn credit_max_ms(&self) -> Option<u64> {
-        let bytes = fsx::read_limited(&self.0.join(IN_STEP), FILE_LEN_MAX).ok()?;
-        serde_json::from_slice::<InStep>(&bytes).ok()?.credit_max_ms(&Look::now().ok()?)
+        HomeFile::<InStep>::of(&files::IN_STEP, &self.0).load_if_readable()?.credit_max_ms(&Look::now().ok()?)
     }
 }
 
@@ -176,11 +163,11 @@ mod tests {
         let mut early = Look::now().unwrap();
         early.steady_ms -= 500;
         early.wall_ms -= 700;
-        std::fs::write(path(&home), serde_json::to_vec(&early).unwrap()).unwrap();
+        std::fs::write(files::CREDITED.path(home.dir()), serde_json::to_vec(&early).unwrap()).unwrap();
         let passed = step(&home).unwrap();
         assert!((500..60_000).contains(&passed), "{passed}");
         assert!(step(&home).unwrap() < 60_000);
-        std::fs::write(path(&home), b"{").unwrap();
+        std::fs::write(files::CREDITED.path(home.dir()), b"{").unwrap();
         assert_eq!(step(&home).unwrap(), 0);
     }
 }

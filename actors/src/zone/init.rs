@@ -21,7 +21,7 @@ use zoneward_targets::{Credentials, Existing, ObjectName, Target, TargetError, U
 use zoneward_transport::identity::NodeIdentity;
 
 use crate::clock::now_ms;
-use crate::home::{Home, io_at};
+use crate::home::{Home, files, io_at};
 use crate::zone::errors::ZoneError;
 use crate::zone::init::made::Made;
 use crate::zone::{Zone, create_store, open_credentials, seal_credentials};
@@ -82,12 +82,11 @@ fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Wo
     let words = Words::generate();
     let keyfile = OwnerKeyFile::seal(&owner, &words, Some(passphrase)).map_err(|e| ZoneError::Sector(e.to_string()))?;
     let secret = ZoneSecrets::from(ZoneSecret::generate(1));
-    let write = |path: &Path, bytes: &[u8]| fsx::write_durably(path, bytes, 0o600).map_err(io_at("write", path));
     // First: while it is there and not renamed, the keys beside it were never used.
     let mut store = create_store(&home)?;
-    write(&home.zone_secret(), &secret.to_json())?;
-    write(&home.owner_key(), &keyfile.to_bytes())?;
-    write(&home.dir().join(crate::home::NEW_ZONE), zone_id.to_string().as_bytes())?;
+    files::ZONE_SECRET.write(home.dir(), &secret.to_json())?;
+    files::OWNER_KEY.write(home.dir(), &keyfile.to_bytes())?;
+    files::NEW_ZONE.write(home.dir(), zone_id.to_string().as_bytes())?;
     let node = NodeId::random();
     let identity = NodeIdentity::create(&home.secrets(), node, 1, owner.signing_key())?;
     let public = owner.public();
@@ -166,7 +165,7 @@ fn never_used(target: &dyn Target) -> Result<bool, TargetError> {
 /// Deletes the leftovers of an interrupted `init`, which were never used.
 pub(crate) fn clear_unfinished(home: &Home) -> Result<(), ZoneError> {
     let exists = |path: &Path| path.try_exists().map_err(io_at("look for", path));
-    let keys = [home.zone_secret(), home.owner_key(), home.secrets().join("node-identity")];
+    let keys = [home.zone_secret(), home.owner_key(), files::NODE_IDENTITY.path(home.dir())];
     if !exists(&home.unfinished_state())? {
         // `init` makes the state first: these keys are those of a zone that was used.
         for path in &keys {

@@ -11,13 +11,10 @@ use zoneward_consensus::{quorum, roster};
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::NodeId;
 
-use crate::home::{Home, io_at};
+use crate::home::{Home, files, io_at};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
-/// An empty file in the home of a node that a roster let in. Its first state comes from another node, which could
-/// leave the roster out. Any roster that has this node is at least as new as that one.
-pub(crate) const NOTE: &str = "on-roster";
 /// How often a list is signed while other changes overtake it.
 const TRIES: usize = 5;
 
@@ -27,7 +24,9 @@ pub(super) fn check(home: &Home, state: &State, me: NodeId) -> Result<(), ZoneEr
     if !state.nodes.contains_key(&me) {
         return Ok(());
     }
-    let note = home.dir().join(NOTE);
+    // A joined node's first state comes from another node, which could leave the roster out. Any roster that has this node
+    // is at least as new as the one that let it in.
+    let note = files::ON_ROSTER.path(home.dir());
     Ok(roster::check(state, note.try_exists().map_err(io_at("look for", &note))?)?)
 }
 

@@ -4,11 +4,8 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::{Credentials, Target, TargetError, Url};
 
-use crate::home::Home;
+use crate::home::{Home, files};
 use crate::log::dropped;
-
-/// Bytes of a target's file: it holds a URL and a few names.
-const LEN_MAX: u64 = 64 << 10;
 
 /// Opens a target with its lessons, and keeps new ones. A failure drops them, because they may be its cause.
 pub(super) fn open(
@@ -18,7 +15,9 @@ pub(super) fn open(
     credentials: Option<&Credentials>,
 ) -> Result<Box<dyn Target>, TargetError> {
     let path = home.dialect().join(format!("{id}.json"));
-    let known = fsx::read_limited(&path, LEN_MAX).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    let known = fsx::read_limited(&path, files::S3_DIALECTS.len_max)
+        .ok()
+        .map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     let opened = zoneward_targets::open_knowing(url, Some(id), credentials, known.as_deref());
     let write = |text: &str| fsx::write_plainly(&path, text.as_bytes(), 0o600);
     // A home that cannot be written costs each process a refused request or two.

@@ -18,17 +18,15 @@ use zoneward_targets::{ObjectName, Target, TargetError};
 
 use self::remembered::{remembered, remembered_if_whole};
 use self::unknown::{Resealed, former, resealed};
-use crate::home::Home;
+use crate::home::{Home, files};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
-pub(crate) use self::remembered::REMEMBERED;
 pub use self::remembered::remember;
-pub(crate) use self::unknown::FORMER;
 pub use self::unknown::retire;
 
 /// Bytes of such a file at most.
-pub(crate) const KEY_LEN_MAX: u64 = 1 << 16;
+pub(crate) const KEY_LEN_MAX: u64 = files::OWNER_KEY.len_max;
 /// The warning for a file that is kept.
 pub const KEPT: &str = "a key file that this device does not know is kept, because newer 24 words may open it. Run \
     zoneward key passphrase with the newest words. If nobody changed the keys: zoneward key show-recovery";

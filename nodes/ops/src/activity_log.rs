@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 use utoipa::ToSchema;
 use zoneward_actors::clock::now_ms;
+use zoneward_actors::home::files::ACTIVITY_LOG;
 use zoneward_actors::home::is_being_wiped;
 use zoneward_actors::log::again;
 use zoneward_consensus::levels::DAY_MS;
@@ -24,10 +25,9 @@ use zoneward_sectors::ids::CheckpointId;
 
 use crate::units::show_path;
 
-const FILE: &str = "past.jsonl";
 /// Days that are kept. Only those with a line count, so a clock that jumps costs one day.
 pub const DAYS_MAX: u64 = 400;
-const LEN_MAX: usize = 8 << 20;
+const LEN_MAX: usize = ACTIVITY_LOG.len_max as usize / 2;
 /// Sources that the line of a backup names.
 const NAMES_MAX: usize = 3;
 
@@ -183,7 +183,7 @@ impl ActivityLog {
     }
 
     fn load(&self) -> List {
-        let text = fsx::read_limited(&self.home.join(FILE), 2 * self.len_max as u64).unwrap_or_else(|e| {
+        let text = fsx::read_limited(&ACTIVITY_LOG.path(&self.home), 2 * self.len_max as u64).unwrap_or_else(|e| {
             if e.kind() != ErrorKind::NotFound {
                 warn!(error = %e, "the list of past backups cannot be read, and is begun anew");
             }
@@ -251,7 +251,7 @@ impl ActivityLog {
     }
 
     fn append(&self, text: &[u8]) -> std::io::Result<()> {
-        OpenOptions::new().append(true).create(true).mode(0o600).open(self.home.join(FILE))?.write_all(text)
+        OpenOptions::new().append(true).create(true).mode(0o600).open(ACTIVITY_LOG.path(&self.home))?.write_all(text)
     }
 
     /// Keeps the newest lines that fill three quarters of the room.
@@ -267,7 +267,7 @@ impl ActivityLog {
             line.event.id().map(|id| list.ids.remove(id));
         }
         let text: Vec<u8> = list.lines.iter().flat_map(Line::text).collect();
-        fsx::write_durably(&self.home.join(FILE), &text, 0o600).map(|()| text.len())
+        fsx::write_durably(&ACTIVITY_LOG.path(&self.home), &text, 0o600).map(|()| text.len())
     }
 }
 

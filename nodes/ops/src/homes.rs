@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use zoneward_actors::home::{is_being_wiped, real};
+use zoneward_actors::home::{files, is_being_wiped, real};
 
 /// The home of `zoneward.service`. The package makes the folder.
 pub const SERVICE: &str = "/var/lib/zoneward";
@@ -51,7 +51,7 @@ impl Caller {
 
 /// Whether this home holds a zone. `None` if that cannot be seen.
 pub fn holds_zone(home: &Path) -> Option<bool> {
-    match home.join("zone.redb").symlink_metadata() {
+    match files::STATE.path(home).symlink_metadata() {
         Ok(_) => Some(true),
         Err(e) if e.kind() == ErrorKind::NotFound => Some(is_being_wiped(home)),
         Err(_) => None,

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::heads::freshness::demand_newest;
+use zoneward_actors::home::files::OWNER_KEY;
 use zoneward_actors::log::chain;
 use zoneward_actors::zone::init::{put_owner_key, try_owner_key};
 use zoneward_actors::zone::{Zone, sealed_key};
@@ -78,7 +79,7 @@ pub(super) fn unlock_file(
     path: &Path,
     on_targets: impl FnOnce() -> Vec<Vec<u8>>,
 ) -> Result<Unlocked, Failure> {
-    let bytes = fsx::read_limited(path, 1 << 16).map_err(|e| {
+    let bytes = fsx::read_limited(path, OWNER_KEY.len_max).map_err(|e| {
         Failure::new(table::KEY_FILE_UNUSABLE, format!("{} cannot be read", path.display()))
             .why(e.to_string())
             .help(OTHER_KEY_FILE)
@@ -128,7 +129,7 @@ fn holds_zones_key(zone: &Zone, keys: &OwnerKeys) -> bool {
 
 /// Whether the zone's newest key file is still to come from the node that made it.
 fn is_on_its_way(zone: &Zone) -> bool {
-    let (state, own) = (zone.state(), fsx::read_limited(&zone.home.owner_key(), 1 << 16).unwrap_or_default());
+    let (state, own) = (zone.state(), OWNER_KEY.read(zone.home.dir()).unwrap_or_default());
     let Some(record) = &state.zone else { return false };
     let maker = record.owner_file_by.and_then(|id| state.nodes.get(&id));
     sealed_key::is_outdated(record, sha256(&[&own]))
@@ -211,7 +212,7 @@ fn replace(zone: &mut Zone, keys: &OwnerKeys, file: &OwnerKeyFile) -> Result<(),
     let with_passphrase = passphrase_on_targets(zone);
     let path = zone.home.owner_key();
     // The zone records the change first, so that no node ever puts the old file back.
-    let own = fsx::read_limited(&path, 1 << 16).unwrap_or_default();
+    let own = OWNER_KEY.read(zone.home.dir()).unwrap_or_default();
     let record = zone.state().zone.as_ref();
     // The file of another node is replaced as this command saw it. A change that came in between makes the zone refuse.
     let is_others = |by| by != zone.node() && zone.state().nodes.contains_key(&by);
@@ -279,7 +280,7 @@ fn same_words(g: &Global, out: Out, kit: Option<&Path>) -> Result<i32, Failure> 
     let unusable = |why: String| {
         Failure::new(table::KEY_FILE_UNUSABLE, "the owner's key file cannot be used").why(why).help(OTHER_KEY_FILE)
     };
-    let bytes = fsx::read_limited(&path, 1 << 16).map_err(|e| unusable(e.to_string()))?;
+    let bytes = fsx::read_limited(&path, OWNER_KEY.len_max).map_err(|e| unusable(e.to_string()))?;
     let file = g.passphrase_file.as_deref();
     let typed = passphrase::get(file, VARIABLE, "24 words of the recovery kit")?;
     let words = Words::parse(&typed).map_err(|e| {

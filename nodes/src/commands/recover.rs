@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use zeroize::Zeroizing;
 use zoneward_actors::copies::keyless::closed;
-use zoneward_actors::home::{Home, HomeError};
+use zoneward_actors::home::{Home, HomeError, files};
 use zoneward_actors::log::chain;
 use zoneward_actors::restore::RestoreRequest;
 use zoneward_actors::restore::recover::{
@@ -181,7 +181,7 @@ fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(Own
         return Err(Failure::new(table::NO_RECOVERY_TO_RESUME, "there is no recovery to go on with in this home")
             .help("name a target of the lost zone: zoneward recover --target URL"));
     };
-    if dir.join("zone.redb").exists() {
+    if files::STATE.path(dir).exists() {
         return Err(ZoneError::from(HomeError::Exists(dir.to_owned())).into());
     }
     let Seen { target, place, chosen, mut found } = look(g, out, a, url, dir)?;

@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use zoneward_actors::clock::now_ms;
-use zoneward_actors::home::{Home, HomeError};
+use zoneward_actors::home::{Home, files};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_actors::zone::{Zone, at_rest};
 use zoneward_consensus::store::Store;
@@ -12,7 +12,6 @@ use zoneward_ops::channels::delivery_state::DeliveryFile;
 use zoneward_ops::channels::send::send;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::notices::{Sender, failure_message};
-use zoneward_sectors::fsx;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 
 use super::keys::{OTHER_KEY_FILE, unlock_file};
@@ -36,7 +35,7 @@ pub(super) fn seal(g: &Global, out: Out) -> Result<i32, Failure> {
     refuse_daemon(g)?;
     let zone = Zone::open(&home(g)?)?;
     // `key unseal` opens this file, so its key counts, and not the zone's newest.
-    let bytes = fsx::read_limited(&zone.home.owner_key(), 1 << 16).unwrap_or_default();
+    let bytes = files::OWNER_KEY.read(zone.home.dir()).unwrap_or_default();
     let file = OwnerKeyFile::from_bytes(&bytes).map_err(|e| {
         Failure::new(table::KEY_FILE_UNUSABLE, "the owner's key file cannot be used")
             .why(e.to_string())
@@ -90,7 +89,7 @@ pub(super) fn tell_failure(g: &Global, out: Out, failure: &Failure) {
     }
     let tell = || -> Result<(), Failure> {
         let home = Home::guest(&home(g)?);
-        let (shelf, told) = (DeliveryFile::of_home(home.dir()), home.secrets().join("machine-key.told"));
+        let (shelf, told) = (DeliveryFile::of_home(home.dir()), files::SEAL_FAILURE_SENT.path(home.dir()));
         let age = std::fs::metadata(&told).and_then(|meta| meta.modified()).ok().and_then(|at| at.elapsed().ok());
         let Some(me) = at_rest::node(&home).filter(|_| age.is_none_or(|age| age > NOTICE_PAUSE)) else { return Ok(()) };
         let state = Store::read_only(&home.state()).map_err(ZoneError::from)?;
@@ -106,11 +105,7 @@ pub(super) fn tell_failure(g: &Global, out: Out, failure: &Failure) {
             }
         }
         if arrived {
-            fsx::write_durably(&told, b"", 0o600).map_err(|source| HomeError::Io {
-                what: "write",
-                path: told,
-                source,
-            })?;
+            files::SEAL_FAILURE_SENT.write(home.dir(), b"")?;
         }
         Ok(())
     };

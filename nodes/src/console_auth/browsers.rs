@@ -85,7 +85,7 @@ pub enum Standing {
     Out,
 }
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Browsers {
     all: Vec<Browser>,
     password: Option<Password>,
@@ -174,8 +174,8 @@ impl Browsers {
         due
     }
 
-    pub(super) fn take_unsaved(&mut self) -> serde_json::Result<Option<Vec<u8>>> {
-        std::mem::take(&mut self.unsaved).then(|| serde_json::to_vec(self)).transpose()
+    pub(super) fn take_unsaved(&mut self) -> Option<Self> {
+        std::mem::take(&mut self.unsaved).then(|| self.clone())
     }
 
     pub(super) fn mark_unsaved(&mut self) {
@@ -252,10 +252,10 @@ mod tests {
         let mut all = browsers();
         let secret = all.add(Visitor::default(), [], NOW);
         let mut writes = |is_use| {
-            all.take_unsaved().unwrap();
+            all.take_unsaved();
             let writes = (0..3600).filter(|s| {
                 id(&mut all, &secret, NOW + s * 1000, is_use);
-                all.is_due(NOW + s * 1000) && all.take_unsaved().unwrap().is_some()
+                all.is_due(NOW + s * 1000) && all.take_unsaved().is_some()
             });
             writes.count()
         };

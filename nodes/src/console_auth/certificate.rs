@@ -10,6 +10,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tracing::warn;
 use zeroize::Zeroizing;
+use zoneward_actors::home::files::CONSOLE_TLS;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
@@ -17,8 +18,6 @@ use zoneward_sectors::ids::Digest;
 
 use super::lock;
 
-/// In the home: the device's own key and certificate. They are one file, so a crash cannot part them.
-const OWN: &str = "secrets/console-tls.pem";
 const PEM_LEN_MAX: u64 = 256 << 10;
 
 /// When each of the two files was written.
@@ -47,10 +46,10 @@ impl Certificate {
 
     /// Reads the home's own, and makes it first if there is none.
     pub fn own(home: &Path) -> Result<Self, Failure> {
-        let file = home.join(OWN);
+        let file = CONSOLE_TLS.path(home);
         if fsx::size(&file).map_err(|e| unusable(&file, e))?.is_none() {
             let pem = make().map_err(|e| unusable(&file, e))?;
-            fsx::write_durably(&file, pem.as_bytes(), 0o600).map_err(|e| unusable(&file, e))?;
+            CONSOLE_TLS.write(home, pem.as_bytes()).map_err(|e| unusable(&file, std::io::Error::from(e)))?;
         }
         Self::open([file.clone(), file]).map_err(|f| f.help("delete it: the next start makes a new one"))
     }

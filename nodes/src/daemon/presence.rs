@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use zoneward_actors::clock::now_ms;
-use zoneward_actors::home::{HomeError, UP_LOCK};
+use zoneward_actors::home::{HomeError, files};
 use zoneward_actors::log::dropped;
 use zoneward_sectors::fsx::{self, Locked};
 
@@ -28,7 +28,7 @@ pub struct Presence(Locked);
 
 impl Presence {
     pub fn take(dir: &Path) -> Result<Self, HomeError> {
-        let path = dir.join(UP_LOCK);
+        let path = files::UP_LOCK.path(dir);
         let failed = |source| HomeError::Io { what: "lock", path: path.clone(), source };
         let file = fsx::open_rw(&path, 0o600).and_then(Locked::take).map_err(failed)?;
         file.map(Self).ok_or_else(|| HomeError::Busy { home: dir.to_owned(), pid: String::new() })
@@ -59,7 +59,7 @@ fn write(file: &File, text: &str) -> bool {
 
 /// Whether a daemon has this home, or is likely to have it in a moment.
 pub fn is_expected(dir: &Path) -> bool {
-    let path = dir.join(UP_LOCK);
+    let path = files::UP_LOCK.path(dir);
     let Ok(shared) = File::open(&path).and_then(Locked::share) else { return false };
     if shared.is_none() {
         return true;
@@ -81,7 +81,7 @@ mod tests {
     #[test]
     fn a_daemon_is_expected_after_a_crash_but_not_for_ever() {
         let dir = tempfile::tempdir().unwrap();
-        let (home, path) = (dir.path(), dir.path().join(UP_LOCK));
+        let (home, path) = (dir.path(), files::UP_LOCK.path(dir.path()));
         assert!(!is_expected(home));
         for (text, expected) in [("", false), ("1", false), ("99999999999999", false), (RUNNING, true), (SERVICE, true)]
         {

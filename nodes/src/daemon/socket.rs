@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use actix_web::dev::ServerHandle;
 use actix_web::middleware::from_fn;
 use actix_web::{App, HttpServer, web};
-use zoneward_actors::home::Home;
+use zoneward_actors::home::{Home, files};
 use zoneward_actors::node::Node;
 use zoneward_actors::node::engine::HealthBoard;
 
@@ -58,7 +58,7 @@ fn listen(dir: &Path) -> std::io::Result<UnixListener> {
     let folder = std::fs::File::open(dir)?;
     let listener = UnixListener::bind(short(&folder))?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
-    zoneward_sectors::fsx::heir::take_socket(&folder, "zoneward.sock");
+    zoneward_sectors::fsx::heir::take_socket(&folder, files::SOCKET.name());
     Ok(listener)
 }
 

@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use crate::support::{Bench, copy_all};
+use zoneward_actors::home::files::{self, Wipe};
+use zoneward_actors::node::wipe;
+
+use crate::support::{Bench, Zone, copy_all, fill_round, names, start};
 
 #[test]
 fn init_refuses_a_home_that_still_has_keys() {
@@ -120,4 +123,44 @@ fn a_home_on_a_disk_without_modes_is_refused_before_any_key_is_made() {
     };
     assert!(!done.status.success() && crate::support::text(&done).contains("FAT"), "{done:?}");
     assert_eq!((fs::read_dir(b.path("zone")).unwrap().count(), b.path("target").exists()), (1, false));
+}
+
+#[test]
+fn every_file_of_a_well_used_home_is_in_the_table_and_is_wiped() {
+    let mut zone = Zone::new();
+    zone.join(1, "second");
+    let source = zone.path("source");
+    fill_round(&source, 1);
+    let (path, kit) = (source.to_str().unwrap(), zone.path("kit.html"));
+    zone.ok(0, &["source", "add", path, "--before", "true"]);
+    zone.ok(0, &["backup"]);
+    fill_round(&source, 2);
+    zone.ok(0, &["backup"]);
+    zone.ok(0, &["notify", "add", "command", "/bin/true"]);
+    zone.ok(0, &["token", "create", "--label", "test"]);
+    zone.ok(0, &["key", "show-recovery", "--kit", kit.to_str().unwrap()]);
+    zone.ok(0, &["rollback", "1", "--apply"]);
+    zone.ok(0, &["check"]);
+    zone.kill(0);
+    let up = start(zone.command(0, &["--json", "up", "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"])).0;
+    zone.ok(0, &["ui"]);
+    drop(up);
+    zone.kill(1);
+
+    let mut seen = std::collections::BTreeSet::new();
+    for home in [zone.home(0), zone.home(1)] {
+        let secrets = names(&files::SECRETS.path(&home)).into_iter().map(|name| format!("secrets/{name}"));
+        for name in names(&home).into_iter().chain(secrets) {
+            // A killed daemon may leave a file that it was replacing.
+            let name = name.replace(".new-", "");
+            let entry = files::ALL.iter().find(|entry| entry.name() == name);
+            let entry = entry.unwrap_or_else(|| panic!("{name} needs a row in actors/src/home/files.rs"));
+            assert!(entry.wipe != Wipe::WithFolder || name.starts_with("secrets/"), "{name} would survive a wipe");
+            seen.insert(name);
+        }
+        assert_eq!(wipe::finish(&home).unwrap(), [] as [std::path::PathBuf; 0]);
+    }
+    for used in [files::INTRODUCTION, files::ROLLBACK, files::NOTICES, files::KITS, files::FORMER_KEYS] {
+        assert!(seen.contains(used.name()), "the homes were not used enough: {seen:?}");
+    }
 }

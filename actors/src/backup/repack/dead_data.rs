@@ -7,16 +7,13 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::{CheckpointState, State};
 use zoneward_consensus::retention_rules::over;
-use zoneward_sectors::fsx;
 
 use super::{MAX_WASTE, outlook, staying};
 use crate::clock::now_ms;
-use crate::home::io_at;
+use crate::home::{HomeFile, files};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
-/// The last measurement of a home without a daemon.
-pub(crate) const NOTE: &str = "dead-data.json";
 /// A prune is due if it frees this part of all bytes. Less would have it run after each backup.
 const WORTH_PART: u64 = 20;
 const WORTH_LEN_MIN: u64 = 64 << 10;
@@ -91,15 +88,14 @@ impl DeadData {
 
     /// The measurement of a home without a daemon. A stale one is renewed if that is quick, or if `may_take_long`.
     pub fn of_home(zone: &Zone, may_take_long: bool) -> Result<Option<Self>, ZoneError> {
-        let (state, path) = (zone.state(), zone.home.dir().join(NOTE));
+        let (state, file) = (zone.state(), HomeFile::of(&files::DEAD_DATA, zone.home.dir()));
         // A note that cannot be read is none: the data is measured again.
-        let last = fsx::read_limited(&path, 4096).ok().and_then(|text| serde_json::from_slice(&text).ok());
+        let last = file.load_if_readable();
         if zone.home.is_guest() || !is_stale(state, last, now_ms()) || !(may_take_long || is_quick(state)) {
             return Ok(last);
         }
         let new = Self::measure(zone)?;
-        let text = serde_json::to_vec(&new).map_err(std::io::Error::from);
-        text.and_then(|text| fsx::write_durably(&path, &text, 0o600)).map_err(io_at("write", &path))?;
+        file.store(&new)?;
         Ok(Some(new))
     }
 

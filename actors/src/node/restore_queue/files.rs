@@ -11,22 +11,20 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::RestoreId;
 
 use super::{Job, Jobs};
-
-/// The queue's folder in the home.
-pub(crate) const FOLDER: &str = "restores";
-/// Bytes of one file. The largest request with the longest failures needs less than half of this.
-const FILE_LEN_MAX: u64 = 64 << 20;
+use crate::home::HomeFile;
+use crate::home::files::RESTORES;
 
 #[derive(Debug)]
 pub(super) struct Files(PathBuf);
 
 impl Files {
     pub fn of(home: &Path) -> Self {
-        Self(home.join(FOLDER))
+        Self(RESTORES.path(home))
     }
 
-    fn path(&self, id: RestoreId) -> PathBuf {
-        self.0.join(format!("{id}.json"))
+    /// The largest request with the longest failures needs less than half of the file's limit.
+    fn file(&self, id: RestoreId) -> HomeFile<Job> {
+        HomeFile::at(&RESTORES, self.0.join(format!("{id}.json")))
     }
 
     pub fn read(&self) -> Jobs {
@@ -38,8 +36,8 @@ impl Files {
         });
         let mut jobs = Jobs::new();
         for id in names.iter().filter_map(|name| name.to_str()?.strip_suffix(".json")?.parse().ok()) {
-            match fsx::read_limited(&self.path(id), FILE_LEN_MAX).and_then(|b| Ok(serde_json::from_slice(&b)?)) {
-                Ok(job) => drop(jobs.insert(id, Job { id, ..job })),
+            match self.file(id).load().map_err(io::Error::from) {
+                Ok(job) => jobs.extend(job.map(|job| (id, Job { id, ..job }))),
                 Err(e) => {
                     warn!(restore = %id, error = %e.kind(), "the record of a restore cannot be read: ask for it again")
                 }
@@ -52,9 +50,9 @@ impl Files {
     pub fn write(&self, id: RestoreId, job: Option<&Job>) {
         let write = |job| {
             fsx::create_dir_all(&self.0, 0o700)?;
-            fsx::write_durably(&self.path(id), &serde_json::to_vec(job)?, 0o600)
+            Ok(self.file(id).store(job)?)
         };
-        if let Err(e) = job.map_or_else(|| fsx::remove_file(&self.path(id)), write) {
+        if let Err(e) = job.map_or_else(|| fsx::remove_file(self.file(id).path()), write) {
             warn!(restore = %id, error = %e, "the record of a restore cannot be written: a restart would lose its last change");
         }
     }

@@ -419,6 +419,6 @@ fn indexes_leave_with_their_layer_and_when_their_source_becomes_write_only() {
 #[test]
 fn a_look_saves_nothing_in_a_home_that_is_being_wiped() {
     let (world, checkpoint) = wide();
-    fs::write(world.dir.path().join(crate::home::WIPE_NOTE), "").unwrap();
+    fs::write(world.dir.path().join(crate::home::files::WIPE_MARK.name()), "").unwrap();
     assert_eq!((world.list(checkpoint, b"/").len(), world.files("idx").len()), (201, 0));
 }

@@ -21,7 +21,7 @@ use super::{Doubt, Found, RecoverError};
 use crate::clock::now_ms;
 use crate::heads::headchain::HeadPayload;
 use crate::home::consent::Consent;
-use crate::home::{Home, io_at};
+use crate::home::{Home, HomeFile, LoadError, files, io_at};
 use crate::zone::errors::ZoneError;
 use crate::zone::init::{TargetAccess, clear_unfinished};
 use crate::zone::seal_credentials;
@@ -41,24 +41,19 @@ pub struct Pending {
 
 /// Whether a home was brought back and its owner has not said yet that its files are.
 pub fn pending(home: &Path) -> Result<Option<Pending>, ZoneError> {
-    let path = Home::recovery_in(home);
-    if !home.join("zone.redb").exists() {
+    if !files::STATE.path(home).exists() {
         // Cut before the state got its name: nothing was brought back.
         return Ok(None);
     }
-    match fsx::read_limited(&path, 4096) {
-        Ok(bytes) => {
-            let bad = || ZoneError::State { what: "the note on its recovery" };
-            Ok(Some(serde_json::from_slice(&bytes).map_err(|_| bad())?))
-        }
-        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(e) => Err(io_at("read", &path)(e).into()),
-    }
+    HomeFile::of(&files::RECOVERY, home).load().map_err(|e| match e {
+        LoadError::Read(e) => e.into(),
+        LoadError::Damaged(_) => ZoneError::State { what: "the note on its recovery" },
+    })
 }
 
 /// The files are back: the zone works as any other from now on.
 pub fn finish(home: &Path) -> Result<(), ZoneError> {
-    let path = Home::recovery_in(home);
+    let path = files::RECOVERY.path(home);
     fsx::remove_file(&path).and_then(|()| fsx::sync_dir(home)).map_err(io_at("remove", &path))?;
     Ok(())
 }
@@ -92,11 +87,10 @@ pub fn take_over(
     if is_shown {
         record_key_file(&mut state, keyfile);
     }
-    let write = |path: &Path, bytes: &[u8]| fsx::write_durably(path, bytes, 0o600).map_err(io_at("write", path));
     let mut store = Store::seed(&home.unfinished_state(), state, node).map_err(ZoneError::from)?;
-    write(&home.zone_secret(), &found.secret.to_json()).map_err(ZoneError::from)?;
-    write(&home.owner_key(), &keyfile.to_bytes()).map_err(ZoneError::from)?;
-    found.notices.iter().try_for_each(|bytes| write(&home.notices(), bytes)).map_err(ZoneError::from)?;
+    files::ZONE_SECRET.write(home.dir(), &found.secret.to_json()).map_err(ZoneError::from)?;
+    files::OWNER_KEY.write(home.dir(), &keyfile.to_bytes()).map_err(ZoneError::from)?;
+    found.notices.iter().try_for_each(|bytes| files::NOTICES.write(dir, bytes)).map_err(ZoneError::from)?;
     let identity =
         NodeIdentity::create(&home.secrets(), node, zone.secret_epoch, owner.signing_key()).map_err(ZoneError::from)?;
     let generation = zone.generation.saturating_add(1);
@@ -120,8 +114,7 @@ pub fn take_over(
     Consent { home: dir, state: store.state(), me: node }.adopt().map_err(ZoneError::from)?;
     drop(store);
     let note = Pending { format: 1, checkpoint: newest, begun_ms: now_ms(), doubt };
-    let note = serde_json::to_vec(&note).map_err(|e| RecoverError::State(e.to_string()))?;
-    write(&Home::recovery_in(dir), &note).map_err(ZoneError::from)?;
+    HomeFile::of(&files::RECOVERY, dir).store(&note).map_err(ZoneError::from)?;
     fsx::point("recover:before");
     let done = fsx::rename(&home.unfinished_state(), &home.state()).and_then(|()| fsx::sync_dir(dir));
     done.map_err(io_at("finish", &home.state())).map_err(ZoneError::from)?;

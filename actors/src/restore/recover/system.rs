@@ -22,7 +22,7 @@ use zoneward_targets::Target;
 
 use super::RecoverError;
 use crate::heads::headchain::HeadPayload;
-use crate::home::NOTICES_LEN_MAX;
+use crate::home::files;
 use crate::log::chain;
 use crate::zone::copy_reader::{OnTarget, to_io};
 use crate::zone::errors::ZoneError;
@@ -210,7 +210,7 @@ fn system_in(header: &Header, reader: &SectorReader, o: &Open, owner: &OwnerKeys
         });
     }
     // A recovery does not fail over its channels. No bytes tell the caller that they are lost.
-    let read = |(offset, len)| reader.read_tar(offset, len, NOTICES_LEN_MAX).unwrap_or_default().into();
+    let read = |(offset, len)| reader.read_tar(offset, len, files::NOTICES.len_max).unwrap_or_default().into();
     Ok(System { state, secret, notices: at.notices.map(read), time_ms: reader.trailer().created_ms, sealer })
 }
 

@@ -11,12 +11,10 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
 use super::RollbackError;
-use crate::home::{Home, io_at};
+use crate::home::{Home, HomeFile, LoadError, files, io_at};
 
 /// The form of the journal.
 const FORMAT: u32 = 1;
-/// Longest journal that is read, in bytes: some hundred sources with long lists of what stays.
-const JOURNAL_LEN_MAX: u64 = 16 << 20;
 
 /// Bytes of a path or name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -201,32 +199,30 @@ impl Journal {
         Self { format: FORMAT, checkpoint, seq, started_ms, phase: Phase::Staging, swaps }
     }
 
-    /// The rollback that is under way in a home, or whose leavings are kept.
+    fn file(home: &Home) -> HomeFile<Self> {
+        HomeFile::of(&files::ROLLBACK, home.dir()).indented()
+    }
+
+    /// The rollback that is under way in a home, or whose replaced files are kept.
     pub fn read(home: &Home) -> Result<Option<Self>, RollbackError> {
-        let path = home.rollback();
-        let bytes = match fsx::read_limited(&path, JOURNAL_LEN_MAX) {
-            Ok(bytes) => bytes,
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(e) => return Err(io_at("read", &path)(e).into()),
-        };
-        let bad = |why: String| RollbackError::Journal { path: path.clone(), why };
-        let journal: Self = serde_json::from_slice(&bytes).map_err(|e| bad(e.to_string()))?;
-        if journal.format != FORMAT {
-            return Err(bad(format!("its form {} is not known here", journal.format)));
+        let file = Self::file(home);
+        let bad = |why: String| RollbackError::Journal { path: file.path().to_owned(), why };
+        match file.load() {
+            Ok(Some(journal)) if journal.format != FORMAT => {
+                Err(bad(format!("its form {} is not known here", journal.format)))
+            }
+            Ok(journal) => Ok(journal),
+            Err(LoadError::Read(e)) => Err(e.into()),
+            Err(LoadError::Damaged(e)) => Err(bad(e.to_string())),
         }
-        Ok(Some(journal))
     }
 
     pub fn write(&self, home: &Home) -> Result<(), RollbackError> {
-        let path = home.rollback();
-        let bad = |e: serde_json::Error| RollbackError::Journal { path: path.clone(), why: e.to_string() };
-        let bytes = serde_json::to_vec_pretty(self).map_err(bad)?;
-        fsx::write_durably(&path, &bytes, 0o600).map_err(io_at("write", &path))?;
-        Ok(())
+        Ok(Self::file(home).store(self)?)
     }
 
     pub fn remove(home: &Home) -> Result<(), RollbackError> {
-        let path = home.rollback();
+        let path = files::ROLLBACK.path(home.dir());
         fsx::remove_file(&path).and_then(|()| fsx::sync_dir(home.dir())).map_err(io_at("remove", &path))?;
         Ok(())
     }

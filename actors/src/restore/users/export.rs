@@ -35,6 +35,7 @@ use crate::backup::sector_provider::{Group, Provider};
 use crate::clock::now_ms;
 use crate::home::kits;
 use crate::home::{Home, io_at};
+use crate::home::{HomeFile, LoadError, files};
 use crate::restore::tree::region_of;
 use crate::restore::{Held, sources_of};
 use crate::sources::live_path;
@@ -45,8 +46,6 @@ use crate::zone::{Zone, create_store};
 
 /// The name of an export's only node and only target. Names from the exporting zone are not included.
 pub(crate) const NAME: &str = "export";
-/// Bytes of the note on an export.
-const NOTE_LEN_MAX: u64 = 1 << 20;
 
 /// The content and destination of an export.
 #[derive(Debug)]
@@ -105,11 +104,12 @@ pub fn export(zone: &Zone, wish: &Wish<'_>, progress: &Arc<Progress>) -> Result<
     if held.is_empty() {
         return Err(UserError::Nothing { name: user.name.clone(), seq });
     }
-    let dir = zone.home.dir().join("exports").join(format!("{}-{}", user.id, of_url(&wish.place.url)));
+    let dir = files::EXPORTS.path(zone.home.dir()).join(format!("{}-{}", user.id, of_url(&wish.place.url)));
     let mut sources: Vec<SourceId> = held.iter().map(|h| h.source).collect();
     sources.sort();
     let note = Note { format: 1, checkpoint: wish.checkpoint, sources };
-    let resumed = fsx::size(&dir.join("zone.redb")).map_err(io_at("look at", &dir)).map_err(ZoneError::from)?.is_some();
+    let resumed =
+        fsx::size(&files::STATE.path(&dir)).map_err(io_at("look at", &dir)).map_err(ZoneError::from)?.is_some();
     let mut work = match resumed {
         true => reopen(wish, &dir, &note)?,
         false => make(zone, wish, &key::open(zone.keys(), user.id, key)?, &held, &dir, &note)?,
@@ -117,7 +117,7 @@ pub fn export(zone: &Zone, wish: &Wish<'_>, progress: &Arc<Progress>) -> Result<
     if work.state().targets.values().any(|t| t.owner_key_hash.is_none()) {
         // Not before the zone counts: of one that was cut nothing is to be found there.
         let path = work.home.owner_key();
-        let bytes = fsx::read_limited(&path, 1 << 16).map_err(io_at("read", &path)).map_err(ZoneError::from)?;
+        let bytes = files::OWNER_KEY.read(work.home.dir()).map_err(io_at("read", &path)).map_err(ZoneError::from)?;
         let file = OwnerKeyFile::from_bytes(&bytes).map_err(|e| ZoneError::Sector(e.to_string()))?;
         put_owner_key(&mut work, &file, file.has_passphrase())?;
     }
@@ -200,11 +200,10 @@ fn make(
     let target = create_target(wish.place, false)?;
     let home = Home::create(dir).map_err(ZoneError::from)?;
     clear_unfinished(&home)?;
-    let write = |path: &Path, bytes: &[u8]| fsx::write_durably(path, bytes, 0o600).map_err(io_at("write", path));
     let mut store = create_store(&home)?;
     let (id, secret) = (ZoneId::random(), ZoneSecrets::from(ZoneSecret::generate(1)));
-    write(&home.zone_secret(), &secret.to_json()).map_err(ZoneError::from)?;
-    write(&home.owner_key(), &key.file.to_bytes()).map_err(ZoneError::from)?;
+    files::ZONE_SECRET.write(home.dir(), &secret.to_json()).map_err(ZoneError::from)?;
+    files::OWNER_KEY.write(home.dir(), &key.file.to_bytes()).map_err(ZoneError::from)?;
     let identity =
         NodeIdentity::put(&home.secrets(), &key.signer, key.public.sign_public()).map_err(ZoneError::from)?;
     let node = identity.node();
@@ -256,8 +255,7 @@ fn make(
     }
     let sources = held.iter().map(|h| h.source).collect();
     work.propose(Command::PutUser { user: User { sources, key: None, locked: false, ..wish.user.clone() } })?;
-    let json = serde_json::to_vec(note).map_err(|_| ZoneError::State { what: "the note on an export" })?;
-    write(&note_in(dir), &json).map_err(ZoneError::from)?;
+    note_in(dir).store(note).map_err(ZoneError::from)?;
     fsx::point("export-made:before");
     let (from, to) = (work.home.unfinished_state(), work.home.state());
     let named = fsx::rename(&from, &to).and_then(|()| fsx::sync_dir(dir));
@@ -266,17 +264,17 @@ fn make(
     Ok(work)
 }
 
-fn note_in(dir: &Path) -> PathBuf {
-    dir.join("export.json")
+fn note_in(dir: &Path) -> HomeFile<Note> {
+    HomeFile::of(&files::EXPORT_NOTE, dir)
 }
 
 /// Goes on with what was cut, if it is the same that is asked for.
 fn reopen(wish: &Wish<'_>, dir: &Path, note: &Note) -> Result<Zone, UserError> {
     let other = || UserError::OtherExport(wish.place.url.to_string());
-    let path = note_in(dir);
-    let bytes = fsx::read_limited(&path, NOTE_LEN_MAX).map_err(io_at("read", &path)).map_err(ZoneError::from)?;
-    if serde_json::from_slice::<Note>(&bytes).ok().as_ref() != Some(note) {
-        return Err(other());
+    match note_in(dir).load() {
+        Ok(Some(begun)) if begun == *note => {}
+        Ok(_) | Err(LoadError::Damaged(_)) => return Err(other()),
+        Err(LoadError::Read(e)) => return Err(ZoneError::from(e).into()),
     }
     let mut work = Zone::open(dir)?;
     let id = work.state().targets.keys().next().copied().ok_or_else(other)?;

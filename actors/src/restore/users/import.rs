@@ -24,7 +24,7 @@ use zoneward_targets::Url;
 
 use super::plan::{Coming, Plan};
 use super::{UserError, key, of_url, remove_all, remove_slowly};
-use crate::home::io_at;
+use crate::home::{HomeFile, LoadError, files, io_at};
 use crate::paths::STAGED_PREFIX;
 use crate::restore::recover::{Found, take_over};
 use crate::restore::rollback::Needs;
@@ -33,16 +33,13 @@ use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 use crate::zone::init::TargetAccess;
 
-/// Bytes of the note on an import.
-const NOTE_LEN_MAX: u64 = 16 << 20;
-
 /// Where the import of what lies at a URL is worked on.
 pub fn dir_of(home: &Path, from: &Url) -> PathBuf {
-    home.join("imports").join(of_url(from))
+    files::IMPORTS.path(home).join(of_url(from))
 }
 
-fn note_in(dir: &Path) -> PathBuf {
-    dir.join("import.json")
+fn note_in(dir: &Path) -> HomeFile<Plan> {
+    HomeFile::of(&files::IMPORT_PLAN, dir)
 }
 
 fn home_in(dir: &Path) -> PathBuf {
@@ -51,22 +48,16 @@ fn home_in(dir: &Path) -> PathBuf {
 
 /// An import that was begun and is not done.
 pub fn begun(dir: &Path) -> Result<Option<Plan>, UserError> {
-    let path = note_in(dir);
-    match fsx::read_limited(&path, NOTE_LEN_MAX) {
-        Ok(bytes) => match serde_json::from_slice::<Plan>(&bytes) {
-            Ok(plan) if plan.format == 1 => Ok(Some(plan)),
-            _ => Err(UserError::Note(path)),
-        },
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(e) => Err(ZoneError::from(io_at("read", &path)(e)).into()),
+    let file = note_in(dir);
+    match file.load() {
+        Ok(plan) if plan.as_ref().is_none_or(|plan| plan.format == 1) => Ok(plan),
+        Ok(_) | Err(LoadError::Damaged(_)) => Err(UserError::Note(file.path().to_owned())),
+        Err(LoadError::Read(e)) => Err(ZoneError::from(e).into()),
     }
 }
 
 fn note(dir: &Path, plan: &Plan) -> Result<(), UserError> {
-    let path = note_in(dir);
-    let json = serde_json::to_vec(plan).map_err(|_| ZoneError::State { what: "the note on an import" })?;
-    fsx::write_durably(&path, &json, 0o600).map_err(io_at("write", &path)).map_err(ZoneError::from)?;
-    Ok(())
+    Ok(note_in(dir).store(plan).map_err(ZoneError::from)?)
 }
 
 /// Makes the export a home beside this zone's own, and notes what is to become of it. Nothing of this zone is changed.

@@ -15,7 +15,7 @@ use zoneward_sectors::walk::{Filter, Found, Spill, Walk, WalkOptions, Why};
 use super::lost::Lost;
 use super::own::{self, is_own, only_looks_so};
 use super::weigh::Scales;
-use crate::home::{INDEX, kits, real};
+use crate::home::{files, kits, real};
 use crate::mounts::Mount;
 use crate::mounts::probe::{is_read, silent_in};
 use crate::sources::folder::mounts::is_mounted;
@@ -99,7 +99,7 @@ impl Rules {
         let is_seen = |folder: &Path| is_read(&place, folder, &|inside| left_out(inside, true));
         let kits = kits::among(home, |kit| kit.parent().is_some_and(is_seen))?;
         let inside = kits.iter().filter_map(|kit| kit.strip_prefix(&place).ok());
-        let spill = Spill::to(home.join(INDEX));
+        let spill = Spill::to(files::INDEX.path(home));
         let home = real(home).strip_prefix(&place).ok().map(|home| home.as_os_str().as_bytes().to_vec());
         Ok(Self {
             patterns: Arc::new(patterns_of(source)?),

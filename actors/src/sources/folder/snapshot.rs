@@ -17,13 +17,12 @@ use zoneward_consensus::reading::SnapshotKind;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SourceId;
 
+use crate::home::{HomeFile, files};
 use crate::mounts::{first_below, mounts};
 use crate::sources::run::{RunError, run};
 
 /// The time limit for one call of a file system's tool.
 const TOOL: Duration = Duration::from_secs(120);
-/// Bytes of a note on a snapshot.
-const RECORD_LEN_MAX: u64 = 64 << 10;
 /// Directories of this name are snapshots of btrfs sources: they are a part of no source.
 pub const BTRFS_PREFIX: &str = ".zoneward-snapshot-";
 
@@ -106,7 +105,11 @@ fn live() -> MutexGuard<'static, BTreeSet<PathBuf>> {
 }
 
 fn records(home: &Path) -> PathBuf {
-    home.join("source-snapshots")
+    files::SOURCE_SNAPSHOTS.path(home)
+}
+
+fn record_at(path: &Path) -> HomeFile<Made> {
+    HomeFile::at(&files::SOURCE_SNAPSHOTS, path.to_owned())
 }
 
 fn forget(record: &Path) -> Result<(), SnapshotError> {
@@ -130,11 +133,11 @@ pub fn take(home: &Path, kind: SnapshotKind, path: &Path, apart: bool) -> Result
     };
     fsx::create_dir_all(&dir, 0o700).map_err(io_at("cannot make", &dir))?;
     let record = dir.join(format!("{name}.json"));
-    let note = serde_json::to_vec(&planned.made).map_err(|e| io_at("cannot write", &record)(io::Error::other(e)))?;
+    let (file, made) = (record_at(&record), planned.made.clone());
     live().insert(record.clone());
     // From here on, whatever happens, the value below removes what there is.
     let taken = Taken { read: planned.read, made: Some(planned.made), record };
-    fsx::write_durably(&taken.record, &note, 0o600).map_err(io_at("cannot write", &taken.record))?;
+    file.store(&made).map_err(io::Error::from).map_err(io_at("cannot write", &taken.record))?;
     fsx::point("source-snapshot:before");
     for mut command in planned.make {
         tool(&mut command)?;
@@ -168,8 +171,8 @@ pub fn sweep(home: &Path) -> Vec<String> {
         if live().contains(&record) {
             continue;
         }
-        let made = fsx::read_limited(&record, RECORD_LEN_MAX).and_then(|b| Ok(serde_json::from_slice::<Made>(&b)?));
-        let done = made.map_err(io_at("cannot read", &record)).and_then(|m| m.remove()).and_then(|()| forget(&record));
+        let made = record_at(&record).load().map_err(io::Error::from).map_err(io_at("cannot read", &record));
+        let done = made.and_then(|made| made.map_or(Ok(()), |m| m.remove())).and_then(|()| forget(&record));
         if let Err(e) = done {
             failed.push(format!("a snapshot of an earlier run is still there: {}", crate::log::chain(&e)));
         }

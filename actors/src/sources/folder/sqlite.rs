@@ -31,6 +31,7 @@ use zoneward_sectors::fsx::{self, Call, gate};
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::walk::Seen;
 
+use crate::home::files;
 use crate::path_warnings::told;
 
 /// How long a program may keep a database locked.
@@ -85,7 +86,7 @@ const FAILED_MAX: usize = 1000;
 
 /// Where copies lie that need a name.
 fn folder(home: &Path) -> PathBuf {
-    home.join("databases")
+    files::DATABASES.path(home)
 }
 
 /// Removes the copies that a killed run left. Only the one who may write to the home's state makes any.

@@ -4,30 +4,33 @@
 use std::io;
 
 use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::fsx;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 
 use super::{KEY_LEN_MAX, forms, shown};
-use crate::home::{Home, HomeError, io_at};
+use crate::home::files::TARGET_KEYS;
+use crate::home::{Home, HomeError, HomeFile, LoadError, io_at};
 use crate::zone::Zone;
 
-pub(crate) const REMEMBERED: &str = "target-keys.json";
 const FILES_MAX: usize = 8;
+// Escaping may double a key file.
+const _: () = assert!(2 * KEY_LEN_MAX * FILES_MAX as u64 <= TARGET_KEYS.len_max);
 const DAMAGED: &str = "it is damaged, and held the key file for the newest 24 words. Run zoneward key show-recovery for new \
     words. Or delete it: then only older words may open a new target";
 
+fn file(home: &Home) -> HomeFile<Vec<String>> {
+    HomeFile::of(&TARGET_KEYS, home.dir())
+}
+
 /// Most homes have none.
 pub(super) fn remembered(home: &Home) -> Result<Vec<Vec<u8>>, HomeError> {
-    let path = home.dir().join(REMEMBERED);
-    let files = match fsx::read_limited(&path, 2 * KEY_LEN_MAX * FILES_MAX as u64) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(e) => Err(e),
-        Ok(bytes) => serde_json::from_slice::<Vec<String>>(&bytes)
-            .ok()
-            .filter(|files| files.iter().all(|file| OwnerKeyFile::from_bytes(file.as_bytes()).is_ok()))
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, DAMAGED)),
-    };
-    Ok(files.map_err(io_at("read", &path))?.into_iter().map(String::into_bytes).collect())
+    let is_whole = |text: &String| OwnerKeyFile::from_bytes(text.as_bytes()).is_ok();
+    match file(home).load().map(Option::unwrap_or_default) {
+        Ok(files) if files.iter().all(is_whole) => Ok(files.into_iter().map(String::into_bytes).collect()),
+        Ok(_) | Err(LoadError::Damaged(_)) => {
+            Err(io_at("read", file(home).path())(io::Error::new(io::ErrorKind::InvalidData, DAMAGED)))
+        }
+        Err(LoadError::Read(e)) => Err(e),
+    }
 }
 
 /// The same, for those who only look for one more file that may open.
@@ -49,12 +52,9 @@ pub fn remember(zone: &Zone) -> Result<(), HomeError> {
     if files.is_empty() {
         return forget(&zone.home);
     }
-    let path = zone.home.dir().join(REMEMBERED);
-    let json = serde_json::to_vec(&files).map_err(io::Error::other);
-    json.and_then(|json| fsx::write_durably(&path, &json, 0o600)).map_err(io_at("write", &path))
+    file(&zone.home).store(&files)
 }
 
 pub(super) fn forget(home: &Home) -> Result<(), HomeError> {
-    let path = home.dir().join(REMEMBERED);
-    fsx::remove_file(&path).map_err(io_at("remove", &path))
+    file(home).remove()
 }

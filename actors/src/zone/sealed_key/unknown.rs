@@ -4,20 +4,17 @@
 
 use serde_json::Value;
 use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::fsx;
 use zoneward_sectors::ids::Digest;
 use zoneward_sectors::keyfile::OwnerKeyFile;
 
-use crate::home::{Home, HomeError, io_at};
+use crate::home::files::FORMER_KEYS;
+use crate::home::{Home, HomeError, HomeFile};
 
-/// Hashes of the key files that this home saw replaced.
-pub(crate) const FORMER: &str = "former-keys.json";
 const FORMER_MAX: usize = 256;
 
 /// A list that cannot be read names none, and so only keeps more files.
 pub(super) fn former(home: &Home) -> Vec<Digest> {
-    let bytes = fsx::read_limited(&home.dir().join(FORMER), 1 << 16).unwrap_or_default();
-    serde_json::from_slice(&bytes).unwrap_or_default()
+    HomeFile::of(&FORMER_KEYS, home.dir()).load_if_readable().unwrap_or_default()
 }
 
 /// Notes that the owner replaced these key files, with and without their passphrase.
@@ -30,9 +27,7 @@ pub fn retire(home: &Home, files: &[Vec<u8>]) -> Result<(), HomeError> {
         all.push(hash);
     }
     all.drain(..all.len().saturating_sub(FORMER_MAX));
-    let path = home.dir().join(FORMER);
-    let json = serde_json::to_vec(&all).map_err(std::io::Error::other);
-    json.and_then(|json| fsx::write_durably(&path, &json, 0o600)).map_err(io_at("write", &path))?;
+    HomeFile::of(&FORMER_KEYS, home.dir()).store(&all)?;
     super::remembered::forget(home)
 }
 

@@ -47,7 +47,7 @@ fn each_backup_is_noted_once_and_outlives_its_checkpoint() {
 fn a_line_that_was_cut_costs_only_itself() {
     let (home, event) = (tempfile::tempdir().unwrap(), |to| Event::Level { from: None, to });
     ActivityLog::new(home.path()).note(event(1));
-    let file = home.path().join(FILE);
+    let file = ACTIVITY_LOG.path(home.path());
     fs::write(&file, [fs::read(&file).unwrap(), b"{\"at_ms\":1".into()].concat()).unwrap();
     ActivityLog::new(home.path()).note(event(2));
     let events = ActivityLog::new(home.path()).read(|lines| lines.iter().map(|l| l.event.clone()).collect::<Vec<_>>());
@@ -60,7 +60,7 @@ fn the_file_stays_within_its_size_and_keeps_the_newest() {
     let past = ActivityLog { len_max: 2000, ..ActivityLog::new(home.path()) };
     for n in 0..200 {
         past.note_all(vec![Line { at_ms: now + n, event: Event::SignIn { browser: n.to_string() } }]);
-        assert!(fs::metadata(home.path().join(FILE)).unwrap().len() <= 2000);
+        assert!(fs::metadata(ACTIVITY_LOG.path(home.path())).unwrap().len() <= 2000);
     }
     let kept =
         ActivityLog::new(home.path()).read(|lines| lines.iter().map(|line| line.at_ms - now).collect::<Vec<_>>());
@@ -74,7 +74,8 @@ fn a_clock_that_jumps_costs_one_day_and_old_days_still_go() {
     let kept = || ActivityLog::new(home.path()).read(|lines| lines.iter().map(|line| line.at_ms).collect::<Vec<_>>());
     // These were noted before the clock jumped three years ahead.
     let before: Vec<_> = (0..DAYS_MAX + 7).map(|day| now - 1600 * DAY_MS + day * DAY_MS).collect();
-    fs::write(home.path().join(FILE), before.iter().flat_map(|at| line(*at).text()).collect::<Vec<_>>()).unwrap();
+    fs::write(ACTIVITY_LOG.path(home.path()), before.iter().flat_map(|at| line(*at).text()).collect::<Vec<_>>())
+        .unwrap();
     let past = ActivityLog::new(home.path());
     past.note_all(vec![line(now)]);
     assert_eq!(kept(), [&before[8..], &[now]].concat());

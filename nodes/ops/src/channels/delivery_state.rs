@@ -9,9 +9,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use zeroize::Zeroizing;
-use zoneward_actors::home::{Home, NOTICES_LEN_MAX};
-use zoneward_sectors::fsx;
+use zoneward_actors::home::{Home, HomeFile, LoadError, files};
 use zoneward_sectors::ids::NodeId;
 
 use super::{Channel, Way};
@@ -300,15 +298,20 @@ impl DeliveryFile {
         |source| DeliveryStateError { path: self.path.clone(), source }
     }
 
-    /// The book; an empty one if there is no file.
+    fn file(&self) -> HomeFile<DeliveryState> {
+        HomeFile::at(&files::NOTICES, self.path.clone())
+    }
+
+    /// An empty state if there is no file.
     pub fn read(&self) -> Result<DeliveryState, DeliveryStateError> {
-        let bytes = match fsx::read_limited(&self.path, NOTICES_LEN_MAX) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(DeliveryState::default()),
-            read => Zeroizing::new(read.map_err(self.failed())?),
+        let cause = |e| match e {
+            LoadError::Read(e) => e.into(),
+            // The parser's own words may quote a secret.
+            LoadError::Damaged(_) => {
+                io::Error::new(io::ErrorKind::InvalidData, "it is damaged, or a newer release wrote it")
+            }
         };
-        // The parser's own words may quote a secret.
-        let damaged = |_| io::Error::new(io::ErrorKind::InvalidData, "it is damaged, or a newer release wrote it");
-        serde_json::from_slice(&bytes).map_err(damaged).map_err(self.failed())
+        self.file().load().map(Option::unwrap_or_default).map_err(cause).map_err(self.failed())
     }
 
     /// Changes the book. Commands and the daemon take turns by a lock on its folder.
@@ -320,8 +323,7 @@ impl DeliveryFile {
         let answer = change(&mut book);
         book.tidy();
         if book != before {
-            let bytes = Zeroizing::new(serde_json::to_vec(&book).map_err(io::Error::other).map_err(self.failed())?);
-            fsx::write_durably(&self.path, &bytes, 0o600).map_err(self.failed())?;
+            self.file().store(&book).map_err(io::Error::from).map_err(self.failed())?;
         }
         Ok(answer)
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use zoneward_actors::home::kits;
-use zoneward_actors::home::{Home, real};
+use zoneward_actors::home::{Home, HomeFile, files, real};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{Digest, ZoneId};
@@ -61,8 +61,8 @@ fn beside(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-fn record(home: &Home) -> PathBuf {
-    home.dir().join("kit-pending.json")
+fn record(home: &Home) -> HomeFile<Pending> {
+    HomeFile::of(&files::PENDING_KIT, home.dir())
 }
 
 fn failed(path: &Path) -> impl FnOnce(std::io::Error) -> Failure {
@@ -76,22 +76,18 @@ pub fn stage(home: &Home, html: &[u8], kit: &Path, key_file: &[u8]) -> Result<()
     kits::note(home.dir(), &kit)?;
     fsx::write_to_replace(&beside(&kit, ".new"), &kit, html, 0o600).map_err(failed(&kit))?;
     let pending = Pending { kit: kit.as_os_str().as_bytes().to_vec(), key: sha256(&[key_file]) };
-    let json = serde_json::to_vec(&pending).map_err(std::io::Error::other).map_err(failed(&kit))?;
-    fsx::write_durably(&record(home), &json, 0o600).map_err(failed(&kit))
+    record(home).store(&pending).map_err(|e| failed(&kit)(e.into()))
 }
 
 /// Puts a kit that waits into its place if the zone's key file is the one that it is for, else removes it. With
 /// `keep_old`, what was there is kept beside it.
 pub fn settle(home: &Home, keep_old: bool) -> Result<Option<Settled>, Failure> {
     let record = record(home);
-    let Ok(bytes) = fsx::read_limited(&record, 1 << 16) else { return Ok(None) };
-    let Ok(pending) = serde_json::from_slice::<Pending>(&bytes) else {
-        // Written whole or not at all: somebody else's file is left alone.
-        return Ok(None);
-    };
+    // The record is written whole or not at all, so an unreadable one is somebody else's file, and stays.
+    let Some(pending) = record.load_if_readable() else { return Ok(None) };
     let kit = PathBuf::from(OsString::from_vec(pending.kit));
     let staged = beside(&kit, ".new");
-    let valid = fsx::read_limited(&home.owner_key(), 1 << 16).is_ok_and(|b| sha256(&[&b]) == pending.key);
+    let valid = files::OWNER_KEY.read(home.dir()).is_ok_and(|b| sha256(&[&b]) == pending.key);
     let done = match (valid, staged.exists()) {
         (true, true) => {
             if keep_old && kit.exists() {
@@ -116,7 +112,7 @@ pub fn settle(home: &Home, keep_old: bool) -> Result<Option<Settled>, Failure> {
     for left in [fsx::left_beside(&kit), fsx::left_beside(&staged)] {
         fsx::remove_file(&left).map_err(failed(&kit))?;
     }
-    fsx::remove_file(&record).map_err(failed(&kit))?;
+    fsx::remove_file(record.path()).map_err(failed(&kit))?;
     Ok(done)
 }
 

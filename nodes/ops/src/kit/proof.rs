@@ -3,14 +3,10 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use zoneward_actors::home::Home;
+use zoneward_actors::home::{Home, HomeFile, files};
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
-use zoneward_sectors::fsx;
 use zoneward_sectors::ids::Digest;
-
-const FILE: &str = "kit-proved.json";
-const LEN_MAX: u64 = 1 << 16;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Proof {
@@ -31,10 +27,10 @@ impl Proof {
 
     /// A note that cannot be read proves nothing, so the owner is asked again.
     pub fn read(home: &Home) -> Option<Self> {
-        serde_json::from_slice(&fsx::read_limited(&home.dir().join(FILE), LEN_MAX).ok()?).ok()
+        HomeFile::of(&files::KIT_PROOF, home.dir()).load_if_readable()
     }
 
     pub fn write(&self, home: &Home) -> std::io::Result<()> {
-        fsx::write_durably(&home.dir().join(FILE), &serde_json::to_vec(self)?, 0o600)
+        Ok(HomeFile::of(&files::KIT_PROOF, home.dir()).store(self)?)
     }
 }

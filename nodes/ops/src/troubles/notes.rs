@@ -5,11 +5,9 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
+use zoneward_actors::home::{HomeFile, files};
 use zoneward_consensus::levels::{DAY_MS, WEEK_MS};
-use zoneward_sectors::fsx;
 
-const FILE: &str = "trouble-notes.json";
-const LEN_MAX: u64 = 1 << 20;
 const PUT_OFF_MAX: usize = 100;
 /// The backlog counts as growing once it rose on so many days in a row.
 const RISES: usize = 3;
@@ -26,8 +24,7 @@ pub struct Notes {
 impl Notes {
     /// Notes that cannot be read are none: a person is then asked once more.
     pub fn read(home: &Path) -> Self {
-        let text = fsx::read_limited(&home.join(FILE), LEN_MAX).unwrap_or_default();
-        serde_json::from_slice(&text).unwrap_or_default()
+        HomeFile::of(&files::TROUBLE_NOTES, home).load_if_readable().unwrap_or_default()
     }
 
     /// Changes the notes in a home. Only its daemon does that.
@@ -37,7 +34,7 @@ impl Notes {
         let before = Self::read(home);
         let mut after = before.clone();
         change(&mut after);
-        if after == before { Ok(()) } else { fsx::write_durably(&home.join(FILE), &serde_json::to_vec(&after)?, 0o600) }
+        if after == before { Ok(()) } else { Ok(HomeFile::of(&files::TROUBLE_NOTES, home).store(&after)?) }
     }
 
     /// A note from a clock that was ahead does not count, so nothing is put off for more than a week.

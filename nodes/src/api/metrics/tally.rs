@@ -4,11 +4,8 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
+use zoneward_actors::home::{HomeFile, files};
 use zoneward_consensus::model::State;
-use zoneward_sectors::fsx;
-
-const FILE: &str = "counted.json";
-const LEN_MAX: u64 = 1 << 10;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Counted {
@@ -23,15 +20,13 @@ pub struct Tally(Mutex<Option<Counted>>);
 impl Tally {
     /// Adds the checkpoints that are new, and returns the sum. Without its file, the count starts from the state.
     pub fn complete(&self, home: &Path, state: &State) -> u64 {
-        let file = home.join(FILE);
-        let read = || serde_json::from_slice(&fsx::read_limited(&file, LEN_MAX).ok()?).ok();
+        let file = HomeFile::of(&files::COUNTED, home);
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let counted = kept.get_or_insert_with(|| read().unwrap_or_default());
+        let counted = kept.get_or_insert_with(|| file.load_if_readable().unwrap_or_default());
         let new: Vec<u64> = state.complete().iter().map(|c| c.seq).filter(|seq| *seq > counted.seq).collect();
         if let Some(&seq) = new.last() {
             *counted = Counted { complete: counted.complete.saturating_add(new.len() as u64), seq };
-            let saved = fsx::write_durably(&file, serde_json::json!(counted).to_string().as_bytes(), 0o600);
-            zoneward_actors::log::dropped("save the count of checkpoints", saved);
+            zoneward_actors::log::dropped("save the count of checkpoints", file.store(counted));
         }
         counted.complete
     }

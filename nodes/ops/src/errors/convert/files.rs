@@ -6,6 +6,7 @@ use std::path::Path;
 
 use rustix::io::Errno;
 use rustix::process::geteuid;
+use zoneward_actors::home::files::{HOME_LOCK, STATE};
 
 use crate::errors::typed;
 
@@ -16,7 +17,7 @@ pub const ANEW: &str = "keep this home as it is. Recover the zone into another h
 /// The folder to be given back: the home that a path lies in, or the folder around it.
 fn folder(path: &Path) -> &Path {
     let holds = |dir: &Path, name: &str| dir.join(name).symlink_metadata().is_ok();
-    let is_home = |dir: &&Path| holds(dir, "home.lock") || holds(dir, "zone.redb");
+    let is_home = |dir: &&Path| holds(dir, HOME_LOCK.name()) || holds(dir, STATE.name());
     path.ancestors().find(is_home).or(path.parent()).unwrap_or(path)
 }
 
@@ -50,7 +51,7 @@ mod tests {
     #[test]
     fn each_cause_leads_to_a_command() {
         let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join("home.lock"), "").unwrap();
+        std::fs::write(dir.path().join(HOME_LOCK.name()), "").unwrap();
         let path = dir.path().join("secrets/zone-secret");
         let help = |e: Errno| mend(&path, &io::Error::from_raw_os_error(e.raw_os_error()));
         assert!(help(Errno::NOSPC).contains("df -h") && help(Errno::NOSPC).contains(dir.path().to_str().unwrap()));
