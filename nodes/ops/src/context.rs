@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use zoneward_actors::home::HomeError;
 use zoneward_actors::home::consent::Consent;
@@ -171,6 +172,22 @@ impl<'a> Context<'a> {
             Access::Zone(zone) => turns::propose_all(commands, |command| zone.borrow_mut().propose(command))?,
             Access::Node(node) => node.with_majority(|node| turns::propose_all(commands, |c| node.propose(c)))?,
         })
+    }
+
+    /// Runs work that reads the zone's keys or targets, and changes no state. It needs no majority.
+    pub fn read_zone<T>(&self, work: impl FnOnce(&Zone) -> Result<T, Failure>) -> Result<T, Failure> {
+        match &self.access {
+            Access::Zone(zone) => work(&zone.borrow()),
+            Access::Node(node) => work(&node.zone(None)?),
+        }
+    }
+
+    /// The flag that ends a wait when the node stops. A signal ends a command by itself.
+    pub fn stop(&self) -> Arc<AtomicBool> {
+        match &self.access {
+            Access::Zone(_) => Arc::default(),
+            Access::Node(node) => node.stop.clone(),
+        }
     }
 
     /// Runs work that needs the zone's keys or targets. A node begins it only if the zone has a majority.

@@ -1,19 +1,22 @@
-//! Changes to what a zone keeps, the same for the command line and the REST API.
+//! The operations that decide which checkpoints stay, and advice on making room.
 
+mod forget;
+mod owner;
 pub mod room;
+mod rules;
+mod tags;
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use zoneward_actors::backup::retention::{UNDELETED, own_rules, would_keep};
-use zoneward_actors::node::NodeReport;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::limits::TAGS_MAX;
 use zoneward_consensus::model::{Checkpoint, State};
-use zoneward_consensus::retention_rules::Rules;
-use zoneward_sectors::ids::{CheckpointId, NodeId};
+use zoneward_consensus::retention_rules::{Rules, grace_is_over};
+use zoneward_sectors::ids::{CheckpointId, Digest};
 
-use crate::errors::{Failure, table};
-use crate::sources::devices::obstacle_to;
+use crate::Context;
+use crate::errors::Failure;
+pub use forget::{Forget, Plan, Selection, forget, plan, undelete};
+pub use owner::{Unlock, owner_word};
+pub use rules::{SetRetention, set};
+pub use tags::{Tags, check_tags, tag};
 
 /// The rules that `init` offers.
 pub fn standard() -> Rules {
@@ -41,48 +44,30 @@ pub fn prune_command(needs_owner: bool) -> &'static str {
     if needs_owner { "zoneward prune --apply --owner" } else { "zoneward prune --apply" }
 }
 
-/// The commands that take checkpoints back. Those that the zone's rules would forget again get a tag first.
-pub fn undelete(state: &State, ids: &[CheckpointId]) -> Result<Vec<Command>, Failure> {
-    let safe = own_rules(state).map_or_else(|| ids.to_vec(), |rules| would_keep(state, &rules, ids));
-    let mut all = Vec::new();
-    for c in ids.iter().filter(|id| !safe.contains(id)).filter_map(|id| state.checkpoints.get(id)) {
-        all.push(tags_command(c, c.tags.iter().cloned().chain([UNDELETED.to_owned()]).collect())?);
-    }
-    all.push(Command::Remember { checkpoints: ids.to_vec() });
-    Ok(all)
+/// The records of those checkpoints that the zone still has.
+pub fn records<'a>(state: &'a State, ids: &'a [CheckpointId]) -> impl Iterator<Item = &'a Checkpoint> {
+    ids.iter().filter_map(|id| state.checkpoints.get(id))
 }
 
-/// The commands that give a checkpoint these tags. A new one that the zone's rules keep takes a forgotten one back.
-pub fn retag(state: &State, c: &Checkpoint, tags: BTreeSet<String>) -> Result<Vec<Command>, Failure> {
-    let is_kept = own_rules(state).is_some_and(|rules| tags.difference(&c.tags).any(|tag| rules.tags.contains(tag)));
-    let back = (is_kept && c.forgotten.is_some()).then(|| Command::Remember { checkpoints: vec![c.id] });
-    Ok([tags_command(c, tags)?].into_iter().chain(back).collect())
+/// The numbers of checkpoints, as they are typed in a command.
+pub fn numbers(state: &State, ids: &[CheckpointId]) -> String {
+    records(state, ids).map(|c| c.seq.to_string()).collect::<Vec<_>>().join(" ")
 }
 
-fn tags_command(c: &Checkpoint, tags: BTreeSet<String>) -> Result<Command, Failure> {
-    if tags.len() > TAGS_MAX {
-        return Err(Failure::new(table::BAD_TAG, format!("checkpoint {} would have too many tags", c.seq))
-            .help(format!("it may have {TAGS_MAX}; remove one: zoneward tag {} --remove TAG", c.seq)));
-    }
-    Ok(Command::SetTags { checkpoint: c.id, tags })
+/// Forgotten checkpoints that can still be taken back, oldest first.
+fn in_grace(state: &State) -> Vec<CheckpointId> {
+    let all = state.complete().into_iter();
+    all.filter(|c| c.forgotten.is_some() && !grace_is_over(state, c)).map(|c| c.id).collect()
 }
 
-/// The command that turns pruning on or off, if that changes anything. `ask` gets the reports of the nodes.
-pub fn auto_prune(
-    state: &State,
-    me: NodeId,
-    on: bool,
-    ask: impl Fn() -> Option<BTreeMap<NodeId, NodeReport>>,
-) -> Result<Option<Command>, Failure> {
-    if on == state.policy.auto_prune {
-        return Ok(None);
-    }
-    let command = Command::SetAutoPrune { on };
-    let is_raise = state.feature_level() < command.level();
-    match is_raise.then(|| obstacle_to(command.level(), state, me, ask)).flatten() {
-        None => Ok(Some(command)),
-        Some(advice) => Err(Failure::new(table::CHANGE_REFUSED, "the zone cannot prune by itself yet")
-            .why("an older release would stop at this setting, so each device has to confirm that it runs a newer one")
-            .help(advice)),
-    }
+/// Proposes commands. The first one counts only while its checkpoint is as it was seen.
+fn propose_in_order(cx: &Context, mut seen: Option<Digest>, commands: Vec<Command>) -> Result<(), Failure> {
+    commands.into_iter().try_for_each(|command| cx.propose_if(seen.take(), command).map(drop))
+}
+
+/// Marks a failure as a conflict with the zone's state, explained by the sentences that it has so far.
+fn as_conflict(failure: Failure) -> Failure {
+    let sentences = [Some(&failure.what), failure.why.as_ref(), failure.help.as_ref()];
+    let why = sentences.into_iter().flatten().cloned().collect::<Vec<_>>().join(": ");
+    failure.conflict(why)
 }

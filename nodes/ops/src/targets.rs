@@ -1,26 +1,60 @@
-//! Names, addresses and tests of targets, for the command line and the API.
+//! The operations on targets, and the rules for their names and domains.
 
+mod add;
+mod change;
+pub mod checks;
+mod code;
 pub mod folder;
 pub mod place;
 pub mod probe;
 
-use zoneward_consensus::model::State;
+use zoneward_consensus::limits::NAME_LEN_MAX;
+use zoneward_consensus::model::{State, Target};
+use zoneward_sectors::ids::TargetId;
 
 use crate::errors::{Failure, table};
+pub use add::{Candidate, add, caveat, doubts};
+pub use change::{Change, Copies, Login, change, remove};
+pub use code::{Address, code};
 
-/// A name is typed in commands and shown in lines: it looks neither like a path nor like an option.
-pub fn name_fits(name: &str) -> Result<(), Failure> {
-    let plain = |c: char| c.is_alphanumeric() || "-_.".contains(c);
-    if name.chars().all(plain) && name.starts_with(char::is_alphanumeric) && name.len() <= 64 {
-        return Ok(());
-    }
-    Err(Failure::new(table::BAD_TARGET_NAME, format!("{name:?} is not a valid name for a target"))
-        .help("begin with a letter or digit, then use letters, digits, -, _ or .; at most 64 bytes"))
+pub fn by_name(state: &State, name: &str) -> Result<TargetId, Failure> {
+    state.targets.values().find(|t| t.name == name).map(|t| t.id).ok_or_else(|| unknown(name))
 }
 
-/// A name for a target that was given none. After a removal, the next number may be in use.
-pub fn free_name(state: &State) -> String {
-    let count = state.targets.len();
-    let mut names = (count + 1..=2 * count + 1).map(|n| format!("target-{n}"));
-    names.find(|name| state.targets.values().all(|t| t.name != *name)).unwrap_or_default()
+fn known(state: &State, id: TargetId) -> Result<&Target, Failure> {
+    state.targets.get(&id).ok_or_else(|| unknown(&id.to_string()))
+}
+
+fn unknown(name: &str) -> Failure {
+    Failure::new(table::NO_SUCH_TARGET, format!("no target is called {name:?}"))
+        .help("zoneward target ls lists them")
+        .missing("no target has this id")
+}
+
+/// A name is typed in commands and shown in lines: it looks neither like a path nor like an option.
+fn check_name(state: &State, name: &str) -> Result<(), Failure> {
+    let plain = |c: char| c.is_alphanumeric() || "-_.".contains(c);
+    if !name.chars().all(plain) || !name.starts_with(char::is_alphanumeric) || name.len() > 64 {
+        let rule = "begin with a letter or digit, then use letters, digits, -, _ or .; at most 64 bytes";
+        return Err(Failure::new(table::BAD_TARGET_NAME, format!("{name:?} is not a valid name for a target"))
+            .help(rule)
+            .at("/name", rule));
+    }
+    if state.targets.values().any(|t| t.name == name) {
+        let (what, why) = ("the name is taken", "another target has this name");
+        return Err(Failure::new(table::CHANGE_REFUSED, what).why(why).conflict_at(what, "/name", why));
+    }
+    Ok(())
+}
+
+fn check_domain(domain: &str) -> Result<(), Failure> {
+    if domain.len() <= NAME_LEN_MAX && !domain.chars().any(char::is_control) {
+        return Ok(());
+    }
+    let rule = format!("at most {NAME_LEN_MAX} bytes without control characters");
+    Err(Failure::new(table::BAD_COMMAND_LINE, "the value of --domain cannot be used").help(&rule).at("/domain", rule))
+}
+
+pub fn unusable_credentials(why: &str) -> Failure {
+    Failure::new(table::CREDENTIALS_UNUSABLE, "the credentials cannot be used").why(why).at("/credentials", why)
 }

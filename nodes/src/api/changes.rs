@@ -33,6 +33,13 @@ pub async fn change(api: &web::Data<Api>, seen: Digest, command: Command) -> Res
     commit(api, Command::IfSeen { seen, command: Box::new(command) }).await
 }
 
+impl Api {
+    /// The context of an operation. Operations block, so they run away from the server's own threads.
+    pub(super) fn context(&self, asker: Asker) -> Context<'_> {
+        Context::of_node(&self.node, &self.home, asker, || Arc::new(self.node.reports()))
+    }
+}
+
 /// The version of a record that a change was made from.
 #[derive(Clone, Copy)]
 pub enum Basis<'a> {
@@ -74,7 +81,7 @@ pub async fn operate<T: Send + 'static>(
     operation: impl FnOnce(&Context) -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Problem> {
     let (own, span) = (api.clone(), Span::current());
-    let run = move || operation(&Context::of_node(&own.node, &own.home, asker, || Arc::new(own.node.reports())));
+    let run = move || operation(&own.context(asker));
     aside(move || span.in_scope(run)).await?.map_err(|failure| Problem::of_failure(api, failure))
 }
 

@@ -1,25 +1,24 @@
-//! Which checkpoints stay: forgetting one, taking that back, tags, and the zone's own rules. What only the owner may say is
-//! not taken here: the owner's key never goes over HTTP.
+//! Routes that forget checkpoints, take that back, and set tags and the zone's own rules. A request that needs the owner
+//! is refused: the owner's key never goes over HTTP.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, get, post, put, web};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 use zoneward_actors::backup::retention::{due, unkept};
-use zoneward_consensus::command::Command;
 use zoneward_consensus::edit_check;
-use zoneward_consensus::limits::{GRACE_S_MAX, TAG_LEN_MAX, TAGS_MAX};
-use zoneward_consensus::model::{Checkpoint, State};
-use zoneward_consensus::retention_rules::{Rules, grace_is_over, held_back};
+use zoneward_consensus::model::State;
+use zoneward_consensus::retention_rules::{Rules, grace_is_over};
 use zoneward_ops::errors::Failure;
+use zoneward_ops::retention::{Forget, SetRetention, Tags};
 use zoneward_ops::units::utc_time;
 use zoneward_ops::words::holds::hold_text;
+use zoneward_ops::{Asker, Context, retention as operations};
 use zoneward_sectors::ids::{CheckpointId, Digest};
 
-use super::changes::{aside, change, commit};
+use super::changes::operate;
 use super::page::Look;
 use super::reads::find_checkpoint;
 use super::views::CheckpointView;
@@ -110,27 +109,20 @@ fn said<'de, D: Deserializer<'de>>(d: D) -> Result<Option<RulesView>, D::Error> 
     Option::deserialize(d)
 }
 
-async fn show(api: &web::Data<Api>, req: &HttpRequest, state: &State, id: CheckpointId) -> HttpResult {
+/// Runs an operation on the checkpoint that a path names, if it is as `If-Match` saw it. Answers with the checkpoint.
+async fn change_checkpoint<T: Send + 'static>(
+    api: &web::Data<Api>,
+    req: &HttpRequest,
+    name: &str,
+    operation: impl FnOnce(&Context, CheckpointId, Option<Digest>) -> Result<T, Failure> + Send + 'static,
+) -> HttpResult {
+    let (id, seen) = find_checkpoint(&api.now(), name).map(|c| (c.id, edit_check::of_checkpoint(c)))?;
+    reply::if_match(req, &seen)?;
+    operate(api, Asker::Token(None), move |cx| operation(cx, id, Some(seen))).await?;
+    let state = api.now();
     let c = state.checkpoints.get(&id).ok_or_else(|| Problem::conflict("the checkpoint was deleted meanwhile"))?;
-    let view = CheckpointView::of(api, state, c, true).await?;
+    let view = CheckpointView::of(api, &state, c, true).await?;
     reply::seen(req, state.revision, Some(&edit_check::of_checkpoint(c)), &view)
-}
-
-fn refused(failure: Failure) -> Problem {
-    let told = [Some(failure.what), failure.why, failure.help];
-    Problem::conflict(told.into_iter().flatten().collect::<Vec<_>>().join(": "))
-}
-
-/// Makes the changes to one checkpoint. The first one counts only while that is as it was seen.
-async fn change_all(api: &web::Data<Api>, seen: Digest, commands: Vec<Command>) -> Result<Arc<State>, Problem> {
-    for (i, command) in commands.into_iter().enumerate() {
-        if i == 0 {
-            change(api, seen, command).await?
-        } else {
-            commit(api, command).await?
-        };
-    }
-    Ok(api.now())
 }
 
 /// Marks a checkpoint: when the grace is over it goes, and until then this can be undone. The newest one stays, and what
@@ -140,32 +132,9 @@ async fn change_all(api: &web::Data<Api>, seen: Digest, commands: Vec<Command>) 
     responses((status = 200, body = CheckpointView), (status = 403, description = "Only the owner may say this: `detail` has the command")))]
 #[post("/api/v1/checkpoints/{id}/forget")]
 pub async fn forget(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
-    let state = api.view(None).await?;
-    let c = find_checkpoint(&state, &path)?;
-    let digest = edit_check::of_checkpoint(c);
-    reply::if_match(&req, &digest)?;
-    may_go(&state, c)?;
-    let command = Command::Forget { checkpoints: vec![c.id], now: false, owner: None };
-    let id = c.id;
-    let state = change(&api, digest, command).await?;
-    show(&api, &req, &state, id).await
-}
-
-/// Checks that the zone would let this checkpoint be forgotten. The error says what to do.
-fn may_go(state: &State, c: &Checkpoint) -> Result<(), Problem> {
-    if !c.is_complete() {
-        return Err(Problem::conflict("the checkpoint is not complete"));
-    }
-    if c.forgotten.is_some() {
-        return Err(Problem::conflict("the checkpoint is forgotten already"));
-    }
-    if state.complete().last().is_some_and(|newest| newest.id == c.id) {
-        return Err(Problem::conflict("the newest checkpoint stays: the next backup builds on it"));
-    }
-    match held_back(state, &[c.id]) {
-        None => Ok(()),
-        Some(h) => Err(Problem::owner(&hold_text(state, &h), &format!("zoneward forget {} --apply --owner", c.seq))),
-    }
+    let run =
+        |cx: &Context, id, seen| operations::forget(cx, Forget { checkpoints: vec![id], seen, ..Forget::default() });
+    change_checkpoint(&api, &req, &path, run).await
 }
 
 /// Takes the mark back: the checkpoint is kept again. If the zone's rules would forget it again, it gets the tag
@@ -175,16 +144,7 @@ fn may_go(state: &State, c: &Checkpoint) -> Result<(), Problem> {
     responses((status = 200, body = CheckpointView)))]
 #[post("/api/v1/checkpoints/{id}/undelete")]
 pub async fn undelete(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>) -> HttpResult {
-    let state = api.view(None).await?;
-    let c = find_checkpoint(&state, &path)?;
-    let digest = edit_check::of_checkpoint(c);
-    reply::if_match(&req, &digest)?;
-    if c.forgotten.is_none() {
-        return Err(Problem::conflict("the checkpoint is not forgotten"));
-    }
-    let id = c.id;
-    let state = change_all(&api, digest, zoneward_ops::retention::undelete(&state, &[id]).map_err(refused)?).await?;
-    show(&api, &req, &state, id).await
+    change_checkpoint(&api, &req, &path, |cx, id, seen| operations::undelete(cx, &[id], seen)).await
 }
 
 /// Sets all tags of a checkpoint. A new one that the zone's rules keep takes a forgotten checkpoint back.
@@ -198,27 +158,8 @@ pub async fn set_tags(
     path: web::Path<String>,
     body: web::Json<TagsView>,
 ) -> HttpResult {
-    let state = api.view(None).await?;
-    let c = find_checkpoint(&state, &path)?;
-    let digest = edit_check::of_checkpoint(c);
-    reply::if_match(&req, &digest)?;
-    let tags = body.into_inner().tags;
-    tags_fit(&tags, "/tags")?;
-    let id = c.id;
-    let state = change_all(&api, digest, zoneward_ops::retention::retag(&state, c, tags).map_err(refused)?).await?;
-    show(&api, &req, &state, id).await
-}
-
-fn tags_fit(tags: &BTreeSet<String>, at: &str) -> Result<(), Problem> {
-    if tags.len() > TAGS_MAX {
-        return Err(Problem::value(at, format!("at most {TAGS_MAX}")));
-    }
-    let fits =
-        |t: &String| !t.is_empty() && t.len() <= TAG_LEN_MAX && !t.contains(',') && !t.chars().any(char::is_control);
-    match tags.iter().position(|t| !fits(t)) {
-        None => Ok(()),
-        Some(i) => Err(Problem::value(&format!("{at}/{i}"), "1 … 100 bytes without commas and control characters")),
-    }
+    let tags = Tags::Exactly(body.into_inner().tags);
+    change_checkpoint(&api, &req, &path, move |cx, id, seen| operations::tag(cx, &[id], &tags, seen)).await
 }
 
 /// Which checkpoints the zone keeps by itself.
@@ -266,42 +207,17 @@ fn rules_of(v: RulesView) -> Rules {
     responses((status = 200, body = RetentionView), (status = 403, description = "Only the owner may say this: `detail` has the command")))]
 #[put("/api/v1/retention")]
 pub async fn set_retention(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewRetention>) -> HttpResult {
-    let mut state = api.view(None).await?;
-    let mut digest = edit_check::of_retention(&state.policy);
-    reply::if_match(&req, &digest)?;
-    let NewRetention { rules, grace_seconds: grace_s, prune } = body.into_inner();
-    let rules = rules.map(rules_of);
-    if let Some(r) = &rules {
-        tags_fit(&r.tags, "/rules/tags")?;
-        if !r.keep_something() {
-            return Err(Problem::value("/rules", "rules that keep nothing would forget everything; null keeps all"));
-        }
-    }
-    if grace_s > GRACE_S_MAX {
-        return Err(Problem::value("/grace_seconds", format!("0 … {GRACE_S_MAX}")));
-    }
-    if grace_s < state.policy.grace_s {
-        let why = "whoever holds a token could then delete backups at once";
-        return Err(Problem::owner(why, &format!("zoneward retention set --grace {grace_s}s --owner")));
-    }
-    let on = prune.map_or(state.policy.auto_prune, |p| p == Pruning::Auto);
-    let (node, seen) = (api.node.clone(), state.clone());
-    let switch = aside(move || zoneward_ops::retention::auto_prune(&seen, node.id(), on, || Some(node.reports())));
-    let switch = switch.await?.map_err(refused)?;
-    // Several commands, the harmless one first: each says what it was made from.
-    if grace_s != state.policy.grace_s {
-        state = change(&api, digest, Command::SetGrace { grace_s, owner: None }).await?;
-        digest = edit_check::of_retention(&state.policy);
-        if state.policy.grace_s != grace_s {
-            return Err(Problem::stale());
-        }
-    }
-    if rules != state.policy.retention {
-        state = change(&api, digest, Command::SetRetention { rules }).await?;
-        digest = edit_check::of_retention(&state.policy);
-    }
-    if let Some(command) = switch {
-        state = change(&api, digest, command).await?;
-    }
-    show_retention(&req, &state)
+    let state = api.now();
+    let seen = edit_check::of_retention(&state.policy);
+    reply::if_match(&req, &seen)?;
+    // The body names every setting. Only those that differ are proposed.
+    let NewRetention { rules, grace_seconds, prune } = body.into_inner();
+    let rules = Some(rules.map(rules_of)).filter(|rules| *rules != state.policy.retention);
+    let grace_s = Some(grace_seconds).filter(|grace_s| *grace_s != state.policy.grace_s);
+    let auto_prune = prune.map(|prune| prune == Pruning::Auto);
+    let set = move |cx: &Context| {
+        operations::set(cx, SetRetention { rules, grace_s, auto_prune, owner: None, seen: Some(seen) })
+    };
+    operate(&api, Asker::Token(None), set).await?;
+    show_retention(&req, &api.now())
 }

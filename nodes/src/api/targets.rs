@@ -7,7 +7,7 @@ use zoneward_consensus::edit_check;
 use zoneward_consensus::model::State;
 
 use super::actions::checks::{self, Check};
-use super::actions::targets::{Candidate, NewTarget, TargetPatch};
+use super::actions::targets::{NewTarget, TargetPatch, candidate};
 use super::actions::{self, Basis};
 use super::asker::need_setup;
 use super::reads::id;
@@ -25,7 +25,7 @@ fn begun(check: &Check) -> HttpResponse {
 #[post("/api/v1/targets")]
 pub async fn add_target(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewTarget>) -> HttpResult {
     need_setup(&api, &req).await?;
-    Ok(begun(&checks::of_new(&api, Candidate::of(&api, body.into_inner()).await?, true)?))
+    Ok(begun(&checks::of_new(&api, candidate(&api, body.into_inner()).await?, true)?))
 }
 
 /// Tests a place without adding it. The token must be made on the answering device with `--setup`.
@@ -34,7 +34,7 @@ pub async fn add_target(api: web::Data<Api>, req: HttpRequest, body: web::Json<N
 #[post("/api/v1/target-tests")]
 pub async fn try_target(api: web::Data<Api>, req: HttpRequest, body: web::Json<NewTarget>) -> HttpResult {
     need_setup(&api, &req).await?;
-    Ok(begun(&checks::of_new(&api, Candidate::of(&api, body.into_inner()).await?, false)?))
+    Ok(begun(&checks::of_new(&api, candidate(&api, body.into_inner()).await?, false)?))
 }
 
 /// Tests a target of the zone from the answering node.

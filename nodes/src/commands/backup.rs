@@ -144,7 +144,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
         out.warn(format!("target {} cannot be used: {}", u.name, chain(&u.error)));
     }
     zone.borrowed_lines().into_iter().for_each(|line| out.say(line));
-    super::forget::tags_ok(&a.tag)?;
+    zoneward_ops::retention::check_tags(&a.tag, "")?;
     if !a.dry_run {
         if zone.state().targets.is_empty() {
             return Err(Failure::new(table::NO_USABLE_TARGET, "the zone has no target yet")
@@ -158,7 +158,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
         let code = super::prune::synthetic(g, out, &mut zone)?;
         zone.refresh();
         let newest = zone.state().complete().last().map(|c| c.id);
-        super::forget::add_tags(out, &mut zone, newest.as_slice(), &a.tag)?;
+        super::forget::add_tags(g, &mut zone, newest.as_slice(), &a.tag)?;
         index(g, a, zone);
         return Ok(code);
     }
@@ -201,7 +201,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     let is_resumed = |c: &Checkpoint| !is_refused && cut.contains(&c.id) && c.state != CheckpointState::Abandoned;
     // Beside a daemon, an earlier checkpoint is somebody else's.
     let is_alone = !zone.has_workers();
-    let tagged = tag_unfinished(out, &mut zone, a, |c| {
+    let tagged = tag_unfinished(g, &mut zone, a, |c| {
         (is_new(c) || (is_alone && is_resumed(c))) && c.reads().any(|source| asked.contains(&source))
     });
     let done = match done {
@@ -209,7 +209,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
         Err(e) if e.is(table::SOURCE_PATTERN_UNUSABLE) && typed => {
             Err(e.help("give a narrower one; the source keeps what it had"))
         }
-        Ok(made) => super::forget::add_tags(out, &mut zone, &made.checkpoints, &a.tag).map(|()| made.code),
+        Ok(made) => super::forget::add_tags(g, &mut zone, &made.checkpoints, &a.tag).map(|()| made.code),
         Err(e) => Err(e),
     };
     let back = source::put_back(g, &mut zone, remembered, |c| !a.dry_run && (is_new(c) || is_resumed(c)));
@@ -223,7 +223,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
 
 /// Gives its tags to a checkpoint of this command that a daemon or the next command will finish.
 fn tag_unfinished(
-    out: Out,
+    g: &Global,
     zone: &mut Zone,
     a: &BackupArgs,
     is_own: impl Fn(&Checkpoint) -> bool,
@@ -233,7 +233,7 @@ fn tag_unfinished(
     }
     zone.refresh();
     let own: Vec<CheckpointId> = zone.state().running_all().into_iter().filter(|c| is_own(c)).map(|c| c.id).collect();
-    if own.is_empty() { Ok(()) } else { super::forget::add_tags(out, zone, &own, &a.tag) }
+    if own.is_empty() { Ok(()) } else { super::forget::add_tags(g, zone, &own, &a.tag) }
 }
 
 /// The running checkpoints, for programs.

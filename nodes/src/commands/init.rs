@@ -7,11 +7,11 @@ use zoneward_actors::home::kits;
 use zoneward_actors::home::target_around;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::init::{NewZone, init as make_zone};
-use zoneward_consensus::command::Command;
 use zoneward_ops::errors::{Failure, table};
 use zoneward_ops::kit::file::refuse_foreign;
 use zoneward_ops::kit::{KitInput, logins, render_html};
-use zoneward_ops::retention::{SET_STANDARD, standard};
+use zoneward_ops::retention::{self, SET_STANDARD, SetRetention, standard};
+use zoneward_ops::targets::{caveat, folder};
 use zoneward_ops::units;
 use zoneward_sectors::fsx;
 use zoneward_sectors::keyfile::{FILE_LEN_MAX, OwnerKeyFile, Words, printed};
@@ -21,7 +21,7 @@ use zoneward_targets::Url;
 use super::home;
 use super::question::{agrees, is_person};
 use super::target::code::given;
-use super::target_place::{apart, separate, warn_of_caveat, warn_of_folder};
+use super::target_place::{apart, separate, warn_of_doubts};
 use crate::cli::{Global, InitArgs, Retention};
 use crate::output::Out;
 use crate::passphrase;
@@ -102,7 +102,7 @@ pub fn init(g: &Global, out: Out, a: &InitArgs) -> Result<i32, Failure> {
     let dir = home(g)?;
     let credentials = a.credentials_file.as_deref();
     let targets =
-        a.target.iter().map(|t| given(t, credentials).map(|given| given.place)).collect::<Result<Vec<_>, _>>()?;
+        a.target.iter().map(|t| given(t, credentials).map(|given| given.access)).collect::<Result<Vec<_>, _>>()?;
     let pass =
         passphrase::get_new(g.passphrase_file.as_deref(), "ZONEWARD_PASSPHRASE", "passphrase for the owner's keys")?;
     let urls: Vec<Url> = targets.iter().map(|t| t.url.clone()).collect();
@@ -112,7 +112,11 @@ pub fn init(g: &Global, out: Out, a: &InitArgs) -> Result<i32, Failure> {
         kit_is_apart(kit, &urls)?;
         refuse_foreign(kit, None)?;
     }
-    urls.iter().for_each(|url| warn_of_folder(out, url));
+    for url in &urls {
+        if let Url::File(at) = url {
+            warn_of_doubts(out, url, &folder::of_place(at));
+        }
+    }
     let new = NewZone {
         name: a.name.clone(),
         node_name: host_name(),
@@ -130,8 +134,8 @@ pub fn init(g: &Global, out: Out, a: &InitArgs) -> Result<i32, Failure> {
             // Its words would open nothing. If it cannot be removed, it was not written either.
             new_kit.iter().for_each(|kit| drop(fsx::remove_file(kit)));
         })?;
-    new.targets.iter().for_each(|place| warn_of_caveat(out, place));
-    let ruled = if has_rules { set_rules(&mut zone) } else { Ok(()) };
+    new.targets.iter().filter_map(caveat).for_each(|caveat| out.warn(caveat));
+    let ruled = if has_rules { set_rules(g, &mut zone) } else { Ok(()) };
     // The zone is made in any case, so its kit must be named.
     report(out, &zone, &kit(&zone));
     ruled.map(|()| 0).map_err(|f| f.help(format!("the zone is made, but lacks its rules: {SET_STANDARD}")))
@@ -142,9 +146,9 @@ fn wants_rules(out: Out) -> bool {
     agrees("Keep the last 10 backups and 7 daily, 5 weekly and 12 monthly ones, and delete the others? [y/N]")
 }
 
-fn set_rules(zone: &mut Zone) -> Result<(), Failure> {
-    zone.propose(Command::SetAutoPrune { on: true })?;
-    Ok(zone.propose(Command::SetRetention { rules: Some(standard()) })?)
+fn set_rules(g: &Global, zone: &mut Zone) -> Result<(), Failure> {
+    let request = SetRetention { rules: Some(Some(standard())), auto_prune: Some(true), ..SetRetention::default() };
+    super::operate(g, zone, |cx| retention::set(cx, request))
 }
 
 fn report(out: Out, zone: &Zone, kit: &Path) {

@@ -15,12 +15,12 @@ use zoneward_consensus::command::Command;
 use zoneward_consensus::owner::{Act, OwnerWord};
 use zoneward_ops::backups;
 use zoneward_ops::errors::{Failure, exit, table};
+use zoneward_ops::retention::owner_word;
 use zoneward_ops::units::{bytes, plural};
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::pack::Progress;
 
 use super::backup::via_daemon;
-use super::forget::word_of;
 use super::keys::{Unlocked, unlock};
 use super::{context, operate};
 use super::{open, threads};
@@ -88,7 +88,7 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
 fn in_rounds(g: &Global, zone: &mut Zone, max_waste: u8, owner: Option<&Unlocked>) -> Result<Summary, Failure> {
     let mut round = || {
         let checkpoint = CheckpointId::random();
-        let word = owner.map(|owner| word_of(owner, zone, Act::Prune { checkpoint })).transpose()?;
+        let word = owner.map(|owner| owner_word(&owner.keys, zone.state(), Act::Prune { checkpoint })).transpose()?;
         rewrite(g, zone, checkpoint, Some(max_waste), word)
     };
     let is_part = |made: &Summary| made.rewritten.as_ref().is_some_and(|r| r.is_part && r.unmoved_bytes == 0);

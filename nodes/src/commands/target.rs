@@ -7,82 +7,62 @@ mod probe;
 pub(super) mod serve;
 pub(super) mod token;
 
+use std::path::Path;
+
 use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::init::{Edit, add_target, edit_target, set_credentials};
-use zoneward_consensus::command::Command;
-use zoneward_consensus::edit_check;
-use zoneward_consensus::model::State;
-use zoneward_consensus::terms::Price;
-use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::targets::place::is_free;
-use zoneward_ops::targets::{free_name, name_fits};
-use zoneward_ops::terms::Said;
-use zoneward_ops::units::{bytes, plural};
+use zoneward_ops::errors::Failure;
+use zoneward_ops::targets::place::parse_url;
+use zoneward_ops::targets::{self, Address, Candidate, Change, Copies, Login, by_name};
 use zoneward_sectors::ids::TargetId;
 
-use super::open;
-use super::target_place::{parse_url, read_credentials};
+use super::target_place::{read_credentials, warn_of_doubts};
+use super::{context, open, operate};
 use crate::cli::{Global, SetTargetArgs, TargetCommand};
 use crate::output::Out;
-use code::{Given, given};
 
-pub(super) fn find_target(state: &State, name: &str) -> Result<TargetId, Failure> {
-    let found = state.targets.values().find(|t| t.name == name).map(|t| t.id);
-    found.ok_or_else(|| {
-        Failure::new(table::NO_SUCH_TARGET, format!("no target is called {name:?}"))
-            .help("zoneward target ls lists them")
-    })
-}
-
-fn pause(zone: &mut Zone, name: &str, paused: bool) -> Result<(), Failure> {
-    let target = find_target(zone.state(), name)?;
-    Ok(zone.propose(Command::SetTarget { target, paused: Some(paused), owner_key_hash: None })?)
-}
-
-fn set(zone: &mut Zone, a: SetTargetArgs) -> Result<String, Failure> {
-    let id = find_target(zone.state(), &a.target)?;
-    let moves = a.name.is_some() || a.url.is_some() || a.domain.is_some();
-    let terms = a.price.is_some() || a.paid_until.is_some() || a.quota.is_some();
-    if !moves && !terms {
-        return Err(Failure::new(table::BAD_COMMAND_LINE, "there is nothing to set")
-            .help("--name, --url, --domain, --price, --paid-until or --quota"));
-    }
-    a.name.as_deref().map_or(Ok(()), name_fits)?;
-    let url = a.url.as_deref().map(parse_url).transpose()?;
-    if let Some(url) = &url {
-        is_free(zone.home.dir(), zone.state(), url, Some(id))?;
-    }
-    let credentials = a.credentials_file.as_deref().map(read_credentials).transpose()?;
-    let domain = a.domain.map(|d| if d == "none" { String::new() } else { d });
-    if moves {
-        edit_target(zone, id, Edit { name: a.name, url, credentials, domain, leaving: None })?;
-    }
-    if terms {
-        set_terms(zone, id, a.price, a.paid_until, a.quota)?;
-    }
-    Ok(format!("target {} is changed", a.target))
-}
-
-/// Sets the given terms and keeps the rest. Refused if somebody else changed them meanwhile.
-fn set_terms(
+fn add(
+    g: &Global,
     zone: &mut Zone,
-    target: TargetId,
-    price: Option<Said<Price>>,
-    paid_until: Option<Said<u64>>,
-    quota: Option<Said<u64>>,
-) -> Result<(), Failure> {
-    let old = zone.state().targets.get(&target).map(|t| t.terms.clone()).unwrap_or_default();
-    let command = Command::SetTerms { target, terms: zoneward_ops::terms::changed(old, price, paid_until, quota) };
-    let command = match edit_check::before(zone.state(), &command) {
-        Some(seen) => Command::IfSeen { seen, command: Box::new(command) },
-        None => command,
-    };
-    Ok(zone.propose(command)?)
+    address: Address,
+    name: Option<String>,
+    domain: Option<String>,
+) -> Result<String, Failure> {
+    let mut new = Candidate::at(&context(g, zone), address)?;
+    new.label(zone.state(), name, domain)?;
+    let (name, url) = (new.name().to_owned(), new.url().clone());
+    // A doubt may explain why adding fails, so it is shown first.
+    warn_of_doubts(g.out(), &url, &targets::doubts(&context(g, zone), &url)?);
+    let id = operate(g, zone, |cx| targets::add(cx, new))?;
+    place::tell(g.out(), zone, id);
+    Ok(format!("target {name} added: {url}; the next backup makes the missing copies there"))
 }
 
-fn evacuate(zone: &mut Zone, target: &str, leaving: bool) -> Result<String, Failure> {
-    let id = find_target(zone.state(), target)?;
-    edit_target(zone, id, Edit { leaving: Some(leaving), ..Edit::default() })?;
+fn change(g: &Global, zone: &mut Zone, name: &str, change: Change) -> Result<TargetId, Failure> {
+    let id = by_name(zone.state(), name)?;
+    operate(g, zone, |cx| targets::change(cx, id, change)).map(|()| id)
+}
+
+fn login(file: &Path) -> Result<Login, Failure> {
+    read_credentials(file).map(Login::Whole)
+}
+
+fn set(g: &Global, zone: &mut Zone, a: SetTargetArgs) -> Result<String, Failure> {
+    let SetTargetArgs { target, name, url, credentials_file, domain, price, paid_until, quota } = a;
+    by_name(zone.state(), &target)?;
+    let moves = domain.is_some() || url.is_some();
+    let url = url.as_deref().map(parse_url).transpose()?;
+    let login = credentials_file.as_deref().map(login).transpose()?;
+    let domain = domain.map(|d| if d == "none" { String::new() } else { d });
+    let id =
+        change(g, zone, &target, Change { name, url, login, domain, price, paid_until, quota, ..Change::default() })?;
+    if moves {
+        place::tell(g.out(), zone, id);
+    }
+    Ok(format!("target {target} is changed"))
+}
+
+fn evacuate(g: &Global, zone: &mut Zone, target: &str, leaving: bool) -> Result<String, Failure> {
+    change(g, zone, target, Change { evacuating: Some(leaving), may_await_target: true, ..Change::default() })?;
     if !leaving {
         return Ok(format!("target {target} stays, and takes sectors again"));
     }
@@ -95,23 +75,9 @@ fn evacuate(zone: &mut Zone, target: &str, leaving: bool) -> Result<String, Fail
     ))
 }
 
-fn remove(zone: &mut Zone, target: &str, lose: bool) -> Result<String, Failure> {
-    let id = find_target(zone.state(), target)?;
-    let only = (zone.state().only_on(id).len() + zoneward_actors::zone::archived::only_on(zone.state(), id)) as u64;
-    if only > 0 && !lose {
-        return Err(Failure::new(
-            table::TARGET_HAS_ONLY_COPY,
-            format!("target {target} holds the only copy of {}", plural(only, "sector", "sectors")),
-        )
-        .help(format!(
-            "zoneward target evacuate {target} makes copies elsewhere first; --lose-copies gives this data up"
-        )));
-    }
-    if zone.state().targets.len() == 1 {
-        return Err(Failure::new(table::LAST_TARGET, format!("target {target} is the zone's only one"))
-            .help("add another one first: zoneward target add URL"));
-    }
-    zone.propose(Command::RemoveTarget { target: id, lose })?;
+fn remove(g: &Global, zone: &mut Zone, target: &str, lose: bool) -> Result<String, Failure> {
+    let (id, copies) = (by_name(zone.state(), target)?, if lose { Copies::Lose } else { Copies::KeepOne });
+    operate(g, zone, |cx| targets::remove(cx, id, copies, None))?;
     Ok(format!("target {target} is forgotten; its files are still there, and still encrypted"))
 }
 
@@ -123,46 +89,26 @@ pub fn target(g: &Global, out: Out, command: TargetCommand) -> Result<i32, Failu
         // `commands::run` handles `serve` and `token`, which need no zone.
         TargetCommand::Ls | TargetCommand::Serve(_) | TargetCommand::Token(_) => None,
         TargetCommand::Add { url, credentials_file, name, domain } => {
-            let Given { place, shared } = given(&url, credentials_file.as_deref())?;
-            let url = &place.url;
-            is_free(zone.home.dir(), zone.state(), url, None)?;
-            name.as_deref().map_or(Ok(()), name_fits)?;
-            let name = name.unwrap_or_else(|| free_name(zone.state()));
-            super::target_place::warn_of_folder(out, url);
-            let id = add_target(&mut zone, &place, &name, domain, shared)?;
-            super::target_place::warn_of_caveat(out, &place);
-            place::tell(out, &zone, id);
-            Some(format!("target {name} added: {url}; the next backup makes the missing copies there"))
+            Some(add(g, &mut zone, code::given(&url, credentials_file.as_deref())?, name, domain)?)
         }
         TargetCommand::Pause { target } => {
-            pause(&mut zone, &target, true)?;
+            change(g, &mut zone, &target, Change { paused: Some(true), ..Change::default() })?;
             Some(format!("target {target} gets nothing new; its data stays"))
         }
         TargetCommand::Resume { target } => {
-            pause(&mut zone, &target, false)?;
+            change(g, &mut zone, &target, Change { paused: Some(false), ..Change::default() })?;
             Some(format!("target {target} takes sectors again"))
         }
-        TargetCommand::Set(a) => {
-            let (id, moves) = (find_target(zone.state(), &a.target)?, a.domain.is_some() || a.url.is_some());
-            let tiny = a.quota.as_ref().and_then(|quota| quota.0).filter(|len| *len < 1 << 20);
-            let said = set(&mut zone, a)?;
-            if let Some(len) = tiny {
-                out.warn(format!("a quota of {} holds no backup: give it a unit, as in --quota 500GiB", bytes(len)));
-            }
-            if moves {
-                place::tell(out, &zone, id);
-            }
-            Some(said)
-        }
-        TargetCommand::Test { target, size } => return probe::test(&zone, out, &target, size),
+        TargetCommand::Set(a) => Some(set(g, &mut zone, a)?),
+        TargetCommand::Test { target, size } => return probe::test(g, &mut zone, &target, size),
         TargetCommand::Qr { target, with_credentials } => {
-            return code::show(&zone, out, &target, with_credentials);
+            return code::show(g, &mut zone, &target, with_credentials);
         }
-        TargetCommand::Evacuate { target, undo } => Some(evacuate(&mut zone, &target, !undo)?),
-        TargetCommand::Remove { target, lose_copies } => Some(remove(&mut zone, &target, lose_copies)?),
+        TargetCommand::Evacuate { target, undo } => Some(evacuate(g, &mut zone, &target, !undo)?),
+        TargetCommand::Remove { target, lose_copies } => Some(remove(g, &mut zone, &target, lose_copies)?),
         TargetCommand::Credentials { target, credentials_file } => {
-            let id = find_target(zone.state(), &target)?;
-            set_credentials(&mut zone, id, &read_credentials(&credentials_file)?)?;
+            by_name(zone.state(), &target)?;
+            change(g, &mut zone, &target, Change { login: Some(login(&credentials_file)?), ..Change::default() })?;
             Some(format!("target {target} is opened with these credentials from now on"))
         }
     };

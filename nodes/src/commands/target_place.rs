@@ -4,7 +4,8 @@ use std::path::Path;
 
 use zoneward_actors::zone::init::TargetAccess;
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::targets::folder;
+use zoneward_ops::targets::folder::Doubt;
+use zoneward_ops::targets::unusable_credentials;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::{Credentials, DirectoryTarget, TargetError, Url, marker_text};
 
@@ -37,18 +38,10 @@ fn credentials_form(url: &Url) -> &'static str {
     }
 }
 
-/// Warns if the disk of a folder that is about to be made does not seem to be there.
-pub(super) fn warn_of_folder(out: Out, url: &Url) {
-    let Url::File(at) = url else { return };
-    for doubt in folder::of_place(at).iter().filter(|doubt| doubt.is_grave()) {
+/// Warns of the grave doubts about a folder that is about to become a target.
+pub(super) fn warn_of_doubts(out: Out, url: &Url, doubts: &[Doubt]) {
+    for doubt in doubts.iter().filter(|doubt| doubt.is_grave()) {
         out.warn(format!("target {url}: {}", doubt.text()));
-    }
-}
-
-/// Warns if the server of a new target lacks something.
-pub(super) fn warn_of_caveat(out: Out, place: &TargetAccess) {
-    if let Some(caveat) = zoneward_targets::caveat(&place.url, place.credentials.as_ref()) {
-        out.warn(format!("target {}: {caveat}", place.url));
     }
 }
 
@@ -101,7 +94,7 @@ pub(super) fn unopened(e: TargetError) -> Failure {
 /// Reads a file of credentials.
 pub(crate) fn read_credentials(path: &Path) -> Result<Credentials, Failure> {
     Credentials::read(path).map_err(|e| {
-        Failure::new(table::CREDENTIALS_UNUSABLE, "the credentials cannot be used").why(e.to_string()).help(
+        unusable_credentials(&e.to_string()).help(
             "the file must be JSON that only you can read (chmod 600); docs/targets.md shows one for each kind of target",
         )
     })

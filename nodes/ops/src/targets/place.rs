@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use zoneward_actors::home::{real, target_around};
-use zoneward_consensus::model::State;
+use zoneward_actors::mounts::probe::refuse_silent;
+use zoneward_actors::zone::errors::ZoneError;
 use zoneward_sectors::ids::TargetId;
 use zoneward_targets::Url;
-use zoneward_targets::code::TargetCode;
 
+use crate::Context;
 use crate::errors::{Failure, table};
 
 pub fn parse_url(text: &str) -> Result<Url, Failure> {
@@ -26,19 +27,22 @@ pub fn parse_url(text: &str) -> Result<Url, Failure> {
     })
 }
 
-pub fn parse_code(text: &str) -> Result<TargetCode, Failure> {
-    TargetCode::parse(text).map_err(|e| {
-        Failure::new(table::BAD_TARGET_CODE, "this is not the code of a target")
-            .why(e.to_string())
-            .help("copy the whole text that zoneward target qr shows on the other device")
-    })
+/// Refuses a place that overlaps the home or another target. `moved` is the target that is to lie there, if the zone has it.
+pub(super) fn check_place(cx: &Context, url: &Url, moved: Option<TargetId>) -> Result<(), Failure> {
+    check_answers(cx, url)?;
+    let state = cx.state();
+    let others = state.targets.values().filter(|t| Some(t.id) != moved);
+    let others: Vec<Url> = others.filter_map(|t| t.url.parse().ok()).collect();
+    apart(cx.home(), std::slice::from_ref(url))
+        .and_then(|()| separate(url, &others))
+        .map_err(|f| f.in_field("/address"))
 }
 
-/// Refuses a place that overlaps the home or another target. `moved` is the target that is to lie there, if the zone has it.
-pub fn is_free(home: &Path, state: &State, url: &Url, moved: Option<TargetId>) -> Result<(), Failure> {
-    apart(home, std::slice::from_ref(url))?;
-    let others = state.targets.values().filter(|t| Some(t.id) != moved);
-    separate(url, &others.filter_map(|t| t.url.parse().ok()).collect::<Vec<_>>())
+/// Refuses a folder on a share that does not answer: whoever touched it would wait for ever.
+pub(super) fn check_answers(cx: &Context, url: &Url) -> Result<(), Failure> {
+    let Url::File(folder) = url else { return Ok(()) };
+    refuse_silent(folder, &|_| true, true, &cx.stop())
+        .map_err(|e| Failure::from(ZoneError::from(e)).in_field("/address"))
 }
 
 /// Refuses a home in a target, because a home keeps keys in the clear. Refuses a target in a home, because both would

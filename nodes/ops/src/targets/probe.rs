@@ -1,8 +1,11 @@
-//! The test of a target: what it can do, and how fast. It leaves nothing there.
+//! The single steps that try a target's abilities and speed. They leave nothing there.
 
 use std::time::{Duration, Instant};
 
+use serde::Serialize;
+use utoipa::ToSchema;
 use zoneward_actors::copies::bucket_locks::{self, Guard};
+use zoneward_actors::health::suspects::unlisted;
 use zoneward_actors::zone::Zone;
 use zoneward_sectors::crypto::fill_random;
 use zoneward_sectors::ids::{CopyId, ZoneAlias};
@@ -13,37 +16,49 @@ const PIECE: usize = 1 << 20;
 /// Bytes that show whether a target takes any.
 const SAMPLE: usize = 64 << 10;
 
-/// One thing to try.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// One thing that is tried.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[schema(as = TargetTestStep)]
 pub enum Step {
-    Can,
-    Answers,
-    Keeps,
-    Writes,
-    Reads,
+    #[default]
+    Reach,
+    /// The server has the key that it is known by.
+    Fingerprint,
+    Login,
+    /// Whether other zones use the place.
+    Content,
+    Room,
+    List,
+    /// Whether it keeps what is deleted.
+    Keep,
+    Write,
+    /// A piece from the middle of a sector comes back right.
+    Range,
+    Read,
+    Add,
 }
 
 impl Step {
-    pub const ALL: [Self; 5] = [Self::Can, Self::Answers, Self::Keeps, Self::Writes, Self::Reads];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Can => "can",
-            Self::Answers => "answers",
-            Self::Keeps => "keeps",
-            Self::Writes => "writes",
-            Self::Reads => "reads",
-        }
-    }
+    /// The steps that try an open target, in their order.
+    pub const OF_PROBE: [Self; 6] = [Self::Room, Self::List, Self::Keep, Self::Write, Self::Range, Self::Read];
 }
 
 /// The result of a step that passed.
 pub enum Finding {
     Can(Capabilities),
-    Listed { sectors: usize, time: Duration },
+    Listed {
+        sectors: usize,
+        time: Duration,
+    },
     Keeps(Guard),
     Moved(Moved),
-    NothingToRead,
+    /// The other zones that have a folder there.
+    Zones(Vec<ZoneAlias>),
+    /// Whether a range could be tried.
+    Range(bool),
+    /// The step measures nothing, or had no sector to read.
+    Nothing,
 }
 
 /// Bytes that were written or read, and the time for it.
@@ -64,7 +79,8 @@ impl Moved {
 
 /// A target under test. The zone need not have it yet.
 #[derive(Clone, Copy)]
-pub struct Probe<'a> {
+pub(super) struct Probe<'a> {
+    zone: &'a Zone,
     target: &'a dyn Target,
     alias: ZoneAlias,
     /// The zone's largest copy there.
@@ -74,27 +90,46 @@ pub struct Probe<'a> {
 }
 
 impl<'a> Probe<'a> {
-    pub fn of(zone: &Zone, target: &'a dyn Target, size: u64) -> Self {
+    pub fn of(zone: &'a Zone, target: &'a dyn Target, size: u64) -> Self {
         let id = target.id();
         let stored = zone.state().copies.values().filter(|c| c.target == id && c.is_stored());
-        Self { target, alias: zone.keys().alias(id), largest: stored.max_by_key(|c| c.stored_len).map(|c| c.id), size }
+        Self {
+            zone,
+            target,
+            alias: zone.keys().alias(id),
+            largest: stored.max_by_key(|c| c.stored_len).map(|c| c.id),
+            size,
+        }
     }
 
     pub fn run(&self, step: Step) -> Result<Finding, TargetError> {
-        let (Self { target, alias, largest, size }, begun) = (*self, Instant::now());
+        let Self { target, alias, largest, size, .. } = *self;
         Ok(match (step, largest) {
-            (Step::Can, _) => Finding::Can(target.capabilities()),
-            (Step::Answers, _) => Finding::Listed { sectors: target.list(alias)?.sectors.len(), time: begun.elapsed() },
-            (Step::Keeps, _) => Finding::Keeps(bucket_locks::known(target)?),
-            (Step::Writes, _) => Finding::Moved(write(target, alias, size)?),
-            (Step::Reads, Some(copy)) => Finding::Moved(read(target, alias, copy, size)?),
-            (Step::Reads, None) => Finding::NothingToRead,
+            (Step::Room, _) => Finding::Can(target.capabilities()),
+            (Step::List, _) => self.list()?,
+            (Step::Keep, _) => Finding::Keeps(bucket_locks::known(target)?),
+            (Step::Write, _) => Finding::Moved(write(target, alias, size)?),
+            (Step::Range, _) => Finding::Range(self.range()?),
+            (Step::Read, Some(copy)) => Finding::Moved(read(target, alias, copy, size)?),
+            (Step::Read, None) | (Step::Reach | Step::Fingerprint | Step::Login | Step::Content | Step::Add, _) => {
+                Finding::Nothing
+            }
         })
+    }
+
+    /// Lists the zone's sectors, and fails if a stored copy is gone. A daemon then examines all copies that are not listed.
+    fn list(&self) -> Result<Finding, TargetError> {
+        let (Self { zone, target, alias, .. }, begun) = (*self, Instant::now());
+        let (listing, time) = (target.list(alias)?, begun.elapsed());
+        let missing: Vec<_> = unlisted(zone, target.id(), &listing).collect();
+        missing.iter().for_each(|copy| zone.suspects().unlisted(*copy));
+        missing.first().map(|copy| target.reader(alias, *copy)).transpose()?;
+        Ok(Finding::Listed { sectors: listing.sectors.len(), time })
     }
 
     /// Reads from the middle of a sector, as a restore does. A target without one gets a small one for a moment. Returns
     /// `false` if that cannot be done, because it could not be removed again.
-    pub fn range(&self) -> Result<bool, TargetError> {
+    fn range(&self) -> Result<bool, TargetError> {
         let Self { target, alias, largest, .. } = *self;
         if let Some(copy) = largest {
             let reader = target.reader(alias, copy)?;

@@ -1,25 +1,21 @@
 //! Tests of targets that run in the background, and are read line by line. A new target is added if it passes.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use actix_web::web::Data;
 use serde::Serialize;
 use utoipa::ToSchema;
 use zoneward_actors::clock::now_ms;
-use zoneward_actors::health::suspects::unlisted;
-use zoneward_actors::mounts::probe::refuse_silent;
-use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::errors::ZoneError;
-use zoneward_actors::zone::init::{TargetAccess, add_target, credentials_of, try_target};
 use zoneward_ops::errors::Failure;
-use zoneward_ops::targets::folder::{self, Doubt};
-use zoneward_ops::targets::probe::{self, Finding, Probe};
+use zoneward_ops::targets::checks::{Event, Test, test_known, test_new};
+use zoneward_ops::targets::folder::Doubt;
+use zoneward_ops::targets::probe::{Finding, Step};
+use zoneward_ops::targets::{self, Candidate};
 use zoneward_ops::units::utc_time;
+use zoneward_ops::{Asker, Context};
 use zoneward_sectors::ids::{CopyId, TargetId};
-use zoneward_targets::{Target, TargetError, Url};
 
-use super::targets::Candidate;
 use crate::api::queries::setup::known_target;
 use crate::api::{Api, Problem};
 
@@ -27,8 +23,7 @@ use crate::api::{Api, Problem};
 const RUNNING_MAX: usize = 4;
 /// Tests that are kept.
 const KEPT_MAX: usize = 32;
-/// Bytes that are written, and read.
-const SIZE: u64 = 4 << 20;
+const TEST: Test<'static> = Test { steps: &Step::OF_PROBE, size: 4 << 20, logs_in_again: true, goes_on: false };
 /// Other zones that a line names.
 const ZONES_MAX: usize = 8;
 
@@ -61,29 +56,6 @@ pub enum Outcome {
     Running,
     Passed,
     Failed,
-}
-
-/// One thing that is tried.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-#[schema(as = TargetTestStep)]
-pub enum Step {
-    #[default]
-    Reach,
-    /// The server has the key that it is known by.
-    Fingerprint,
-    Login,
-    /// Whether other zones use the place.
-    Content,
-    Room,
-    List,
-    /// Whether it keeps what is deleted.
-    Keep,
-    Write,
-    /// A piece from the middle of a sector comes back right.
-    Range,
-    Read,
-    Add,
 }
 
 /// One step and what it found. A figure that the step does not measure is `null`.
@@ -139,76 +111,33 @@ pub fn last_of(api: &Api, target: &str) -> Option<Check> {
 
 /// Tests a new target, and adds it if that is asked for and it passes.
 pub fn of_new(api: &Data<Api>, new: Candidate, add: bool) -> Result<Check, Problem> {
-    begin(api, new.access.url.to_string(), None, move |run| {
-        let (zone, url) = (run.api.node.zone(None)?, &new.access.url);
-        let warnings = doubts(&run.api, url)?.iter().map(Doubt::text).collect();
+    begin(api, new.url().to_string(), None, move |cx, run| {
+        let warnings = targets::doubts(cx, new.url())?.iter().map(Doubt::text).collect();
         run.edit(|check| check.warnings = warnings);
-        let tried = try_target(zone.keys(), &new.access, new.shared, |target| {
-            run.opened(url);
-            run.step(Step::Content, || {
-                if new.shared { content(&zone, &**target) } else { Ok(Line::passed(Step::Content)) }
-            })?;
-            run.probe(&zone, &**target)
-        });
-        tried.inspect_err(|e| run.not_made(&zone, &new.access, e))??;
-        let caveat = zoneward_targets::caveat(url, new.access.credentials.as_ref());
+        test_new(cx, &new, TEST, &|event| run.note(event))?;
+        let caveat = zoneward_targets::caveat(new.url(), new.address.access.credentials.as_ref());
         run.edit(|check| check.caveat = caveat.map(str::to_owned));
-        if add { run.step(Step::Add, || run.add(new)) } else { Ok(()) }
+        if add {
+            run.note(Event::Begun(Step::Add));
+            let id = targets::add(cx, new)?.value;
+            run.edit(|check| check.target = Some(id.to_string()));
+            run.put(Line::passed(Step::Add));
+        }
+        Ok(())
     })
 }
 
 /// Tests a target of the zone, with a new login.
 pub fn of_known(api: &Data<Api>, id: &str) -> Result<Check, Problem> {
-    let target = known_target(&api.now(), id)?.clone();
-    begin(api, target.url.clone(), Some(target.id), move |run| {
-        let url = Url::parse_or_path(&target.url).map_err(|e| ZoneError::TargetUrl(e.to_string()))?;
-        let zone = run.api.node.zone(None)?;
-        if let Some(lent) = zone.target(target.id).filter(|t| t.through().is_some()) {
-            run.step(Step::Reach, || Ok(lent.list_zones().map(|_| Line::passed(Step::Reach))?))?;
-            return run.probe(&zone, &**lent);
-        }
-        answers(&run.api, &url)?;
-        let opened = zoneward_targets::open(&url, Some(target.id), credentials_of(&zone, target.id)?.as_ref());
-        let opened = opened.map_err(ZoneError::from).inspect_err(|e| run.unopened(&url, e))?;
-        run.opened(&url);
-        run.probe(&zone, &*opened)
-    })
-}
-
-/// Fails if a stored copy is gone. The daemon then examines all that the target does not list.
-fn holds_all(zone: &Zone, target: &dyn Target) -> Result<(), ZoneError> {
-    let alias = zone.keys().alias(target.id());
-    let missing: Vec<_> = unlisted(zone, target.id(), &target.list(alias)?).collect();
-    missing.iter().for_each(|copy| zone.suspects().unlisted(*copy));
-    Ok(missing.first().map(|copy| target.reader(alias, *copy)).transpose().map(drop)?)
-}
-
-/// The other zones on a target.
-fn content(zone: &Zone, target: &dyn Target) -> Result<Line, ZoneError> {
-    let (own, mut others) = (zone.keys().alias(target.id()), target.list_zones()?);
-    others.retain(|alias| *alias != own);
-    let zones = others.iter().take(ZONES_MAX).map(|alias| format!("{:.8}", alias.to_string())).collect();
-    Ok(Line { other_zones: Some(others.len() as u64), zones, ..Line::passed(Step::Content) })
-}
-
-/// The doubts about a new target, if it is a folder. This may wait for a disk.
-pub(super) fn doubts(api: &Api, url: &Url) -> Result<Vec<Doubt>, ZoneError> {
-    let Url::File(at) = url else { return Ok(Vec::new()) };
-    answers(api, url)?;
-    Ok(folder::doubts(at, &api.home, &api.now(), api.node.id()))
-}
-
-/// Refuses a folder on a share that does not answer: whoever touched it would wait for ever.
-pub(super) fn answers(api: &Api, url: &Url) -> Result<(), ZoneError> {
-    let Url::File(folder) = url else { return Ok(()) };
-    Ok(refuse_silent(folder, &|_| true, true, &api.node.stop)?)
+    let (id, url) = known_target(&api.now(), id).map(|t| (t.id, t.url.clone()))?;
+    begin(api, url, Some(id), move |cx, run| test_known(cx, id, TEST, &|event| run.note(event)))
 }
 
 fn begin(
     api: &Data<Api>,
     url: String,
     target: Option<TargetId>,
-    work: impl FnOnce(&Run) -> Result<(), ZoneError> + Send + 'static,
+    work: impl FnOnce(&Context, &Run) -> Result<(), Failure> + Send + 'static,
 ) -> Result<Check, Problem> {
     let mut all = api.checks.all();
     let running: Vec<_> = all.iter().filter(|c| c.state == Outcome::Running).collect();
@@ -222,7 +151,8 @@ fn begin(
     let (state, lines) = (Outcome::Running, vec![Line::default()]);
     let check = Check { id, url, target, state, started, lines, caveat: None, warnings: Vec::new() };
     let run = Run { api: api.clone(), id: check.id.clone() };
-    let thread = std::thread::Builder::new().name("target-test".into()).spawn(move || run.end(work(&run)));
+    let whole = move || run.end(work(&run.api.context(Asker::Token(None)), &run));
+    let thread = std::thread::Builder::new().name("target-test".into()).spawn(whole);
     thread.map_err(|e| Problem::internal(e.to_string()))?;
     all.push_front(check.clone());
     if let Some(oldest) = all.iter().rposition(|c| c.state != Outcome::Running).filter(|_| all.len() > KEPT_MAX) {
@@ -251,13 +181,16 @@ impl Run {
     }
 
     /// A step that fails stays as running, until [`Self::end`] gives it the error.
-    fn step(&self, step: Step, work: impl FnOnce() -> Result<Line, ZoneError>) -> Result<(), ZoneError> {
-        self.put(Line { step, ..Line::default() });
-        work().map(|line| self.put(line))
+    fn note(&self, event: Event) {
+        self.put(match event {
+            Event::Begun(step) | Event::Failed(step, _) => Line { step, ..Line::default() },
+            Event::Passed(step, finding) => line(step, finding),
+            Event::Occupied(zones) => Line { state: Outcome::Running, ..line(Step::Content, Finding::Zones(zones)) },
+        });
     }
 
-    fn end(&self, done: Result<(), ZoneError>) {
-        let failure = done.err().map(Failure::from);
+    fn end(&self, done: Result<(), Failure>) {
+        let failure = done.err();
         self.edit(|check| {
             check.state = if failure.is_some() { Outcome::Failed } else { Outcome::Passed };
             if let (Some(failure), Some(line)) = (failure, check.lines.last_mut()) {
@@ -266,79 +199,6 @@ impl Run {
                 line.why = Some(self.api.outside(&why));
             }
         });
-    }
-
-    /// Opening a target is one call, which passes these steps together.
-    fn opened(&self, url: &Url) {
-        self.put(Line::passed(Step::Reach));
-        if matches!(url, Url::Server(_) | Url::Sftp(_)) {
-            self.put(Line::passed(Step::Fingerprint));
-        }
-        if !matches!(url, Url::File(_)) {
-            self.put(Line::passed(Step::Login));
-        }
-    }
-
-    /// Names the step at which a new target failed, and the zones that are in its way.
-    fn not_made(&self, zone: &Zone, TargetAccess { url, credentials }: &TargetAccess, e: &ZoneError) {
-        self.unopened(url, e);
-        // The test fails either way: without the names it only says less.
-        if matches!(e, ZoneError::Target(TargetError::OtherTarget { .. }))
-            && let Ok(other) = zoneward_targets::open(url, None, credentials.as_ref())
-            && let Ok(line) = content(zone, &*other)
-        {
-            self.put(Line { state: Outcome::Running, ..line });
-        }
-    }
-
-    /// Names the step at which opening failed.
-    fn unopened(&self, url: &Url, e: &ZoneError) {
-        let ZoneError::Target(e) = e else { return };
-        let step = match e {
-            TargetError::Untrusted { .. } => Step::Fingerprint,
-            TargetError::Auth { reason, .. } if reason.contains("host key") || reason.contains("host_key") => {
-                Step::Fingerprint
-            }
-            TargetError::Auth { .. } | TargetError::Clock { .. } => Step::Login,
-            TargetError::OtherTarget { .. } | TargetError::BadMarker { .. } | TargetError::Foreign { .. } => {
-                self.opened(url);
-                Step::Content
-            }
-            TargetError::Denied { .. } | TargetError::Full { .. } => Step::Write,
-            _ => Step::Reach,
-        };
-        self.put(Line { step, ..Line::default() });
-    }
-
-    fn probe(&self, zone: &Zone, target: &dyn Target) -> Result<(), ZoneError> {
-        let probe = Probe::of(zone, target, SIZE);
-        probe::Step::ALL.into_iter().try_for_each(|tried| {
-            let step = match tried {
-                probe::Step::Can => Step::Room,
-                probe::Step::Answers => Step::List,
-                probe::Step::Keeps => Step::Keep,
-                probe::Step::Writes => Step::Write,
-                probe::Step::Reads => Step::Read,
-            };
-            if step == Step::Read {
-                self.step(Step::Range, || Ok(Line { tried: Some(probe.range()?), ..Line::passed(Step::Range) }))?;
-            }
-            self.step(step, || {
-                let finding = probe.run(tried)?;
-                if step == Step::List {
-                    holds_all(zone, target)?;
-                }
-                Ok(line(step, finding))
-            })
-        })
-    }
-
-    fn add(&self, new: Candidate) -> Result<Line, ZoneError> {
-        let Candidate { access, shared, name, domain } = new;
-        let node = Arc::clone(&self.api.node);
-        let id = node.with_majority(move |node| add_target(&mut node.zone(None)?, &access, &name, domain, shared))?;
-        self.edit(|check| check.target = Some(id.to_string()));
-        Ok(Line::passed(Step::Add))
     }
 }
 
@@ -354,6 +214,11 @@ fn line(step: Step, finding: Finding) -> Line {
         }
         Finding::Keeps(g) => Line { keeps: g.locks.and(g.versions), ..line },
         Finding::Moved(moved) => Line { bytes_per_second: Some(moved.per_second()), ..line },
-        Finding::NothingToRead => line,
+        Finding::Zones(others) => {
+            let zones = others.iter().take(ZONES_MAX).map(|alias| format!("{:.8}", alias.to_string())).collect();
+            Line { other_zones: Some(others.len() as u64), zones, ..line }
+        }
+        Finding::Range(tried) => Line { tried: Some(tried), ..line },
+        Finding::Nothing => line,
     }
 }

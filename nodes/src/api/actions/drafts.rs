@@ -10,14 +10,16 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use zeroize::Zeroizing;
 use zoneward_consensus::hosts::is_site_domain;
+use zoneward_ops::Asker;
 use zoneward_ops::targets::folder::Doubt;
+use zoneward_ops::targets::{self, Candidate};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::CopyId;
 use zoneward_targets::{Credentials, Url};
 
 use super::checks::{self, Check, Outcome};
-use super::targets::{Candidate, NewTarget};
-use crate::api::changes::aside;
+use super::targets::{NewTarget, candidate};
+use crate::api::changes::{aside, operate};
 use crate::api::{Api, Problem};
 
 /// Drafts that are kept. A further one ends the oldest.
@@ -95,7 +97,7 @@ pub struct Answers {
 
 /// Keeps the place that an address or a code names. Returns the draft's id.
 pub async fn begin(api: &Data<Api>, address: String) -> Result<String, Problem> {
-    let new = Candidate::of(api, NewTarget { address, credentials: None, name: None, domain: None }).await?;
+    let new = candidate(api, NewTarget { address, credentials: None, name: None, domain: None }).await?;
     let (mut all, id) = (api.drafts.all(), CopyId::random().to_string());
     all.push_front(Draft { id: id.clone(), used: Instant::now(), new, check: None, doubts: Vec::new() });
     all.truncate(KEPT_MAX);
@@ -110,9 +112,8 @@ pub async fn begin_with_picture(api: &Data<Api>, grey: Zeroizing<Vec<u8>>) -> Re
 
 /// Looks at the place of a draft again: its disk may have come or gone.
 pub async fn look(api: &Data<Api>, id: &str) -> Result<(), Problem> {
-    let (own, url) = (api.clone(), api.drafts.with(id, |draft| Ok(draft.new.access.url.clone()))?);
-    let found = aside(move || checks::doubts(&own, &url)).await?;
-    let found = found.map_err(|e| super::targets::refused(api, "/address", e.into()))?;
+    let url = api.drafts.with(id, |draft| Ok(draft.new.url().clone()))?;
+    let found = operate(api, Asker::Browser, move |cx| targets::doubts(cx, &url)).await?;
     api.drafts.with(id, |draft| {
         draft.doubts = found;
         Ok(())
@@ -122,7 +123,8 @@ pub async fn look(api: &Data<Api>, id: &str) -> Result<(), Problem> {
 pub fn draft(api: &Api, id: &str) -> Result<DraftView, Problem> {
     api.drafts.with(id, |draft| {
         let check = draft.check.as_ref().and_then(|id| checks::check(api, id).ok());
-        let access = &mut draft.new.access;
+        let (name, domain) = (draft.new.name().to_owned(), draft.new.domain().map(str::to_owned));
+        let access = &mut draft.new.address.access;
         access.credentials.take_if(|_| check.as_ref().is_some_and(|c| c.state == Outcome::Passed));
         let credentials = access.credentials.clone().unwrap_or_default();
         Ok(DraftView {
@@ -130,8 +132,8 @@ pub fn draft(api: &Api, id: &str) -> Result<DraftView, Problem> {
             url: access.url.clone(),
             has: credentials.names().map(str::to_owned).collect(),
             fingerprints: fingerprints(&access.url, &credentials),
-            name: draft.new.name.clone(),
-            domain: draft.new.domain.clone(),
+            name,
+            domain,
             check,
             doubts: draft.doubts.clone(),
         })
@@ -144,12 +146,15 @@ pub async fn add(api: &Data<Api>, id: &str, answers: Answers) -> Result<(), Prob
     api.drafts.with(id, |draft| {
         let last = draft.check.as_ref().and_then(|id| checks::check(api, id).ok());
         if last.is_none_or(|check| check.state == Outcome::Failed) {
-            draft.new.take(api, Some(answers.credentials), Some(answers.name), Some(answers.domain))?;
+            // The credentials are kept even if the name is refused.
+            let taken = draft.new.address.add_credentials(answers.credentials);
+            let taken = taken.and_then(|()| draft.new.label(&api.now(), Some(answers.name), Some(answers.domain)));
+            taken.map_err(|failure| Problem::of_failure(api, failure))?;
             if consent(&draft.doubts).is_some_and(|needed| needed != answers.consent) {
                 return Err(Problem::value("/consent", "the doubts about the folder are not confirmed"));
             }
-            let is_elsewhere = draft.new.domain.as_deref().is_some_and(|domain| !is_site_domain(domain));
-            if is_elsewhere && matches!(draft.new.access.url, Url::File(_)) && !answers.is_kept_away {
+            let is_elsewhere = draft.new.domain().is_some_and(|domain| !is_site_domain(domain));
+            if is_elsewhere && matches!(draft.new.url(), Url::File(_)) && !answers.is_kept_away {
                 return Err(super::targets::found_here());
             }
             draft.check = Some(checks::of_new(api, draft.new.clone(), true)?.id);

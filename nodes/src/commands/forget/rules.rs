@@ -1,20 +1,17 @@
 //! `retention`: the zone's own rules, their grace, and whether it prunes by itself.
 
-use zoneward_actors::backup::retention::{due, unkept, would_keep};
-use zoneward_actors::zone::Zone;
-use zoneward_consensus::command::Command;
+use zoneward_actors::backup::retention::{due, unkept};
 use zoneward_consensus::model::{Checkpoint, State};
-use zoneward_consensus::owner::Act;
 use zoneward_consensus::retention_rules::{Rules, grace_is_over};
-use zoneward_ops::errors::{Failure, table, typed};
-use zoneward_ops::retention;
-use zoneward_ops::units::{show_path, span};
+use zoneward_ops::errors::{Failure, typed};
+use zoneward_ops::retention::{SetRetention, Unlock, set};
+use zoneward_ops::units::span;
 use zoneward_ops::words::holds::{hold_text, way_on};
 
-use super::{in_grace, owner_word, tags};
+use super::owner_keys;
 use crate::cli::{Global, KeepArgs, Pruning, RetentionCommand};
 use crate::columns::{left, listed, word};
-use crate::commands::{open, serving};
+use crate::commands::{open, operate};
 use crate::output::Out;
 
 pub(super) fn of(a: &KeepArgs) -> Rules {
@@ -72,35 +69,31 @@ fn unnamed(old: &Rules, a: &KeepArgs) -> Rules {
 
 pub fn retention(g: &Global, out: Out, command: RetentionCommand) -> Result<i32, Failure> {
     let mut zone = open(g)?;
+    let old = zone.state().policy.retention.clone();
     match command {
         RetentionCommand::Show => {}
         RetentionCommand::Clear => {
-            let old = zone.state().policy.retention.clone();
-            zone.propose(Command::SetRetention { rules: None })?;
+            operate(g, &mut zone, |cx| set(cx, SetRetention { rules: Some(None), ..SetRetention::default() }))?;
             old.iter().for_each(|old| out.say(format!("these rules are removed: {}", options(old))));
-            warn_of_forgotten(out, zone.state(), None);
         }
         RetentionCommand::Set { keep, prune, grace, owner } => {
-            let rules = Some(of(&keep)).filter(Rules::keep_something);
-            tags::tags_ok(&keep.keep_tag)?;
-            if rules.is_none() && grace.is_none() && prune.is_none() {
-                return Err(Failure::new(table::BAD_FORGET_RULES, "these rules would keep nothing")
-                    .help("zoneward retention set --keep-daily 7 --keep-weekly 5 --keep-monthly 12"));
-            }
-            let on = prune.map_or(zone.state().policy.auto_prune, |p| p == Pruning::Auto);
-            let ask = || Some(serving(g)?.status().ok()?.reports);
-            let switch = retention::auto_prune(zone.state(), zone.node(), on, ask)?;
-            grace.map(|grace_s| set_grace(g, &mut zone, grace_s, owner)).transpose()?;
+            // Beside another setting, a command line without rules leaves them as they are.
+            let rules = Some(of(&keep)).filter(|rules| rules.keep_something() || (grace.is_none() && prune.is_none()));
+            let keys = owner_keys(g);
+            let request = SetRetention {
+                rules: rules.clone().map(Some),
+                grace_s: grace,
+                auto_prune: prune.map(|p| p == Pruning::Auto),
+                owner: owner.then_some::<Unlock<'_>>(&keys),
+                seen: None,
+            };
+            operate(g, &mut zone, |cx| set(cx, request))?;
             match rules {
-                Some(rules) => set_rules(out, &mut zone, rules, &keep)?,
+                Some(rules) => old.iter().for_each(|old| warn_of_dropped(out, &unnamed(old, &keep), &rules)),
                 None if names_a_count(&keep) => {
                     out.warn("rules that keep nothing are not set: the rules stay as they were")
                 }
                 None => {}
-            }
-            switch.map(|command| zone.propose(command)).transpose()?;
-            if prune == Some(Pruning::Auto) {
-                warn_of_write_only(out, zone.state());
             }
         }
     }
@@ -112,46 +105,12 @@ fn names_a_count(a: &KeepArgs) -> bool {
     [a.keep_last, a.keep_hourly, a.keep_daily, a.keep_weekly, a.keep_monthly, a.keep_yearly].iter().any(Option::is_some)
 }
 
-fn set_grace(g: &Global, zone: &mut Zone, grace_s: u32, owner: bool) -> Result<(), Failure> {
-    let shorter = grace_s < zone.state().policy.grace_s;
-    if shorter && !owner {
-        return Err(Failure::new(table::GRACE_NEEDS_OWNER, "only the owner can make the grace shorter")
-            .why("otherwise anyone who controls a node could delete backups at once")
-            .help("confirm with the owner's passphrase: add --owner"));
-    }
-    let word = if shorter { Some(owner_word(g, zone, Act::Grace { grace_s })?) } else { None };
-    Ok(zone.propose(Command::SetGrace { grace_s, owner: word })?)
-}
-
-/// Replaces the rules, and names those that end.
-fn set_rules(out: Out, zone: &mut Zone, rules: Rules, a: &KeepArgs) -> Result<(), Failure> {
-    let dropped = zone.state().policy.retention.as_ref().map(|old| unnamed(old, a)).filter(Rules::keep_something);
-    zone.propose(Command::SetRetention { rules: Some(rules.clone()) })?;
-    if let Some(dropped) = dropped.as_ref().map(options) {
-        let both = format!("zoneward retention set {} {dropped}", options(&rules));
+/// Names the old rules that have ended because the command line left them out.
+fn warn_of_dropped(out: Out, dropped: &Rules, new: &Rules) {
+    if dropped.keep_something() {
+        let dropped = options(dropped);
+        let both = format!("zoneward retention set {} {dropped}", options(new));
         out.warn(format!("these rules no longer count: {dropped}. To keep them too: {both}"));
-    }
-    tags::warn_of_unused(out, zone.state(), &a.keep_tag);
-    warn_of_forgotten(out, zone.state(), Some(&rules));
-    Ok(())
-}
-
-/// New rules bring nothing back: a person may have forgotten it on purpose.
-fn warn_of_forgotten(out: Out, state: &State, rules: Option<&Rules>) {
-    let forgotten = in_grace(state);
-    let kept = rules.map_or_else(|| forgotten.clone(), |rules| would_keep(state, rules, &forgotten));
-    let seqs: Vec<String> = kept.iter().filter_map(|id| Some(state.checkpoints.get(id)?.seq.to_string())).collect();
-    if !seqs.is_empty() {
-        let seqs = seqs.join(" ");
-        out.warn(format!(
-            "checkpoints that would be kept now are forgotten already. To keep them: zoneward undelete {seqs}"
-        ));
-    }
-}
-
-fn warn_of_write_only(out: Out, state: &State) {
-    for path in state.sources.values().filter(|s| s.write_only).map(|s| show_path(&state.full_name(s))) {
-        out.warn(format!("{path} is write-only, so the zone cannot prune it: only full backups let its old data go"));
     }
 }
 

@@ -5,36 +5,26 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 use zoneward_actors::zone::Zone;
-use zoneward_actors::zone::init::{TargetAccess, credentials_of};
+use zoneward_actors::zone::init::TargetAccess;
+use zoneward_ops::Outcome;
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::targets::place::parse_code;
-use zoneward_targets::Url;
-use zoneward_targets::code::{CodeError, TargetCode, is_code};
+use zoneward_ops::targets::place::parse_url;
+use zoneward_ops::targets::{self, Address};
+use zoneward_targets::code::{CodeError, TargetCode};
 use zoneward_targets::limits::CODE_TEXT_MAX;
 
-use super::find_target;
-use crate::commands::question;
-use crate::commands::target_place::{parse_url, place, read_credentials};
-use crate::output::Out;
+use crate::cli::Global;
+use crate::commands::target_place::place;
+use crate::commands::{context, question};
 use crate::qr;
 
 /// The argument that means standard input.
 const STDIN: &str = "-";
 
 /// Shows a target's code.
-pub fn show(zone: &Zone, out: Out, name: &str, with_credentials: bool) -> Result<i32, Failure> {
-    let id = find_target(zone.state(), name)?;
-    let known = zone.state().targets.get(&id).map(|t| t.url.clone()).unwrap_or_default();
-    let url = parse_url(&known)?;
-    let credentials = credentials_of(zone, id)?;
-    let code = match (&credentials, with_credentials) {
-        (_, false) => TargetCode::plain(&url, credentials.as_ref()),
-        (Some(c), true) => TargetCode::with_credentials(&url, c),
-        (None, true) => {
-            return Err(Failure::new(table::TARGET_HAS_NO_CREDENTIALS, format!("target {name} has no credentials"))
-                .help("zoneward target qr without --with-credentials"));
-        }
-    };
+pub fn show(g: &Global, zone: &mut Zone, name: &str, with_credentials: bool) -> Result<i32, Failure> {
+    let (out, id) = (g.out(), targets::by_name(zone.state(), name)?);
+    let Outcome { value: code, warnings } = targets::code(&context(g, zone), id, with_credentials)?;
     let text = code.to_text();
     out.json(&serde_json::json!({
         "schema": "zoneward.target-code/1", "name": name, "url": code.url.to_string(), "code": *text,
@@ -50,20 +40,12 @@ pub fn show(zone: &Zone, out: Out, name: &str, with_credentials: bool) -> Result
         }
         out.say(format!("It names {}", code.url));
     }
+    // Above the picture, a warning would scroll away.
+    warnings.iter().for_each(|warning| out.warn(warning));
     if code.secret {
-        out.warn(format!(
-            "whoever has this text can use target {name} as this zone does, but cannot read its backups. Show it to \
-             nobody else. To revoke it, change the credentials on the server, then run zoneward target credentials"
-        ));
         out.say("on the other device: zoneward target add -   (then paste the text, and end with Ctrl-D)");
     } else {
-        if matches!(code.url, Url::File(_)) {
-            out.warn(format!(
-                "{} is a folder of this machine: on another device this path may be a different folder, or missing",
-                code.url
-            ));
-        }
-        out.say(match credentials {
+        out.say(match zone.state().targets.get(&id).and_then(|t| t.credentials.as_ref()) {
             Some(_) => format!("on the other device: zoneward target add {:.12}… --credentials-file FILE", *text),
             None => format!("on the other device: zoneward target add {:.12}…", *text),
         });
@@ -71,23 +53,12 @@ pub fn show(zone: &Zone, out: Out, name: &str, with_credentials: bool) -> Result
     Ok(0)
 }
 
-/// The parsed argument of `target add`.
-#[derive(Debug)]
-pub struct Given {
-    pub place: TargetAccess,
-    /// It came as a code: whoever showed it wants the target to be used by others too.
-    pub shared: bool,
-}
-
 /// The place that `target add` was given: a path, a URL, a code, or `-` for one of them on standard input.
-pub fn given(text: &str, file: Option<&Path>) -> Result<Given, Failure> {
+pub fn given(text: &str, file: Option<&Path>) -> Result<Address, Failure> {
     let read = if text == STDIN { Some(read_stdin()?) } else { None };
     let text = read.as_ref().map_or(text, |t| t.trim());
-    if !is_code(text) {
-        return Ok(Given { place: place(parse_url(text)?, file)?, shared: false });
-    }
-    let code = parse_code(text)?;
-    if code.secret && read.is_none() {
+    let mut address = Address::parse(text)?;
+    if address.is_secret && read.is_none() {
         return Err(Failure::new(
             table::CREDENTIALS_IN_ARGUMENT,
             "this text carries credentials, and arguments can be seen by others",
@@ -95,12 +66,13 @@ pub fn given(text: &str, file: Option<&Path>) -> Result<Given, Failure> {
         .why("other users of this machine may have read it by now, and the shell may have kept it")
         .help("zoneward target add - reads it from standard input; make new credentials if others use this machine"));
     }
-    let TargetCode { url, credentials, secret } = code;
-    if matches!(url, Url::File(_)) || (!secret && file.is_none()) {
-        return Ok(Given { place: place(url, file)?, shared: true });
+    // Only a code with a login needs no file.
+    if (!address.is_secret || file.is_some())
+        && let Some(own) = place(address.access.url.clone(), file)?.credentials
+    {
+        address.add_credentials(own)?;
     }
-    let own = file.map(read_credentials).transpose()?.unwrap_or_default();
-    Ok(Given { place: TargetAccess { url, credentials: Some(own.or(&credentials)) }, shared: true })
+    Ok(address)
 }
 
 /// The place that `recover` was given. If it needs credentials and a person watches, they type its login from the kit.
@@ -109,7 +81,7 @@ pub fn way_in(text: &str, file: Option<&Path>, asks: bool) -> Result<TargetAcces
                           can read, and add --credentials-file FILE. Its JSON works there too (docs/targets.md)";
     let lacking = match given(text, file) {
         Err(f) if f.is(table::CREDENTIALS_NEEDED) => f.help(ON_KIT),
-        given => return given.map(|given| given.place),
+        given => return given.map(|given| given.access),
     };
     if !asks || text == STDIN {
         return Err(lacking);
@@ -155,7 +127,7 @@ fn read_stdin() -> Result<Zeroizing<String>, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use zoneward_targets::Credentials;
+    use zoneward_targets::{Credentials, Url};
 
     use super::*;
 
@@ -188,7 +160,7 @@ mod tests {
         let file = dir.path().join("c");
         std::fs::write(&file, r#"{"user":"bob","private_key":"own"}"#).unwrap();
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
-        let Given { place, shared } = given(&code(false), Some(&file)).unwrap();
+        let Address { access: place, shared, .. } = given(&code(false), Some(&file)).unwrap();
         assert!(shared);
         let c = place.credentials.unwrap();
         assert_eq!((c.get("user"), c.get("host_key")), (Some("bob"), Some("ssh-ed25519 AAAA")));

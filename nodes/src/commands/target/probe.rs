@@ -1,15 +1,28 @@
 //! `target test`: what a target can do, and how fast.
 
+use std::cell::RefCell;
+
 use zoneward_actors::log::chain;
 use zoneward_actors::zone::Zone;
-use zoneward_ops::errors::{Failure, exit, table};
-use zoneward_ops::targets::probe::{Finding, Probe, Step};
+use zoneward_ops::errors::{Failure, exit};
+use zoneward_ops::targets::by_name;
+use zoneward_ops::targets::checks::{Event, Test, test_known};
+use zoneward_ops::targets::probe::{Finding, Step};
 use zoneward_ops::units::bytes;
 use zoneward_targets::{Capabilities, TargetError};
 
-use super::find_target;
+use crate::cli::Global;
 use crate::columns::{left, listed, word};
-use crate::output::Out;
+use crate::commands::context;
+
+/// The steps, with their names in the answer. `Range` is left out, because it stores a sector on an empty target.
+const STEPS: [(Step, &str); 5] = [
+    (Step::Room, "can"),
+    (Step::List, "answers"),
+    (Step::Keep, "keeps"),
+    (Step::Write, "writes"),
+    (Step::Read, "reads"),
+];
 
 /// One thing that was tried.
 struct Tried {
@@ -17,16 +30,15 @@ struct Tried {
     result: Result<String, TargetError>,
 }
 
-pub fn test(zone: &Zone, out: Out, name: &str, size: u64) -> Result<i32, Failure> {
-    let id = find_target(zone.state(), name)?;
-    let Some(target) = zone.target(id) else {
-        let why = zone.unreachable().iter().find(|u| u.target == id).map(|u| chain(&u.error));
-        return Err(Failure::new(table::NO_USABLE_TARGET, format!("target {name} cannot be reached"))
-            .why(why.unwrap_or_default())
-            .help("zoneward target ls says more"));
-    };
-    let probe = Probe::of(zone, &**target, size);
-    let all = Step::ALL.map(|step| Tried { what: step.name(), result: probe.run(step).map(text) });
+pub fn test(g: &Global, zone: &mut Zone, name: &str, size: u64) -> Result<i32, Failure> {
+    let (out, id, results) = (g.out(), by_name(zone.state(), name)?, RefCell::new(Vec::new()));
+    let test = Test { steps: &STEPS.map(|(step, _)| step), size, logs_in_again: false, goes_on: true };
+    test_known(&context(g, zone), id, test, &|event| match event {
+        Event::Passed(_, finding) => results.borrow_mut().push(Ok(text(finding))),
+        Event::Failed(_, e) => results.borrow_mut().push(Err(e)),
+        Event::Begun(_) | Event::Occupied(_) => {}
+    })?;
+    let all: Vec<_> = STEPS.iter().zip(results.take()).map(|((_, what), result)| Tried { what, result }).collect();
     let bad = all.iter().filter(|t| t.result.is_err()).count();
     for t in &all {
         let text = t.result.as_ref().map_or_else(|e| format!("FAILED: {}", chain(e)), Clone::clone);
@@ -47,7 +59,9 @@ fn text(finding: Finding) -> String {
         Finding::Listed { sectors: n, time } => format!("lists {n} sectors of this zone in {} ms", time.as_millis()),
         Finding::Keeps(guard) => super::ls::guard_text(&guard),
         Finding::Moved(m) => format!("{} in {:.2} s: {}/s", bytes(m.len), m.seconds, bytes(m.per_second())),
-        Finding::NothingToRead => "it has no sector to read yet".into(),
+        Finding::Nothing => "it has no sector to read yet".into(),
+        // None of the steps finds these.
+        Finding::Zones(_) | Finding::Range(_) => String::new(),
     }
 }
 

@@ -1,12 +1,13 @@
 //! The pages of Setup in each state, for a household of two devices.
 
 use zoneward_ops::targets::folder::Doubt;
+use zoneward_ops::targets::probe::Step;
 use zoneward_ops::troubles::{Kind, Subject, Trouble};
 
 use super::retry::Retry;
 use super::{device, new_source, new_target, page, schedule, source, target};
 use crate::api::Problem;
-use crate::api::actions::checks::{Check, Line, Outcome, Step};
+use crate::api::actions::checks::{Check, Line, Outcome};
 use crate::api::actions::drafts::DraftView;
 use crate::api::queries::estimate::{Counting, Estimate};
 use crate::api::queries::folders::{Folders, Suggestion, Usual};

@@ -1,9 +1,10 @@
 //! The test of a target, line by line.
 
 use maud::{Markup, html};
+use zoneward_ops::targets::probe::Step;
 use zoneward_ops::units::bytes;
 
-use crate::api::actions::checks::{Check, Line, Outcome, Step};
+use crate::api::actions::checks::{Check, Line, Outcome};
 use crate::web::Visit;
 use crate::web::parts::{Tone, english_sentence, name, state};
 

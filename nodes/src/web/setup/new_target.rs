@@ -4,6 +4,7 @@ use actix_web::web::{Data, Payload};
 use actix_web::{get, post};
 use maud::{Markup, html};
 use zeroize::Zeroizing;
+use zoneward_ops::targets::probe::Step;
 use zoneward_targets::Url;
 
 use super::lines::{failed, lines};
@@ -11,7 +12,7 @@ use super::retry::Retry;
 use super::states::named;
 use super::target_form::{self, KEPT_AWAY, domain, name_field, place_field, secret_fields};
 use super::up;
-use crate::api::actions::checks::{Check, Outcome, Step};
+use crate::api::actions::checks::{Check, Outcome};
 use crate::api::actions::drafts::{self, Answers, DraftView, PICTURE_SIDE};
 use crate::api::{Api, Problem};
 use crate::web::form::{Field, Fields};

@@ -5,11 +5,11 @@ use actix_web::web::{Data, Path};
 use maud::{Markup, html};
 use zeroize::Zeroizing;
 use zoneward_consensus::hosts::is_site_domain;
+use zoneward_ops::targets::probe::Step;
 use zoneward_targets::{Credentials, Url};
 
 use super::retry::{self, Retry, untrimmed};
 use super::target::draw;
-use crate::api::actions::checks::Step;
 use crate::api::actions::targets::TargetPatch;
 use crate::api::actions::{self, Basis};
 use crate::api::views::TargetView;

@@ -1,0 +1,160 @@
+//! Chooses checkpoints to forget, forgets them, and takes that back.
+
+use jiff::tz::TimeZone;
+use zoneward_actors::backup::retention::{Judged, UNDELETED, judge, own_rules, would_keep};
+use zoneward_actors::work::foreground::credit_time;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_consensus::owner::Act;
+use zoneward_consensus::retention_rules::{Rules, grace_is_over, held_back};
+use zoneward_sectors::ids::{CheckpointId, Digest};
+
+use super::owner::{Unlock, ask_owner};
+use super::tags::{kept_tag_warnings, tags_command, unused_tag_warnings};
+use super::{as_conflict, in_grace, numbers, propose_in_order, records};
+use crate::errors::{Failure, table};
+use crate::words::holds::hold_text;
+use crate::{Context, Outcome};
+
+const LIST_FORGOTTEN: &str = "zoneward checkpoints --forgotten lists the forgotten ones";
+
+/// The checkpoints that are to go.
+pub enum Selection {
+    Named(Vec<CheckpointId>),
+    /// All that these rules do not keep. Rules that keep nothing stand for the zone's own.
+    Unkept(Rules),
+    OlderHalf,
+}
+
+/// The effect that [`forget`] would have.
+pub struct Plan {
+    pub checkpoints: Vec<CheckpointId>,
+    /// The judgement of each checkpoint, if rules chose them.
+    pub judged: Vec<Judged>,
+    /// The reason why the owner must confirm it.
+    pub needs_owner: Option<String>,
+}
+
+/// Finds the checkpoints of a selection, and changes nothing. With `now`, rules also choose those that are in their grace.
+pub fn plan(cx: &Context, selection: Selection, now: bool) -> Result<Outcome<Plan>, Failure> {
+    let (state, mut warnings) = (cx.state(), Vec::new());
+    let (checkpoints, judged) = match selection {
+        Selection::Named(ids) => (ids, Vec::new()),
+        Selection::Unkept(rules) => {
+            warnings = unused_tag_warnings(&state, &rules.tags);
+            by_rules(&state, rules, now)?
+        }
+        Selection::OlderHalf => by_rules(&state, newer_half(&state), now)?,
+    };
+    refuse_newest(&state, &checkpoints)?;
+    warnings.extend(kept_tag_warnings(&state, &checkpoints));
+    let needs_owner = needs_owner(&state, &checkpoints);
+    Ok(Outcome::with_warnings(Plan { checkpoints, judged, needs_owner }, warnings))
+}
+
+fn by_rules(state: &State, given: Rules, now: bool) -> Result<(Vec<CheckpointId>, Vec<Judged>), Failure> {
+    let rules = Some(given).filter(Rules::keep_something).or_else(|| own_rules(state)).ok_or_else(|| {
+        Failure::new(table::BAD_FORGET_RULES, "neither checkpoints nor rules were given")
+            .why("rules that keep nothing would forget everything")
+            .help("name checkpoints, or give rules: zoneward forget --keep-daily 7 --keep-weekly 5")
+    })?;
+    let judged = judge(state, &rules, &TimeZone::system());
+    let mut ids: Vec<CheckpointId> = judged.iter().filter(|j| j.reasons.is_empty()).map(|j| j.id).collect();
+    if now {
+        let waiting = in_grace(state);
+        let kept = would_keep(state, &rules, &waiting);
+        ids.extend(waiting.into_iter().rev().filter(|id| !kept.contains(id)));
+    }
+    Ok((ids, judged))
+}
+
+/// Rules that keep half of the backups of the source that has most, the tags of the zone's own rules, and tags that mark
+/// a few backups and not most.
+fn newer_half(state: &State) -> Rules {
+    let mut backups = state.complete();
+    backups.retain(|c| c.rewrite.is_none() && !grace_is_over(state, c));
+    let count = |source| backups.iter().filter(|c| c.reads().any(|read| read == source)).count();
+    let most = state.sources_ever().map(|s| count(s.id)).max().unwrap_or(0);
+    let mut tags = own_rules(state).map(|rules| rules.tags).unwrap_or_default();
+    let is_rare = |tag: &&String| 2 * backups.iter().filter(|c| c.tags.contains(*tag)).count() <= backups.len();
+    tags.extend(
+        backups.iter().flat_map(|c| &c.tags).filter(is_rare).filter(|tag| !tag.starts_with("zoneward-")).cloned(),
+    );
+    Rules { last: u32::try_from(most / 2).unwrap_or(u32::MAX).max(1), tags, ..Rules::default() }
+}
+
+fn refuse_newest(state: &State, ids: &[CheckpointId]) -> Result<(), Failure> {
+    match state.complete().last() {
+        Some(newest) if ids.contains(&newest.id) => Err(as_conflict(
+            Failure::new(table::NEWEST_CHECKPOINT_STAYS, "the newest checkpoint stays")
+                .why("the next backup builds on it"),
+        )
+        .help("make another one first: zoneward backup")),
+        _ => Ok(()),
+    }
+}
+
+fn needs_owner(state: &State, ids: &[CheckpointId]) -> Option<String> {
+    held_back(state, ids).filter(|_| !ids.is_empty()).map(|hold| hold_text(state, &hold))
+}
+
+/// A request to forget checkpoints.
+#[derive(Default)]
+pub struct Forget<'a> {
+    pub checkpoints: Vec<CheckpointId>,
+    /// Skips the grace, or ends one that is running. This needs the owner.
+    pub now: bool,
+    pub owner: Option<Unlock<'a>>,
+    /// The settings that the request was made from, if it names one checkpoint.
+    pub seen: Option<Digest>,
+}
+
+/// Marks checkpoints as forgotten. The owner is asked only after all checks have passed.
+pub fn forget(cx: &Context, Forget { checkpoints, now, owner, seen }: Forget<'_>) -> Result<Outcome<()>, Failure> {
+    let state = cx.state();
+    refuse_newest(&state, &checkpoints)?;
+    for c in records(&state, &checkpoints) {
+        if !c.is_complete() {
+            return Err(as_conflict(Failure::new(table::CHANGE_REFUSED, "the backup is not complete")));
+        }
+        if c.forgotten.is_some_and(|mark| mark.now || !now) {
+            let what = format!("checkpoint {} is forgotten already", c.seq);
+            return Err(as_conflict(Failure::new(table::CHANGE_REFUSED, what)).help(LIST_FORGOTTEN));
+        }
+    }
+    if let (Some(why), None) = (needs_owner(&state, &checkpoints), owner) {
+        let seqs = numbers(&state, &checkpoints);
+        return Err(Failure::new(table::FORGET_NEEDS_OWNER, "the owner must confirm this")
+            .why(&why)
+            .help("confirm with the owner's passphrase: add --owner")
+            .for_owner(why, format!("zoneward forget {seqs} --apply --owner")));
+    }
+    let act = Act::Forget { checkpoints: &checkpoints, now };
+    let owner = owner.map(|unlock| ask_owner(cx, unlock, act)).transpose()?;
+    // The grace counts from the credited time, which only a daemon keeps up by itself.
+    cx.with_zone(credit_time)?;
+    cx.propose_if(seen, Command::Forget { checkpoints, now, owner })?;
+    Ok(Outcome::new(()))
+}
+
+/// Takes forgotten checkpoints back. Returns those that got a tag, because the zone's rules would forget them again.
+pub fn undelete(
+    cx: &Context,
+    ids: &[CheckpointId],
+    seen: Option<Digest>,
+) -> Result<Outcome<Vec<CheckpointId>>, Failure> {
+    let state = cx.state();
+    if let Some(c) = records(&state, ids).find(|c| c.forgotten.is_none()) {
+        let what = format!("checkpoint {} is not forgotten", c.seq);
+        return Err(as_conflict(Failure::new(table::NOT_FORGOTTEN, what)).help(LIST_FORGOTTEN));
+    }
+    let safe = own_rules(&state).map_or_else(|| ids.to_vec(), |rules| would_keep(&state, &rules, ids));
+    let tagged: Vec<CheckpointId> = ids.iter().copied().filter(|id| !safe.contains(id)).collect();
+    let mut commands = Vec::new();
+    for c in records(&state, &tagged) {
+        commands.push(tags_command(c, c.tags.iter().cloned().chain([UNDELETED.to_owned()]).collect())?);
+    }
+    commands.push(Command::Remember { checkpoints: ids.to_vec() });
+    propose_in_order(cx, seen, commands)?;
+    Ok(Outcome::new(tagged))
+}

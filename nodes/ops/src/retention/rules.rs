@@ -1,0 +1,123 @@
+//! Sets the zone's own rules, their grace, and whether the zone prunes by itself.
+
+use std::sync::Arc;
+
+use zoneward_actors::backup::retention::would_keep;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::edit_check::of_retention;
+use zoneward_consensus::limits::{GRACE_S_MAX, TAGS_MAX};
+use zoneward_consensus::model::State;
+use zoneward_consensus::owner::Act;
+use zoneward_consensus::retention_rules::Rules;
+use zoneward_sectors::ids::Digest;
+
+use super::owner::{Unlock, ask_owner};
+use super::tags::{check_tags, unused_tag_warnings};
+use super::{as_conflict, in_grace, numbers};
+use crate::errors::{Failure, table};
+use crate::sources::devices::obstacle_to;
+use crate::units::show_path;
+use crate::{Context, Outcome};
+
+/// Changes to the zone's retention. Settings that are `None` stay.
+#[derive(Default)]
+pub struct SetRetention<'a> {
+    /// `Some(None)` removes the rules, so that every checkpoint is kept.
+    pub rules: Option<Option<Rules>>,
+    pub grace_s: Option<u32>,
+    pub auto_prune: Option<bool>,
+    /// Needed for a shorter grace, and asked only then.
+    pub owner: Option<Unlock<'a>>,
+    /// The settings that the change was made from.
+    pub seen: Option<Digest>,
+}
+
+/// Changes the retention. All values are checked before the owner is asked and the first command is proposed.
+pub fn set(cx: &Context, request: SetRetention<'_>) -> Result<Outcome<()>, Failure> {
+    let SetRetention { rules, grace_s, auto_prune, owner, mut seen } = request;
+    let state = cx.state();
+    rules.iter().flatten().try_for_each(check_rules)?;
+    let unlock = grace_s.map(|grace_s| check_grace(&state, grace_s, owner)).transpose()?.flatten();
+    let switch = auto_prune.filter(|on| *on != state.policy.auto_prune);
+    let switch = switch.map(|on| prune_switch(cx, &state, on)).transpose()?;
+
+    // The harmless command comes first. Each is based on the settings that the ones before should have left.
+    let (mut expected, mut warnings) = (state.policy.clone(), Vec::new());
+    if let Some(grace_s) = grace_s {
+        let owner = unlock.map(|unlock| ask_owner(cx, unlock, Act::Grace { grace_s })).transpose()?;
+        cx.propose_if(seen, Command::SetGrace { grace_s, owner })?;
+        expected.grace_s = grace_s;
+        seen = seen.map(|_| of_retention(&expected));
+    }
+    if let Some(rules) = rules {
+        let state = cx.propose_if(seen, Command::SetRetention { rules: rules.clone() })?;
+        warnings.extend(rules.iter().flat_map(|rules| unused_tag_warnings(&state, &rules.tags)));
+        warnings.extend(forgotten_warning(&state, rules.as_ref()));
+        expected.retention = rules;
+        seen = seen.map(|_| of_retention(&expected));
+    }
+    switch.map(|command| cx.propose_if(seen, command)).transpose()?;
+    if auto_prune == Some(true) {
+        warnings.extend(write_only_warnings(&state));
+    }
+    Ok(Outcome::with_warnings((), warnings))
+}
+
+fn check_rules(rules: &Rules) -> Result<(), Failure> {
+    check_tags(&rules.tags, "/rules/tags")?;
+    if rules.tags.len() > TAGS_MAX {
+        let most = format!("at most {TAGS_MAX}");
+        return Err(Failure::new(table::CHANGE_REFUSED, "the rules keep too many tags")
+            .why(&most)
+            .at("/rules/tags", most));
+    }
+    if !rules.keep_something() {
+        return Err(Failure::new(table::BAD_FORGET_RULES, "these rules would keep nothing")
+            .help("zoneward retention set --keep-daily 7 --keep-weekly 5 --keep-monthly 12")
+            .at("/rules", "rules that keep nothing would forget everything; null keeps all"));
+    }
+    Ok(())
+}
+
+/// Returns the way to the owner if this grace needs their word.
+fn check_grace<'a>(state: &State, grace_s: u32, owner: Option<Unlock<'a>>) -> Result<Option<Unlock<'a>>, Failure> {
+    if grace_s > GRACE_S_MAX {
+        return Err(Failure::new(table::CHANGE_REFUSED, "the grace may be ten years at most")
+            .at("/grace_seconds", format!("0 … {GRACE_S_MAX}")));
+    }
+    let is_shorter = grace_s < state.policy.grace_s;
+    if is_shorter && owner.is_none() {
+        let why = "otherwise anyone who controls a node could delete backups at once";
+        return Err(Failure::new(table::GRACE_NEEDS_OWNER, "only the owner can make the grace shorter")
+            .why(why)
+            .help("confirm with the owner's passphrase: add --owner")
+            .for_owner(why, format!("zoneward retention set --grace {grace_s}s --owner")));
+    }
+    Ok(owner.filter(|_| is_shorter))
+}
+
+/// The command that turns pruning on or off. Fails if a device might not understand it.
+fn prune_switch(cx: &Context, state: &State, on: bool) -> Result<Command, Failure> {
+    let command = Command::SetAutoPrune { on };
+    let is_raise = state.feature_level() < command.level();
+    match is_raise.then(|| obstacle_to(command.level(), state, cx.me(), || cx.reports().map(Arc::unwrap_or_clone))).flatten() {
+        None => Ok(command),
+        Some(advice) => Err(as_conflict(Failure::new(table::CHANGE_REFUSED, "the zone cannot prune by itself yet")
+            .why("an older release would stop at this setting, so each device has to confirm that it runs a newer one")
+            .help(advice))),
+    }
+}
+
+/// New rules bring nothing back: a person may have forgotten a checkpoint on purpose.
+fn forgotten_warning(state: &State, rules: Option<&Rules>) -> Option<String> {
+    let forgotten = in_grace(state);
+    let kept = rules.map_or_else(|| forgotten.clone(), |rules| would_keep(state, rules, &forgotten));
+    let seqs = Some(numbers(state, &kept)).filter(|seqs| !seqs.is_empty())?;
+    Some(format!("checkpoints that would be kept now are forgotten already. To keep them: zoneward undelete {seqs}"))
+}
+
+fn write_only_warnings(state: &State) -> impl Iterator<Item = String> {
+    let paths = state.sources.values().filter(|s| s.write_only).map(|s| show_path(&state.full_name(s)));
+    paths
+        .map(|path| format!("{path} is write-only, so the zone cannot prune it: only full backups let its old data go"))
+}

@@ -1,0 +1,130 @@
+//! Sets the tags of checkpoints, and warns of tags that keep less than a person may think.
+
+use std::collections::BTreeSet;
+
+use zoneward_actors::backup::retention::own_rules;
+use zoneward_consensus::command::Command;
+use zoneward_consensus::limits::{TAG_LEN_MAX, TAGS_MAX};
+use zoneward_consensus::model::{Checkpoint, State};
+use zoneward_sectors::ids::{CheckpointId, Digest};
+
+use super::{as_conflict, propose_in_order, records};
+use crate::errors::{Failure, table, typed};
+use crate::{Context, Outcome};
+
+/// Refuses invalid tags. Commas are reserved for lists. `field` is the list's place in the request.
+pub fn check_tags<'a>(tags: impl IntoIterator<Item = &'a String>, field: &str) -> Result<(), Failure> {
+    let is_bad = |t: &str| t.is_empty() || t.len() > TAG_LEN_MAX || t.contains(',') || t.chars().any(char::is_control);
+    let rule = "a tag is 1 to 100 bytes of text without commas and control characters";
+    match tags.into_iter().enumerate().find(|(_, t)| is_bad(t)) {
+        None => Ok(()),
+        Some((i, t)) => Err(Failure::new(table::BAD_TAG, format!("{t:?} cannot be a tag"))
+            .why(rule)
+            .at(format!("{field}/{i}"), rule)),
+    }
+}
+
+/// A change of tags.
+pub enum Tags {
+    /// These replace all others.
+    Exactly(BTreeSet<String>),
+    /// A tag that is in both lists is removed.
+    Edit { add: Vec<String>, remove: Vec<String> },
+}
+
+impl Tags {
+    /// The tags that a checkpoint has afterwards.
+    fn of(&self, c: &Checkpoint) -> BTreeSet<String> {
+        match self {
+            Self::Exactly(all) => all.clone(),
+            Self::Edit { add, remove } => c.tags.iter().chain(add).filter(|t| !remove.contains(t)).cloned().collect(),
+        }
+    }
+}
+
+/// Changes the tags of checkpoints, after checking all of them. A new tag that the zone's rules keep takes a forgotten
+/// checkpoint back. Returns the checkpoints that are back.
+pub fn tag(
+    cx: &Context,
+    ids: &[CheckpointId],
+    tags: &Tags,
+    seen: Option<Digest>,
+) -> Result<Outcome<Vec<CheckpointId>>, Failure> {
+    let state = cx.state();
+    let (added, removed): (Vec<&String>, &[String]) = match tags {
+        Tags::Exactly(all) => (all.iter().collect(), &[]),
+        Tags::Edit { add, remove } => (add.iter().collect(), remove),
+    };
+    check_tags(added.iter().copied(), "/tags")?;
+    let mut warnings = Vec::new();
+    for tag in removed {
+        if added.contains(&tag) {
+            warnings.push(format!("the tag {} is both added and removed: it is removed", typed(tag)));
+        } else if !records(&state, ids).any(|c| c.tags.contains(tag)) {
+            warnings.push(format!("none of these checkpoints has the tag {}", typed(tag)));
+        }
+    }
+    warnings.extend(added.iter().filter_map(|tag| near_miss_warning(&state, tag)));
+    let kept = own_rules(&state).map(|rules| rules.tags).unwrap_or_default();
+    let (mut commands, mut back) = (Vec::new(), Vec::new());
+    for c in records(&state, ids) {
+        let new = tags.of(c);
+        let is_kept = new.difference(&c.tags).any(|tag| kept.contains(tag));
+        commands.push(tags_command(c, new).map_err(|failure| failure.at("/tags", format!("at most {TAGS_MAX}")))?);
+        if c.forgotten.is_some() && is_kept {
+            commands.push(Command::Remember { checkpoints: vec![c.id] });
+            back.push(c.id);
+        } else if c.forgotten.is_some() && !added.is_empty() {
+            let seq = c.seq;
+            warnings
+                .push(format!("checkpoint {seq} is forgotten, and this tag does not keep it: zoneward undelete {seq}"));
+        }
+    }
+    propose_in_order(cx, seen, commands)?;
+    Ok(Outcome::with_warnings(back, warnings))
+}
+
+pub(super) fn tags_command(c: &Checkpoint, tags: BTreeSet<String>) -> Result<Command, Failure> {
+    if tags.len() > TAGS_MAX {
+        let failure = Failure::new(table::BAD_TAG, format!("checkpoint {} would have too many tags", c.seq))
+            .help(format!("it may have {TAGS_MAX}; remove one: zoneward tag {} --remove TAG", c.seq));
+        return Err(as_conflict(failure));
+    }
+    Ok(Command::SetTags { checkpoint: c.id, tags })
+}
+
+/// One of `all` that differs from `tag` only in the case of its letters, or in spaces around it.
+fn similar<'a>(all: impl IntoIterator<Item = &'a String>, tag: &str) -> Option<&'a String> {
+    all.into_iter().find(|other| *other != tag && other.trim().to_lowercase() == tag.trim().to_lowercase())
+}
+
+/// Warns of a new tag that the zone's rules almost keep.
+fn near_miss_warning(state: &State, tag: &str) -> Option<String> {
+    let rules = state.policy.retention.as_ref().filter(|rules| !rules.tags.contains(tag))?;
+    let kept = similar(&rules.tags, tag)?;
+    Some(format!("the zone's rules keep the tag {}, but not {}", typed(kept), typed(tag)))
+}
+
+/// Warns of tags in rules that no checkpoint has, or that some spell differently.
+pub(super) fn unused_tag_warnings(state: &State, kept: &BTreeSet<String>) -> Vec<String> {
+    let used: BTreeSet<&String> = state.complete().into_iter().flat_map(|c| &c.tags).collect();
+    let warning = |tag: &String| {
+        let (name, others) = (typed(tag), used.iter().copied().filter(|other| !kept.contains(*other)));
+        match similar(others, tag) {
+            Some(other) => Some(format!("--keep-tag {name} does not keep the tag {}: spell it the same", typed(other))),
+            None if !used.contains(tag) => Some(format!("no checkpoint has the tag {name}, so it keeps none now")),
+            None => None,
+        }
+    };
+    kept.iter().filter_map(warning).collect()
+}
+
+/// Warns of checkpoints that go although the zone's own rules keep a tag of theirs.
+pub(super) fn kept_tag_warnings(state: &State, ids: &[CheckpointId]) -> Vec<String> {
+    let Some(rules) = own_rules(state) else { return Vec::new() };
+    let warning = |c: &Checkpoint| {
+        let tag = c.tags.intersection(&rules.tags).next()?;
+        Some(format!("this includes checkpoint {}, whose tag {} the zone's rules keep", c.seq, typed(tag)))
+    };
+    records(state, ids).filter_map(warning).collect()
+}

@@ -1,0 +1,83 @@
+//! Checks a new target, and adds it.
+
+use zoneward_actors::zone::init::{TargetAccess, add_target};
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::TargetId;
+use zoneward_targets::Url;
+
+use super::folder::{self, Doubt};
+use super::place::{check_answers, check_place};
+use super::{Address, check_domain, check_name};
+use crate::errors::{Failure, table};
+use crate::{Context, Outcome};
+
+/// A new target whose address, name and domain are in order. No server has been contacted yet.
+#[derive(Clone, Debug)]
+pub struct Candidate {
+    pub address: Address,
+    name: String,
+    domain: Option<String>,
+}
+
+impl Candidate {
+    /// Checks an address, and gives the target a free name. This may wait for a disk.
+    pub fn at(cx: &Context, address: Address) -> Result<Self, Failure> {
+        let (state, url) = (cx.state(), &address.access.url);
+        check_place(cx, url, None)?;
+        if let Some(t) = state.targets.values().find(|t| t.url == url.to_string()) {
+            // Scripts know these numbers: a place with backups is refused as taken, unless it is to be shared.
+            let kind = if t.pointer.is_some() && !address.shared { table::OTHER_TARGET } else { table::CHANGE_REFUSED };
+            let (what, why) = ("the zone has this target", format!("the zone has it already, as {}", t.name));
+            return Err(Failure::new(kind, what).why(&why).conflict_at(what, "/address", why));
+        }
+        Ok(Self { name: free_name(&state), address, domain: None })
+    }
+
+    /// Sets the domain, and the name if one is given. An empty domain is none.
+    pub fn label(&mut self, state: &State, name: Option<String>, domain: Option<String>) -> Result<(), Failure> {
+        let name = name.unwrap_or_else(|| self.name.clone());
+        check_name(state, &name)?;
+        domain.as_deref().map_or(Ok(()), check_domain)?;
+        (self.name, self.domain) = (name, domain.filter(|d| !d.is_empty()));
+        Ok(())
+    }
+
+    pub fn url(&self) -> &Url {
+        &self.address.access.url
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub fn domain(&self) -> Option<&str> {
+        self.domain.as_deref()
+    }
+}
+
+/// A name for a target that was given none. After a removal, the next number may be in use.
+fn free_name(state: &State) -> String {
+    let count = state.targets.len();
+    let mut names = (count + 1..=2 * count + 1).map(|n| format!("target-{n}"));
+    names.find(|name| state.targets.values().all(|t| t.name != *name)).unwrap_or_default()
+}
+
+/// The doubts about a new target, if it is a folder. This may wait for a disk.
+pub fn doubts(cx: &Context, url: &Url) -> Result<Vec<Doubt>, Failure> {
+    let Url::File(at) = url else { return Ok(Vec::new()) };
+    check_answers(cx, url)?;
+    Ok(folder::doubts(at, cx.home(), &cx.state(), cx.me()))
+}
+
+/// The warning about a server that works, but lacks something.
+pub fn caveat(TargetAccess { url, credentials }: &TargetAccess) -> Option<String> {
+    zoneward_targets::caveat(url, credentials.as_ref()).map(|caveat| format!("target {url}: {caveat}"))
+}
+
+/// Makes the target, and records it in the zone.
+pub fn add(cx: &Context, new: Candidate) -> Result<Outcome<TargetId>, Failure> {
+    let Candidate { address: Address { access, shared, .. }, name, domain } = new;
+    let warnings = caveat(&access).into_iter().collect();
+    let id = cx.with_zone(move |zone| add_target(zone, &access, &name, domain, shared))?;
+    Ok(Outcome::with_warnings(id, warnings))
+}

@@ -1,0 +1,181 @@
+//! Changes, evacuates and removes the zone's targets.
+
+use zoneward_actors::zone::archived;
+use zoneward_actors::zone::errors::ZoneError;
+use zoneward_actors::zone::init::{Edit, credentials_of, edit_target, set_credentials};
+use zoneward_consensus::command::Command;
+use zoneward_consensus::edit_check::of_target;
+use zoneward_consensus::model::{State, Target};
+use zoneward_consensus::terms::Price;
+use zoneward_sectors::ids::{Digest, TargetId};
+use zoneward_targets::code::TargetCode;
+use zoneward_targets::{Credentials, Url};
+
+use super::code::merged;
+use super::place::{check_place, parse_url};
+use super::{check_domain, check_name, known, unusable_credentials};
+use crate::errors::{Failure, table};
+use crate::terms::{self, Said};
+use crate::units::{bytes, plural};
+use crate::{Context, Outcome};
+
+/// A smaller quota is probably a number without its unit.
+const QUOTA_PLAUSIBLE_MIN: u64 = 1 << 20;
+
+/// Changes to a target. Settings that are `None` stay.
+#[derive(Debug, Default)]
+pub struct Change {
+    /// The settings that the change was made from.
+    pub seen: Option<Digest>,
+    pub name: Option<String>,
+    /// The same target must be there. Only the command line sets this, because the stored credentials are sent there.
+    pub url: Option<Url>,
+    pub login: Option<Login>,
+    /// An empty one removes the domain.
+    pub domain: Option<String>,
+    pub paused: Option<bool>,
+    pub evacuating: Option<bool>,
+    /// Begins an evacuation even if no other target can take the copies yet.
+    pub may_await_target: bool,
+    pub price: Option<Said<Price>>,
+    pub paid_until: Option<Said<u64>>,
+    pub quota: Option<Said<u64>>,
+}
+
+/// New credentials. They are stored only if they open the target.
+#[derive(Debug)]
+pub enum Login {
+    /// All of them, as in a file: a certificate or host key that they lack is dropped.
+    Whole(Credentials),
+    /// The stored certificate, pin and host key stay unless these name others. No old secret stays: it must not go to a
+    /// server that the new values vouch for.
+    Secrets(Credentials),
+}
+
+impl Change {
+    fn edits_record(&self) -> bool {
+        self.name.is_some() || self.url.is_some() || self.domain.is_some() || self.evacuating.is_some()
+    }
+
+    fn edits_terms(&self) -> bool {
+        self.price.is_some() || self.paid_until.is_some() || self.quota.is_some()
+    }
+
+    fn check(&self, cx: &Context, state: &State, old: &Target) -> Result<(), Failure> {
+        if !self.edits_record() && !self.edits_terms() && self.paused.is_none() && self.login.is_none() {
+            return Err(Failure::new(table::BAD_COMMAND_LINE, "there is nothing to set")
+                .help("--name, --url, --domain, --price, --paid-until or --quota")
+                .at("", "there is nothing to change"));
+        }
+        self.name.as_deref().filter(|name| *name != old.name).map_or(Ok(()), |name| check_name(state, name))?;
+        self.domain.as_deref().map_or(Ok(()), check_domain)?;
+        self.url.as_ref().map_or(Ok(()), |url| check_place(cx, url, Some(old.id)))?;
+        if self.evacuating == Some(true) && !self.may_await_target && state.usable_targets().all(|t| t.id == old.id) {
+            let why = "no other target can take its copies: add one, or let a paused one go on";
+            return Err(Failure::new(table::LAST_TARGET, why).conflict(why));
+        }
+        Ok(())
+    }
+}
+
+/// Changes a target. All values are checked before the first command is proposed.
+pub fn change(cx: &Context, target: TargetId, mut change: Change) -> Result<Outcome<()>, Failure> {
+    let state = cx.state();
+    let old = known(&state, target)?;
+    change.check(cx, &state, old)?;
+    let credentials = change.login.take().map(|login| resolve(cx, old, change.url.as_ref(), login));
+    let credentials = credentials.transpose()?.flatten();
+    let (edits_record, edits_terms) = (change.edits_record(), change.edits_terms());
+    let Change { mut seen, name, url, domain, paused, evacuating: leaving, price, paid_until, quota, .. } = change;
+    let tiny = quota.as_ref().and_then(|quota| quota.0).filter(|len| *len < QUOTA_PLAUSIBLE_MIN);
+    let warnings =
+        tiny.map(|len| format!("a quota of {} holds no backup: give it a unit, as in --quota 500GiB", bytes(len)));
+
+    // Each command is based on the settings that the one before has left.
+    let renewed = |seen: Option<Digest>| seen.map(|_| known(&cx.state(), target).map(of_target)).transpose();
+    if url.is_some() {
+        let edit = Edit { name, url, credentials, domain, leaving };
+        cx.with_zone(move |zone| edit_target(zone, target, edit))?;
+        seen = renewed(seen)?;
+    } else {
+        if let Some(credentials) = credentials {
+            open_with(cx, target, credentials)?;
+            seen = renewed(seen)?;
+        }
+        if edits_record {
+            cx.propose_if(seen, Command::EditTarget { target, name, url: None, domain, leaving })?;
+            seen = renewed(seen)?;
+        }
+    }
+    if edits_terms {
+        // The command replaces all terms, so it must never undo another person's change.
+        let now = known(&cx.state(), target)?.clone();
+        let terms = terms::changed(now.terms.clone(), price, paid_until, quota);
+        cx.propose_if(seen.or(Some(of_target(&now))), Command::SetTerms { target, terms })?;
+        seen = renewed(seen)?;
+    }
+    if paused.is_some() {
+        cx.propose_if(seen, Command::SetTarget { target, paused, owner_key_hash: None })?;
+    }
+    Ok(Outcome::with_warnings((), warnings.into_iter().collect()))
+}
+
+/// The credentials to store. A target that moves to a folder ignores them, as a new one does.
+fn resolve(cx: &Context, old: &Target, moved: Option<&Url>, login: Login) -> Result<Option<Credentials>, Failure> {
+    let url = moved.cloned().map_or_else(|| parse_url(&old.url).map_err(|f| f.in_field("/credentials")), Ok)?;
+    match (&url, login) {
+        (Url::File(_), _) if moved.is_some() => Ok(None),
+        (Url::File(_), _) => Err(unusable_credentials("a folder needs none")),
+        (_, Login::Whole(all)) => Ok(Some(all)),
+        (_, Login::Secrets(new)) => {
+            let stored = cx.read_zone(|zone| Ok(credentials_of(zone, old.id)?))?;
+            merged(new, &TargetCode::plain(&url, stored.as_ref()).credentials).map(Some)
+        }
+    }
+}
+
+/// Stores credentials. If the target does not open with them, that is their fault and not the zone's.
+fn open_with(cx: &Context, target: TargetId, credentials: Credentials) -> Result<(), Failure> {
+    cx.with_zone(move |zone| match set_credentials(zone, target, &credentials) {
+        Err(e @ ZoneError::Target(_)) => Ok(Err(Failure::from(e).in_field("/credentials"))),
+        other => other.map(Ok),
+    })?
+}
+
+/// The fate of the copies on a target that is to be removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Copies {
+    /// All must have been made again elsewhere. Until then the target is evacuated instead of removed.
+    Evacuate,
+    /// They may be given up, unless one is the only copy of its sector.
+    KeepOne,
+    Lose,
+}
+
+/// Removes a target from the zone, or begins to evacuate it. Its files stay where they are.
+pub fn remove(cx: &Context, target: TargetId, copies: Copies, seen: Option<Digest>) -> Result<Outcome<()>, Failure> {
+    let state = cx.state();
+    let (name, archived) = (&known(&state, target)?.name, archived::only_on(&state, target));
+    if copies == Copies::Evacuate && state.left_on(target) + archived > 0 {
+        return change(cx, target, Change { seen, evacuating: Some(true), ..Change::default() });
+    }
+    let only = (state.only_on(target).len() + archived) as u64;
+    if only > 0 && copies != Copies::Lose {
+        return Err(Failure::new(
+            table::TARGET_HAS_ONLY_COPY,
+            format!("target {name} holds the only copy of {}", plural(only, "sector", "sectors")),
+        )
+        .help(format!(
+            "zoneward target evacuate {name} makes copies elsewhere first; --lose-copies gives this data up"
+        )));
+    }
+    match cx.propose_if(seen, Command::RemoveTarget { target, lose: copies == Copies::Lose }) {
+        // The zone refuses to lose its last target. REST passes that refusal on, so its fault stays.
+        Err(refusal) if refusal.is(table::CHANGE_REFUSED) && state.targets.len() == 1 => {
+            let last = Failure::new(table::LAST_TARGET, format!("target {name} is the zone's only one"))
+                .help("add another one first: zoneward target add URL");
+            Err(Failure { fault: refusal.fault, ..last })
+        }
+        done => done.map(|_| Outcome::new(())),
+    }
+}

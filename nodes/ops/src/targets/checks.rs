@@ -1,0 +1,156 @@
+//! Tests a target step by step, and reports each step as it begins and ends.
+
+use zoneward_actors::log::chain;
+use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::errors::ZoneError;
+use zoneward_actors::zone::init::{TargetAccess, credentials_of, try_target};
+use zoneward_sectors::ids::{TargetId, ZoneAlias};
+use zoneward_targets::{Target, TargetError, Url};
+
+use super::place::check_answers;
+use super::probe::{Finding, Probe, Step};
+use super::{Candidate, known};
+use crate::Context;
+use crate::errors::{Failure, table};
+
+/// The extent of a test.
+#[derive(Clone, Copy, Debug)]
+pub struct Test<'a> {
+    /// The steps after the login: some or all of [`Step::OF_PROBE`].
+    pub steps: &'a [Step],
+    /// Bytes to write, and to read.
+    pub size: u64,
+    /// Opens a known target again. A daemon's own connection may be days old.
+    pub logs_in_again: bool,
+    /// Reports a failed step as [`Event::Failed`] and tries the rest. Otherwise its error ends the test.
+    pub goes_on: bool,
+}
+
+/// The progress of a test. An error that ends the test belongs to the step that was begun last.
+pub enum Event {
+    Begun(Step),
+    Passed(Step, Finding),
+    Failed(Step, TargetError),
+    /// Like `Begun(Step::Content)`, with the zones that are in the way.
+    Occupied(Vec<ZoneAlias>),
+}
+
+/// Tests a place as [`add`](super::add) would make it, and adds nothing.
+pub fn test_new(cx: &Context, new: &Candidate, test: Test<'_>, report: &dyn Fn(Event)) -> Result<(), Failure> {
+    let (access, shared) = (&new.address.access, new.address.shared);
+    cx.read_zone(|zone| {
+        let run = Run { zone, test, report };
+        let tried = try_target(zone.keys(), access, shared, |target| {
+            run.opened(&access.url);
+            run.step(Step::Content, || match shared {
+                true => other_zones(zone, &**target).map(Finding::Zones),
+                false => Ok(Finding::Nothing),
+            })?;
+            run.probe(&**target)
+        });
+        Ok(tried.inspect_err(|e| run.not_made(access, e))??)
+    })
+}
+
+/// Tests a target of the zone from this node.
+pub fn test_known(cx: &Context, id: TargetId, test: Test<'_>, report: &dyn Fn(Event)) -> Result<(), Failure> {
+    let state = cx.state();
+    let record = known(&state, id)?;
+    cx.read_zone(|zone| {
+        let run = Run { zone, test, report };
+        match (zone.target(id), test.logs_in_again) {
+            (Some(open), false) => Ok(run.probe(&**open)?),
+            (None, false) => {
+                let why = zone.unreachable().iter().find(|u| u.target == id).map(|u| chain(&u.error));
+                Err(Failure::new(table::NO_USABLE_TARGET, format!("target {} cannot be reached", record.name))
+                    .why(why.unwrap_or_default())
+                    .help("zoneward target ls says more"))
+            }
+            // Only the device that lends it can log in.
+            (Some(lent), true) if lent.through().is_some() => {
+                run.step(Step::Reach, || lent.list_zones().map(|_| Finding::Nothing))?;
+                Ok(run.probe(&**lent)?)
+            }
+            (_, true) => {
+                let url = Url::parse_or_path(&record.url).map_err(|e| ZoneError::TargetUrl(e.to_string()))?;
+                check_answers(cx, &url)?;
+                let opened = zoneward_targets::open(&url, Some(id), credentials_of(zone, id)?.as_ref());
+                let opened = opened.inspect_err(|e| run.unopened(&url, e)).map_err(ZoneError::from)?;
+                run.opened(&url);
+                Ok(run.probe(&*opened)?)
+            }
+        }
+    })
+}
+
+fn other_zones(zone: &Zone, target: &dyn Target) -> Result<Vec<ZoneAlias>, TargetError> {
+    let own = zone.keys().alias(target.id());
+    Ok(target.list_zones()?.into_iter().filter(|alias| *alias != own).collect())
+}
+
+/// One test under way.
+struct Run<'a> {
+    zone: &'a Zone,
+    test: Test<'a>,
+    report: &'a dyn Fn(Event),
+}
+
+impl Run<'_> {
+    fn step(&self, step: Step, work: impl FnOnce() -> Result<Finding, TargetError>) -> Result<(), ZoneError> {
+        (self.report)(Event::Begun(step));
+        match work() {
+            Ok(finding) => (self.report)(Event::Passed(step, finding)),
+            Err(e) if self.test.goes_on => (self.report)(Event::Failed(step, e)),
+            Err(e) => return Err(e.into()),
+        }
+        Ok(())
+    }
+
+    fn probe(&self, target: &dyn Target) -> Result<(), ZoneError> {
+        let probe = Probe::of(self.zone, target, self.test.size);
+        self.test.steps.iter().try_for_each(|step| self.step(*step, || probe.run(*step)))
+    }
+
+    /// Opening a target is one call, which passes these steps together.
+    fn opened(&self, url: &Url) {
+        let passed = |step| (self.report)(Event::Passed(step, Finding::Nothing));
+        passed(Step::Reach);
+        if matches!(url, Url::Server(_) | Url::Sftp(_)) {
+            passed(Step::Fingerprint);
+        }
+        if !matches!(url, Url::File(_)) {
+            passed(Step::Login);
+        }
+    }
+
+    /// Names the step at which a new target failed, and the zones that are in its way.
+    fn not_made(&self, TargetAccess { url, credentials }: &TargetAccess, e: &ZoneError) {
+        let ZoneError::Target(e) = e else { return };
+        self.unopened(url, e);
+        // The test fails either way: without the names it only reports less.
+        if matches!(e, TargetError::OtherTarget { .. })
+            && let Ok(other) = zoneward_targets::open(url, None, credentials.as_ref())
+            && let Ok(zones) = other_zones(self.zone, &*other)
+        {
+            (self.report)(Event::Occupied(zones));
+        }
+    }
+
+    /// Names the step at which opening failed.
+    fn unopened(&self, url: &Url, e: &TargetError) {
+        let step = match e {
+            TargetError::Untrusted { .. } => Step::Fingerprint,
+            TargetError::Auth { reason, .. } if reason.contains("host key") || reason.contains("host_key") => {
+                Step::Fingerprint
+            }
+            TargetError::Auth { .. } | TargetError::Clock { .. } => Step::Login,
+            TargetError::OtherTarget { .. } | TargetError::BadMarker { .. } | TargetError::Foreign { .. } => {
+                self.opened(url);
+                Step::Content
+            }
+            TargetError::Denied { .. } | TargetError::Full { .. } => Step::Write,
+            _ => Step::Reach,
+        };
+        (self.report)(Event::Begun(step));
+    }
+}

@@ -1,0 +1,83 @@
+//! The text that names a target: a path, a URL, or a code that another device has shown.
+
+use zoneward_actors::zone::init::{TargetAccess, credentials_of};
+use zoneward_sectors::ids::TargetId;
+use zoneward_targets::code::{TargetCode, is_code};
+use zoneward_targets::{Credentials, Url};
+
+use super::place::parse_url;
+use super::{known, unusable_credentials};
+use crate::errors::{Failure, table};
+use crate::{Context, Outcome};
+
+/// A parsed address, with the credentials that are known so far. Those of a folder are `None`.
+#[derive(Clone, Debug)]
+pub struct Address {
+    pub access: TargetAccess,
+    /// The text was a code, so other zones may use the target too.
+    pub shared: bool,
+    /// The text held a login.
+    pub is_secret: bool,
+}
+
+impl Address {
+    pub fn parse(text: &str) -> Result<Self, Failure> {
+        let shared = is_code(text);
+        let TargetCode { url, credentials, secret } = match shared {
+            true => parse_code(text),
+            false => parse_url(text).map(|url| TargetCode { url, credentials: Credentials::default(), secret: false }),
+        }
+        .map_err(|failure| failure.in_field("/address"))?;
+        let credentials = (!matches!(url, Url::File(_))).then_some(credentials);
+        Ok(Self { access: TargetAccess { url, credentials }, shared, is_secret: secret })
+    }
+
+    /// Adds credentials, which replace known ones of the same name. A folder ignores them.
+    pub fn add_credentials(&mut self, new: Credentials) -> Result<(), Failure> {
+        if let Some(known) = &mut self.access.credentials {
+            *known = merged(new, known)?;
+        }
+        Ok(())
+    }
+}
+
+/// Fails if the two together are too long: the zone could seal them, but never read them again.
+pub(super) fn merged(new: Credentials, known: &Credentials) -> Result<Credentials, Failure> {
+    Credentials::from_json(&new.or(known).to_json()).map_err(|e| unusable_credentials(&e.to_string()))
+}
+
+fn parse_code(text: &str) -> Result<TargetCode, Failure> {
+    TargetCode::parse(text).map_err(|e| {
+        Failure::new(table::BAD_TARGET_CODE, "this is not the code of a target")
+            .why(e.to_string())
+            .help("copy the whole text that zoneward target qr shows on the other device")
+    })
+}
+
+/// The code by which another zone adds a target.
+pub fn code(cx: &Context, id: TargetId, with_credentials: bool) -> Result<Outcome<TargetCode>, Failure> {
+    let state = cx.state();
+    let target = known(&state, id)?;
+    let (name, url) = (&target.name, parse_url(&target.url)?);
+    let code = match (cx.read_zone(|zone| Ok(credentials_of(zone, id)?))?, with_credentials) {
+        (credentials, false) => TargetCode::plain(&url, credentials.as_ref()),
+        (Some(credentials), true) => TargetCode::with_credentials(&url, &credentials),
+        (None, true) => {
+            return Err(Failure::new(table::TARGET_HAS_NO_CREDENTIALS, format!("target {name} has no credentials"))
+                .help("zoneward target qr without --with-credentials"));
+        }
+    };
+    let mut warnings = Vec::new();
+    if code.secret {
+        warnings.push(format!(
+            "whoever has this text can use target {name} as this zone does, but cannot read its backups. Show it to \
+             nobody else. To revoke it, change the credentials on the server, then run zoneward target credentials"
+        ));
+    } else if matches!(code.url, Url::File(_)) {
+        warnings.push(format!(
+            "{} is a folder of this machine: on another device this path may be a different folder, or missing",
+            code.url
+        ));
+    }
+    Ok(Outcome::with_warnings(code, warnings))
+}
