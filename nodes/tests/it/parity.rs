@@ -3,8 +3,10 @@
 //! Two zones begin alike. One gets each request as a command, the other over REST, and then their states are compared.
 //! Paths and ids differ between the zones, so requests and states name them by the placeholders of [`Side::names`].
 
+mod retention;
 mod schedules;
 mod sources;
+mod targets;
 
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -71,11 +73,11 @@ impl Side {
         self.daemon.run(&std::iter::once("--json").chain(args.iter().map(String::as_str)).collect::<Vec<_>>())
     }
 
-    /// Sends a request. Its `If-Match` is the current ETag of the path, or of the parent for an action such as `allow`.
+    /// Sends a request. Its `If-Match` is the current ETag of the path, or of the parent for a part such as `allow` or `tags`.
     fn send(&self, (request, body): &Request) -> Answer {
         let (method, path) = request.split_once(' ').unwrap();
         let path = format!("/api/v1{}", self.fill(path));
-        let record = if method == "POST" { path.rsplit_once('/').unwrap().0 } else { &path };
+        let record = if method == "POST" || path.ends_with("/tags") { path.rsplit_once('/').unwrap().0 } else { &path };
         let (seen, bearer) = (self.daemon.get(&self.token, record), bearer(&self.token));
         let mut headers = vec![("Authorization", bearer.as_str())];
         headers.extend(seen.header("etag").map(|etag| ("If-Match", etag)));
