@@ -8,8 +8,6 @@ use serde::Serialize;
 use tracing::Span;
 use zoneward_actors::node::Node;
 use zoneward_actors::zone::errors::ZoneError;
-use zoneward_consensus::command::Command;
-use zoneward_consensus::model::State;
 use zoneward_ops::errors::Failure;
 use zoneward_ops::{Asker, Context};
 use zoneward_sectors::crypto::sha256;
@@ -20,18 +18,6 @@ use super::{Api, Problem};
 
 /// Characters of an `Idempotency-Key`.
 const KEY_LEN_MAX: usize = 128;
-
-/// Brings a command through; answers the state with it.
-pub async fn commit(api: &web::Data<Api>, command: Command) -> Result<Arc<State>, Problem> {
-    ask_zone(api, move |node| node.request(command)).await?;
-    Ok(api.now())
-}
-
-/// Changes a record that must still have these settings. The zone compares when it applies the change, so only one of two
-/// racing clients wins.
-pub async fn change(api: &web::Data<Api>, seen: Digest, command: Command) -> Result<Arc<State>, Problem> {
-    commit(api, Command::IfSeen { seen, command: Box::new(command) }).await
-}
 
 impl Api {
     /// The context of an operation. Operations block, so they run away from the server's own threads.
