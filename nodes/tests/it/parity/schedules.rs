@@ -18,7 +18,7 @@ fn schedules_are_set_and_removed_alike() {
     p.prepare("source add {dir}/docs");
     let put = |body| ("PUT /schedules/weekly", body);
     let state = p.accepts("schedule set weekly", put(json!({"cron": "0 1 * * *"})));
-    assert_eq!(state["schedules"]["weekly"], state["schedules"]["daily"], "the defaults");
+    assert_eq!(state["schedules"]["weekly"]["checkpoint_kind"], "incremental");
     let state = p.accepts(
         "schedule set weekly --cron 30␣23␣*␣*␣0 --time-zone Europe/Berlin --window 22:00-06:00 --source {dir}/docs \
          --kind full --idle-wait 10080 --pause",

@@ -95,6 +95,9 @@ fn bad_sources_are_refused_alike() {
         p.refuses(&format!("source add {path}"), (4, 1417), post(json!({"path": path})), problem);
         p.refuses(&format!("source add {path} --shared"), (4, 1417), post(json!({"path": path, "nodes": []})), problem);
     }
+    p.prepare("dfs map own {dir}/home");
+    let mapped = post(json!({"path": "dfs://own/secrets"}));
+    p.refuses("source add dfs://own/secrets", (4, 1417), mapped, (422, 1417, "/path"));
     p.prepare("dfs map media {dir}/docs");
     for (path, number) in [
         ("{dir}/missing", (1, 1403)),
@@ -180,6 +183,8 @@ fn sources_of_two_devices_are_kept_apart_alike() {
     // Another device's path is not looked up on this disk.
     p.accepts("source add laptop:{dir}/missing", on_laptop("{dir}/missing"));
     p.accepts("source add {dir}/home/secrets --node laptop", on_laptop("{dir}/home/secrets"));
+    let take_over = ("PATCH /sources/{source:secrets}", json!({"nodes": ["{node}"]}));
+    p.refuses("source set {source:secrets} --node {node}", (4, 1417), take_over, (422, 1417, "/nodes"));
     p.prepare("source add {dir}/docs");
     let id = p.rest.fill("{source:docs}");
     let state = p.accepts("source add laptop:{dir}/docs", on_laptop("{dir}/docs"));
