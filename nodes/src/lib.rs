@@ -14,7 +14,7 @@
 //! | [`api`] | the REST API, and the questions and changes that it shares with the console |
 //! | [`daemon`] | a running node, and its socket for the command line |
 //! | [`console_auth`] | who may use the console: codes, sign-ins, password, certificate |
-//! | `output`, `progress`, `summary`, `log` | printing |
+//! | `output`, `columns`, `progress`, `summary`, `log` | printing |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 pub mod api;

@@ -8,8 +8,8 @@
 //! | --- | --- |
 //! | [`sources`] | adding, changing, allowing and removing sources; their paths and patterns as a person gives them |
 //! | [`schedules`] | schedules, and the conditions, audits and limits of scheduled work |
-//! | [`targets`] | targets: their names, addresses and tests. [`terms`] has their prices and quotas |
-//! | [`retention`] | changes to what a zone keeps |
+//! | [`targets`] | adding, changing, testing and removing targets. [`terms`] has their prices and quotas |
+//! | [`retention`] | forgetting, taking back and tagging checkpoints, and the rules of what a zone keeps |
 //! | [`backups`] | beginning, following and stopping the backups that daemons make |
 //! | [`nodes`] | the names of nodes, and whether they take work |
 //! | [`notices`] | when people are told of troubles, and by which device |

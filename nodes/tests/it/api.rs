@@ -87,6 +87,13 @@ impl Daemon {
         Self::start(dir.into(), "home")
     }
 
+    pub fn without_target() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let made = command(&dir.path().join("home"), &["init", "--sector-min", "1MiB"]).output().unwrap();
+        assert!(made.status.success(), "{}", text(&made));
+        Self::start(dir.into(), "home")
+    }
+
     fn start(dir: std::sync::Arc<tempfile::TempDir>, home: &'static str) -> Self {
         let args = ["--json", "up", "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"];
         let (up, told) = start(command(&dir.path().join(home), &args));
@@ -96,7 +103,13 @@ impl Daemon {
 
     /// Another node of this one's zone.
     pub fn join(&self, name: &'static str) -> Self {
-        let (mut stays, code) = first_line(&mut command(&self.home(), &["--quiet", "node", "invite", "--name", name]));
+        self.join_with(name, &[])
+    }
+
+    /// Like [`Self::join`], with further options of the invite.
+    pub fn join_with(&self, name: &'static str, options: &[&str]) -> Self {
+        let (mut stays, code) =
+            first_line(command(&self.home(), &["--quiet", "node", "invite", "--name", name]).args(options));
         let joined = command(&self.dir.path().join(name), &["join", code.trim()]).output().unwrap();
         assert!(joined.status.success(), "{}", text(&joined));
         assert!(stays.wait().unwrap().success());

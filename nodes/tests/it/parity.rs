@@ -3,6 +3,8 @@
 //! Two zones begin alike. One gets each request as a command, the other over REST, and then their states are compared.
 //! Paths and ids differ between the zones, so requests and states name them by the placeholders of [`Side::names`].
 
+mod backups;
+mod nodes;
 mod retention;
 mod schedules;
 mod sources;
@@ -32,7 +34,10 @@ struct Side {
 
 impl Side {
     fn new() -> Self {
-        let daemon = Daemon::new();
+        Self::of(Daemon::new())
+    }
+
+    fn of(daemon: Daemon) -> Self {
         let made = daemon.run(&["--json", "token", "create", "--label", "parity", "--scope", "admin", "--setup"]);
         Self { token: last_json(&made)["token"].as_str().unwrap().to_owned(), daemon }
     }

@@ -37,8 +37,8 @@ pub struct BeginBackup {
     pub recent_reports: Reports,
 }
 
-/// Begins a backup. Sources of a busy other device are left out, unless the request names them. A zone without a
-/// usable target postpones the backup until it has one.
+/// Begins a backup. Sources of a busy other device are left out, unless the request names them. In a zone without
+/// a usable target, the backup waits for one.
 pub fn begin(cx: &Context, request: BeginBackup) -> Result<Outcome<()>, Failure> {
     let state = cx.state();
     let sources = match &request.sources[..] {
