@@ -14,13 +14,13 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The last checkpoint left {{ $labels.source }} as it was: zoneward status says why"
+          summary: "The last backup left {{ $labels.source }} as it was: zoneward status says why"
       - alert: ZonewardTargetDown
         expr: min by (job, target) (zoneward_target_up) == 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "No node can use the target {{ $labels.target }}"
+          summary: "No device can use the target {{ $labels.target }}"
       - alert: ZonewardTargetPaidUntil
         expr: min by (job, target) (zoneward_target_paid_until_timestamp_seconds) - time() < 30 * 86400
         for: 1h
@@ -75,13 +75,13 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The node {{ $labels.node }} is not heard"
+          summary: "The device {{ $labels.node }} is not heard"
       - alert: ZonewardNoLeader
         expr: sum by (job) (zoneward_raft_is_leader) == 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "No node decides: more than half of the voting nodes are off or cut off"
+          summary: "No device decides: more than half of the voting devices are off or cut off"
       # These two cover every kind of docs/dev/troubles.md that has no rule above.
       - alert: ZonewardTrouble
         expr: |
@@ -104,4 +104,4 @@ groups:
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: "No node of the zone answers"
+          summary: "No device of the zone answers"

@@ -99,7 +99,7 @@ pub(crate) fn pack_sources(
     tell: &mut dyn FnMut(Event<'_>),
 ) -> Result<Packed, ZoneError> {
     let known = zone.state().checkpoints.get(&checkpoint);
-    let known = known.ok_or(ZoneError::State { what: "a checkpoint that is being made" })?;
+    let known = known.ok_or(ZoneError::State { what: "a backup that is being made" })?;
     let request = PackOptions { kind: known.kind, dry_run: false, allow_empty: known.allow_empty, threads };
     let (mut planned, mut refused) = (Vec::new(), Vec::new());
     for id in sources {

@@ -194,7 +194,7 @@ impl Node {
             return Ok(bytes);
         }
         let staged = self.parts.as_ref().and_then(|p| crate::zone::copy_reader::staged(&p.home, known.id));
-        let staged = staged.ok_or_else(|| ZoneError::NoTarget("this node cannot read the copy".into()))?;
+        let staged = staged.ok_or_else(|| ZoneError::NoTarget("this device cannot read the copy".into()))?;
         staged.read_at(&mut bytes, range.offset).map_err(|e| ZoneError::Read(e.into()))?;
         Ok(bytes)
     }

@@ -219,7 +219,7 @@ fn renewed(before: Option<&Spot>, now: Option<Spot>) -> Option<Spot> {
 
 fn addresses(host: &str) -> Vec<IpAddr> {
     let found = (host, 0).to_socket_addrs().map(|all| all.take(ADDRESSES_MAX).map(|a| a.ip()).collect());
-    or_default("look up the name of a target or a node", found)
+    or_default("look up the name of a target or a device", found)
 }
 
 fn or_default<T: Default>(what: &'static str, done: io::Result<T>) -> T {

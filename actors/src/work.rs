@@ -102,7 +102,7 @@ pub(crate) fn run_one(zone: &mut Zone, work: &[Work], cx: Context<'_>) -> Result
             done.copied_bytes = copy_sector(zone, sector, target, cx.threads, cx.copy, cx.unfinished)?;
         }
         Work::Stage { sector } => {
-            let no_links = || ZoneError::Sector(format!("only a daemon can fetch sector {sector} from another node"));
+            let no_links = || ZoneError::Sector(format!("only a daemon can fetch sector {sector} from another device"));
             cx.daemon.ok_or_else(no_links)?.stage(zone, sector)?;
         }
         Work::Audit { .. } => {

@@ -57,20 +57,22 @@ pub enum StoreError {
     #[error("the zone's state failed before; open it again")]
     Poisoned,
     #[error(
-        "this state belongs to the node {owner}, and the node {node} tried to use it: use the state of its own home"
+        "this state belongs to the device {owner}, and the device {node} tried to use it: use the state of its own home"
     )]
     Foreign { owner: NodeId, node: NodeId },
-    #[error("this zone has {0} nodes, which decide together: run `zoneward up`, then run the command again")]
+    #[error("this zone has {0} devices, which decide together: run `zoneward up`, then run the command again")]
     Clustered(usize),
-    #[error("raft asked for {0}, which must never happen: the node has stopped; report this")]
+    #[error("raft asked for {0}, which must never happen: the daemon has stopped; report this")]
     Disorder(String),
-    #[error("the snapshot {path} cannot be {what}: free some space or repair the disk, then start the node again")]
+    #[error("the snapshot {path} cannot be {what}: free some space or repair the disk, then start the daemon again")]
     Snapshot { what: &'static str, path: PathBuf, source: std::io::Error },
     #[error("the snapshot {path} is damaged: {what}")]
     SnapshotDamaged { path: PathBuf, what: String },
     #[error("the snapshot has format {0}, this program knows up to {LEVEL}: use a newer zoneward")]
     SnapshotNewer(u64),
-    #[error("the state that {from} sent is refused, because {why}: switch that device off, and start this node again")]
+    #[error(
+        "the state that {from} sent is refused, because {why}: switch that device off, and start the daemon here again"
+    )]
     Forged { from: String, why: crate::roster::Forged },
     #[error(transparent)]
     Decode(#[from] DecodeError),

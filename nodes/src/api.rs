@@ -168,7 +168,7 @@ impl Api {
             return Ok(reports);
         }
         let api = self.clone();
-        actix_web::web::block(move || api.reports_within(age)).await.map_err(|_| Problem::internal("the node stops"))
+        actix_web::web::block(move || api.reports_within(age)).await.map_err(|_| Problem::internal("the daemon stops"))
     }
 
     fn kept_reports(&self, age: Duration) -> Option<Reports> {

@@ -67,7 +67,8 @@ use crate::output::Out;
 
 /// The home: flag, environment, or the usual one.
 pub(crate) fn home(g: &Global) -> Result<PathBuf, Failure> {
-    let none = || Failure::new(table::NO_HOME, "there is no home folder").help("give --home DIR or set ZONEWARD_HOME");
+    let none =
+        || Failure::new(table::NO_HOME, "your user folder is unknown").help("give --home DIR or set ZONEWARD_HOME");
     g.home.clone().or_else(|| zoneward_ops::homes::Caller::this().home()).ok_or_else(none)
 }
 
@@ -226,7 +227,7 @@ pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure>
     let mut fits = state.nodes.keys().filter(|id| text.len() >= 4 && id.to_string().starts_with(&text.to_lowercase()));
     match (fits.next(), fits.next()) {
         (Some(id), None) => Ok(*id),
-        _ => Err(Failure::new(table::NO_SUCH_NODE, format!("no node is called {text:?}"))
+        _ => Err(Failure::new(table::NO_SUCH_NODE, format!("no device is called {text:?}"))
             .help("zoneward node ls lists them")),
     }
 }

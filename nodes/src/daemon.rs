@@ -108,7 +108,7 @@ impl Daemon {
                 };
             }
             // This wait depends on other devices, and must not hold up the boot of this one.
-            announced.call_once(|| notify::ready("waiting for the zone's state from another node"));
+            announced.call_once(|| notify::ready("waiting for the zone's state from another device"));
             if stop.load(Ordering::Relaxed) {
                 return Err(ZoneError::Interrupted.into());
             }

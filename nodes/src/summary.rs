@@ -167,7 +167,7 @@ impl Summary {
         match self.checkpoint {
             None if self.dry_run => out.say("nothing was changed (dry run)"),
             None => match self.unfinished {
-                Some(seq) => out.say(format!("checkpoint {seq} is unfinished, and goes on by itself when it can")),
+                Some(seq) => out.say(format!("backup {seq} is unfinished, and goes on by itself when it can")),
                 None => out.say("nothing was backed up now"),
             },
             Some(id) => {
@@ -191,7 +191,7 @@ impl Summary {
         }
         let Applied { forgotten } = self.retention;
         if forgotten > 0 {
-            let n = plural(forgotten as u64, "checkpoint", "checkpoints");
+            let n = plural(forgotten as u64, "backup", "backups");
             out.say(format!("{n} forgotten by the zone's rules (zoneward retention show)"));
         }
         let targets = state.usable_targets().count();

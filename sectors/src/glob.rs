@@ -55,7 +55,7 @@ pub enum PatternProblem {
         "begins with !: nothing can be excepted from an exclude; write narrower patterns, or \\! for a name with !"
     )]
     Negation,
-    #[error("begins with ~, which is not replaced here: write the whole path of the home directory")]
+    #[error("begins with ~, which is not replaced here: write the whole path of the user folder")]
     Home,
     #[error("has an empty component: two slashes follow each other, or it is nothing but slashes")]
     EmptyComponent,

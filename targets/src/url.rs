@@ -65,7 +65,7 @@ pub enum UrlError {
         "this is how Windows names a share or a drive: mount it on this machine, and name the folder where it is mounted"
     )]
     LikeWindows,
-    #[error("~ is not replaced here: write the whole path of the home directory")]
+    #[error("~ is not replaced here: write the whole path of the user folder")]
     Tilde,
     #[error("it begins or ends with a blank or a quote, or has a wide colon: type it again without them")]
     Pasted,
@@ -92,7 +92,7 @@ pub enum UrlError {
     S3NeedsServer,
     #[error("the URL names no bucket (3 to 63 letters, digits, dots and dashes): s3://host/bucket/folder")]
     NoBucket,
-    #[error("the URL names no folder on the server: sftp://host/folder, or sftp://host/~/folder below the home")]
+    #[error("the URL names no folder on the server: sftp://host/folder, or sftp://host/~/folder below the user folder")]
     NoFolder,
     #[error("the path of the URL must not contain ..")]
     Climbs,

@@ -16,7 +16,7 @@ from waiting import wait
 from zone import Device, Zone
 
 PASSWORD = "cobalt meadow"
-MENU = ["Files", "Activity", "Setup", "Recovery", "Home"]
+MENU = ["Files", "Activity", "Setup", "Recovery", "Overview"]
 
 
 def set_password(browser: Browser) -> None:
@@ -36,7 +36,7 @@ def walk_the_menu(browser: Browser, base: str) -> None:
     """Each page is there with its style, and has asked nothing outside `base`."""
     for entry in MENU:
         browser.press(entry, "nav")
-        browser.arrive(base + ("" if entry == "Home" else entry.lower()))
+        browser.arrive(base + ("" if entry == "Overview" else entry.lower()))
         assert browser.run("return performance.getEntriesByType('navigation')[0].responseStatus") == 200, entry
         assert browser.run("return getComputedStyle(document.querySelector('main')).display") == "grid"
         asked = browser.run("return performance.getEntriesByType('resource').map((entry) => entry.name)")
@@ -56,7 +56,7 @@ def test_04_the_link_opens_in_chinese_and_only_once(zone: Zone, browser: Browser
     browser.prefer("zh-CN")
     browser.open(link)
     browser.press("登录", "main")
-    browser.see("首页", "nav")
+    browser.see("概览", "nav")
     within(4, 1, "the link leads to a Chinese page")
     assert looks.english(browser) == []
     browser.press("设置", "nav")
@@ -289,9 +289,9 @@ def test_behind_nginx_under_a_sub_path(zone: Zone, browser: Browser) -> None:
     # The language that is chosen on a deep page holds for all.
     browser.open(base + "sources/new")
     browser.press("中文")
-    browser.press("首页", "nav")
+    browser.press("概览", "nav")
     browser.arrive(base)
-    browser.see("首页", "nav")
+    browser.see("概览", "nav")
     cookies = {cookie["name"] == "zoneward-lang": cookie for cookie in browser.cookies()}
     assert [cookie["path"] for cookie in cookies.values()] == ["/good", "/good"] and cookies[False]["secure"]
     assert browser.run("return fetch('metrics').then((answer) => answer.status)") == 401

@@ -166,7 +166,7 @@ def test_a_device_stops_and_returns(zone: Zone, browser: Browser) -> None:
     browser.see(re.compile("A[12]"), "[aria-current=step]")
     start()
     laptop.kill()
-    browser.see("papers waits: node laptop is not heard", "main")
+    browser.see("papers waits: device laptop is not heard", "main")
     browser.see("A3", "[aria-current=step]")
     within(12, 15, "a device that stops is named")
     start()

@@ -318,7 +318,7 @@ def test_a_folder_on_the_wrong_disk_is_made_only_after_a_yes(zone: Zone, browser
     browser.see("disk is added", "h1")
     browser.see("same disk as the source", "#test")
     nas.run("backup")
-    browser.press("Home", "nav")
+    browser.press("Overview", "nav")
     browser.see("One broken disk would lose important files", "h1")
 
     for folder in (disk, disk / "backup/zones"):

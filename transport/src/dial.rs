@@ -298,7 +298,7 @@ async fn dial(core: &Arc<Core>, socket: &quinn::Endpoint, peer: &Arc<Peer>) -> R
     let damaged = |what| refuse(DialError::Frame(addr, FrameError::Damaged(what)));
     let us = core.identity.node();
     if (theirs.zone, theirs.node, theirs.peer) != (members.zone(), node, us) {
-        return Err(damaged("the hello comes from another zone or node, or is meant for another node"));
+        return Err(damaged("the hello comes from another zone or device, or is meant for another device"));
     }
     let Some(version) = theirs.common_version() else {
         return Err(refuse(DialError::Frame(addr, FrameError::Version { got: theirs.version_max })));
@@ -307,7 +307,7 @@ async fn dial(core: &Arc<Core>, socket: &quinn::Endpoint, peer: &Arc<Peer>) -> R
     let admitted = core.members.admit(node, &member.key, incarnation, Direction::Dialed, &connection);
     let admission = admitted.map_err(|e| match e {
         NotAdmitted::NotMember => refuse(gone.clone()),
-        NotAdmitted::Stale { .. } => damaged("the node shows an earlier start than before: its disk was put back"),
+        NotAdmitted::Stale { .. } => damaged("the device shows an earlier start than before: its disk was put back"),
     })?;
     widen(&connection, Side::Dialing);
     core.gate.met(addr.ip());

@@ -55,15 +55,15 @@ impl From<FrameError> for Refusal {
 /// Why a link broke.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Broken {
-    #[error("it refuses this node's key: it does not, or no longer, know this node as a member")]
+    #[error("it refuses this device's key: it does not, or no longer, know this device as a member")]
     KeyRefused,
     #[error("its key is not the one in the membership: something else answers at this address")]
     OtherKey,
-    #[error("it takes no joining nodes now: no invite is open there")]
+    #[error("it takes no joining devices now: no invite is open there")]
     NoJoins,
-    #[error("this node closed it: the peer was removed from the zone, or this node is stopping")]
+    #[error("this device closed it: the peer was removed from the zone, or this device is stopping")]
     ClosedHere,
-    #[error("another connection took the place of this one: does another machine run with this node's identity?")]
+    #[error("another connection replaced this one: does another machine run with this device's identity?")]
     Replaced,
     #[error("it stopped")]
     Stopped,
@@ -113,7 +113,7 @@ impl From<quinn::ConnectionError> for Broken {
 pub enum DialError {
     #[error("the address {0} cannot be dialed: {1}")]
     Address(SocketAddr, String),
-    #[error("no answer from {0} within {1:?}: is the node up, and does a firewall let UDP through?")]
+    #[error("no answer from {0} within {1:?}: is the device up, and does a firewall let UDP through?")]
     TimedOut(SocketAddr, Duration),
     #[error("{0} broke the connection off: {1}")]
     Broken(SocketAddr, Broken),
@@ -121,7 +121,7 @@ pub enum DialError {
     Refused(SocketAddr, Refusal),
     #[error("{0} sent something other than a hello: {1}")]
     Frame(SocketAddr, FrameError),
-    #[error("no address of the node is known")]
+    #[error("no address of the device is known")]
     NoAddress,
     #[error("the name {0} was not found: is it spelt right, and does the name server answer?")]
     Name(String),
@@ -140,29 +140,29 @@ impl From<TlsError> for DialError {
 /// Why a call or a bulk stream failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    #[error("node {0} is not a member of this zone")]
+    #[error("device {0} is not a member of this zone")]
     NotMember(NodeId),
-    #[error("node {node} cannot be reached: {source}")]
+    #[error("device {node} cannot be reached: {source}")]
     Unreachable { node: NodeId, source: DialError },
-    #[error("node {node} did not answer within {after:?}; the request may still take effect")]
+    #[error("device {node} did not answer within {after:?}; the request may still take effect")]
     Deadline { node: NodeId, after: Duration },
     #[error("the deadline of {0:?} is zero or over the limit")]
     BadDeadline(Duration),
     #[error(
-        "the {what} for node {node} has {got} bytes, over the limit of {max}: send it as a bulk stream or in parts"
+        "the {what} for device {node} has {got} bytes, over the limit of {max}: send it as a bulk stream or in parts"
     )]
     TooLarge { node: NodeId, what: &'static str, got: u64, max: u64 },
-    #[error("node {node} refused: {source}")]
+    #[error("device {node} refused: {source}")]
     Refused { node: NodeId, source: Refusal },
-    #[error("the link to node {node} broke: {source}; the request may still take effect")]
+    #[error("the link to device {node} broke: {source}; the request may still take effect")]
     Broken { node: NodeId, source: Broken },
-    #[error("node {node} sent an invalid answer: {source}")]
+    #[error("device {node} sent an invalid answer: {source}")]
     Frame { node: NodeId, source: FrameError },
-    #[error("{got} bytes were given to a bulk stream to node {node} that was opened for {want}")]
+    #[error("{got} bytes were given to a bulk stream to device {node} that was opened for {want}")]
     Length { node: NodeId, got: u64, want: u64 },
-    #[error("reading the data for node {node} failed: {text}")]
+    #[error("reading the data for device {node} failed: {text}")]
     Source { node: NodeId, text: String },
-    #[error("this node's links are closed")]
+    #[error("this device's links are closed")]
     Closed,
 }
 

@@ -83,7 +83,7 @@ pub trait JoinHost: Send + Sync + 'static {
 
 /// Too many invites are open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{INVITES_MAX} invites are open on this node: close one first")]
+#[error("{INVITES_MAX} invites are open on this device: close one first")]
 pub struct DeskFull;
 
 struct Open {
@@ -103,8 +103,8 @@ impl Open {
 
     fn used_text(&self, by: &[u8; 32]) -> String {
         match self.host.user(by) {
-            Some((name, time)) => format!("the invite was used by node {name} at {time}: ask for a new one"),
-            None => "the invite was used by another node: ask for a new one".into(),
+            Some((name, time)) => format!("the invite was used by device {name} at {time}: ask for a new one"),
+            None => "the invite was used by another device: ask for a new one".into(),
         }
     }
 }
@@ -165,7 +165,7 @@ impl Desk {
         let unknown = || {
             refuse(
                 Status::InviteUnknown,
-                "no such invite is open on this node: it was used or taken back, or is another's",
+                "no such invite is open on this device: it was used or taken back, or is another's",
             )
         };
         let Some(found) = open.get_mut(token) else { return Err(unknown()) };
@@ -408,7 +408,7 @@ pub enum JoinError {
     Tls(#[from] TlsError),
     #[error("{addr} cannot be dialed: {text}")]
     Address { addr: SocketAddr, text: String },
-    #[error("no answer from {addr} in time: is the node up, and does a firewall let UDP through?")]
+    #[error("no answer from {addr} in time: is the device up, and does a firewall let UDP through?")]
     TimedOut { addr: SocketAddr },
     #[error("{addr} broke the connection off: {source}")]
     Broken { addr: SocketAddr, source: Broken },

@@ -33,13 +33,13 @@ pub struct Members {
 pub enum MembersError {
     #[error("a zone has at most {MEMBERS_MAX} members, not {0}")]
     TooMany(usize),
-    #[error("nodes {0} and {1} have the same key: one of them is a copy of the other and must be set up again")]
+    #[error("devices {0} and {1} have the same key: one of them is a copy of the other and must be set up again")]
     SameKey(NodeId, NodeId),
-    #[error("the membership is for zone {got}, this node belongs to {want}")]
+    #[error("the membership is for zone {got}, this device belongs to {want}")]
     OtherZone { got: ZoneId, want: ZoneId },
-    #[error("the membership has revision {got}, this node has {have} already")]
+    #[error("the membership has revision {got}, this device has {have} already")]
     Older { got: u64, have: u64 },
-    #[error("two different memberships have revision {0}: this node's state is damaged, let it rejoin")]
+    #[error("two different memberships have revision {0}: this device's state is damaged, let it rejoin")]
     Conflict(u64),
 }
 

@@ -105,7 +105,7 @@ impl Services {
 }
 
 fn unknown(what: &str, number: u16) -> Refusal {
-    let text = format!("this node serves no {what} {number}: it may be older, or still starting");
+    let text = format!("this device serves no {what} {number}: it may be older, or still starting");
     Refusal::with(Status::UnknownKind, Retry::Later, text)
 }
 
@@ -383,7 +383,7 @@ pub(crate) async fn run_handler(handler: Arc<dyn Handler>, from: NodeId, body: V
 }
 
 pub(crate) fn failed() -> Refusal {
-    Refusal::with(Status::Failed, Retry::Operator, "the service failed on this: see the log of that node")
+    Refusal::with(Status::Failed, Retry::Operator, "the service failed on this: see the log of that device")
 }
 
 /// A task that ends when its handle is dropped.

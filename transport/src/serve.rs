@@ -153,14 +153,17 @@ fn judge(
     let refuse = |status, text| Err(Refusal::with(status, Retry::Operator, text));
     if theirs.common_version().is_none() {
         let (a, b) = (theirs.version_min, theirs.version_max);
-        let text = format!("this node speaks versions {VERSION_MIN} to {VERSION}, not {a} to {b}: upgrade the older");
+        let text = format!("this device speaks versions {VERSION_MIN} to {VERSION}, not {a} to {b}: upgrade the older");
         return refuse(Status::WrongVersion, text);
     }
     if theirs.zone != members.zone() {
-        return refuse(Status::WrongZone, format!("this node belongs to zone {}, not {}", members.zone(), theirs.zone));
+        return refuse(
+            Status::WrongZone,
+            format!("this device belongs to zone {}, not {}", members.zone(), theirs.zone),
+        );
     }
     if theirs.peer != us {
-        return refuse(Status::WrongNode, format!("this is node {us}, not {}: the address is wrong", theirs.peer));
+        return refuse(Status::WrongNode, format!("this is device {us}, not {}: the address is wrong", theirs.peer));
     }
     match core.members.admit(node, &key, theirs.incarnation, Direction::Accepted, connection) {
         Ok(admission) => {
@@ -169,10 +172,10 @@ fn judge(
             let ours = Hello { version_min, version_max, zone, node: us, peer: node, incarnation, revision };
             Ok((ours, node, admission))
         }
-        Err(NotAdmitted::NotMember) => refuse(Status::WrongNode, format!("the key shown is not that of node {node}")),
+        Err(NotAdmitted::NotMember) => refuse(Status::WrongNode, format!("the key shown is not that of device {node}")),
         Err(NotAdmitted::Stale { shown, known }) => {
             let text = format!(
-                "node {node} shows start {shown} where {known} was seen: its disk was put back; let it rejoin as new"
+                "device {node} shows start {shown} where {known} was seen: its disk was put back; let it rejoin as new"
             );
             refuse(Status::StaleIncarnation, text)
         }

@@ -29,7 +29,7 @@ pub(crate) const BULK_END: [u8; MAGIC_LEN] = *b"zwbe";
 pub enum FrameError {
     #[error("the frame starts with {got:02x?}, not with {want:?}: the peer does not speak this protocol")]
     Magic { got: [u8; 4], want: &'static str },
-    #[error("the frame has version {got}, this node speaks {VERSION_MIN} to {VERSION}: upgrade the older node")]
+    #[error("the frame has version {got}, this device speaks {VERSION_MIN} to {VERSION}: upgrade the older device")]
     Version { got: u16 },
     #[error("the {what} of {got} bytes is over the limit of {max}")]
     TooLarge { what: &'static str, got: u64, max: u64 },

@@ -43,7 +43,7 @@ fn most_gone(before: u64, c: &Counts) -> Option<String> {
     let missing = if c.unread > 0 { missing.min(c.gone) } else { missing };
     let gone = missing.saturating_sub(c.dropped.iter().filter(|d| d.why.is_some()).map(|d| d.files).sum());
     let is_most = gone > before / 2 && (before >= FILES_MIN || c.files == 0);
-    is_most.then(|| format!("most stored files are gone: {gone} of {before}. Earlier checkpoints hold them"))
+    is_most.then(|| format!("most stored files are gone: {gone} of {before}. Earlier backups hold them"))
 }
 
 #[cfg(test)]
@@ -64,7 +64,7 @@ mod tests {
         ] {
             let dropped = vec![Dropped { why: Some(Why::Excluded), files: excluded, paths: Vec::new(), more: false }];
             let said = most_gone(before, &Counts { files, gone, unread, dropped, ..Counts::default() });
-            assert_eq!(said, told.map(|n| format!("{MOST_GONE}{n}. Earlier checkpoints hold them")), "{files} left");
+            assert_eq!(said, told.map(|n| format!("{MOST_GONE}{n}. Earlier backups hold them")), "{files} left");
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::zone::errors::ZoneError;
 const CHAIN_MAX: usize = 16;
 /// The note for a source that could not be compared with its last backup.
 const NO_BASE: &str =
-    "all of it was stored again: only the owner can read its last backup, and this node has no list of those files";
+    "all of it was stored again: only the owner can read its last backup, and this device has no list of those files";
 /// The note for a source whose last catalog no release reads.
 const TOO_LONG: &str =
     "all of it was stored again: a part of its last catalog is longer than 1 GiB, and cannot be read";

@@ -100,7 +100,7 @@ pub(super) fn recount(zone: &Zone, checkpoint: CheckpointId, source: SourceId) -
     let (state, opener) = (zone.state(), zone.opener());
     let known = state.checkpoints.get(&checkpoint);
     let known = known.and_then(|c| Some((c.kind, c.tasks.iter().find(|t| t.source == source)?)));
-    let (kind, task) = known.ok_or(ZoneError::State { what: "a checkpoint that is being made" })?;
+    let (kind, task) = known.ok_or(ZoneError::State { what: "a backup that is being made" })?;
     let catalogs = zone.catalogs(&opener);
     let (then, now) = (catalogs.entries(&state.base_chain(source, kind))?, catalogs.entries(&task.layers)?);
     Ok(Difference::between(then, now).map_err(CatalogsError::from)?)

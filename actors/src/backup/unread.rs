@@ -26,7 +26,8 @@ use crate::zone::catalogs::{Catalogs, Entries};
 use crate::zone::errors::ZoneError;
 
 /// The warning for a last version that is not available.
-const NO_LIST: &str = "the last version of what could not be read may be missing: this node cannot read the file list of the earlier backup";
+const NO_LIST: &str = "the last version of what could not be read may be missing: this device cannot read the file \
+    list of the earlier backup";
 
 /// Paths of a source that could not be read.
 #[derive(Debug, Default)]

@@ -134,7 +134,7 @@ impl Room {
         let text = |t: &TargetId| {
             format!(
                 "target {} takes no files as long as some older sectors are, and lacks copies of them. zoneward backup --full \
-                 stores all in shorter ones; then forget the checkpoints before it",
+                 stores all in shorter ones; then forget the backups before it",
                 name(t)
             )
         };

@@ -41,7 +41,7 @@ pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<
     export_state(zone.state(), &mut state).map_err(crate::home::io_at("export", &zone.home.state()))?;
     if state.len() as u64 > zoneward_consensus::limits::EXPORT_LEN_MAX {
         return Err(ZoneError::Sector(
-            "the zone's state is longer than 1 GiB, so no recovery could read it: forget old checkpoints".into(),
+            "the zone's state is longer than 1 GiB, so no recovery could read it: forget old backups".into(),
         ));
     }
     let secret = zone.keys().secrets().to_json();

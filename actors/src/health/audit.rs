@@ -177,7 +177,7 @@ fn look(
 ) -> Result<Option<Found>, ZoneError> {
     let Some(target) = zone.state().targets.get(&copy.target) else { return Ok(None) };
     let Some(store) = zone.target(copy.target).cloned() else {
-        let why = "its target cannot be reached from any node".to_owned();
+        let why = "its target cannot be reached from any device".to_owned();
         return Ok((!may_be_away(target)).then_some(Found::Silent { why }));
     };
     let mut all = reads_all(zone.state(), copy, now_ms());

@@ -245,7 +245,7 @@ impl Checker<'_> {
     }
 
     fn unreadable_catalog(&mut self, seqs: &[u64], e: &ZoneError) {
-        let what = format!("the catalog of checkpoint {seqs:?} cannot be read: {}", chain(e));
+        let what = format!("the catalog of backup {seqs:?} cannot be read: {}", chain(e));
         self.find(None, None, None, what, e.is_damage());
     }
 

@@ -173,7 +173,7 @@ impl Consent<'_> {
         let file = self.notes().filter(|file| file.symlink_metadata().is_ok_and(is_own));
         let mut all = Grants::new();
         dropped(
-            "read the notes of other nodes",
+            "read the notes of other homes",
             file.map_or(Ok(None), |f| read(&f)).map(|n| all.extend(n.into_iter().flatten())),
         );
         all
@@ -184,7 +184,7 @@ impl Consent<'_> {
         let Some(file) = self.notes().filter(|_| !grants.is_empty()) else { return };
         let made = file.parent().map_or(Ok(()), |dir| fsx::create_dir_all(dir, 0o700).map_err(io_at("make", dir)));
         let written = made.and_then(|()| edit(&file, Grants::new, |all| all.extend(grants.iter().cloned())));
-        dropped("leave a note for other nodes on this machine", written);
+        dropped("leave a note for other homes on this machine", written);
     }
 
     fn all(&self) -> Result<Grants, HomeError> {

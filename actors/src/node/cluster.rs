@@ -263,7 +263,7 @@ impl Cluster {
 
     /// Waits until entry `revision` is applied here.
     pub fn applied(&self, revision: u64) -> Result<Arc<State>, CommandError> {
-        let stopped = || CommandError::Stopped("this node stops".into());
+        let stopped = || CommandError::Stopped("this device stops".into());
         let mut at = None;
         // An entry that the leader acknowledged will arrive here, unless this node is removed.
         while self.view().revision < revision {
@@ -283,8 +283,9 @@ impl Cluster {
         let wait = async {
             let mut at = None;
             while !self.view().nodes.contains_key(&node) {
-                at =
-                    Some(self.applied_beyond(at).await.ok_or_else(|| CommandError::Stopped("this node stops".into()))?);
+                at = Some(
+                    self.applied_beyond(at).await.ok_or_else(|| CommandError::Stopped("this device stops".into()))?,
+                );
             }
             Ok(self.view())
         };
@@ -372,7 +373,7 @@ impl Cluster {
                     return Ok(());
                 }
                 if consensus.view().awaits_signature(*node) {
-                    return Err(ProposeError::Members(format!("the owner did not let the node {node} in")).into());
+                    return Err(ProposeError::Members(format!("the owner did not let the device {node} in")).into());
                 }
                 consensus.add_learner(*node, MemberChange::peer(public_key)).await
             }

@@ -42,13 +42,13 @@ impl Handler for SignHandler {
             let (node, which) = (alive(&self.0)?, question::<Which>(&body, "the question for a signature")?);
             let state = node.cluster.view();
             if !keepers(&state).contains(&from) {
-                return Err(Refusal::new(Retry::Operator, "only a node that keeps the zone's data publishes heads"));
+                return Err(Refusal::new(Retry::Operator, "only a device that keeps the zone's data publishes heads"));
             }
             let head = state.head.as_ref().filter(|h| (h.n, h.payload_hash) == (which.n, which.payload_hash));
-            let head = head.ok_or_else(|| Refusal::new(Retry::Later, "this node does not know that head"))?;
+            let head = head.ok_or_else(|| Refusal::new(Retry::Later, "this device does not know that head"))?;
             let voters = node.cluster.electorate().0;
             if !is_true(&state, head, &voters) {
-                return Err(Refusal::new(Retry::Later, "that head differs from the one that this node knows"));
+                return Err(Refusal::new(Retry::Later, "that head differs from the one that this device knows"));
             }
             let Some(how) = assent(&state, node.id(), &voters, node.sleeps()) else {
                 return Err(Refusal::new(Retry::Operator, "only the owner lets these voters speak for the zone"));

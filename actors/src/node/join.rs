@@ -90,7 +90,7 @@ impl Introduction {
     /// The owner's signing key.
     pub fn owner(&self) -> Result<[u8; 32], ZoneError> {
         let bytes = STANDARD.decode(&self.owner_sign_public).ok();
-        bytes.and_then(|b| b.try_into().ok()).ok_or(ZoneError::State { what: "the introduction of this node" })
+        bytes.and_then(|b| b.try_into().ok()).ok_or(ZoneError::State { what: "the introduction of this device" })
     }
 }
 
@@ -234,7 +234,7 @@ impl Host {
         let fits =
             |c: &NodeCertificate| c.verify(&owner).is_ok() && (c.node, c.public_key) == (joiner.node, joiner.key);
         if !parsed.as_ref().is_some_and(fits) {
-            return Err(operator("the certificate that was signed is not for this node".into()));
+            return Err(operator("the certificate that was signed is not for this device".into()));
         }
         node.desk.set(&token, Waiting::Admission { node: joiner.node });
         let work = node.clone();
@@ -322,7 +322,7 @@ impl JoinHost for Host {
             let failed = |what: &str| Refusal::new(Retry::Later, format!("{what}: see this member's log"));
             let state = node.cluster.applied_node(joiner.node).await.map_err(|e| failed(&e.to_string()))?;
             let zone = state.zone.as_ref().ok_or_else(|| failed("the zone is unknown"))?;
-            let record = state.nodes.get(&joiner.node).ok_or_else(|| failed("the node is unknown"))?;
+            let record = state.nodes.get(&joiner.node).ok_or_else(|| failed("the device is unknown"))?;
             let keys = match joiner.role {
                 zoneward_transport::Role::Witness => None,
                 zoneward_transport::Role::Full => {

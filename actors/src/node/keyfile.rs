@@ -41,7 +41,7 @@ impl Handler for KeyFileHandler {
         Box::pin(async move {
             let node = alive(&self.0)?;
             if !holders(&node.cluster.view()).contains(&from) {
-                return Err(Refusal::new(Retry::Operator, "only a node that keeps the zone's data may ask for this"));
+                return Err(Refusal::new(Retry::Operator, "only a device that keeps the zone's data may ask for this"));
             }
             let home = node.parts.as_ref().map(|p| p.home.clone());
             let home = home.ok_or_else(|| Refusal::new(Retry::Never, "a witness has no keys"))?;

@@ -304,7 +304,7 @@ impl Node {
         self.cluster.runtime().block_on(async {
             tokio::select! {
                 answer = call => answer.map_err(failed),
-                () = stopped => Err(Failed::Lost("this node is stopping".into())),
+                () = stopped => Err(Failed::Lost("this device is stopping".into())),
             }
         })
     }

@@ -28,7 +28,7 @@ impl Handler for MandateHandler {
             let (node, voters) = (alive(&self.0)?, question::<BTreeSet<NodeId>>(&body, "the voters")?);
             // A witness asks when it leads and moves votes.
             if !keepers(&node.cluster.view()).contains(&from) && node.cluster.metrics().leader != Some(from) {
-                return Err(Refusal::new(Retry::Operator, "only a node that keeps the zone's data removes others"));
+                return Err(Refusal::new(Retry::Operator, "only a device that keeps the zone's data removes others"));
             }
             let given = tokio::task::spawn_blocking(move || give(&node, &voters)).await;
             let given = given.map_err(|e| Refusal::new(Retry::Later, e.to_string()))?;

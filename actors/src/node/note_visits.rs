@@ -85,7 +85,7 @@ impl Visits {
             let nth = |n| self.targets.values().filter_map(move |visited| visited.found.get(id)?.get(n));
             let mut seen = BTreeSet::<&String>::new();
             let places: Vec<String> = (0..ADDRESSES_MAX).flat_map(nth).filter(|p| seen.insert(*p)).cloned().collect();
-            log::dropped("note where a node is", node.cluster.endpoint().set_hints(*id, Origin::Note, &places));
+            log::dropped("note where a device is", node.cluster.endpoint().set_hints(*id, Origin::Note, &places));
         }
     }
 }

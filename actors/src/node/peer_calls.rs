@@ -85,7 +85,7 @@ impl Handler for Read {
 
 /// Upgrades a service's handle, or refuses the call if the node is stopping.
 pub(crate) fn alive<T>(it: &Weak<T>) -> Result<Arc<T>, Refusal> {
-    it.upgrade().ok_or_else(|| Refusal::new(Retry::Later, "this node is stopping"))
+    it.upgrade().ok_or_else(|| Refusal::new(Retry::Later, "this device is stopping"))
 }
 
 /// Parses another node's request.

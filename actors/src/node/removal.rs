@@ -85,7 +85,7 @@ impl Node {
         // The others call a node back once the owner has signed its wipe.
         let waits = self.cluster.view().awaits_signature(self.id());
         if is_sure && !waits && refusers.len() * 2 >= self.peers().len() {
-            let text = "this node was removed from the zone: the other nodes no longer accept its key";
+            let text = "this device was removed from the zone: the other devices no longer accept its key";
             error!("{text}");
             *lock(&self.refused) = Some(text.into());
         }

@@ -36,10 +36,10 @@ impl Handler for SecretHandler {
         Box::pin(async move {
             let (node, which) = (alive(&self.0)?, question::<Which>(&body, "the question for a secret")?);
             if !keepers(&node.cluster.view()).contains(&from) {
-                return Err(Refusal::new(Retry::Operator, "only a node that keeps the zone's data gets its secret"));
+                return Err(Refusal::new(Retry::Operator, "only a device that keeps the zone's data gets its secret"));
             }
             let secret = node.parts.as_ref().and_then(|p| held(&p.keys, which.epoch, which.check));
-            let secret = secret.ok_or_else(|| Refusal::new(Retry::Later, "this node does not hold that secret"))?;
+            let secret = secret.ok_or_else(|| Refusal::new(Retry::Later, "this device does not hold that secret"))?;
             Ok(ZoneSecrets::from(secret).to_json().to_vec())
         })
     }

@@ -148,7 +148,7 @@ impl History {
             let parts = held.layers.iter().flat_map(|layer| (0..self.parts.count(*layer)).map(|part| (*layer, part)));
             match parts.rev().map(|part| self.parts.prepare(part)).find(|done| !matches!(done, Ok(true))) {
                 Some(Ok(_)) => return,
-                Some(failed) => crate::log::dropped("index the newest checkpoint", failed),
+                Some(failed) => crate::log::dropped("index the newest backup", failed),
                 None => {}
             }
         }

@@ -41,11 +41,11 @@ pub enum RollbackError {
     Zone(#[from] ZoneError),
     #[error("the journal of a rollback, {path}, cannot be used: {why}")]
     Journal { path: PathBuf, why: String },
-    #[error("what the checkpoint holds could not be brought back whole")]
+    #[error("what the backup holds could not be brought back whole")]
     Incomplete(Box<RestoreReport>),
-    #[error("checkpoint {0} is no longer there")]
+    #[error("backup {0} is no longer there")]
     NoCheckpoint(u64),
-    #[error("checkpoint {0} is being made")]
+    #[error("backup {0} is being made")]
     Running(u64),
     #[error("cannot {what} {path}")]
     Move { what: &'static str, path: PathBuf, source: io::Error },

@@ -31,9 +31,9 @@ pub enum UserError {
     NoKey(String),
     #[error("the user {0} is locked")]
     Locked(String),
-    #[error("checkpoint {seq} holds nothing of the user {name}")]
+    #[error("backup {seq} holds nothing of the user {name}")]
     Nothing { name: String, seq: u64 },
-    #[error("an export to {0} was cut, and it was of another checkpoint or of other sources")]
+    #[error("an export to {0} was cut, and it was of another backup or of other sources")]
     OtherExport(String),
     #[error("the export is whole but could not be published: {0}")]
     Unpublished(String),

@@ -212,7 +212,7 @@ pub fn synthesize(
     let work: Vec<Work> = tasks.map(|t| Work::Pack { checkpoint, source: t.source }).collect();
     let done = foreground::run(zone, &work, Surveyed::new(), threads, progress, &mut |_| {});
     // If even this cannot be recorded, the next run gives the checkpoint up.
-    let done = done.inspect_err(|_| dropped("give up a checkpoint", give_up_cut(zone)))?;
+    let done = done.inspect_err(|_| dropped("give up a backup", give_up_cut(zone)))?;
     fsx::point("store-rewrite:before");
     zone.propose(Command::StoreCheckpoint { checkpoint })?;
     fsx::point("store-rewrite:after");

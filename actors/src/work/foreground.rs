@@ -270,7 +270,7 @@ fn guard_all(zone: &Zone, settled: &mut Settled) {
 pub fn lost_sectors(state: &State) -> Vec<String> {
     let text = |sector| {
         format!(
-            "sector {}: no whole copy is left, and the newest checkpoint needs it: the next zoneward backup stores \
+            "sector {}: no whole copy is left, and the newest backup needs it: the next zoneward backup stores \
              its files again if their source still has them",
             short(sector)
         )
@@ -344,6 +344,6 @@ fn describe(zone: &Zone, work: &Work) -> String {
         | Work::StoreCheckpoint { .. }
         | Work::Stage { .. }
         | Work::Audit { .. }
-        | Work::Pack { .. } => "finishing the checkpoint".into(),
+        | Work::Pack { .. } => "finishing the backup".into(),
     }
 }

@@ -41,10 +41,10 @@ pub enum ZoneError {
     Exposed(PathBuf),
     #[error("the zone's state is damaged: {what}")]
     State { what: &'static str },
-    #[error("this node's state is not the one that the owner signed: {0}")]
+    #[error("this device's state is not the one that the owner signed: {0}")]
     Forged(#[from] zoneward_consensus::roster::Forged),
     /// Nothing was done: it comes with the other nodes.
-    #[error("this node does not have the zone's secret of epoch {epoch} yet, and no node that has it answers")]
+    #[error("this device does not have the zone's secret of epoch {epoch} yet, and no device that has it answers")]
     SecretAway { epoch: u32 },
     #[error("this device's secrets are sealed to a TPM, and cannot be opened: {0}")]
     Sealed(String),
@@ -52,7 +52,7 @@ pub enum ZoneError {
     NoTpm(String),
     #[error("the zone's secret is damaged")]
     Secret(#[from] ZoneSecretError),
-    #[error("this node's identity cannot be used")]
+    #[error("this device's identity cannot be used")]
     Identity(#[from] IdentityError),
     #[error("{0}")]
     TargetUrl(String),
@@ -87,7 +87,7 @@ pub enum ZoneError {
     Hook { path: PathBuf, what: &'static str, why: String },
     #[error("no snapshot of {path} could be made: {why}")]
     Snapshot { path: PathBuf, why: String },
-    #[error("the {what} command of {path} was not allowed on this node")]
+    #[error("the {what} command of {path} was not allowed on this device")]
     NotAllowed { path: PathBuf, what: &'static str },
     #[error("nobody has allowed {path} on {device}: zoneward source allow does that there")]
     PathNotAllowed { path: PathBuf, device: String },
@@ -95,7 +95,7 @@ pub enum ZoneError {
     Pattern { path: PathBuf, source: zoneward_sectors::glob::PatternError },
     #[error("{path} is not backed up: {why}")]
     OwnSource { path: PathBuf, why: String },
-    #[error("{path} lies nowhere on this node")]
+    #[error("{path} lies nowhere on this device")]
     Unmapped { path: PathBuf },
     #[error("{path} is a source of {devices}: this device reads only its own")]
     Elsewhere { path: PathBuf, devices: String },
@@ -113,12 +113,12 @@ pub enum ZoneError {
     Cluster(#[from] ClusterError),
     #[error("{by} of {of} voters have signed head {n}: more than half are needed")]
     Unsigned { n: u64, by: usize, of: usize },
-    #[error("this node is a witness: it votes, and has no key to the zone's data")]
+    #[error("this device is a witness: it votes, and has no key to the zone's data")]
     Witness,
     #[error("a daemon serves this home: stop it first")]
     Served,
     /// Work begun under the lease no longer counts. Acknowledged work is untouched.
-    #[error("the lease on this work has ended: another node continues it")]
+    #[error("the lease on this work has ended: another device continues it")]
     LeaseEnded,
     #[error("interrupted")]
     Interrupted,
@@ -236,7 +236,7 @@ pub enum CommandError {
     #[error("the zone refuses: {text}")]
     Refused { code: RefusalCode, text: String },
     /// Nothing was done.
-    #[error("no leader was found: does a majority of the zone's nodes run? `zoneward node ls` shows them")]
+    #[error("no leader was found: does a majority of the zone's devices run? `zoneward node ls` shows them")]
     NoLeader,
     /// Too few voters answer; the text names the others. A command that was `sent` before may still take effect.
     #[error("{text}")]

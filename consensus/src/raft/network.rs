@@ -25,13 +25,13 @@ use crate::raft_types::{LogId, Peer, Types, Vote};
 /// Why a request got no answer. The other node may have acted on it in any case.
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
-    #[error("the node {0} cannot be reached: is it running, and is its address right?")]
+    #[error("the device {0} cannot be reached: is it running, and is its address right?")]
     Unreachable(NodeId, #[source] io::Error),
-    #[error("the node {0} gave no answer in time")]
+    #[error("the device {0} gave no answer in time")]
     Timeout(NodeId),
     #[error(transparent)]
     Wire(#[from] WireError),
-    #[error("the node {0} refuses: {1}")]
+    #[error("the device {0} refuses: {1}")]
     Refused(NodeId, String),
 }
 

@@ -97,7 +97,7 @@ pub enum StartError {
     Store(#[from] StoreError),
     #[error("the consensus settings contradict each other: {0}")]
     Settings(String),
-    #[error("the node stopped while it started: {0}")]
+    #[error("the daemon stopped while it started: {0}")]
     Stopped(String),
 }
 
@@ -105,7 +105,7 @@ pub enum StartError {
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
     /// Nothing was done. The leader has to be asked.
-    #[error("this node does not lead the zone; {}", whom(.leader))]
+    #[error("this device does not lead the zone; {}", whom(.leader))]
     NotLeader { leader: Option<NodeId> },
     /// The command may take effect now, later, or never.
     #[error("the zone's majority gave no answer: look whether it took effect before trying again")]
@@ -118,7 +118,7 @@ pub enum ProposeError {
     /// Nothing was done.
     #[error("the members cannot be changed in this way: {0}")]
     Members(String),
-    #[error("the node has stopped: {0}: start it again")]
+    #[error("the daemon has stopped: {0}: start it again")]
     Stopped(String),
 }
 
@@ -354,7 +354,7 @@ impl Consensus {
     pub async fn serve(&self, from: NodeId, request: &[u8]) -> Vec<u8> {
         let response = match wire::decode::<Request>(request) {
             Err(e) => Response::Refused(e.to_string()),
-            Ok(_) if !self.admits(from) => Response::Refused(format!("the node {from} does not belong to this zone")),
+            Ok(_) if !self.admits(from) => Response::Refused(format!("the device {from} does not belong to this zone")),
             Ok(request) => self.answer(from, request).await,
         };
         // No answer can grow too long. If one still cannot be encoded, an empty answer says enough.
@@ -427,7 +427,7 @@ impl Consensus {
                 Err(e) => failed(&e),
             },
             Request::Append(_) | Request::Chunk(_) | Request::Vote(_) => {
-                Response::Refused(format!("the node {from} speaks for another one"))
+                Response::Refused(format!("the device {from} speaks for another one"))
             }
             Request::Writing(vote) => {
                 self.0.contacts.writes(from);
@@ -446,7 +446,7 @@ impl Consensus {
                 self.0.contacts.called();
                 raft.trigger().elect().await.map_or_else(|e| failed(&e), |()| Response::Noted)
             }
-            Request::Lead => Response::Refused(format!("the node {from} does not lead")),
+            Request::Lead => Response::Refused(format!("the device {from} does not lead")),
             Request::ReadIndex => match self.wait(self.read_index()).await {
                 Ok(Ok(index)) => Response::ReadIndex(index),
                 Ok(Err(e)) => failed(&e),
@@ -516,7 +516,7 @@ pub(super) fn refused(e: ClientWriteError<NodeId, Peer>) -> ProposeError {
     match e {
         ClientWriteError::ForwardToLeader(_) => ProposeError::Unknown,
         ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => ProposeError::Members(
-            "another change of members is not finished yet: does a majority of the nodes answer?".into(),
+            "another change of members is not finished yet: does a majority of the devices answer?".into(),
         ),
         ClientWriteError::ChangeMembershipError(e) => ProposeError::Members(e.to_string()),
     }

@@ -86,7 +86,7 @@ pub struct Heard {
 pub enum WireError {
     #[error("a message of {0} bytes is longer than the limit of {FRAME_LEN_MAX}")]
     TooLong(usize),
-    #[error("a message cannot be understood: {0}: do both nodes run the same release?")]
+    #[error("a message cannot be understood: {0}: do both devices run the same release?")]
     Body(String),
 }
 

@@ -66,15 +66,15 @@ pub enum Forged {
     Older,
     #[error("it has other keys of the owner than the owner signed")]
     Keys,
-    #[error("it has the node {0}, which the owner did not let in, or not in that role")]
+    #[error("it has the device {0}, which the owner did not let in, or not in that role")]
     Node(NodeId),
     #[error("it has an order of the owner without the owner's signature")]
     Word,
-    #[error("it shortens the grace of forgotten checkpoints without the owner")]
+    #[error("it shortens the grace of forgotten backups without the owner")]
     Grace,
-    #[error("it gives up checkpoint {0} before its grace can be over")]
+    #[error("it gives up backup {0} before its grace can be over")]
     Checkpoint(u64),
-    #[error("it gives up data that checkpoints still need")]
+    #[error("it gives up data that backups still need")]
     Data,
     #[error("it forgets more than anybody but the owner may")]
     Limits,

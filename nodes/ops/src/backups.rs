@@ -62,7 +62,7 @@ pub fn being_made(state: &State, c: &Checkpoint) -> String {
     let devices = state.devices_in(c);
     let on =
         if state.is_parallel() && !devices.is_empty() { format!(" on {}", devices.join(", ")) } else { String::new() };
-    format!("checkpoint {} is being made{on}", c.seq)
+    format!("backup {} is being made{on}", c.seq)
 }
 
 /// The failure of a command whose daemon went away.

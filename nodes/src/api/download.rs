@@ -40,7 +40,7 @@ type Piece = Result<(Bytes, u64), Problem>;
 
 pub async fn download(api: &Data<Api>, of: &str, on: Option<&str>) -> HttpResult {
     let (name, checkpoint) = (stored_name("of", of)?, checkpoint(&api.now(), on)?.id);
-    let busy = |_| Problem::too_many(&format!("{AT_ONCE} downloads are running on this node"), 5);
+    let busy = |_| Problem::too_many(&format!("{AT_ONCE} downloads are running on this device"), 5);
     let place = Arc::new(api.downloads.0.clone().try_acquire_owned().map_err(busy)?);
     let ((to, mut pieces), attachment) = (mpsc::channel(1), attachment(&name));
     let (own, held) = (api.clone(), place.clone());
@@ -50,7 +50,7 @@ pub async fn download(api: &Data<Api>, of: &str, on: Option<&str>) -> HttpResult
         failed.map(|problem| to.blocking_send(Err(problem)));
     };
     std::thread::Builder::new().name("download".into()).spawn(feed).map_err(|e| Problem::internal(e.to_string()))?;
-    let (first, len) = pieces.recv().await.ok_or_else(|| Problem::internal("the node stops"))??;
+    let (first, len) = pieces.recv().await.ok_or_else(|| Problem::internal("the daemon stops"))??;
     let first = Some(first).filter(|first| !first.is_empty());
     let mut answer = HttpResponse::Ok();
     answer.content_type("application/octet-stream").insert_header((CONTENT_DISPOSITION, attachment));
@@ -64,7 +64,7 @@ fn read(api: &Api, checkpoint: CheckpointId, name: &[u8], to: &mpsc::Sender<Piec
     let failed = |e: ZoneError| unread(api, e);
     let zone = api.node.zone(None).map_err(failed)?;
     let entry = History::watched(&zone, Arc::default()).entry(checkpoint, name).map_err(failed)?;
-    let file = entry.ok_or_else(|| Problem::not_found("the checkpoint does not hold this path"))?;
+    let file = entry.ok_or_else(|| Problem::not_found("the backup does not hold this path"))?;
     if file.meta.kind != Kind::File {
         return Err(Problem::value("of", "only a file can be downloaded: restore a folder or a link"));
     }

@@ -162,7 +162,7 @@ impl Events {
     pub fn enter(self: &Arc<Self>, token: TokenId, view: Snapshot) -> Result<StreamSlot, Problem> {
         let mut streams = lock(&self.streams);
         if streams.of.values().sum::<usize>() >= STREAMS_MAX {
-            return Err(Problem::too_many("this node has 64 streams open", 15));
+            return Err(Problem::too_many("this device has 64 streams open", 15));
         }
         let own = streams.of.entry(token).or_default();
         if *own >= STREAMS_OF_TOKEN_MAX {

@@ -187,7 +187,7 @@ pub fn prepare(api: &Api) {
     let work = move || {
         *prepared = Some(newest);
         let done = node.zone(None).map(|zone| History::watched(&zone, Arc::default()).prepare(newest));
-        dropped("index the newest checkpoint", done);
+        dropped("index the newest backup", done);
     };
     dropped("start a thread for an index", aside(work));
 }

@@ -120,7 +120,7 @@ async fn change_checkpoint<T: Send + 'static>(
     reply::if_match(req, &seen)?;
     operate(api, Asker::Token(None), move |cx| operation(cx, id, Some(seen))).await?;
     let state = api.now();
-    let c = state.checkpoints.get(&id).ok_or_else(|| Problem::conflict("the checkpoint was deleted meanwhile"))?;
+    let c = state.checkpoints.get(&id).ok_or_else(|| Problem::conflict("the backup was deleted meanwhile"))?;
     let view = CheckpointView::of(api, &state, c, true).await?;
     reply::seen(req, state.revision, Some(&edit_check::of_checkpoint(c)), &view)
 }

@@ -114,7 +114,7 @@ pub async fn metrics(api: web::Data<Api>) -> HttpResult {
         let (api, state) = (api.clone(), state.clone());
         move || api.tally.complete(&api.home, &state)
     };
-    let completed = web::block(count).await.map_err(|_| Problem::internal("the node stops"))?;
+    let completed = web::block(count).await.map_err(|_| Problem::internal("the daemon stops"))?;
     let figures = Figures {
         completed,
         version: crate::version::RELEASE,

@@ -23,7 +23,7 @@ pub async fn change_node(
 ) -> HttpResult {
     let state =
         actions::nodes::change(&api, of_token(&api, &req), &path, Basis::IfMatch(&req), body.into_inner()).await?;
-    let n = state.nodes.get(&id(&path)?).ok_or_else(|| Problem::conflict("the node was removed meanwhile"))?;
+    let n = state.nodes.get(&id(&path)?).ok_or_else(|| Problem::conflict("the device was removed meanwhile"))?;
     let reports = api.reports().await?;
     reply::seen(&req, state.revision, Some(&edit_check::of_node(n)), &NodeView::of(&api, n, &reports))
 }

@@ -187,7 +187,7 @@ impl Problem {
     pub fn behind(min: u64) -> Self {
         Self::new(
             StatusCode::SERVICE_UNAVAILABLE,
-            Failure::new(table::NODE_BEHIND, "this node does not have that revision yet")
+            Failure::new(table::NODE_BEHIND, "this device does not have that revision yet")
                 .why(format!("revision {min} was asked for")),
         )
         .retry_after(1)
@@ -205,7 +205,7 @@ impl Problem {
     pub fn owner(why: &str, command: &str) -> Self {
         let failure = Failure::new(table::OWNER_NEEDED, "only the owner may do this")
             .why(why)
-            .help(format!("on a node: {command}; the owner's key never goes over HTTP"));
+            .help(format!("on a device: {command}; the owner's key never goes over HTTP"));
         Self::new(StatusCode::FORBIDDEN, failure)
     }
 
@@ -213,7 +213,7 @@ impl Problem {
     pub fn internal(why: impl Into<String>) -> Self {
         Self::new(
             StatusCode::INTERNAL_SERVER_ERROR,
-            Failure::new(table::API_INTERNAL, "the node could not answer").why(why),
+            Failure::new(table::API_INTERNAL, "the device could not answer").why(why),
         )
     }
 

@@ -38,7 +38,7 @@ pub async fn nodes(api: web::Data<Api>, req: HttpRequest, q: web::Query<Page>) -
 #[get("/api/v1/nodes/{id}")]
 pub async fn node(api: web::Data<Api>, req: HttpRequest, path: web::Path<String>, q: web::Query<Look>) -> HttpResult {
     let (state, reports) = (api.view(q.min_revision).await?, api.reports().await?);
-    let n = state.nodes.get(&id(&path)?).ok_or_else(|| Problem::not_found("no node has this id"))?;
+    let n = state.nodes.get(&id(&path)?).ok_or_else(|| Problem::not_found("no device has this id"))?;
     reply::seen(&req, state.revision, Some(&settings::of_node(n)), &NodeView::of(&api, n, &reports))
 }
 
@@ -121,7 +121,7 @@ pub fn find_checkpoint<'a>(state: &'a State, text: &str) -> Result<&'a Checkpoin
         (Ok(seq), _) => state.checkpoints.values().find(|c| c.seq == seq),
         _ => None,
     };
-    found.ok_or_else(|| Problem::not_found("no checkpoint has this name"))
+    found.ok_or_else(|| Problem::not_found("no backup has this name"))
 }
 
 /// Which sectors.

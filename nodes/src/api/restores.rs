@@ -147,8 +147,8 @@ fn ask_of(node: &Arc<Node>, state: &State, new: &NewRestore) -> Result<Ask, Prob
         new_folder_for: None,
     };
     let stored = if ask.paths.is_empty() { Ok(BTreeSet::new()) } else { held_paths(node, &ask) };
-    let stored = stored
-        .map_err(|_| Problem::conflict("the checkpoint's list of files cannot be read: zoneward check says why"))?;
+    let stored =
+        stored.map_err(|_| Problem::conflict("the backup's list of files cannot be read: zoneward check says why"))?;
     let mut paths = Vec::new();
     for (i, (text, escaped)) in new.paths.iter().zip(escaped).enumerate() {
         paths.extend(if escaped.iter().any(|name| stored.contains(name)) {

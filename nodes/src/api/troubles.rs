@@ -32,7 +32,7 @@ pub async fn find(api: web::Data<Api>, state: Arc<State>, reports: Reports) -> R
         let all = zoneward_ops::troubles::troubles(sight);
         Found { brief: brief(sight, &all), troubles: all, levels, outlooks: here.outlooks }
     });
-    found.await.map_err(|_| Problem::internal("the node stops"))
+    found.await.map_err(|_| Problem::internal("the daemon stops"))
 }
 
 /// Takes the place of the home out of facts.

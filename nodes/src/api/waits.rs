@@ -46,7 +46,7 @@ pub async fn of(api: &Arc<Api>, state: &State, c: &Checkpoint) -> Result<Vec<Wai
     }
     let mut waits = Waits { api, state, reports: api.reports().await?, found: Vec::new() };
     if !api.node.cluster.takes_part() {
-        waits.add("majority", None, "this node hears no majority of the zone's voters");
+        waits.add("majority", None, "this device hears no majority of the zone's voters");
     }
     unread.into_iter().for_each(|source| waits.source(c, source));
     if c.state == CheckpointState::Stored {

@@ -31,7 +31,7 @@ use crate::columns::{listed, word};
 use crate::output::Out;
 
 /// Help for a path that no checkpoint in question holds.
-pub(super) const FIND: &str = "zoneward find PATTERN looks in all checkpoints";
+pub(super) const FIND: &str = "zoneward find PATTERN looks in all backups";
 /// The hint of `find` counts this many names at most.
 const HINT_MAX: usize = 100;
 /// Times that are this close count as one date: they may come from the clocks of two devices.
@@ -107,9 +107,9 @@ pub fn checkpoints(g: &Global, out: Out, a: &CheckpointsArgs) -> Result<i32, Fai
         }
     }
     if shown.is_empty() && a.forgotten {
-        out.say("no checkpoint is forgotten");
+        out.say("no backup is forgotten");
     } else if shown.is_empty() {
-        out.say("no checkpoint yet: zoneward backup PATH makes one");
+        out.say("no backup yet: zoneward backup PATH makes one");
     }
     Ok(0)
 }

@@ -144,8 +144,8 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
     for f in &r.files {
         let (path, seqs) = (show_path(&f.path), seq(&f.checkpoints));
         finding(match f.other_copy {
-            true => format!("  holds {path} (checkpoints {seqs}; another copy holds it whole)"),
-            false => format!("  holds {path} (checkpoints {seqs}; NO other copy)"),
+            true => format!("  holds {path} (backups {seqs}; another copy holds it whole)"),
+            false => format!("  holds {path} (backups {seqs}; NO other copy)"),
         });
     }
     if r.files_count > r.files.len() as u64 {
@@ -153,11 +153,11 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
     }
     for (path, seqs) in &r.secrets {
         let seqs = seqs.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
-        finding(format!("KEYS  {} lies in checkpoints {seqs}: it holds the keys of a zone", show_path(path)));
+        finding(format!("KEYS  {} lies in backups {seqs}: it holds the keys of a zone", show_path(path)));
     }
     if !r.secrets.is_empty() {
         out.say(
-            "      newer backups and exports leave such files out; to delete these checkpoints: zoneward forget CP",
+            "      newer backups and exports leave such files out; to delete these older backups: zoneward forget CP",
         );
     }
     if r.unknown > 0 {
@@ -178,7 +178,7 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
     }
     if r.closed_catalogs > 0 {
         let n = plural(r.closed_catalogs, "catalog", "catalogs");
-        out.say(format!("left out: {n} that only the owner can read, and that this node does not keep"));
+        out.say(format!("left out: {n} that only the owner can read, and that this device does not keep"));
     }
     let read = if r.bytes_read > 0 { format!(", {} read", bytes(r.bytes_read)) } else { String::new() };
     out.say(format!(
@@ -197,9 +197,9 @@ pub(crate) fn tell(out: Out, zone: &Zone, r: &CheckReport, seconds: f64) -> i32 
     let data = |s: &SectorId| state.sectors.get(s).is_some_and(|s| !s.system);
     if !concerned.is_empty() && known && concerned.iter().all(|s| data(s) && !needed.contains(s)) {
         out.say(
-            "next: the newest checkpoint is not affected. zoneward backup rebuilds copies that are whole on another \
+            "next: the newest backup is not affected. zoneward backup rebuilds copies that are whole on another \
              target.\n      \
-             Data that older checkpoints lost stays lost; to delete them: zoneward forget CP",
+             Data that older backups lost stays lost; to delete them: zoneward forget CP",
         );
     } else if !concerned.is_empty() {
         out.say(

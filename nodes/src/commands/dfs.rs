@@ -30,7 +30,7 @@ pub fn dfs(g: &Global, out: Out, command: DfsCommand) -> Result<i32, Failure> {
             Some(format!(
                 "{} lies at {path} {}",
                 dfs_path(&name),
-                if node.is_some() { "there" } else { "on all nodes" }
+                if node.is_some() { "there" } else { "on all devices" }
             ))
         }
         DfsCommand::Unmap { name, node } => {
@@ -40,7 +40,7 @@ pub fn dfs(g: &Global, out: Out, command: DfsCommand) -> Result<i32, Failure> {
             Some(format!(
                 "{} is forgotten {}",
                 dfs_path(&name),
-                if node.is_some() { "there" } else { "on nodes that have no path of their own for it" }
+                if node.is_some() { "there" } else { "on devices that have no path of their own for it" }
             ))
         }
     };

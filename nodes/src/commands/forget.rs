@@ -81,7 +81,7 @@ pub fn forget(g: &Global, out: Out, a: &ForgetArgs) -> Result<i32, Failure> {
             out.say(format!("the owner must confirm this (--owner): {why}"));
         }
         document(false, state, room::tell(out, &zone, &ids));
-        let n = plural(ids.len() as u64, "checkpoint", "checkpoints");
+        let n = plural(ids.len() as u64, "backup", "backups");
         out.say(format!(
             "{n} would be forgotten; --apply does it. You can then undo it for {grace} (zoneward undelete)"
         ));

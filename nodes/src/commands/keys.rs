@@ -173,11 +173,11 @@ fn refuse_older_keys(out: Out, zone: &mut Zone, u: &Unlocked, keeps_words: bool)
 }
 
 fn just_changed() -> Failure {
-    Failure::new(table::KEYS_JUST_CHANGED, "the owner's keys were changed on another node just now")
-        .why("that change counts, and this node may not have it yet")
+    Failure::new(table::KEYS_JUST_CHANGED, "the owner's keys were changed on another device just now")
+        .why("that change counts, and this device may not have it yet")
         .help(
             "nothing was changed, and a kit from this run is useless. Wait some seconds, check the other \
-             node, then run it again",
+             device, then run it again",
         )
 }
 

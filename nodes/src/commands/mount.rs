@@ -177,7 +177,7 @@ fn serve(
         "schema": "zoneward.mount/1", "mounted": shown(dir), "checkpoints": all.len(),
         "names": all.iter().map(|s| String::from_utf8_lossy(&s.name)).collect::<Vec<_>>(),
     }));
-    let what = plural(all.len() as u64, "checkpoint is", "checkpoints are");
+    let what = plural(all.len() as u64, "backup is", "backups are");
     let at = dir.as_os_str().as_encoded_bytes();
     out.say(format!("{what} mounted at {}, read-only", zoneward_ops::units::show_path(at)));
     out.say(format!("Ctrl-C here ends it, or: umount {}", zoneward_ops::words::next::path(at)));

@@ -215,7 +215,7 @@ pub(crate) fn line(id: NodeId, n: &Known, me: NodeId, shown: fn(&str) -> Cow<'_,
 }
 
 pub(super) fn need_daemon(g: &Global) -> Result<Client, Failure> {
-    super::daemon_for(g, "nodes talk to each other through their daemons")
+    super::daemon_for(g, "devices talk to each other through their daemons")
 }
 
 /// The addresses that a joiner is told: the invite is open on this node alone.
@@ -254,7 +254,8 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
         to.truncate(INVITE_ADDRESSES_MAX);
     } else if status.addresses.is_empty() && to.iter().all(|a| a.ip().is_loopback()) {
         out.warn(
-            "this node has no address on a network, so no other device can use the code: connect it, or give --address",
+            "this device has no address on a network, so no other device can use the code: connect it, or give \
+             --address",
         );
     }
     let invite = Invite::new(id, zone_fingerprint(zone.owner().sign_public()), to, expires, role)
@@ -276,8 +277,8 @@ fn invite(g: &Global, out: Out, a: &InviteArgs) -> Result<i32, Failure> {
     }
     out.say(format!("on the new device: zoneward join {:.16}…", *text));
     out.say(format!(
-        "It lets one node in, within {} min. Keep this command running: it signs the new node with the owner's key. \
-         Ctrl-C cancels the invite.",
+        "It lets one device in, within {} min. Keep this command running: it signs the new device with the owner's \
+         key. Ctrl-C cancels the invite.",
         a.ttl_minutes
     ));
     let mut comparison = Comparison::new(out, a.yes);

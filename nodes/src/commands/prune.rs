@@ -67,7 +67,7 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     }
     let owner = a.owner.then(|| unlock(g, &zone)).transpose()?;
     for seq in operate(g, &mut zone, backups::give_up_for_room)? {
-        out.say(format!("checkpoint {seq} found no room, and is given up. Afterwards: zoneward backup"));
+        out.say(format!("backup {seq} found no room, and is given up. Afterwards: zoneward backup"));
     }
     let (started, lacks_room) = (Instant::now(), zone.has_workers() && seen.lacks_room(&zone));
     let made = in_rounds(g, &mut zone, a.max_waste, owner.as_ref())?;
@@ -115,7 +115,7 @@ pub fn synthetic(g: &Global, out: Out, zone: &mut Zone) -> Result<i32, Failure> 
     let checkpoint = CheckpointId::random();
     if zone.state().complete().is_empty() {
         return Err(
-            Failure::new(table::NO_SUCH_CHECKPOINT, "there is no finished checkpoint yet").help("zoneward backup PATH")
+            Failure::new(table::NO_SUCH_CHECKPOINT, "there is no finished backup yet").help("zoneward backup PATH")
         );
     }
     let started = Instant::now();
@@ -152,7 +152,7 @@ fn tell(out: Out, seen: &Outlook, max_waste: u8) {
     if seen.over > 0 {
         out.say(format!(
             "the grace is over for {}: this prune deletes the data for good",
-            plural(seen.over as u64, "forgotten checkpoint", "forgotten checkpoints")
+            plural(seen.over as u64, "forgotten backup", "forgotten backups")
         ));
     }
     if !seen.closed.is_empty() {

@@ -37,14 +37,17 @@ fn recover_quorum(g: &Global, out: Out, confirm: Option<&str>, history: History)
     let record =
         zone.state().zone.clone().ok_or_else(|| Failure::new(table::ZONE_UNFINISHED, "this home has no zone"))?;
     if others.is_empty() {
-        return Err(Failure::new(table::NO_OTHER_NODE, "this node is the zone's only one, and decides alone already")
-            .help("zoneward status says what it waits for"));
+        return Err(Failure::new(
+            table::NO_OTHER_NODE,
+            "this device is the zone's only one, and decides alone already",
+        )
+        .help("zoneward status says what it waits for"));
     }
     drop(zone);
     refuse_removed(g, out, history)?;
     if confirm != Some(record.name.as_str()) {
         return Err(Failure::new(table::LOSS_NOT_CONFIRMED,
-            format!("this gives up {} as lost for good, and goes on with this node alone", others.join(", ")),
+            format!("this gives up {} as lost for good, and goes on with this device alone", others.join(", ")),
         )
         .why(
             "if they still run somewhere, they go on as a zone of their own, and neither side knows what the other does"
@@ -85,7 +88,7 @@ fn recover_quorum(g: &Global, out: Out, confirm: Option<&str>, history: History)
     } else if !unlocked.file.has_passphrase() {
         out.warn(NO_PASSPHRASE);
     }
-    out.say(format!("the zone goes on with this node alone; {} count as broken", others.join(", ")));
+    out.say(format!("the zone goes on with this device alone; {} count as broken", others.join(", ")));
     out.say("next: zoneward up; zoneward node invite for each new device; zoneward node replace OLD NEW");
     Ok(0)
 }
@@ -149,7 +152,7 @@ fn stopped(obstacle: Obstacle, lacks_words: bool) -> Failure {
 
 fn tell(out: Out, zone: &Zone, went: &WentOn, unasked: &[String]) {
     if let Some(newest) = zone.state().complete().last().filter(|_| went.took_over) {
-        out.say(format!("this device took over the newer state from the targets, up to checkpoint {}", newest.seq));
+        out.say(format!("this device took over the newer state from the targets, up to backup {}", newest.seq));
     }
     if went.may_be_removed {
         out.warn("the others chose voters without this device since their last backup: they may have removed it");

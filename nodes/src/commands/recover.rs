@@ -46,7 +46,7 @@ use crate::passphrase;
 /// Refuses a command that writes while the zone is still being recovered.
 pub(crate) fn refuse_while_pending(dir: &Path) -> Result<(), Failure> {
     let Some(p) = pending(dir)? else { return Ok(()) };
-    let what = p.checkpoint.map_or_else(String::new, |seq| format!(" from checkpoint {seq}"));
+    let what = p.checkpoint.map_or_else(String::new, |seq| format!(" from backup {seq}"));
     Err(Failure::new(
         table::ZONE_RECOVERING,
         format!("this zone is being recovered{what}, and is read-only until that is done"),
@@ -125,7 +125,7 @@ pub(super) fn failed(e: RecoverError) -> Failure {
             Failure::new(table::NEWER_HEAD_UNSIGNED, "a target shows a newer head that the zone's voters did not sign")
                 .why(why)
                 .help(
-                    "a stolen node may have forged it, or the voters changed while most of them were lost. Compare \
+                    "a stolen device may have forged it, or the voters changed while most of them were lost. Compare \
                      the head code that you kept; name the target that you trust with --target, and add \
                      --only-this-target",
                 )
@@ -228,7 +228,7 @@ fn bring_state(g: &Global, out: Out, a: &RecoverArgs, dir: &Path) -> Result<(Own
 
 /// Each further device is let in with the owner's keys. With a passphrase, nobody types the 24 words again for that.
 fn offer_passphrase(out: Out, file: &mut OwnerKeyFile, owner: &OwnerKeys) -> Result<(), Failure> {
-    while agrees("Choose a passphrase now, so that the 24 words are not needed for each further computer? [y/N]") {
+    while agrees("Choose a passphrase now, so that the 24 words are not needed for each further device? [y/N]") {
         let chosen = match passphrase::get_new(None, "ZONEWARD_NEW_PASSPHRASE", "new passphrase") {
             Err(f) if f.is(table::PROMPT_INTERRUPTED) => return Err(f),
             chosen => chosen.map_err(|f| f.what),
@@ -314,12 +314,12 @@ pub(super) fn note(n: &Note) -> String {
             )
         }
         Note::Overruled { target, n, time_ms } => format!(
-            "target {target} shows a state ({n}, of {}) signed by nodes that no longer speak for the zone: it is \
+            "target {target} shows a state ({n}, of {}) signed by devices that no longer speak for the zone: it is \
              ignored",
             local_time(*time_ms)
         ),
         Note::Unvouched { n } => format!(
-            "head {n} is signed by a node of the zone, but nothing shows that most of its voters agreed: compare it \
+            "head {n} is signed by a device of the zone, but nothing shows that most of its voters agreed: compare it \
              with the head code that you kept"
         ),
         Note::Mandated { voters } => format!(
@@ -369,7 +369,7 @@ fn bring_files(
     if let Some(m) = missing(&zone, checkpoint.id, &selection)? {
         return Err(Failure::new(
             table::NO_SUCH_PATH,
-            format!("checkpoint {} holds no {}", checkpoint.seq, show_path(&m)),
+            format!("backup {} holds no {}", checkpoint.seq, show_path(&m)),
         )
         .help(
             "zoneward ls CP PATH and zoneward find PATTERN list the stored paths. The zone's state is here and stays: \
@@ -424,7 +424,7 @@ fn tell_rest(out: Out, zone: &Zone, dir: &Path, a: &RecoverArgs, code: i32) -> R
             out.say("next: move them there, then zoneward recover --finish");
         }
         (0, false, _) if a.only.is_empty() => out.say(
-            "an older checkpoint is back. If no target has a newer one: put the files in their places, then zoneward \
+            "an older backup is back. If no target has a newer one: put the files in their places, then zoneward \
              recover --finish",
         ),
         (0, false, _) => out.say("a part is back; for the rest, run zoneward recover again, without --only"),

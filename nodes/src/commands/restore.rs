@@ -164,7 +164,7 @@ fn restore_from(g: &Global, out: Out, zone: &Zone, a: &RestoreArgs) -> Result<i3
     }
     let total = run(g, zone, &request)?;
     if !a.include.is_empty() && total.files + total.dirs + total.others + total.failed_count == 0 {
-        let text = format!("nothing in checkpoint {} matches these patterns", spot.text);
+        let text = format!("nothing in backup {} matches these patterns", spot.text);
         return Err(Failure::new(table::NO_SUCH_PATH, text).help(patterns::HELP));
     }
     let code = tell(out, &total, to.as_deref(), started.elapsed().as_secs_f64());
@@ -219,7 +219,7 @@ pub(super) fn check_devices(out: Out, zone: &Zone, checkpoint: CheckpointId, s: 
     }
     let left = listed(choice.left.iter().map(|h| &h.name));
     if choice.taken.is_empty() {
-        return Err(Failure::new(table::DEVICE_NEEDED, "the checkpoint holds no source of this device")
+        return Err(Failure::new(table::DEVICE_NEEDED, "the backup holds no source of this device")
             .help(format!("restore with --to DIR, or name the sources to bring here: {left}")));
     }
     out.say(format!("sources of other devices are restored in place only if you name them: {left}"));
@@ -395,7 +395,7 @@ fn dry_run(zone: &Zone, out: Out, request: &RestoreRequest<'_>) -> Result<i32, F
             }));
             let line = match (kept.map(show_path), why) {
                 (Some(to), _) if word == "replaces" => format!("{path}: replaces, newer here: will be kept in {to}"),
-                (Some(to), _) => format!("{path}: {word}, not in the checkpoint: will be kept in {to}"),
+                (Some(to), _) => format!("{path}: {word}, not in the backup: will be kept in {to}"),
                 (None, Some(why)) => format!("{path}: {word}: {why}"),
                 (None, None) => format!("{path}: {word}"),
             };

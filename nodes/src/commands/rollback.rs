@@ -36,7 +36,7 @@ pub fn rollback(g: &Global, out: Out, a: &RollbackArgs) -> Result<i32, Failure> 
     match (journal, a) {
         (Some(mut j), a) if a.undo => undo(out, &mut zone, &mut j),
         (Some(mut j), a) if a.release => release(out, &mut zone, &mut j, a.apply),
-        (None, a) if a.undo || a.release => Err(nothing("there is no rollback of this node")),
+        (None, a) if a.undo || a.release => Err(nothing("there is no rollback of this device")),
         (journal, RollbackArgs { checkpoint: Some(checkpoint), apply, .. }) => {
             to_checkpoint(g, out, &mut zone, journal, checkpoint, *apply)
         }
@@ -58,8 +58,8 @@ fn nothing(what: &str) -> Failure {
 /// Refuses a second rollback, so that the replaced files of two are never mixed.
 fn refuse_second(j: &Journal) -> Failure {
     let what = match j.phase.is_under_way() {
-        true => format!("a rollback to checkpoint {} is under way", j.seq),
-        false => format!("files from a rollback to checkpoint {} are still kept", j.seq),
+        true => format!("a rollback to backup {} is under way", j.seq),
+        false => format!("files from a rollback to backup {} are still kept", j.seq),
     };
     Failure::new(table::ROLLBACK_EXISTS, what).help(how_on(j.phase))
 }
@@ -86,7 +86,7 @@ fn to_checkpoint(
         report::left(out, zone, seen.seq, &seen.left);
         return Err(Failure::new(
             table::NOTHING_TO_ROLL_BACK,
-            format!("no source goes back to checkpoint {} here", seen.seq),
+            format!("no source goes back to backup {} here", seen.seq),
         )
         .why("the lines above say why for each; nothing was changed")
         .help("zoneward rollback CP shows it again; zoneward restore CP --to DIR restores into another folder"));

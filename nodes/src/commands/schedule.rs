@@ -26,7 +26,7 @@ pub fn schedule(g: &Global, out: Out, command: ScheduleCommand) -> Result<i32, F
         ScheduleCommand::Set(a) => Some(set(g, out, &mut zone, a)?),
         ScheduleCommand::Remove { name } => {
             operate(g, &mut zone, |cx| schedules::remove(cx, &name, None))?;
-            Some(format!("schedule {name} is removed; its checkpoints stay"))
+            Some(format!("schedule {name} is removed; its backups stay"))
         }
         ScheduleCommand::Conditions(a) => {
             let conditions = conditions(zone.state().policy.conditions, &a);
@@ -44,7 +44,7 @@ pub fn schedule(g: &Global, out: Out, command: ScheduleCommand) -> Result<i32, F
                 None => SetLimits::All(Vec::new()),
             };
             operate(g, &mut zone, |cx| limits::set(cx, &request, None))?;
-            Some("limits are set; every node applies them within seconds".into())
+            Some("limits are set; every device applies them within seconds".into())
         }
     };
     if let Some(said) = said {
@@ -135,7 +135,7 @@ fn said_of_audits(a: &Audits) -> String {
 fn said_of(c: &Conditions) -> String {
     let yes = |on: bool| if on { "runs" } else { "does not begin" };
     format!(
-        "{} on battery, {} on a metered line; a node is idle while others use at most {} % of its cores and wait for \
+        "{} on battery, {} on a metered line; a device is idle while others use at most {} % of its cores and wait for \
          disks at most {} % of the time",
         yes(c.on_battery),
         yes(c.on_metered),
@@ -146,14 +146,14 @@ fn said_of(c: &Conditions) -> String {
 
 fn wait_text(wait: Wait) -> &'static str {
     match wait {
-        Wait::Running => "waits for the checkpoint that is being made",
+        Wait::Running => "waits for the backup that is being made",
         Wait::Maintenance => "waits for a rollback that is under way: zoneward status",
         Wait::Window => "waits for its window",
         Wait::Sources => "waits for a source: zoneward source add PATH",
         Wait::Nodes => {
-            "waits for a node that can read its sources, reaches a target, and is not on battery or a metered line"
+            "waits for a device that can read its sources, reaches a target, and is not on battery or a metered line"
         }
-        Wait::Idle => "waits for idle nodes",
+        Wait::Idle => "waits for idle devices",
     }
 }
 
@@ -186,7 +186,7 @@ fn lines(state: &State, stands: &BTreeMap<String, Stands>) -> Vec<String> {
         more.extend(s.time_zone.clone());
         more.extend(s.window.map(|w| listed(&format!("begins within {}", show_window(w))).into_owned()));
         if s.idle_wait_min > 0 {
-            more.push(listed(&format!("waits up to {} min for idle nodes", s.idle_wait_min)).into_owned());
+            more.push(listed(&format!("waits up to {} min for idle devices", s.idle_wait_min)).into_owned());
         }
         let paths: Vec<String> =
             s.sources.iter().filter_map(|id| state.sources.get(id)).map(|x| show_path(&state.full_name(x))).collect();

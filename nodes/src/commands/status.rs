@@ -170,7 +170,7 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
     out.push(format!(
         "{}, {}; {} in {} on {}",
         plural(state.sources.len() as u64, "source", "sources"),
-        plural(state.complete().len() as u64, "checkpoint", "checkpoints"),
+        plural(state.complete().len() as u64, "backup", "backups"),
         bytes(stored),
         plural(copies, "backup sector", "backup sectors"),
         plural(state.targets.len() as u64, "target", "targets")

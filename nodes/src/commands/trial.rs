@@ -72,7 +72,7 @@ pub fn trial(g: &Global, out: Out, a: &TryArgs) -> Result<i32, Failure> {
     let pass_file = work.join("passphrase");
     zoneward_sectors::fsx::write_durably(&pass_file, format!("{}\n", *passphrase).as_bytes(), 0o600)
         .map_err(|e| failed("the passphrase cannot be saved", e))?;
-    out.say("1. a one-node zone with its own keys, and a local target");
+    out.say("1. a zone of one device with its own keys, and a local target");
     let code = run(g, out, &mut zone, &source, &restored)?;
     out.say("");
     out.say(format!("the zone is in {}; its passphrase in {}", home.display(), pass_file.display()));

@@ -119,13 +119,14 @@ pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
             Ended::Wiped { told, left } => return wiped(out, told, &left),
             Ended::Full { api, why } => {
                 out.warn(format!(
-                    "the disk of {} is full, so this node does nothing ({why}); it goes on by itself when there is room",
+                    "the disk of {} is full, so this device does nothing ({why}); it goes on by itself when there is \
+                     room",
                     dir.display()
                 ));
                 if !disk_full::wait(&dir, api, &stop) {
                     return Ok(0);
                 }
-                out.warn("there is room again: this node starts again");
+                out.warn("there is room again: the daemon starts again");
                 place = api.map(|a| a.to_string()).or(place);
                 again = Some(Instant::now());
             }
@@ -184,11 +185,11 @@ fn run(
     }
     out.say(format!("node {name} of zone {zone} is up; other nodes reach it at {} (UDP)", node.cluster.address()));
     if node.cluster.addresses().is_empty() {
-        out.say("this device has no network yet; the node uses one as soon as it is there");
+        out.say("this device has no network yet; the daemon uses one as soon as it is there");
     }
     console::tell(&api, &daemon.console_auth, out);
     if view.nodes.len() == 1 {
-        out.say("it is the only node: zoneward node invite lets another one in");
+        out.say("it is the only device: zoneward node invite lets another one in");
     }
     drop(view);
     while !stop.load(Ordering::Relaxed) && !node.stopping() {
@@ -197,7 +198,7 @@ fn run(
             if disk_full::is_full(dir) {
                 return Ok(Ended::Full { api: api.places.local, why });
             }
-            return Err(Failure::new(table::NODE_CANNOT_TAKE_PART, "this node can no longer take part").why(why));
+            return Err(Failure::new(table::NODE_CANNOT_TAKE_PART, "this device can no longer take part").why(why));
         }
         if daemon.is_to_be_wiped() {
             drop((api, teller));
@@ -208,7 +209,7 @@ fn run(
     }
     info!("stopping");
     notify::stopping(time_to_stop(&node.cluster.view()));
-    out.say("stopping; unfinished work goes on with the next start, or on another node");
+    out.say("stopping; unfinished work goes on with the next start, or on another device");
     drop((api, teller));
     let is_alone = node.cluster.view().nodes.len() == 1;
     drop(daemon);
@@ -218,7 +219,7 @@ fn run(
 
 fn warning(Missed { option, address, why }: &Missed) -> String {
     let (code, then) = match option.as_str() {
-        "listen" => (table::CLUSTER_NOT_STARTED, "this node takes any free port"),
+        "listen" => (table::CLUSTER_NOT_STARTED, "this device takes any free port"),
         "tls" => (table::API_CANNOT_LISTEN, "other devices get no console"),
         _ => (table::API_CANNOT_LISTEN, "this device gets no console and no API"),
     };
@@ -272,21 +273,21 @@ fn join_failed(e: JoinFailed) -> Failure {
     match e {
         JoinFailed::Zone(e) => e.into(),
         JoinFailed::Join(JoinError::Refused { .. }) => {
-            Failure::new(table::JOIN_REFUSED, "the zone did not let this node in").why(why).help(
-                "get a new code: zoneward node invite on a member. Keep that command running until this node has \
+            Failure::new(table::JOIN_REFUSED, "the zone did not let this device in").why(why).help(
+                "get a new code: zoneward node invite on a member. Keep that command running until this device has \
                  joined",
             )
         }
         // The member answered, so the network is not to blame.
         JoinFailed::Join(JoinError::Broken { source: Broken::NoJoins, .. }) => {
-            Failure::new(table::JOIN_REFUSED, "the zone did not let this node in").why(why).help(
+            Failure::new(table::JOIN_REFUSED, "the zone did not let this device in").why(why).help(
                 "the code was used, has expired or was cancelled. Get a new one: zoneward node invite on a member",
             )
         }
-        JoinFailed::Join(_) => Failure::new(table::NO_MEMBER_REACHED, "no member of the zone let this node in")
+        JoinFailed::Join(_) => Failure::new(table::NO_MEMBER_REACHED, "no member of the zone let this device in")
             .why(why)
             .help("does zoneward up run on the member, and does a firewall let UDP port 7441 through? Then join again"),
-        _ => Failure::new(table::JOIN_DATA_UNUSABLE, "this node could not join")
+        _ => Failure::new(table::JOIN_DATA_UNUSABLE, "this device could not join")
             .why(why)
             .help("use the same release on both devices, then join with a new code: zoneward node invite"),
     }
@@ -345,7 +346,7 @@ pub fn join(g: &Global, out: Out, a: &JoinArgs) -> Result<i32, Failure> {
         "schema": "zoneward.join/1", "node": joined.node, "zone": joined.introduction.zone,
         "name": joined.introduction.name, "home": dir, "words": words.take(),
     }));
-    out.say(format!("this node belongs to zone {} now", joined.introduction.name));
+    out.say(format!("this device belongs to zone {} now", joined.introduction.name));
     out.say("it needs no target of its own: it can use those of the other devices through them");
     out.say(if super::service::is_set_up(&dir) { "next: zoneward backup PATH" } else { "next: zoneward up" });
     Ok(0)

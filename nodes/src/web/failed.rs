@@ -46,7 +46,7 @@ pub fn page(v: &Visit, problem: &Problem) -> Page {
     let title = title(v, problem);
     let body = html! {
         div.heading { h1 { (told(v, &title)) } (details(v, problem)) }
-        p { a.button.quiet href=(v.to("")) { (say!(v, "Go to Home", "回到首页")) } }
+        p { a.button.quiet href=(v.to("")) { (say!(v, "Go to Overview", "回到概览")) } }
     };
     Page::new(Entry::Home, title, body).status(problem.status)
 }

@@ -147,7 +147,7 @@ fn page(v: &Visit, a: &Asked, f: &FilesView) -> Page {
         (None, _) if f.backing_up => {
             html! { p { a.button.quiet href=(v.to("activity")) { (say!(v, "Follow the backup", "查看备份进度")) } } }
         }
-        (None, _) => html! { p { a.button.quiet href=(v.to("")) { (say!(v, "Go to Home", "回到首页")) } } },
+        (None, _) => html! { p { a.button.quiet href=(v.to("")) { (say!(v, "Go to Overview", "回到概览")) } } },
         (_, Some(reading)) => being_read(v, reading),
         (Some(on), None) => {
             let above = html! { (moments(v, a, f)) (closed(v, a, f, on.seq)) };

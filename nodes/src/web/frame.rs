@@ -28,7 +28,7 @@ impl Entry {
 
     fn link(self, v: &Visit) -> (&'static str, String) {
         match self {
-            Self::Home => ("", say!(v, "Home", "首页")),
+            Self::Home => ("", say!(v, "Overview", "概览")),
             Self::Files => ("files", say!(v, "Files", "文件")),
             Self::Activity => ("activity", say!(v, "Activity", "动态")),
             Self::Setup => ("setup", say!(v, "Setup", "设置")),

@@ -33,7 +33,7 @@ fn page(v: &Visit, s: &Safety) -> Page {
     let cause = s.headline.reason(&s.levels.reliability.cause, &s.levels.availability.cause);
     let reason = to_do::reason(v, cause);
     let body = html! {
-        (back(v, "", say!(v, "Home", "首页")))
+        (back(v, "", say!(v, "Overview", "概览")))
         (verdict(v, s.headline, reason, html! {}))
         section #alarms data-live {
             @if !alarms.is_empty() { h2 { (say!(v, "To do", "需要处理")) } }

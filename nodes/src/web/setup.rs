@@ -73,8 +73,8 @@ fn page(v: &Visit, setup: &Setup) -> Page {
     );
     let no_source = say!(
         v,
-        "A source is a folder that is backed up: your documents, your photos, a whole home folder.",
-        "备份源就是要备份的文件夹：您的文档、照片，或整个用户主目录。"
+        "A source is a folder that is backed up: your documents, your photos, a whole user folder.",
+        "备份源就是要备份的文件夹：您的文档、照片，或整个用户文件夹。"
     );
     let no_target = say!(
         v,

@@ -154,7 +154,7 @@ fn the_next_backup_stores_content_again_when_its_last_copy_is_lost() {
     let said = b.expect(0, &["backup"]);
     assert!(said.contains("no whole copy is left") && said.contains("stored again"), "{said}");
     assert!(said.contains("0 new, 0 changed, 0 gone"), "the files themselves are as they were: {said}");
-    assert!(b.expect(5, &["check"]).contains("the newest checkpoint is not affected"));
+    assert!(b.expect(5, &["check"]).contains("the newest backup is not affected"));
     b.expect(0, &["restore", "latest", "--to", "out", "--verify"]);
     assert_eq!(tree(&b.path("src")), tree(&b.restored("out")));
     assert!(!b.expect(0, &["backup"]).contains("no whole copy"));

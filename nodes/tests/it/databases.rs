@@ -331,7 +331,7 @@ fn a_restored_database_is_the_stored_one_and_what_was_there_is_kept_whole() {
         let log = if mode == "wal" { "app.db-wal" } else { "app.db-journal" };
         let args = ["restore", "latest", &b.path("src").display().to_string(), "--in-place"];
         let told = b.expect(0, &[&args[..], &["-n"]].concat());
-        let goes = format!("{log}: goes, not in the checkpoint: will be kept in ");
+        let goes = format!("{log}: goes, not in the backup: will be kept in ");
         assert!(told.contains(&goes) && told.contains("app.db: replaces, newer here: will be kept in "), "{told}");
         let said = b.expect(0, &args);
         assert!(said.contains(log), "{mode}: the log is not named: {said}");

@@ -80,7 +80,7 @@ fn a_changed_byte_is_named_and_never_restored() {
     let status = b.status();
     assert!(status["reliability"]["reason"].as_str().unwrap().contains("the same disk"), "{status}");
     let also = status["reliability"]["also"].as_array().unwrap();
-    assert!(also.iter().any(|f| f["reason"].as_str().unwrap().contains("older checkpoints")), "{status}");
+    assert!(also.iter().any(|f| f["reason"].as_str().unwrap().contains("older backups")), "{status}");
     b.expect(0, &["restore", "latest", "--to", "whole"]);
     assert_eq!(tree(&b.path("src")), tree(&b.restored("whole")));
 }

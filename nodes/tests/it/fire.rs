@@ -59,7 +59,7 @@ fn the_paper_alone_brings_two_computers_back() {
     person.type_secret("24 words", &rows[0]);
     person.type_secret("from number 5", &rows[1..].join("\n"));
     assert_eq!(person.between("as on the recovery kit: ", "\r"), fingerprint);
-    person.between("Which computer", ":");
+    person.between("Which device", ":");
     person.type_line(&nas);
     person.between("Choose a passphrase", "[y/N]");
     person.type_line("y");

@@ -182,7 +182,7 @@ fn the_owner_is_asked_where_much_would_go_and_the_newest_stays() {
     assert_eq!(listed(&b, &[]), [1, 2, 3]);
     b.expect(0, &["forget", "1", "2", "--apply", "--owner"]);
     assert_eq!(listed(&b, &[]), [3]);
-    assert!(b.expect(4, &["forget", "1", "--apply"]).contains("checkpoint 1 is forgotten already"));
+    assert!(b.expect(4, &["forget", "1", "--apply"]).contains("backup 1 is forgotten already"));
     b.expect(0, &["undelete", "1", "2"]);
     assert_eq!(listed(&b, &[]), [1, 2, 3]);
 }

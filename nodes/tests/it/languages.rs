@@ -58,7 +58,7 @@ fn a_zone_is_made_backed_up_restored_and_recovered_in_chinese() {
     chinese(&b, 0, "init --target target --name home");
     chinese(&b, 0, "status");
     chinese(&b, 0, "backup src --dry-run --exclude *.tmp");
-    assert!(chinese(&b, 0, "backup src").contains("检查点 1"));
+    assert!(chinese(&b, 0, "backup src").contains("备份 1"));
     chinese(&b, 0, "backup --synthetic");
     chinese(&b, 0, "backup --stop");
     chinese(&b, 0, "status");

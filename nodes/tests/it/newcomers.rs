@@ -55,7 +55,7 @@ fn a_used_code_names_its_node_and_the_time_to_the_newcomer_and_in_the_log() {
     let refused = z.run(2, &["--json", "join", &code]);
     assert_eq!(refused.status.code(), Some(13), "{}", text(&refused));
     let why = last_json(&refused)["why"].as_str().unwrap().to_owned();
-    let time = why.split_once("used by node attic at ").unwrap().1.split_once(": ").unwrap().0;
+    let time = why.split_once("used by device attic at ").unwrap().1.split_once(": ").unwrap().0;
     let second = time.parse::<jiff::Timestamp>().unwrap().as_second();
     assert!((before..=jiff::Timestamp::now().as_second()).contains(&second), "{why}");
     let is_event = |line: &str| line.contains("a node was not let in") && line.contains(&format!("attic at {time}"));

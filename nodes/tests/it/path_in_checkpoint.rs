@@ -72,7 +72,7 @@ fn ls_cat_and_diff_take_a_path_after_the_checkpoint() {
         (1, "ls 1:30", "1:30"),
         (1, "ls 2026-12-18T01:15:00:/src", "2026-12-18T01:15:00"),
         (1, "ls src/docs", "latest:src/docs"),
-        (1, "diff 1:src/a 2:src/none", "checkpoint 2 holds no"),
+        (1, "diff 1:src/a 2:src/none", "backup 2 holds no"),
         (4, "restore 1:src --to .", "whoever holds the target"),
         (2, "ls 1:", "no path follows"),
         (2, "cat 1", "needs the path"),

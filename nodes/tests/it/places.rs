@@ -107,6 +107,6 @@ fn a_folder_of_this_device_that_is_declared_elsewhere_gets_the_same_warning_from
     b.init();
     for line in ["target add second --domain office", "target set first --domain office"] {
         let said = b.expect(0, &line.split(' ').collect::<Vec<_>>());
-        assert!(said.contains("counts as elsewhere only because of its domain"), "{said}");
+        assert!(said.contains("counts as elsewhere only because of the place it was given"), "{said}");
     }
 }

@@ -404,8 +404,8 @@ fn a_target_that_lacks_copies_of_the_newest_checkpoint_points_to_an_older_one() 
     let hint = "is whole there: run zoneward recover with --checkpoint 1";
     assert!(o.recover(0, &["--target", "one", "--list"]).contains(hint));
     let all = o.recover(5, &["--target", "one", "--to", "out"]);
-    assert!(all.contains("checkpoint 2 lacks 1 sector") && all.contains(hint), "{all}");
-    assert!(o.recover(0, &["--checkpoint", "1", "--to", "older"]).contains("an older checkpoint is back"));
+    assert!(all.contains("backup 2 lacks 1 sector") && all.contains(hint), "{all}");
+    assert!(o.recover(0, &["--checkpoint", "1", "--to", "older"]).contains("an older backup is back"));
     assert_eq!(fs::read(o.below("older", "src").join("a")).unwrap(), b"first");
 }
 

@@ -88,7 +88,7 @@ fn a_tag_of_the_rules_and_undelete_bring_a_checkpoint_back_for_good() {
     assert_eq!(kept(&b), [1, 6]);
 
     let said = b.expect(0, &["-q", "forget", "--keep-tag", "KEEP", "--keep-tag", "tax"]);
-    for warning in ["KEEP does not keep the tag", "no checkpoint has the tag tax", "checkpoint 1, whose tag keep"] {
+    for warning in ["KEEP does not keep the tag", "no backup has the tag tax", "backup 1, whose tag keep"] {
         assert!(said.contains(warning), "{said}");
     }
 }
@@ -122,7 +122,7 @@ fn schedules_limits_and_sources_name_what_a_change_drops() {
 fn status_asks_for_a_prune_until_it_is_made() {
     let b = with_nights(5);
     let said = b.expect(0, &["status"]);
-    assert!(said.contains("every checkpoint is kept") && said.contains("is full after about"), "{said}");
+    assert!(said.contains("every backup is kept") && said.contains("is full after about"), "{said}");
     b.expect(0, &["forget", "1", "--apply"]);
     assert_eq!(trouble(&b, "prune-due"), None, "nothing is dead within the grace");
     b.expect(0, &["forget", "--keep-last", "2", "--apply", "--now"]);
@@ -173,7 +173,7 @@ fn rules_that_wait_say_so_and_with_auto_they_keep_the_checked_one_and_go_on() {
     b.expect(0, &["check"]);
     b.expect(0, &["retention", "set", "--keep-last", "1"]);
     let said = night(&b, 2, &["-q"]);
-    assert!(said.contains("rules cannot forget 1 checkpoint") && said.contains("zoneward check"), "{said}");
+    assert!(said.contains("rules cannot forget 1 backup") && said.contains("zoneward check"), "{said}");
     mend(&b, "rules-wait");
     b.expect(0, &["retention", "set", "--prune", "auto"]);
     for n in 3..=5 {

@@ -84,7 +84,7 @@ fn a_rollback_and_its_undo_each_give_the_exact_tree() {
     assert_eq!(fs::read(src.join(FOLDER).join("old/a/one")).unwrap(), b"locked by a stranger");
     assert_eq!(phase(&b).as_deref(), Some("swapped"));
     let status = b.expect(0, &["status"]);
-    assert!(status.contains("rollback to checkpoint 1 is done; the replaced files are kept"), "{status}");
+    assert!(status.contains("rollback to backup 1 is done; the replaced files are kept"), "{status}");
 
     // Kept files are not backed up, and not mixed with those of another rollback.
     b.expect(0, &["backup"]);
@@ -243,7 +243,7 @@ fn files_and_folders_that_are_gone_come_back_too() {
     fs::create_dir(b.path("etc/one")).unwrap();
     fs::write(b.path("etc/one/odd"), "a folder where a file was").unwrap();
     let told = b.expect(0, &["rollback", "1", "--apply"]);
-    assert!(told.contains("later stays as it is: checkpoint 1 does not hold it"), "{told}");
+    assert!(told.contains("later stays as it is: backup 1 does not hold it"), "{told}");
     assert!((live_tree(&b.path("src")), live_tree(&b.path("etc"))[1..].to_vec()) == was);
     assert_eq!(fs::read(b.path("later/file")).unwrap(), b"later");
     b.expect(0, &["rollback", "--undo"]);

@@ -99,7 +99,7 @@ fn a_member_changes_no_device_and_no_key_without_the_owner() {
         until("the witness knows the token and the zone", || Some(post()).filter(|a| ![401, 503].contains(&a.0)));
     assert!(status == 409 && body.contains("ZW-2065") && body.contains("ask another device"), "{status}: {body}");
     let add = refusal(&zone, 1, "/local/members", &MemberChange::Add { node, public_key });
-    assert!(add.contains("the owner did not let the node"));
+    assert!(add.contains("the owner did not let the device"));
 
     zone.ok(1, &["key", "rotate"]);
     let file = |i| fs::read(zone.home(i).join("owner-key.json")).unwrap();
@@ -129,7 +129,7 @@ fn a_witness_that_asks_gets_no_secret_and_no_key_file() {
     stop(&mut zone, 2);
     for kind in [kind::SECRET, kind::OWNER_KEY] {
         let refused = until("the first device answers", || ask(&zone, 2, kind).err().filter(|e| e.contains("Refus")));
-        assert!(refused.contains("only a node that keeps the zone's data"), "{refused}");
+        assert!(refused.contains("only a device that keeps the zone's data"), "{refused}");
     }
     stop(&mut zone, 1);
     let file = until("a member gets the file", || ask(&zone, 1, kind::OWNER_KEY).ok());
@@ -337,7 +337,7 @@ fn a_wipe_without_the_passphrase_cuts_off_at_once_and_happens_after_the_next_sig
     assert!(zone.ok(0, &["status"]).contains("the wipe of second waits"));
     let second = state(&zone, 0).nodes.remove(&id_of(&zone, "second")).unwrap();
     let back = MemberChange::Add { node: second.id, public_key: second.public_key };
-    assert!(refusal(&zone, 0, "/local/members", &back).contains("the owner did not let the node"));
+    assert!(refusal(&zone, 0, "/local/members", &back).contains("the owner did not let the device"));
     until("the zone has a new secret", || (state(&zone, 0).zone.unwrap().secret_epoch == 2).then_some(()));
     let wipe = ["node", "wipe", "second", "--confirm", "second"];
     assert!(without_passphrase(&zone, &wipe).contains("not wiped yet"), "twice is as good as once");

@@ -267,7 +267,7 @@ fn a_catalog_that_is_out_of_reach_is_not_damaged() {
     fs::rename(h.zone.path("target"), h.zone.path("away")).unwrap();
     fs::remove_dir_all(h.zone.home(LAPTOP).join("catalogs")).unwrap();
     let said = h.expect(7, LAPTOP, "check");
-    assert!(said.contains("the catalog of checkpoint [1, 2]") && !said.contains("DAMAGED"), "{said}");
+    assert!(said.contains("the catalog of backup [1, 2]") && !said.contains("DAMAGED"), "{said}");
 }
 
 fn rescue(h: &House) {

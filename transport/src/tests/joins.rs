@@ -75,7 +75,7 @@ async fn an_invite_lets_one_node_in_and_no_second() {
     assert_eq!(within(join(&invite, id(8), joiner(8), drop)).await.unwrap().payload, joined.payload);
     node.now.store(2000, Ordering::SeqCst);
     let late = within(join(&invite, id(9), joiner(9), drop)).await.unwrap_err();
-    assert!(late.to_string().contains("used by node eight at noon"), "{late}");
+    assert!(late.to_string().contains("used by device eight at noon"), "{late}");
     assert_eq!(status(&invite, 8).await, Status::InviteExpired);
     assert_eq!(status(&Invite { role: Role::Witness, ..invite }, 9).await, Status::InviteProof);
 }

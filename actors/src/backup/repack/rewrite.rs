@@ -48,7 +48,7 @@ pub(crate) fn or_give_up(
         Err(e @ (ZoneError::Interrupted | ZoneError::Command(_))) => Err(e),
         Err(e) => {
             // The first failure says more than this one would.
-            crate::log::dropped("give up a checkpoint", zone.propose(Command::AbandonCheckpoint { checkpoint }));
+            crate::log::dropped("give up a backup", zone.propose(Command::AbandonCheckpoint { checkpoint }));
             Err(e)
         }
     }
@@ -71,8 +71,7 @@ fn rewrite(
     progress: &Arc<Progress>,
 ) -> Result<Rewritten, ZoneError> {
     let known = zone.state().checkpoints.get(&checkpoint);
-    let wish: Rewrite =
-        known.and_then(|c| c.rewrite.clone()).ok_or(ZoneError::State { what: "a synthetic checkpoint" })?;
+    let wish: Rewrite = known.and_then(|c| c.rewrite.clone()).ok_or(ZoneError::State { what: "a synthetic backup" })?;
     let reading = Reading::of(zone);
     let mut out = Rewritten::default();
     let (runs, leave) = match wish.max_waste {

@@ -62,7 +62,7 @@ impl Handler for Propose {
             let mut entry: Entry =
                 serde_json::from_slice(&body).map_err(|e| never(format!("the command cannot be read: {e}")))?;
             if entry.node != from {
-                return Err(never(format!("a command of node {} came from node {from}", entry.node)));
+                return Err(never(format!("a command of device {} came from device {from}", entry.node)));
             }
             // Its clock may be wrong, or its release too old to ask for others.
             entry.time_ms = parts.stamp();
@@ -133,7 +133,7 @@ impl Handler for Announce {
             let address = String::from_utf8(body).ok().filter(|a| is_address(a));
             let address = address.ok_or_else(|| Refusal::new(Retry::Never, "this is not an address: use host:port"))?;
             let known = parts.consensus.known().remove(&from);
-            let peer = known.ok_or_else(|| Refusal::new(Retry::Later, "this node does not know you yet"))?;
+            let peer = known.ok_or_else(|| Refusal::new(Retry::Later, "this device does not know you yet"))?;
             if peer.address != address {
                 // Its vote may be needed before the zone can agree on anything, this address too.
                 let now = Peer { address: address.clone(), ..peer.clone() };
@@ -170,7 +170,7 @@ pub(super) async fn announce(parts: Weak<Parts>) {
                 Some(id) if id == p.me => {
                     let peer = Peer { address: p.position.address(), public_key: p.key.clone() };
                     // Whatever keeps it from being done now, it is tried again.
-                    crate::log::dropped("tell where this node is", p.consensus.set_peer(p.me, peer).await);
+                    crate::log::dropped("tell where this device is", p.consensus.set_peer(p.me, peer).await);
                 }
                 _ if mine.public_key != p.key => {}
                 _ => {

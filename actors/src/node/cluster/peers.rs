@@ -81,7 +81,7 @@ fn hint(endpoint: &Endpoint, origin: Origin, id: NodeId, peer: &Peer) {
     if !peer.address.is_empty() {
         // It fails only for a node that was removed meanwhile.
         crate::log::dropped(
-            "note where a node is",
+            "note where a device is",
             endpoint.set_hints(id, origin, std::slice::from_ref(&peer.address)),
         );
     }

@@ -207,7 +207,7 @@ impl Search {
         match &mut self.nearby {
             Some((nearby, announced)) if *announced == addresses => {
                 for (id, places) in nearby.answers(&self.others) {
-                    log::dropped("note where a node is", p.endpoint.set_hints(id, Origin::Nearby, &places));
+                    log::dropped("note where a device is", p.endpoint.set_hints(id, Origin::Nearby, &places));
                 }
                 if ask {
                     nearby.ask_again()?;

@@ -34,7 +34,7 @@ pub(super) fn stage(zone: &mut Zone, node: &Arc<Node>, sector: SectorId, running
         let readers = &state.targets.get(&c.target)?.reached_by;
         Some((c.clone(), readers.iter().copied().find(|id| *id != node.id())?))
     });
-    let (copy, from) = found.ok_or_else(|| ZoneError::Sector(format!("no node can read sector {sector}")))?;
+    let (copy, from) = found.ok_or_else(|| ZoneError::Sector(format!("no device can read sector {sector}")))?;
     let name = state.nodes.get(&from).map_or_else(|| from.to_string(), |n| n.name.clone());
     running.say(format!("sector {:.8} from {name}", sector.to_string()));
     running.total.store(copy.stored_len, Ordering::Relaxed);

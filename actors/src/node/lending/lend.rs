@@ -73,7 +73,7 @@ impl Handler for LendHandler {
 fn answer(node: &Node, from: NodeId, body: &[u8]) -> Result<Vec<u8>, Refusal> {
     let ((purpose, id, call), view) = (Purpose::parse(body)?, node.cluster.view());
     if !super::sharers(&view).contains(&from) {
-        return Err(Refusal::new(Retry::Operator, "a witness or a node that is marked as faulty gets no target"));
+        return Err(Refusal::new(Retry::Operator, "a witness or a device that is marked as faulty gets no target"));
     }
     let target = match purpose {
         Purpose::Call => return node.lend(from, id, call),

@@ -29,13 +29,13 @@ pub enum Refused {
     InTarget(String),
     #[error("the restored files would lie in a source, or over one")]
     InSource,
-    #[error("no complete checkpoint has this id")]
+    #[error("no complete backup has this id")]
     NoCheckpoint,
-    #[error("a path lies in no source of the checkpoint")]
+    #[error("a path lies in no source of the backup")]
     NotHeld,
     #[error("the folder must be new, and this name is taken")]
     NotNew,
-    #[error("this node may not make a folder in {0}")]
+    #[error("this device may not make a folder in {0}")]
     NotWritable(String),
     #[error("{0} is there already, and is not a folder")]
     NotFolder(String),

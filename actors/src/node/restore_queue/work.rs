@@ -72,7 +72,9 @@ pub(crate) fn run(node: &Arc<Node>) -> Result<bool, ZoneError> {
 /// The reason why a restore must not begin.
 fn obstacle(node: &Node, job: &Job) -> Option<String> {
     if job.crashes >= CRASHES_MAX {
-        return Some(format!("the node crashed {CRASHES_MAX} times during this restore: read its log, then ask again"));
+        return Some(format!(
+            "the daemon crashed {CRASHES_MAX} times during this restore: read its log, then ask again"
+        ));
     }
     missing_disk(job).or_else(|| admit::check(node, &job.ask).err().map(|e| e.to_string()))
 }
@@ -105,7 +107,7 @@ fn run_and_record(node: &Arc<Node>, job: &Job, folder: Option<&NewFolder>, runni
     let met = total.files + total.dirs + total.others + total.kept + total.stayed + total.failed_count;
     let (stage, why) = match &done {
         Ok(()) if met == 0 && !job.ask.paths.is_empty() => {
-            (Stage::Failed, Some("the checkpoint holds none of these paths".into()))
+            (Stage::Failed, Some("the backup holds none of these paths".into()))
         }
         Ok(()) if total.failed_count == 0 => (Stage::Done, None),
         // A node that stops also loses its links, so any failure may come from that.

@@ -21,7 +21,7 @@ const BUFFER: usize = 1 << 20;
 pub enum BuildError {
     #[error(transparent)]
     Catalog(#[from] CatalogError),
-    #[error("the index of the checkpoint cannot be written in the home's folder catalogs")]
+    #[error("the index of the backup cannot be written in the home's folder catalogs")]
     Io(#[from] io::Error),
 }
 

@@ -49,7 +49,7 @@ pub struct Stretch {
 }
 
 fn damaged() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "the index of a mounted checkpoint is damaged")
+    io::Error::new(io::ErrorKind::InvalidData, "the index of a mounted backup is damaged")
 }
 
 /// Takes numbers off the front of a record.

@@ -112,7 +112,7 @@ pub fn outlook(zone: &Zone, checkpoint: CheckpointId) -> Result<Outlook, Rollbac
                     }
                     Err(why) => LeftWhy::Here(why.clone()),
                 },
-                None => LeftWhy::Here("it lies nowhere on this node".into()),
+                None => LeftWhy::Here("it lies nowhere on this device".into()),
             },
         };
         out.left.push(Left { source: source.id, path: source.path.clone(), why });
@@ -228,10 +228,10 @@ fn look(
         return Ok(Err("it is write-only, and only the owner's key reads it: add --with-owner-key".into()));
     }
     let Some(mut root) = root_of(c)? else {
-        return Ok(Err("the checkpoint holds nothing of it".into()));
+        return Ok(Err("the backup holds nothing of it".into()));
     };
     if c.places.is_foreign(c.source.id)? && !WithoutRights::default().pass(b"", &mut root) {
-        return Ok(Err("it is a device file that another node stored".into()));
+        return Ok(Err("it is a special file, as in /dev, that another device stored".into()));
     }
     let swap = match swap_of(zone, seq, c, &root, inner) {
         Ok(swap) => swap,
@@ -262,7 +262,7 @@ fn notes(source: &Source, swap: &Swap, task: Option<&Task>) -> Vec<String> {
         notes.push("excluded files in its subfolders are moved aside with the rest: --undo brings them back".into());
     }
     if let Some(unread) = task.map(|t| t.stats.unread).filter(|n| *n > 0) {
-        notes.push(format!("the checkpoint lacks {unread} of its paths: they could not be read then"));
+        notes.push(format!("the backup lacks {unread} of its paths: they could not be read then"));
     }
     notes
 }

@@ -50,7 +50,7 @@ pub fn offer(state: &State) -> Result<Offer, UserError> {
         return Err(no("it is a zone, not one user's part of one: zoneward recover brings a zone back"));
     };
     let complete = state.complete();
-    let newest: &Checkpoint = complete.last().ok_or(no("it holds no checkpoint"))?;
+    let newest: &Checkpoint = complete.last().ok_or(no("it holds no backup"))?;
     let mut sources = Vec::new();
     for t in newest.tasks.iter().filter(|t| !t.layers.is_empty()) {
         let source = state.source_ever(t.source).ok_or(no("it holds data of an unknown source"))?;

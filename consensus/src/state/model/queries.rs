@@ -23,11 +23,11 @@ pub fn default_copies(priority: i32) -> u8 {
 /// Why no checkpoint could be found for a typed text.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum NoSuchCheckpoint {
-    #[error("there is no finished checkpoint yet")]
+    #[error("there is no finished backup yet")]
     None,
-    #[error("no checkpoint is called {0:?}")]
+    #[error("no backup is called {0:?}")]
     Unknown(String),
-    #[error("{0:?} matches several checkpoints: give more of its id")]
+    #[error("{0:?} matches several backups: give more of its id")]
     Ambiguous(String),
 }
 

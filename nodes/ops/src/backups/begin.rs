@@ -120,7 +120,7 @@ fn fresh_reports(cx: &Context) -> Result<Reports, Failure> {
 }
 
 fn busy(c: &Checkpoint) -> Failure {
-    let what = format!("checkpoint {} is being made", c.seq);
+    let what = format!("backup {} is being made", c.seq);
     Failure::new(table::CONFLICT, &what).conflict(what)
 }
 

@@ -67,7 +67,7 @@ pub fn wait_for(cx: &Context, mut watch: BackupWatch, checkpoint: CheckpointId) 
     let state = cx.state();
     waits.extend(lost_sectors(&state));
     match state.checkpoints.get(&checkpoint).map(|c| c.state) {
-        None => Err(Failure::new(table::CHECKPOINT_GIVEN_UP, "the checkpoint is gone")),
+        None => Err(Failure::new(table::CHECKPOINT_GIVEN_UP, "the backup is gone")),
         Some(CheckpointState::Abandoned) => Err(given_up()),
         Some(_) => Ok(waits),
     }
@@ -109,9 +109,9 @@ pub fn make_way(cx: &Context, watch: impl FnOnce() -> Result<BackupWatch, Failur
 }
 
 pub(super) fn stuck(seq: u64, left: &[String]) -> Failure {
-    Failure::new(table::CHECKPOINT_STUCK, format!("checkpoint {seq} comes first, and waits"))
+    Failure::new(table::CHECKPOINT_STUCK, format!("backup {seq} comes first, and waits"))
         .why(left.join("; "))
-        .help("this backup has not begun: fix the reason why that checkpoint waits, then run the backup again")
+        .help("this backup has not begun: fix the reason why the earlier one waits, then run this one again")
 }
 
 pub(super) fn begins_after(state: &State, c: &Checkpoint) -> String {
@@ -119,5 +119,5 @@ pub(super) fn begins_after(state: &State, c: &Checkpoint) -> String {
 }
 
 pub(super) fn given_up() -> Failure {
-    Failure::new(table::CHECKPOINT_GIVEN_UP, "the checkpoint was given up meanwhile")
+    Failure::new(table::CHECKPOINT_GIVEN_UP, "the backup was given up meanwhile")
 }

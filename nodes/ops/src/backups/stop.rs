@@ -37,7 +37,7 @@ pub fn stop(cx: &Context, which: Stop) -> Result<Outcome<Vec<(CheckpointId, u64)
     }
     match which {
         Stop::Checkpoint { seq, .. } if stopped.is_empty() => {
-            let what = format!("checkpoint {seq} is no longer being made");
+            let what = format!("backup {seq} is no longer being made");
             Err(Failure::new(table::CONFLICT, &what).conflict(what))
         }
         _ => Ok(Outcome::new(stopped)),

@@ -48,7 +48,8 @@ impl Waiting {
         let (name, said) = (&self.name, self.how.text(&self.name));
         if let Some(seq) = self.behind.filter(|_| self.how != How::Nobody) {
             return format!(
-                "{said}: its checkpoint {seq} is unfinished, so this request is not remembered. Repeat it after that one ends"
+                "{said}: its backup {seq} is unfinished, so this request is not remembered. Repeat it after that one \
+                 ends"
             );
         }
         match self.how {

@@ -318,10 +318,10 @@ fn left(state: &State, checkpoint: CheckpointId, status: &Status) -> Vec<String>
         all.extend(packer.last_error.iter().map(|why| format!("this device tries again soon: {why}")));
     }
     if c.state == CheckpointState::Running && all.is_empty() {
-        all.push("the checkpoint is about to be closed".into());
+        all.push("the backup is about to be closed".into());
     }
     if c.state == CheckpointState::Stored {
-        all.push("the checkpoint's system data is not published yet".into());
+        all.push("the backup's system data is not published yet".into());
     }
     all
 }

@@ -91,9 +91,10 @@ impl Handler for Books {
     fn handle(&self, from: NodeId, body: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
         let later = |text: &str| Refusal::new(Retry::Later, text);
         Box::pin(async move {
-            let (node, desk) = self.0.upgrade().zip(self.1.upgrade()).ok_or_else(|| later("this node is stopping"))?;
+            let (node, desk) =
+                self.0.upgrade().zip(self.1.upgrade()).ok_or_else(|| later("this device is stopping"))?;
             let shelf = shelf(&node).filter(|_| keepers(&node.cluster.view()).contains(&from));
-            let shelf = shelf.ok_or_else(|| later("only nodes that keep the zone's data know its channels"))?;
+            let shelf = shelf.ok_or_else(|| later("only devices that keep the zone's data know its channels"))?;
             let theirs = serde_json::from_slice(&body).map_err(|_| later("the list of channels cannot be read"))?;
             // This comes before the book is read. So a node that is no longer sending shows what it sent.
             let (ready, sending) = (desk.ready.load(Ordering::SeqCst), desk.sending.load(Ordering::SeqCst));

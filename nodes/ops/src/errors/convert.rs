@@ -46,8 +46,9 @@ impl From<&HomeError> for Failure {
             HomeError::OnlySeen(_) => {
                 Failure::new(table::HOME_BUSY, e.to_string()).help("run it again when the home is free")
             }
-            HomeError::Wiping(_) => Failure::new(table::HOME_BEING_WIPED, e.to_string())
-                .help("zoneward up finishes it; then the folder can be removed, or used to join a zone as a new node"),
+            HomeError::Wiping(_) => Failure::new(table::HOME_BEING_WIPED, e.to_string()).help(
+                "zoneward up finishes it; then the folder can be removed, or used to join a zone as a new device",
+            ),
             HomeError::NoModes(_) => Failure::new(table::SECRET_EXPOSED, e.to_string())
                 .help("give a --home on a disk of this computer; a stick with FAT can hold a target"),
             HomeError::Io { path, source, .. } => Failure::new(table::HOME_IO, chain(e)).help(mend(path, source)),
@@ -94,7 +95,7 @@ impl From<&ZoneError> for Failure {
                 Failure::new(table::HOME_BUSY, text).help("wait until the other process is done")
             }
             ZoneError::Store(StoreError::Clustered(_)) => Failure::new(table::DAEMON_NEEDED, text)
-                .help("its nodes decide together: start zoneward up, then run this command again"),
+                .help("its devices decide together: start zoneward up, then run this command again"),
             ZoneError::Store(StoreError::Refused(Refusal::Maintenance)) => in_maintenance(text),
             ZoneError::Store(StoreError::Refused(_)) => refused(text),
             ZoneError::Store(StoreError::Damaged(_)) => Failure::new(table::STATE_DAMAGED, text).help(ANEW),
@@ -103,7 +104,8 @@ impl From<&ZoneError> for Failure {
             }
             ZoneError::Store(_) => Failure::new(table::STATE_IO, text),
             ZoneError::Witness => {
-                Failure::new(table::NODE_IS_WITNESS, text).help("ask another node: zoneward node ls there shows them all")
+                Failure::new(table::NODE_IS_WITNESS, text).help("ask another device: zoneward node ls there shows \
+                    them all")
             }
             ZoneError::Forged(_) => Failure::new(table::STATE_FORGED, text)
                 .help("the device that sent it cannot be trusted: switch it off, then join again with an empty home"),
@@ -113,7 +115,7 @@ impl From<&ZoneError> for Failure {
             ZoneError::Cluster(_) => Failure::new(table::CLUSTER_NOT_STARTED, text)
                 .help("is another program listening there? zoneward up --listen ADDR"),
             ZoneError::SecretAway { .. } => Failure::new(table::NEWEST_SECRET_MISSING, text)
-                .help("start another node of the zone: zoneward node ls shows who answers. Nothing was changed"),
+                .help("start another device of the zone: zoneward node ls shows who answers. Nothing was changed"),
             ZoneError::Unsigned { .. } => Failure::new(table::HEAD_UNSIGNED, text)
                 .help("start the zone's daemons: zoneward node ls shows who answers. They then publish the head"),
             ZoneError::LeaseEnded => {
@@ -188,7 +190,7 @@ pub const OWNER_KEY: &str = "add --with-owner-key: it asks for the passphrase, o
 pub fn in_maintenance(why: String) -> Failure {
     Failure::new(table::IN_MAINTENANCE, "nothing is backed up now")
         .why(why)
-        .help("zoneward rollback on that node shows the state of the rollback and how to end it")
+        .help("zoneward rollback on that device shows the state of the rollback and how to end it")
 }
 
 /// A change that the zone's state refuses.
@@ -223,7 +225,7 @@ fn of_command(e: &CommandError) -> Failure {
             Failure::new(table::OUTCOME_UNKNOWN, text).help("zoneward status shows whether the command took effect")
         }
         CommandError::Busy | CommandError::Decode(_) | CommandError::Stopped(_) => {
-            Failure::new(table::COMMAND_NOT_DELIVERED, text).help("zoneward status shows this node's state")
+            Failure::new(table::COMMAND_NOT_DELIVERED, text).help("zoneward status shows this device's state")
         }
     }
 }
@@ -266,7 +268,7 @@ pub fn of_source(e: &ZoneError) -> Failure {
         ZoneError::PathNotAllowed { path, .. } => Failure::new(table::SOURCE_NOT_ALLOWED, text)
             .help(format!("another device added it. If the zone may read it: zoneward source allow {}", named(path))),
         ZoneError::NotAllowed { path, .. } => Failure::new(table::HOOK_NOT_ALLOWED, text)
-            .help(format!("check the command, then allow it on that node: zoneward source allow {}", named(path))),
+            .help(format!("check the command, then allow it on that device: zoneward source allow {}", named(path))),
         ZoneError::Source { path, .. } => Failure::new(table::SOURCE_UNREADABLE, text).help(format!(
             "is its disk mounted, and may this user read it? To stop backing it up: zoneward source remove {}",
             named(path)

@@ -54,9 +54,9 @@ pub fn plan(cx: &Context, selection: Selection, now: bool) -> Result<Outcome<Pla
 
 fn by_rules(state: &State, given: Rules, now: bool) -> Result<(Vec<CheckpointId>, Vec<Judged>), Failure> {
     let rules = Some(given).filter(Rules::keep_something).or_else(|| own_rules(state)).ok_or_else(|| {
-        Failure::new(table::BAD_FORGET_RULES, "neither checkpoints nor rules were given")
+        Failure::new(table::BAD_FORGET_RULES, "neither backups nor rules were given")
             .why("rules that keep nothing would forget everything")
-            .help("name checkpoints, or give rules: zoneward forget --keep-daily 7 --keep-weekly 5")
+            .help("name backups, or give rules: zoneward forget --keep-daily 7 --keep-weekly 5")
     })?;
     let judged = judge(state, &rules, &TimeZone::system());
     let mut ids: Vec<CheckpointId> = judged.iter().filter(|j| j.reasons.is_empty()).map(|j| j.id).collect();
@@ -86,8 +86,7 @@ fn newer_half(state: &State) -> Rules {
 fn refuse_newest(state: &State, ids: &[CheckpointId]) -> Result<(), Failure> {
     match state.complete().last() {
         Some(newest) if ids.contains(&newest.id) => Err(as_conflict(
-            Failure::new(table::NEWEST_CHECKPOINT_STAYS, "the newest checkpoint stays")
-                .why("the next backup builds on it"),
+            Failure::new(table::NEWEST_CHECKPOINT_STAYS, "the newest backup stays").why("the next backup builds on it"),
         )
         .help("make another one first: zoneward backup")),
         _ => Ok(()),
@@ -118,7 +117,7 @@ pub fn forget(cx: &Context, Forget { checkpoints, now, owner, seen }: Forget<'_>
             return Err(as_conflict(Failure::new(table::CHANGE_REFUSED, "the backup is not complete")));
         }
         if c.forgotten.is_some_and(|mark| mark.now || !now) {
-            let what = format!("checkpoint {} is forgotten already", c.seq);
+            let what = format!("backup {} is forgotten already", c.seq);
             return Err(as_conflict(Failure::new(table::CHANGE_REFUSED, what)).help(LIST_FORGOTTEN));
         }
     }
@@ -145,7 +144,7 @@ pub fn undelete(
 ) -> Result<Outcome<Vec<CheckpointId>>, Failure> {
     let state = cx.state();
     if let Some(c) = records(&state, ids).find(|c| c.forgotten.is_none()) {
-        let what = format!("checkpoint {} is not forgotten", c.seq);
+        let what = format!("backup {} is not forgotten", c.seq);
         return Err(as_conflict(Failure::new(table::NOT_FORGOTTEN, what)).help(LIST_FORGOTTEN));
     }
     let safe = own_rules(&state).map_or_else(|| ids.to_vec(), |rules| would_keep(&state, &rules, ids));

@@ -19,7 +19,7 @@ pub fn lines(state: &State, outlooks: &BTreeMap<TargetId, Outlook>) -> Vec<Strin
         return Vec::new();
     }
     let targets = state.usable_targets().filter_map(|t| Some(line(t, outlooks.get(&t.id)?, usual_len(state, t.id))));
-    [format!("every checkpoint is kept, so the backups only grow. To keep fewer: {SET_STANDARD}")]
+    [format!("every backup is kept, so the backups only grow. To keep fewer: {SET_STANDARD}")]
         .into_iter()
         .chain(targets)
         .collect()

@@ -87,7 +87,7 @@ fn check_grace<'a>(state: &State, grace_s: u32, owner: Option<Unlock<'a>>) -> Re
     }
     let is_shorter = grace_s < state.policy.grace_s;
     if is_shorter && owner.is_none() {
-        let why = "otherwise anyone who controls a node could delete backups at once";
+        let why = "otherwise anyone who controls a device could delete backups at once";
         return Err(Failure::new(table::GRACE_NEEDS_OWNER, "only the owner can make the grace shorter")
             .why(why)
             .help("confirm with the owner's passphrase: add --owner")
@@ -113,7 +113,7 @@ fn forgotten_warning(state: &State, rules: Option<&Rules>) -> Option<String> {
     let forgotten = in_grace(state);
     let kept = rules.map_or_else(|| forgotten.clone(), |rules| would_keep(state, rules, &forgotten));
     let seqs = Some(numbers(state, &kept)).filter(|seqs| !seqs.is_empty())?;
-    Some(format!("checkpoints that would be kept now are forgotten already. To keep them: zoneward undelete {seqs}"))
+    Some(format!("backups that would be kept now are forgotten already. To keep them: zoneward undelete {seqs}"))
 }
 
 fn write_only_warnings(state: &State) -> impl Iterator<Item = String> {

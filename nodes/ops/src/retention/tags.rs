@@ -61,7 +61,7 @@ pub fn tag(
         if added.contains(&tag) {
             warnings.push(format!("the tag {} is both added and removed: it is removed", typed(tag)));
         } else if !records(&state, ids).any(|c| c.tags.contains(tag)) {
-            warnings.push(format!("none of these checkpoints has the tag {}", typed(tag)));
+            warnings.push(format!("none of these backups has the tag {}", typed(tag)));
         }
     }
     warnings.extend(added.iter().filter_map(|tag| near_miss_warning(&state, tag)));
@@ -76,8 +76,7 @@ pub fn tag(
             back.push(c.id);
         } else if c.forgotten.is_some() && !added.is_empty() {
             let seq = c.seq;
-            warnings
-                .push(format!("checkpoint {seq} is forgotten, and this tag does not keep it: zoneward undelete {seq}"));
+            warnings.push(format!("backup {seq} is forgotten, and this tag does not keep it: zoneward undelete {seq}"));
         }
     }
     propose_in_order(cx, seen, commands)?;
@@ -86,7 +85,7 @@ pub fn tag(
 
 pub(super) fn tags_command(c: &Checkpoint, tags: BTreeSet<String>) -> Result<Command, Failure> {
     if tags.len() > TAGS_MAX {
-        let failure = Failure::new(table::BAD_TAG, format!("checkpoint {} would have too many tags", c.seq))
+        let failure = Failure::new(table::BAD_TAG, format!("backup {} would have too many tags", c.seq))
             .help(format!("it may have {TAGS_MAX}; remove one: zoneward tag {} --remove TAG", c.seq));
         return Err(as_conflict(failure));
     }
@@ -112,7 +111,7 @@ pub(super) fn unused_tag_warnings(state: &State, kept: &BTreeSet<String>) -> Vec
         let (name, others) = (typed(tag), used.iter().copied().filter(|other| !kept.contains(*other)));
         match similar(others, tag) {
             Some(other) => Some(format!("--keep-tag {name} does not keep the tag {}: spell it the same", typed(other))),
-            None if !used.contains(tag) => Some(format!("no checkpoint has the tag {name}, so it keeps none now")),
+            None if !used.contains(tag) => Some(format!("no backup has the tag {name}, so it keeps none now")),
             None => None,
         }
     };
@@ -124,7 +123,7 @@ pub(super) fn kept_tag_warnings(state: &State, ids: &[CheckpointId]) -> Vec<Stri
     let Some(rules) = own_rules(state) else { return Vec::new() };
     let warning = |c: &Checkpoint| {
         let tag = c.tags.intersection(&rules.tags).next()?;
-        Some(format!("this includes checkpoint {}, whose tag {} the zone's rules keep", c.seq, typed(tag)))
+        Some(format!("this includes backup {}, whose tag {} the zone's rules keep", c.seq, typed(tag)))
     };
     records(state, ids).filter_map(warning).collect()
 }

@@ -126,7 +126,7 @@ fn dfs_path(state: &State, name: SourceName<'_>, typed: &Path) -> Result<Vec<u8>
 /// The stored path of a folder on this device, and a warning if it is a link that is not followed later.
 fn resolved(state: &State, me: NodeId, typed: &Path) -> Result<(Vec<u8>, Option<String>), Failure> {
     let (path, warning) = paths::kept(state, me, typed).map_err(|e| {
-        let detail = format!("this node cannot read it: {}", e.why.as_ref().unwrap_or(&e.what));
+        let detail = format!("this device cannot read it: {}", e.why.as_ref().unwrap_or(&e.what));
         e.at("/path", detail)
     })?;
     Ok((path.into_os_string().into_encoded_bytes(), warning))

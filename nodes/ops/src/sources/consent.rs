@@ -43,7 +43,7 @@ pub fn allow(cx: &Context, request: Allow) -> Result<Outcome<Allowed>, Failure> 
 }
 
 fn not_a_reader() -> Failure {
-    let why = "this node does not read the source";
+    let why = "this device does not read the source";
     Failure::new(table::CONFLICT, why).conflict(why)
 }
 

@@ -74,7 +74,7 @@ pub(super) fn before_put(
     if let Some((old, other)) = old.and_then(|old| Some((old, mixed_with(state, old, source)?))) {
         let name = show_path(&state.full_name(old));
         return Err(taken(other)
-            .why(format!("stored checkpoints would show its files and those of {name} as one tree"))
+            .why(format!("stored backups would show its files and those of {name} as one tree"))
             .help(format!("run zoneward source remove {name}, and add the path as a new source. The backups stay")));
     }
     let is_new = |s: &&Source| s.clashes(source) && !old.is_some_and(|old| s.clashes(old));

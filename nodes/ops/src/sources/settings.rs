@@ -152,8 +152,8 @@ impl ReadChange {
 /// The readers of a request as the state keeps them: sorted, and each once. A device that has left still counts.
 pub(super) fn checked_readers(state: &State, asked: &[NodeId]) -> Result<Vec<NodeId>, Failure> {
     if let Some((i, id)) = asked.iter().enumerate().find(|(_, id)| state.device_name(**id).is_none()) {
-        let failure = Failure::new(table::NO_SUCH_NODE, format!("no node is called {:?}", id.to_string()));
-        return Err(failure.at(format!("/nodes/{i}"), "no node has this id"));
+        let failure = Failure::new(table::NO_SUCH_NODE, format!("no device is called {:?}", id.to_string()));
+        return Err(failure.at(format!("/nodes/{i}"), "no device has this id"));
     }
     Ok(asked.iter().copied().collect::<BTreeSet<_>>().into_iter().collect())
 }

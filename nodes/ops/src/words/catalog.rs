@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// The files of the catalog, by name.
-pub const FILES: [(&str, &str); 12] = [
+pub const FILES: [(&str, &str); 13] = [
     ("actors.txt", include_str!("catalog/actors.txt")),
     ("clap.txt", include_str!("catalog/clap.txt")),
     ("commands.txt", include_str!("catalog/commands.txt")),
@@ -12,6 +12,7 @@ pub const FILES: [(&str, &str); 12] = [
     ("console.txt", include_str!("catalog/console.txt")),
     ("help.txt", include_str!("catalog/help.txt")),
     ("nodes.txt", include_str!("catalog/nodes.txt")),
+    ("released.txt", include_str!("catalog/released.txt")),
     ("sectors.txt", include_str!("catalog/sectors.txt")),
     ("tables.txt", include_str!("catalog/tables.txt")),
     ("targets.txt", include_str!("catalog/targets.txt")),
@@ -141,5 +142,50 @@ impl<'a> Catalog<'a> {
         words.dedup();
         let anchored = words.iter().filter_map(|word| self.0.get(word)).flatten();
         anchored.filter(|entry| entry.fixed.iter().all(|fixed| line.contains(fixed))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Lines on standard output whose English stays, because scripts read a number, an id or an address from them.
+    const READ_BY_SCRIPTS: [&str; 8] = [
+        "checkpoint {} ({}){} {} in {}: {}{} in {} on the target",
+        "last checkpoint {} ({}), {} ago",
+        "last checkpoint: none",
+        "newest checkpoint {} of {}; {}, {}",
+        "node {} of zone {} is up; other nodes reach it at {} (UDP)",
+        "node {} ({}) belongs to the zone now",
+        // Two cells of `node ls`.
+        "this node",
+        "NOT HEARD since this node started {} ago",
+    ];
+
+    /// Whether a text has a word of the code where a person expects device, backup or place. Commands and options
+    /// keep their names.
+    fn has_word_of_code(english: &str) -> bool {
+        let words: Vec<_> = english.split(|c: char| !c.is_ascii_alphabetic() && !"-`".contains(c)).collect();
+        let is_command =
+            |at: usize| at > 0 && words[at - 1].ends_with("zoneward") || words.get(at + 1) == Some(&"replace");
+        let is_of_code = |word: &str| {
+            ["node", "Node", "checkpoint", "Checkpoint", "domain", "Domain"].contains(&word.trim_end_matches('s'))
+        };
+        words.iter().enumerate().any(|(at, word)| is_of_code(word) && !is_command(at))
+    }
+
+    #[test]
+    fn sentences_say_device_backup_and_place() {
+        assert!(has_word_of_code("two nodes") && !has_word_of_code("zoneward node ls --node NODE, `node invite`"));
+        let mut faults = Vec::new();
+        for (name, file) in FILES {
+            let is_fixed = |english| name == "released.txt" || READ_BY_SCRIPTS.contains(&english);
+            let english = entries(file).flatten().map(|entry| entry.english);
+            faults.extend(english.filter(|english| has_word_of_code(english) && !is_fixed(english)));
+            faults.extend(
+                file.lines().filter(|line| ["节点", "检查点", "故障域"].iter().any(|word| line.contains(word))),
+            );
+        }
+        assert!(faults.is_empty(), "say device (设备), backup (备份) and place (位置):\n{}", faults.join("\n"));
     }
 }

@@ -34,9 +34,9 @@ pub const RELIABILITY: [(&str, &str); 7] = [
 
 /// Name and consequence, by number.
 pub const AVAILABILITY: [(&str, &str); 7] = [
-    ("normal", "everything works, and goes on if any node fails"),
+    ("normal", "everything works, and goes on if any device fails"),
     ("normal, settling", "everything works; more copies of the last backup are still to be made"),
-    ("write risk", "the newest backups can be restored; if one more node fails, backups stop or wait"),
+    ("write risk", "the newest backups can be restored; if one more device fails, backups stop or wait"),
     ("mending", "changes wait for a moment; the zone recovers by itself"),
     (
         "read-only",
@@ -68,11 +68,11 @@ pub fn age(ms: u64) -> String {
 
 fn down(node: &str, standing: Standing) -> String {
     match standing {
-        Standing::Faulty => format!("node {node} is marked faulty and still belongs to the zone"),
+        Standing::Faulty => format!("device {node} is marked faulty and still belongs to the zone"),
         Standing::Witness => format!("witness {node} is not heard"),
-        Standing::Draining => format!("node {node}, which takes no new work, is not heard"),
-        Standing::Standby => format!("node {node}, which is on standby, is not heard"),
-        Standing::Member => format!("node {node} is not heard"),
+        Standing::Draining => format!("device {node}, which takes no new work, is not heard"),
+        Standing::Standby => format!("device {node}, which is on standby, is not heard"),
+        Standing::Member => format!("device {node} is not heard"),
     }
 }
 
@@ -81,12 +81,12 @@ pub fn cause(c: &Cause) -> String {
         Cause::AllSurvives => "every source has a whole copy outside the site, not older than a day".into(),
         Cause::NoSources => "no folder is chosen to be backed up".into(),
         Cause::NoTargets => "there is no target for backups".into(),
-        Cause::NeverStored { source: s } => format!("{} {} in no checkpoint yet", source(s), is(s)),
+        Cause::NeverStored { source: s } => format!("{} {} in no backup yet", source(s), is(s)),
         Cause::StoredInPart { source: s } => {
             format!("the backup of {} is not whole: copies are damaged or lost", source(s))
         }
         Cause::Stale { source: s, age_ms } => {
-            format!("the newest whole checkpoint of {} is {} old", source(s), age(*age_ms))
+            format!("the newest whole backup of {} is {} old", source(s), age(*age_ms))
         }
         Cause::OneDisk { source: s, target } => {
             format!("{} {} no longer backed up, and all copies may be on one disk (target {target})", source(s), is(s))
@@ -112,9 +112,9 @@ pub fn cause(c: &Cause) -> String {
             )
         }
         Cause::Lost { source: s } => {
-            format!("the node that held {} is gone, and the backup is incomplete", source(s))
+            format!("the device that held {} is gone, and the backup is incomplete", source(s))
         }
-        Cause::AllLost => "all sources are gone, and none has a whole checkpoint left".into(),
+        Cause::AllLost => "all sources are gone, and none has a whole backup left".into(),
         Cause::CopiesMissing { copies, short: false } => {
             format!("{} still to be made", plural(*copies, "copy is", "copies are"))
         }
@@ -131,11 +131,11 @@ pub fn cause(c: &Cause) -> String {
             plural(*copies, "copy has", "copies have")
         ),
         Cause::OlderDamaged { sectors } => format!(
-            "older checkpoints cannot be restored in full: no readable copy is left of {}",
+            "older backups cannot be restored in full: no readable copy is left of {}",
             plural(*sectors, "sector", "sectors")
         ),
         Cause::OriginalGone { source: s, node } => {
-            format!("node {node} is gone, and with it {}: only the backup is left", source(s))
+            format!("device {node} is gone, and with it {}: only the backup is left", source(s))
         }
         Cause::Refused { source: s, code, why } => {
             format!("the last backup could not update {} (ZW-{code}): {why}", source(s))
@@ -149,30 +149,30 @@ pub fn cause(c: &Cause) -> String {
         Cause::LoginUnprinted { target } => {
             format!("the recovery kit lacks the login of target {target}: after a fire, nobody could get in")
         }
-        Cause::AllWorks => "all needed nodes and targets answer, with one node to spare".into(),
+        Cause::AllWorks => "all needed devices and targets answer, with one device to spare".into(),
         Cause::OneWay { node } => format!("only {node} reaches a target by itself: backups stop if this device fails"),
-        Cause::OneNode => "the zone has only one node".into(),
-        Cause::FewNodes { working: 1, .. } => "only one node takes work".into(),
+        Cause::OneNode => "the zone has only one device".into(),
+        Cause::FewNodes { working: 1, .. } => "only one device takes work".into(),
         Cause::FewNodes { voters, .. } => {
-            format!("{}: too few to go on without one", plural(*voters as u64, "node votes", "nodes vote"))
+            format!("{}: too few to go on without one", plural(*voters as u64, "device votes", "devices vote"))
         }
         Cause::NodeDown { node, standing } => down(node, *standing),
         Cause::SourceWaits { source: s, node, standing } => match standing {
-            Some(Standing::Standby) => format!("the backup of {} waits: node {node} is on standby", source(s)),
-            Some(Standing::Draining) => format!("the backup of {} waits: node {node} takes no work", source(s)),
-            Some(Standing::Member) => format!("the backup of {} waits: node {node} is not heard", source(s)),
-            _ => format!("the backup of {} waits: no node is left to make it ({node})", source(s)),
+            Some(Standing::Standby) => format!("the backup of {} waits: device {node} is on standby", source(s)),
+            Some(Standing::Draining) => format!("the backup of {} waits: device {node} takes no work", source(s)),
+            Some(Standing::Member) => format!("the backup of {} waits: device {node} is not heard", source(s)),
+            _ => format!("the backup of {} waits: no device is left to make it ({node})", source(s)),
         },
-        Cause::Electing => "the nodes are choosing a leader".into(),
+        Cause::Electing => "the devices are choosing a leader".into(),
         Cause::NoDaemon => {
-            "the zone has several nodes, and no daemon runs on this one: this status may be out of date".into()
+            "the zone has several devices, and no daemon runs on this one: this status may be out of date".into()
         }
-        Cause::NobodyWorks { node } => format!("no node takes work: {node} was told not to"),
+        Cause::NobodyWorks { node } => format!("no device takes work: {node} was told not to"),
         Cause::NoMajority { heard, voters, node, standing } => {
             format!(
                 "{} of {} {} heard: no majority; {}",
                 count(*heard as u64),
-                plural(*voters as u64, "voting node", "voting nodes"),
+                plural(*voters as u64, "voting device", "voting devices"),
                 if *heard == 1 { "is" } else { "are" },
                 down(node, *standing)
             )
@@ -187,7 +187,7 @@ pub fn cause(c: &Cause) -> String {
             format!("{} cannot be restored in full: no readable copy is left of a part", source(s))
         }
         Cause::NothingWorks { node, standing } => {
-            format!("no majority of the nodes is heard, and no target answers; {}", down(node, *standing))
+            format!("no majority of the devices is heard, and no target answers; {}", down(node, *standing))
         }
     }
 }
@@ -214,24 +214,24 @@ pub fn next(n: &Next) -> &'static str {
         Next::Backup => "back up now",
         Next::MakeCopies => "a running daemon makes them by itself; without a daemon, a backup makes them",
         Next::StoreAgain => "back the source up again; a running daemon does that by itself",
-        Next::FixPaths { .. } => "let the node read these paths, or exclude them, and back up again",
+        Next::FixPaths { .. } => "let the device read these paths, or exclude them, and back up again",
         Next::FixSource { .. } => "fix the cause, then back the source up",
         Next::LookAtCopies => "read a part of every copy; a running daemon does that by itself",
-        Next::NameDamage => "see which files of which checkpoints are affected; the newest backups are not among them",
+        Next::NameDamage => "see which files of which backups are affected; the newest backups are not among them",
         Next::Restore { .. } => "if the files are gone, restore them to a healthy disk, and back that up",
         Next::SaveWhatIsLeft { .. } => {
-            "bring the node back if you can; otherwise see what is lost, save what is left, and forget the source"
+            "bring the device back if you can; otherwise see what is lost, save what is left, and forget the source"
         }
         Next::SaveAllThatIsLeft => "see what can still be read, and save it; then ask somebody who recovers disks",
         Next::StartDaemon => "run the daemon",
-        Next::InviteNode => "add a node, or a witness (--witness): with three voters, backups go on if one fails",
-        Next::StartNode { .. } => "start that node; if it is broken, mark it faulty",
+        Next::InviteNode => "add a device, or a witness (--witness): with three voters, backups go on if one fails",
+        Next::StartNode { .. } => "start that device; if it is broken, mark it faulty",
         Next::StartVoter { .. } => {
-            "start that node; if more than half of the votes are lost for good, the owner goes on without them"
+            "start that device; if more than half of the votes are lost for good, the owner goes on without them"
         }
         Next::StartWitness { .. } => "start that witness; if it is broken, remove it and invite another",
-        Next::ReplaceNode { .. } => "put a new node in its place",
-        Next::Undrain { .. } => "let that node take work again, or have its sources read by another node",
-        Next::ChangeReader { .. } => "choose another node that can read the source, and type the command there",
+        Next::ReplaceNode { .. } => "replace it with a new device",
+        Next::Undrain { .. } => "let that device take work again, or have its sources read by another device",
+        Next::ChangeReader { .. } => "choose another device that can read the source, and type the command there",
     }
 }

@@ -10,7 +10,7 @@ pub(crate) const CONFIRM: &str = "zoneward forget --apply --owner";
 
 /// A sudden change in words.
 pub(super) fn sudden_text(path: &str, seq: u64, files: u64, of: u64) -> String {
-    format!("in checkpoint {seq}, {files} of {of} files of {path} had changed or gone at once")
+    format!("in backup {seq}, {files} of {of} files of {path} had changed or gone at once")
 }
 
 /// Why forgetting waits for the owner.
@@ -18,7 +18,7 @@ pub fn hold_text(state: &State, hold: &Hold) -> String {
     let path = |id| state.source_ever(id).map_or_else(|| id.to_string(), |s| show_path(&state.full_name(s)));
     match hold {
         Hold::LastVerified(source) => {
-            format!("{} has no other checkpoint that was checked and found whole", path(*source))
+            format!("{} has no other backup that was checked and found whole", path(*source))
         }
         Hold::Pinned(Sudden { source, seq, files, of }) => {
             format!(

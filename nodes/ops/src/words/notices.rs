@@ -73,8 +73,8 @@ pub fn stored(lang: Lang, checkpoints: u64, len: u64, targets: u64) -> String {
     let (len, on) = (bytes(len), plural(targets, "target", "targets"));
     either(
         lang,
-        format!("{}, {len} on {on}", plural(checkpoints, "checkpoint", "checkpoints")),
-        format!("{checkpoints} 个检查点，在 {targets} 个备份目标上共占用 {len}"),
+        format!("{}, {len} on {on}", plural(checkpoints, "backup", "backups")),
+        format!("{checkpoints} 个备份，在 {targets} 个备份目标上共占用 {len}"),
     )
 }
 

@@ -36,9 +36,9 @@ pub const RELIABILITY: [(&str, &str); 7] = [
 
 /// Name and consequence, by number.
 pub const AVAILABILITY: [(&str, &str); 7] = [
-    ("正常", "一切可用，任何一个节点失效后仍能继续"),
+    ("正常", "一切可用，任何一台设备失效后仍能继续"),
     ("乐观正常", "一切可用；最近备份的数据还在制作其余副本"),
-    ("写风险", "最新的备份都可以恢复；再有一个节点失效，备份就会停止或等待"),
+    ("写风险", "最新的备份都可以恢复；再有一台设备失效，备份就会停止或等待"),
     ("系统异常", "暂时不能做新的决定，会自动恢复"),
     ("只读", "在有人处理之前不能备份；已有的备份可以从能连上的备份目标恢复"),
     ("错误", "已存储的数据中有一部分现在不能恢复"),
@@ -68,11 +68,11 @@ pub fn age(ms: u64) -> String {
 
 fn down(node: &str, standing: Standing) -> String {
     match standing {
-        Standing::Faulty => format!("节点 {node} 已标记为故障，但仍属于区域"),
-        Standing::Witness => format!("见证节点 {node} 没有应答"),
-        Standing::Draining => format!("不再接受新工作的节点 {node} 没有应答"),
-        Standing::Standby => format!("待命的节点 {node} 没有应答"),
-        Standing::Member => format!("节点 {node} 没有应答"),
+        Standing::Faulty => format!("设备 {node} 已标记为故障，但仍属于区域"),
+        Standing::Witness => format!("见证设备 {node} 没有应答"),
+        Standing::Draining => format!("不再接受新工作的设备 {node} 没有应答"),
+        Standing::Standby => format!("待命的设备 {node} 没有应答"),
+        Standing::Member => format!("设备 {node} 没有应答"),
     }
 }
 
@@ -108,8 +108,8 @@ fn with_spaces(c: &Cause) -> String {
         Cause::Unread { source: s, paths, first } => {
             format!("{} 中有 {} 个路径无法读取，因此不能按现在的样子恢复：{}", source(s), count(*paths), told(first))
         }
-        Cause::Lost { source: s } => format!("{} 已随节点丢失，而且备份不完整", source(s)),
-        Cause::AllLost => "全部备份源都已丢失，并且没有任何一个留有完整的检查点".into(),
+        Cause::Lost { source: s } => format!("{} 已随设备丢失，而且备份不完整", source(s)),
+        Cause::AllLost => "全部备份源都已丢失，并且没有任何一个留有完整的备份".into(),
         Cause::CopiesMissing { copies, short: false } => format!("还有 {} 个副本待制作", count(*copies)),
         Cause::CopiesMissing { copies, short: true } => {
             format!("还缺 {} 个副本，而备份目标不够", count(*copies))
@@ -121,10 +121,10 @@ fn with_spaces(c: &Cause) -> String {
             format!("{} 个副本很久没有抽查，其中最久的在备份目标 {target} 上", count(*copies))
         }
         Cause::OlderDamaged { sectors } => {
-            format!("较早的检查点不能完整恢复：有 {} 个扇区已没有可读的副本", count(*sectors))
+            format!("较早的备份不能完整恢复：有 {} 个扇区已没有可读的副本", count(*sectors))
         }
         Cause::OriginalGone { source: s, node } => {
-            format!("节点 {node} 已丢失，{} 也随之丢失：现在只剩下备份", source(s))
+            format!("设备 {node} 已丢失，{} 也随之丢失：现在只剩下备份", source(s))
         }
         Cause::Refused { source: s, code, why } => {
             format!("上次备份未能更新 {}（ZW-{code}）：{}", source(s), told(why))
@@ -132,25 +132,25 @@ fn with_spaces(c: &Cause) -> String {
         Cause::WrongTarget { target } => format!("备份目标 {target} 的地址上现在是另一份存储，因此它的副本不计入"),
         Cause::TargetMissing { target } => format!("备份目标 {target} 可能已经丢失，在它应答之前，它的副本不计入"),
         Cause::LoginUnprinted { target } => format!("恢复套件上没有备份目标 {target} 的登录码：火灾之后将无法登录"),
-        Cause::AllWorks => "所需的节点和备份目标都有应答，而且有一个节点的余量".into(),
+        Cause::AllWorks => "所需的设备和备份目标都有应答，而且有一台设备的余量".into(),
         Cause::OneWay { node } => format!("只有 {node} 能直接访问备份目标：这台设备一旦故障，备份就会停止"),
-        Cause::OneNode => "区域只有一个节点".into(),
-        Cause::FewNodes { working: 1, .. } => "只有一个节点接受工作".into(),
+        Cause::OneNode => "区域只有一台设备".into(),
+        Cause::FewNodes { working: 1, .. } => "只有一台设备接受工作".into(),
         Cause::FewNodes { voters, .. } => {
-            format!("只有 {} 个节点有投票权，少一个就不能继续", count(*voters as u64))
+            format!("只有 {} 台设备有投票权，少一台就不能继续", count(*voters as u64))
         }
         Cause::NodeDown { node, standing } => down(node, *standing),
         Cause::SourceWaits { source: s, node, standing } => match standing {
-            Some(Standing::Standby) => format!("{} 的备份正在等待：读取它的节点 {node} 处于待命状态", source(s)),
-            Some(Standing::Draining) => format!("{} 的备份正在等待：读取它的节点 {node} 不接受工作", source(s)),
-            Some(Standing::Member) => format!("{} 的备份正在等待：读取它的节点 {node} 没有应答", source(s)),
-            _ => format!("{} 的备份正在等待：可以读取它的节点都不在了（{node}）", source(s)),
+            Some(Standing::Standby) => format!("{} 的备份正在等待：读取它的设备 {node} 处于待命状态", source(s)),
+            Some(Standing::Draining) => format!("{} 的备份正在等待：读取它的设备 {node} 不接受工作", source(s)),
+            Some(Standing::Member) => format!("{} 的备份正在等待：读取它的设备 {node} 没有应答", source(s)),
+            _ => format!("{} 的备份正在等待：可以读取它的设备都不在了（{node}）", source(s)),
         },
-        Cause::Electing => "各节点正在选举领导者".into(),
-        Cause::NoDaemon => "区域有多个节点，而本节点没有运行守护进程：这里显示的状态可能已经过时".into(),
-        Cause::NobodyWorks { node } => format!("没有节点接受工作：{node} 已设为不接受工作"),
+        Cause::Electing => "各设备正在选举领导者".into(),
+        Cause::NoDaemon => "区域有多台设备，而本设备没有运行守护进程：这里显示的状态可能已经过时".into(),
+        Cause::NobodyWorks { node } => format!("没有设备接受工作：{node} 已设为不接受工作"),
         Cause::NoMajority { heard, voters, node, standing } => format!(
-            "{} 个有投票权的节点中只有 {} 个应答，未过半数；{}",
+            "{} 台有投票权的设备中只有 {} 台应答，未过半数；{}",
             count(*voters as u64),
             count(*heard as u64),
             down(node, *standing)
@@ -165,7 +165,7 @@ fn with_spaces(c: &Cause) -> String {
             format!("{} 不能完整恢复：有一部分已没有可读的副本", source(s))
         }
         Cause::NothingWorks { node, standing } => {
-            format!("应答的节点未过半数，也没有备份目标应答；{}", down(node, *standing))
+            format!("应答的设备未过半数，也没有备份目标应答；{}", down(node, *standing))
         }
     }
 }
@@ -176,7 +176,7 @@ pub fn next(n: &Next) -> &'static str {
         Next::Wait => "请稍等片刻再看",
         Next::AddSource => "请选择要备份的文件夹",
         Next::AddTarget => "请添加一个备份目标",
-        Next::AddTargetElsewhere => "请添加一个位于别处的备份目标，并写明地点",
+        Next::AddTargetElsewhere => "请添加一个位于别处的备份目标，并写明位置",
         Next::AddTargetOnOtherDevice => "请添加一个不连在这台设备上的备份目标",
         Next::AddTargetOnOtherDisk => "请在另一块磁盘上添加备份目标",
         Next::FillTarget => "区域里的另一个备份目标可以解决这个问题：下次备份会把副本存进去",
@@ -185,27 +185,27 @@ pub fn next(n: &Next) -> &'static str {
         Next::DropTarget { .. } => "请接上它；如果它已损毁，请移除它，以便在别处重新制作副本",
         Next::InviteHeir { .. } => "请让一台新设备接替丢失的设备",
         Next::NameDisk { .. } => "请在另一块磁盘上添加备份目标；如果现有的备份目标已在单独的磁盘上，请写明那块磁盘",
-        Next::NamePlace { .. } => "如果它在另一栋建筑里，请写明地点；否则把地点写成 site/NAME",
+        Next::NamePlace { .. } => "如果它在另一栋建筑里，请写明位置；否则把位置写成 site/NAME",
         Next::ResumeTarget { .. } => "请让这个备份目标继续接收备份",
         Next::AttachTarget { .. } => "请接上该备份目标的磁盘，或恢复它的网络连接",
         Next::ReplaceTarget { .. } => "请挂载正确的磁盘；如果磁盘已丢失，请更换备份目标",
         Next::Backup => "请立即备份",
         Next::MakeCopies => "运行中的守护进程会自动制作这些副本；没有守护进程时，备份一次即可",
         Next::StoreAgain => "请重新备份该备份源；运行中的守护进程会自动进行",
-        Next::FixPaths { .. } => "请允许节点读取这些路径，或者排除它们，然后再备份一次",
+        Next::FixPaths { .. } => "请允许设备读取这些路径，或者排除它们，然后再备份一次",
         Next::FixSource { .. } => "请先排除故障，再重新备份",
         Next::LookAtCopies => "读取每个副本的一部分；运行中的守护进程会自动进行",
-        Next::NameDamage => "请查看涉及哪些检查点的哪些文件；最新的备份不受影响",
+        Next::NameDamage => "请查看涉及哪些备份的哪些文件；最新的备份不受影响",
         Next::Restore { .. } => "如果文件已丢失，请把它们恢复到完好的磁盘上，再备份新的位置",
-        Next::SaveWhatIsLeft { .. } => "请尽量找回该节点；否则请查看丢失了什么，抢救剩余内容，再移除这个备份源",
+        Next::SaveWhatIsLeft { .. } => "请尽量找回该设备；否则请查看丢失了什么，抢救剩余内容，再移除这个备份源",
         Next::SaveAllThatIsLeft => "请查看还能读取什么并抢救出来，然后求助于专业的数据恢复服务",
         Next::StartDaemon => "运行守护进程",
-        Next::InviteNode => "可以增加一个节点或见证节点（--witness）：有三个投票节点时，坏掉一个也能继续工作",
-        Next::StartNode { .. } => "请启动该节点；如果它坏了，请标记为故障",
-        Next::StartVoter { .. } => "请启动该节点；如果过半的投票节点已永久丢失，所有者可以让区域不再等待它们",
-        Next::StartWitness { .. } => "请启动该见证节点；如果它坏了，请移除它并另外邀请一个",
-        Next::ReplaceNode { .. } => "请用新节点替换它",
-        Next::Undrain { .. } => "请让该节点重新接受工作，或者让另一个节点读取它的备份源",
-        Next::ChangeReader { .. } => "请另选一个能读取该备份源的节点，并在那里输入命令",
+        Next::InviteNode => "可以增加一台设备或见证设备（--witness）：有三台投票设备时，坏掉一台也能继续工作",
+        Next::StartNode { .. } => "请启动该设备；如果它坏了，请标记为故障",
+        Next::StartVoter { .. } => "请启动该设备；如果过半的投票设备已永久丢失，所有者可以让区域不再等待它们",
+        Next::StartWitness { .. } => "请启动该见证设备；如果它坏了，请移除它并另外邀请一台",
+        Next::ReplaceNode { .. } => "请用新设备替换它",
+        Next::Undrain { .. } => "请让该设备重新接受工作，或者让另一台设备读取它的备份源",
+        Next::ChangeReader { .. } => "请另选一个能读取该备份源的设备，并在那里输入命令",
     }
 }

@@ -46,7 +46,7 @@ pub async fn sign_in(
     info!(browser = visitor.name, address = visitor.address.map(tracing::field::display), by, "a browser signed in");
     let api = api.clone();
     let noted = web::block(move || keep(&api, Event::SignIn { browser: visitor.label() }));
-    noted.await.map_err(|_| Problem::internal("the node stops"))?;
+    noted.await.map_err(|_| Problem::internal("the daemon stops"))?;
     Ok(Ok(cookie))
 }
 
@@ -73,7 +73,7 @@ async fn hashing<T: Send + 'static>(
     static TURN: Mutex<()> = Mutex::const_new(());
     let turn = TURN.lock().await;
     // The turn goes with the work, which outlasts a request whose client has left.
-    let done = web::block(move || (work(), drop(turn)).0).await.map_err(|_| Problem::internal("the node stops"))?;
+    let done = web::block(move || (work(), drop(turn)).0).await.map_err(|_| Problem::internal("the daemon stops"))?;
     done.map_err(|e| Problem::internal(format!("the password cannot be hashed: {e}")))
 }
 
@@ -134,7 +134,7 @@ pub async fn set_password(api: &Api, text: Option<Zeroizing<String>>, by: &str) 
 
 async fn save(api: &Api) -> Result<(), Problem> {
     let console_auth = api.console_auth.clone();
-    let saved = web::block(move || console_auth.save()).await.map_err(|_| Problem::internal("the node stops"))?;
+    let saved = web::block(move || console_auth.save()).await.map_err(|_| Problem::internal("the daemon stops"))?;
     saved.map_err(|e| {
         let failure = Failure::new(table::SIGN_INS_UNWRITABLE, "the change holds only until the daemon stops")
             .why(api.outside(&e.to_string()))

@@ -101,7 +101,7 @@ impl Checks {
 
 pub fn check(api: &Api, id: &str) -> Result<Check, Problem> {
     let found = api.checks.all().iter().find(|c| c.id == id).cloned();
-    found.ok_or_else(|| Problem::not_found("no test has this id; a node keeps its last 32, until it stops"))
+    found.ok_or_else(|| Problem::not_found("no test has this id; a daemon keeps its last 32, until it stops"))
 }
 
 /// The newest test of one of the zone's targets on this node.

@@ -18,7 +18,7 @@ pub async fn put_off(api: &Data<Api>, key: String) -> Result<(), Problem> {
     }
     let home = api.home.clone();
     let noted = web::block(move || Notes::change(&home, |notes| notes.put_off(&key, now_ms()))).await;
-    noted.map_err(|_| Problem::internal("the node stops"))?.map_err(|e| {
+    noted.map_err(|_| Problem::internal("the daemon stops"))?.map_err(|e| {
         let failure = Failure::new(table::HOME_IO, "the note cannot be written").why(e.to_string());
         Problem::new(actix_web::http::StatusCode::INSUFFICIENT_STORAGE, failure)
     })

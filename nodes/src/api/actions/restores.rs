@@ -49,7 +49,7 @@ async fn once(
 ) -> Result<RestoreView, Problem> {
     let node = api.node.clone();
     let taken = web::block(move || node.restores.get(id).map_or_else(|| take(&node), Ok)).await;
-    Ok(RestoreView::of(api, &taken.map_err(|_| Problem::internal("the node stops"))??))
+    Ok(RestoreView::of(api, &taken.map_err(|_| Problem::internal("the daemon stops"))??))
 }
 
 /// Stops a restore, waiting or running. The files that it wrote stay.

@@ -205,7 +205,7 @@ pub fn path_of(text: &[u8], pointer: &str) -> Result<PathBuf, Problem> {
 
 fn node_ids(texts: &[String]) -> Result<Vec<NodeId>, Problem> {
     let id = |(i, text): (usize, &String)| {
-        text.parse().map_err(|_| Problem::value(&format!("/nodes/{i}"), "no node has this id"))
+        text.parse().map_err(|_| Problem::value(&format!("/nodes/{i}"), "no device has this id"))
     };
     texts.iter().enumerate().map(id).collect()
 }

@@ -26,7 +26,7 @@ impl Tally {
         let new: Vec<u64> = state.complete().iter().map(|c| c.seq).filter(|seq| *seq > counted.seq).collect();
         if let Some(&seq) = new.last() {
             *counted = Counted { complete: counted.complete.saturating_add(new.len() as u64), seq };
-            zoneward_actors::log::dropped("save the count of checkpoints", file.store(counted));
+            zoneward_actors::log::dropped("save the count of backups", file.store(counted));
         }
         counted.complete
     }

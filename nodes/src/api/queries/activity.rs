@@ -152,7 +152,7 @@ async fn read_past<T: Send + 'static>(
         catch_up(&api, &state);
         api.past.read(look)
     });
-    read.await.map_err(|_| Problem::internal("the node stops"))
+    read.await.map_err(|_| Problem::internal("the daemon stops"))
 }
 
 pub fn restoring(api: &Data<Api>) -> Vec<RestoreView> {

@@ -177,7 +177,7 @@ fn all_held(
     let seq = zone.state().checkpoints.get(&on).map_or(0, |c| c.seq);
     for name in names {
         if name != b"/" && history.lacks(on, name)? {
-            return Ok(Err(Problem::value("/paths", format!("checkpoint {seq} holds no {}", show_path(name)))));
+            return Ok(Err(Problem::value("/paths", format!("backup {seq} holds no {}", show_path(name)))));
         }
     }
     Ok(Ok(()))

@@ -157,5 +157,5 @@ pub fn one(api: &Api, text: &str) -> Result<RestoreView, Problem> {
 }
 
 pub fn job(api: &Api, text: &str) -> Result<Job, Problem> {
-    api.node.restores.get(id(text)?).ok_or_else(|| Problem::not_found("this node has no such restore"))
+    api.node.restores.get(id(text)?).ok_or_else(|| Problem::not_found("this device has no such restore"))
 }

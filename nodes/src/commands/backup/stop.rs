@@ -19,7 +19,7 @@ pub fn stop(g: &Global, out: Out, zone: &mut Zone, paths: &[PathBuf]) -> Result<
     let which = if sources.is_empty() { Stop::Own } else { Stop::Sources(sources) };
     let mut stopped = Vec::new();
     for (checkpoint, seq) in operate(g, zone, |cx| backups::stop(cx, which))? {
-        out.say(format!("checkpoint {seq} was given up; earlier backups are untouched"));
+        out.say(format!("backup {seq} was given up; earlier backups are untouched"));
         stopped.push(serde_json::json!({"id": checkpoint, "seq": seq}));
     }
     if stopped.is_empty() {

@@ -22,7 +22,7 @@ pub fn versions(g: &Global, out: Out, a: &VersionsArgs) -> Result<i32, Failure> 
     let found = versions_of(&zone, &typed)?;
     let Some((newest, item)) = found.all.iter().rev().find_map(|v| Some((v.last.seq, v.item.as_ref()?))) else {
         return Err(match found.closed.is_empty() {
-            true => Failure::new(table::NO_SUCH_PATH, format!("no checkpoint holds {}", show_path(&typed))).help(FIND),
+            true => Failure::new(table::NO_SUCH_PATH, format!("no backup holds {}", show_path(&typed))).help(FIND),
             false => ZoneError::OwnerOnly(vec![show_path(&typed)]).into(),
         });
     };
@@ -39,7 +39,7 @@ pub fn versions(g: &Global, out: Out, a: &VersionsArgs) -> Result<i32, Failure> 
     if closed.is_empty() {
         return Ok(0);
     }
-    let closed = plural(closed.len() as u64, "checkpoint", "checkpoints");
+    let closed = plural(closed.len() as u64, "backup", "backups");
     out.warn(format!("only the owner can look at this path in {closed}: add --with-owner-key"));
     Ok(exit::INCOMPLETE)
 }

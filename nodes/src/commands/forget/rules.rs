@@ -124,11 +124,11 @@ fn show(out: Out, state: &State) {
         "needs_owner": waits.as_ref().map(|(_, hold)| hold_text(state, hold)),
     }));
     let row = |label: &str, text: &str| out.advise(left(&word(label), 11) + &listed(text));
-    row("rules", &policy.retention.as_ref().map_or_else(|| "none: every checkpoint is kept".into(), text));
+    row("rules", &policy.retention.as_ref().map_or_else(|| "none: every backup is kept".into(), text));
     row("grace", &span(u64::from(policy.grace_s)));
     match policy.auto_prune {
         true => row("prune", &word("auto")),
-        false => row("prune", "off: only zoneward prune --apply frees all the room of forgotten checkpoints"),
+        false => row("prune", "off: only zoneward prune --apply frees all the room of forgotten backups"),
     }
     let over = forgotten.iter().filter(|c| grace_is_over(state, c)).count();
     row("forgotten", &format!("{} ({over} of them leave with the next backup)", forgotten.len()));

@@ -21,7 +21,7 @@ pub fn tag(g: &Global, out: Out, a: &TagArgs) -> Result<i32, Failure> {
         told.push(serde_json::json!({"id": c.id, "tags": c.tags, "forgotten": c.forgotten.is_some()}));
         out.say(line(c));
         if back.contains(&c.id) {
-            out.say(format!("checkpoint {} was forgotten, and is kept again: the zone's rules keep this tag", c.seq));
+            out.say(format!("backup {} was forgotten, and is kept again: the zone's rules keep this tag", c.seq));
         }
     }
     out.json(&serde_json::json!({"schema": "zoneward.tag/1", "checkpoints": told}));

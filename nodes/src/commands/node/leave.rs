@@ -157,10 +157,12 @@ pub(super) fn walk(client: &Client, steps: &[MemberChange]) -> Result<(), Failur
 }
 
 pub(super) fn stuck(node: &str) -> Failure {
-    Failure::new(table::TOO_FEW_VOTERS, format!("without {node}, too few of the nodes that vote are heard"))
-        .why("the remaining nodes would have no majority; nothing was changed")
-        .help("start the other nodes first (zoneward node ls), or remove those that will not come back. If more than half \
-             of the votes are lost for good: zoneward zone recover-quorum")
+    Failure::new(table::TOO_FEW_VOTERS, format!("without {node}, too few of the devices that vote are heard"))
+        .why("the remaining devices would have no majority; nothing was changed")
+        .help(
+            "start the other devices first (zoneward node ls), or remove those that will not come back. If more \
+             than half of the votes are lost for good: zoneward zone recover-quorum",
+        )
 }
 
 /// Removes a node. A running node finishes its work first.
@@ -197,7 +199,9 @@ pub(super) fn take_out(
     if !only.is_empty() && !yes {
         return Err(Failure::new(table::NODE_IS_ONLY_READER, format!("only {node} can read some sources"))
             .why(only.join(", "))
-            .help("give them another node (zoneward source set PATH --node NAME), or add --yes: their backups stay"));
+            .help(
+                "give them another device (zoneward source set PATH --node NAME), or add --yes: their backups stay",
+            ));
     }
     let status = client.status().map_err(client_failed)?;
     let member = status.members.contains_key(&id);
@@ -244,7 +248,7 @@ pub(super) fn take_out(
 }
 
 pub(super) fn tell_secrets(out: Out, state: &State) {
-    out.say("the zone makes a new secret now, which that node never had");
+    out.say("the zone makes a new secret now, which that device never had");
     let known: Vec<&str> = state.targets.values().filter(|t| t.credentials.is_some()).map(|t| &*t.name).collect();
     if !known.is_empty() {
         out.say(format!(
@@ -257,8 +261,8 @@ pub(super) fn tell_secrets(out: Out, state: &State) {
 
 pub(super) fn not_this(zone: &Zone, id: NodeId) -> Result<(), Failure> {
     if id == zone.node() {
-        return Err(Failure::new(table::NODE_IS_THIS_ONE, "this is the node that you are on")
-            .help("run the command on another node"));
+        return Err(Failure::new(table::NODE_IS_THIS_ONE, "this is the device that you are on")
+            .help("run the command on another device"));
     }
     Ok(())
 }
@@ -289,11 +293,11 @@ pub(super) fn ended(zone: &mut Zone, out: Out, holds: impl Fn(&State) -> bool) -
     let mut said = false;
     while holds(zone.state()) {
         if !said {
-            out.say("waiting for the node to finish its work …");
+            out.say("waiting for the device to finish its work …");
             said = true;
         }
         if Instant::now() > until || stop.load(std::sync::atomic::Ordering::Relaxed) {
-            return Err(Failure::new(table::NODE_HOLDS_WORK, "the node still holds work")
+            return Err(Failure::new(table::NODE_HOLDS_WORK, "the device still holds work")
                 .help("wait for it, or mark it as broken: zoneward node mark-faulty NAME"));
         }
         std::thread::sleep(Duration::from_millis(LOOK_MS));
@@ -309,7 +313,7 @@ pub(super) fn replace(g: &Global, out: Out, old: &str, new: &str, keep: bool) ->
     let new_id = node_by_name(zone.state(), new)?;
     let old_id = former_device(zone.state(), old, new_id).map_or_else(|| node_by_name(zone.state(), old), Ok)?;
     if old_id == new_id {
-        return Err(Failure::new(table::NO_SUCH_NODE.with_exit(exit::USAGE), "a node cannot replace itself"));
+        return Err(Failure::new(table::NO_SUCH_NODE.with_exit(exit::USAGE), "a device cannot replace itself"));
     }
     let standing = |id| zone.state().nodes.get(&id).map(|n| n.standing);
     if standing(new_id) != Some(Standing::Member) {

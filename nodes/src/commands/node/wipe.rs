@@ -84,7 +84,7 @@ pub(super) fn wipe(g: &Global, out: Out, node: &str, confirm: Option<&str>) -> R
 /// The node's record, if it may be wiped and its name was typed again.
 fn confirmed(state: &State, id: NodeId, node: &str, confirm: Option<&str>) -> Result<Node, Failure> {
     let known = state.nodes.get(&id).cloned();
-    let known = known.ok_or_else(|| Failure::new(table::NO_SUCH_NODE, format!("no node is called {node:?}")))?;
+    let known = known.ok_or_else(|| Failure::new(table::NO_SUCH_NODE, format!("no device is called {node:?}")))?;
     if !matches!(known.standing, Standing::Standby | Standing::Faulty) {
         return Err(Failure::new(table::NOT_ON_STANDBY, format!("{node} is not on standby"))
             .help(format!("zoneward node replace {node} NEW --keep, or zoneward node standby {node}")));
@@ -95,7 +95,7 @@ fn confirmed(state: &State, id: NodeId, node: &str, confirm: Option<&str>) -> Re
         return Err(Failure::new(table::WIPE_NOT_CONFIRMED, "nothing was wiped")
             .why(format!(
                 "{node} would delete its keys and all its data of the zone, and leave the zone. {sources} that only \
-                 this node reads would no longer be backed up. The files of sources and targets stay"
+                 this device reads would no longer be backed up. The files of sources and targets stay"
             ))
             .help(format!("zoneward node wipe {node} --confirm {}", known.name)));
     }
@@ -189,15 +189,14 @@ fn wait_for_wipe(out: Out, client: &Client, zone: &mut Zone, known: &Node) -> Re
     let (id, node) = (known.id, &known.name);
     out.say(format!("{node} wipes its home …"));
     if !within(WIPE, || Ok(is_wiped(zone, id) || !is_heard(&client.status().map_err(client_failed)?, id)))? {
-        return Err(
-            pending().help("the wipe goes on by itself; run the same command again to wait for it and remove the node")
-        );
+        return Err(pending()
+            .help("the wipe goes on by itself; run the same command again to wait for it and remove the device"));
     }
     Ok(is_wiped(zone, id))
 }
 
 fn pending() -> Failure {
-    Failure::new(table::WIPE_PENDING, "the node has not yet reported that it is wiped")
+    Failure::new(table::WIPE_PENDING, "the device has not yet reported that it is wiped")
 }
 
 /// Waits until something is so. `false` if the time is over first, or the person interrupts.

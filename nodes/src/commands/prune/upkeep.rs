@@ -28,7 +28,7 @@ pub fn after_backup(g: &Global, out: Out, zone: &mut Zone, failure: Option<&Fail
         return;
     }
     if let Some((count, hold)) = unkept(zone.state()).waits {
-        let (count, why) = (plural(count as u64, "checkpoint", "checkpoints"), hold_text(zone.state(), &hold));
+        let (count, why) = (plural(count as u64, "backup", "backups"), hold_text(zone.state(), &hold));
         out.warn(format!("the zone's rules cannot forget {count}: {why}. To go on: {}", way_on(&hold)));
     }
     if !zone.has_workers()
@@ -56,7 +56,7 @@ fn prune(g: &Global, out: Out, zone: &mut Zone) -> Result<(), Failure> {
             ));
         }
         out.say(format!(
-            "checkpoint {} is a prune, which freed {}",
+            "backup {} was made by a prune, which freed {}",
             made.seq,
             bytes(before.saturating_sub(stored(zone)))
         ));

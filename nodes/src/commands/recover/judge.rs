@@ -85,9 +85,9 @@ fn compare(known: &HeadCode, found: &Found) -> Result<(), Failure> {
 pub(super) fn tell_gap(out: Out, state: &State, checkpoint: &Checkpoint, at_hand: &BTreeSet<TargetId>) {
     let Some(Gap { sectors, whole }) = gap(state, checkpoint, at_hand) else { return };
     let (seq, sectors) = (checkpoint.seq, plural(sectors as u64, "sector", "sectors"));
-    out.warn(format!("checkpoint {seq} lacks {sectors} on the targets that can be reached"));
+    out.warn(format!("backup {seq} lacks {sectors} on the targets that can be reached"));
     if let Some(whole) = whole {
         let (seq, time) = (whole.seq, local_time(whole.content_ms()));
-        out.warn(format!("checkpoint {seq} of {time} is whole there: run zoneward recover with --checkpoint {seq}"));
+        out.warn(format!("backup {seq} of {time} is whole there: run zoneward recover with --checkpoint {seq}"));
     }
 }

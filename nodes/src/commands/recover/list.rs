@@ -40,7 +40,7 @@ pub(super) fn list(out: Out, seen: &Seen, checkpoint: &str) -> Result<i32, Failu
         "bytes": size, "bytes_to_fetch": to_fetch, "seconds": seconds,
     }));
     out.say(format!("devices: {}", devices.join(", ")));
-    out.say(format!("checkpoint {} of {} holds:", checkpoint.seq, local_time(checkpoint.content_ms())));
+    out.say(format!("backup {} of {} holds:", checkpoint.seq, local_time(checkpoint.content_ms())));
     for t in &checkpoint.tasks {
         out.say(format!("  {}, {} in {}", plural(t.stats.files, "file", "files"), bytes(t.stats.bytes), name(t)));
     }

@@ -30,7 +30,7 @@ pub(super) fn replaced(state: &State, a: &RecoverArgs, asks: bool) -> Result<Opt
     let clashing = state.sources.values().filter(|s| state.sources.values().any(|other| s.clashes(other)));
     let names: Vec<Vec<u8>> = clashing.map(|s| state.full_name(s)).collect();
     if asks && readers(state).len() > 1 && (a.to.is_none() || !names.is_empty()) {
-        let unanswered = || Failure::new(table::DEVICE_NEEDED, "no computer was chosen").help(help);
+        let unanswered = || Failure::new(table::DEVICE_NEEDED, "no device was chosen").help(help);
         return ask(state, names.is_empty()).ok_or_else(unanswered);
     }
     if names.is_empty() {
@@ -52,7 +52,7 @@ fn ask(state: &State, offers_all: bool) -> Option<Option<NodeId>> {
     let mut devices: Vec<_> = state.nodes.keys().copied().chain(readers(state)).collect();
     devices.sort_by_key(|id| state.label(*id));
     devices.dedup();
-    tell("The zone had several computers. This one takes the place of one, and gets its files:");
+    tell("The zone had several devices. This one replaces one of them, and gets its files:");
     for (n, id) in (1..).zip(&devices) {
         let own = state.sources.values().filter(|s| s.is_on(*id));
         let paths: Vec<_> = own.map(|s| show_path(&s.path)).collect();
@@ -61,10 +61,10 @@ fn ask(state: &State, offers_all: bool) -> Option<Option<NodeId>> {
         tell_as_it_is(&format!("  {n}  {}  {shown}{more}", one_line(&state.label(*id))));
     }
     if offers_all {
-        tell("  0  all of them: their files come to this one computer");
+        tell("  0  all of them: their files come to this one device");
     }
     loop {
-        let said = reply_to("Which computer is this? Type its number or its name:")?;
+        let said = reply_to("Which device is this? Type its number or its name:")?;
         let number = zoneward_sectors::text::plain(&said).collect::<String>().parse::<usize>().ok();
         let by_number = || devices.get(number?.checked_sub(1)?).copied();
         match state.device_called(&said).or_else(by_number) {
@@ -83,7 +83,7 @@ pub(super) fn waiting(state: &State, me: NodeId) -> Vec<String> {
 
 /// The steps after the files are back, in their order.
 pub(super) fn tell_steps(out: Out, zone: &Zone, home: &Path) {
-    out.say("the zone works as before from now on, with this node alone");
+    out.say("the zone works as before from now on, with this device alone");
     for target in zone.not_at_hand() {
         let (name, quoted) = (one_line(&target.name), typed(&target.name));
         out.say(format!(

@@ -34,8 +34,8 @@ fn node_name(state: &State, id: NodeId) -> String {
 
 fn why_left(state: &State, seq: u64, why: &LeftWhy) -> String {
     match why {
-        LeftWhy::NotHeld => format!("checkpoint {seq} does not hold it"),
-        LeftWhy::Elsewhere(nodes) if nodes.is_empty() => "no node can read it".into(),
+        LeftWhy::NotHeld => format!("backup {seq} does not hold it"),
+        LeftWhy::Elsewhere(nodes) if nodes.is_empty() => "no device can read it".into(),
         LeftWhy::Elsewhere(nodes) => {
             let names: Vec<String> = nodes.iter().map(|n| node_name(state, *n)).collect();
             format!("on {}, run zoneward rollback {seq}", names.join(" or "))
@@ -106,7 +106,7 @@ pub fn outlook(out: Out, zone: &Zone, seen: &Outlook) {
         return;
     }
     if let Some(c) = zone.cut_checkpoint() {
-        out.say(format!("the backup that was cut, checkpoint {}, is given up", c.seq));
+        out.say(format!("backup {}, which was cut, is given up", c.seq));
     }
     out.say("the current files are kept until you release them; nothing is backed up until the rollback is done");
     out.say("stop the programs that use these files; --apply does it");
@@ -121,16 +121,11 @@ pub fn status(out: Out, zone: &Zone, journal: Option<&Journal>) {
     out.json(&json);
     match journal {
         None => {
-            let advice = listed("there is no rollback on this node; zoneward rollback CP shows what one would do");
+            let advice = listed("there is no rollback on this device; zoneward rollback CP shows what one would do");
             out.advise(advice);
         }
         Some(j) => {
-            out.row(format!(
-                "rollback to checkpoint {}, begun {}: {}",
-                j.seq,
-                local_time(j.started_ms),
-                phase(j.phase)
-            ));
+            out.row(format!("rollback to backup {}, begun {}: {}", j.seq, local_time(j.started_ms), phase(j.phase)));
             for s in &j.swaps {
                 out.row(format!("  {}: {}, kept in {}", text(&place(s)), amount(s.files, s.bytes), text(&s.kept())));
             }
@@ -182,7 +177,7 @@ pub fn done(out: Out, journal: &Journal, done: &Done, seconds: f64) {
     out.json(&json);
     for s in &journal.swaps {
         out.say(format!(
-            "{} is as checkpoint {} holds it; the replaced files are kept in {}",
+            "{} is as backup {} holds it; the replaced files are kept in {}",
             text(&place(s)),
             journal.seq,
             text(&s.kept().join("old"))

@@ -32,7 +32,7 @@ pub(super) fn allow(g: &Global, out: Out, zone: &mut Zone, text: &OsStr) -> Resu
             out.say(format!("{what}: {}", one_line(text)));
         }
         let name = show_path(&zone.state().name_on(zone.node(), s));
-        said.push(format!("this node runs the commands of {name} as they are now"));
+        said.push(format!("this device runs the commands of {name} as they are now"));
     }
     let last = said.pop().unwrap_or_default();
     said.iter().for_each(|line| out.say(line));

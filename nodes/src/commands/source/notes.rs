@@ -70,7 +70,7 @@ pub(super) fn tell_commands(zone: &Zone, out: Out, source: &Source) {
     let state = zone.state();
     if state.nodes.keys().any(|n| *n != zone.node() && state.can_read(*n, source)) {
         out.say(format!(
-            "other nodes that read it run these commands once they are allowed there: zoneward source allow {}",
+            "other devices that read it run these commands once they are allowed there: zoneward source allow {}",
             show_path(&state.full_name(source))
         ));
     }

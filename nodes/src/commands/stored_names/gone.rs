@@ -72,7 +72,7 @@ fn options(a: &RestoreArgs) -> Vec<String> {
 impl Spot {
     fn lacks_since(&self, shown: &str, last: Moment, command: &str) -> Failure {
         self.lacks(shown)
-            .why(format!("the last one that holds it is checkpoint {}, of {}", last.seq, local_time(last.time_ms)))
+            .why(format!("the last one that holds it is backup {}, of {}", last.seq, local_time(last.time_ms)))
             .help(format!("to get it from there: {command}"))
     }
 

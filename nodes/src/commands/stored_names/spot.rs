@@ -47,7 +47,7 @@ impl Spot {
         let text = String::from_utf8_lossy(text).into_owned();
         let is_path = text.contains('/') || text == "dfs" || device_and_path(zone.state(), typed).0.is_some();
         let checkpoint = zone.state().find_checkpoint(&text).map_err(|e| match is_path {
-            true => Failure::from(e).help(format!("name a checkpoint before the path: latest:{}", next::path(typed))),
+            true => Failure::from(e).help(format!("name a backup before the path: latest:{}", next::path(typed))),
             false => e.into(),
         })?;
         if path.is_some_and(<[u8]>::is_empty) {
@@ -73,6 +73,6 @@ impl Spot {
 
     /// The error for a path that the checkpoint does not hold.
     pub fn lacks(&self, shown: &str) -> Failure {
-        Failure::new(table::NO_SUCH_PATH, format!("checkpoint {} holds no {shown}", self.text))
+        Failure::new(table::NO_SUCH_PATH, format!("backup {} holds no {shown}", self.text))
     }
 }

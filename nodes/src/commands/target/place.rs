@@ -25,7 +25,7 @@ pub(super) fn text(state: &State, all: &AllFindings, t: &Target) -> String {
     let set = format!("zoneward target set {} --domain", typed(&t.name));
     match place.distance {
         Distance::Device if t.domain.as_deref().is_some_and(|d| !is_site_domain(d)) => {
-            "counts as on this site whatever its domain says, because it lies on the disk of a source".into()
+            "counts as on this site whatever place it was given, because it lies on the disk of a source".into()
         }
         Distance::Device => {
             let names: Vec<&str> = place.nodes.iter().filter_map(|n| Some(state.nodes.get(n)?.name.as_str())).collect();
@@ -39,8 +39,10 @@ pub(super) fn text(state: &State, all: &AllFindings, t: &Target) -> String {
             format!("counts as elsewhere, because its address is public. If it is in this house: {set} site/NAME")
         }
         Distance::Elsewhere if found.distance <= Distance::Site => {
-            format!("counts as elsewhere only because of its domain. If it stays in this house: {set} site/NAME")
+            format!(
+                "counts as elsewhere only because of the place it was given. If it stays in this house: {set} site/NAME"
+            )
         }
-        Distance::Elsewhere => "counts as elsewhere because of its domain".into(),
+        Distance::Elsewhere => "counts as elsewhere because of the place it was given".into(),
     }
 }

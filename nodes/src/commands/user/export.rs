@@ -60,11 +60,10 @@ fn checkpoint_of<'z>(zone: &'z Zone, user: &User, asked: Option<&str>) -> Result
     match found {
         Some(c) if !held(zone, user, c.id).is_empty() => Ok(c),
         Some(c) => Err(failed(UserError::Nothing { name: user.name.clone(), seq: c.seq })),
-        None => Err(Failure::new(
-            table::NOTHING_TO_EXPORT,
-            format!("no checkpoint holds anything of the user {}", user.name),
-        )
-        .help("zoneward user ls shows their sources; zoneward backup stores them")),
+        None => {
+            Err(Failure::new(table::NOTHING_TO_EXPORT, format!("no backup holds anything of the user {}", user.name))
+                .help("zoneward user ls shows their sources; zoneward backup stores them"))
+        }
     }
 }
 
@@ -99,11 +98,11 @@ fn tell(out: Out, zone: &Zone, wish: &Wish<'_>, checkpoint: &Checkpoint, done: &
         not.filter_map(|id| zone.state().source_ever(*id)).map(|s| show_path(&zone.state().full_name(s))).collect()
     };
     for path in &missing {
-        out.warn(format!("{path} is not in the export: checkpoint {} does not hold it", checkpoint.seq));
+        out.warn(format!("{path} is not in the export: backup {} does not hold it", checkpoint.seq));
     }
     if unread > 0 {
         let n = plural(unread, "path", "paths");
-        out.warn(format!("{n} could not be read for checkpoint {}, and are not in the export", checkpoint.seq));
+        out.warn(format!("{n} could not be read for backup {}, and are not in the export", checkpoint.seq));
     }
     let complete = missing.is_empty() && unread == 0;
     let files: u64 = done.sources.iter().map(|(_, t)| t.files).sum();
@@ -146,7 +145,7 @@ pub(super) fn failed(e: UserError) -> Failure {
         UserError::Zone(ZoneError::Pack(PackError::Content { source, .. })) => {
             let code = if source.damage { exit::DAMAGE } else { exit::TARGET };
             Failure::new(table::EXPORT_CONTENT_UNREADABLE.with_exit(code), text)
-                .help("an export must be complete: bring the target back, or take another checkpoint: --checkpoint CP")
+                .help("an export must be complete: bring the target back, or take another backup: --checkpoint CP")
         }
         UserError::Zone(e) => e.into(),
         UserError::Recover(e) => crate::commands::recover::failed(e),
@@ -156,7 +155,7 @@ pub(super) fn failed(e: UserError) -> Failure {
             Failure::new(table::USER_LOCKED, text).help(format!("zoneward user lock {name} --undo"))
         }
         UserError::Nothing { .. } => Failure::new(table::NOTHING_TO_EXPORT, text)
-            .help("zoneward checkpoints --source PATH lists the checkpoints of a source"),
+            .help("zoneward checkpoints --source PATH lists the backups of a source"),
         UserError::OtherExport(_) => Failure::new(table::OTHER_EXPORT_BEGUN, text)
             .help("give the same --checkpoint as before, or another place; the unfinished export there cannot be used"),
         UserError::Unpublished(_) => Failure::new(table::EXPORT_END_MISSING, text)

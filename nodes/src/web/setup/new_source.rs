@@ -63,7 +63,7 @@ async fn draw(api: &Data<Api>, v: &Visit, fields: Fields, problem: Option<Proble
         return v.show(api, choose(v, &setup, &folders, &retry(problem))).await;
     }
     let is_meant = |n: &&NodeView| if fields.has("device") { n.id == fields.text("device") } else { n.this };
-    let device = setup.nodes.iter().find(is_meant).ok_or_else(|| Problem::not_found("no node has this id"))?;
+    let device = setup.nodes.iter().find(is_meant).ok_or_else(|| Problem::not_found("no device has this id"))?;
     let estimate = match device.this {
         true => queries::estimate::estimate(api, &path).await.map(Some),
         false if path.starts_with('/') => Ok(None),
@@ -113,7 +113,7 @@ pub fn choose(v: &Visit, setup: &Setup, folders: &Folders, retry: &Retry) -> Pag
 
 fn suggestions(v: &Visit, folders: &Folders) -> Markup {
     let label = |kind| match kind {
-        Usual::Home => say!(v, "Home folder", "用户主目录"),
+        Usual::Home => say!(v, "User folder", "用户文件夹"),
         Usual::Documents => say!(v, "Documents", "文档"),
         Usual::Pictures => say!(v, "Photos", "照片"),
         Usual::Settings => say!(v, "Settings of the system", "系统设置"),

@@ -285,7 +285,7 @@ pub fn device(v: &Visit, setup: &Setup, n: &NodeView) -> Standing {
             Tone::Good,
             say!(v, "On", "在线"),
             say!(v, "@ is on", "@ 在线"),
-            say!(v, "It is a witness: it votes, and holds no data.", "它是见证节点：参与投票，不保存数据。"),
+            say!(v, "It is a witness: it votes, and holds no data.", "它是见证设备：参与投票，不保存数据。"),
         ),
         _ => Standing::new(
             Tone::Good,

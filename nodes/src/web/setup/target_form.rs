@@ -122,7 +122,7 @@ pub fn settings(v: &Visit, t: &TargetView, retry: &Retry) -> Markup {
                 (Field::new("per", say!(v, "Per", "计价单位")).select(&pers, &retry.value("per", per)))
             }
             (Field::new("paid_until", say!(v, "Paid until", "已付费至"))
-                .hint(say!(v, "Home reminds you 30 days before.", "首页会提前 30 天提醒您。"))
+                .hint(say!(v, "Overview reminds you 30 days before.", "概览会提前 30 天提醒您。"))
                 .fault(retry.plain_fault("paid_until", say!(v, "Give a day, such as 2027-03-01.", "请填写日期，例如 2027-03-01。")))
                 .input("date", &retry.value("paid_until", paid_until)))
             (Field::new("quota", say!(v, "Use at most", "最多使用"))
@@ -194,8 +194,9 @@ pub fn place_field(v: &Visit, retry: &Retry, stored: &str) -> Markup {
         "place",
         say!(
             v,
-            "It is on one of your devices or in this house now. A fire would take it too, and Home would still call your files safe.",
-            "它现在就在您的设备上或在家里。失火时它也会被烧毁，而首页仍会说您的文件是安全的。"
+            "It is on one of your devices or in this house now. A fire would take it too, and Overview would still \
+             call your files safe.",
+            "它现在就在您的设备上或在家里。失火时它也会被烧毁，而概览仍会说您的文件是安全的。"
         ),
     );
     let is_confirmed = retry.is_ticked(KEPT_AWAY, "place", false);

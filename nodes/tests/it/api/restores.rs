@@ -90,7 +90,7 @@ fn a_dry_run_and_a_preview_refuse_a_path_that_is_not_stored_and_a_folder_that_is
         };
         let refused = |paths: &[&str], to: &str| ask(paths, to).problem(422, 3010)["errors"][0].clone();
         ask(&[&file, top.to_str().unwrap(), "/"], "out").ok(200);
-        let detail = format!("checkpoint 1 holds no {never}");
+        let detail = format!("backup 1 holds no {never}");
         assert_eq!(refused(&[&file, &never], "out"), json!({"pointer": "/paths", "detail": detail}));
         for (to, there) in [("plain", "plain"), ("plain/below", "plain"), ("broken", "broken")] {
             let detail = format!("{} is there already, and is not a folder", top.join(there).display());

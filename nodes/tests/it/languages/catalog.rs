@@ -67,8 +67,8 @@ fn every_entry_is_a_text_of_the_code() {
     let (code, all) = (code(), all());
     let in_code = code.iter().map(|text| text.template.as_str()).collect();
     // The texts of clap are not in our code: a test of the program brings up each of them. The help is made of
-    // comments: a test in cli/tests.rs compares it with its entries.
-    let ours = all.iter().filter(|(file, _)| !["clap.txt", "help.txt"].contains(file));
+    // comments: a test in cli/tests.rs compares it with its entries. Released nodes send texts that we no longer have.
+    let ours = all.iter().filter(|(file, _)| !["clap.txt", "help.txt", "released.txt"].contains(file));
     let is_stale = |(_, entry): &&(_, Entry<'_>)| strings_of(entry, &in_code).iter().any(|s| !in_code.contains(s));
     let mut unused: Vec<_> = ours.filter(is_stale).map(|(file, entry)| format!("{file}: {}", entry.english)).collect();
     let stale = english().into_iter().filter(|s| !in_code.contains(s));
@@ -171,17 +171,17 @@ fn texts_are_found_inside_each_other() {
         ("/a cannot be read: Permission denied (os error 13)", "无法读取 /a：权限不足（系统错误 13）"),
         (
             "checkpoint 1 (4f5d0125) done in 0.3 s: 2.88 MiB in 1 sector on the target",
-            "检查点 1（4f5d0125）已完成，用时 0.3 秒：在备份目标上占 2.88 MiB，共 1 个扇区",
+            "备份 1（4f5d0125）已完成，用时 0.3 秒：在备份目标上占 2.88 MiB，共 1 个扇区",
         ),
         (
             "checkpoint 2 (4f5d0125), synthetic, done in 2 min: 3 layers of catalogs, 0 B in 0 sectors on the target",
-            "合成检查点 2（4f5d0125）已完成，用时 2 分钟：目录清单 3 层，在备份目标上占 0 B，共 0 个扇区",
+            "合成备份 2（4f5d0125）已完成，用时 2 分钟：目录清单 3 层，在备份目标上占 0 B，共 0 个扇区",
         ),
         (
             "restored 1,200 files (1 was already right), 2 directories, 1.50 GiB to /a in b in 12 s (128 MiB/s)",
             "已恢复 1,200 个文件（其中 1 个本来就一致）、2 个目录，共 1.50 GiB，到 /a in b，用时 12 秒（128 MiB/s）",
         ),
-        ("schedule daily: waits for idle nodes", "计划 daily：在等待节点空闲"),
+        ("schedule daily: waits for idle devices", "计划 daily：在等待设备空闲"),
     ] {
         assert_eq!(chinese(english), wanted);
     }

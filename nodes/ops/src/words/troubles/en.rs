@@ -22,12 +22,12 @@ pub fn text(t: &Trouble) -> String {
              zoneward recover --finish"
         ),
         Kind::SecretStale { keepers: 1, .. } => {
-            "a node that knew the zone's secret was removed or lost: the next backup makes a new secret".into()
+            "a device that knew the zone's secret was removed or lost: the next backup makes a new secret".into()
         }
         Kind::SecretStale { holders, keepers } => format!(
-            "a node that knew the zone's secret was removed: {holders} of {} have the new one, more than half are \
+            "a device that knew the zone's secret was removed: {holders} of {} have the new one, more than half are \
              needed",
-            plural(*keepers, "node", "nodes")
+            plural(*keepers, "device", "devices")
         ),
         Kind::DeviceRemoved { devices } => format!(
             "this device was removed from the zone: its key is not accepted by {}; to come back, join again with a \
@@ -50,15 +50,15 @@ pub fn text(t: &Trouble) -> String {
             format!("{} changed while the last backup read them", plural(*files, "file", "files"))
         }
         Kind::NoRoom { checkpoint } => {
-            format!("checkpoint {checkpoint} waits, because its target is full: {MORE_ROOM}")
+            format!("backup {checkpoint} waits, because its target is full: {MORE_ROOM}")
         }
         Kind::RulesWait { checkpoints, unchecked } => format!(
             "the zone's rules wait with forgetting {}: {}",
-            plural(*checkpoints, "checkpoint", "checkpoints"),
+            plural(*checkpoints, "backup", "backups"),
             if *unchecked { "no newer one was checked and found whole" } else { "only the owner may let so much go" }
         ),
         Kind::PruneDue { bytes: len, of, .. } => {
-            format!("a prune is due: about {} of {} belong to forgotten checkpoints", bytes(*len), bytes(*of))
+            format!("a prune is due: about {} of {} belong to forgotten backups", bytes(*len), bytes(*of))
         }
         Kind::Rollback { checkpoint, phase } => {
             format!("{}: {}", of_rollback(*checkpoint, *phase), rollback::how_on(*phase))
@@ -68,15 +68,15 @@ pub fn text(t: &Trouble) -> String {
             backups still wait: zoneward rollback"
             .into(),
         Kind::Maintenance { reason, whole_zone } => rollback::maintenance(name, reason, since_ms, *whole_zone),
-        Kind::ActorWaits { actor, why } => format!("the {actor} of this node tries again soon: {why}"),
-        Kind::ChoreFails { chore, why } => format!("this node could not {chore}: {why}"),
+        Kind::ActorWaits { actor, why } => format!("the {actor} of this device tries again soon: {why}"),
+        Kind::ChoreFails { chore, why } => format!("this device could not {chore}: {why}"),
         Kind::Searching {} => {
-            "this node still looks for the others at new addresses: wait 30 s before you give them up".into()
+            "this device still looks for the others at new addresses: wait 30 s before you give them up".into()
         }
         Kind::ReleaseOlder { version } => {
             format!("{name} runs an older release ({version}) than another device: update it")
         }
-        Kind::StateRepaired { what } => format!("check this node's disk: {what}"),
+        Kind::StateRepaired { what } => format!("check this device's disk: {what}"),
         Kind::ClockWrong { ahead_ms } => format!(
             "the clock of {name} is {} {} the zone's time; set it: sudo timedatectl set-ntp true",
             age(ahead_ms.unsigned_abs()),
@@ -143,7 +143,7 @@ pub fn text(t: &Trouble) -> String {
             typed(path)
         ),
         Kind::SourcePassed { node, why } => {
-            format!("node {node} could not read {name} for the last backup, so another node did: {why}")
+            format!("device {node} could not read {name} for the last backup, so another device did: {why}")
         }
         Kind::CommandFailed { .. } => {
             format!("after the last backup of {name}, its command failed or its snapshot was not removed")
@@ -195,7 +195,7 @@ pub fn text(t: &Trouble) -> String {
         Kind::SourceUnopened { why, .. } => format!("{name} cannot be opened: {why}"),
         Kind::SnapshotToolMissing { tool, .. } => format!("no snapshot of {name} can be made: {tool} is not installed"),
         Kind::SnapshotNeedsRoot { .. } => {
-            format!("a snapshot of {name} usually needs root: run the node as root, or read the live files")
+            format!("a snapshot of {name} usually needs root: run Zoneward as root, or read the live files")
         }
         Kind::HomeFull { free_bytes, largest, .. } => format!(
             "only {} are free on the home's disk: make room. Largest in the home: {}",
@@ -204,7 +204,7 @@ pub fn text(t: &Trouble) -> String {
         ),
         Kind::HomeOpen { path } => format!("other users of this device have access to {path}"),
         Kind::HomeUnfit { file_system } => format!(
-            "the home lies on {file_system}, where permissions, locks or syncs may not hold: stop the node, and move \
+            "the home lies on {file_system}, where permissions, locks or syncs may not hold: stop the daemon, and move \
              the home to a local Linux disk"
         ),
         Kind::HomeUnchecked { why } => format!("the home cannot be examined, so check its disk and permissions: {why}"),
@@ -212,7 +212,7 @@ pub fn text(t: &Trouble) -> String {
 }
 
 pub fn of_rollback(checkpoint: u64, phase: Phase) -> String {
-    let it = format!("a rollback to checkpoint {checkpoint}");
+    let it = format!("a rollback to backup {checkpoint}");
     match phase {
         Phase::Staging | Phase::Swapping => format!("{it} is under way, nothing is backed up meanwhile"),
         Phase::Undoing => format!("{it} is being undone, nothing is backed up meanwhile"),

@@ -23,7 +23,7 @@ pub fn of_next(lang: Lang, next: &Next) -> Option<Ways> {
         Next::StartVoter { .. } => both(
             lang,
             ["start it", "go on with a device that is left, but only if more than half of the votes are lost for good"],
-            ["启动它", "让剩下的一台设备继续运行区域（仅当过半的投票节点已永久丢失）"],
+            ["启动它", "让剩下的一台设备继续运行区域（仅当过半的投票设备已永久丢失）"],
         ),
         Next::FixSource { is_empty: true, .. } => both(
             lang,

@@ -19,9 +19,9 @@ pub fn text(t: &Trouble) -> String {
         Kind::RecoveryUnfinished {} => format!(
             "{UNFINISHED}：请用 zoneward recover --in-place 把文件放回原处。如果文件已在原处：zoneward recover --finish"
         ),
-        Kind::SecretStale { keepers: 1, .. } => "知道区域密钥的节点已被移除或丢失：下一次备份会生成新密钥".into(),
+        Kind::SecretStale { keepers: 1, .. } => "知道区域密钥的设备已被移除或丢失：下一次备份会生成新密钥".into(),
         Kind::SecretStale { holders, keepers } => {
-            format!("知道区域密钥的节点已被移除：{keepers} 个节点中 {holders} 个已有新密钥，需要过半")
+            format!("知道区域密钥的设备已被移除：{keepers} 台设备中 {holders} 台已有新密钥，需要过半")
         }
         Kind::DeviceRemoved { devices } => {
             format!(
@@ -40,17 +40,17 @@ pub fn text(t: &Trouble) -> String {
             "所有者尚未确认现在由谁投票，恢复时可能会停下来询问：zoneward node confirm".into()
         }
         Kind::FilesUnsteady { files } => format!("上次备份时有 {files} 个文件在读取过程中发生了变化"),
-        Kind::NoRoom { checkpoint } => format!("检查点 {checkpoint} 正在等待，因为备份目标已满：{MORE_ROOM}"),
+        Kind::NoRoom { checkpoint } => format!("备份 {checkpoint} 正在等待，因为备份目标已满：{MORE_ROOM}"),
         Kind::RulesWait { checkpoints, unchecked } => format!(
-            "保留规则暂时无法遗忘 {checkpoints} 个检查点：{}",
+            "保留规则暂时无法遗忘 {checkpoints} 个备份：{}",
             if *unchecked {
-                "还没有更新的检查点经检查确认完好"
+                "还没有更新的备份经检查确认完好"
             } else {
                 "一次删除这么多数据需要所有者确认"
             }
         ),
         Kind::PruneDue { bytes: len, of, .. } => {
-            format!("该清理空间了：{} 中约有 {} 属于已遗忘的检查点", bytes(*of), bytes(*len))
+            format!("该清理空间了：{} 中约有 {} 属于已遗忘的备份", bytes(*of), bytes(*len))
         }
         Kind::Rollback { checkpoint, phase } => {
             format!("{}：{}", of_rollback(*checkpoint, *phase), told(how_on(*phase)))
@@ -65,14 +65,14 @@ pub fn text(t: &Trouble) -> String {
             )
         }
         Kind::ActorWaits { actor, why } => {
-            format!("本节点的后台任务（{actor}）稍后会重试：{why}", actor = told(actor), why = told(why))
+            format!("本设备的后台任务（{actor}）稍后会重试：{why}", actor = told(actor), why = told(why))
         }
         Kind::ChoreFails { chore, why } => {
-            format!("本节点的例行任务失败（{chore}）：{why}", chore = told(chore), why = told(why))
+            format!("本设备的例行任务失败（{chore}）：{why}", chore = told(chore), why = told(why))
         }
-        Kind::Searching {} => "本节点仍在新地址上寻找其他节点：请先等待 30 秒".into(),
+        Kind::Searching {} => "本设备仍在新地址上寻找其他设备：请先等待 30 秒".into(),
         Kind::ReleaseOlder { version } => format!("{name} 的版本（{version}）比其他设备旧：请升级"),
-        Kind::StateRepaired { what } => format!("请检查本节点的磁盘：{what}", what = told(what)),
+        Kind::StateRepaired { what } => format!("请检查本设备的磁盘：{what}", what = told(what)),
         Kind::ClockWrong { ahead_ms } => {
             let way = if *ahead_ms > 0 { "快" } else { "慢" };
             format!("{name} 的时钟比区域时间{way} {}：请校准", age(ahead_ms.unsigned_abs()))
@@ -120,11 +120,11 @@ pub fn text(t: &Trouble) -> String {
             format!("{name} 有 {files} 个文件共 {} 新数据尚未备份，上次备份在 {}前", bytes(*len), age(*age_ms))
         }
         Kind::SourcePassed { node, why } => {
-            format!("上次备份时 {node} 无法读取 {name}，已由其他节点代为读取：{why}", why = told(why))
+            format!("上次备份时 {node} 无法读取 {name}，已由其他设备代为读取：{why}", why = told(why))
         }
         Kind::CommandFailed { .. } => format!("上次备份 {name} 之后，命令执行失败或快照未能删除"),
         Kind::SuddenChange { checkpoint, files, of, .. } => format!(
-            "在检查点 {checkpoint} 中，{name} 的 {of} 个文件里有 {files} 个同时改变或消失：是您本人操作的吗？\
+            "在备份 {checkpoint} 中，{name} 的 {of} 个文件里有 {files} 个同时改变或消失：是您本人操作的吗？\
              之前的文件会保留 30 天，除非所有者将其删除"
         ),
         Kind::KitInHome { path } => format!("恢复套件仍在本机（{path}）：请打印并存放到别处，然后删除文件"),
@@ -158,7 +158,9 @@ pub fn text(t: &Trouble) -> String {
         Kind::TargetFails { why, .. } => format!("备份目标 {name} 未通过读写测试：{why}", why = told(why)),
         Kind::SourceUnopened { why, .. } => format!("无法打开 {name}：{why}", why = told(why)),
         Kind::SnapshotToolMissing { tool, .. } => format!("无法为 {name} 创建快照：没有安装 {tool}"),
-        Kind::SnapshotNeedsRoot { .. } => format!("为 {name} 创建快照通常需要 root：请以 root 运行节点，或关闭快照"),
+        Kind::SnapshotNeedsRoot { .. } => {
+            format!("为 {name} 创建快照通常需要 root：请以 root 运行 Zoneward，或关闭快照")
+        }
         Kind::HomeFull { free_bytes, largest, .. } => format!(
             "主目录所在磁盘只剩 {}：请腾出空间。主目录中最大的是：{}",
             bytes(*free_bytes),
@@ -166,7 +168,7 @@ pub fn text(t: &Trouble) -> String {
         ),
         Kind::HomeOpen { path } => format!("本机的其他用户可以访问 {path}"),
         Kind::HomeUnfit { file_system } => {
-            format!("主目录位于 {file_system}，权限、锁或同步可能不可靠：请停止节点，把它移到本地 Linux 磁盘")
+            format!("主目录位于 {file_system}，权限、锁或同步可能不可靠：请停止守护进程，把它移到本地 Linux 磁盘")
         }
         Kind::HomeUnchecked { why } => format!("无法检查主目录，请检查磁盘和权限：{why}", why = told(why)),
     }
@@ -180,7 +182,7 @@ pub fn of_rollback(checkpoint: u64, phase: Phase) -> String {
         Phase::Undone => "已撤销，恢复出的文件仍保留着",
         Phase::Releasing => "已结束，正在删除保留的文件",
     };
-    format!("到检查点 {checkpoint} 的回滚{state}")
+    format!("到备份 {checkpoint} 的回滚{state}")
 }
 
 pub fn well(area: Area, name: &str) -> String {

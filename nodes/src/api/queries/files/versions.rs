@@ -100,7 +100,7 @@ pub async fn versions(
     let (path, question) = (show_path(&name), Question { name, before, limit, hindered: hindered(&zone) });
     match run_job(api, (Lane::History, patience), question, list).await? {
         Err(reading) => Ok(VersionsView { path, reading: Some(reading), ..VersionsView::default() }),
-        Ok(view) if view.versions + view.closed == 0 => Err(Problem::not_found("no checkpoint holds this path")),
+        Ok(view) if view.versions + view.closed == 0 => Err(Problem::not_found("no backup holds this path")),
         Ok(view) => Ok(VersionsView { path, ..view }),
     }
 }
