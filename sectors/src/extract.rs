@@ -121,7 +121,7 @@ impl Overwrite {
 /// The directory that nothing leaves.
 #[derive(Debug)]
 pub struct ExtractRoot {
-    root: OwnedFd,
+    fd: OwnedFd,
     /// Owner and group of what this process makes.
     uid: u32,
     gid: u32,
@@ -172,10 +172,10 @@ impl ExtractRoot {
     }
 
     /// A directory that is open for reading already.
-    pub fn at(root: OwnedFd) -> Self {
+    pub fn at(fd: OwnedFd) -> Self {
         let (uid, gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
         Self {
-            root,
+            fd,
             uid,
             gid,
             overwrite: Overwrite::default(),
@@ -238,7 +238,7 @@ impl ExtractRoot {
             rustix::fs::sync();
             return Ok(());
         }
-        for dir in disks.values().flatten().chain([&self.root]) {
+        for dir in disks.values().flatten().chain([&self.fd]) {
             rustix::fs::syncfs(dir).map_err(ExtractError::of("sync"))?;
         }
         Ok(())

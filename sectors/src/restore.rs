@@ -93,12 +93,12 @@ impl From<Entry> for Wish {
 
 impl Wish {
     /// Tells the place what a checkpoint holds at `at`, as far as metadata can say that.
-    fn note(&self, place: &ExtractRoot, at: &[u8]) {
+    fn note(&self, root: &ExtractRoot, at: &[u8]) {
         let content = matches!(self.entry.meta.kind, Kind::File | Kind::HardLink);
         match &self.held {
             // That it differs in spite of the same metadata is found by reading.
-            Held::This if !content => place.note_stored(at.to_vec(), self.entry.meta),
-            Held::Other(held) => place.note_stored(at.to_vec(), held.meta),
+            Held::This if !content => root.note_stored(at.to_vec(), self.entry.meta),
+            Held::Other(held) => root.note_stored(at.to_vec(), held.meta),
             Held::This | Held::Nothing => {}
         }
     }
@@ -120,7 +120,7 @@ pub struct Settings {
 pub struct Progress {
     pub bytes: AtomicU64,
     pub entries: AtomicU64,
-    /// The file that is written, as a path below the place that is restored to.
+    /// The file that is written, as a path below the root.
     pub current: Current,
     /// Set it to stop.
     pub stop: Arc<AtomicBool>,
@@ -221,7 +221,7 @@ impl RestoreReport {
         self.bad_copies.extend(other.bad_copies.iter().cloned());
     }
 
-    /// Notes what was left as it is, though nothing is wrong with what is stored or with the place.
+    /// Notes what was left as it is, though nothing is wrong with what is stored or with the root.
     pub fn leave_out(&mut self, path: &[u8], why: String) {
         self.fail(path, why, Cause::Destination);
     }
@@ -235,18 +235,18 @@ impl RestoreReport {
         }
     }
 
-    /// Takes over what the place has to tell.
-    fn tell(&mut self, place: &ExtractRoot) {
-        self.tell_aside(place);
-        for (path, name) in place.other_names() {
+    /// Takes over what the root has to tell.
+    fn tell(&mut self, root: &ExtractRoot) {
+        self.tell_aside(root);
+        for (path, name) in root.other_names() {
             let name = crate::shown::show_path(&name);
             self.warn(&path, format!("this disk cannot tell its name from another one: it is called {name} there"));
         }
     }
 
     /// Takes over what was put aside since the last time.
-    pub fn tell_aside(&mut self, place: &ExtractRoot) {
-        let told = place.told();
+    pub fn tell_aside(&mut self, root: &ExtractRoot) {
+        let told = root.told();
         if told.count > 0 || !told.left.is_empty() {
             self.hold(told.by.as_slice());
         }
@@ -331,14 +331,14 @@ fn join(top: &[u8], path: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Restores one source below `place`, its root at `top` (relative; its parents are made when missing). If it stops before its
-/// end, the place still tells what was put aside ([`ExtractRoot::told`]).
+/// Restores one source below `root`, with its top folder at `top` (relative; its parents are made when missing). If it stops before its
+/// end, the root still tells what was put aside ([`ExtractRoot::told`]).
 ///
 /// `entries` must hold what is wanted, in path order, with the directories above it as far as they are known.
 pub fn restore<I, W>(
     entries: I,
     top: &[u8],
-    place: &ExtractRoot,
+    root: &ExtractRoot,
     sectors: &dyn OpenSectors,
     settings: &Settings,
     progress: &Progress,
@@ -348,7 +348,7 @@ where
     W: Into<Wish>,
 {
     let mut report = RestoreReport::default();
-    let mut extractor = place.worker();
+    let mut extractor = root.worker();
     let mut spare = Spare::new(&mut extractor, top);
     let mut dirs: Vec<OpenDir> = Vec::new();
     let mut above: Vec<Vec<u8>> = Vec::new();
@@ -357,7 +357,7 @@ where
     // Where nothing is wanted, nothing is made.
     let makes = matches!(wishes.peek(), Some(Ok(_))) && !spare.is_all();
     if makes && !make_parents(&mut extractor, top, settings, &mut report) {
-        report.tell(place);
+        report.tell(root);
         return Ok(report);
     }
     while let Some(wish) = wishes.next() {
@@ -366,8 +366,8 @@ where
             return Err(RestoreError::Interrupted);
         }
         if window.entries() + dirs.len() >= WINDOW_ENTRIES || window.extents() >= WINDOW_EXTENTS {
-            window.run(place, sectors, settings, progress, &mut report)?;
-            place.forget_stored();
+            window.run(root, sectors, settings, progress, &mut report)?;
+            root.forget_stored();
             finish_dirs(&mut extractor, &mut dirs, &mut report, |d| !is_below(&wish.entry.path, &d.entry.path));
         }
         if spare.spares(&mut extractor, &wish.entry, settings.fresh) {
@@ -375,7 +375,7 @@ where
         }
         let at = join(top, &wish.entry.path);
         if !settings.fresh {
-            wish.note(place, &at);
+            wish.note(root, &at);
         }
         let way = between(&mut above, &wish.entry);
         if let Err(e) = way.into_iter().try_for_each(|dir| extractor.make_parent(&join(top, dir))) {
@@ -383,7 +383,7 @@ where
             continue;
         }
         if wish.entry.meta.kind == Kind::Dir {
-            let entered = enter(&mut extractor, place.overwrite(), wish, at, &mut report);
+            let entered = enter(&mut extractor, root.overwrite(), wish, at, &mut report);
             if let Some(dir) = entered.as_ref().filter(|_| !settings.fresh) {
                 extractor.note_left(&dir.at);
             }
@@ -399,12 +399,12 @@ where
         }
         window.add(wish, at, top);
     }
-    window.run(place, sectors, settings, progress, &mut report)?;
-    place.forget_stored();
+    window.run(root, sectors, settings, progress, &mut report)?;
+    root.forget_stored();
     finish_dirs(&mut extractor, &mut dirs, &mut report, |_| true);
     // The files put aside can be reported even if the restore ends early.
-    place.sync()?;
-    report.tell(place);
+    root.sync()?;
+    report.tell(root);
     report.homes = spare.done();
     Ok(report)
 }

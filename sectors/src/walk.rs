@@ -228,7 +228,7 @@ impl Walk {
         }
         let mut seen = Seen::new(&self.root, Vec::new(), meta, dev, data);
         if self.options.databases && seen.is_database() {
-            seen.look_for_log();
+            seen.detect_sqlite_log();
         }
         Some(Found::Entry(seen))
     }

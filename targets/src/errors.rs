@@ -14,6 +14,10 @@ type Constant = &'static str;
 
 /// Why a target in a bucket may not be there.
 pub(crate) const NO_BUCKET: &str = "there is no such bucket";
+/// The credential with an SFTP server's key.
+pub(crate) const HOST_KEY: &str = "host_key";
+/// Why a login ends when the server shows another key.
+pub(crate) const OTHER_HOST_KEY: &str = "the server has another host key";
 
 /// The operation that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -223,6 +227,15 @@ impl TargetError {
                 TargetError::Unplugged { op, what, reason: source.to_string() }
             }
             _ => TargetError::Io { op, what, source },
+        }
+    }
+
+    /// Whether the server could not be told from an impostor: its certificate or host key is unknown, or another.
+    pub fn is_unverified_server(&self) -> bool {
+        match self {
+            TargetError::Untrusted { .. } => true,
+            TargetError::Auth { reason, .. } => reason == OTHER_HOST_KEY || reason.contains(HOST_KEY),
+            _ => false,
         }
     }
 

@@ -159,7 +159,7 @@ pub trait Target: Send + Sync {
     /// Says that first copies of about so many bytes are about to be written. It does not wait.
     fn prepare_for(&self, _bytes: u64) {}
 
-    /// The lessons that the store gave about how to ask it, as a text for [`crate::open_knowing`]; `None` if it gave none.
+    /// The way in which the store wants to be asked, as a text for [`crate::open_knowing`]; `None` if it is the usual one.
     fn dialect(&self) -> Option<String> {
         None
     }

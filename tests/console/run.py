@@ -61,7 +61,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path)
     parser.add_argument(
-        "names", nargs="*", help="only steps with one of these in their name, such as door. or eight_tabs"
+        "names", nargs="*", help="only steps with one of these in their name, such as auth. or eight_tabs"
     )
     parser.add_argument("--shots", type=Path, metavar="FOLDER", help="save a screenshot of each step that fails there")
     parser.add_argument("--times", action="store_true", help="print the time of each acceptance check beside its limit")

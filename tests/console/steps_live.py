@@ -4,7 +4,7 @@ import re
 
 from browser import ENTER, Browser
 from servers import fetch, serve
-from steps_door import sign_in_elsewhere
+from steps_auth import sign_in_elsewhere
 from stopwatch import within
 from waiting import wait
 from zone import Device, Zone

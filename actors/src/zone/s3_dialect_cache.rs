@@ -1,4 +1,4 @@
-//! Keeps the lessons of a target in the home, so that a bucket refuses only this device's first request.
+//! Keeps the dialect of a bucket in the home, so that a bucket refuses only this device's first request.
 
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::TargetId;
@@ -7,7 +7,7 @@ use zoneward_targets::{Credentials, Target, TargetError, Url};
 use crate::home::{Home, files};
 use crate::log::dropped;
 
-/// Opens a target with its lessons, and keeps new ones. A failure drops them, because they may be its cause.
+/// Opens a target with its cached dialect, and caches a new one. A failure drops the entry, which may be the cause.
 pub(super) fn open(
     home: &Home,
     url: &Url,

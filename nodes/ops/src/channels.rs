@@ -1,7 +1,7 @@
 //! Channels: the ways by which people get notices. `docs/notices.md` describes them.
 //!
 //! Their settings hold secrets, so no type here can be printed, and none is part of the zone's state. Each home keeps
-//! them in its [`book`], daemons [`exchange`] books, and each checkpoint's system data holds one.
+//! them in its [`delivery_state`], daemons [`exchange`] states, and each checkpoint's system data holds one.
 
 mod answer;
 mod chat;

@@ -1,8 +1,8 @@
 //! Notices: tells people of the [troubles](crate::troubles), once for the zone. `docs/dev/behaviour/notices.md` has the
 //! rules.
 //!
-//! A round has two pure steps. [`cases`] enters the troubles into the book, and [`letters`] finds what each channel is
-//! owed. Nothing is queued: a message that did not arrive is made anew from the book. [`Notifier`] runs the rounds of a
+//! A round has two pure steps. [`cases`] enters the troubles into the state, and [`letters`] finds what each channel is
+//! owed. Nothing is queued: a message that did not arrive is made anew from the state. [`Notifier`] runs the rounds of a
 //! daemon, and [`Watch`] those of a target server.
 
 mod cases;

@@ -186,7 +186,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Fails on a device whose book the others no longer take.
+    /// Fails on a device whose state the others no longer take.
     fn must_keep_data(&self) -> Result<(), Failure> {
         if self.zone.is_none_or(|zone| keepers(zone.state()).contains(&zone.node())) {
             return Ok(());

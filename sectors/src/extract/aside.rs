@@ -35,7 +35,7 @@ const TOLD_MAX: usize = 1000;
 const WHAT: &str = "put aside what stands there";
 const ACL: &[u8] = b"system.posix_acl_access";
 
-/// Something that was put aside. Both paths are below the place.
+/// Something that was put aside. Both paths are below the root.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Moved {
     pub from: Vec<u8>,
@@ -243,7 +243,7 @@ fn is_full(dir: &Dir, name: &[u8]) -> bool {
 }
 
 impl ExtractRoot {
-    /// Keeps what is replaced and not known to be stored, in a folder in `top` (a path below this place) or below it.
+    /// Keeps what is replaced and not known to be stored, in a folder in `top` (a path below this root) or below it.
     pub fn with_aside(self, aside: std::sync::Arc<Aside>, top: &[u8]) -> Self {
         Self { aside: Some(aside), tops: vec![top.to_vec()], ..self }
     }
@@ -267,7 +267,7 @@ impl ExtractRoot {
 }
 
 impl Extractor<'_> {
-    /// Puts what stands at `path` aside, whatever it is; the place's [`Aside`] tells of it. `false`: nothing is there.
+    /// Puts what stands at `path` aside, whatever it is; the root's [`Aside`] tells of it. `false`: nothing is there.
     ///
     /// A place that keeps nothing removes it, but never a directory that holds something ([`ExtractError::InTheWay`]).
     pub fn put_aside(&mut self, path: &[u8]) -> Result<bool, ExtractError> {
@@ -279,8 +279,8 @@ impl Extractor<'_> {
             Err(Errno::NOENT) => return Ok(false),
             r => drop(r.map_err(ExtractError::of(WHAT))?),
         }
-        self.place.refuse_needed(&dir, &name)?;
-        if self.place.aside.is_some() {
+        self.root.refuse_needed(&dir, &name)?;
+        if self.root.aside.is_some() {
             self.move_aside(&dir, &name, path)?;
         } else {
             self.clear(&dir, &name, path)?;
@@ -288,15 +288,15 @@ impl Extractor<'_> {
         Ok(true)
     }
 
-    /// Moves what `name` in `dir` is into the kept folder. `path` is what it is called in the place.
+    /// Moves what `name` in `dir` is into the kept folder. `path` is what it is called in the root.
     pub(super) fn move_aside(&mut self, dir: &Rc<Dir>, name: &[u8], path: &[u8]) -> Result<(), ExtractError> {
-        let Some(aside) = self.place.aside.clone() else { return Err(ExtractError::InTheWay) };
+        let Some(aside) = self.root.aside.clone() else { return Err(ExtractError::InTheWay) };
         gate(Call::Rename).map_err(ExtractError::of(WHAT))?;
         let (above, _) = split(path);
         let mut why = Errno::XDEV;
         let mut now = aside.now();
-        for top in tops(self.place.top_of(above), above) {
-            let base = self.dirs.open(self.place, top)?;
+        for top in tops(self.root.top_of(above), above) {
+            let base = self.dirs.open(self.root, top)?;
             if base.device != dir.device {
                 continue;
             }
@@ -363,7 +363,7 @@ impl Extractor<'_> {
         }
     }
 
-    /// Makes the directories in a kept folder that stand for those in the place, and holds the last.
+    /// Makes the directories in a kept folder that stand for those in the root, and holds the last.
     fn room_for(&mut self, folder: &mut Folder, top: &[u8], inside: &[u8]) -> rustix::io::Result<()> {
         if inside.is_empty() {
             folder.last = None;
@@ -384,7 +384,7 @@ impl Extractor<'_> {
                 old.push(b'/');
             }
             old.extend_from_slice(part);
-            if made && let Ok(was) = self.dirs.open(self.place, &old) {
+            if made && let Ok(was) = self.dirs.open(self.root, &old) {
                 like(&new, was.fd.as_fd());
             }
             at = Some(new);

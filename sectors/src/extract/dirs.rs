@@ -46,7 +46,7 @@ pub(super) struct Dirs {
 
 impl Dirs {
     /// The directory at `path`, which was checked.
-    pub fn open(&mut self, place: &ExtractRoot, path: &[u8]) -> Result<Rc<Dir>, ExtractError> {
+    pub fn open(&mut self, root: &ExtractRoot, path: &[u8]) -> Result<Rc<Dir>, ExtractError> {
         if let Some(i) = self.recent.iter().position(|(p, _)| p == path)
             && let Some(used) = self.recent.get_mut(..=i)
         {
@@ -55,7 +55,7 @@ impl Dirs {
                 return Ok(dir.clone());
             }
         }
-        let dir = Rc::new(open(place, path).map_err(not_followed)?);
+        let dir = Rc::new(open(root, path).map_err(not_followed)?);
         self.recent.truncate(DIRS_MAX - 1);
         self.recent.insert(0, (path.to_vec(), dir.clone()));
         Ok(dir)
@@ -68,16 +68,16 @@ impl Dirs {
     }
 }
 
-fn open(place: &ExtractRoot, path: &[u8]) -> io::Result<Dir> {
+fn open(root: &ExtractRoot, path: &[u8]) -> io::Result<Dir> {
     gate(Call::Open)?;
     let flags = OFlags::PATH | OFlags::DIRECTORY;
-    let fd = match place.indirect_dirs.on_the_way(path) {
-        Some((door, rest)) => open_beneath(door.as_fd(), rest, flags, Mode::empty())?,
-        None => open_beneath(place.root.as_fd(), path, flags, Mode::empty())?,
+    let fd = match root.indirect_dirs.on_the_way(path) {
+        Some((indirect, rest)) => open_beneath(indirect.as_fd(), rest, flags, Mode::empty())?,
+        None => open_beneath(root.fd.as_fd(), path, flags, Mode::empty())?,
     };
     let s = fstat(&fd)?;
-    place.enter_disk(&fd, s.st_dev);
-    let gid = if s.st_mode & SET_GID != 0 { s.st_gid } else { place.gid };
+    root.enter_disk(&fd, s.st_dev);
+    let gid = if s.st_mode & SET_GID != 0 { s.st_gid } else { root.gid };
     let inherits = has_default_acl(&fd);
     Ok(Dir {
         fd,

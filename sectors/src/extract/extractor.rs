@@ -31,7 +31,7 @@ pub(super) const HOLD: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlag
 /// too long, or has an empty component, `.`, `..` or NUL is [`ExtractError::Outside`]. The directory above must be there.
 #[derive(Debug)]
 pub struct Extractor<'a> {
-    pub(super) place: &'a ExtractRoot,
+    pub(super) root: &'a ExtractRoot,
     pub(super) dirs: Dirs,
 }
 
@@ -41,16 +41,16 @@ fn checked(path: &[u8]) -> Result<(), ExtractError> {
 }
 
 /// Removes what could not be completed. Best effort: its time shows anyway that it is not complete.
-fn unmake(place: &ExtractRoot, spot: &Spot, path: &[u8]) {
+fn unmake(root: &ExtractRoot, spot: &Spot, path: &[u8]) {
     let _ = match &spot.beside {
         Some(beside) => beside.remove(&spot.dir),
-        None => unlinkat(&spot.dir.fd, &place.name_of(path)[..], AtFlags::empty()),
+        None => unlinkat(&spot.dir.fd, &root.name_of(path)[..], AtFlags::empty()),
     };
 }
 
 impl<'a> Extractor<'a> {
-    pub(super) fn new(place: &'a ExtractRoot) -> Self {
-        Self { place, dirs: Dirs::default() }
+    pub(super) fn new(root: &'a ExtractRoot) -> Self {
+        Self { root, dirs: Dirs::default() }
     }
 
     /// Makes a file whose whole content is at hand.
@@ -76,7 +76,7 @@ impl<'a> Extractor<'a> {
         };
         let there = || spot.beside.as_ref().map_or(Ok(()), |b| b.is_there(&spot.dir));
         if let Err(e) = written.and_then(|()| there()).and_then(|()| way(self, spot.beside.is_some())) {
-            unmake(self.place, &spot, path);
+            unmake(self.root, &spot, path);
             return Err(e);
         }
         let lacks = apply_metadata(&file, &self.new_file(&spot.dir, mode), meta, xattrs);
@@ -88,7 +88,7 @@ impl<'a> Extractor<'a> {
     pub fn create_file(&mut self, path: &[u8], size: u64) -> Result<PlacedFile, ExtractError> {
         let (spot, file) = self.create(path, UNDER_WAY, None)?;
         if let Err(e) = gate(Call::Resize).and_then(|()| file.set_len(size)) {
-            unmake(self.place, &spot, path);
+            unmake(self.root, &spot, path);
             return Err(ExtractError::of("set the file's size")(e));
         }
         Ok(PlacedFile::new(file, self.new_file(&spot.dir, UNDER_WAY), spot.beside))
@@ -184,7 +184,7 @@ impl<'a> Extractor<'a> {
 
     /// Makes a symbolic link.
     pub fn symlink(&mut self, path: &[u8], target: &[u8], meta: &Meta, xattrs: &Xattrs) -> Extracted {
-        let rule = self.place.overwrite;
+        let rule = self.root.overwrite;
         let may_keep = !matches!(rule, Overwrite::Never | Overwrite::Always);
         let same = |d: &Dir, n: &[u8]| {
             readlinkat(&d.fd, n, Vec::new()).is_ok_and(|t| t.as_bytes() == target)
@@ -203,10 +203,10 @@ impl<'a> Extractor<'a> {
 
     /// Completes something that cannot be opened.
     fn dress_and_land(&mut self, spot: &Spot, path: &[u8], meta: &Meta, xattrs: &Xattrs) -> Extracted {
-        let lacks = apply_to_made(&spot.dir, &spot.name(self.place, path), meta, xattrs);
+        let lacks = apply_to_made(&spot.dir, &spot.name(self.root, path), meta, xattrs);
         match &lacks {
             Ok(_) => self.land(&spot.dir, spot.beside.as_ref(), path)?,
-            Err(_) if spot.beside.is_some() => unmake(self.place, spot, path),
+            Err(_) if spot.beside.is_some() => unmake(self.root, spot, path),
             Err(_) => {}
         }
         lacks
@@ -264,16 +264,16 @@ impl<'a> Extractor<'a> {
     }
 
     /// Gives a directory its owner, mode, attributes and times: after its content, the deepest first. The empty path is
-    /// the place itself.
+    /// the root itself.
     pub fn finish_dir(&mut self, path: &[u8], meta: &Meta, xattrs: &Xattrs) -> Extracted {
         let what = "open the directory to finish it";
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let opened = if path.is_empty() {
             gate(Call::Open).map_err(ExtractError::of(what))?;
-            openat(&self.place.root, c".", flags, Mode::empty())
-        } else if let Some((door, b"")) = self.place.indirect_dirs.on_the_way(path) {
+            openat(&self.root.fd, c".", flags, Mode::empty())
+        } else if let Some((indirect, b"")) = self.root.indirect_dirs.on_the_way(path) {
             gate(Call::Open).map_err(ExtractError::of(what))?;
-            openat(&door, c".", flags, Mode::empty())
+            openat(&indirect, c".", flags, Mode::empty())
         } else {
             self.dirs.forget(path);
             self.attempt(path, Call::Open, what, |d, n| openat(&d.fd, n, flags, Mode::empty()))?.1
@@ -301,7 +301,7 @@ impl<'a> Extractor<'a> {
 
     /// The metadata of a file that was just created in `dir`.
     fn new_file(&self, dir: &Dir, mode: u32) -> Present {
-        Present { uid: self.place.uid, gid: dir.gid, mode, mtime: None, inherits: dir.inherits }
+        Present { uid: self.root.uid, gid: dir.gid, mode, mtime: None, inherits: dir.inherits }
     }
 
     /// An open directory.
@@ -309,13 +309,13 @@ impl<'a> Extractor<'a> {
         if !path.is_empty() {
             checked(path)?;
         }
-        self.dirs.open(self.place, path)
+        self.dirs.open(self.root, path)
     }
 
     /// The directory that holds `path`, and the name in it.
     pub(super) fn dir_of<'p>(&mut self, path: &'p [u8]) -> Result<(Rc<Dir>, Cow<'p, [u8]>), ExtractError> {
         checked(path)?;
-        Ok((self.dirs.open(self.place, split(path).0)?, self.place.name_of(path)))
+        Ok((self.dirs.open(self.root, split(path).0)?, self.root.name_of(path)))
     }
 
     /// Tries something at `path`. A directory that was kept open may be gone and another in its place: then it is
@@ -368,7 +368,7 @@ impl<'a> Extractor<'a> {
 
     /// The directory that is there, or `None` if it is something else.
     pub(super) fn hold_dir(&self, dir: &Dir, path: &[u8]) -> Result<Option<OwnedFd>, ExtractError> {
-        match openat(&dir.fd, &self.place.name_of(path)[..], HOLD | OFlags::DIRECTORY, Mode::empty()) {
+        match openat(&dir.fd, &self.root.name_of(path)[..], HOLD | OFlags::DIRECTORY, Mode::empty()) {
             Ok(fd) => Ok(Some(fd)),
             Err(Errno::NOTDIR | Errno::LOOP) => Ok(None),
             Err(e) => Err(ExtractError::of("look at what is there")(e)),

@@ -57,11 +57,11 @@ impl Extractor<'_> {
         let found = match now.map(|now| now.kind) {
             Some(Kind::Dir) if otherwise => self.hold_dir(&dir, path)?,
             Some(Kind::Dir) => return Ok(Folder::There),
-            Some(Kind::Symlink) => self.place.follow_link(&dir, &name)?,
+            Some(Kind::Symlink) => self.root.follow_link(&dir, &name)?,
             _ => None,
         };
         let Some(fd) = found else { return Ok(Folder::Other(now)) };
-        self.place.indirect_dirs.add(path, fd);
+        self.root.indirect_dirs.add(path, fd);
         self.dirs.forget(path);
         Ok(Folder::There)
     }
@@ -69,7 +69,7 @@ impl Extractor<'_> {
     /// Lists a directory in order, with `true` for subdirectories. Leaves out sockets and entries on other disks.
     pub fn list(&mut self, path: &[u8]) -> Result<Vec<(Vec<u8>, bool)>, ExtractError> {
         let what = "list the directory";
-        let dir = match self.dirs.open(self.place, path) {
+        let dir = match self.dirs.open(self.root, path) {
             Err(ExtractError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
                 return Ok(Vec::new());
             }
@@ -110,13 +110,13 @@ impl Extractor<'_> {
         };
         match accessat(&dir.fd, c".", Access::WRITE_OK | Access::EXEC_OK, AtFlags::empty()) {
             // Its owner opens it.
-            Err(Errno::ACCESS) if fstat(&dir.fd).is_ok_and(|s| s.st_uid == self.place.uid) => Ok(()),
+            Err(Errno::ACCESS) if fstat(&dir.fd).is_ok_and(|s| s.st_uid == self.root.uid) => Ok(()),
             r => r.map_err(ExtractError::of(what)),
         }
     }
 
     /// Makes a directory, open to this user only until it is finished. One that is there already is opened to its
-    /// owner. The empty path is the place itself.
+    /// owner. The empty path is the root itself.
     pub fn make_dir(&mut self, path: &[u8]) -> Result<(), ExtractError> {
         self.enter_dir(path, None).map(|_| ())
     }
@@ -136,7 +136,7 @@ impl Extractor<'_> {
                 let entered = self.enter_dir(path, mtime)?;
                 // Entries below the folder keep using its own name.
                 if let Some(fd) = self.hold_dir(&dir, path)? {
-                    self.place.indirect_dirs.add(path, fd);
+                    self.root.indirect_dirs.add(path, fd);
                     self.dirs.forget(path);
                 }
                 return Ok(entered);
@@ -145,10 +145,10 @@ impl Extractor<'_> {
                 if let Some(fd) = self.hold_dir(&dir, path)? {
                     return self.there(&fd);
                 }
-                let name = self.place.name_of(path);
-                if let Some(fd) = self.place.follow_link(&dir, &name)? {
+                let name = self.root.name_of(path);
+                if let Some(fd) = self.root.follow_link(&dir, &name)? {
                     let entered = self.there(&fd)?;
-                    self.place.indirect_dirs.add(path, fd);
+                    self.root.indirect_dirs.add(path, fd);
                     self.dirs.forget(path);
                     return Ok(entered);
                 }
@@ -164,16 +164,16 @@ impl Extractor<'_> {
     fn there(&self, fd: &OwnedFd) -> Result<Entered, ExtractError> {
         let what = "open the directory to its owner";
         let now = attrs::meta_of(fd).map_err(ExtractError::of(what))?;
-        if now.mode == DIR_UNDER_WAY && now.uid == self.place.uid {
+        if now.mode == DIR_UNDER_WAY && now.uid == self.root.uid {
             // A cut restore made it, and did not finish it.
             return Ok(Entered::Made);
         }
-        Ok(Entered::There { mtime: now.mtime, opened: open_up(fd, self.place.uid).map_err(ExtractError::of(what))? })
+        Ok(Entered::There { mtime: now.mtime, opened: open_up(fd, self.root.uid).map_err(ExtractError::of(what))? })
     }
 
     /// Gives a directory back the mode that it had when it was entered.
     pub fn leave_dir(&mut self, path: &[u8], mode: u32) -> Result<(), ExtractError> {
-        let dir = self.dirs.open(self.place, path)?;
+        let dir = self.dirs.open(self.root, path)?;
         set_mode(&dir.fd, mode).map_err(ExtractError::of("give the directory back its mode"))
     }
 
@@ -188,7 +188,7 @@ impl Extractor<'_> {
         match made {
             Err(Errno::EXIST) => match self.hold_dir(&dir, path)? {
                 Some(_) => Ok(()),
-                None if self.place.aside.is_none() => Err(ExtractError::NotADirectory),
+                None if self.root.aside.is_none() => Err(ExtractError::NotADirectory),
                 None => match self.enter_dir(path, None)? {
                     Entered::Made => self.plain(path),
                     Entered::There { .. } => Ok(()),
@@ -205,14 +205,14 @@ impl Extractor<'_> {
         let what = "set the mode of the directory above";
         let (around, _) = self.dir_of(path)?;
         let Some(fd) = self.hold_dir(&around, path)? else { return Err(ExtractError::NotADirectory) };
-        if !self.place.plain_parents {
+        if !self.root.plain_parents {
             return set_mode(&fd, 0o700).map_err(ExtractError::of(what));
         }
-        if let Some((_, was)) = self.place.known_parents.iter().find(|(known, _)| known == path) {
-            return as_it_was(&fd, was, self.place.uid).map_err(ExtractError::of(what));
+        if let Some((_, was)) = self.root.known_parents.iter().find(|(known, _)| known == path) {
+            return as_it_was(&fd, was, self.root.uid).map_err(ExtractError::of(what));
         }
         let s = fstat(&around.fd).map_err(ExtractError::of(what))?;
-        if self.place.uid == 0 {
+        if self.root.uid == 0 {
             let (uid, gid) = (Some(Uid::from_raw(s.st_uid)), Some(Gid::from_raw(s.st_gid)));
             chownat(&fd, c"", uid, gid, AtFlags::EMPTY_PATH).map_err(ExtractError::of(what))?;
         }

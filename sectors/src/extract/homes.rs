@@ -22,13 +22,13 @@ fn lies_in_home(dir: &OwnedFd) -> bool {
 }
 
 impl Extractor<'_> {
-    /// Whether a home of a zone is at this path, which may be empty for the place itself. A link that will be followed is asked
+    /// Whether a home of a zone is at this path, which may be empty for the root itself. A link that will be followed is asked
     /// for the folder that it stands for: that may also lie in a home.
     pub fn is_home(&mut self, path: &[u8]) -> bool {
         if let Ok(dir) = self.dir_at(path) {
             return has_marks(&dir.fd);
         }
         let Ok((dir, name)) = self.dir_of(path) else { return false };
-        matches!(self.place.linked_folder(&dir, &name), Ok(Some(folder)) if has_marks(&folder) || lies_in_home(&folder))
+        matches!(self.root.linked_folder(&dir, &name), Ok(Some(folder)) if has_marks(&folder) || lies_in_home(&folder))
     }
 }

@@ -16,7 +16,7 @@ use super::link_policy::LinkRoute;
 use super::{ExtractError, ExtractRoot};
 use crate::fsx::{Call, gate};
 
-/// By path in the place.
+/// By path in the root.
 #[derive(Debug, Default)]
 pub(super) struct IndirectDirs {
     any: AtomicBool,

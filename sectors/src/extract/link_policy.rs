@@ -174,7 +174,7 @@ impl Now {
     }
 }
 
-/// The links that one restore follows, in all of its places.
+/// The links that one restore follows, in all of its roots.
 #[derive(Default)]
 pub struct LinkPolicy {
     claims: Option<Box<dyn Claims>>,
@@ -258,7 +258,7 @@ impl LinkPolicy {
 }
 
 impl ExtractRoot {
-    /// Shares what is known of links with the other places of a restore.
+    /// Shares what is known of links with the other roots of a restore.
     pub fn with_link_policy(self, ways: std::sync::Arc<LinkPolicy>) -> Self {
         Self { ways, ..self }
     }
@@ -268,6 +268,6 @@ impl Extractor<'_> {
     /// Whether a link that is followed leads to what stands at `path`, or through it. Then it stays where it is.
     pub fn is_led_to(&mut self, path: &[u8]) -> bool {
         let Ok((dir, name)) = self.dir_of(path) else { return false };
-        dir.path().is_some_and(|above| self.place.ways.lead_to(&above.join(OsStr::from_bytes(&name))))
+        dir.path().is_some_and(|above| self.root.ways.lead_to(&above.join(OsStr::from_bytes(&name))))
     }
 }

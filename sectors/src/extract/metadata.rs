@@ -1,4 +1,4 @@
-//! Giving things their owner, attributes, mode and times, in the one order that works:
+//! Gives entries their owner, attributes, mode and times, in the one order that works:
 //!
 //! 1. the owner: setting it clears setuid bits and capabilities;
 //! 2. attributes, while the file is still open to its owner: `user.*` cannot be set on a read-only file, and before its
@@ -88,7 +88,7 @@ fn mode_without_owner(mode: u32) -> u32 {
     mode & 0o1777
 }
 
-/// Dresses an open file or directory.
+/// Sets the metadata of an open file or directory.
 pub(super) fn apply_metadata(fd: impl AsFd, now: &Present, meta: &Meta, xattrs: &[(Vec<u8>, Vec<u8>)]) -> Vec<Warning> {
     let fd = fd.as_fd();
     let mut lacks = Vec::new();
@@ -125,8 +125,7 @@ pub(super) fn apply_metadata(fd: impl AsFd, now: &Present, meta: &Meta, xattrs: 
     lacks
 }
 
-/// Dresses something that was there before: what is right already is left alone, and attributes that it should not have
-/// are removed.
+/// Corrects the metadata of an existing entry. Right values are left alone, and surplus attributes are removed.
 pub(super) fn adjust(fd: impl AsFd, now: &Meta, meta: &Meta, xattrs: &Xattrs) -> Vec<Warning> {
     let fd = fd.as_fd();
     let has = attrs::read_xattrs(fd).unwrap_or_default();
@@ -148,7 +147,7 @@ pub(super) fn adjust(fd: impl AsFd, now: &Meta, meta: &Meta, xattrs: &Xattrs) ->
     lacks
 }
 
-/// Dresses what was just made and cannot be opened: a link, fifo or device.
+/// Sets the metadata of a new entry that cannot be opened: a link, fifo or device.
 pub(super) fn apply_to_made(dir: &Dir, name: &[u8], meta: &Meta, xattrs: &Xattrs) -> Extracted {
     let (fd, now) = hold_made(dir, name, meta)?;
     let mut lacks = Vec::new();
@@ -177,7 +176,7 @@ pub(super) fn hold_made(dir: &Dir, name: &[u8], meta: &Meta) -> Result<(OwnedFd,
     }
 }
 
-/// Dresses what is held by a path-only descriptor, whatever its name means by now.
+/// Sets the metadata through a path-only descriptor, whatever the name means by now.
 pub(super) fn apply_to_held(fd: &OwnedFd, now: &Meta, meta: &Meta, xattrs: &Xattrs) -> Vec<Warning> {
     let mut lacks = Vec::new();
     let chown = (meta.uid, meta.gid) != (now.uid, now.gid);

@@ -110,14 +110,14 @@ impl Extractor<'_> {
     /// of its own: `true`.
     pub(super) fn is_called_otherwise(&self, dir: &Dir, path: &[u8]) -> Result<bool, ExtractError> {
         let (above, name) = split(path);
-        let others = &self.place.others;
+        let others = &self.root.others;
         let taken = || {
             let now = others.now.read().unwrap_or_else(|e| e.into_inner());
             now.names.contains_key(path) || !now.taken.contains(&plain(above, name))
         };
         // Another entry may have got this very name.
         let own = !others.any.load(Ordering::Acquire) || taken();
-        if own && (!dir.may_confuse(name) || self.place.name_of(path) != name || dir.has(name)?) {
+        if own && (!dir.may_confuse(name) || self.root.name_of(path) != name || dir.has(name)?) {
             return Ok(false);
         }
         let mut now = others.now.write().unwrap_or_else(|e| e.into_inner());

@@ -72,8 +72,8 @@ pub(super) struct Spot {
 
 impl Spot {
     /// Its name in the directory, for now.
-    pub fn name<'a>(&'a self, place: &ExtractRoot, path: &'a [u8]) -> Cow<'a, [u8]> {
-        self.beside.as_ref().map_or_else(|| place.name_of(path), |b| Cow::Borrowed(&b.now))
+    pub fn name<'a>(&'a self, root: &ExtractRoot, path: &'a [u8]) -> Cow<'a, [u8]> {
+        self.beside.as_ref().map_or_else(|| root.name_of(path), |b| Cow::Borrowed(&b.now))
     }
 }
 
@@ -154,12 +154,12 @@ impl Extractor<'_> {
         mtime: Option<Stamp>,
         op: &impl Fn(&Dir, &[u8]) -> rustix::io::Result<T>,
     ) -> Result<(Spot, T), ExtractError> {
-        let name = self.place.name_of(path);
+        let name = self.root.name_of(path);
         let name = &name[..];
         self.may_replace(&dir, name, mtime)?;
-        self.place.refuse_needed(&dir, name)?;
+        self.root.refuse_needed(&dir, name)?;
         let mut made = Err(Errno::EXIST);
-        if self.place.keeps() {
+        if self.root.keeps() {
             let now = beside(name);
             for _ in 0..=CLEAR_MAX {
                 made = op(&dir, &now);
@@ -185,12 +185,12 @@ impl Extractor<'_> {
 
     /// Whether the rule lets something be made where something stands.
     pub(super) fn may_replace(&self, dir: &Dir, name: &[u8], mtime: Option<Stamp>) -> Result<(), ExtractError> {
-        if !matches!(self.place.overwrite, Overwrite::Never | Overwrite::IfNewer) {
+        if !matches!(self.root.overwrite, Overwrite::Never | Overwrite::IfNewer) {
             return Ok(());
         }
         let may = match standing(dir, name)? {
-            Some(Some(now)) => self.place.allows(mtime, &now),
-            Some(None) => self.place.overwrite != Overwrite::Never,
+            Some(Some(now)) => self.root.allows(mtime, &now),
+            Some(None) => self.root.overwrite != Overwrite::Never,
             None => true,
         };
         if may { Ok(()) } else { Err(ExtractError::Exists) }
@@ -212,9 +212,9 @@ impl Extractor<'_> {
         let what = "put it in its place";
         for _ in 0..=CLEAR_MAX {
             match standing(dir, &names.then)? {
-                Some(Some(now)) if self.place.is_stored(path, &now) => {
+                Some(Some(now)) if self.root.is_stored(path, &now) => {
                     gate(Call::Rename).map_err(ExtractError::of(what))?;
-                    self.place.note_further_names(&now);
+                    self.root.note_further_names(&now);
                     renameat(&dir.fd, &names.now[..], &dir.fd, &names.then[..]).map_err(ExtractError::of(what))?;
                     // Two names of one file: renaming one to the other does nothing.
                     let _ = names.remove(dir);
@@ -233,14 +233,14 @@ impl Extractor<'_> {
 
     /// Makes room for a directory: what stands there is none.
     pub(super) fn make_way(&mut self, dir: &Rc<Dir>, path: &[u8]) -> Result<(), ExtractError> {
-        let name = self.place.name_of(path);
+        let name = self.root.name_of(path);
         let name = &name[..];
-        self.place.refuse_needed(dir, name)?;
-        if !self.place.keeps() {
+        self.root.refuse_needed(dir, name)?;
+        if !self.root.keeps() {
             return self.clear(dir, name, path);
         }
         match standing(dir, name)? {
-            Some(Some(now)) if self.place.is_stored(path, &now) => self.clear(dir, name, path),
+            Some(Some(now)) if self.root.is_stored(path, &now) => self.clear(dir, name, path),
             Some(_) => self.move_aside(dir, name, path),
             None => Ok(()),
         }
@@ -258,7 +258,7 @@ impl Extractor<'_> {
                     self.dirs.forget(path);
                     Ok(())
                 }
-                Err(Errno::NOTEMPTY | Errno::EXIST) if self.place.aside.is_some() => self.move_aside(dir, name, path),
+                Err(Errno::NOTEMPTY | Errno::EXIST) if self.root.aside.is_some() => self.move_aside(dir, name, path),
                 Err(Errno::NOTEMPTY | Errno::EXIST | Errno::BUSY) => Err(ExtractError::InTheWay),
                 Err(e) => Err(ExtractError::of(what)(e)),
             },

@@ -51,7 +51,7 @@ pub(super) fn yard() -> Yard {
 }
 
 impl Yard {
-    pub fn place(&self) -> ExtractRoot {
+    pub fn root(&self) -> ExtractRoot {
         ExtractRoot::open(&self.dest).unwrap()
     }
 }
@@ -61,7 +61,7 @@ pub(super) fn clean(done: Extracted) {
     assert!(lacks.is_empty(), "{lacks:?}");
 }
 
-fn root() -> bool {
+fn is_root() -> bool {
     me().0 == 0
 }
 
@@ -93,8 +93,8 @@ fn a_missing_place_is_made_for_this_user_alone() {
 #[test]
 fn every_kind_comes_out_with_its_mode_and_time() {
     let y = yard();
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     let when = (1_600_000_000, 123_456_789);
     p.make_dir(b"d").unwrap();
     p.make_dir(b"d/e").unwrap();
@@ -106,7 +106,7 @@ fn every_kind_comes_out_with_its_mode_and_time() {
     p.hard_link(b"d/hard", b"d/e/small").unwrap();
     clean(p.finish_dir(b"d/e", &meta(Kind::Dir, 0o1555), &none()));
     clean(p.finish_dir(b"d", &meta(Kind::Dir, 0o750), &none()));
-    place.sync().unwrap();
+    root.sync().unwrap();
     for (name, mode) in [
         ("d", 0o750),
         ("d/e", 0o1555),
@@ -133,8 +133,8 @@ fn every_kind_comes_out_with_its_mode_and_time() {
 #[test]
 fn times_before_1970_and_single_nanoseconds_are_kept() {
     let y = yard();
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     for (i, (secs, nanos)) in
         [(-1, 1), (-1_000_000_000, 999_999_999), (0, 0), (0, 1), (1 << 33, 5)].into_iter().enumerate()
     {
@@ -155,8 +155,8 @@ fn times_before_1970_and_single_nanoseconds_are_kept() {
 #[test]
 fn many_threads_write_one_file_and_holes_stay() {
     let y = yard();
-    let place = y.place();
-    let file = place.worker().create_file(b"big", 64 << 20).unwrap();
+    let root = y.root();
+    let file = root.worker().create_file(b"big", 64 << 20).unwrap();
     let before = stamp_of(&y.dest.join("big"));
     std::thread::scope(|s| {
         for t in 0..4u8 {
@@ -187,8 +187,8 @@ fn attributes_are_set_on_entries_that_end_up_read_only() {
         zoneward_skip::skip("no attributes here");
         return;
     }
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     let x = vec![(b"user.a=b".to_vec(), vec![0, 1, 255]), (b"user.c".to_vec(), Vec::new())];
     clean(p.write_small(b"f", b"x", &meta(Kind::File, 0o444), &x));
     p.make_dir(b"d").unwrap();
@@ -231,8 +231,8 @@ fn an_acl_and_the_mode_agree() {
         zoneward_skip::skip("no ACLs here");
         return;
     }
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     let x = vec![(b"system.posix_acl_access".to_vec(), acl())];
     clean(p.write_small(b"f", b"x", &meta(Kind::File, 0o640), &x));
     assert_eq!(attributes(&y.dest.join("f")), x);
@@ -252,8 +252,8 @@ fn no_access_list_is_inherited() {
         zoneward_skip::skip("no ACLs here");
         return;
     }
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     let x = vec![(b"system.posix_acl_access".to_vec(), acl())];
     clean(p.write_small(b"small", b"x", &meta(Kind::File, 0o600), &none()));
     clean(p.write_small(b"own", b"x", &meta(Kind::File, 0o640), &x));
@@ -281,8 +281,8 @@ fn no_access_list_is_inherited() {
 #[test]
 fn root_sets_owners_and_other_users_get_a_report() {
     let y = yard();
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     let m = |kind| Meta { uid: 12_345, gid: 54_321, ..meta(kind, 0o6755) };
     p.make_dir(b"d").unwrap();
     let all = [
@@ -293,7 +293,7 @@ fn root_sets_owners_and_other_users_get_a_report() {
     ];
     for (name, lacks) in ["f", "l", "p", "d"].into_iter().zip(all) {
         let (s, lacks) = (fs::symlink_metadata(y.dest.join(name)).unwrap(), lacks.unwrap());
-        if root() {
+        if is_root() {
             assert!(lacks.is_empty(), "{name}: {lacks:?}");
             assert_eq!((s.uid(), s.gid()), (12_345, 54_321), "{name}");
             assert!(name == "l" || s.mode() & 0o7777 == 0o6755, "{name}: {:o}", s.mode());
@@ -308,7 +308,7 @@ fn root_sets_owners_and_other_users_get_a_report() {
 #[test]
 fn devices_are_made_by_those_who_may() {
     let y = yard();
-    let place = y.place();
+    let root = y.root();
     let may = {
         let probe = fs::File::open(y.dir.path()).unwrap();
         let dev = rustix::fs::makedev(1, 3);
@@ -316,7 +316,7 @@ fn devices_are_made_by_those_who_may() {
         rustix::fs::mknodat(&probe, "probe-device", kind, Mode::RUSR, dev).is_ok()
     };
     let m = Meta { rdev: (1, 3), ..meta(Kind::CharDevice, 0o666) };
-    let made = place.worker().device(b"null", &m, &none());
+    let made = root.worker().device(b"null", &m, &none());
     if may {
         clean(made);
         let s = fs::metadata(y.dest.join("null")).unwrap();
@@ -331,14 +331,14 @@ fn devices_are_made_by_those_who_may() {
 #[test]
 fn the_group_of_a_set_gid_directory_does_not_stick() {
     let y = yard();
-    if !root() {
+    if !is_root() {
         zoneward_skip::skip("needs root");
         return;
     }
     std::os::unix::fs::chown(&y.dest, None, Some(777)).unwrap();
     fs::set_permissions(&y.dest, fs::Permissions::from_mode(0o2755)).unwrap();
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     clean(p.write_small(b"mine", b"x", &meta(Kind::File, 0o600), &none()));
     clean(p.write_small(b"theirs", b"x", &Meta { gid: 777, ..meta(Kind::File, 0o600) }, &none()));
     clean(p.create_file(b"big", 1).unwrap().finish(&meta(Kind::File, 0o600), &none()));
@@ -349,15 +349,15 @@ fn the_group_of_a_set_gid_directory_does_not_stick() {
 #[test]
 fn each_disk_that_something_was_made_on_is_synced() {
     let (here, memory) = (tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm"));
-    let place = ExtractRoot::open(std::path::Path::new("/")).unwrap();
-    let mut p = place.worker();
+    let root = ExtractRoot::open(std::path::Path::new("/")).unwrap();
+    let mut p = root.worker();
     let all: Vec<_> = [Some(&here), memory.as_ref().ok()].into_iter().flatten().collect();
     for dir in &all {
         let at = dir.path().canonicalize().unwrap().join("f");
         clean(p.write_small(&at.as_os_str().as_bytes()[1..], b"x", &meta(Kind::File, 0o644), &none()));
     }
-    place.sync().unwrap();
-    let disks = place.disks.lock().unwrap();
+    root.sync().unwrap();
+    let disks = root.disks.lock().unwrap();
     for dir in all {
         assert!(disks[&fs::metadata(dir.path()).unwrap().dev()].is_some(), "{}", dir.path().display());
     }
@@ -366,8 +366,8 @@ fn each_disk_that_something_was_made_on_is_synced() {
 #[test]
 fn placing_works_with_more_directories_than_are_kept_open() {
     let y = yard();
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     for round in 0..3 {
         for d in 0..100 {
             let dir = format!("d{d}");
@@ -392,8 +392,8 @@ fn placing_works_with_more_directories_than_are_kept_open() {
 #[test]
 fn a_directory_made_anew_by_someone_else_is_found() {
     let y = yard();
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     p.make_dir(b"d").unwrap();
     p.make_dir(b"d/e").unwrap();
     clean(p.write_small(b"d/e/one", b"1", &meta(Kind::File, 0o644), &none()));

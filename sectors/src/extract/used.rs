@@ -44,6 +44,6 @@ impl Extractor<'_> {
     /// Whether what stands at `path` may be replaced, or put aside.
     pub fn may_touch(&mut self, path: &[u8]) -> Result<(), ExtractError> {
         let (dir, name) = self.dir_of(path)?;
-        self.place.refuse_needed(&dir, &name)
+        self.root.refuse_needed(&dir, &name)
     }
 }

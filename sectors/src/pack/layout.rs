@@ -1,4 +1,4 @@
-//! The last stage: takes pieces in order, gives everything its place, writes catalog and index, opens and seals sectors.
+//! The last stage: takes pieces in order, lays them out, writes catalog and index, opens and seals sectors.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;

@@ -24,7 +24,7 @@ pub enum Fate {
     Replaces { kept: Option<Vec<u8>> },
     /// The existing entry stays.
     Stays,
-    /// The checkpoint does not hold it: it is put aside, to this path in the place.
+    /// The checkpoint does not hold it: it is put aside, to this path in the root.
     Goes { kept: Vec<u8> },
     /// It cannot be restored as things are.
     Cannot(String),
@@ -76,12 +76,12 @@ enum Holder {
 type Each<'a> = dyn FnMut(&[u8], Option<&Wish>, Fate) + 'a;
 
 /// Tells `each` wish's fate, in the order of the wishes, by its path in the source; and of what nobody wishes for and goes all
-/// the same: logs beside a database, and what stands where a folder must be. Without a place, nothing is there. Content is read
+/// the same: logs beside a database, and what stands where a folder must be. Without a root, nothing is there. Content is read
 /// only where the size is right and the file is not known to be unchanged.
 pub fn dry_run<I>(
     wishes: I,
     top: &[u8],
-    place: Option<&ExtractRoot>,
+    root: Option<&ExtractRoot>,
     settings: &Settings,
     progress: &Progress,
     each: &mut Each<'_>,
@@ -94,9 +94,9 @@ where
     if wishes.peek().is_none() {
         return Ok(Around::default());
     }
-    let mut sight = place.map(|place| DryRun {
-        look: Look { place, key: &settings.fingerprint_key, by_time: true },
-        extractor: place.worker(),
+    let mut sight = root.map(|root| DryRun {
+        look: Look { root, key: &settings.fingerprint_key, by_time: true },
+        extractor: root.worker(),
         below: None,
         holders: HashMap::new(),
         around: Around::default(),
@@ -137,10 +137,10 @@ where
                         each(dir, None, fate);
                     }
                 }
-                wish.note(s.look.place, &at);
+                wish.note(s.look.root, &at);
                 let fate = s.fate(&mut wish, &at, top);
-                s.look.place.forget_stored();
-                let (rule, mut goes) = (s.look.place.overwrite(), |path: &[u8], fate| each(path, None, fate));
+                s.look.root.forget_stored();
+                let (rule, mut goes) = (s.look.root.overwrite(), |path: &[u8], fate| each(path, None, fate));
                 let fate = match s.below {
                     // Nothing lies beside it that will be there then.
                     Some(_) => Ok(fate),
@@ -260,16 +260,16 @@ impl DryRun<'_> {
 
     /// A directory; without a wish one above the source, or between it and what is wished for.
     fn folder(&mut self, at: &[u8], wish: Option<&Wish>) -> Fate {
-        let (place, mtime) = (self.look.place, wish.map(|w| w.entry.meta.mtime));
+        let (root, mtime) = (self.look.root, wish.map(|w| w.entry.meta.mtime));
         let stands = match self.extractor.find_dir(at) {
             Ok(Folder::There) => {
                 self.around.left_by_cut.extend(self.extractor.see_left(at));
                 return Fate::Same;
             }
             Ok(Folder::Missing) => Stands::Nothing,
-            Ok(Folder::Other(None)) if place.overwrite() == Overwrite::Never => Stands::Stays,
-            Ok(Folder::Other(Some(now))) if !place.allows(mtime, &now) => Stands::Stays,
-            Ok(Folder::Other(now)) => Stands::Other { stored: now.is_some_and(|now| place.is_stored(at, &now)) },
+            Ok(Folder::Other(None)) if root.overwrite() == Overwrite::Never => Stands::Stays,
+            Ok(Folder::Other(Some(now))) if !root.allows(mtime, &now) => Stands::Stays,
+            Ok(Folder::Other(now)) => Stands::Other { stored: now.is_some_and(|now| root.is_stored(at, &now)) },
             Err(e) => {
                 self.below = Some(Below::Closed(at.to_vec(), NOT_MADE));
                 return Fate::Cannot(e.to_string());

@@ -39,7 +39,7 @@ pub(super) enum First<'a> {
 /// How to look.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Look<'a> {
-    pub place: &'a ExtractRoot,
+    pub root: &'a ExtractRoot,
     pub key: &'a [u8; 32],
     /// The very file that was backed up is not read, if its size and times are as they were.
     pub by_time: bool,
@@ -49,11 +49,11 @@ impl Look<'_> {
     /// Compares what stands at `at` with a wish that is no directory and no further name.
     pub fn at(&self, extractor: &mut Extractor<'_>, wish: &Wish, at: &[u8]) -> Result<Stands, ExtractError> {
         let Some(now) = extractor.seen(at)? else { return Ok(Stands::Nothing) };
-        let (entry, rule) = (&wish.entry, self.place.overwrite());
+        let (entry, rule) = (&wish.entry, self.root.overwrite());
         let Some(now) = now else {
             return Ok(if rule == Overwrite::Never { Stands::Stays } else { Stands::Other { stored: false } });
         };
-        if !self.place.allows(Some(entry.meta.mtime), &now) {
+        if !self.root.allows(Some(entry.meta.mtime), &now) {
             return Ok(Stands::Stays);
         }
         if self.is_same(extractor, rule, entry, &now, at) {
@@ -75,11 +75,11 @@ impl Look<'_> {
         first: First<'_>,
     ) -> Result<Stands, ExtractError> {
         let Some(now) = extractor.seen(at)? else { return Ok(Stands::Nothing) };
-        let rule = self.place.overwrite();
+        let rule = self.root.overwrite();
         let Some(now) = now else {
             return Ok(if rule == Overwrite::Never { Stands::Stays } else { Stands::Other { stored: false } });
         };
-        if !self.place.allows(Some(wish.entry.meta.mtime), &now) {
+        if !self.root.allows(Some(wish.entry.meta.mtime), &now) {
             return Ok(Stands::Stays);
         }
         // It may have been copied, not linked: then nothing is lost with it.
@@ -124,11 +124,11 @@ impl Look<'_> {
     /// Whether a checkpoint holds what stands there. Where only the moment of the last change speaks against it, as of a file
     /// that was restored, the content decides.
     pub fn is_stored(&self, extractor: &mut Extractor<'_>, wish: &Wish, now: &Meta, at: &[u8]) -> bool {
-        let Held::Other(held) = &wish.held else { return self.place.is_stored(at, now) };
+        let Held::Other(held) = &wish.held else { return self.root.is_stored(at, now) };
         let then = &held.meta;
         let alike = (now.kind, now.size, now.mtime) == (then.kind, then.size, then.mtime)
             && (now.mode, now.uid, now.gid) == (then.mode, then.uid, then.gid);
-        self.place.is_stored(at, now)
+        self.root.is_stored(at, now)
             || (alike && now.kind == Kind::File && is_right(extractor, at, held, self.key))
             || (alike && now.kind == Kind::Symlink && extractor.link_at(at).is_some_and(|to| to == held.link))
     }

@@ -29,16 +29,16 @@ impl std::fmt::Debug for Meant<'_> {
     }
 }
 
-/// A directory that cannot be gone through, by its path in the place, and why.
+/// A directory that cannot be gone through, by its path in the root, and why.
 pub type Shut = (Vec<u8>, ExtractError);
 
 /// Finds what lies in directories that were asked for and that `entries`, all of a source, do not name. `each` gets its path
-/// in the place. Sockets, other disks and what restores put aside are no part of this. Answers the directories of which it
+/// in the root. Sockets, other disks and what restores put aside are no part of this. Answers the directories of which it
 /// cannot be told.
 pub fn strays<I>(
     entries: I,
     top: &[u8],
-    place: &ExtractRoot,
+    root: &ExtractRoot,
     meant: &Meant<'_>,
     each: &mut dyn FnMut(&mut Extractor<'_>, &[u8]),
 ) -> Result<Vec<Shut>, CatalogError>
@@ -46,12 +46,12 @@ where
     I: Iterator<Item = Result<Entry, CatalogError>>,
 {
     let mut shut = Vec::new();
-    let mut extractor = place.worker();
+    let mut extractor = root.worker();
     let mut open: Vec<Open> = Vec::new();
     for entry in entries {
         let entry = entry?;
         while let Some(dir) = open.pop_if(|d| !is_below(&entry.path, &d.path)) {
-            shut.extend(look(&mut extractor, place, top, &dir, meant, each));
+            shut.extend(look(&mut extractor, root, top, &dir, meant, each));
         }
         if let Some(dir) = open.last_mut() {
             // Of folders between the two no entry may tell: where a source lies in another, they came to be later.
@@ -65,14 +65,14 @@ where
         }
     }
     while let Some(dir) = open.pop() {
-        shut.extend(look(&mut extractor, place, top, &dir, meant, each));
+        shut.extend(look(&mut extractor, root, top, &dir, meant, each));
     }
     Ok(shut)
 }
 
 fn look(
     extractor: &mut Extractor<'_>,
-    place: &ExtractRoot,
+    root: &ExtractRoot,
     top: &[u8],
     dir: &Open,
     meant: &Meant<'_>,
@@ -82,10 +82,10 @@ fn look(
         return None;
     }
     let at = join(top, &dir.path);
-    let others = place.other_names();
+    let others = root.other_names();
     let called: HashSet<&[u8]> = others.iter().filter(|(p, _)| split(p).0 == at).map(|(_, n)| &n[..]).collect();
     let found = match extractor.list(&at) {
-        // It could not be made, or is none: the restore told of it.
+        // No directory is here, which the restore has reported.
         Err(ExtractError::NotADirectory) => return None,
         Err(e) => return Some((at, e)),
         Ok(found) => found,

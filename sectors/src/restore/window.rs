@@ -108,14 +108,14 @@ impl Window {
     /// Restores everything in the window and empties it.
     pub fn run(
         &mut self,
-        place: &ExtractRoot,
+        root: &ExtractRoot,
         sectors: &dyn OpenSectors,
         settings: &Settings,
         progress: &Progress,
         report: &mut RestoreReport,
     ) -> Result<(), RestoreError> {
         loop {
-            self.run_once(place, sectors, settings, progress, report)?;
+            self.run_once(root, sectors, settings, progress, report)?;
             // Names that inherit what could not be made are left: each round uses up at least one.
             if self.entries() == 0 {
                 return Ok(());
@@ -144,7 +144,7 @@ impl Window {
 
     fn run_once(
         &mut self,
-        place: &ExtractRoot,
+        root: &ExtractRoot,
         sectors: &dyn OpenSectors,
         settings: &Settings,
         progress: &Progress,
@@ -155,7 +155,7 @@ impl Window {
         let links = std::mem::take(&mut window.links);
         let unmade = Mutex::new(std::mem::take(&mut window.unmade));
         let shared = Mutex::new(report);
-        let run = Run { window: &window, place, sectors, settings, progress, report: &shared, unmade: &unmade };
+        let run = Run { window: &window, root, sectors, settings, progress, report: &shared, unmade: &unmade };
         if !settings.fresh {
             run.parallel(window.files.len().div_ceil(64), |extractor, i| {
                 for w in window.files.iter().skip(i * 64).take(64) {
@@ -177,7 +177,7 @@ impl Window {
         }
         done?;
         // Files of holes alone have no stretch that would complete them.
-        let mut extractor = place.worker();
+        let mut extractor = root.worker();
         for w in window.files.iter().filter(|w| w.left.load(Ordering::SeqCst) == 0 && run.untouched(w)) {
             run.complete(&mut extractor, w);
         }
@@ -219,7 +219,7 @@ enum Heir {
 
 struct Run<'a, 'r> {
     window: &'a Window,
-    place: &'a ExtractRoot,
+    root: &'a ExtractRoot,
     sectors: &'a dyn OpenSectors,
     settings: &'a Settings,
     progress: &'a Progress,
@@ -269,7 +269,7 @@ impl Run<'_, '_> {
         });
     }
 
-    /// Runs `n` numbered jobs on the threads of the settings, each with its own placer. Every thread begins in a stretch
+    /// Runs `n` numbered jobs on the threads of the settings, each with its own extractor. Every thread begins in a stretch
     /// of its own and helps the others when that is done: neighbouring jobs write to one file or directory, and two
     /// threads there would wait for each other.
     fn parallel(&self, n: usize, job: impl Fn(&mut Extractor<'_>, usize) + Sync) -> Result<(), RestoreError> {
@@ -277,7 +277,7 @@ impl Run<'_, '_> {
         let bound = |t: usize| n * t / threads;
         let next: Vec<AtomicUsize> = (0..threads).map(|t| AtomicUsize::new(bound(t))).collect();
         let work = |me: usize| {
-            let mut extractor = self.place.worker();
+            let mut extractor = self.root.worker();
             for t in (0..threads).map(|k| (me + k) % threads) {
                 loop {
                     let i = next[t].fetch_add(1, Ordering::SeqCst);
@@ -324,7 +324,7 @@ impl Run<'_, '_> {
     }
 
     fn look(&self) -> Look<'_> {
-        Look { place: self.place, key: &self.settings.fingerprint_key, by_time: false }
+        Look { root: self.root, key: &self.settings.fingerprint_key, by_time: false }
     }
 
     fn simple(&self, extractor: &mut Extractor<'_>, wish: &Wish, at: &[u8]) {
@@ -439,7 +439,7 @@ impl Run<'_, '_> {
 
     /// Removes what is half written.
     fn give_up(&self) {
-        let mut extractor = self.place.worker();
+        let mut extractor = self.root.worker();
         for w in &self.window.files {
             if let Some(file) = w.open.lock().unwrap_or_else(|e| e.into_inner()).take() {
                 // Best effort: the next run knows it by its mode.
@@ -474,7 +474,7 @@ impl Run<'_, '_> {
 
     /// Where the rule gives up what is there before the new file is begun, a database in use is refused here.
     fn free_first(&self, extractor: &mut Extractor<'_>, w: &Wanted) -> Result<(), ExtractError> {
-        if self.settings.fresh || self.place.overwrite() != Overwrite::Always {
+        if self.settings.fresh || self.root.overwrite() != Overwrite::Always {
             return Ok(());
         }
         refuse_if_used(extractor, &w.at)?;
@@ -537,7 +537,7 @@ impl Run<'_, '_> {
 
     fn note_stored(&self, extractor: &mut Extractor<'_>, at: &[u8]) {
         if let Ok(Some(Some(now))) = extractor.seen(at) {
-            self.place.note_stored(at.to_vec(), now);
+            self.root.note_stored(at.to_vec(), now);
         }
     }
 

@@ -51,7 +51,7 @@ impl Beside {
             return false;
         }
         if self.owners.binary_search(&name).is_ok() && seen.is_database() {
-            seen.look_for_log();
+            seen.detect_sqlite_log();
             self.databases.push((name, seen.in_use.is_some()));
         }
         false
@@ -71,8 +71,8 @@ impl Seen {
         read.map_or(true, |len| len == 0 || head[0] == 0 || database_files::begins_log(&head))
     }
 
-    /// Notes of a database whether there is a log beside it that says something.
-    pub(super) fn look_for_log(&mut self) {
+    /// Marks a database as in use when the log beside it holds changes.
+    pub(super) fn detect_sqlite_log(&mut self) {
         self.in_use = self.log_written().map(|_| InUse::Database);
     }
 

@@ -74,8 +74,8 @@ pub(crate) trait PartStore: Send + Sync + 'static {
     /// Begins to take parts; answers what the store calls that.
     async fn begin(&self, which: Which) -> Result<String, TargetError>;
 
-    /// The parts that are held, in any order; `None` if what was begun is no more.
-    async fn held(&self, op: Op, which: Which, upload: &str) -> Result<Option<Vec<Part>>, TargetError>;
+    /// The parts of an upload, in any order; `None` if the store no longer has the upload.
+    async fn list_parts(&self, op: Op, which: Which, upload: &str) -> Result<Option<Vec<Part>>, TargetError>;
 
     /// Takes a part, over one that is there.
     async fn put_part(&self, which: Which, upload: &str, index: u64, bytes: Bytes) -> Result<Part, TargetError>;

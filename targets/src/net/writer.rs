@@ -289,7 +289,7 @@ async fn find(store: &dyn PartStore, which: Which, start: Start) -> Result<State
     };
     let mut parts = BTreeMap::new();
     if let Some(upload) = note.upload
-        && let Some(held) = store.held(op, which, &upload).await?
+        && let Some(held) = store.list_parts(op, which, &upload).await?
     {
         state.upload = Some(upload);
         parts = held.into_iter().map(|p| (p.index, p)).collect();

@@ -47,11 +47,12 @@ struct Dialect {
     plain_puts: bool,
 }
 
-/// The ways that were learnt, and the URL that they are for.
+/// A dialect that was learnt, and the URL that it is for.
 #[derive(Serialize, Deserialize)]
 struct SavedDialect {
     url: String,
-    ways: Dialect,
+    #[serde(rename = "ways")]
+    dialect: Dialect,
 }
 
 #[derive(Debug)]
@@ -61,9 +62,9 @@ pub(super) struct BucketClient {
     tls: bool,
     /// The bucket's name.
     pub bucket: String,
-    /// The ways that the URL alone suggests.
+    /// The dialect that the URL alone suggests.
     first: Dialect,
-    ways: Mutex<Dialect>,
+    dialect: Mutex<Dialect>,
 }
 
 /// A request to the bucket.
@@ -80,14 +81,14 @@ impl BucketClient {
     pub fn new(url: &S3Url, wire: Wire, credential: AwsCredential) -> Self {
         let (host, region) = (url.server.host.clone(), url.region().to_owned());
         let first = Dialect { host, region, named_host: false, plain_puts: false };
-        let ways = Mutex::new(first.clone());
-        Self { wire, credential, tls: url.server.tls, bucket: url.bucket.clone(), first, ways }
+        let dialect = Mutex::new(first.clone());
+        Self { wire, credential, tls: url.server.tls, bucket: url.bucket.clone(), first, dialect }
     }
 
-    /// The ways as a text, if the bucket corrected them.
+    /// The dialect as a text, if the bucket corrected it.
     pub fn dialect(&self, url: &str) -> Option<String> {
-        let ways = Some(self.ways().clone()).filter(|ways| *ways != self.first)?;
-        serde_json::to_string(&SavedDialect { url: url.to_owned(), ways }).ok()
+        let dialect = Some(self.dialect().clone()).filter(|dialect| *dialect != self.first)?;
+        serde_json::to_string(&SavedDialect { url: url.to_owned(), dialect }).ok()
     }
 
     /// Takes up such a text if it is about this URL. It cannot lead to a host that no answer could lead to.
@@ -95,79 +96,79 @@ impl BucketClient {
         let may_be =
             |w: &Dialect| w.host == self.first.host || Some(&w.host) == host_in(&self.first.host, &w.region).as_ref();
         let known = serde_json::from_str::<SavedDialect>(dialect).ok();
-        let known = known.filter(|l| l.url == url && is_name(&l.ways.region) && may_be(&l.ways));
-        known.map(|l| *self.ways() = l.ways).is_some()
+        let known = known.filter(|l| l.url == url && is_name(&l.dialect.region) && may_be(&l.dialect));
+        known.map(|l| *self.dialect() = l.dialect).is_some()
     }
 
-    fn ways(&self) -> MutexGuard<'_, Dialect> {
-        self.ways.lock().unwrap_or_else(|e| e.into_inner())
+    fn dialect(&self) -> MutexGuard<'_, Dialect> {
+        self.dialect.lock().unwrap_or_else(|e| e.into_inner())
     }
 
     /// Sends a request in the way that the bucket is known to want; where it names another way, in that.
-    pub async fn ask(&self, knock: &BucketRequest) -> Result<HttpAnswer, WireError> {
+    pub async fn ask(&self, request: &BucketRequest) -> Result<HttpAnswer, WireError> {
         let mut left = LESSONS_MAX;
         loop {
-            let ways = self.ways().clone();
-            let failed = match self.wire.ask(&self.shape(&ways, knock)?).await {
+            let dialect = self.dialect().clone();
+            let failed = match self.wire.ask(&self.shape(&dialect, request)?).await {
                 Ok(answer) => return Ok(answer),
                 Err(e) => e,
             };
-            let Some(better) = learn(&ways, knock, &failed).filter(|_| left > 0) else { return Err(failed) };
-            *self.ways() = better;
+            let Some(better) = learn(&dialect, request, &failed).filter(|_| left > 0) else { return Err(failed) };
+            *self.dialect() = better;
             left -= 1;
         }
     }
 
     /// The request as it goes out.
-    fn shape(&self, ways: &Dialect, knock: &BucketRequest) -> Result<Ask, WireError> {
+    fn shape(&self, dialect: &Dialect, request: &BucketRequest) -> Result<Ask, WireError> {
         let nonsense = || WireError::Nonsense("the request cannot be made".to_owned());
         let scheme = if self.tls { "https" } else { "http" };
-        let (server, host) = (format!("{scheme}://{}", ways.host), named_host(&self.bucket, &ways.host));
-        let (signed, url) = match ways.named_host {
+        let (server, host) = (format!("{scheme}://{}", dialect.host), named_host(&self.bucket, &dialect.host));
+        let (signed, url) = match dialect.named_host {
             true => {
-                let rest = if knock.rest.starts_with('/') { "" } else { "/" };
-                let signed = format!("{scheme}://{host}{rest}{}", knock.rest);
+                let rest = if request.rest.starts_with('/') { "" } else { "/" };
+                let signed = format!("{scheme}://{host}{rest}{}", request.rest);
                 // A server without a name is reached by its address.
                 let url =
-                    if is_nameless(&ways.host) { format!("{server}{rest}{}", knock.rest) } else { signed.clone() };
+                    if is_nameless(&dialect.host) { format!("{server}{rest}{}", request.rest) } else { signed.clone() };
                 (signed, url)
             }
             false => {
-                let url = format!("{server}/{}{}", self.bucket, knock.rest);
+                let url = format!("{server}/{}{}", self.bucket, request.rest);
                 (url.clone(), url)
             }
         };
-        let mut request = HttpRequest::new(HttpRequestBody::from(knock.body.clone()));
-        *request.method_mut() = knock.method.clone();
-        *request.uri_mut() = signed.parse().map_err(|_| nonsense())?;
-        *request.headers_mut() = knock.headers.clone();
-        if knock.method == Method::PUT {
+        let mut http = HttpRequest::new(HttpRequestBody::from(request.body.clone()));
+        *http.method_mut() = request.method.clone();
+        *http.uri_mut() = signed.parse().map_err(|_| nonsense())?;
+        *http.headers_mut() = request.headers.clone();
+        if request.method == Method::PUT {
             // A bucket that locks by itself wants it; nobody minds.
-            let sum = HeaderValue::from_str(&STANDARD.encode(Md5::digest(&knock.body))).map_err(|_| nonsense())?;
-            request.headers_mut().insert(CONTENT_MD5, sum);
+            let sum = HeaderValue::from_str(&STANDARD.encode(Md5::digest(&request.body))).map_err(|_| nonsense())?;
+            http.headers_mut().insert(CONTENT_MD5, sum);
         }
-        if ways.plain_puts {
-            request.headers_mut().remove(header::IF_NONE_MATCH);
+        if dialect.plain_puts {
+            http.headers_mut().remove(header::IF_NONE_MATCH);
         }
-        let signer = AwsAuthorizer::new(&self.credential, "s3", &ways.region);
-        signer.try_authorize(&mut request, None).map_err(|_| nonsense())?;
-        let mut headers = request.headers().clone();
+        let signer = AwsAuthorizer::new(&self.credential, "s3", &dialect.region);
+        signer.try_authorize(&mut http, None).map_err(|_| nonsense())?;
+        let mut headers = http.headers().clone();
         if url != signed {
             headers.insert(header::HOST, HeaderValue::from_str(&host).map_err(|_| nonsense())?);
         }
-        let (method, body, answer_max) = (knock.method.clone(), knock.body.clone(), knock.answer_max);
+        let (method, body, answer_max) = (request.method.clone(), request.body.clone(), request.answer_max);
         Ok(Ask { method, url, headers, body, answer_max })
     }
 
     /// A request in the way that the bucket is known to want, for a caller that sends it itself.
-    pub fn signed(&self, knock: &BucketRequest) -> Result<Ask, WireError> {
-        let ways = self.ways().clone();
-        self.shape(&ways, knock)
+    pub fn signed(&self, request: &BucketRequest) -> Result<Ask, WireError> {
+        let dialect = self.dialect().clone();
+        self.shape(&dialect, request)
     }
 
     /// The address that the storage library is given. Only what follows it counts.
     pub fn base(&self) -> String {
-        format!("http://{}", self.ways().host)
+        format!("http://{}", self.dialect().host)
     }
 }
 
@@ -196,24 +197,24 @@ fn host_in(host: &str, region: &str) -> Option<String> {
     AMAZON.iter().find(|tail| split(host).0.ends_with(*tail)).map(|tail| format!("s3.{region}{tail}"))
 }
 
-/// Better ways, if an answer names them.
-fn learn(ways: &Dialect, knock: &BucketRequest, e: &WireError) -> Option<Dialect> {
+/// A better dialect, if an answer names one.
+fn learn(dialect: &Dialect, request: &BucketRequest, e: &WireError) -> Option<Dialect> {
     let WireError::Status { status, code, region, .. } = e else { return None };
-    let mut better = ways.clone();
+    let mut better = dialect.clone();
     // A missing object, or any other error, says nothing of signatures.
     let about_signatures = status.is_redirection() || matches!(status.as_u16(), 400 | 401 | 403);
     if let Some(region) = region.as_ref().filter(|_| about_signatures) {
         better.region.clone_from(region);
         // A mere refusal names the region too. It must not lead away from a private or an IPv6 endpoint.
-        let elsewhere = status.is_redirection() || *region != ways.region;
-        if let Some(host) = host_in(&ways.host, region).filter(|_| elsewhere) {
+        let elsewhere = status.is_redirection() || *region != dialect.region;
+        if let Some(host) = host_in(&dialect.host, region).filter(|_| elsewhere) {
             better.host = host;
         }
     }
     better.named_host |= NAMED_HOST.contains(&code.as_str());
     let unknown = status.as_u16() == 501 || code == "NotImplemented";
-    better.plain_puts |= unknown && knock.headers.contains_key(header::IF_NONE_MATCH);
-    (better != *ways).then_some(better)
+    better.plain_puts |= unknown && request.headers.contains_key(header::IF_NONE_MATCH);
+    (better != *dialect).then_some(better)
 }
 
 /// Hands over what the storage library asks.
@@ -228,10 +229,10 @@ impl HttpService for StoreConnector {
         let answer_max = parts.extensions.get::<AnswerMax>().map_or(ANSWER_LEN_MAX, |m| m.0);
         let path = parts.uri.path_and_query().map_or("", |p| p.as_str());
         let rest = path.strip_prefix('/').and_then(|p| p.strip_prefix(self.0.bucket.as_str())).unwrap_or(path);
-        let knock =
+        let request =
             BucketRequest { method: parts.method, rest: rest.to_owned(), headers: parts.headers, body, answer_max };
         // Tries are counted by the wire alone: what it gives up is not sent again.
-        let answer = self.0.ask(&knock).await.map_err(|e| HttpError::new(HttpErrorKind::Decode, e))?;
+        let answer = self.0.ask(&request).await.map_err(|e| HttpError::new(HttpErrorKind::Decode, e))?;
         let mut response = HttpResponse::new(answer.body.into());
         *response.status_mut() = answer.status;
         *response.headers_mut() = answer.headers;
@@ -259,35 +260,35 @@ mod checks {
 
     #[test]
     fn only_an_answer_that_names_another_way_changes_how_the_bucket_is_asked() {
-        let ways = |host: &str, region: &str, named_host, plain_puts| Dialect {
+        let dialect = |host: &str, region: &str, named_host, plain_puts| Dialect {
             host: host.to_owned(),
             region: region.to_owned(),
             named_host,
             plain_puts,
         };
-        let first = ways("s3.amazonaws.com", "us-east-1", false, false);
-        let mut knock = BucketRequest {
+        let first = dialect("s3.amazonaws.com", "us-east-1", false, false);
+        let mut request = BucketRequest {
             method: Method::PUT,
             rest: "/x".into(),
             headers: HeaderMap::new(),
             body: Bytes::new(),
             answer_max: 1,
         };
-        let moved = ways("s3.eu-west-1.amazonaws.com", "eu-west-1", false, false);
-        assert_eq!(learn(&first, &knock, &said(301, "PermanentRedirect", Some("eu-west-1"))), Some(moved.clone()));
-        assert_eq!(learn(&moved, &knock, &said(403, "AccessDenied", Some("eu-west-1"))), None);
-        assert_eq!(learn(&first, &knock, &said(404, "NoSuchKey", Some("eu-west-1"))), None);
-        let dual = ways("s3.dualstack.eu-west-1.amazonaws.com", "eu-west-1", false, false);
-        assert_eq!(learn(&dual, &knock, &said(403, "AccessDenied", Some("eu-west-1"))), None);
-        let with_port = ways("s3.amazonaws.com:443", "us-east-1", false, false);
-        assert_eq!(learn(&with_port, &knock, &said(301, "PermanentRedirect", Some("eu-west-1"))), Some(moved));
-        let named = learn(&first, &knock, &said(403, "SecondLevelDomainForbidden", None));
-        assert_eq!(named, Some(ways("s3.amazonaws.com", "us-east-1", true, false)));
-        assert_eq!(learn(&first, &knock, &said(501, "NotImplemented", None)), None);
-        knock.headers.insert(header::IF_NONE_MATCH, HeaderValue::from_static("*"));
-        assert!(learn(&first, &knock, &said(501, "NotImplemented", None)).unwrap().plain_puts);
-        assert!(learn(&first, &knock, &said(400, "NotImplemented", None)).unwrap().plain_puts);
-        assert_eq!(learn(&first, &knock, &said(403, "AccessDenied", None)), None);
+        let moved = dialect("s3.eu-west-1.amazonaws.com", "eu-west-1", false, false);
+        assert_eq!(learn(&first, &request, &said(301, "PermanentRedirect", Some("eu-west-1"))), Some(moved.clone()));
+        assert_eq!(learn(&moved, &request, &said(403, "AccessDenied", Some("eu-west-1"))), None);
+        assert_eq!(learn(&first, &request, &said(404, "NoSuchKey", Some("eu-west-1"))), None);
+        let dual = dialect("s3.dualstack.eu-west-1.amazonaws.com", "eu-west-1", false, false);
+        assert_eq!(learn(&dual, &request, &said(403, "AccessDenied", Some("eu-west-1"))), None);
+        let with_port = dialect("s3.amazonaws.com:443", "us-east-1", false, false);
+        assert_eq!(learn(&with_port, &request, &said(301, "PermanentRedirect", Some("eu-west-1"))), Some(moved));
+        let named = learn(&first, &request, &said(403, "SecondLevelDomainForbidden", None));
+        assert_eq!(named, Some(dialect("s3.amazonaws.com", "us-east-1", true, false)));
+        assert_eq!(learn(&first, &request, &said(501, "NotImplemented", None)), None);
+        request.headers.insert(header::IF_NONE_MATCH, HeaderValue::from_static("*"));
+        assert!(learn(&first, &request, &said(501, "NotImplemented", None)).unwrap().plain_puts);
+        assert!(learn(&first, &request, &said(400, "NotImplemented", None)).unwrap().plain_puts);
+        assert_eq!(learn(&first, &request, &said(403, "AccessDenied", None)), None);
     }
 
     #[test]

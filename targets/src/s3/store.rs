@@ -47,7 +47,7 @@ impl PartStore for Client {
         self.begin_upload(&which.incoming(), &sector(which)).await
     }
 
-    async fn held(&self, op: Op, which: Which, upload: &str) -> Result<Option<Vec<Part>>, TargetError> {
+    async fn list_parts(&self, op: Op, which: Which, upload: &str) -> Result<Option<Vec<Part>>, TargetError> {
         self.parts(op, &which.incoming(), &sector(which), upload).await
     }
 

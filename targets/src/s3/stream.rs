@@ -19,9 +19,9 @@ pub(super) fn open(reader: &S3Reader, range: Range<u64>) -> Result<RangeStream, 
     let rest = format!("/{}{version}", encode(client.path(&reader.key).as_ref(), true));
     let asked = HeaderValue::try_from(format!("bytes={}-{}", range.start, range.end - 1));
     let headers = asked.into_iter().map(|value| (header::RANGE, value)).collect();
-    let knock =
+    let request =
         BucketRequest { method: Method::GET, rest, headers, body: Bytes::new(), answer_max: range.end - range.start };
-    let ask = client.bucket_client.signed(&knock).map_err(|e| of_wire(op, &what, &e))?;
+    let ask = client.bucket_client.signed(&request).map_err(|e| of_wire(op, &what, &e))?;
     let open = run(&client, op, &what, |c| async move { Ok(c.bucket_client.wire.open_range(ask).await) })?;
     let open = Arc::new(tokio::sync::Mutex::new(open.map_err(|e| of_wire(op, &what, &e))?));
     Ok(Box::new(move |len| {

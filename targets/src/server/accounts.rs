@@ -30,7 +30,7 @@ struct Inner {
     used: BTreeMap<String, u64>,
 }
 
-/// The places of a server's accounts.
+/// The zones and the used space of a server's accounts.
 pub(crate) struct Accounts {
     dir: PathBuf,
     inner: Mutex<Inner>,

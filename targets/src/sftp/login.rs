@@ -15,7 +15,7 @@ use super::hostkey;
 use super::packet::SftpError;
 use super::session::Session;
 use crate::credentials::Credentials;
-use crate::errors::{Op, TargetError};
+use crate::errors::{HOST_KEY, OTHER_HOST_KEY, Op, TargetError};
 use crate::limits::CONNECT_MS;
 use crate::url::SftpUrl;
 
@@ -63,7 +63,7 @@ impl Login {
             let reason = format!("it needs credentials with {name}");
             value.ok_or(TargetError::Auth { op, what: what.clone(), reason })
         };
-        let (user, key, host_key) = (needed("user")?, needed("private_key")?, needed("host_key")?);
+        let (user, key, host_key) = (needed("user")?, needed("private_key")?, needed(HOST_KEY)?);
         let fits = user.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._@".contains(&b)) && !user.starts_with('-');
         if !fits {
             return Err(TargetError::Auth { op, what, reason: "its user is not in the usual form".to_owned() });
@@ -119,7 +119,7 @@ impl Login {
             SftpError::Nonsense(reason) => TargetError::Protocol { op, what: what(), reason: reason.to_owned() },
             _ if words.contains("Host key verification failed") || words.contains("Permission denied") => {
                 let key = words.contains("Host key");
-                let reason = if key { "the server has another host key" } else { "it does not take the key" };
+                let reason = if key { OTHER_HOST_KEY } else { "it does not take the key" };
                 TargetError::Auth { op, what: what(), reason: reason.to_owned() }
             }
             _ => TargetError::Unreachable { op, what: what(), reason: words },

@@ -195,7 +195,7 @@ impl PartStore for Client {
         Ok(hex(&random))
     }
 
-    async fn held(&self, op: Op, which: Which, upload: &str) -> Result<Option<Vec<Part>>, TargetError> {
+    async fn list_parts(&self, op: Op, which: Which, upload: &str) -> Result<Option<Vec<Part>>, TargetError> {
         if !is_upload(upload) {
             return Ok(None);
         }
@@ -216,7 +216,7 @@ impl PartStore for Client {
     async fn finish(&self, which: Which, upload: &str, parts: Vec<Part>, len: u64) -> Result<(), Unfinished> {
         let (op, what) = (Op::Seal, which.incoming());
         // The seal says that all is there: so it is looked at first.
-        let mut held = self.held(op, which, upload).await?.unwrap_or_default();
+        let mut held = self.list_parts(op, which, upload).await?.unwrap_or_default();
         held.sort_by_key(|p| p.index);
         let lens = |all: &[Part]| all.iter().map(|p| (p.index, p.len)).collect::<Vec<_>>();
         let sum: u64 = held.iter().map(|p| p.len).sum();

@@ -1,4 +1,4 @@
-//! The book: the zone's channels, the troubles that are to be told, and what each channel was told.
+//! The delivery state: the zone's channels, the troubles that are to be told, and what each channel was told.
 //!
 //! Each device changes its own copy. Copies merge entry by entry, in any order, and the later entry wins.
 
@@ -234,7 +234,7 @@ impl DeliveryState {
         self.sleepers.merge(other.sleepers);
     }
 
-    /// The book of a recovered zone: the channels that any device can use. Returns the others too.
+    /// The state of a recovered zone: the channels that any device can use. Returns the others too.
     pub fn after_loss(&self, now_ms: u64) -> (Self, Vec<Channel>) {
         let (mut book, mut left) = (Self::default(), Vec::new());
         for (id, channel) in self.live() {
@@ -268,7 +268,7 @@ pub struct DeliveryStateError {
     pub source: io::Error,
 }
 
-/// The file that holds a book.
+/// The file that holds a state.
 #[derive(Clone, Debug)]
 pub struct DeliveryFile {
     path: PathBuf,
@@ -280,12 +280,12 @@ impl DeliveryFile {
         Self { path: Home::guest(home).notices(), home: Some(home.to_owned()) }
     }
 
-    /// The book of the target server with this data folder.
+    /// The state of the target server with this data folder.
     pub fn of_server(data: &Path) -> Self {
         Self { path: zoneward_targets::server::own_folder(data).join("notices.json"), home: None }
     }
 
-    /// The home that says which commands may run. A server has none: others talk to it, and root may read its book.
+    /// The home that says which commands may run. A server has none: others talk to it, and root may read its state.
     pub fn home(&self) -> Option<&Path> {
         self.home.as_deref()
     }
@@ -314,7 +314,7 @@ impl DeliveryFile {
         self.file().load().map(Option::unwrap_or_default).map_err(cause).map_err(self.failed())
     }
 
-    /// Changes the book. Commands and the daemon take turns by a lock on its folder.
+    /// Changes the state. Commands and the daemon take turns by a lock on its folder.
     pub fn edit<T>(&self, change: impl FnOnce(&mut DeliveryState) -> T) -> Result<T, DeliveryStateError> {
         let _turn =
             File::open(self.folder()).and_then(|folder| folder.lock().map(|()| folder)).map_err(self.failed())?;

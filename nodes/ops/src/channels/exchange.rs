@@ -1,4 +1,4 @@
-//! Daemons hand each other their books. That needs no majority. An older release does not know the call, and a witness
+//! Daemons hand each other their states. That needs no majority. An older release does not know the call, and a witness
 //! neither makes nor gets it.
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use zoneward_transport::{Boxed, Handler, Refusal, kind};
 
 use super::delivery_state::{DeliveryFile, DeliveryState, DeliveryStateError};
 
-/// Time for another node to write its book and answer.
+/// Time for another node to write its state and answer.
 const WAIT: Duration = Duration::from_secs(10);
 
 /// This node's work on notices.
@@ -51,7 +51,7 @@ struct Answer {
     book: DeliveryState,
 }
 
-/// The book of a node that keeps the zone's data and secrets.
+/// The state of a node that keeps the zone's data and secrets.
 pub fn shelf(node: &Node) -> Option<DeliveryFile> {
     let parts = node.parts.as_ref().filter(|_| keepers(&node.cluster.view()).contains(&node.id()))?;
     Some(DeliveryFile::of_home(parts.home.dir()))
@@ -63,7 +63,7 @@ pub fn heard(me: NodeId, reports: &BTreeMap<NodeId, NodeReport>) -> Vec<NodeId> 
     reports.values().filter(|r| now_ms.saturating_sub(r.at_ms) < SILENT_MS).map(|r| r.node).collect()
 }
 
-/// Exchanges books with these nodes. Returns those that took part.
+/// Exchanges states with these nodes. Returns those that took part.
 pub fn with(node: &Node, others: &[NodeId]) -> Result<BTreeMap<NodeId, Peer>, DeliveryStateError> {
     let Some(shelf) = shelf(node) else { return Ok(BTreeMap::new()) };
     let keepers = keepers(&node.cluster.view());
@@ -96,7 +96,7 @@ impl Handler for Books {
             let shelf = shelf(&node).filter(|_| keepers(&node.cluster.view()).contains(&from));
             let shelf = shelf.ok_or_else(|| later("only devices that keep the zone's data know its channels"))?;
             let theirs = serde_json::from_slice(&body).map_err(|_| later("the list of channels cannot be read"))?;
-            // This comes before the book is read. So a node that is no longer sending shows what it sent.
+            // This comes before the state is read. So a node that is no longer sending shows what it sent.
             let (ready, sending) = (desk.ready.load(Ordering::SeqCst), desk.sending.load(Ordering::SeqCst));
             let peer = Peer { ready, sending, chats: true };
             let merge = |book: &mut DeliveryState| {

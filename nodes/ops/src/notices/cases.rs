@@ -1,4 +1,4 @@
-//! Enters troubles into the book, and follows each from its first sight to its end. Pure.
+//! Enters troubles into the state, and follows each from its first sight to its end. Pure.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ pub const NO_MAJORITY: &str = "no-majority";
 const GATHER_MS: u64 = 10 * MINUTE_MS;
 /// A trouble is resolved once it has stayed away for so long.
 const WELL_MS: u64 = HOUR_MS;
-/// Cases that are followed at once; the list has the worst first. The book remembers more closed ones than this, so all
+/// Cases that are followed at once; the list has the worst first. The state remembers more closed ones than this, so all
 /// can end together and none is forgotten before the other devices know.
 const OPEN_MAX: usize = 100;
 

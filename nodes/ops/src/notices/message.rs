@@ -34,7 +34,7 @@ pub enum Sender<'a> {
 }
 
 impl Sender<'_> {
-    /// Its id in the book. A server is the only one that uses its book.
+    /// Its id in the state. A server is the only one that uses its state.
     pub fn id(self) -> NodeId {
         match self {
             Self::Node { me, .. } => me,

@@ -29,7 +29,7 @@ pub(super) fn deliver(
 ) -> Result<Vec<(String, String)>, DeliveryStateError> {
     let (now_ms, mut failed) = (clock.now_ms, Vec::new());
     for (id, channel) in shelf.read()?.live().take_while(|_| !stop.load(Ordering::Relaxed)) {
-        // If the book cannot be written, nothing is sent: it would be sent again in every round.
+        // If the state cannot be written, nothing is sent: it would be sent again in every round.
         let begun =
             shelf.edit(|book| letters::owed(book, id, view, clock).inspect(|_| letters::begin(book, id, now_ms)));
         let Some(letter) = begun? else { continue };
@@ -69,7 +69,7 @@ pub fn without_daemon(
     alone(&DeliveryFile::of_home(zone.home.dir()), sender, troubles, &clock, stop)
 }
 
-/// One round of a sender that shares its book with nobody.
+/// One round of a sender that shares its state with nobody.
 pub(super) fn alone(
     shelf: &DeliveryFile,
     sender: Sender<'_>,

@@ -1,4 +1,4 @@
-//! The rules on simulated time: three devices, each with its own book, and the real list of troubles.
+//! The rules on simulated time: three devices, each with its own state, and the real list of troubles.
 
 use jiff::tz::TimeZone;
 use zoneward_consensus::levels::DAY_MS;

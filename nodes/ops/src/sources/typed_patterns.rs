@@ -1,5 +1,5 @@
-//! Patterns as the person meant them who typed them: in a source that is a link, by the place that it leads to, or from the
-//! folder that they are in. If one fits nothing, they are told, and how it would fit.
+//! Resolves typed patterns against the links of a source and the current folder. A pattern that fits nothing gets a
+//! warning with a form that would fit.
 
 use std::env::current_dir;
 use std::ffi::OsStr;

@@ -139,10 +139,7 @@ impl Run<'_> {
     /// Names the step at which opening failed.
     fn unopened(&self, url: &Url, e: &TargetError) {
         let step = match e {
-            TargetError::Untrusted { .. } => Step::Fingerprint,
-            TargetError::Auth { reason, .. } if reason.contains("host key") || reason.contains("host_key") => {
-                Step::Fingerprint
-            }
+            _ if e.is_unverified_server() => Step::Fingerprint,
             TargetError::Auth { .. } | TargetError::Clock { .. } => Step::Login,
             TargetError::OtherTarget { .. } | TargetError::BadMarker { .. } | TargetError::Foreign { .. } => {
                 self.opened(url);

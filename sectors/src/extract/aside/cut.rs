@@ -89,9 +89,9 @@ impl Aside {
 }
 
 impl Extractor<'_> {
-    /// Looks in a directory for kept folders that were left by restores that did not end: the place's [`Aside`] tells of them.
+    /// Looks in a directory for kept folders that were left by restores that did not end: the root's [`Aside`] tells of them.
     pub fn note_left(&mut self, path: &[u8]) {
-        let Some(aside) = self.place.aside.clone() else { return };
+        let Some(aside) = self.root.aside.clone() else { return };
         for left in self.find_left(path) {
             if is_bare(&left.folder) {
                 // It was cut before it put anything there. If it stays, it is an empty folder.
@@ -114,7 +114,7 @@ impl Extractor<'_> {
     }
 
     fn find_left(&mut self, path: &[u8]) -> Vec<Left> {
-        let Some(aside) = self.place.aside.clone() else { return Vec::new() };
+        let Some(aside) = self.root.aside.clone() else { return Vec::new() };
         // In what this user cannot list they would find nothing either.
         let Ok(dir) = self.dir_at(path) else { return Vec::new() };
         let listed = openat(&dir.fd, c".", LIST, Mode::empty()).and_then(rustix::fs::Dir::new);

@@ -49,7 +49,7 @@ impl Extractor<'_> {
     /// Whether what stands at `path` may be replaced by something else, as far as rights say that.
     pub fn may_replace_at(&mut self, path: &[u8]) -> Result<(), ExtractError> {
         let (dir, name) = self.dir_of(path)?;
-        may_go(&dir, &name, false, self.place.uid).map_err(ExtractError::of("replace what is there"))
+        may_go(&dir, &name, false, self.root.uid).map_err(ExtractError::of("replace what is there"))
     }
 
     /// Whether this user may read the file at `path`.
@@ -60,7 +60,7 @@ impl Extractor<'_> {
 
     /// The metadata at `path`, if another user owns it. Only they may change its mode and time.
     pub fn foreign(&mut self, path: &[u8]) -> Option<Meta> {
-        let me = self.place.uid;
+        let me = self.root.uid;
         self.seen(path).ok().flatten().flatten().filter(|now| me != 0 && now.uid != me)
     }
 
@@ -96,7 +96,7 @@ impl Extractor<'_> {
             Kind::CharDevice | Kind::BlockDevice => ("make the device", true),
             Kind::File | Kind::Dir | Kind::HardLink => return Ok(()),
         };
-        match (is_roots && self.place.uid != 0) || self.is_card(path) {
+        match (is_roots && self.root.uid != 0) || self.is_card(path) {
             true => Err(ExtractError::of(what)(Errno::PERM)),
             false => Ok(()),
         }
@@ -112,19 +112,19 @@ impl Extractor<'_> {
     pub fn would_keep(&mut self, path: &[u8]) -> Result<Option<Vec<u8>>, ExtractError> {
         let (dir, name) = self.dir_of(path)?;
         // A directory that holds something is kept in any case.
-        if self.place.keeps() || is_full(&dir, &name) { self.would_put_aside(path) } else { Ok(None) }
+        if self.root.keeps() || is_full(&dir, &name) { self.would_put_aside(path) } else { Ok(None) }
     }
 
     /// Where [`Extractor::put_aside`] would put what stands at `path`.
     pub fn would_put_aside(&mut self, path: &[u8]) -> Result<Option<Vec<u8>>, ExtractError> {
-        let Some(aside) = self.place.aside.clone() else { return Ok(None) };
+        let Some(aside) = self.root.aside.clone() else { return Ok(None) };
         let (above, name) = split(path);
         let (dir, its_name) = self.dir_of(path)?;
-        let me = self.place.uid;
+        let me = self.root.uid;
         may_write(&dir, me).and_then(|()| may_go(&dir, &its_name, true, me)).map_err(ExtractError::of(WHAT))?;
         let mut why = Errno::XDEV;
-        for top in tops(self.place.top_of(above), above) {
-            let base = self.dirs.open(self.place, top)?;
+        for top in tops(self.root.top_of(above), above) {
+            let base = self.dirs.open(self.root, top)?;
             if base.device != dir.device {
                 continue;
             }

@@ -54,7 +54,7 @@ impl Warning {
         Self { lack: Lack::Foreign, what: "owner, mode and time".into(), source: Errno::PERM.into() }
     }
 
-    /// Whether that is in the nature of the place or the user: the disk does not know such a thing, or this user may not set it.
+    /// Whether that is in the nature of the disk or the user: the disk does not know such a thing, or this user may not set it.
     /// An error that may pass is not natural.
     pub fn is_natural(&self) -> bool {
         matches!(

@@ -56,8 +56,8 @@ fn paths_that_lead_outside_are_refused() {
     let y = yard();
     furnish(&y);
     let before = picture(&y);
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     clean(p.write_small(b"holder", b"h", &meta(Kind::File, 0o644), &none()));
     let absolute = y.outside.join("new");
     let long = [b'a'; 65_536];
@@ -92,8 +92,8 @@ fn paths_that_lead_outside_are_refused() {
 #[test]
 fn names_too_long_for_the_system_are_errors_and_deep_paths_work() {
     let y = yard();
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     let r = p.write_small(&[b'n'; 256], b"", &meta(Kind::File, 0o644), &none());
     assert!(matches!(r, Err(ExtractError::Io { .. })));
     // Longer than any one call takes.
@@ -120,8 +120,8 @@ fn links_planted_as_directories_are_not_followed() {
     symlink("relative", y.dest.join("real/twice")).unwrap();
     fs::write(y.dest.join("file"), b"").unwrap();
     let before = picture(&y);
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     clean(p.write_small(b"holder", b"h", &meta(Kind::File, 0o644), &none()));
     for above in ["absolute", "relative", "inside", "magic", "real/twice", "file", "absolute/sub"] {
         for name in ["new", "secret", "sub"] {
@@ -151,8 +151,8 @@ fn a_hard_link_to_a_link_is_to_the_link_itself() {
     furnish(&y);
     let before = picture(&y);
     symlink(y.outside.join("secret"), y.dest.join("l")).unwrap();
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     p.hard_link(b"again", b"l").unwrap();
     assert!(fs::symlink_metadata(y.dest.join("again")).unwrap().is_symlink());
     assert!(matches!(p.hard_link(b"d", b"."), Err(ExtractError::Outside)));
@@ -170,12 +170,12 @@ fn a_new_entry_that_someone_replaced_is_left_alone() {
     symlink(y.outside.join("secret"), y.dest.join("link")).unwrap();
     symlink(y.outside.join("sub"), y.dest.join("dir-link")).unwrap();
     let before = picture(&y);
-    let place = y.place();
-    let mut p = place.worker();
-    let dir = crate::extract::dirs::Dirs::default().open(&place, b"").unwrap();
+    let root = y.root();
+    let mut p = root.worker();
+    let dir = crate::extract::dirs::Dirs::default().open(&root, b"").unwrap();
     let odd = |kind| Meta { uid: me().0 + 1, ..meta(kind, 0o4777) };
     let null = Meta { rdev: (1, 3), ..odd(Kind::CharDevice) };
-    // Between making and dressing.
+    // Between making it and setting its metadata.
     for name in [&b"file"[..], b"link", b"dir-link"] {
         for m in [odd(Kind::Fifo), null, odd(Kind::Symlink)] {
             if m.kind != Kind::Symlink || name == b"file" {
@@ -184,7 +184,7 @@ fn a_new_entry_that_someone_replaced_is_left_alone() {
             }
         }
     }
-    // Between taking hold and dressing: the thing itself is dressed, wherever it is now.
+    // Between opening it and setting its metadata: the entry itself gets the metadata, wherever it is now.
     clean(p.fifo(b"fifo", &meta(Kind::Fifo, 0o600), &none()));
     clean(p.symlink(b"soft", b"t", &meta(Kind::Symlink, 0o777), &none()));
     for (name, kind) in [("fifo", Kind::Fifo), ("soft", Kind::Symlink)] {
@@ -221,17 +221,17 @@ fn a_directory_swapped_for_a_link_meanwhile_leads_nowhere() {
     furnish(&y);
     fs::create_dir(y.dest.join("d")).unwrap();
     let before = picture(&y);
-    let place = y.place();
+    let root = y.root();
     let stop = AtomicBool::new(false);
     let (done, swaps) = std::thread::scope(|s| {
         let racer = s.spawn(|| swap(&y.dest.join("d"), &y.dest.join("aside"), &y.outside, &stop));
-        let mut p = place.worker();
+        let mut p = root.worker();
         clean(p.write_small(b"holder", b"h", &meta(Kind::File, 0o644), &none()));
         let mut done = 0;
         for i in 0..100 {
             // A new worker has nothing open; an old one must not be fooled either.
             if i % 3 == 0 {
-                p = place.worker();
+                p = root.worker();
             }
             for name in ["new", "secret", "sub"] {
                 done += everything(&mut p, format!("d/{name}").as_bytes(), b"holder").len();
@@ -251,7 +251,7 @@ fn a_name_swapped_for_a_link_meanwhile_is_not_followed() {
     let y = yard();
     furnish(&y);
     let before = picture(&y);
-    let place = y.place();
+    let root = y.root();
     for (target, at) in [("secret", "x"), ("sub", "x")] {
         let stop = AtomicBool::new(false);
         std::thread::scope(|s| {
@@ -260,7 +260,7 @@ fn a_name_swapped_for_a_link_meanwhile_is_not_followed() {
                 let (aside, stop) = (y.dest.join("aside"), &stop);
                 move || swap(&at, &aside, &target, stop)
             });
-            let mut p = place.worker();
+            let mut p = root.worker();
             clean(p.write_small(b"holder", b"h", &meta(Kind::File, 0o644), &none()));
             for _ in 0..150 {
                 everything(&mut p, b"x", b"holder");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 impl Yard {
     /// A place that keeps what it replaces.
     fn keeping(&self) -> ExtractRoot {
-        self.place().with_aside(Arc::new(Aside::new("now")), b"")
+        self.root().with_aside(Arc::new(Aside::new("now")), b"")
     }
 
     fn kept(&self) -> PathBuf {
@@ -24,8 +24,8 @@ fn files_put_aside_keep_their_path_and_the_privacy_of_their_folders() {
     fs::create_dir_all(y.dest.join("a/private")).unwrap();
     fs::write(y.dest.join("a/private/app.db-wal"), b"log").unwrap();
     fs::set_permissions(y.dest.join("a/private"), fs::Permissions::from_mode(0o750)).unwrap();
-    let place = y.keeping();
-    let mut p = place.worker();
+    let root = y.keeping();
+    let mut p = root.worker();
     assert!(!p.put_aside(b"a/private/nothing").unwrap() && !p.put_aside(b"no/where").unwrap());
     assert!(!y.kept().exists(), "nothing was needed");
     assert!(p.put_aside(b"a/private/app.db-wal").unwrap());
@@ -36,11 +36,11 @@ fn files_put_aside_keep_their_path_and_the_privacy_of_their_folders() {
     fs::write(y.dest.join("a/private/app.db-wal"), b"another").unwrap();
     assert!(p.put_aside(b"a/private/app.db-wal").unwrap() && p.put_aside(b"a").unwrap());
     assert_eq!(fs::read(y.kept().join("a/private/app (2).db-wal")).unwrap(), b"another");
-    let told = place.told();
+    let told = root.told();
     let to: Vec<String> = told.moved.iter().map(|m| String::from_utf8(m.to.clone()).unwrap()).collect();
     let all = ["a/private/app.db-wal", "a/private/app (2).db-wal", "a (2)"];
     assert_eq!((told.count, to), (3, all.map(|n| format!(".zoneward-kept-now/{n}")).to_vec()));
-    assert_eq!(place.told().count, 0, "each is told once");
+    assert_eq!(root.told().count, 0, "each is told once");
 }
 
 #[test]
@@ -48,9 +48,9 @@ fn a_second_restore_on_the_same_day_has_a_folder_of_its_own() {
     let y = yard();
     for content in ["first", "second"] {
         fs::write(y.dest.join("f"), content).unwrap();
-        let place = y.keeping();
-        clean(place.worker().write_small(b"f", b"stored", &meta(Kind::File, 0o644), &none()));
-        assert_eq!(place.told().count, 1);
+        let root = y.keeping();
+        clean(root.worker().write_small(b"f", b"stored", &meta(Kind::File, 0o644), &none()));
+        assert_eq!(root.told().count, 1);
     }
     assert_eq!(fs::read(y.kept().join("f")).unwrap(), b"first");
     assert_eq!(fs::read(y.dest.join(".zoneward-kept-now-2/f")).unwrap(), b"second");
@@ -60,8 +60,8 @@ fn a_second_restore_on_the_same_day_has_a_folder_of_its_own() {
 fn an_incomplete_file_leaves_the_old_one_in_place() {
     let y = yard();
     fs::write(y.dest.join("f"), b"mine").unwrap();
-    let place = y.keeping();
-    let mut p = place.worker();
+    let root = y.keeping();
+    let mut p = root.worker();
     let file = p.create_file(b"f", 100).unwrap();
     file.write_at(b"half", 0).unwrap();
     assert_eq!(fs::read(y.dest.join("f")).unwrap(), b"mine", "until the new one is complete");
@@ -81,8 +81,8 @@ fn an_incomplete_file_leaves_the_old_one_in_place() {
 fn an_old_entry_is_moved_only_when_its_replacement_is_complete() {
     let y = yard();
     fs::write(y.dest.join("app.db"), b"mine").unwrap();
-    let place = y.keeping();
-    let mut p = place.worker();
+    let root = y.keeping();
+    let mut p = root.worker();
     let m = meta(Kind::File, 0o644);
     let written = || {
         let all = fs::read_dir(&y.dest).unwrap().map(|e| fs::read(e.unwrap().path()).unwrap());
@@ -131,13 +131,13 @@ fn of_two_restores_of_one_file_neither_lands_what_the_other_writes() {
 #[test]
 fn half_written_files_of_an_interrupted_restore_are_not_put_aside() {
     let y = yard();
-    let place = y.keeping().with_overwrite(Overwrite::Never);
-    let mut p = place.worker();
+    let root = y.keeping().with_overwrite(Overwrite::Never);
+    let mut p = root.worker();
     drop(p.create_file(b"f", 100).unwrap());
     assert_eq!(mode(&y.dest.join("f")), 0o1600, "so it is known");
     clean(p.write_small(b"f", b"all", &meta(Kind::File, 0o644), &none()));
     assert_eq!(fs::read(y.dest.join("f")).unwrap(), b"all");
-    assert_eq!(place.told().count, 0);
+    assert_eq!(root.told().count, 0);
     // The same for folders: they get their mode, though those that are there are left alone.
     assert_eq!(p.enter_dir(b"d", None).unwrap(), Entered::Made);
     assert_eq!(p.enter_dir(b"d", None).unwrap(), Entered::Made);
@@ -148,13 +148,13 @@ fn half_written_files_of_an_interrupted_restore_are_not_put_aside() {
 #[test]
 fn stored_files_are_replaced_and_files_changed_since_are_kept() {
     let y = yard();
-    let place = y.keeping();
-    let mut p = place.worker();
+    let root = y.keeping();
+    let mut p = root.worker();
     for (name, changed) in [("as-stored", false), ("changed", true)] {
         let at = y.dest.join(name);
         fs::write(&at, b"before").unwrap();
         let seen = p.seen(name.as_bytes()).unwrap().unwrap().unwrap();
-        place.note_stored(name.as_bytes().to_vec(), seen);
+        root.note_stored(name.as_bytes().to_vec(), seen);
         if changed {
             fs::write(&at, b"after!").unwrap();
             fs::File::open(&at).unwrap().set_modified(std::time::SystemTime::UNIX_EPOCH).unwrap();
@@ -162,7 +162,7 @@ fn stored_files_are_replaced_and_files_changed_since_are_kept() {
         clean(p.write_small(name.as_bytes(), b"new", &meta(Kind::File, 0o644), &none()));
         assert_eq!(fs::read(&at).unwrap(), b"new");
     }
-    let told = place.told();
+    let told = root.told();
     assert_eq!((told.count, &told.moved[0].from[..]), (1, &b"changed"[..]));
 }
 
@@ -170,8 +170,8 @@ fn stored_files_are_replaced_and_files_changed_since_are_kept() {
 fn a_link_stands_for_its_folder_unless_others_could_have_put_it_there() {
     let y = yard();
     fs::write(y.outside.join("there"), b"1").unwrap();
-    let place = y.keeping();
-    let mut p = place.worker();
+    let root = y.keeping();
+    let mut p = root.worker();
     for (dir, open) in [("mine", 0o755), ("everybodys", 0o1777)] {
         fs::create_dir(y.dest.join(dir)).unwrap();
         fs::set_permissions(y.dest.join(dir), fs::Permissions::from_mode(open)).unwrap();
@@ -202,8 +202,8 @@ fn paths_that_the_zone_uses_are_never_moved() {
     fs::write(dest.join("bk/target/pointer"), b"newest").unwrap();
     fs::write(dest.join("bk/other"), b"mine").unwrap();
     for rule in [Overwrite::IfDifferent, Overwrite::Always] {
-        let place = y.keeping().with_overwrite(rule).with_needed(vec![dest.join("bk/target")]);
-        let mut p = place.worker();
+        let root = y.keeping().with_overwrite(rule).with_needed(vec![dest.join("bk/target")]);
+        let mut p = root.worker();
         let m = meta(Kind::File, 0o644);
         let all = [
             p.symlink(b"bk", b"elsewhere", &meta(Kind::Symlink, 0o777), &none()).map(|_| ()),
@@ -230,12 +230,12 @@ fn a_home_behind_a_link_is_recognised() {
     for (name, to) in [("home", y.outside.clone()), ("in", y.outside.join("secrets")), ("no", y.dest.join("plain"))] {
         symlink(to, y.dest.join(name)).unwrap();
     }
-    let place = y.keeping();
-    let mut p = place.worker();
+    let root = y.keeping();
+    let mut p = root.worker();
     let all = ["home", "in", "no", "plain", "nothing", ""].map(|name| p.is_home(name.as_bytes()));
     assert_eq!(all, [true, true, false, false, false, false]);
     // One that is not followed is in nobody's way: it is put aside.
-    assert!(!y.place().worker().is_home(b"home"));
+    assert!(!y.root().worker().is_home(b"home"));
 }
 
 #[test]
@@ -243,11 +243,11 @@ fn folders_above_stay_as_they_are_and_get_their_mode_back_if_they_had_to_be_open
     let y = yard();
     fs::create_dir(y.dest.join("d")).unwrap();
     fs::set_permissions(y.dest.join("d"), fs::Permissions::from_mode(0o555)).unwrap();
-    let place = y.keeping();
-    let mut p = place.worker();
+    let root = y.keeping();
+    let mut p = root.worker();
     let Entered::There { opened, .. } = p.enter_dir(b"d", None).unwrap() else { panic!("it was there") };
     clean(p.write_small(b"d/f", b"x", &meta(Kind::File, 0o644), &none()));
-    assert_eq!(opened, (!root()).then_some(0o555));
+    assert_eq!(opened, (!is_root()).then_some(0o555));
     if let Some(mode) = opened {
         p.leave_dir(b"d", mode).unwrap();
     }
@@ -257,8 +257,8 @@ fn folders_above_stay_as_they_are_and_get_their_mode_back_if_they_had_to_be_open
 #[test]
 fn a_name_that_is_there_by_its_exact_bytes_is_its_own() {
     let y = yard();
-    let place = y.keeping();
-    let mut p = place.worker();
+    let root = y.keeping();
+    let mut p = root.worker();
     // Two names of one file look as two that the disk cannot tell apart: only a list of names shows that they are.
     fs::write(y.dest.join("readme"), b"1").unwrap();
     fs::hard_link(y.dest.join("readme"), y.dest.join("README")).unwrap();
@@ -266,7 +266,7 @@ fn a_name_that_is_there_by_its_exact_bytes_is_its_own() {
     for name in ["readme", "README", "é", "e\u{301}"] {
         clean(p.write_small(name.as_bytes(), name.as_bytes(), &meta(Kind::File, 0o644), &none()));
     }
-    assert!(place.other_names().is_empty());
+    assert!(root.other_names().is_empty());
     for name in ["readme", "README", "é", "e\u{301}"] {
         assert_eq!(fs::read(y.dest.join(name)).unwrap(), name.as_bytes());
     }

@@ -49,8 +49,8 @@ impl Claims for Stored {
 }
 
 /// Restores things as a restore does: folders at once, all else once in a while. Answers what failed.
-fn restore(place: &ExtractRoot, things: &Things, cut: usize) -> Vec<String> {
-    let mut p = place.worker();
+fn restore(root: &ExtractRoot, things: &Things, cut: usize) -> Vec<String> {
+    let mut p = root.worker();
     let mut all: Vec<(&String, &Thing)> = things.iter().collect();
     all.sort_by(|a, b| path_cmp(a.0.as_bytes(), b.0.as_bytes()));
     let (mut failed, mut later) = (Vec::new(), Vec::new());
@@ -78,7 +78,7 @@ impl Yard {
     fn knowing(&self, things: &Things) -> ExtractRoot {
         let top = self.dest.canonicalize().unwrap();
         let ways = Arc::new(LinkPolicy::new(Stored { top, things: things.clone() }));
-        self.place().with_aside(Arc::new(Aside::new("now")), b"").with_link_policy(ways)
+        self.root().with_aside(Arc::new(Aside::new("now")), b"").with_link_policy(ways)
     }
 }
 
@@ -181,9 +181,9 @@ fn the_destination_of_a_followed_link_is_not_moved() {
     fs::create_dir_all(y.dest.join("big/a")).unwrap();
     symlink("big", y.dest.join("way")).unwrap();
     symlink("way/a", y.dest.join("a")).unwrap();
-    let place = y.knowing(&a_and_b());
-    assert_eq!(restore(&place, &a_and_b(), 9), [""; 0]);
-    let mut p = place.worker();
+    let root = y.knowing(&a_and_b());
+    assert_eq!(restore(&root, &a_and_b(), 9), [""; 0]);
+    let mut p = root.worker();
     let led = ["big", "big/a", "way", "a", "b", "big/a/f", "no/where"].map(|path| p.is_led_to(path.as_bytes()));
     assert_eq!(led, [true, true, true, true, false, false, false]);
     assert!(matches!(p.put_aside(b"big"), Err(ExtractError::LedTo(_))));
@@ -199,9 +199,9 @@ fn places_of_one_restore_share_what_links_lead_to() {
     let ways = Arc::new(LinkPolicy::default());
     let aside = Arc::new(Aside::new("now"));
     for name in ["one", "two", "one"] {
-        let place = y.place().with_aside(aside.clone(), b"").with_link_policy(ways.clone());
-        place.worker().make_parent(name.as_bytes()).unwrap();
-        clean(place.worker().write_small(format!("{name}/f").as_bytes(), b"x", &meta(Kind::File, 0o644), &none()));
+        let root = y.root().with_aside(aside.clone(), b"").with_link_policy(ways.clone());
+        root.worker().make_parent(name.as_bytes()).unwrap();
+        clean(root.worker().write_small(format!("{name}/f").as_bytes(), b"x", &meta(Kind::File, 0o644), &none()));
     }
     assert_eq!(["one", "two"].map(|name| y.dest.join(name).is_symlink()), [true, false]);
 }

@@ -5,8 +5,8 @@ use super::*;
 #[test]
 fn a_replaced_file_keeps_the_content_of_its_other_names() {
     let y = yard();
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     let (at, other) = (y.dest.join("f"), y.outside.join("other"));
     for big in [false, true] {
         let _ = (fs::remove_file(&at), fs::remove_file(&other));
@@ -27,8 +27,8 @@ fn a_replaced_file_keeps_the_content_of_its_other_names() {
 #[test]
 fn each_kind_replaces_each_other_but_never_a_full_directory() {
     let y = yard();
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     let at = y.dest.join("x");
     let file = meta(Kind::File, 0o644);
     clean(p.write_small(b"x", b"1", &file, &none()));
@@ -59,9 +59,9 @@ fn each_kind_replaces_each_other_but_never_a_full_directory() {
 #[test]
 fn overwrite_never_keeps_existing_entries() {
     let y = yard();
-    let place = y.place().with_overwrite(Overwrite::Never);
-    assert_eq!(place.overwrite(), Overwrite::Never);
-    let mut p = place.worker();
+    let root = y.root().with_overwrite(Overwrite::Never);
+    assert_eq!(root.overwrite(), Overwrite::Never);
+    let mut p = root.worker();
     fs::write(y.dest.join("f"), b"old").unwrap();
     fs::write(y.dest.join("holder"), b"h").unwrap();
     symlink("target", y.dest.join("l")).unwrap();
@@ -97,8 +97,8 @@ fn links_that_are_right_stay() {
     fs::write(y.dest.join("a"), b"a").unwrap();
     fs::hard_link(y.dest.join("a"), y.dest.join("b")).unwrap();
     let before = (ino("l"), ino("b"));
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     clean(p.symlink(b"l", b"target", &m, &none()));
     p.hard_link(b"b", b"a").unwrap();
     p.hard_link(b"a", b"a").unwrap();
@@ -121,8 +121,8 @@ fn links_that_are_right_stay() {
 #[test]
 fn existing_entries_can_be_compared() {
     let y = yard();
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     assert!(p.existing(b"no").unwrap().is_none());
     assert!(p.existing(b"no/where").unwrap().is_none());
     fs::write(y.dest.join("f"), b"content").unwrap();
@@ -144,12 +144,12 @@ fn existing_entries_can_be_compared() {
 #[test]
 fn a_file_that_is_right_is_touched_up_and_no_other_name_with_it() {
     let y = yard();
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     let at = y.dest.join("f");
     fs::write(&at, b"x").unwrap();
     fs::set_permissions(&at, fs::Permissions::from_mode(0o4711)).unwrap();
-    if root() {
+    if is_root() {
         std::os::unix::fs::chown(&at, Some(5), Some(6)).unwrap();
     }
     let has_attributes = takes_attributes(&y);
@@ -182,8 +182,8 @@ fn a_closed_directory_is_filled_and_closed_again() {
     let y = yard();
     fs::create_dir(y.dest.join("d")).unwrap();
     fs::set_permissions(y.dest.join("d"), fs::Permissions::from_mode(0o050)).unwrap();
-    let place = y.place();
-    let mut p = place.worker();
+    let root = y.root();
+    let mut p = root.worker();
     p.make_parent(b"d").unwrap();
     assert_eq!(fs::metadata(y.dest.join("d")).unwrap().mode() & 0o7777, 0o050, "a parent is left as it is");
     p.make_dir(b"d").unwrap();

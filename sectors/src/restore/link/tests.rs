@@ -41,8 +41,8 @@ fn a_hard_link_on_another_disk_gets_a_copy_with_all_metadata() {
         extents: Vec::new(),
         unsteady: false,
     };
-    let place = ExtractRoot::open(Path::new("/")).unwrap();
-    let (mut extractor, stop) = (place.worker(), AtomicBool::new(false));
+    let root = ExtractRoot::open(Path::new("/")).unwrap();
+    let (mut extractor, stop) = (root.worker(), AtomicBool::new(false));
     let paths = (inside(&at), inside(&holder));
     let mut run = |stands| name(&mut extractor, &entry, (&paths.0, &paths.1), stands, true, &stop).unwrap();
     let lacks = run(Stands::Nothing);
@@ -71,8 +71,8 @@ fn where_a_link_can_be_made_it_is_made() {
     let meta = attrs::meta_of(fs::File::open(top.join("first")).unwrap()).unwrap();
     let (xattrs, link, extents) = Default::default();
     let entry = Entry { path: b"second".to_vec(), meta, xattrs, link, extents, unsteady: false };
-    let (place, stop) = (ExtractRoot::open(&top).unwrap(), AtomicBool::new(false));
-    let lacks = name(&mut place.worker(), &entry, (b"second", b"first"), Stands::Nothing, true, &stop).unwrap();
+    let (root, stop) = (ExtractRoot::open(&top).unwrap(), AtomicBool::new(false));
+    let lacks = name(&mut root.worker(), &entry, (b"second", b"first"), Stands::Nothing, true, &stop).unwrap();
     assert!(lacks.is_empty(), "{lacks:?}");
     assert_eq!(fs::metadata(top.join("second")).unwrap().ino(), fs::metadata(top.join("first")).unwrap().ino());
 }

@@ -93,7 +93,7 @@ impl Run<'_, '_> {
                     split(&reader, sector, stretches, at..end, &mut tasks);
                     readers.insert(sector, reader);
                 }
-                Err(no) => self.lose(&mut self.place.worker(), &stretches[at..end], &no),
+                Err(no) => self.lose(&mut self.root.worker(), &stretches[at..end], &no),
             }
             at = end;
         }

@@ -120,13 +120,13 @@ fn in_all_32_settings_each_way_costs_one_refusal_and_is_then_kept() {
         target.put_object(alias, ObjectName::Pointer, b"head").unwrap();
         assert_eq!(super::read(&target, alias, copy), b"bytes");
         target.remove(alias, copy).unwrap();
-        let dialect: u32 = [ways.named_host, ways.region, ways.plain_puts].map(u32::from).iter().sum();
-        assert_eq!(refusals.load(Ordering::SeqCst), dialect, "{ways:?}");
+        let corrections: u32 = [ways.named_host, ways.region, ways.plain_puts].map(u32::from).iter().sum();
+        assert_eq!(refusals.load(Ordering::SeqCst), corrections, "{ways:?}");
         // Another process is refused no more.
         let told = target.dialect();
         let again = crate::open_knowing(&Url::S3(url), None, Some(&credentials()), told.as_deref()).unwrap();
         assert_eq!(again.get_object(alias, ObjectName::Pointer, 10).unwrap(), b"head");
-        assert_eq!((refusals.load(Ordering::SeqCst), told.is_some()), (dialect, dialect > 0), "{ways:?}");
+        assert_eq!((refusals.load(Ordering::SeqCst), told.is_some()), (corrections, corrections > 0), "{ways:?}");
         assert_eq!(again.dialect(), told);
     }
 }

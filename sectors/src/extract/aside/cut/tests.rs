@@ -7,7 +7,7 @@ use crate::extract::{ExtractRoot, NEW_PREFIX};
 
 const KEPT: &str = ".zoneward-kept-";
 
-fn place(dest: &Path, date: &str) -> ExtractRoot {
+fn root(dest: &Path, date: &str) -> ExtractRoot {
     ExtractRoot::open(dest).unwrap().with_aside(Arc::new(Aside::new(date)), b"")
 }
 
@@ -20,7 +20,7 @@ fn names(dir: &Path) -> Vec<PathBuf> {
 /// A restore that puts a file aside and is killed.
 fn killed(dest: &Path, date: &str) -> PathBuf {
     fs::write(dest.join("note"), "work of somebody").unwrap();
-    assert!(place(dest, date).worker().put_aside(b"note").unwrap());
+    assert!(root(dest, date).worker().put_aside(b"note").unwrap());
     dest.join(format!("{KEPT}{date}"))
 }
 
@@ -37,36 +37,36 @@ fn files_put_aside_by_an_interrupted_restore_are_reported_once() {
     let name = format!("{KEPT}first").into_bytes();
     // A mere look takes nothing from the next one.
     for _ in 0..2 {
-        assert_eq!(place(dir.path(), "look").worker().see_left(b""), std::slice::from_ref(&name));
+        assert_eq!(root(dir.path(), "look").worker().see_left(b""), std::slice::from_ref(&name));
     }
-    let next = place(dir.path(), "next");
+    let next = root(dir.path(), "next");
     next.worker().note_left(b"");
     next.worker().note_left(b"");
     let told = next.told();
     assert_eq!(told.left, std::slice::from_ref(&name));
     // As long as nobody was told, it is not forgotten; and no other restore tells it too.
-    assert!(folder.join(MARK).exists() && place(dir.path(), "other").worker().see_left(b"").is_empty());
+    assert!(folder.join(MARK).exists() && root(dir.path(), "other").worker().see_left(b"").is_empty());
     told.by.unwrap().left_is_told();
     assert_eq!(names(&folder), [PathBuf::from("note")]);
-    assert!(place(dir.path(), "last").worker().see_left(b"").is_empty());
+    assert!(root(dir.path(), "last").worker().see_left(b"").is_empty());
 }
 
 #[test]
 fn the_next_restore_reports_for_one_that_was_interrupted_before_its_report() {
     let dir = tempfile::tempdir().unwrap();
     killed(dir.path(), "first");
-    let second = place(dir.path(), "second");
+    let second = root(dir.path(), "second");
     second.worker().note_left(b"");
     assert_eq!(second.told().left.len(), 1);
     drop(second);
-    assert_eq!(place(dir.path(), "third").worker().see_left(b"").len(), 1);
+    assert_eq!(root(dir.path(), "third").worker().see_left(b"").len(), 1);
 }
 
 #[test]
 fn a_restore_does_not_report_for_finished_or_running_restores() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("note"), "work of somebody").unwrap();
-    let (one, two) = (place(dir.path(), "one"), place(dir.path(), "two"));
+    let (one, two) = (root(dir.path(), "one"), root(dir.path(), "two"));
     one.worker().put_aside(b"note").unwrap();
     two.worker().note_left(b"");
     assert!(two.told().left.is_empty(), "it is still at work");
@@ -83,7 +83,7 @@ fn an_empty_kept_folder_is_deleted() {
     let folder = dir.path().join(format!("{KEPT}first"));
     fs::create_dir(&folder).unwrap();
     fs::write(folder.join(MARK), "").unwrap();
-    let next = place(dir.path(), "next");
+    let next = root(dir.path(), "next");
     assert!(next.worker().see_left(b"").is_empty() && folder.exists());
     next.worker().note_left(b"");
     assert!(next.told().left.is_empty() && !folder.exists());
@@ -95,7 +95,7 @@ fn a_kept_folder_that_somebody_moves_or_deletes_costs_nothing() {
     let at = |name: &str| dir.path().join(name);
     let folder = killed(dir.path(), "first");
     fs::rename(&folder, at("mine now")).unwrap();
-    let next = place(dir.path(), "next");
+    let next = root(dir.path(), "next");
     next.worker().note_left(b"");
     assert!(next.told().left.is_empty());
     // The same while a restore is at work.
