@@ -34,7 +34,7 @@ pub use client::{ServerTarget, Timing};
 pub use credentials::{Credentials, CredentialsError};
 pub use directory::{DirectoryTarget, FAIL_POINTS};
 pub use errors::{Op, Retry, TargetError};
-pub use marker::{Existing, render as marker_text};
+pub use marker::{Existing, NAME as MARKER_NAME, render as marker_text};
 pub use net::how_to_certify;
 pub use read_ahead::{Announced, ReadAhead};
 pub use s3::S3Target;

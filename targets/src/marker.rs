@@ -6,7 +6,7 @@ use zoneward_base::ids::TargetId;
 use crate::errors::{Op, TargetError};
 
 /// Its name in the target's folder.
-pub(crate) const NAME: &str = "zoneward-target.json";
+pub const NAME: &str = "zoneward-target.json";
 
 /// The way to treat a store that is a target already, under another id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

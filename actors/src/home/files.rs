@@ -165,7 +165,7 @@ table! {
     EXPORT_NOTE = "export.json", WithFolder, len_max(MIB), synced(), unreadable(Error), initial();
     /// The last measurement of data that no checkpoint needs, in a home without a daemon.
     DEAD_DATA = "dead-data.json", Then, len_max(4 * KIB), synced(), unreadable(Empty);
-    /// The id of a zone that the first release did not make, so a backup may raise its level (decision 0071).
+    /// The id of a zone that was made at feature level 2 or later, so a backup may raise its level (decision 0071).
     NEW_ZONE = "new-zone", Then, synced(), unreadable(Empty), initial();
     /// Copies of databases in use, while they are read.
     DATABASES = "databases/", Then, unsynced();

@@ -10,18 +10,14 @@ use zoneward_targets::{Capabilities, Target, TargetError};
 
 use crate::zone::{Unreachable, Zone};
 
-/// The result of looking for a device that lends a target.
+/// The result of looking for a device that lends a target. A daemon sends it to commands of any release.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LenderSearch {
-    Found {
-        node: NodeId,
-        can: Capabilities,
-    },
+    #[serde(rename = "through")]
+    Found { node: NodeId, can: Capabilities },
     /// Nobody lends it. The hint names a device that had it, and says what is in the way.
-    Closed {
-        hint: Option<String>,
-    },
+    Closed { hint: Option<String> },
 }
 
 /// A daemon that carries calls to the targets of other devices.
@@ -91,5 +87,24 @@ impl Zone {
             })
         };
         self.borrowed.iter().filter_map(line).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_search_is_sent_in_the_words_of_the_releases() {
+        let can = json!({
+            "fixed_sectors": false, "max_class_log2": 36, "resume": true, "direct_write": false, "ordered_write": false,
+            "free_bytes": null, "proves": false,
+        });
+        for sent in [json!({"through": {"node": NodeId([1; 16]), "can": can}}), json!({"closed": {"hint": "off"}})] {
+            let read: LenderSearch = serde_json::from_value(sent.clone()).unwrap();
+            assert_eq!(serde_json::to_value(read).unwrap(), sent);
+        }
     }
 }

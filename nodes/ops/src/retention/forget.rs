@@ -131,7 +131,9 @@ pub fn forget(cx: &Context, Forget { checkpoints, now, owner, seen }: Forget<'_>
     let act = Act::Forget { checkpoints: &checkpoints, now };
     let owner = owner.map(|unlock| ask_owner(cx, unlock, act)).transpose()?;
     // The grace counts from the credited time, which only a daemon keeps up by itself.
-    cx.with_zone(credit_time)?;
+    if !cx.has_workers() {
+        cx.with_zone(credit_time)?;
+    }
     cx.propose_if(seen, Command::Forget { checkpoints, now, owner })?;
     Ok(Outcome::new(()))
 }

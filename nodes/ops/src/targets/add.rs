@@ -3,7 +3,7 @@
 use zoneward_actors::zone::init::{TargetAccess, add_target};
 use zoneward_consensus::model::State;
 use zoneward_sectors::ids::TargetId;
-use zoneward_targets::Url;
+use zoneward_targets::{MARKER_NAME, Url};
 
 use super::folder::{self, Doubt};
 use super::place::{check_answers, check_place};
@@ -26,7 +26,9 @@ impl Candidate {
         check_place(cx, url, None)?;
         if let Some(t) = state.targets.values().find(|t| t.url == url.to_string()) {
             // Scripts know these numbers: a place with backups is refused as taken, unless it is to be shared.
-            let kind = if t.pointer.is_some() && !address.shared { table::OTHER_TARGET } else { table::CHANGE_REFUSED };
+            let is_emptied = matches!(url, Url::File(folder) if !folder.join(MARKER_NAME).exists());
+            let is_taken = t.pointer.is_some() && !is_emptied;
+            let kind = if is_taken && !address.shared { table::OTHER_TARGET } else { table::CHANGE_REFUSED };
             let (what, why) = ("the zone has this target", format!("the zone has it already, as {}", t.name));
             return Err(Failure::new(kind, what).why(&why).conflict_at(what, "/address", why));
         }

@@ -175,3 +175,12 @@ fn a_request_with_too_many_tags_changes_nothing() {
         (422, 3010, "/tags"),
     );
 }
+
+#[test]
+fn a_witness_passes_a_request_to_forget_on() {
+    let p = with_checkpoints();
+    let witness = Side { daemon: p.rest.daemon.join_with("pi", &["--witness"]), token: p.rest.token.clone() };
+    let forget = || Some(witness.send(&("POST /checkpoints/2/forget", Value::Null)));
+    until("the witness knows the zone", || forget().filter(|a| ![401, 404, 412, 428, 503].contains(&a.status))).ok(200);
+    until("the backup is forgotten", || (subject(&p.rest)["forgotten"] == json!([2])).then_some(()));
+}

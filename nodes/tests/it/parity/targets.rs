@@ -80,6 +80,10 @@ fn folders_are_added_and_refused_alike() {
     p.refuses("target add {dir}/target", (4, 1201), again(), (409, 3006, "/address"));
     back_up(&p, 1);
     p.refuses("target add {dir}/target", (4, 1315), again(), (409, 3006, "/address"));
+    let (marker, away) = ("target/zoneward-target.json", "marker");
+    p.files(|dir| fs::rename(dir.join(marker), dir.join(away)).unwrap());
+    p.refuses("target add {dir}/target", (4, 1201), again(), (409, 3006, "/address"));
+    p.files(|dir| fs::rename(dir.join(away), dir.join(marker)).unwrap());
 
     let other = Bench::new();
     fs::write(other.path("src/a"), "a").unwrap();
