@@ -48,6 +48,7 @@ pub enum Lane {
 
 /// The answer is not there yet: ask again.
 #[derive(Clone, Copy, Debug, Default, Serialize, ToSchema)]
+#[schema(as = Reading)]
 pub struct Pending {
     /// `null` if the length of the work is not known.
     pub percent: Option<u8>,

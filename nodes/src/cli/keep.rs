@@ -6,7 +6,7 @@ use zoneward_actors::backup::repack::MAX_WASTE;
 /// Rules that keep checkpoints. Each is a reason to keep one.
 #[derive(Clone, Debug, Default, Args)]
 pub struct KeepArgs {
-    /// Keep the newest N backups of each device
+    /// Keep the newest N backups of each source
     #[arg(short = 'l', long, value_name = "N")]
     pub keep_last: Option<u32>,
     /// Keep the newest backup of each of the last N hours that have one

@@ -76,10 +76,10 @@ pub struct RuleArgs {
     #[arg(long, value_name = "GLOB")]
     pub no_exclude: Vec<String>,
     /// Exclude the content of folders that are marked with CACHEDIR.TAG. `=no` includes it again
-    #[arg(long, value_name = "yes|no", num_args = 0..=1, require_equals = true, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(long, value_name = "yes|no", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
     pub exclude_caches: Option<bool>,
     /// Exclude other file systems that are mounted inside the source. `=no` includes them again
-    #[arg(long, value_name = "yes|no", num_args = 0..=1, require_equals = true, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(long, value_name = "yes|no", hide_possible_values = true, num_args = 0..=1, require_equals = true, default_missing_value = "yes", value_parser = clap::builder::BoolishValueParser::new())]
     pub one_file_system: Option<bool>,
 }
 

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io::{stderr, stdout};
 
 use clap::Parser;
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use zoneward_ops::errors::{Failure, exit, table};
 use zoneward_ops::words::Lang;
 
@@ -63,6 +63,12 @@ pub fn help(g: &Global, words: &[String]) -> i32 {
     }
 }
 
+/// Whether the line has only options, such as `zoneward --lang zh-CN`.
+fn lacks_any_command(e: &clap::Error) -> bool {
+    let parent = e.get(ContextKind::InvalidSubcommand).map(ToString::to_string);
+    e.kind() == ErrorKind::MissingSubcommand && parent.is_some_and(|words| !words.contains(' '))
+}
+
 /// Answers a command line that runs no command: it asks for the help or the version, or it has a mistake.
 pub fn not_run(e: &clap::Error, args: &[OsString]) -> i32 {
     if e.exit_code() == exit::OK {
@@ -73,8 +79,12 @@ pub fn not_run(e: &clap::Error, args: &[OsString]) -> i32 {
         }
         return exit::OK;
     }
+    let wants_json = args.iter().any(|a| a == "--json");
+    if lacks_any_command(e) && !wants_json {
+        return first_steps();
+    }
     let text = e.to_string();
-    if args.iter().any(|a| a == "--json") {
+    if wants_json {
         // A program that reads JSON gets the first paragraph in it; the rest is for people.
         let what = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
         let what = what.split_whitespace().collect::<Vec<_>>().join(" ");

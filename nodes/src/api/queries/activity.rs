@@ -117,7 +117,7 @@ pub struct DayView {
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = ActivityLog)]
+#[schema(as = Past)]
 pub struct PastView {
     #[schema(format = DateTime)]
     pub at: String,

@@ -24,7 +24,7 @@ fn piped(b: &Bench, line: &str) -> String {
 #[test]
 fn help_is_chinese_on_a_terminal_or_when_asked_for() {
     let b = Bench::new();
-    for (code, line) in [(0, "--help"), (0, "restore -h"), (0, "help notify add mail"), (2, "target")] {
+    for (code, line) in [(0, "--help"), (0, "restore -h"), (0, "help notify add mail"), (0, "target --help")] {
         let screen = shown(&b, code, line);
         // `error` is a value of --log.
         assert_chinese(&screen.replace("error、", ""));
@@ -32,6 +32,12 @@ fn help_is_chinese_on_a_terminal_or_when_asked_for() {
         assert_eq!(piped(&b, line), b.expect(code, &line.split(' ').collect::<Vec<_>>()));
     }
     assert_chinese(&b.expect(0, &["restore", "--help", "--lang", "zh-CN"]).replace("error、", ""));
+    // With a home in the environment, a lone command counts as a mistake instead of a wish for help.
+    let mut lone = in_chinese(b.command(&["target"]));
+    lone.env_remove("ZONEWARD_HOME");
+    let (ended, screen) = Terminal::run(lone);
+    assert!(ended == Some(2) && screen.contains("\n全局选项：\n"), "{screen}");
+    assert!(b.expect(2, &["--lang", "zh-CN"]).contains("zoneward try ~/Documents"));
     assert!(!shown(&b, 0, "--lang en restore --help").contains(is_han));
 }
 
@@ -74,5 +80,5 @@ fn tables_are_chinese_on_a_terminal_only() {
     let versions = shown(&b, 0, "versions src/照片");
     let end = |row: usize, cell: &str| versions.lines().nth(row).unwrap().split_inclusive(cell).next().unwrap().width();
     assert_eq!(end(0, "大小"), end(1, "1 B"), "{versions}");
-    assert!(versions.contains("无限期保留"), "{versions}");
+    assert!(versions.contains("只要仍是最新版本就会保留"), "{versions}");
 }
