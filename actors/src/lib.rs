@@ -9,8 +9,8 @@
 //! | --- | --- |
 //! | `sync`, `at_once`, `paths`, `path_warnings`, `clock`, `log` | small helpers |
 //! | `mounts` | this machine's file systems, and whether they answer |
-//! | `places` | where targets and sources lie: disk, device, site |
 //! | `home` | the folder of one node |
+//! | `places` | where targets and sources lie: disk, device, site |
 //! | `zone` | an opened zone: state, keys, targets, catalogs |
 //! | `sources` | the kinds of sources: checking, preparing and surveying them |
 //! | `copies` | making copies of sectors |

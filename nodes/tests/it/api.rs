@@ -108,12 +108,17 @@ impl Daemon {
 
     /// Like [`Self::join`], with further options of the invite.
     pub fn join_with(&self, name: &'static str, options: &[&str]) -> Self {
+        self.admit(name, options);
+        Self::start(self.dir.clone(), name)
+    }
+
+    /// Lets a device join, and starts no daemon there.
+    pub fn admit(&self, name: &str, options: &[&str]) {
         let (mut stays, code) =
             first_line(command(&self.home(), &["--quiet", "node", "invite", "--name", name]).args(options));
         let joined = command(&self.dir.path().join(name), &["join", code.trim()]).output().unwrap();
         assert!(joined.status.success(), "{}", text(&joined));
         assert!(stays.wait().unwrap().success());
-        Self::start(self.dir.clone(), name)
     }
 
     pub fn home(&self) -> std::path::PathBuf {

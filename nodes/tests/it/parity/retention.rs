@@ -146,15 +146,9 @@ fn rules_grace_and_pruning_are_set_and_refused_alike() {
 #[test]
 fn pruning_waits_for_a_silent_device_on_both_fronts() {
     let p = Parity::new(subject);
-    // Two of three devices keep the majority.
-    let _running = [&p.cli, &p.rest].map(|side| side.daemon.join("nas"));
+    // A device that never ran has not reported its release, and has no vote yet.
     for side in [&p.cli, &p.rest] {
-        let laptop = side.daemon.join("laptop");
-        until("three votes", || {
-            let nodes = side.send(&("GET /nodes", Value::Null)).ok(200)["items"].take();
-            (nodes.as_array()?.iter().filter(|n| n["voter"] == true && n["up"] == true).count() == 3).then_some(())
-        });
-        drop(laptop);
+        side.daemon.admit("laptop", &[]);
     }
     let request = (PUT, json!({"rules": {"last": 1}, "grace_seconds": 2 * WEEK_S, "prune": "auto"}));
     p.refuses("retention set --keep-last 1 --grace 14d --prune auto", (4, 1201), request, (409, 3006, ""));
