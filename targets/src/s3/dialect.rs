@@ -87,7 +87,7 @@ impl BucketClient {
 
     /// The dialect as a text, if the bucket corrected it.
     pub fn dialect(&self, url: &str) -> Option<String> {
-        let dialect = Some(self.dialect().clone()).filter(|dialect| *dialect != self.first)?;
+        let dialect = Some(self.current().clone()).filter(|dialect| *dialect != self.first)?;
         serde_json::to_string(&SavedDialect { url: url.to_owned(), dialect }).ok()
     }
 
@@ -97,10 +97,10 @@ impl BucketClient {
             |w: &Dialect| w.host == self.first.host || Some(&w.host) == host_in(&self.first.host, &w.region).as_ref();
         let known = serde_json::from_str::<SavedDialect>(dialect).ok();
         let known = known.filter(|l| l.url == url && is_name(&l.dialect.region) && may_be(&l.dialect));
-        known.map(|l| *self.dialect() = l.dialect).is_some()
+        known.map(|l| *self.current() = l.dialect).is_some()
     }
 
-    fn dialect(&self) -> MutexGuard<'_, Dialect> {
+    fn current(&self) -> MutexGuard<'_, Dialect> {
         self.dialect.lock().unwrap_or_else(|e| e.into_inner())
     }
 
@@ -108,13 +108,13 @@ impl BucketClient {
     pub async fn ask(&self, request: &BucketRequest) -> Result<HttpAnswer, WireError> {
         let mut left = LESSONS_MAX;
         loop {
-            let dialect = self.dialect().clone();
+            let dialect = self.current().clone();
             let failed = match self.wire.ask(&self.shape(&dialect, request)?).await {
                 Ok(answer) => return Ok(answer),
                 Err(e) => e,
             };
             let Some(better) = learn(&dialect, request, &failed).filter(|_| left > 0) else { return Err(failed) };
-            *self.dialect() = better;
+            *self.current() = better;
             left -= 1;
         }
     }
@@ -162,13 +162,13 @@ impl BucketClient {
 
     /// A request in the way that the bucket is known to want, for a caller that sends it itself.
     pub fn signed(&self, request: &BucketRequest) -> Result<Ask, WireError> {
-        let dialect = self.dialect().clone();
+        let dialect = self.current().clone();
         self.shape(&dialect, request)
     }
 
     /// The address that the storage library is given. Only what follows it counts.
     pub fn base(&self) -> String {
-        format!("http://{}", self.dialect().host)
+        format!("http://{}", self.current().host)
     }
 }
 
