@@ -3,6 +3,7 @@
 
 pub(crate) mod chunk_index;
 pub mod dropped;
+pub(crate) mod footing;
 pub(crate) mod plan_source;
 pub mod repack;
 pub mod retention;
@@ -23,6 +24,7 @@ use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId};
 use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::pack::{PackReport, Packer, Progress, Settings};
 
+use crate::backup::footing::Footing;
 use crate::backup::sector_provider::{Group, Provider};
 use crate::backup::sector_time::SectorTime;
 use crate::backup::unread::{Lacking, Unread};
@@ -101,7 +103,7 @@ pub(crate) fn pack_sources(
     let known = zone.state().checkpoints.get(&checkpoint);
     let known = known.ok_or(ZoneError::State { what: "a backup that is being made" })?;
     let request = PackOptions { kind: known.kind, dry_run: false, allow_empty: known.allow_empty, threads };
-    let (mut planned, mut refused) = (Vec::new(), Vec::new());
+    let (mut planned, mut refused, mut footing) = (Vec::new(), Vec::new(), Footing::of(zone, others));
     for id in sources {
         let Some(source) = zone.state().sources.get(id).cloned() else {
             let gone = RefusedSource { source: *id, code: RefusedSource::GONE, why: "the source was removed".into() };
@@ -110,7 +112,7 @@ pub(crate) fn pack_sources(
         };
         let mut left: Vec<NodeId> = zone.state().left_to(checkpoint, &source, now_ms()).into_iter().collect();
         left.retain(|id| *id != zone.node());
-        let survey = || plan_source(zone, source, &request, Some(checkpoint), &progress.stop, tell);
+        let survey = || plan_source(zone, source, &request, Some(checkpoint), &mut footing, &progress.stop, tell);
         match surveyed.remove(id).unwrap_or_else(survey) {
             Ok(p) => planned.push(p),
             Err(e) if e.is_about_the_source() => {
@@ -228,7 +230,11 @@ fn pack_group(
     let started = group.iter().map(|p| p.begun_ms).min().unwrap_or_else(now_ms);
     let zstd_level = zone.state().zone.as_ref().map_or(3, |z| z.zstd_level);
     let (time, live) = (SectorTime::of(zone)?, Settings::of_live(request.threads, zstd_level, started));
-    let settings = Settings { meagre: of.apart(zone), whole_len: time.whole_len(), ..live };
+    // A source that has no room to leave the absent targets may as well share their content.
+    let far = group.iter().map(|p| p.stand.far.clone()).min_by_key(|far| far.len()).unwrap_or_default();
+    let mut meagre = of.apart(zone);
+    meagre.extend(far.iter().map(|s| zone.table().number(*s)));
+    let settings = Settings { meagre, whole_len: time.whole_len(), ..live };
     let index = if request.kind == CheckpointKind::Full {
         ChunkIndex::temporary(&zone.home.index(), zone.table())
     } else {
@@ -238,8 +244,12 @@ fn pack_group(
         let index = ChunkIndex::open(&zone.home.index(), zone.table(), &alive)
             .map_err(crate::home::io_at("open", &zone.home.index()))?;
         if !index.knows_older() {
-            crate::backup::chunk_index::learn(zone, &index, &alive)?;
+            let newest = zone.state().newest().into_iter().flat_map(|c| &c.tasks);
+            chunk_index::learn(zone, &index, newest.map(|t| &t.layers), &alive)?;
         }
+        // The index has the newest place of each chunk, which may be on a disk that is away.
+        let moved = group.iter().filter(|p| p.stand.moves).map(|p| &p.base);
+        chunk_index::learn(zone, &index, moved, &|s| alive(s) && !far.contains(&s))?;
         index
     };
     let (keys, table) = (zone.keys().clone(), zone.table().clone());

@@ -5,6 +5,7 @@ pub mod copy_sector;
 pub(crate) mod first_target;
 pub(crate) mod hashing;
 pub mod keyless;
+pub(crate) mod listing;
 pub(crate) mod new_copy;
 pub(crate) mod relay;
 pub(crate) mod target_capacity;

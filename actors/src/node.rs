@@ -76,7 +76,7 @@ pub struct Node {
     pub desk: crate::node::join::Desk,
     /// The restores that this node was asked for.
     pub restores: crate::node::restore_queue::Restores,
-    reach: Mutex<Reach>,
+    reach: Arc<Mutex<Reach>>,
     routes: lending::Routes,
     /// The sectors that other nodes write to targets of this one.
     lent: Lender,
@@ -130,7 +130,7 @@ impl Node {
             stop: Arc::default(),
             started_ms: now_ms(),
             desk: crate::node::join::Desk::default(),
-            reach: Mutex::default(),
+            reach: Arc::default(),
             routes: lending::Routes::default(),
             lent: Lender::default(),
             others: Others::default(),

@@ -181,6 +181,12 @@ pub fn restore_by_source(
         report.leave_out(&held.name, why.clone());
         each(&report);
     }
+    for (held, e) in &plan.unread {
+        reached(&[held.source], Stage::Ended { failed: 1 });
+        let mut report = RestoreReport::default();
+        report.leave_unread(&held.name, chain(e), e.is_damage());
+        each(&report);
+    }
     let work = Work::new(zone, request, &opener, &plan);
     let mut tell = |mut report: RestoreReport| {
         report.bad_copies = opener.take_told();
@@ -192,7 +198,7 @@ pub fn restore_by_source(
         folders.for_each(|folder| *folder = below(work.dir, folder));
         each(&report);
     };
-    let (mut restored, mut ways) = (Vec::new(), Vec::new());
+    let (mut restored, mut ways, mut unread) = (Vec::new(), Vec::new(), None);
     for branch in &plan.branches {
         let mut report = RestoreReport::default();
         let sources: Vec<_> = branch.sources().map(|held| held.source).collect();
@@ -202,12 +208,19 @@ pub fn restore_by_source(
             reached(&sources, Stage::Ended { failed: report.failed_count });
         }
         tell(report);
-        restored.extend(done?.filter(|_| request.delete).map(|place| (branch, place)));
+        match done {
+            // A catalog that cannot be read stops no other source.
+            Err(e @ (ZoneError::Catalogs(_) | ZoneError::Restore(RestoreError::Catalog(_)))) => {
+                unread = unread.or(Some(e))
+            }
+            done => restored.extend(done?.filter(|_| request.delete).map(|place| (branch, place))),
+        }
     }
     // A later way may begin in a folder of an earlier one, which has to be the user's by then.
     for folder in ways.iter().filter_map(WayIn::hand_over) {
         tell(RestoreReport { roots_only: Some(folder.into_os_string().into_vec()), ..RestoreReport::default() });
     }
+    unread.map_or(Ok(()), Err)?;
     // Only now all links are known that lead to something: that stays, in whichever source it lies.
     for (branch, place) in &restored {
         let mut report = RestoreReport::default();
@@ -401,6 +414,7 @@ pub fn foresee_checkpoint(
     for (held, why) in &plan.stay {
         each(&held.name, Fate::Cannot(why.clone()), None);
     }
+    plan.unread.iter().for_each(|(held, e)| each(&held.name, Fate::Cannot(chain(e)), None));
     for branch in &plan.shut {
         let wanted = by_name(branch, request.wanted);
         for wish in Filter::new(entries_of(catalogs, branch)?, &branch.top, &wanted) {

@@ -24,6 +24,7 @@ use crate::backup::repack::rewrite::{self, Rewritten};
 use crate::backup::{Event, Packed, pack_sources};
 use crate::copies::copy_sector::{CopyProgress, Unfinished, copy_sector};
 use crate::copies::target_capacity::target_error;
+use crate::heads::freshness::Heads;
 use crate::heads::system;
 use crate::health::audit::audit;
 use crate::log::millis;
@@ -132,6 +133,18 @@ fn pack(zone: &mut Zone, checkpoint: CheckpointId, work: &[Work], cx: Context<'_
     if zone.state().checkpoints.get(&checkpoint).is_some_and(|c| c.rewrite.is_some()) {
         let rewritten = rewrite::or_give_up(zone, checkpoint, &sources, cx.threads, cx.pack)?;
         return Ok(Done { rewritten, ..Done::default() });
+    }
+    // Without a daemon, this was done before the survey.
+    if let Some(daemon) = cx.daemon {
+        let heads = Heads::read(zone);
+        heads
+            .0
+            .iter()
+            .filter(|(_, read)| read.as_ref().is_err_and(|e| !e.is_not_found()))
+            .for_each(|(id, _)| daemon.doubt(*id));
+        for wrong in heads.look_behind(zone)? {
+            zone.chore(|authority| wrong.record(authority))?;
+        }
     }
     let others = |nodes: &[NodeId]| cx.daemon.is_some_and(|d| d.answers(nodes));
     let packed = pack_sources(zone, checkpoint, &sources, cx.surveyed, cx.threads, cx.pack, &others, cx.tell)?;

@@ -227,6 +227,11 @@ impl Zone {
         &self.unreachable
     }
 
+    /// The targets that this handle cannot read.
+    pub fn absent(&self) -> BTreeSet<TargetId> {
+        self.state.targets.keys().copied().filter(|id| !self.targets.contains_key(id)).collect()
+    }
+
     /// The newest head that the owner left behind with the home that knew it.
     pub(crate) fn left_behind(&self) -> Option<Published> {
         self.left_behind
@@ -338,11 +343,14 @@ pub(crate) fn open_target(
     home: Option<&Home>,
 ) -> Result<Arc<dyn Target>, ZoneError> {
     let url = Url::parse_or_path(&t.url).map_err(|e| ZoneError::TargetUrl(e.to_string()))?;
-    if let Url::File(dir) = &url
-        && crate::mounts::probe::is_silent(dir)
-    {
-        let (what, reason) = (t.url.clone(), "its file system sends no data".to_owned());
-        return Err(TargetError::Unreachable { op: Op::OpenTarget, what, reason }.into());
+    if let Url::File(dir) = &url {
+        if crate::mounts::probe::is_silent(dir) {
+            let (what, reason) = (t.url.clone(), "its file system sends no data".to_owned());
+            return Err(TargetError::Unreachable { op: Op::OpenTarget, what, reason }.into());
+        }
+        if crate::mounts::probe::may_hang(dir) {
+            return Ok(zoneward_targets::open_share(dir, t.id)?.into());
+        }
     }
     let credentials = match &t.credentials {
         Some(sealed) => Some(open_credentials(keys, t.id, sealed)?),

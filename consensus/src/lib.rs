@@ -34,7 +34,7 @@ pub use state::refusal_code::RefusalCode;
 pub(crate) use state::samples;
 // Other crates name these modules without their folder, so a file can move without a change elsewhere.
 pub use state::{
-    already_done, apply, audits, choose, command, decide, devices, edit_check, export, habit, heads, hosts, keyless,
-    levels, mandate, model, names, owner, parallel, plan, policy, reading, retention_rules, roster, secrets, sizes,
-    stripes, terms, time, turns, users, work,
+    already_done, apart, apply, audits, choose, command, decide, devices, edit_check, export, habit, heads, hosts,
+    keyless, levels, mandate, model, names, owner, parallel, plan, policy, reading, retention_rules, roster, secrets,
+    sizes, stripes, terms, time, turns, users, work,
 };

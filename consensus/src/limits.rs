@@ -32,6 +32,8 @@ pub const PLAN_MAX: usize = 256;
 pub const PLAN_REMOVE_MAX: usize = 64;
 /// Copies of data in one round, and as many of system sectors, shared among the targets.
 pub const PLAN_COPY_MAX: usize = 64;
+/// Further ones, for disks that take the place of others.
+pub const PLAN_STAND_IN_MAX: usize = 32;
 /// Audits in one round, shared among the targets.
 pub const PLAN_AUDIT_MAX: usize = 256;
 /// Copies that one node audits under one lease.
@@ -142,4 +144,4 @@ const _: () = assert!(ELECTION_MS.0 > 2 * HEARTBEAT_MS && ELECTION_MS.0 < ELECTI
 const _: () = assert!(WAIT_MS > 2 * (ELECTION_MS.1 + ELECTION_MS.1));
 const _: () = assert!(FRAME_LEN_MAX > COMMAND_LEN_MAX + APPEND_LEN_MAX);
 const _: () = assert!(FRAME_LEN_MAX as u64 > CHUNK_LEN_MAX * 2);
-const _: () = assert!(PLAN_REMOVE_MAX + 2 * PLAN_COPY_MAX + PLAN_STAGE_MAX < PLAN_MAX);
+const _: () = assert!(PLAN_REMOVE_MAX + 2 * PLAN_COPY_MAX + PLAN_STAND_IN_MAX + PLAN_STAGE_MAX < PLAN_MAX);

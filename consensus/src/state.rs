@@ -3,6 +3,7 @@
 //! `clippy.toml` forbids the functions that would break this.
 
 pub mod already_done;
+pub mod apart;
 pub mod apply;
 pub mod audits;
 mod bounds;

@@ -226,6 +226,11 @@ impl RestoreReport {
         self.fail(path, why, Cause::Destination);
     }
 
+    /// Notes a path whose catalog is damaged, or out of reach.
+    pub fn leave_unread(&mut self, path: &[u8], why: String, is_damage: bool) {
+        self.fail(path, why, if is_damage { Cause::Damage } else { Cause::Unreachable });
+    }
+
     fn fail(&mut self, path: &[u8], why: String, cause: Cause) {
         self.failed_count += 1;
         self.damage_count += u64::from(cause == Cause::Damage);

@@ -5,8 +5,9 @@
 //! following links. Before each operation the path is opened again and compared, and the marker is read: when the disk
 //! was unmounted, or another one stands in its place, the operation is [`TargetError::Unplugged`] and writes nothing.
 //! A disk can be unmounted in order only when its target is dropped, and a disk that was plugged in again needs a new
-//! [`DirectoryTarget::open`].
+//! [`DirectoryTarget::open`]. A zone uses a `Disk`, which opens the directory for each call.
 
+mod closed;
 mod dir;
 mod incoming;
 mod marker;
@@ -31,6 +32,7 @@ use zoneward_base::fsx;
 use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
 use zoneward_base::limits::CLASS_LOG2_MAX;
 
+pub(crate) use self::closed::ClosedDirectory;
 use self::dir::{DIRECTORY, Dir, Found, LINK, Taken, file_stat};
 use self::incoming::DirectoryIncoming;
 pub(crate) use self::removed::Aside;
@@ -62,6 +64,11 @@ struct OpenDirectory {
     url: String,
     id: TargetId,
     root: Dir,
+    kept: Arc<Kept>,
+}
+
+/// State that outlasts an open directory.
+struct Kept {
     /// One object is replaced at a time within this process; other processes are kept out by a lock on the file.
     objects: Mutex<()>,
     /// The largest class of sectors that its disk takes, as far as was learnt.
@@ -112,11 +119,7 @@ impl OpenDirectory {
     /// Whether this is still the same directory with the same marker.
     fn check(&self, op: Op) -> Result<(), TargetError> {
         let away = |reason: &str| TargetError::Unplugged { op, what: self.url.clone(), reason: reason.to_owned() };
-        let now = match Dir::open_path(&self.path) {
-            Ok(dir) => dir,
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Err(away("its directory is gone")),
-            Err(e) => return Err(TargetError::from_io(op, &self.url, e)),
-        };
+        let now = open_again(op, &self.path, &self.url)?;
         if !now.is(&self.root).map_err(|e| TargetError::from_io(op, &self.url, e))? {
             return Err(away("another directory stands in its place"));
         }
@@ -148,6 +151,32 @@ impl OpenDirectory {
         match self.find(op, alias, Some(SECTORS))? {
             Some(sectors) => opened(op, Subject::Shard(copy), sectors.open(&shard(copy))),
             None => Ok(None),
+        }
+    }
+}
+
+/// Opens the directory of a target that was open before.
+fn open_again(op: Op, path: &Path, url: &str) -> Result<Dir, TargetError> {
+    Dir::open_path(path).map_err(|e| match e.kind() {
+        io::ErrorKind::NotFound => {
+            TargetError::Unplugged { op, what: url.to_owned(), reason: "its directory is gone".to_owned() }
+        }
+        _ => TargetError::from_io(op, url, e),
+    })
+}
+
+impl Kept {
+    /// The capabilities on a disk with this room: its free bytes, and whether it is FAT. A disk that is away has none.
+    fn capabilities(&self, room: Option<(u64, bool)>) -> Capabilities {
+        let most = if room.is_some_and(|(_, fat)| fat) { FAT_CLASS_LOG2_MAX } else { CLASS_LOG2_MAX };
+        Capabilities {
+            fixed_sectors: false,
+            max_class_log2: self.largest.load(Ordering::SeqCst).min(most),
+            resume: true,
+            direct_write: true,
+            ordered_write: true,
+            free_bytes: room.map(|(free, _)| free),
+            proves: false,
         }
     }
 }
@@ -206,8 +235,8 @@ impl DirectoryTarget {
             return Err(away(format!("the directory is the target {found}, not {id}")));
         }
         let largest = AtomicU8::new(room::largest(&root));
-        let (objects, lent) = (Mutex::new(()), AtomicU64::new(0));
-        let shared = OpenDirectory { path, url, id: found, root, objects, largest, lent };
+        let kept = Arc::new(Kept { objects: Mutex::new(()), largest, lent: AtomicU64::new(0) });
+        let shared = OpenDirectory { path, url, id: found, root, kept };
         Ok(Self { shared: Arc::new(shared) })
     }
 }
@@ -251,18 +280,8 @@ impl Target for DirectoryTarget {
     }
 
     fn capabilities(&self) -> Capabilities {
-        // A disk that is away has no room, and what kind it is will be asked again when it is back.
         let room = self.shared.check(Op::OpenTarget).ok().and_then(|()| self.shared.root.room().ok());
-        let most = if room.is_some_and(|(_, fat)| fat) { FAT_CLASS_LOG2_MAX } else { CLASS_LOG2_MAX };
-        Capabilities {
-            fixed_sectors: false,
-            max_class_log2: self.shared.largest.load(Ordering::SeqCst).min(most),
-            resume: true,
-            direct_write: true,
-            ordered_write: true,
-            free_bytes: room.map(|(free, _)| free),
-            proves: false,
-        }
+        self.shared.kept.capabilities(room)
     }
 
     fn open(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn Incoming>, TargetError> {
@@ -383,7 +402,7 @@ impl Target for DirectoryTarget {
     }
 
     fn put_object(&self, alias: ZoneAlias, name: ObjectName, bytes: &[u8]) -> Result<(), TargetError> {
-        let _alone = self.shared.objects.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.shared.kept.objects.lock().unwrap_or_else(PoisonError::into_inner);
         self.replace_object(alias, name, bytes)
     }
 

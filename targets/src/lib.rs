@@ -13,6 +13,7 @@ pub mod code;
 pub mod conformance;
 mod credentials;
 mod directory;
+mod disk;
 mod errors;
 pub mod lent;
 pub mod limits;
@@ -46,6 +47,7 @@ pub use target::{
 pub use url::{S3Url, Server, ServerUrl, SftpUrl, Url, UrlError, WebDavUrl};
 pub use webdav::WebDavTarget;
 
+use disk::Disk;
 use named::named;
 use zoneward_base::ids::TargetId;
 
@@ -57,12 +59,17 @@ pub fn open(
     credentials: Option<&Credentials>,
 ) -> Result<Box<dyn Target>, TargetError> {
     match url {
-        Url::File(path) => Ok(named(DirectoryTarget::open(path, id)?)),
+        Url::File(path) => Ok(named(Disk::from(DirectoryTarget::open(path, id)?))),
         Url::S3(url) => Ok(named(S3Target::open(url, id, credentials)?)),
         Url::WebDav(url) => Ok(named(WebDavTarget::open(url, id, credentials)?)),
         Url::Server(server) => Ok(named(ServerTarget::open(server, id, credentials)?)),
         Url::Sftp(url) => Ok(named(SftpTarget::open(url, id, credentials)?)),
     }
+}
+
+/// Like [`open`], for a directory on a file system that may stop answering. Its calls then fail instead of hanging.
+pub fn open_share(path: &std::path::Path, id: TargetId) -> Result<Box<dyn Target>, TargetError> {
+    Ok(named(Disk::on_share(path, id)?))
 }
 
 /// Like [`open`], with the [`Target::dialect`] of an earlier handle. Outdated ones are dropped.
@@ -87,7 +94,7 @@ pub fn create(
     credentials: Option<&Credentials>,
 ) -> Result<Box<dyn Target>, TargetError> {
     match url {
-        Url::File(path) => Ok(named(DirectoryTarget::create(path, id, existing)?)),
+        Url::File(path) => Ok(named(Disk::from(DirectoryTarget::create(path, id, existing)?))),
         Url::S3(url) => Ok(named(S3Target::create(url, id, existing, credentials)?)),
         Url::WebDav(url) => Ok(named(WebDavTarget::create(url, id, existing, credentials)?)),
         Url::Server(server) => {

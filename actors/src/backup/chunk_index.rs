@@ -1,21 +1,25 @@
 //! Rebuilds the chunk index. It is a cache, which a recovered home or a node that never packed does not have.
 
 use zoneward_sectors::entry::Extent;
-use zoneward_sectors::ids::SectorId;
+use zoneward_sectors::ids::{LayerId, SectorId};
 use zoneward_sectors::index::{ChunkIndex, ChunkLocation};
 
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
-/// Puts every chunk of the newest checkpoint that lies in an `alive` sector into an index.
-pub(crate) fn learn(zone: &Zone, index: &ChunkIndex, alive: &dyn Fn(SectorId) -> bool) -> Result<(), ZoneError> {
-    let Some(newest) = zone.state().complete().pop() else { return Ok(()) };
-    let opener = zone.opener();
+/// Puts every chunk of these chains that lies in an `alive` sector into an index.
+pub(crate) fn learn<'a>(
+    zone: &Zone,
+    index: &ChunkIndex,
+    chains: impl Iterator<Item = &'a Vec<LayerId>>,
+    alive: &dyn Fn(SectorId) -> bool,
+) -> Result<(), ZoneError> {
     let counts = |n: u32| zone.table().id(n).is_some_and(alive);
-    for task in &newest.tasks {
+    for chain in chains {
+        let opener = zone.opener();
         let catalogs = zone.catalogs(&opener);
         // Content of an unreadable catalog is stored again if its source still has it.
-        let Ok(entries) = catalogs.entries(&task.layers) else { continue };
+        let Ok(entries) = catalogs.entries(chain) else { continue };
         for entry in entries.map_while(Result::ok) {
             for x in &entry.extents {
                 if let Extent::Data { sector, offset, len, fingerprint } = x

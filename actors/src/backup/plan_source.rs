@@ -9,6 +9,7 @@ use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::limits::{CATALOG_PART_MAX, CATALOG_PART_WRITTEN_MAX};
 
 use super::Event;
+use crate::backup::footing::{Footing, Stand};
 use crate::backup::sector_provider::Group;
 use crate::clock::now_ms;
 use crate::sources::ready::Ready;
@@ -49,8 +50,9 @@ pub(crate) struct Planned {
     pub(super) ready: Ready,
     pub(super) survey: Survey,
     pub(super) base: Vec<LayerId>,
-    /// Numbers of the sectors that have no copy left.
+    /// Numbers of the sectors whose content is read again: they have no copy left, or none within reach.
     pub(super) gone: Arc<BTreeSet<u32>>,
+    pub(super) stand: Stand,
     pub(super) compare: Compare,
     pub(super) group: Group,
     /// Files that its last backup holds.
@@ -71,6 +73,7 @@ pub(crate) fn plan_source(
     source: Source,
     request: &PackOptions,
     resumed: Option<CheckpointId>,
+    footing: &mut Footing,
     stop: &Arc<AtomicBool>,
     tell: &mut dyn FnMut(Event<'_>),
 ) -> Result<Planned, ZoneError> {
@@ -83,6 +86,11 @@ pub(crate) fn plan_source(
         CheckpointKind::Full if resumed.is_none() => Compare::All,
         _ => Compare::Changes,
     };
+    let mut stand = footing.stand(zone.state(), source.id, &base);
+    if stand.moves {
+        // The checkpoint's chain is the usual one until a whole catalog replaces it.
+        (base, compare) = (stand.older.take().unwrap_or(base), Compare::WholeCatalog);
+    }
     let opener = zone.opener();
     // A write-only backup is no base without a local catalog, so this one starts from nothing.
     let closed = !zone.catalogs(&opener).are_open(&base);
@@ -98,25 +106,33 @@ pub(crate) fn plan_source(
         compare = Compare::WholeCatalog;
     }
     // Lost content is read again, and no later backup builds on the lost sectors.
-    let under = zone.state().gone_under(&base);
+    let mut under = zone.state().gone_under(&base);
+    let is_damaged = !under.is_empty();
+    under.extend(stand.far.iter().filter(|_| stand.moves));
     let gone = Arc::new(under.iter().map(|s| zone.table().number(*s)).collect());
-    if compare == Compare::Changes && !under.is_empty() {
+    if compare != Compare::All && !under.is_empty() {
         compare = Compare::WholeCatalog;
         if !zone.catalogs(&opener).are_readable(&base, &under) {
             (base, compare) = (Vec::new(), Compare::All);
         }
     }
-    let entries = zone.catalogs(&opener).entries(&base)?;
+    // A catalog that cannot be read stops its source alone.
+    let of_base = |e: ZoneError| match e {
+        ZoneError::Catalogs(_) => ZoneError::NoBase { path: path.clone(), source: Box::new(e) },
+        e => e,
+    };
+    let entries = zone.catalogs(&opener).entries(&base).map_err(|e| of_base(e.into()))?;
     let purpose = if request.dry_run { Purpose::DryRun } else { Purpose::Backup };
     let pass = Pass { zone, purpose, allow_empty: request.allow_empty, stop };
     let mut ready = sources::prepare(pass, &source)?;
-    for (applies, note) in [(longest > CATALOG_PART_MAX, TOO_LONG), (closed, NO_BASE), (!under.is_empty(), READ_AGAIN)]
-    {
+    for (applies, note) in [(longest > CATALOG_PART_MAX, TOO_LONG), (closed, NO_BASE), (is_damaged, READ_AGAIN)] {
         if applies {
             ready.note(note);
         }
     }
-    let survey = ready.survey(Base { entries, gone: Arc::clone(&gone), compare }, request.threads, stop)?;
+    stand.note.iter().for_each(|note| ready.note(note));
+    let survey =
+        ready.survey(Base { entries, gone: Arc::clone(&gone), compare }, request.threads, stop).map_err(of_base)?;
     sources::check_scan(pass, &source, &survey)?;
     if compare == Compare::Changes && base.len() >= CHAIN_MAX && survey.any_change {
         compare = Compare::WholeCatalog;
@@ -124,5 +140,5 @@ pub(crate) fn plan_source(
     tell(Event::Scanned(&path, &survey.scanned.counts));
     let group = Group { copies: zone.state().copies_wanted(&source), write_only: source.write_only };
     let files_before = files_of(zone.state(), source.id);
-    Ok(Planned { begun_ms, source, ready, survey, base, gone, compare, group, files_before })
+    Ok(Planned { begun_ms, source, ready, survey, base, gone, stand, compare, group, files_before })
 }

@@ -167,11 +167,21 @@ struct Reading {
     home: Arc<Home>,
     state: State,
     opener: Opener,
+    /// The sectors that only absent targets have.
+    far: BTreeSet<SectorId>,
 }
 
 impl Reading {
     fn of(zone: &Zone) -> Self {
-        Self { home: zone.home.clone(), state: zone.state().clone(), opener: zone.opener() }
+        let far = zone.state().only_among(&zone.absent());
+        Self { home: zone.home.clone(), state: zone.state().clone(), opener: zone.opener(), far }
+    }
+
+    /// The layers of chains that need an absent target. They stay as they are, so that the target keeps them whole.
+    fn away(&self, runs: &Runs) -> BTreeSet<LayerId> {
+        let is_far =
+            |chain: &&Vec<LayerId>| !self.far.is_empty() && !self.state.needed_by(*chain).0.is_disjoint(&self.far);
+        runs.chains.iter().map(|(_, chain, _)| chain).filter(is_far).flatten().copied().collect()
     }
 
     /// The sources of which something lies where only the owner can read.
@@ -211,7 +221,8 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
     let state = &reading.state;
     let mut alive = Alive::default();
     let closed = reading.closed(runs);
-    let mine = |r: &&Run| closed.contains(&r.source);
+    let away = reading.away(runs);
+    let mine = |r: &&Run| closed.contains(&r.source) || r.layers.iter().any(|l| away.contains(l));
     let (fixed, all_known) = state.needed_by(runs.runs.iter().filter(mine).flat_map(|r| &r.layers));
     for run in runs.runs.iter().filter(|r| !mine(r)) {
         for line in reading.lines(run)? {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
+use zoneward_consensus::apart::held;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits::FORGET_MAX;
 use zoneward_consensus::model::{Checkpoint, CheckpointKind, State, Task, TaskState};
@@ -79,7 +80,7 @@ pub fn judge(state: &State, rules: &Rules, zone: &TimeZone) -> Vec<Judged> {
     let all: Vec<&Checkpoint> = state.complete().into_iter().rev().filter(|c| c.forgotten.is_none()).collect();
     let mut out: Vec<Judged> = all.iter().map(|c| Judged { id: c.id, reasons: Vec::new() }).collect();
     keep(&mut out, 0, "newest");
-    let pinned = spared(state);
+    let (pinned, held) = (spared(state), held(state));
     let mut reads: BTreeMap<SourceId, Vec<usize>> = BTreeMap::new();
     for (i, c) in all.iter().enumerate() {
         if !c.tags.is_disjoint(&rules.tags) {
@@ -87,6 +88,9 @@ pub fn judge(state: &State, rules: &Rules, zone: &TimeZone) -> Vec<Judged> {
         }
         if pinned.contains_key(&c.id) {
             keep(&mut out, i, "before a sudden change");
+        }
+        if held.contains(&c.id) && i > 0 {
+            keep(&mut out, i, "last on a target");
         }
         for t in c.tasks.iter().filter(|t| t.state == TaskState::Done && c.kind != CheckpointKind::Synthetic) {
             reads.entry(t.source).or_default().push(i);

@@ -26,11 +26,13 @@ pub(crate) fn first_target_but(
         let fits = can.ordered_write && can.max_class_log2 >= class_log2;
         known.is_some_and(|k| !k.paused) && !refused.contains(id) && fits
     });
-    let near = |id: &TargetId| zone.state().targets.get(id).is_some_and(|k| k.url.starts_with("file:"));
+    let near = |id: &TargetId| zone.state().targets.get(id).is_some_and(|k| k.is_disk());
     usable
         .max_by_key(|(id, t)| {
-            let room = t.capabilities().free_bytes.unwrap_or(u64::MAX) >> 34;
-            (t.through().is_none(), near(id), room, std::cmp::Reverse(**id))
+            let free = t.capabilities().free_bytes;
+            // A disk that does not tell its room has gone since it was opened.
+            let is_there = free.is_some() || !near(id);
+            (is_there, t.through().is_none(), near(id), free.unwrap_or(u64::MAX) >> 34, std::cmp::Reverse(**id))
         })
         .map(|(id, _)| *id)
         .ok_or_else(|| {

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use zoneward_consensus::model::State;
-use zoneward_consensus::plan::{Takes, Work, plan, stored_len};
+use zoneward_consensus::plan::{Takes, Work, plan_for, stored_len};
 use zoneward_sectors::ids::{SectorId, TargetId};
 use zoneward_sectors::limits::CLASS_LOG2_MAX;
 use zoneward_targets::{Op, Target, TargetError};
@@ -68,8 +68,8 @@ pub(crate) fn refuse_long(state: &State, target: &dyn Target, sector: SectorId) 
 
 /// The limits of targets, as a run finds them.
 pub(crate) struct Room {
-    /// Limits that the targets report: some disks take no long files.
-    by_length: Takes,
+    /// Limits that the targets report: their room, and that some disks take no long files.
+    reported: Takes,
     /// Those that had no room for a sector: what they may take still, and what was said of it.
     full: BTreeMap<TargetId, (u64, String)>,
     /// Those of them from which something went since.
@@ -78,19 +78,26 @@ pub(crate) struct Room {
 
 impl Room {
     pub fn of(zone: &Zone) -> Self {
-        let mut by_length = Takes::default();
-        for (id, class_log2) in crate::at_once::each(zone.targets(), |(id, t)| (id, t.capabilities().max_class_log2)) {
-            if class_log2 < CLASS_LOG2_MAX {
-                by_length.at_most(*id, longest(class_log2));
+        let mut reported = Takes::default();
+        reported.absent = Some(zone.absent());
+        for (id, can) in crate::at_once::each(zone.targets(), |(id, t)| (id, t.capabilities())) {
+            reported.free.extend(can.free_bytes.map(|free| (*id, free)));
+            if can.max_class_log2 < CLASS_LOG2_MAX {
+                reported.at_most(*id, longest(can.max_class_log2));
             }
         }
-        Self { by_length, full: BTreeMap::new(), freed: BTreeSet::new() }
+        Self { reported, full: BTreeMap::new(), freed: BTreeSet::new() }
     }
 
     pub fn takes(&self) -> Takes {
-        let mut all = self.by_length.clone();
+        let mut all = self.reported.clone();
         self.full.iter().for_each(|(target, (most, _))| all.at_most(*target, *most));
         all
+    }
+
+    /// Notes that no copy of a sector could be read. No target waits for it any more.
+    pub fn unreadable(&mut self, sector: SectorId) {
+        self.reported.unreadable.insert(sector);
     }
 
     /// Whether this work's target may take it, as far as is known by now.
@@ -128,8 +135,10 @@ impl Room {
 
     /// Messages about targets that lack copies because they are full or take no long files.
     pub fn told(self, state: &State) -> Vec<String> {
-        let long = |w: &Work| content(state, w).filter(|(t, len)| !self.by_length.fits(*t, *len)).map(|(t, _)| t);
-        let short: BTreeSet<TargetId> = plan(state).iter().filter_map(long).collect();
+        let long = |w: &Work| content(state, w).filter(|(t, len)| !self.reported.fits(*t, *len)).map(|(t, _)| t);
+        let mut unlimited = Takes::default();
+        unlimited.absent.clone_from(&self.reported.absent);
+        let short: BTreeSet<TargetId> = plan_for(state, &unlimited).iter().filter_map(long).collect();
         let name = |t: &TargetId| state.targets.get(t).map_or_else(|| t.to_string(), |t| t.name.clone());
         let text = |t: &TargetId| {
             format!(

@@ -3,12 +3,13 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::State;
+use zoneward_consensus::model::{Copy, State};
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::{Digest, TargetId, ZoneAlias};
 use zoneward_targets::{ObjectName, Target, TargetError};
 
 use crate::at_once;
+use crate::copies::listing;
 use crate::heads::alone;
 use crate::heads::headchain::{SignedHead, signed_head};
 use crate::zone::errors::ZoneError;
@@ -114,9 +115,26 @@ impl Heads {
         Self(at_once::each(zone.targets(), |(id, target)| (*id, read_head(target.as_ref(), zone.keys().alias(*id)))))
     }
 
-    /// Compares them with the state from before they were read.
-    pub fn misshown(&self, state: &State) -> Vec<Misshown> {
-        self.0.iter().filter_map(|(id, read)| misshown(state, *id, read)).collect()
+    /// Compares them with the state from before they were read, and returns the wrong ones. A target that went back, or
+    /// was away, may have lost copies: it is listed, so that no backup builds on those.
+    pub fn look_behind(&self, zone: &mut Zone) -> Result<Vec<Misshown>, ZoneError> {
+        let wrong: Vec<Misshown> = self.0.iter().filter_map(|(id, read)| misshown(zone.state(), *id, read)).collect();
+        let current = zone.state().up_to_date();
+        for (id, _) in self.0.iter().filter(|(_, read)| !matches!(read, Err(TargetError::Unreachable { .. }))) {
+            let has_copies = || zone.state().copies.values().any(|c| c.target == *id && c.is_stored());
+            let is_behind = !current.contains(id) || wrong.iter().any(|w| w.target == *id);
+            let Some(target) = zone.target(*id).cloned().filter(|_| is_behind && has_copies()) else { continue };
+            let state = zone.shared_state();
+            match target.list(zone.keys().alias(*id)) {
+                Ok(listed) => {
+                    let is_hidden = |c: &Copy| listing::is_hidden(&*target, c);
+                    zone.chore(|authority| listing::compare(authority, &state, (*id, listed), is_hidden))?;
+                }
+                // No answer says nothing.
+                failed => crate::log::dropped("list a target", failed),
+            }
+        }
+        Ok(wrong)
     }
 
     /// Refuses to go on if a target shows that the zone went on without this home. With `go_on` the owner confirms that

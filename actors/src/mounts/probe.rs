@@ -90,6 +90,13 @@ pub(crate) fn is_silent(path: &Path) -> bool {
     asks && !matches!(first_silent(&[path.to_owned()], LIMIT, &AtomicBool::new(false)), Ok(None))
 }
 
+/// Whether a path lies on a file system that may stop answering. That must not be silent now.
+pub(crate) fn may_hang(path: &Path) -> bool {
+    let mounts = mounts().unwrap_or_default();
+    any_may_hang(&mounts)
+        && path.canonicalize().is_ok_and(|real| mount_of(&mounts, &real).is_some_and(|m| m.may_hang()))
+}
+
 /// Where file systems are mounted inside a directory that may never answer, as paths in it.
 pub(crate) fn silent_in(root: &Path) -> HashSet<Vec<u8>> {
     let mounts = mounts().unwrap_or_default();

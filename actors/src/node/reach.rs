@@ -1,14 +1,17 @@
 //! The targets that this node can use, and why it cannot use the others.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::command::Command;
+use zoneward_consensus::model::{self, State};
+use zoneward_consensus::plan::Takes;
 use zoneward_consensus::terms::Told;
 use zoneward_sectors::ids::TargetId;
-use zoneward_targets::Target;
+use zoneward_targets::{Target, TargetError};
 
 use crate::log;
 use crate::log::chain;
@@ -16,13 +19,17 @@ use crate::node::Node;
 use crate::node::engine::chores::PAUSE;
 use crate::sync::lock;
 use crate::zone::copy_reader::Targets;
-use crate::zone::errors::CommandError;
-use crate::zone::errors::ZoneError;
-use crate::zone::failure_log;
-use crate::zone::open_target;
+use crate::zone::errors::{CommandError, ZoneError};
+use crate::zone::{ZoneParts, failure_log, open_target};
 
-/// How often a target behind a network is asked whether it is there, ms: each question may cost money.
+/// How often a target behind a network is asked whether it is there, ms.
 const REMOTE_LOOK_MS: u64 = 60_000;
+/// The same for a bucket that answers: each request costs money. Work that fails brings the next look forward.
+const BUCKET_LOOK: Duration = Duration::from_secs(3600);
+/// A round waits so long for its looks. A slower one ends by itself.
+const ROUND_WAIT: Duration = Duration::from_secs(2);
+/// The same for the first look at a target, before which it would count as away.
+const FIRST_WAIT: Duration = Duration::from_secs(40);
 
 /// The targets as this node finds them.
 #[derive(Default)]
@@ -31,8 +38,12 @@ pub(super) struct Reach {
     away: BTreeMap<TargetId, String>,
     /// Since when each of those has been away, as far as this start has seen.
     away_since: BTreeMap<TargetId, Instant>,
+    /// Those of them that keep a caller waiting.
+    silent: BTreeSet<TargetId>,
     /// When the last look at all targets ended.
     looked: Option<Instant>,
+    /// The look at each target that is under way.
+    looking: BTreeMap<TargetId, JoinHandle<()>>,
     /// When targets behind a network were last asked.
     asked: BTreeMap<TargetId, Instant>,
     /// The room, price and paid time that each target reported.
@@ -50,9 +61,47 @@ pub struct Tries {
 }
 
 impl Reach {
-    /// Dates the targets that have gone away since `before`.
-    fn date(&mut self, before: &BTreeMap<TargetId, Instant>, now: Instant) {
-        self.away_since = self.away.keys().map(|id| (*id, before.get(id).copied().unwrap_or(now))).collect();
+    /// Forgets the targets that left the zone, and the looks that ended.
+    fn tidy(&mut self, state: &State) {
+        let is_known = |id: &TargetId| state.targets.contains_key(id);
+        self.open.retain(|id, _| is_known(id));
+        self.away.retain(|id, _| is_known(id));
+        self.away_since.retain(|id, _| is_known(id));
+        self.silent.retain(is_known);
+        self.asked.retain(|id, _| is_known(id));
+        self.told.retain(|id, _| is_known(id));
+        self.opened_as.retain(|id, _| is_known(id));
+        self.looking.retain(|_, look| !look.is_finished());
+    }
+
+    /// True if the target has the URL and the credentials of its last look.
+    fn is_same(&self, t: &model::Target) -> bool {
+        self.opened_as.get(&t.id).is_some_and(|(url, credentials)| *url == t.url && *credentials == t.credentials)
+    }
+
+    fn is_due(&self, t: &model::Target, now: Instant) -> bool {
+        let is_paid = t.url.starts_with("s3") && self.open.contains_key(&t.id);
+        let every = if is_paid { BUCKET_LOOK } else { Duration::from_millis(REMOTE_LOOK_MS) };
+        let is_fresh = self.asked.get(&t.id).is_some_and(|at| now.saturating_duration_since(*at) < every);
+        !(self.looking.contains_key(&t.id) || (is_fresh && self.is_same(t)))
+    }
+
+    fn found(&mut self, t: &model::Target, target: Arc<dyn Target>) {
+        if self.away.remove(&t.id).is_some() {
+            failure_log::target_back(t.id, &t.name);
+        }
+        self.away_since.remove(&t.id);
+        self.silent.remove(&t.id);
+        self.open.insert(t.id, target);
+    }
+
+    fn missed(&mut self, target: TargetId, e: &ZoneError) {
+        self.open.remove(&target);
+        self.told.remove(&target);
+        self.away.insert(target, chain(e));
+        self.away_since.entry(target).or_insert_with(Instant::now);
+        self.silent.remove(&target);
+        self.silent.extend(is_silence(e).then_some(target));
     }
 
     fn tries(&self, now: Instant) -> BTreeMap<TargetId, Tries> {
@@ -64,6 +113,41 @@ impl Reach {
             (*id, Tries { away_for_ms: ms(away_for), next_in_ms: ms(next_in) })
         };
         self.away_since.iter().map(of).collect()
+    }
+}
+
+fn is_silence(e: &ZoneError) -> bool {
+    matches!(e, ZoneError::Target(TargetError::Unreachable { .. }))
+}
+
+/// One look at one target. `known` is its handle so far. `is_elsewhere`: it is a disk of another device, so its absence here
+/// is no news.
+fn look(
+    reach: &Mutex<Reach>,
+    parts: &ZoneParts,
+    t: &model::Target,
+    known: Option<Arc<dyn Target>>,
+    is_elsewhere: bool,
+) {
+    let found = match known.map(|x| x.mend().and_then(|_| x.list_zones()).map(|_| x).map_err(ZoneError::from)) {
+        Some(Ok(kept)) => Ok(kept),
+        // Opening a share that hangs would only take as long again.
+        Some(Err(e)) if t.is_disk() && is_silence(&e) => Err(e),
+        _ => open_target(t, &parts.keys, Some(&parts.home)),
+    };
+    match found {
+        Ok(target) => {
+            let told = crate::node::terms::told(&*target);
+            let mut reach = lock(reach);
+            reach.told.insert(t.id, told);
+            reach.found(t, target);
+        }
+        Err(e) => {
+            if !is_elsewhere {
+                failure_log::target_away(t.id, &t.name, &e);
+            }
+            lock(reach).missed(t.id, &e);
+        }
     }
 }
 
@@ -93,62 +177,58 @@ impl Node {
         lock(&self.reach).told.clone()
     }
 
-    /// Opens the targets that are new, tries those again that were away, and lets go of those that do not answer.
+    /// The limits of targets for this node's plan. A target is absent if no device that is heard reads it.
+    pub(super) fn takes(&self, state: &State) -> Takes {
+        let mut takes = self.memory.refused.takes(state);
+        let is_read = |t: &model::Target| {
+            self.reaches(t.id) || t.reached_by.iter().any(|id| *id != self.id() && self.is_heard(*id))
+        };
+        takes.absent = Some(state.targets.values().filter(|t| !is_read(t)).map(|t| t.id).collect());
+        takes.free = lock(&self.reach).told.iter().filter_map(|(id, told)| Some((*id, told.free_bytes?))).collect();
+        takes
+    }
+
+    /// Opens the targets that are new, tries those again that were away, and lets go of those that do not answer. Each
+    /// look has its own thread, so a target that hangs holds up neither the others nor the node's end.
     pub fn look_at_targets(&self) {
         let Some(parts) = &self.parts else { return };
-        let view = self.cluster.view();
-        let (known, away, asked, told, opened_as) = {
-            let reach = lock(&self.reach);
-            (reach.open.clone(), reach.away.clone(), reach.asked.clone(), reach.told.clone(), reach.opened_as.clone())
-        };
-        let mut next = Reach::default();
+        let (view, begun) = (self.cluster.view(), Instant::now());
+        let (mut wait, (ending, ended)) = (ROUND_WAIT, crossbeam_channel::bounded::<()>(0));
+        lock(&self.reach).tidy(&view);
         for t in view.targets.values() {
-            let now_as = (t.url.clone(), t.credentials.clone());
+            // `search` logs the way to another device's disk.
+            let is_elsewhere =
+                t.is_disk() && (self.lender(t.id).is_some() || t.reached_by.iter().any(|n| *n != self.id()));
+            let mut reach = lock(&self.reach);
+            if !reach.is_due(t, begun) {
+                continue;
+            }
             // A target whose URL or credentials changed is opened again.
-            let same = opened_as.get(&t.id) == Some(&now_as);
-            next.opened_as.insert(t.id, now_as);
-            let known = known.get(&t.id).filter(|_| same);
-            if !t.url.starts_with("file:") {
-                let fresh = |at: &&Instant| same && at.elapsed() < Duration::from_millis(REMOTE_LOOK_MS);
-                if let Some(at) = asked.get(&t.id).filter(fresh) {
-                    next.asked.insert(t.id, *at);
-                    known.into_iter().for_each(|x| drop(next.open.insert(t.id, x.clone())));
-                    away.get(&t.id).into_iter().for_each(|why| drop(next.away.insert(t.id, why.clone())));
-                    told.get(&t.id).into_iter().for_each(|x| drop(next.told.insert(t.id, x.clone())));
-                    continue;
-                }
-                next.asked.insert(t.id, Instant::now());
+            let known = reach.open.get(&t.id).filter(|_| reach.is_same(t)).cloned();
+            if reach.opened_as.insert(t.id, (t.url.clone(), t.credentials.clone())).is_none() {
+                wait = FIRST_WAIT;
             }
-            let kept = known.filter(|x| x.mend().and_then(|_| x.list_zones()).is_ok());
-            match kept.cloned().map_or_else(|| open_target(t, &parts.keys, Some(&parts.home)), Ok) {
-                Ok(target) => {
-                    if away.contains_key(&t.id) {
-                        failure_log::target_back(t.id, &t.name);
-                    }
-                    next.told.insert(t.id, crate::node::terms::told(&*target));
-                    next.open.insert(t.id, target);
-                }
-                Err(e) => {
-                    // A disk that is attached to another device is where it belongs. `search` logs the way to it.
-                    let is_elsewhere = self.lender(t.id).is_some() || t.reached_by.iter().any(|n| *n != self.id());
-                    if !is_elsewhere || !t.url.starts_with("file:") {
-                        failure_log::target_away(t.id, &t.name, &e);
-                    }
-                    next.away.insert(t.id, chain(&e));
-                }
-            }
+            reach.asked.remove(&t.id);
+            reach.asked.extend((!t.is_disk()).then_some((t.id, begun)));
+            let (shared, parts, target, ending) = (self.reach.clone(), parts.clone(), t.clone(), ending.clone());
+            let thread = std::thread::Builder::new().name("look".into()).spawn(move || {
+                look(&shared, &parts, &target, known, is_elsewhere);
+                drop(ending);
+            });
+            log::dropped("look at a target", thread.map(|thread| reach.looking.insert(t.id, thread)));
         }
-        let (mut reach, now) = (lock(&self.reach), Instant::now());
-        next.date(&reach.away_since, now);
-        *reach = Reach { looked: Some(now), ..next };
+        drop(ending);
+        let runs = || ended.recv_timeout(Duration::from_millis(100)).is_err_and(|e| e.is_timeout());
+        while !self.stopping() && begun.elapsed() < wait && runs() {}
+        lock(&self.reach).looked = Some(Instant::now());
     }
 
     /// Looks at one target between two rounds, and returns it if it is at hand.
-    pub(super) fn look_at(&self, t: &zoneward_consensus::model::Target) -> Option<Arc<dyn Target>> {
+    pub(super) fn look_at(&self, t: &model::Target) -> Option<Arc<dyn Target>> {
         let keys = &self.parts.as_ref()?.keys;
         let known = lock(&self.reach).open.get(&t.id).cloned();
         let kept = || known.filter(|x| x.list_zones().is_ok());
-        if !t.url.starts_with("file:") {
+        if !t.is_disk() {
             let kept = kept();
             if kept.is_none() {
                 // Opening it may take long: that is left to the next round.
@@ -156,23 +236,15 @@ impl Node {
             }
             return kept;
         }
+        if lock(&self.reach).silent.contains(&t.id) {
+            return None;
+        }
         // Opening does not wait for a dead mount. The old handle stays, because it has learnt the limits of its disk.
         let opened = open_target(t, keys, None).map(|new| kept().unwrap_or(new));
-        let mut reach = lock(&self.reach);
         match &opened {
-            Ok(target) => {
-                if reach.away.remove(&t.id).is_some() {
-                    failure_log::target_back(t.id, &t.name);
-                }
-                reach.open.insert(t.id, target.clone());
-            }
-            Err(e) => {
-                reach.open.remove(&t.id);
-                reach.away.insert(t.id, chain(e));
-            }
+            Ok(target) => lock(&self.reach).found(t, target.clone()),
+            Err(e) => lock(&self.reach).missed(t.id, e),
         }
-        let before = std::mem::take(&mut reach.away_since);
-        reach.date(&before, Instant::now());
         opened.ok()
     }
 
@@ -209,8 +281,8 @@ mod tests {
         let (start, disk, server) = (Instant::now(), TargetId([1; 16]), TargetId([2; 16]));
         let at = |seconds| start + Duration::from_secs(seconds);
         let away = [disk, server].map(|id| (id, String::new())).into();
-        let mut reach = Reach { away, looked: Some(at(239)), asked: [(server, at(210))].into(), ..Reach::default() };
-        reach.date(&[(server, start), (TargetId([3; 16]), start)].into(), at(239));
+        let (away_since, asked) = ([(server, start), (disk, at(239))].into(), [(server, at(210))].into());
+        let reach = Reach { away, away_since, looked: Some(at(239)), asked, ..Reach::default() };
         let seen = |now| reach.tries(at(now)).values().map(|t| (t.away_for_ms, t.next_in_ms)).collect::<Vec<_>>();
         assert_eq!(seen(240), [(1_000, 2_000), (240_000, 30_000)]);
         assert_eq!(seen(300), [(61_000, 0), (300_000, 0)]);

@@ -38,6 +38,8 @@ pub(super) struct Plan {
     pub shut: Vec<Branch>,
     /// Sources of which something is wanted and that do not go to their places, and why.
     pub stay: Vec<(Held, String)>,
+    /// Sources whose catalogs cannot be read.
+    pub unread: Vec<(Held, ZoneError)>,
     /// The folders that links may stand for.
     pub ways: Arc<LinkPolicy>,
 }
@@ -58,7 +60,12 @@ impl Plan {
         let everywhere = places(zone, catalogs, request, request.checkpoint);
         let layouts = layouts(zone, catalogs, request, &everywhere);
         let ways = Arc::new(LinkPolicy::new(Claims::new(zone, opener, request.checkpoint, layouts)));
-        let near = asked_for(request, everywhere);
+        let mut near = asked_for(request, everywhere);
+        let (mut placed, mut unknown, mut stay, mut unread) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for (Destination { held, at, .. }, e) in take_unreadable(zone, catalogs, &mut near)? {
+            unknown.extend(at);
+            unread.push((held, e));
+        }
         let all: Vec<Held> = near.iter().map(|near| near.held.clone()).collect();
         let shut = closed_of(zone, opener, &all, request.wanted)?;
         let closed: Vec<Held> = shut.iter().filter_map(|i| all.get(*i)).cloned().collect();
@@ -71,7 +78,6 @@ impl Plan {
                 return Err(ZoneError::OwnerOnly(closed.iter().map(|h| show_path(&h.name)).collect()));
             }
         }
-        let (mut placed, mut unknown, mut stay) = (Vec::new(), Vec::new(), Vec::new());
         for (i, Destination { held, at, stays, .. }) in near.into_iter().enumerate() {
             let mute = shut.contains(&i);
             match (at, stays) {
@@ -105,8 +111,37 @@ impl Plan {
             true => tree(placed.iter().cloned().map(|p| Extracted { mute: !p.mute, ..p }).collect()),
             false => Vec::new(),
         };
-        Ok(Self { branches: tree(placed), closed, unknown, shut, stay, ways })
+        Ok(Self { branches: tree(placed), closed, unknown, shut, stay, unread, ways })
     }
+}
+
+/// True if a part of a source's catalog is neither on this device nor on a target that answers.
+fn is_out_of_reach(zone: &Zone, catalogs: Catalogs<'_>, held: &Held) -> bool {
+    let state = zone.state();
+    let parts = held.layers.iter().filter_map(|l| state.layers.get(l)).flat_map(|l| &l.parts).map(|p| p.sector);
+    let far = &parts.collect::<BTreeSet<_>>() - &state.sectors_on(|t| zone.target(t).is_some());
+    !far.is_empty() && !catalogs.are_readable(&held.layers, &far)
+}
+
+/// Takes out the sources whose catalogs cannot be read, so that the others are restored. Fails if none is left.
+fn take_unreadable(
+    zone: &Zone,
+    catalogs: Catalogs<'_>,
+    all: &mut Vec<Destination>,
+) -> Result<Vec<(Destination, ZoneError)>, ZoneError> {
+    let mut out = Vec::new();
+    for near in std::mem::take(all) {
+        // A copy that counts as lost may be back, so only reading tells.
+        let is_doubtful = is_out_of_reach(zone, catalogs, &near.held) && closed(zone, &near.held.layers).is_empty();
+        match is_doubtful.then(|| wants_any(catalogs, &near.held, &|_, _| true, &|_| false)) {
+            Some(Err(e)) => out.push((near, e)),
+            _ => all.push(near),
+        }
+    }
+    if all.is_empty() && !out.is_empty() {
+        return Err(out.swap_remove(0).1);
+    }
+    Ok(out)
 }
 
 /// Refuses to restore to the system's disk when a source's own disk is not mounted, unless the request allows it.
@@ -136,7 +171,10 @@ fn layouts(zone: &Zone, catalogs: Catalogs<'_>, request: &RestoreRequest<'_>, al
         let mut out = Layout { dir, base, is_live, placed: Vec::new(), unknown: Vec::new() };
         for (near, at) in all.iter().filter_map(|near| Some((near, place(near)?))) {
             // The content of a catalog that is closed here is unknown.
-            if near.stays.is_none() && catalogs.are_open(&near.held.layers) {
+            if near.stays.is_none()
+                && catalogs.are_open(&near.held.layers)
+                && !is_out_of_reach(zone, catalogs, &near.held)
+            {
                 out.placed.push(Extracted { at, held: near.held.clone(), mute: false });
             } else {
                 out.unknown.push(at);

@@ -28,7 +28,7 @@ pub use alone::{History, Obstacle, WentOn, go_on_alone};
 pub use found::{Doubt, Found, Note};
 pub use new_home::{Pending, finish, pending, take_over};
 pub use newest::find;
-pub use whole::{Gap, gap};
+pub use whole::{Gap, Incomplete, gap};
 pub use zones::{ZoneOn, is_owners, replaced_keys, zones_on};
 
 /// Why a zone does not come back.

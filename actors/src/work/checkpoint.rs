@@ -14,6 +14,7 @@ use zoneward_sectors::pack::Progress;
 use super::foreground::{self, Leftovers, Settled};
 use super::until_it_fits;
 use crate::at_once;
+use crate::backup::footing::Footing;
 use crate::backup::plan_source::{PackOptions, Surveyed, plan_source};
 use crate::backup::repack::rewrite::Rewritten;
 use crate::backup::source_report::unpacked;
@@ -72,9 +73,9 @@ fn backup_once(
     let leftovers = || (!request.dry_run).then(|| at_once::both(|| Leftovers::list(zone), || ask_ahead(zone)).0);
     let (heads, leftovers) = at_once::both(|| Heads::read(zone), leftovers);
     heads.refuse_older_home(zone, request.allow_older_home)?;
-    let misshown = heads.misshown(zone.state());
-    let mut resumed = None;
+    let (mut misshown, mut resumed) = (Vec::new(), None);
     if let Some(leftovers) = leftovers {
+        misshown = heads.look_behind(zone)?;
         leftovers.tidy(zone)?;
         foreground::credit_time(zone)?;
         foreground::renew_secret(zone)?;
@@ -126,9 +127,9 @@ fn survey_all(
 ) -> Result<(Surveyed, Vec<ZoneError>), ZoneError> {
     let BackupRequest { kind, dry_run, allow_empty, threads, .. } = *request;
     let manner = PackOptions { kind, dry_run, allow_empty, threads };
-    let (mut surveyed, mut refused) = (Surveyed::new(), Vec::new());
+    let (mut surveyed, mut refused, mut footing) = (Surveyed::new(), Vec::new(), Footing::of(zone, &|_| false));
     for source in request.sources.iter().filter_map(|id| zone.state().sources.get(id)) {
-        match plan_source(zone, source.clone(), &manner, resumed, &progress.stop, tell) {
+        match plan_source(zone, source.clone(), &manner, resumed, &mut footing, &progress.stop, tell) {
             // One source in trouble must not stop the others.
             Err(e) if e.is_about_the_source() => refused.push((source.id, e)),
             planned => drop(surveyed.insert(source.id, Ok(planned?))),

@@ -170,7 +170,7 @@ fn give_up_cut_work(zone: &mut Zone) -> Result<(), ZoneError> {
 
 /// Does all the planner asks for until it asks for nothing that can be done now.
 pub fn settle(zone: &mut Zone, threads: usize, progress: &Arc<Progress>) -> Result<Settled, ZoneError> {
-    let misshown = Heads::read(zone).misshown(zone.state());
+    let misshown = Heads::read(zone).look_behind(zone)?;
     settle_with(zone, misshown, threads, progress)
 }
 
@@ -209,9 +209,14 @@ pub(super) fn settle_with(
                     room.freed(freed);
                 }
                 Ok(false) => given_up.extend(batch),
-                // No whole copy is left to read: no fault of the target that was to get one more.
-                Err(e) if e.is_damage() && matches!(w, Work::Copy { .. }) => {
+                // No copy can be read: no fault of the target that was to get one more.
+                Err(e)
+                    if e.is_unreadable()
+                        && let Work::Copy { sector, .. } = w =>
+                {
                     settled.failed.push(format!("{}: {}", describe(zone, &w), chain(&e)));
+                    room.unreadable(sector);
+                    did = true;
                     given_up.extend(batch);
                 }
                 // The target still gets short sectors. Other targets may take this one.
@@ -231,10 +236,11 @@ pub(super) fn settle_with(
             break;
         }
     }
+    let takes = room.takes();
     settled.failed.extend(room.told(zone.state()));
     for u in zone.unreachable() {
-        let waits = plan(zone.state()).iter().any(|w| w.target() == Some(u.target));
-        if waits {
+        let is_swapped = zone.state().targets.get(&u.target).is_some_and(|t| t.is_swapped());
+        if !is_swapped && plan_for(zone.state(), &takes).iter().any(|w| w.target() == Some(u.target)) {
             settled.failed.push(format!("target {} cannot be reached and waits for its copies", u.name));
         }
     }
@@ -280,8 +286,7 @@ pub fn lost_sectors(state: &State) -> Vec<String> {
 
 /// Sectors that the newest checkpoint builds on and of which no copy is whole, as far as is known.
 fn without_a_copy(state: &State) -> BTreeSet<SectorId> {
-    let newest = state.checkpoints.values().filter(|c| c.is_complete()).max_by_key(|c| c.seq);
-    state.gone_under(newest.into_iter().flat_map(|c| &c.tasks).flat_map(|t| &t.layers))
+    state.gone_under(state.newest().into_iter().flat_map(|c| &c.tasks).flat_map(|t| &t.layers))
 }
 
 /// Whether an error is the fault of one target. Such an error stops no work on the others.

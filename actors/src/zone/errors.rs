@@ -99,6 +99,8 @@ pub enum ZoneError {
     Unmapped { path: PathBuf },
     #[error("{path} is a source of {devices}: this device reads only its own")]
     Elsewhere { path: PathBuf, devices: String },
+    #[error("the last backup of {path} cannot be read")]
+    NoBase { path: PathBuf, source: Box<ZoneError> },
     #[error("{} can be read only with the owner's key: the zone has forgotten its own", .0.join(", "))]
     OwnerOnly(Vec<String>),
     #[error("no target can take a sector: {0}")]
@@ -128,6 +130,10 @@ impl ZoneError {
     /// The number of [`Self::PathNotAllowed`] among refused sources.
     pub const PATH_NOT_ALLOWED: u16 = 1418;
 
+    /// The numbers of [`Self::NoBase`]: stored data is damaged, or out of reach.
+    pub const DAMAGED: u16 = 1501;
+    pub const OUT_OF_REACH: u16 = 1503;
+
     /// Number under which people find a source's trouble explained (`zoneward explain`).
     pub fn source_code(&self) -> u16 {
         match self {
@@ -142,6 +148,8 @@ impl ZoneError {
             Self::Pattern { .. } => RefusedSource::PATTERN,
             Self::OwnSource { .. } => RefusedSource::OWN,
             Self::Elsewhere { .. } => RefusedSource::ELSEWHERE,
+            Self::NoBase { source, .. } if source.is_damage() => Self::DAMAGED,
+            Self::NoBase { .. } => Self::OUT_OF_REACH,
             _ => RefusedSource::GONE,
         }
     }
@@ -164,6 +172,7 @@ impl ZoneError {
                 | Self::Pattern { .. }
                 | Self::OwnSource { .. }
                 | Self::Elsewhere { .. }
+                | Self::NoBase { .. }
         )
     }
 
@@ -195,6 +204,11 @@ impl ZoneError {
             }
             _ => false,
         }
+    }
+
+    /// True if stored bytes could not be read, for whatever reason.
+    pub fn is_unreadable(&self) -> bool {
+        self.is_damage() || matches!(self, Self::Read(_) | Self::NoCopy(_))
     }
 
     /// True if stored bytes are wrong or gone; false where they are out of reach, or something else failed.

@@ -9,7 +9,7 @@ use crate::command::{Entry, FIRST_LEVEL, LEVEL};
 use crate::model::State;
 
 /// The commands that the first release does not know. This list does not rely on `Command::level`.
-const NEW_COMMANDS: [&str; 9] = [
+const NEW_COMMANDS: [&str; 10] = [
     "by_owner",
     "give_mandate",
     "identify_copy",
@@ -18,6 +18,7 @@ const NEW_COMMANDS: [&str; 9] = [
     "separate_backups",
     "separate_devices",
     "set_auto_prune",
+    "set_swap",
     "vouch_anew",
 ];
 

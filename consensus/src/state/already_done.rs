@@ -38,6 +38,7 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
             state.targets.get(target).is_some_and(|t| t.credentials.as_ref() == Some(credentials))
         }
         Command::SetTerms { target, terms } => state.targets.get(target).is_some_and(|t| t.terms == *terms),
+        Command::SetSwap { target, swap_s } => state.targets.get(target).is_some_and(|t| t.swap_s == *swap_s),
         Command::SeparateDevices { .. } => state.separates_devices(),
         Command::SeparateBackups {} => state.is_parallel(),
         Command::PutSource { source } => state.sources.get(&source.id).is_some_and(|s| {

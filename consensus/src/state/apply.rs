@@ -240,6 +240,7 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
             Ok(())
         }
         Command::SetTerms { target, terms } => targets::set_terms(c, *target, terms),
+        Command::SetSwap { target, swap_s } => targets::set_swap(c, *target, *swap_s),
         Command::SetTarget { target, paused, owner_key_hash } => {
             let t = c.state.targets.get_mut(target).ok_or(Refusal::Unknown("the target"))?;
             t.paused = paused.unwrap_or(t.paused);

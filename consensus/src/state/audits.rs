@@ -88,7 +88,7 @@ fn is_paid(t: &Target) -> bool {
 
 /// True if the target may be away for any time, like a disk in a drawer. Its silence says nothing about its copies.
 pub fn may_be_away(t: &Target) -> bool {
-    t.url.starts_with("file:") || t.paused
+    t.is_disk() || t.paused
 }
 
 /// Three to four fifths of `period_ms`, different for each copy. So copies that were stored together are not audited

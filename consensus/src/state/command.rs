@@ -101,6 +101,11 @@ pub enum Command {
         target: TargetId,
         terms: Terms,
     },
+    /// Sets how often a disk is swapped with others; `None` if it stays. Needs level 3, and raises the zone to it.
+    SetSwap {
+        target: TargetId,
+        swap_s: Option<u32>,
+    },
     /// Adds a source, or changes the settings of one.
     PutSource {
         source: Source,
@@ -533,6 +538,7 @@ impl Command {
             Self::RaiseLevel {} | Self::IdentifyCopy { .. } => crate::keyless::LEVEL,
             Self::Redate { .. } if crate::planted::planted(crate::planted::Bug::NewCommandAtOldLevel) => FIRST_LEVEL,
             Self::Redate { .. } => crate::time::LEVEL,
+            Self::SetSwap { .. } => crate::apart::LEVEL,
             Self::SetAutoPrune { .. } => crate::policy::AUTO_PRUNE_LEVEL,
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),
             _ => FIRST_LEVEL,

@@ -25,8 +25,11 @@ pub fn of_source(s: &Source) -> Digest {
 }
 
 pub fn of_target(t: &Target) -> Digest {
-    let Target { id, name, url, domain, paused, leaving, credentials, terms, .. } = t;
+    let Target { id, name, url, domain, paused, leaving, credentials, terms, swap_s, .. } = t;
     let settings = (id, name, url, domain, paused, leaving, credentials);
+    if let Some(swap_s) = swap_s {
+        return digest(&(settings, terms, swap_s));
+    }
     // Without terms, the hash is the same as in releases that did not know terms. Their log entries are compared by it.
     if terms.is_empty() { digest(&settings) } else { digest(&(settings, terms)) }
 }
@@ -87,6 +90,7 @@ pub fn before(state: &State, command: &Command) -> Option<Digest> {
         Command::SetTarget { target, .. }
         | Command::SetCredentials { target, .. }
         | Command::SetTerms { target, .. }
+        | Command::SetSwap { target, .. }
         | Command::EditTarget { target, .. }
         | Command::RemoveTarget { target, .. } => state.targets.get(target).map(of_target),
         Command::PutSchedule { name, .. } | Command::RemoveSchedule { name } => {

@@ -14,6 +14,7 @@ pub use self::placed::{Takes, stored_len};
 pub use crate::work::Work;
 
 mod placed;
+mod stand_in;
 
 /// The work that is to be done now.
 ///
@@ -24,7 +25,7 @@ pub fn plan(state: &State) -> Vec<Work> {
 
 /// Like [`plan`], where some targets do not take everything. A copy that a target does not take does not count as
 /// missing there, so the target still gets the newest system data and head. Only after that can its forgotten data be
-/// deleted, which frees room on a full target.
+/// deleted, which frees room on a full target. Nor does a copy count as missing that nobody can read now.
 pub fn plan_for(state: &State, takes: &Takes) -> Vec<Work> {
     let mut out = Vec::new();
     let mut shares = Shares::of(PLAN_REMOVE_MAX, state.targets.len());
@@ -46,11 +47,12 @@ pub fn plan_for(state: &State, takes: &Takes) -> Vec<Work> {
     let open: BTreeSet<SectorId> = open.flat_map(|c| state.sectors_only_of(c)).collect();
     let data = state.sectors.values().filter(|s| s.is_sealed() && !s.system);
     let (early, data): (Vec<&RawSector>, Vec<&RawSector>) = data.partition(|s| open.contains(&s.id));
-    let busy = copies(state, data, &placed, &BTreeSet::new(), &mut out);
+    let mut busy = copies(state, data, &placed, &BTreeSet::new(), &mut out);
+    busy.extend(stand_in::copies(state, &placed, &mut out));
     let mut last = Vec::new();
     copies(state, early, &placed, &BTreeSet::new(), &mut last);
     stages(state, &last, &mut out);
-    systems(state, newest, &mut out);
+    systems(state, newest, &placed, &mut out);
     // Older system sectors need no further copies, because no head points to them. A target may still show the head
     // before the newest, so lost copies of that head's system sector are replaced.
     let replaced = state.replaced_systems();
@@ -62,7 +64,7 @@ pub fn plan_for(state: &State, takes: &Takes) -> Vec<Work> {
     systems.retain(|s| newest.is_none_or(|n| n.id != s.id));
     systems.extend(newest);
     copies(state, systems, &placed, &busy, &mut out);
-    heads(state, newest, &mut out);
+    heads(state, newest, &placed, &mut out);
     unneeded(state, &placed, &mut shares, &mut out);
     out.append(&mut last);
     out.truncate(PLAN_MAX);
@@ -70,18 +72,31 @@ pub fn plan_for(state: &State, takes: &Takes) -> Vec<Work> {
 }
 
 /// Deletes an unneeded copy once the target's head is new enough not to lead to it, and its replacement has all its
-/// copies. A full target does not count for that: it gets its copies when it has room again.
+/// copies. A full or absent target does not count for that: it gets its copies later.
 fn unneeded(state: &State, placed: &Placed<'_>, shares: &mut Shares, out: &mut Vec<Work>) {
     let Some(head) = &state.head else { return };
     let shown = state.checkpoints.get(&head.checkpoint).map_or(0, |c| c.seq);
     let shows = |t: &TargetId| state.targets.get(t).and_then(|t| t.pointer).is_some_and(|p| p.n == head.n);
     let places = |s: &RawSector| {
-        let all = state.usable_targets().filter(|t| placed.has_place(s, t.id));
-        all.map(|t| t.domain.as_deref().ok_or(t.id)).collect::<BTreeSet<_>>().len()
+        let mut all: Vec<TargetId> = Vec::new();
+        for t in placed.targets.iter().filter(|t| placed.answers(t.id) && placed.has_place(s, t.id)) {
+            if all.iter().all(|other| state.is_further_place(t.id, *other)) {
+                all.push(t.id);
+            }
+        }
+        all.len()
     };
     let waits = |s: &&RawSector| {
-        let stored = placed.of(s).iter().filter(|c| c.is_stored() && state.stays(c)).count();
-        !s.system && stored < usize::from(s.copies_wanted) && stored < places(s)
+        let stored =
+            state.count_places(placed.of(s).iter().filter(|c| c.is_stored() && state.stays(c)).map(|c| c.target));
+        if s.system || stored == 0 || placed.is_readable(s) {
+            return !s.system && stored < usize::from(s.copies_wanted) && stored < places(s);
+        }
+        // A prune moved content of the newest backup to a target that is away now. The old copies may be all that is here.
+        let is_needed = || {
+            state.newest().is_some_and(|c| state.needed_by(c.tasks.iter().flat_map(|t| &t.layers)).0.contains(&s.id))
+        };
+        state.checkpoints.get(&s.checkpoint).is_some_and(Checkpoint::is_prune) && is_needed()
     };
     let waiting: BTreeSet<CheckpointId> = state.sectors.values().filter(waits).map(|s| s.checkpoint).collect();
     // If a checkpoint has left the state, its sectors may replace anything. So everything stays.
@@ -141,44 +156,47 @@ fn copies(
     out: &mut Vec<Work>,
 ) -> BTreeSet<TargetId> {
     let mut lacking = BTreeSet::new();
-    // Without a whole copy there is nothing to copy from.
-    wanting.retain(|s| placed.of(s).iter().any(|c| c.is_stored()));
+    wanting.retain(|s| placed.is_readable(s));
     for s in &wanting {
         // A copy that was begun and that no node continues. Its written bytes are still good.
         let begun = placed.of(s).iter().filter(|c| c.state == CopyState::Open && c.lease.is_none());
-        let goes_on = |c: &&&Copy| placed.takes(s, c.target) && state.usable_targets().any(|t| t.id == c.target);
+        let goes_on = |c: &&&Copy| placed.takes(s, c.target) && placed.targets.iter().any(|t| t.id == c.target);
         for c in begun.filter(goes_on) {
             lacking.insert(c.target);
             out.push(Work::Copy { sector: s.id, target: c.target });
         }
     }
-    let candidates: Vec<&Target> = state.usable_targets().collect();
+    let candidates = &placed.targets;
     let mut shares = Shares::of(PLAN_COPY_MAX, candidates.len());
     // An unfinished copy on a target that cannot take the rest does not count.
     let stands = |s: &RawSector, c: &Copy| state.stays(c) && (c.is_stored() || placed.takes(s, c.target));
-    let staying = |s: &RawSector| placed.of(s).iter().filter(|c| stands(s, c)).count();
+    // Each swapped disk needs the system data. For content they are one place.
+    let staying = |s: &RawSector| {
+        let targets = placed.of(s).iter().filter(|c| stands(s, c)).map(|c| c.target);
+        if s.system { targets.count() } else { state.count_places(targets) }
+    };
     wanting.retain(|s| staying(s) < usize::from(s.copies_wanted));
     // Sectors with the fewest copies come first, then the most important ones, then the oldest.
     wanting.sort_by_key(|s| (staying(s), std::cmp::Reverse(s.min_priority), s.created_ms, s.id));
     let mut pairs: BTreeMap<(TargetId, TargetId), Shared> = BTreeMap::new();
     for s in wanting {
-        let domain = |id: TargetId| state.targets.get(&id).and_then(|t| t.domain.as_deref());
-        let stay = placed.of(s).iter().filter(|c| state.stays(c));
-        let mut used: Vec<(TargetId, Option<&str>)> = stay.map(|c| (c.target, domain(c.target))).collect();
+        let mut used: Vec<TargetId> = placed.of(s).iter().filter(|c| state.stays(c)).map(|c| c.target).collect();
         for _ in staying(s)..usize::from(s.copies_wanted) {
             let free = |t: &Target| {
-                used.iter().all(|(id, d)| *id != t.id && (t.domain.is_none() || *d != t.domain.as_deref()))
+                used.iter().all(|id| {
+                    if s.system { !state.exclude_each_other(t.id, *id) } else { state.is_further_place(t.id, *id) }
+                })
             };
             // Targets that some node can use come first: a copy now is better than one that has to wait. Among them,
             // the one that shares least with the other copies wins.
             let best = candidates.iter().filter(|t| free(t) && placed.takes(s, t.id)).min_by_key(|t| {
-                let others = used.iter().filter_map(|(id, _)| state.targets.get(id));
+                let others = used.iter().filter_map(|id| state.targets.get(id));
                 let most = others.map(|o| *pairs.entry((t.id, o.id)).or_insert_with(|| shared(t, o))).max();
-                (t.reached_by.is_empty(), most)
+                (t.reached_by.is_empty() || !placed.answers(t.id), most)
             });
             let Some(t) = best else { break };
             lacking.insert(t.id);
-            used.push((t.id, t.domain.as_deref()));
+            used.push(t.id);
             if !not.contains(&t.id) && shares.take(t.id) {
                 out.push(Work::Copy { sector: s.id, target: t.id });
             }
@@ -237,12 +255,11 @@ pub fn newest_system(state: &State) -> Option<&RawSector> {
 /// Plans the system data of the newest checkpoint, which describes all checkpoints before it too. If checkpoints come
 /// faster than system data is written, only the newest one gets any, and only after a target shows the head of the last
 /// written one. Otherwise no head would ever be published.
-fn systems(state: &State, written: Option<&RawSector>, out: &mut Vec<Work>) {
-    let newest = state.checkpoints.values().filter(|c| c.is_complete()).max_by_key(|c| c.seq);
-    let Some(c) = newest.filter(|c| c.state == CheckpointState::Stored) else { return };
+fn systems(state: &State, written: Option<&RawSector>, placed: &Placed<'_>, out: &mut Vec<Work>) {
+    let Some(c) = state.newest().filter(|c| c.state == CheckpointState::Stored) else { return };
     let speaks = |s: &RawSector| s.checkpoint == c.id;
     if !written.is_some_and(speaks)
-        && written.is_none_or(|s| is_shown(state, s) || is_away(state, s) || is_orphan(state))
+        && written.is_none_or(|s| is_shown(state, s) || is_away(s, placed) || is_orphan(state))
     {
         out.push(Work::WriteSystem { checkpoint: c.id });
     }
@@ -266,21 +283,18 @@ fn shown(state: &State) -> Option<u64> {
 }
 
 /// True if the sector has no copy on a target that could show its head now.
-fn is_away(state: &State, sector: &RawSector) -> bool {
-    // If no node reports the targets that it reaches, none counts as away.
-    let told = state.targets.values().any(|t| !t.reached_by.is_empty());
-    let there = |t: &&Target| !told || !t.reached_by.is_empty();
-    let near: BTreeSet<TargetId> = state.usable_targets().filter(there).map(|t| t.id).collect();
-    !state.copies.values().any(|c| c.sector == sector.id && c.is_stored() && near.contains(&c.target))
+fn is_away(sector: &RawSector, placed: &Placed<'_>) -> bool {
+    let is_near = |id: TargetId| placed.answers(id) && placed.targets.iter().any(|t| t.id == id);
+    !placed.of(sector).iter().any(|c| c.is_stored() && is_near(c.target))
 }
 
-fn heads(state: &State, newest: Option<&RawSector>, out: &mut Vec<Work>) {
+fn heads(state: &State, newest: Option<&RawSector>, placed: &Placed<'_>, out: &mut Vec<Work>) {
     let Some(newest) = newest else { return };
     if is_orphan(state) && out.iter().any(|w| matches!(w, Work::WriteSystem { .. })) {
         return;
     }
     let current = state.head.as_ref().filter(|h| h.sector == newest.id).map(|h| h.n);
-    for t in state.usable_targets() {
+    for t in &placed.targets {
         let up_to_date = current.is_some() && t.pointer.map(|p| p.n) == current;
         let has_copy = state.copies.values().any(|c| c.sector == newest.id && c.target == t.id && c.is_stored());
         if !up_to_date && has_copy {

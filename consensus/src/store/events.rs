@@ -111,6 +111,7 @@ fn is_a_persons(command: &Command) -> bool {
             | EditTarget { .. }
             | SetCredentials { .. }
             | SetTerms { .. }
+            | SetSwap { .. }
             | PutSource { .. }
             | RemoveSource { .. }
             | SetReading { .. }

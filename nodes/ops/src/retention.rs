@@ -66,7 +66,7 @@ fn propose_in_order(cx: &Context, mut seen: Option<Digest>, commands: Vec<Comman
 }
 
 /// Marks a failure as a conflict with the zone's state, explained by the sentences that it has so far.
-fn as_conflict(failure: Failure) -> Failure {
+pub(crate) fn as_conflict(failure: Failure) -> Failure {
     let sentences = [Some(&failure.what), failure.why.as_ref(), failure.help.as_ref()];
     let why = sentences.into_iter().flatten().cloned().collect::<Vec<_>>().join(": ");
     failure.conflict(why)

@@ -1,6 +1,7 @@
 //! The operations on targets, and the rules for their names and domains.
 
 mod add;
+pub mod alone;
 mod change;
 pub mod checks;
 mod code;

@@ -77,6 +77,11 @@ pub fn parse_quota(text: &str) -> Result<Said<u64>, String> {
     }
 }
 
+/// Reads the time between two swaps of a disk.
+pub fn parse_swap(text: &str) -> Result<Said<u32>, String> {
+    Ok(Said(Some(text).filter(|text| !text.is_empty()).map(crate::units::parse_time).transpose()?))
+}
+
 /// Whether a size is a bare number. That means bytes, and people mean more.
 pub fn lacks_unit(size: &str) -> bool {
     size.trim().parse::<u64>().is_ok()

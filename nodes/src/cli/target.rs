@@ -110,6 +110,9 @@ pub struct SetTargetArgs {
     /// Space that this zone may use there, as in 2TiB. '' removes the limit
     #[arg(long, value_name = "SIZE", value_parser = zoneward_ops::terms::parse_quota)]
     pub quota: Option<Said<u64>>,
+    /// This disk is used in turns with others, and you swap them so often, as in 7d. '' removes it
+    #[arg(long, value_name = "TIME", value_parser = zoneward_ops::terms::parse_swap)]
+    pub swap_every: Option<Said<u32>>,
 }
 
 #[derive(Debug, Args)]

@@ -15,6 +15,7 @@ use zoneward_ops::errors::Failure;
 use zoneward_ops::escape::one_line;
 use zoneward_ops::observations::seen;
 use zoneward_ops::status::{Status, all_read, head_code};
+use zoneward_ops::targets::alone;
 use zoneward_ops::troubles::{Area, Brief, Here, Kind, Sight, Trouble, TroubleView, brief, device_name, troubles};
 use zoneward_ops::units::{bytes, count, duration, local_time, plural, utc_time};
 use zoneward_ops::words::{self, Ladder, Lang, local};
@@ -177,6 +178,10 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
     ));
     out.extend(look.room.iter().cloned());
     out.extend(zone.borrowed_lines());
+    if state.targets.len() > 1 {
+        let absent = zone.absent();
+        out.extend(state.targets.values().filter_map(|t| alone::line(state, t, absent.contains(&t.id))));
+    }
     let write_only = state.sources.values().filter(|s| s.write_only).count() as u64;
     let keyless = state.keyless().len() as u64;
     if write_only + keyless > 0 {

@@ -47,14 +47,18 @@ fn login(file: &Path) -> Result<Login, Failure> {
 }
 
 fn set(g: &Global, zone: &mut Zone, a: SetTargetArgs) -> Result<String, Failure> {
-    let SetTargetArgs { target, name, url, credentials_file, domain, price, paid_until, quota } = a;
+    let SetTargetArgs { target, name, url, credentials_file, domain, price, paid_until, quota, swap_every: swap } = a;
     by_name(zone.state(), &target)?;
     let moves = domain.is_some() || url.is_some();
     let url = url.as_deref().map(parse_url).transpose()?;
     let login = credentials_file.as_deref().map(login).transpose()?;
     let domain = domain.map(|d| if d == "none" { String::new() } else { d });
-    let id =
-        change(g, zone, &target, Change { name, url, login, domain, price, paid_until, quota, ..Change::default() })?;
+    let id = change(
+        g,
+        zone,
+        &target,
+        Change { name, url, login, domain, price, paid_until, quota, swap, ..Change::default() },
+    )?;
     if moves {
         place::tell(g.out(), zone, id);
     }

@@ -16,6 +16,7 @@ mod copies;
 mod damage;
 mod databases;
 mod devices;
+mod disks_in_turns;
 mod doctor;
 mod end_to_end;
 mod explain;

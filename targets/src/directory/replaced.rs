@@ -44,7 +44,7 @@ impl DirectoryTarget {
         bytes: &[u8],
         (now_ms, lock_ms): (u64, u64),
     ) -> Result<Room, TargetError> {
-        let _alone = self.shared.objects.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.shared.kept.objects.lock().unwrap_or_else(PoisonError::into_inner);
         let mut room = Room::default();
         let before = match self.get_object(alias, name, OBJECT_LEN_MAX) {
             Ok(before) => Some(before).filter(|b| b != bytes && !b.is_empty() && lock_ms > 0 && name.is_guarded()),

@@ -51,7 +51,7 @@ impl OpenDirectory {
     /// A file could not grow to `end`: sectors are shorter from now on. Answers their class; `None` if none is small enough.
     pub fn learn_end(&self, end: u64) -> Option<u8> {
         let class = (CLASS_LOG2_MIN..=CLASS_LOG2_MAX).rev().find(|c| longest(*c) < end)?;
-        let before = self.largest.fetch_min(class, Ordering::SeqCst);
+        let before = self.kept.largest.fetch_min(class, Ordering::SeqCst);
         if class < before {
             // If it cannot be noted now, it is learnt again.
             let _ = self.note_largest(class);
@@ -91,11 +91,11 @@ impl OpenDirectory {
             _ => Err(std::io::ErrorKind::ResourceBusy.into()),
         };
         if left >= RESERVE_LEN_MIN && shorten().is_ok() {
-            self.lent.fetch_add(len - left, Ordering::SeqCst);
+            self.kept.lent.fetch_add(len - left, Ordering::SeqCst);
             return true;
         }
         let gone = self.root.remove(RESERVE).and_then(|()| self.root.sync()).is_ok();
-        self.lent.fetch_add(if gone { len } else { 0 }, Ordering::SeqCst);
+        self.kept.lent.fetch_add(if gone { len } else { 0 }, Ordering::SeqCst);
         gone
     }
 
@@ -105,7 +105,7 @@ impl OpenDirectory {
         let keep = || -> std::io::Result<()> {
             let wanted = |have: u64| -> std::io::Result<Option<u64>> {
                 let (free, _) = self.root.room()?;
-                let back = have + self.lent.load(Ordering::SeqCst).min(free / 2);
+                let back = have + self.kept.lent.load(Ordering::SeqCst).min(free / 2);
                 let len = (free.saturating_add(have) / RESERVE_PART).max(back).min(RESERVE_LEN_MAX);
                 // For a little more it is left as it is.
                 Ok(Some(len).filter(|len| *len >= RESERVE_LEN_MIN && have <= len / 2))
@@ -126,7 +126,7 @@ impl OpenDirectory {
                 0 => drop(self.root.remove(RESERVE)),
                 have => drop(resize(&file, have)),
             })?;
-            self.lent.store(self.lent.load(Ordering::SeqCst).saturating_sub(len - have), Ordering::SeqCst);
+            self.kept.lent.store(self.kept.lent.load(Ordering::SeqCst).saturating_sub(len - have), Ordering::SeqCst);
             Ok(())
         };
         let _ = keep();

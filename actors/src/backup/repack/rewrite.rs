@@ -84,7 +84,10 @@ fn rewrite(
         None => (newest_alone(&reading.state), BTreeSet::new()),
     };
     let closed = reading.closed(&runs);
-    let mine = |r: &Run| sources.contains(&r.source) && !closed.contains(&r.source);
+    let away = if wish.max_waste.is_some() { reading.away(&runs) } else { BTreeSet::new() };
+    let mine = |r: &Run| {
+        sources.contains(&r.source) && !closed.contains(&r.source) && !r.layers.iter().any(|l| away.contains(l))
+    };
     let mut todo = Vec::new();
     for (i, run) in runs.runs.iter().enumerate().filter(|(_, r)| mine(r)) {
         let layers: Vec<&Layer> = run.layers.iter().filter_map(|l| reading.state.layers.get(l)).collect();

@@ -45,13 +45,17 @@ pub fn claim_and_do(role: Role, node: &Arc<Node>, work: Vec<Work>) -> Result<boo
 /// Notes a failure, so that other work comes first for a while.
 fn remember(node: &Node, work: &[Work], e: &ZoneError) {
     work.first().and_then(Work::target).into_iter().for_each(|t| node.doubt(t));
+    // The fault may as well lie with the targets that were read or packed to.
+    if matches!(work.first(), Some(Work::Pack { .. } | Work::WriteSystem { .. })) || e.is_unreadable() {
+        node.reached().into_keys().for_each(|t| node.doubt(t));
+    }
     if let Some(word) = super::no_room::NoRoom::of(&node.view(), work, e) {
         node.memory.pruning(|p| p.no_room = Some(word));
     }
     // A step that was told to stop did not fail. A full target still gets short sectors.
     let stopped = matches!(e, ZoneError::LeaseEnded | ZoneError::Interrupted);
     if !stopped && !node.memory.refused.note(&node.view(), work, e) {
-        node.memory.failed(work, e.is_damage());
+        node.memory.failed(work, e.is_unreadable());
     }
 }
 

@@ -103,7 +103,7 @@ fn claim(kind: Kind, state: &State, node: &Arc<Node>) -> Chosen {
     // Only packing writes through other nodes. All other work stays with the node that has the target at hand.
     let reaches = |t| node.reaches(t) || (kind == Kind::Pack && node.lender(t).is_some());
     let me = Me { id: node.id(), reaches: &reaches, rests: &|w| node.memory.rests(w), leads };
-    let mut work = choose_for(kind, state, &me, node.cluster.time().now_ms, &node.memory.refused.takes(state));
+    let mut work = choose_for(kind, state, &me, node.cluster.time().now_ms, &node.takes(state));
     work.retain(|w| !node.leaves_to_lender(state, w) && !pruning::leaves_to_others(state, node, w));
     if kind == Kind::Upload && work.is_empty() {
         work.extend(super::stranded::next(node, state));

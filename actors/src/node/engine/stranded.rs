@@ -23,6 +23,6 @@ pub(super) fn next(node: &Node, state: &State) -> Option<Work> {
     if !works || state.targets.keys().all(|id| node.lender(*id).is_none()) {
         return None;
     }
-    let planned = plan_for(state, &node.memory.refused.takes(state)).into_iter();
+    let planned = plan_for(state, &node.takes(state)).into_iter();
     planned.filter(|w| state.lease_of(w).is_none() && is_for(node, state, w)).min_by_key(|w| node.memory.rests(w))
 }

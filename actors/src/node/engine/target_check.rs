@@ -7,18 +7,18 @@ use std::time::Duration;
 use tracing::debug;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits;
-use zoneward_consensus::model::{CopyState, State};
+use zoneward_consensus::model::State;
 use zoneward_consensus::raft;
 use zoneward_sectors::ids::SourceId;
 
 use super::backlog;
 use super::scheduler::tell;
 use crate::clock::now_ms;
+use crate::copies::listing;
 use crate::log;
 use crate::node::Node;
 use crate::zone::Authority;
 use crate::zone::copy_reader::Targets;
-use crate::zone::errors::CommandError;
 use crate::zone::errors::ZoneError;
 use crate::zone::failure_log;
 use crate::zone::failure_log::whole;
@@ -86,24 +86,11 @@ pub fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
             }
             Err(e) => log::dropped("check how a target keeps deleted data", Err::<(), _>(e)),
         }
-        let listed: std::collections::BTreeMap<_, _> = match target.list(alias) {
-            Ok(listing) => listing.sectors.into_iter().collect(),
+        match target.list(alias) {
+            Ok(listed) => whole.extend(listing::compare(&**node, &state, (id, listed), |c| hidden.contains(&c.id))?),
             Err(e) => {
                 failed.get_or_insert(e);
                 continue;
-            }
-        };
-        for c in state.copies.values().filter(|c| c.target == id && !c.is_open()) {
-            let right = listed.get(&c.id) == Some(&c.stored_len);
-            match (c.state, right) {
-                (CopyState::Stored, true) => whole.push(c.id),
-                // Its bytes are there and can be read.
-                (CopyState::Stored, false) if hidden.contains(&c.id) => {}
-                (CopyState::Stored, false) => mark(node, c.id, CopyState::Lost)?,
-                // A list shows it whether it is thawed or not.
-                (CopyState::Lost, true) if crate::zone::archived::is_marked(c) => {}
-                (CopyState::Lost, true) if !c.is_unverifiable() => mark(node, c.id, CopyState::Stored)?,
-                _ => {}
             }
         }
         crate::heads::freshness::check_head(&**node, id, target.as_ref())?;
@@ -119,13 +106,5 @@ pub fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
     match failed {
         Some(e) => Err(e.into()),
         None => Ok(true),
-    }
-}
-
-fn mark(node: &Arc<Node>, copy: zoneward_sectors::ids::CopyId, state: CopyState) -> Result<(), ZoneError> {
-    match node.propose(Command::MarkCopy { copy, state }) {
-        // Another copy took its place meanwhile.
-        Ok(_) | Err(ZoneError::Command(CommandError::Refused { .. })) => Ok(()),
-        Err(e) => Err(e),
     }
 }

@@ -102,14 +102,12 @@ pub fn open_copy(c: &mut Change<'_>, command: &Command) -> Applied {
 
 /// True if a sector may have a copy on a target: no other copy, except `own`, shares its target or failure domain.
 pub(super) fn place_free(c: &Change<'_>, sector: SectorId, target: TargetId, own: Option<CopyId>) -> Applied {
-    let domain = |id: &TargetId| c.state.targets.get(id).and_then(|t| t.domain.as_ref());
-    let wanted = domain(&target);
     let clash = c
         .state
         .copies
         .values()
         .filter(|k| k.sector == sector && holds_room(k.state) && c.state.stays(k) && Some(k.id) != own)
-        .any(|k| k.target == target || (wanted.is_some() && domain(&k.target) == wanted));
+        .any(|k| c.state.exclude_each_other(k.target, target));
     if clash { Err(Refusal::SameTarget) } else { Ok(()) }
 }
 

@@ -34,6 +34,7 @@ pub fn add(c: &mut Change<'_>, command: &Command) -> Applied {
         reached_by: BTreeSet::new(),
         credentials: credentials.clone(),
         terms: Terms::default(),
+        swap_s: None,
     };
     c.state.targets.insert(*target, record);
     c.rows.insert(Row::Target(*target));
@@ -81,6 +82,17 @@ pub fn set_terms(c: &mut Change<'_>, target: TargetId, terms: &Terms) -> Applied
     let t = c.state.targets.get_mut(&target).ok_or(Refusal::Unknown("the target"))?;
     t.terms.clone_from(terms);
     c.rows.insert(Row::Target(target));
+    Ok(())
+}
+
+pub fn set_swap(c: &mut Change<'_>, target: TargetId, swap_s: Option<u32>) -> Applied {
+    if swap_s == Some(0) {
+        return Err(Refusal::Range("the time between two swaps"));
+    }
+    let zone = c.state.zone.as_mut().ok_or(Refusal::NoZone)?;
+    c.state.targets.get_mut(&target).ok_or(Refusal::Unknown("the target"))?.swap_s = swap_s;
+    zone.feature_level = zone.feature_level.max(crate::apart::LEVEL);
+    c.rows.extend([Row::Zone, Row::Target(target)]);
     Ok(())
 }
 

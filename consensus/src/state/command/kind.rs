@@ -18,6 +18,7 @@ impl Command {
             Self::RemoveTarget { .. } => "remove_target",
             Self::SetCredentials { .. } => "set_credentials",
             Self::SetTerms { .. } => "set_terms",
+            Self::SetSwap { .. } => "set_swap",
             Self::PutSource { .. } => "put_source",
             Self::SeparateDevices { .. } => "separate_devices",
             Self::SeparateBackups {} => "separate_backups",

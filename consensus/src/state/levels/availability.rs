@@ -13,7 +13,7 @@ use super::{
 use crate::model::{Standing, State};
 
 pub fn level(state: &State, seen: &Seen, content: &Content, now_ms: u64) -> Level {
-    let now = Now { state, seen, content, alive: alive(state, seen, now_ms) };
+    let now = Now { state, seen, content, alive: alive(state, seen, now_ms), now_ms };
     let mut found = now.of_nodes();
     found.extend(now.of_targets());
     found.extend(now.of_sources());
@@ -38,6 +38,7 @@ struct Now<'a> {
     seen: &'a Seen,
     content: &'a Content<'a>,
     alive: BTreeSet<NodeId>,
+    now_ms: u64,
 }
 
 /// The state of the vote.
@@ -140,6 +141,12 @@ impl Now<'_> {
         self.seen.targets.get(&target) == Some(&Answer::Yes)
     }
 
+    /// True for a swapped disk that is away as planned.
+    fn is_excused(&self, target: TargetId) -> bool {
+        let is_planned = self.state.targets.get(&target).is_some_and(|t| self.state.is_excused(t, self.now_ms));
+        is_planned && self.seen.targets.get(&target).is_none_or(|answer| *answer == Answer::Away)
+    }
+
     /// Whether backups have a target.
     fn of_targets(&self) -> Vec<Finding> {
         if self.state.targets.is_empty() {
@@ -153,6 +160,9 @@ impl Now<'_> {
         }
         let mut number = if all { 5 } else { 1 };
         for t in self.state.targets.values().filter(|t| !self.answers(t.id)) {
+            if !all && self.is_excused(t.id) {
+                continue;
+            }
             if t.paused {
                 found.push(Finding { number: 1, cause: Cause::TargetAway { target: t.name.clone(), all: false } });
                 continue;
@@ -227,7 +237,13 @@ impl Now<'_> {
         let mut bad = needed.iter().filter(|s| !self.content.targets_of(**s).any(|t| self.answers(t)) && !staged(*s));
         // A sector that no target holds is the worse trouble, so it is named first.
         let first = bad.next()?;
-        let worst = std::iter::once(first).chain(bad).find(|s| self.content.targets_of(**s).next().is_none());
+        let bad: Vec<_> = std::iter::once(first).chain(bad).collect();
+        // Between a swap and the next backup, the disk that is here restores its own last one.
+        let is_taken_out = bad.iter().all(|s| self.content.targets_of(**s).any(|t| self.is_excused(t)));
+        if is_taken_out && held.newest_of(|s| self.content.targets_of(s).any(|t| self.answers(t)), |_| true).is_some() {
+            return None;
+        }
+        let worst = bad.into_iter().find(|s| self.content.targets_of(**s).next().is_none());
         Some(self.content.targets_of(*worst.unwrap_or(first)).next())
     }
 }

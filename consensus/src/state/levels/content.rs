@@ -129,7 +129,7 @@ impl<'a> Content<'a> {
     pub fn missing(&self, state: &State) -> Option<Cause> {
         let (mut copies, mut short) = (0, false);
         for s in self.in_use.iter().filter_map(|s| state.sectors.get(s)) {
-            let lacks = u64::from(s.copies_wanted).saturating_sub(self.staying(state, s.id).count() as u64);
+            let lacks = u64::from(s.copies_wanted).saturating_sub(state.count_places(self.staying(state, s.id)) as u64);
             copies += lacks;
             short |= lacks > self.room(state, s.id);
         }
@@ -138,11 +138,10 @@ impl<'a> Content<'a> {
 
     /// How many more copies of a sector fit on the zone's targets: one for each target and failure domain.
     fn room(&self, state: &State, sector: SectorId) -> u64 {
-        let domain = |t: &TargetId| state.targets.get(t).and_then(|t| t.domain.as_deref());
         let mut used: Vec<TargetId> = self.staying(state, sector).collect();
         let before = used.len();
         for t in state.usable_targets() {
-            if used.iter().all(|u| *u != t.id && (t.domain.is_none() || domain(u) != t.domain.as_deref())) {
+            if used.iter().all(|u| state.is_further_place(t.id, *u)) {
                 used.push(t.id);
             }
         }
@@ -153,7 +152,8 @@ impl<'a> Content<'a> {
     pub fn unaudited(&self, state: &State, now_ms: u64) -> Option<Cause> {
         let long_ms = 2 * u64::from(state.policy.audits.every_s) * 1000;
         let old = state.copies.values().filter(|c| c.is_stored() && now_ms.saturating_sub(c.proved_ms()) > long_ms);
-        let old: Vec<_> = old.filter(|c| self.needed.contains(&c.sector)).collect();
+        let excused: Vec<_> = state.targets.values().filter(|t| state.is_excused(t, now_ms)).map(|t| t.id).collect();
+        let old: Vec<_> = old.filter(|c| self.needed.contains(&c.sector) && !excused.contains(&c.target)).collect();
         let oldest = old.iter().min_by_key(|c| (c.proved_ms(), c.id))?;
         Some(Cause::Unaudited { copies: old.len() as u64, target: super::target_name(state, oldest.target) })
     }

@@ -335,7 +335,7 @@ fn is_missing(state: &State, seen: &Seen, t: &Target, now_ms: u64) -> bool {
     let is_broken = |n: &NodeId| state.nodes.get(n).is_none_or(|n| n.standing == Standing::Faulty);
     (is_recovered && t.pointer.is_none() && t.reached_by.is_empty())
         || (!holders.is_empty() && holders.iter().all(is_broken))
-        || now_ms.saturating_sub(last_ms) > MISSING_MS
+        || (now_ms.saturating_sub(last_ms) > MISSING_MS && !state.is_excused(t, now_ms))
 }
 
 /// The level that the loss of one disk causes, if it costs too much.

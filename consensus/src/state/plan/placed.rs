@@ -1,25 +1,34 @@
 //! The places of copies, and the places where more may go.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zoneward_base::ids::{SectorId, TargetId};
 
-use crate::model::{Copy, CopyState, RawSector, State};
+use crate::model::{Copy, CopyState, RawSector, State, Target};
 
-/// The longest stored sector, in bytes, that each target takes now. A full target takes none, and some disks limit the
-/// length of files. Targets that are not listed take all.
+/// The limits of targets that a node knows beyond the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Takes(BTreeMap<TargetId, u64>);
+pub struct Takes {
+    /// The longest stored sector, in bytes, that each target takes now. A full target takes none, and some disks limit the
+    /// length of files. Targets that are not listed take all.
+    longest: BTreeMap<TargetId, u64>,
+    /// The free bytes of targets that tell them.
+    pub free: BTreeMap<TargetId, u64>,
+    /// The targets that no device can read now. With `None`, those are absent that no node reports.
+    pub absent: Option<BTreeSet<TargetId>>,
+    /// Sectors that could not be read, although a target that answers has them.
+    pub unreadable: BTreeSet<SectorId>,
+}
 
 impl Takes {
     /// Limits a target to sectors of this length.
     pub fn at_most(&mut self, target: TargetId, len: u64) {
-        self.0.entry(target).and_modify(|most| *most = len.min(*most)).or_insert(len);
+        self.longest.entry(target).and_modify(|most| *most = len.min(*most)).or_insert(len);
     }
 
     /// True if the target takes a stored sector of this length.
     pub fn fits(&self, target: TargetId, len: u64) -> bool {
-        self.0.get(&target).is_none_or(|most| len <= *most)
+        self.longest.get(&target).is_none_or(|most| len <= *most)
     }
 }
 
@@ -28,10 +37,19 @@ pub fn stored_len(state: &State, sector: SectorId) -> u64 {
     state.copies.values().filter(|c| c.sector == sector).map(|c| c.stored_len).max().unwrap_or(0)
 }
 
+/// The targets that no node reports. If no node reports any, none counts as absent.
+fn unreported(state: &State) -> BTreeSet<TargetId> {
+    let told = state.targets.values().any(|t| !t.reached_by.is_empty());
+    state.targets.values().filter(|t| told && t.reached_by.is_empty()).map(|t| t.id).collect()
+}
+
 /// Copies that are stored or being made, and the limits of targets.
 pub(super) struct Placed<'a> {
     copies: BTreeMap<SectorId, Vec<&'a Copy>>,
     takes: &'a Takes,
+    absent: BTreeSet<TargetId>,
+    /// The targets that may get copies, now or when they are back. Nothing waits for a swapped disk.
+    pub targets: Vec<&'a Target>,
 }
 
 impl<'a> Placed<'a> {
@@ -40,7 +58,9 @@ impl<'a> Placed<'a> {
         for c in state.copies.values().filter(|c| matches!(c.state, CopyState::Open | CopyState::Stored)) {
             copies.entry(c.sector).or_default().push(c);
         }
-        Self { copies, takes }
+        let absent = takes.absent.clone().unwrap_or_else(|| unreported(state));
+        let targets = state.usable_targets().filter(|t| !(t.is_swapped() && absent.contains(&t.id))).collect();
+        Self { copies, takes, absent, targets }
     }
 
     /// The copies of a sector.
@@ -48,9 +68,28 @@ impl<'a> Placed<'a> {
         self.copies.get(&sector.id).map_or(&[], Vec::as_slice)
     }
 
+    pub fn answers(&self, target: TargetId) -> bool {
+        !self.absent.contains(&target)
+    }
+
+    /// True if there is a whole copy to copy from now.
+    pub fn is_readable(&self, sector: &RawSector) -> bool {
+        let is_at_hand = |c: &&Copy| c.is_stored() && (self.answers(c.target) || !sector.staged.is_empty());
+        self.of(sector).iter().any(is_at_hand) && !self.takes.unreadable.contains(&sector.id)
+    }
+
     /// True if a target takes a sector. System data is short, and targets keep room for it.
     pub fn takes(&self, sector: &RawSector, target: TargetId) -> bool {
         sector.system || self.of(sector).iter().all(|c| self.takes.fits(target, c.stored_len))
+    }
+
+    /// True if a target can take these sectors, and keep room for the next backups.
+    pub fn has_spare_room(&self, target: TargetId, sectors: &[&RawSector]) -> bool {
+        let len = |s: &&RawSector| self.of(s).iter().map(|c| c.stored_len).max().unwrap_or(0);
+        self.takes
+            .free
+            .get(&target)
+            .is_some_and(|free| sectors.iter().map(len).sum::<u64>() <= crate::apart::spare_room(*free))
     }
 
     /// True if a target has a copy of the sector, or could take one.

@@ -215,7 +215,9 @@ fn copies_go_first_to_targets_that_a_node_reaches() {
         copy.unwrap()
     };
     assert_eq!(to(&state), 2, "by number where nobody says what is reached");
-    state.targets.get_mut(&s::target(3)).unwrap().reached_by.insert(s::node());
+    for reached in [1, 3] {
+        state.targets.get_mut(&s::target(reached)).unwrap().reached_by.insert(s::node());
+    }
     assert_eq!(to(&state), 3);
 }
 

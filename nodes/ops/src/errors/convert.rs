@@ -136,6 +136,7 @@ impl From<&ZoneError> for Failure {
             | ZoneError::OwnSource { .. }
             | ZoneError::Elsewhere { .. }
             | ZoneError::Unmapped { .. }
+            | ZoneError::NoBase { .. }
             | ZoneError::SourceSilent { .. } => of_source(e),
             ZoneError::OwnerOnly(_) => Failure::new(table::OWNER_KEY_NEEDED, text).help(OWNER_KEY),
             ZoneError::Sealed(_) => Failure::new(table::SEALED_ELSEWHERE, text).help(
@@ -252,6 +253,13 @@ pub fn of_source(e: &ZoneError) -> Failure {
         ),
         ZoneError::Snapshot { .. } => Failure::new(table::SNAPSHOT_FAILED, text)
             .help("to read the live files when no snapshot can be made: zoneward source set PATH --snapshot auto"),
+        ZoneError::NoBase { path, source } => {
+            let kind = if source.is_damage() { table::DATA_DAMAGED } else { table::DATA_UNREACHABLE };
+            Failure::new(kind, text).help(format!(
+                "try again when its target can be read, or store all of it again: zoneward backup --full {}",
+                named(path)
+            ))
+        }
         ZoneError::SourceSilent { .. } => Failure::new(table::SOURCE_SILENT, text)
             .help("is its server on? umount -l ends the wait, --exclude leaves it out. Stored data stays"),
         ZoneError::Unmapped { .. } => {

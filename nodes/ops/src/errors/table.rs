@@ -118,9 +118,9 @@ rows! {
     BAD_AUDIT_TIMES = 1815, USAGE;
 
     // Stored data
-    DATA_DAMAGED = 1501, DAMAGE;
+    DATA_DAMAGED = zoneward_actors::zone::errors::ZoneError::DAMAGED, DAMAGE;
     WORK_FAILED = 1502, FAILED;
-    DATA_UNREACHABLE = 1503, TARGET;
+    DATA_UNREACHABLE = zoneward_actors::zone::errors::ZoneError::OUT_OF_REACH, TARGET;
 
     // Names
     NO_SUCH_CHECKPOINT = 1601, FAILED;

@@ -1,7 +1,5 @@
 //! Sets the zone's own rules, their grace, and whether the zone prunes by itself.
 
-use std::sync::Arc;
-
 use zoneward_actors::backup::retention::would_keep;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::edit_check::of_retention;
@@ -13,9 +11,9 @@ use zoneward_sectors::ids::Digest;
 
 use super::owner::{Unlock, ask_owner};
 use super::tags::{check_tags, unused_tag_warnings};
-use super::{as_conflict, in_grace, numbers};
+use super::{in_grace, numbers};
 use crate::errors::{Failure, table};
-use crate::sources::devices::obstacle_to;
+use crate::sources::devices::demand_level;
 use crate::units::show_path;
 use crate::{Context, Outcome};
 
@@ -99,13 +97,8 @@ fn check_grace<'a>(state: &State, grace_s: u32, owner: Option<Unlock<'a>>) -> Re
 /// The command that turns pruning on or off. Fails if a device might not understand it.
 fn prune_switch(cx: &Context, state: &State, on: bool) -> Result<Command, Failure> {
     let command = Command::SetAutoPrune { on };
-    let is_raise = state.feature_level() < command.level();
-    match is_raise.then(|| obstacle_to(command.level(), state, cx.me(), || cx.reports().map(Arc::unwrap_or_clone))).flatten() {
-        None => Ok(command),
-        Some(advice) => Err(as_conflict(Failure::new(table::CHANGE_REFUSED, "the zone cannot prune by itself yet")
-            .why("an older release would stop at this setting, so each device has to confirm that it runs a newer one")
-            .help(advice))),
-    }
+    demand_level(cx, state, &command, "the zone cannot prune by itself yet")?;
+    Ok(command)
 }
 
 /// New rules bring nothing back: a person may have forgotten a checkpoint on purpose.

@@ -1,6 +1,7 @@
 //! Paths that several devices have: which one is meant, and whether the zone can take one more.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use zoneward_actors::node::NodeReport;
@@ -10,7 +11,9 @@ use zoneward_consensus::devices::{self, Ambiguous};
 use zoneward_consensus::model::{Source, Standing, State};
 use zoneward_sectors::ids::{CheckpointId, NodeId};
 
+use crate::Context;
 use crate::errors::{Failure, table};
+use crate::retention::as_conflict;
 use crate::units::show_path;
 
 /// How often a device that has not told its feature level is asked, and the pause in between.
@@ -84,10 +87,10 @@ pub(super) fn before_put(
     let Some(cure) = obstacle() else { return Ok(Before::Raise) };
     match state.blocker_of(source) {
         Some(s) => Err(taken(s)
-            .why("the first release would mix the two folders, so each device has to confirm that it runs a newer one")
+            .why("an older release would mix the two folders, so each device has to confirm that it runs a newer one")
             .help(format!("{cure}. If both devices see the same folder: --shared"))),
         None => Ok(Before::Warn(format!(
-            "{}: the first release shows its files and those of {} as one tree",
+            "{}: an older release shows its files and those of {} as one tree",
             taken(other).what,
             show_path(&source.path)
         ))),
@@ -116,8 +119,20 @@ pub fn obstacle(state: &State, me: NodeId, ask: impl Fn() -> Option<BTreeMap<Nod
     obstacle_to(devices::LEVEL, state, me, ask)
 }
 
+/// Fails with `what` if a command raises the zone's feature level, and a device might not understand it.
+pub(crate) fn demand_level(cx: &Context, state: &State, command: &Command, what: &str) -> Result<(), Failure> {
+    let is_raise = state.feature_level() < command.level();
+    let ask = || cx.reports().map(Arc::unwrap_or_clone);
+    match is_raise.then(|| obstacle_to(command.level(), state, cx.me(), ask)).flatten() {
+        None => Ok(()),
+        Some(advice) => Err(as_conflict(Failure::new(table::CHANGE_REFUSED, what)
+            .why("an older release would stop at this setting, so each device has to confirm that it runs a newer one")
+            .help(advice))),
+    }
+}
+
 /// Like [`obstacle`], for any feature level.
-pub(crate) fn obstacle_to(
+fn obstacle_to(
     needed: u32,
     state: &State,
     me: NodeId,

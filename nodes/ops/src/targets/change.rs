@@ -15,6 +15,7 @@ use super::code::merged;
 use super::place::{check_place, parse_url};
 use super::{check_domain, check_name, known, unusable_credentials};
 use crate::errors::{Failure, table};
+use crate::sources::devices::demand_level;
 use crate::terms::{self, Said};
 use crate::units::{bytes, plural};
 use crate::{Context, Outcome};
@@ -40,6 +41,8 @@ pub struct Change {
     pub price: Option<Said<Price>>,
     pub paid_until: Option<Said<u64>>,
     pub quota: Option<Said<u64>>,
+    /// Seconds between two swaps of a disk that is used in turns with others.
+    pub swap: Option<Said<u32>>,
 }
 
 /// New credentials. They are stored only if they open the target.
@@ -62,9 +65,10 @@ impl Change {
     }
 
     fn check(&self, cx: &Context, state: &State, old: &Target) -> Result<(), Failure> {
-        if !self.edits_record() && !self.edits_terms() && self.paused.is_none() && self.login.is_none() {
+        let is_empty = self.paused.is_none() && self.login.is_none() && self.swap.is_none();
+        if is_empty && !self.edits_record() && !self.edits_terms() {
             return Err(Failure::new(table::BAD_COMMAND_LINE, "there is nothing to set")
-                .help("--name, --url, --domain, --price, --paid-until or --quota")
+                .help("--name, --url, --domain, --price, --paid-until, --quota or --swap-every")
                 .at("", "there is nothing to change"));
         }
         self.name.as_deref().filter(|name| *name != old.name).map_or(Ok(()), |name| check_name(state, name))?;
@@ -76,6 +80,18 @@ impl Change {
         }
         Ok(())
     }
+
+    /// The command that changes how the target is swapped, if this change does.
+    fn swap_command(&self, cx: &Context, state: &State, old: &Target) -> Result<Option<Command>, Failure> {
+        let Some(&Said(swap_s)) = self.swap.as_ref().filter(|swap| swap.0 != old.swap_s) else { return Ok(None) };
+        if swap_s.is_some() && !self.url.as_ref().map_or(old.is_disk(), |url| matches!(url, Url::File(_))) {
+            let why = "only a folder on a disk can be swapped";
+            return Err(Failure::new(table::BAD_COMMAND_LINE, why).at("/swap_every", why));
+        }
+        let command = Command::SetSwap { target: old.id, swap_s };
+        demand_level(cx, state, &command, "the zone cannot note swapped disks yet")?;
+        Ok(Some(command))
+    }
 }
 
 /// Changes a target. All values are checked before the first command is proposed.
@@ -83,6 +99,7 @@ pub fn change(cx: &Context, target: TargetId, mut change: Change) -> Result<Outc
     let state = cx.state();
     let old = known(&state, target)?;
     change.check(cx, &state, old)?;
+    let swap = change.swap_command(cx, &state, old)?;
     let credentials = change.login.take().map(|login| resolve(cx, old, change.url.as_ref(), login));
     let credentials = credentials.transpose()?.flatten();
     let (edits_record, edits_terms) = (change.edits_record(), change.edits_terms());
@@ -112,6 +129,10 @@ pub fn change(cx: &Context, target: TargetId, mut change: Change) -> Result<Outc
         let now = known(&cx.state(), target)?.clone();
         let terms = terms::changed(now.terms.clone(), price, paid_until, quota);
         cx.propose_if(seen.or(Some(of_target(&now))), Command::SetTerms { target, terms })?;
+        seen = renewed(seen)?;
+    }
+    if let Some(command) = swap {
+        cx.propose_if(seen, command)?;
         seen = renewed(seen)?;
     }
     if paused.is_some() {

@@ -94,7 +94,7 @@ impl Sight<'_> {
 
     fn of_target(&self, t: &Target, all: &mut Vec<Trouble>) {
         let about = |kind| Trouble::new(kind, Subject::Target(t.name.clone()));
-        if let Some(why) = self.here.unusable.get(&t.id) {
+        if let Some(why) = self.here.unusable.get(&t.id).filter(|_| !self.state.is_excused(t, self.now_ms)) {
             let me = device_name(self.state, self.here.me);
             all.push(about(Kind::TargetUnusable { why: why.clone() }).part(&me).on(me));
         }

@@ -69,6 +69,15 @@ pub struct TargetView {
     pub last_audit: Option<String>,
     /// While it is evacuated: sectors that still lack their copies elsewhere.
     pub left_to_copy: Option<u64>,
+    /// For a disk that is used in turns with others: the time between two swaps.
+    pub swap_every_seconds: Option<u32>,
+    /// The disk is away as planned.
+    pub swapped_out: bool,
+    /// Without any other target, it restores each source as of this time or later, except for the lacking ones.
+    #[schema(format = DateTime)]
+    pub whole_as_of: Option<String>,
+    /// The sources of which it has no whole backup.
+    pub lacks_sources: Vec<String>,
     /// The version of its settings, for a form. REST has it in the ETag.
     #[serde(skip)]
     pub seen: String,
@@ -122,6 +131,7 @@ impl TargetView {
             Some(AwayView { device: device_name(state, r.node), why: api.outside(why) })
         };
         let stored = state.copies.values().filter(|c| c.target == t.id && c.is_stored());
+        let alone = zoneward_consensus::apart::alone(state, t);
         let price = |p: &Price| PriceView {
             amount: terms::amount(p.micros),
             currency: p.currency.clone(),
@@ -156,6 +166,10 @@ impl TargetView {
             found_place: word(Place::found(state, &seen.places, t).distance),
             last_audit: stored.filter_map(|c| c.audited_ms.max(c.read_ms)).max().map(utc_time),
             left_to_copy: t.leaving.then(|| state.left_on(t.id) as u64),
+            swap_every_seconds: t.swap_s,
+            swapped_out: !up && state.is_excused(t, now),
+            whole_as_of: alone.as_of.map(|c| utc_time(c.content_ms())),
+            lacks_sources: zoneward_ops::targets::alone::lacking(state, &alone),
             seen: edit_check::of_target(t).to_string(),
         }
     }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use zoneward_actors::restore::recover::{Found, Gap, Note, gap};
+use zoneward_actors::restore::recover::{Found, Gap, Incomplete, Note, gap};
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_ops::errors::{Failure, table};
-use zoneward_ops::units::{local_time, plural};
+use zoneward_ops::units::{local_time, plural, show_path};
+use zoneward_ops::words::next;
 use zoneward_sectors::headcode::HeadCode;
 use zoneward_sectors::ids::TargetId;
 
@@ -81,11 +82,25 @@ fn compare(known: &HeadCode, found: &Found) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Warns of a checkpoint that these targets do not hold whole, and names an older one that they do.
+/// Warns of a checkpoint that these targets do not hold whole. Names its incomplete sources, and older backups of them.
 pub(super) fn tell_gap(out: Out, state: &State, checkpoint: &Checkpoint, at_hand: &BTreeSet<TargetId>) {
-    let Some(Gap { sectors, whole }) = gap(state, checkpoint, at_hand) else { return };
+    let Some(Gap { sectors, whole, sources }) = gap(state, checkpoint, at_hand) else { return };
     let (seq, sectors) = (checkpoint.seq, plural(sectors as u64, "sector", "sectors"));
     out.warn(format!("backup {seq} lacks {sectors} on the targets that can be reached"));
+    for Incomplete { source, on, whole } in sources {
+        let name = state.full_name(source);
+        let (shown, on) = (show_path(&name), on.iter().map(|t| &*t.name).collect::<Vec<_>>().join(", "));
+        out.warn(match on.is_empty() {
+            true => format!("{shown} is incomplete, and no target has the rest"),
+            false => format!("{shown} is incomplete without the target {on}"),
+        });
+        if let Some(whole) = whole {
+            let (seq, time, typed) = (whole.seq, local_time(whole.content_ms()), next::path(&name));
+            out.warn(format!(
+                "backup {seq} of {time} has it whole: run zoneward recover with --checkpoint {seq} --only {typed}"
+            ));
+        }
+    }
     if let Some(whole) = whole {
         let (seq, time) = (whole.seq, local_time(whole.content_ms()));
         out.warn(format!("backup {seq} of {time} is whole there: run zoneward recover with --checkpoint {seq}"));

@@ -7,7 +7,7 @@ use zoneward_actors::zone::Zone;
 use zoneward_consensus::levels::Place;
 use zoneward_ops::status::Status;
 use zoneward_ops::terms;
-use zoneward_ops::units::{bytes, local_time, plural, utc_time};
+use zoneward_ops::units::{bytes, local_time, plural, span, utc_time};
 use zoneward_sectors::ids::TargetId;
 
 use crate::cli::Global;
@@ -33,6 +33,10 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
             "through": through, "place": Place::of_target(zone.state(), &places, t).distance,
             "misshown": t.misshown.as_ref().map(|m| serde_json::json!({"at": utc_time(m.at_ms), "what": m.what})),
         });
+        let alone = zoneward_consensus::apart::alone(zone.state(), t);
+        row["swap_every_seconds"] = t.swap_s.into();
+        row["whole_as_of"] = alone.as_of.map(|c| utc_time(c.content_ms())).into();
+        row["lacks_sources"] = zoneward_ops::targets::alone::lacking(zone.state(), &alone).into();
         if let (Some(row), serde_json::Value::Object(more)) = (row.as_object_mut(), terms::json(o)) {
             row.extend(more);
         }
@@ -57,6 +61,10 @@ pub fn list(g: &Global, out: Out, zone: &Zone) {
             out.row(format!("{:<12} {line}", ""));
         }
         out.row(format!("{:<12} {}", "", super::place::text(zone.state(), &places, t)));
+        if let Some(swap_s) = t.swap_s {
+            let line = format!("used in turns with other disks, swapped every {}", span(swap_s.into()));
+            out.row(format!("{:<12} {line}", ""));
+        }
         if let Some(line) = terms::line(o) {
             out.row(format!("{:<12} {line}", ""));
         }

@@ -174,6 +174,12 @@ pub fn target(v: &Visit, setup: &Setup, t: &TargetView) -> Standing {
             say!(v, "@ can be removed", "@ 可以移除了"),
             say!(v, "Everything on it has its copies on other targets.", "其中的所有内容在其他备份目标上都已有副本。"),
         ),
+        _ if t.swapped_out => Standing::new(
+            Tone::Plain,
+            say!(v, "Swapped out", "已换下"),
+            say!(v, "@ is swapped out", "@ 已换下"),
+            say!(v, "It gets the newest backup when you plug it in again.", "您再次接上它时，它会得到最新的备份。"),
+        ),
         _ if !t.up && t.away.is_empty() => Standing::new(
             Tone::Plain,
             say!(v, "No word yet", "状态未知"),

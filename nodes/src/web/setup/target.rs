@@ -108,7 +108,7 @@ fn action(v: &Visit, t: &TargetView, testing: bool) -> Markup {
 
 fn away(v: &Visit, t: &TargetView) -> Markup {
     html! {
-        @if !t.away.is_empty() {
+        @if !t.away.is_empty() && !t.swapped_out {
             (callout(Tone::Bad, html! { @for away in &t.away { p { strong { (name(&away.device)) } (say!(v, ": ", "：")) (english(v, &away.why)) } } }))
         }
     }
@@ -154,6 +154,9 @@ fn facts(v: &Visit, t: &TargetView) -> Markup {
         div.card { dl.facts {
             dt { (say!(v, "Address", "地址")) } dd { (name(&t.url)) }
             dt { (say!(v, "Where it is", "位置")) } dd { (place(v, t)) }
+            @if let Some(at) = t.whole_as_of.as_ref().filter(|_| t.lacks_sources.is_empty()) {
+                dt { (say!(v, "Last whole backup", "最近的完整备份")) } dd { (v.moment(at)) }
+            }
             dt { (say!(v, "Last audit", "上次抽查")) }
             dd { @match &t.last_audit { Some(at) => (v.moment(at)), None => (say!(v, "None yet", "尚未抽查")) } }
             dt { (say!(v, "Added", "添加时间")) } dd { (v.moment(&t.added)) }

@@ -1,0 +1,197 @@
+//! Targets that stand alone: the backups that some targets restore without the others, and disks that are used in turns.
+//! Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId, TargetId};
+
+use crate::model::{Checkpoint, Copy, State, Target, Task};
+
+/// The feature level at which a disk can be marked as swapped.
+pub const LEVEL: u32 = 3;
+
+impl Target {
+    /// True for a folder: a disk, or a mounted share.
+    pub fn is_disk(&self) -> bool {
+        self.url.starts_with("file:")
+    }
+
+    /// True if a person said that the disk is used in turns with others.
+    pub fn is_swapped(&self) -> bool {
+        self.swap_s.is_some()
+    }
+}
+
+impl State {
+    fn is_swapped(&self, target: TargetId) -> bool {
+        self.targets.get(&target).is_some_and(Target::is_swapped)
+    }
+
+    /// True if one sector cannot have a copy on both: they are one target, or one failure domain. Swapped disks may share
+    /// a domain, because each is to restore alone.
+    pub fn exclude_each_other(&self, a: TargetId, b: TargetId) -> bool {
+        let domain = |id| self.targets.get(&id).and_then(|t| t.domain.as_deref());
+        a == b || (domain(a).is_some() && domain(a) == domain(b) && !(self.is_swapped(a) && self.is_swapped(b)))
+    }
+
+    /// True if a copy on `new` would count as one more, beside a copy on `old`.
+    pub fn is_further_place(&self, new: TargetId, old: TargetId) -> bool {
+        !(self.exclude_each_other(new, old) || (self.is_swapped(new) && self.is_swapped(old)))
+    }
+
+    /// Counts copies on these targets. Those on swapped disks count as one.
+    pub fn count_places(&self, targets: impl Iterator<Item = TargetId>) -> usize {
+        let (all, swapped) =
+            targets.fold((0, 0), |(all, swapped), t| (all + 1, swapped + usize::from(self.is_swapped(t))));
+        all - swapped.saturating_sub(1)
+    }
+
+    /// True for a swapped disk whose absence is no trouble yet: it was seen within one round of all such disks, and half
+    /// a turn more.
+    pub fn is_excused(&self, target: &Target, now_ms: u64) -> bool {
+        let Some(swap_s) = target.swap_s else { return false };
+        let disks = self.targets.values().filter(|t| t.is_swapped()).count().max(2) as u64;
+        let seen = |c: &Copy| c.proved_ms().max(c.verified_ms.unwrap_or(0));
+        let seen_ms = self.copies.values().filter(|c| c.target == target.id).map(seen).max().unwrap_or(target.added_ms);
+        now_ms.saturating_sub(seen_ms) <= u64::from(swap_s) * 500 * (2 * disks + 1)
+    }
+
+    /// The newest checkpoint that can be restored.
+    pub fn newest(&self) -> Option<&Checkpoint> {
+        self.checkpoints.values().filter(|c| c.is_complete()).max_by_key(|c| c.seq)
+    }
+
+    /// The targets that show a head of the newest checkpoint.
+    pub fn up_to_date(&self) -> BTreeSet<TargetId> {
+        let head = self.head.as_ref().filter(|h| self.newest().is_some_and(|c| c.id == h.checkpoint));
+        let shows = |t: &&Target| t.pointer.zip(head).is_some_and(|(p, h)| p.n == h.n);
+        self.targets.values().filter(shows).map(|t| t.id).collect()
+    }
+
+    /// The sectors that have a stored copy on one of some targets.
+    pub fn sectors_on(&self, target: impl Fn(TargetId) -> bool) -> BTreeSet<SectorId> {
+        self.copies.values().filter(|c| c.is_stored() && target(c.target)).map(|c| c.sector).collect()
+    }
+
+    /// The sectors that have stored copies, all of them on these targets.
+    pub fn only_among(&self, targets: &BTreeSet<TargetId>) -> BTreeSet<SectorId> {
+        if targets.is_empty() {
+            return BTreeSet::new();
+        }
+        &self.sectors_on(|t| targets.contains(&t)) - &self.sectors_on(|t| !targets.contains(&t))
+    }
+
+    /// The targets that have a stored copy of one of these sectors.
+    pub fn targets_with(&self, sectors: &BTreeSet<SectorId>) -> Vec<&Target> {
+        let copies = self.copies.values().filter(|c| c.is_stored() && sectors.contains(&c.sector));
+        let ids: BTreeSet<TargetId> = copies.map(|c| c.target).collect();
+        ids.iter().filter_map(|id| self.targets.get(id)).collect()
+    }
+}
+
+/// Finds the backups that lie whole in some sectors.
+#[derive(Debug)]
+pub struct Within<'a> {
+    state: &'a State,
+    sectors: BTreeSet<SectorId>,
+    /// Whether each layer that was tried lies in them. Checkpoints share most of their layers.
+    tried: BTreeMap<LayerId, bool>,
+}
+
+impl<'a> Within<'a> {
+    pub fn new(state: &'a State, sectors: BTreeSet<SectorId>) -> Self {
+        Self { state, sectors, tried: BTreeMap::new() }
+    }
+
+    pub fn target(state: &'a State, target: TargetId) -> Self {
+        Self::new(state, state.sectors_on(|t| t == target))
+    }
+
+    /// The sectors that a chain needs besides these.
+    pub fn lacks(&self, chain: &[LayerId]) -> BTreeSet<SectorId> {
+        &self.state.needed_by(chain).0 - &self.sectors
+    }
+
+    pub fn holds(&mut self, chain: &[LayerId]) -> bool {
+        let is_whole = |l: &LayerId| self.state.needed_by([l]).0.is_subset(&self.sectors);
+        chain.iter().all(|l| *self.tried.entry(*l).or_insert_with(|| is_whole(l)))
+    }
+
+    /// The last of these checkpoints in which a source is whole.
+    pub fn last(&mut self, checkpoints: &[&'a Checkpoint], source: SourceId) -> Option<(&'a Checkpoint, &'a Task)> {
+        let tasks = checkpoints.iter().rev().filter_map(|c| Some((*c, c.tasks.iter().find(|t| t.source == source)?)));
+        tasks.filter(|(_, t)| !t.layers.is_empty()).find(|(_, t)| self.holds(&t.layers))
+    }
+}
+
+/// The backups that one target restores without any other.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Alone<'a> {
+    /// It has each source but the lacking ones as of this checkpoint, or of a later one. `None` if it has no source whole.
+    pub as_of: Option<&'a Checkpoint>,
+    /// The sources of the newest checkpoint of which it has no whole backup.
+    pub lacks: Vec<SourceId>,
+}
+
+/// The sources that have content in the newest checkpoint.
+fn newest_tasks<'a>(complete: &[&'a Checkpoint]) -> impl Iterator<Item = &'a Task> + use<'a> {
+    complete.last().copied().into_iter().flat_map(|c| &c.tasks).filter(|t| !t.layers.is_empty())
+}
+
+/// The backups that a target restores alone. Without a head it restores none.
+pub fn alone<'a>(state: &'a State, target: &Target) -> Alone<'a> {
+    let (complete, mut within) = (state.complete(), Within::target(state, target.id));
+    let mut out = Alone { as_of: None, lacks: Vec::new() };
+    for task in newest_tasks(&complete) {
+        match target.pointer.and_then(|_| within.last(&complete, task.source)) {
+            Some((c, _)) => out.as_of = out.as_of.filter(|older| older.seq < c.seq).or(Some(c)),
+            None => out.lacks.push(task.source),
+        }
+    }
+    out
+}
+
+/// The checkpoints that every rule keeps: for each target, the last whole backup of each source, while the target cannot
+/// get the newest one. That is so if the target is behind, or if only targets that are behind have the rest. A target
+/// that is merely full holds nothing, or forgetting could never free it.
+pub fn held(state: &State) -> BTreeSet<CheckpointId> {
+    let mut kept = state.complete();
+    kept.retain(|c| c.forgotten.is_none());
+    let current = state.up_to_date();
+    let mut at_hand = Within::new(state, state.sectors_on(|t| current.contains(&t)));
+    let mut out = BTreeSet::new();
+    for target in state.targets.values().filter(|t| !t.leaving && t.pointer.is_some() && state.targets.len() > 1) {
+        let mut within = Within::target(state, target.id);
+        for task in newest_tasks(&kept) {
+            let is_elsewhere = || !state.targets_with(&within.lacks(&task.layers)).is_empty();
+            if (!current.contains(&target.id) || !at_hand.holds(&task.layers)) && is_elsewhere() {
+                out.extend(within.last(&kept, task.source).map(|(c, _)| c.id));
+            }
+        }
+    }
+    out
+}
+
+/// The sectors that a backup to `first` should not build on: only absent targets have them, and they lack copies, or a
+/// disk takes the place of their disk.
+pub fn out_of_reach(state: &State, absent: &BTreeSet<TargetId>, first: &Target) -> BTreeSet<SectorId> {
+    let far = state.only_among(absent);
+    let mut copies: BTreeMap<SectorId, Vec<&Target>> = BTreeMap::new();
+    for c in state.copies.values().filter(|c| c.is_stored() && far.contains(&c.sector)) {
+        copies.entry(c.sector).or_default().extend(state.targets.get(&c.target));
+    }
+    copies.retain(|id, on| {
+        let places = state.count_places(on.iter().filter(|t| !t.leaving).map(|t| t.id));
+        let is_owed = state.sectors.get(id).is_some_and(|s| places < usize::from(s.copies_wanted));
+        is_owed || (first.is_disk() && on.iter().any(|t| t.is_disk()))
+    });
+    copies.into_keys().collect()
+}
+
+/// The bytes that a target with so much free room may be given unasked. The rest is left for the next backups.
+pub fn spare_room(free_bytes: u64) -> u64 {
+    free_bytes / 4 * 3
+}
+
+#[cfg(test)]
+mod tests;

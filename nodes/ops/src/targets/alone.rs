@@ -1,0 +1,40 @@
+//! Says which backups a target restores without any other.
+
+use zoneward_consensus::apart::{Alone, alone};
+use zoneward_consensus::model::{State, Target};
+
+use crate::units::{local_time, show_path};
+
+/// The most sources that a line names.
+const NAMED_MAX: usize = 3;
+
+/// The sources of which a target has no whole backup.
+pub fn lacking(state: &State, alone: &Alone<'_>) -> Vec<String> {
+    alone.lacks.iter().filter_map(|id| state.source_ever(*id)).map(|s| show_path(&state.full_name(s))).collect()
+}
+
+/// One sentence for a target. `None` before the first backup.
+pub fn line(state: &State, target: &Target, is_away: bool) -> Option<String> {
+    let found = alone(state, target);
+    let (name, lacks) = (&target.name, lacking(state, &found));
+    let is_outdated = is_away && state.copies.values().any(|c| c.target == target.id && c.unneeded.is_some());
+    let said = match found.as_of {
+        None if lacks.is_empty() => return None,
+        // The target still has its old sectors and its own head, which the state no longer describes.
+        _ if is_outdated && !lacks.is_empty() => {
+            format!("target {name} is as it was taken away, and gets the changes of a prune when it is back")
+        }
+        None => format!("target {name} restores nothing without other targets"),
+        Some(c) => {
+            let (seq, time) = (c.seq, local_time(c.content_ms()));
+            match lacks.len() {
+                0 => format!("target {name} alone restores backup {seq} of {time}"),
+                1..=NAMED_MAX => {
+                    format!("target {name} alone restores backup {seq} of {time}, without {}", lacks.join(", "))
+                }
+                n => format!("target {name} alone restores backup {seq} of {time}, without {n} of its sources"),
+            }
+        }
+    };
+    Some(if is_away { format!("{said}; it is away") } else { said })
+}

@@ -1,0 +1,240 @@
+//! Every target stands alone: disks that are used in turns, a disk that went back, and a source whose only copy is lost.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::support::{Bench, Disk, copy_all, daemon, noise, sector_files, settled, text, tree, until};
+
+const MIB: usize = 1 << 20;
+
+/// A zone with these targets, each named as its folder. They keep the key file, so that each is enough after a fire.
+fn zone(targets: &[&str]) -> Bench {
+    let b = Bench::new();
+    b.expect(0, &["init", "--target", targets[0], "--sector-min", "1MiB", "--passphrase-on-targets"]);
+    b.expect(0, &["target", "set", "first", "--name", targets[0]]);
+    targets[1..].iter().for_each(|name| drop(b.expect(0, &["target", "add", name, "--name", name])));
+    b
+}
+
+fn unplug(b: &Bench, disk: &str) {
+    fs::rename(b.path(disk), b.path(&format!("{disk}.away"))).unwrap();
+}
+
+fn plug_in(b: &Bench, disk: &str) {
+    fs::rename(b.path(&format!("{disk}.away")), b.path(disk)).unwrap();
+}
+
+fn swap(b: &Bench, out: &str, back: &str) {
+    unplug(b, out);
+    plug_in(b, back);
+}
+
+fn write(b: &Bench, name: &str, content: &[u8]) {
+    fs::write(b.path(name), content).unwrap();
+    settled(&b.path(name));
+}
+
+fn stored(disk: &Path) -> usize {
+    sector_files(disk).iter().map(|file| fs::metadata(file).unwrap().len() as usize).sum()
+}
+
+fn target(b: &Bench, name: &str) -> Value {
+    b.json(&["target", "ls"])["targets"].as_array().unwrap().iter().find(|t| t["name"] == name).unwrap().clone()
+}
+
+/// Recovers into an empty home from one disk. Returns the exit code, and all that was printed.
+fn recover(b: &Bench, disk: &str, to: &str) -> (Option<i32>, String) {
+    let home = format!("{to}.home");
+    let done = b.run(&["--home", &home, "recover", "--target", disk, "--only-this-target", "--to", to]);
+    (done.status.code(), text(&done))
+}
+
+/// The disk must bring the source back as it is now, while these others are away.
+#[track_caller]
+fn restores_alone(b: &Bench, disk: &str, others: &[&str], to: &str) {
+    others.iter().for_each(|other| unplug(b, other));
+    let (code, said) = recover(b, disk, to);
+    assert!(code == Some(0) && tree(&b.restored(to)) == tree(&b.path("src")), "{to}: {code:?} {said}");
+    others.iter().for_each(|other| plug_in(b, other));
+}
+
+#[test]
+fn ten_weeks_of_two_disks_with_rules_and_prune() {
+    let b = zone(&["a", "b"]);
+    let mut image = noise(100, 12 * MIB);
+    write(&b, "src/image", &image);
+    b.expect(0, &["backup", "src"]);
+    b.expect(0, &["retention", "set", "--keep-last", "1"]);
+    ["a", "b"].iter().for_each(|disk| drop(b.expect(0, &["target", "set", disk, "--swap-every", "7d"])));
+    unplug(&b, "a");
+    for week in 1..=10u8 {
+        let (here, away) = if week % 2 == 1 { ("a", "b") } else { ("b", "a") };
+        swap(&b, away, here);
+        write(&b, &format!("src/week-{week}"), &noise(week.into(), MIB / 2));
+        if week > 3 {
+            fs::remove_file(b.path(&format!("src/week-{}", week - 3))).unwrap();
+        }
+        image[0] = week;
+        write(&b, "src/image", &image);
+        let before = stored(&b.path(here));
+        b.expect(0, &["backup"]);
+        assert!(stored(&b.path(here)) < before + 8 * MIB, "week {week} stored the whole image again");
+        b.expect(0, &["forget", "--keep-last", "1", "--now", "--apply", "--owner"]);
+        b.expect(0, &["prune", "--max-waste", "0", "--apply", "--owner"]);
+        restores_alone(&b, here, &[], &format!("fire-{week}"));
+        let rescued = format!("rescue-{week}");
+        assert!(!b.rescue(here, &rescued) || tree(&b.restored(&rescued)) == tree(&b.path("src")), "{rescued}");
+
+        let status = b.expect(0, &["status"]);
+        let line = |disk: &str| {
+            status.lines().find(|l| l.starts_with(&format!("target {disk} alone restores"))).expect(&status)
+        };
+        assert!(line(away).ends_with("it is away") && !line(here).contains("away"), "{status}");
+        assert!(!b.status()["troubles"].to_string().contains("target-"), "{status}");
+    }
+    assert!(stored(&b.path("b")) < 36 * MIB, "the disk keeps what was forgotten: {}", stored(&b.path("b")));
+}
+
+#[test]
+fn without_a_setting_each_disk_restores_alone_and_stores_each_change_once() {
+    for copies in ["1", "2"] {
+        let b = zone(&["a", "b"]);
+        unplug(&b, "b");
+        write(&b, "src/first", &noise(100, 4 * MIB));
+        b.expect(3, &["backup", "src", "--copies", copies]);
+        for (week, (here, away)) in [("b", "a"), ("a", "b"), ("b", "a")].into_iter().enumerate() {
+            swap(&b, away, here);
+            write(&b, &format!("src/week-{week}"), &noise(week as u64, MIB));
+            let said = b.expect(3, &["backup"]);
+            assert!(said.contains(&format!("zoneward target set {away} --swap-every 7d")), "{said}");
+            restores_alone(&b, here, &[], &format!("fire-{week}"));
+            assert!(stored(&b.path(here)) < (week + 6) * MIB, "{}", stored(&b.path(here)));
+        }
+        let kept = b.expect(0, &["forget", "--keep-last", "1"]);
+        assert!(kept.contains("last on a target"), "{kept}");
+    }
+}
+
+#[test]
+fn disks_in_turns_beside_one_that_stays_get_the_rest_from_it() {
+    let b = zone(&["nas", "a", "b"]);
+    unplug(&b, "b");
+    write(&b, "src/first", &noise(100, MIB));
+    b.expect(3, &["backup", "src"]);
+    for (week, (here, away)) in [("b", "a"), ("a", "b")].into_iter().enumerate() {
+        swap(&b, away, here);
+        write(&b, &format!("src/week-{week}"), &noise(week as u64, MIB));
+        b.expect(3, &["backup"]);
+        restores_alone(&b, here, &["nas"], &format!("fire-{week}"));
+    }
+}
+
+#[test]
+fn a_daemon_follows_the_swaps_and_leaves_each_disk_free_to_unmount() {
+    let b = Bench::new();
+    ["a", "b", "a.away", "b.away"].iter().for_each(|dir| fs::create_dir(b.path(dir)).unwrap());
+    let plug = |disk: &str| Disk::bind(&b.path(&format!("{disk}.away")), &b.path(disk));
+    let (Some(first), Some(second)) = (plug("a"), plug("b")) else { return };
+    b.expect(0, &["init", "--target", "a/z", "--sector-min", "1MiB", "--passphrase-on-targets"]);
+    b.expect(0, &["target", "set", "first", "--name", "a", "--swap-every", "7d"]);
+    b.expect(0, &["target", "add", "b/z", "--name", "b"]);
+    b.expect(0, &["target", "set", "b", "--swap-every", "7d"]);
+    b.expect(0, &["source", "add", "src"]);
+    let _daemon = daemon(&b);
+    let mut mounts = vec![first, second];
+    for (week, (here, away)) in [("a", "b"), ("b", "a"), ("a", "b")].into_iter().enumerate() {
+        until("the disk to be free", || {
+            std::process::Command::new("umount").arg(b.path(away)).output().unwrap().status.success().then_some(())
+        });
+        mounts.extend((week > 0).then(|| plug(here).unwrap()));
+        let id = target(&b, away)["id"].as_str().unwrap().to_owned();
+        until("the daemon to notice the swap", || {
+            let reports = b.status()["daemon"]["reports"].take();
+            let absent = reports.as_object()?.values().next()?["away"].as_object()?.clone();
+            (absent.len() == 1 && absent.contains_key(&id)).then_some(())
+        });
+        write(&b, &format!("src/week-{week}"), &noise(week as u64, MIB));
+        b.expect(0, &["backup"]);
+        restores_alone(&b, &format!("{here}/z"), &[], &format!("fire-{week}"));
+    }
+}
+
+#[test]
+fn a_disk_without_room_for_all_takes_the_changes_and_says_so() {
+    let b = Bench::new();
+    fs::create_dir(b.path("small")).unwrap();
+    let Some(_disk) = Disk::small(&b.path("small"), "8m") else { return };
+    b.init();
+    write(&b, "src/large", &noise(1, 12 * MIB));
+    b.expect(0, &["backup", "src"]);
+    b.expect(0, &["target", "add", "small/z", "--name", "small"]);
+    unplug(&b, "target");
+    write(&b, "src/letter", b"new");
+    assert!(b.expect(3, &["backup"]).contains("a restore of it needs target first"));
+    assert_eq!(b.expect(0, &["cat", "latest", &b.arg("src/letter")]), "new");
+    assert!(b.expect(0, &["status"]).contains("target small restores nothing without other targets"));
+}
+
+#[test]
+fn no_backup_builds_on_copies_that_an_older_target_lacks() {
+    for with_daemon in [false, true] {
+        let b = zone(&["a"]);
+        write(&b, "src/old", b"old");
+        b.expect(0, &["backup", "src"]);
+        copy_all(&b.path("a"), &b.path("older"));
+        write(&b, "src/new", &noise(1, MIB));
+        b.expect(0, &["backup"]);
+        let _daemon = with_daemon.then(|| daemon(&b));
+        if with_daemon {
+            // Its first check lists the target. The next one is an hour later.
+            until("the first check", || {
+                (b.status()["daemon"]["actors"]["health-checker"]["done"].as_u64()? > 0).then_some(())
+            });
+        }
+        unplug(&b, "a");
+        fs::rename(b.path("older"), b.path("a")).unwrap();
+        b.expect(if with_daemon { 0 } else { 3 }, &["backup"]);
+        assert!(target(&b, "a")["misshown"].is_object());
+        restores_alone(&b, "a", &[], "fire");
+    }
+}
+
+/// Documents on both disks, and in them videos on the disk `lost` alone. The letter changed in backup 3.
+fn videos_on_a_lost_disk() -> Bench {
+    let b = zone(&["lost"]);
+    fs::create_dir(b.path("src/videos")).unwrap();
+    write(&b, "src/videos/film", &noise(1, MIB));
+    write(&b, "src/letter", b"old");
+    b.expect(0, &["backup", "src/videos", "--copies", "1", "--priority", "5"]);
+    b.expect(0, &["target", "add", "left", "--name", "left"]);
+    b.expect(0, &["backup", "src", "--exclude", "videos"]);
+    write(&b, "src/letter", b"new");
+    b.expect(0, &["backup", "src"]);
+    unplug(&b, "lost");
+    b
+}
+
+#[test]
+fn a_recovery_brings_all_that_it_can_and_names_the_source_that_it_cannot() {
+    let b = videos_on_a_lost_disk();
+    let (code, said) = recover(&b, "left", "fire");
+    assert_eq!(fs::read(b.restored("fire").join("letter")).expect(&said), b"new");
+    assert!(code == Some(7) && said.contains("videos is incomplete without the target lost"), "{code:?} {said}");
+    assert!(!said.contains("--checkpoint"), "{said}");
+}
+
+#[test]
+fn a_source_whose_catalog_cannot_be_read_stops_no_other() {
+    let b = videos_on_a_lost_disk();
+    plug_in(&b, "lost");
+    fs::write(crate::support::largest_sector(&b.path("lost")), b"").unwrap();
+    fs::remove_dir_all(b.path("zone/catalogs")).unwrap();
+    write(&b, "src/letter", b"newest");
+    let said = b.expect(3, &["backup"]);
+    assert!(said.contains("videos cannot be read") && said.contains("zoneward backup --full"), "{said}");
+    assert_eq!(b.expect(0, &["cat", "latest", &b.arg("src/letter")]), "newest");
+    b.expect(0, &["backup", "--full", "src/videos"]);
+    b.restores("back", &[]);
+}

@@ -1,0 +1,39 @@
+//! A directory target that holds nothing open on its disk.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use zoneward_base::ids::TargetId;
+
+use super::{DirectoryTarget, Kept, OpenDirectory, open_again};
+use crate::errors::{Op, TargetError};
+use crate::target::Capabilities;
+
+/// The way back to a directory, and the facts that were learnt about its disk.
+pub(crate) struct ClosedDirectory {
+    path: PathBuf,
+    pub url: String,
+    pub id: TargetId,
+    kept: Arc<Kept>,
+}
+
+impl DirectoryTarget {
+    pub(crate) fn close(self) -> ClosedDirectory {
+        let OpenDirectory { path, url, id, kept, .. } = &*self.shared;
+        ClosedDirectory { path: path.clone(), url: url.clone(), id: *id, kept: kept.clone() }
+    }
+}
+
+impl ClosedDirectory {
+    /// Opens the directory. Each call on it compares the marker.
+    pub fn open(&self, op: Op) -> Result<DirectoryTarget, TargetError> {
+        let root = open_again(op, &self.path, &self.url)?;
+        let (path, url, kept) = (self.path.clone(), self.url.clone(), self.kept.clone());
+        Ok(DirectoryTarget { shared: Arc::new(OpenDirectory { path, url, id: self.id, root, kept }) })
+    }
+
+    /// The capabilities while the disk is away.
+    pub fn capabilities(&self) -> Capabilities {
+        self.kept.capabilities(None)
+    }
+}

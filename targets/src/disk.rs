@@ -1,0 +1,182 @@
+//! A directory as a zone uses it: open only during a call, so that its disk can be unmounted whenever no work runs.
+//!
+//! On a file system that may hang, each call goes through a [`Lane`].
+
+mod lane;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use zoneward_base::ids::{CopyId, TargetId, ZoneAlias};
+
+use self::lane::{Lane, Laned};
+use crate::directory::{ClosedDirectory, DirectoryTarget};
+use crate::errors::{Op, TargetError};
+use crate::target::{Capabilities, Incoming, Listing, ObjectName, SectorReader, Target};
+
+/// A directory target.
+pub(crate) struct Disk {
+    directory: Arc<ClosedDirectory>,
+    lane: Option<Arc<Lane>>,
+}
+
+impl From<DirectoryTarget> for Disk {
+    fn from(open: DirectoryTarget) -> Self {
+        Self { directory: Arc::new(open.close()), lane: None }
+    }
+}
+
+impl Disk {
+    /// Opens a directory on a file system that may stop answering.
+    pub fn on_share(path: &Path, id: TargetId) -> Result<Self, TargetError> {
+        let directory = Arc::new(DirectoryTarget::open(path, Some(id))?.close());
+        let asked = directory.clone();
+        // No client caches the free room, so this question reaches the server.
+        let ask = move || drop(asked.open(Op::OpenTarget).map(|open| open.capabilities()));
+        Ok(Self { lane: Some(Arc::new(Lane::new(&directory.url, ask))), directory })
+    }
+
+    fn call<T: Send + 'static>(
+        &self,
+        op: Op,
+        call: impl FnOnce(&DirectoryTarget) -> Result<T, TargetError> + Send + 'static,
+    ) -> Result<T, TargetError> {
+        let directory = self.directory.clone();
+        let call = move || call(&directory.open(op)?);
+        match &self.lane {
+            Some(lane) => lane.call(op, call),
+            None => call(),
+        }
+    }
+
+    fn begun(&self, incoming: Box<dyn Incoming>) -> Box<dyn Incoming> {
+        match &self.lane {
+            Some(lane) => Box::new(Laned::new(lane, incoming)),
+            None => incoming,
+        }
+    }
+}
+
+impl Target for Disk {
+    fn id(&self) -> TargetId {
+        self.directory.id
+    }
+
+    fn describe(&self) -> String {
+        self.directory.url.clone()
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        self.call(Op::OpenTarget, |d| Ok(d.capabilities())).unwrap_or_else(|_| self.directory.capabilities())
+    }
+
+    fn reserve_is_whole(&self) -> Result<bool, TargetError> {
+        self.call(Op::Read, DirectoryTarget::reserve_is_whole)
+    }
+
+    fn open(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn Incoming>, TargetError> {
+        Ok(self.begun(self.call(Op::Open, move |d| Target::open(d, alias, copy))?))
+    }
+
+    fn open_urgent(
+        &self,
+        alias: ZoneAlias,
+        copy: CopyId,
+        epoch: Option<u64>,
+    ) -> Result<Box<dyn Incoming>, TargetError> {
+        Ok(self.begun(self.call(Op::Open, move |d| d.open_urgent(alias, copy, epoch))?))
+    }
+
+    fn discard_incoming(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
+        self.call(Op::Discard, move |d| d.discard_incoming(alias, copy))
+    }
+
+    fn list_incoming(&self, alias: ZoneAlias) -> Result<Vec<CopyId>, TargetError> {
+        self.call(Op::List, move |d| d.list_incoming(alias))
+    }
+
+    fn len(&self, alias: ZoneAlias, copy: CopyId) -> Result<Option<u64>, TargetError> {
+        self.call(Op::Read, move |d| d.len(alias, copy))
+    }
+
+    fn reader(&self, alias: ZoneAlias, copy: CopyId) -> Result<Box<dyn SectorReader>, TargetError> {
+        let reader = self.call(Op::Read, move |d| d.reader(alias, copy))?;
+        Ok(match &self.lane {
+            Some(lane) => Box::new(Laned::new(lane, reader)),
+            None => reader,
+        })
+    }
+
+    fn list(&self, alias: ZoneAlias) -> Result<Listing, TargetError> {
+        self.call(Op::List, move |d| d.list(alias))
+    }
+
+    fn list_zones(&self) -> Result<Vec<ZoneAlias>, TargetError> {
+        self.call(Op::List, DirectoryTarget::list_zones)
+    }
+
+    fn remove(&self, alias: ZoneAlias, copy: CopyId) -> Result<(), TargetError> {
+        self.call(Op::Remove, move |d| d.remove(alias, copy))
+    }
+
+    fn put_object(&self, alias: ZoneAlias, name: ObjectName, bytes: &[u8]) -> Result<(), TargetError> {
+        let bytes = bytes.to_vec();
+        self.call(Op::PutObject, move |d| d.put_object(alias, name, &bytes))
+    }
+
+    fn get_object(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<u8>, TargetError> {
+        self.call(Op::GetObject, move |d| d.get_object(alias, name, limit))
+    }
+
+    fn replaced_objects(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<Vec<u8>>, TargetError> {
+        self.call(Op::GetObject, move |d| d.replaced_objects(alias, name, limit))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Existing;
+
+    const ID: TargetId = TargetId([1; 16]);
+
+    /// True if this process has a file at or below the path open.
+    fn is_open(path: &Path) -> bool {
+        let links = std::fs::read_dir("/proc/self/fd").unwrap().filter_map(|fd| fd.ok()?.path().read_link().ok());
+        links.into_iter().any(|link| link.starts_with(path))
+    }
+
+    #[test]
+    fn a_disk_is_open_only_while_a_sector_is() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, alias) = (dir.path().canonicalize().unwrap(), ZoneAlias([2; 16]));
+        let plain = Disk::from(DirectoryTarget::create(&path, ID, Existing::Refuse).unwrap());
+        for (disk, copy) in [(plain, CopyId([3; 16])), (Disk::on_share(&path, ID).unwrap(), CopyId([4; 16]))] {
+            let incoming = Target::open(&disk, alias, copy).unwrap();
+            incoming.write_at(0, b"content").unwrap();
+            drop(incoming);
+            assert!(!is_open(&path));
+            let incoming = Target::open(&disk, alias, copy).unwrap();
+            assert_eq!((incoming.offset(), is_open(&path)), (7, true));
+            incoming.seal(7).unwrap();
+            let mut read = [0; 4];
+            disk.read_at(alias, copy, 3, &mut read).unwrap();
+            assert_eq!((&read, disk.capabilities().free_bytes.is_some(), is_open(&path)), (b"tent", true, false));
+        }
+    }
+
+    #[test]
+    fn nothing_is_written_to_another_target_at_the_same_path() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("usb");
+        let disk = Disk::from(DirectoryTarget::create(&path, ID, Existing::Refuse).unwrap());
+        let put = || disk.put_object(ZoneAlias([2; 16]), ObjectName::Pointer, b"head");
+        std::fs::rename(&path, dir.path().join("away")).unwrap();
+        assert!(matches!(put(), Err(TargetError::Unplugged { .. })) && disk.capabilities().free_bytes.is_none());
+        DirectoryTarget::create(&path, TargetId([9; 16]), Existing::Refuse).unwrap();
+        assert!(matches!(put(), Err(TargetError::Unplugged { .. })));
+        std::fs::remove_dir_all(&path).unwrap();
+        std::fs::rename(dir.path().join("away"), &path).unwrap();
+        put().unwrap();
+    }
+}

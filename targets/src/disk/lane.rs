@@ -1,0 +1,188 @@
+//! Calls to a file system that may never answer. Each runs on a thread of its own, which the caller can leave behind.
+//!
+//! A slow call is no fault: a sync may take minutes. So a call is given up only if the file system does not answer a small
+//! question either. From then on every call fails at once, until the calls that were left behind have returned.
+
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
+
+use crate::errors::{Op, TargetError};
+use crate::target::{Incoming, SectorReader};
+
+/// The wait before the first question, and the time for each answer. A disk in a server needs some seconds to spin up.
+const WAITS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
+/// A call is given up after so many answered questions: an hour.
+const QUESTIONS_MAX: usize = 120;
+
+pub(super) struct Lane {
+    url: String,
+    question: Arc<dyn Fn() + Send + Sync>,
+    waits: (Duration, Duration),
+    /// The threads of calls that were given up.
+    stuck: Mutex<Vec<JoinHandle<()>>>,
+}
+
+impl Lane {
+    pub fn new(url: &str, question: impl Fn() + Send + Sync + 'static) -> Self {
+        Self { url: url.to_owned(), question: Arc::new(question), waits: WAITS, stuck: Mutex::default() }
+    }
+
+    fn silent(&self, op: Op) -> TargetError {
+        TargetError::Unreachable { op, what: self.url.clone(), reason: "its file system sends no data".to_owned() }
+    }
+
+    fn is_stuck(&self) -> bool {
+        let mut stuck = self.stuck.lock().unwrap_or_else(PoisonError::into_inner);
+        stuck.retain(|thread| !thread.is_finished());
+        !stuck.is_empty()
+    }
+
+    fn spawn(&self, op: Op, work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, TargetError> {
+        Builder::new().name("share".into()).spawn(work).map_err(|e| TargetError::from_io(op, &self.url, e))
+    }
+
+    pub fn call<T: Send + 'static>(
+        &self,
+        op: Op,
+        call: impl FnOnce() -> Result<T, TargetError> + Send + 'static,
+    ) -> Result<T, TargetError> {
+        if self.is_stuck() {
+            // The call may own a file, and closing that would hang too.
+            self.spawn(op, move || drop(call))?;
+            return Err(self.silent(op));
+        }
+        let (done, result) = sync_channel(0);
+        // Without a caller, the result is dropped on this thread.
+        let thread = self.spawn(op, move || drop(done.send(call())))?;
+        let mut question: Option<JoinHandle<()>> = None;
+        for wait in std::iter::once(self.waits.0).chain(std::iter::repeat_n(self.waits.1, QUESTIONS_MAX)) {
+            match result.recv_timeout(wait) {
+                Ok(result) => return result,
+                Err(RecvTimeoutError::Disconnected) => {
+                    return thread
+                        .join()
+                        .map_or_else(|panic| std::panic::resume_unwind(panic), |()| Err(self.silent(op)));
+                }
+                Err(RecvTimeoutError::Timeout) if question.is_some_and(|asked| !asked.is_finished()) => break,
+                Err(RecvTimeoutError::Timeout) => {}
+            }
+            let ask = self.question.clone();
+            question = Some(self.spawn(op, move || ask())?);
+        }
+        self.stuck.lock().unwrap_or_else(PoisonError::into_inner).push(thread);
+        Err(self.silent(op))
+    }
+}
+
+/// An open sector on such a file system.
+pub(super) struct Laned<T: ?Sized + Send + Sync + 'static> {
+    lane: Arc<Lane>,
+    /// `None` once it was handed to its last call.
+    open: Option<Arc<Box<T>>>,
+}
+
+impl<T: ?Sized + Send + Sync + 'static> Laned<T> {
+    pub fn new(lane: &Arc<Lane>, open: Box<T>) -> Self {
+        Self { lane: lane.clone(), open: Some(Arc::new(open)) }
+    }
+
+    fn call<V: Send + 'static>(
+        &self,
+        op: Op,
+        call: impl FnOnce(&T) -> Result<V, TargetError> + Send + 'static,
+    ) -> Result<V, TargetError> {
+        let open = self.open.clone().ok_or_else(|| self.lane.silent(op))?;
+        self.lane.call(op, move || call(&open))
+    }
+
+    /// The last call. It fails while a call that was given up still has the sector.
+    fn end(
+        &mut self,
+        op: Op,
+        call: impl FnOnce(Box<T>) -> Result<(), TargetError> + Send + 'static,
+    ) -> Result<(), TargetError> {
+        let open = self.open.take().and_then(Arc::into_inner).ok_or_else(|| self.lane.silent(op))?;
+        self.lane.call(op, move || call(open))
+    }
+}
+
+impl<T: ?Sized + Send + Sync + 'static> Drop for Laned<T> {
+    fn drop(&mut self) {
+        // A file that cannot be closed now is closed when its file system answers again.
+        let _ = self.end(Op::Abandon, |_| Ok(()));
+    }
+}
+
+impl Incoming for Laned<dyn Incoming> {
+    fn offset(&self) -> u64 {
+        self.open.as_ref().map_or(0, |open| open.offset())
+    }
+
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), TargetError> {
+        let bytes = bytes.to_vec();
+        self.call(Op::Write, move |open| open.write_at(offset, &bytes))
+    }
+
+    fn seal(mut self: Box<Self>, len: u64) -> Result<(), TargetError> {
+        self.end(Op::Seal, move |open| open.seal(len))
+    }
+
+    fn abandon(mut self: Box<Self>) -> Result<(), TargetError> {
+        self.end(Op::Abandon, |open| open.abandon())
+    }
+}
+
+impl SectorReader for Laned<dyn SectorReader> {
+    fn len(&self) -> u64 {
+        self.open.as_ref().map_or(0, |open| open.len())
+    }
+
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> Result<(), TargetError> {
+        let mut own = vec![0; buf.len()];
+        buf.copy_from_slice(&self.call(Op::Read, move |open| open.read_at(&mut own, offset).map(|()| own))?);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::RwLock;
+    use std::sync::mpsc::channel;
+
+    use super::*;
+
+    fn lane(answer_within: Duration, question: impl Fn() + Send + Sync + 'static) -> Lane {
+        Lane { waits: (Duration::from_millis(1), answer_within), ..Lane::new("file:///share", question) }
+    }
+
+    #[test]
+    fn a_slow_call_goes_on_while_the_file_system_answers() {
+        let (asked, questions) = channel();
+        let lane = lane(Duration::from_secs(60), move || asked.send(()).unwrap());
+        assert!(lane.call(Op::Seal, move || Ok(questions.recv().is_ok())).unwrap());
+    }
+
+    #[test]
+    fn after_a_call_that_hangs_none_is_made_until_it_returns() {
+        let server = Arc::new(RwLock::new(()));
+        let reach = || {
+            let server = server.clone();
+            move || drop(server.read())
+        };
+        let (lane, stopped, call) = (lane(Duration::from_millis(20), reach()), server.write(), reach());
+        let hangs = move || {
+            call();
+            Ok(())
+        };
+        assert!(matches!(lane.call(Op::Write, hangs), Err(TargetError::Unreachable { .. })));
+        assert!(matches!(lane.call(Op::List, || Ok(())), Err(TargetError::Unreachable { .. })));
+        drop(stopped);
+        while lane.is_stuck() {
+            std::thread::yield_now();
+        }
+        let patient = Lane { waits: WAITS, ..lane };
+        assert_eq!(patient.call(Op::List, || Ok(7)).unwrap(), 7);
+    }
+}
