@@ -143,9 +143,10 @@ impl Home {
         if fsx::size(&home.state()).map_err(io_at("look at", dir))?.is_some() {
             return Err(HomeError::Exists(dir.to_owned()));
         }
-        // A recovery that was interrupted before it had a state leaves this note.
-        let note = files::RECOVERY.path(dir);
-        fsx::remove_file(&note).map_err(io_at("remove", &note))?;
+        // These notes are of an earlier state, or of a recovery that was interrupted before it had one.
+        for note in [files::RECOVERY.path(dir), files::REFETCHING.path(dir)] {
+            fsx::remove_file(&note).map_err(io_at("remove", &note))?;
+        }
         for folder in [files::SECRETS, files::CATALOGS, files::INDEX] {
             let path = folder.path(dir);
             fsx::create_dir_all(&path, 0o700).map_err(io_at("make", &path))?;
@@ -282,6 +283,11 @@ impl Home {
 /// The number of a node's start in this home: one more than the last, durable before it is answered. Peers refuse a node
 /// that shows less than they remember: it runs on an old copy of its disk.
 pub fn next_incarnation(dir: &Path) -> Result<u64, HomeError> {
+    raise_incarnation(dir, 0)
+}
+
+/// Like [`next_incarnation`], and above a start that the zone knows of.
+pub(crate) fn raise_incarnation(dir: &Path, known: u64) -> Result<u64, HomeError> {
     let path = files::INCARNATION.path(dir);
     let last = match files::INCARNATION.read(dir) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(0),
@@ -291,7 +297,7 @@ pub fn next_incarnation(dir: &Path) -> Result<u64, HomeError> {
         }),
     };
     let last = last.map_err(io_at("read", &path))?;
-    let next = last.saturating_add(1);
+    let next = last.max(known).saturating_add(1);
     files::INCARNATION.write(dir, format!("{next}\n").as_bytes())?;
     Ok(next)
 }

@@ -8,6 +8,7 @@ pub mod cosign;
 pub mod engine;
 pub mod join;
 pub mod keyfile;
+pub mod known;
 mod leader;
 mod lending;
 pub mod machine_load;
@@ -15,6 +16,7 @@ pub mod mandates;
 mod note_visits;
 pub mod peer_calls;
 mod reach;
+pub mod refetch;
 pub mod removal;
 mod reports;
 pub mod requests;
@@ -34,6 +36,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tracing::error;
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_sectors::ids::{NodeId, SourceId};
 use zoneward_sectors::sector_reader::SectorIn;
@@ -215,9 +218,11 @@ impl Node {
         // After any other error the node stops.
         let done = self.propose(Command::StartNode { incarnation, version });
         match done {
-            Err(ZoneError::Command(e @ CommandError::Refused { .. })) => {
+            Err(ZoneError::Command(ref e @ CommandError::Refused { ref code, .. })) => {
                 error!(error = %e, "the zone refuses this start of the node");
-                *lock(&self.refused) = Some(e.to_string());
+                if !(*code == RefusalCode::Differs && self.cluster.doubt_store()) {
+                    *lock(&self.refused) = Some(e.to_string());
+                }
             }
             done => log::dropped("tell of this start", done),
         }

@@ -126,6 +126,10 @@ pub const WAIT_MS: u64 = 10_000;
 /// Milliseconds that voters have to answer before a person is told that there is no majority. A command may spend a
 /// second on reports first, and must end within five.
 pub const ROLL_CALL_MS: u64 = 3_000;
+/// Milliseconds that a node has to answer before another machine may fetch the state in its name.
+pub const OTHER_START_MS: u64 = 3_000;
+/// Starts that are skipped when a node refetches. Other nodes may have seen starts that the leader has not.
+pub const STARTS_SKIPPED: u64 = 1_000;
 /// Milliseconds for one piece of a snapshot, long enough for slow lines at home.
 pub const CHUNK_WAIT_MS: u64 = 30_000;
 /// Commands under way at once.

@@ -109,12 +109,18 @@ pub enum Bug {
     SnapshotTimeBelieved,
     /// Any signature of the owner's last word counts in a snapshot.
     LastWordUnchecked,
+    /// A node that was removed comes in by the door, with a roster that still has it.
+    OldRosterSeats,
+    /// A node that lost its state gets a snapshot that no majority of the others has confirmed.
+    RefetchUnconfirmed,
+    /// A copy of a running node gets the state in that node's name.
+    CloneRefetches,
 }
 
 #[cfg(any(test, feature = "sim"))]
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 51] = [
+    pub const ALL: [Self; 54] = [
         Self::AckBeforeSync,
         Self::VoteForgotten,
         Self::LeaseUnchecked,
@@ -166,6 +172,9 @@ impl Bug {
         Self::SnapshotDropsBackups,
         Self::SnapshotTimeBelieved,
         Self::LastWordUnchecked,
+        Self::OldRosterSeats,
+        Self::RefetchUnconfirmed,
+        Self::CloneRefetches,
     ];
 }
 

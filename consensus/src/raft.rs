@@ -6,21 +6,25 @@
 
 mod admission;
 mod contacts;
+mod door;
 mod members;
 mod network;
 mod node;
 mod note_pace;
 mod pulse;
 pub mod quorum;
+mod refetch;
 mod roll_call;
 mod storage;
 pub(crate) mod wire;
 mod writes;
 mod zone_clock;
 
+pub use door::{Answer, Knock, Visitor};
 pub use network::{Peers, PendingAnswer, SendError};
 pub use node::{Consensus, Metrics, OwnClock, ProposeError, Role, Settings, StartError};
 pub use note_pace::NotePace;
+pub use refetch::{Refetch, RefetchError};
 pub use wire::WireError;
 pub use zone_clock::ZoneClock;
 

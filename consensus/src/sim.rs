@@ -21,11 +21,13 @@ mod logs;
 mod members;
 mod moves;
 pub(crate) mod net;
+mod newcomers;
 mod nights;
 mod operator;
 mod order;
 mod promises;
 mod reach;
+pub(crate) mod refetches;
 mod releases;
 mod report;
 mod rogues;
@@ -106,6 +108,8 @@ pub enum Story {
     Releases,
     Household,
     Rogues,
+    Newcomers,
+    Refetches,
 }
 
 /// The settings of one run.
@@ -132,6 +136,8 @@ impl Plan {
             7 | 28 => Story::Household,
             13 => Story::Releases,
             30 => Story::Rogues,
+            22 => Story::Newcomers,
+            29 => Story::Refetches,
             _ => Story::Faults,
         };
         let minutes = if Calm::of(seed) == Calm::Quiet && story == Story::Faults { 30 } else { 10 };
@@ -214,6 +220,8 @@ pub fn planted(bug: Bug) -> Option<Caught> {
         | Bug::SnapshotDropsBackups
         | Bug::SnapshotTimeBelieved
         | Bug::LastWordUnchecked => Story::Rogues,
+        Bug::OldRosterSeats => Story::Newcomers,
+        Bug::RefetchUnconfirmed | Bug::CloneRefetches => Story::Refetches,
         _ => Story::Faults,
     };
     for nth in 0..PLANTED_SEEDS {
@@ -243,6 +251,9 @@ async fn run(plan: Plan) -> Report {
     if plan.story == Story::Rogues {
         return rogues::run(plan).await;
     }
+    if plan.story == Story::Newcomers {
+        return newcomers::run(plan).await;
+    }
     let mut world = World::new(plan).await;
     let clients = world.clients();
     let trouble = Duration::from_secs(plan.minutes * 60);
@@ -256,7 +267,8 @@ async fn run(plan: Plan) -> Report {
             Story::Household => world.household_round().await,
             Story::Clocks => world.clock_round().await,
             Story::Moves => world.move_round(&mut links).await,
-            Story::Rogues => break,
+            Story::Refetches => world.refetch_round().await,
+            Story::Rogues | Story::Newcomers => break,
             Story::Releases if world.old_nodes().is_empty() => break,
             Story::Releases => world.release_round().await,
         }

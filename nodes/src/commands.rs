@@ -48,6 +48,7 @@ use std::time::{Duration, Instant};
 
 use clap::CommandFactory;
 use zoneward_actors::home::{HomeError, files};
+use zoneward_actors::node::known::Known;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::State;
@@ -63,6 +64,7 @@ use zoneward_sectors::ids::NodeId;
 use crate::cli::{Cli, Command, Global, KeyCommand, TargetCommand};
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::presence::is_expected;
+use crate::daemon::refetch;
 use crate::output::Out;
 
 /// The home: flag, environment, or the usual one.
@@ -136,18 +138,23 @@ fn open_home(g: &Global, purpose: Purpose) -> Result<Zone, Failure> {
             (opened, _) => break opened,
         }
     };
+    if purpose == Purpose::Report {
+        refetch::refuse_while_noted(&dir)?;
+    }
     match opened {
-        Err(ZoneError::Unfinished) if files::INTRODUCTION.path(&dir).exists() => {
+        Err(ZoneError::Unfinished) if files::INTRODUCTION.path(&dir).exists() && Known::kept(&dir).is_none() => {
             Err(Failure::new(table::ZONE_UNFINISHED, "this home joined a zone, but does not have its state yet")
                 .help("start it, so that it gets the zone's state: zoneward up"))
         }
-        Err(e) if purpose == Purpose::Read && is_in_the_way(&e) => Ok(Zone::read_only(&dir).map_err(|_| e)?),
+        Err(e) if purpose == Purpose::Read && is_in_the_way(&e) => {
+            Zone::read_only(&dir).map_err(|_| refetch::explain(&dir, e))
+        }
         Err(e @ ZoneError::Home(HomeError::Busy { .. })) if purpose == Purpose::Report => {
             let busy = e.to_string();
             Ok(Zone::read_only(&dir).inspect(|_| g.out().warn(busy)).map_err(|_| e)?)
         }
         opened => {
-            let zone = opened?;
+            let zone = opened.map_err(|e| refetch::explain(&dir, e))?;
             // A change of keys may have been interrupted. Trouble with the kit's disk must not stop the zone's work.
             let said = match zoneward_ops::kit::file::settle(&zone.home, true) {
                 Ok(None) => None,

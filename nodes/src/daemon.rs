@@ -6,6 +6,7 @@ pub mod local;
 pub(crate) mod notify;
 pub(crate) mod patience;
 pub(crate) mod presence;
+pub(crate) mod refetch;
 mod socket;
 mod through;
 
@@ -28,7 +29,6 @@ use zoneward_actors::node::wipe;
 use zoneward_actors::zone::ZoneParts;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::command::Command;
-use zoneward_consensus::store::Store;
 use zoneward_ops::errors::{Failure, table};
 
 use crate::console_auth::ConsoleAuth;
@@ -70,11 +70,11 @@ impl std::fmt::Debug for Daemon {
 }
 
 impl Daemon {
-    /// Starts the daemon of a home. `stop` ends the wait for a zone that this node has joined and not seen yet.
+    /// Starts the daemon of a home. `stop` ends the wait for a state that has to come from another device.
     pub fn start(dir: &Path, settings: &Settings, stop: &AtomicBool) -> Result<Self, Failure> {
         let home = Arc::new(Home::open(dir)?);
         let awake = Awake::open(home.dir(), day::length_ms(day::OF_HABITS)?);
-        let store = Store::open(&home.state()).map_err(ZoneError::from)?;
+        let store = refetch::open_store(&home, stop)?;
         let introduction = Introduction::read(home.dir())?;
         let (zone, owner) = match (&store.state().zone, &introduction) {
             (Some(z), _) => {
@@ -106,6 +106,9 @@ impl Daemon {
                     Err(ZoneError::Witness) => None,
                     parts => Some(parts?),
                 };
+            }
+            if cluster.gives_up_store()? {
+                refetch::refuse_while_noted(dir)?;
             }
             // This wait depends on other devices, and must not hold up the boot of this one.
             announced.call_once(|| notify::ready("waiting for the zone's state from another device"));

@@ -201,6 +201,12 @@ impl Dialer {
         }
     }
 
+    /// A connection to the door of a peer.
+    pub async fn door(&self, peer: &Arc<Peer>) -> Result<quinn::Connection, DialError> {
+        let key = self.core.members.snapshot().get(peer.node).ok_or(DialError::NoAddress)?.key;
+        race(&self.core, &self.socket, peer, Expect::Door(key)).await
+    }
+
     /// The link to a peer. Dials if there is none. If the caller stops waiting, the dial continues, and the next caller
     /// can use it.
     ///
@@ -230,14 +236,14 @@ impl Dialer {
     }
 }
 
-/// Shakes hands at all hints, each a little after the one before. The first that proves `key` wins.
+/// Shakes hands at all hints, each a little after the one before. The first that proves the expected key wins.
 async fn race(
     core: &Core,
     socket: &quinn::Endpoint,
     peer: &Arc<Peer>,
-    key: [u8; 32],
+    expect: Expect,
 ) -> Result<quinn::Connection, DialError> {
-    let mut config = quinn::ClientConfig::new(tls::client(&core.key(), Expect::Key(key))?);
+    let mut config = quinn::ClientConfig::new(tls::client(&core.key(), expect)?);
     config.transport_config(transport(Side::Dialing));
     peer.look_up_names();
     let (begun, mut tried, mut running) = (Instant::now(), Vec::new(), JoinSet::new());
@@ -286,7 +292,7 @@ async fn handshake(
 async fn dial(core: &Arc<Core>, socket: &quinn::Endpoint, peer: &Arc<Peer>) -> Result<Link, DialError> {
     let (node, members) = (peer.node, core.members.snapshot());
     let Some(member) = members.get(node) else { return Err(DialError::NoAddress) };
-    let connection = race(core, socket, peer, member.key).await?;
+    let connection = race(core, socket, peer, Expect::Key(member.key)).await?;
     let addr = plain(connection.remote_address());
     let gone = DialError::Broken(addr, Broken::ClosedHere);
     let refuse = |e: DialError| {

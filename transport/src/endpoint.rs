@@ -1,9 +1,9 @@
 //! This node's end of all links: one UDP socket that serves members and dials them on demand. While an invite is open,
-//! new nodes can join through it. Except by TLS, no byte of an unauthenticated peer is parsed.
+//! new nodes can join through it. Except by TLS and the [`Door`], no byte of a stranger is parsed.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quinn::congestion::CubicConfig;
@@ -15,6 +15,7 @@ use zoneward_base::ids::NodeId;
 
 use crate::bulk::{self, BulkSender};
 use crate::dial::{Dialer, PeerHints, PeerInfo};
+use crate::door::{self, Door};
 use crate::error::CallError;
 use crate::gate::Gate;
 use crate::hints::Origin;
@@ -70,6 +71,7 @@ pub(crate) struct Core {
     pub clock: Clock,
     pub gate: Gate,
     pub desk: Desk,
+    pub door: OnceLock<Arc<dyn Door>>,
 }
 
 impl Core {
@@ -105,8 +107,8 @@ impl Endpoint {
     /// Listens on `addr` (port 0: any free port) and serves. Must be called inside a tokio runtime.
     pub fn bind(addr: SocketAddr, config: Config) -> Result<Self, BindError> {
         let Config { identity, members, incarnation, services, clock } = config;
-        let (gate, desk) = (Gate::default(), Desk::default());
-        let core = Arc::new(Core { identity, members, incarnation, services, clock, gate, desk });
+        let (gate, desk, door) = (Gate::default(), Desk::default(), OnceLock::new());
+        let core = Arc::new(Core { identity, members, incarnation, services, clock, gate, desk, door });
         let configs = serve::Configs::new(&core)?;
         let socket = open_socket(addr, Some(configs.members.clone()))?;
         let local = socket.local_addr().map_err(|source| BindError::Socket { addr, source })?;
@@ -186,6 +188,18 @@ impl Endpoint {
         let slot = peer.limits.bulk.clone().acquire_owned().await.map_err(|_| CallError::Closed)?;
         let link = self.0.dialer.link(&peer, false).await.map_err(|source| CallError::Unreachable { node, source })?;
         bulk::open(&link.connection, node, open, slot).await
+    }
+
+    /// Lets `door` answer all knocks from now on. Only the first one counts.
+    pub fn set_door(&self, door: Arc<dyn Door>) {
+        self.0.core.door.get_or_init(|| door);
+    }
+
+    /// Asks one question at the door of `node`, on a connection of its own. It needs no link, and makes none.
+    pub async fn knock(&self, node: NodeId, body: &[u8]) -> Result<Vec<u8>, CallError> {
+        let peer = self.0.dialer.peer(node)?;
+        let connection = self.0.dialer.door(&peer).await.map_err(|source| CallError::Unreachable { node, source })?;
+        door::knock(&connection, node, body).await
     }
 
     /// Opens `invite` on this node, until it expires, is used, or is closed. `host` speaks for the zone.

@@ -185,15 +185,18 @@ impl CallError {
 
     /// True if the peer does not accept this node as a member.
     pub fn key_refused(&self) -> bool {
-        let mut dial = match self {
-            Self::Broken { source, .. } => return *source == Broken::KeyRefused,
-            Self::Unreachable { source, .. } => source,
-            _ => return false,
-        };
+        matches!(self, Self::Broken { source: Broken::KeyRefused, .. })
+            || self.dial().is_some_and(DialError::key_refused)
+    }
+
+    /// Why the last dial failed, if that is the reason.
+    pub(crate) fn dial(&self) -> Option<&DialError> {
+        let Self::Unreachable { source, .. } = self else { return None };
+        let mut dial = source;
         while let DialError::Waiting(_, last) = dial {
             dial = last;
         }
-        matches!(dial, DialError::Broken(_, Broken::KeyRefused))
+        Some(dial)
     }
 
     /// True if the peer may have done the work in spite of the error. After a time-out, the outcome is unknown.
@@ -207,6 +210,16 @@ impl CallError {
 }
 
 impl DialError {
+    /// True if the peer does not accept this node as a member.
+    pub fn key_refused(&self) -> bool {
+        matches!(self, Self::Broken(_, Broken::KeyRefused))
+    }
+
+    /// True if the peer has seen a later start of this node.
+    pub fn start_refused(&self) -> bool {
+        matches!(self, Self::Refused(_, refusal) if refusal.status == Status::StaleIncarnation)
+    }
+
     fn retry(&self) -> Retry {
         match self {
             Self::Broken(_, b) => b.retry(),

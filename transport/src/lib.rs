@@ -1,7 +1,8 @@
 //! Links between nodes: the identity of this node, and encrypted calls to the other members of its zone.
 //!
 //! This crate never decides who is a member: that is replicated state, of which [`members`] has a view. It never has an
-//! owner's key. And it serves nobody without a member's key, except a new node that joins with an invite.
+//! owner's key. And it serves nobody without a member's key, except a new node that joins with an invite, and
+//! one that knocks at its [`Door`].
 //!
 //! Start at [`endpoint::Endpoint`]. `docs/dev/transport.md` has the frames, to the byte. [`memory`] is a network in
 //! memory with the same calls, for tests.
@@ -9,6 +10,7 @@
 
 pub mod bulk;
 mod dial;
+mod door;
 pub mod endpoint;
 pub mod error;
 mod gate;
@@ -30,6 +32,7 @@ pub mod wire;
 
 pub use bulk::{BulkHandler, BulkReceiver, BulkSender};
 pub use dial::{PeerHints, PeerInfo};
+pub use door::{Door, Visitor};
 pub use endpoint::{BindError, Clock, Config, Endpoint, system_clock};
 pub use error::{Broken, CallError, DialError, Refusal};
 pub use hints::Origin;

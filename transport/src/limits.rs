@@ -98,6 +98,9 @@ pub const BACKOFF_MS_MAX: u64 = 1_000;
 /// Longest wait until a refusal has reached the peer, before its connection is closed, ms.
 pub const LAST_WORD_MS_MAX: u64 = 1_000;
 
+/// Bytes of a question at the door. A roster of seven nodes needs about 1,400.
+pub const KNOCK_LEN_MAX: usize = 4 << 10;
+
 /// Open invites on one node.
 pub const INVITES_MAX: usize = 16;
 /// For so long after its end, the holder of an invite is told that it has expired, or who used it. Seconds.

@@ -12,6 +12,7 @@ use zoneward_base::repeats::{Repeats, count};
 
 use crate::bulk;
 use crate::dial::Dialer;
+use crate::door;
 use crate::endpoint::{Core, Side, transport, widen};
 use crate::error::Refusal;
 use crate::gate::Verdict;
@@ -19,21 +20,22 @@ use crate::join;
 use crate::limits::{HANDSHAKE_MS_MAX, HEADER_MS_MAX, INCOMING_BYTES_MAX, INCOMING_MAX, LAST_WORD_MS_MAX};
 use crate::members::{Admission, Direction, NotAdmitted, close};
 use crate::rpc::{self, PeerLimits, ReadError, read_array, response_bytes};
-use crate::tls::{self, ALPN, ALPN_JOIN, TlsError};
+use crate::tls::{self, ALPN, ALPN_DOOR, ALPN_JOIN, Strangers, TlsError};
 use crate::wire::{
     BULK_OPEN, FrameError, HELLO, HELLO_LEN, Hello, MAGIC_LEN, REQUEST, Retry, Status, VERSION, VERSION_MIN,
 };
 
-/// The TLS settings for peers: for members only, or for new nodes too.
+/// The TLS settings for peers: for members only, for strangers that knock too, and for those that join too.
 pub(crate) struct Configs {
     pub members: quinn::ServerConfig,
+    pub knocks: quinn::ServerConfig,
     pub joins: quinn::ServerConfig,
 }
 
 impl Configs {
     pub fn new(core: &Core) -> Result<Self, TlsError> {
-        let make = |joins| {
-            let tls = tls::server(&core.key(), &core.members, joins)?;
+        let make = |strangers| {
+            let tls = tls::server(&core.key(), &core.members, strangers)?;
             let mut config = quinn::ServerConfig::with_crypto(tls);
             config
                 .transport_config(transport(Side::Serving))
@@ -41,13 +43,17 @@ impl Configs {
                 .incoming_buffer_size_total(INCOMING_BYTES_MAX);
             Ok(config)
         };
-        Ok(Self { members: make(false)?, joins: make(true)? })
+        Ok(Self {
+            members: make(Strangers::None)?,
+            knocks: make(Strangers::Knock)?,
+            joins: make(Strangers::KnockOrJoin)?,
+        })
     }
 }
 
 /// Accepts connections until the socket is closed.
 pub(crate) async fn accept(core: Arc<Core>, dialer: Weak<Dialer>, socket: quinn::Endpoint, configs: Configs) {
-    let (members, joins) = (Arc::new(configs.members), Arc::new(configs.joins));
+    let [members, knocks, joins] = [configs.members, configs.knocks, configs.joins].map(Arc::new);
     while let Some(incoming) = socket.accept().await {
         let ip = incoming.remote_address().ip().to_canonical();
         let proven = incoming.remote_address_validated() || !incoming.may_retry();
@@ -62,7 +68,13 @@ pub(crate) async fn accept(core: Arc<Core>, dialer: Weak<Dialer>, socket: quinn:
                 continue;
             }
         };
-        let config = if core.desk.any_open((core.clock)()) { joins.clone() } else { members.clone() };
+        let config = if core.desk.any_open((core.clock)()) {
+            joins.clone()
+        } else if core.door.get().is_some_and(|door| door.hears_strangers()) {
+            knocks.clone()
+        } else {
+            members.clone()
+        };
         let (core, dialer) = (core.clone(), dialer.clone());
         tokio::spawn(async move {
             // TLS has told the peer why the handshake failed, so the peer can report it.
@@ -76,6 +88,10 @@ pub(crate) async fn accept(core: Arc<Core>, dialer: Weak<Dialer>, socket: quinn:
             match tls::peer(&connection) {
                 Some((protocol, key)) if protocol == ALPN_JOIN => {
                     join::host(&core, &connection, key).await;
+                    drop(entered);
+                }
+                Some((protocol, key)) if protocol == ALPN_DOOR => {
+                    door::host(&core, &connection, key).await;
                     drop(entered);
                 }
                 Some((protocol, key)) if protocol == ALPN => {
@@ -96,7 +112,7 @@ pub(crate) async fn accept(core: Arc<Core>, dialer: Weak<Dialer>, socket: quinn:
 
 /// Reads the peer's hello and answers it. `None` means that the connection was closed and the peer knows why.
 async fn meet(core: &Core, connection: &quinn::Connection, key: [u8; 32]) -> Option<(NodeId, Admission)> {
-    // While an invite is open, TLS admits strangers. No byte of theirs is read here.
+    // While an invite or the door is open, TLS admits strangers. No byte of theirs is read here.
     if core.members.snapshot().node_of(&key).is_none() {
         debug!(ip = %connection.remote_address().ip(), "a stranger was refused");
         connection.close(close::NOT_MEMBER.into(), b"not a member");

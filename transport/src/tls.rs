@@ -26,6 +26,8 @@ use crate::members::MemberView;
 pub(crate) const ALPN: &[u8] = b"zoneward/1";
 /// The protocol of a node that wants to become a member.
 pub(crate) const ALPN_JOIN: &[u8] = b"zoneward-join/1";
+/// The protocol of a node that knocks, because it can get no link.
+pub(crate) const ALPN_DOOR: &[u8] = b"zoneward-door/1";
 /// TLS requires a server name. This one is not sent and has no meaning.
 pub(crate) const SERVER_NAME: &str = "zoneward.invalid";
 
@@ -53,6 +55,8 @@ fn provider() -> Arc<CryptoProvider> {
 pub(crate) enum Expect {
     /// Only the node with this key.
     Key([u8; 32]),
+    /// Only the door of the node with this key.
+    Door([u8; 32]),
     /// Any server at first. A new node knows no member's key, and asks for the owner's certificate next.
     AnyoneYet,
 }
@@ -71,16 +75,29 @@ pub(crate) fn client(key: &NodeKey, expect: Expect) -> Result<Arc<QuicClientConf
     tls.enable_sni = false;
     tls.alpn_protocols = vec![match expect {
         Expect::Key(_) => ALPN.to_vec(),
+        Expect::Door(_) => ALPN_DOOR.to_vec(),
         Expect::AnyoneYet => ALPN_JOIN.to_vec(),
     }];
     Ok(Arc::new(QuicClientConfig::try_from(tls).map_err(|e| failed(&e))?))
 }
 
-/// TLS settings for being dialed. With `joins`, strangers complete the handshake too, because TLS judges the key before
-/// it knows the protocol. So the caller must check [`peer`] before it reads a byte.
-pub(crate) fn server(key: &NodeKey, members: &MemberView, joins: bool) -> Result<Arc<QuicServerConfig>, TlsError> {
+/// The purposes for which a node hears strangers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Strangers {
+    None,
+    Knock,
+    KnockOrJoin,
+}
+
+/// TLS settings for being dialed. Strangers that are heard complete the handshake of any protocol, because TLS judges
+/// the key before it knows the protocol. So the caller must check [`peer`] before it reads a byte.
+pub(crate) fn server(
+    key: &NodeKey,
+    members: &MemberView,
+    strangers: Strangers,
+) -> Result<Arc<QuicServerConfig>, TlsError> {
     let failed = |e: &dyn std::fmt::Display| TlsError(e.to_string());
-    let allowed = if joins { Allowed::AnyClientYet } else { Allowed::Members(members.clone()) };
+    let allowed = if strangers == Strangers::None { Allowed::Members(members.clone()) } else { Allowed::AnyClientYet };
     let mut tls = rustls::ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|e| failed(&e))?
@@ -89,8 +106,8 @@ pub(crate) fn server(key: &NodeKey, members: &MemberView, joins: bool) -> Result
     tls.session_storage = Arc::new(NoServerSessionStorage {});
     tls.send_tls13_tickets = 0;
     tls.max_early_data_size = 0;
-    tls.alpn_protocols = vec![ALPN.to_vec()];
-    if joins {
+    tls.alpn_protocols = vec![ALPN.to_vec(), ALPN_DOOR.to_vec()];
+    if strangers == Strangers::KnockOrJoin {
         tls.alpn_protocols.push(ALPN_JOIN.to_vec());
     }
     Ok(Arc::new(QuicServerConfig::try_from(tls).map_err(|e| failed(&e))?))
@@ -138,7 +155,7 @@ impl Keys {
         let key = key_of(spki).ok_or(Error::InvalidCertificate(CertificateError::BadEncoding))?;
         let good = intermediates.is_empty()
             && match &self.0 {
-                Allowed::Server(Expect::Key(want)) => key == *want,
+                Allowed::Server(Expect::Key(want) | Expect::Door(want)) => key == *want,
                 Allowed::Members(view) => view.snapshot().node_of(&key).is_some(),
                 Allowed::Server(Expect::AnyoneYet) | Allowed::AnyClientYet => true,
             };

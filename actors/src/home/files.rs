@@ -225,6 +225,10 @@ table! {
     ON_ROSTER = "on-roster", Last, synced(), unreadable(Error), initial();
     /// The nodes that no longer accept this one. It outlasts the daemon, which ends after a removal.
     REFUSED_BY = "refused-by.json", Last, len_max(64 * KIB), synced(), unreadable(Empty);
+    /// The other nodes and the roster, for a node whose state is lost (decision 0136).
+    KNOWN = "known.json", Last, len_max(64 * KIB), synced(), unreadable(Empty);
+    /// Marks a state that is damaged or old, and says why there is no new one yet. Any content counts.
+    REFETCHING = "refetching.json", Last, len_max(64 * KIB), synced();
     /// The number of this node's starts.
     INCARNATION = "incarnation", Last, len_max(32), synced(), unreadable(Error);
     /// The clocks when this node last credited time.

@@ -1,6 +1,6 @@
 //! A node as the zone's [`Authority`]: commands go through the cluster and are retried until their outcome is known.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,6 +44,11 @@ impl Authority for Node {
 
     fn voters(&self) -> Option<BTreeSet<NodeId>> {
         Some(self.cluster.electorate().0)
+    }
+
+    fn members(&self) -> Result<Option<BTreeMap<NodeId, bool>>, ZoneError> {
+        let voters = self.cluster.electorate().0;
+        Ok(Some(self.cluster.members().into_keys().map(|id| (id, voters.contains(&id))).collect()))
     }
 
     fn sleeps(&self) -> bool {

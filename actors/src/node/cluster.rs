@@ -4,6 +4,7 @@
 //! blocks: it is called from worker threads. The links obey the replicated membership: what is applied closes the links of
 //! a removed node before the next entry is applied. A crash leaves nothing to tidy: all that lasts is in the store.
 
+pub(super) mod door;
 mod forward;
 mod peers;
 pub(super) mod probe;
@@ -12,7 +13,7 @@ mod search;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -31,6 +32,7 @@ use zoneward_sectors::ids::{NodeId, ZoneId};
 use zoneward_transport::{CallError, Config, Endpoint, MemberView, NodeIdentity, Services};
 
 use crate::clock::here;
+use crate::node::known::Known;
 use crate::node::peer_calls::MemberChange;
 use crate::zone::credited_time::HomeClock;
 use crate::zone::errors::ClusterError;
@@ -81,6 +83,9 @@ pub(crate) struct Parts {
     services: Services,
     /// Those it knew before its log did.
     introduced: Vec<NodeId>,
+    home: PathBuf,
+    /// The content of `known.json`.
+    known: Mutex<Option<Known>>,
     wait: Duration,
     clock: ZoneClock,
     /// Set when the node stops: nobody waits for an answer any more.
@@ -135,7 +140,7 @@ impl Cluster {
         peers::set_addresses(&endpoint, me, &begun);
         peers::introduce(&endpoint, &settings.introduced);
         let links = Arc::new(peers::Links(endpoint.clone()));
-        let raft = Settings { clock: Some(Arc::new(HomeClock(settings.home))), ..Settings::new(settings.snapshots) };
+        let raft = raft_settings(settings.snapshots, settings.home.clone());
         let wait = Duration::from_millis(raft.wait_ms);
         let consensus = Consensus::start(store, me, &raft, links).await?;
         let position = search::Position::new(endpoint.local_addr(), settings.address);
@@ -149,11 +154,16 @@ impl Cluster {
             endpoint,
             services: services.clone(),
             introduced,
+            known: Mutex::new(Known::file(&settings.home).load_if_readable()),
+            home: settings.home,
             wait,
             clock: ZoneClock::default(),
             stopping: tokio::sync::watch::Sender::new(false),
         });
         forward::serve(&services, &parts);
+        parts.endpoint.set_door(Arc::new(door::Porter(Arc::downgrade(&parts))));
+        tokio::spawn(door::watch_refusals(Arc::downgrade(&parts)));
+        tokio::spawn(door::keep_known(Arc::downgrade(&parts)));
         tokio::spawn(peers::follow(Arc::downgrade(&parts), view, begun));
         tokio::spawn(forward::announce(Arc::downgrade(&parts)));
         tokio::spawn(search::Search::new(settings.zone, settings.discovery).run(Arc::downgrade(&parts)));
@@ -448,6 +458,11 @@ impl From<ProposeError> for CommandError {
             ProposeError::Stopped(text) => Self::Stopped(text),
         }
     }
+}
+
+/// The settings of the consensus for a home.
+pub(super) fn raft_settings(snapshots: PathBuf, home: PathBuf) -> Settings {
+    Settings { clock: Some(Arc::new(HomeClock(home))), ..Settings::new(snapshots) }
 }
 
 /// Waits a moment, unless that would pass `until`.

@@ -387,6 +387,7 @@ pub fn join(dir: &Path, invite: &Invite, allowed: &[PathBuf], show: impl Fn(Stri
     for left in [&file, &note, &home.zone_secret(), &home.owner_key(), &files::NODE_IDENTITY.path(dir)] {
         fsx::remove_file(left).map_err(io_at("remove", left))?;
     }
+    super::refetch::forget_others(dir)?;
     let node = Arc::new(NewNode::random(id));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(JoinFailed::Threads)?;
     let joined =

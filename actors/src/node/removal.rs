@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tracing::error;
+use zoneward_consensus::RefusalCode;
 use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
 use zoneward_sectors::ids::NodeId;
@@ -15,7 +16,7 @@ use crate::node::Node;
 use crate::node::cluster::probe;
 use crate::node::join::identity;
 use crate::sync::lock;
-use crate::zone::errors::ZoneError;
+use crate::zone::errors::{CommandError, ZoneError};
 
 /// Without a leader for so long, a node looks whether it still belongs to the zone.
 const QUIET: Duration = Duration::from_secs(4);
@@ -24,6 +25,12 @@ const ASK: Duration = Duration::from_secs(1);
 /// The nodes that refused this home's key when its daemon last looked. A note that cannot be read names none.
 pub fn refused_by(home: &Path) -> Vec<String> {
     HomeFile::of(&files::REFUSED_BY, home).load_if_readable().unwrap_or_default()
+}
+
+/// The refusal of a change on a node whose key these nodes do not accept.
+pub fn refusal(refusers: &[String]) -> CommandError {
+    let text = format!("this device was removed: its key is not accepted by {}", refusers.join(", "));
+    CommandError::Refused { code: RefusalCode::Member, text }
 }
 
 /// How the other nodes met a call of this one, by their names.

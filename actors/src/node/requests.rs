@@ -6,7 +6,6 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use tracing::Span;
-use zoneward_consensus::RefusalCode;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 
@@ -55,8 +54,7 @@ impl Node {
         let Err(silent) = self.cluster.roll_call() else { return Ok(()) };
         let refusers = if sent { Vec::new() } else { self.refusers(REFUSAL) };
         if !refusers.is_empty() {
-            let text = format!("this device was removed: its key is not accepted by {}", refusers.join(", "));
-            return Err(CommandError::Refused { code: RefusalCode::Member, text }.into());
+            return Err(super::removal::refusal(&refusers).into());
         }
         let state = self.cluster.view();
         let mut names: Vec<String> =

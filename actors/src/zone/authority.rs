@@ -1,6 +1,6 @@
 //! The keeper of a zone's state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use zoneward_consensus::command::Command;
@@ -48,6 +48,11 @@ pub trait Authority: Send + Sync {
     /// The zone's voters; `None` if this authority does not know them.
     fn voters(&self) -> Option<BTreeSet<NodeId>> {
         None
+    }
+
+    /// The nodes in raft's membership, each with whether it votes; `None` if this authority does not know them.
+    fn members(&self) -> Result<Option<BTreeMap<NodeId, bool>>, ZoneError> {
+        Ok(None)
     }
 
     /// Whether this device is often off, by its own count.

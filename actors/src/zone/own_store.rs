@@ -1,5 +1,6 @@
 //! The authority of a home that no daemon serves: its store, opened by this process.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use zoneward_consensus::command::Command;
@@ -72,6 +73,11 @@ impl Authority for OwnStore {
         let done = self.propose(command).map(drop);
         *seen = self.view();
         done
+    }
+
+    fn members(&self) -> Result<Option<BTreeMap<NodeId, bool>>, ZoneError> {
+        let members = lock(&self.held).store.membership().clone();
+        Ok(Some(members.nodes().map(|(id, _)| (*id, members.voter_ids().any(|voter| voter == *id))).collect()))
     }
 
     fn has_workers(&self) -> bool {

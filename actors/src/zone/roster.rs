@@ -1,5 +1,7 @@
 //! Changes that the owner signs, and the check of a home's state against the owner's roster.
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::already_done::took_effect;
@@ -31,6 +33,19 @@ pub(super) fn check(home: &Home, state: &State, me: NodeId) -> Result<(), ZoneEr
 }
 
 impl Zone {
+    /// The nodes in raft's membership, each with whether it votes; `None` if the state is only read.
+    pub fn members(&self) -> Result<Option<BTreeMap<NodeId, bool>>, ZoneError> {
+        self.authority.members()
+    }
+
+    /// Fails if other nodes vote. Without a daemon, this home's state may then be behind the targets for a good reason.
+    pub fn must_decide_alone(&self) -> Result<(), ZoneError> {
+        match self.members()?.filter(|members| members.iter().any(|(id, votes)| *votes && *id != self.node())) {
+            Some(members) => Err(StoreError::Clustered(members.len()).into()),
+            None => Ok(()),
+        }
+    }
+
     /// Changes the zone with the owner's signature over the roster afterwards. Without a command, it confirms the
     /// roster. A zone that has none gets one, so all its nodes must speak that level.
     pub fn propose_signed(&mut self, owner: &dyn Signer, command: Option<Command>) -> Result<(), ZoneError> {

@@ -2,16 +2,17 @@
 //!
 //! A leader can write any membership, so the membership alone proves nothing. A node that slept may not know the roster
 //! that lets its new leader in. So it also takes a newer one from any member, and checks the signature itself.
+//! If no member that it knows is left, a newcomer shows that roster at the door (decision 0135).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use zoneward_base::ids::{NodeId, ZoneId};
 
-use crate::model::State;
+use crate::model::{Standing, State};
 use crate::planted::{Bug, planted};
 use crate::raft_types::Peer;
-use crate::roster::Roster;
+use crate::roster::{Roster, Seat};
 
 /// Lets everybody pass until the node is in a zone with a roster.
 #[derive(Default)]
@@ -23,6 +24,14 @@ struct List {
     roster: Roster,
     /// Nodes that were removed, and that the roster may still have.
     cut_off: BTreeSet<NodeId>,
+    /// Nodes that came in by the door, until this node's own log tells of them.
+    newcomers: BTreeMap<NodeId, Peer>,
+}
+
+/// True unless the state shows that the node has been in raft's membership. From then on, only that membership lets it
+/// in: the roster still has a node that was given up, or that waits for its wipe.
+fn is_newcomer(state: &State, node: NodeId) -> bool {
+    state.nodes.get(&node).is_none_or(|n| n.incarnation == 0 && n.standing != Standing::Faulty && n.wipe.is_none())
 }
 
 impl Admission {
@@ -36,12 +45,18 @@ impl Admission {
         let Some((zone, roster)) = zone.zip(state.roster()) else { return };
         let Some(owner) = zone.owner_signer() else { return };
         let mut list = self.list();
-        let list =
-            list.get_or_insert_with(|| List { zone: zone.id, owner, roster: roster.clone(), cut_off: BTreeSet::new() });
+        let list = list.get_or_insert_with(|| List {
+            zone: zone.id,
+            owner,
+            roster: roster.clone(),
+            cut_off: BTreeSet::new(),
+            newcomers: BTreeMap::new(),
+        });
         if roster.serial > list.roster.serial {
             list.roster = roster.clone();
         }
-        list.cut_off = roster.seats.iter().map(|seat| seat.node).filter(|id| !state.nodes.contains_key(id)).collect();
+        list.cut_off = state.seats_cut_off();
+        list.newcomers.retain(|id, _| is_newcomer(state, *id));
     }
 
     /// Takes a roster that another node shows, if it is newer and the owner's.
@@ -52,6 +67,35 @@ impl Admission {
         {
             list.roster = roster.clone();
         }
+    }
+
+    /// Lets in the holder of a key, if the newest roster has it and this node's state does not know better. `shown` counts
+    /// only if it has both nodes.
+    pub fn meet(&self, state: &State, me: NodeId, visitor: Peer, shown: &Roster) -> Option<NodeId> {
+        let seat_in = |roster: &Roster| {
+            let is_visitor = |seat: &&Seat| seat.public_key == visitor.public_key && seat.node != me;
+            roster.seat(me).and(roster.seats.iter().find(is_visitor)).map(|seat| seat.node)
+        };
+        let node = seat_in(shown).filter(|node| is_newcomer(state, *node))?;
+        self.hear(shown);
+        let mut list = self.list();
+        let list = list.as_mut()?;
+        let is_seated = seat_in(&list.roster) == Some(node) && !list.cut_off.contains(&node);
+        if !is_seated && !planted(Bug::OldRosterSeats) {
+            return None;
+        }
+        list.newcomers.retain(|id, _| list.roster.seat(*id).is_some());
+        list.newcomers.insert(node, visitor);
+        Some(node)
+    }
+
+    /// The nodes that came in by the door.
+    pub fn newcomers(&self) -> BTreeMap<NodeId, Peer> {
+        self.list().as_ref().map(|list| list.newcomers.clone()).unwrap_or_default()
+    }
+
+    pub fn has_roster(&self) -> bool {
+        self.list().is_some()
     }
 
     /// The newest roster that is known here.

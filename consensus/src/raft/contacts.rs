@@ -22,7 +22,7 @@ use super::network::{Peers, ask};
 use super::node::has_vote;
 use super::wire::{Heard, Request, Response};
 use crate::limits::{NODES_MAX, WRITE_MS_MAX};
-use crate::raft_types::{Peer, Types};
+use crate::raft_types::{LogId, Peer, Types, Vote};
 
 /// The nodes that this one heard, and when.
 #[derive(Debug)]
@@ -45,6 +45,10 @@ struct Seen {
     writing: BTreeMap<NodeId, Instant>,
     /// True if this node stood since it last heard a leader, and met a newer log.
     outdone: bool,
+    /// The last entry that each other node acknowledged to this one, and this one's vote then.
+    acknowledged: BTreeMap<NodeId, (Vote, Option<LogId>)>,
+    /// True once it is known that this node's store lacks something that the node promised.
+    forgot: bool,
 }
 
 /// A newer membership than this node's log has, as other members report it.
@@ -108,6 +112,28 @@ impl Contacts {
     /// How long ago a node last answered this one as its leader.
     pub fn silence(&self, node: NodeId) -> Option<Duration> {
         self.seen().answers.get(&node).map(Instant::elapsed)
+    }
+
+    /// Records that a node has this leader's log up to an entry.
+    pub fn acknowledges(&self, node: NodeId, vote: Vote, upto: Option<LogId>) {
+        let mut seen = self.seen();
+        let known = seen.acknowledged.entry(node).or_insert((vote, upto));
+        if (vote, upto) > *known {
+            *known = (vote, upto);
+        }
+    }
+
+    /// The last entry that a node acknowledged under this vote.
+    pub fn acknowledged(&self, node: NodeId, vote: Vote) -> Option<LogId> {
+        self.seen().acknowledged.get(&node).filter(|(then, _)| *then == vote)?.1
+    }
+
+    pub fn forgot(&self) {
+        self.seen().forgot = true;
+    }
+
+    pub fn has_forgotten(&self) -> bool {
+        self.seen().forgot
     }
 
     /// Records that the leader asked this node to take over.
@@ -212,7 +238,7 @@ impl Guard {
         if membership.voter_ids().eq([self.me]) {
             return true;
         }
-        if leads || self.contacts.hears_leader() {
+        if leads || self.contacts.hears_leader() || self.contacts.has_forgotten() {
             return false;
         }
         let answers = self.ask_all(membership).await;

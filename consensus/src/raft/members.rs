@@ -20,27 +20,30 @@ use crate::raft_types::Peer;
 const LOOK: Duration = Duration::from_millis(20);
 
 impl Consensus {
-    /// True if a node belongs to the zone, by the last entry applied here or by the word of members. This node's log
-    /// may be too old to know a new leader. A node that knows of no zone yet admits everybody whom the transport let
-    /// in.
+    /// True if a node belongs to the zone, by the last entry applied here, by the word of members, or by the door. This
+    /// node's log may be too old to know a new leader. A node that knows of no zone yet admits everybody whom the
+    /// transport let in.
     pub(super) fn admits(&self, from: NodeId) -> bool {
         let members = self.membership();
         let is_member = match self.0.contacts.vouched(members.log_id().map(|id| id.index)) {
             Some(newer) => newer.nodes.contains_key(&from),
             None => members.nodes().next().is_none() || members.membership().get_node(&from).is_some(),
         };
-        is_member && self.0.storage.admission().lets_in(from)
+        let admission = self.0.storage.admission();
+        (is_member || admission.newcomers().contains_key(&from)) && admission.lets_in(from)
     }
 
     /// The members of the zone, by the last entry applied here, or by a newer membership that members report. The links
-    /// between nodes use this. Nodes that are not on the roster are left out.
+    /// between nodes use this. Nodes that are not on the roster are left out, and those that came in by the door are
+    /// added.
     pub fn known(&self) -> BTreeMap<NodeId, Peer> {
         let members = self.membership();
         let nodes = match self.0.contacts.vouched(members.log_id().map(|id| id.index)) {
             Some(newer) => newer.nodes,
             None => members.nodes().map(|(id, peer)| (*id, peer.clone())).collect(),
         };
-        self.0.storage.admission().sift(self.0.me, nodes)
+        let admission = self.0.storage.admission();
+        admission.sift(self.0.me, admission.newcomers().into_iter().chain(nodes).collect())
     }
 
     /// Adds a node that receives the log and has no vote. Adding it twice changes nothing.

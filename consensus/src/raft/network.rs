@@ -107,6 +107,9 @@ impl Drop for UnderWay {
 /// Longest time for sending entries.
 const APPEND_WAIT: Duration = Duration::from_millis(CHUNK_WAIT_MS);
 
+/// Longest time for telling a node that it has lost entries.
+const TELL_WAIT: Duration = Duration::from_secs(2);
+
 fn last_of(rpc: &AppendEntriesRequest<Types>) -> Option<LogId> {
     rpc.entries.last().map(|e| e.log_id)
 }
@@ -178,6 +181,15 @@ impl Link {
         }
     }
 
+    /// Tells a node that it lacks entries which it acknowledged. openraft must not learn of that: it would stop, or
+    /// send the same entries for ever.
+    fn tell_of_loss(&self) -> Unreachable {
+        let (peers, to, peer) = (Arc::clone(&self.links.peers), self.to, self.peer.clone());
+        // If this is lost, the next try of openraft says it again.
+        tokio::spawn(async move { drop(timeout(TELL_WAIT, ask(peers.as_ref(), to, &peer, &Request::Forgot)).await) });
+        Unreachable::new(&SendError::Refused(to, "it lacks entries that it has acknowledged".into()))
+    }
+
     fn odd(&self) -> Unreachable {
         Unreachable::new(&SendError::Refused(self.to, "it answered another request".into()))
     }
@@ -189,6 +201,8 @@ impl RaftNetwork<Types> for Link {
         rpc: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<NodeId>, Failed> {
+        let (vote, prev, last) = (rpc.vote, rpc.prev_log_id, last_of(&rpc));
+        let had = self.links.contacts.acknowledged(self.to, vote);
         let answer = if rpc.entries.is_empty() {
             match self.ask(&Request::Append(rpc)).await? {
                 Response::Append(answer) => answer,
@@ -197,9 +211,14 @@ impl RaftNetwork<Types> for Link {
         } else {
             self.send_entries(rpc).await?
         };
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            self.links.contacts.answered(self.to);
+        match answer {
+            AppendEntriesResponse::HigherVote(_) => return Ok(answer),
+            AppendEntriesResponse::Conflict if prev <= had => return Err(self.tell_of_loss().into()),
+            AppendEntriesResponse::Conflict => {}
+            AppendEntriesResponse::Success => self.links.contacts.acknowledges(self.to, vote, last.or(prev)),
+            AppendEntriesResponse::PartialSuccess(upto) => self.links.contacts.acknowledges(self.to, vote, upto),
         }
+        self.links.contacts.answered(self.to);
         Ok(answer)
     }
 
@@ -208,10 +227,11 @@ impl RaftNetwork<Types> for Link {
         rpc: InstallSnapshotRequest<Types>,
         _: RPCOption,
     ) -> Result<InstallSnapshotResponse<NodeId>, Failed<InstallSnapshotError>> {
-        let vote = rpc.vote;
+        let (vote, installed) = (rpc.vote, rpc.meta.last_log_id.filter(|_| rpc.done));
         match self.ask(&Request::Chunk(rpc.into())).await? {
             Response::Chunk(answer) => {
                 if answer <= vote {
+                    self.links.contacts.acknowledges(self.to, vote, installed);
                     self.links.contacts.answered(self.to);
                 }
                 Ok(InstallSnapshotResponse { vote: answer })

@@ -173,6 +173,8 @@ pub(crate) struct Inner {
     pub places: Semaphore,
     /// Held during a change of members, so that there is only one at a time.
     pub changing: Mutex<()>,
+    /// Held while a state is prepared for a node that lost its own.
+    pub offering: Mutex<()>,
     guard: JoinHandle<()>,
     pulse: JoinHandle<()>,
 }
@@ -232,6 +234,7 @@ impl Consensus {
             restored,
             places: Semaphore::new(limits::PROPOSALS_MAX),
             changing: Mutex::new(()),
+            offering: Mutex::new(()),
             guard: tokio::spawn(guard.run()),
             pulse: tokio::spawn(pulse.run()),
         };
@@ -355,6 +358,7 @@ impl Consensus {
         let response = match wire::decode::<Request>(request) {
             Err(e) => Response::Refused(e.to_string()),
             Ok(_) if !self.admits(from) => Response::Refused(format!("the device {from} does not belong to this zone")),
+            Ok(_) if self.has_forgotten() => Response::Failed("its state is older than it was".into()),
             Ok(request) => self.answer(from, request).await,
         };
         // No answer can grow too long. If one still cannot be encoded, an empty answer says enough.
@@ -446,7 +450,11 @@ impl Consensus {
                 self.0.contacts.called();
                 raft.trigger().elect().await.map_or_else(|e| failed(&e), |()| Response::Noted)
             }
-            Request::Lead => Response::Refused(format!("the device {from} does not lead")),
+            Request::Forgot if self.last_leader().is_some_and(|(leader, _)| leader == from) => {
+                self.doubt_store();
+                Response::Noted
+            }
+            Request::Lead | Request::Forgot => Response::Refused(format!("the device {from} does not lead")),
             Request::ReadIndex => match self.wait(self.read_index()).await {
                 Ok(Ok(index)) => Response::ReadIndex(index),
                 Ok(Err(e)) => failed(&e),

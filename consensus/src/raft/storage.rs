@@ -183,6 +183,18 @@ impl Storage {
         (ledger.head.vote, ledger.head.last)
     }
 
+    /// The snapshot that counts now.
+    pub(crate) async fn snapshot(&self) -> Option<SnapshotMeta> {
+        self.head(|h| h.snapshot.clone()).await.ok().flatten()
+    }
+
+    /// A piece of the snapshot with this id; `None` if another one counts by now, or its file cannot be read.
+    pub(crate) async fn snapshot_piece(&self, id: String, offset: u64) -> Option<Vec<u8>> {
+        let meta = self.snapshot().await.filter(|meta| meta.snapshot_id == id)?;
+        // A file that was just replaced is no failure of the store.
+        self.run(move |inner| Ok(inner.snapshots.piece(&meta, offset).ok())).await.ok().flatten()
+    }
+
     /// The ledger, for tests.
     #[cfg(any(test, feature = "sim"))]
     pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {

@@ -28,6 +28,8 @@ pub enum Request {
     ReadIndex,
     /// Says that the sender lives, has this vote, and waits for its disk. The first release refuses it.
     Writing(Vote),
+    /// The leader says that the node lacks entries which it has acknowledged. Releases below level 3 refuse it.
+    Forgot,
 }
 
 /// A piece of a snapshot.

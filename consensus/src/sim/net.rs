@@ -315,7 +315,7 @@ impl Cluster {
         }
     }
 
-    fn settings(&self, id: NodeId) -> Settings {
+    pub fn settings(&self, id: NodeId) -> Settings {
         let snapshots: PathBuf = self.dir.path().join(id.to_string());
         let (snapshot_every, log_kept) = (self.snapshot_every, self.log_kept);
         Settings { snapshot_every, log_kept, inline: true, clock: self.clock.clone(), ..Settings::new(snapshots) }

@@ -18,6 +18,11 @@ fn index(id: Option<LogId>) -> Option<u64> {
 }
 
 impl Order {
+    /// Begins anew with a node that has another store.
+    pub fn forget(&mut self, node: NodeId) {
+        self.0.remove(&node);
+    }
+
     pub fn look(&mut self, seen: &Seen, found: &mut Found) {
         let (who, h) = (seen.node, &seen.head);
         let mut demand = |so, what: &str| found.demand(so, "C1", || format!("{who}: {what}: {h:?}"));

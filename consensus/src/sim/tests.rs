@@ -68,6 +68,8 @@ fn zones_go_on_in_each_story_of_real_devices() {
         (12, "all clocks ahead"),
         (14, "device back where it cannot dial"),
         (13, "node updated"),
+        (22, "all known devices replaced"),
+        (29, "state refetched"),
     ] {
         let report = simulate(Plan { minutes: 5, ..Plan::of(seed) });
         assert_eq!(report.broken, None, "chaos-tests simulate --minutes 5 --seed {seed}");
@@ -157,6 +159,9 @@ fn found_by(bug: Bug) -> &'static [&'static str] {
         Bug::WitnessObeyed => &["A2"],
         Bug::StrangerLinked => &["A3"],
         Bug::VoteSignedAway | Bug::StrangerVotes => &["A4"],
+        Bug::OldRosterSeats => &["X9"],
+        Bug::RefetchUnconfirmed => &["C6", "C7"],
+        Bug::CloneRefetches => &["X8"],
         Bug::OpenHandedOn => &["D5", "C3", "C4"],
     }
 }

@@ -18,6 +18,7 @@ use super::voice::Voice;
 use super::{Calm, Plan, Seen, Story, client, eyes, leaders, order, states, worker, zone};
 use crate::model::State;
 use crate::raft::{Consensus, LogId, Peer, Role, Vote};
+use crate::store::trial::Trial;
 
 /// A node's process, besides its consensus.
 #[derive(Default)]
@@ -246,6 +247,14 @@ impl World {
         self.nodes.remove(&id);
         self.promised.remove(&id);
         self.cluster.disks.remove(&n(id));
+    }
+
+    /// Gives a stopped node the disk that it has refetched, on which its starts have come to this number.
+    pub fn replace_disk(&mut self, id: u64, disk: Trial, starts: u64) {
+        self.cluster.disks.insert(n(id), disk);
+        self.promised.remove(&id);
+        self.order.forget(n(id));
+        self.processes.entry(id).or_default().life = starts;
     }
 
     /// Ids of running nodes, and of the others.

@@ -4,6 +4,8 @@
 
 mod history;
 
+use std::collections::BTreeSet;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
@@ -78,6 +80,8 @@ pub enum Forged {
     Data,
     #[error("it forgets more than anybody but the owner may")]
     Limits,
+    #[error("it is older than the state that this device has")]
+    Behind,
 }
 
 fn key_of(text: &str) -> Option<[u8; 32]> {
@@ -149,6 +153,12 @@ impl State {
         self.zone.as_ref()?.roster.as_ref()
     }
 
+    /// The nodes that were removed, and that the roster still has.
+    pub fn seats_cut_off(&self) -> BTreeSet<NodeId> {
+        let seated = self.roster().into_iter().flat_map(|roster| &roster.seats).map(|seat| seat.node);
+        seated.filter(|id| !self.nodes.contains_key(id)).collect()
+    }
+
     /// The role that the owner signed for a node of the zone.
     pub fn role(&self, node: NodeId) -> Option<Role> {
         self.roster()?.seat(node).filter(|_| self.nodes.contains_key(&node)).map(|seat| seat.role)
@@ -216,19 +226,47 @@ pub fn check(state: &State, needs_roster: bool) -> Result<(), Forged> {
 
 /// Checks a state that is to replace the `known` one without its commands: a snapshot.
 pub fn follows(known: &State, new: &State) -> Result<(), Forged> {
-    let owner = |state: &State| state.zone.as_ref().map(|z| (z.id, z.owner_sign_public.clone()));
-    if known.zone.is_some() && owner(known) != owner(new) {
-        return Err(Forged::Keys);
+    Anchor::of(known).map_or_else(|| check(new, false), |anchor| anchor.admits(new))
+}
+
+/// The part of a state that tells whether another one is the owner's. It is small, so a home keeps it beside the store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Anchor {
+    pub zone: ZoneId,
+    /// Base64 of the owner's signing key.
+    pub owner_sign_public: String,
+    pub roster: Option<Roster>,
+    /// Nodes that were removed, and that the roster still has.
+    pub cut_off: BTreeSet<NodeId>,
+}
+
+impl Anchor {
+    /// `None` for a state without a zone.
+    pub fn of(state: &State) -> Option<Self> {
+        let zone = state.zone.as_ref()?;
+        let (owner_sign_public, roster) = (zone.owner_sign_public.clone(), zone.roster.clone());
+        Some(Self { zone: zone.id, owner_sign_public, roster, cut_off: state.seats_cut_off() })
     }
-    check(new, known.roster().is_some())?;
-    let Some((old, roster)) = known.roster().zip(new.roster()) else { return Ok(()) };
-    if roster.serial < old.serial && !planted(Bug::OlderRosterInstalled) {
-        return Err(Forged::Older);
+
+    /// The owner's Ed25519 key.
+    pub fn owner_signer(&self) -> Option<[u8; 32]> {
+        key_of(&self.owner_sign_public)
     }
-    let was_cut_off = |id: &&NodeId| old.seat(**id).is_some() && !known.nodes.contains_key(id);
-    match new.nodes.keys().find(was_cut_off) {
-        Some(id) if !planted(Bug::CutOffNodeReturns) => Err(Forged::Node(*id)),
-        _ => Ok(()),
+
+    /// Checks a state that is to follow the one of this anchor.
+    pub fn admits(&self, new: &State) -> Result<(), Forged> {
+        if !new.zone.as_ref().is_some_and(|z| z.id == self.zone && z.owner_sign_public == self.owner_sign_public) {
+            return Err(Forged::Keys);
+        }
+        check(new, self.roster.is_some())?;
+        let Some((old, roster)) = self.roster.as_ref().zip(new.roster()) else { return Ok(()) };
+        if roster.serial < old.serial && !planted(Bug::OlderRosterInstalled) {
+            return Err(Forged::Older);
+        }
+        match new.nodes.keys().find(|id| self.cut_off.contains(id)) {
+            Some(id) if !planted(Bug::CutOffNodeReturns) => Err(Forged::Node(*id)),
+            _ => Ok(()),
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use zoneward_base::ids::hex;
 use super::ledger::Ledger;
 use super::{StoreError, rows, tables, unreadable};
 use crate::command::{FIRST_LEVEL, LEVEL};
-use crate::limits::{SNAPSHOT_LEN_MAX, SNAPSHOT_LINE_LEN_MAX};
+use crate::limits::{CHUNK_LEN_MAX, SNAPSHOT_LEN_MAX, SNAPSHOT_LINE_LEN_MAX};
 use crate::model::State;
 use crate::planted::{Bug, planted};
 use crate::raft_types::{LogId, Membership, SnapshotMeta};
@@ -83,6 +83,14 @@ impl Snapshots {
         let (begin, _) = check(&mut file, &path, |_| Ok(()))?;
         matches(&begin, meta, &path)?;
         Ok(file)
+    }
+
+    /// Reads a piece of a snapshot, unchecked. Only the last one is short.
+    pub fn piece(&self, meta: &SnapshotMeta, offset: u64) -> std::io::Result<Vec<u8>> {
+        let mut piece = vec![0; CHUNK_LEN_MAX as usize];
+        let len = fsx::read_full_at(&fsx::open_read(&self.path(meta))?, &mut piece, offset.min(SNAPSHOT_LEN_MAX))?;
+        piece.truncate(len);
+        Ok(piece)
     }
 
     /// Forgets the named snapshot if it is missing or damaged, and returns the reason. Its records are in the store and

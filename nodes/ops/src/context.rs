@@ -129,6 +129,15 @@ impl<'a> Context<'a> {
         })
     }
 
+    /// Whether the zone has stopped listening to a node for good, although its state still has it.
+    pub fn has_given_up(&self, node: NodeId) -> Result<bool, Failure> {
+        let members = match &self.access {
+            Access::Zone(zone) => zone.borrow().members()?,
+            Access::Node(own) => own.members()?,
+        };
+        Ok(members.is_some_and(|members| !members.contains_key(&node)))
+    }
+
     /// Asks the nodes for their reports. A node that is off takes a second. `None`: no daemon runs here.
     pub fn reports(&self) -> Option<Reports> {
         (self.reports)()

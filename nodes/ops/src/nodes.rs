@@ -21,6 +21,9 @@ pub struct ChangeNode {
 pub fn change(cx: &Context, request: ChangeNode) -> Result<Outcome<()>, Failure> {
     let ChangeNode { node, name, standing, seen } = request;
     let standing = standing.map(|asked| fitting_standing(&cx.state(), node, asked)).transpose()?;
+    if standing.is_some_and(|asked| asked != Standing::Faulty) {
+        refuse_given_up(cx, node)?;
+    }
     cx.propose_if(seen, Command::SetNode { node, name, standing }).map(|_| Outcome::new(()))
 }
 
@@ -28,6 +31,21 @@ fn fitting_standing(state: &State, node: NodeId, asked: Standing) -> Result<Stan
     refuse_witness(state, node)?;
     // A witness that was marked as broken comes back as a witness.
     Ok(if asked == Standing::Member && state.role(node) == Some(Role::Witness) { Standing::Witness } else { asked })
+}
+
+/// Refuses to wait for a node again that `recover-quorum` gave up. It is never heard again.
+fn refuse_given_up(cx: &Context, node: NodeId) -> Result<(), Failure> {
+    let state = cx.state();
+    let Some(broken) = state.nodes.get(&node).filter(|n| n.standing == Standing::Faulty && n.wipe.is_none()) else {
+        return Ok(());
+    };
+    if !cx.has_given_up(node)? {
+        return Ok(());
+    }
+    let what = format!("{} was given up, and the zone never listens to it again", broken.name);
+    Err(Failure::new(table::NODE_GIVEN_UP, what.clone())
+        .help("let it join again with an empty home: zoneward node invite, then zoneward node replace OLD NEW")
+        .conflict(what))
 }
 
 /// Refuses a change that makes sense only for a node that holds work.

@@ -1,18 +1,30 @@
 //! Asks for the zone's majority before a command begins. Otherwise the command would find out only at its first change,
 //! after it has opened targets, read data or asked for a passphrase.
 
+use zoneward_actors::node::removal;
+use zoneward_actors::zone::errors::ZoneError;
 use zoneward_ops::errors::Failure;
 
 use super::node::client_failed;
-use super::serving;
+use super::{home, serving};
 use crate::cli::{
     Command, DfsCommand, Global, KeyCommand, NodeCommand, RetentionCommand, ScheduleCommand, SourceCommand,
     TargetCommand, TokenCommand, UserCommand,
 };
+use crate::daemon::refetch;
 
-/// Fails if the command changes the zone, and the zone has no majority.
+/// Fails if the command changes the zone, and the zone has no majority, or this home takes no part in it.
 pub(super) fn before(g: &Global, command: &Command) -> Result<(), Failure> {
-    if changes_the_zone(command) { need(g) } else { Ok(()) }
+    if !changes_the_zone(command) {
+        return Ok(());
+    }
+    if let Some(daemon) = serving(g) {
+        return daemon.need_majority().map_err(client_failed);
+    }
+    let dir = home(g)?;
+    refetch::refuse_while_noted(&dir)?;
+    let refusers = removal::refused_by(&dir);
+    if refusers.is_empty() { Ok(()) } else { Err(ZoneError::from(removal::refusal(&refusers)).into()) }
 }
 
 /// Fails if a daemon serves the home and hears no majority.

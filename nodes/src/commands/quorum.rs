@@ -1,5 +1,6 @@
 //! `zone recover-quorum`: the owner goes on with one node when the majority is lost for good.
 
+use zoneward_actors::node::refetch::forget_others;
 use zoneward_actors::node::removal::ask_peers;
 use zoneward_actors::restore::recover::{History, Note, Obstacle, WentOn, go_on_alone};
 use zoneward_actors::zone::{Zone, sealed_key};
@@ -67,6 +68,7 @@ fn recover_quorum(g: &Global, out: Out, confirm: Option<&str>, history: History)
         history == History::Targets || !is_person(g, out) || agrees(super::recover::WAS_IT_YOU)
     };
     let went = go_on_alone(zone, &unlocked.keys, history, accepts).map_err(|e| stopped(e, lacks_words))?;
+    forget_others(&home(g)?)?;
     let mut zone = open(g)?;
     if unlocked.is_from_target {
         adopt(&mut zone, &unlocked)?;

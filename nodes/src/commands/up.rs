@@ -11,8 +11,7 @@ use tracing::{error, info};
 use zoneward_actors::home::{Home, HomeError};
 use zoneward_actors::log::chain;
 use zoneward_actors::node::join::{JoinFailed, join as join_zone};
-use zoneward_actors::node::wipe;
-use zoneward_actors::zone::errors::ZoneError;
+use zoneward_actors::node::{refetch, wipe};
 use zoneward_consensus::model::State;
 use zoneward_consensus::store::Store;
 use zoneward_ops::errors::{Failure, table};
@@ -79,6 +78,10 @@ enum Ended {
         told: bool,
         left: Vec<PathBuf>,
     },
+    /// Its state is older than it was. The next start fetches a new one.
+    Outdated {
+        api: Option<SocketAddr>,
+    },
     /// The home's disk is full. `api` is the address of the REST API.
     Full {
         api: Option<SocketAddr>,
@@ -94,6 +97,7 @@ pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
         return wiped(out, false, &wipe::finish(&dir)?);
     }
     super::recover::refuse_while_pending(&dir)?;
+    refetch::replace_missing(&dir)?;
     let stop = zoneward_ops::interrupt::stop();
     // After a restart, the API listens on the same address.
     let mut place = a.api.clone();
@@ -114,7 +118,7 @@ pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
             }
             ended => ended?,
         };
-        match ended {
+        let api = match ended {
             Ended::Stopped => return Ok(0),
             Ended::Wiped { told, left } => return wiped(out, told, &left),
             Ended::Full { api, why } => {
@@ -127,10 +131,12 @@ pub fn up(g: &Global, out: Out, a: &UpArgs) -> Result<i32, Failure> {
                     return Ok(0);
                 }
                 out.warn("there is room again: the daemon starts again");
-                place = api.map(|a| a.to_string()).or(place);
-                again = Some(Instant::now());
+                api
             }
-        }
+            Ended::Outdated { api } => api,
+        };
+        place = api.map(|a| a.to_string()).or(place);
+        again = Some(Instant::now());
     }
 }
 
@@ -193,6 +199,9 @@ fn run(
     }
     drop(view);
     while !stop.load(Ordering::Relaxed) && !node.stopping() {
+        if node.cluster.gives_up_store()? {
+            return Ok(Ended::Outdated { api: api.places.local });
+        }
         if let Some(why) = daemon.ended() {
             error!(error = why, "this node can no longer take part");
             if disk_full::is_full(dir) {
@@ -250,7 +259,7 @@ pub fn check(g: &Global, out: Out) -> Result<i32, Failure> {
             .help("leave the daemon running, and install a release that is at least as new as it")
         })?,
         None if matches!(file.try_exists(), Ok(false)) => return Err(HomeError::NoZone(dir).into()),
-        None => Store::read_only(&file).map_err(ZoneError::from)?,
+        None => Store::read_only(&file).map_err(|e| crate::daemon::refetch::explain(&dir, e.into()))?,
     };
     let level = state.feature_level();
     out.json(&serde_json::json!({"schema": "zoneward.up-check/1", "version": version, "feature_level": level, "daemon": daemon.is_some()}));

@@ -1,5 +1,6 @@
 //! The command line's side of the socket in the home.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -29,6 +30,7 @@ use zoneward_consensus::command::{Command, LEVEL};
 use zoneward_consensus::limits::EXPORT_LEN_MAX;
 use zoneward_consensus::model::State;
 use zoneward_ops::status::Status;
+use zoneward_sectors::ids::NodeId;
 
 use super::local::Refused;
 use super::patience::{LIMIT, Patience, UNNOTICED, blink};
@@ -419,5 +421,10 @@ impl Authority for Guest {
 
     fn confirmed_view(&self) -> Result<Arc<State>, ZoneError> {
         Ok(self.put(self.client.confirmed_state()?))
+    }
+
+    fn members(&self) -> Result<Option<BTreeMap<NodeId, bool>>, ZoneError> {
+        let Status { members, voters, .. } = self.client.status()?;
+        Ok(Some(members.into_keys().map(|id| (id, voters.contains(&id))).collect()))
     }
 }

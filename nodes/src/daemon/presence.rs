@@ -10,6 +10,7 @@ use std::path::Path;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::home::{HomeError, files};
 use zoneward_actors::log::dropped;
+use zoneward_actors::node::refetch::{self, Waits};
 use zoneward_sectors::fsx::{self, Locked};
 
 /// The gap after a stop, ms. It is short for a zone's only node, whose commands work without a daemon.
@@ -59,6 +60,10 @@ fn write(file: &File, text: &str) -> bool {
 
 /// Whether a daemon has this home, or is likely to have it in a moment.
 pub fn is_expected(dir: &Path) -> bool {
+    // One that has asked the other devices for a state in vain may wait for long.
+    if refetch::waits(dir).is_some_and(|waits| waits != Waits::Begun) {
+        return false;
+    }
     let path = files::UP_LOCK.path(dir);
     let Ok(shared) = File::open(&path).and_then(Locked::share) else { return false };
     if shared.is_none() {

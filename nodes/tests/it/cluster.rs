@@ -1,11 +1,9 @@
 //! Real daemons, real links: a zone of three nodes made by the commands that a person types.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use crate::support::{
-    Running, Zone, assert_same, copy_all, fill_round, noise, sector_files, text, until, until_or_tell,
-};
+use crate::support::{Zone, assert_same, fill_round, noise, sector_files, text, until};
 
 #[test]
 fn three_nodes_back_up_lose_their_leader_and_go_on() {
@@ -92,45 +90,6 @@ fn a_source_of_a_node_that_is_away_waits_and_the_others_go_on() {
     assert_eq!(zone.nodes(0).len(), 2);
     let made = zone.json(0, &["backup"]);
     assert_eq!(made["complete"].as_bool(), Some(true), "{made}");
-}
-
-/// A home that is put back from an older copy has forgotten what it promised: it must not speak for the node again.
-#[test]
-fn an_old_copy_of_a_disk_is_not_taken_for_the_node() {
-    let mut zone = Zone::new();
-    zone.join(1, "second");
-    zone.join(2, "third");
-    until("three votes", || (zone.voters(0) == 3).then_some(()));
-    zone.kill(2);
-    let kept = zone.path("old-copy");
-
-    copy_all(&zone.home(2), &kept);
-    let heard = |zone: &Zone| {
-        let third = zone.nodes(0).into_iter().find(|n| n["name"] == "third").unwrap();
-        third["heard_seconds"].as_u64()
-    };
-    // It starts twice more, then its disk is put back.
-    for _ in 0..2 {
-        // Then what is heard of it is of its next start.
-        until("its end is known", || heard(&zone).is_none_or(|s| s >= 3).then_some(()));
-        zone.start(2);
-        let known = || heard(&zone).filter(|s| *s < 3).map(drop);
-        until_or_tell("its start is known", known, || {
-            (0..3).map(|i| text(&zone.run(i, &["node", "ls"])) + &text(&zone.run(i, &["status"]))).collect()
-        });
-        until("it holds a vote", || (zone.voters(2) == 3).then_some(()));
-        zone.kill(2);
-    }
-    std::fs::remove_dir_all(zone.home(2)).unwrap();
-    copy_all(&kept, &zone.home(2));
-    let mut old = zone.command(2, &["up", "--listen", "127.0.0.1:0", "--api", "off"]);
-    let old = Running(old.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
-    // The others do not listen to it, whatever it does; they go on.
-    until("the others have a leader", || zone.nodes(0).iter().find(|n| n["role"] == "leader").map(|_| ()));
-    std::thread::sleep(Duration::from_secs(3));
-    let heard = heard(&zone);
-    assert!(heard.is_none_or(|s| s >= 2), "it was heard {heard:?} s ago");
-    drop(old);
 }
 
 /// Two nodes and a witness: either node may die, and the witness never had a key.

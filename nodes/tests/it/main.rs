@@ -58,6 +58,7 @@ mod recover;
 mod restarts;
 mod restore_reports;
 mod retention;
+mod returning;
 mod rollback;
 mod roster;
 mod same_disk;

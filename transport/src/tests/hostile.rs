@@ -143,7 +143,7 @@ async fn random_packets_and_hellos_do_not_disturb_members() {
 async fn liar(identity: &Arc<NodeIdentity>, client: &NodeIdentity, answer: Vec<u8>) -> SocketAddr {
     let view = MemberView::new(members_of(ZONE, 1, &[client]));
     let key: NodeKey = identity.clone();
-    let mut config = quinn::ServerConfig::with_crypto(tls::server(&key, &view, false).unwrap());
+    let mut config = quinn::ServerConfig::with_crypto(tls::server(&key, &view, tls::Strangers::None).unwrap());
     config.transport_config(endpoint::transport(endpoint::Side::Serving));
     let socket = endpoint::open_socket(any_port(), Some(config)).unwrap();
     let addr = socket.local_addr().unwrap();

@@ -145,7 +145,7 @@ async fn a_server_of_another_zone_gets_no_proof() {
 /// A relay with a key of its own, between the new node and the member. It passes on everything that both send.
 async fn relay(key: NodeKey, member: SocketAddr) -> SocketAddr {
     let any = MemberView::new(Members::new(ZONE, 1, []).unwrap());
-    let mut config = quinn::ServerConfig::with_crypto(tls::server(&key, &any, true).unwrap());
+    let mut config = quinn::ServerConfig::with_crypto(tls::server(&key, &any, tls::Strangers::KnockOrJoin).unwrap());
     config.transport_config(endpoint::transport(endpoint::Side::Serving));
     let socket = endpoint::open_socket(any_port(), Some(config)).unwrap();
     let addr = socket.local_addr().unwrap();
@@ -255,7 +255,7 @@ async fn a_host_without_the_secret_is_refused() {
     let removed = identity(5);
     let key: NodeKey = removed.clone();
     let any = MemberView::new(Members::new(ZONE, 1, []).unwrap());
-    let mut config = quinn::ServerConfig::with_crypto(tls::server(&key, &any, true).unwrap());
+    let mut config = quinn::ServerConfig::with_crypto(tls::server(&key, &any, tls::Strangers::KnockOrJoin).unwrap());
     config.transport_config(endpoint::transport(endpoint::Side::Serving));
     let socket = endpoint::open_socket(any_port(), Some(config)).unwrap();
     let addr = socket.local_addr().unwrap();

@@ -1,6 +1,7 @@
 //! Links over loopback: whole endpoints with each other, and hostile peers against an endpoint.
 
 mod bulks;
+mod doors;
 mod hostile;
 mod joins;
 mod links;

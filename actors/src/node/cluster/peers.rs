@@ -77,7 +77,7 @@ pub(super) fn introduce(endpoint: &Endpoint, nodes: &BTreeMap<NodeId, Peer>) {
     nodes.iter().for_each(|(id, peer)| hint(endpoint, Origin::Introduction, *id, peer));
 }
 
-fn hint(endpoint: &Endpoint, origin: Origin, id: NodeId, peer: &Peer) {
+pub(super) fn hint(endpoint: &Endpoint, origin: Origin, id: NodeId, peer: &Peer) {
     if !peer.address.is_empty() {
         // It fails only for a node that was removed meanwhile.
         crate::log::dropped(

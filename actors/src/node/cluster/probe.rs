@@ -1,17 +1,21 @@
-//! One call to each other node, from a home whose daemon does not run. It takes no part in raft.
+//! Calls to the other nodes from a home that takes no part in raft.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use zoneward_consensus::raft::Peer;
 use zoneward_consensus::store::Store;
 use zoneward_sectors::crypto::Signer;
 use zoneward_sectors::ids::{NodeId, ZoneId};
-use zoneward_transport::{CallError, Config, Endpoint, MemberView, NodeIdentity, Services, system_clock};
+use zoneward_transport::{CallError, Config, Endpoint, MemberView, NodeIdentity, Origin, Services, system_clock};
 
 use super::peers;
+use crate::node::join::Introduction;
 use crate::zone::errors::ClusterError;
 
 const WAIT: Duration = Duration::from_secs(2);
@@ -26,16 +30,12 @@ pub fn call(
     incarnation: u64,
     (kind, body): (u16, &[u8]),
 ) -> Result<Vec<Answer>, ClusterError> {
-    let (me, key) = (identity.node(), STANDARD.encode(identity.public_key()));
+    let me = identity.node();
     let nodes = store.membership().nodes().map(|(id, peer)| (*id, peer.clone())).collect();
     let nodes = peers::with_keys(nodes, store.state());
-    let members = MemberView::new(peers::members(zone, 0, &nodes, &Default::default(), (me, &key))?);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(ClusterError::Threads)?;
     runtime.block_on(async {
-        let (identity, services) = (Arc::new(identity), Services::new());
-        let config = Config { identity, members, incarnation, services, clock: system_clock() };
-        let endpoint = Endpoint::bind(SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)), config)?;
-        peers::set_addresses(&endpoint, me, &nodes);
+        let endpoint = endpoint(zone, Arc::new(identity), incarnation, &nodes)?;
         let mut asked = tokio::task::JoinSet::new();
         for id in nodes.keys().copied().filter(|id| *id != me) {
             let (endpoint, body) = (endpoint.clone(), body.to_vec());
@@ -43,4 +43,27 @@ pub fn call(
         }
         Ok(asked.join_all().await)
     })
+}
+
+/// An endpoint on any port that knows these nodes, and serves nothing. Must be called inside a tokio runtime.
+pub fn endpoint(
+    zone: ZoneId,
+    identity: Arc<NodeIdentity>,
+    incarnation: u64,
+    nodes: &BTreeMap<NodeId, Peer>,
+) -> Result<Endpoint, ClusterError> {
+    let (me, key) = (identity.node(), STANDARD.encode(identity.public_key()));
+    let members = MemberView::new(peers::members(zone, 0, nodes, &Default::default(), (me, &key))?);
+    let config = Config { identity, members, incarnation, services: Services::new(), clock: system_clock() };
+    let endpoint = Endpoint::bind(SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)), config)?;
+    peers::set_addresses(&endpoint, me, nodes);
+    Ok(endpoint)
+}
+
+/// Adds the addresses that another node has `named`, and those with which the home joined.
+pub fn add_hints(endpoint: &Endpoint, home: &Path, named: &BTreeMap<NodeId, Peer>) {
+    named.iter().for_each(|(id, peer)| peers::hint(endpoint, Origin::Note, *id, peer));
+    if let Ok(Some(introduction)) = Introduction::read(home) {
+        peers::introduce(endpoint, &introduction.members);
+    }
 }

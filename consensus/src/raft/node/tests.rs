@@ -1,5 +1,6 @@
 //! Three real nodes on tokio's paused clock, with real stores on disks in memory.
 
+mod forgetting;
 mod real;
 mod roll_call;
 mod timing;

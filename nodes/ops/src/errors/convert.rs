@@ -58,8 +58,8 @@ impl From<&HomeError> for Failure {
 
 /// Advice for a home without a zone.
 pub fn no_zone(home: &std::path::Path) -> String {
-    let help = "was its home lost? zoneward recover --target URL brings it back. Is there none yet? zoneward init \
-                --target URL makes one. Is it elsewhere? Name its folder: --home DIR";
+    let help = "was its home lost? zoneward join brings this device back if others are left, and zoneward recover \
+                --target URL if none is. Is there no zone yet? zoneward init --target URL makes one. Is it elsewhere? Name its folder: --home DIR";
     if crate::homes::may_mean_service(home) {
         return format!(
             "the zone of this device's service needs root: type sudo before the command. Otherwise: {help}"

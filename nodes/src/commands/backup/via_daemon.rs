@@ -48,7 +48,7 @@ pub fn backup(
 
 /// Refuses a backup that could not begin, before anything is asked of the zone.
 pub fn need_majority(g: &Global, zone: &Zone) -> Result<(), Failure> {
-    if zone.has_workers() { watch(g).map(drop) } else { Ok(()) }
+    if zone.has_workers() { watch(g).map(drop) } else { Ok(zone.must_decide_alone()?) }
 }
 
 /// Waits for a checkpoint that the daemons make, and returns its summary.

@@ -11,8 +11,9 @@ use zoneward_actors::home::files::{HOME_LOCK, STATE};
 use crate::errors::typed;
 
 /// How a zone comes back whose home cannot be used any more.
-pub const ANEW: &str = "keep this home as it is. Recover the zone into another home, from a target and the recovery kit: \
-                        zoneward --home DIR recover --target URL";
+pub const ANEW: &str = "keep this home as it is. If other devices of the zone are left, join again with an empty home: \
+                        zoneward node invite there. Only if none is left, recover the zone into another home, from a \
+                        target and the recovery kit: zoneward --home DIR recover --target URL";
 
 /// The folder to be given back: the home that a path lies in, or the folder around it.
 fn folder(path: &Path) -> &Path {

@@ -1,0 +1,124 @@
+//! Connects the door of the links with that of the consensus, acts on refused dials, and keeps `known.json`.
+
+use std::collections::BTreeMap;
+use std::sync::Weak;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+use tracing::{debug, info};
+use zoneward_consensus::raft::{Answer, Knock, Peer, Visitor};
+use zoneward_sectors::ids::NodeId;
+use zoneward_transport::{Boxed, CallError, Door, Endpoint, Refusal, Retry};
+
+use super::{Cluster, LOOK_MS, Parts, peers};
+use crate::home::HomeError;
+use crate::log;
+use crate::node::known::Known;
+use crate::node::peer_calls::{alive, question};
+use crate::node::refetch;
+
+/// The pause between two knocks at a node that refuses this one's key.
+const KNOCK_EVERY: Duration = Duration::from_secs(2);
+/// The pause between two looks whether `known.json` is still right.
+const KEEP_EVERY: Duration = Duration::from_millis(500);
+
+/// This node's door.
+pub(super) struct Porter(pub Weak<Parts>);
+
+impl Door for Porter {
+    fn hears_strangers(&self) -> bool {
+        self.0.upgrade().is_some_and(|p| p.consensus.hears_strangers())
+    }
+
+    fn answer(&self, visitor: zoneward_transport::Visitor, body: Vec<u8>) -> Boxed<'_, Result<Vec<u8>, Refusal>> {
+        Box::pin(async move {
+            let (p, knock) = (alive(&self.0)?, question::<Knock>(&body, "the question at the door")?);
+            let peer = Peer { address: visitor.from.to_string(), public_key: STANDARD.encode(visitor.key) };
+            let answer = p.consensus.answer_door(Visitor { peer, member: visitor.member }, knock, p.stamp()).await;
+            match (&answer, visitor.member) {
+                (Answer::Welcome, None) => info!(at = %visitor.from, "a node that joined meanwhile is let in"),
+                (Answer::Offer(_), Some(id)) => {
+                    info!(node = p.consensus.view().label(id), "a node refetches the state")
+                }
+                _ => {}
+            }
+            serde_json::to_vec(&answer).map_err(|e| Refusal::new(Retry::Never, e.to_string()))
+        })
+    }
+}
+
+/// Asks at the door of a node. An answer that this release cannot read means that it should ask again.
+pub(in crate::node) async fn knock(endpoint: &Endpoint, node: NodeId, knock: &Knock) -> Result<Answer, CallError> {
+    let answer = endpoint.knock(node, &serde_json::to_vec(knock).unwrap_or_default()).await?;
+    Ok(serde_json::from_slice(&answer).unwrap_or(Answer::Later))
+}
+
+/// Looks why members refuse this node, until it stops. One that does not know its key is shown the roster. One that has
+/// seen a later start proves that this store is an old copy.
+pub(super) async fn watch_refusals(parts: Weak<Parts>) {
+    let mut knocks: BTreeMap<NodeId, (Instant, JoinHandle<()>)> = BTreeMap::new();
+    while let Some(p) = parts.upgrade() {
+        knocks.retain(|_, (begun, task)| !task.is_finished() || begun.elapsed() < KNOCK_EVERY);
+        for id in p.consensus.known().into_keys().filter(|id| *id != p.me) {
+            let Some(failure) = p.endpoint.hints(id).failure else { continue };
+            if failure.start_refused() {
+                p.consensus.doubt_store();
+            } else if failure.key_refused()
+                && !knocks.contains_key(&id)
+                && let Some(introduction) = p.consensus.introduction()
+            {
+                let endpoint = p.endpoint.clone();
+                let task = tokio::spawn(async move {
+                    let answer = knock(&endpoint, id, &introduction).await;
+                    debug!(node = %id, ?answer, "knocked");
+                });
+                knocks.insert(id, (Instant::now(), task));
+            }
+        }
+        drop(p);
+        sleep(Duration::from_millis(LOOK_MS)).await;
+    }
+}
+
+/// Keeps `known.json` right, until the node stops.
+pub(super) async fn keep_known(parts: Weak<Parts>) {
+    while let Some(p) = parts.upgrade() {
+        if let Ok(written) = tokio::task::spawn_blocking(move || p.write_known()).await {
+            log::dropped("note the zone's devices", written);
+        }
+        sleep(KEEP_EVERY).await;
+    }
+}
+
+impl Parts {
+    fn write_known(&self) -> Result<(), HomeError> {
+        let (mut written, view) = (crate::sync::lock(&self.known), self.consensus.view());
+        let now = Known::of(&view, self.me, peers::with_keys(self.consensus.known(), &view));
+        if let Some(known) = now.filter(|now| written.as_ref() != Some(now)) {
+            Known::file(&self.home).store(&known)?;
+            *written = Some(known);
+        }
+        Ok(())
+    }
+}
+
+impl Cluster {
+    /// Records that the zone knows a later start of this node than this one. True if the node will refetch its state.
+    pub(crate) fn doubt_store(&self) -> bool {
+        self.parts.consensus.doubt_store();
+        self.parts.consensus.has_forgotten()
+    }
+
+    /// True if this node's store is older than it was. The home then has a note of that, and the node must stop: its
+    /// next start refetches the state.
+    pub fn gives_up_store(&self) -> Result<bool, HomeError> {
+        if !self.parts.consensus.has_forgotten() {
+            return Ok(false);
+        }
+        self.parts.write_known()?;
+        refetch::begin(&self.parts.home).map(|()| true)
+    }
+}

@@ -1,0 +1,56 @@
+//! `known.json`: the other nodes and the owner's roster, kept outside the store. A node whose store is lost knows by it
+//! whom to ask for the state, and which state to believe.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use zoneward_consensus::model::State;
+use zoneward_consensus::raft::Peer;
+use zoneward_consensus::roster::Anchor;
+use zoneward_sectors::ids::NodeId;
+
+use crate::home::{HomeFile, files};
+use crate::node::join::Introduction;
+
+/// The zone as this node last knew it. Nothing in it is secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Known {
+    pub(super) anchor: Anchor,
+    /// The members without this node.
+    pub(super) others: BTreeMap<NodeId, Peer>,
+    names: BTreeMap<NodeId, String>,
+}
+
+impl Known {
+    /// `None` unless the state has this node.
+    pub(super) fn of(state: &State, me: NodeId, mut members: BTreeMap<NodeId, Peer>) -> Option<Self> {
+        let anchor = Anchor::of(state).filter(|_| state.nodes.contains_key(&me))?;
+        members.remove(&me);
+        Some(Self { anchor, others: members, names: state.nodes.values().map(|n| (n.id, n.name.clone())).collect() })
+    }
+
+    pub(super) fn file(home: &Path) -> HomeFile<Self> {
+        HomeFile::of(&files::KNOWN, home)
+    }
+
+    /// The zone of a home that has had its state, if there are other nodes in it.
+    pub fn kept(home: &Path) -> Option<Self> {
+        Self::file(home).load_if_readable().filter(|known| !known.others.is_empty())
+    }
+
+    /// Like [`Self::kept`]. A home that only older releases have served knows the members that let it join.
+    pub fn read(home: &Path) -> Option<Self> {
+        let introduced = || {
+            let Introduction { zone, owner_sign_public, members, .. } = Introduction::read(home).ok()??;
+            let anchor = Anchor { zone, owner_sign_public, roster: None, cut_off: Default::default() };
+            Some(Self { anchor, others: members, names: BTreeMap::new() })
+        };
+        Self::file(home).load_if_readable().or_else(introduced).filter(|known| !known.others.is_empty())
+    }
+
+    /// A node's name, or the beginning of its id.
+    pub(super) fn name(&self, node: NodeId) -> String {
+        self.names.get(&node).cloned().unwrap_or_else(|| format!("{:.8}", node.to_string()))
+    }
+}

@@ -1,0 +1,290 @@
+//! Mends a home whose store is damaged, empty or old, with the state of the other nodes (decision 0136).
+//! `docs/dev/ordering.md` has the order of its writes.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tracing::{error, info};
+use zoneward_consensus::limits::NODES_MAX;
+use zoneward_consensus::model::State;
+use zoneward_consensus::raft::{Answer, Knock, LogId, Peer, Refetch, RefetchError, SnapshotMeta};
+use zoneward_consensus::store::{Store, StoreError};
+use zoneward_sectors::fsx;
+use zoneward_sectors::ids::NodeId;
+use zoneward_transport::{CallError, Endpoint, NodeIdentity};
+
+use crate::home::{Home, HomeError, HomeFile, files, io_at, next_incarnation, raise_incarnation};
+use crate::log::chain;
+use crate::node::cluster::door::knock;
+use crate::node::cluster::{probe, raft_settings};
+use crate::node::join::identity;
+use crate::node::known::Known;
+use crate::zone::errors::{ClusterError, ZoneError};
+
+/// The pause between two rounds of questions doubles from the first of these to the second.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
+/// The longest pause after a state was offered and not taken. Each offer costs the leader an entry and a snapshot.
+const PAUSE_AFTER_OFFER_MAX: Duration = Duration::from_secs(600);
+/// How often the wait looks whether the process is to end.
+const LOOK: Duration = Duration::from_millis(50);
+
+/// Why a home does not have its new state yet. Devices are given by their names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "waits", rename_all = "snake_case")]
+pub enum Waits {
+    /// The others have not been asked yet.
+    Begun,
+    /// No device answers.
+    Silent {
+        devices: Vec<String>,
+    },
+    /// These devices run a release that gives no state.
+    Older {
+        devices: Vec<String>,
+    },
+    /// These devices do not accept this one's key.
+    Refused {
+        devices: Vec<String>,
+    },
+    /// The others have a majority, and their leader has not given the state.
+    Leader,
+    /// Those that answer have no majority. `newest` is the one that should go on alone, if it comes to that.
+    Majority {
+        newest: Option<String>,
+    },
+    /// This device hears another machine with this home's key. Nobody is asked again before the next start.
+    Doubled {
+        by: String,
+    },
+    Failed {
+        why: String,
+    },
+}
+
+fn note(home: &Path) -> HomeFile<Waits> {
+    HomeFile::of(&files::REFETCHING, home)
+}
+
+/// `None` unless the home's store must not be used. A note that cannot be read still says that.
+pub fn waits(home: &Path) -> Option<Waits> {
+    note(home).load().unwrap_or_else(|_| note(home).path().exists().then_some(Waits::Begun))
+}
+
+/// Notes that the home's store must not be used.
+pub(super) fn begin(home: &Path) -> Result<(), HomeError> {
+    note(home).store(&Waits::Begun)
+}
+
+/// Forgets the other devices and all that they said, because the home goes on without them.
+pub fn forget_others(home: &Path) -> Result<(), HomeError> {
+    Known::file(home).remove()?;
+    HomeFile::<()>::of(&files::REFUSED_BY, home).remove()?;
+    end(home)
+}
+
+fn end(home: &Path) -> Result<(), HomeError> {
+    note(home).remove()?;
+    fsx::sync_dir(home).map_err(io_at("finish", home))
+}
+
+/// Gives a home an empty store if its own is gone, and other nodes can fill that.
+pub fn replace_missing(home: &Path) -> Result<(), ZoneError> {
+    let path = files::STATE.path(home);
+    if matches!(fsx::size(&path), Ok(None)) && Known::kept(home).is_some() {
+        begin(home)?;
+        Store::create(&path)?;
+    }
+    Ok(())
+}
+
+/// Opens the store for a daemon. If that is damaged, empty or old, and the zone has other nodes, this waits for their
+/// state. `tell` gets each new reason for the wait.
+pub fn open_store(home: &Home, stop: &AtomicBool, tell: impl Fn(&Waits)) -> Result<Store, ZoneError> {
+    let (dir, opened) = (home.dir(), Store::open(&home.state()));
+    let is_noted = waits(dir).is_some();
+    let known = match &opened {
+        Err(StoreError::Damaged(_)) => Known::read(dir),
+        Err(_) => None,
+        // `recover-quorum` has made it the only voter since.
+        Ok(store) if is_noted && store.membership().voter_ids().map(Some).eq([store.node()]) => {
+            end(dir)?;
+            None
+        }
+        Ok(store) if is_noted => Known::read(dir).or_else(|| {
+            let members = store.membership().nodes().map(|(id, peer)| (*id, peer.clone())).collect();
+            Known::of(store.state(), store.node()?, members)
+        }),
+        Ok(store) => store.state().zone.is_none().then(|| Known::kept(dir)).flatten(),
+    };
+    let Some(known) = known else { return Ok(opened?) };
+    let damage = opened.as_ref().err().map(|e| chain(e));
+    error!(error = damage, "this node's state is damaged or old: it asks the other nodes for theirs");
+    let old = opened.map(|store| store.view()).unwrap_or_default();
+    begin(dir)?;
+    tell(&Waits::Begun);
+    let owner = known.anchor.owner_signer().ok_or(ZoneError::State { what: "the owner's signing key" })?;
+    let (identity, starts) = (Arc::new(identity(home, &owner)?), next_incarnation(dir)?);
+    let mut mending = Mending { home, named: BTreeMap::new(), known, old, identity, starts };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(ClusterError::Threads)?;
+    runtime.block_on(async {
+        let stopped = async {
+            while !stop.load(Ordering::Relaxed) {
+                sleep(LOOK).await;
+            }
+        };
+        tokio::select! {
+            done = mending.run(tell) => done,
+            () = stopped => Err(ZoneError::Interrupted),
+        }
+    })?;
+    let store = Store::open(&home.state())?;
+    info!(revision = store.state().revision, "this node has the zone's state again");
+    Ok(store)
+}
+
+struct Mending<'a> {
+    home: &'a Home,
+    known: Known,
+    /// The members that the answer with the newest log named.
+    named: BTreeMap<NodeId, Peer>,
+    /// Empty if the store does not open.
+    old: Arc<State>,
+    identity: Arc<NodeIdentity>,
+    starts: u64,
+}
+
+type Answers = BTreeMap<NodeId, Result<Answer, CallError>>;
+
+impl Mending<'_> {
+    async fn run(&mut self, tell: impl Fn(&Waits)) -> Result<(), ZoneError> {
+        let (mut told, mut pause) = (Waits::Begun, PAUSE.0);
+        loop {
+            let Some(waits) = self.round().await? else { return Ok(end(self.home.dir())?) };
+            if waits != told {
+                note(self.home.dir()).store(&waits)?;
+                tell(&waits);
+                told = waits;
+            }
+            match told {
+                // Otherwise this copy would take the other one's place as soon as that restarts or sleeps.
+                Waits::Doubled { .. } => std::future::pending().await,
+                Waits::Failed { .. } => pause = pause.min(PAUSE_AFTER_OFFER_MAX),
+                _ => pause = pause.min(PAUSE.1),
+            }
+            sleep(pause).await;
+            pause *= 2;
+        }
+    }
+
+    /// Asks all nodes once. `None`: the new store is in its place.
+    async fn round(&mut self) -> Result<Option<Waits>, ZoneError> {
+        let nodes = self.nodes();
+        let endpoint = probe::endpoint(self.known.anchor.zone, self.identity.clone(), self.starts, &nodes)?;
+        probe::add_hints(&endpoint, self.home.dir(), &self.named);
+        let mut asked = JoinSet::new();
+        for id in nodes.into_keys() {
+            let (endpoint, question) = (endpoint.clone(), Knock::Refetch { starts: self.starts });
+            asked.spawn(async move { (id, knock(&endpoint, id, &question).await) });
+        }
+        let answers: Answers = asked.join_all().await.into_iter().collect();
+        if let Some((_, _, members)) = newest(&answers) {
+            self.named = members.iter().take(NODES_MAX).map(|(id, peer)| (*id, peer.clone())).collect();
+        }
+        let (from, meta) = match judge(&self.known, &answers) {
+            Ok(offer) => offer,
+            Err(waits) => return Ok(Some(waits)),
+        };
+        match self.take(&endpoint, from, meta).await? {
+            Ok(()) => Ok(None),
+            Err(e) => Ok(Some(Waits::Failed { why: format!("{}: {}", self.known.name(from), chain(&e)) })),
+        }
+    }
+
+    /// The nodes to ask. The leader may be one that joined since. Whoever gives a state, it is checked in the same way.
+    fn nodes(&self) -> BTreeMap<NodeId, Peer> {
+        let mut nodes = self.known.others.clone();
+        for (id, peer) in &self.named {
+            let is_new = nodes.iter().all(|(other, known)| other != id && known.public_key != peer.public_key);
+            if is_new && *id != self.identity.node() && !self.known.anchor.cut_off.contains(id) {
+                nodes.insert(*id, peer.clone());
+            }
+        }
+        nodes
+    }
+
+    /// Fetches an offered state, and puts it in the place of the old store. The outer error is one of this home.
+    async fn take(
+        &self,
+        endpoint: &Endpoint,
+        from: NodeId,
+        meta: &SnapshotMeta,
+    ) -> Result<Result<(), RefetchError>, ZoneError> {
+        let (home, new) = (self.home, self.home.unfinished_state());
+        fsx::remove_file(&new).map_err(io_at("remove", &new))?;
+        let settings = raft_settings(home.snapshots(), home.dir().to_owned());
+        let refetch =
+            Refetch { me: self.identity.node(), anchor: &self.known.anchor, old: &self.old, settings: &settings };
+        let filled =
+            refetch.fill(Store::create(&new)?, meta, async |read| knock(endpoint, from, &read).await.ok()).await;
+        let starts = match filled {
+            Ok(starts) => starts,
+            Err(e) => {
+                fsx::remove_file(&new).map_err(io_at("remove", &new))?;
+                return Ok(Err(e));
+            }
+        };
+        raise_incarnation(home.dir(), starts)?;
+        fsx::point("refetch:before");
+        let done = fsx::rename(&new, &home.state()).and_then(|()| fsx::sync_dir(home.dir()));
+        done.map_err(io_at("finish", &home.state()))?;
+        fsx::point("refetch:after");
+        Ok(Ok(()))
+    }
+}
+
+/// The offer among the answers, or else the reason to wait that asks most of a person.
+fn judge<'a>(known: &Known, answers: &'a Answers) -> Result<(NodeId, &'a SnapshotMeta), Waits> {
+    let named = |is: fn(&Result<Answer, CallError>) -> bool| {
+        let mut names: Vec<String> = answers.iter().filter(|(_, a)| is(a)).map(|(id, _)| known.name(*id)).collect();
+        names.sort();
+        Some(names).filter(|names| !names.is_empty())
+    };
+    if let Some(by) = named(|a| matches!(a, Ok(Answer::Doubled))).and_then(|names| names.into_iter().next()) {
+        return Err(Waits::Doubled { by });
+    }
+    let offers =
+        answers.iter().filter_map(|(id, a)| if let Ok(Answer::Offer(meta)) = a { Some((*id, meta)) } else { None });
+    if let Some(offer) = offers.max_by_key(|(_, meta)| meta.last_log_id) {
+        return Ok(offer);
+    }
+    if let Some(devices) = named(|a| a.as_ref().is_err_and(CallError::lacks_door)) {
+        return Err(Waits::Older { devices });
+    }
+    if named(|a| matches!(a, Ok(Answer::Later | Answer::NoLead { has_majority: true, .. }))).is_some() {
+        return Err(Waits::Leader);
+    }
+    if let Some(devices) = named(|a| a.as_ref().map_or_else(CallError::key_refused, |a| matches!(a, Answer::Stranger)))
+    {
+        return Err(Waits::Refused { devices });
+    }
+    if named(Result::is_ok).is_none() {
+        return Err(Waits::Silent { devices: named(|_| true).unwrap_or_default() });
+    }
+    let newest = newest(answers).filter(|(last, ..)| last.is_some());
+    Err(Waits::Majority { newest: newest.map(|(_, id, _)| known.name(id)) })
+}
+
+/// The node with the newest log among those that do not lead: the end of that log, the node, and its members.
+fn newest(answers: &Answers) -> Option<(Option<LogId>, NodeId, &BTreeMap<NodeId, Peer>)> {
+    let all = answers.iter().filter_map(|(id, answer)| match answer {
+        Ok(Answer::NoLead { last, members, .. }) => Some((*last, *id, members)),
+        _ => None,
+    });
+    all.max_by_key(|(last, ..)| *last)
+}

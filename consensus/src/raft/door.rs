@@ -1,0 +1,105 @@
+//! The door: where a node asks that can have no link. It is a newcomer that this node has not heard of (decision 0135),
+//! or a member that has lost its state (decision 0136). The transport proves the visitor's key.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use zoneward_base::ids::NodeId;
+
+use super::node::Consensus;
+use super::wire::Base64;
+use crate::model::State;
+use crate::raft_types::{LogId, Peer, SnapshotMeta};
+use crate::roster::Roster;
+
+/// Somebody who knocks.
+#[derive(Clone, Debug)]
+pub struct Visitor {
+    /// The key that was proved, and the address of the knock.
+    pub peer: Peer,
+    /// The node that has this key in the membership.
+    pub member: Option<NodeId>,
+}
+
+/// A question at the door.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Knock {
+    /// Asks to be let in, by a roster that has the visitor. `generation` is that of the visitor's zone.
+    Meet { roster: Roster, generation: u32 },
+    /// Asks for a state that has all that the visitor may have forgotten. Its home has counted `starts` starts.
+    Refetch { starts: u64 },
+    /// Asks for a piece of the snapshot that was offered.
+    Read { snapshot: String, offset: u64 },
+}
+
+/// An answer at the door.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Answer {
+    Welcome,
+    /// The visitor does not belong to the zone, as far as this node knows.
+    Stranger,
+    /// A snapshot from after the visitor's question.
+    Offer(SnapshotMeta),
+    /// A machine with the visitor's key takes part in the zone.
+    Doubled,
+    /// This node does not lead a majority.
+    NoLead {
+        members: BTreeMap<NodeId, Peer>,
+        /// False if the nodes that answer it are too few to choose a leader.
+        has_majority: bool,
+        /// The end of its log. A witness names none, because it cannot go on alone.
+        last: Option<LogId>,
+    },
+    /// Only the last piece of a snapshot is short.
+    Piece(Base64),
+    /// The question should be asked again, from the beginning.
+    Later,
+}
+
+fn generation(state: &State) -> u32 {
+    state.zone.as_ref().map_or(0, |zone| zone.generation)
+}
+
+impl Consensus {
+    /// True if a stranger may knock. Without a roster it could prove nothing, and a leader knows all members.
+    pub fn hears_strangers(&self) -> bool {
+        self.0.storage.admission().has_roster() && !self.leads_majority()
+    }
+
+    pub(super) fn leads_majority(&self) -> bool {
+        self.must_lead().is_ok() && self.0.contacts.has_majority(self.0.me, &self.members_now())
+    }
+
+    /// The question with which this node meets one that refuses its key.
+    pub fn introduction(&self) -> Option<Knock> {
+        Some(Knock::Meet { roster: self.0.storage.admission().roster()?, generation: generation(&self.view()) })
+    }
+
+    /// Answers a visitor. `time_ms` is the time for a command.
+    pub async fn answer_door(&self, visitor: Visitor, knock: Knock, time_ms: u64) -> Answer {
+        // A newcomer gets no state until this node's own log has it.
+        let member = visitor.member.filter(|id| self.admits(*id) && self.view().nodes.contains_key(id));
+        match (knock, member) {
+            (Knock::Meet { roster, generation }, _) => self.meet(visitor.peer, &roster, generation),
+            (_, None) => Answer::Stranger,
+            (Knock::Refetch { starts }, Some(node)) => self.offer_state(node, starts, time_ms).await,
+            (Knock::Read { snapshot, offset }, Some(_)) => {
+                let piece = self.0.storage.snapshot_piece(snapshot, offset).await;
+                piece.map_or(Answer::Later, |piece| Answer::Piece(Base64(piece)))
+            }
+        }
+    }
+
+    fn meet(&self, visitor: Peer, roster: &Roster, theirs: u32) -> Answer {
+        let state = self.view();
+        // Nodes that were given up may have gone on as a zone of their own.
+        if !self.hears_strangers() || theirs < generation(&state) {
+            return Answer::Stranger;
+        }
+        self.0
+            .storage
+            .admission()
+            .meet(&state, self.0.me, visitor, roster)
+            .map_or(Answer::Stranger, |_| Answer::Welcome)
+    }
+}
