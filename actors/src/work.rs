@@ -9,7 +9,7 @@ pub mod foreground;
 mod tests;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tracing::debug;
 use zoneward_consensus::RefusalCode;
@@ -31,6 +31,9 @@ use crate::log::millis;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 use crate::zone::failure_log::whole;
+
+/// A daemon's backup waits so long for the heads of its targets. One that hangs must not hold up the others.
+const HEADS_WAIT: Duration = Duration::from_secs(10);
 
 /// The help that a step gets from a running node.
 pub(crate) trait Daemon {
@@ -136,12 +139,8 @@ fn pack(zone: &mut Zone, checkpoint: CheckpointId, work: &[Work], cx: Context<'_
     }
     // Without a daemon, this was done before the survey.
     if let Some(daemon) = cx.daemon {
-        let heads = Heads::read(zone);
-        heads
-            .0
-            .iter()
-            .filter(|(_, read)| read.as_ref().is_err_and(|e| !e.is_not_found()))
-            .for_each(|(id, _)| daemon.doubt(*id));
+        let heads = Heads::read_within(zone, HEADS_WAIT);
+        zone.targets().keys().filter(|id| !heads.has_answered(**id)).for_each(|id| daemon.doubt(*id));
         for wrong in heads.look_behind(zone)? {
             zone.chore(|authority| wrong.record(authority))?;
         }

@@ -1,5 +1,7 @@
 //! Checks that this home is the zone's newest. A home restored from an older copy must not overwrite later work.
 
+use std::time::{Duration, Instant};
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::command::Command;
@@ -113,6 +115,25 @@ pub(crate) struct Heads(pub Vec<(TargetId, ReadHead)>);
 impl Heads {
     pub fn read(zone: &Zone) -> Self {
         Self(at_once::each(zone.targets(), |(id, target)| (*id, read_head(target.as_ref(), zone.keys().alias(*id)))))
+    }
+
+    /// Like [`Self::read`], without the targets that have not answered in time. Their calls end by themselves.
+    pub fn read_within(zone: &Zone, time: Duration) -> Self {
+        let (answer, answers) = crossbeam_channel::bounded(zone.targets().len());
+        for (id, target) in zone.targets() {
+            let (id, target, alias, answer) = (*id, target.clone(), zone.keys().alias(*id), answer.clone());
+            // Nobody may wait for the answer any more.
+            let ask = move || drop(answer.send((id, read_head(target.as_ref(), alias))));
+            crate::log::dropped("ask a target for its head", std::thread::Builder::new().name("ask".into()).spawn(ask));
+        }
+        drop(answer);
+        let until = Instant::now() + time;
+        Self(std::iter::from_fn(|| answers.recv_deadline(until).ok()).collect())
+    }
+
+    /// True if the target sent its head, or said that it has none.
+    pub fn has_answered(&self, target: TargetId) -> bool {
+        self.0.iter().any(|(id, read)| *id == target && read.as_ref().err().is_none_or(TargetError::is_not_found))
     }
 
     /// Compares them with the state from before they were read, and returns the wrong ones. A target that went back, or

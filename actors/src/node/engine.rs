@@ -5,7 +5,8 @@
 //! handler never blocks and never touches data. After a crash the leader ends the lease, and the next holder repeats or
 //! continues the step.
 //!
-//! Limits: each actor runs one step at a time. A mailbox holds one wake-up; a second adds nothing and is dropped.
+//! Limits: each actor runs one step at a time, and the uploader one for each of three targets. A mailbox holds one
+//! wake-up; a second adds nothing and is dropped.
 
 pub mod backlog;
 pub mod calendar;

@@ -15,6 +15,12 @@ fn three_nodes_back_up_lose_their_leader_and_go_on() {
     zone.join(2, "third");
     until("three votes", || (zone.voters(0) == 3).then_some(()));
 
+    // Each device says which program it runs.
+    let banner = zone.ok(0, &["--version"]);
+    let commit = banner.split(['(', ')']).nth(1).expect(&banner);
+    until("each device's commit", || zone.nodes(0).iter().all(|n| n["commit"] == commit).then_some(()));
+    assert!(zone.ok(0, &["node", "ls"]).contains(commit));
+
     // A code lets one node in, once.
     let again = zone.run(7, &["join", &used]);
     assert_eq!(again.status.code(), Some(13), "{}", text(&again));

@@ -5,7 +5,10 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::support::{Bench, Disk, copy_all, daemon, noise, sector_files, settled, text, tree, until};
+use crate::support::{
+    Bench, Disk, Running, copy_all, daemon, largest_sector, noise, pointer, sector_files, settled, stop_when,
+    target_server, text, tree, until,
+};
 
 const MIB: usize = 1 << 20;
 
@@ -229,7 +232,7 @@ fn a_recovery_brings_all_that_it_can_and_names_the_source_that_it_cannot() {
 fn a_source_whose_catalog_cannot_be_read_stops_no_other() {
     let b = videos_on_a_lost_disk();
     plug_in(&b, "lost");
-    fs::write(crate::support::largest_sector(&b.path("lost")), b"").unwrap();
+    fs::write(largest_sector(&b.path("lost")), b"").unwrap();
     fs::remove_dir_all(b.path("zone/catalogs")).unwrap();
     write(&b, "src/letter", b"newest");
     let said = b.expect(3, &["backup"]);
@@ -237,4 +240,22 @@ fn a_source_whose_catalog_cannot_be_read_stops_no_other() {
     assert_eq!(b.expect(0, &["cat", "latest", &b.arg("src/letter")]), "newest");
     b.expect(0, &["backup", "--full", "src/videos"]);
     b.restores("back", &[]);
+}
+
+#[test]
+fn a_server_that_hangs_holds_up_no_disk() {
+    let b = zone(&["a", "b"]);
+    let (mut server, url, _) = target_server(&b);
+    b.expect(0, &["target", "add", &url, "--name", "server", "--credentials-file", "credentials"]);
+    write(&b, "src/old", b"old");
+    b.expect(0, &["backup", "src", "--copies", "3"]);
+    let heads = || ["a", "b"].map(|disk| fs::read(pointer(&b.path(disk))).unwrap());
+    let (before, _daemon) = (heads(), daemon(&b));
+    until("the first check", || (b.status()["daemon"]["actors"]["health-checker"]["done"].as_u64()? > 0).then_some(()));
+    write(&b, "src/new", &noise(1, 4 * MIB));
+    stop_when(&mut server, || true);
+    let _backup = Running(b.command(&["--quiet", "backup"]).spawn().unwrap());
+    until("both disks to have the new head", || heads().iter().zip(&before).all(|(now, old)| now != old).then_some(()));
+    drop(server);
+    restores_alone(&b, "b", &["a"], "fire");
 }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use zoneward_consensus::choose::{Kind, Me, choose_for};
+use zoneward_consensus::limits::COPIES_MAX;
 use zoneward_consensus::model::State;
 use zoneward_consensus::plan::Work;
 use zoneward_consensus::raft;
+use zoneward_sectors::ids::TargetId;
 
 use super::{pruning, scheduler, target_check};
 use crate::node::Node;
@@ -59,8 +61,14 @@ impl Role {
         }
     }
 
-    /// Chooses this node's next work in this role.
-    pub fn choose(self, state: &State, node: &Arc<Node>) -> Chosen {
+    /// How many steps of this role a node runs at once. Each target has its own upload, so a slow one holds up no other.
+    pub fn width(self) -> usize {
+        if self == Self::Uploader { usize::from(COPIES_MAX) } else { 1 }
+    }
+
+    /// Chooses this node's next work in this role. `busy` are the targets of the steps that it runs already.
+    pub fn choose(self, state: &State, node: &Arc<Node>, busy: &[TargetId]) -> Chosen {
+        let claim = |kind, state, node| claim(kind, state, node, busy);
         let due = match self {
             Self::Scheduler => scheduler::schedule_is_due(node),
             Self::HealthChecker if pruning::is_due(state, node) => true,
@@ -98,15 +106,17 @@ pub enum Chosen {
     Look,
 }
 
-fn claim(kind: Kind, state: &State, node: &Arc<Node>) -> Chosen {
+fn claim(kind: Kind, state: &State, node: &Arc<Node>, busy: &[TargetId]) -> Chosen {
     let leads = node.cluster.metrics().role == raft::Role::Leader;
     // Only packing writes through other nodes. All other work stays with the node that has the target at hand.
     let reaches = |t| node.reaches(t) || (kind == Kind::Pack && node.lender(t).is_some());
-    let me = Me { id: node.id(), reaches: &reaches, rests: &|w| node.memory.rests(w), leads };
+    let is_busy = |w: &Work| w.target().is_some_and(|t| busy.contains(&t));
+    let me = Me { id: node.id(), reaches: &reaches, rests: &|w| is_busy(w) || node.memory.rests(w), leads };
     let mut work = choose_for(kind, state, &me, node.cluster.time().now_ms, &node.takes(state));
     work.retain(|w| !node.leaves_to_lender(state, w) && !pruning::leaves_to_others(state, node, w));
     if kind == Kind::Upload && work.is_empty() {
         work.extend(super::stranded::next(node, state));
     }
+    work.retain(|w| !is_busy(w));
     if work.is_empty() { Chosen::Nothing } else { Chosen::Claim(work) }
 }

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use actix::prelude::*;
 use tokio::sync::oneshot;
 use tracing::{debug, error, warn};
+use zoneward_consensus::plan::Work;
+use zoneward_sectors::ids::TargetId;
 
 use super::roles::{Chosen, Role};
 use super::{Health, HealthBoard};
@@ -35,7 +37,8 @@ pub(super) struct Worker {
     role: Role,
     node: Arc<Node>,
     health: HealthBoard,
-    busy: bool,
+    /// The steps that run, each with its target if it has one.
+    running: Vec<Option<TargetId>>,
     /// Something changed while a step ran.
     woken: bool,
     backoff_ms: u64,
@@ -56,8 +59,8 @@ enum Ended {
 impl Worker {
     pub fn new(role: Role, node: Arc<Node>, health: HealthBoard) -> Self {
         let not_before = Instant::now();
-        let (busy, woken, backoff_ms, stopping) = (false, false, BACKOFF_MS.0, Vec::new());
-        Self { role, node, health, busy, woken, backoff_ms, not_before, stopping }
+        let (running, woken, backoff_ms, stopping) = (Vec::new(), false, BACKOFF_MS.0, Vec::new());
+        Self { role, node, health, running, woken, backoff_ms, not_before, stopping }
     }
 
     fn note(&self, change: impl FnOnce(&mut Health)) {
@@ -66,15 +69,18 @@ impl Worker {
     }
 
     fn look(&mut self, ctx: &mut Context<Self>) {
-        if self.busy || self.node.stopping() || Instant::now() < self.not_before {
-            self.woken = self.busy;
+        let is_full = self.running.len() >= self.role.width();
+        if is_full || self.node.stopping() || Instant::now() < self.not_before {
+            self.woken = is_full;
             return;
         }
         let view = self.node.cluster.view();
-        let chosen = self.role.choose(&view, &self.node);
-        if chosen == Chosen::Nothing {
-            return self.note(|h| h.state = "idle".into());
-        }
+        let chosen = self.role.choose(&view, &self.node, &self.running.iter().flatten().copied().collect::<Vec<_>>());
+        let target = match &chosen {
+            Chosen::Nothing => return self.note(|h| h.state = self.state().into()),
+            Chosen::Claim(work) => work.first().and_then(Work::target),
+            Chosen::Look => None,
+        };
         let (role, node) = (self.role, self.node.clone());
         let (ended, when) = oneshot::channel();
         let job = move || {
@@ -93,20 +99,24 @@ impl Worker {
             warn!(work = self.role.name(), error = %e, "no thread could be started");
             return self.note(|h| h.last_error = Some(format!("no thread could be started: {e}")));
         }
-        self.busy = true;
+        self.running.push(target);
         self.note(|h| h.state = "busy".into());
         let done = async move { when.await.unwrap_or_else(|_| Ended::Panicked("the thread vanished".into())) };
-        ctx.spawn(done.into_actor(self).map(|ended, me, ctx| me.ended(ended, ctx)));
+        ctx.spawn(done.into_actor(self).map(move |ended, me, ctx| me.ended(target, ended, ctx)));
     }
 
-    fn ended(&mut self, ended: Ended, ctx: &mut Context<Self>) {
-        self.busy = false;
+    fn state(&self) -> &'static str {
+        if self.running.is_empty() { "idle" } else { "busy" }
+    }
+
+    fn ended(&mut self, target: Option<TargetId>, ended: Ended, ctx: &mut Context<Self>) {
+        self.running.retain(|other| *other != target);
         let wait = match ended {
             Ended::Did | Ended::Nothing => {
                 self.backoff_ms = BACKOFF_MS.0;
                 let did = matches!(ended, Ended::Did);
                 self.note(|h| {
-                    h.state = "idle".into();
+                    h.state = self.state().into();
                     h.done += u64::from(did);
                 });
                 did || std::mem::take(&mut self.woken)
@@ -123,7 +133,7 @@ impl Worker {
                 self.failed(text, 1)
             }
         };
-        for s in self.stopping.drain(..) {
+        for s in self.stopping.extract_if(.., |_| self.running.is_empty()) {
             // This fails only if the caller no longer waits.
             let _ = s.send(());
         }
@@ -174,7 +184,7 @@ impl Handler<Stop> for Worker {
     type Result = ResponseFuture<()>;
 
     fn handle(&mut self, _: Stop, _: &mut Self::Context) -> Self::Result {
-        if !self.busy {
+        if self.running.is_empty() {
             return Box::pin(async {});
         }
         let (ended, when) = oneshot::channel();

@@ -85,7 +85,7 @@ pub fn page(v: &Visit, setup: &Setup, t: &TargetView, check: Option<&Check>, ret
     let body = html! {
         (up(v))
         (states::target(v, setup, t).unless_failed(v, has_failed).hero(&t.name, action(v, t, testing)))
-        (retry.notice(v, &["name", "price", "paid_until", "quota", "place", "credentials"]))
+        (retry.notice(v, &["name", "price", "paid_until", "quota", "swap_every", "place", "credentials"]))
         div #asks .stack data-live { (away(v, t)) (on_trust(v, t)) (states::troubles(v, setup, &t.id)) }
         section #test data-live {
             @if let Some(check) = check { h2 { (say!(v, "Test", "测试")) span.hush { (v.moment(&check.started)) } } (lines(v, check)) }

@@ -58,6 +58,7 @@ struct Shown {
     price: [String; 3],
     paid_until: String,
     quota: String,
+    swap_every: String,
 }
 
 impl Shown {
@@ -70,6 +71,7 @@ impl Shown {
             price: price.unwrap_or_else(|| [String::new(), String::new(), "month".into()]),
             paid_until: said.and_then(|at| at.split('T').next()).unwrap_or_default().to_owned(),
             quota: t.quota_bytes.map(whole).unwrap_or_default(),
+            swap_every: t.swap_every_seconds.map(|s| zoneward_ops::units::span(s.into())).unwrap_or_default(),
         }
     }
 
@@ -86,6 +88,7 @@ impl Shown {
             price: (price != self.price).then_some(price_text),
             paid_until: changed("paid_until", &self.paid_until),
             quota: changed("quota", &self.quota),
+            swap_every: changed("swap_every", &self.swap_every),
             ..TargetPatch::default()
         }
     }
@@ -106,7 +109,7 @@ fn whole(bytes: u64) -> String {
 }
 
 pub fn settings(v: &Visit, t: &TargetView, retry: &Retry) -> Markup {
-    let Shown { name, place, price: [amount, currency, per], paid_until, quota } = Shown::of(t);
+    let Shown { name, place, price: [amount, currency, per], paid_until, quota, swap_every } = Shown::of(t);
     let pers =
         [("month".into(), say!(v, "month", "每月")), ("TiB/month".into(), say!(v, "TiB and month", "每 TiB 每月"))];
     html! {
@@ -129,6 +132,12 @@ pub fn settings(v: &Visit, t: &TargetView, retry: &Retry) -> Markup {
                 .hint(say!(v, "Such as 500 GiB. Leave it empty to use all the room that it has.", "例如 500 GiB。留空则可使用全部空间。"))
                 .fault(retry.fault(v, "quota", say!(v, "This size cannot be used.", "无法使用此大小。")))
                 .input("text", &retry.value("quota", quota)))
+            @if t.url.starts_with("file:") || t.swap_every_seconds.is_some() {
+                (Field::new("swap_every", say!(v, "Swapped every", "换盘间隔"))
+                    .hint(say!(v, "For disks that you use in turns, such as 7 d. Leave it empty if this one stays.", "用于轮换使用的硬盘，例如 7 天。这块硬盘一直接着的话请留空。"))
+                    .fault(retry.fault(v, "swap_every", say!(v, "This time cannot be used.", "无法使用此时长。")))
+                    .input("text", &retry.value("swap_every", swap_every)))
+            }
             (retry::save(v))
         }
     }
