@@ -140,7 +140,8 @@ impl Cluster {
         peers::set_addresses(&endpoint, me, &begun);
         peers::introduce(&endpoint, &settings.introduced);
         let links = Arc::new(peers::Links(endpoint.clone()));
-        let raft = raft_settings(settings.snapshots, settings.home.clone());
+        let raft =
+            Settings { introduced: settings.introduced, ..raft_settings(settings.snapshots, settings.home.clone()) };
         let wait = Duration::from_millis(raft.wait_ms);
         let consensus = Consensus::start(store, me, &raft, links).await?;
         let position = search::Position::new(endpoint.local_addr(), settings.address);

@@ -120,7 +120,9 @@ pub fn open_store(home: &Home, stop: &AtomicBool, tell: impl Fn(&Waits)) -> Resu
             let members = store.membership().nodes().map(|(id, peer)| (*id, peer.clone())).collect();
             Known::of(store.state(), store.node()?, members)
         }),
-        Ok(store) => store.state().zone.is_none().then(|| Known::kept(dir)).flatten(),
+        // A daemon has claimed the store before it writes `known.json`, so this one was emptied.
+        Ok(store) if store.node().is_none() => Known::kept(dir),
+        Ok(_) => None,
     };
     let Some(known) = known else { return Ok(opened?) };
     let damage = opened.as_ref().err().map(|e| chain(e));

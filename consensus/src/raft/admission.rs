@@ -30,7 +30,7 @@ struct List {
 
 /// True unless the state shows that the node has been in raft's membership. From then on, only that membership lets it
 /// in: the roster still has a node that was given up, or that waits for its wipe.
-fn is_newcomer(state: &State, node: NodeId) -> bool {
+pub(super) fn is_newcomer(state: &State, node: NodeId) -> bool {
     state.nodes.get(&node).is_none_or(|n| n.incarnation == 0 && n.standing != Standing::Faulty && n.wipe.is_none())
 }
 

@@ -8,6 +8,7 @@ use openraft::{ChangeMembers, Membership};
 use tokio::time::sleep;
 use zoneward_base::ids::NodeId;
 
+use super::admission::is_newcomer;
 use super::network::ask;
 use super::node::{Consensus, ProposeError, refused};
 use super::wire::Request;
@@ -20,7 +21,7 @@ use crate::raft_types::Peer;
 const LOOK: Duration = Duration::from_millis(20);
 
 impl Consensus {
-    /// True if a node belongs to the zone, by the last entry applied here, by the word of members, or by the door. This
+    /// True if a node belongs to the zone, by the last entry applied here, by the word of members, or otherwise. This
     /// node's log may be too old to know a new leader. A node that knows of no zone yet admits everybody whom the
     /// transport let in.
     pub(super) fn admits(&self, from: NodeId) -> bool {
@@ -29,21 +30,30 @@ impl Consensus {
             Some(newer) => newer.nodes.contains_key(&from),
             None => members.nodes().next().is_none() || members.membership().get_node(&from).is_some(),
         };
-        let admission = self.0.storage.admission();
-        (is_member || admission.newcomers().contains_key(&from)) && admission.lets_in(from)
+        (is_member || self.ahead_of_log().contains_key(&from)) && self.0.storage.admission().lets_in(from)
+    }
+
+    /// Members that this node's log may not have yet: those that came in by the door, and those that let this node join.
+    /// A joiner applies the zone's past first, and the members of that time may all be gone.
+    fn ahead_of_log(&self) -> BTreeMap<NodeId, Peer> {
+        let (members, mut ahead) = (self.membership(), self.0.storage.admission().newcomers());
+        let is_in_the_past = members.nodes().next().is_some() && members.membership().get_node(&self.0.me).is_none();
+        if is_in_the_past && is_newcomer(&self.view(), self.0.me) {
+            ahead.extend(self.0.introduced.clone());
+        }
+        ahead
     }
 
     /// The members of the zone, by the last entry applied here, or by a newer membership that members report. The links
-    /// between nodes use this. Nodes that are not on the roster are left out, and those that came in by the door are
-    /// added.
+    /// between nodes use this. Nodes that are not on the roster are left out, and those that are ahead of the log
+    /// are added.
     pub fn known(&self) -> BTreeMap<NodeId, Peer> {
         let members = self.membership();
         let nodes = match self.0.contacts.vouched(members.log_id().map(|id| id.index)) {
             Some(newer) => newer.nodes,
             None => members.nodes().map(|(id, peer)| (*id, peer.clone())).collect(),
         };
-        let admission = self.0.storage.admission();
-        admission.sift(self.0.me, admission.newcomers().into_iter().chain(nodes).collect())
+        self.0.storage.admission().sift(self.0.me, self.ahead_of_log().into_iter().chain(nodes).collect())
     }
 
     /// Adds a node that receives the log and has no vote. Adding it twice changes nothing.

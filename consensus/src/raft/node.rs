@@ -53,6 +53,8 @@ pub struct Settings {
     pub inline: bool,
     /// Without one, the time in a snapshot is believed.
     pub clock: Option<Arc<dyn OwnClock>>,
+    /// The members at the time when this node joined.
+    pub introduced: BTreeMap<NodeId, Peer>,
 }
 
 impl Settings {
@@ -67,6 +69,7 @@ impl Settings {
             log_kept: limits::LOG_KEPT / 2,
             inline: false,
             clock: None,
+            introduced: BTreeMap::new(),
         }
     }
 
@@ -167,6 +170,7 @@ pub(crate) struct Inner {
     pub storage: Storage,
     pub peers: Arc<dyn Peers>,
     pub contacts: Arc<Contacts>,
+    pub introduced: BTreeMap<NodeId, Peer>,
     pub wait: Duration,
     /// Vote and end of the log at the start.
     restored: (Option<Vote>, Option<LogId>),
@@ -230,6 +234,7 @@ impl Consensus {
             storage,
             peers,
             contacts,
+            introduced: settings.introduced.clone(),
             wait: Duration::from_millis(settings.wait_ms),
             restored,
             places: Semaphore::new(limits::PROPOSALS_MAX),

@@ -293,6 +293,8 @@ pub(crate) struct Cluster {
     pub snapshot_every: u64,
     pub log_kept: u64,
     pub clock: Option<Arc<dyn crate::raft::OwnClock>>,
+    /// The members that a node is told of when it joins.
+    pub introduced: BTreeMap<NodeId, Peer>,
     dir: tempfile::TempDir,
     power: BTreeMap<NodeId, Arc<AtomicBool>>,
 }
@@ -310,6 +312,7 @@ impl Cluster {
             snapshot_every: 5000,
             log_kept: 5000,
             clock: None,
+            introduced: BTreeMap::new(),
             dir: scratch(),
             power: BTreeMap::new(),
         }
@@ -318,7 +321,8 @@ impl Cluster {
     pub fn settings(&self, id: NodeId) -> Settings {
         let snapshots: PathBuf = self.dir.path().join(id.to_string());
         let (snapshot_every, log_kept) = (self.snapshot_every, self.log_kept);
-        Settings { snapshot_every, log_kept, inline: true, clock: self.clock.clone(), ..Settings::new(snapshots) }
+        let (clock, introduced) = (self.clock.clone(), self.introduced.clone());
+        Settings { snapshot_every, log_kept, inline: true, clock, introduced, ..Settings::new(snapshots) }
     }
 
     #[cfg(test)]

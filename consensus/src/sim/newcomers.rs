@@ -88,7 +88,9 @@ impl Zone {
     }
 
     async fn join(&mut self, number: u8) {
+        self.cluster.introduced = self.nas().known();
         let new = self.start(number).await;
+        self.cluster.introduced.clear();
         self.sign(s::add_node(number)).await;
         self.nas().add_learner(id(number), peer(number)).await.unwrap();
         self.say(number, Command::StartNode { incarnation: 1, version: "1".into() }).await;

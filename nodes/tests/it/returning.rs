@@ -65,6 +65,14 @@ fn a_device_that_was_off_meets_the_one_that_replaced_all_that_it_knew() {
         0,
         &["node", "rename", zone.nodes(0).iter().find(|n| n["this"] == true).unwrap()["id"].as_str().unwrap(), "old"],
     );
+    // A past that takes several messages.
+    let patterns: String = (0..2000).map(|n| format!("pattern-{n:0100}\n")).collect();
+    fs::write(zone.path("patterns"), patterns).unwrap();
+    fill_round(&zone.path("other"), 1);
+    zone.ok(
+        0,
+        &["backup", zone.path("other").to_str().unwrap(), "--exclude-from", zone.path("patterns").to_str().unwrap()],
+    );
     zone.join(2, "new");
     zone.ok(2, &["node", "replace", "old", "new"]);
     zone.kill(0);
@@ -73,6 +81,13 @@ fn a_device_that_was_off_meets_the_one_that_replaced_all_that_it_knew() {
     backs_up(&zone, 1, 2);
     zone.catch_up(2, 1);
     zone.restores(2, "latest", "out", &zone.path("source"));
+    // A device that joins now goes through a past in which the one that invites it is unknown.
+    zone.kill(1);
+    let (code, _stays) = zone.invite(2, "later", &[]);
+    zone.ok(3, &["join", &code]);
+    let _up = begin(&zone, 3);
+    until("it has the state", || zone.run(3, &["node", "ls"]).status.success().then_some(()));
+    zone.catch_up(3, 2);
 }
 
 #[test]

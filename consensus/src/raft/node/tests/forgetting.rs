@@ -56,7 +56,7 @@ async fn a_follower_that_lost_acknowledged_entries_is_told_and_counts_again_afte
     cluster.start(2).await;
     let leader = new_leader(&cluster, &[1, 2]).await;
     leader.propose(2000, &s::add_target(10, None)).await.unwrap();
-    let (meta, anchor) = (offer(&leader).await, Anchor::of(&old).unwrap());
+    let (meta, anchor) = (offer(&leader).await, Anchor::of(&leader.view()).unwrap());
     let (disk, starts) = cluster.refetch(n(3), (&leader, &meta), (&anchor, &old)).await.unwrap();
     assert_eq!(starts, 7 + limits::STARTS_SKIPPED);
     cluster.disks.insert(n(3), disk);
