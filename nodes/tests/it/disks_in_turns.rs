@@ -6,8 +6,8 @@ use std::path::Path;
 use serde_json::Value;
 
 use crate::support::{
-    Bench, Disk, Running, copy_all, daemon, largest_sector, noise, pointer, sector_files, settled, stop_when,
-    target_server, text, tree, until,
+    Bench, Disk, Running, copy_all, daemon, files_below, largest_sector, noise, pointer, sector_files, settled,
+    stop_when, target_server, text, tree, until,
 };
 
 const MIB: usize = 1 << 20;
@@ -233,7 +233,7 @@ fn a_source_whose_catalog_cannot_be_read_stops_no_other() {
     let b = videos_on_a_lost_disk();
     plug_in(&b, "lost");
     fs::write(largest_sector(&b.path("lost")), b"").unwrap();
-    fs::remove_dir_all(b.path("zone/catalogs")).unwrap();
+    files_below(&b.path("zone/catalogs")).iter().for_each(|part| fs::remove_file(part).unwrap());
     write(&b, "src/letter", b"newest");
     let said = b.expect(3, &["backup"]);
     assert!(said.contains("videos cannot be read") && said.contains("zoneward backup --full"), "{said}");
