@@ -10,11 +10,12 @@ mod runs;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use zoneward_consensus::apart::fixed_for_absent;
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::retention_rules;
 use zoneward_sectors::catalog::{CatalogError, Line};
 use zoneward_sectors::entry::Extent;
-use zoneward_sectors::ids::{CheckpointId, LayerId, SectorId, SourceId};
+use zoneward_sectors::ids::{CheckpointId, LayerId, SectorId, SourceId, TargetId};
 use zoneward_targets::limits::RESERVE_LEN_MIN;
 
 use self::runs::{Run, Runs};
@@ -167,21 +168,20 @@ struct Reading {
     home: Arc<Home>,
     state: State,
     opener: Opener,
-    /// The sectors that only absent targets have.
-    far: BTreeSet<SectorId>,
+    absent: BTreeSet<TargetId>,
 }
 
 impl Reading {
     fn of(zone: &Zone) -> Self {
-        let far = zone.state().only_among(&zone.absent());
-        Self { home: zone.home.clone(), state: zone.state().clone(), opener: zone.opener(), far }
+        Self { home: zone.home.clone(), state: zone.state().clone(), opener: zone.opener(), absent: zone.absent() }
     }
 
-    /// The layers of chains that need an absent target. They stay as they are, so that the target keeps them whole.
+    /// The layers of chains that need an absent target, or that one holds. They stay as they are, so that it keeps them
+    /// whole.
     fn away(&self, runs: &Runs) -> BTreeSet<LayerId> {
-        let is_far =
-            |chain: &&Vec<LayerId>| !self.far.is_empty() && !self.state.needed_by(*chain).0.is_disjoint(&self.far);
-        runs.chains.iter().map(|(_, chain, _)| chain).filter(is_far).flatten().copied().collect()
+        let (far, fixed) = (self.state.only_among(&self.absent), fixed_for_absent(&self.state, &self.absent));
+        let is_far = |chain: &&Vec<LayerId>| !far.is_empty() && !self.state.needed_by(*chain).0.is_disjoint(&far);
+        runs.chains.iter().map(|(_, chain, _)| chain).filter(is_far).chain(&fixed).flatten().copied().collect()
     }
 
     /// The sources of which something lies where only the owner can read.

@@ -105,7 +105,8 @@ fn backup_once(
     fsx::point("store-checkpoint:before");
     zone.propose(Command::StoreCheckpoint { checkpoint })?;
     fsx::point("store-checkpoint:after");
-    let settled = foreground::settle_with(zone, misshown, request.threads, progress)?;
+    let mut settled = foreground::settle_with(zone, misshown, request.threads, progress)?;
+    settled.failed.extend(foreground::needed_targets(zone.state(), &[checkpoint], &zone.absent()));
     let retention = zone.chore(retention::apply)?;
     let (seq, checkpoint, resumed) = (seq_of(zone, checkpoint), Some(checkpoint), resumed.is_some());
     Ok(BackupReport { checkpoint, seq, resumed, sources, refused, sectors, stored_bytes, settled, retention })

@@ -7,11 +7,11 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use zoneward_consensus::command::Command;
-use zoneward_consensus::model::{CopyState, Standing, State};
+use zoneward_consensus::model::{CopyState, Standing, State, TaskState};
 use zoneward_consensus::plan::{Takes, Work, plan, plan_for};
 use zoneward_consensus::{keyless, limits};
 use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{CopyId, SectorId, TargetId, ZoneAlias};
+use zoneward_sectors::ids::{CheckpointId, CopyId, SectorId, TargetId, ZoneAlias};
 use zoneward_sectors::pack::Progress;
 use zoneward_targets::Target;
 
@@ -282,6 +282,14 @@ pub fn lost_sectors(state: &State) -> Vec<String> {
         )
     };
     without_a_copy(state).into_iter().map(text).collect()
+}
+
+/// The warnings about absent targets without which the sources that these checkpoints read cannot be restored.
+pub fn needed_targets(state: &State, checkpoints: &[CheckpointId], absent: &BTreeSet<TargetId>) -> Vec<String> {
+    let tasks = checkpoints.iter().filter_map(|id| state.checkpoints.get(id)).flat_map(|c| &c.tasks);
+    let needed = state.needed_by(tasks.filter(|t| t.state == TaskState::Done).flat_map(|t| &t.layers)).0;
+    let text = |name: &str| format!("a part of this backup lies only on target {name}, which is away");
+    state.targets_with(&(&needed & &state.only_among(absent))).iter().map(|t| text(&t.name)).collect()
 }
 
 /// Sectors that the newest checkpoint builds on and of which no copy is whole, as far as is known.

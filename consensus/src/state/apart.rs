@@ -133,6 +133,11 @@ pub struct Alone<'a> {
     pub lacks: Vec<SourceId>,
 }
 
+/// True if a target has a head of the zone, as far as is known. A recovery forgets which heads the targets show.
+fn has_head(state: &State, target: &Target) -> bool {
+    target.pointer.is_some() || state.zone.as_ref().is_some_and(|z| z.generation > 0)
+}
+
 /// The sources that have content in the newest checkpoint.
 fn newest_tasks<'a>(complete: &[&'a Checkpoint]) -> impl Iterator<Item = &'a Task> + use<'a> {
     complete.last().copied().into_iter().flat_map(|c| &c.tasks).filter(|t| !t.layers.is_empty())
@@ -143,7 +148,7 @@ pub fn alone<'a>(state: &'a State, target: &Target) -> Alone<'a> {
     let (complete, mut within) = (state.complete(), Within::target(state, target.id));
     let mut out = Alone { as_of: None, lacks: Vec::new() };
     for task in newest_tasks(&complete) {
-        match target.pointer.and_then(|_| within.last(&complete, task.source)) {
+        match within.last(&complete, task.source).filter(|_| has_head(state, target)) {
             Some((c, _)) => out.as_of = out.as_of.filter(|older| older.seq < c.seq).or(Some(c)),
             None => out.lacks.push(task.source),
         }
@@ -160,7 +165,7 @@ pub fn held(state: &State) -> BTreeSet<CheckpointId> {
     let current = state.up_to_date();
     let mut at_hand = Within::new(state, state.sectors_on(|t| current.contains(&t)));
     let mut out = BTreeSet::new();
-    for target in state.targets.values().filter(|t| !t.leaving && t.pointer.is_some() && state.targets.len() > 1) {
+    for target in state.targets.values().filter(|t| !t.leaving && has_head(state, t) && state.targets.len() > 1) {
         let mut within = Within::target(state, target.id);
         for task in newest_tasks(&kept) {
             let is_elsewhere = || !state.targets_with(&within.lacks(&task.layers)).is_empty();
@@ -168,6 +173,23 @@ pub fn held(state: &State) -> BTreeSet<CheckpointId> {
                 out.extend(within.last(&kept, task.source).map(|(c, _)| c.id));
             }
         }
+    }
+    out
+}
+
+/// The chains that a prune must leave as they are, so that absent disks keep their last whole backups. Moved content would
+/// lie on a disk that may be away in its turn when they are back. With a target that stays, they get it from there.
+pub fn fixed_for_absent(state: &State, absent: &BTreeSet<TargetId>) -> Vec<Vec<LayerId>> {
+    let here: Vec<&Target> = state.usable_targets().filter(|t| !absent.contains(&t.id)).collect();
+    let has_steady =
+        |away: &Target| here.len() > 1 || here.iter().any(|t| !t.is_disk() || (away.is_swapped() && !t.is_swapped()));
+    let mut kept = state.complete();
+    kept.retain(|c| c.forgotten.is_none());
+    let mut out = Vec::new();
+    for disk in state.targets.values().filter(|t| absent.contains(&t.id) && t.is_disk() && !t.leaving && !has_steady(t))
+    {
+        let mut within = Within::target(state, disk.id);
+        out.extend(newest_tasks(&kept).filter_map(|task| Some(within.last(&kept, task.source)?.1.layers.clone())));
     }
     out
 }

@@ -161,7 +161,9 @@ fn checks(zone: &Zone, served: Option<&Status>) -> Vec<(Area, Subject)> {
     if served.is_some_and(|s| s.reports.len() > 1) {
         areas.extend([Area::Devices, Area::Clock]);
     }
-    let targets = state.targets.values().map(|t| (Area::Target, Subject::Target(t.name.clone())));
+    // A swapped disk that is away is no trouble, but it was not tested either.
+    let tested = state.targets.values().filter(|t| !t.is_swapped() || zone.target(t.id).is_some());
+    let targets = tested.map(|t| (Area::Target, Subject::Target(t.name.clone())));
     let complete = state.complete();
     let stored = state.sources.values().filter(|s| complete.iter().flat_map(|c| &c.tasks).any(|t| t.source == s.id));
     let sources = stored.map(|s| (Area::Source, Subject::source(state, s)));

@@ -95,7 +95,8 @@ fn ten_weeks_of_two_disks_with_rules_and_prune() {
             status.lines().find(|l| l.starts_with(&format!("target {disk} alone restores"))).expect(&status)
         };
         assert!(line(away).ends_with("it is away") && !line(here).contains("away"), "{status}");
-        assert!(!b.status()["troubles"].to_string().contains("target-"), "{status}");
+        let troubles = b.status()["troubles"].to_string();
+        assert!(!troubles.contains("target-") && !troubles.contains("copies-missing"), "{status}");
     }
     assert!(stored(&b.path("b")) < 36 * MIB, "the disk keeps what was forgotten: {}", stored(&b.path("b")));
 }
@@ -122,14 +123,20 @@ fn without_a_setting_each_disk_restores_alone_and_stores_each_change_once() {
 
 #[test]
 fn disks_in_turns_beside_one_that_stays_get_the_rest_from_it() {
+    [&[][..], &["a"], &["a", "b"]].into_iter().for_each(beside_one_that_stays);
+}
+
+fn beside_one_that_stays(marked: &[&str]) {
     let b = zone(&["nas", "a", "b"]);
+    marked.iter().for_each(|disk| drop(b.expect(0, &["target", "set", disk, "--swap-every", "7d"])));
+    let code = |away| if marked.contains(&away) { 0 } else { 3 };
     unplug(&b, "b");
     write(&b, "src/first", &noise(100, MIB));
-    b.expect(3, &["backup", "src"]);
+    b.expect(code("b"), &["backup", "src"]);
     for (week, (here, away)) in [("b", "a"), ("a", "b")].into_iter().enumerate() {
         swap(&b, away, here);
         write(&b, &format!("src/week-{week}"), &noise(week as u64, MIB));
-        b.expect(3, &["backup"]);
+        b.expect(code(away), &["backup"]);
         restores_alone(&b, here, &["nas"], &format!("fire-{week}"));
     }
 }
@@ -173,9 +180,11 @@ fn a_disk_without_room_for_all_takes_the_changes_and_says_so() {
     write(&b, "src/large", &noise(1, 12 * MIB));
     b.expect(0, &["backup", "src"]);
     b.expect(0, &["target", "add", "small/z", "--name", "small"]);
+    b.expect(0, &["target", "set", "first", "--swap-every", "7d"]);
     unplug(&b, "target");
     write(&b, "src/letter", b"new");
-    assert!(b.expect(3, &["backup"]).contains("a restore of it needs target first"));
+    let said = b.expect(3, &["backup"]);
+    assert!(said.contains("no room here") && said.contains("lies only on target first"), "{said}");
     assert_eq!(b.expect(0, &["cat", "latest", &b.arg("src/letter")]), "new");
     assert!(b.expect(0, &["status"]).contains("target small restores nothing without other targets"));
 }
@@ -258,4 +267,42 @@ fn a_server_that_hangs_holds_up_no_disk() {
     until("both disks to have the new head", || heads().iter().zip(&before).all(|(now, old)| now != old).then_some(()));
     drop(server);
     restores_alone(&b, "b", &["a"], "fire");
+}
+
+#[test]
+fn a_prune_leaves_the_sectors_that_an_absent_disk_restores_from() {
+    let b = zone(&["a", "b"]);
+    fs::create_dir(b.path("other")).unwrap();
+    for (name, seed) in [("src/kept", 1), ("src/deleted", 2), ("other/file", 3)] {
+        write(&b, name, &noise(seed, MIB / 4));
+    }
+    b.expect(0, &["backup", "src"]);
+    fs::remove_file(b.path("src/deleted")).unwrap();
+    b.expect(0, &["backup", "src", "other"]);
+    unplug(&b, "a");
+    b.expect(0, &["forget", "--keep-last", "1", "--now", "--apply", "--owner"]);
+    b.expect(3, &["prune", "--max-waste", "0", "--apply", "--owner"]);
+    swap(&b, "b", "a");
+    b.expect(3, &["backup", "other"]);
+    restores_alone(&b, "a", &[], "fire");
+}
+
+#[test]
+fn a_recovery_from_the_older_disk_never_writes_over_the_newer_one() {
+    let b = zone(&["a", "b"]);
+    write(&b, "src/old", b"old");
+    b.expect(0, &["backup", "src"]);
+    unplug(&b, "a");
+    write(&b, "src/new", b"only b has it");
+    b.expect(3, &["backup"]);
+    swap(&b, "b", "a");
+    fs::remove_dir_all(b.path("zone")).unwrap();
+    b.expect(0, &["recover", "--target", "a", "--state-only"]);
+    b.expect(0, &["recover", "--finish"]);
+    assert!(b.expect(0, &["status"]).contains("target a alone restores backup 1"));
+    (0..3).for_each(|_| drop(b.expect(3, &["backup"])));
+    swap(&b, "a", "b");
+    let head = fs::read(pointer(&b.path("b"))).unwrap();
+    assert!(text(&b.run(&["backup"])).contains("ZW-1206"));
+    assert_eq!(fs::read(pointer(&b.path("b"))).unwrap(), head);
 }

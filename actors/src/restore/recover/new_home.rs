@@ -19,6 +19,7 @@ use zoneward_transport::identity::NodeIdentity;
 
 use super::{Doubt, Found, RecoverError};
 use crate::clock::now_ms;
+use crate::heads::alone::{self, Start};
 use crate::heads::headchain::HeadPayload;
 use crate::home::consent::Consent;
 use crate::home::{Home, HomeFile, LoadError, files, io_at};
@@ -78,6 +79,8 @@ pub fn take_over(
     let head = found.head.as_ref().zip(found.head_text.as_ref()).map(|(h, text)| head_record(h, text));
     let newest = found.state.complete().last().map(|c| c.seq);
     let doubt = found.doubt();
+    // A disk that lies elsewhere may have newer backups. Its head must stay unknown, however many this node writes.
+    let may_be_behind = head.is_some() && found.state.targets.keys().any(|id| !found.at_hand.contains(id));
     let mut state = taken_over(found.state, node, replaces, head);
     if let Some(t) = state.targets.get_mut(&from.0) {
         // It may lie elsewhere by now.
@@ -112,7 +115,9 @@ pub fn take_over(
     let alone = Command::RecoverQuorum { generation, signature: STANDARD.encode(signature) };
     store.propose(now_ms(), node, alone).map_err(ZoneError::from)?;
     Consent { home: dir, state: store.state(), me: node }.adopt().map_err(ZoneError::from)?;
+    let start = may_be_behind.then(|| Start::of(store.state(), generation));
     drop(store);
+    alone::write(&home, start.as_slice()).map_err(ZoneError::from)?;
     let note = Pending { format: 1, checkpoint: newest, begun_ms: now_ms(), doubt };
     HomeFile::of(&files::RECOVERY, dir).store(&note).map_err(ZoneError::from)?;
     fsx::point("recover:before");

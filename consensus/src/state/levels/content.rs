@@ -128,10 +128,15 @@ impl<'a> Content<'a> {
     /// The copies that sectors in use still lack, if they lack any.
     pub fn missing(&self, state: &State) -> Option<Cause> {
         let (mut copies, mut short) = (0, false);
+        let further_disks = state.usable_targets().filter(|t| t.is_swapped()).skip(1).count() as u64;
         for s in self.in_use.iter().filter_map(|s| state.sectors.get(s)) {
             let lacks = u64::from(s.copies_wanted).saturating_sub(state.count_places(self.staying(state, s.id)) as u64);
+            let room = self.room(state, s.id);
+            // Where no other target could take it, each further swapped disk has the content in sectors of its own.
+            let is_swapped = self.staying(state, s.id).any(|t| state.targets.get(&t).is_some_and(|t| t.is_swapped()));
+            let lacks = if is_swapped { lacks.saturating_sub(further_disks).max(lacks.min(room)) } else { lacks };
             copies += lacks;
-            short |= lacks > self.room(state, s.id);
+            short |= lacks > room;
         }
         (copies > 0).then_some(Cause::CopiesMissing { copies, short })
     }

@@ -24,8 +24,8 @@ pub(super) fn copies(state: &State, placed: &Placed<'_>, out: &mut Vec<Work>) ->
         let missed = |other: &Target| !(current.contains(&disk.id) && current.contains(&other.id));
         let stands_in_for = |other: &Target| match (disk.is_swapped(), other.is_swapped()) {
             (true, true) => true,
-            (false, false) => other.is_disk() && !other.leaving && !placed.answers(other.id) && missed(other),
-            _ => false,
+            (false, true) if disks().any(|t| t.is_swapped()) => false,
+            _ => other.is_disk() && !other.leaving && !placed.answers(other.id) && missed(other),
         };
         let is_owed = |s: &&RawSector| {
             let on = || placed.of(s).iter().filter_map(|c| state.targets.get(&c.target));

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use zoneward_actors::work::checkpoint::BackupRequest;
-use zoneward_actors::work::foreground::lost_sectors;
+use zoneward_actors::work::foreground::{lost_sectors, needed_targets};
 use zoneward_consensus::model::{Checkpoint, CheckpointState, State, TaskState};
 use zoneward_sectors::ids::{CheckpointId, SourceId};
 
 use super::in_turns::{self, InTurns};
 use super::parallel::{self, Begun};
-use super::watch::{BackupWatch, Holds};
+use super::watch::{BackupWatch, Holds, reaching};
 use super::{Waiting, all_accepted, being_made, separate};
 use crate::errors::{Failure, table};
 use crate::{Context, Outcome};
@@ -54,7 +54,14 @@ pub fn run(
     if finished.waits.is_empty() && !checkpoints.is_empty() {
         finished.waits = watch.attend(cx, &checkpoints)?;
     }
-    finished.waits.extend(lost_sectors(&cx.state()));
+    let state = cx.state();
+    finished.waits.extend(lost_sectors(&state));
+    if state.targets.len() > 1 {
+        // A disk may have been swapped while the backup ran.
+        let status = watch.look(cx)?;
+        let absent = state.targets.keys().copied().filter(|id| reaching(*id, &status).next().is_none()).collect();
+        finished.waits.extend(needed_targets(&state, &checkpoints, &absent));
+    }
     // A waiting source makes the backup incomplete only if it was named, or belongs to this device.
     let asked = |w: &&Waiting| named || w.device == Some(cx.me());
     finished.waits.extend(finished.waiting.iter().filter(asked).map(Waiting::text));
