@@ -173,7 +173,9 @@ struct Reading {
 
 impl Reading {
     fn of(zone: &Zone) -> Self {
-        Self { home: zone.home.clone(), state: zone.state().clone(), opener: zone.opener(), absent: zone.absent() }
+        // Without any target no prune runs. Its preview then tells of one with all of them.
+        let absent = if zone.targets().is_empty() { BTreeSet::new() } else { zone.absent() };
+        Self { home: zone.home.clone(), state: zone.state().clone(), opener: zone.opener(), absent }
     }
 
     /// The layers of chains that need an absent target, or that one holds. They stay as they are, so that it keeps them
