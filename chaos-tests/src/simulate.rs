@@ -9,7 +9,7 @@ use zoneward_consensus::sim::{Bug, Plan, Report, planted, regressions, simulate}
 
 const USAGE: &str =
     "usage: chaos-tests simulate [--hours H] [--seed S] [--nodes N] [--minutes M] [--cores C] [--twice] [--quiet]
-       chaos-tests simulate --planted
+       chaos-tests simulate --planted [--bug NAME]
   --hours H    go on until so many simulated hours have passed [default: 100]
   --seed S     only this seed
   --from S     the first of the seeds [default: 0]; seeds that once failed come before it
@@ -18,7 +18,8 @@ const USAGE: &str =
   --cores C    so many runs at once [default: all cores]
   --twice      run every seed twice and compare [default: two of 40]
   --quiet      only the sums
-  --planted    plant each known mistake, and print which invariant finds it and how soon";
+  --planted    plant each known mistake, and print which invariant finds it and how soon
+  --bug NAME   plant only this one, as planted.rs names it";
 
 /// Of this many seeds, two run twice: one of a busy zone, one of a calm one. Both runs of a seed must give the same
 /// result.
@@ -34,6 +35,7 @@ struct Options {
     twice: bool,
     quiet: bool,
     planted: bool,
+    bug: Option<Bug>,
 }
 
 fn options(args: &[String]) -> Result<Options> {
@@ -48,6 +50,7 @@ fn options(args: &[String]) -> Result<Options> {
         twice: false,
         quiet: false,
         planted: false,
+        bug: None,
     };
     let mut args = args.iter();
     while let Some(arg) = args.next() {
@@ -62,6 +65,10 @@ fn options(args: &[String]) -> Result<Options> {
             "--twice" => o.twice = true,
             "--quiet" => o.quiet = true,
             "--planted" => o.planted = true,
+            "--bug" => {
+                let name = args.next().context(USAGE)?;
+                o.bug = Some(Bug::ALL.into_iter().find(|bug| format!("{bug:?}") == *name).context(USAGE)?);
+            }
             _ => bail!(USAGE),
         }
     }
@@ -72,7 +79,7 @@ fn options(args: &[String]) -> Result<Options> {
 /// not found.
 pub fn run(args: &[String]) -> Result<bool> {
     let o = options(args)?;
-    if o.planted { Ok(plant()) } else { hours(&o) }
+    if o.planted || o.bug.is_some() { Ok(plant(o.bug)) } else { hours(&o) }
 }
 
 /// The sums of all runs.
@@ -182,11 +189,11 @@ fn print_sums(s: &Sums, took: Duration, cores: usize) {
     }
 }
 
-/// Plants each known mistake, and prints which invariant finds it.
-fn plant() -> bool {
+/// Plants each known mistake, or `only` one, and prints which invariant finds it.
+fn plant(only: Option<Bug>) -> bool {
     println!("{:<22} {:<10} {:>8} {:>14} {:>6}", "mistake", "invariant", "seconds", "simulated s", "seeds");
     let mut all = true;
-    for bug in Bug::ALL {
+    for bug in Bug::ALL.into_iter().filter(|bug| only.is_none_or(|only| only == *bug)) {
         let begun = Instant::now();
         let name = format!("{bug:?}");
         match planted(bug) {
