@@ -244,7 +244,7 @@ fn a_source_whose_catalog_cannot_be_read_stops_no_other() {
     fs::write(largest_sector(&b.path("lost")), b"").unwrap();
     files_below(&b.path("zone/catalogs")).iter().for_each(|part| fs::remove_file(part).unwrap());
     write(&b, "src/letter", b"newest");
-    let said = b.expect(3, &["backup"]);
+    let said = b.expect(5, &["backup"]);
     assert!(said.contains("videos cannot be read") && said.contains("zoneward backup --full"), "{said}");
     assert_eq!(b.expect(0, &["cat", "latest", &b.arg("src/letter")]), "newest");
     b.expect(0, &["backup", "--full", "src/videos"]);
