@@ -173,7 +173,7 @@ table! {
     FORMER_KEYS = "former-keys.json", Then, len_max(64 * KIB), synced(), unreadable(Empty);
     /// The targets' key files that this home lacked at `recover-quorum`, until the keys are changed.
     TARGET_KEYS = "target-keys.json", Then, len_max(MIB), synced(), unreadable(Error);
-    /// The states with which `recover-quorum` went on without having asked all targets.
+    /// The states with which `recover` or `recover-quorum` went on without having asked all targets.
     WENT_ALONE = "went-alone.json", Then, len_max(64 * KIB), synced(), unreadable(Empty);
     /// A cache of catalog parts and their indexes, with checksums.
     CATALOGS = "catalogs/", Then, unsynced(), unreadable(Empty), initial();
