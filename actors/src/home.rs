@@ -205,6 +205,23 @@ impl Home {
         Self::take(&self.dir, &files::ROLLBACK_LOCK.path(&self.dir))
     }
 
+    /// Taken to work on the side backups. [`Self::makes_side_backup`] holds it for a moment, so this waits a little.
+    pub(crate) fn lock_side(&self) -> Result<Locked, HomeError> {
+        let take = || Self::take(&self.dir, &files::SIDE_LOCK.path(&self.dir));
+        for _ in 0..20 {
+            match take() {
+                Err(HomeError::Busy { .. }) => std::thread::sleep(std::time::Duration::from_millis(100)),
+                taken => return taken,
+            }
+        }
+        take()
+    }
+
+    /// Whether a process works on the side backups now.
+    pub(crate) fn makes_side_backup(&self) -> bool {
+        std::fs::File::open(files::SIDE_LOCK.path(&self.dir)).and_then(Locked::share).is_ok_and(|lock| lock.is_none())
+    }
+
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -280,15 +297,10 @@ impl Home {
     }
 }
 
-/// The number of a node's start in this home: one more than the last, durable before it is answered. Peers refuse a node
-/// that shows less than they remember: it runs on an old copy of its disk.
+/// The number of a node's next start in this home. Peers refuse a node that shows less than they remember: it runs on an
+/// old copy of its disk. A start counts only once it has met its zone ([`count_start`]), so that a copy does not overtake
+/// its original by restarting alone.
 pub fn next_incarnation(dir: &Path) -> Result<u64, HomeError> {
-    raise_incarnation(dir, 0)
-}
-
-/// Like [`next_incarnation`], and above a start that the zone knows of.
-pub(crate) fn raise_incarnation(dir: &Path, known: u64) -> Result<u64, HomeError> {
-    let path = files::INCARNATION.path(dir);
     let last = match files::INCARNATION.read(dir) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(0),
         read => read.and_then(|bytes| {
@@ -296,10 +308,13 @@ pub(crate) fn raise_incarnation(dir: &Path, known: u64) -> Result<u64, HomeError
             number.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it holds no number"))
         }),
     };
-    let last = last.map_err(io_at("read", &path))?;
-    let next = last.max(known).saturating_add(1);
-    files::INCARNATION.write(dir, format!("{next}\n").as_bytes())?;
-    Ok(next)
+    Ok(last.map_err(io_at("read", &files::INCARNATION.path(dir)))?.saturating_add(1))
+}
+
+/// Makes all later starts higher than this one, durably.
+pub(crate) fn count_start(dir: &Path, incarnation: u64) -> Result<(), HomeError> {
+    let last = incarnation.max(next_incarnation(dir)? - 1);
+    files::INCARNATION.write(dir, format!("{last}\n").as_bytes())
 }
 
 /// Whether the wiping of this home has begun.
@@ -314,7 +329,9 @@ mod tests {
     #[test]
     fn every_start_has_a_higher_number() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!([(); 3].map(|()| next_incarnation(dir.path()).unwrap()), [1, 2, 3]);
+        assert_eq!([(); 2].map(|()| next_incarnation(dir.path()).unwrap()), [1, 1], "a start that met nobody");
+        let after = |counted| count_start(dir.path(), counted).and_then(|()| next_incarnation(dir.path())).unwrap();
+        assert_eq!([1, 2, 7, 3].map(after), [2, 3, 8, 8]);
         std::fs::write(files::INCARNATION.path(dir.path()), "x").unwrap();
         // A number that is made up could be lower than one that was shown.
         assert!(matches!(next_incarnation(dir.path()), Err(HomeError::Io { .. })));

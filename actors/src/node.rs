@@ -6,6 +6,7 @@ pub mod awake;
 pub mod cluster;
 pub mod cosign;
 pub mod engine;
+pub mod forks;
 pub mod join;
 pub mod keyfile;
 pub mod known;
@@ -31,7 +32,7 @@ pub mod wipe;
 pub use reach::Tries;
 pub use reports::{NodeReport, role_name};
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -57,6 +58,7 @@ use crate::node::reports::Others;
 use crate::node::running_steps::Board;
 use crate::places::Places;
 use crate::sync::lock;
+use crate::zone::credited_time::IDLE_REPORT_MS;
 use crate::zone::errors::CommandError;
 use crate::zone::errors::ZoneError;
 use crate::zone::{Authority, Zone, ZoneParts};
@@ -100,11 +102,17 @@ pub struct Node {
     pub chores: ChoreBoard,
     /// When the zone was last told how much time passed.
     credited: Mutex<Option<Instant>>,
+    /// The revision at the last look whether that is due.
+    looked_at: AtomicU64,
+    forks: forks::Forks,
+    adopter: engine::adopter::Adopter,
     indexer: Mutex<engine::indexer::Indexer>,
 }
 
 /// How often a node tells how much time passed: a twentieth of the grace, within these.
 const CREDIT_EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
+/// How often a start looks whether it has met its zone.
+const MEET_LOOK: Duration = Duration::from_millis(20);
 
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -146,6 +154,9 @@ impl Node {
             memory: Memory::default(),
             chores: ChoreBoard::default(),
             credited: Mutex::default(),
+            looked_at: AtomicU64::default(),
+            forks: forks::Forks::default(),
+            adopter: Default::default(),
         }
     }
 
@@ -171,10 +182,15 @@ impl Node {
         parts.handle(self.clone(), epoch, targets)
     }
 
-    /// Whether it is time to report again how much time has passed.
+    /// Whether it is time to report again how much time has passed. A report wakes the disk of every home. So an idle zone
+    /// waits for hours, and the first report then brings those of the other nodes.
     fn credit_is_due(&self) -> bool {
-        let grace = Duration::from_secs(u64::from(self.cluster.view().policy.grace_s));
-        let every = (grace / 20).clamp(CREDIT_EVERY.0, CREDIT_EVERY.1);
+        let view = self.cluster.view();
+        let is_written = self.looked_at.swap(view.revision, Ordering::Relaxed) != view.revision;
+        // An older release doubts a snapshot with more unreported time than that.
+        let may_wait = !is_written && view.older_devices(self.id()).is_empty();
+        let most = if may_wait { Duration::from_millis(IDLE_REPORT_MS) } else { CREDIT_EVERY.1 };
+        let every = (Duration::from_secs(view.policy.grace_s.into()) / 20).clamp(CREDIT_EVERY.0, most);
         lock(&self.credited).is_none_or(|at| at.elapsed() >= every)
     }
 
@@ -215,6 +231,16 @@ impl Node {
     /// Tells the zone of this start: what earlier ones held is free from then on.
     pub(crate) fn announce_start(&self) {
         let (incarnation, version) = (self.incarnation, self.version.to_owned());
+        while !self.cluster.takes_part() {
+            if self.stopping() {
+                return;
+            }
+            std::thread::sleep(MEET_LOOK);
+        }
+        if let Err(e) = crate::home::count_start(self.cluster.home(), incarnation) {
+            *lock(&self.refused) = Some(log::chain(&e));
+            return;
+        }
         // After any other error the node stops.
         let done = self.propose(Command::StartNode { incarnation, version });
         match done {

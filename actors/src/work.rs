@@ -5,6 +5,7 @@
 
 pub mod checkpoint;
 pub mod foreground;
+pub mod side_backup;
 #[cfg(test)]
 mod tests;
 
@@ -115,13 +116,17 @@ pub(crate) fn run_one(zone: &mut Zone, work: &[Work], cx: Context<'_>) -> Result
         }
         Work::WriteSystem { checkpoint } => system::write_system(zone, checkpoint)?,
         Work::Publish { target } => system::publish(zone, target)?,
-        Work::RemoveCopy { .. } => {
+        Work::RemoveCopy { target, .. } => {
+            system::demand_known_head(zone, target)?;
             for w in work {
-                let Work::RemoveCopy { target, copy } = *w else { continue };
+                let Work::RemoveCopy { target: of, copy } = *w else { continue };
+                if of != target {
+                    system::demand_known_head(zone, of)?;
+                }
                 if cx.copy.stop.load(std::sync::atomic::Ordering::Relaxed) {
                     return Err(ZoneError::Interrupted);
                 }
-                system::remove_abandoned(zone, target, copy)?;
+                system::remove_abandoned(zone, of, copy)?;
             }
         }
         // These are single commands of whoever leads. The zone grants no lease for them.

@@ -20,6 +20,7 @@ pub(crate) mod roster;
 mod s3_dialect_cache;
 pub mod sealed_key;
 pub mod secrets;
+pub mod side_state;
 pub mod speed_limits;
 
 use std::collections::BTreeSet;
@@ -230,6 +231,11 @@ impl Zone {
     /// The targets that this handle cannot read.
     pub fn absent(&self) -> BTreeSet<TargetId> {
         self.state.targets.keys().copied().filter(|id| !self.targets.contains_key(id)).collect()
+    }
+
+    /// The other nodes that may be making side backups. This asks them.
+    pub(crate) fn absent_nodes(&self) -> BTreeSet<NodeId> {
+        self.authority.absent_nodes(self.node())
     }
 
     /// The newest head that the owner left behind with the home that knew it.

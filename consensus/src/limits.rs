@@ -24,6 +24,8 @@ pub const WARNING_LEN_MAX: usize = 1 << 10;
 pub const MOUNTS_MAX: usize = 64;
 /// Copies that one command reports as whole, and sectors for which one command asks for more copies.
 pub const VERIFIED_MAX: usize = 10_000;
+/// Sectors, or leftovers, in one piece of an adoption. A sector with its copies takes some 10 KiB.
+pub const ADOPT_MAX: usize = 64;
 /// Sectors whose keys one command deletes.
 pub const FORGET_KEYS_MAX: usize = 1000;
 /// Work proposed in one round of planning.
@@ -117,6 +119,16 @@ pub const COPIES_MAX: u8 = 3;
 pub const HEARTBEAT_MS: u64 = 150;
 /// Milliseconds without a leader's heartbeat until an election. The upper end is also the leader's lease.
 pub const ELECTION_MS: (u64, u64) = (350, 650);
+/// Milliseconds without news after which a leader rests: it sends heartbeats rarely.
+pub const REST_AFTER_MS: u64 = 60_000;
+/// Milliseconds between two heartbeats of a leader that rests.
+pub const REST_BEAT_MS: u64 = 4_000;
+/// Milliseconds for which such a heartbeat, and its answer, count as a sign of life.
+pub const REST_MS: u64 = 5_000;
+/// Milliseconds without a leader after which a node asks a voter that hears one to take the lead.
+pub const STRANDED_MS: u64 = 5_000;
+/// Milliseconds for which a leader keeps a lead that it got or gave for such a node. Two nodes may ask in turn.
+pub const LEAD_KEPT_MS: u64 = 300_000;
 /// Milliseconds between two signs of life of a node that waits for its disk.
 pub const PULSE_MS: u64 = 100;
 /// Milliseconds that others wait for one write of a node. After that it counts as silent.
@@ -143,6 +155,7 @@ pub const APPEND_LEN_MAX: usize = 128 << 10;
 pub const FRAME_LEN_MAX: usize = COMMAND_LEN_MAX + (2 << 20);
 
 const _: () = assert!(PULSE_MS + HEARTBEAT_MS < ELECTION_MS.0);
+const _: () = assert!(REST_BEAT_MS + 3 * HEARTBEAT_MS < REST_MS && REST_MS + 3 * ELECTION_MS.1 < WAIT_MS);
 const _: () = assert!(LEASE_MS > 3 * HEARTBEAT_MS);
 const _: () = assert!(ELECTION_MS.0 > 2 * HEARTBEAT_MS && ELECTION_MS.0 < ELECTION_MS.1);
 const _: () = assert!(WAIT_MS > 2 * (ELECTION_MS.1 + ELECTION_MS.1));

@@ -115,12 +115,28 @@ pub enum Bug {
     RefetchUnconfirmed,
     /// A copy of a running node gets the state in that node's name.
     CloneRefetches,
+    /// A leader sends its log to a node without comparing their histories.
+    HistoryUnchecked,
+    /// A node keeps its state although the owner has reunited the zone.
+    ReunionIgnored,
+    /// A node that hears a voter, and not the leader, asks nobody to take the lead.
+    NeighbourUnused,
+    /// A rewrite replaces the chain of an absent device.
+    HoldPruned,
+    /// A side backup builds on a chain that the zone may be replacing.
+    UnsureChainUsed,
+    /// A record counts although its device was removed, or the source is another's.
+    AnyRecordAdopted,
+    /// A side backup is adopted again after it was forgotten.
+    AdoptedTwice,
+    /// An adopted backup becomes the newest although the zone has a later reading.
+    OlderReadingWins,
 }
 
 #[cfg(any(test, feature = "sim"))]
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 54] = [
+    pub const ALL: [Self; 62] = [
         Self::AckBeforeSync,
         Self::VoteForgotten,
         Self::LeaseUnchecked,
@@ -175,6 +191,14 @@ impl Bug {
         Self::OldRosterSeats,
         Self::RefetchUnconfirmed,
         Self::CloneRefetches,
+        Self::HistoryUnchecked,
+        Self::ReunionIgnored,
+        Self::NeighbourUnused,
+        Self::HoldPruned,
+        Self::UnsureChainUsed,
+        Self::AnyRecordAdopted,
+        Self::AdoptedTwice,
+        Self::OlderReadingWins,
     ];
 }
 

@@ -5,8 +5,10 @@
 //! store and the simulator use openraft.
 
 mod admission;
+mod answers;
 mod contacts;
 mod door;
+mod histories;
 mod members;
 mod network;
 mod node;
@@ -14,8 +16,10 @@ mod note_pace;
 mod pulse;
 pub mod quorum;
 mod refetch;
+mod rest;
 mod roll_call;
 mod storage;
+mod stranded;
 pub(crate) mod wire;
 mod writes;
 mod zone_clock;

@@ -6,6 +6,7 @@
 //! the product's commands.
 
 mod acknowledged;
+mod apart;
 mod backups;
 mod client;
 mod clocks;
@@ -110,6 +111,7 @@ pub enum Story {
     Rogues,
     Newcomers,
     Refetches,
+    Apart,
 }
 
 /// The settings of one run.
@@ -138,6 +140,7 @@ impl Plan {
             30 => Story::Rogues,
             22 => Story::Newcomers,
             29 => Story::Refetches,
+            21 => Story::Apart,
             _ => Story::Faults,
         };
         let minutes = if Calm::of(seed) == Calm::Quiet && story == Story::Faults { 30 } else { 10 };
@@ -222,6 +225,14 @@ pub fn planted(bug: Bug) -> Option<Caught> {
         | Bug::LastWordUnchecked => Story::Rogues,
         Bug::OldRosterSeats => Story::Newcomers,
         Bug::RefetchUnconfirmed | Bug::CloneRefetches => Story::Refetches,
+        Bug::HistoryUnchecked
+        | Bug::ReunionIgnored
+        | Bug::NeighbourUnused
+        | Bug::HoldPruned
+        | Bug::UnsureChainUsed
+        | Bug::AnyRecordAdopted
+        | Bug::AdoptedTwice
+        | Bug::OlderReadingWins => Story::Apart,
         _ => Story::Faults,
     };
     for nth in 0..PLANTED_SEEDS {
@@ -254,6 +265,9 @@ async fn run(plan: Plan) -> Report {
     if plan.story == Story::Newcomers {
         return newcomers::run(plan).await;
     }
+    if plan.story == Story::Apart {
+        return apart::run(plan).await;
+    }
     let mut world = World::new(plan).await;
     let clients = world.clients();
     let trouble = Duration::from_secs(plan.minutes * 60);
@@ -268,7 +282,7 @@ async fn run(plan: Plan) -> Report {
             Story::Clocks => world.clock_round().await,
             Story::Moves => world.move_round(&mut links).await,
             Story::Refetches => world.refetch_round().await,
-            Story::Rogues | Story::Newcomers => break,
+            Story::Rogues | Story::Newcomers | Story::Apart => break,
             Story::Releases if world.old_nodes().is_empty() => break,
             Story::Releases => world.release_round().await,
         }

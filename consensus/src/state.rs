@@ -28,11 +28,13 @@ pub mod policy;
 pub mod reading;
 pub mod refusal_code;
 pub mod retention_rules;
+pub mod reunion;
 pub mod roster;
 #[cfg(any(test, feature = "sim"))]
 #[cfg_attr(not(test), allow(dead_code, clippy::unwrap_used))]
 pub mod samples;
 pub mod secrets;
+pub mod side;
 pub mod sizes;
 pub mod stripes;
 pub mod terms;

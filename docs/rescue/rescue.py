@@ -921,12 +921,16 @@ class State:
         self.range = span(need(index, "system", dict), "state")
         self.zone, self.sources, self.checkpoints, self.chosen, newest, self.read = None, {}, [], None, None, {}
         self.tasks, self.nodes, same = {}, {}, {}
+        self.files, self.full, self.wanted = set(), set(), wanted
         ends = sector.trailer.get("checkpoint")
         for key, value in self.items():
             if key == "zone":
                 self.zone = value
             elif key == "nodes":
                 self.nodes[hex_id(value, "id")] = need(value, "name", str)
+                self.full.update([value["id"]] * (value.get("standing") != "faulty"))
+            elif key == "copies" and len(self.nodes) > 1:
+                self.files.add(hex_id(value, "id"))
             elif key in ("sources", "former_sources"):
                 self.sources[hex_id(value, "id")] = value
             elif key == "checkpoints":
@@ -946,10 +950,36 @@ class State:
                     newest = value
         if not wanted and self.chosen is None:
             self.chosen = newest
+        self.newest = newest
         check(hex_id(self.zone, "id") == sector.zone, "the state is of another zone")
 
     def items(self):
         return JsonStream(self.sector.tar(*self.range, MAX_STATE)).items()
+
+    def adopt(self, record: "Record") -> int:
+        """Lays a side backup over the state, and returns its number. An older reading does not become the newest."""
+        seats = (self.zone.get("roster") or {}).get("seats")
+        is_seated = seats is None or any(s["node"] == record.signer and s["role"] == "full" for s in seats)
+        check(record.signer in self.full and is_seated, "its device does not belong to the zone")
+        own = {need(task, "source", str): task for task in need(record.checkpoint, "tasks", list)}
+        sources = {name: self.sources.get(name) or record.sources.get(name) or {} for name in own}
+        check(all(devices(s) == [record.signer] for s in sources.values()), "it has a source of another device")
+        known = {task["source"]: dict(task, state="carried") for task in (self.newest or {}).get("tasks", [])}
+        newer = {name: task for name, task in own.items() if name not in known or order(known[name]) < record.order}
+        seq, name = max((c[0] for c in self.checkpoints), default=0) + 1, record.checkpoint["id"]
+        for source, task in newer.items():
+            task["side"] = {"after_ms": record.order[0], "nth": record.order[1]}
+            self.read.setdefault(source, []).append(seq)
+            self.tasks.setdefault(source, {})[seq] = task.get("as_of_ms", 0), unread(task)
+        self.sources.update(sources)
+        self.checkpoints.append((seq, name, sorted({**known, **own})))
+        if newer:
+            self.newest = {"id": name, "seq": seq, "tasks": list({**known, **newer}.values())}
+        if self.wanted in (name, str(seq)):
+            self.chosen = {"id": name, "seq": seq, "tasks": list({**known, **own}.values())}
+        elif newer and not self.wanted:
+            self.chosen = self.newest
+        return seq
 
     def label(self, node):
         """A device's word in names. Part of its id is added if its name is taken, or does not fit into a path."""
@@ -986,22 +1016,80 @@ class State:
                     break
         return out
 
-    def layers_and_copies(self, aliases):
+    def layers_and_copies(self, aliases, records=()):
         """The chosen checkpoint's layers; the copies of each sector in these folders; and the header and the length of
         each copy, if they are known."""
         wanted = [layer for task in self.chosen["tasks"] for layer in need(task, "layers", list)]
         check(all(isinstance(layer, str) for layer in wanted), "a layer has no id")
         wanted = set(wanted)
         layers, copies, known = {}, {}, {}
-        for key, value in self.items():
+        for key, value in itertools.chain(self.items(), *(record.items() for record in records)):
             if key == "layers" and need(value, "id", str) in wanted:
-                layers[value["id"]] = value
+                layers.setdefault(value["id"], value)
             elif key == "copies" and need(value, "alias", str) in aliases:
                 copies.setdefault(hex_id(value, "sector"), []).append(hex_id(value, "id"))
                 header, size = value.get("header"), value.get("stored_len")
                 if header and isinstance(size, int) and size > 0:
-                    known[value["id"]] = header, size
+                    known.setdefault(value["id"], (header, size))
         return layers, copies, known
+
+
+def order(task: dict) -> "tuple[int, int]":
+    """The place of a reading among those of its source (§8.3)."""
+    at, side = number(task.get("as_of_ms", 0), 0, 2**64), task.get("side")
+    return (min(need(side, "after_ms", int), at), need(side, "nth", int)) if side else (at, 0)
+
+
+class Record:
+    """A backup that a device made without its zone (§8.3)."""
+
+    def __init__(self, sectors: Sectors, sector: Sector, index: dict) -> None:
+        self.owner, self.path, self.signer, self.range = sectors.owner, sector.path, sector.signer, span(index, "record")
+        self.sources: dict = {}
+        zone, checkpoints = {}, []
+        for key, value in self.items():
+            if key == "zone":
+                zone = value
+            elif key == "sources":
+                self.sources[hex_id(value, "id")] = value
+            elif key == "checkpoints":
+                checkpoints.append(value)
+        departure = need(zone, "departure", dict)
+        is_own = departure.get("device") == self.signer and zone.get("id") == sector.zone == sectors.zone
+        check(is_own and len(checkpoints) == 1, "it is no side backup of this zone")
+        self.checkpoint, self.id = checkpoints[0], hex_id(checkpoints[0], "id")
+        self.order = need(departure, "at_ms", int), need(self.checkpoint, "seq", int)
+
+    def items(self) -> Iterator:
+        sector = Sector(self.path, self.owner)
+        try:
+            yield from JsonStream(sector.tar(*self.range, MAX_STATE)).items()
+        finally:
+            os.close(sector.fd)
+
+
+def side_backups(state: State, sectors: Sectors, tell: "Tell") -> "list[Record]":
+    """Looks for records among the files that the state does not know, and lays them over it."""
+    records, taken = [], []
+    for path in (path for path in sectors.files() if len(state.nodes) > 1 and copy_id(path) not in state.files):
+        try:
+            sector = Sector(path, sectors.owner)
+            try:
+                index = parse(b"".join(sector.tar(*span(sector.trailer, "index"), MAX_INDEX)))
+                records += [Record(sectors, sector, index)] if "record" in index else []
+            finally:
+                os.close(sector.fd)
+        except Bad as e:
+            tell.warn("a file that may tell of a side backup cannot be read: %s" % e)
+    for record in sorted(records, key=lambda record: record.order):
+        told = "side backup of %s, made %s" % (state.label(record.signer), day(record.checkpoint.get("started_ms")))
+        try:
+            if all(record.id != name for _, name, _ in state.checkpoints):
+                tell.say("checkpoint %d is a %s" % (state.adopt(record), told))
+            taken.append(record)
+        except Bad as e:
+            tell.warn("a %s, is left out: %s" % (told, e))
+    return taken
 
 
 # ---- the catalog (§5) -------------------------------------------------------------------------------------------
@@ -1701,6 +1789,7 @@ def arguments(argv):
     p.add_argument("--checkpoint", help="number or id; the newest without it")
     p.add_argument("--source", help="path, DEVICE:PATH or id of the only source to restore")
     p.add_argument("--zone", action="append", help="which folder of zones/, if there are several; once for each target")
+    p.add_argument("--no-side", action="store_true", help="leave out the backups that a device made without its zone")
     p.add_argument("--verify-only", action="store_true", help="read and check everything, write nothing")
     p.add_argument("--json", action="store_true", help="end with one JSON object on standard output")
     args = p.parse_args(argv)
@@ -1851,6 +1940,7 @@ def run(args, tell):
             tell.problem(error, str(error))
         raise Stop("no system data could be read here: try another target", max(tell.code, 1))
     sectors.zone = sector.zone
+    records = [] if args.no_side else side_backups(state, sectors, tell)
     tell.say("zone %r, %d checkpoints" % (state.zone.get("name"), len(state.checkpoints)))
     if args.list:
         names = {i: shown(state.name(s)) for i, s in state.sources.items() if "path" in s}
@@ -1860,7 +1950,7 @@ def run(args, tell):
                 "checkpoints": [{"seq": q, "id": i, "sources": s} for q, i, s in sorted(state.checkpoints)]}
     if state.chosen is None:
         raise Stop("there is no checkpoint %s here: look with --list" % (args.checkpoint or ""))
-    layers, sectors.copies, sectors.known = state.layers_and_copies({alias, *(other for _, other in more)})
+    layers, sectors.copies, sectors.known = state.layers_and_copies({alias, *(other for _, other in more)}, records)
     sectors.copies.setdefault(sector.id, []).append(copy_id(sector.path))
     later = [c[0] for c in state.checkpoints if c[0] > state.chosen["seq"]]
     tell.say("checkpoint %d, %s%s" % (state.chosen["seq"], state.chosen["id"],

@@ -377,6 +377,13 @@ pub enum ZoneCommand {
         #[arg(long, conflicts_with = "allow_older_home")]
         drop_own_backups: bool,
     },
+    /// Make one history of two, and keep the backups of both. Use this after a device was put back to an earlier state
+    /// (asks for the passphrase)
+    Reunite {
+        /// Do it. Without this, nothing is changed
+        #[arg(long)]
+        apply: bool,
+    },
 }
 
 #[derive(Debug, Subcommand)]

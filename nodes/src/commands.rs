@@ -22,6 +22,7 @@ mod question;
 mod quorum;
 mod recover;
 mod restore;
+mod reunite;
 mod rollback;
 mod schedule;
 mod seal;
@@ -92,7 +93,8 @@ pub(crate) fn open(g: &Global) -> Result<Zone, Failure> {
 
 /// Opens the zone: through the home's daemon if one runs, otherwise directly.
 pub(crate) fn open_for(g: &Global, purpose: Purpose) -> Result<Zone, Failure> {
-    with_owner(g, open_home(g, purpose)?)
+    let zone = open_home(g, purpose)?;
+    with_owner(g, if purpose == Purpose::Read { zone.with_side_backups()? } else { zone })
 }
 
 /// Whether the command was typed while a daemon was expected.
@@ -243,6 +245,7 @@ pub(crate) fn node_by_name(state: &State, text: &str) -> Result<NodeId, Failure>
 pub fn run(cli: Cli) -> Result<i32, Failure> {
     let (g, out) = (&cli.global, cli.global.out());
     majority::before(g, &cli.command)?;
+    majority::adopt_for(g, &cli.command);
     let makes_home = matches!(cli.command, Command::Init(_) | Command::Join(_) | Command::Recover(_));
     if makes_home && home(g).is_ok_and(|dir| holds_zone(&dir) == Some(false) && may_mean_service(&dir)) {
         out.warn("this makes a home of your own, which this device's service does not run. For that one, type sudo before the command");

@@ -188,6 +188,15 @@ impl ZoneKeys {
         ZoneAlias(alias)
     }
 
+    /// The data keys that the record of a side backup may have under this name. The first is the one for a new record.
+    /// They are derived, so that a member can open a record that no state tells of.
+    pub fn record_deks(&self, copy: CopyId) -> Vec<Secret32> {
+        let ring = self.ring();
+        let mut secrets: Vec<&ZoneSecret> = ring.secrets.iter().collect();
+        secrets.sort_by_key(|s| s.epoch != ring.active().epoch);
+        secrets.iter().map(|s| hkdf32(&s.secret.0, &self.zone.0, &[b"zoneward/1 side", &copy.0])).collect()
+    }
+
     /// Seals a copy's data key to the zone.
     pub fn seal_dek(&self, copy: CopyId, dek: &Secret32) -> [u8; SEALED_DEK_LEN] {
         let mut nonce = [0u8; NONCE_LEN];

@@ -7,15 +7,16 @@ pub mod readers;
 pub mod rewrite;
 mod runs;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use zoneward_consensus::apart::fixed_for_absent;
 use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::retention_rules;
+use zoneward_consensus::side::held_chains;
 use zoneward_sectors::catalog::{CatalogError, Line};
 use zoneward_sectors::entry::Extent;
-use zoneward_sectors::ids::{CheckpointId, LayerId, SectorId, SourceId, TargetId};
+use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId, TargetId};
 use zoneward_targets::limits::RESERVE_LEN_MIN;
 
 use self::runs::{Run, Runs};
@@ -91,6 +92,10 @@ pub struct Outlook {
     pub over: usize,
     /// Sources whose catalogs and content only the owner can read: they stay as they are.
     pub closed: BTreeSet<SourceId>,
+    /// True if some backups stay as they are, because a target is away.
+    pub spares_target: bool,
+    /// The absent devices whose newest backups stay as they are, and the bytes of those sectors.
+    pub held: BTreeMap<NodeId, u64>,
 }
 
 impl Outlook {
@@ -169,13 +174,20 @@ struct Reading {
     state: State,
     opener: Opener,
     absent: BTreeSet<TargetId>,
+    /// The chains on which absent devices may be building.
+    held: Vec<(NodeId, Vec<LayerId>)>,
 }
 
 impl Reading {
     fn of(zone: &Zone) -> Self {
         // Without any target no prune runs. Its preview then tells of one with all of them.
         let absent = if zone.targets().is_empty() { BTreeSet::new() } else { zone.absent() };
-        Self { home: zone.home.clone(), state: zone.state().clone(), opener: zone.opener(), absent }
+        let held = held_chains(zone.state(), zone.node(), &zone.absent_nodes());
+        Self { home: zone.home.clone(), state: zone.state().clone(), opener: zone.opener(), absent, held }
+    }
+
+    fn held_layers(&self) -> BTreeSet<LayerId> {
+        self.held.iter().flat_map(|(_, chain)| chain).copied().collect()
     }
 
     /// The layers of chains that need an absent target, or that one holds. They stay as they are, so that it keeps them
@@ -223,7 +235,9 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
     let state = &reading.state;
     let mut alive = Alive::default();
     let closed = reading.closed(runs);
-    let away = reading.away(runs);
+    let mut away = reading.away(runs);
+    let spares_target = !away.is_empty();
+    away.extend(reading.held_layers());
     let mine = |r: &&Run| closed.contains(&r.source) || r.layers.iter().any(|l| away.contains(l));
     let (fixed, all_known) = state.needed_by(runs.runs.iter().filter(mine).flat_map(|r| &r.layers));
     for run in runs.runs.iter().filter(|r| !mine(r)) {
@@ -245,7 +259,14 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
     // A backup that ends later needs these, but its catalog does not say yet how much of them.
     let backups = state.running_all().into_iter().filter(|c| state.is_parallel() && c.rewrite.is_none());
     let unfinished = retention_rules::needed(state, backups).sectors;
-    let mut out = Outlook { over: retention_rules::over(state).len(), closed, ..Outlook::default() };
+    let mut out = Outlook { over: retention_rules::over(state).len(), closed, spares_target, ..Outlook::default() };
+    for device in reading.held.iter().map(|(device, _)| *device) {
+        let layers = reading.held.iter().filter(|(of, _)| *of == device).flat_map(|(_, chain)| chain);
+        out.held.insert(
+            device,
+            state.needed_by(layers).0.iter().filter_map(|s| state.sectors.get(s)).map(|s| s.raw_len).sum(),
+        );
+    }
     for s in state.sectors.values().filter(|s| s.is_sealed() && !s.system) {
         if unfinished.contains(&s.id) && !needed.sectors.contains(&s.id) {
             continue;

@@ -341,6 +341,7 @@ mod tests {
         for c in s.checkpoints.values_mut() {
             c.tasks = (1..=3u8)
                 .map(|i| Task {
+                    side: None,
                     source: SourceId([i; 16]),
                     state: if c.seq % 3 == u64::from(i % 3) { TaskState::Done } else { TaskState::Carried },
                     layers: Vec::new(),

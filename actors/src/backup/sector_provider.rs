@@ -41,9 +41,12 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// Sectors whose content counts for nothing here: those with fewer copies, and those that others may read.
+    /// Sectors whose content counts for nothing here: those with fewer copies, those that others may read, and those that
+    /// the zone may delete before it hears of a side backup.
     pub fn apart(self, zone: &Zone) -> HashSet<u32> {
-        let other = |s: &&RawSector| s.copies_wanted < self.copies || s.write_only != self.write_only;
+        let unheld = zoneward_consensus::side::unheld(zone.state());
+        let other =
+            |s: &&RawSector| s.copies_wanted < self.copies || s.write_only != self.write_only || unheld.contains(&s.id);
         zone.state().sectors.values().filter(other).map(|s| zone.table().number(s.id)).collect()
     }
 }

@@ -124,6 +124,15 @@ pub(crate) fn record_stripes(zone: &mut Zone, copy: CopyId, out: &TargetOut, len
     }
 }
 
+/// The signed header of a copy, with its key wrapped for the owner.
+pub(crate) fn mint_header(zone: &Zone, (target, copy): (TargetId, CopyId), class_log2: u8, dek: &Secret32) -> Header {
+    let (alias, cert) = (zone.keys().alias(target), zone.identity().certificate());
+    let core =
+        Core { class_log2, signer_epoch: cert.epoch, alias, copy, owner_fingerprint: zone.owner().fingerprint() };
+    let wrapped = zone.owner().wrap(dek, &core.label().0);
+    Header::mint(core, &wrapped, dek, cert, zone.signer())
+}
+
 /// Mints a copy of `sector` for `target`.
 pub(crate) fn mint_copy(
     zone: &mut Zone,
@@ -131,14 +140,8 @@ pub(crate) fn mint_copy(
     class_log2: u8,
     target: TargetId,
 ) -> Result<Minted, ZoneError> {
-    let copy = CopyId::random();
-    let dek = Secret32::random();
-    let alias = zone.keys().alias(target);
-    let cert = zone.identity().certificate().clone();
-    let core =
-        Core { class_log2, signer_epoch: cert.epoch, alias, copy, owner_fingerprint: zone.owner().fingerprint() };
-    let wrapped = zone.owner().wrap(&dek, &core.label().0);
-    let header = Header::mint(core, &wrapped, &dek, &cert, zone.signer());
+    let (copy, dek, alias) = (CopyId::random(), Secret32::random(), zone.keys().alias(target));
+    let header = mint_header(zone, (target, copy), class_log2, &dek);
     let sealed_dek = zone.keys().seal_dek(copy, &dek);
     fsx::point("open-copy:before");
     zone.propose(Command::OpenCopy {

@@ -53,8 +53,7 @@ pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<
     let notices = notices.map(|bytes| add_member(&mut tar, ".zoneward/system/notices.json", &bytes));
     let target = first_target(zone)?;
     let sector = SectorId::random();
-    let min = zone.state().zone.as_ref().map_or(31, |z| z.sector_min_log2);
-    let class_log2 = min.max((tar.len() as u64 + (64 << 10)).next_power_of_two().trailing_zeros() as u8);
+    let class_log2 = class_for(zone.state(), &tar);
     let copies = zone.state().targets.len().clamp(1, 255) as u8;
     fsx::point("system:before");
     zone.propose(Command::OpenSector {
@@ -86,6 +85,7 @@ pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<
             sector,
             catalogs: Vec::new(),
             system,
+            record: None,
             above: Vec::new(),
             accounts: Default::default(),
         };
@@ -123,8 +123,14 @@ pub(crate) fn write_system(zone: &mut Zone, checkpoint: CheckpointId) -> Result<
     Ok(())
 }
 
+/// The class of a sector that holds this tar stream.
+pub(super) fn class_for(state: &State, tar: &[u8]) -> u8 {
+    let min = state.zone.as_ref().map_or(31, |z| z.sector_min_log2);
+    min.max((tar.len() as u64 + (64 << 10)).next_power_of_two().trailing_zeros() as u8)
+}
+
 /// Adds a member and answers where its content lies.
-fn add_member(tar: &mut Vec<u8>, name: &str, content: &[u8]) -> (u64, u64) {
+pub(super) fn add_member(tar: &mut Vec<u8>, name: &str, content: &[u8]) -> (u64, u64) {
     pax::append_simple(tar, name, content.len() as u64);
     let at = tar.len() as u64;
     tar.extend_from_slice(content);
@@ -307,6 +313,24 @@ fn signed(zone: &mut Zone, head: &Head) -> Result<Pointer, ZoneError> {
         mandates: if vouched.is_none() { state.mandates().to_vec() } else { Vec::new() },
         vouched,
     })
+}
+
+/// Fails if a target shows a head that this state does not know. An old state takes copies for abandoned that were sealed
+/// since, so it must delete nothing there.
+pub(crate) fn demand_known_head(zone: &mut Zone, target: TargetId) -> Result<(), ZoneError> {
+    // A private state knows no head, and gives up only copies that it has begun itself.
+    let Some(t) = zone.target(target).cloned().filter(|_| !zone.is_aside()) else { return Ok(()) };
+    let shown = match read_head(t.as_ref(), zone.keys().alias(target)) {
+        Err(e) if !e.is_not_found() && !matches!(e, TargetError::TooLarge { .. }) => return Err(e.into()),
+        shown => shown,
+    };
+    let unknown =
+        |zone: &Zone| unknown_head(zone, &shown).filter(|h| zone.left_behind().is_none_or(|left| h.n > left.n));
+    if unknown(zone).is_some() {
+        // Another node may have written it a moment ago.
+        zone.confirm()?;
+    }
+    unknown(zone).map_or(Ok(()), |theirs| Err(older_home(zone, target, theirs)))
 }
 
 /// Removes what a given-up copy left on its target, sealed or not, and forgets the copy.

@@ -195,6 +195,12 @@ table! {
     ROLLBACK = "rollback.json", Then, len_max(16 * MIB), synced(), unreadable(Error);
     /// A record of each restore that was requested through the REST API.
     RESTORES = "restores/", Then, len_max(64 * MIB), synced(), unreadable(Empty);
+    /// The private state of this node's side backups, until the zone has adopted them (decision 0137).
+    SIDE_STATE = "side.redb", Then, synced(), unreadable(Empty);
+    /// `side.redb` while it is made.
+    NEW_SIDE_STATE = "side.redb.new", Then, synced();
+    /// The state that a reunion replaced, until the zone has adopted its backups (decision 0138).
+    FORMER_STATE = "former-state.json", Then, len_max(1024 * MIB), synced(), unreadable(Error);
     /// The node's key and certificate.
     NODE_IDENTITY = "secrets/node-identity", WithFolder, synced(), unreadable(Error), initial();
     /// Marks that a notice has reported a machine key that does not open.
@@ -229,6 +235,10 @@ table! {
     KNOWN = "known.json", Last, len_max(64 * KIB), synced(), unreadable(Empty);
     /// Marks a state that is damaged or old, and says why there is no new one yet. Any content counts.
     REFETCHING = "refetching.json", Last, len_max(64 * KIB), synced();
+    /// Marks a node whose history is not its leader's.
+    FORKED = "forked", Last, synced();
+    /// When this home last turned out to be an old copy.
+    PUT_BACK = "put-back.json", Last, len_max(KIB), synced(), unreadable(Empty);
     /// The number of this node's starts.
     INCARNATION = "incarnation", Last, len_max(32), synced(), unreadable(Error);
     /// The clocks when this node last credited time.
@@ -251,6 +261,8 @@ table! {
     KEYS_LOCK = "keys.lock", Last;
     /// Held by the process that rolls back.
     ROLLBACK_LOCK = "rollback.lock", Last;
+    /// Held by the process that makes a side backup, or hands those over.
+    SIDE_LOCK = "side.lock", Last;
     /// The daemon's socket.
     SOCKET = "zoneward.sock", Last;
     /// Held by a daemon from its start to its end, so that commands wait for a restart (decision 0068).

@@ -51,6 +51,10 @@ impl Authority for Node {
         Ok(Some(self.cluster.members().into_keys().map(|id| (id, voters.contains(&id))).collect()))
     }
 
+    fn absent_nodes(&self, _: NodeId) -> BTreeSet<NodeId> {
+        self.lagging()
+    }
+
     fn sleeps(&self) -> bool {
         self.awake.habit(false) == Habit::Sleeps
     }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -14,8 +14,10 @@ use crate::node::Node;
 use crate::sync::lock;
 use crate::zone::credited_time::Look;
 
-/// The record is written so often a day: every ten minutes.
-const SAVES_A_DAY: u32 = 144;
+/// The node looks at its clock so often a day: every ten minutes.
+const LOOKS_A_DAY: u32 = 144;
+/// An idle node writes its record so often a day, so that its disk can sleep.
+const IDLE_SAVES_A_DAY: u32 = 4;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Record {
@@ -72,14 +74,27 @@ impl Awake {
 /// those up for hours.
 pub(super) fn start(node: Arc<Node>) -> JoinHandle<()> {
     std::thread::spawn(move || {
-        let mut failing = false;
-        while !node.stopping() {
-            let saved = node.awake.save();
-            if let (Err(e), false) = (&saved, failing) {
+        let (mut failing, mut saved, mut revision) = (false, None::<Instant>, 0);
+        loop {
+            // The disk is awake if the state was written since the last look.
+            let now = node.cluster.view().revision;
+            let is_written = std::mem::replace(&mut revision, now) != now;
+            let is_due = saved.is_none_or(|at| at.elapsed() >= node.awake.day() / IDLE_SAVES_A_DAY);
+            let is_last = node.stopping();
+            let done = if is_written || is_due || is_last || failing {
+                saved = Some(Instant::now());
+                node.awake.save()
+            } else {
+                node.awake.look()
+            };
+            if let (Err(e), false) = (&done, failing) {
                 warn!(error = %e, "{} cannot be written: after a restart, this time counts as an absence", files::AWAKE.name());
             }
-            failing = saved.is_err();
-            std::thread::park_timeout(node.awake.day() / SAVES_A_DAY);
+            failing = done.is_err();
+            if is_last {
+                return;
+            }
+            std::thread::park_timeout(node.awake.day() / LOOKS_A_DAY);
         }
     })
 }

@@ -86,6 +86,8 @@ pub(crate) struct Parts {
     home: PathBuf,
     /// The content of `known.json`.
     known: Mutex<Option<Known>>,
+    /// The members of which a second machine has knocked, and when it did last.
+    doubled: Mutex<BTreeMap<NodeId, Instant>>,
     wait: Duration,
     clock: ZoneClock,
     /// Set when the node stops: nobody waits for an answer any more.
@@ -140,8 +142,8 @@ impl Cluster {
         peers::set_addresses(&endpoint, me, &begun);
         peers::introduce(&endpoint, &settings.introduced);
         let links = Arc::new(peers::Links(endpoint.clone()));
-        let raft =
-            Settings { introduced: settings.introduced, ..raft_settings(settings.snapshots, settings.home.clone()) };
+        let (introduced, is_forked) = (settings.introduced, crate::home::files::FORKED.path(&settings.home).exists());
+        let raft = Settings { introduced, is_forked, ..raft_settings(settings.snapshots, settings.home.clone()) };
         let wait = Duration::from_millis(raft.wait_ms);
         let consensus = Consensus::start(store, me, &raft, links).await?;
         let position = search::Position::new(endpoint.local_addr(), settings.address);
@@ -156,6 +158,7 @@ impl Cluster {
             services: services.clone(),
             introduced,
             known: Mutex::new(Known::file(&settings.home).load_if_readable()),
+            doubled: Mutex::default(),
             home: settings.home,
             wait,
             clock: ZoneClock::default(),
@@ -181,6 +184,20 @@ impl Cluster {
     pub fn electorate(&self) -> (BTreeSet<NodeId>, bool) {
         let members = self.parts.consensus.membership();
         (members.voter_ids().collect(), members.membership().get_joint_config().len() == 1)
+    }
+
+    pub(crate) fn home(&self) -> &std::path::Path {
+        &self.parts.home
+    }
+
+    /// True if this node's history is not its leader's.
+    pub(crate) fn is_forked(&self) -> bool {
+        self.parts.consensus.is_forked()
+    }
+
+    /// On a leader: the members that have another history.
+    pub(crate) fn forked_members(&self) -> BTreeSet<NodeId> {
+        self.parts.consensus.forked_members()
     }
 
     /// This node's signing identity.

@@ -8,6 +8,7 @@
 //! Limits: each actor runs one step at a time, and the uploader one for each of three targets. A mailbox holds one
 //! wake-up; a second adds nothing and is dropped.
 
+pub mod adopter;
 pub mod backlog;
 pub mod calendar;
 pub mod chores;
@@ -32,6 +33,7 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use tracing::{error, info};
+use zoneward_consensus::plan::Work;
 
 use crate::log;
 use crate::node::Node;
@@ -182,6 +184,10 @@ fn watches(node: &Node) -> bool {
 fn stop_what_is_lost(node: &Node) {
     let view = node.cluster.view();
     for r in node.board.running() {
+        // A side backup reads the same sources, runs their commands, and removes their old snapshots.
+        if r.epoch > 0 && matches!(r.work.first(), Some(Work::Pack { .. })) && node.makes_side_backup() {
+            r.stop.store(true, std::sync::atomic::Ordering::SeqCst);
+        }
         // Work without a lease cannot lose one. The view may not have the claim yet; then it is older than the lease.
         let lost = r.epoch > 0 && view.revision >= r.epoch && !view.leases.contains_key(&r.epoch);
         if lost && !r.stop.swap(true, std::sync::atomic::Ordering::SeqCst) {

@@ -18,7 +18,7 @@ use crate::node::join::Introduction;
 pub struct Known {
     pub(super) anchor: Anchor,
     /// The members without this node.
-    pub(super) others: BTreeMap<NodeId, Peer>,
+    pub(crate) others: BTreeMap<NodeId, Peer>,
     names: BTreeMap<NodeId, String>,
 }
 

@@ -17,8 +17,8 @@ pub(super) struct LeaderRecords {
     leading: Mutex<Leading>,
     /// When this node last tried to move votes or the lead.
     moved: Mutex<Option<Instant>>,
-    /// When this node last checked the copies on each target.
-    checked: Mutex<BTreeMap<TargetId, Instant>>,
+    /// When this node checks the copies on each target again.
+    next_check: Mutex<BTreeMap<TargetId, Instant>>,
     /// How each checked target keeps deleted data.
     guards: Mutex<BTreeMap<TargetId, Guard>>,
 }
@@ -53,16 +53,16 @@ impl Node {
         *lock(&self.leader.moved) = Some(Instant::now());
     }
 
-    /// The targets within reach on which copies were last looked after longer ago than `period`.
-    pub(crate) fn check_due(&self, period: Duration) -> Targets {
-        let checked = lock(&self.leader.checked).clone();
+    /// The targets within reach whose copies are to be looked after again.
+    pub(crate) fn check_due(&self) -> Targets {
+        let (next, now) = (lock(&self.leader.next_check).clone(), Instant::now());
         let mut due = self.reached();
-        due.retain(|id, _| checked.get(id).is_none_or(|at| at.elapsed() > period));
+        due.retain(|id, _| next.get(id).is_none_or(|at| *at < now));
         due
     }
 
-    pub(crate) fn checked(&self, target: TargetId) {
-        lock(&self.leader.checked).insert(target, Instant::now());
+    pub(crate) fn check_in(&self, target: TargetId, pause: Duration) {
+        lock(&self.leader.next_check).insert(target, Instant::now() + pause);
     }
 
     pub(crate) fn guard(&self, target: TargetId) -> Option<Guard> {

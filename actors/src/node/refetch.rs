@@ -19,7 +19,7 @@ use zoneward_sectors::fsx;
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{CallError, Endpoint, NodeIdentity};
 
-use crate::home::{Home, HomeError, HomeFile, files, io_at, next_incarnation, raise_incarnation};
+use crate::home::{Home, HomeError, HomeFile, count_start, files, io_at, next_incarnation};
 use crate::log::chain;
 use crate::node::cluster::door::knock;
 use crate::node::cluster::{probe, raft_settings};
@@ -31,6 +31,8 @@ use crate::zone::errors::{ClusterError, ZoneError};
 const PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
 /// The longest pause after a state was offered and not taken. Each offer costs the leader an entry and a snapshot.
 const PAUSE_AFTER_OFFER_MAX: Duration = Duration::from_secs(600);
+/// How often a second machine of a node tells the others that it still runs.
+pub(super) const DOUBLED_EVERY: Duration = Duration::from_secs(20);
 /// How often the wait looks whether the process is to end.
 const LOOK: Duration = Duration::from_millis(50);
 
@@ -88,7 +90,18 @@ pub fn forget_others(home: &Path) -> Result<(), HomeError> {
     end(home)
 }
 
-fn end(home: &Path) -> Result<(), HomeError> {
+/// The last two times at which this home turned out to be an old copy, ms. Two machines that take turns do that often.
+pub(super) fn put_back(home: &Path) -> Vec<u64> {
+    HomeFile::of(&files::PUT_BACK, home).load_if_readable().unwrap_or_default()
+}
+
+fn note_put_back(home: &Path) -> Result<(), HomeError> {
+    let times: Vec<u64> = put_back(home).pop().into_iter().chain([crate::clock::now_ms()]).collect();
+    HomeFile::of(&files::PUT_BACK, home).store(&times)
+}
+
+pub(crate) fn end(home: &Path) -> Result<(), HomeError> {
+    HomeFile::<()>::of(&files::FORKED, home).remove()?;
     note(home).remove()?;
     fsx::sync_dir(home).map_err(io_at("finish", home))
 }
@@ -108,11 +121,13 @@ pub fn replace_missing(home: &Path) -> Result<(), ZoneError> {
 pub fn open_store(home: &Home, stop: &AtomicBool, tell: impl Fn(&Waits)) -> Result<Store, ZoneError> {
     let (dir, opened) = (home.dir(), Store::open(&home.state()));
     let is_noted = waits(dir).is_some();
+    // The owner has reunited the zone, so the new state need not follow from this one.
+    let yields = files::FORMER_STATE.path(dir).exists();
     let known = match &opened {
         Err(StoreError::Damaged(_)) => Known::read(dir),
         Err(_) => None,
         // `recover-quorum` has made it the only voter since.
-        Ok(store) if is_noted && store.membership().voter_ids().map(Some).eq([store.node()]) => {
+        Ok(store) if is_noted && !yields && store.membership().voter_ids().map(Some).eq([store.node()]) => {
             end(dir)?;
             None
         }
@@ -127,7 +142,7 @@ pub fn open_store(home: &Home, stop: &AtomicBool, tell: impl Fn(&Waits)) -> Resu
     let Some(known) = known else { return Ok(opened?) };
     let damage = opened.as_ref().err().map(|e| chain(e));
     error!(error = damage, "this node's state is damaged or old: it asks the other nodes for theirs");
-    let old = opened.map(|store| store.view()).unwrap_or_default();
+    let old = opened.ok().filter(|_| !yields).map(|store| store.view()).unwrap_or_default();
     begin(dir)?;
     tell(&Waits::Begun);
     let owner = known.anchor.owner_signer().ok_or(ZoneError::State { what: "the owner's signing key" })?;
@@ -175,7 +190,10 @@ impl Mending<'_> {
             }
             match told {
                 // Otherwise this copy would take the other one's place as soon as that restarts or sleeps.
-                Waits::Doubled { .. } => std::future::pending().await,
+                Waits::Doubled { .. } => loop {
+                    sleep(DOUBLED_EVERY).await;
+                    self.ask_all(&Knock::Double).await?;
+                },
                 Waits::Failed { .. } => pause = pause.min(PAUSE_AFTER_OFFER_MAX),
                 _ => pause = pause.min(PAUSE.1),
             }
@@ -184,17 +202,21 @@ impl Mending<'_> {
         }
     }
 
-    /// Asks all nodes once. `None`: the new store is in its place.
-    async fn round(&mut self) -> Result<Option<Waits>, ZoneError> {
+    async fn ask_all(&self, question: &Knock) -> Result<(Endpoint, Answers), ZoneError> {
         let nodes = self.nodes();
         let endpoint = probe::endpoint(self.known.anchor.zone, self.identity.clone(), self.starts, &nodes)?;
         probe::add_hints(&endpoint, self.home.dir(), &self.named);
         let mut asked = JoinSet::new();
         for id in nodes.into_keys() {
-            let (endpoint, question) = (endpoint.clone(), Knock::Refetch { starts: self.starts });
+            let (endpoint, question) = (endpoint.clone(), question.clone());
             asked.spawn(async move { (id, knock(&endpoint, id, &question).await) });
         }
-        let answers: Answers = asked.join_all().await.into_iter().collect();
+        Ok((endpoint, asked.join_all().await.into_iter().collect()))
+    }
+
+    /// Asks all nodes once. `None`: the new store is in its place.
+    async fn round(&mut self) -> Result<Option<Waits>, ZoneError> {
+        let (endpoint, answers) = self.ask_all(&Knock::Refetch { starts: self.starts }).await?;
         if let Some((_, _, members)) = newest(&answers) {
             self.named = members.iter().take(NODES_MAX).map(|(id, peer)| (*id, peer.clone())).collect();
         }
@@ -241,7 +263,10 @@ impl Mending<'_> {
                 return Ok(Err(e));
             }
         };
-        raise_incarnation(home.dir(), starts)?;
+        count_start(home.dir(), starts)?;
+        if self.old.zone.is_some() {
+            note_put_back(home.dir())?;
+        }
         fsx::point("refetch:before");
         let done = fsx::rename(&new, &home.state()).and_then(|()| fsx::sync_dir(home.dir()));
         done.map_err(io_at("finish", &home.state()))?;

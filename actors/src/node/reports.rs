@@ -1,6 +1,6 @@
 //! Reports of nodes: this node's own, and those that it collects from the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -22,6 +22,7 @@ use crate::copies::bucket_locks::Guard;
 use crate::node::Node;
 use crate::node::engine::backlog::Backlog;
 use crate::node::engine::no_room::NoRoom;
+use crate::node::forks::Signs;
 use crate::node::machine_load::MachineLoad;
 use crate::node::reach::Tries;
 use crate::node::running_steps::StepReport;
@@ -100,6 +101,9 @@ pub struct NodeReport {
     /// Free bytes on the disk of its home. The first release and a witness do not say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub free_bytes: Option<u64>,
+    /// The forks and clones that it has seen.
+    #[serde(default, skip_serializing_if = "Signs::is_empty")]
+    pub signs: Signs,
 }
 
 /// That of a release that does not say.
@@ -148,6 +152,7 @@ impl Node {
             told: self.target_terms(),
             guards: self.guards(),
             free_bytes: self.free_bytes(),
+            signs: self.signs(),
         }
     }
 
@@ -193,6 +198,33 @@ impl Node {
     pub(crate) fn answers(&self, nodes: &[NodeId]) -> bool {
         let answers = self.cluster.ask_all(nodes, kind::REPORT, &[], Duration::from_millis(REPORT_MS));
         answers.iter().any(|(_, answer)| answer.is_ok())
+    }
+
+    /// The other nodes that have not applied this node's state a moment after it was asked for.
+    pub(super) fn lagging(&self) -> BTreeSet<NodeId> {
+        let view = self.cluster.view();
+        let (mut others, mut silent): (Vec<_>, _) =
+            (view.nodes.keys().copied().filter(|id| *id != self.id()).collect(), BTreeSet::new());
+        for pause_ms in [0, 200, 800] {
+            std::thread::sleep(Duration::from_millis(if others.is_empty() { 0 } else { pause_ms }));
+            for (id, answer) in
+                self.cluster.ask_all(&others.clone(), kind::REPORT, &[], Duration::from_millis(REPORT_MS))
+            {
+                let report = answer.ok().and_then(|bytes| serde_json::from_slice::<NodeReport>(&bytes).ok());
+                // The revisions of another history say nothing.
+                let report = report.filter(|r| !r.signs.forked.contains(&id));
+                others.retain(|other| *other != id || report.as_ref().is_some_and(|r| r.applied < view.revision));
+                silent.extend(report.is_none().then_some(id));
+            }
+        }
+        silent.into_iter().chain(others).collect()
+    }
+
+    /// True if a node that is heard has seen a fork. Asks nobody.
+    pub(crate) fn hears_of_fork(&self) -> bool {
+        let told: Vec<NodeId> =
+            lock(&self.others.heard).values().filter(|r| r.signs.has_fork()).map(|r| r.node).collect();
+        self.signs().has_fork() || told.into_iter().any(|id| id != self.id() && self.is_heard(id))
     }
 
     /// Asks all others now and then, so that of one that falls silent it is known since when.

@@ -51,6 +51,9 @@ impl Node {
     }
 
     fn call_voters(&self, sent: bool) -> Result<(), ZoneError> {
+        if self.cluster.is_forked() {
+            return Err(ZoneError::Forked);
+        }
         let Err(silent) = self.cluster.roll_call() else { return Ok(()) };
         let refusers = if sent { Vec::new() } else { self.refusers(REFUSAL) };
         if !refusers.is_empty() {

@@ -14,6 +14,7 @@ mod belief;
 mod found;
 mod new_home;
 mod newest;
+mod reunite;
 mod system;
 mod whole;
 mod zones;
@@ -28,6 +29,7 @@ pub use alone::{History, Obstacle, WentOn, go_on_alone};
 pub use found::{Doubt, Found, Note};
 pub use new_home::{Pending, finish, pending, take_over};
 pub use newest::find;
+pub use reunite::Reunited;
 pub use whole::{Gap, Incomplete, gap};
 pub use zones::{ZoneOn, is_owners, replaced_keys, zones_on};
 

@@ -19,6 +19,7 @@ use crate::backup::plan_source::{PackOptions, Surveyed, plan_source};
 use crate::backup::repack::rewrite::Rewritten;
 use crate::backup::source_report::unpacked;
 use crate::backup::{Event, Packed, SourceReport, retention};
+use crate::heads::adoption;
 use crate::heads::freshness::Heads;
 use crate::log::dropped;
 use crate::zone::Zone;
@@ -72,16 +73,22 @@ fn backup_once(
 ) -> Result<BackupReport, ZoneError> {
     let leftovers = || (!request.dry_run).then(|| at_once::both(|| Leftovers::list(zone), || ask_ahead(zone)).0);
     let (heads, leftovers) = at_once::both(|| Heads::read(zone), leftovers);
-    heads.refuse_older_home(zone, request.allow_older_home)?;
+    // A side backup writes no head, and the zone may well have gone on.
+    if !zone.is_aside() {
+        heads.refuse_older_home(zone, request.allow_older_home)?;
+    }
     let (mut misshown, mut resumed) = (Vec::new(), None);
     if let Some(leftovers) = leftovers {
         misshown = heads.look_behind(zone)?;
         leftovers.tidy(zone)?;
-        foreground::credit_time(zone)?;
-        foreground::renew_secret(zone)?;
+        if !zone.is_aside() {
+            foreground::credit_time(zone)?;
+            foreground::renew_secret(zone)?;
+            adoption::without_daemon(zone)?;
+        }
         resumed = resumable(zone, request)?;
-        // A backup that was killed leaves the catalog parts of its open sector.
-        zone.home.forget_catalogs(|l| zone.state().layers.contains_key(l));
+        // A backup that was killed leaves the catalog parts of its open sector. A private state lacks layers of the zone.
+        zone.home.forget_catalogs(|l| zone.is_aside() || zone.state().layers.contains_key(l));
     }
     let (mut surveyed, mut refused) = survey_all(zone, request, resumed, progress, tell)?;
     let sources: Vec<SourceId> = request.sources.iter().copied().filter(|id| surveyed.contains_key(id)).collect();
@@ -207,6 +214,7 @@ pub fn synthesize(
     Heads::read(zone).refuse_older_home(zone, false)?;
     give_up_cut(zone)?;
     foreground::credit_time(zone)?;
+    adoption::without_daemon(zone)?;
     fsx::point("open-rewrite:before");
     zone.propose(Command::OpenRewrite { checkpoint, max_waste, owner })?;
     fsx::point("open-rewrite:after");

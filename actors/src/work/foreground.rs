@@ -52,7 +52,8 @@ pub(super) struct Leftovers(Vec<(Arc<dyn Target>, ZoneAlias, Vec<CopyId>)>);
 
 impl Leftovers {
     pub fn list(zone: &Zone) -> Self {
-        Self(at_once::each(zone.targets(), |(id, target)| {
+        // Beside a side backup, the zone may be writing them.
+        Self(at_once::each(zone.targets().iter().filter(|_| !zone.is_aside()), |(id, target)| {
             let alias = zone.keys().alias(*id);
             // A target that cannot be tidied now keeps its leftovers until it can; the others must not wait for it.
             (target.clone(), alias, target.list_incoming(alias).unwrap_or_default())
@@ -238,14 +239,17 @@ pub(super) fn settle_with(
     }
     let takes = room.takes();
     settled.failed.extend(room.told(zone.state()));
-    for u in zone.unreachable() {
+    // The zone makes the other copies of a side backup, and looks after the locks.
+    for u in zone.unreachable().iter().filter(|_| !zone.is_aside()) {
         let is_swapped = zone.state().targets.get(&u.target).is_some_and(|t| t.is_swapped());
         if !is_swapped && plan_for(zone.state(), &takes).iter().any(|w| w.target() == Some(u.target)) {
             settled.failed.push(format!("target {} cannot be reached and waits for its copies", u.name));
         }
     }
     forget_keys(zone)?;
-    guard_all(zone, &mut settled);
+    if !zone.is_aside() {
+        guard_all(zone, &mut settled);
+    }
     settled.failed.extend(lost_sectors(zone.state()));
     Ok(settled)
 }
@@ -306,10 +310,10 @@ fn is_a_targets(e: &ZoneError) -> bool {
 
 /// Plans as if these targets were paused, so that the others get their copies.
 fn plan_without(zone: &Zone, away: &BTreeSet<TargetId>, takes: &Takes) -> Vec<Work> {
-    if away.is_empty() {
+    if away.is_empty() && !zone.is_aside() {
         return plan_for(zone.state(), takes);
     }
-    let mut view = zone.state().clone();
+    let mut view = if zone.is_aside() { super::side_backup::own_part(zone.state()) } else { zone.state().clone() };
     view.targets.values_mut().filter(|t| away.contains(&t.id)).for_each(|t| t.paused = true);
     plan_for(&view, takes)
 }

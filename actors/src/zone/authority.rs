@@ -55,6 +55,11 @@ pub trait Authority: Send + Sync {
         Ok(None)
     }
 
+    /// The other nodes that are not known to have this node's state. They may be making side backups.
+    fn absent_nodes(&self, me: NodeId) -> BTreeSet<NodeId> {
+        self.view().nodes.keys().copied().filter(|id| *id != me).collect()
+    }
+
     /// Whether this device is often off, by its own count.
     fn sleeps(&self) -> bool {
         false

@@ -19,8 +19,10 @@ use crate::zone::errors::ZoneError;
 
 /// The most time that is credited across a restart, ms.
 const RESTART_MS_MAX: u64 = 24 * 3_600_000;
+/// The longest time between two reports of a node, ms.
+pub(crate) const IDLE_REPORT_MS: u64 = 6 * 3_600_000;
 /// Time that other nodes may not have reported yet, ms. It also covers clocks that drift.
-const UNREPORTED_MS: u64 = zoneward_consensus::time::SLACK_MS;
+const UNREPORTED_MS: u64 = IDLE_REPORT_MS + zoneward_consensus::time::SLACK_MS;
 
 /// Both clocks at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

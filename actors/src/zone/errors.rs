@@ -35,6 +35,10 @@ pub enum ZoneError {
         "target {target} shows state {theirs} of this zone, and this home knows none after {own}: was it put back from an older copy?"
     )]
     OlderHome { target: String, theirs: u64, own: u64 },
+    #[error("the zone has two histories, and this device's is not the one of the device that leads")]
+    Forked,
+    #[error("a backup without the other devices needs this release on {}", .0.join(", "))]
+    OlderDevices(Vec<String>),
     #[error("the keys of a zone are here, but its state is gone: {0}")]
     KeysWithoutState(PathBuf),
     #[error("{0} can be read by others: chmod 600 it, and consider who may have read it")]

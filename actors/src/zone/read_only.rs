@@ -56,6 +56,12 @@ impl Zone {
         ZoneParts::of(home, &authority.view())?.handle(authority, None, Targets::new())
     }
 
+    /// This handle on a state that takes no commands.
+    pub(super) fn showing(self, state: State) -> Self {
+        let authority = Arc::new(ReadOnlyState { state: Arc::new(state), home: self.home.dir().to_owned() });
+        Self { state: authority.view(), authority, ..self }
+    }
+
     pub fn shared_state(&self) -> Arc<State> {
         self.state.clone()
     }

@@ -17,11 +17,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use zoneward_base::ids::NodeId;
 
-use super::admission::Admission;
+use super::histories::Histories;
 use super::network::{Peers, ask};
 use super::node::has_vote;
+use super::rest::{Rest, Scene};
+use super::storage::Storage;
 use super::wire::{Heard, Request, Response};
-use crate::limits::{NODES_MAX, WRITE_MS_MAX};
+use crate::limits::{LEAD_KEPT_MS, NODES_MAX, REST_MS, STRANDED_MS, WRITE_MS_MAX};
+use crate::planted::{Bug, planted};
 use crate::raft_types::{LogId, Peer, Types, Vote};
 
 /// The nodes that this one heard, and when.
@@ -30,6 +33,7 @@ pub(crate) struct Contacts {
     seen: Mutex<Seen>,
     /// A leader counts as heard for this long.
     lease: Duration,
+    pub histories: Histories,
 }
 
 #[derive(Debug, Default)]
@@ -49,6 +53,12 @@ struct Seen {
     acknowledged: BTreeMap<NodeId, (Vote, Option<LogId>)>,
     /// True once it is known that this node's store lacks something that the node promised.
     forgot: bool,
+    /// True while this node leads and rests.
+    rests: bool,
+    /// How often other nodes have asked whether this one hears a leader.
+    calls: u64,
+    /// When this node last gave up the lead for a stranded one.
+    yielded: Option<Instant>,
 }
 
 /// A newer membership than this node's log has, as other members report it.
@@ -60,8 +70,8 @@ pub(crate) struct Vouched {
 }
 
 impl Contacts {
-    pub fn new(lease: Duration) -> Self {
-        Self { seen: Mutex::default(), lease }
+    pub fn new(lease: Duration, histories: Histories) -> Self {
+        Self { seen: Mutex::default(), lease, histories }
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {
@@ -70,8 +80,31 @@ impl Contacts {
 
     /// Records that a leader spoke to this node.
     pub fn led(&self, leader: NodeId) {
+        self.led_for(leader, Duration::ZERO);
+    }
+
+    /// Like [`Self::led`], and the leader counts as heard for so much longer.
+    pub fn led_for(&self, leader: NodeId, promised: Duration) {
         let mut seen = self.seen();
-        (seen.leader, seen.outdone) = (Some((leader, Instant::now())), false);
+        (seen.leader, seen.outdone) = (Some((leader, Instant::now() + promised)), false);
+    }
+
+    /// For how long a heartbeat that this node sends now counts.
+    pub fn promised(&self) -> Duration {
+        Duration::from_millis(if self.seen().rests { REST_MS } else { 0 })
+    }
+
+    /// Records that another node looks for a leader. That ends a rest.
+    pub fn asked(&self) {
+        self.seen().calls += 1;
+    }
+
+    /// True unless the lead has moved to or from this node a short time ago. It then counts as moved.
+    pub fn may_yield(&self) -> bool {
+        let mut seen = self.seen();
+        let may = seen.yielded.max(seen.called).is_none_or(|at| at.elapsed() >= Duration::from_millis(LEAD_KEPT_MS));
+        seen.yielded = if may { Some(Instant::now()) } else { seen.yielded };
+        may
     }
 
     /// Records that a node waits for its disk.
@@ -106,7 +139,12 @@ impl Contacts {
 
     /// Records that another node answered this one as its leader.
     pub fn answered(&self, node: NodeId) {
-        self.seen().answers.insert(node, Instant::now());
+        self.answered_for(node, Duration::ZERO);
+    }
+
+    /// Like [`Self::answered`], and the node counts as heard for so much longer.
+    pub fn answered_for(&self, node: NodeId, promised: Duration) {
+        self.seen().answers.insert(node, Instant::now() + promised);
     }
 
     /// How long ago a node last answered this one as its leader.
@@ -196,22 +234,57 @@ pub(crate) struct Guard {
     pub raft: Raft<Types>,
     pub peers: Arc<dyn Peers>,
     pub contacts: Arc<Contacts>,
-    pub admission: Arc<Admission>,
+    pub storage: Storage,
     pub period: Duration,
 }
 
 impl Guard {
     /// Runs until the node stops.
     pub async fn run(self) {
-        let began = Instant::now();
+        let (began, mut rest, mut stranded) = (Instant::now(), Rest::default(), None);
         loop {
-            self.raft.runtime_config().heartbeat(!self.leads_without_a_vote());
-            let may = self.may_stand(began).await;
+            let (speaks, rests) = (!self.leads_without_a_vote(), rest.look(self.scene()));
+            self.contacts.seen().rests = rests;
+            self.raft.runtime_config().heartbeat(speaks && !rests);
+            if speaks && rests && rest.beats() && self.raft.trigger().heartbeat().await.is_err() {
+                return;
+            }
+            let may = self.may_stand(began, &mut stranded).await;
             self.raft.runtime_config().elect(may);
             sleep(self.period).await;
             if self.raft.metrics().borrow().running_state.is_err() {
                 return;
             }
+        }
+    }
+
+    /// `None` unless this node leads, no work runs, and all that answer can rest.
+    fn scene(&self) -> Option<Scene> {
+        let last_log =
+            Some(&*self.raft.metrics().borrow()).filter(|m| m.current_leader == Some(self.me))?.last_log_index;
+        let is_idle = self.storage.view().leases.is_empty() && !self.contacts.histories.has_older();
+        let seen = self.contacts.seen();
+        let answering = seen.answers.iter().filter(|(_, at)| at.elapsed() < self.contacts.lease).map(|(id, _)| *id);
+        is_idle.then(|| Scene { last_log, answering: answering.collect(), calls: seen.calls })
+    }
+
+    /// Asks a voter that hears the leader to take the lead, if that has been so for a while.
+    fn ask_for_help(
+        &self,
+        membership: &Membership<NodeId, Peer>,
+        answers: &BTreeMap<NodeId, Heard>,
+        since: &mut Option<Instant>,
+    ) {
+        let helpers: Vec<NodeId> = answers.iter().filter(|(_, heard)| heard.leader).map(|(id, _)| *id).collect();
+        let is_stranded = !helpers.is_empty() && !self.contacts.histories.is_forked() && !planted(Bug::NeighbourUnused);
+        *since = is_stranded.then(|| since.unwrap_or_else(Instant::now));
+        if since.take_if(|since| since.elapsed() >= Duration::from_millis(STRANDED_MS)).is_none() {
+            return;
+        }
+        for (id, peer) in helpers.into_iter().filter_map(|id| Some((id, membership.get_node(&id)?.clone()))) {
+            let (peers, wait) = (Arc::clone(&self.peers), Duration::from_millis(STRANDED_MS));
+            // If this is lost, it is asked again.
+            tokio::spawn(async move { drop(timeout(wait, ask(peers.as_ref(), id, &peer, &Request::Stranded)).await) });
         }
     }
 
@@ -228,7 +301,7 @@ impl Guard {
         self.contacts.last_leader().map_or_else(|| began.elapsed(), |(_, since)| since)
     }
 
-    async fn may_stand(&self, began: Instant) -> bool {
+    async fn may_stand(&self, began: Instant, stranded: &mut Option<Instant>) -> bool {
         let (members, leads, last) = {
             let metrics = self.raft.metrics();
             let m = metrics.borrow();
@@ -239,10 +312,12 @@ impl Guard {
             return true;
         }
         if leads || self.contacts.hears_leader() || self.contacts.has_forgotten() {
+            *stranded = None;
             return false;
         }
         let answers = self.ask_all(membership).await;
-        answers.values().filter_map(|h| h.roster.as_ref()).for_each(|roster| self.admission.hear(roster));
+        self.ask_for_help(membership, &answers, stranded);
+        answers.values().filter_map(|h| h.roster.as_ref()).for_each(|roster| self.storage.admission().hear(roster));
         if let Some(newest) = answers.values().max_by_key(|h| h.since) {
             self.contacts.seen().vouched = Vouched { nodes: newest.members.clone(), since: newest.since };
         }
@@ -293,7 +368,7 @@ mod tests {
         let ahead = |n, last| ahead(id(n), last, &answers);
         assert_eq!((ahead(2, Some(10)), ahead(2, Some(8)), ahead(2, None)), (0, 1, 2));
         assert_eq!((ahead(2, Some(9)), ahead(0, Some(9)), ahead(2, Some(7))), (0, 1, 2), "the greater id goes before");
-        let contacts = Contacts::new(Duration::from_millis(600));
+        let contacts = Contacts::new(Duration::from_millis(600), Histories::default());
         let turns: Vec<u128> = (0..3).map(|n| contacts.turn(n).as_millis()).collect();
         assert_eq!(turns, [0, 1500, 1800]);
     }

@@ -28,6 +28,8 @@ pub enum Knock {
     Meet { roster: Roster, generation: u32 },
     /// Asks for a state that has all that the visitor may have forgotten. Its home has counted `starts` starts.
     Refetch { starts: u64 },
+    /// Says that the visitor is a second machine of its node, and still runs.
+    Double,
     /// Asks for a piece of the snapshot that was offered.
     Read { snapshot: String, offset: u64 },
 }
@@ -82,6 +84,7 @@ impl Consensus {
         match (knock, member) {
             (Knock::Meet { roster, generation }, _) => self.meet(visitor.peer, &roster, generation),
             (_, None) => Answer::Stranger,
+            (Knock::Double, Some(_)) => Answer::Doubled,
             (Knock::Refetch { starts }, Some(node)) => self.offer_state(node, starts, time_ms).await,
             (Knock::Read { snapshot, offset }, Some(_)) => {
                 let piece = self.0.storage.snapshot_piece(snapshot, offset).await;

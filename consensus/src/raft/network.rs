@@ -17,6 +17,8 @@ use tokio::time::timeout;
 use zoneward_base::ids::NodeId;
 
 use super::contacts::Contacts;
+use super::histories::Manner;
+use super::storage::WeakStorage;
 use super::wire::{self, Request, Response, WireError};
 use crate::limits::CHUNK_WAIT_MS;
 use crate::planted::{Bug, planted};
@@ -33,6 +35,8 @@ pub enum SendError {
     Wire(#[from] WireError),
     #[error("the device {0} refuses: {1}")]
     Refused(NodeId, String),
+    #[error("the device {0} does not understand a message: do both devices run the same release?")]
+    NotUnderstood(NodeId),
 }
 
 /// A future answer to a request.
@@ -50,6 +54,8 @@ pub trait Peers: Send + Sync + 'static {
 pub(crate) async fn ask(peers: &dyn Peers, to: NodeId, peer: &Peer, request: &Request) -> Result<Response, SendError> {
     let answer = peers.send(to, peer, wire::encode(request)?).await?;
     match wire::decode(&answer)? {
+        // Released programs have no other way to say this.
+        Response::Refused(why) if why.starts_with(wire::NOT_UNDERSTOOD) => Err(SendError::NotUnderstood(to)),
         Response::Refused(why) | Response::Failed(why) => Err(SendError::Refused(to, why)),
         response => Ok(response),
     }
@@ -60,6 +66,36 @@ pub(crate) async fn ask(peers: &dyn Peers, to: NodeId, peer: &Peer, request: &Re
 pub(crate) struct Links {
     pub peers: Arc<dyn Peers>,
     pub contacts: Arc<Contacts>,
+    pub storage: WeakStorage,
+}
+
+impl Links {
+    /// Sends entries or a heartbeat, once the histories are compared. `promised` is the time until the next heartbeat.
+    async fn append(
+        &self,
+        (to, peer): (NodeId, &Peer),
+        rpc: AppendEntriesRequest<Types>,
+        promised: Duration,
+    ) -> Result<AppendEntriesResponse<NodeId>, SendError> {
+        // The second try follows a new comparison.
+        for _ in 0..2 {
+            let request = match self.manner(to, peer, rpc.vote).await {
+                Manner::Compared if promised.is_zero() => Request::Next(rpc.clone()),
+                Manner::Compared => Request::Rest(rpc.clone()),
+                Manner::Plain => Request::Append(rpc.clone()),
+                Manner::Never => break,
+            };
+            let answer = ask(self.peers.as_ref(), to, peer, &request).await;
+            // It may have been started again, also with another release.
+            if !matches!(answer, Ok(Response::Append(_))) {
+                self.contacts.histories.doubt(to);
+            }
+            if let Response::Append(answer) = answer? {
+                return Ok(answer);
+            }
+        }
+        Err(SendError::Refused(to, "its history is not known to be this one".into()))
+    }
 }
 
 /// A connection of openraft to one node.
@@ -78,15 +114,15 @@ struct UnderWay {
     vote: Vote,
     prev: Option<LogId>,
     last: Option<LogId>,
-    answer: JoinHandle<Result<Response, SendError>>,
+    answer: JoinHandle<Result<AppendEntriesResponse<NodeId>, SendError>>,
 }
 
 impl UnderWay {
     fn begin(links: &Links, to: NodeId, peer: &Peer, rpc: AppendEntriesRequest<Types>) -> Self {
         let (vote, prev, last) = (rpc.vote, rpc.prev_log_id, last_of(&rpc));
-        let (peers, peer) = (Arc::clone(&links.peers), peer.clone());
+        let (links, peer) = (links.clone(), peer.clone());
         let answer = tokio::spawn(async move {
-            let asked = timeout(APPEND_WAIT, ask(peers.as_ref(), to, &peer, &Request::Append(rpc))).await;
+            let asked = timeout(APPEND_WAIT, links.append((to, &peer), rpc, Duration::ZERO)).await;
             asked.unwrap_or(Err(SendError::Timeout(to)))
         });
         Self { vote, prev, last, answer }
@@ -124,10 +160,10 @@ fn alive(
     let beat =
         AppendEntriesRequest { vote: rpc.vote, prev_log_id: rpc.prev_log_id, entries: Vec::new(), leader_commit: None };
     async move {
-        match ask(links.peers.as_ref(), to, &peer, &Request::Append(beat)).await {
-            Ok(Response::Append(answer @ AppendEntriesResponse::HigherVote(_))) => return answer,
-            Ok(Response::Append(_)) => links.contacts.answered(to),
-            _ => {}
+        match links.append((to, &peer), beat, Duration::ZERO).await {
+            Ok(answer @ AppendEntriesResponse::HigherVote(_)) => return answer,
+            Ok(_) => links.contacts.answered(to),
+            Err(_) => {}
         }
         std::future::pending().await
     }
@@ -171,11 +207,8 @@ impl Link {
         };
         self.under_way = None;
         match answer {
-            Ok(Ok(Response::Append(AppendEntriesResponse::Success))) if sent < wanted => {
-                Ok(AppendEntriesResponse::PartialSuccess(sent))
-            }
-            Ok(Ok(Response::Append(answer))) => Ok(answer),
-            Ok(Ok(_)) => Err(self.odd()),
+            Ok(Ok(AppendEntriesResponse::Success)) if sent < wanted => Ok(AppendEntriesResponse::PartialSuccess(sent)),
+            Ok(Ok(answer)) => Ok(answer),
             Ok(Err(e)) => Err(Unreachable::new(&e)),
             Err(e) => Err(Unreachable::new(&e)),
         }
@@ -203,11 +236,9 @@ impl RaftNetwork<Types> for Link {
     ) -> Result<AppendEntriesResponse<NodeId>, Failed> {
         let (vote, prev, last) = (rpc.vote, rpc.prev_log_id, last_of(&rpc));
         let had = self.links.contacts.acknowledged(self.to, vote);
+        let promised = if rpc.entries.is_empty() { self.links.contacts.promised() } else { Duration::ZERO };
         let answer = if rpc.entries.is_empty() {
-            match self.ask(&Request::Append(rpc)).await? {
-                Response::Append(answer) => answer,
-                _ => return Err(self.odd().into()),
-            }
+            self.links.append((self.to, &self.peer), rpc, promised).await.map_err(|e| Unreachable::new(&e))?
         } else {
             self.send_entries(rpc).await?
         };
@@ -218,7 +249,7 @@ impl RaftNetwork<Types> for Link {
             AppendEntriesResponse::Success => self.links.contacts.acknowledges(self.to, vote, last.or(prev)),
             AppendEntriesResponse::PartialSuccess(upto) => self.links.contacts.acknowledges(self.to, vote, upto),
         }
-        self.links.contacts.answered(self.to);
+        self.links.contacts.answered_for(self.to, promised);
         Ok(answer)
     }
 
@@ -228,6 +259,9 @@ impl RaftNetwork<Types> for Link {
         _: RPCOption,
     ) -> Result<InstallSnapshotResponse<NodeId>, Failed<InstallSnapshotError>> {
         let (vote, installed) = (rpc.vote, rpc.meta.last_log_id.filter(|_| rpc.done));
+        if self.links.manner(self.to, &self.peer, vote).await == Manner::Never {
+            return Err(self.odd().into());
+        }
         match self.ask(&Request::Chunk(rpc.into())).await? {
             Response::Chunk(answer) => {
                 if answer <= vote {

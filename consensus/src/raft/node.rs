@@ -5,9 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::error::{
-    ChangeMembershipError, CheckIsLeaderError, ClientWriteError, ForwardToLeader, InstallSnapshotError, RaftError,
-};
+use openraft::error::{ChangeMembershipError, CheckIsLeaderError, ClientWriteError, ForwardToLeader, RaftError};
 use openraft::{Config, Raft, RaftMetrics, ServerState, SnapshotPolicy};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinHandle;
@@ -15,10 +13,11 @@ use tokio::time::timeout;
 use zoneward_base::ids::NodeId;
 
 use super::contacts::{Contacts, Guard};
+use super::histories::Histories;
 use super::network::{Links, Peers, ask};
 use super::pulse::Pulse;
 use super::storage::Storage;
-use super::wire::{self, Heard, Request, Response};
+use super::wire::{Request, Response};
 use crate::command::{Command, DecodeError, Entry};
 use crate::limits;
 use crate::model::State;
@@ -55,6 +54,8 @@ pub struct Settings {
     pub clock: Option<Arc<dyn OwnClock>>,
     /// The members at the time when this node joined.
     pub introduced: BTreeMap<NodeId, Peer>,
+    /// True if an earlier start was told that its history is not its leader's.
+    pub is_forked: bool,
 }
 
 impl Settings {
@@ -70,6 +71,7 @@ impl Settings {
             inline: false,
             clock: None,
             introduced: BTreeMap::new(),
+            is_forked: false,
         }
     }
 
@@ -209,8 +211,9 @@ impl Consensus {
         let storage = Storage::new(store, me, &settings.snapshots, settings.inline)?;
         settings.clock.iter().for_each(|clock| storage.use_clock(clock));
         let restored = storage.last();
-        let contacts = Arc::new(Contacts::new(Duration::from_millis(settings.election_ms.1)));
-        let links = Links { peers: Arc::clone(&peers), contacts: Arc::clone(&contacts) };
+        let lease = Duration::from_millis(settings.election_ms.1);
+        let contacts = Arc::new(Contacts::new(lease, Histories::new(settings.is_forked)));
+        let links = Links { peers: Arc::clone(&peers), contacts: Arc::clone(&contacts), storage: storage.downgrade() };
         let raft = Raft::new(me, config, links, storage.clone(), storage.clone()).await;
         let raft = raft.map_err(|e| StartError::Stopped(e.to_string()))?;
         let guard = Guard {
@@ -218,7 +221,7 @@ impl Consensus {
             raft: raft.clone(),
             peers: Arc::clone(&peers),
             contacts: Arc::clone(&contacts),
-            admission: Arc::clone(storage.admission()),
+            storage: storage.clone(),
             period: Duration::from_millis(settings.heartbeat_ms),
         };
         let pulse = Pulse {
@@ -297,7 +300,9 @@ impl Consensus {
     }
 
     /// The entry up to which a reader must have applied the log, if this node leads.
-    async fn read_index(&self) -> Result<Option<LogId>, RaftError<NodeId, CheckIsLeaderError<NodeId, Peer>>> {
+    pub(super) async fn read_index(
+        &self,
+    ) -> Result<Option<LogId>, RaftError<NodeId, CheckIsLeaderError<NodeId, Peer>>> {
         let (index, _) = self.0.raft.get_read_log_id().await?;
         // A leader that was started again continues in its old term. It may not know yet which entries it acknowledged
         // before, because its last synced commit is older. All of them are in its log. If the term were later, the
@@ -358,18 +363,6 @@ impl Consensus {
         }
     }
 
-    /// Answers a request from a node whose identity the transport has proved. An error is an answer too.
-    pub async fn serve(&self, from: NodeId, request: &[u8]) -> Vec<u8> {
-        let response = match wire::decode::<Request>(request) {
-            Err(e) => Response::Refused(e.to_string()),
-            Ok(_) if !self.admits(from) => Response::Refused(format!("the device {from} does not belong to this zone")),
-            Ok(_) if self.has_forgotten() => Response::Failed("its state is older than it was".into()),
-            Ok(request) => self.answer(from, request).await,
-        };
-        // No answer can grow too long. If one still cannot be encoded, an empty answer says enough.
-        wire::encode(&response).unwrap_or_default()
-    }
-
     /// How long ago another node last answered this one as its leader; `None` if it never did.
     pub fn silence(&self, node: NodeId) -> Option<Duration> {
         self.0.contacts.silence(node)
@@ -393,94 +386,6 @@ impl Consensus {
     /// stopped.
     pub async fn applied_beyond(&self, applied: Option<u64>) -> Option<u64> {
         self.0.storage.applied_beyond(applied).await
-    }
-
-    async fn answer(&self, from: NodeId, request: Request) -> Response {
-        let failed = |e: &dyn std::fmt::Display| Response::Failed(e.to_string());
-        let raft = &self.0.raft;
-        let writing = self.0.storage.writes().now();
-        // The core gets to this request only after its write, but the leader is heard now.
-        if let Request::Append(rpc) = &request
-            && writing.is_busy()
-            && rpc.vote.leader_id().node_id == from
-            && Some(rpc.vote) >= writing.vote
-        {
-            self.0.contacts.led(from);
-        }
-        match request {
-            Request::Append(rpc) if rpc.vote.leader_id().node_id == from => match raft.append_entries(rpc).await {
-                Ok(answer) => {
-                    if !matches!(answer, openraft::raft::AppendEntriesResponse::HigherVote(_)) {
-                        self.0.contacts.led(from);
-                    }
-                    Response::Append(answer)
-                }
-                Err(e) => failed(&e),
-            },
-            Request::Chunk(chunk) if chunk.vote.leader_id().node_id == from => {
-                let vote = chunk.vote;
-                // Boxed, because this future is large and would be copied with each heartbeat.
-                match Box::pin(raft.install_snapshot(chunk.into())).await {
-                    Ok(answer) => {
-                        if answer.vote <= vote {
-                            self.0.contacts.led(from);
-                        }
-                        Response::Chunk(answer.vote)
-                    }
-                    Err(RaftError::APIError(InstallSnapshotError::SnapshotMismatch(e))) => Response::Mismatch(e),
-                    Err(e) => failed(&e),
-                }
-            }
-            Request::Vote(rpc) if rpc.vote.leader_id().node_id == from => match raft.vote(rpc).await {
-                Ok(answer) => Response::Vote(answer),
-                Err(e) => failed(&e),
-            },
-            Request::Append(_) | Request::Chunk(_) | Request::Vote(_) => {
-                Response::Refused(format!("the device {from} speaks for another one"))
-            }
-            Request::Writing(vote) => {
-                self.0.contacts.writes(from);
-                if vote.is_committed() && vote.leader_id().node_id == self.0.me && Some(vote) == writing.vote {
-                    self.0.contacts.answered(from);
-                    // openraft sends no heartbeats to a node while that installs a snapshot.
-                    if !writing.is_stuck() && self.must_lead().is_ok() {
-                        return Response::Leading;
-                    }
-                }
-                Response::Noted
-            }
-            Request::Hear if writing.is_stuck() => failed(&"its disk does not answer"),
-            Request::Hear => Response::Heard(self.heard()),
-            Request::Lead if self.leader() == Some(from) => {
-                self.0.contacts.called();
-                raft.trigger().elect().await.map_or_else(|e| failed(&e), |()| Response::Noted)
-            }
-            Request::Forgot if self.last_leader().is_some_and(|(leader, _)| leader == from) => {
-                self.doubt_store();
-                Response::Noted
-            }
-            Request::Lead | Request::Forgot => Response::Refused(format!("the device {from} does not lead")),
-            Request::ReadIndex => match self.wait(self.read_index()).await {
-                Ok(Ok(index)) => Response::ReadIndex(index),
-                Ok(Err(e)) => failed(&e),
-                Err(e) => failed(&e),
-            },
-        }
-    }
-
-    fn heard(&self) -> Heard {
-        let leader = self.takes_part();
-        let metrics = self.0.raft.metrics();
-        let m = metrics.borrow();
-        let members = m.membership_config.membership();
-        let since = m.membership_config.log_id().map(|id| id.index);
-        Heard {
-            leader,
-            members: members.nodes().map(|(id, p)| (*id, p.clone())).collect(),
-            since,
-            last: m.last_log_index,
-            roster: self.0.storage.admission().roster(),
-        }
     }
 
     /// Stops the node. Acknowledged commands stay. The outcome of others becomes unknown. The store's file is free once

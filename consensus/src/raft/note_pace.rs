@@ -19,6 +19,11 @@ const PAUSE_EAGER: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_secs(10);
 /// A follower gets new addresses from its leader.
 const PAUSE_OF_FOLLOWER: Duration = Duration::from_secs(60);
+/// After so long without a change, a leader visits as rarely as a follower.
+const CALM: Duration = Duration::from_secs(15 * 60);
+/// After so long, the device is off for the night or on a trip. A bucket would bill each visit.
+const GONE: Duration = Duration::from_secs(3600);
+const PAUSE_GONE: Duration = Duration::from_secs(15 * 60);
 
 /// The pace of one node's visits.
 #[derive(Debug, Default)]
@@ -40,12 +45,13 @@ impl NotePace {
         let given_up = |id: &NodeId| led && view.nodes.get(id).is_some_and(|n| n.standing == Standing::Faulty);
         let missed = node.known().into_keys().filter(|id| *id != node.node() && !is_linked(*id) && !given_up(id));
         self.missed = missed.map(|id| (id, self.missed.get(&id).copied().unwrap_or_else(Instant::now))).collect();
-        let eager = self.missed.values().chain(&self.moved).any(|since| since.elapsed() < EAGER);
+        let changed = self.missed.values().chain(&self.moved).map(Instant::elapsed).min()?;
         let follows = led && (node.role() != Role::Leader || planted(Bug::NoteReadRarely));
-        self.missed.values().any(|since| since.elapsed() >= MISSED).then_some(match (eager, follows) {
-            (true, _) => PAUSE_EAGER,
-            (false, false) => PAUSE,
-            (false, true) => PAUSE_OF_FOLLOWER,
+        self.missed.values().any(|since| since.elapsed() >= MISSED).then_some(match changed {
+            _ if changed < EAGER => PAUSE_EAGER,
+            _ if changed < CALM && !follows => PAUSE,
+            _ if changed < GONE => PAUSE_OF_FOLLOWER,
+            _ => PAUSE_GONE,
         })
     }
 }

@@ -6,7 +6,7 @@ mod reader;
 use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::{
@@ -34,6 +34,16 @@ type Failed = StorageError<NodeId>;
 /// The store of a node that runs raft. All clones share it.
 #[derive(Clone)]
 pub struct Storage(Arc<Inner>);
+
+/// A handle that does not keep the store's file open.
+#[derive(Clone)]
+pub(crate) struct WeakStorage(Weak<Inner>);
+
+impl WeakStorage {
+    pub fn upgrade(&self) -> Option<Storage> {
+        self.0.upgrade().map(Storage)
+    }
+}
 
 struct Inner {
     ledger: Mutex<Ledger>,
@@ -181,6 +191,20 @@ impl Storage {
     pub(crate) fn last(&self) -> (Option<Vote>, Option<LogId>) {
         let ledger = lock(&self.0.ledger);
         (ledger.head.vote, ledger.head.last)
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakStorage {
+        WeakStorage(Arc::downgrade(&self.0))
+    }
+
+    /// The entries from one number to another that the log has. This waits for no write. `None` if the store fails.
+    pub(crate) async fn entries(&self, from: u64, to: u64) -> Option<Vec<LogEntry>> {
+        self.read((Bound::Included(from), Bound::Included(to)), usize::MAX).await.ok()
+    }
+
+    /// The number of the log's last entry, likewise.
+    pub(crate) async fn last_logged(&self) -> Option<Option<u64>> {
+        self.run(|inner| tables::last_index(&inner.db.begin_read().map_err(unreadable)?)).await.ok()
     }
 
     /// The snapshot that counts now.

@@ -9,8 +9,10 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, InstallSnapsho
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned, de::Error as _};
 use zoneward_base::ids::NodeId;
 
+use super::histories::{Marks, Verdict};
 use crate::limits::FRAME_LEN_MAX;
 use crate::raft_types::{LogId, Peer, SnapshotMeta, Types, Vote};
+use crate::reunion::Reunion;
 use crate::roster::Roster;
 
 /// A request to another node.
@@ -30,6 +32,19 @@ pub enum Request {
     Writing(Vote),
     /// The leader says that the node lacks entries which it has acknowledged. Releases below level 3 refuse it.
     Forgot,
+    /// A leader asks for the end of the node's history, before it sends any of its own. Releases below level 3 refuse this
+    /// and all that follows.
+    Compare(Vote, Option<Reunion>),
+    /// The result of that comparison, if the node has to know it.
+    Verdict(Vote, Verdict),
+    /// Like `Append`, from a leader that has compared.
+    Next(AppendEntriesRequest<Types>),
+    /// Like `Next`, from a leader whose next heartbeat comes much later.
+    Rest(AppendEntriesRequest<Types>),
+    /// The sender hears no leader, and asks a voter that hears one to take the lead.
+    Stranded,
+    /// The sender asks its leader for the lead, because this node does not hear that one.
+    Yield(NodeId),
 }
 
 /// A piece of a snapshot.
@@ -56,6 +71,9 @@ pub enum Response {
     Mismatch(SnapshotMismatch),
     Heard(Heard),
     ReadIndex(Option<LogId>),
+    Marks(Marks),
+    /// The leader has to compare the histories first.
+    Uncompared,
     /// The request needs no other answer.
     Noted,
     /// Tells a node that waits for its disk that the asked node still leads.
@@ -82,6 +100,9 @@ pub struct Heard {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub roster: Option<Roster>,
 }
+
+/// How every release begins its refusal of a request that it does not know.
+pub const NOT_UNDERSTOOD: &str = "a message cannot be understood";
 
 /// Why a frame cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -25,7 +25,7 @@ use crate::raft::{LogEntry, Reply};
 /// An invariant that was broken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
-    /// Its name: `A1` … `A4`, `C1` … `C8`, `D3`, `D5`, `D6`, `L1` … `L5`, `S1`, `S2`, `T1`, `T2`, `X8`, `X9`.
+    /// Its name: `A1` … `A4`, `C1` … `C8`, `D3`, `D5`, `D6`, `L1` … `L5`, `S1`, `S2`, `T1`, `T2`, `X4` … `X9`.
     pub invariant: &'static str,
     pub what: String,
     /// Simulated milliseconds since the run began.

@@ -13,7 +13,7 @@ use zoneward_base::ids::NodeId;
 use super::device::Device;
 use crate::command::Entry;
 use crate::decide::Habits;
-use crate::raft::{Consensus, Peer, Peers, PendingAnswer, ProposeError, Reply, SendError, Settings, StartError};
+use crate::raft::{Consensus, Peer, Peers, PendingAnswer, ProposeError, Reply, SendError, Settings, StartError, wire};
 use crate::store::trial::Trial;
 use crate::store::{Store, StoreError};
 
@@ -241,9 +241,12 @@ impl Port {
             return None;
         }
         // The first release neither sends these requests nor understands them.
-        let is_new = request.starts_with(br#"{"Writing""#) || request == br#""Lead""#;
+        let begins =
+            |word: &str| request.strip_prefix(b"{").unwrap_or(&request).starts_with(format!("{word:?}").as_bytes());
+        let is_new =
+            ["Writing", "Lead", "Compare", "Verdict", "Next", "Rest", "Stranded", "Yield"].into_iter().any(begins);
         if is_new && [self.me, to].iter().any(|id| self.net.device(*id).is_some_and(|device| device.old)) {
-            return None;
+            return wire::encode(&wire::Response::Refused(wire::NOT_UNDERSTOOD.into())).ok();
         }
         let doubled = {
             let rate = self.net.inner().weather.doubled;

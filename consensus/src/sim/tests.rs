@@ -70,6 +70,7 @@ fn zones_go_on_in_each_story_of_real_devices() {
         (13, "node updated"),
         (22, "all known devices replaced"),
         (29, "state refetched"),
+        (21, "voter put back"),
     ] {
         let report = simulate(Plan { minutes: 5, ..Plan::of(seed) });
         assert_eq!(report.broken, None, "chaos-tests simulate --minutes 5 --seed {seed}");
@@ -159,6 +160,10 @@ fn found_by(bug: Bug) -> &'static [&'static str] {
         Bug::WitnessObeyed => &["A2"],
         Bug::StrangerLinked => &["A3"],
         Bug::VoteSignedAway | Bug::StrangerVotes => &["A4"],
+        Bug::HoldPruned | Bug::UnsureChainUsed | Bug::AdoptedTwice | Bug::OlderReadingWins => &["X4"],
+        Bug::AnyRecordAdopted => &["X5"],
+        Bug::NeighbourUnused => &["X6"],
+        Bug::HistoryUnchecked | Bug::ReunionIgnored => &["X7"],
         Bug::OldRosterSeats => &["X9"],
         Bug::RefetchUnconfirmed => &["C6", "C7"],
         Bug::CloneRefetches => &["X8"],

@@ -1,8 +1,9 @@
 //! Applies commands to the state. Pure, total and deterministic: a refusal is an outcome like any other, and changes
 //! nothing.
 
+mod adopt;
 pub(crate) mod authority;
-mod checkpoints;
+pub(crate) mod checkpoints;
 mod devices;
 mod forget;
 mod keyless;
@@ -329,6 +330,7 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::SetStripes { sets } => crate::stripes::set(c, sets),
         Command::SpendStripes { copies } => crate::stripes::spend(c, copies),
         Command::RaiseCopies { sectors, copies } => sectors::raise_copies(c, sectors, *copies),
+        Command::Adopt { parcel } => adopt::adopt(c, parcel),
         Command::Redate { to_ms } => crate::time::redate(c, *to_ms),
     }
 }
@@ -383,6 +385,9 @@ fn create_zone(c: &mut Change<'_>, command: &Command) -> Applied {
         roster: None,
         cut_off: Vec::new(),
         mandates: Vec::new(),
+        awaited: BTreeSet::new(),
+        departure: None,
+        reunion: None,
     });
     c.rows.insert(Row::Zone);
     Ok(())

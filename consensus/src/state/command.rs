@@ -21,6 +21,7 @@ use crate::policy::{Conditions, Limit, Schedule};
 use crate::reading::ReadOptions;
 use crate::retention_rules::Rules;
 use crate::roster::Roster;
+use crate::side::adoption::Parcel;
 use crate::stripes::StripeSet;
 use crate::terms::Terms;
 use crate::users::{User, UserKey};
@@ -527,6 +528,10 @@ pub enum Command {
     Redate {
         to_ms: u64,
     },
+    /// Brings in a backup that was made outside the log ([`crate::side`]). Needs level 3, and raises the zone to it.
+    Adopt {
+        parcel: Box<Parcel>,
+    },
 }
 
 impl Command {
@@ -539,6 +544,7 @@ impl Command {
             Self::Redate { .. } if crate::planted::planted(crate::planted::Bug::NewCommandAtOldLevel) => FIRST_LEVEL,
             Self::Redate { .. } => crate::time::LEVEL,
             Self::SetSwap { .. } => crate::apart::LEVEL,
+            Self::Adopt { .. } => crate::side::LEVEL,
             Self::SetAutoPrune { .. } => crate::policy::AUTO_PRUNE_LEVEL,
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),
             _ => FIRST_LEVEL,

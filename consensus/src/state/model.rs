@@ -13,7 +13,9 @@ use crate::mandate::Mandate;
 use crate::owner::UsedWord;
 use crate::policy::Policy;
 use crate::reading::ReadOptions;
+use crate::reunion::Reunion;
 use crate::roster::Roster;
+use crate::side::Departure;
 use crate::terms::Terms;
 use crate::users::User;
 use crate::work::Work;
@@ -127,6 +129,15 @@ pub struct Zone {
     /// The nodes' mandates since that signature.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mandates: Vec<Mandate>,
+    /// Sectors of a backup that is being adopted. They stay although no checkpoint needs them yet.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub awaited: BTreeSet<SectorId>,
+    /// Set in the private state of a device that backs up without its zone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub departure: Option<Departure>,
+    /// The owner's last word that ended a fork.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reunion: Option<Reunion>,
 }
 
 /// A secret that some nodes hold and that is not in use yet.

@@ -72,6 +72,8 @@ codes! {
     NoLeader = "no_leader",
     /// The majority was lost while the command was under way.
     MajorityLost = "majority_lost",
+    /// The daemon's history is not the one of the zone's leader.
+    Forked = "forked",
     /// The daemon is stopping.
     Stopping = "stopping",
     /// The daemon cannot use the request.

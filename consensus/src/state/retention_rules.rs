@@ -259,6 +259,7 @@ pub fn unneeded(state: &State) -> BTreeSet<SectorId> {
     let goes = |s: &&RawSector| {
         s.is_sealed()
             && Some(s.id) != head
+            && !state.zone.as_ref().is_some_and(|z| z.awaited.contains(&s.id))
             && if s.system { replaced.contains(&s.id) } else { !needed.unknown && !needed.sectors.contains(&s.id) }
     };
     state.sectors.values().filter(goes).map(|s| s.id).collect()

@@ -157,6 +157,12 @@ fn of_checkpoints(state: &State, a: &Applied<'_>, command: &Command) -> bool {
                 info!(revision, checkpoint, was, "checkpoint has a new number");
             }
         }
+        Command::Adopt { parcel } => {
+            let adopted = parcel.backup.as_ref().filter(|b| a.rows.contains(&Row::Checkpoint(b.checkpoint.id)));
+            if let Some(c) = adopted.and_then(|b| record(&b.checkpoint.id)) {
+                info!(revision, checkpoint = c.seq, node = node_name(state, c.node), "checkpoint adopted");
+            }
+        }
         Command::ResumeCheckpoint { checkpoint } => {
             info!(revision, checkpoint = record(checkpoint).map(|c| c.seq), "checkpoint goes on");
         }

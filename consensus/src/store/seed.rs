@@ -84,9 +84,15 @@ impl Store {
     /// Creates a store with `state` that belongs to `node` alone. New entries come after all that are in the state. A
     /// file that exists already is an error. Durable when this returns.
     pub fn seed(path: &Path, state: State, node: NodeId) -> Result<Self, StoreError> {
-        let mut store = Self::create(path)?;
+        Self::create(path)?.seeded(state, node, BTreeMap::new())
+    }
+
+    /// Like [`Self::seed`], in a new store, and with these members. Only `node` has a vote.
+    pub fn seeded(self, state: State, node: NodeId, mut members: BTreeMap<NodeId, Peer>) -> Result<Self, StoreError> {
+        let mut store = self;
         let at = |index| LogId::new(CommittedLeaderId::new(1, node), index);
-        let alone = openraft::Membership::new(vec![BTreeSet::from([node])], BTreeMap::from([(node, Peer::default())]));
+        members.entry(node).or_default();
+        let alone = openraft::Membership::new(vec![BTreeSet::from([node])], members);
         let id = at(state.revision + 1);
         let first = LogEntry { log_id: id, payload: EntryPayload::Membership(alone.clone()) };
         let rows = rows::changed(&state, &all(&state)).map_err(write_error)?;

@@ -170,6 +170,15 @@ pub fn entries(
     Ok(out)
 }
 
+/// The number of the last entry that the log has.
+pub fn last_index(read: &ReadTransaction) -> Result<Option<u64>, StoreError> {
+    match read.open_table(LOG) {
+        Ok(table) => Ok(table.last().map_err(unreadable)?.map(|(key, _)| key.value())),
+        Err(TableError::TableDoesNotExist(_)) => Ok(None),
+        Err(e) => Err(unreadable(e)),
+    }
+}
+
 fn entry(index: u64, row: &[u8]) -> Result<(LogEntry, Sum), StoreError> {
     let (value, sum) =
         unseal("log", &index.to_be_bytes(), row).ok_or_else(|| damaged(format_args!("entry {index} of the log")))?;

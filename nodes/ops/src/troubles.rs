@@ -164,7 +164,9 @@ impl Sight<'_> {
 /// Lists the troubles of a zone, the worst first.
 pub fn troubles(sight: Sight<'_>) -> Vec<Trouble> {
     let mut all = causes::of_levels(sight);
-    if !sight.here.refused_by.is_empty() {
+    if !sight.here.refused_by.is_empty()
+        || sight.reports.get(&sight.here.me).is_some_and(|r| r.signs.forked.contains(&r.node))
+    {
         // The zone has not lost its majority, and `recover-quorum` here would make a second one.
         all.retain(|t| !matches!(t.kind, Kind::Level(Cause::NoMajority { .. } | Cause::NodeDown { .. })));
     }

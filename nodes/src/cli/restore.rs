@@ -165,6 +165,9 @@ pub struct RecoverArgs {
     /// Take the state that this target shows, whatever other targets show
     #[arg(long)]
     pub only_this_target: bool,
+    /// Leave out the backups that a device made without the others. Use this if a thief had such a device
+    #[arg(long)]
+    pub no_side: bool,
     /// Restore the files into this folder
     #[arg(long, value_name = "DIR", conflicts_with = "in_place")]
     pub to: Option<PathBuf>,

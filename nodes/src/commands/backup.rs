@@ -1,5 +1,6 @@
 //! `backup`.
 
+mod side;
 mod stop;
 pub(super) mod via_daemon;
 
@@ -13,7 +14,7 @@ use zoneward_actors::work::checkpoint::BackupReport;
 use zoneward_actors::work::checkpoint::BackupRequest;
 use zoneward_actors::work::checkpoint::backup as run_backup;
 use zoneward_actors::zone::Zone;
-use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, State};
+use zoneward_consensus::model::{Checkpoint, CheckpointKind, CheckpointState, Source, State};
 use zoneward_consensus::turns::{Fit, How, hindrance};
 use zoneward_ops::backups::{self, Waiting};
 use zoneward_ops::errors::{Failure, table};
@@ -110,8 +111,10 @@ fn chosen_sources(
         ids = state.sources.keys().copied().collect();
         // Without its daemon, or for a try, this device reads what is its own, and nothing else.
         if !zone.has_workers() || a.dry_run {
-            let mine = |id: &SourceId| state.sources.get(id).is_some_and(|s| state.can_read(zone.node(), s));
-            for s in ids.iter().filter(|id| !mine(id)).filter_map(|id| state.sources.get(id)) {
+            let is_mine =
+                |s: &Source| state.can_read(zone.node(), s) && (!zone.is_aside() || s.is_only_on(zone.node()));
+            let mine = |id: &SourceId| state.sources.get(id).is_some_and(is_mine);
+            for s in ids.iter().filter(|id| !mine(id) && !zone.is_aside()).filter_map(|id| state.sources.get(id)) {
                 let (device, how) = hindrance(state, s, &|_| Fit::Unasked).unwrap_or((None, How::Unasked));
                 Waiting::add(&mut waiting, state, device, how, s);
             }
@@ -140,6 +143,9 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
         via_daemon::need_majority(g, &zone)?;
         return stop::stop(g, out, &mut zone, &a.paths);
     }
+    if !a.dry_run && !a.synthetic && !zone.state().targets.is_empty() {
+        zone = side::unless_majority(g, out, zone, a)?;
+    }
     for u in zone.unreachable() {
         out.warn(format!("target {} cannot be used: {}", u.name, chain(&u.error)));
     }
@@ -150,7 +156,9 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
             return Err(Failure::new(table::NO_USABLE_TARGET, "the zone has no target yet")
                 .help("add one: zoneward target add URL"));
         }
-        via_daemon::need_majority(g, &zone)?;
+        if a.synthetic {
+            via_daemon::need_majority(g, &zone)?;
+        }
         backups::pass_rollbacks(&context(g, &mut zone), || via_daemon::watch(g))?;
         super::rollback::refuse_in_maintenance(&mut zone)?;
     }
@@ -185,8 +193,14 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
             return via_daemon::backup(g, out, &mut zone, &request, !a.paths.is_empty(), missing);
         }
         let started = Instant::now();
+        side::refuse_shared(&zone, &request.sources)?;
         let report = with_progress(g, &mut zone, &request)?;
         let mut summary = Summary::of_report(&report);
+        if zone.is_aside() {
+            // The record must have the tags.
+            super::forget::add_tags(g, &mut zone, report.checkpoint.as_slice(), &a.tag)?;
+            summary.failed.push(side::finish(&mut zone)?);
+        }
         summary.refused.extend(missing);
         summary.waiting = waiting;
         let code = summary.tell(out, zone.state(), started.elapsed().as_secs_f64());
@@ -213,7 +227,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
         Err(e) => Err(e),
     };
     let back = source::put_back(g, &mut zone, remembered, |c| !a.dry_run && (is_new(c) || is_resumed(c)));
-    if !a.dry_run {
+    if !a.dry_run && !zone.is_aside() {
         super::prune::after_backup(g, out, &mut zone, done.as_ref().err());
     }
     let code = done.and_then(|code| back.and(tagged).map(|()| code))?;
@@ -250,7 +264,7 @@ pub(crate) fn with_progress(g: &Global, zone: &mut Zone, request: &BackupRequest
 /// Indexes long catalogs. This comes last, so that it may be ended at any moment.
 fn index(g: &Global, a: &BackupArgs, zone: Zone) {
     // A daemon does this by itself.
-    if zone.has_workers() || a.dry_run || !History::watched(&zone, Arc::default()).lacks_index() {
+    if zone.has_workers() || zone.is_aside() || a.dry_run || !History::watched(&zone, Arc::default()).lacks_index() {
         return;
     }
     // The result is told, so other commands may have the home.

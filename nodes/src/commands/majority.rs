@@ -1,6 +1,7 @@
 //! Asks for the zone's majority before a command begins. Otherwise the command would find out only at its first change,
 //! after it has opened targets, read data or asked for a passphrase.
 
+use zoneward_actors::log::chain;
 use zoneward_actors::node::removal;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_ops::errors::Failure;
@@ -19,12 +20,28 @@ pub(super) fn before(g: &Global, command: &Command) -> Result<(), Failure> {
         return Ok(());
     }
     if let Some(daemon) = serving(g) {
+        // It asks by itself, because it can do without.
+        if matches!(command, Command::Backup(a) if !a.stop && !a.synthetic) {
+            return Ok(());
+        }
         return daemon.need_majority().map_err(client_failed);
     }
     let dir = home(g)?;
     refetch::refuse_while_noted(&dir)?;
     let refusers = removal::refused_by(&dir);
     if refusers.is_empty() { Ok(()) } else { Err(ZoneError::from(removal::refusal(&refusers)).into()) }
+}
+
+/// Has the zone adopt the side backups of silent devices, before a command that needs them or would shut them out.
+pub(super) fn adopt_for(g: &Global, command: &Command) {
+    use NodeCommand as N;
+    let needs = matches!(
+        command,
+        Command::Find(_) | Command::Restore(_) | Command::Node(N::Remove { .. } | N::Replace { .. } | N::Wipe { .. })
+    );
+    if let Some(Err(e)) = needs.then(|| serving(g)).flatten().map(|daemon| daemon.adopt_now()) {
+        g.out().warn(format!("a silent device may have made backups that the zone does not know: {}", chain(&e)));
+    }
 }
 
 /// Fails if a daemon serves the home and hears no majority.

@@ -106,7 +106,7 @@ fn ls(g: &Global, out: Out) -> Result<i32, Failure> {
 }
 
 pub(crate) fn client_failed(e: ClientError) -> Failure {
-    if matches!(&e, ClientError::Refused(r) if r.lacks_majority() || r.code == RefusalCode::Member)
+    if matches!(&e, ClientError::Refused(r) if r.lacks_majority() || matches!(r.code, RefusalCode::Member | RefusalCode::Forked))
         || matches!(e, ClientError::Interrupted)
     {
         return zoneward_actors::zone::errors::ZoneError::from(e).into();

@@ -39,6 +39,13 @@ pub fn prune(g: &Global, out: Out, a: &PruneArgs) -> Result<i32, Failure> {
     let mut zone = open(g)?;
     let seen = outlook(&zone, a.max_waste)?;
     tell(out, &seen, a.max_waste);
+    if seen.spares_target {
+        out.say("some backups stay as they are, because a target that has them is away");
+    }
+    for (device, len) in &seen.held {
+        let (device, len) = (zone.state().label(*device), bytes(*len));
+        out.say(format!("{len} stay as they are until {device} is back or removed: it may be building on them"));
+    }
     if seen.is_empty() {
         // Finish the work of an interrupted run: deletions, copies and heads.
         let left = match a.apply && !zone.has_workers() {

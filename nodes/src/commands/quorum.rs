@@ -14,6 +14,7 @@ use crate::output::Out;
 
 pub fn zone(g: &Global, out: Out, command: ZoneCommand) -> Result<i32, Failure> {
     match command {
+        ZoneCommand::Reunite { apply } => super::reunite::reunite(g, out, apply),
         ZoneCommand::RecoverQuorum { confirm, allow_older_home, drop_own_backups } => {
             let history = match (allow_older_home, drop_own_backups) {
                 (true, _) => History::Own,
@@ -124,7 +125,7 @@ fn removed(text: String) -> Failure {
 }
 
 /// `lacks_words`: a target has a key file that the given secret does not open.
-fn stopped(obstacle: Obstacle, lacks_words: bool) -> Failure {
+pub(super) fn stopped(obstacle: Obstacle, lacks_words: bool) -> Failure {
     match obstacle {
         Obstacle::Zone(e) => e.into(),
         Obstacle::Removed => removed("this device was removed: the zone's newest backup no longer lists it".into()),
@@ -144,6 +145,9 @@ fn stopped(obstacle: Obstacle, lacks_words: bool) -> Failure {
             );
             why.into_iter().fold(failure, Failure::why)
         }
+        Obstacle::OtherKeys => Failure::new(table::HISTORIES_DIFFER, "the zone has two histories: you must choose which one counts")
+            .why("the owner's keys were changed in the history that the targets do not show")
+            .help("nothing was changed. First restore the files that you need of the other history. Then: zoneward zone recover-quorum"),
         Obstacle::Unbacked(signer) => {
             Failure::new(table::STATE_UNBACKED, "a stolen device could have forged the state that was found")
                 .why(format!("{signer} sealed a newer state, and nothing shows that most of the zone's voters agreed"))

@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use zeroize::Zeroizing;
 use zoneward_actors::copies::keyless::closed;
+use zoneward_actors::heads::adoption::SideBackup;
 use zoneward_actors::home::{Home, HomeError, files};
 use zoneward_actors::log::chain;
 use zoneward_actors::restore::RestoreRequest;
@@ -165,7 +166,10 @@ fn look(g: &Global, out: Out, a: &RecoverArgs, url: &str, dir: &Path) -> Result<
         chosen => chosen,
     };
     let chosen = chosen.map_err(|f| passphrase::named(f, by_file, variable))?;
-    let found = find(&target, chosen.alias, &chosen.keys, a.only_this_target).map_err(failed)?;
+    let mut found = find(&target, chosen.alias, &chosen.keys, a.only_this_target).map_err(failed)?;
+    if !a.no_side {
+        found.adopt_side_backups()?;
+    }
     tell_found(out, &found, &chosen.keys.public().fingerprint());
     judge::judge(out, a, known, &found, is_person(g, out))?;
     if let (true, Ok(checkpoint)) = (a.list || a.state_only, found.state.find_checkpoint(&a.checkpoint)) {
@@ -266,7 +270,7 @@ fn tell_found(out: Out, found: &Found, owner: &Digest) {
     let state = &found.state;
     let name = state.zone.as_ref().map_or("", |z| &z.name);
     let newest = state.complete().last().copied();
-    let notes: Vec<String> = found.notes.iter().map(note).collect();
+    let notes: Vec<String> = found.notes.iter().map(note).chain(found.side_backups.iter().map(side_note)).collect();
     out.json(&serde_json::json!({
         "type": "state", "schema": "zoneward.recover/1", "zone": state.zone.as_ref().map(|z| z.id), "name": name,
         "head": found.head.as_ref().map(|h| h.n), "written": utc_time(found.time_ms), "checkpoint": newest.map(|c| c.seq),
@@ -287,6 +291,16 @@ fn tell_found(out: Out, found: &Found, owner: &Digest) {
         ));
     }
     notes.iter().for_each(|n| out.warn(n));
+}
+
+fn side_note(SideBackup { device, time_ms, refused }: &SideBackup) -> String {
+    let time = local_time(*time_ms);
+    match refused {
+        None => {
+            format!("{device} made a backup without the other devices on {time}. If a thief had it then: --no-side")
+        }
+        Some(why) => format!("a backup that {device} made without the other devices on {time} is left out: {why}"),
+    }
 }
 
 /// The question that follows [`Note::Mandated`].
@@ -335,6 +349,7 @@ pub(super) fn note(n: &Note) -> String {
         Note::Unsearched { target } => format!(
             "target {target} has too many sectors to look through all of them for a state that overrules this one"
         ),
+        Note::SideUnread { why } => format!("a silent device may have made backups that the zone does not know: {why}"),
         Note::Silent { target } => format!("target {target} shows no valid data of this zone"),
     }
 }

@@ -1,6 +1,6 @@
 //! The command line's side of the socket in the home.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -96,6 +96,7 @@ impl From<ClientError> for ZoneError {
     fn from(e: ClientError) -> Self {
         match e {
             ClientError::Refused(r) if r.code == RefusalCode::Lease => ZoneError::LeaseEnded,
+            ClientError::Refused(r) if r.code == RefusalCode::Forked => ZoneError::Forked,
             ClientError::Refused(r) if r.lacks_majority() => {
                 CommandError::NoMajority { sent: r.code == RefusalCode::MajorityLost, text: r.text }.into()
             }
@@ -358,6 +359,15 @@ impl Client {
         }
     }
 
+    /// Has the daemon search its targets for side backups of silent devices.
+    pub fn adopt_now(&self) -> Result<(), ClientError> {
+        match self.ask(Method::POST, "/local/adoptions", Vec::new()) {
+            // An older daemon knows no side backups.
+            Ok(_) | Err(ClientError::NotFound) => Ok(()),
+            Err(e) => Err(e),
+        }
+    }
+
     pub fn status(&self) -> Result<Status, ClientError> {
         self.get("/local/status")?.ok_or(ClientError::Answer)
     }
@@ -421,6 +431,13 @@ impl Authority for Guest {
 
     fn confirmed_view(&self) -> Result<Arc<State>, ZoneError> {
         Ok(self.put(self.client.confirmed_state()?))
+    }
+
+    fn absent_nodes(&self, me: NodeId) -> BTreeSet<NodeId> {
+        let asked_ms = zoneward_actors::clock::now_ms();
+        let reports = self.client.status().map(|status| status.reports).unwrap_or_default();
+        let answers = |id: &NodeId| *id == me || reports.get(id).is_some_and(|r| r.at_ms >= asked_ms);
+        self.view().nodes.keys().copied().filter(|id| !answers(id)).collect()
     }
 
     fn members(&self) -> Result<Option<BTreeMap<NodeId, bool>>, ZoneError> {

@@ -91,6 +91,7 @@ pub fn routes(config: &mut web::ServiceConfig) {
         .route("/local/steps", web::get().to(steps))
         .route("/local/commands", web::post().to(command))
         .route("/local/majority", web::get().to(majority))
+        .route("/local/adoptions", web::post().to(adoptions))
         .route("/local/members", web::post().to(members))
         .route("/local/mandates", web::post().to(mandates))
         .route("/local/notices", web::post().to(notices))
@@ -134,6 +135,7 @@ fn refused(e: &ZoneError) -> HttpResponse {
         ZoneError::Command(CommandError::NoLeader) => RefusalCode::NoLeader,
         ZoneError::Command(CommandError::NoMajority { sent: false, .. }) => RefusalCode::NoLeader,
         ZoneError::Command(CommandError::NoMajority { sent: true, .. }) => RefusalCode::MajorityLost,
+        ZoneError::Forked => RefusalCode::Forked,
         ZoneError::LeaseEnded => RefusalCode::Lease,
         ZoneError::Interrupted => RefusalCode::Stopping,
         _ => RefusalCode::Failed,
@@ -241,6 +243,10 @@ async fn command(shared: web::Data<Shared>, command: web::Json<Command>) -> Http
 
 async fn majority(shared: web::Data<Shared>) -> HttpResponse {
     done(on_node(&shared, move |node| node.need_majority()).await)
+}
+
+async fn adoptions(shared: web::Data<Shared>) -> HttpResponse {
+    done(on_node(&shared, Node::adopt_now).await)
 }
 
 async fn members(shared: web::Data<Shared>, change: web::Json<MemberChange>) -> HttpResponse {

@@ -8,6 +8,7 @@ mod adding_targets;
 mod addresses;
 mod advice;
 mod allowed_sources;
+mod apart;
 mod api;
 mod audits;
 mod cluster;

@@ -28,7 +28,9 @@ pub use files::{
 pub use fleet::Zone;
 pub use lan::Lan;
 pub use process::{Running, first_line, start, stop_when, take_seat};
-pub use program::{PASSPHRASE, json_lines, last_json, text, words_in, write_credentials, zoneward, zoneward_at};
+pub use program::{
+    PASSPHRASE, json_lines, last_json, rescue_script, text, words_in, write_credentials, zoneward, zoneward_at,
+};
 pub use rest::rest;
 pub use stored::{file_of_copy, flip, flip_at, largest_sector, pointer, sector_files, zone_of};
 pub use terminal::Terminal;

@@ -40,6 +40,9 @@ pub struct IndexJson {
     pub catalogs: Vec<IndexPart>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub system: Option<IndexSystem>,
+    /// Where the state lies, in the record of a side backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<(u64, u64)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub above: Vec<IndexAbove>,
     #[serde(default, skip_serializing_if = "IndexAccounts::is_empty")]
@@ -585,6 +588,7 @@ impl<'a, S: Sectors> Layout<'a, S> {
             })
             .collect();
         let index = IndexJson {
+            record: None,
             format: 1,
             sector: open.writer.sector(),
             catalogs,

@@ -84,7 +84,8 @@ fn rewrite(
         None => (newest_alone(&reading.state), BTreeSet::new()),
     };
     let closed = reading.closed(&runs);
-    let away = if wish.max_waste.is_some() { reading.away(&runs) } else { BTreeSet::new() };
+    let mut away = if wish.max_waste.is_some() { reading.away(&runs) } else { BTreeSet::new() };
+    away.extend(reading.held_layers());
     let mine = |r: &Run| {
         sources.contains(&r.source) && !closed.contains(&r.source) && !r.layers.iter().any(|l| away.contains(l))
     };

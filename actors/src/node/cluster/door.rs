@@ -8,13 +8,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
-use tracing::{debug, info};
+use tracing::{debug, error, info};
 use zoneward_consensus::raft::{Answer, Knock, Peer, Visitor};
 use zoneward_sectors::ids::NodeId;
 use zoneward_transport::{Boxed, CallError, Door, Endpoint, Refusal, Retry};
 
 use super::{Cluster, LOOK_MS, Parts, peers};
-use crate::home::HomeError;
+use crate::home::{HomeError, files, io_at};
 use crate::log;
 use crate::node::known::Known;
 use crate::node::peer_calls::{alive, question};
@@ -24,6 +24,9 @@ use crate::node::refetch;
 const KNOCK_EVERY: Duration = Duration::from_secs(2);
 /// The pause between two looks whether `known.json` is still right.
 const KEEP_EVERY: Duration = Duration::from_millis(500);
+
+/// A second machine counts as running for so long after its last knock.
+const DOUBLED_FOR: Duration = refetch::DOUBLED_EVERY.saturating_mul(3);
 
 /// This node's door.
 pub(super) struct Porter(pub Weak<Parts>);
@@ -42,6 +45,9 @@ impl Door for Porter {
                 (Answer::Welcome, None) => info!(at = %visitor.from, "a node that joined meanwhile is let in"),
                 (Answer::Offer(_), Some(id)) => {
                     info!(node = p.consensus.view().label(id), "a node refetches the state")
+                }
+                (Answer::Doubled, Some(id)) if crate::sync::lock(&p.doubled).insert(id, Instant::now()).is_none() => {
+                    error!(node = p.consensus.view().label(id), at = %visitor.from, "a second machine runs as this node");
                 }
                 _ => {}
             }
@@ -83,7 +89,7 @@ pub(super) async fn watch_refusals(parts: Weak<Parts>) {
     }
 }
 
-/// Keeps `known.json` right, until the node stops.
+/// Keeps `known.json` and the mark of a fork right, until the node stops.
 pub(super) async fn keep_known(parts: Weak<Parts>) {
     while let Some(p) = parts.upgrade() {
         if let Ok(written) = tokio::task::spawn_blocking(move || p.write_known()).await {
@@ -101,11 +107,23 @@ impl Parts {
             Known::file(&self.home).store(&known)?;
             *written = Some(known);
         }
-        Ok(())
+        let mark = files::FORKED.path(&self.home);
+        match (self.consensus.is_forked(), mark.exists()) {
+            (true, false) => files::FORKED.write(&self.home, b""),
+            (false, true) => zoneward_sectors::fsx::remove_file(&mark).map_err(io_at("remove", &mark)),
+            _ => Ok(()),
+        }
     }
 }
 
 impl Cluster {
+    /// The members of which a second machine has knocked here lately.
+    pub(crate) fn doubled(&self) -> Vec<NodeId> {
+        let mut doubled = crate::sync::lock(&self.parts.doubled);
+        doubled.retain(|_, at| at.elapsed() < DOUBLED_FOR);
+        doubled.keys().copied().collect()
+    }
+
     /// Records that the zone knows a later start of this node than this one. True if the node will refetch its state.
     pub(crate) fn doubt_store(&self) -> bool {
         self.parts.consensus.doubt_store();
@@ -119,6 +137,9 @@ impl Cluster {
             return Ok(false);
         }
         self.parts.write_known()?;
+        if self.parts.consensus.yields() {
+            crate::heads::adoption::put_aside(&self.parts.home, &self.view())?;
+        }
         refetch::begin(&self.parts.home).map(|()| true)
     }
 }

@@ -143,8 +143,14 @@ fn remove_leftovers(node: &Node) {
     }
     let Some(parts) = &node.parts else { return };
     let view = node.cluster.view();
-    parts.home.forget_catalogs(|l| view.layers.contains_key(l));
-    crate::copies::keyless::forget_pieces(&parts.home, &view);
+    // Side backups have catalogs and pieces that the zone's state does not know yet.
+    if !crate::zone::side_state::exists(&parts.home) {
+        parts.home.forget_catalogs(|l| view.layers.contains_key(l));
+        crate::copies::keyless::forget_pieces(&parts.home, &view);
+    }
+    if node.makes_side_backup() {
+        return;
+    }
     // The next backup reports a snapshot that cannot be removed.
     for why in crate::sources::folder::snapshot::sweep(parts.home.dir()) {
         debug!(error = why, "an old snapshot of a source stays");

@@ -36,6 +36,9 @@ pub fn claim_and_do(role: Role, node: &Arc<Node>, work: Vec<Work>) -> Result<boo
         })
     };
     let is_done = if role == Role::Packer { until_it_fits(once) } else { once() }?.is_some();
+    if let (true, Some(Work::Publish { target })) = (is_done, work.first()) {
+        node.published(*target);
+    }
     if is_done && role == Role::Packer {
         super::indexer::wake(node);
     }
@@ -45,6 +48,9 @@ pub fn claim_and_do(role: Role, node: &Arc<Node>, work: Vec<Work>) -> Result<boo
 /// Notes a failure, so that other work comes first for a while.
 fn remember(node: &Node, work: &[Work], e: &ZoneError) {
     work.first().and_then(Work::target).into_iter().for_each(|t| node.doubt(t));
+    if let (ZoneError::OlderHome { .. }, Some(target)) = (e, work.first().and_then(Work::target)) {
+        node.saw_unknown_head(target);
+    }
     // The fault may as well lie with the targets that were read or packed to.
     if matches!(work.first(), Some(Work::Pack { .. } | Work::WriteSystem { .. })) || e.is_unreadable() {
         node.reached().into_keys().for_each(|t| node.doubt(t));
@@ -60,14 +66,22 @@ fn remember(node: &Node, work: &[Work], e: &ZoneError) {
 }
 
 /// A step on this node.
-struct Step<'a> {
-    node: &'a Arc<Node>,
-    running: &'a Running,
+pub(super) struct Step<'a> {
+    pub node: &'a Arc<Node>,
+    pub running: &'a Running,
 }
 
 impl Step<'_> {
-    /// Runs the step, while a second thread carries its figures to the board.
     fn run(&self, zone: &mut Zone) -> Result<(), ZoneError> {
+        self.metered(|pack, copy, tell| {
+            let (threads, surveyed, unfinished) = (self.node.threads_now(), Surveyed::new(), Unfinished::Keep);
+            let cx = Context { threads, pack, copy, tell, surveyed, unfinished, daemon: Some(self) };
+            run_one(zone, &self.running.work, cx).map(drop)
+        })
+    }
+
+    /// Runs work, while a second thread carries its figures to the board.
+    pub fn metered<T>(&self, work: impl FnOnce(&Arc<Progress>, &CopyProgress, &mut dyn FnMut(Event<'_>)) -> T) -> T {
         let pack = &Arc::new(Progress { stop: self.running.stop.clone(), ..Progress::default() });
         let copy = &CopyProgress { stop: self.running.stop.clone(), ..CopyProgress::default() };
         let (end, ended) = crossbeam_channel::bounded::<()>(0);
@@ -79,10 +93,7 @@ impl Step<'_> {
                     self.count(pack, copy);
                 }
             });
-            let (threads, tell) = (self.node.threads_now(), &mut |event: Event<'_>| self.show(event, pack));
-            let (surveyed, unfinished) = (Surveyed::new(), Unfinished::Keep);
-            let cx = Context { threads, pack, copy, tell, surveyed, unfinished, daemon: Some(self) };
-            run_one(zone, &self.running.work, cx).map(drop)
+            work(pack, copy, &mut |event: Event<'_>| self.show(event, pack))
         })
     }
 

@@ -9,7 +9,7 @@ use zoneward_consensus::plan::Work;
 use zoneward_consensus::raft;
 use zoneward_sectors::ids::TargetId;
 
-use super::{pruning, scheduler, target_check};
+use super::{adopter, pruning, scheduler, target_check};
 use crate::node::Node;
 use crate::node::restore_queue;
 use crate::zone::errors::ZoneError;
@@ -34,10 +34,12 @@ pub enum Role {
     HealthChecker,
     /// Restores into a folder what this node was asked for.
     Restorer,
+    /// Makes the scheduled side backups while the zone is out of reach, and has the zone adopt those of all devices.
+    Adopter,
 }
 
 impl Role {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Scheduler,
         Self::Packer,
         Self::Uploader,
@@ -46,6 +48,7 @@ impl Role {
         Self::Publisher,
         Self::HealthChecker,
         Self::Restorer,
+        Self::Adopter,
     ];
 
     pub fn name(self) -> &'static str {
@@ -58,6 +61,7 @@ impl Role {
             Self::Publisher => "publisher",
             Self::HealthChecker => "health-checker",
             Self::Restorer => "restorer",
+            Self::Adopter => "adopter",
         }
     }
 
@@ -75,6 +79,7 @@ impl Role {
             Self::HealthChecker if !target_check::check_is_due(state, node) => return claim(Kind::Audit, state, node),
             Self::HealthChecker => true,
             Self::Restorer => node.restores.waits(),
+            Self::Adopter => adopter::is_due(node),
             Self::Packer => return claim(Kind::Pack, state, node),
             Self::Uploader => return claim(Kind::Upload, state, node),
             Self::Stager => return claim(Kind::Stage, state, node),
@@ -90,6 +95,7 @@ impl Role {
             (Chosen::Claim(work), _) => super::claimed::claim_and_do(self, node, work),
             (Chosen::Look, Self::HealthChecker) => Ok(pruning::step(node)? || target_check::check(node)?),
             (Chosen::Look, Self::Restorer) => restore_queue::run(node),
+            (Chosen::Look, Self::Adopter) => adopter::step(node),
             (Chosen::Look, _) => scheduler::schedule(node),
             (Chosen::Nothing, _) => Ok(false),
         }
@@ -118,5 +124,11 @@ fn claim(kind: Kind, state: &State, node: &Arc<Node>, busy: &[TargetId]) -> Chos
         work.extend(super::stranded::next(node, state));
     }
     work.retain(|w| !is_busy(w));
+    work.retain(|w| match w {
+        Work::Pack { .. } => !node.makes_side_backup(),
+        // The other history may need them.
+        Work::RemoveCopy { .. } => !node.hears_of_fork(),
+        _ => true,
+    });
     if work.is_empty() { Chosen::Nothing } else { Chosen::Claim(work) }
 }

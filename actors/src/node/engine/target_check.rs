@@ -23,8 +23,10 @@ use crate::zone::errors::ZoneError;
 use crate::zone::failure_log;
 use crate::zone::failure_log::whole;
 
-/// How often a node looks whether its targets still list what the state says they hold, ms.
-const CHECK_EVERY_MS: u64 = 3_600_000;
+/// How often a node looks whether its targets still list what the state says they hold.
+const CHECK_EVERY: Duration = Duration::from_secs(24 * 3600);
+/// The same for a target that failed, or that may have locks: one round extends only some of them.
+const CHECK_SOON: Duration = Duration::from_secs(3600);
 
 /// Whether this node should look after something now.
 pub fn check_is_due(state: &State, node: &Arc<Node>) -> bool {
@@ -35,13 +37,13 @@ fn has_suspects(node: &Node) -> bool {
     node.parts.as_ref().is_some_and(|parts| !parts.suspects.is_empty())
 }
 
-/// Targets whose copies are to be looked after: the leader does it, each hour.
+/// Targets whose copies are to be looked after: the leader does it.
 fn copies_are_due(state: &State, node: &Arc<Node>) -> Targets {
     let leads = node.cluster.metrics().role == raft::Role::Leader;
     if !leads || state.copies.is_empty() {
         return Targets::new();
     }
-    node.check_due(Duration::from_millis(CHECK_EVERY_MS))
+    node.check_due()
 }
 
 /// A source whose backup is old and that this node should look at.
@@ -72,13 +74,13 @@ pub fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
     let (mut whole, mut failed) = (Vec::new(), None);
     for (id, target) in copies_are_due(&state, node) {
         // One that fails now is asked again when its time comes.
-        node.checked(id);
+        node.check_in(id, CHECK_SOON);
         let Some(alias) = state.targets.get(&id).map(|t| t.alias) else { continue };
         // After a failure the next look tries again. The target's list counts all the same.
-        let mut hidden = Vec::new();
+        let (mut hidden, mut pause) = (Vec::new(), CHECK_SOON);
         match crate::copies::bucket_locks::guard(&state, id, &*target, true, node.guard(id)) {
             Ok((guard, found)) => {
-                hidden = found;
+                (hidden, pause) = (found, if guard.locks == Some(false) { CHECK_EVERY } else { CHECK_SOON });
                 failure_log::alarms(id, &state, guard.alarms());
                 if !guard.is_plain() {
                     node.guarded(id, guard);
@@ -94,6 +96,8 @@ pub fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
             }
         }
         crate::heads::freshness::check_head(&**node, id, target.as_ref())?;
+        node.look_for_unknown_head(id)?;
+        node.check_in(id, pause);
         let home = node.parts.as_ref().map(|p| &*p.home);
         let now = || node.view().targets.get(&id).and_then(|t| t.owner_key_hash);
         if let Some(command) = crate::zone::sealed_key::look(&state, id, target.as_ref(), home, now) {

@@ -21,7 +21,7 @@ use crate::clock::now_ms;
 use crate::heads::alone::{self, Start};
 use crate::heads::freshness::{Heads, is_unknown, shown};
 use crate::heads::headchain::SignedHead;
-use crate::home::{HomeError, io_at};
+use crate::home::{Home, HomeError, io_at};
 use crate::log::chain;
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
@@ -48,6 +48,8 @@ pub enum Obstacle {
         target: String,
         why: Option<String>,
     },
+    /// The owner's keys were changed in the history that would not count.
+    OtherKeys,
     /// Only this device stands behind the newer state.
     Unbacked(String),
 }
@@ -76,7 +78,7 @@ pub struct WentOn {
 }
 
 /// The heads on the targets, and a note for each target that tells nothing.
-fn ask(zone: &Zone) -> (Vec<(TargetId, SignedHead)>, Vec<Note>) {
+pub(super) fn ask(zone: &Zone) -> (Vec<(TargetId, SignedHead)>, Vec<Note>) {
     let away = zone.unreachable().iter().map(|u| Note::Away { target: u.name.clone(), why: chain(&u.error) });
     let (mut heads, mut unasked) = (Vec::new(), Vec::from_iter(away));
     for (id, read) in Heads::read(zone).0 {
@@ -93,11 +95,11 @@ fn ask(zone: &Zone) -> (Vec<(TargetId, SignedHead)>, Vec<Note>) {
     (heads, unasked)
 }
 
-fn name_of(zone: &Zone, id: TargetId) -> String {
+pub(super) fn name_of(zone: &Zone, id: TargetId) -> String {
     zone.state().targets.get(&id).map_or_else(|| id.to_string(), |t| t.name.clone())
 }
 
-fn generation(state: &State) -> u32 {
+pub(super) fn generation(state: &State) -> u32 {
     state.zone.as_ref().map_or(0, |z| z.generation)
 }
 
@@ -199,7 +201,7 @@ fn newer(
 }
 
 /// Puts a state behind all heads that are known, in number and generation.
-fn pass(state: &mut State, own: &State, heads: &[(TargetId, SignedHead)]) {
+pub(super) fn pass(state: &mut State, own: &State, heads: &[(TargetId, SignedHead)]) {
     let all = heads.iter().map(|(_, head)| head_record(&head.payload, &head.text));
     let all: Vec<_> = all.chain(own.head.clone()).chain(state.head.take()).collect();
     state.head = all.iter().max_by_key(|head| head.n).cloned();
@@ -215,7 +217,7 @@ fn pass(state: &mut State, own: &State, heads: &[(TargetId, SignedHead)]) {
 
 /// Ends the work that was under way in a state. Nobody knows what became of its running backups. A target that is away
 /// may show a newer state that needs their sectors, so the files stay until this node has published a backup.
-fn end_work(state: &mut State, me: NodeId) {
+pub(super) fn end_work(state: &mut State, me: NodeId) {
     // An export has no leases, but its sectors and copies still name them.
     state.leases.clear();
     state.sectors.values_mut().for_each(|sector| sector.lease = None);
@@ -247,15 +249,24 @@ fn replace_store(
     if let Some((record, own)) = state.nodes.get_mut(&me).zip(zone.state().nodes.get(&me)) {
         record.incarnation = own.incarnation;
     }
+    let mut store = new_store(home)?.seeded(state, me, Default::default())?;
+    store.propose(now_ms(), me, word(store.state(), owner, me)?)?;
+    put_in_place(home, store, unasked)
+}
+
+pub(super) fn new_store(home: &Home) -> Result<Store, ZoneError> {
     let new = home.unfinished_state();
     fsx::remove_file(&new).map_err(io_at("remove", &new))?;
-    let mut store = Store::seed(&new, state, me)?;
-    store.propose(now_ms(), me, word(store.state(), owner, me)?)?;
+    Ok(Store::create(&new)?)
+}
+
+/// Makes a [`new_store`] the home's.
+pub(super) fn put_in_place(home: &Home, store: Store, unasked: &[Note]) -> Result<(), ZoneError> {
     let start = (!unasked.is_empty()).then(|| Start::of(store.state(), generation(store.state())));
     drop(store);
     alone::write(home, &[alone::read(home), Vec::from_iter(start)].concat())?;
     fsx::point("alone:before");
-    let done = fsx::rename(&new, &home.state()).and_then(|()| fsx::sync_dir(home.dir()));
+    let done = fsx::rename(&home.unfinished_state(), &home.state()).and_then(|()| fsx::sync_dir(home.dir()));
     done.map_err(io_at("finish", &home.state()))?;
     fsx::point("alone:after");
     Ok(alone::write(home, start.as_slice())?)

@@ -6,10 +6,13 @@ use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::headcode::HeadCode;
-use zoneward_sectors::ids::TargetId;
-use zoneward_sectors::zonekeys::ZoneSecrets;
+use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecrets};
 
+use crate::heads::adoption::{SideBackup, in_state};
 use crate::heads::headchain::HeadPayload;
+use crate::zone::copy_reader::Targets;
+use crate::zone::errors::ZoneError;
 
 /// Something that a person should know of what was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +39,8 @@ pub enum Note {
     Wasteful { target: String },
     /// Its head is not vouched for, and the time ran out in the search for a state that overrules it.
     Unsearched { target: String },
+    /// A file that may be the record of a side backup cannot be read.
+    SideUnread { why: String },
 }
 
 /// Why a state may not be the newest.
@@ -62,13 +67,32 @@ pub struct Found {
     pub lone_signer: Option<String>,
     /// The user, if this is their export.
     pub exported_user: Option<String>,
+    /// The side backups that were laid over the state, or refused.
+    pub side_backups: Vec<SideBackup>,
     /// The targets that could be asked.
     pub at_hand: BTreeSet<TargetId>,
     pub(super) head_text: Option<String>,
     pub(super) secret: ZoneSecrets,
+    pub(super) targets: Targets,
 }
 
 impl Found {
+    /// Lays the side backups on the targets over the state, by the rules of a living zone.
+    pub fn adopt_side_backups(&mut self) -> Result<(), ZoneError> {
+        let is_full = |id: &NodeId| self.state.takes_records_of(*id);
+        let node = self.state.nodes.keys().copied().find(is_full).filter(|_| self.exported_user.is_none());
+        let Some((zone, node)) = self.state.zone.as_ref().zip(node) else { return Ok(()) };
+        let (keys, on) =
+            (ZoneKeys::derive(zone.id, self.secret.clone(), zone.secret_epoch), Vec::from_iter(self.at_hand.clone()));
+        let (found, failure) = in_state(&mut self.state, (node, &keys, &self.targets), |adoption| {
+            adoption.of_records(&on, &mut BTreeSet::new())?;
+            Ok((std::mem::take(&mut adoption.found), adoption.failure.take()))
+        })?;
+        self.side_backups = found;
+        self.notes.extend(failure.map(|e| Note::SideUnread { why: crate::log::chain(&e) }));
+        Ok(())
+    }
+
     /// Whether this may not be the newest state.
     pub fn doubt(&self) -> Option<Doubt> {
         match (self.is_behind(), &self.head) {

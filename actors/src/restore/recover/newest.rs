@@ -15,6 +15,7 @@ use super::{Found, Note, RecoverError};
 use crate::heads::freshness::POINTER_LEN_MAX;
 use crate::heads::headchain::{Against, SignedHead, signed_head};
 use crate::log::chain;
+use crate::zone::copy_reader::Targets;
 use crate::zone::open_target;
 
 /// Rounds in which a newer state may name further targets with a newer one still.
@@ -116,7 +117,7 @@ pub fn find(
     if let Some((zone, head)) = system.state.zone.as_mut().zip(head.as_ref().and_then(|h| h.standing.as_ref())) {
         zone.generation = zone.generation.max(head.generation);
     }
-    let at_hand = opened.into_keys().collect();
+    let targets: Targets = opened.into_iter().map(|(id, o)| (id, o.target)).collect();
     let (head_text, head) = head.map_or((None, None), |h| (Some(h.text), Some(h.payload)));
     Ok(Found {
         state: system.state,
@@ -125,7 +126,9 @@ pub fn find(
         notes,
         lone_signer,
         exported_user,
-        at_hand,
+        side_backups: Vec::new(),
+        at_hand: targets.keys().copied().collect(),
+        targets,
         head_text,
         secret: system.secret,
         notices: system.notices,

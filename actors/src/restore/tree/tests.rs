@@ -58,6 +58,7 @@ impl Stored {
         });
         c.tasks.retain(|t| t.source != source.id);
         c.tasks.push(Task {
+            side: None,
             source: source.id,
             state: TaskState::Done,
             layers: vec![layer],

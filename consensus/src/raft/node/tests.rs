@@ -8,6 +8,7 @@ mod timing;
 use tokio::time::sleep;
 
 use super::*;
+use crate::raft::wire;
 use crate::samples::{self as s, hash};
 use crate::sim::net::{Cluster, FAIR, Weather, n, until};
 

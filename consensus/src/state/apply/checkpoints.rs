@@ -42,6 +42,7 @@ pub fn open(
                 stats,
                 warnings: Vec::new(),
                 passed: BTreeMap::new(),
+                side: None,
             });
         } else if !c.state.is_parallel() {
             tasks.extend(carried(&c.state.complete(), *source));
@@ -53,7 +54,7 @@ pub fn open(
 }
 
 /// The newest content of a source, for another checkpoint to take over. `complete` has the oldest first.
-pub(super) fn carried(complete: &[&Checkpoint], source: SourceId) -> Option<Task> {
+pub(crate) fn carried(complete: &[&Checkpoint], source: SourceId) -> Option<Task> {
     let old = complete.iter().rev().find_map(|x| x.tasks.iter().find(|t| t.source == source))?;
     Some(Task { state: TaskState::Carried, ..old.clone() })
 }
@@ -125,7 +126,8 @@ pub fn open_rewrite(c: &mut Change<'_>, id: CheckpointId, max_waste: Option<u8>,
         let (layers, as_of_ms) = old.map_or((Vec::new(), 0), |t| (t.layers.clone(), t.as_of_ms));
         let stats = old.map_or_else(TaskStats::default, |t| t.stats.clone());
         let warnings = old.map_or_else(Vec::new, |t| t.warnings.clone());
-        Task { source, state: TaskState::Running, layers, as_of_ms, stats, warnings, passed: BTreeMap::new() }
+        let side = old.and_then(|t| t.side);
+        Task { source, state: TaskState::Running, layers, as_of_ms, stats, warnings, passed: BTreeMap::new(), side }
     };
     let tasks: Vec<Task> = sources.into_iter().map(running).collect();
     if let Some(word) = owner {

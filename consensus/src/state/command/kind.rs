@@ -96,6 +96,7 @@ impl Command {
             Self::SetUserKey { .. } => "set_user_key",
             Self::RemoveUser { .. } => "remove_user",
             Self::Redate { .. } => "redate",
+            Self::Adopt { .. } => "adopt",
         }
     }
 

@@ -169,6 +169,9 @@ pub struct Task {
     /// Nodes that could not read the source for this checkpoint, and why. Other nodes try.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub passed: BTreeMap<NodeId, Passed>,
+    /// Set if the source was read in a side backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub side: Option<crate::side::Order>,
 }
 
 /// When and why a node could not read a source.

@@ -82,8 +82,11 @@ impl State {
 
     /// The layers that a backup of this kind builds on.
     pub fn base_chain(&self, source: SourceId, kind: CheckpointKind) -> Vec<LayerId> {
-        let newest = self.complete().into_iter().rev().find_map(|c| c.tasks.iter().find(|t| t.source == source));
-        let mut chain = newest.map(|t| t.layers.clone()).unwrap_or_default();
+        let of = |c: &'_ Checkpoint| {
+            let task = c.tasks.iter().find(|t| t.source == source)?;
+            Some(if self.is_unsure(c, task) { Vec::new() } else { task.layers.clone() })
+        };
+        let mut chain = self.complete().into_iter().rev().find_map(of).unwrap_or_default();
         match kind {
             CheckpointKind::Full => chain.clear(),
             CheckpointKind::Incremental | CheckpointKind::Synthetic => {}

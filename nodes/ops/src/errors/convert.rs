@@ -147,10 +147,14 @@ impl From<&ZoneError> for Failure {
                 .help("nothing was changed. It needs systemd 250, a TPM 2.0, and the right to open /dev/tpmrm0"),
             ZoneError::Exposed(_) => Failure::new(table::SECRET_EXPOSED, text),
             ZoneError::OlderHome { .. } => Failure::new(table::OLDER_HOME, text).help(
-                "nothing was changed on the target. Is there a newer copy of this home? Put it back. Is it lost? zoneward \
-                 --home DIR recover --target URL brings the newest state. To go on with this older one: zoneward backup \
-                 --allow-older-home. After zoneward zone recover-quorum, run that again",
+                "nothing was changed on the target. To keep the backups of both states: zoneward zone reunite. To go on \
+                 with this older one alone: zoneward backup --allow-older-home. After zoneward zone recover-quorum, run \
+                 that again",
             ),
+            ZoneError::Forked => Failure::new(table::HISTORIES_DIFFER, text)
+                .why("a device that votes was put back to an earlier state")
+                .help("stop the daemon on the device that stays on, and type there: zoneward zone reunite"),
+            ZoneError::OlderDevices(_) => Failure::new(table::NO_LEADER, text).help("zoneward node ls shows the releases"),
             ZoneError::KeysWithoutState(_) => Failure::new(table::KEYS_WITHOUT_STATE, text).help(ANEW),
             ZoneError::Unfinished => Failure::new(table::ZONE_UNFINISHED, text)
                 .help("otherwise recover the zone from a target: zoneward --home DIR recover --target URL"),

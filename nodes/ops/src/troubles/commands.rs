@@ -48,6 +48,9 @@ impl Trouble {
             Kind::BackupCut {} | Kind::BackupFailed { .. } | Kind::FilesUnsteady { .. } => "zoneward backup".into(),
             Kind::SecretStale { keepers: 1, .. } => "zoneward backup".into(),
             Kind::SecretStale { .. } | Kind::DatesStuck { .. } | Kind::ReleaseOlder { .. } => "zoneward node ls".into(),
+            Kind::ZoneForked { .. } => "zoneward zone reunite".into(),
+            Kind::DeviceDoubled { .. } => "zoneward node invite".into(),
+            Kind::SideBackups { .. } => "zoneward checkpoints".into(),
             Kind::DeviceRemoved { .. } => "zoneward --home DIR join CODE".into(),
             Kind::RosterMissing {}
             | Kind::RemovalUnconfirmed { .. }

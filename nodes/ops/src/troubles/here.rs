@@ -39,6 +39,8 @@ pub struct Here {
     pub(super) dates_ahead_ms: Option<u64>,
     /// The devices that no longer accept its key.
     pub(super) refused_by: Vec<String>,
+    /// The number of its side backups that it has not handed over.
+    pub(super) side_backups: u64,
     /// Its measurement of dead data. Daemons put theirs into their reports.
     pub(super) dead_data: Option<DeadData>,
     /// Its rollback, or why the journal cannot be read.
@@ -127,6 +129,7 @@ impl Here {
             kit: Some(home.recovery_kit()).filter(|kit| kit.exists()).map(|kit| kit.display().to_string()),
             proof: Proof::read(home),
             notes: Notes::read(home.dir()),
+            side_backups: zoneward_actors::zone::side_state::count(home),
             refused_by: zoneward_actors::node::removal::refused_by(home.dir()),
             ..Self::default()
         }

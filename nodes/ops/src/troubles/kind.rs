@@ -62,6 +62,9 @@ kinds! {
     RecoveryUnfinished {} = "recovery-unfinished", Error, Zone;
     SecretStale { holders: u64, keepers: u64 } = "secret-stale", Warning, Zone;
     DeviceRemoved { devices: Vec<String> } = "device-removed", Error, Devices;
+    ZoneForked { devices: Vec<String>, targets: Vec<String> } = "zone-forked", Error, Devices;
+    DeviceDoubled { running: bool } = "device-doubled", Error, Devices;
+    SideBackups { backups: u64 } = "side-backups", Info, Devices;
     RosterMissing {} = "roster-missing", Warning, Devices;
     RemovalUnconfirmed { devices: Vec<String> } = "removal-unconfirmed", Warning, Devices;
     WipeUnconfirmed { devices: Vec<String> } = "wipe-unconfirmed", Warning, Devices;
@@ -162,6 +165,7 @@ impl Kind {
                 | Self::Searching {}
                 | Self::PortTaken { .. }
                 | Self::DeviceRemoved { .. }
+                | Self::SideBackups { .. }
                 | Self::StateRepaired { .. }
                 | Self::DatesAhead { .. }
                 | Self::TargetUnusable { .. }

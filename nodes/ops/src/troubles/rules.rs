@@ -1,5 +1,7 @@
 //! Finds the troubles that the levels do not cover.
 
+use std::collections::BTreeSet;
+
 use zoneward_actors::backup::retention::unkept;
 use zoneward_actors::node::NodeReport;
 use zoneward_actors::node::engine::backlog::{MUCH_LEN, OVERDUE_MS, backed_up_ms};
@@ -43,6 +45,7 @@ pub(super) fn find(sight: Sight<'_>) -> Vec<Trouble> {
     all.extend(sight.of_secret());
     all.extend(sight.of_removal());
     all.extend(sight.of_roster());
+    sight.of_histories(&mut all);
     all.extend(sight.of_kit());
     sight.of_notices(&mut all);
     all
@@ -277,6 +280,25 @@ impl Sight<'_> {
     fn of_removal(&self) -> Option<Trouble> {
         let devices = Some(self.here.refused_by.clone()).filter(|names| !names.is_empty())?;
         Some(self.on_device(self.here.me, Kind::DeviceRemoved { devices }))
+    }
+
+    fn of_histories(&self, all: &mut Vec<Trouble>) {
+        let signs = || self.reports.values().filter(|r| self.is_awake(r.node)).map(|r| (r.node, &r.signs));
+        let sorted = |names: BTreeSet<String>| Vec::from_iter(names);
+        let devices = sorted(signs().flat_map(|(_, s)| &s.forked).map(|id| device_name(self.state, *id)).collect());
+        let targets = signs().flat_map(|(_, s)| &s.targets).filter_map(|id| self.state.targets.get(id));
+        let targets = sorted(targets.map(|t| t.name.clone()).collect());
+        if signs().any(|(_, s)| s.has_fork()) {
+            all.push(Trouble::new(Kind::ZoneForked { devices, targets }, Subject::Zone));
+        }
+        // Its command is typed on any other device.
+        let doubled = |id, running| {
+            self.on_device(id, Kind::DeviceDoubled { running }).on(None).rated_if(!running, Severity::Warning)
+        };
+        all.extend(signs().flat_map(|(_, s)| &s.doubled).map(|id| doubled(*id, true)));
+        all.extend(signs().filter(|(_, s)| s.takes_turns).map(|(id, _)| doubled(id, false)));
+        let backups = self.here.side_backups;
+        all.extend((backups > 0).then(|| self.on_device(self.here.me, Kind::SideBackups { backups })));
     }
 
     fn of_roster(&self) -> Option<Trouble> {

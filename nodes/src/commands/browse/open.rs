@@ -17,10 +17,10 @@ pub(super) fn to_look(g: &Global) -> Result<Zone, Failure> {
     }
     if let Some(client) = serving(g) {
         let (home, authority) = client.authority().map_err(node::client_failed)?;
-        return Ok(Zone::without_targets(home, authority)?);
+        return Ok(Zone::without_targets(home, authority)?.with_side_backups()?);
     }
     match Zone::read_only_without_targets(&dir) {
-        Ok(zone) if zone.state().last_time_ms <= now_ms() => Ok(zone),
+        Ok(zone) if zone.state().last_time_ms <= now_ms() => Ok(zone.with_side_backups()?),
         // The usual way corrects dates that are ahead, and explains each failure.
         other => {
             dropped("look at the zone without its lock", other);

@@ -1,7 +1,7 @@
 //! A person's workplace: a zone, a source, a target, and the program.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
 use serde_json::{Value, json};
@@ -105,13 +105,8 @@ impl Bench {
 
     /// Restores with the rescue script. Answers `false` if `ZONEWARD_TEST_PYTHON` names no Python to run it.
     pub fn rescue(&self, target: &str, to: &str) -> bool {
-        let Some(python) = std::env::var_os("ZONEWARD_TEST_PYTHON").filter(|p| Path::new(p).exists()) else {
-            zoneward_skip::skip("ZONEWARD_TEST_PYTHON names no Python for the rescue script");
-            return false;
-        };
+        let Some(mut c) = super::rescue_script() else { return false };
         fs::write(self.path("words"), self.words()).unwrap();
-        let mut c = Command::new(python);
-        c.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/rescue/rescue.py"));
         c.arg("--target").arg(self.path(target)).arg("--words-file").arg(self.path("words"));
         let done = c.arg("--to").arg(self.path(to)).output().unwrap();
         assert!(done.status.success(), "{}", text(&done));

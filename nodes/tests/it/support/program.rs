@@ -51,6 +51,17 @@ pub fn last_json(o: &Output) -> Value {
     serde_json::from_str(all.lines().last().unwrap_or_default()).unwrap_or_else(|e| panic!("{e}: {}", text(o)))
 }
 
+/// The rescue script. `None` if `ZONEWARD_TEST_PYTHON` names no Python to run it.
+pub fn rescue_script() -> Option<Command> {
+    let Some(python) = std::env::var_os("ZONEWARD_TEST_PYTHON").filter(|p| Path::new(p).exists()) else {
+        zoneward_skip::skip("ZONEWARD_TEST_PYTHON names no Python for the rescue script");
+        return None;
+    };
+    let mut command = Command::new(python);
+    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/rescue/rescue.py"));
+    Some(command)
+}
+
 /// The 24 words of a recovery kit.
 pub fn words_in(kit: &Path) -> String {
     let page = fs::read_to_string(kit).unwrap();

@@ -34,6 +34,21 @@ pub fn text(t: &Trouble) -> String {
              new, empty folder as --home",
             devices.join(", ")
         ),
+        Kind::ZoneForked { devices, targets } => format!(
+            "the zone has two histories, because a device was put back to an earlier state. The other one is on {}. \
+             Nothing is deleted until you keep the backups of both: zoneward zone reunite",
+            [&devices[..], &targets[..]].concat().join(", ")
+        ),
+        Kind::DeviceDoubled { running: true } => format!(
+            "two machines run as {name}, and only one is backed up: switch the copy off, or let it join with an empty home"
+        ),
+        Kind::DeviceDoubled { running: false } => format!(
+            "{name} was an old copy of itself twice. If two machines take turns as it, let one join with an empty home"
+        ),
+        Kind::SideBackups { backups } => format!(
+            "this device made {} without the other devices: they take that over by themselves",
+            plural(*backups, "backup", "backups")
+        ),
         Kind::RosterMissing {} => {
             "any device can let others in, until the owner signs the list of devices: zoneward node confirm".into()
         }

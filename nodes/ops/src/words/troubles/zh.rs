@@ -29,6 +29,17 @@ pub fn text(t: &Trouble) -> String {
                 devices.join("、")
             )
         }
+        Kind::ZoneForked { devices, targets } => format!(
+            "有设备被还原到了较早的状态，区域因此有两段历史。另一段在 {} 上。在您保留两边的备份之前，不会删除任何数据：zoneward zone reunite",
+            [&devices[..], &targets[..]].concat().join("、")
+        ),
+        Kind::DeviceDoubled { running: true } => {
+            format!("有两台机器以 {name} 的身份运行，只有一台得到备份：请关闭复制出的那台，或让它用空的主目录重新加入")
+        }
+        Kind::DeviceDoubled { running: false } => format!(
+            "{name} 已两次被发现是自己的旧副本。如果有两台机器轮流使用这个身份，请让其中一台用空的主目录重新加入"
+        ),
+        Kind::SideBackups { backups } => format!("本设备在联系不上其他设备时做了 {backups} 次备份：其他设备会自行接收"),
         Kind::RosterMissing {} => "所有者签署设备名单之前，任何设备都能让其他设备加入：zoneward node confirm".into(),
         Kind::RemovalUnconfirmed { devices } => {
             format!("所有者尚未确认移除 {}：zoneward node confirm", devices.join("、"))

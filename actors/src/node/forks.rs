@@ -1,0 +1,86 @@
+//! The signs of a fork or a clone that this node has seen. Its report carries them to the others (decision 0138).
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, OnceLock};
+
+use serde::{Deserialize, Serialize};
+use tracing::error;
+use zoneward_sectors::ids::{NodeId, TargetId};
+
+use crate::clock::now_ms;
+use crate::heads::system::demand_known_head;
+use crate::node::{Node, refetch};
+use crate::sync::lock;
+use crate::zone::errors::ZoneError;
+
+/// A home that was an old copy twice within this time may be one of two machines that take turns, ms.
+const TURNS_MS: u64 = 30 * 24 * 3_600_000;
+/// For so long it says that, ms.
+const TOLD_MS: u64 = 7 * 24 * 3_600_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Forks {
+    /// The targets that show a head which this state does not know.
+    targets: Mutex<BTreeSet<TargetId>>,
+    put_back: OnceLock<Vec<u64>>,
+}
+
+/// One node's signs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Signs {
+    /// The nodes whose history is not their leader's.
+    pub forked: BTreeSet<NodeId>,
+    /// The targets that show another history.
+    pub targets: BTreeSet<TargetId>,
+    /// The nodes of which a second machine runs.
+    pub doubled: Vec<NodeId>,
+    /// True if this node was an old copy of itself twice, lately.
+    pub takes_turns: bool,
+}
+
+impl Signs {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub fn has_fork(&self) -> bool {
+        !self.forked.is_empty() || !self.targets.is_empty()
+    }
+}
+
+impl Node {
+    pub(crate) fn signs(&self) -> Signs {
+        let mut forked = self.cluster.forked_members();
+        forked.extend(self.cluster.is_forked().then(|| self.id()));
+        let put_back = self.forks.put_back.get_or_init(|| refetch::put_back(self.cluster.home()));
+        let takes_turns = matches!(put_back[..], [a, b] if a.abs_diff(b) < TURNS_MS && now_ms().abs_diff(b) < TOLD_MS);
+        let (view, mut targets) = (self.cluster.view(), lock(&self.forks.targets));
+        targets.retain(|id| view.targets.contains_key(id));
+        Signs { forked, targets: targets.clone(), doubled: self.cluster.doubled(), takes_turns }
+    }
+
+    /// Reads the head of a target, and remembers whether it is of another history.
+    pub(crate) fn look_for_unknown_head(self: &Arc<Self>, target: TargetId) -> Result<(), ZoneError> {
+        if self.parts.is_none() {
+            return Ok(());
+        }
+        match demand_known_head(&mut self.zone_at_hand(None)?, target) {
+            Ok(()) => drop(lock(&self.forks.targets).remove(&target)),
+            Err(ZoneError::OlderHome { .. }) => self.saw_unknown_head(target),
+            Err(e) => return Err(e),
+        }
+        Ok(())
+    }
+
+    pub(crate) fn saw_unknown_head(&self, target: TargetId) {
+        if lock(&self.forks.targets).insert(target) {
+            error!(%target, "a target shows a head of another history");
+        }
+    }
+
+    /// Notes that a target has taken this zone's head.
+    pub(crate) fn published(&self, target: TargetId) {
+        lock(&self.forks.targets).remove(&target);
+    }
+}

@@ -1,0 +1,307 @@
+//! Forks: a leader compares its log with a node's before it sends any entry (decision 0138).
+//!
+//! Raft takes two entries with one id for the same. A voter that was put back to an earlier state writes others under
+//! the ids that it has used. A true leader has every entry that any node applied, so one entry tells.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use openraft::EntryPayload;
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout};
+use zoneward_base::crypto::sha256;
+use zoneward_base::ids::{Digest, NodeId};
+
+use super::network::{Links, SendError, ask};
+use super::node::{Consensus, Role};
+use super::storage::Storage;
+use super::wire::{Request, Response};
+use crate::limits::ROLL_CALL_MS;
+use crate::planted::{Bug, planted};
+use crate::raft_types::{LogEntry, LogId, Peer, Vote};
+use crate::reunion::Reunion;
+
+/// Entries that are searched for a command. Only commands have content that no other history has.
+const LOOK_BACK: u64 = 16;
+/// After so long without its leader, a node has the histories compared again: the leader may have been put back.
+const GAP: Duration = Duration::from_secs(2);
+/// The pause between two comparisons with a node of another history.
+const AGAIN: Duration = Duration::from_secs(2);
+
+/// One entry of a log.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Mark {
+    id: LogId,
+    /// `None` unless it is a command.
+    hash: Option<Digest>,
+}
+
+impl Mark {
+    fn of(entry: &LogEntry) -> Self {
+        let hash = match &entry.payload {
+            EntryPayload::Normal(e) => Some(sha256(&[&e.time_ms.to_le_bytes(), &e.node.0, e.body.get().as_bytes()])),
+            EntryPayload::Blank | EntryPayload::Membership(_) => None,
+        };
+        Self { id: entry.log_id, hash }
+    }
+
+    fn differs(&self, other: &Self) -> bool {
+        self.id != other.id || self.hash.zip(other.hash).is_some_and(|(a, b)| a != b)
+    }
+}
+
+/// The end of a node's history.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Marks {
+    /// The last command that it has applied.
+    applied: Option<Mark>,
+    /// The last command of its log.
+    logged: Option<Mark>,
+    /// Its vote after those were read.
+    vote: Option<Vote>,
+    /// An earlier comparison found a fork.
+    is_forked: bool,
+    reunion: Option<Reunion>,
+}
+
+/// How a node's history stands to its leader's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Verdict {
+    Same,
+    /// The node has applied an entry that the leader lacks.
+    Forked,
+    /// Only entries differ that the node has not applied. It loses nothing by a new state.
+    Diverged,
+}
+
+/// The way in which a leader sends its log to a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Manner {
+    Compared,
+    /// The node's release cannot compare.
+    Plain,
+    Never,
+}
+
+/// The comparisons of one node, as a leader and as a follower.
+#[derive(Debug, Default)]
+pub(crate) struct Histories(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    /// The leader that has compared, and until when that counts.
+    compared_by: Option<(Vote, Instant)>,
+    /// The last comparison showed that this node's history is not its leader's.
+    is_forked: bool,
+    /// The owner has put another state in the place of this node's.
+    yields: bool,
+    followers: BTreeMap<NodeId, (Vote, Manner, Instant)>,
+    comparing: BTreeMap<NodeId, JoinHandle<()>>,
+    /// The nodes that had another history at their last comparison.
+    others: BTreeSet<NodeId>,
+}
+
+impl Histories {
+    pub fn new(is_forked: bool) -> Self {
+        Self(Mutex::new(Known { is_forked, ..Known::default() }))
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Has the next call compare again.
+    pub fn doubt(&self, node: NodeId) {
+        self.known().followers.retain(|id, (_, manner, _)| *id != node || *manner == Manner::Never);
+    }
+
+    /// True if a node that answered runs a release which cannot compare, and so cannot rest either.
+    pub fn has_older(&self) -> bool {
+        self.known().followers.values().any(|(_, manner, _)| *manner == Manner::Plain)
+    }
+
+    /// True if this leader has compared, and has not been silent since. That then counts for `promised` and a little more.
+    pub fn goes_on(&self, leader: Vote, promised: Duration) -> bool {
+        let (mut known, now) = (self.known(), Instant::now());
+        let goes_on = known.compared_by.is_some_and(|(vote, until)| vote == leader && now <= until) && !known.is_forked;
+        known.compared_by = if goes_on { Some((leader, now + promised + GAP)) } else { known.compared_by };
+        goes_on
+    }
+
+    pub fn is_forked(&self) -> bool {
+        self.known().is_forked
+    }
+
+    fn manner(&self, node: NodeId, vote: Vote) -> Option<Manner> {
+        let (then, manner, at) = *self.known().followers.get(&node)?;
+        (then == vote && (manner != Manner::Never || at.elapsed() < AGAIN)).then_some(manner)
+    }
+}
+
+/// The last command of a log up to an entry, or else that entry. `None` if the log no longer has them.
+async fn mark(storage: &Storage, upto: u64) -> Option<Mark> {
+    let entries = storage.entries(upto.saturating_sub(LOOK_BACK), upto).await?;
+    let marks: Vec<Mark> = entries.iter().map(Mark::of).collect();
+    marks.iter().rfind(|mark| mark.hash.is_some()).or(marks.last()).copied()
+}
+
+impl Links {
+    /// How to send to a node. The comparison goes on if the caller gives up, because openraft waits for one heartbeat only.
+    pub(super) async fn manner(&self, to: NodeId, peer: &Peer, vote: Vote) -> Manner {
+        let histories = &self.contacts.histories;
+        if planted(Bug::HistoryUnchecked) {
+            return Manner::Plain;
+        }
+        if let Some(manner) = histories.manner(to, vote) {
+            return manner;
+        }
+        let (done, ended) = tokio::sync::oneshot::channel::<()>();
+        {
+            let mut known = histories.known();
+            known.comparing.retain(|_, task| !task.is_finished());
+            if known.comparing.contains_key(&to) {
+                return Manner::Never;
+            }
+            let (links, peer) = (self.clone(), peer.clone());
+            let task = tokio::spawn(async move {
+                let compared = timeout(Duration::from_millis(ROLL_CALL_MS), links.compare(to, &peer, vote)).await;
+                if let Ok(Some(manner)) = compared {
+                    links.contacts.histories.known().followers.insert(to, (vote, manner, Instant::now()));
+                }
+                drop(done);
+            });
+            known.comparing.insert(to, task);
+        }
+        // The task says nothing: it only ends.
+        drop(ended.await);
+        histories.manner(to, vote).unwrap_or(Manner::Never)
+    }
+
+    /// `None` if the node gives no answer.
+    async fn compare(&self, to: NodeId, peer: &Peer, vote: Vote) -> Option<Manner> {
+        let storage = self.storage.upgrade()?;
+        let zone = storage.view().zone.clone();
+        let question = Request::Compare(vote, zone.as_ref().and_then(|z| z.reunion.clone()));
+        let marks = match ask(self.peers.as_ref(), to, peer, &question).await {
+            Ok(Response::Marks(marks)) => marks,
+            Err(SendError::NotUnderstood(_)) => return Some(Manner::Plain),
+            _ => return None,
+        };
+        let (own, histories) = (zone.as_ref().and_then(|z| z.reunion.as_ref()), &self.contacts.histories);
+        if marks.reunion.as_ref().zip(zone.as_ref()).is_some_and(|(theirs, zone)| theirs.overrules(zone)) {
+            self.contacts.yield_to_reunion();
+            return Some(Manner::Never);
+        }
+        // A later leader has spoken to it, so its log may rightly have more. It will say so.
+        if marks.vote.is_some_and(|theirs| theirs > vote) {
+            return Some(Manner::Compared);
+        }
+        let is_of_rival = marks.reunion.as_ref().is_some_and(|theirs| Some(theirs) != own);
+        let verdict = if is_of_rival { Verdict::Forked } else { judge(&storage, vote, &marks).await? };
+        if verdict == Verdict::Forked {
+            histories.known().others.insert(to);
+        } else {
+            histories.known().others.remove(&to);
+        }
+        if verdict != Verdict::Same || marks.is_forked {
+            ask(self.peers.as_ref(), to, peer, &Request::Verdict(vote, verdict)).await.ok()?;
+        }
+        Some(if verdict == Verdict::Same { Manner::Compared } else { Manner::Never })
+    }
+}
+
+/// Compares marks with this leader's log. `None` if that cannot be read.
+async fn judge(storage: &Storage, vote: Vote, marks: &Marks) -> Option<Verdict> {
+    let last = storage.last_logged().await?.unwrap_or(0).max(storage.view().revision);
+    let own = async |mark: &Mark| Some(storage.entries(mark.id.index, mark.id.index).await?.first().map(Mark::of));
+    let is_forked = match &marks.applied {
+        Some(mark) if mark.id.index > last => true,
+        // Where the log no longer has the entry, the earlier verdict stands.
+        Some(mark) => own(mark).await?.map_or(marks.is_forked, |own| own.differs(mark)),
+        None => false,
+    };
+    let is_diverged = match &marks.logged {
+        Some(mark) if mark.id.index > last => mark.id.leader_id == *vote.leader_id(),
+        Some(mark) => own(mark).await?.is_some_and(|own| own.id == mark.id && own.differs(mark)),
+        None => false,
+    };
+    Some(match (is_forked, is_diverged) {
+        (true, _) => Verdict::Forked,
+        (false, true) => Verdict::Diverged,
+        (false, false) => Verdict::Same,
+    })
+}
+
+impl super::contacts::Contacts {
+    fn yield_to_reunion(&self) {
+        if !planted(Bug::ReunionIgnored) {
+            self.histories.known().yields = true;
+            self.forgot();
+        }
+    }
+}
+
+impl Consensus {
+    pub(super) async fn marks(&self, leader: Vote, theirs: Option<Reunion>) -> Response {
+        let (storage, histories) = (&self.0.storage, &self.0.contacts.histories);
+        let (revision, zone) = (self.view().revision, self.view().zone.clone());
+        if theirs.zip(zone.as_ref()).is_some_and(|(theirs, zone)| theirs.overrules(zone)) {
+            self.0.contacts.yield_to_reunion();
+            return Response::Failed("its state is older than it was".into());
+        }
+        let Some(last) = storage.last_logged().await else {
+            return Response::Failed("its disk does not answer".into());
+        };
+        // A snapshot leaves no entry, only its id.
+        let by_id = self.0.raft.metrics().borrow().last_applied.map(|id| Mark { id, hash: None });
+        let applied = mark(storage, revision).await.or(by_id).filter(|_| zone.is_some());
+        let logged = mark(storage, last.unwrap_or(0)).await;
+        let vote = storage.writes().now().vote;
+        let mut known = histories.known();
+        // A leader that was deposed must not push out the one that leads.
+        if known.compared_by.is_none_or(|(known, until)| leader >= known || until < Instant::now()) {
+            known.compared_by = Some((leader, Instant::now() + GAP));
+        }
+        Response::Marks(Marks {
+            applied,
+            logged,
+            vote,
+            is_forked: known.is_forked,
+            reunion: zone.and_then(|z| z.reunion),
+        })
+    }
+
+    pub(super) fn take_verdict(&self, leader: Vote, verdict: Verdict) {
+        if self.0.storage.writes().now().vote.is_some_and(|own| own > leader) {
+            return;
+        }
+        self.0.contacts.histories.known().is_forked = verdict == Verdict::Forked;
+        if verdict == Verdict::Diverged {
+            self.doubt_store();
+        }
+    }
+
+    /// True if this node's history is not its leader's. It gets no entries then.
+    pub fn is_forked(&self) -> bool {
+        let leads = self.leads_majority();
+        let mut known = self.0.contacts.histories.known();
+        // The majority has chosen this history.
+        known.is_forked &= !leads;
+        known.is_forked
+    }
+
+    /// On a leader: the members that have another history.
+    pub fn forked_members(&self) -> BTreeSet<NodeId> {
+        let (members, leads) = (self.membership(), self.role() == Role::Leader);
+        let mut known = self.0.contacts.histories.known();
+        known.others.retain(|id| leads && members.membership().get_node(id).is_some());
+        known.others.clone()
+    }
+
+    /// True if the owner has put another state in the place of this node's. [`Self::has_forgotten`] is true then too.
+    pub fn yields(&self) -> bool {
+        self.0.contacts.histories.known().yields
+    }
+}

@@ -1,0 +1,44 @@
+//! A leader without news sends its heartbeats rarely, and says so (decision 0139).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use zoneward_base::ids::NodeId;
+
+use crate::limits::{REST_AFTER_MS, REST_BEAT_MS};
+
+/// The things that stay the same while nothing happens.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Scene {
+    pub last_log: Option<u64>,
+    pub answering: BTreeSet<NodeId>,
+    /// How often other nodes have asked for a leader.
+    pub calls: u64,
+}
+
+/// The pace of one node's heartbeats.
+#[derive(Debug, Default)]
+pub(super) struct Rest {
+    /// The scene, and since when it is so.
+    still: Option<(Scene, Instant)>,
+    beaten: Option<Instant>,
+}
+
+impl Rest {
+    /// True if the leader may rest. `scene` is `None` while it cannot.
+    pub fn look(&mut self, scene: Option<Scene>) -> bool {
+        let since = self.still.take().filter(|(before, _)| Some(before) == scene.as_ref()).map(|(_, since)| since);
+        self.still = scene.map(|scene| (scene, since.unwrap_or_else(Instant::now)));
+        let rests = since.is_some_and(|since| since.elapsed() >= Duration::from_millis(REST_AFTER_MS));
+        self.beaten = self.beaten.filter(|_| rests);
+        rests
+    }
+
+    /// True if a resting leader's next heartbeat is due. It then counts as sent.
+    pub fn beats(&mut self) -> bool {
+        let is_due = self.beaten.is_none_or(|at| at.elapsed() >= Duration::from_millis(REST_BEAT_MS));
+        self.beaten = if is_due { Some(Instant::now()) } else { self.beaten };
+        is_due
+    }
+}

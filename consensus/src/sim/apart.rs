@@ -1,0 +1,48 @@
+//! A zone falls apart: a device travels, a voter is put back, a link to the leader is cut. Each round has a new zone.
+
+mod forks;
+mod trips;
+
+use tokio::time::Instant;
+
+use super::net::{Cluster, FAIR, Net};
+use super::{Broken, Plan, Report};
+
+/// A broken invariant, and how it was broken.
+type Failure = (&'static str, String);
+
+const TRIPS_A_ROUND: u64 = 4;
+
+pub(super) async fn run(plan: Plan) -> Report {
+    let (dice, begun) = (Net::new(plan.seed, FAIR), Instant::now());
+    let mut report = Report { seed: plan.seed, nodes: 3, ..Report::default() };
+    while report.broken.is_none() && begun.elapsed().as_secs() < plan.minutes * 60 {
+        let failure = round(&dice, &mut report).await.err();
+        report.virtual_ms = begun.elapsed().as_millis() as u64;
+        report.broken = failure.map(|(invariant, what)| Broken { invariant, what, at_ms: report.virtual_ms });
+    }
+    Report { trace: report.messages, ..report }
+}
+
+async fn round(dice: &Net, report: &mut Report) -> Result<(), Failure> {
+    for _ in 0..TRIPS_A_ROUND {
+        *report.work.entry("side backups adopted").or_default() += trips::trip(dice)?;
+        *report.faults.entry("device on a trip").or_default() += 1;
+    }
+    for (fault, is_fork) in [("voter put back", true), ("link to the leader cut", false)] {
+        let mut cluster = Cluster::new(dice.roll(1 << 30), FAIR);
+        let outcome = if is_fork { forks::put_back(&mut cluster).await } else { forks::stranded(&mut cluster).await };
+        report.messages += cluster.net.messages();
+        *report.faults.entry(fault).or_default() += 1;
+        for node in cluster.running() {
+            drop(node.shutdown().await);
+        }
+        cluster.net.release_nodes();
+        outcome?;
+    }
+    Ok(())
+}
+
+fn demand(so: bool, invariant: &'static str, what: impl Into<String>) -> Result<(), Failure> {
+    if so { Ok(()) } else { Err((invariant, what.into())) }
+}

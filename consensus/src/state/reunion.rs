@@ -1,0 +1,48 @@
+//! The end of a fork: the owner's word that one state takes the place of all others (decision 0138). Pure.
+
+use std::collections::BTreeSet;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use zoneward_base::crypto::Signer;
+use zoneward_base::ids::{NodeId, ZoneId};
+
+use crate::model::{State, Zone};
+
+/// The owner's word that this generation began with the state that this node made.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Reunion {
+    pub generation: u32,
+    pub node: NodeId,
+    /// Base64.
+    pub signature: String,
+}
+
+fn message(zone: ZoneId, generation: u32, node: NodeId) -> Vec<u8> {
+    [b"zoneward/1 reunion", &zone.0[..], &generation.to_le_bytes(), &node.0].concat()
+}
+
+impl Reunion {
+    pub fn signed(zone: ZoneId, generation: u32, node: NodeId, owner: &dyn Signer) -> Self {
+        Self { generation, node, signature: STANDARD.encode(owner.sign(&message(zone, generation, node))) }
+    }
+
+    /// True if the owner signed it after the last reunion that this zone knows.
+    pub fn overrules(&self, zone: &Zone) -> bool {
+        zone.reunion.as_ref().is_none_or(|known| known.generation < self.generation)
+            && crate::owner::is_owners(zone, &message(zone.id, self.generation, self.node), &self.signature)
+    }
+}
+
+/// The devices of `kept` that were removed in the `other` history: it has known them, and lacks them.
+pub fn removed_in(other: &State, kept: &State) -> BTreeSet<NodeId> {
+    let shared = kept.checkpoints.values().filter(|c| other.checkpoints.contains_key(&c.id));
+    let together_ms = shared.map(|c| c.started_ms).max().unwrap_or(0);
+    let cut_off = other.seats_cut_off();
+    let lacking = kept.nodes.values().filter(|n| !other.nodes.contains_key(&n.id));
+    let was_known =
+        lacking.filter(|n| n.joined_ms <= together_ms || cut_off.contains(&n.id) || other.device_name(n.id).is_some());
+    was_known.map(|n| n.id).collect()
+}

@@ -1,0 +1,178 @@
+//! Side backups: a device without its zone backs up on a private copy of the state (decision 0137). Pure.
+//!
+//! Such a backup builds only on the newest chains of the device's own sources. The newest checkpoint always has those,
+//! and no rewrite replaces them while the device is absent. So they are still there when the zone adopts the backup.
+
+pub mod adoption;
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use zoneward_base::ids::{LayerId, NodeId, SectorId, SourceId};
+
+use crate::model::{Checkpoint, CheckpointKind, Copy, CopyState, Node, Source, Standing, State, Task, TaskState};
+use crate::planted::{Bug, planted};
+use crate::roster::Role;
+
+/// The feature level of a zone that has adopted a backup.
+pub const LEVEL: u32 = 3;
+
+/// The moment at which a private state left the zone's. The zone's own state never has one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Departure {
+    pub device: NodeId,
+    pub revision: u64,
+    /// The zone's time.
+    pub at_ms: u64,
+    /// The number of the zone's last checkpoint.
+    pub seq: u64,
+    /// Sources whose chain the zone may be replacing. Their first side backup builds on nothing.
+    pub unsure: BTreeSet<SourceId>,
+}
+
+/// The place of a reading among those of its source. It comes from the zone's time, never from the device's clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Order {
+    pub after_ms: u64,
+    /// Rises with each side backup since then.
+    pub nth: u64,
+}
+
+impl Task {
+    pub fn order(&self) -> Order {
+        // The zone's time may have been set back since.
+        let capped = |order: Order| Order { after_ms: order.after_ms.min(self.as_of_ms), ..order };
+        self.side.map_or(Order { after_ms: self.as_of_ms, nth: 0 }, capped)
+    }
+}
+
+impl Source {
+    /// True if this device alone reads the source.
+    pub fn is_only_on(&self, node: NodeId) -> bool {
+        self.nodes == [node]
+    }
+}
+
+impl State {
+    pub fn departure(&self) -> Option<&Departure> {
+        self.zone.as_ref()?.departure.as_ref()
+    }
+
+    /// The checkpoints that were begun in a private state, oldest first.
+    pub fn side_backups(&self) -> Vec<&Checkpoint> {
+        let is_own = |c: &&Checkpoint| self.departure().is_some_and(|d| c.seq > d.seq);
+        let mut all: Vec<_> = self.checkpoints.values().filter(is_own).collect();
+        all.sort_by_key(|c| c.seq);
+        all
+    }
+
+    /// True if a private state must not build on this checkpoint's chain of a source.
+    pub(crate) fn is_unsure(&self, checkpoint: &Checkpoint, task: &Task) -> bool {
+        let is_read_since = |d: &Departure| {
+            let is_new = |l: &LayerId| {
+                let made_by = self.layers.get(l).and_then(|l| self.checkpoints.get(&l.checkpoint));
+                made_by.is_some_and(|c| c.seq > d.seq)
+            };
+            checkpoint.seq > d.seq && task.layers.first().is_some_and(is_new)
+        };
+        self.departure().is_some_and(|d| d.unsure.contains(&task.source) && !is_read_since(d))
+    }
+
+    /// The other devices whose last start was one of a release that cannot adopt. Both of those are called 0.1.0.
+    pub fn older_devices(&self, me: NodeId) -> Vec<&Node> {
+        let is_older = |n: &&Node| n.version.is_empty() || n.version.starts_with("0.1.");
+        let others = self.nodes.values().filter(|n| n.id != me && n.standing != Standing::Faulty);
+        others.filter(is_older).filter(|_| self.feature_level() < LEVEL).collect()
+    }
+
+    /// True if the zone takes side backups of this device.
+    pub fn takes_records_of(&self, node: NodeId) -> bool {
+        let is_full =
+            |n: &Node| self.role_by_record(n) == Role::Full && self.role(node).is_none_or(|r| r == Role::Full);
+        self.nodes.get(&node).is_some_and(is_full)
+    }
+}
+
+/// The private state with which a device goes on. It has no work of others, and nothing to publish, forget or delete.
+pub fn depart(zone: &State, me: NodeId) -> State {
+    let unsure =
+        zone.sources.values().filter(|s| s.is_only_on(me) && may_be_replaced(zone, s.id)).map(|s| s.id).collect();
+    let departure =
+        Departure { device: me, revision: zone.revision, at_ms: zone.last_time_ms, seq: zone.next_seq, unsure };
+    let mut state = State { head: None, leases: [].into(), invites: [].into(), tokens: [].into(), ..zone.clone() };
+    if let Some(z) = &mut state.zone {
+        (z.feature_level, z.separate, z.parallel) = (z.feature_level.max(LEVEL), true, true);
+        z.departure = Some(departure);
+    }
+    state.checkpoints.retain(|_, c| c.is_complete());
+    let needed = crate::retention_rules::needed(&state, state.checkpoints.values());
+    state.layers.retain(|id, _| needed.layers.contains(id));
+    state.sectors.retain(|id, s| s.is_sealed() && !s.system && (needed.unknown || needed.sectors.contains(id)));
+    state.copies.retain(|_, c| !c.is_open() && state.sectors.contains_key(&c.sector));
+    state.targets.values_mut().for_each(|t| (t.pointer, t.reached_by) = (None, BTreeSet::new()));
+    (state.policy.retention, state.policy.auto_prune) = (None, false);
+    state.policy.maintenance.retain(|node, _| *node == me);
+    state
+}
+
+/// True if the zone may finish work, without this device, after which the source has another chain.
+fn may_be_replaced(zone: &State, source: SourceId) -> bool {
+    let base = zone.base_chain(source, CheckpointKind::Incremental);
+    let ends_with_another = |c: &Checkpoint| {
+        let is_packing = zone.sectors.values().any(|s| s.checkpoint == c.id && !s.is_sealed());
+        let is_other = |t: &Task| !t.layers.starts_with(&base) && (t.state == TaskState::Done || !is_packing);
+        c.tasks.iter().any(|t| t.source == source && is_other(t))
+    };
+    let is_in_doubt = zone.rewriting().is_some() || zone.reading(source).is_some_and(ends_with_another);
+    is_in_doubt && !planted(Bug::UnsureChainUsed)
+}
+
+/// The sectors that a backup on this state must not build on. The zone's own state has none.
+pub fn unheld(state: &State) -> BTreeSet<SectorId> {
+    let Some(departure) = state.departure() else { return BTreeSet::new() };
+    let own = state.sources.values().filter(|s| s.is_only_on(departure.device));
+    let chains: Vec<LayerId> = own.flat_map(|s| state.base_chain(s.id, CheckpointKind::Incremental)).collect();
+    let held = state.needed_by(&chains).0;
+    let is_being_made = |id| state.checkpoints.get(id).is_some_and(Checkpoint::is_running);
+    state.sectors.values().filter(|s| !held.contains(&s.id) && !is_being_made(&s.checkpoint)).map(|s| s.id).collect()
+}
+
+/// The chains that a rewrite must leave as they are, each with its device: these absent devices may be building on them.
+pub fn held_chains(state: &State, me: NodeId, absent: &BTreeSet<NodeId>) -> Vec<(NodeId, Vec<LayerId>)> {
+    if !state.older_devices(me).is_empty() || planted(Bug::HoldPruned) {
+        return Vec::new();
+    }
+    let is_waited_for = |id: &&NodeId| state.nodes.get(id).is_some_and(|n| n.standing == Standing::Member);
+    let of = |id: &NodeId| {
+        let own = state.sources.values().filter(|s| s.is_only_on(*id));
+        own.map(|s| (*id, state.base_chain(s.id, CheckpointKind::Incremental))).collect::<Vec<_>>()
+    };
+    absent.iter().filter(is_waited_for).flat_map(of).filter(|(_, chain)| !chain.is_empty()).collect()
+}
+
+/// A state with one checkpoint, the sources that it read, and all that their restore needs.
+pub fn record(state: &State, checkpoint: &Checkpoint) -> State {
+    let mut checkpoint = checkpoint.clone();
+    checkpoint.tasks.retain(|t| t.state == TaskState::Done);
+    let layers = checkpoint.tasks.iter().flat_map(|t| &t.layers);
+    let sectors = state.needed_by(layers.clone()).0;
+    let sources = checkpoint.tasks.iter().filter_map(|t| state.source_ever(t.source));
+    let is_needed = |c: &&Copy| !c.is_open() && sectors.contains(&c.sector);
+    State {
+        zone: state.zone.clone(),
+        sources: sources.map(|s| (s.id, s.clone())).collect(),
+        layers: layers.filter_map(|id| Some((*id, state.layers.get(id)?.clone()))).collect(),
+        sectors: sectors.iter().filter_map(|id| Some((*id, state.sectors.get(id)?.clone()))).collect(),
+        copies: state.copies.values().filter(is_needed).map(|c| (c.id, c.clone())).collect(),
+        checkpoints: [(checkpoint.id, checkpoint)].into(),
+        ..State::default()
+    }
+}
+
+/// The copies of a private state that belong to no finished backup. Their files are to be deleted.
+pub fn leftovers(private: &State) -> Vec<Copy> {
+    let finished = crate::retention_rules::needed(private, private.checkpoints.values().filter(|c| c.is_complete()));
+    let is_left = |c: &&Copy| c.is_open() || !(finished.unknown || finished.sectors.contains(&c.sector));
+    let given_up = |c: &Copy| Copy { state: CopyState::Abandoned, sealed_dek: String::new(), lease: None, ..c.clone() };
+    private.copies.values().filter(is_left).map(given_up).collect()
+}

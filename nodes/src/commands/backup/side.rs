@@ -1,0 +1,60 @@
+//! `backup` on a device whose zone is out of reach: a side backup.
+
+use zoneward_actors::work::side_backup::{own_sources, write_records};
+use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::errors::ZoneError;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::units::show_path;
+use zoneward_sectors::ids::SourceId;
+
+use super::via_daemon;
+use crate::cli::{BackupArgs, Global};
+use crate::output::Out;
+
+/// The zone, if it can decide. Otherwise its private state, if this device has something to back up on that.
+pub(super) fn unless_majority(g: &Global, out: Out, zone: Zone, a: &BackupArgs) -> Result<Zone, Failure> {
+    let apart = match via_daemon::need_majority(g, &zone) {
+        Err(f) if zone.has_workers() && (f.is(table::NO_LEADER) || f.is(table::HISTORIES_DIFFER)) => f,
+        decides => return decides.map(|()| zone),
+    };
+    let has_work = !a.paths.is_empty() || !own_sources(&zone).is_empty();
+    if !has_work || zone.targets().is_empty() {
+        return Err(apart);
+    }
+    // The zone would not learn of the change.
+    if a.rules.any()
+        || !a.exclude_from.is_empty()
+        || a.priority.is_some()
+        || a.copies.is_some()
+        || a.shared
+        || !a.node.is_empty()
+    {
+        return Err(apart.why("this device can back up alone, but cannot change a setting: leave those options out"));
+    }
+    match zone.aside() {
+        Err(e @ ZoneError::OlderDevices(_)) => Err(apart.why(e.to_string())),
+        aside => {
+            let zone = aside?;
+            out.warn(&apart.what);
+            Ok(zone)
+        }
+    }
+}
+
+/// Refuses a side backup of a source that another device may be backing up.
+pub(super) fn refuse_shared(zone: &Zone, sources: &[SourceId]) -> Result<(), Failure> {
+    let mut named = sources.iter().filter_map(|id| zone.state().sources.get(id));
+    let Some(shared) = named.find(|s| zone.is_aside() && !s.is_only_on(zone.node())) else { return Ok(()) };
+    let name = show_path(&zone.state().full_name(shared));
+    Err(Failure::new(
+        table::NO_LEADER,
+        format!("{name} is not this device's alone, so its backup needs the other devices"),
+    )
+    .help("zoneward backup without a path backs up this device's own sources"))
+}
+
+/// Writes the records, and says where the backup lies.
+pub(super) fn finish(zone: &mut Zone) -> Result<String, Failure> {
+    let targets = Vec::from_iter(write_records(zone)?).join(", ");
+    Ok(format!("stored on {targets}; the other devices do not know it yet"))
+}

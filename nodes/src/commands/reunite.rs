@@ -1,0 +1,125 @@
+//! `zone reunite`: the owner makes one history of two.
+
+use zoneward_actors::restore::recover::{Obstacle, Reunited};
+use zoneward_actors::zone::sealed_key;
+use zoneward_consensus::model::State;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_ops::units::{plural, show_path};
+
+use super::keys::{adopt, newer_files, unlock};
+use super::quorum::stopped;
+use super::{open, serving};
+use crate::cli::Global;
+use crate::output::Out;
+
+pub fn reunite(g: &Global, out: Out, apply: bool) -> Result<i32, Failure> {
+    super::recover::refuse_while_pending(&super::home(g)?)?;
+    if apply && serving(g).is_some() {
+        return Err(Failure::new(table::DAEMON_RUNNING, "a daemon serves this home")
+            .help("stop it, run this command, then start it again: zoneward up"));
+    }
+    let zone = open(g)?;
+    let unlocked = unlock(g, &zone)?;
+    let lacks_words = !unlocked.is_from_target && !newer_files(&zone, &unlocked).is_empty();
+    let plan = Reunited::plan(&zone, &unlocked.keys).map_err(|e| refused(e, lacks_words))?;
+    tell(out, &plan, apply);
+    if !apply {
+        out.say("nothing was changed. To do it, stop the daemon here, and add --apply");
+        return Ok(0);
+    }
+    plan.apply(zone, &unlocked.keys)?;
+    let mut zone = open(g)?;
+    if unlocked.is_from_target {
+        adopt(&mut zone, &unlocked)?;
+    }
+    sealed_key::remember(&zone)?;
+    super::node::confirm::publish(out, &mut zone);
+    out.say("the zone has one history again. Start the daemon: zoneward up. The other devices follow by themselves");
+    Ok(0)
+}
+
+/// Like `recover-quorum`, which has the options for a state that cannot be believed.
+fn refused(obstacle: Obstacle, lacks_words: bool) -> Failure {
+    let has_options = matches!(obstacle, Obstacle::Unbacked(_) | Obstacle::Unreadable { .. }) && !lacks_words;
+    let failure = stopped(obstacle, lacks_words);
+    if has_options {
+        failure.help("nothing was changed. To choose one history: zoneward zone recover-quorum")
+    } else {
+        failure
+    }
+}
+
+fn tell(out: Out, plan: &Reunited, applied: bool) {
+    let state = &plan.state;
+    let (removed, devices): (Vec<_>, Vec<_>) = state.nodes.values().partition(|n| plan.removed.contains(&n.id));
+    let [removed, devices] =
+        [removed, devices].map(|nodes| nodes.into_iter().map(|n| n.name.clone()).collect::<Vec<_>>());
+    let differences = plan.other.as_ref().map(|other| differences(state, other)).unwrap_or_default();
+    let notes: Vec<String> = plan.unasked.iter().map(super::recover::note).collect();
+    out.json(&serde_json::json!({
+        "schema": "zoneward.reunite/1", "applied": applied, "from": plan.from, "adopted": plan.adopted,
+        "nodes": devices, "removed": removed, "differences": differences, "notes": notes,
+    }));
+    match &plan.from {
+        Some(target) => out.say(format!("the settings count that target {target} shows")),
+        None => out.say("the settings of this device count"),
+    }
+    if plan.adopted > 0 {
+        out.say(format!("taken over from the other history: {}", plural(plan.adopted as u64, "backup", "backups")));
+    }
+    out.say(format!(
+        "these devices belong to the zone, and each brings the backups that only it knows: {}",
+        devices.join(", ")
+    ));
+    if !removed.is_empty() {
+        out.say(format!("these stay removed: {}", removed.join(", ")));
+    }
+    differences
+        .iter()
+        .for_each(|setting| out.warn(format!("the other history has another setting, which is dropped: {setting}")));
+    notes.iter().for_each(|note| out.warn(note));
+}
+
+/// The settings that differ, each named by the command that shows it.
+fn differences(kept: &State, other: &State) -> Vec<String> {
+    let mut all = Vec::new();
+    for source in kept.sources.values().chain(other.sources.values().filter(|s| !kept.sources.contains_key(&s.id))) {
+        let settings = |state: &State| {
+            let s = state.sources.get(&source.id)?.clone();
+            Some((
+                s.priority,
+                s.copies,
+                s.excludes,
+                s.exclude_caches,
+                s.one_file_system,
+                s.nodes,
+                s.reading,
+                s.write_only,
+            ))
+        };
+        all.extend((settings(kept) != settings(other)).then(|| format!("source {}", show_path(&source.path))));
+    }
+    for target in kept.targets.values().chain(other.targets.values().filter(|t| !kept.targets.contains_key(&t.id))) {
+        let settings = |state: &State| {
+            let t = state.targets.get(&target.id)?.clone();
+            Some((t.name, t.url, t.domain, t.paused, t.leaving, t.terms, t.swap_s))
+        };
+        all.extend((settings(kept) != settings(other)).then(|| format!("target {}", target.name)));
+    }
+    let schedules = |state: &State| {
+        let mut all = state.policy.schedules.clone();
+        all.values_mut().for_each(|schedule| schedule.begun_ms = 0);
+        (all, state.policy.conditions, state.policy.limits.clone(), state.policy.audits)
+    };
+    let retention = |state: &State| (state.policy.retention.clone(), state.policy.grace_s, state.policy.auto_prune);
+    let rest = [
+        ("schedule", schedules(kept) != schedules(other)),
+        ("retention", retention(kept) != retention(other)),
+        ("dfs", kept.policy.names != other.policy.names),
+        ("user", kept.users != other.users),
+        ("token", kept.tokens != other.tokens),
+        ("node", other.nodes.keys().any(|id| !kept.nodes.contains_key(id))),
+    ];
+    all.extend(rest.into_iter().filter(|(_, differs)| *differs).map(|(command, _)| command.to_owned()));
+    all
+}

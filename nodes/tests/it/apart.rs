@@ -1,0 +1,249 @@
+//! A zone falls apart, and loses no backup: a laptop travels, the only voter is put back, a disk is cloned.
+
+use std::fs;
+use std::path::Path;
+use std::process::Stdio;
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
+use crate::support::{
+    Running, Zone, copy_all, first_line, last_json, noise, rescue_script, sector_files, settled, text, until,
+    until_or_tell, words_in,
+};
+
+const LAPTOP: usize = 2;
+const DAYS: u64 = 5;
+
+fn signal(zone: &Zone, nodes: &[usize], signal: Signal) {
+    nodes.iter().for_each(|i| kill_process(Pid::from_child(zone.up[*i].as_ref().unwrap()), signal).unwrap());
+}
+
+/// Adds a file to the source and deletes an older one. Keeps a copy of the source as `day-N`.
+fn work(zone: &Zone, day: u64) {
+    let (source, file) = (zone.path("source"), |day| zone.path(&format!("source/{day}")));
+    fs::create_dir_all(&source).unwrap();
+    fs::write(file(day), noise(day, 300_000)).unwrap();
+    day.checked_sub(3).map(file).into_iter().filter(|old| old.exists()).for_each(|old| fs::remove_file(old).unwrap());
+    settled(&file(day));
+    copy_all(&source, &zone.path(&format!("day-{day}")));
+}
+
+fn path(zone: &Zone, name: &str) -> String {
+    zone.path(name).to_str().unwrap().to_owned()
+}
+
+fn backs_up(zone: &Zone, i: usize, day: u64) -> String {
+    work(zone, day);
+    zone.json(i, &["backup", &path(zone, "source")])["checkpoint"].as_str().unwrap().to_owned()
+}
+
+fn backs_up_aside(zone: &Zone, i: usize, day: u64) -> String {
+    work(zone, day);
+    let done = zone.run(i, &["--json", "backup", "--tag", "trip"]);
+    assert!(done.status.code() == Some(3) && text(&done).contains("do not know it yet"), "{}", text(&done));
+    last_json(&done)["checkpoint"].as_str().unwrap().to_owned()
+}
+
+fn is_day(zone: &Zone, day: u64, restored: &Path) {
+    let below = restored.join(zone.path("source").strip_prefix("/").unwrap());
+    let files = |dir: &Path| {
+        let mut all: Vec<_> = fs::read_dir(dir).unwrap().map(|f| f.unwrap().path()).collect();
+        all.sort();
+        all.into_iter().map(|file| (file.file_name().unwrap().to_owned(), fs::read(file).unwrap())).collect::<Vec<_>>()
+    };
+    assert!(files(&below) == files(&zone.path(&format!("day-{day}"))), "{restored:?} is not day {day}");
+}
+
+fn restores(zone: &Zone, i: usize, checkpoint: &str, day: u64) {
+    let to = tempfile::tempdir_in(zone.dir.path()).unwrap();
+    zone.ok(i, &["restore", checkpoint, "--to", to.path().to_str().unwrap()]);
+    is_day(zone, day, to.path());
+}
+
+fn checkpoints(zone: &Zone, i: usize) -> Vec<Value> {
+    let listed = zone.run(i, &["--json", "checkpoints"]);
+    if listed.status.success() { last_json(&listed)["checkpoints"].as_array().unwrap().clone() } else { Vec::new() }
+}
+
+#[track_caller]
+fn knows(zone: &Zone, i: usize, ids: &[String]) {
+    let has_all = |all: &Vec<Value>| ids.iter().all(|id| all.iter().filter(|c| c["id"] == **id).count() == 1);
+    until_or_tell(
+        "it knows the backups",
+        || Some(checkpoints(zone, i)).filter(has_all),
+        || text(&zone.run(i, &["status"])),
+    );
+}
+
+#[track_caller]
+fn trouble(zone: &Zone, i: usize, kind: &str, is_there: bool) {
+    let status = || text(&zone.run(i, &["--json", "status"]));
+    let is_so = |said: &String| said.contains("zoneward.status/1") && said.contains(&format!("\"{kind}\"")) == is_there;
+    until_or_tell(kind, || Some(status()).filter(is_so), status);
+}
+
+/// The laptop makes a backup on each day of a trip, and the zone forgets and prunes in between. The zone then sleeps.
+fn trip() -> (Zone, Vec<String>) {
+    let zone = Zone::three();
+    fs::create_dir(zone.path("source")).unwrap();
+    fs::write(zone.path("source/stays"), noise(99, 2 << 20)).unwrap();
+    (100..105).for_each(|day| drop(backs_up(&zone, LAPTOP, day)));
+    let first: Vec<_> = sector_files(&zone.path("target"));
+    let mut made = Vec::new();
+    for day in 105..105 + DAYS {
+        signal(&zone, &[LAPTOP], Signal::STOP);
+        signal(&zone, &[0, 1], Signal::CONT);
+        fs::create_dir_all(zone.path("other")).unwrap();
+        fs::write(zone.path("other/file"), noise(day + 100, 200_000)).unwrap();
+        until("the zone backs up", || zone.run(0, &["backup", &path(&zone, "other")]).status.success().then_some(()));
+        knows(&zone, 0, &made);
+        let spare = if made.is_empty() { &[][..] } else { &["--keep-tag", "trip"] };
+        zone.ok(0, &[&["forget", "--keep-last", "1", "--now", "--apply", "--owner"], spare].concat());
+        zone.ok(0, &["prune", "--max-waste", "0", "--apply", "--owner"]);
+        signal(&zone, &[0, 1], Signal::STOP);
+        signal(&zone, &[LAPTOP], Signal::CONT);
+        let before = sector_files(&zone.path("target"));
+        made.push(backs_up_aside(&zone, LAPTOP, day));
+        let after = sector_files(&zone.path("target"));
+        let added: u64 = after.iter().filter(|f| !before.contains(f)).map(|f| f.metadata().unwrap().len()).sum();
+        assert!(before.iter().all(|file| after.contains(file)) && added < 1 << 20, "day {day} added {added} bytes");
+    }
+    assert!(first.iter().any(|file| !file.exists()), "the zone deleted nothing");
+    (zone, made)
+}
+
+#[test]
+fn five_backups_of_a_trip_restore_when_the_laptop_is_back() {
+    let (zone, made) = trip();
+    restores(&zone, LAPTOP, "latest", 104 + DAYS);
+    trouble(&zone, LAPTOP, "side-backups", true);
+    signal(&zone, &[0, 1], Signal::CONT);
+    trouble(&zone, LAPTOP, "side-backups", false);
+    for i in [0, LAPTOP] {
+        knows(&zone, i, &made);
+        made.iter().zip(105..).for_each(|(id, day)| restores(&zone, i, id, day));
+    }
+    let next = backs_up(&zone, LAPTOP, 105 + DAYS);
+    restores(&zone, LAPTOP, &next, 105 + DAYS);
+    zone.ok(0, &["check", "--read-data"]);
+}
+
+#[test]
+fn five_backups_of_a_trip_restore_when_the_laptop_is_lost_and_also_the_house() {
+    let (mut zone, made) = trip();
+    zone.kill(LAPTOP);
+    let (words, last) = (words_in(&zone.home(0).join("recovery-kit.html")), 104 + DAYS);
+    for (home, options, day) in [(7, &[][..], last), (8, &["--no-side"], last - 1)] {
+        let (disk, to) = (format!("disk{home}"), format!("fire{home}"));
+        copy_all(&zone.path("target"), &zone.path(&disk));
+        let (disk, to) = (path(&zone, &disk), path(&zone, &to));
+        if let Some(mut script) = rescue_script() {
+            let to = format!("{to}.rescued");
+            let done =
+                script.args(["--target", &disk, "--to", &to]).args(options).env("ZONEWARD_WORDS", &words).output();
+            let done = done.unwrap();
+            assert!(done.status.success(), "{}", text(&done));
+            is_day(&zone, day, Path::new(&to));
+        }
+        let mut recover = zone.command(home, &["recover", "--target", &disk, "--only-this-target", "--to", &to]);
+        let done = recover.args(options).env("ZONEWARD_PASSPHRASE", &words).output().unwrap();
+        assert!(done.status.success(), "{}", text(&done));
+        assert_eq!(text(&done).contains("third made a backup without"), options.is_empty(), "{}", text(&done));
+        is_day(&zone, day, Path::new(&to));
+    }
+    made.iter().zip(105..).for_each(|(id, day)| restores(&zone, 7, id, day));
+    signal(&zone, &[0, 1], Signal::CONT);
+    knows(&zone, 0, &made);
+    zone.ok(0, &["node", "remove", "third", "--yes"]);
+    made.iter().zip(105..).for_each(|(id, day)| restores(&zone, 0, id, day));
+}
+
+#[test]
+fn a_side_backup_that_is_cut_at_its_record_is_handed_over_all_the_same() {
+    let mut zone = Zone::three();
+    backs_up(&zone, LAPTOP, 1);
+    for (day, point) in [(2, "record:before:1"), (3, "record:after:1")] {
+        (0..2).for_each(|i| zone.kill(i));
+        work(&zone, day);
+        let cut = zone.command(LAPTOP, &["backup"]).env("ZONEWARD_POINT", point).output().unwrap();
+        assert_eq!(cut.status.code(), None, "{point}: {}", text(&cut));
+        (0..2).for_each(|i| zone.start(i));
+        until("it is adopted", || (checkpoints(&zone, 0).len() as u64 == day).then_some(()));
+        trouble(&zone, LAPTOP, "side-backups", false);
+        restores(&zone, 0, "latest", day);
+    }
+}
+
+#[test]
+fn schedules_go_on_while_the_only_voter_is_off() {
+    let mut zone = Zone::new();
+    zone.join(1, "laptop");
+    backs_up(&zone, 1, 1);
+    zone.ok(1, &["schedule", "set", "often", "--cron", "* * * * *"]);
+    zone.kill(0);
+    zone.kill(1);
+    work(&zone, 2);
+    let mut up = zone.command(1, &["--json", "up", "--listen", "127.0.0.1:0", "--api", "off"]);
+    let _up = Running(up.env("ZONEWARD_TEST_DAY_MS", "12000").stdout(Stdio::null()).spawn().unwrap());
+    let finds = |i| zone.run(i, &["cat", "latest", &path(&zone, "source/2")]).status.success().then_some(());
+    // The schedule's minute may have just begun.
+    let begun = std::time::Instant::now();
+    until("its minute has come", || finds(1).or((begun.elapsed().as_secs() > 40).then_some(())));
+    until_or_tell("the laptop is backed up", || finds(1), || text(&zone.run(1, &["status"])));
+    let (_nas, _) = first_line(&mut zone.command(0, &["--json", "up", "--listen", "127.0.0.1:0", "--api", "off"]));
+    until("the NAS knows that", || finds(0));
+    restores(&zone, 0, "latest", 2);
+}
+
+#[test]
+fn a_fork_is_seen_on_both_sides_and_a_reunion_keeps_all_backups() {
+    // The device that was put back reunites, or the one that saw more.
+    for chooser in [0, 1] {
+        let mut zone = Zone::new();
+        zone.join(1, "laptop");
+        let mut made = vec![backs_up(&zone, 1, 1)];
+        signal(&zone, &[0], Signal::STOP);
+        copy_all(&zone.home(0), &zone.home(9));
+        signal(&zone, &[0], Signal::CONT);
+        made.extend([2, 3].map(|day| backs_up(&zone, 1, day)));
+        zone.kill(0);
+        fs::remove_dir_all(zone.home(0)).unwrap();
+        fs::rename(zone.home(9), zone.home(0)).unwrap();
+        zone.start(0);
+        (0..2).for_each(|i| trouble(&zone, i, "zone-forked", true));
+        made.push(backs_up_aside(&zone, 1, 4));
+        assert!(zone.ok(chooser, &["zone", "reunite"]).contains("nothing was changed"));
+        zone.kill(chooser);
+        zone.ok(chooser, &["zone", "reunite", "--apply"]);
+        zone.start(chooser);
+        for i in 0..2 {
+            knows(&zone, i, &made);
+            trouble(&zone, i, "zone-forked", false);
+        }
+        made.push(backs_up(&zone, 1, 5));
+        knows(&zone, 0, &made);
+        made.iter().zip(1..).for_each(|(id, day)| restores(&zone, 0, id, day));
+        zone.restores(1, "latest", "out", &zone.path("source"));
+    }
+}
+
+#[test]
+fn a_clone_that_restarts_does_not_push_out_the_original_and_all_devices_name_it() {
+    let mut zone = Zone::three();
+    backs_up(&zone, LAPTOP, 1);
+    zone.kill(LAPTOP);
+    copy_all(&zone.home(LAPTOP), &zone.home(9));
+    zone.start(LAPTOP);
+    backs_up(&zone, LAPTOP, 2);
+    for _ in 0..3 {
+        let mut up = zone.command(9, &["up", "--listen", "127.0.0.1:0", "--api", "off"]);
+        let _clone = Running(up.stdout(Stdio::null()).spawn().unwrap());
+        until("the clone is refused", || {
+            text(&zone.run(9, &["status"])).contains("hears another machine").then_some(())
+        });
+        (0..3).for_each(|i| trouble(&zone, i, "device-doubled", true));
+    }
+    let made = backs_up(&zone, LAPTOP, 3);
+    restores(&zone, LAPTOP, &made, 3);
+}
