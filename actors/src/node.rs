@@ -113,6 +113,8 @@ pub struct Node {
 const CREDIT_EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
 /// How often a start looks whether it has met its zone.
 const MEET_LOOK: Duration = Duration::from_millis(20);
+/// For so long a start waits for a leader to speak first.
+const MEET_WAIT: Duration = Duration::from_secs(2);
 
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -231,18 +233,27 @@ impl Node {
     /// Tells the zone of this start: what earlier ones held is free from then on.
     pub(crate) fn announce_start(&self) {
         let (incarnation, version) = (self.incarnation, self.version.to_owned());
-        while !self.cluster.takes_part() {
+        let begun = Instant::now();
+        // A copy of a running node gets links, and no entries. It learns what it is from the refusal.
+        while !(self.cluster.takes_part() || (begun.elapsed() > MEET_WAIT && self.cluster.is_linked_with_majority())) {
             if self.stopping() {
                 return;
             }
             std::thread::sleep(MEET_LOOK);
         }
-        if let Err(e) = crate::home::count_start(self.cluster.home(), incarnation) {
-            *lock(&self.refused) = Some(log::chain(&e));
+        let count = || {
+            let counted = crate::home::count_start(self.cluster.home(), incarnation);
+            counted.map_err(|e| *lock(&self.refused) = Some(log::chain(&e))).is_ok()
+        };
+        let has_met = self.cluster.takes_part();
+        if has_met && !count() {
             return;
         }
         // After any other error the node stops.
         let done = self.propose(Command::StartNode { incarnation, version });
+        if !has_met && done.is_ok() {
+            count();
+        }
         match done {
             Err(ZoneError::Command(ref e @ CommandError::Refused { ref code, .. })) => {
                 error!(error = %e, "the zone refuses this start of the node");

@@ -225,6 +225,13 @@ impl Cluster {
         self.block(self.parts.consensus.roll_call())
     }
 
+    /// True if this node has links to a majority of the voters, and is not known to have another history.
+    pub(crate) fn is_linked_with_majority(&self) -> bool {
+        let voters = self.metrics().voters;
+        let linked = voters.iter().filter(|id| **id == self.node() || self.endpoint().linked_at(**id).is_some());
+        linked.count() > voters.len() / 2 && !self.is_forked()
+    }
+
     /// Ends all waiting for the zone: what was proposed may or may not come about.
     pub fn stop_waiting(&self) {
         self.parts.stopping.send_replace(true);

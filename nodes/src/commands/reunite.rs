@@ -61,7 +61,7 @@ fn tell(out: Out, plan: &Reunited, applied: bool) {
         "nodes": devices, "removed": removed, "differences": differences, "notes": notes,
     }));
     match &plan.from {
-        Some(target) => out.say(format!("the settings count that target {target} shows")),
+        Some(target) => out.say(format!("the settings on target {target} count")),
         None => out.say("the settings of this device count"),
     }
     if plan.adopted > 0 {

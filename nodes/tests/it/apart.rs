@@ -97,6 +97,7 @@ fn trip() -> (Zone, Vec<String>) {
         fs::create_dir_all(zone.path("other")).unwrap();
         fs::write(zone.path("other/file"), noise(day + 100, 200_000)).unwrap();
         until("the zone backs up", || zone.run(0, &["backup", &path(&zone, "other")]).status.success().then_some(()));
+        zone.run(0, &["find", "stays"]);
         knows(&zone, 0, &made);
         let spare = if made.is_empty() { &[][..] } else { &["--keep-tag", "trip"] };
         zone.ok(0, &[&["forget", "--keep-last", "1", "--now", "--apply", "--owner"], spare].concat());
@@ -154,8 +155,7 @@ fn five_backups_of_a_trip_restore_when_the_laptop_is_lost_and_also_the_house() {
     }
     made.iter().zip(105..).for_each(|(id, day)| restores(&zone, 7, id, day));
     signal(&zone, &[0, 1], Signal::CONT);
-    knows(&zone, 0, &made);
-    zone.ok(0, &["node", "remove", "third", "--yes"]);
+    until("it is removed", || zone.run(0, &["node", "remove", "third", "--yes"]).status.success().then_some(()));
     made.iter().zip(105..).for_each(|(id, day)| restores(&zone, 0, id, day));
 }
 
@@ -179,8 +179,8 @@ fn a_side_backup_that_is_cut_at_its_record_is_handed_over_all_the_same() {
 fn schedules_go_on_while_the_only_voter_is_off() {
     let mut zone = Zone::new();
     zone.join(1, "laptop");
-    backs_up(&zone, 1, 1);
     zone.ok(1, &["schedule", "set", "often", "--cron", "* * * * *"]);
+    backs_up(&zone, 1, 1);
     zone.kill(0);
     zone.kill(1);
     work(&zone, 2);

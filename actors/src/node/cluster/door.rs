@@ -102,7 +102,12 @@ pub(super) async fn keep_known(parts: Weak<Parts>) {
 impl Parts {
     fn write_known(&self) -> Result<(), HomeError> {
         let (mut written, view) = (crate::sync::lock(&self.known), self.consensus.view());
-        let now = Known::of(&view, self.me, peers::with_keys(self.consensus.known(), &view));
+        let mut members = peers::with_keys(self.consensus.known(), &view);
+        // A state that is given up may have old addresses.
+        for (id, peer) in members.iter_mut().filter(|_| self.consensus.has_forgotten()) {
+            self.endpoint.linked_at(*id).into_iter().for_each(|at| peer.address = at.to_string());
+        }
+        let now = Known::of(&view, self.me, members);
         if let Some(known) = now.filter(|now| written.as_ref() != Some(now)) {
             Known::file(&self.home).store(&known)?;
             *written = Some(known);

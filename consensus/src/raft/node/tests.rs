@@ -99,8 +99,9 @@ async fn a_node_that_was_cut_off_comes_back_without_raising_the_term() {
     alike(&cluster.running()).await;
     sleep(Duration::from_secs(10)).await;
     assert_eq!((leader.metrics().term, leader.metrics().role), (term, Role::Leader));
-    // Node 3 hears the leader, but the leader does not hear node 3.
+    // Node 3 hears the leader, but nobody hears node 3.
     cluster.net.cut(n(3), n(1));
+    cluster.net.cut(n(3), n(2));
     sleep(Duration::from_secs(30)).await;
     cluster.net.heal();
     sleep(Duration::from_secs(5)).await;

@@ -44,17 +44,27 @@ pub(super) fn trip(dice: &Net) -> Result<u64, Failure> {
     }
     let mut newest = records[records.len() - 1].0;
     forgeries(&mut trip, &home, &private, &records[0].1)?;
-    match dice.roll(3) {
+    let is_reversed = dice.roll(3) == 0;
+    if is_reversed {
         // The records lie on several targets, and the later ones are found first.
-        0 => records.reverse(),
-        1 => newest = trip.back_up(&mut home, LAPTOP),
-        _ => {}
+        records.reverse();
+    } else if dice.roll(2) == 0 {
+        newest = trip.back_up(&mut home, LAPTOP);
     }
-    for (checkpoint, record) in &records {
+    for (nth, (checkpoint, record)) in records.iter().enumerate() {
         trip.adopt(&mut home, record)?;
+        // If a later backup has brought its sectors, it looks like one that was forgotten.
+        demand(
+            home.checkpoints.contains_key(checkpoint) || (is_reversed && nth > 0),
+            "X4",
+            "a side backup is not adopted",
+        )?;
         let layers = home.checkpoints.get(checkpoint).into_iter().flat_map(|c| &c.tasks).flat_map(|t| &t.layers);
-        let is_whole = home.needed_by(layers).0.is_disjoint(&trip.deleted) && home.checkpoints.contains_key(checkpoint);
-        demand(is_whole, "X4", "a side backup is not whole after its adoption")?;
+        demand(
+            home.needed_by(layers).0.is_disjoint(&trip.deleted),
+            "X4",
+            "a side backup needs a sector that was deleted",
+        )?;
     }
     let chain = home.base_chain(zone::own_source(LAPTOP), CheckpointKind::Incremental);
     demand(chain.last().and_then(|l| trip.content.get(l)) == Some(&newest), "X4", "an older reading is the newest")?;

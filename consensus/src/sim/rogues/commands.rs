@@ -35,6 +35,7 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
         Command::SeparateBackups {},
         Command::RaiseLevel {},
         Command::SetAutoPrune { on: true },
+        Command::Adopt { parcel: Box::default() },
         Command::SetSwap { target: s::target(1), swap_s: Some(1) },
         Command::IdentifyCopy { copy: s::copy(1), stored_id: token },
         Command::AbandonSector { sector },
