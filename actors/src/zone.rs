@@ -235,7 +235,9 @@ impl Zone {
 
     /// The other nodes that may be making side backups. This asks them.
     pub(crate) fn absent_nodes(&self) -> BTreeSet<NodeId> {
-        self.authority.absent_nodes(self.node())
+        let mut absent = self.authority.absent_nodes(self.node());
+        absent.extend(crate::heads::adoption::has_kept(&self.home).then(|| self.node()));
+        absent
     }
 
     /// The newest head that the owner left behind with the home that knew it.

@@ -109,6 +109,10 @@ pub(crate) fn plan_source(
     let mut under = zone.state().gone_under(&base);
     let is_damaged = !under.is_empty();
     under.extend(stand.far.iter().filter(|_| stand.moves));
+    if zone.is_aside() {
+        // An older base may have sectors that the zone deletes meanwhile.
+        under.extend(&zoneward_consensus::side::unheld(zone.state()) & &zone.state().needed_by(&base).0);
+    }
     let gone = Arc::new(under.iter().map(|s| zone.table().number(*s)).collect());
     if compare != Compare::All && !under.is_empty() {
         compare = Compare::WholeCatalog;

@@ -11,7 +11,7 @@ use zoneward_consensus::Outcome;
 use zoneward_consensus::apply::apply;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::export::{export_state, import_state};
-use zoneward_consensus::model::{CheckpointState, Copy, CopyState, State};
+use zoneward_consensus::model::{Copy, CopyState, State};
 use zoneward_consensus::side::adoption::{admit, commands};
 use zoneward_consensus::side::{leftovers, record};
 use zoneward_consensus::store::StoreError;
@@ -85,7 +85,9 @@ impl<'a> Adoption<'a> {
                 if wasted > WASTE_MAX || passed.contains(&file.0) {
                     continue;
                 }
-                match record::read(self.keys, &owner, &**target, file) {
+                // A record that is passed over would later look like that of a forgotten backup.
+                let read = || record::read(self.keys, &owner, &**target, file);
+                match read().or_else(|_| read()) {
                     Ok(Some(found)) => {
                         let seq = found.state.checkpoints.values().map(|c| c.seq).max();
                         records.push((found.state.departure().map(|d| d.at_ms), seq, *id, file));
@@ -107,7 +109,10 @@ impl<'a> Adoption<'a> {
             let read = self.targets.get(&id).map(|target| record::read(self.keys, &owner, &**target, file));
             match read {
                 Some(Ok(Some(found))) => self.of_record(found, passed)?,
-                Some(Err(e)) => drop(self.failure.get_or_insert(e.into())),
+                Some(Err(e)) => {
+                    self.failure.get_or_insert(e.into());
+                    break;
+                }
                 Some(Ok(None)) | None => {}
             }
         }
@@ -164,9 +169,12 @@ impl<'a> Adoption<'a> {
             Some(lock) => lock?,
         };
         if let Some(private) = side_state::read(home)? {
-            // These were cut before their record was written. The others are found by their records.
-            for checkpoint in private.side_backups().into_iter().filter(|c| c.state == CheckpointState::Stored) {
-                self.take(record(&private, checkpoint), self.keys, &[])?;
+            // The target with their records may be away.
+            for checkpoint in private.side_backups().into_iter().filter(|c| c.is_complete()) {
+                match self.take(record(&private, checkpoint), self.keys, &[]) {
+                    Err(e) if e.is_refusal() => warn!(error = chain(&e), "a side backup is not adopted"),
+                    taken => drop(taken?),
+                }
             }
             self.take(State::default(), self.keys, &leftovers(&private))?;
         }
@@ -197,6 +205,11 @@ impl<'a> Adoption<'a> {
     }
 }
 
+/// True if a home has backups that the zone may lack.
+pub(crate) fn has_kept(home: &Home) -> bool {
+    side_state::exists(home) || files::FORMER_STATE.path(home.dir()).exists()
+}
+
 /// Runs adoptions on a state that no store keeps yet, as `node`.
 pub(crate) fn in_state<T>(
     state: &mut State,
@@ -221,9 +234,9 @@ pub(crate) fn without_daemon(zone: &mut Zone) -> Result<(), ZoneError> {
     }
     let say = &mut |command| zone.propose(command).map(|()| zone.shared_state());
     let mut adoption = Adoption::new(state, &keys, &targets, say);
+    adoption.of_home(&home)?;
     // A target that fails is named by the backup itself.
-    adoption.of_records(&Vec::from_iter(targets.keys().copied()), &mut BTreeSet::new())?;
-    adoption.of_home(&home)
+    adoption.of_records(&Vec::from_iter(targets.keys().copied()), &mut BTreeSet::new())
 }
 
 /// Keeps a state whose backups the zone is to adopt once this node has the zone's new one.

@@ -8,6 +8,7 @@ use tracing::error;
 use zoneward_sectors::ids::{NodeId, TargetId};
 
 use crate::clock::now_ms;
+use crate::heads::adoption::has_kept;
 use crate::heads::system::demand_known_head;
 use crate::node::{Node, refetch};
 use crate::sync::lock;
@@ -37,6 +38,8 @@ pub struct Signs {
     pub doubled: Vec<NodeId>,
     /// True if this node was an old copy of itself twice, lately.
     pub takes_turns: bool,
+    /// True if its home has backups that it has not handed over.
+    pub has_kept: bool,
 }
 
 impl Signs {
@@ -55,9 +58,10 @@ impl Node {
         forked.extend(self.cluster.is_forked().then(|| self.id()));
         let put_back = self.forks.put_back.get_or_init(|| refetch::put_back(self.cluster.home()));
         let takes_turns = matches!(put_back[..], [a, b] if a.abs_diff(b) < TURNS_MS && now_ms().abs_diff(b) < TOLD_MS);
+        let has_kept = self.parts.as_ref().is_some_and(|parts| has_kept(&parts.home));
         let (view, mut targets) = (self.cluster.view(), lock(&self.forks.targets));
         targets.retain(|id| view.targets.contains_key(id));
-        Signs { forked, targets: targets.clone(), doubled: self.cluster.doubled(), takes_turns }
+        Signs { forked, targets: targets.clone(), doubled: self.cluster.doubled(), takes_turns, has_kept }
     }
 
     /// Reads the head of a target, and remembers whether it is of another history.

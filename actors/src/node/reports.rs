@@ -211,8 +211,8 @@ impl Node {
                 self.cluster.ask_all(&others.clone(), kind::REPORT, &[], Duration::from_millis(REPORT_MS))
             {
                 let report = answer.ok().and_then(|bytes| serde_json::from_slice::<NodeReport>(&bytes).ok());
-                // The revisions of another history say nothing.
-                let report = report.filter(|r| !r.signs.forked.contains(&id));
+                // The revisions of another history say nothing, and a side backup builds on an older one.
+                let report = report.filter(|r| !r.signs.forked.contains(&id) && !r.signs.has_kept);
                 others.retain(|other| *other != id || report.as_ref().is_some_and(|r| r.applied < view.revision));
                 silent.extend(report.is_none().then_some(id));
             }

@@ -37,7 +37,7 @@ pub enum ZoneError {
     OlderHome { target: String, theirs: u64, own: u64 },
     #[error("the zone has two histories, and this device's is not the one of the device that leads")]
     Forked,
-    #[error("a backup without the other devices needs this release on {}", .0.join(", "))]
+    #[error("side backups and zone reunite need this release on {}", .0.join(", "))]
     OlderDevices(Vec<String>),
     #[error("the keys of a zone are here, but its state is gone: {0}")]
     KeysWithoutState(PathBuf),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use zoneward_base::crypto::Signer;
 use zoneward_base::ids::{NodeId, ZoneId};
 
-use crate::model::{State, Zone};
+use crate::model::{Checkpoint, State, Zone};
 
 /// The owner's word that this generation began with the state that this node made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +38,9 @@ impl Reunion {
 
 /// The devices of `kept` that were removed in the `other` history: it has known them, and lacks them.
 pub fn removed_in(other: &State, kept: &State) -> BTreeSet<NodeId> {
-    let shared = kept.checkpoints.values().filter(|c| other.checkpoints.contains_key(&c.id));
+    // Both may have adopted a side backup after they parted.
+    let is_own = |c: &&Checkpoint| c.tasks.iter().all(|t| t.side.is_none());
+    let shared = kept.checkpoints.values().filter(is_own).filter(|c| other.checkpoints.contains_key(&c.id));
     let together_ms = shared.map(|c| c.started_ms).max().unwrap_or(0);
     let cut_off = other.seats_cut_off();
     let lacking = kept.nodes.values().filter(|n| !other.nodes.contains_key(&n.id));

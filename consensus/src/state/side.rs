@@ -142,7 +142,7 @@ pub fn held_chains(state: &State, me: NodeId, absent: &BTreeSet<NodeId>) -> Vec<
     if !state.older_devices(me).is_empty() || planted(Bug::HoldPruned) {
         return Vec::new();
     }
-    let is_waited_for = |id: &&NodeId| state.nodes.get(id).is_some_and(|n| n.standing == Standing::Member);
+    let is_waited_for = |id: &&NodeId| state.takes_records_of(**id);
     let of = |id: &NodeId| {
         let own = state.sources.values().filter(|s| s.is_only_on(*id));
         own.map(|s| (*id, state.base_chain(s.id, CheckpointKind::Incremental))).collect::<Vec<_>>()

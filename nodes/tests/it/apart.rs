@@ -176,6 +176,20 @@ fn a_side_backup_that_is_cut_at_its_record_is_handed_over_all_the_same() {
 }
 
 #[test]
+fn a_side_backup_is_handed_over_while_its_records_are_out_of_reach() {
+    let mut zone = Zone::three();
+    backs_up(&zone, LAPTOP, 1);
+    (0..2).for_each(|i| zone.kill(i));
+    let before = sector_files(&zone.path("target"));
+    let made = backs_up_aside(&zone, LAPTOP, 2);
+    let added = sector_files(&zone.path("target")).into_iter().filter(|file| !before.contains(file));
+    fs::remove_file(added.min_by_key(|file| file.metadata().unwrap().len()).unwrap()).unwrap();
+    (0..2).for_each(|i| zone.start(i));
+    knows(&zone, 0, std::slice::from_ref(&made));
+    restores(&zone, 0, &made, 2);
+}
+
+#[test]
 fn schedules_go_on_while_the_only_voter_is_off() {
     let mut zone = Zone::new();
     zone.join(1, "laptop");

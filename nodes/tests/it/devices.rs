@@ -234,10 +234,12 @@ fn without_most_votes_a_backup_names_the_devices_that_are_off() {
     // Right after, nobody knows yet: the answer is that there was none.
     let said = until("the zone misses them", || {
         let o = zone.run(0, &["backup"]);
-        assert_eq!(o.status.code(), Some(1), "{}", text(&o));
-        Some(text(&o)).filter(|said| said.contains("ZW-2031"))
+        assert!(matches!(o.status.code(), Some(1 | 3)), "{}", text(&o));
+        Some(text(&o)).filter(|said| said.contains("do not know it yet"))
     });
     assert!(said.contains("second") && said.contains("third"), "{said}");
+    let changes = zone.run(0, &["backup", dir.to_str().unwrap(), "--copies", "1"]);
+    assert!(changes.status.code() == Some(1) && text(&changes).contains("ZW-2031"), "{}", text(&changes));
     zone.start(1);
     until("two of three are enough", || zone.run(0, &["backup"]).status.success().then_some(()));
     holds(&zone, 0, &dir.join("first")).unwrap();

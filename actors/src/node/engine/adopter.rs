@@ -11,8 +11,7 @@ use zoneward_sectors::ids::{CopyId, NodeId, SourceId, TargetId};
 use super::calendar;
 use super::claimed::Step;
 use crate::clock::now_ms;
-use crate::heads::adoption::Adoption;
-use crate::home::files;
+use crate::heads::adoption::{self, Adoption};
 use crate::node::Node;
 use crate::node::removal::refused_by;
 use crate::node::running_steps::Running;
@@ -77,8 +76,7 @@ fn may_adopt(node: &Node, state: &State) -> bool {
 
 /// True if the home has kept backups that the zone may lack.
 fn has_kept(node: &Node) -> bool {
-    let has = |home| side_state::exists(home) || files::FORMER_STATE.path(node.cluster.home()).exists();
-    node.parts.as_ref().is_some_and(|parts| has(&parts.home)) && !node.makes_side_backup()
+    node.parts.as_ref().is_some_and(|parts| adoption::has_kept(&parts.home)) && !node.makes_side_backup()
 }
 
 enum Due {
@@ -137,8 +135,8 @@ fn adopt(node: &Arc<Node>, on: Vec<TargetId>) -> Result<(), ZoneError> {
     // Without a majority this actor has other work.
     let say = &mut |command| node.propose_while(command, &|| node.cluster.takes_part());
     let mut adoption = Adoption::new(state, &parts.keys, &targets, say);
-    adoption.of_records(&on, &mut passed)?;
     adoption.of_home(&parts.home)?;
+    adoption.of_records(&on, &mut passed)?;
     if let Some(e) = adoption.failure {
         on.iter().for_each(|id| node.doubt(*id));
         return Err(e);
@@ -147,16 +145,12 @@ fn adopt(node: &Arc<Node>, on: Vec<TargetId>) -> Result<(), ZoneError> {
     Ok(())
 }
 
-/// The sources of this device that a schedule asks for, and those of a side backup that was cut.
+/// The sources of this device that a schedule asks for. A side backup that was cut goes on with them, or is given up.
 fn wanted(node: &Node, private: &State) -> Vec<SourceId> {
-    let me = node.id();
-    if let Some(cut) = private.running() {
-        return cut.reads().collect();
-    }
+    let (me, rolls_back) = (node.id(), private.in_maintenance().next().is_some());
     let here = node.last_heard().into_iter().filter(|(id, _)| *id == me).collect();
     let due = calendar::overdue(private, now_ms(), &here).into_iter();
-    due.filter(|id| private.sources.get(id).is_some_and(|s| s.is_only_on(me)) && private.obstacle(*id).is_none())
-        .collect()
+    due.filter(|id| !rolls_back && private.sources.get(id).is_some_and(|s| s.is_only_on(me))).collect()
 }
 
 /// Makes a side backup if one is due. After a try, the next one waits as long as the first did.
@@ -175,7 +169,7 @@ fn back_up(node: &Arc<Node>) -> Result<bool, ZoneError> {
     }
     look_in(PATIENCE_ROUNDS);
     let (mut zone, shown) = (zone.aside()?, node.board.show(Running::new(0, "pack", Vec::new())));
-    let (kind, threads) = (private.running().map_or(CheckpointKind::Incremental, |c| c.kind), node.threads_now());
+    let (kind, threads) = (CheckpointKind::Incremental, node.threads_now());
     let request = BackupRequest { sources, kind, dry_run: false, allow_empty: false, allow_older_home: false, threads };
     let step = Step { node, running: &shown.running };
     let mut made = || step.metered(|progress, _, tell| backup(&mut zone, &request, progress, tell));

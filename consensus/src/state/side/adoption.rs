@@ -117,10 +117,13 @@ fn is_lacking(zone: &State, record: &State, checkpoint: &Checkpoint) -> bool {
         record.sectors.values().filter(|s| s.checkpoint == checkpoint.id).map(|s| s.id).collect();
     let stored = record.sectors_on(|t| zone.targets.contains_key(&t));
     if own.is_empty() {
-        // Nothing had changed, so it is worth having only as the newest reading.
+        // A prune has written it again. Or nothing had changed, and it is worth having only as the newest reading.
+        let is_freed = zone.copies.values().any(|c| c.unneeded.is_some() && record.sectors.contains_key(&c.sector));
+        let is_other = !is_freed && record.layers.keys().any(|id| !zone.layers.contains_key(id));
         let complete = zone.complete();
         let is_newer = |t: &Task| carried(&complete, t.source).is_none_or(|known| known.order() < t.order());
-        return checkpoint.tasks.iter().all(is_newer) && record.sectors.keys().all(|id| stored.contains(id));
+        return (is_other || checkpoint.tasks.iter().all(is_newer))
+            && record.sectors.keys().all(|id| stored.contains(id));
     }
     let awaited = zone.zone.as_ref().map(|z| &z.awaited);
     let is_known = |id: &SectorId| zone.sectors.contains_key(id) && !awaited.is_some_and(|all| all.contains(id));
