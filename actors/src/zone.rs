@@ -236,7 +236,7 @@ impl Zone {
     /// The other nodes that may be making side backups. This asks them.
     pub(crate) fn absent_nodes(&self) -> BTreeSet<NodeId> {
         let mut absent = self.authority.absent_nodes(self.node());
-        absent.extend(crate::heads::adoption::has_kept(&self.home).then(|| self.node()));
+        absent.extend(side_state::has_kept(&self.home).then(|| self.node()));
         absent
     }
 

@@ -205,11 +205,6 @@ impl<'a> Adoption<'a> {
     }
 }
 
-/// True if a home has backups that the zone may lack.
-pub(crate) fn has_kept(home: &Home) -> bool {
-    side_state::exists(home) || files::FORMER_STATE.path(home.dir()).exists()
-}
-
 /// Runs adoptions on a state that no store keeps yet, as `node`.
 pub(crate) fn in_state<T>(
     state: &mut State,

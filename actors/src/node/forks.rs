@@ -6,13 +6,17 @@ use std::sync::{Arc, Mutex, OnceLock};
 use serde::{Deserialize, Serialize};
 use tracing::error;
 use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_sectors::owner::OwnerKeys;
 
 use crate::clock::now_ms;
-use crate::heads::adoption::has_kept;
 use crate::heads::system::demand_known_head;
+use crate::node::known::Known;
 use crate::node::{Node, refetch};
+use crate::restore::recover::Reunited;
 use crate::sync::lock;
+use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
+use crate::zone::side_state::has_kept;
 
 /// A home that was an old copy twice within this time may be one of two machines that take turns, ms.
 const TURNS_MS: u64 = 30 * 24 * 3_600_000;
@@ -87,4 +91,11 @@ impl Node {
     pub(crate) fn published(&self, target: TargetId) {
         lock(&self.forks.targets).remove(&target);
     }
+}
+
+/// Carries out a reunion. The home has to be opened again afterwards. No daemon may serve it.
+pub fn reunite(plan: &Reunited, zone: Zone, owner: &OwnerKeys) -> Result<(), ZoneError> {
+    let addresses = Known::read(zone.home.dir()).map(|known| known.others).unwrap_or_default();
+    plan.apply(&zone, owner, &addresses)?;
+    Ok(refetch::end(zone.home.dir())?)
 }

@@ -44,6 +44,11 @@ pub fn exists(home: &Home) -> bool {
     files::SIDE_STATE.path(home.dir()).exists()
 }
 
+/// True if the home has backups that the zone may lack: side backups, or those of a history that has ended.
+pub(crate) fn has_kept(home: &Home) -> bool {
+    exists(home) || files::FORMER_STATE.path(home.dir()).exists()
+}
+
 /// The home's private state, if it has one. A damaged one counts as none: the records on the targets have its backups.
 pub(crate) fn read(home: &Home) -> Result<Option<State>, ZoneError> {
     match exists(home).then(|| Store::read_only(&files::SIDE_STATE.path(home.dir()))) {

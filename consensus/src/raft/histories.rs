@@ -4,12 +4,11 @@
 //! the ids that it has used. A true leader has every entry that any node applied, so one entry tells.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use zoneward_base::crypto::sha256;
 use zoneward_base::ids::{Digest, NodeId};
@@ -98,7 +97,8 @@ struct Known {
     /// The owner has put another state in the place of this node's.
     yields: bool,
     followers: BTreeMap<NodeId, (Vote, Manner, Instant)>,
-    comparing: BTreeMap<NodeId, JoinHandle<()>>,
+    /// Each is held while its node is compared.
+    comparing: BTreeMap<NodeId, Arc<tokio::sync::Mutex<()>>>,
     /// The nodes that had another history at their last comparison.
     others: BTreeSet<NodeId>,
 }
@@ -157,25 +157,22 @@ impl Links {
         if let Some(manner) = histories.manner(to, vote) {
             return manner;
         }
-        let (done, ended) = tokio::sync::oneshot::channel::<()>();
-        {
+        let turn = {
             let mut known = histories.known();
-            known.comparing.retain(|_, task| !task.is_finished());
-            if known.comparing.contains_key(&to) {
-                return Manner::Never;
-            }
+            known.comparing.retain(|_, turn| Arc::strong_count(turn) > 1);
+            Arc::clone(known.comparing.entry(to).or_default())
+        };
+        if let Ok(held) = Arc::clone(&turn).try_lock_owned() {
             let (links, peer) = (self.clone(), peer.clone());
-            let task = tokio::spawn(async move {
+            tokio::spawn(async move {
                 let compared = timeout(Duration::from_millis(ROLL_CALL_MS), links.compare(to, &peer, vote)).await;
                 if let Ok(Some(manner)) = compared {
                     links.contacts.histories.known().followers.insert(to, (vote, manner, Instant::now()));
                 }
-                drop(done);
+                drop(held);
             });
-            known.comparing.insert(to, task);
         }
-        // The task says nothing: it only ends.
-        drop(ended.await);
+        drop(turn.lock().await);
         histories.manner(to, vote).unwrap_or(Manner::Never)
     }
 

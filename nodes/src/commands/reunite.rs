@@ -27,7 +27,7 @@ pub fn reunite(g: &Global, out: Out, apply: bool) -> Result<i32, Failure> {
         out.say("nothing was changed. To do it, stop the daemon here, and add --apply");
         return Ok(0);
     }
-    plan.apply(zone, &unlocked.keys)?;
+    zoneward_actors::node::forks::reunite(&plan, zone, &unlocked.keys)?;
     let mut zone = open(g)?;
     if unlocked.is_from_target {
         adopt(&mut zone, &unlocked)?;

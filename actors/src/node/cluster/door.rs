@@ -105,7 +105,9 @@ impl Parts {
         let mut members = peers::with_keys(self.consensus.known(), &view);
         // A state that is given up may have old addresses.
         for (id, peer) in members.iter_mut().filter(|_| self.consensus.has_forgotten()) {
-            self.endpoint.linked_at(*id).into_iter().for_each(|at| peer.address = at.to_string());
+            let hints = self.endpoint.hints(*id);
+            let met = hints.addresses.first().filter(|_| hints.names.is_empty());
+            met.into_iter().for_each(|at| peer.address = at.to_string());
         }
         let now = Known::of(&view, self.me, members);
         if let Some(known) = now.filter(|now| written.as_ref() != Some(now)) {

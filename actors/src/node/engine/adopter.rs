@@ -11,7 +11,7 @@ use zoneward_sectors::ids::{CopyId, NodeId, SourceId, TargetId};
 use super::calendar;
 use super::claimed::Step;
 use crate::clock::now_ms;
-use crate::heads::adoption::{self, Adoption};
+use crate::heads::adoption::Adoption;
 use crate::node::Node;
 use crate::node::removal::refused_by;
 use crate::node::running_steps::Running;
@@ -53,16 +53,24 @@ impl Node {
         self.parts.as_ref().is_some_and(|parts| parts.home.makes_side_backup())
     }
 
-    /// The other devices that have sources of their own, and no link.
+    /// The other devices that have sources of their own.
+    fn owners(&self, state: &State) -> Vec<NodeId> {
+        let owns = |id: &NodeId| *id != self.id() && state.sources.values().any(|s| s.is_only_on(*id));
+        state.nodes.keys().copied().filter(owns).collect()
+    }
+
+    /// Those of them that have no link.
     fn silent(&self, state: &State) -> BTreeSet<NodeId> {
-        let owners = state.nodes.keys().copied().filter(|id| state.sources.values().any(|s| s.is_only_on(*id)));
-        owners.filter(|id| *id != self.id() && self.cluster.endpoint().linked_at(*id).is_none()).collect()
+        self.owners(state).into_iter().filter(|id| self.cluster.endpoint().linked_at(*id).is_none()).collect()
     }
 
     /// Searches all targets now if a device is silent, for a person who is about to need its backups.
     pub fn adopt_now(self: &Arc<Self>) -> Result<(), ZoneError> {
-        let state = self.view();
-        if may_adopt(self, &state) && self.cluster.takes_part() && !self.silent(&state).is_empty() {
+        let (state, cluster) = (self.view(), &self.cluster);
+        // After a sleep, links outlast their devices for a moment, and the leader is still being chosen.
+        let misses = || !self.silent(&state).is_empty() || self.owners(&state).iter().any(|id| !self.answers(&[*id]));
+        let decides = || cluster.takes_part() || (!cluster.is_forked() && cluster.roll_call().is_ok());
+        if may_adopt(self, &state) && misses() && decides() {
             return adopt(self, self.reached().into_keys().collect());
         }
         Ok(())
@@ -76,7 +84,7 @@ fn may_adopt(node: &Node, state: &State) -> bool {
 
 /// True if the home has kept backups that the zone may lack.
 fn has_kept(node: &Node) -> bool {
-    node.parts.as_ref().is_some_and(|parts| adoption::has_kept(&parts.home)) && !node.makes_side_backup()
+    node.parts.as_ref().is_some_and(|parts| side_state::has_kept(&parts.home)) && !node.makes_side_backup()
 }
 
 enum Due {

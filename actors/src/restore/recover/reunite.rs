@@ -29,7 +29,6 @@ use crate::heads::freshness::is_unknown;
 use crate::heads::headchain::SignedHead;
 use crate::home::count_start;
 use crate::log::chain;
-use crate::node::known::Known;
 use crate::zone::errors::ZoneError;
 use crate::zone::{Zone, open_credentials, seal_credentials};
 
@@ -107,8 +106,13 @@ impl Reunited {
         Ok(Self { state, from, other, adopted, removed, unasked, secrets })
     }
 
-    /// Makes the planned state this home's. The home has to be opened again afterwards. No daemon may serve it.
-    pub fn apply(&self, zone: Zone, owner: &OwnerKeys) -> Result<(), ZoneError> {
+    /// Makes the planned state this home's.
+    pub(crate) fn apply(
+        &self,
+        zone: &Zone,
+        owner: &OwnerKeys,
+        addresses: &BTreeMap<NodeId, Peer>,
+    ) -> Result<(), ZoneError> {
         let (home, me, signer, mut state) = (&zone.home, zone.node(), owner.signing_key(), self.state.clone());
         let starts = [zone.state(), &state].iter().filter_map(|s| s.nodes.get(&me)).map(|n| n.incarnation).max();
         count_start(home.dir(), starts.unwrap_or(0).saturating_add(STARTS_SKIPPED))?;
@@ -120,7 +124,6 @@ impl Reunited {
         record.feature_level = record.feature_level.max(side::LEVEL);
         record.reunion = Some(Reunion::signed(id, generation, me, signer));
         record.roster.iter_mut().for_each(|roster| roster.serial = serial.unwrap_or(roster.serial));
-        let addresses = Known::read(home.dir()).map(|known| known.others).unwrap_or_default();
         let stays = state.nodes.values().filter(|n| n.standing != Standing::Faulty && !self.removed.contains(&n.id));
         let address = |id| addresses.get(&id).map(|peer| peer.address.clone()).unwrap_or_default();
         let members: BTreeMap<_, _> =
@@ -136,8 +139,7 @@ impl Reunited {
             store.propose(now_ms(), me, signed)?;
         }
         crate::zone::secrets::store(home, &self.secrets)?;
-        put_in_place(home, store, &self.unasked)?;
-        Ok(crate::node::refetch::end(home.dir())?)
+        put_in_place(home, store, &self.unasked)
     }
 }
 
