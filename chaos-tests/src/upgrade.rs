@@ -70,6 +70,7 @@ pub fn run(plan: Plan) -> Result<bool> {
         println!("seed {}\n{:<62} without a commit", plan.seed, "");
         zone.schedule("--resume")?;
         zone.phase("three old nodes")?;
+        let first_level = zone.settle()?.feature_level();
         zone.upgrade(order[0], &new, Begun::Typed)?;
         zone.phase("one new node")?;
         zone.upgrade(order[1], &new, Begun::Scheduled)?;
@@ -88,7 +89,9 @@ pub fn run(plan: Plan) -> Result<bool> {
         zone.schedule("--resume")?;
         zone.phase("feature level 2")?;
         zone.all[0].run(&["check", "--read-data"])?;
-        zone.refuses_old(back, &new)?;
+        if first_level < 2 {
+            zone.refuses_old(back, &new)?;
+        }
         zone.judge(plan.strict)
     })
 }

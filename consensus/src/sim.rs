@@ -248,7 +248,6 @@ pub fn planted(bug: Bug) -> Option<Caught> {
 /// The seed to begin with. For a mistake that rarely shows, one that is known to show it.
 fn first_seed(bug: Bug) -> u64 {
     match bug {
-        Bug::RemovedClaims => 56,
         Bug::WipedReturns => 4,
         Bug::ReportUnfenced => 45,
         Bug::VoteForgotten | Bug::LeaseUnchecked => 2,

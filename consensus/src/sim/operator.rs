@@ -12,8 +12,9 @@ use super::voice::Voice;
 use super::world::World;
 use super::{backups, eyes, zone};
 use crate::RefusalCode;
-use crate::command::Command;
+use crate::command::{Command, Entry};
 use crate::model::{Checkpoint, CheckpointKind, CheckpointState};
+use crate::plan::{Work, plan};
 use crate::planted::{Bug, planted};
 use crate::raft::{Consensus, Peer, Role};
 
@@ -203,7 +204,22 @@ async fn put_out(net: Arc<Net>, others: Vec<u64>, id: u64) {
         }
         let gone = leader.propose(1000, &Command::RemoveNode { node: n(id) }).await;
         if gone.is_ok_and(|r| r.refused.is_none_or(|r| r.code == RefusalCode::Unknown)) {
+            tokio::spawn(claim_late(net, others, id));
             return;
+        }
+    }
+}
+
+/// A claim of a removed node arrives late, for the first work that is free within a minute.
+async fn claim_late(net: Arc<Net>, others: Vec<u64>, id: u64) {
+    for _ in 0..200 {
+        sleep(Duration::from_millis(300)).await;
+        let Some(leader) = leader(&net, others.iter().copied()) else { continue };
+        let state = leader.view();
+        let is_free = |w: &Work| matches!(w, Work::Audit { .. } | Work::Copy { .. }) && state.lease_of(w).is_none();
+        if let Some(work) = plan(&state).into_iter().find(is_free) {
+            let entry = Entry::new(1000, n(id), &Command::Claim { incarnation: 1, work: vec![work] }).unwrap();
+            return drop(leader.propose_entry(entry).await);
         }
     }
 }

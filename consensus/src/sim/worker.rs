@@ -74,7 +74,7 @@ fn may_claim(voice: &Voice, state: &State) -> bool {
 
 /// Runs some of the product's claimants in turn, because a simulated node has no threads.
 async fn lane(voice: Voice, kinds: &'static [Kind]) {
-    let mut nothing_at = None;
+    let (mut nothing_at, mut has_past) = (None, voice.life > 1);
     // A removed node may not have heard of its removal, so it still asks now and then.
     loop {
         let revision = voice.state().revision;
@@ -83,6 +83,10 @@ async fn lane(voice: Voice, kinds: &'static [Kind]) {
             nothing_at = Some(revision);
             voice.pause(500, 1500).await;
             continue;
+        }
+        if std::mem::take(&mut has_past) {
+            // A claim of the start before arrives late.
+            let _ = voice.say(&Command::Claim { incarnation: voice.life - 1, work: work.clone() }).await;
         }
         // Like the product, it leaves work that others hold. But two nodes may ask at once.
         let _ = claim_and_do(&voice, work).await;

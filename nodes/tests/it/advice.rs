@@ -249,7 +249,8 @@ const LEFT_OUT: [(&str, &str); 7] = [
     (
         "it needs a further device, place or mail server",
         "one-node few-nodes one-way one-device one-site place-unknown device-silent device-removed no-majority nothing-works \
-         roster-missing removal-unconfirmed wipe-unconfirmed voters-unconfirmed nobody-told notice-undelivered",
+         roster-missing removal-unconfirmed wipe-unconfirmed voters-unconfirmed nobody-told notice-undelivered zone-forked \
+         device-doubled side-backups",
     ),
     (
         "it needs days to pass, and its advice is a plain backup or check",
