@@ -80,7 +80,7 @@ pub fn run(plan: Plan) -> Result<bool> {
         zone.upgrade(order[2], &new, Begun::Typed)?;
         zone.phase("three new nodes")?;
         zone.upgrade(back, &old, Begun::Typed)?;
-        zone.back_up_all((back + 1) % 3, 1)?;
+        zone.back_up_all((back + 1) % 3, first_level)?;
         zone.schedule("--resume")?;
         zone.phase("one old node again")?;
         zone.upgrade(back, &new, Begun::Typed)?;
