@@ -4,7 +4,7 @@
 set -euo pipefail
 [ -n "${IDLE_INSIDE:-}" ] || IDLE_INSIDE=1 exec unshare --net bash "$0" "$@"
 program=$(realpath "$1") seconds=${2:-3600} work=$(mktemp -d)
-trap 'jobs -p | xargs -r kill; wait; rm -rf "$work"' EXIT
+trap 'jobs -pr | xargs -r kill; wait; rm -rf "$work"' EXIT
 export ZONEWARD_PASSPHRASE='a passphrase for an idle zone' ZONEWARD_NO_DISCOVERY=1 XDG_STATE_HOME=$work/user
 
 on() { "$program" --home "$work/$1" "${@:2}"; }
@@ -42,6 +42,7 @@ for node in 1 2 3; do
   iptables -A INPUT -p udp -d "127.0.0.1$node"
 done
 before=$(wc -l <"$work/requests")
+[ "$before" -gt 20 ] || { echo "idle.sh: the server logs no requests" >&2 && exit 1; }
 sleep "$seconds"
 echo "requests to the bucket: $((($(wc -l <"$work/requests") - before) * 86400 / seconds)) a day"
 for node in 1 2 3; do
