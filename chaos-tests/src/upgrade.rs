@@ -70,7 +70,8 @@ pub fn run(plan: Plan) -> Result<bool> {
         println!("seed {}\n{:<62} without a commit", plan.seed, "");
         zone.schedule("--resume")?;
         zone.phase("three old nodes")?;
-        let first_level = zone.settle()?.feature_level();
+        // Only the release of level 2 has this command.
+        let old_level = if zone.all[0].run(&["doctor", "--help"]).is_ok() { 2 } else { 1 };
         zone.upgrade(order[0], &new, Begun::Typed)?;
         zone.phase("one new node")?;
         zone.upgrade(order[1], &new, Begun::Scheduled)?;
@@ -80,7 +81,7 @@ pub fn run(plan: Plan) -> Result<bool> {
         zone.upgrade(order[2], &new, Begun::Typed)?;
         zone.phase("three new nodes")?;
         zone.upgrade(back, &old, Begun::Typed)?;
-        zone.back_up_all((back + 1) % 3, first_level)?;
+        zone.back_up_all((back + 1) % 3, old_level)?;
         zone.schedule("--resume")?;
         zone.phase("one old node again")?;
         zone.upgrade(back, &new, Begun::Typed)?;
@@ -89,7 +90,7 @@ pub fn run(plan: Plan) -> Result<bool> {
         zone.schedule("--resume")?;
         zone.phase("feature level 2")?;
         zone.all[0].run(&["check", "--read-data"])?;
-        if first_level < 2 {
+        if old_level < 2 {
             zone.refuses_old(back, &new)?;
         }
         zone.judge(plan.strict)
