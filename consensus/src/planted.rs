@@ -131,12 +131,20 @@ pub enum Bug {
     AdoptedTwice,
     /// An adopted backup becomes the newest although the zone has a later reading.
     OlderReadingWins,
+    /// A target gets no head while it lacks a copy that only an absent target could give it.
+    HeadWaitsForAbsent,
+    /// A backup builds on sectors that only an absent disk has.
+    BuildsOnAbsent,
+    /// The rules forget the last backup that an absent disk has whole.
+    DiskHoldIgnored,
+    /// The copies of a target that went back count as before.
+    OldTargetBelieved,
 }
 
 #[cfg(any(test, feature = "sim"))]
 impl Bug {
     /// All of them.
-    pub const ALL: [Self; 62] = [
+    pub const ALL: [Self; 66] = [
         Self::AckBeforeSync,
         Self::VoteForgotten,
         Self::LeaseUnchecked,
@@ -199,6 +207,10 @@ impl Bug {
         Self::AnyRecordAdopted,
         Self::AdoptedTwice,
         Self::OlderReadingWins,
+        Self::HeadWaitsForAbsent,
+        Self::BuildsOnAbsent,
+        Self::DiskHoldIgnored,
+        Self::OldTargetBelieved,
     ];
 }
 

@@ -232,7 +232,11 @@ pub fn planted(bug: Bug) -> Option<Caught> {
         | Bug::UnsureChainUsed
         | Bug::AnyRecordAdopted
         | Bug::AdoptedTwice
-        | Bug::OlderReadingWins => Story::Apart,
+        | Bug::OlderReadingWins
+        | Bug::HeadWaitsForAbsent
+        | Bug::BuildsOnAbsent
+        | Bug::DiskHoldIgnored
+        | Bug::OldTargetBelieved => Story::Apart,
         _ => Story::Faults,
     };
     for nth in 0..PLANTED_SEEDS {

@@ -65,6 +65,9 @@ impl Default for Protection {
 /// The result of [`Target::guard`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Guarded {
+    /// The number of rounds in which each lock is looked at once; 0 if the target has no locks.
+    #[serde(default)]
+    pub rounds: u64,
     /// Sectors and objects whose lock was made longer.
     pub extended: u64,
     /// Objects whose lock is missing or ends soon, because the target refused to extend it.

@@ -4,6 +4,7 @@
 //! of that time. So live data stays longer than the grace, whatever happens to the nodes.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use zoneward_consensus::model::{CopyState, State};
@@ -87,14 +88,30 @@ pub fn known(target: &dyn Target) -> Result<Guard, TargetError> {
     Ok(Guard { versions: p.versions, locks: p.locks, kept_days: p.kept_days, ..Guard::default() })
 }
 
-/// One round at one target; answers what it showed, and which sectors are hidden. `before` is what earlier rounds found.
+/// The result of one round at one target.
+#[derive(Debug, Default)]
+pub(crate) struct Round {
+    pub guard: Guard,
+    pub hidden: Vec<CopyId>,
+    /// The time until the next round.
+    pub pause: Duration,
+}
+
+/// The longest pause, of at most a day, with which each lock is looked at within a sixth of its length. So half of it is
+/// always left. Only divisors of a day let the rounds reach every object.
+fn pause(lock_s: u64, rounds: u64) -> Duration {
+    let hours = [24, 12, 8, 6, 4, 3, 2].into_iter().find(|hours| hours * 3600 * rounds <= lock_s / 6);
+    Duration::from_secs(hours.unwrap_or(1) * 3600)
+}
+
+/// Makes one round at one target. `before` is the result of earlier rounds.
 pub(crate) fn guard(
     state: &State,
     id: TargetId,
     target: &dyn Target,
     purge: bool,
     before: Option<Guard>,
-) -> Result<(Guard, Vec<CopyId>), TargetError> {
+) -> Result<Round, TargetError> {
     let Some(t) = state.targets.get(&id) else { return Ok(Default::default()) };
     let asked = known(target)?;
     let mut guard = Guard {
@@ -111,5 +128,17 @@ pub(crate) fn guard(
     let living: BTreeSet<CopyId> = state.copies.values().filter(lives).map(|c| c.id).collect();
     let found = target.guard(t.alias, &living, purge)?;
     guard.take(&found);
-    Ok((guard, found.hidden))
+    Ok(Round { guard, hidden: found.hidden, pause: pause(lock_s(state), found.rounds) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_are_daily_unless_locks_are_short_or_many() {
+        let hours = |lock_days: u64, rounds| pause(lock_days * 86_400, rounds).as_secs() / 3600;
+        assert_eq!([hours(14, 0), hours(0, 0), hours(14, 1)], [24; 3]);
+        assert_eq!([hours(14, 5), hours(14, 25), hours(14, 100), hours(2, 1), hours(0, 1)], [8, 2, 1, 8, 1]);
+    }
 }

@@ -1,7 +1,6 @@
 //! Compares a target's list of sectors with the copies that the state has there.
 
-use std::collections::BTreeMap;
-
+use zoneward_consensus::apart::compare_list;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Copy, CopyState, State};
 use zoneward_sectors::ids::{CopyId, TargetId};
@@ -18,22 +17,15 @@ pub(crate) fn compare(
     (target, listing): (TargetId, Listing),
     is_hidden: impl Fn(&Copy) -> bool,
 ) -> Result<Vec<CopyId>, ZoneError> {
-    let listed: BTreeMap<CopyId, u64> = listing.sectors.into_iter().collect();
-    let mut whole = Vec::new();
-    // A refusal means that another copy took its place meanwhile.
-    let mark = |copy, state| authority.offer(Command::MarkCopy { copy, state }).map(drop);
-    for c in state.copies.values().filter(|c| c.target == target) {
-        match (c.state, listed.get(&c.id) == Some(&c.stored_len)) {
-            (CopyState::Stored, true) => whole.push(c.id),
-            (CopyState::Stored, false) if !is_hidden(c) => mark(c.id, CopyState::Lost)?,
-            // A list shows an archived copy whether it is thawed or not.
-            (CopyState::Lost, true) if !crate::zone::archived::is_marked(c) && !c.is_unverifiable() => {
-                mark(c.id, CopyState::Stored)?;
-            }
-            _ => {}
-        }
+    let listed = compare_list(state, target, &listing.sectors.into_iter().collect());
+    let lost = listed.missing.iter().filter(|c| !is_hidden(c)).map(|c| (c.id, CopyState::Lost));
+    // A list shows an archived copy whether it is thawed or not.
+    let back = listed.back.iter().filter(|c| !crate::zone::archived::is_marked(c)).map(|c| (c.id, CopyState::Stored));
+    for (copy, state) in lost.chain(back) {
+        // A refusal means that another copy took its place meanwhile.
+        authority.offer(Command::MarkCopy { copy, state })?;
     }
-    Ok(whole)
+    Ok(listed.whole.iter().map(|c| c.id).collect())
 }
 
 /// True for an unlisted copy that a bucket with versions still has behind a delete marker.

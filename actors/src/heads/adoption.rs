@@ -17,6 +17,7 @@ use zoneward_consensus::side::{leftovers, record};
 use zoneward_consensus::store::StoreError;
 use zoneward_sectors::fsx;
 use zoneward_sectors::ids::{CheckpointId, CopyId, NodeId, TargetId};
+use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::zonekeys::ZoneKeys;
 
 use super::record::{self, Record};
@@ -46,6 +47,8 @@ pub struct SideBackup {
 pub(crate) struct Adoption<'a> {
     pub state: Arc<State>,
     pub keys: &'a ZoneKeys,
+    /// Set in a recovery, whose state may be older than the zone's secret.
+    pub owner: Option<&'a OwnerKeys>,
     pub targets: &'a Targets,
     pub say: Say<'a>,
     /// The side backups that were adopted or refused.
@@ -57,7 +60,7 @@ pub(crate) struct Adoption<'a> {
 
 impl<'a> Adoption<'a> {
     pub fn new(state: Arc<State>, keys: &'a ZoneKeys, targets: &'a Targets, say: Say<'a>) -> Self {
-        Self { state, keys, targets, say, found: Vec::new(), failure: None, listed: BTreeMap::new() }
+        Self { state, keys, owner: None, targets, say, found: Vec::new(), failure: None, listed: BTreeMap::new() }
     }
 
     /// The files of a target; `None` if it is not at hand.
@@ -86,7 +89,7 @@ impl<'a> Adoption<'a> {
                     continue;
                 }
                 // A record that is passed over would later look like that of a forgotten backup.
-                let read = || record::read(self.keys, &owner, &**target, file);
+                let read = || record::read((self.keys, self.owner), &owner, &**target, file);
                 match read().or_else(|_| read()) {
                     Ok(Some(found)) => {
                         let seq = found.state.checkpoints.values().map(|c| c.seq).max();
@@ -106,7 +109,8 @@ impl<'a> Adoption<'a> {
             self.listed.clear();
         }
         for (.., id, file) in records {
-            let read = self.targets.get(&id).map(|target| record::read(self.keys, &owner, &**target, file));
+            let read =
+                self.targets.get(&id).map(|target| record::read((self.keys, self.owner), &owner, &**target, file));
             match read {
                 Some(Ok(Some(found))) => self.of_record(found, passed)?,
                 Some(Err(e)) => {
@@ -192,6 +196,7 @@ impl<'a> Adoption<'a> {
             }
             // The zone may lack the secret that sealed it. Without its key, only the owner opens the copy.
             let dek = STANDARD.decode(&copy.sealed_dek).ok().and_then(|sealed| keys.open_dek(copy.id, &sealed).ok());
+            let dek = dek.or_else(|| record::owners_dek(self.owner.filter(|_| !copy.is_keyless())?, copy));
             copy.sealed_dek = dek.map_or_else(String::new, |dek| STANDARD.encode(self.keys.seal_dek(copy.id, &dek)));
         }
         let all = commands(&state, &record, leftovers, CheckpointId::random());
@@ -209,6 +214,7 @@ impl<'a> Adoption<'a> {
 pub(crate) fn in_state<T>(
     state: &mut State,
     (node, keys, targets): (NodeId, &ZoneKeys, &Targets),
+    owner: Option<&OwnerKeys>,
     adopt: impl FnOnce(&mut Adoption<'_>) -> Result<T, ZoneError>,
 ) -> Result<T, ZoneError> {
     let first = Arc::new(state.clone());
@@ -216,7 +222,7 @@ pub(crate) fn in_state<T>(
         Outcome::Done => Ok(Arc::new(state.clone())),
         Outcome::Refused(refusal) => Err(StoreError::Refused(refusal).into()),
     };
-    adopt(&mut Adoption::new(first, keys, targets, say))
+    adopt(&mut Adoption { owner, ..Adoption::new(first, keys, targets, say) })
 }
 
 /// Adopts what waits for that, where no daemon does. A zone of one device has only what its own home kept.

@@ -7,9 +7,12 @@ use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::export::{export_state, import_state};
 use zoneward_consensus::limits::EXPORT_LEN_MAX;
 use zoneward_consensus::model::{Copy, CopyState, State};
+use zoneward_sectors::crypto::Secret32;
 use zoneward_sectors::frames::FrameWriter;
 use zoneward_sectors::fsx;
+use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{CheckpointId, CopyId, NodeId, SectorId, TargetId};
+use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::pack::IndexJson;
 use zoneward_sectors::sector_reader::{Expected, SectorIn, SectorReadError, SectorReader, read_header};
 use zoneward_sectors::sector_writer::{SectorFacts, SectorWriteError, SectorWriter};
@@ -70,9 +73,20 @@ pub(crate) fn write(
     write().inspect_err(|_| out.abandon())
 }
 
-/// Reads a file that no state tells of. `None` if it is no record of this zone.
+/// The data key in a header, if the owner's key opens it.
+fn unwrapped(owner: &OwnerKeys, header: &Header) -> Option<Secret32> {
+    owner.unwrap(&header.core().owner_fingerprint, header.wrapped(), &header.core().label().0).ok()
+}
+
+/// The same for the header that the state has of a copy.
+pub(crate) fn owners_dek(owner: &OwnerKeys, copy: &Copy) -> Option<Secret32> {
+    unwrapped(owner, &Header::from_used(&STANDARD.decode(&copy.header).ok()?).ok()?)
+}
+
+/// Reads a file that no state tells of. `None` if it is no record of this zone. The owner's keys also open a record that
+/// was sealed under a secret which `keys` lack.
 pub(crate) fn read(
-    keys: &ZoneKeys,
+    (keys, owner): (&ZoneKeys, Option<&OwnerKeys>),
     owner_sign_public: &[u8; 32],
     target: &dyn Target,
     (copy, stored_len): (CopyId, u64),
@@ -80,40 +94,21 @@ pub(crate) fn read(
     let (id, alias): (TargetId, _) = (target.id(), keys.alias(target.id()));
     let input: Arc<dyn SectorIn> = Arc::new(OnTarget::new(target.reader(alias, copy).map_err(to_io)?));
     let header = read_header(&*input)?;
-    let is_named = (header.core().copy, header.core().alias) == (copy, alias);
-    let Some(dek) = keys.record_deks(copy).into_iter().find(|dek| is_named && header.check_commitment(dek).is_ok())
-    else {
+    if (header.core().copy, header.core().alias) != (copy, alias) {
         return Ok(None);
-    };
+    }
+    let derived = keys.record_deks(copy).into_iter().find(|dek| header.check_commitment(dek).is_ok());
+    let is_record = derived.is_some();
+    let Some(dek) = derived.or_else(|| unwrapped(owner?, &header)) else { return Ok(None) };
     let sealer = header.verify(owner_sign_public)?.node;
     let reader = SectorReader::open(input, &header, owner_sign_public, &dek, &Expected::default())?;
     let index = serde_json::from_slice::<IndexJson>(&reader.index_json()?).ok();
-    let (offset, len) =
-        index.and_then(|index| index.record).ok_or(SectorReadError::Other("its index names no record"))?;
+    let Some((offset, len)) = index.and_then(|index| index.record) else {
+        return if is_record { Err(SectorReadError::Other("its index names no record")) } else { Ok(None) };
+    };
     let state = import_state(&reader.read_tar(offset, len, EXPORT_LEN_MAX)?[..]);
     let state = state.map_err(|_| SectorReadError::Other("its state cannot be read"))?;
-    let file = Copy {
-        id: copy,
-        sector: reader.trailer().sector,
-        target: id,
-        alias,
-        state: CopyState::Abandoned,
-        header: STANDARD.encode(header.used()),
-        header_hash: header.hash(),
-        sealed_dek: String::new(),
-        stored_len,
-        stored_id: None,
-        relayed: None,
-        opened_ms: 0,
-        stored_ms: 0,
-        verified_ms: None,
-        read_ms: None,
-        audited_ms: None,
-        silent: None,
-        trouble: None,
-        stripes: None,
-        lease: None,
-        unneeded: None,
-    };
+    let file = Copy::new(copy, reader.trailer().sector, (id, alias), (STANDARD.encode(header.used()), header.hash()));
+    let file = Copy { state: CopyState::Abandoned, stored_len, ..file };
     Ok(Some(Record { state, sealer, file }))
 }

@@ -309,9 +309,9 @@ impl Checker<'_> {
             let Some(target) = self.zone.target(id) else { continue };
             let mut hidden = Vec::new();
             match crate::copies::bucket_locks::guard(self.zone.state(), id, &**target, false, None) {
-                Ok((guard, found)) => {
-                    hidden = found;
-                    guard.alarms().into_iter().for_each(|what| self.warn(id, what));
+                Ok(round) => {
+                    hidden = round.hidden;
+                    round.guard.alarms().into_iter().for_each(|what| self.warn(id, what));
                 }
                 // Why it does not answer is said of its listing.
                 Err(e) if e.retry() == zoneward_targets::Retry::Later => {}

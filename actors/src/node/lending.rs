@@ -147,7 +147,7 @@ impl Node {
         lock(&self.routes.misses).retain(|(t, n), _| away.contains_key(t) && view.nodes.contains_key(n));
         std::thread::scope(|scope| {
             for t in view.targets.values().filter(|t| away.contains_key(&t.id)) {
-                scope.spawn(|| self.search(&view, t, true));
+                scope.spawn(|| self.search(&view, t, &t.reached_by, true));
             }
         });
     }
@@ -182,35 +182,40 @@ impl Node {
         if t.url.starts_with("file:") && self.look_at(t).is_some() {
             return LenderSearch::Closed { hint: None };
         }
-        let mut way = self.search(&view, t, false);
+        let mut way = self.search(&view, t, &t.reached_by, false);
         for _ in 0..SLOW_MISSES_MAX {
-            if way.lender().is_some() || self.stopping() || !self.has_slow_holder(t) {
+            let slow = if way.lender().is_some() || self.stopping() { BTreeSet::new() } else { self.slow(&view, t) };
+            if slow.is_empty() {
                 break;
             }
             debug!(target = t.name, "the device with the target is slow, and is asked again");
-            way = self.search(&view, t, true);
+            way = self.search(&view, t, &(&slow | &t.reached_by), true);
         }
         way
     }
 
-    /// Whether a node has the target and is on, but was late to say so: its disk has to spin up, or it is busy.
-    fn has_slow_holder(&self, t: &Target) -> bool {
+    /// The nodes that may have the target and were late to say so, if one of them is on: its disk has to spin up, or it is
+    /// busy. A disk that was just plugged in is slow before the state knows where it is.
+    fn slow(&self, state: &State, t: &Target) -> BTreeSet<NodeId> {
+        let may_have = |id: &NodeId| {
+            t.reached_by.contains(id) || (t.is_disk() && self.cluster.endpoint().linked_at(*id).is_some())
+        };
         let is_late = |id: &NodeId| {
             lock(&self.routes.misses).get(&(t.id, *id)).is_some_and(|m| m.late && m.count < SLOW_MISSES_MAX)
         };
-        let late: Vec<NodeId> = t.reached_by.iter().copied().filter(is_late).collect();
-        !late.is_empty() && self.answers(&late)
+        let late: Vec<NodeId> = state.nodes.keys().copied().filter(may_have).filter(is_late).collect();
+        if !late.is_empty() && self.answers(&late) { late.into_iter().collect() } else { BTreeSet::new() }
     }
 
-    /// Asks who has a target, and remembers the result. `patient`: a node that had it is asked even if it seems off.
-    fn search(&self, state: &State, t: &Target, patient: bool) -> LenderSearch {
+    /// Asks who has a target, and remembers the result. `patient`: the `likely` nodes are asked even if they seem off.
+    fn search(&self, state: &State, t: &Target, likely: &BTreeSet<NodeId>, patient: bool) -> LenderSearch {
         let known = lock(&self.routes.ways).get(&t.id).cloned();
         let (before, is_disk) = (known.as_ref().and_then(LenderSearch::lender), t.url.starts_with("file:"));
         let start = |id: &NodeId| state.nodes.get(id).map_or(0, |n| n.incarnation);
         let misses = |id: &NodeId| {
             lock(&self.routes.misses).get(&(t.id, *id)).filter(|m| m.start == start(id)).map_or(0, |m| m.count)
         };
-        let is_worth = |id: &NodeId| match t.reached_by.contains(id) || before == Some(*id) {
+        let is_worth = |id: &NodeId| match likely.contains(id) || before == Some(*id) {
             true => patient || misses(id) < MISSES_MAX,
             // The disk may have been plugged in there a moment ago.
             false => is_disk && misses(id) == 0,

@@ -270,7 +270,7 @@ fn guard_all(zone: &Zone, settled: &mut Settled) {
     for (id, target) in zone.targets() {
         let name = name(zone, *id);
         match crate::copies::bucket_locks::guard(zone.state(), *id, &**target, true, None) {
-            Ok((guard, _)) => settled.failed.extend(guard.alarms().iter().map(|c| format!("target {name}: {c}"))),
+            Ok(round) => settled.failed.extend(round.guard.alarms().iter().map(|c| format!("target {name}: {c}"))),
             Err(e) => settled.failed.push(format!("target {name}: {}", chain(&e))),
         }
     }

@@ -1,7 +1,9 @@
-//! A zone falls apart: a device travels, a voter is put back, a link to the leader is cut. Each round has a new zone.
+//! A zone falls apart: targets hang, leave and go back, a device travels, a voter is put back, a link to the leader is
+//! cut. Each round has a new zone.
 
 mod forks;
 mod trips;
+mod turns;
 
 use tokio::time::Instant;
 
@@ -28,6 +30,7 @@ async fn round(dice: &Net, report: &mut Report) -> Result<(), Failure> {
     for _ in 0..TRIPS_A_ROUND {
         *report.work.entry("side backups adopted").or_default() += trips::trip(dice)?;
         *report.faults.entry("device on a trip").or_default() += 1;
+        turns::weeks(dice, report)?;
     }
     for (fault, is_fork) in [("voter put back", true), ("link to the leader cut", false)] {
         let mut cluster = Cluster::new(dice.roll(1 << 30), FAIR);

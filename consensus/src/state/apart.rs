@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_base::ids::{CheckpointId, LayerId, SectorId, SourceId, TargetId};
+use zoneward_base::ids::{CheckpointId, CopyId, LayerId, SectorId, SourceId, TargetId};
 
-use crate::model::{Checkpoint, Copy, State, Target, Task};
+use crate::model::{Checkpoint, Copy, CopyState, State, Target, Task};
+use crate::planted::{Bug, planted};
 
 /// The feature level at which a disk can be marked as swapped.
 pub const LEVEL: u32 = 3;
@@ -169,7 +170,8 @@ pub fn held(state: &State) -> BTreeSet<CheckpointId> {
         let mut within = Within::target(state, target.id);
         for task in newest_tasks(&kept) {
             let is_elsewhere = || !state.targets_with(&within.lacks(&task.layers)).is_empty();
-            if (!current.contains(&target.id) || !at_hand.holds(&task.layers)) && is_elsewhere() {
+            let is_behind = !current.contains(&target.id) || !at_hand.holds(&task.layers);
+            if is_behind && is_elsewhere() && !planted(Bug::DiskHoldIgnored) {
                 out.extend(within.last(&kept, task.source).map(|(c, _)| c.id));
             }
         }
@@ -205,9 +207,33 @@ pub fn out_of_reach(state: &State, absent: &BTreeSet<TargetId>, first: &Target) 
     copies.retain(|id, on| {
         let places = state.count_places(on.iter().filter(|t| !t.leaving).map(|t| t.id));
         let is_owed = state.sectors.get(id).is_some_and(|s| places < usize::from(s.copies_wanted));
-        is_owed || (first.is_disk() && on.iter().any(|t| t.is_disk()))
+        (is_owed || (first.is_disk() && on.iter().any(|t| t.is_disk()))) && !planted(Bug::BuildsOnAbsent)
     });
     copies.into_keys().collect()
+}
+
+/// A target's list of files, compared with the copies that the state has there.
+#[derive(Debug, Default)]
+pub struct Listed<'a> {
+    pub whole: Vec<&'a Copy>,
+    /// Stored copies that the list lacks, or has with another length.
+    pub missing: Vec<&'a Copy>,
+    /// Lost copies that the list has again.
+    pub back: Vec<&'a Copy>,
+}
+
+/// Compares the lengths of a target's files with a state that is older than the list.
+pub fn compare_list<'a>(state: &'a State, target: TargetId, files: &BTreeMap<CopyId, u64>) -> Listed<'a> {
+    let mut out = Listed::default();
+    for c in state.copies.values().filter(|c| c.target == target) {
+        match (c.state, files.get(&c.id) == Some(&c.stored_len)) {
+            (CopyState::Stored, true) => out.whole.push(c),
+            (CopyState::Stored, false) if !planted(Bug::OldTargetBelieved) => out.missing.push(c),
+            (CopyState::Lost, true) if !c.is_unverifiable() => out.back.push(c),
+            _ => {}
+        }
+    }
+    out
 }
 
 /// The bytes that a target with so much free room may be given unasked. The rest is left for the next backups.

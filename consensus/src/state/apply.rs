@@ -386,6 +386,7 @@ fn create_zone(c: &mut Change<'_>, command: &Command) -> Applied {
         cut_off: Vec::new(),
         mandates: Vec::new(),
         awaited: BTreeSet::new(),
+        overtaken: BTreeSet::new(),
         departure: None,
         reunion: None,
     });

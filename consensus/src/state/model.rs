@@ -132,6 +132,9 @@ pub struct Zone {
     /// Sectors of a backup that is being adopted. They stay although no checkpoint needs them yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub awaited: BTreeSet<SectorId>,
+    /// Backups that are not adopted yet, although a later one has brought some of their sectors.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub overtaken: BTreeSet<CheckpointId>,
     /// Set in the private state of a device that backs up without its zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub departure: Option<Departure>,

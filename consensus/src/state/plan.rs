@@ -9,6 +9,7 @@ use self::placed::Placed;
 use crate::hosts::{Shared, shared};
 use crate::limits::{PLAN_COPY_MAX, PLAN_MAX, PLAN_REMOVE_MAX, PLAN_STAGE_MAX};
 use crate::model::{Checkpoint, CheckpointState, Copy, CopyState, RawSector, Standing, State, Target, TaskState};
+use crate::planted::{Bug, planted};
 
 pub use self::placed::{Takes, stored_len};
 pub use crate::work::Work;
@@ -156,7 +157,7 @@ fn copies(
     out: &mut Vec<Work>,
 ) -> BTreeSet<TargetId> {
     let mut lacking = BTreeSet::new();
-    wanting.retain(|s| placed.is_readable(s));
+    wanting.retain(|s| placed.is_readable(s) || planted(Bug::HeadWaitsForAbsent));
     for s in &wanting {
         // A copy that was begun and that no node continues. Its written bytes are still good.
         let begun = placed.of(s).iter().filter(|c| c.state == CopyState::Open && c.lease.is_none());

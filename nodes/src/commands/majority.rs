@@ -35,12 +35,17 @@ pub(super) fn before(g: &Global, command: &Command) -> Result<(), Failure> {
 /// Has the zone adopt the side backups of silent devices, before a command that needs them or would shut them out.
 pub(super) fn adopt_for(g: &Global, command: &Command) {
     use NodeCommand as N;
-    let needs = matches!(
-        command,
-        Command::Find(_) | Command::Restore(_) | Command::Node(N::Remove { .. } | N::Replace { .. } | N::Wipe { .. })
-    );
-    if let Some(Err(e)) = needs.then(|| serving(g)).flatten().map(|daemon| daemon.adopt_now()) {
-        g.out().warn(format!("a silent device may have made backups that the zone does not know: {}", chain(&e)));
+    let shuts_out = matches!(command, Command::Node(N::Remove { .. } | N::Replace { .. } | N::Wipe { .. }));
+    let needs = shuts_out || matches!(command, Command::Find(_) | Command::Restore(_));
+    match needs.then(|| serving(g)).flatten().map(|daemon| daemon.adopt_now()) {
+        Some(Err(e)) => {
+            g.out().warn(format!("a silent device may have made backups that the zone does not know: {}", chain(&e)));
+        }
+        Some(Ok(away)) if shuts_out && !away.is_empty() => g.out().warn(format!(
+            "a silent device may have backed up to a target that is not at hand here: {}. The zone takes over no backups of a removed device",
+            away.join(", ")
+        )),
+        _ => {}
     }
 }
 

@@ -168,7 +168,7 @@ fn look(g: &Global, out: Out, a: &RecoverArgs, url: &str, dir: &Path) -> Result<
     let chosen = chosen.map_err(|f| passphrase::named(f, by_file, variable))?;
     let mut found = find(&target, chosen.alias, &chosen.keys, a.only_this_target).map_err(failed)?;
     if !a.no_side {
-        found.adopt_side_backups()?;
+        found.adopt_side_backups(&chosen.keys)?;
     }
     tell_found(out, &found, &chosen.keys.public().fingerprint());
     judge::judge(out, a, known, &found, is_person(g, out))?;

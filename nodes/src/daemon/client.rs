@@ -359,12 +359,12 @@ impl Client {
         }
     }
 
-    /// Has the daemon search its targets for side backups of silent devices.
-    pub fn adopt_now(&self) -> Result<(), ClientError> {
+    /// Has the daemon search its targets for side backups of silent devices. Returns the targets that are away.
+    pub fn adopt_now(&self) -> Result<Vec<String>, ClientError> {
         match self.ask(Method::POST, "/local/adoptions", Vec::new()) {
             // An older daemon knows no side backups.
-            Ok(_) | Err(ClientError::NotFound) => Ok(()),
-            Err(e) => Err(e),
+            Err(ClientError::NotFound) => Ok(Vec::new()),
+            answer => serde_json::from_slice(&answer?.unwrap_or_default()).map_err(|_| ClientError::Answer),
         }
     }
 

@@ -246,7 +246,7 @@ async fn majority(shared: web::Data<Shared>) -> HttpResponse {
 }
 
 async fn adoptions(shared: web::Data<Shared>) -> HttpResponse {
-    done(on_node(&shared, Node::adopt_now).await)
+    on_node(&shared, Node::adopt_now).await.map_or_else(|e| e, |away| HttpResponse::Ok().json(away))
 }
 
 async fn members(shared: web::Data<Shared>, change: web::Json<MemberChange>) -> HttpResponse {

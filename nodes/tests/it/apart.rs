@@ -7,6 +7,7 @@ use std::process::Stdio;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+use crate::leaving_nodes::epochs;
 use crate::support::{
     Running, Zone, copy_all, first_line, last_json, noise, rescue_script, sector_files, settled, text, until,
     until_or_tell, words_in,
@@ -187,6 +188,64 @@ fn a_side_backup_is_handed_over_while_its_records_are_out_of_reach() {
     (0..2).for_each(|i| zone.start(i));
     knows(&zone, 0, std::slice::from_ref(&made));
     restores(&zone, 0, &made, 2);
+}
+
+/// A zone whose laptop made a side backup while the only voter was off. Both are off now.
+fn with_lost_laptop(prepare: impl FnOnce(&mut Zone)) -> (Zone, String) {
+    let mut zone = Zone::new();
+    zone.join(1, "laptop");
+    backs_up(&zone, 1, 1);
+    prepare(&mut zone);
+    zone.kill(0);
+    let made = backs_up_aside(&zone, 1, 2);
+    zone.kill(1);
+    (zone, made)
+}
+
+#[test]
+fn an_adoption_that_is_cut_goes_on() {
+    // The first piece has the backup, and the second one the record's file.
+    for point in ["adopt:before:1", "adopt:before:2"] {
+        let (mut zone, made) = with_lost_laptop(|_| {});
+        let mut up = zone.command(0, &["up", "--listen", "127.0.0.1:0", "--api", "off"]);
+        let mut up = Running(up.env("ZONEWARD_POINT", point).stdout(Stdio::null()).spawn().unwrap());
+        assert_eq!(until("it is cut", || up.try_wait().unwrap()).code(), None, "{point}");
+        zone.start(0);
+        knows(&zone, 0, std::slice::from_ref(&made));
+        restores(&zone, 0, &made, 2);
+    }
+}
+
+#[test]
+fn the_removal_of_a_silent_device_names_the_targets_that_were_not_searched() {
+    let (mut zone, _) = with_lost_laptop(|_| {});
+    fs::rename(zone.path("target"), zone.path("drawer")).unwrap();
+    zone.start(0);
+    let said = || text(&zone.run(0, &["node", "remove", "laptop"]));
+    until_or_tell("it warns", || said().contains("not at hand here: first.").then_some(()), said);
+}
+
+#[test]
+fn a_recovery_finds_a_side_backup_under_a_secret_that_its_state_lacks() {
+    let mut before = Vec::new();
+    let (zone, _) = with_lost_laptop(|zone| {
+        copy_all(&zone.path("target"), &zone.path("disk"));
+        zone.join(2, "thief");
+        zone.kill(2);
+        until("it is removed", || zone.run(0, &["node", "remove", "thief", "--yes"]).status.success().then_some(()));
+        until("the laptop has a new secret", || (epochs(zone, 1) == 2).then_some(()));
+        before = sector_files(&zone.path("target"));
+    });
+    for file in sector_files(&zone.path("target")).into_iter().filter(|file| !before.contains(file)) {
+        let to = zone.path("disk").join(file.strip_prefix(zone.path("target")).unwrap());
+        fs::create_dir_all(to.parent().unwrap()).unwrap();
+        fs::copy(file, to).unwrap();
+    }
+    let (disk, to) = (path(&zone, "disk"), path(&zone, "fire"));
+    let mut recover = zone.command(7, &["recover", "--target", &disk, "--only-this-target", "--to", &to]);
+    let done = recover.env("ZONEWARD_PASSPHRASE", words_in(&zone.home(0).join("recovery-kit.html"))).output().unwrap();
+    assert!(done.status.success(), "{}", text(&done));
+    is_day(&zone, 2, Path::new(&to));
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn endless(path: &Path) {
     fs::File::create(path).unwrap().set_len(64 << 30).unwrap();
 }
 
-fn epochs(zone: &Zone, i: usize) -> usize {
+pub fn epochs(zone: &Zone, i: usize) -> usize {
     let file: Value = serde_json::from_slice(&fs::read(zone.home(i).join("secrets/zone-secret")).unwrap()).unwrap();
     file["epochs"].as_array().map_or(1, Vec::len)
 }

@@ -199,6 +199,7 @@ fn a_full_disk_of_another_device_is_named_and_used_again_when_it_has_room() {
 
 #[test]
 fn the_first_backup_of_a_new_device_waits_for_a_disk_that_is_slow_to_answer() {
+    // The zone may or may not know by then which device has the disk.
     let zone = with_one_disk(&[]);
     let (code, mut stays) = zone.invite(0, "laptop", &[]);
     zone.ok(1, &["join", &code]);

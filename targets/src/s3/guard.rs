@@ -93,6 +93,7 @@ pub(super) async fn guard(
         to_lock.push(key);
     }
     if p.locks == Some(true) {
+        out.rounds = rounds(to_lock.len()) as u64;
         for key in in_turn(&to_lock) {
             match c.lengthen(key, None).await {
                 Ok(longer) => out.extended += u64::from(longer),

@@ -64,16 +64,19 @@ impl Node {
         self.owners(state).into_iter().filter(|id| self.cluster.endpoint().linked_at(*id).is_none()).collect()
     }
 
-    /// Searches all targets now if a device is silent, for a person who is about to need its backups.
-    pub fn adopt_now(self: &Arc<Self>) -> Result<(), ZoneError> {
+    /// Searches all targets now if a device is silent, for a person who is about to need its backups. Returns the names
+    /// of the targets that could not be searched, because they are away.
+    pub fn adopt_now(self: &Arc<Self>) -> Result<Vec<String>, ZoneError> {
         let (state, cluster) = (self.view(), &self.cluster);
         // After a sleep, links outlast their devices for a moment, and the leader is still being chosen.
         let misses = || !self.silent(&state).is_empty() || self.owners(&state).iter().any(|id| !self.answers(&[*id]));
         let decides = || cluster.takes_part() || (!cluster.is_forked() && cluster.roll_call().is_ok());
-        if may_adopt(self, &state) && misses() && decides() {
-            return adopt(self, self.reached().into_keys().collect());
+        if !(may_adopt(self, &state) && misses() && decides()) {
+            return Ok(Vec::new());
         }
-        Ok(())
+        let reached: Vec<TargetId> = self.reached().into_keys().collect();
+        let away = state.usable_targets().filter(|t| !reached.contains(&t.id)).map(|t| t.name.clone()).collect();
+        adopt(self, reached).map(|()| away)
     }
 }
 

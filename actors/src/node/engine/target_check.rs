@@ -14,6 +14,7 @@ use zoneward_sectors::ids::SourceId;
 use super::backlog;
 use super::scheduler::tell;
 use crate::clock::now_ms;
+use crate::copies::bucket_locks::Round;
 use crate::copies::listing;
 use crate::log;
 use crate::node::Node;
@@ -23,9 +24,7 @@ use crate::zone::errors::ZoneError;
 use crate::zone::failure_log;
 use crate::zone::failure_log::whole;
 
-/// How often a node looks whether its targets still list what the state says they hold.
-const CHECK_EVERY: Duration = Duration::from_secs(24 * 3600);
-/// The same for a target that failed, or that may have locks: one round extends only some of them.
+/// The pause after a look at a target that failed.
 const CHECK_SOON: Duration = Duration::from_secs(3600);
 
 /// Whether this node should look after something now.
@@ -79,8 +78,8 @@ pub fn check(node: &Arc<Node>) -> Result<bool, ZoneError> {
         // After a failure the next look tries again. The target's list counts all the same.
         let (mut hidden, mut pause) = (Vec::new(), CHECK_SOON);
         match crate::copies::bucket_locks::guard(&state, id, &*target, true, node.guard(id)) {
-            Ok((guard, found)) => {
-                (hidden, pause) = (found, if guard.locks == Some(false) { CHECK_EVERY } else { CHECK_SOON });
+            Ok(Round { guard, hidden: found, pause: next }) => {
+                (hidden, pause) = (found, next);
                 failure_log::alarms(id, &state, guard.alarms());
                 if !guard.is_plain() {
                     node.guarded(id, guard);

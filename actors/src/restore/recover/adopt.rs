@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zoneward_consensus::model::{Copy, CopyState, Relayed, State};
-use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{CopyId, SectorId};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::zonekeys::ZoneKeys;
 
 use super::system::{Opened, any_sector};
+use crate::heads::record::owners_dek;
 
 /// Makes the state's list of copies that of the targets. The state was written before the last copies were made, and copies
 /// may have been made anew since: what a target holds of a known sector counts, and what it does not hold does not.
@@ -50,27 +50,14 @@ pub(super) fn adopt(state: &mut State, opened: &Opened, owner: &OwnerKeys, keys:
             let keyless = write_only && stored_id.is_some();
             let sealed_dek = if keyless { String::new() } else { STANDARD.encode(keys.seal_dek(copy, &dek)) };
             let record = Copy {
-                id: copy,
-                sector: it.sector,
-                target: *target,
-                alias: o.alias,
                 state: CopyState::Stored,
-                header: STANDARD.encode(header.used()),
-                header_hash: header.hash(),
                 sealed_dek,
                 stored_len,
                 stored_id,
                 relayed,
                 opened_ms: it.created_ms,
                 stored_ms: it.created_ms,
-                verified_ms: None,
-                read_ms: None,
-                audited_ms: None,
-                silent: None,
-                trouble: None,
-                stripes: None,
-                lease: None,
-                unneeded: None,
+                ..Copy::new(copy, it.sector, (*target, o.alias), (STANDARD.encode(header.used()), header.hash()))
             };
             state.copies.insert(copy, record);
         }
@@ -81,11 +68,7 @@ pub(super) fn adopt(state: &mut State, opened: &Opened, owner: &OwnerKeys, keys:
 /// back from their headers, until they have been read.
 fn return_keys(state: &mut State, owner: &OwnerKeys, keys: &ZoneKeys) {
     for c in state.copies.values_mut().filter(|c| !c.is_open() && c.is_unverifiable()) {
-        let Some(header) = STANDARD.decode(&c.header).ok().and_then(|used| Header::from_used(&used).ok()) else {
-            continue;
-        };
-        let core = header.core();
-        if let Ok(dek) = owner.unwrap(&core.owner_fingerprint, header.wrapped(), &core.label().0) {
+        if let Some(dek) = owners_dek(owner, c) {
             c.sealed_dek = STANDARD.encode(keys.seal_dek(c.id, &dek));
         }
     }

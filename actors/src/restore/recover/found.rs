@@ -7,6 +7,7 @@ use zoneward_consensus::model::State;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::headcode::HeadCode;
 use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::zonekeys::{ZoneKeys, ZoneSecrets};
 
 use crate::heads::adoption::{SideBackup, in_state};
@@ -78,13 +79,13 @@ pub struct Found {
 
 impl Found {
     /// Lays the side backups on the targets over the state, by the rules of a living zone.
-    pub fn adopt_side_backups(&mut self) -> Result<(), ZoneError> {
+    pub fn adopt_side_backups(&mut self, owner: &OwnerKeys) -> Result<(), ZoneError> {
         let is_full = |id: &NodeId| self.state.takes_records_of(*id);
         let node = self.state.nodes.keys().copied().find(is_full).filter(|_| self.exported_user.is_none());
         let Some((zone, node)) = self.state.zone.as_ref().zip(node) else { return Ok(()) };
         let (keys, on) =
             (ZoneKeys::derive(zone.id, self.secret.clone(), zone.secret_epoch), Vec::from_iter(self.at_hand.clone()));
-        let (found, failure) = in_state(&mut self.state, (node, &keys, &self.targets), |adoption| {
+        let (found, failure) = in_state(&mut self.state, (node, &keys, &self.targets), Some(owner), |adoption| {
             adoption.of_records(&on, &mut BTreeSet::new())?;
             Ok((std::mem::take(&mut adoption.found), adoption.failure.take()))
         })?;

@@ -168,5 +168,5 @@ fn merge(zone: &Zone, kept: &mut History, other: &History) -> Result<usize, Obst
         other.secrets.get(epoch).cloned().map_or(Ok(()), |secret| kept.secrets.put(secret)).map_err(ZoneError::from)?;
     }
     let here = (zone.node(), &keys, zone.targets());
-    Ok(in_state(&mut kept.state, here, |adoption| adoption.of_history(&other.state, &other_keys))?)
+    Ok(in_state(&mut kept.state, here, None, |adoption| adoption.of_history(&other.state, &other_keys))?)
 }

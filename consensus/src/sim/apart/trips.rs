@@ -44,21 +44,15 @@ pub(super) fn trip(dice: &Net) -> Result<u64, Failure> {
     }
     let mut newest = records[records.len() - 1].0;
     forgeries(&mut trip, &home, &private, &records[0].1)?;
-    let is_reversed = dice.roll(3) == 0;
-    if is_reversed {
+    if dice.roll(3) == 0 {
         // The records lie on several targets, and the later ones are found first.
         records.reverse();
     } else if dice.roll(2) == 0 {
         newest = trip.back_up(&mut home, LAPTOP);
     }
-    for (nth, (checkpoint, record)) in records.iter().enumerate() {
+    for (checkpoint, record) in &records {
         trip.adopt(&mut home, record)?;
-        // If a later backup has brought its sectors, it looks like one that was forgotten.
-        demand(
-            home.checkpoints.contains_key(checkpoint) || (is_reversed && nth > 0),
-            "X4",
-            "a side backup is not adopted",
-        )?;
+        demand(home.checkpoints.contains_key(checkpoint), "X4", "a side backup is not adopted")?;
         let layers = home.checkpoints.get(checkpoint).into_iter().flat_map(|c| &c.tasks).flat_map(|t| &t.layers);
         demand(
             home.needed_by(layers).0.is_disjoint(&trip.deleted),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zoneward_base::ids::{SectorId, SourceId};
+use zoneward_base::ids::{CheckpointId, SectorId, SourceId};
 
 use super::checkpoints::carried;
 use super::{Applied, Change, Refusal, Row, forget, leases, parallel, put_source};
@@ -134,7 +134,7 @@ fn put_backup(c: &mut Change<'_>, backup: &Backup) {
         c.rows.insert(Row::Layer(layer.id));
     }
     let needed = c.state.needed_by(chains).0;
-    c.state.zone.iter_mut().for_each(|z| z.awaited.retain(|id| !needed.contains(id)));
+    settle_sectors(c.state, backup.checkpoint.id, &needed);
     let mut adopted = backup.checkpoint.clone();
     adopted.tasks.iter_mut().for_each(|t| t.as_of_ms = t.as_of_ms.min(c.now));
     adopted.tasks.iter().for_each(|task| read_again(c, task));
@@ -160,6 +160,16 @@ fn put_backup(c: &mut Change<'_>, backup: &Backup) {
             Checkpoint { id: backup.repeat, kind, started_ms, finished_ms, tasks, refused, tags, rewrite, ..adopted },
         );
     }
+}
+
+/// Ends the wait for the sectors that an adopted backup needs, and notes the earlier backups that they belong to.
+fn settle_sectors(state: &mut State, adopted: CheckpointId, needed: &BTreeSet<SectorId>) {
+    let Some(zone) = &mut state.zone else { return };
+    let brought = zone.awaited.intersection(needed).filter_map(|id| state.sectors.get(id));
+    zone.overtaken.extend(brought.map(|s| s.checkpoint).filter(|id| !state.checkpoints.contains_key(id)));
+    let with_sectors: BTreeSet<CheckpointId> = state.sectors.values().map(|s| s.checkpoint).collect();
+    zone.overtaken.retain(|id| *id != adopted && with_sectors.contains(id));
+    zone.awaited.retain(|id| !needed.contains(id));
 }
 
 /// Has a running checkpoint read a source again, if it may have read it before this reading.

@@ -72,29 +72,9 @@ pub fn open_copy(c: &mut Change<'_>, command: &Command) -> Applied {
     c.state.targets.get(target).ok_or(Refusal::Unknown("the target"))?;
     place_free(c, *sector, *target, None)?;
     let stored_id = super::keyless::may_open(c, command)?;
-    let record = Copy {
-        id: *copy,
-        sector: *sector,
-        target: *target,
-        alias: *alias,
-        state: CopyState::Open,
-        header: header.clone(),
-        header_hash: *header_hash,
-        sealed_dek: sealed_dek.clone(),
-        stored_len: 0,
-        stored_id,
-        relayed: *relayed,
-        opened_ms: c.now,
-        stored_ms: 0,
-        verified_ms: None,
-        read_ms: None,
-        audited_ms: None,
-        silent: None,
-        trouble: None,
-        stripes: None,
-        lease: c.lease,
-        unneeded: None,
-    };
+    let new = Copy::new(*copy, *sector, (*target, *alias), (header.clone(), *header_hash));
+    let record =
+        Copy { sealed_dek: sealed_dek.clone(), stored_id, relayed: *relayed, opened_ms: c.now, lease: c.lease, ..new };
     c.state.copies.insert(*copy, record);
     c.rows.insert(Row::Copy(*copy));
     Ok(())

@@ -133,6 +133,33 @@ pub struct Copy {
 }
 
 impl Copy {
+    /// An open copy without a key, of which only the place and the header are known.
+    pub fn new(id: CopyId, sector: SectorId, (target, alias): (TargetId, ZoneAlias), header: (String, Digest)) -> Self {
+        Self {
+            id,
+            sector,
+            target,
+            alias,
+            state: CopyState::Open,
+            header: header.0,
+            header_hash: header.1,
+            sealed_dek: String::new(),
+            stored_len: 0,
+            stored_id: None,
+            relayed: None,
+            opened_ms: 0,
+            stored_ms: 0,
+            verified_ms: None,
+            read_ms: None,
+            audited_ms: None,
+            silent: None,
+            trouble: None,
+            stripes: None,
+            lease: None,
+            unneeded: None,
+        }
+    }
+
     pub fn is_stored(&self) -> bool {
         self.state == CopyState::Stored
     }

@@ -125,8 +125,8 @@ fn is_lacking(zone: &State, record: &State, checkpoint: &Checkpoint) -> bool {
         return (is_other || checkpoint.tasks.iter().all(is_newer))
             && record.sectors.keys().all(|id| stored.contains(id));
     }
-    let awaited = zone.zone.as_ref().map(|z| &z.awaited);
-    let is_known = |id: &SectorId| zone.sectors.contains_key(id) && !awaited.is_some_and(|all| all.contains(id));
+    let came_early = |id| zone.zone.iter().any(|z| z.awaited.contains(&id) || z.overtaken.contains(&checkpoint.id));
+    let is_known = |id: &SectorId| zone.sectors.contains_key(id) && !came_early(*id);
     let is_freed = |c: &Copy| c.state == CopyState::Abandoned && c.unneeded.is_some() && own.contains(&c.sector);
     // A checkpoint that the zone knows as unfinished was finished in another history.
     let was_known = !zone.checkpoints.contains_key(&checkpoint.id)

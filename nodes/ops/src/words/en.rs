@@ -40,7 +40,7 @@ pub const AVAILABILITY: [(&str, &str); 7] = [
     ("mending", "changes wait for a moment; the zone recovers by itself"),
     (
         "read-only",
-        "no backup can be taken until somebody acts; existing backups can be restored from any target that answers",
+        "the zone stores no backup until somebody acts; existing backups can be restored from any target that answers",
     ),
     ("partly readable", "some backups cannot be restored now"),
     ("down", "nothing can be decided and nothing restored"),
