@@ -231,8 +231,10 @@ fn a_recovery_finds_a_side_backup_under_a_secret_that_its_state_lacks() {
     let (zone, _) = with_lost_laptop(|zone| {
         copy_all(&zone.path("target"), &zone.path("disk"));
         zone.join(2, "thief");
+        until("three votes", || (zone.voters(0) == 3).then_some(()));
         zone.kill(2);
-        until("it is removed", || zone.run(0, &["node", "remove", "thief", "--yes"]).status.success().then_some(()));
+        let remove = || zone.run(0, &["node", "remove", "thief", "--yes"]);
+        until_or_tell("it is removed", || remove().status.success().then_some(()), || text(&remove()));
         until("the laptop has a new secret", || (epochs(zone, 1) == 2).then_some(()));
         before = sector_files(&zone.path("target"));
     });
