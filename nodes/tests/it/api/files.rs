@@ -235,6 +235,10 @@ fn a_download_is_whole_or_visibly_broken_and_four_run_at_once() {
     assert!(begin().is_none(), "a fifth download");
     drop(unread);
 
+    // This file gets a sector of its own. The daemon may notice the damage in the other one, and call it lost.
+    let b = d.source("b");
+    write(&b, b"apart", "in no other source");
+    d.ok(&["backup", &b]);
     let sector = largest_sector(&d.dir.path().join("target"));
     flip_at(&sector, fs::metadata(&sector).unwrap().len() * 3 / 4);
     let part = get("large");
@@ -242,9 +246,10 @@ fn a_download_is_whole_or_visibly_broken_and_four_run_at_once() {
     assert!(part.body.len() < bytes.len() && bytes.starts_with(&part.body));
 
     fs::rename(d.dir.path().join("target"), d.dir.path().join("drawer")).unwrap();
-    let version = || look(&d, &t, "/versions", &[("of", &format!("{a}/file"))])["items"][0].clone();
+    let apart = format!("{b}/apart");
+    let version = || look(&d, &t, "/versions", &[("of", &apart)])["items"][0].clone();
     let away = until("the target is missed", || Some(version()).filter(|v| v["hindrance"] == "away"));
-    assert_eq!((&away["targets"], get("file").status), (&json!(["first"]), 503));
+    assert_eq!((&away["targets"], content(&d, &t, &apart, "2").status), (&json!(["first"]), 503));
 }
 
 #[test]
