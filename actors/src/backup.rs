@@ -4,6 +4,7 @@
 pub(crate) mod chunk_index;
 pub mod dropped;
 pub(crate) mod footing;
+pub mod patches;
 pub(crate) mod plan_source;
 pub mod repack;
 pub mod retention;
@@ -29,6 +30,7 @@ use crate::backup::sector_provider::{Group, Provider};
 use crate::backup::sector_time::SectorTime;
 use crate::backup::unread::{Lacking, Unread};
 use crate::clock::now_ms;
+use crate::home::files;
 use crate::log::{chain, dropped};
 use crate::path_warnings::shorten;
 use crate::sources::ready::Changes;
@@ -234,7 +236,9 @@ fn pack_group(
     let far = group.iter().map(|p| p.stand.far.clone()).min_by_key(|far| far.len()).unwrap_or_default();
     let mut meagre = of.apart(zone);
     meagre.extend(far.iter().map(|s| zone.table().number(*s)));
-    let settings = Settings { meagre, whole_len: time.whole_len(), ..live };
+    let patches = patches::are_allowed(zone, group.iter().map(|p| p.survey.scanned.counts.changed_large).sum())?;
+    let blocks = Some(files::BLOCKS.path(zone.home.dir()));
+    let settings = Settings { meagre, whole_len: time.whole_len(), blocks, patches, ..live };
     let index = if request.kind == CheckpointKind::Full {
         ChunkIndex::temporary(&zone.home.index(), zone.table())
     } else {
@@ -283,7 +287,7 @@ fn pack_group(
     provider.index = (request.kind != CheckpointKind::Full).then_some(&index);
     provider.time = Some(time);
     let mut packer = Packer::new(&settings, &index, &table, keys.gear(), *keys.fingerprint_key(), &mut provider)?;
-    let (mut reports, mut unread) = (Vec::new(), Vec::new());
+    let (mut reports, mut unread, mut tracked) = (Vec::new(), Vec::new(), BTreeMap::new());
     let mut failed = None;
     for ((mut p, layer), (changes, found)) in todo.into_iter().zip(scans) {
         let bytes = estimate(&p.survey);
@@ -305,6 +309,10 @@ fn pack_group(
         if let Some(again) = found.and_then(Arc::into_inner).and_then(OnceLock::into_inner) {
             p.survey.scanned = again;
         }
+        if p.survey.any_change {
+            dropped("keep the block hashes of a file", packed.untracked_why.take().map_or(Ok(()), Err));
+            tracked.insert(p.source.id, [&packed.tracked[..], &p.survey.scanned.large_kept].concat());
+        }
         let unseen = std::mem::take(&mut p.survey.scanned.unseen);
         unread.push(Unread::new(unseen, std::mem::take(&mut packed.lacking)));
         reports.push(report_of(p, packed, failed.is_some()));
@@ -321,6 +329,7 @@ fn pack_group(
             e => e.into(),
         });
     }
+    dropped("delete old block hashes", patches::keep_only(zone, tracked));
     let lacking = reports.iter_mut().zip(unread).map(|(r, unread)| Lacking::new(r, unread)).collect();
     let kept = crate::backup::unread::keep(zone, checkpoint, of, lacking, &settings, &index, progress)?;
     if request.kind != CheckpointKind::Full {

@@ -1579,10 +1579,17 @@ class Output:
 
     def content(self, entry: Entry) -> "Iterator[bytes | int]":
         """The pieces of a stored file; a number is a hole."""
-        for sector, offset, length in entry.extents:
+        short: "dict[tuple[str, int, int], list[bytes]]" = {}
+        for i, extent in enumerate(entry.extents):
+            sector, offset, length = extent
             if sector is None:
                 yield length
-            for data in self.sectors.read(sector, offset, length) if sector else ():
+                continue
+            if length < MIB // 8 and extent not in short:  # patches of many sectors alternate: read them in stored order
+                coming = {x for x in entry.extents[i:i + 512] if x[0] is not None and x[2] < MIB // 8}
+                short.clear()
+                short.update((x, list(self.sectors.read(*x))) for x in sorted(coming))
+            for data in short.get(extent) or self.sectors.read(sector, offset, length):
                 self.tell.bytes(len(data))
                 yield data
 

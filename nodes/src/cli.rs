@@ -177,7 +177,7 @@ pub enum Command {
     /// List, invite, replace and remove the devices of the zone
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Change the zone as a whole. Only its owner can do this
+    /// Change the zone as a whole
     #[command(subcommand)]
     Zone(ZoneCommand),
     /// List raw sectors, the archives that backups are packed in, or open one
@@ -384,6 +384,9 @@ pub enum ZoneCommand {
         #[arg(long)]
         apply: bool,
     },
+    /// Switch on the features of this release, such as small backups of large files. Older releases cannot open the
+    /// zone afterwards
+    Upgrade,
 }
 
 #[derive(Debug, Subcommand)]

@@ -5,10 +5,11 @@ use std::iter::Peekable;
 use std::sync::Arc;
 
 use crate::beneath::split;
+use crate::blocks::TRACKED_MIN;
 use crate::catalog::{CatalogError, extents_len};
-use crate::entry::{Entry, Extent, Kind, Meta, is_at_or_below, path_cmp};
+use crate::entry::{Entry, Extent, Kind, Meta, is_at_or_below, mark_of, path_cmp};
 use crate::limits::EXTENTS_LEN_MAX;
-use crate::walk::{Found, InUse, LOOK_AT, Seen, Why};
+use crate::walk::{Former, Found, InUse, LOOK_AT, Seen, Why};
 
 /// One difference, in path order.
 #[derive(Debug)]
@@ -21,6 +22,14 @@ pub enum Change {
     Keep(Entry),
     /// A path of the base that is no longer there.
     Gone(Vec<u8>),
+}
+
+impl Change {
+    /// The memory that it takes, as a number of plain changes.
+    pub fn weight(&self) -> usize {
+        let Self::Put(Seen { former: Some(former), .. }) = self else { return 1 };
+        1 + former.extents.len() / 4
+    }
 }
 
 /// The figures of a comparison.
@@ -42,6 +51,8 @@ pub struct Counts {
     pub changed_bytes: u64,
     /// Changed bytes without probable holes: the most that has to be stored.
     pub changed_data: u64,
+    /// The part of these in large files that the base has another version of.
+    pub changed_large: u64,
     pub sockets: u64,
     pub excluded: u64,
     pub other_file_systems: u64,
@@ -118,6 +129,8 @@ pub struct Differ<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, Ca
     pub newly_out: Option<Vec<u8>>,
     /// The first file that only the folder of a database server has.
     pub server: Option<Vec<u8>>,
+    /// The marks of the large files that stay as the base has them. Their block hashes are still needed.
+    pub large_kept: Vec<u64>,
 }
 
 impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>> std::fmt::Debug for Differ<W, B> {
@@ -145,6 +158,10 @@ pub(crate) fn unchanged(now: &Meta, then: &Meta, kind: Kind) -> bool {
         && (now.size == then.size || kind == Kind::Dir)
         && (now.mode, now.uid, now.gid) == (then.mode, then.uid, then.gid)
         && (now.nlink == then.nlink || kind == Kind::Dir)
+}
+
+fn is_large(e: &Entry) -> bool {
+    e.meta.kind == Kind::File && e.meta.size >= TRACKED_MIN
 }
 
 /// The entries by which two catalogs differ.
@@ -201,6 +218,7 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
             exchanged: None,
             newly_out: None,
             server: None,
+            large_kept: Vec::new(),
         }
     }
 
@@ -315,7 +333,11 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
             let is_too_long = self.whole && extents_len(&b.extents) > EXTENTS_LEN_MAX;
             again = same && (racy || exchanged || seen.in_use.is_some() || self.is_gone(&b) || is_too_long);
             if same && !again {
-                return self.whole.then_some(Change::Keep(b));
+                return self.stays(b);
+            }
+            if !self.all && kind == Kind::File && is_large(&b) && seen.meta.size >= TRACKED_MIN {
+                seen.former = Some(Box::new(Former { extents: b.extents.clone(), gone: self.gone.clone() }));
+                self.counts.changed_large += if same { 0 } else { seen.data };
             }
             seen.line = self.whole.then(|| Arc::new(b));
         }
@@ -337,9 +359,14 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
         }
     }
 
+    fn stays(&mut self, e: Entry) -> Option<Change> {
+        self.large_kept.extend(is_large(&e).then(|| mark_of(&e.extents)));
+        self.whole.then_some(Change::Keep(e))
+    }
+
     fn base_only(&mut self, e: Entry) -> Option<Change> {
         if self.is_kept(&e) {
-            return self.whole.then_some(Change::Keep(e));
+            return self.stays(e);
         }
         self.counts.gone += 1;
         self.note_dropped(&e);

@@ -70,6 +70,20 @@ impl Extent {
     }
 }
 
+/// The mark of the content that these extents describe, wherever it is stored. Caches on disk are keyed by it.
+pub fn mark_of(extents: &[Extent]) -> u64 {
+    if extents.is_empty() {
+        return 0;
+    }
+    let mut hash = blake3::Hasher::new();
+    for extent in extents {
+        hash.update(&extent.len().to_le_bytes());
+        hash.update(if let Extent::Data { fingerprint, .. } = extent { fingerprint } else { &[0; 32] });
+    }
+    let hash = hash.finalize();
+    u64::from_le_bytes(std::array::from_fn(|i| hash.as_bytes()[i]))
+}
+
 /// Names and values of extended attributes, sorted by name. ACLs are among them (`system.posix_acl_*`).
 pub type Xattrs = Vec<(Vec<u8>, Vec<u8>)>;
 

@@ -10,6 +10,7 @@
 pub mod above;
 pub mod accounts;
 pub mod attrs;
+pub mod blocks;
 pub mod catalog;
 pub mod chunk;
 pub mod clone;

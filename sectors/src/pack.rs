@@ -10,19 +10,25 @@
 //! Pieces carry a number; `place` puts them in that order, so the tar stream is in path order.
 
 mod budget;
+mod chunks;
+mod cutter;
 mod feed;
 mod flags;
 mod fresh;
 mod image;
+mod index_member;
 mod layout;
 mod links;
 mod moving;
 mod outlet;
+mod patch;
+mod tracking;
 mod unit;
 mod untold;
 mod work;
 
-pub use layout::{IndexAbove, IndexJson, IndexPart, IndexSystem};
+pub use index_member::{IndexAbove, IndexJson, IndexPart, IndexSystem};
+pub use moving::{Alive, Overlaps};
 pub use untold::Untold;
 
 use std::collections::HashSet;
@@ -33,6 +39,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use crossbeam_channel::{bounded, unbounded};
 
+use crate::blocks::BlockHasher;
 use crate::catalog::{CatalogError, Line, SectorTable};
 use crate::chunk::Chunker;
 use crate::current::Current;
@@ -138,6 +145,8 @@ pub struct Bounds {
     frames: usize,
     parts: usize,
     refs: usize,
+    /// Patches grow longer, so that a file stays near this many extents. Each backup of it writes them all.
+    fragments: u64,
 }
 
 impl Bounds {
@@ -149,6 +158,7 @@ impl Bounds {
         frames: FRAMES_MAX as usize - 200_000,
         parts: 2000,
         refs: 25_000,
+        fragments: 250_000,
     };
 }
 
@@ -169,6 +179,10 @@ pub struct Settings {
     /// before it was due.
     pub whole_len: u64,
     pub bounds: Bounds,
+    /// The folder of block hashes, which has a folder for each source. Without it none are kept.
+    pub blocks: Option<PathBuf>,
+    /// Whether an extent may name a part of an older one. A prune below feature level 3 would confuse the two.
+    pub patches: bool,
 }
 
 impl Settings {
@@ -185,6 +199,8 @@ impl Settings {
             meagre,
             whole_len,
             bounds,
+            blocks: None,
+            patches: false,
         }
     }
 
@@ -250,6 +266,10 @@ pub struct PackReport {
     /// Content that was to be moved and stays where it is, because it cannot be read; and why, for the first.
     pub unmoved_bytes: u64,
     pub unmoved_why: Option<String>,
+    /// The marks of the files whose block hashes were written.
+    pub tracked: Vec<u64>,
+    /// Why block hashes could not be written. The next backup of such a file stores more.
+    pub untracked_why: Option<io::Error>,
 }
 
 /// The kernel's clock for files stands still for so long, milliseconds.
@@ -301,6 +321,9 @@ struct Shared<'a> {
     index: &'a ChunkIndex,
     chunker: Chunker,
     fingerprint_key: [u8; 32],
+    hasher: BlockHasher,
+    /// The folder of this source's block hashes.
+    blocks: Option<PathBuf>,
     progress: &'a Progress,
     buffers: Buffers,
     raws: Buffers,
@@ -323,6 +346,8 @@ pub struct Moving<'a> {
     pub sectors: &'a dyn OpenSectors,
     /// The sectors that it leaves, by their number.
     pub leaves: &'a HashSet<u32>,
+    /// Stretches that several extents share. Without them, each extent is moved by itself.
+    pub overlaps: Option<&'a Overlaps>,
     /// The key of the fingerprints in the lines, where they are those of another zone: then all content leaves, is
     /// fingerprinted anew, and what cannot be read ends the packing.
     pub foreign: Option<&'a [u8; 32]>,
@@ -408,6 +433,8 @@ impl<'a, S: Sectors> Packer<'a, S> {
             index: self.index,
             chunker: Chunker::new(self.gear),
             fingerprint_key: self.fingerprint_key,
+            hasher: BlockHasher::new(&self.fingerprint_key),
+            blocks: self.settings.blocks.as_ref().map(|all| all.join(task.source.to_string())),
             progress,
             // The first stage holds two more while it waits for a permit.
             buffers: Buffers::new(permits + 2),

@@ -10,6 +10,7 @@
 mod ahead;
 mod database;
 mod dry_run;
+mod in_order;
 mod judge;
 mod limits;
 mod link;
@@ -29,6 +30,7 @@ use crate::extract::{Aside, Entered, ExtractError, ExtractRoot, Extractor, Folde
 use crate::sector_reader::{SectorReadError, SectorReader};
 
 pub use dry_run::{Around, Fate, dry_run};
+pub use in_order::InOrder;
 pub use limits::{Limit, Limits};
 pub use rights::WithoutRights;
 use spare::Spare;
@@ -45,6 +47,11 @@ const WINDOW_EXTENTS: usize = 192 << 10;
 pub trait OpenSectors: Sync {
     /// A healthy copy of the sector.
     fn open(&self, sector: u32) -> Result<Arc<SectorReader>, NoCopy>;
+    /// The same, as a reader that compares each segment with its leaf hash. `key` is that of fingerprints.
+    fn open_comparing(&self, sector: u32, key: &[u8; 32]) -> Result<Arc<SectorReader>, NoCopy> {
+        let failed = |e: SectorReadError| NoCopy { why: e.to_string(), damage: e.is_damage(), owner_only: false };
+        self.open(sector)?.comparing(key).map(Arc::new).map_err(failed)
+    }
     /// The copy behind `failed` could not be read: another one, if there is any left. Several threads may have failed with
     /// the same copy: what was taken in its place meanwhile must not be blamed for it.
     fn after_failure(

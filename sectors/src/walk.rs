@@ -23,7 +23,7 @@ use beside::Beside;
 use jobs::{DirJob, Pool};
 pub use kernel::OWN_MOUNTS;
 pub use names::Spill;
-pub use seen::{Fallback, InUse, Seen};
+pub use seen::{Fallback, Former, InUse, Seen};
 
 /// Which entries are left out: path inside the source, and whether it is a directory.
 pub type Filter = Arc<dyn Fn(&[u8], bool) -> bool + Send + Sync>;

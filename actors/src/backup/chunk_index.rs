@@ -3,6 +3,7 @@
 use zoneward_sectors::entry::Extent;
 use zoneward_sectors::ids::{LayerId, SectorId};
 use zoneward_sectors::index::{ChunkIndex, ChunkLocation};
+use zoneward_sectors::limits::CHUNK_MIN;
 
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
@@ -21,8 +22,12 @@ pub(crate) fn learn<'a>(
         // Content of an unreadable catalog is stored again if its source still has it.
         let Ok(entries) = catalogs.entries(chain) else { continue };
         for entry in entries.map_while(Result::ok) {
-            for x in &entry.extents {
-                if let Extent::Data { sector, offset, len, fingerprint } = x
+            for (i, x) in entry.extents.iter().enumerate() {
+                // The chunker cuts a short chunk only where data ends. Other short extents are patches.
+                let is_patch =
+                    x.len() < CHUNK_MIN as u64 && matches!(entry.extents.get(i + 1), Some(Extent::Data { .. }));
+                if !is_patch
+                    && let Extent::Data { sector, offset, len, fingerprint } = x
                     && let Ok(len) = u32::try_from(*len)
                     && counts(*sector)
                 {

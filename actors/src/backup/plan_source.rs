@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use zoneward_consensus::model::{CheckpointKind, Source};
+use zoneward_consensus::model::{CheckpointKind, Source, State};
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::limits::{CATALOG_PART_MAX, CATALOG_PART_WRITTEN_MAX};
 
@@ -20,6 +20,8 @@ use crate::zone::errors::ZoneError;
 
 /// Layers in a chain before a catalog is written whole again: reading a chain costs a little for each.
 const CHAIN_MAX: usize = 16;
+/// Bytes of later layers that are read in a moment.
+const LATER_LEN_MIN: u64 = 1 << 20;
 /// The note for a source that could not be compared with its last backup.
 const NO_BASE: &str =
     "all of it was stored again: only the owner can read its last backup, and this device has no list of those files";
@@ -65,6 +67,14 @@ fn base_of(zone: &Zone, source: SourceId, request: &PackOptions, resumed: Option
         return c.tasks.iter().find(|t| t.source == source).map(|t| t.layers.clone()).unwrap_or_default();
     }
     zone.state().base_chain(source, request.kind)
+}
+
+/// Whether a whole catalog should replace a chain. Each layer repeats all extents of a patched file, and a reader holds
+/// one entry of each layer. So the later layers must not outweigh the first by much.
+fn is_long(state: &State, chain: &[LayerId]) -> bool {
+    let len = |l: &LayerId| state.layers.get(l).map_or(0, |l| l.parts.iter().map(|part| part.length).sum::<u64>());
+    let Some((first, later)) = chain.split_first() else { return false };
+    chain.len() >= CHAIN_MAX || later.iter().map(len).sum::<u64>() > len(first).max(LATER_LEN_MIN)
 }
 
 /// Makes a source ready and compares it with its base. Changes nothing in the zone.
@@ -138,7 +148,7 @@ pub(crate) fn plan_source(
     let survey =
         ready.survey(Base { entries, gone: Arc::clone(&gone), compare }, request.threads, stop).map_err(of_base)?;
     sources::check_scan(pass, &source, &survey)?;
-    if compare == Compare::Changes && base.len() >= CHAIN_MAX && survey.any_change {
+    if compare == Compare::Changes && is_long(zone.state(), &base) && survey.any_change {
         compare = Compare::WholeCatalog;
     }
     tell(Event::Scanned(&path, &survey.scanned.counts));

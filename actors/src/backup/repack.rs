@@ -1,4 +1,4 @@
-//! Chooses the sectors that a prune empties: those that are mostly dead.
+//! Chooses the sectors that a prune empties: those that are mostly dead, and small ones.
 //!
 //! Content is dead if no run of a kept checkpoint names it. `runs` finds the runs, and `rewrite` moves the live content.
 
@@ -7,7 +7,7 @@ pub mod readers;
 pub mod rewrite;
 mod runs;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use zoneward_consensus::apart::fixed_for_absent;
@@ -15,11 +15,12 @@ use zoneward_consensus::model::{Checkpoint, State};
 use zoneward_consensus::retention_rules;
 use zoneward_consensus::side::held_chains;
 use zoneward_sectors::catalog::{CatalogError, Line};
-use zoneward_sectors::entry::Extent;
 use zoneward_sectors::ids::{CheckpointId, LayerId, NodeId, SectorId, SourceId, TargetId};
+use zoneward_sectors::pack::{Alive, Overlaps};
 use zoneward_targets::limits::RESERVE_LEN_MIN;
 
 use self::runs::{Run, Runs};
+use crate::backup::sector_provider::Group;
 use crate::home::Home;
 use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
@@ -29,44 +30,10 @@ use crate::zone::errors::ZoneError;
 /// Percent of the kept bytes that a prune leaves dead, unless a person says otherwise.
 pub const MAX_WASTE: u8 = 10;
 
-/// Tar bytes around a stretch of content: its member's headers and padding, about.
-const AROUND: u64 = 1024;
 /// Tar bytes of every sector that are nobody's content: its index and its end.
 const CLOSING: u64 = 8 << 10;
-/// Stretches that are remembered before those that came twice are thrown out.
-const SORT_AT: usize = 4 << 20;
-
-/// The content that catalogs still name, by sector.
-#[derive(Debug, Default)]
-struct Alive {
-    stretches: Vec<(u32, u64, u32)>,
-    sorted: usize,
-}
-
-impl Alive {
-    fn add(&mut self, sector: u32, offset: u64, len: u64) {
-        self.stretches.push((sector, offset, u32::try_from(len).unwrap_or(u32::MAX)));
-        if self.stretches.len() >= SORT_AT.max(self.sorted * 2) {
-            self.sort();
-        }
-    }
-
-    fn sort(&mut self) {
-        self.stretches.sort_unstable();
-        self.stretches.dedup();
-        self.sorted = self.stretches.len();
-    }
-
-    /// Tar bytes that are alive, by sector.
-    fn bytes(&mut self) -> HashMap<u32, u64> {
-        self.sort();
-        let mut out: HashMap<u32, u64> = HashMap::new();
-        for (sector, _, len) in &self.stretches {
-            *out.entry(*sector).or_default() += u64::from(*len).next_multiple_of(512) + AROUND;
-        }
-        out
-    }
-}
+/// Small sectors are merged once there are so many.
+const FOLD_MIN: usize = 16;
 
 /// How a sector stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,6 +63,8 @@ pub struct Outlook {
     pub spares_target: bool,
     /// The absent devices whose newest backups stay as they are, and the bytes of those sectors.
     pub held: BTreeMap<NodeId, u64>,
+    /// The stretches in leaving sectors that several extents share.
+    overlaps: Overlaps,
 }
 
 impl Outlook {
@@ -243,17 +212,13 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
     for run in runs.runs.iter().filter(|r| !mine(r)) {
         for line in reading.lines(run)? {
             let Line::Entry(e) = line? else { continue };
-            for x in &e.extents {
-                if let Extent::Data { sector, offset, len, .. } = *x {
-                    alive.add(sector, offset, len);
-                }
-            }
+            alive.add(&e.extents);
         }
     }
     let mut used = alive.bytes();
     let layers: BTreeSet<LayerId> = runs.runs.iter().flat_map(|r| r.layers.iter().copied()).collect();
     for p in layers.iter().filter_map(|l| state.layers.get(l)).flat_map(|l| &l.parts) {
-        *used.entry(reading.opener.table().number(p.sector)).or_default() += p.length + AROUND;
+        *used.entry(reading.opener.table().number(p.sector)).or_default() += p.length + Alive::AROUND;
     }
     let needed = retention_rules::needed(state, staying(state));
     // A backup that ends later needs these, but its catalog does not say yet how much of them.
@@ -303,7 +268,43 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
             dead -= u128::from(s.dead);
         }
     }
+    // A prune that may leave all waste moves nothing.
+    if all_known && max_waste < 100 {
+        let small = small_sectors(state, out.sectors.iter().filter(|s| !fixed.contains(&s.sector)));
+        out.leave.extend(small.into_values().flat_map(fold));
+    }
+    out.overlaps = alive.overlaps(&out.leave.iter().map(|s| reading.opener.table().number(*s)).collect());
     Ok(out)
+}
+
+/// The sectors whose live bytes fill less than half of the smallest class, with those bytes. Only those of one group
+/// can be merged.
+fn small_sectors<'a>(state: &State, all: impl Iterator<Item = &'a Stand>) -> BTreeMap<Group, Vec<(u64, SectorId)>> {
+    let limit = state.zone.as_ref().map_or(0, |z| (1u64 << z.sector_min_log2) / 2);
+    let mut small: BTreeMap<Group, Vec<_>> = BTreeMap::new();
+    for stand in all.filter(|s| s.bytes - s.dead < limit) {
+        let Some(s) = state.sectors.get(&stand.sector) else { continue };
+        let group = Group { copies: s.copies_wanted, write_only: s.write_only };
+        small.entry(group).or_default().push((stand.bytes - stand.dead, s.id));
+    }
+    small
+}
+
+/// Chooses small sectors to merge, because a restore pays several requests for each. One is taken only if the smaller
+/// ones together have half its size, so that no prune moves much to gain little.
+fn fold(mut small: Vec<(u64, SectorId)>) -> Vec<SectorId> {
+    if small.len() < FOLD_MIN {
+        return Vec::new();
+    }
+    small.sort_unstable();
+    let (mut sum, mut count) = (0, 0);
+    for (i, (len, _)) in small.iter().enumerate() {
+        if *len <= 2 * sum {
+            count = i + 1;
+        }
+        sum += len;
+    }
+    small.iter().take(count).map(|(_, sector)| *sector).collect()
 }
 
 /// Bytes of content that can be moved before anything is deleted; `None` if a target does not tell. A quarter of the
@@ -335,14 +336,14 @@ mod tests {
     }
 
     #[test]
-    fn content_named_twice_counts_as_live_once() {
-        let mut a = Alive::default();
-        for _ in 0..3 {
-            a.add(1, 512, 100);
-            a.add(1, 2048, 600);
-            a.add(2, 512, 100);
-        }
-        let bytes = a.bytes();
-        assert_eq!((bytes[&1], bytes[&2]), (512 + 1024 + 2 * AROUND, 512 + AROUND));
+    fn many_small_sectors_are_merged_and_a_larger_one_waits_for_its_like() {
+        let folded = |lens: &[u64]| {
+            let all = lens.iter().zip(0..).map(|(len, n)| (*len, SectorId([n; 16])));
+            fold(all.collect()).into_iter().map(|s| usize::from(s.0[0])).collect::<Vec<_>>()
+        };
+        assert_eq!(folded(&[10; FOLD_MIN - 1]).len(), 0);
+        let small: Vec<usize> = (0..FOLD_MIN).collect();
+        assert_eq!(folded(&[&[10; FOLD_MIN][..], &[1000]].concat()), small);
+        assert_eq!(folded(&[&[10; FOLD_MIN][..], &[300, 900]].concat()).len(), FOLD_MIN + 2);
     }
 }

@@ -303,7 +303,7 @@ pub(crate) fn keep(
     for (l, t) in &todo {
         lines.push(Lines::new(zone.catalogs(&opener), &t.chains, &l.unread, &t.holders)?);
     }
-    let moving = Moving { sectors: &opener, leaves: &leaves, foreign: None };
+    let moving = Moving { sectors: &opener, leaves: &leaves, overlaps: None, foreign: None };
     let (keys, table) = (zone.keys().clone(), zone.table().clone());
     let mut provider = Provider::new(zone, checkpoint, of, priority)?;
     let mut packer = Packer::new(settings, index, &table, keys.gear(), *keys.fingerprint_key(), &mut provider)?;

@@ -4,7 +4,6 @@
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
-use zoneward_sectors::fsx;
 use zoneward_sectors::ids::SectorId;
 use zoneward_sectors::sector_writer::Spare;
 
@@ -22,22 +21,31 @@ pub(crate) fn spare(state: &State, sector: SectorId) -> Spare {
     Spare { leaves: state.spares_hashes(), pieces: state.spares_hashes() && keeps_keys }
 }
 
-/// Raises a new zone of one device before it stores about `len` bytes. A zone that the first release made may have to go
-/// back to it, so there the owner decides. A zone of several devices is raised with its list of devices.
+/// Raises a new zone of one device before it stores about `len` bytes.
 pub(crate) fn raise_new_zone(zone: &mut Zone, len: u64) -> Result<(), ZoneError> {
-    let is_due = len >= WORTH_LEN && !zone.state().spares_hashes() && zone.state().nodes.len() == 1;
-    if !is_due || !is_new(zone) {
+    if len >= WORTH_LEN { raise_new(zone, Command::RaiseLevel {}) } else { Ok(()) }
+}
+
+/// Proposes a command that raises the level, if the zone has one device and was made by a release of that level. Any
+/// other zone may have to go back to an older release, so there the owner decides.
+pub(crate) fn raise_new(zone: &mut Zone, command: Command) -> Result<(), ZoneError> {
+    let level = command.level();
+    if zone.state().feature_level() >= level || zone.state().nodes.len() != 1 || made_at(zone) < level {
         return Ok(());
     }
-    match zone.propose(Command::RaiseLevel {}) {
+    match zone.propose(command) {
         // Another device joined meanwhile.
         Err(e) if e.is_refusal() => Ok(()),
         raised => raised.map(drop),
     }
 }
 
-/// Whether this home made the zone. An `init` that was killed may have left the mark of another one.
-fn is_new(zone: &Zone) -> bool {
-    let id = zone.keys().zone().to_string();
-    fsx::read_limited(&files::NEW_ZONE.path(zone.home.dir()), id.len() as u64).is_ok_and(|mark| mark == id.as_bytes())
+/// The level of the release with which this home made the zone, or 1. An `init` that was killed may have left the mark
+/// of another zone.
+fn made_at(zone: &Zone) -> u32 {
+    let mark = files::NEW_ZONE.read(zone.home.dir()).ok().and_then(|mark| String::from_utf8(mark).ok());
+    match mark.as_ref().and_then(|mark| mark.strip_prefix(&zone.keys().zone().to_string())) {
+        Some("") => 2,
+        level => level.and_then(|level| level.trim().parse().ok()).unwrap_or(1),
+    }
 }

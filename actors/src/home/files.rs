@@ -165,8 +165,8 @@ table! {
     EXPORT_NOTE = "export.json", WithFolder, len_max(MIB), synced(), unreadable(Error), initial();
     /// The last measurement of data that no checkpoint needs, in a home without a daemon.
     DEAD_DATA = "dead-data.json", Then, len_max(4 * KIB), synced(), unreadable(Empty);
-    /// The id of a zone that was made at feature level 2 or later, so a backup may raise its level (decision 0071).
-    NEW_ZONE = "new-zone", Then, synced(), unreadable(Empty), initial();
+    /// The id of a zone that was made here, and the level up to which a backup may raise it (decision 0071).
+    NEW_ZONE = "new-zone", Then, len_max(KIB), synced(), unreadable(Empty), initial();
     /// Copies of databases in use, while they are read.
     DATABASES = "databases/", Then, unsynced();
     /// Hashes of the key files that the owner replaced.
@@ -179,6 +179,8 @@ table! {
     CATALOGS = "catalogs/", Then, unsynced(), unreadable(Empty), initial();
     /// The chunk index, a cache with checksums, and the temporary files of a backup.
     INDEX = "index/", Then, unreadable(Empty), initial();
+    /// A cache of block hashes of large files that change in place, with a folder for each source (decision 0140).
+    BLOCKS = "blocks/", Then, unsynced(), unreadable(Empty);
     /// The targets that take no long sectors, as last seen.
     SHORT_TARGETS = "short-targets.json", Then, len_max(64 * KIB), synced(), unreadable(Empty);
     /// A cache of each bucket's dialect (decision 0118).

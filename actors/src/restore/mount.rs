@@ -4,6 +4,7 @@
 //! sources are one tree ([`crate::restore::tree`]). Only the first call into a tree and [`View::read`] may wait for a
 //! target.
 
+mod ahead;
 mod build;
 mod content;
 mod table;
@@ -421,7 +422,7 @@ impl View {
     /// Bytes of a file, checked: fewer than asked for only at its end.
     pub fn read(&self, ino: u64, offset: u64, len: u64) -> Result<Vec<u8>, Trouble> {
         let ResolvedInode::In(tree, table, at) = self.place(ino)? else { return Err(Trouble::Missing) };
-        let read = table.record(at).and_then(|r| self.content.read(&table, &r, offset, len));
+        let read = table.record(at).and_then(|r| self.content.read(ino, &table, &r, offset, len));
         read.map_err(|e| self.unreadable(tree, &table, at, &e))
     }
 

@@ -34,6 +34,8 @@ pub struct Scanned {
     pub troubles: Vec<Trouble>,
     /// All paths that could not be examined.
     pub unseen: Vec<Unseen>,
+    /// The marks of the large files that stay as the base has them.
+    pub large_kept: Vec<u64>,
 }
 
 /// The entries that a pattern excludes.

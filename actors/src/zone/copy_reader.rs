@@ -235,6 +235,17 @@ impl OpenSectors for Opener {
         self.sector(sector)
     }
 
+    fn open_comparing(&self, sector: u32, key: &[u8; 32]) -> Result<Arc<SectorReader>, NoCopy> {
+        let reader = self.sector(sector)?;
+        if reader.compares() {
+            return Ok(reader);
+        }
+        let id = self.id(sector)?;
+        let closer = Arc::new(reader.comparing(key).map_err(|e| self.0.copies.nothing(id, Some(&e)))?);
+        self.held().insert(sector, closer.clone());
+        Ok(closer)
+    }
+
     fn after_failure(
         &self,
         sector: u32,

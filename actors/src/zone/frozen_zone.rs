@@ -125,7 +125,11 @@ impl Still {
     /// Opens one copy, verified against what the state knows. Others stand in for what is wrong in it.
     pub(crate) fn open(&self, copy: &BackupCopy) -> Result<SectorReader, SectorReadError> {
         self.reach_again(copy.target);
-        let opener = self.reach().opener.clone();
-        opener.copy_or_others(copy)
+        self.opener().copy_or_others(copy)
+    }
+
+    /// An opener for the targets that are open now.
+    pub(crate) fn opener(&self) -> Opener {
+        self.reach().opener.clone()
     }
 }

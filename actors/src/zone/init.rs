@@ -86,7 +86,7 @@ fn prepare(home_dir: &Path, new: &NewZone, passphrase: &str) -> Result<(Zone, Wo
     let mut store = create_store(&home)?;
     files::ZONE_SECRET.write(home.dir(), &secret.to_json())?;
     files::OWNER_KEY.write(home.dir(), &keyfile.to_bytes())?;
-    files::NEW_ZONE.write(home.dir(), zone_id.to_string().as_bytes())?;
+    files::NEW_ZONE.write(home.dir(), format!("{zone_id} {}", zoneward_consensus::command::LEVEL).as_bytes())?;
     let node = NodeId::random();
     let identity = NodeIdentity::create(&home.secrets(), node, 1, owner.signing_key())?;
     let public = owner.public();

@@ -9,7 +9,8 @@ use crate::command::{Entry, FIRST_LEVEL, LEVEL};
 use crate::model::State;
 
 /// The commands that the first release does not know. This list does not rely on `Command::level`.
-const NEW_COMMANDS: [&str; 10] = [
+const NEW_COMMANDS: [&str; 11] = [
+    "allow_patches",
     "by_owner",
     "give_mandate",
     "identify_copy",

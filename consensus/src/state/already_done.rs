@@ -100,6 +100,7 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
         }
         Command::AbandonSector { sector } => !state.sectors.contains_key(sector),
         Command::RaiseLevel {} => state.spares_hashes(),
+        Command::AllowPatches { .. } => state.allows_patches(),
         Command::IdentifyCopy { copy, stored_id } => {
             state.copies.get(copy).is_some_and(|c| c.stored_id == Some(*stored_id))
         }

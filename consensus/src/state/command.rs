@@ -123,6 +123,11 @@ pub enum Command {
     SeparateBackups {},
     /// Raises a zone of one device to level 2, where sectors spare hashes. Needs level 2.
     RaiseLevel {},
+    /// Raises a zone to level 3, where an extent may name a part of an older one. Needs level 3.
+    AllowPatches {
+        /// The number of devices that its proposer knew to speak that level.
+        devices: u32,
+    },
     /// Sets how a source is read. [`Command::PutSource`] does so for a new source only.
     SetReading {
         source: SourceId,
@@ -545,6 +550,7 @@ impl Command {
             Self::Redate { .. } => crate::time::LEVEL,
             Self::SetSwap { .. } => crate::apart::LEVEL,
             Self::Adopt { .. } => crate::side::LEVEL,
+            Self::AllowPatches { .. } => crate::keyless::PATCHES_LEVEL,
             Self::SetAutoPrune { .. } => crate::policy::AUTO_PRUNE_LEVEL,
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),
             _ => FIRST_LEVEL,

@@ -12,6 +12,8 @@ use crate::work::Work;
 
 /// The feature level from which sectors have shared leaves, and copies a stored id only when they need one.
 pub const LEVEL: u32 = 2;
+/// The feature level of patches. An older prune would take a part of an extent for the whole.
+pub const PATCHES_LEVEL: u32 = 3;
 
 /// Sectors whose keys the zone should delete now.
 pub fn due(state: &State) -> Vec<SectorId> {
@@ -68,6 +70,11 @@ impl State {
     /// True if the zone has reached [`LEVEL`].
     pub fn spares_hashes(&self) -> bool {
         self.feature_level() >= LEVEL
+    }
+
+    /// True if an extent may name a part of an older one.
+    pub fn allows_patches(&self) -> bool {
+        self.feature_level() >= PATCHES_LEVEL
     }
 
     /// True if a copy must be read once, for its stored id, before its sector can lose its keys.

@@ -305,6 +305,9 @@ fn of_members(state: &State, a: &Applied<'_>, command: &Command) -> bool {
             let (feature_level, kind) = (state.feature_level(), command.kind());
             info!(revision, feature_level, kind, by, "feature switched on: the first release cannot open this zone");
         }
+        Command::AllowPatches { .. } => {
+            info!(revision, by, "patches switched on: older releases cannot open this zone")
+        }
         Command::ByOwner { roster, .. } => {
             info!(revision, serial = roster.serial, by, "the owner confirmed the devices")
         }

@@ -11,7 +11,7 @@
 //! | [`targets`] | adding, changing, testing and removing targets. [`terms`] has their prices and quotas |
 //! | [`retention`] | forgetting, taking back and tagging checkpoints, and the rules of what a zone keeps |
 //! | [`backups`] | beginning, following and stopping the backups that daemons make |
-//! | [`nodes`] | the names of nodes, and whether they take work |
+//! | [`nodes`] | the names of nodes, and whether they take work. [`level`] raises the zone once all are upgraded |
 //! | [`notices`] | when people are told of troubles, and by which device |
 //! | [`channels`] | mail, ntfy and the other ways of notices, and the record of what they delivered |
 //! | [`troubles`] | the list of what is wrong. [`observations`] collects the facts for the two levels |
@@ -35,6 +35,7 @@ pub mod escape;
 pub mod homes;
 pub mod interrupt;
 pub mod kit;
+pub mod level;
 pub mod machine;
 pub mod nodes;
 pub mod notices;

@@ -26,6 +26,8 @@ use super::{Api, HttpResult, Problem};
 
 /// Downloads at once.
 const AT_ONCE: usize = 4;
+/// Bytes that each reads ahead.
+const AHEAD_LEN: u64 = 8 << 20;
 
 pub struct Downloads(Arc<Semaphore>);
 
@@ -69,7 +71,7 @@ fn read(api: &Api, checkpoint: CheckpointId, name: &[u8], to: &mpsc::Sender<Piec
         return Err(Problem::value("of", "only a file can be downloaded: restore a folder or a link"));
     }
     let len = file.extents.iter().map(Extent::len).sum();
-    for piece in content(&zone, &file).chain((len == 0).then(|| Ok(Vec::new()))) {
+    for piece in content(&zone, file, AHEAD_LEN).chain((len == 0).then(|| Ok(Vec::new()))) {
         if to.blocking_send(Ok((piece.map_err(|e| failed(e.into()))?.into(), len))).is_err() {
             break;
         }

@@ -253,6 +253,9 @@ fn hint(history: &History, chosen: &[(CheckpointId, u64)], a: &FindArgs) -> Resu
     Ok(Some(format!("{count} it: zoneward find {}{only}", typed(&wider))))
 }
 
+/// Bytes that `cat` reads ahead: enough to fill a long line.
+const AHEAD_LEN: u64 = 32 << 20;
+
 pub fn cat(g: &Global, a: &CatArgs) -> Result<i32, Failure> {
     let no_path = || Failure::new(table::BAD_COMMAND_LINE, "cat needs the path of a file").help("zoneward cat CP PATH");
     if a.path.is_none() && !a.checkpoint.as_encoded_bytes().contains(&b':') {
@@ -291,7 +294,7 @@ fn print_file(g: &Global, zone: &Zone, spot: &Spot, path: &std::path::Path) -> R
             .why(e.to_string())
             .help("is the disk full? zoneward restore --to DIR writes the file to another disk")),
     };
-    for piece in content(zone, &e) {
+    for piece in content(zone, e, AHEAD_LEN) {
         if !told(stdout.write_all(&piece.map_err(ZoneError::from)?))? {
             return Ok(0);
         }

@@ -1,4 +1,4 @@
-//! `zone recover-quorum`: the owner goes on with one node when the majority is lost for good.
+//! The commands of `zone`. With `recover-quorum`, the owner goes on with one node when the majority is lost for good.
 
 use zoneward_actors::node::refetch::forget_others;
 use zoneward_actors::node::removal::ask_peers;
@@ -15,6 +15,12 @@ use crate::output::Out;
 pub fn zone(g: &Global, out: Out, command: ZoneCommand) -> Result<i32, Failure> {
     match command {
         ZoneCommand::Reunite { apply } => super::reunite::reunite(g, out, apply),
+        ZoneCommand::Upgrade => {
+            let level = super::operate(g, &mut open(g)?, zoneward_ops::level::raise)?;
+            out.json(&serde_json::json!({"schema": "zoneward.upgrade/1", "feature_level": level}));
+            out.say(format!("the zone has feature level {level}"));
+            Ok(0)
+        }
         ZoneCommand::RecoverQuorum { confirm, allow_older_home, drop_own_backups } => {
             let history = match (allow_older_home, drop_own_backups) {
                 (true, _) => History::Own,

@@ -228,8 +228,8 @@ fn with_a_daemon() -> BTreeSet<String> {
 /// Kinds that this test does not bring about or end, and why. The unit tests parse their commands.
 const LEFT_OUT: [(&str, &str); 7] = [
     (
-        "`retention.rs` has the zones that these need, and types their advice",
-        "no-room rules-wait prune-due target-full",
+        "`retention.rs` and `patches.rs` have the zones that these need, and type their advice",
+        "no-room rules-wait prune-due target-full patches-off",
     ),
     (
         "the commands only show more, or time ends the trouble",

@@ -51,6 +51,7 @@ mod notices;
 mod over_s3;
 mod owner_key;
 mod parity;
+mod patches;
 mod path_in_checkpoint;
 mod places;
 mod placing;

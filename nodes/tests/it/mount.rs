@@ -287,6 +287,23 @@ fn any_place_of_a_large_file_can_be_read() {
 }
 
 #[test]
+fn a_patched_image_with_a_hole_is_read_in_order() {
+    let Some(b) = bench() else { return };
+    let (path, day) = (b.path("src/disk.img"), |n: u64| noise(n, 5000));
+    let image = File::create(&path).unwrap();
+    [0, 40 << 20].iter().for_each(|at| image.write_all_at(&noise(*at, 12 << 20), *at).unwrap());
+    for n in 0..3 {
+        (0..100).for_each(|i| image.write_all_at(&day(n * 100 + i), i * 100_000 + n * 30_000).unwrap());
+        b.expect(0, &["backup", "src"]);
+    }
+    let m = mount(&b, "mnt", &[]);
+    let (shown, content) = (m.latest(&path), fs::read(&path).unwrap());
+    let mut rest = vec![0; 25 << 20];
+    File::open(&shown).unwrap().read_exact_at(&mut rest, 27 << 20).unwrap();
+    assert!(rest == content[27 << 20..] && fs::read(&shown).unwrap() == content);
+}
+
+#[test]
 fn older_checkpoints_show_what_was_then_and_backups_go_on() {
     let Some(b) = bench() else { return };
     let src = b.path("src");

@@ -32,7 +32,7 @@ fn on_target(b: &Bench) -> u64 {
     sector_files(&b.path("target")).iter().filter_map(|file| fs::metadata(file).ok()).map(|m| m.len()).sum()
 }
 
-fn trouble(b: &Bench, kind: &str) -> Option<Value> {
+pub fn trouble(b: &Bench, kind: &str) -> Option<Value> {
     b.status()["troubles"].as_array().unwrap().iter().find(|t| t["kind"] == kind).cloned()
 }
 
@@ -45,13 +45,13 @@ fn follow(b: &Bench, said: &str, after: &str) -> String {
 
 /// Types the advice of a trouble, which must end it.
 #[track_caller]
-fn mend(b: &Bench, kind: &str) {
+pub fn mend(b: &Bench, kind: &str) {
     let found = trouble(b, kind).unwrap_or_else(|| panic!("no {kind}"));
     follow(b, found["commands"][0].as_str().unwrap(), "");
     assert_eq!(trouble(b, kind), None);
 }
 
-fn level(b: &Bench) -> Value {
+pub fn level(b: &Bench) -> Value {
     b.json(&["up", "--check"])["feature_level"].clone()
 }
 

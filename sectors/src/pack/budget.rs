@@ -15,6 +15,13 @@ const MARGIN: u64 = 5 * DATA_EXTENT_LEN + 3 * hole_len(u64::MAX);
 /// Why a file is not stored.
 pub(super) const TOO_LARGE: &str = "it is too large: a file may be 6.3 TiB long, or 5 TiB if it has many holes";
 
+/// The extents that fit into `len` bytes besides those of these spans, however they are cut. `None` if those may not fit.
+pub(super) fn spare_extents(spans: &[(u64, u64)], len: u64) -> Option<u64> {
+    let chunks: u64 = spans.iter().map(|(a, b)| (b - a).div_ceil(CHUNK_MIN as u64)).sum();
+    let needed = chunks * DATA_EXTENT_LEN + (spans.len() as u64 + 1) * hole_len(u64::MAX);
+    len.checked_sub(needed).map(|spare| spare / DATA_EXTENT_LEN)
+}
+
 /// The data in one block, with the holes between.
 struct Block {
     start: u64,
@@ -35,8 +42,7 @@ pub(super) struct Budget {
 impl Budget {
     /// For a file with data in these spans, and `len` bytes for its extents. `None`: it fits however it is cut.
     pub fn of(spans: &[(u64, u64)], len: u64) -> io::Result<Option<Self>> {
-        let chunks: u64 = spans.iter().map(|(a, b)| (b - a).div_ceil(CHUNK_MIN as u64)).sum();
-        if chunks * DATA_EXTENT_LEN + (spans.len() as u64 + 1) * hole_len(u64::MAX) <= len {
+        if spare_extents(spans, len).is_some() {
             return Ok(None);
         }
         let (mut blocks, mut rest) = (Vec::<Block>::new(), 0);

@@ -1,22 +1,24 @@
-//! The first stage: takes changes in path order, groups small ones, reads and cuts large files.
+//! The first stage: takes changes in path order, groups small ones, and has large files read and cut.
 
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::budget::{BLOCK, Budget};
+use super::budget::{Budget, spare_extents};
+use super::cutter::{Cutter, Input};
 use super::outlet::{Behind, Outlet};
-use super::work::{Large, LargeEnd, Mode, Part, PieceBody, is_too_deep};
+use super::patch::Patcher;
+use super::tracking::{Tracking, is_written_in_place};
+use super::work::{Large, LargeEnd, Mode, PieceBody, is_too_deep};
 use super::{PackError, Shared, Task};
 use crate::attrs;
-use crate::catalog::{CatalogError, DATA_EXTENT_LEN, hole_len};
+use crate::blocks::{Hashes, TRACKED_MIN};
+use crate::catalog::CatalogError;
 use crate::database;
 use crate::diff::Change;
-use crate::entry::Kind;
-use crate::fsx;
-use crate::leaves::ChunkHash;
-use crate::limits::{CHUNK_MAX, SMALL_FILE_MAX};
+use crate::entry::{Kind, mark_of};
+use crate::limits::SMALL_FILE_MAX;
 use crate::pax::{self, SparseMap};
 use crate::walk::{InUse, Seen};
 
@@ -24,17 +26,8 @@ use crate::walk::{InUse, Seen};
 const BATCH_BYTES: u64 = 1 << 20;
 /// Entries in one batch.
 const BATCH_ENTRIES: usize = 2048;
-/// Bytes read of a large file at a time. They are still in the processor's cache when they are cut.
-const READ_LEN: usize = 256 << 10;
-/// A piece is sent once its chunks have this many bytes.
-const PIECE_LEN: usize = 1 << 20;
-/// Room for the longest piece. Most pieces touch only the first pages.
-const BUFFER_LEN: usize = LOOK_AHEAD * CHUNK_MAX + 2 * READ_LEN;
-const _: () = assert!(BUFFER_LEN as u64 >= BLOCK);
 /// Stretches of data in a sparse file that fit the tar's own map; more go as extents.
 const SPARSE_MAP_MAX: usize = 10_000;
-/// Chunks at its start that tell whether a large file is known already.
-const LOOK_AHEAD: usize = 2;
 /// How often a large file is read again when it changed meanwhile.
 const LARGE_RETRIES: u32 = 1;
 
@@ -185,17 +178,40 @@ impl Feed<'_> {
         let is_quick = stored <= self.shared.whole_len.load(Ordering::SeqCst);
         let whole = !seen.had_base && is_plain && is_quick && self.fits(stored + 8192);
         let (path, prefix, fallback) = (seen.path.clone(), self.task.prefix.clone(), seen.fallback());
-        let large = Arc::new(Large { path, meta, xattrs, prefix, fallback, stored });
-        let mode = if whole { Mode::Whole } else { Mode::Extents };
-        let mut cutter = Cutter { feed: self, file: &file, large, mode, first: true, sparse, budget };
-        let cut = cutter.run(&cut_spans)?;
+        let shared = self.shared;
+        // A file that needs a budget has no room for further extents.
+        let dir = shared.blocks.as_deref().filter(|_| meta.size >= TRACKED_MIN && budget.is_none());
+        let former = seen.former.as_deref().filter(|_| dir.is_some());
+        let mark = former.map(|former| mark_of(&former.extents));
+        let hashes = dir.zip(mark).and_then(|(dir, mark)| Hashes::open(dir, mark));
+        let tracking = match dir {
+            None => Tracking::Never,
+            Some(_) if hashes.is_some() || is_written_in_place(&seen.path, &file, holes) => Tracking::Always,
+            Some(_) => mark.map_or(Tracking::Never, Tracking::IfChanged),
+        };
+        let spare = spare_extents(&cut_spans, shared.settings.bounds.extents_len).unwrap_or(0);
+        let former = former.filter(|_| shared.settings.patches);
+        let patcher = former.map(|former| Patcher::new(shared, former, hashes, data_len, spare));
+        let mode = match &patcher {
+            Some(_) => Mode::Patches,
+            None if whole => Mode::Whole,
+            None => Mode::Extents,
+        };
+        let large = Arc::new(Large { path, meta, xattrs, prefix, fallback, stored, tracking });
+        let input = Input { file: &file, short: false, error: None };
+        let mut cutter = Cutter { shared, out: &mut self.out, input, large, mode, sparse, budget, sent: 0 };
+        let cut = match patcher {
+            Some(patcher) => cutter.patch(&cut_spans, patcher)?,
+            None => cutter.run(&cut_spans)?,
+        };
+        let (short, error) = (cutter.input.short, cutter.input.error.take());
         let now = attrs::meta_of(&file);
         let same = |n: &crate::entry::Meta| (n.size, n.mtime, n.ctime) == (meta.size, meta.mtime, meta.ctime);
         // A clone has times of its own, and does not change.
-        let steady = !cut.short && !doubtful && (still || now.as_ref().is_ok_and(same));
-        let again = !steady && !doubtful && tries < LARGE_RETRIES && cut.error.is_none();
-        let end = LargeEnd { unsteady: !steady, full: !cut.short && !doubtful, again, error: cut.error };
-        cutter.send(cut.buf, cut.used, cut.parts, Some(end))?;
+        let steady = !short && !doubtful && (still || now.as_ref().is_ok_and(same));
+        let again = !steady && !doubtful && tries < LARGE_RETRIES && error.is_none();
+        let end = LargeEnd { unsteady: !steady, full: !short && !doubtful, again, error };
+        cutter.send(cut, Some(end))?;
         Ok(again.then_some(meta.size))
     }
 }
@@ -230,154 +246,4 @@ fn data_spans(file: &File, size: u64) -> io::Result<Vec<(u64, u64)>> {
         at = end.max(start + 1);
     }
     Ok(spans)
-}
-
-/// Bytes that were read and not yet sent.
-struct Cut {
-    buf: Vec<u8>,
-    /// Bytes of the buffer in use.
-    used: usize,
-    parts: Vec<Part>,
-    /// The file was shorter than it said: the rest is zeros.
-    short: bool,
-    /// Reading failed: the rest is zeros, and the entry will not count.
-    error: Option<io::Error>,
-}
-
-struct Cutter<'f, 'a, 'b> {
-    feed: &'f mut Feed<'a>,
-    file: &'b File,
-    large: Arc<Large>,
-    mode: Mode,
-    first: bool,
-    sparse: Option<SparseMap>,
-    budget: Option<Budget>,
-}
-
-impl Cutter<'_, '_, '_> {
-    /// Reads all spans, cuts chunks and sends pieces; the last piece stays with the caller.
-    fn run(&mut self, spans: &[(u64, u64)]) -> Result<Cut, Behind> {
-        let buf = self.feed.shared.buffers.take_full(BUFFER_LEN);
-        let mut cut = Cut { buf, used: 0, parts: Vec::new(), short: false, error: None };
-        let mut at = 0;
-        // Bytes at the end of the buffer that are not cut yet: always fewer than the largest chunk.
-        let mut tail = 0;
-        'spans: for (start, end) in spans {
-            self.hole(&mut cut, start - at);
-            at = *start;
-            while at < *end {
-                if let Some(blocks) = self.budget.as_mut().and_then(|budget| budget.blocks_from(at)) {
-                    self.data(&mut cut, tail);
-                    at = self.blocks(&mut cut, at, &blocks)?;
-                    break 'spans;
-                }
-                if cut.used - tail >= PIECE_LEN && (!self.first || cut.parts.len() >= LOOK_AHEAD) {
-                    self.send_full(&mut cut, tail)?;
-                }
-                let want = ((end - at) as usize).min(READ_LEN);
-                self.read(&mut cut, at, want);
-                at += want as u64;
-                let (chunker, mut searched) = (&self.feed.shared.chunker, tail);
-                tail += want;
-                while let Some(n) = chunker.cut(&cut.buf[cut.used - tail..cut.used], searched, at == *end) {
-                    self.data(&mut cut, n);
-                    searched = 0;
-                    tail -= n;
-                }
-            }
-        }
-        self.hole(&mut cut, self.large.meta.size - at);
-        Ok(cut)
-    }
-
-    /// Reads the rest of the file from `at`, each block as one chunk. Returns where the last one ends.
-    fn blocks(&mut self, cut: &mut Cut, mut at: u64, blocks: &[(u64, u64)]) -> Result<u64, Behind> {
-        for &(start, end) in blocks {
-            let len = (end - start) as usize;
-            if cut.used >= PIECE_LEN || cut.used + len > BUFFER_LEN {
-                self.send_full(cut, 0)?;
-            }
-            self.hole(cut, start - at);
-            self.read(cut, start, len);
-            self.data(cut, len);
-            at = end;
-        }
-        Ok(at)
-    }
-
-    fn hole(&mut self, cut: &mut Cut, len: u64) {
-        if len > 0 {
-            cut.parts.push(Part::Hole(len));
-            self.budget.iter_mut().for_each(|budget| budget.spend(hole_len(len)));
-        }
-    }
-
-    fn data(&mut self, cut: &mut Cut, len: usize) {
-        if len > 0 {
-            cut.parts.push(Part::Data(len, None));
-            self.budget.iter_mut().for_each(|budget| budget.spend(DATA_EXTENT_LEN));
-        }
-    }
-
-    /// Fills the next `want` bytes of the buffer: from the file, or with zeros once the file has failed or ended.
-    fn read(&mut self, cut: &mut Cut, at: u64, want: usize) {
-        let room = &mut cut.buf[cut.used..cut.used + want];
-        let got = match &cut.error {
-            Some(_) => 0,
-            None => fsx::read_full_at(self.file, room, at).unwrap_or_else(|e| {
-                cut.error = Some(e);
-                0
-            }),
-        };
-        cut.short |= got < want;
-        room[got..].fill(0);
-        cut.used += want;
-        self.feed.shared.progress.read.fetch_add(want as u64, Ordering::Relaxed);
-    }
-
-    /// Sends what is cut and keeps the tail for the next piece.
-    fn send_full(&mut self, cut: &mut Cut, tail: usize) -> Result<(), Behind> {
-        let mut next = self.feed.shared.buffers.take_full(BUFFER_LEN);
-        next[..tail].copy_from_slice(&cut.buf[cut.used - tail..cut.used]);
-        let full = std::mem::replace(&mut cut.buf, next);
-        let parts = std::mem::take(&mut cut.parts);
-        let len = cut.used - tail;
-        cut.used = tail;
-        self.send(full, len, parts, None)
-    }
-
-    fn send(&mut self, buf: Vec<u8>, len: usize, mut parts: Vec<Part>, end: Option<LargeEnd>) -> Result<(), Behind> {
-        if self.first && self.mode == Mode::Whole && self.starts_with_known(&buf, &mut parts) {
-            self.mode = Mode::Extents;
-        }
-        let whole = self.mode == Mode::Whole;
-        let mut head = Vec::new();
-        if self.first && whole {
-            let l = &self.large;
-            let name = super::work::member_name(&l.prefix, &l.path);
-            pax::append_header(&mut head, &name, &l.meta, b"", &l.xattrs, l.stored, self.sparse.as_ref());
-            if let Some(map) = &self.sparse {
-                pax::append_sparse_map(&mut head, map);
-            }
-        }
-        let pad = if end.is_some() && whole { pax::padding(self.large.stored) } else { 0 };
-        let bound = (len + head.len() + pad) as u64 + 4096;
-        let (mode, large) = (self.mode, self.large.clone());
-        self.first = false;
-        self.feed.send(PieceBody::Large { large, mode, head, buf, parts, pad, end }, bound)
-    }
-
-    /// True if one of the first chunks is already stored: then only what is new will be.
-    fn starts_with_known(&self, buf: &[u8], parts: &mut [Part]) -> bool {
-        let shared = self.feed.shared;
-        let mut at = 0;
-        parts.iter_mut().take(LOOK_AHEAD).any(|p| match p {
-            Part::Hole(_) => false,
-            Part::Data(n, hashed) => {
-                let hash = hashed.insert(ChunkHash::of(&shared.fingerprint_key, &buf[at..at + *n]));
-                at += *n;
-                shared.index.lookup(&hash.fingerprint, *n as u64).is_some()
-            }
-        })
-    }
 }

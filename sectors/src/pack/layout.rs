@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crossbeam_channel::{Receiver, Sender};
-use serde::{Deserialize, Serialize};
 
 use super::budget::TOO_LARGE;
+use super::index_member::{IndexAbove, IndexJson, IndexPart};
 use super::links::Holders;
+use super::tracking::Tracker;
 use super::unit::{Chunk, Frame, HERE, News, Unit};
 use super::work::{Done, Large, LargeEnd};
 use super::{Bounds, PackError, PackReport, PlacedPart, REPORT_MAX, Sectors, Settings, Shared, Task};
@@ -31,51 +32,6 @@ const PART_FLUSH_LEN: usize = 2 << 20;
 const NO_HOLDER: &str = "a file with hard links is read by its first name, which is gone or cannot be read";
 /// Room kept for the index, the end of the tar and what else closes a sector.
 const CLOSING_ROOM: u64 = 64 << 10;
-
-/// The index member (`docs/dev/format.md` §4.1).
-#[derive(Debug, Serialize, Deserialize)]
-pub struct IndexJson {
-    pub format: u32,
-    pub sector: SectorId,
-    pub catalogs: Vec<IndexPart>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub system: Option<IndexSystem>,
-    /// Where the state lies, in the record of a side backup.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub record: Option<(u64, u64)>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub above: Vec<IndexAbove>,
-    #[serde(default, skip_serializing_if = "IndexAccounts::is_empty")]
-    pub accounts: IndexAccounts,
-}
-
-/// The folders above the source of a layer that begins in this sector.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IndexAbove {
-    pub layer: LayerId,
-    pub folders: Vec<Above>,
-}
-
-/// One catalog part, in the index.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IndexPart {
-    pub source: SourceId,
-    pub layer: LayerId,
-    pub part: u32,
-    pub offset: u64,
-    pub length: u64,
-    pub entries: u64,
-}
-
-/// Where the system data lies, in the index of a system sector.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IndexSystem {
-    pub state: (u64, u64),
-    pub secret: (u64, u64),
-    /// The channels for notices, if the zone has any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub notices: Option<(u64, u64)>,
-}
 
 struct Open {
     writer: SectorWriter,
@@ -102,6 +58,7 @@ struct Current {
     /// Bytes still expected, with later tasks.
     remaining: u64,
     extents: Vec<Extent>,
+    tracker: Tracker,
     /// A large file that changed while it was read, with its extents then: it is read again.
     before: Option<(Arc<Large>, Vec<Extent>)>,
     /// A whole member is under way: the sector must not end.
@@ -168,6 +125,7 @@ impl<'a, S: Sectors> Layout<'a, S> {
             part: None,
             remaining: task.estimate + estimate_after,
             extents: Vec::new(),
+            tracker: Tracker::new(shared.blocks.clone()),
             before: None,
             inside: false,
             failed: HashMap::new(),
@@ -283,7 +241,9 @@ impl<'a, S: Sectors> Layout<'a, S> {
             return Err(PackError::Threads);
         }
         self.flush_part()?;
-        self.current = None;
+        if let Some(c) = self.current.take() {
+            (self.report.tracked, self.report.untracked_why) = c.tracker.finish();
+        }
         Ok(std::mem::take(&mut self.report))
     }
 
@@ -315,9 +275,10 @@ impl<'a, S: Sectors> Layout<'a, S> {
         // All of them first: the sector may end with any line of the catalog.
         for news in &mut unit.news {
             match news {
-                News::Entry(Entry { extents, .. }) | News::Moved(Entry { extents, .. }, _) | News::Extents(extents) => {
-                    self.settle(extents, base, shared)?;
-                }
+                News::Entry(Entry { extents, .. })
+                | News::Moved(Entry { extents, .. }, _)
+                | News::Extents(extents)
+                | News::Overlaps(extents) => self.settle(extents, base, !unit.is_patches, shared)?,
                 _ => {}
             }
         }
@@ -332,8 +293,14 @@ impl<'a, S: Sectors> Layout<'a, S> {
         Ok(())
     }
 
-    /// Gives extents their sector and offset, and remembers their chunks.
-    fn settle(&mut self, extents: &mut [Extent], base: u64, shared: &Shared<'_>) -> Result<(), PackError> {
+    /// Gives extents their sector and offset, and with `listed` puts their chunks into the index.
+    fn settle(
+        &mut self,
+        extents: &mut [Extent],
+        base: u64,
+        listed: bool,
+        shared: &Shared<'_>,
+    ) -> Result<(), PackError> {
         let number = self.open.as_ref().map_or(0, |o| o.number);
         for x in extents {
             if let Extent::Data { sector, offset, len, fingerprint } = x
@@ -344,7 +311,9 @@ impl<'a, S: Sectors> Layout<'a, S> {
                 self.report.new_bytes += *len;
                 shared.progress.new_bytes.fetch_add(*len, Ordering::Relaxed);
                 let place = ChunkLocation { sector: number, offset: *offset, len: *len as u32 };
-                shared.index.insert(*fingerprint, place).map_err(PackError::Index)?;
+                if listed {
+                    shared.index.insert(*fingerprint, place).map_err(PackError::Index)?;
+                }
             }
         }
         Ok(())
@@ -379,6 +348,11 @@ impl<'a, S: Sectors> Layout<'a, S> {
                 if let Some(c) = &mut self.current {
                     c.extents.append(&mut extents);
                 }
+                Ok(())
+            }
+            News::Overlaps(_) => Ok(()),
+            News::Hashes { hashes, shares } => {
+                self.current.iter_mut().for_each(|c| c.tracker.add(&hashes, shares));
                 Ok(())
             }
             News::LargeEnd(large, end) => self.large_end(&large, end, shared),
@@ -446,7 +420,10 @@ impl<'a, S: Sectors> Layout<'a, S> {
 
     fn large_end(&mut self, large: &Arc<Large>, end: LargeEnd, shared: &Shared<'_>) -> Result<(), PackError> {
         let (extents, before) = match &mut self.current {
-            Some(c) => (std::mem::take(&mut c.extents), c.before.take()),
+            Some(c) => {
+                c.tracker.end(large.tracking, &c.extents, end.error.is_none());
+                (std::mem::take(&mut c.extents), c.before.take())
+            }
             None => Default::default(),
         };
         if let Some(e) = end.error {

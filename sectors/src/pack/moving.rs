@@ -2,22 +2,35 @@
 //!
 //! Content is read in the order in which it is stored, and compared with its fingerprint. Unreadable content is
 //! reported and stays in its sector, which is then kept. Content of another zone must be moved completely.
+//!
+//! A stretch that several extents share has no fingerprint. It is compared with its sector's leaf hashes instead.
 
-use std::collections::HashMap;
+mod alive;
+
+pub use alive::{Alive, Overlaps};
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::chunks::FRAME_LEN;
 use super::outlet::{Behind, Outlet};
-use super::unit::{HERE, News, Unit};
+use super::unit::{HERE, MEMBER_HEAD_LEN, News, Unit};
 use super::work::{PieceBody, Worker, member_name};
 use super::{Moving, PackError, Shared};
 use crate::catalog::{CatalogError, Line};
 use crate::entry::{Entry, Extent, Kind};
 use crate::index::ChunkLocation;
+use crate::limits::{CHUNK_MIN, FRAME_TAR_MAX};
 use crate::pax;
 use crate::restore::{NoCopy, open_frames};
 
 /// Bytes moved by one piece, about.
 const PIECE_BYTES: u64 = 2 << 20;
+/// A piece goes on up to so many bytes rather than end inside a shared stretch, which would be moved twice.
+const PIECE_BYTES_MAX: u64 = 4 * PIECE_BYTES;
+/// Bytes of a patched file that are read together. Piece by piece, each segment of patches would be read many times.
+const WINDOW_BYTES: u64 = 32 << 20;
 /// Lines in one piece.
 const PIECE_LINES: usize = 2048;
 /// Extents of a large file in one piece.
@@ -32,6 +45,16 @@ const READ_GAP: u64 = 64 << 10;
 pub(super) struct Unmoved {
     pub bytes: u64,
     pub why: String,
+}
+
+/// A stretch of a large file's content that is moved.
+pub(super) struct MovedPiece {
+    path: Vec<u8>,
+    extents: Vec<Extent>,
+    /// Their content, if the first stage has read it.
+    contents: Option<Arc<Contents>>,
+    /// The entry, in the last piece.
+    end: Option<Box<Entry>>,
 }
 
 /// Hands out the lines in order.
@@ -88,24 +111,47 @@ impl Feed<'_> {
     }
 
     fn large(&mut self, mut e: Entry) -> Result<(), Behind> {
-        let (mut some, mut bytes, path) = (Vec::new(), 0, e.path.clone());
-        for x in std::mem::take(&mut e.extents) {
-            bytes += moving_bytes(self.shared, std::slice::from_ref(&x));
-            some.push(x);
-            if bytes >= PIECE_BYTES || some.len() >= PIECE_EXTENTS {
-                let bound = std::mem::take(&mut bytes) + 4096 * some.len() as u64;
-                let extents = std::mem::take(&mut some);
-                self.out.send(PieceBody::Extents { path: path.clone(), extents, end: None }, bound)?;
+        let extents = std::mem::take(&mut e.extents);
+        let is_patched = e.meta.size / (extents.len().max(1) as u64) < CHUNK_MIN as u64;
+        let (path, mut end, mut rest) = (e.path.clone(), Some(Box::new(e)), &extents[..]);
+        while end.is_some() {
+            let (window, mut pieces, mut bytes) = (rest, Vec::new(), 0);
+            while pieces.is_empty() || (is_patched && bytes < WINDOW_BYTES && !rest.is_empty()) {
+                let (count, moves) = next_piece(self.shared, rest);
+                pieces.push((&rest[..count], moves));
+                (rest, bytes) = (&rest[count..], bytes + moves);
+            }
+            let window = window[..window.len() - rest.len()].iter().copied();
+            let contents = is_patched.then(|| Arc::new(read(self.shared, window)));
+            for (i, (some, moves)) in pieces.iter().enumerate() {
+                let end = end.take_if(|_| rest.is_empty() && i + 1 == pieces.len());
+                let piece = MovedPiece { path: path.clone(), extents: some.to_vec(), contents: contents.clone(), end };
+                self.out.send(PieceBody::Extents(piece), moves + 4096 * some.len() as u64)?;
             }
         }
-        let bound = bytes + 4096 * some.len() as u64;
-        self.out.send(PieceBody::Extents { path, extents: some, end: Some(Box::new(e)) }, bound)
+        Ok(())
     }
 }
 
-/// Bytes of these extents that leave their sectors.
+/// How many of these extents make a piece, and the bytes that move for them.
+fn next_piece(shared: &Shared<'_>, extents: &[Extent]) -> (usize, u64) {
+    let (mut seen, mut bytes, mut at, mut shared_end) = (HashSet::new(), 0, 0u64, 0);
+    for (i, x) in extents.iter().enumerate() {
+        if let Some((s, inside)) = stretch_of(shared, x).filter(|(s, _)| seen.insert(s.place())) {
+            bytes += s.len;
+            shared_end = at.saturating_add(s.len - inside).max(shared_end);
+        }
+        at = at.saturating_add(x.len());
+        if bytes >= PIECE_BYTES_MAX || (at >= shared_end && (bytes >= PIECE_BYTES || i + 1 >= PIECE_EXTENTS)) {
+            return (i + 1, bytes);
+        }
+    }
+    (extents.len(), bytes)
+}
+
+/// Bytes that leave their sectors for these extents, at most.
 fn moving_bytes(shared: &Shared<'_>, extents: &[Extent]) -> u64 {
-    extents.iter().filter(|x| leaves(shared, x)).map(Extent::len).sum()
+    extents.iter().filter_map(|x| stretch_of(shared, x)).map(|(s, _)| s.len).sum()
 }
 
 fn leaves(shared: &Shared<'_>, x: &Extent) -> bool {
@@ -121,11 +167,36 @@ struct Stretch {
     sector: u32,
     offset: u64,
     len: u64,
+    /// Its key in the index. That of an overlap is made of its place.
     fingerprint: [u8; 32],
+    is_overlap: bool,
 }
 
-/// The content, or the reason why it is unreadable, by its old position.
-type Contents = HashMap<(u32, u64), Result<Vec<u8>, NoCopy>>;
+/// Sector, offset and length.
+type Place = (u32, u64, u64);
+
+impl Stretch {
+    fn place(&self) -> Place {
+        (self.sector, self.offset, self.len)
+    }
+}
+
+/// The stretch that is moved for an extent, and where the extent begins in it. `None` if the extent stays.
+fn stretch_of(shared: &Shared<'_>, x: &Extent) -> Option<(Stretch, u64)> {
+    let Extent::Data { sector, offset, len, fingerprint } = *x else { return None };
+    if !leaves(shared, x) {
+        return None;
+    }
+    let Some((start, len)) = shared.moving?.overlaps.and_then(|all| all.around(sector, offset, len)) else {
+        return Some((Stretch { sector, offset, len, fingerprint, is_overlap: false }, 0));
+    };
+    // Unkeyed, so that no content has this fingerprint.
+    let fingerprint = blake3::hash([u64::from(sector), start].map(u64::to_le_bytes).as_flattened()).into();
+    Some((Stretch { sector, offset: start, len, fingerprint, is_overlap: true }, offset - start))
+}
+
+/// The content, or the reason why it is unreadable, by its old place.
+type Contents = HashMap<Place, Result<Vec<u8>, NoCopy>>;
 
 /// Where a stretch lies by now.
 fn moved_before(shared: &Shared<'_>, fingerprint: &[u8; 32], len: u64) -> Option<ChunkLocation> {
@@ -139,16 +210,10 @@ fn moved_before(shared: &Shared<'_>, fingerprint: &[u8; 32], len: u64) -> Option
 
 /// Reads all that these extents name and that did not move yet.
 fn read(shared: &Shared<'_>, extents: impl Iterator<Item = Extent>) -> Contents {
-    let mut wanted: Vec<Stretch> = Vec::new();
-    for x in extents.filter(|x| leaves(shared, x)) {
-        if let Extent::Data { sector, offset, len, fingerprint } = x
-            && moved_before(shared, &fingerprint, len).is_none()
-        {
-            wanted.push(Stretch { sector, offset, len, fingerprint });
-        }
-    }
-    wanted.sort_unstable_by_key(|s| (s.sector, s.offset));
-    wanted.dedup_by_key(|s| (s.sector, s.offset));
+    let mut wanted: Vec<Stretch> = extents.filter_map(|x| stretch_of(shared, &x)).map(|(s, _)| s).collect();
+    wanted.sort_unstable_by_key(Stretch::place);
+    wanted.dedup_by_key(|s| s.place());
+    wanted.retain(|s| moved_before(shared, &s.fingerprint, s.len).is_none());
     let mut out = Contents::new();
     let mut rest = &wanted[..];
     while let Some(first) = rest.first() {
@@ -172,7 +237,8 @@ fn read(shared: &Shared<'_>, extents: impl Iterator<Item = Extent>) -> Contents 
 /// Reads neighbouring stretches of one sector: together, or else those of the same frames by themselves.
 fn read_some(shared: &Shared<'_>, some: &[Stretch], end: u64, out: &mut Contents) {
     let (Some(first), Some(moving)) = (some.first(), shared.moving) else { return };
-    let opened = open_any(moving, first, end);
+    let key = some.iter().any(|s| s.is_overlap).then_some(&shared.fingerprint_key);
+    let opened = open_any(moving, first, end, key);
     if opened.is_err()
         && let Ok(reader) = moving.sectors.open(first.sector)
     {
@@ -188,7 +254,7 @@ fn read_some(shared: &Shared<'_>, some: &[Stretch], end: u64, out: &mut Contents
             Ok((tar, start)) => take(shared, s, tar, *start),
             Err(why) => Err(why.clone()),
         };
-        out.insert((s.sector, s.offset), content);
+        out.insert(s.place(), content);
     }
 }
 
@@ -196,9 +262,12 @@ fn last_byte(s: &Stretch) -> u64 {
     s.offset.saturating_add(s.len).saturating_sub(1)
 }
 
-/// The frames of a range, from whichever copy can be read.
-fn open_any(moving: Moving<'_>, first: &Stretch, end: u64) -> Result<(Vec<u8>, u64), NoCopy> {
-    let mut reader = moving.sectors.open(first.sector)?;
+/// The frames of a range, from whichever copy can be read. With a key they are compared with their leaf hashes.
+fn open_any(moving: Moving<'_>, first: &Stretch, end: u64, key: Option<&[u8; 32]>) -> Result<(Vec<u8>, u64), NoCopy> {
+    let mut reader = match key {
+        Some(key) => moving.sectors.open_comparing(first.sector, key)?,
+        None => moving.sectors.open(first.sector)?,
+    };
     loop {
         match open_frames(&reader, first.offset, end) {
             Ok(opened) => return Ok(opened),
@@ -213,7 +282,7 @@ fn take(shared: &Shared<'_>, s: &Stretch, tar: &[u8], start: u64) -> Result<Vec<
     let key = shared.moving.and_then(|m| m.foreign).unwrap_or(&shared.fingerprint_key);
     let range = s.offset.checked_sub(start).map(|from| from as usize..from as usize + s.len as usize);
     let content = range.and_then(|r| tar.get(r)).ok_or_else(|| wrong("the catalog names content beyond its sector"))?;
-    if blake3::keyed_hash(key, content) != s.fingerprint {
+    if !s.is_overlap && blake3::keyed_hash(key, content) != s.fingerprint {
         return Err(wrong("the content differs from its fingerprint"));
     }
     shared.progress.read.fetch_add(s.len, Ordering::Relaxed);
@@ -232,55 +301,71 @@ fn add_member(tar: &mut Vec<u8>, name: &str, content: &[u8]) -> u64 {
 /// Extents on their way: what they were and what they become.
 struct Mover<'a> {
     shared: &'a Shared<'a>,
-    contents: Contents,
-    /// Content that is in this piece's tar already, by its old position.
-    here: HashMap<(u32, u64), Extent>,
+    contents: &'a Contents,
+    /// The stretches that are in this piece's tar already, by their old place.
+    here: HashMap<Place, Extent>,
+    /// Those of them that are overlaps.
+    overlaps: Vec<Extent>,
     unmoved: Option<Unmoved>,
 }
 
-impl Mover<'_> {
+impl<'a> Mover<'a> {
+    fn new(shared: &'a Shared<'a>, contents: &'a Contents) -> Self {
+        Self { shared, contents, here: HashMap::new(), overlaps: Vec::new(), unmoved: None }
+    }
+
     /// The extent as it is from now on. `add` puts content into the tar and answers where it lies there.
-    fn extent(
-        &mut self,
-        path: &[u8],
-        x: &Extent,
-        add: &mut dyn FnMut(&[u8]) -> Result<u64, PackError>,
-    ) -> Result<Extent, PackError> {
-        let Extent::Data { sector, offset, len, fingerprint } = *x else { return Ok(*x) };
-        if !leaves(self.shared, x) {
-            return Ok(*x);
-        }
-        if let Some(moved) = self.here.get(&(sector, offset)) {
-            return Ok(*moved);
-        }
-        let foreign = self.shared.moving.is_some_and(|m| m.foreign.is_some());
-        match self.contents.get(&(sector, offset)) {
-            Some(Ok(content)) => {
-                let own = |c: &[u8]| *blake3::keyed_hash(&self.shared.fingerprint_key, c).as_bytes();
-                let fingerprint = if foreign { own(content) } else { fingerprint };
-                let known = if foreign { self.shared.index.lookup(&fingerprint, len) } else { None };
-                let moved = match known {
-                    Some(p) => Extent::Data { sector: p.sector, offset: p.offset, len, fingerprint },
-                    None => Extent::Data { sector: HERE, offset: add(content)?, len, fingerprint },
-                };
-                self.here.insert((sector, offset), moved);
-                Ok(moved)
+    fn extent(&mut self, path: &[u8], x: &Extent, add: &mut dyn FnMut(&[u8]) -> u64) -> Result<Extent, PackError> {
+        let Some((stretch, inside)) = stretch_of(self.shared, x) else { return Ok(*x) };
+        match (self.stretch(&stretch, add), *x) {
+            (Ok(Some(Extent::Data { sector, offset, .. })), Extent::Data { len, fingerprint, .. })
+                if stretch.is_overlap =>
+            {
+                Ok(Extent::Data { sector, offset: offset + inside, len, fingerprint })
             }
-            Some(Err(no)) if foreign => {
-                let path = String::from_utf8_lossy(path).into_owned();
-                Err(PackError::Content { path, source: no.clone() })
+            (Ok(moved), _) => Ok(moved.unwrap_or(*x)),
+            (Err(source), _) if self.is_foreign() => {
+                Err(PackError::Content { path: String::from_utf8_lossy(path).into_owned(), source })
             }
-            Some(Err(no)) => {
-                let why = &no.why;
-                let told = self.unmoved.get_or_insert_with(|| Unmoved { bytes: 0, why: why.clone() });
-                told.bytes += len;
+            (Err(NoCopy { why, .. }), _) => {
+                self.unmoved.get_or_insert(Unmoved { bytes: 0, why }).bytes += x.len();
                 Ok(*x)
             }
-            None => match moved_before(self.shared, &fingerprint, len) {
-                Some(p) => Ok(Extent::Data { sector: p.sector, offset: p.offset, len, fingerprint }),
-                None => Ok(*x),
-            },
         }
+    }
+
+    fn is_foreign(&self) -> bool {
+        self.shared.moving.is_some_and(|m| m.foreign.is_some())
+    }
+
+    /// The new place of a stretch. `None` if the index has forgotten it.
+    fn stretch(&mut self, s: &Stretch, add: &mut dyn FnMut(&[u8]) -> u64) -> Result<Option<Extent>, NoCopy> {
+        let at = |p: ChunkLocation, fingerprint| Extent::Data {
+            sector: p.sector,
+            offset: p.offset,
+            len: s.len,
+            fingerprint,
+        };
+        let before = || moved_before(self.shared, &s.fingerprint, s.len).map(|p| at(p, s.fingerprint));
+        if let Some(moved) = self.here.get(&s.place()).copied().or_else(before) {
+            return Ok(Some(moved));
+        }
+        let Some(content) = self.contents.get(&s.place()) else { return Ok(None) };
+        let content = content.as_ref().map_err(NoCopy::clone)?;
+        let (fingerprint, known) = match self.is_foreign() {
+            true => {
+                let own = *blake3::keyed_hash(&self.shared.fingerprint_key, content).as_bytes();
+                (own, self.shared.index.lookup(&own, s.len))
+            }
+            false => (s.fingerprint, None),
+        };
+        let moved = match known {
+            Some(p) => at(p, fingerprint),
+            None => Extent::Data { sector: HERE, offset: add(content), len: s.len, fingerprint },
+        };
+        self.here.insert(s.place(), moved);
+        self.overlaps.extend(s.is_overlap.then_some(moved));
+        Ok(Some(moved))
     }
 }
 
@@ -292,7 +377,7 @@ impl Worker<'_> {
             Line::Gone(_) => &[],
         });
         let contents = read(self.shared, extents.copied());
-        let mut mover = Mover { shared: self.shared, contents, here: HashMap::new(), unmoved: None };
+        let mut mover = Mover::new(self.shared, &contents);
         let mut unit = Unit { news: Vec::with_capacity(lines.len()), ..Unit::default() };
         let mut tar = std::mem::take(&mut self.tar);
         tar.clear();
@@ -324,17 +409,18 @@ impl Worker<'_> {
                         let at = tar.len() as u64;
                         tar.extend_from_slice(content);
                         tar.resize(tar.len() + pax::padding(e.meta.size), 0);
-                        return Ok(at);
+                        return at;
                     }
                     let name =
                         format!(".zoneward/extents/{:.8}-m-{:08}-{n:06}", self.task.layer.to_string(), tar.len());
-                    Ok(add_member(&mut tar, &name, content))
+                    add_member(&mut tar, &name, content)
                 };
                 new.push(mover.extent(&e.path, x, &mut add)?);
             }
             e.extents = new;
             unit.news.push(News::Moved(e, mover.unmoved.take()));
         }
+        unit.news.push(News::Overlaps(mover.overlaps));
         unit.set_members(&mut self.writer, &tar)?;
         self.tar = tar;
         Ok(unit)
@@ -352,48 +438,32 @@ impl Worker<'_> {
         }
     }
 
-    /// A stretch of a large file.
-    pub(super) fn moved_extents(
-        &mut self,
-        seq: u64,
-        path: &[u8],
-        extents: Vec<Extent>,
-        end: Option<Box<Entry>>,
-    ) -> Result<Vec<Unit>, PackError> {
-        let contents = read(self.shared, extents.iter().copied());
-        let mut mover = Mover { shared: self.shared, contents, here: HashMap::new(), unmoved: None };
-        let mut units = Vec::new();
-        let mut some = Vec::new();
-        for x in &extents {
-            let mut unit = Unit::default();
-            let mut add = |content: &[u8]| {
-                let name = format!(".zoneward/extents/{:.8}-{seq:08}-{:04}", self.task.layer.to_string(), units.len());
-                let mut head = Vec::new();
-                pax::append_simple(&mut head, &name, content.len() as u64);
-                unit.add_frame(&mut self.writer, &head)?;
-                unit.add_uniform(&mut self.writer, content)?;
-                let pad = pax::padding(content.len() as u64);
-                if pad > 0 {
-                    unit.add_frame(&mut self.writer, &[0; 512][..pad])?;
-                }
-                Ok(head.len() as u64)
-            };
-            some.push(mover.extent(path, x, &mut add)?);
-            if !unit.frames.is_empty() {
-                unit.news.push(News::Extents(std::mem::take(&mut some)));
-                units.push(unit);
-                // Each unit may lie in another sector.
-                mover.here.clear();
+    /// A stretch of a large file. Its content is one member, in the order of the file.
+    pub(super) fn moved_extents(&mut self, seq: u64, piece: MovedPiece) -> Result<Vec<Unit>, PackError> {
+        let MovedPiece { path, extents, contents, end } = piece;
+        let contents = contents.unwrap_or_else(|| Arc::new(read(self.shared, extents.iter().copied())));
+        let (mut mover, mut runs, mut at) =
+            (Mover::new(self.shared, &contents), Vec::<Vec<u8>>::new(), MEMBER_HEAD_LEN);
+        let mut add = |content: &[u8]| {
+            let has_room = |run: &&mut Vec<u8>| run.len() < FRAME_LEN / 2 && run.len() + content.len() <= FRAME_TAR_MAX;
+            match runs.last_mut().filter(has_room) {
+                Some(run) => run.extend_from_slice(content),
+                None => runs.push(content.to_vec()),
             }
+            at += content.len() as u64;
+            at - content.len() as u64
+        };
+        let extents = extents.iter().map(|x| mover.extent(&path, x, &mut add)).collect::<Result<_, _>>()?;
+        let mut unit = Unit { news: vec![News::Extents(extents), News::Overlaps(mover.overlaps)], ..Unit::default() };
+        if !runs.is_empty() {
+            let name = self.extents_name(seq, 0);
+            unit.add_member(&mut self.writer, &name, &runs)?;
         }
-        let mut last = Unit::default();
-        last.news.push(News::Extents(some));
         match (end, mover.unmoved) {
-            (Some(e), unmoved) => last.news.push(News::MovedLarge(*e, unmoved)),
-            (None, Some(unmoved)) => last.news.push(News::Unmoved(unmoved)),
+            (Some(e), unmoved) => unit.news.push(News::MovedLarge(*e, unmoved)),
+            (None, Some(unmoved)) => unit.news.push(News::Unmoved(unmoved)),
             (None, None) => {}
         }
-        units.push(last);
-        Ok(units)
+        Ok(vec![unit])
     }
 }

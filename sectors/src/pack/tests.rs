@@ -4,6 +4,7 @@ mod bounds;
 mod cost;
 mod due;
 mod live;
+mod patches;
 mod tar;
 
 use std::collections::BTreeMap;
@@ -81,6 +82,8 @@ struct Shelf {
     spare: Spare,
     bounds: Bounds,
     sealed: BTreeMap<SectorId, Finished>,
+    /// The folder of block hashes, if patches are stored.
+    blocks: Option<PathBuf>,
 }
 
 /// Writes to a database each time that a copy of it is asked for, and says whether one is needed.
@@ -113,6 +116,7 @@ impl Shelf {
             spare: Spare { leaves: true, pieces: true },
             bounds: Bounds::FORMAT,
             sealed: BTreeMap::new(),
+            blocks: None,
         }
     }
 
@@ -206,6 +210,21 @@ impl OpenSectors for Shelf {
     }
 }
 
+fn task(src: &Path, layer: LayerId) -> Task {
+    Task {
+        source: SOURCE,
+        layer,
+        prefix: b"src".to_vec(),
+        root: src.to_owned(),
+        above: Vec::new(),
+        accounts: Default::default(),
+        clones: false,
+        still: false,
+        databases: None,
+        estimate: 1 << 20,
+    }
+}
+
 /// Packs what changed since `base`; `meanwhile` happens between the scan and the reading.
 fn pack(shelf: &mut Shelf, src: &Path, base: &[LayerId], meanwhile: impl FnOnce()) -> (LayerId, PackReport) {
     pack_as(shelf, src, base, None, meanwhile)
@@ -232,21 +251,11 @@ fn pack_as(
     let changes: Vec<_> = changes.without(Arc::new(whole.unwrap_or_default().iter().copied().collect())).collect();
     meanwhile();
     let layer = LayerId([shelf.parts.len() as u8 + 1; 16]);
-    let task = Task {
-        source: SOURCE,
-        layer,
-        prefix: b"src".to_vec(),
-        root: src.to_owned(),
-        above: Vec::new(),
-        accounts: Default::default(),
-        clones: false,
-        still: false,
-        databases: shelf.writer.clone().map(|w| w as Arc<dyn Databases>),
-        estimate: 1 << 20,
-    };
+    let task = Task { databases: shelf.writer.clone().map(|w| w as Arc<dyn Databases>), ..task(src, layer) };
     // Where a program writes, all files changed just now.
     let settings = if shelf.writer.is_some() { Settings::of_live(2, 2, 0) } else { Settings::of_stored(2, 2) };
-    let settings = Settings { whole_len: shelf.due_len, bounds: shelf.bounds, ..settings };
+    let (blocks, patches) = (shelf.blocks.clone(), shelf.blocks.is_some());
+    let settings = Settings { whole_len: shelf.due_len, bounds: shelf.bounds, blocks, patches, ..settings };
     let table = shelf.table.clone();
     let index = ChunkIndex::temporary(&std::env::temp_dir(), &table);
     let gear = std::array::from_fn(|i| (i as u64 + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15));

@@ -10,13 +10,18 @@ use super::PackError;
 use super::links::Links;
 use super::moving::Unmoved;
 use super::work::{Large, LargeEnd};
+use crate::blocks::BlockHash;
 use crate::entry::{Entry, Extent};
 use crate::frames::{FrameWriter, stored_len};
 use crate::limits::FRAME_TAR_MAX;
+use crate::pax;
 use crate::walk::Fallback;
 
 /// Stands in an extent for the sector that `place` is about to choose; offsets then count from the unit's start.
 pub(super) const HERE: u32 = u32::MAX;
+
+/// The length of a header that [`Unit::add_member`] writes.
+pub(super) const MEMBER_HEAD_LEN: u64 = 512;
 
 /// A chunk in the piece's read buffer, and the chaining values that its fingerprint left.
 pub(super) struct Chunk {
@@ -42,6 +47,8 @@ pub(super) struct Unit {
     pub open_end: bool,
     /// Tar bytes of the whole member that begins here, if one does.
     pub member_len: u64,
+    /// Its content is short changes. They would fill the index, and nobody would look for them.
+    pub is_patches: bool,
     pub news: Vec<News>,
 }
 
@@ -60,6 +67,13 @@ pub(super) enum News {
     MovedLarge(Entry, Option<Unmoved>),
     /// More extents of the large file under way.
     Extents(Vec<Extent>),
+    /// Moved stretches that several extents share. The index learns where they lie, and no catalog names them.
+    Overlaps(Vec<Extent>),
+    /// More block hashes of the large file under way. `shares`: some of these blocks were stored before.
+    Hashes {
+        hashes: Vec<BlockHash>,
+        shares: bool,
+    },
     /// The large file is complete.
     LargeEnd(Arc<Large>, LargeEnd),
     Failed {
@@ -115,8 +129,21 @@ impl Unit {
         Ok(())
     }
 
+    /// Adds a member of extents whose content is these runs. Each run is a frame.
+    pub fn add_member(&mut self, writer: &mut FrameWriter, name: &str, runs: &[Vec<u8>]) -> Result<(), PackError> {
+        let (len, mut head) = (runs.iter().map(|run| run.len() as u64).sum(), Vec::new());
+        pax::append_simple(&mut head, name, len);
+        debug_assert_eq!(head.len() as u64, MEMBER_HEAD_LEN);
+        self.add_frame(writer, &head)?;
+        runs.iter().try_for_each(|run| self.add_uniform(writer, run))?;
+        match pax::padding(len) {
+            0 => Ok(()),
+            pad => self.add_frame(writer, &[0; 512][..pad]),
+        }
+    }
+
     /// For a stretch of one file: a look at samples tells whether compressing is worth it.
-    pub fn add_uniform(&mut self, writer: &mut FrameWriter, tar: &[u8]) -> Result<(), PackError> {
+    fn add_uniform(&mut self, writer: &mut FrameWriter, tar: &[u8]) -> Result<(), PackError> {
         let before = self.raw.len();
         writer.append_uniform(tar, &mut self.raw).map_err(PackError::Compress)?;
         self.frames.push(Frame::Packed { raw: before..self.raw.len(), tar_len: tar.len() });

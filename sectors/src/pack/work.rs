@@ -3,15 +3,18 @@
 
 use std::fs::File;
 use std::io;
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crossbeam_channel::{Receiver, Sender, select_biased};
 
-use super::unit::{Chunk, HERE, News, Unit};
+use super::chunks::Stretch;
+use super::moving::MovedPiece;
+use super::tracking::Tracking;
+use super::unit::{HERE, News, Unit};
 use super::{PackError, Shared, Task};
 use crate::attrs;
+use crate::blocks::BlockHash;
 use crate::catalog::Line;
 use crate::diff::Change;
 use crate::entry::{Entry, Extent, Kind, Meta, Xattrs};
@@ -23,8 +26,6 @@ use crate::pax;
 use crate::sector_writer::SealJob;
 use crate::walk::{Fallback, Seen};
 
-/// Tar bytes in one frame of a large file, about: at least one chunk.
-const FRAME_LEN: usize = 1 << 20;
 /// How often a small file is read again when it changed meanwhile.
 const SMALL_RETRIES: u32 = 3;
 
@@ -43,6 +44,8 @@ pub(super) enum PieceBody {
     Large {
         large: Arc<Large>,
         mode: Mode,
+        /// Where it begins in the file.
+        at: u64,
         /// The member's header, in the first piece of a whole member.
         head: Vec<u8>,
         buf: Vec<u8>,
@@ -53,8 +56,8 @@ pub(super) enum PieceBody {
     },
     /// Lines that are written anew, with what they name.
     Lines(Vec<Line>),
-    /// A stretch of a large file's content that is moved; with the entry, the last.
-    Extents { path: Vec<u8>, extents: Vec<Extent>, end: Option<Box<Entry>> },
+    /// A stretch of a large file's content that is moved.
+    Extents(MovedPiece),
     /// A large file that could not be opened.
     Failed { path: Vec<u8>, error: io::Error, fallback: Fallback },
 }
@@ -68,6 +71,7 @@ pub(super) struct Large {
     pub fallback: Fallback,
     /// Bytes of its member's content, if it is stored whole.
     pub stored: u64,
+    pub tracking: Tracking,
 }
 
 /// How a large file is stored.
@@ -77,12 +81,33 @@ pub(super) enum Mode {
     Whole,
     /// Only chunks not stored before, as members under `.zoneward/extents/`.
     Extents,
+    /// The same, but only for the runs that differ from the former content. Short ones share a member.
+    Patches,
 }
 
 pub(super) enum Part {
     /// A chunk's length, and its hash if the first stage needed it already.
     Data(usize, Option<ChunkHash>),
     Hole(u64),
+    /// An extent of the former content, and its block hashes. The buffer does not have its bytes.
+    Kept(Extent, Vec<BlockHash>),
+    /// Bytes that lie inside an extent of the former content, at this place.
+    Inside {
+        len: usize,
+        sector: u32,
+        offset: u64,
+    },
+}
+
+impl Part {
+    /// Bytes of the file that it covers.
+    pub fn len(&self) -> u64 {
+        match self {
+            Self::Data(len, _) | Self::Inside { len, .. } => *len as u64,
+            Self::Hole(len) => *len,
+            Self::Kept(extent, _) => extent.len(),
+        }
+    }
 }
 
 /// How reading a large file ended.
@@ -179,11 +204,16 @@ impl Worker<'_> {
     fn piece(&mut self, piece: Piece, read: &mut Vec<u8>) -> Result<Vec<Unit>, PackError> {
         match piece.body {
             PieceBody::Batch(changes) => Ok(vec![self.batch(changes)?]),
-            PieceBody::Large { large, mode, head, buf, parts, pad, end } => {
+            PieceBody::Large { large, mode, at, head, buf, parts, pad, end } => {
+                let (stretches, hashes) = self.stretches(&buf, parts, at, mode, large.tracking);
+                let shares = stretches.iter().any(|s| matches!(s, Stretch::Known(Extent::Data { .. })));
                 let mut units = match mode {
-                    Mode::Whole => vec![self.whole(&large, &head, &buf, parts, pad, end.is_none())?],
-                    Mode::Extents => self.extents(piece.seq, &buf, parts)?,
+                    Mode::Whole => vec![self.whole(&large, &head, &buf, stretches, pad, end.is_none())?],
+                    Mode::Extents | Mode::Patches => self.extents(piece.seq, &buf, stretches, mode)?,
                 };
+                if let Some(last) = units.last_mut().filter(|_| !hashes.is_empty()) {
+                    last.news.push(News::Hashes { hashes, shares });
+                }
                 *read = buf;
                 if let Some(end) = end {
                     units.push(Unit { news: vec![News::LargeEnd(large, end)], ..Unit::default() });
@@ -191,7 +221,7 @@ impl Worker<'_> {
                 Ok(units)
             }
             PieceBody::Lines(lines) => Ok(vec![self.moved_lines(lines)?]),
-            PieceBody::Extents { path, extents, end } => self.moved_extents(piece.seq, &path, extents, end),
+            PieceBody::Extents(moved) => self.moved_extents(piece.seq, moved),
             PieceBody::Failed { path, error, fallback } => {
                 Ok(vec![Unit { news: vec![News::Failed { path, error, fallback }], ..Unit::default() }])
             }
@@ -202,97 +232,13 @@ impl Worker<'_> {
         *blake3::keyed_hash(&self.shared.fingerprint_key, data).as_bytes()
     }
 
-    /// A chunk of a large file, and its fingerprint.
-    fn chunk(&self, buf: &[u8], range: Range<usize>, hashed: Option<ChunkHash>) -> ([u8; 32], Chunk) {
-        let hash = hashed.unwrap_or_else(|| ChunkHash::of(&self.shared.fingerprint_key, &buf[range.clone()]));
-        (hash.fingerprint, Chunk { range, values: hash.values })
-    }
-
-    fn known(&self, fingerprint: &[u8; 32], len: usize) -> Option<Extent> {
+    pub(super) fn known(&self, fingerprint: &[u8; 32], len: usize) -> Option<Extent> {
         let p = self.shared.index.lookup(fingerprint, len as u64)?;
         if self.shared.settings.meagre.contains(&p.sector) {
             return None;
         }
         let len = u64::from(p.len);
         Some(Extent::Data { sector: p.sector, offset: p.offset, len, fingerprint: *fingerprint })
-    }
-
-    fn whole(
-        &mut self,
-        large: &Large,
-        head: &[u8],
-        buf: &[u8],
-        parts: Vec<Part>,
-        pad: usize,
-        open: bool,
-    ) -> Result<Unit, PackError> {
-        let mut unit = Unit { open_end: open, raw: self.shared.raws.take(), ..Unit::default() };
-        if !head.is_empty() {
-            unit.member_len = head.len() as u64 + large.stored;
-            unit.add_frame(&mut self.writer, head)?;
-            unit.links.note_holder(&large.path, &large.meta);
-        }
-        let mut extents = Vec::with_capacity(parts.len());
-        let (mut at, mut frame_from, mut chunks) = (0, 0, Vec::new());
-        let base = unit.tar_len();
-        for part in parts {
-            match part {
-                Part::Hole(n) => extents.push(Extent::Hole(n)),
-                Part::Data(n, hashed) => {
-                    let (fingerprint, chunk) = self.chunk(buf, at..at + n, hashed);
-                    chunks.push(chunk);
-                    extents.push(Extent::Data { sector: HERE, offset: (base + at) as u64, len: n as u64, fingerprint });
-                    at += n;
-                    if at - frame_from >= FRAME_LEN {
-                        unit.add_read(&mut self.writer, buf, std::mem::take(&mut chunks))?;
-                        frame_from = at;
-                    }
-                }
-            }
-        }
-        unit.add_read(&mut self.writer, buf, chunks)?;
-        if pad > 0 {
-            unit.add_frame(&mut self.writer, &[0; 512][..pad])?;
-        }
-        unit.news.push(News::Extents(extents));
-        Ok(unit)
-    }
-
-    /// New chunks become members, about 1 MiB each, so that a sector can end between them.
-    fn extents(&mut self, seq: u64, buf: &[u8], parts: Vec<Part>) -> Result<Vec<Unit>, PackError> {
-        let mut units = vec![Unit::default()];
-        let (mut at, mut extents) = (0, Vec::new());
-        self.tar.clear();
-        for part in parts {
-            match part {
-                Part::Hole(n) => extents.push(Extent::Hole(n)),
-                Part::Data(n, hashed) => {
-                    let (fingerprint, chunk) = self.chunk(buf, at..at + n, hashed);
-                    at += n;
-                    if let Some(known) = self.known(&fingerprint, n) {
-                        extents.push(known);
-                        continue;
-                    }
-                    let mut head = Vec::new();
-                    let name =
-                        format!(".zoneward/extents/{:.8}-{seq:08}-{:04}", self.task.layer.to_string(), units.len());
-                    pax::append_simple(&mut head, &name, n as u64);
-                    let offset = head.len() as u64;
-                    extents.push(Extent::Data { sector: HERE, offset, len: n as u64, fingerprint });
-                    let mut unit = Unit { raw: self.shared.raws.take(), ..Unit::default() };
-                    unit.add_frame(&mut self.writer, &head)?;
-                    unit.add_read(&mut self.writer, buf, vec![chunk])?;
-                    let pad = pax::padding(n as u64);
-                    if pad > 0 {
-                        unit.add_frame(&mut self.writer, &[0; 512][..pad])?;
-                    }
-                    unit.news.push(News::Extents(std::mem::take(&mut extents)));
-                    units.push(unit);
-                }
-            }
-        }
-        units.push(Unit { news: vec![News::Extents(extents)], ..Unit::default() });
-        Ok(units)
     }
 
     fn batch(&mut self, changes: Vec<Change>) -> Result<Unit, PackError> {

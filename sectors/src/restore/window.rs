@@ -12,6 +12,7 @@ use crate::entry::{Entry, Extent, Kind};
 use crate::extract::{ExtractError, ExtractRoot, Extractor, Overwrite, PlacedFile};
 
 mod lanes;
+mod older;
 mod reading;
 
 use reading::Stretch;
@@ -171,7 +172,7 @@ impl Window {
                 run.simple(extractor, wish, at);
             }
         })?;
-        let done = run.read_content();
+        let done = run.all_content();
         if done.is_err() {
             run.give_up();
         }

@@ -1,6 +1,7 @@
 //! One entry that the scan saw, and how to open it later.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -14,7 +15,7 @@ use rustix::fs::{AtFlags, CWD, Mode, OFlags, openat, readlinkat};
 use super::Root;
 use crate::attrs::{self, Told};
 use crate::beneath::{open_beneath, split};
-use crate::entry::{Entry, Kind, Meta};
+use crate::entry::{Entry, Extent, Kind, Meta};
 use crate::fsx::{Call, gate};
 use crate::kernel::{hold_unmounted, status};
 
@@ -38,9 +39,19 @@ pub struct Seen {
     pub had_base: bool,
     /// The entry of the last backup, if the new catalog needs no base. It is kept if the file cannot be read.
     pub line: Option<Arc<Entry>>,
+    /// The content in the last backup, if the file was and is large enough for block hashes.
+    pub former: Option<Box<Former>>,
     pub in_use: Option<InUse>,
     dev: u64,
     root: Arc<Root>,
+}
+
+/// The stored content of a large file that has changed since.
+#[derive(Debug)]
+pub struct Former {
+    pub extents: Vec<Extent>,
+    /// Numbers of the sectors that nothing is left of.
+    pub gone: Arc<BTreeSet<u32>>,
 }
 
 /// The version that a checkpoint keeps of an unreadable entry.
@@ -114,7 +125,7 @@ thread_local! {
 
 impl Seen {
     pub(super) fn new(root: &Arc<Root>, path: Vec<u8>, meta: Meta, dev: u64, data: u64) -> Self {
-        Self { path, meta, data, had_base: false, line: None, in_use: None, dev, root: root.clone() }
+        Self { path, meta, data, had_base: false, line: None, former: None, in_use: None, dev, root: root.clone() }
     }
 
     /// Device and inode, which are equal for hard links of one file.

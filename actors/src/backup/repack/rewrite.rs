@@ -9,12 +9,12 @@ use std::sync::Arc;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::{Layer, Rebased, Rewrite, State, TaskStats};
 use zoneward_consensus::names;
-use zoneward_sectors::ids::{CheckpointId, LayerId, SectorId, SourceId};
+use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::pack::{Moving, PackError, Packer, Progress, Settings, Task};
 
 use super::runs::{Run, Runs};
-use super::{Reading, look, room, staying};
+use super::{Outlook, Reading, look, room, staying};
 use crate::backup::sector_provider::{Group, Provider};
 use crate::zone::Zone;
 use crate::zone::catalogs::{above_of, accounts_of};
@@ -74,15 +74,16 @@ fn rewrite(
     let wish: Rewrite = known.and_then(|c| c.rewrite.clone()).ok_or(ZoneError::State { what: "a synthetic backup" })?;
     let reading = Reading::of(zone);
     let mut out = Rewritten::default();
-    let (runs, leave) = match wish.max_waste {
+    let (runs, outlook) = match wish.max_waste {
         Some(max_waste) => {
             let runs = Runs::of(staying(&reading.state));
             let mut outlook = look(&reading, &runs, max_waste)?;
             out.is_part = outlook.limit(wish.much, room(zone));
-            (runs, outlook.leave)
+            (runs, outlook)
         }
-        None => (newest_alone(&reading.state), BTreeSet::new()),
+        None => (newest_alone(&reading.state), Outlook::default()),
     };
+    let leave = &outlook.leave;
     let closed = reading.closed(&runs);
     let mut away = if wish.max_waste.is_some() { reading.away(&runs) } else { BTreeSet::new() };
     away.extend(reading.held_layers());
@@ -109,7 +110,7 @@ fn rewrite(
     let moved = [(); 2].map(|()| ChunkIndex::temporary(&zone.home.index(), zone.table()));
     for (of, group) in groups {
         let moved = &moved[usize::from(of.0.write_only)];
-        write_group(zone, checkpoint, of.0, &group, &runs, &leave, &reading, moved, threads, progress, &mut out)?;
+        write_group(zone, checkpoint, of.0, &group, &runs, &outlook, &reading, moved, threads, progress, &mut out)?;
     }
     let new: HashMap<usize, LayerId> = todo.iter().map(|t| (t.run, t.layer)).collect();
     for source in sources {
@@ -165,7 +166,7 @@ fn write_group(
     of: Group,
     group: &[&Todo],
     runs: &Runs,
-    leave: &BTreeSet<SectorId>,
+    outlook: &Outlook,
     reading: &Reading,
     moved: &ChunkIndex,
     threads: usize,
@@ -173,8 +174,8 @@ fn write_group(
     out: &mut Rewritten,
 ) -> Result<(), ZoneError> {
     let settings = Settings::of_stored(threads, reading.state.zone.as_ref().map_or(3, |z| z.zstd_level));
-    let leaves: HashSet<u32> = leave.iter().map(|s| zone.table().number(*s)).collect();
-    let moving = Moving { sectors: &reading.opener, leaves: &leaves, foreign: None };
+    let leaves: HashSet<u32> = outlook.leave.iter().map(|s| zone.table().number(*s)).collect();
+    let moving = Moving { sectors: &reading.opener, leaves: &leaves, overlaps: Some(&outlook.overlaps), foreign: None };
     for t in group {
         let Some(run) = runs.runs.get(t.run) else { continue };
         zone.propose(Command::OpenLayer { layer: t.layer, checkpoint, source: run.source, full: run.full })?;

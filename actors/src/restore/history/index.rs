@@ -17,7 +17,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use zoneward_sectors::catalog::{CatalogError, Line};
-use zoneward_sectors::entry::{Entry, Extent, Kind, Meta, Stamp, path_cmp};
+use zoneward_sectors::entry::{Entry, Extent, Kind, Meta, Stamp, mark_of, path_cmp};
 use zoneward_sectors::limits::CATALOG_PART_MAX;
 
 /// Lines in a block. Unit tests take few, so that small trees have many borders.
@@ -47,19 +47,6 @@ pub(super) struct Index {
 struct Packed {
     plain_len: usize,
     frame: Range<usize>,
-}
-
-/// The mark of the content that these extents of a catalog describe.
-pub(super) fn mark_of(extents: &[Extent]) -> u64 {
-    if extents.is_empty() {
-        return 0;
-    }
-    let mut hash = blake3::Hasher::new();
-    for extent in extents {
-        hash.update(&extent.len().to_le_bytes());
-        hash.update(if let Extent::Data { fingerprint, .. } = extent { fingerprint } else { &[0; 32] });
-    }
-    first_number(hash.finalize().as_bytes())
 }
 
 /// The mark that an entry from an index carries.

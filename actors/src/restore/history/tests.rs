@@ -216,7 +216,12 @@ impl World {
         let mut all = Vec::new();
         for branch in tree_of(&self.state, ME, checkpoint) {
             let told = branch.entries(&branch.top, |l| self.open(l)).unwrap().map(Result::unwrap);
-            all.extend(told.map(|t| Item { content: index::mark_of(&t.entry.extents), ..Item::of(&branch, t) }));
+            all.extend(
+                told.map(|t| Item {
+                    content: zoneward_sectors::entry::mark_of(&t.entry.extents),
+                    ..Item::of(&branch, t)
+                }),
+            );
         }
         all
     }
@@ -317,7 +322,8 @@ fn compare(world: &World, paths: &[Vec<u8>]) {
     }
     let names: Vec<_> = paths.iter().map(|path| join(b"/x", path)).collect();
     for (name, past) in names.iter().cloned().zip(history.pasts(&names, u64::MAX).unwrap()) {
-        let content = |id| world.true_entry(id, &name).map(|e| (e.meta.kind, index::mark_of(&e.extents)));
+        let content =
+            |id| world.true_entry(id, &name).map(|e| (e.meta.kind, zoneward_sectors::entry::mark_of(&e.extents)));
         let each = world.state.complete().into_iter().map(|c| (c.seq, content(c.id)));
         let each: Vec<_> = each.skip_while(|(_, content)| content.is_none()).collect();
         let runs: Vec<_> = each.chunk_by(|a, b| a.1 == b.1).map(|r| (r[0].0, r[r.len() - 1].0, r[0].1)).collect();

@@ -13,6 +13,7 @@ use zoneward_sectors::frames::FrameReader;
 use zoneward_sectors::ids::{CopyId, TargetId};
 use zoneward_sectors::sector_reader::{RawBuffer, SectorReadError, SectorReader};
 
+use super::ahead::Ahead;
 use super::table::{Record, Table};
 use crate::log::chain;
 use crate::zone::frozen_zone::Still;
@@ -93,6 +94,7 @@ impl Kept {
 /// Reads content of files.
 pub(super) struct Content {
     still: Arc<Still>,
+    ahead: Ahead,
     kept: Mutex<Kept>,
     readers: Mutex<HashMap<CopyId, Arc<SectorReader>>>,
     /// Stretches that were found right, with the frames in which.
@@ -110,6 +112,7 @@ impl Content {
     pub fn new(still: Arc<Still>) -> Self {
         Self {
             still,
+            ahead: Ahead::default(),
             kept: Mutex::default(),
             readers: Mutex::default(),
             right: Mutex::default(),
@@ -119,8 +122,13 @@ impl Content {
     }
 
     /// Bytes of a file from `offset` on, as many as asked for or up to its end.
-    pub fn read(&self, table: &Table, file: &Record, offset: u64, len: u64) -> io::Result<Vec<u8>> {
+    pub fn read(&self, ino: u64, table: &Table, file: &Record, offset: u64, len: u64) -> io::Result<Vec<u8>> {
         let end = offset.saturating_add(len).min(file.meta.size);
+        // Reading ahead would wait for a target that has just failed.
+        let is_calm = lock(&self.away).values().all(|(failed, _)| failed.elapsed() >= AWAY);
+        if let Some(read) = is_calm.then(|| self.ahead.read(&self.still, ino, table, file, offset..end)).flatten() {
+            return Ok(read);
+        }
         let mut out = Vec::with_capacity(end.saturating_sub(offset) as usize);
         for stretch in table.stretches(file, offset)? {
             let s = stretch?;

@@ -434,7 +434,8 @@ fn pack(
     let settings = Settings::of_stored(wish.threads, work.state().zone.as_ref().map_or(3, |z| z.zstd_level));
     let priority = held.iter().map(|h| h.priority).min().unwrap_or(0);
     let (opener, all, index) = (zone.opener(), HashSet::new(), ChunkIndex::temporary(&zone.home.index(), work.table()));
-    let moving = Moving { sectors: &opener, leaves: &all, foreign: Some(zone.keys().fingerprint_key()) };
+    let moving =
+        Moving { sectors: &opener, leaves: &all, overlaps: None, foreign: Some(zone.keys().fingerprint_key()) };
     let (keys, table) = (work.keys().clone(), work.table().clone());
     let mut provider = Provider::new(work, checkpoint, Group { copies: 1, write_only: false }, priority)?;
     let packer = Packer::new(&settings, &index, &table, keys.gear(), *keys.fingerprint_key(), &mut provider);

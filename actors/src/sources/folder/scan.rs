@@ -22,7 +22,7 @@ const KEEP_MAX: usize = 100_000;
 
 fn findings(scan: &mut Scan) -> Scanned {
     let (troubles, unseen) = (std::mem::take(&mut scan.troubles), std::mem::take(&mut scan.unseen_paths));
-    Scanned { counts: scan.counts.clone(), troubles, unseen }
+    Scanned { counts: scan.counts.clone(), troubles, unseen, large_kept: std::mem::take(&mut scan.large_kept) }
 }
 
 /// The changes of a scan, and its findings, which are set after the last change.
@@ -105,7 +105,7 @@ pub(super) fn survey(
             return Err(ZoneError::Interrupted);
         }
         let change = change.map_err(|e| ZoneError::Catalogs(e.into()))?;
-        total += 1;
+        total += change.weight();
         if total <= KEEP_MAX {
             kept.push(change);
         } else {

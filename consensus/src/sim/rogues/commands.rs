@@ -34,6 +34,7 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
         Command::SeparateDevices { former_nodes: Vec::new() },
         Command::SeparateBackups {},
         Command::RaiseLevel {},
+        Command::AllowPatches { devices: 7 },
         Command::SetAutoPrune { on: true },
         Command::Adopt { parcel: Box::default() },
         Command::SetSwap { target: s::target(1), swap_s: Some(1) },

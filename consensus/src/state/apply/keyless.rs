@@ -6,17 +6,17 @@ use zoneward_base::ids::{CopyId, Digest, SectorId, SourceId};
 
 use super::{Applied, Change, Refusal, Row};
 use crate::command::Command;
-use crate::keyless::{LEVEL, copies_of, may_forget};
+use crate::keyless::{copies_of, may_forget};
 use crate::limits::FORGET_KEYS_MAX;
 use crate::model::RawSector;
 
-pub fn raise_level(c: &mut Change<'_>) -> Applied {
-    // Its proposer was alone. A device that came meanwhile may run the first release.
-    if c.state.nodes.len() > 1 {
+pub fn raise_level(c: &mut Change<'_>, level: u32, devices: u32) -> Applied {
+    // A device that came meanwhile may run an older release.
+    if c.state.nodes.len() > devices as usize {
         return Err(Refusal::State("a zone of several devices"));
     }
     let zone = c.state.zone.as_mut().ok_or(Refusal::NoZone)?;
-    zone.feature_level = zone.feature_level.max(LEVEL);
+    zone.feature_level = zone.feature_level.max(level);
     c.rows.insert(Row::Zone);
     Ok(())
 }

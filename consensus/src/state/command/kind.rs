@@ -43,6 +43,7 @@ impl Command {
             Self::AbandonSector { .. } => "abandon_sector",
             Self::StoreCopy { .. } => "store_copy",
             Self::RaiseLevel {} => "raise_level",
+            Self::AllowPatches { .. } => "allow_patches",
             Self::IdentifyCopy { .. } => "identify_copy",
             Self::ForgetKeys { .. } => "forget_keys",
             Self::SetWriteOnly { .. } => "set_write_only",

@@ -15,7 +15,7 @@ use zoneward_actors::restore::rollback::{Journal, Phase};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::copy_reader::Targets;
 use zoneward_consensus::terms::Outlook;
-use zoneward_sectors::ids::{NodeId, TargetId};
+use zoneward_sectors::ids::{NodeId, SourceId, TargetId};
 use zoneward_targets::ObjectName;
 
 use super::Notes;
@@ -41,6 +41,8 @@ pub struct Here {
     pub(super) refused_by: Vec<String>,
     /// The number of its side backups that it has not handed over.
     pub(super) side_backups: u64,
+    /// The sources with large files that may change in place.
+    pub(super) tracked: BTreeSet<SourceId>,
     /// Its measurement of dead data. Daemons put theirs into their reports.
     pub(super) dead_data: Option<DeadData>,
     /// Its rollback, or why the journal cannot be read.
@@ -130,6 +132,7 @@ impl Here {
             proof: Proof::read(home),
             notes: Notes::read(home.dir()),
             side_backups: zoneward_actors::zone::side_state::count(home),
+            tracked: zoneward_actors::backup::patches::tracked(home),
             refused_by: zoneward_actors::node::removal::refused_by(home.dir()),
             ..Self::default()
         }

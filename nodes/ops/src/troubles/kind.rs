@@ -73,6 +73,7 @@ kinds! {
     NoRoom { checkpoint: u64 } = "no-room", Warning, Zone;
     RulesWait { checkpoints: u64, unchecked: bool } = "rules-wait", Warning, Zone;
     PruneDue { bytes: u64, of: u64, needs_owner: bool } = "prune-due", Info, Zone;
+    PatchesOff { bytes: u64 } = "patches-off", Info, Zone;
     Rollback { checkpoint: u64, phase: Phase } = "rollback", Info, Zone;
     RollbackUnreadable { why: String } = "rollback-unreadable", Warning, Zone;
     RollbackUnreported {} = "rollback-unreported", Info, Zone;
@@ -166,6 +167,7 @@ impl Kind {
                 | Self::PortTaken { .. }
                 | Self::DeviceRemoved { .. }
                 | Self::SideBackups { .. }
+                | Self::PatchesOff { .. }
                 | Self::StateRepaired { .. }
                 | Self::DatesAhead { .. }
                 | Self::TargetUnusable { .. }

@@ -269,6 +269,8 @@ impl Sight<'_> {
             let kind = Kind::PruneDue { bytes: due.freed, of: due.bytes, needs_owner: due.is_much };
             all.push(Trouble::new(kind, Subject::Zone));
         }
+        let missed = zoneward_actors::backup::patches::missed(self.state, &self.here.tracked);
+        all.extend(missed.map(|bytes| Trouble::new(Kind::PatchesOff { bytes }, Subject::Zone)));
     }
 
     fn of_secret(&self) -> Option<Trouble> {

@@ -19,6 +19,8 @@ use crate::sector_reader::{SectorReadError, SectorReader};
 
 /// Bytes of tar that one task opens, about.
 const TASK_TAR: u64 = 4 << 20;
+/// Tar bytes between two stretches that are still read together, such as the headers between patches.
+const TASK_GAP: u64 = 64 << 10;
 
 /// A stretch of content and where it goes.
 #[derive(Clone, Copy)]
@@ -41,9 +43,9 @@ pub(super) struct Task {
 pub(super) type Readers = HashMap<u32, Arc<SectorReader>>;
 
 impl Run<'_, '_> {
-    /// Reads and writes the content of all files of the window.
-    pub(super) fn read_content(&self) -> Result<(), RestoreError> {
-        let stretches = self.stretches();
+    /// Reads and writes these stretches.
+    pub(super) fn read_content(&self, mut stretches: Vec<Stretch>) -> Result<(), RestoreError> {
+        stretches.sort_unstable_by_key(|s| (s.sector, s.offset));
         let (tasks, readers) = self.tasks(&stretches)?;
         let (far, near): (Vec<Task>, Vec<Task>) = tasks.into_iter().partition(|t| readers[&t.sector].is_distant());
         self.parallel(near.len(), |extractor, i| self.task(extractor, &near[i], &readers, &stretches))?;
@@ -63,21 +65,19 @@ impl Run<'_, '_> {
         })
     }
 
-    fn stretches(&self) -> Vec<Stretch> {
-        let mut all = Vec::with_capacity(self.window.extents);
-        for (i, w) in self.window.files.iter().enumerate() {
-            if w.kept.load(Ordering::SeqCst) {
-                continue;
-            }
+    /// The stretches of these files of the window, in the order of each file.
+    pub(super) fn stretches(&self, files: &[usize]) -> Vec<Stretch> {
+        let extents = |i: &usize| &self.window.files[*i].wish.entry.extents;
+        let mut all = Vec::with_capacity(files.iter().map(|i| extents(i).len()).sum());
+        for i in files {
             let mut file_offset = 0;
-            for x in &w.wish.entry.extents {
+            for x in extents(i) {
                 if let Extent::Data { sector, offset, len, fingerprint } = *x {
-                    all.push(Stretch { sector, offset, len, fingerprint, file: i as u32, file_offset });
+                    all.push(Stretch { sector, offset, len, fingerprint, file: *i as u32, file_offset });
                 }
                 file_offset += x.len();
             }
         }
-        all.sort_unstable_by_key(|s| (s.sector, s.offset));
         all
     }
 
@@ -188,7 +188,11 @@ fn split(reader: &SectorReader, sector: u32, all: &[Stretch], range: Range<usize
         // overlap, a task stays bounded: all that lies in one frame is less than a frame away from the first.
         let far = s.offset - first_tar;
         let near = match (last_frame, frame, end_frame) {
-            (Some(l), Some(f), Some(_)) => (f == l && far < FRAME_TAR_MAX as u64) || (f == l + 1 && far < TASK_TAR),
+            (Some(l), Some(f), Some(_)) if f <= l => far < FRAME_TAR_MAX as u64,
+            (Some(l), Some(f), Some(_)) => {
+                let gap = table.frame(l).zip(table.frame(f)).map_or(u64::MAX, |(l, f)| f.1.start - l.1.end);
+                gap <= TASK_GAP && far < TASK_TAR
+            }
             _ => false,
         };
         if i > start && !near {

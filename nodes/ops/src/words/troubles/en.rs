@@ -72,6 +72,10 @@ pub fn text(t: &Trouble) -> String {
             plural(*checkpoints, "backup", "backups"),
             if *unchecked { "no newer one was checked and found whole" } else { "only the owner may let so much go" }
         ),
+        Kind::PatchesOff { bytes: len } => format!(
+            "a backup stored {} for changes in large files: after an upgrade of the zone, only their changed blocks are stored",
+            bytes(*len)
+        ),
         Kind::PruneDue { bytes: len, of, .. } => {
             format!("a prune is due: about {} of {} belong to forgotten backups", bytes(*len), bytes(*of))
         }

@@ -60,6 +60,9 @@ pub fn text(t: &Trouble) -> String {
                 "一次删除这么多数据需要所有者确认"
             }
         ),
+        Kind::PatchesOff { bytes: len } => {
+            format!("一次备份为大文件的改动存储了 {}：升级区域后，只存储改动过的块", bytes(*len))
+        }
         Kind::PruneDue { bytes: len, of, .. } => {
             format!("该清理空间了：{} 中约有 {} 属于已遗忘的备份", bytes(*of), bytes(*len))
         }

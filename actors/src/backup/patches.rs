@@ -1,0 +1,64 @@
+//! Decides whether a backup may store patches, and deletes the block hashes that no backup needs (decision 0140).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::State;
+use zoneward_sectors::ids::SourceId;
+use zoneward_sectors::{blocks, fsx};
+
+use crate::copies::hashing::raise_new;
+use crate::home::{Home, files};
+use crate::zone::Zone;
+use crate::zone::errors::ZoneError;
+
+/// New bytes from which patches would save much. Each new file may account for as many again.
+const MUCH_LEN: u64 = 16 << 20;
+/// The newest checkpoints that are looked at for that.
+const RECENT: usize = 10;
+
+/// Whether a backup may store patches. If large files with `changed` bytes wait for that, a new zone allows it now.
+pub(super) fn are_allowed(zone: &mut Zone, changed: u64) -> Result<bool, ZoneError> {
+    if changed > 0 {
+        raise_new(zone, Command::AllowPatches { devices: 1 })?;
+    }
+    Ok(zone.state().allows_patches())
+}
+
+/// The sources that have block hashes in this home. A cache that cannot be read has none.
+pub fn tracked(home: &Home) -> BTreeSet<SourceId> {
+    let all = files::BLOCKS.path(home.dir());
+    let has_hashes = |name: &std::path::PathBuf| fsx::list(&all.join(name)).is_ok_and(|files| !files.is_empty());
+    fsx::list(&all)
+        .unwrap_or_default()
+        .into_iter()
+        .filter(has_hashes)
+        .filter_map(|name| name.to_str()?.parse().ok())
+        .collect()
+}
+
+/// The most bytes that a recent backup stored of one of these sources, if patches would have saved much of that.
+pub fn missed(state: &State, tracked: &BTreeSet<SourceId>) -> Option<u64> {
+    if state.allows_patches() || tracked.is_empty() {
+        return None;
+    }
+    let tasks = state.complete().into_iter().rev().take(RECENT).flat_map(|c| &c.tasks);
+    let stats = tasks.filter(|t| tracked.contains(&t.source)).map(|t| &t.stats);
+    let much = stats.filter(|s| s.changed_files > 0 && s.new_bytes / (s.new_files + 1) >= MUCH_LEN);
+    much.map(|s| s.new_bytes).max()
+}
+
+/// Deletes the hashes of these sources but those with the given marks, and all hashes of sources that were removed.
+pub(super) fn keep_only(zone: &Zone, marks: BTreeMap<SourceId, Vec<u64>>) -> io::Result<()> {
+    let all = files::BLOCKS.path(zone.home.dir());
+    for name in fsx::list(&all)? {
+        let source = zone.state().sources.keys().find(|id| name.as_os_str() == id.to_string().as_str());
+        match source.map(|id| marks.get(id)) {
+            Some(Some(marks)) => blocks::keep_only(&all.join(name), marks.iter().copied())?,
+            Some(None) => {}
+            None => std::fs::remove_dir_all(all.join(name))?,
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,52 @@
+//! The last member of a sector, which says where its catalog parts and system data lie.
+
+use serde::{Deserialize, Serialize};
+
+use crate::above::Above;
+use crate::accounts::IndexAccounts;
+use crate::ids::{LayerId, SectorId, SourceId};
+
+/// The index member (`docs/dev/format.md` §4.1).
+#[derive(Debug, Serialize, Deserialize)]
+pub struct IndexJson {
+    pub format: u32,
+    pub sector: SectorId,
+    pub catalogs: Vec<IndexPart>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub system: Option<IndexSystem>,
+    /// Where the state lies, in the record of a side backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<(u64, u64)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub above: Vec<IndexAbove>,
+    #[serde(default, skip_serializing_if = "IndexAccounts::is_empty")]
+    pub accounts: IndexAccounts,
+}
+
+/// The folders above the source of a layer that begins in this sector.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IndexAbove {
+    pub layer: LayerId,
+    pub folders: Vec<Above>,
+}
+
+/// One catalog part, in the index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IndexPart {
+    pub source: SourceId,
+    pub layer: LayerId,
+    pub part: u32,
+    pub offset: u64,
+    pub length: u64,
+    pub entries: u64,
+}
+
+/// Where the system data lies, in the index of a system sector.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IndexSystem {
+    pub state: (u64, u64),
+    pub secret: (u64, u64),
+    /// The channels for notices, if the zone has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub notices: Option<(u64, u64)>,
+}

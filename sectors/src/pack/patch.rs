@@ -1,0 +1,140 @@
+//! Compares a large file with its former content, position by position (decision 0140).
+//!
+//! Unchanged runs name the former extents, or parts of them. Changed runs go to the chunker like any new data, so content
+//! that has moved is still found by the index.
+
+use std::ops::Range;
+
+use super::Shared;
+use crate::blocks::{BlockHash, Hashes, blocks};
+use crate::crypto::keyed_fingerprint;
+use crate::entry::Extent;
+use crate::limits::{CHUNK_MIN, FRAME_TAR_MAX};
+use crate::walk::Former;
+
+/// A shorter run beside a change is stored again, bytes. Its extent would soon have cost more in catalogs.
+const RUN_MIN: u64 = 12 << 10;
+/// Changed bytes after which short runs no longer join the change, as a multiple of the shortest run.
+const JOINED_MAX: u64 = 4;
+/// Bytes that are taken at once where the former content has none.
+const STEP: u64 = 256 << 10;
+
+/// The place of unchanged bytes in the former content.
+pub(super) enum Same {
+    /// A whole extent, and its block hashes.
+    Whole(Extent, Vec<BlockHash>),
+    /// A part of one.
+    Part { sector: u32, offset: u64 },
+}
+
+/// Takes the bytes of a file in order: unchanged ones with their place, and changed ones without.
+pub(super) type Sink<'a, E> = dyn FnMut(&[u8], Option<Same>) -> Result<(), E> + 'a;
+
+pub(super) struct Patcher<'a> {
+    shared: &'a Shared<'a>,
+    former: &'a Former,
+    hashes: Option<Hashes>,
+    /// The former extents that are not passed yet, where the first one begins, and the number of its first hash.
+    rest: &'a [Extent],
+    rest_at: u64,
+    rest_hash: u64,
+    run_min: u64,
+    /// The extents that may still be added to those of the chunker.
+    spare: u64,
+    /// Bytes of the change that has not ended yet.
+    changed: u64,
+    /// A short unchanged run. It joins a change that follows it.
+    held: Option<(Vec<u8>, Same)>,
+}
+
+impl<'a> Patcher<'a> {
+    /// For a file with `len` bytes of data, whose catalog entry has room for `spare` more extents.
+    pub fn new(shared: &'a Shared<'a>, former: &'a Former, hashes: Option<Hashes>, len: u64, spare: u64) -> Self {
+        // No two neighbours are both short, so this length bounds the number of extents.
+        let most = shared.settings.bounds.fragments;
+        let run_min = if former.extents.len() as u64 > most / 2 { RUN_MIN.max(2 * len / most) } else { RUN_MIN };
+        let rest = &former.extents[..];
+        Self { shared, former, hashes, rest, rest_at: 0, rest_hash: 0, run_min, spare, changed: 0, held: None }
+    }
+
+    /// The number of bytes to read at `at`, if the data goes on until `end`.
+    pub fn step(&mut self, at: u64, end: u64) -> usize {
+        while let [first, rest @ ..] = self.rest
+            && self.rest_at + first.len() <= at
+        {
+            if let Extent::Data { len, .. } = first {
+                self.rest_hash += blocks(self.rest_at, *len).len() as u64;
+            }
+            (self.rest, self.rest_at) = (rest, self.rest_at + first.len());
+        }
+        let end = self.rest.first().map_or(end, |first| end.min(self.rest_at + first.len()));
+        (if self.usable().is_some() { end - at } else { STEP.min(end - at) }) as usize
+    }
+
+    /// The next former extent, if new data may rely on it.
+    fn usable(&self) -> Option<Extent> {
+        let is_sound = |sector| !self.former.gone.contains(sector) && !self.shared.settings.meagre.contains(sector);
+        let is_usable = |x: &&'a Extent| matches!(*x, Extent::Data { sector, len, .. } if *len <= FRAME_TAR_MAX as u64 && is_sound(sector));
+        self.rest.first().filter(is_usable).copied()
+    }
+
+    /// Compares the bytes that [`Self::step`] asked for.
+    pub fn compare<E>(&mut self, at: u64, bytes: &[u8], sink: &mut Sink<'_, E>) -> Result<(), E> {
+        let Some(extent @ Extent::Data { sector, offset, len, fingerprint }) = self.usable() else {
+            return self.change(bytes, sink);
+        };
+        let (hasher, skipped) = (&self.shared.hasher, at - self.rest_at);
+        let all: Vec<Range<usize>> = blocks(at, bytes.len() as u64).collect();
+        let hash =
+            |block: &Range<usize>| hasher.hash(&fingerprint, skipped as usize + block.start, &bytes[block.clone()]);
+        let now: Vec<BlockHash> = all.iter().map(hash).collect();
+        let first = self.rest_hash + (blocks(self.rest_at, skipped + 1).len() - 1) as u64;
+        let then = self.hashes.as_ref().map(|hashes| hashes.read(first, now.len())).unwrap_or_default();
+        let same: Vec<bool> = now.iter().enumerate().map(|(i, hash)| then.get(i) == Some(hash)).collect();
+        // Where no hash matches, the hashes may be lost.
+        let has_fingerprint = || keyed_fingerprint(&self.shared.fingerprint_key, bytes) == fingerprint;
+        if bytes.len() as u64 == len && (now == then || (!same.contains(&true) && has_fingerprint())) {
+            return self.same(bytes, Same::Whole(extent, now), sink);
+        }
+        let mut done = 0;
+        for run in same.chunk_by(|a, b| a == b) {
+            let range = all[done].start..all[done + run.len() - 1].end;
+            done += run.len();
+            let part = Same::Part { sector, offset: offset + skipped + range.start as u64 };
+            if run[0] { self.same(&bytes[range], part, sink)? } else { self.change(&bytes[range], sink)? }
+        }
+        Ok(())
+    }
+
+    fn change<E>(&mut self, bytes: &[u8], sink: &mut Sink<'_, E>) -> Result<(), E> {
+        if let Some((held, _)) = self.held.take() {
+            self.changed += held.len() as u64;
+            sink(&held, None)?;
+        }
+        self.changed += bytes.len() as u64;
+        sink(bytes, None)
+    }
+
+    fn same<E>(&mut self, bytes: &[u8], same: Same, sink: &mut Sink<'_, E>) -> Result<(), E> {
+        let is_short = (bytes.len() as u64) < self.run_min;
+        let joins = is_short && (1..JOINED_MAX * self.run_min).contains(&self.changed);
+        // Content that has moved still has zeros in some of the same places. They must not break up its chunks.
+        let is_chance = self.changed >= CHUNK_MIN as u64 && bytes.iter().all(|byte| *byte == 0);
+        // A run is an extent, and may cut a chunk short.
+        let spare = self.spare.checked_sub(1 + u64::from(self.changed > 0));
+        let Some(spare) = spare.filter(|_| !joins && !is_chance) else { return self.change(bytes, sink) };
+        self.spare = spare;
+        self.end(sink)?;
+        if is_short {
+            self.held = Some((bytes.to_vec(), same));
+            return Ok(());
+        }
+        sink(bytes, Some(same))
+    }
+
+    /// Ends a run. A hole and the end of the file do that too.
+    pub fn end<E>(&mut self, sink: &mut Sink<'_, E>) -> Result<(), E> {
+        self.changed = 0;
+        self.held.take().map_or(Ok(()), |(bytes, same)| sink(&bytes, Some(same)))
+    }
+}

@@ -1,0 +1,282 @@
+//! Small changes in large files: what they cost, and that every version stays what it was.
+
+use std::os::unix::fs::FileExt;
+
+use rustix::fs::{FallocateFlags, fallocate};
+
+use super::*;
+use crate::restore::InOrder;
+
+const MIB: usize = 1 << 20;
+const LEN: usize = 10 * MIB;
+
+/// One large file, and the versions of it that are kept.
+struct History {
+    dir: tempfile::TempDir,
+    name: &'static str,
+    shelf: Shelf,
+    kept: Vec<(LayerId, Vec<u8>)>,
+}
+
+impl History {
+    fn new(name: &'static str) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let shelf = Shelf { blocks: Some(dir.path().join("blocks")), ..Shelf::new(23) };
+        fs::create_dir(dir.path().join("src")).unwrap();
+        let mut history = Self { dir, name, shelf, kept: Vec::new() };
+        fs::write(history.path(), noise(0, LEN)).unwrap();
+        history.back_up();
+        history
+    }
+
+    fn path(&self) -> PathBuf {
+        self.dir.path().join("src").join(self.name)
+    }
+
+    fn write(&self, at: usize, bytes: &[u8]) {
+        self.file().write_all_at(bytes, at as u64).unwrap();
+    }
+
+    fn file(&self) -> fs::File {
+        fs::File::options().write(true).open(self.path()).unwrap()
+    }
+
+    fn hashes(&self) -> Vec<PathBuf> {
+        let dir = self.dir.path().join("blocks").join(SOURCE.to_string());
+        crate::fsx::list(&dir).unwrap().into_iter().map(|name| dir.join(name)).collect()
+    }
+
+    /// Returns the new bytes.
+    fn back_up(&mut self) -> usize {
+        self.back_up_without(&[])
+    }
+
+    fn back_up_without(&mut self, gone: &[u32]) -> usize {
+        // Changes within one tick of the clock have the same times.
+        let time = std::time::UNIX_EPOCH + std::time::Duration::from_secs(self.shelf.parts.len() as u64);
+        self.file().set_modified(time).unwrap();
+        let base: Vec<LayerId> = self.kept.last().map(|(layer, _)| *layer).into_iter().collect();
+        let (layer, report) = pack_as(&mut self.shelf, &self.dir.path().join("src"), &base, Some(gone), || {});
+        assert_eq!((report.unread_count, report.unsteady_count), (0, 0), "{report:?}");
+        self.kept.push((layer, fs::read(self.path()).unwrap()));
+        report.new_bytes as usize
+    }
+
+    fn extents(&self, layer: LayerId) -> Vec<Extent> {
+        self.shelf.entries(&[layer]).pop().unwrap().extents
+    }
+
+    fn newest(&self) -> Vec<Extent> {
+        self.extents(self.kept.last().unwrap().0)
+    }
+
+    /// The sealed sectors, for reading while the shelf takes more.
+    fn sealed(&self) -> Shelf {
+        let copy = |(id, (header, dek, bytes)): (&SectorId, &(Header, Secret32, Arc<Bytes>))| {
+            (*id, (header.clone(), Secret32(dek.0), bytes.clone()))
+        };
+        Shelf {
+            table: self.shelf.table.clone(),
+            sectors: self.shelf.sectors.iter().map(copy).collect(),
+            ..Shelf::new(23)
+        }
+    }
+
+    /// Empties the chosen sectors, newest version first. Returns the bytes that were alive in them, and those written.
+    fn prune(&mut self, mut chosen: impl FnMut() -> bool) -> (u64, u64) {
+        let (old, table, mut alive) = (self.sealed(), self.shelf.table.clone(), Alive::default());
+        let leaves: HashSet<u32> = old.sectors.keys().filter(|_| chosen()).map(|id| table.number(*id)).collect();
+        self.kept.iter().for_each(|(layer, _)| alive.add(&self.extents(*layer)));
+        let live = alive.bytes().into_iter().filter(|(sector, _)| leaves.contains(sector)).map(|(_, len)| len).sum();
+        let overlaps = alive.overlaps(&leaves);
+        let moving = Moving { sectors: &old, leaves: &leaves, overlaps: Some(&overlaps), foreign: None };
+        let (settings, progress) = (Settings::of_stored(2, 2), Progress::default());
+        let index = ChunkIndex::temporary(self.dir.path(), &table);
+        for (layer, _) in self.kept.iter_mut().rev() {
+            let lines = self.shelf.entries(&[*layer]).into_iter().map(|entry| Ok(Line::Entry(entry)));
+            *layer = LayerId([self.shelf.parts.len() as u8 + 1; 16]);
+            let mut packer = Packer::new(&settings, &index, &table, &[1; 256], KEY, &mut self.shelf).unwrap();
+            let report = packer.run_moving(&task(Path::new(""), *layer), lines, moving, 0, &progress).unwrap();
+            assert_eq!(report.unmoved_why, None);
+            packer.finish().unwrap();
+        }
+        let gone = old.sectors.iter().filter(|(id, _)| leaves.contains(&table.number(**id)));
+        gone.for_each(|(_, (_, _, bytes))| bytes.0.lock().unwrap().clear());
+        (live, progress.stored.into_inner())
+    }
+
+    /// Reads each version in order, and restores it over the one before.
+    #[track_caller]
+    fn check(&self, context: &str) {
+        let out = tempfile::tempdir().unwrap();
+        for (i, (layer, model)) in self.kept.iter().enumerate() {
+            let pieces = InOrder::new(Arc::new(self.sealed()), KEY, self.extents(*layer), 8 << 20);
+            assert!(
+                pieces.map(Result::unwrap).collect::<Vec<_>>().concat() == *model,
+                "{context}: version {i}, in order"
+            );
+            let report = bring_back(&self.shelf, &[*layer], out.path(), i == 0);
+            assert_eq!(report.failed_count, 0, "{context}: {report:?}");
+            assert!(fs::read(out.path().join("src").join(self.name)).unwrap() == *model, "{context}: version {i}");
+        }
+    }
+}
+
+/// Numbers below a bound, from a seed.
+fn dice(seed: u64) -> impl FnMut(usize) -> usize {
+    let mut stream = blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof();
+    move |bound| {
+        let mut bytes = [0; 8];
+        stream.fill(&mut bytes);
+        usize::from_le_bytes(bytes) % bound
+    }
+}
+
+/// `ZONEWARD_SEEDS` gives the number of seeds.
+#[test]
+fn every_kept_version_equals_its_model() {
+    for seed in 0..std::env::var("ZONEWARD_SEEDS").map_or(4, |seeds| seeds.parse().unwrap()) {
+        let (mut h, mut roll) = (History::new("disk.img"), dice(seed));
+        h.shelf.bounds.fragments = [250_000, 60][roll(2)];
+        for step in 0..24 {
+            for _ in 0..=roll(30) {
+                let len = fs::metadata(h.path()).unwrap().len() as usize;
+                let (at, most) = (roll(len), [100, 20_000, 20_000, 2 * MIB][roll(4)]);
+                let some = noise(roll(1 << 40) as u64, 1 + roll(most));
+                let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+                match roll(60) {
+                    0 => h.file().set_len((7 * MIB + roll(6 * MIB)) as u64).unwrap(),
+                    1 => {
+                        let old = fs::read(h.path()).unwrap();
+                        fs::write(h.path(), [&old[..at], &some, &old[at..]].concat()).unwrap();
+                    }
+                    2..6 => fallocate(h.file(), hole, at as u64, some.len() as u64).unwrap(),
+                    6..10 => h.write(at, &vec![0; some.len()]),
+                    10..35 => h.write(at / 4096 * 4096, &some[..some.len().min(8192)]),
+                    _ => h.write(at, &some[..some.len().min(70_000)]),
+                }
+            }
+            let hashes = h.hashes();
+            match roll(12) {
+                0 => hashes.iter().for_each(|file| fs::remove_file(file).unwrap()),
+                // The hashes of another version, whole or shifted.
+                1 | 2 if !hashes.is_empty() => {
+                    let other = fs::read(&hashes[roll(hashes.len())]).unwrap();
+                    let from = other.len().min(12 * roll(2));
+                    hashes.iter().for_each(|file| fs::write(file, &other[from..]).unwrap());
+                }
+                _ => {}
+            }
+            h.back_up();
+            match roll(8) {
+                // The backup was killed after it had written its hashes.
+                0 => drop(h.kept.pop()),
+                1 => _ = h.prune(|| roll(3) > 0),
+                _ => {}
+            }
+            while h.kept.len() > 4 {
+                h.kept.remove(roll(4));
+            }
+            if step % 8 == 7 {
+                h.check(&format!("seed {seed}, step {step}"));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_write_costs_its_blocks_and_an_unchanged_file_nothing() {
+    let mut h = History::new("disk.IMG");
+    assert!(fs::metadata(&h.hashes()[0]).unwrap().len() < LEN as u64 / 300);
+    let first = h.newest();
+    assert_eq!((h.back_up(), h.newest()), (0, first));
+    h.write(5000, b"x");
+    h.write(LEN, &[1; 100]);
+    assert_eq!(h.back_up(), 2 * 4096 + 100, "the short run before the change goes with it");
+    h.write(100 * 4096, &noise(1, 8192));
+    assert_eq!(h.back_up(), 8192);
+    h.check("at the end");
+}
+
+#[test]
+fn a_file_of_another_kind_gets_hashes_once_a_part_of_it_has_changed() {
+    let mut h = History::new("film.mkv");
+    h.back_up();
+    fs::write(h.path(), noise(1, LEN)).unwrap();
+    h.back_up();
+    assert_eq!(h.hashes().len(), 0);
+    h.write(20 * 4096, b"title");
+    assert!((MIB / 2..=4 * MIB).contains(&h.back_up()));
+    h.write(30 * 4096, b"year");
+    assert_eq!(h.back_up(), 4096);
+}
+
+#[test]
+fn lost_hashes_cost_only_the_extents_that_changed() {
+    let mut h = History::new("disk.img");
+    (0..LEN).step_by(100 << 10).for_each(|at| h.write(at, b"x"));
+    h.back_up();
+    h.hashes().iter().for_each(|file| fs::remove_file(file).unwrap());
+    h.write(50 << 10, b"y");
+    assert_eq!(h.back_up(), 100 << 10);
+}
+
+#[test]
+fn no_patch_relies_on_a_sector_that_is_gone() {
+    let mut h = History::new("disk.img");
+    h.write(MIB, b"x");
+    h.back_up();
+    let Extent::Data { sector: gone, .. } = h.newest()[0] else { panic!("it has no hole") };
+    h.write(2 * MIB, b"y");
+    h.back_up_without(&[gone]);
+    assert!(!h.newest().iter().any(|x| matches!(x, Extent::Data { sector, .. } if *sector == gone)));
+}
+
+#[test]
+fn extents_stay_near_their_budget_and_within_their_limit() {
+    for (bounds, most) in [
+        (Bounds { fragments: 100, ..Bounds::FORMAT }, 130),
+        (Bounds { extents_len: 60 * crate::catalog::DATA_EXTENT_LEN, ..Bounds::FORMAT }, 60),
+    ] {
+        let (mut h, mut roll) = (History::new("disk.img"), dice(1));
+        h.shelf.bounds = bounds;
+        for day in 0..20 {
+            (0..20).for_each(|_| h.write(roll(LEN), &[day; 10]));
+            h.back_up();
+            h.kept.drain(..h.kept.len() - 1);
+            assert!(h.newest().len() <= most, "day {day}: {}", h.newest().len());
+        }
+        h.check("at the end");
+    }
+}
+
+#[test]
+fn a_prune_moves_shared_bytes_once() {
+    let (mut h, mut roll) = (History::new("disk.img"), dice(2));
+    for day in 1..6 {
+        (0..30).for_each(|i| h.write(roll(LEN / 4096) * 4096, &noise(day * 100 + i, 8192)));
+        h.back_up();
+    }
+    let (live, written) = h.prune(|| true);
+    assert!(live < LEN as u64 * 12 / 10 && written.abs_diff(live) < live / 100, "{written} bytes for {live}");
+    h.check("after the prune");
+    // The hashes still hold.
+    h.write(0, &[1; 4096]);
+    assert!(h.back_up() <= 7 * 4096);
+}
+
+#[test]
+fn a_restore_over_an_older_file_reads_only_the_sector_of_the_difference() {
+    let (mut h, out) = (History::new("disk.img"), tempfile::tempdir().unwrap());
+    bring_back(&h.shelf, &[h.kept[0].0], out.path(), true);
+    let older = out.path().join("src/disk.img");
+    h.shelf.sectors.values().for_each(|(_, _, bytes)| bytes.0.lock().unwrap().clear());
+    h.write(3 * MIB, b"x");
+    h.back_up();
+    // The older file has also grown since, in the place that is fetched anyway.
+    let then = fs::read(&older).unwrap();
+    fs::write(&older, [&then[..3 * MIB], b"inserted", &then[3 * MIB..]].concat()).unwrap();
+    let (layer, model) = &h.kept[1];
+    let report = bring_back(&h.shelf, &[*layer], out.path(), false);
+    assert!(report.failed_count == 0 && fs::read(&older).unwrap() == *model, "{report:?}");
+}
