@@ -96,7 +96,8 @@ def start_bucket(work: Path, stack: ExitStack) -> Relay:
     (work / "target/bucket").mkdir(parents=True)
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    serve = ["rclone", "-q", "--config=", "serve", "s3", "--auth-key=a,b", f"--addr=127.0.0.1:{port}", str(work / "target")]
+    serve = ["rclone", "-q", "--config=", "serve", "s3", "--auth-key=days-key,days-secret"]
+    serve += [f"--addr=127.0.0.1:{port}", str(work / "target")]
     stack.callback(stack.enter_context(subprocess.Popen(serve)).terminate)
     for _ in range(300):
         with suppress(ConnectionError), socket.create_connection(("127.0.0.1", port)):
@@ -135,7 +136,7 @@ def measure(args: argparse.Namespace, work: Path, relay: Relay | None) -> None:
     change(file, args.mib, dice)
     if relay:
         (work / "login").touch(mode=0o600)
-        (work / "login").write_text('{"access_key_id": "a", "secret_access_key": "b"}')
+        (work / "login").write_text('{"access_key_id": "days-key", "secret_access_key": "days-secret"}')
         url = f"s3+http://127.0.0.1:{relay.socket.getsockname()[1]}/bucket"
         run("init", "--target", url, "--credentials-file", work / "login")
     else:

@@ -22,10 +22,10 @@ use zoneward_targets::limits::RESERVE_LEN_MIN;
 use self::runs::{Run, Runs};
 use crate::backup::sector_provider::Group;
 use crate::home::Home;
-use crate::zone::Zone;
 use crate::zone::catalogs::Catalogs;
 use crate::zone::copy_reader::Opener;
 use crate::zone::errors::ZoneError;
+use crate::zone::{Zone, archived};
 
 /// Percent of the kept bytes that a prune leaves dead, unless a person says otherwise.
 pub const MAX_WASTE: u8 = 10;
@@ -52,6 +52,8 @@ pub struct Outlook {
     pub sectors: Vec<Stand>,
     /// Those that go: what is alive in them is moved.
     pub leave: BTreeSet<SectorId>,
+    /// How many of those go only because they are small.
+    pub merged: usize,
     /// Data sectors that nothing needs, and their bytes.
     pub unneeded: BTreeSet<SectorId>,
     pub unneeded_bytes: u64,
@@ -145,6 +147,8 @@ struct Reading {
     absent: BTreeSet<TargetId>,
     /// The chains on which absent devices may be building.
     held: Vec<(NodeId, Vec<LayerId>)>,
+    /// Merging frees nothing, so it may fill no target: half of the least free room.
+    merge_room: u64,
 }
 
 impl Reading {
@@ -152,7 +156,9 @@ impl Reading {
         // Without any target no prune runs. Its preview then tells of one with all of them.
         let absent = if zone.targets().is_empty() { BTreeSet::new() } else { zone.absent() };
         let held = held_chains(zone.state(), zone.node(), &zone.absent_nodes());
-        Self { home: zone.home.clone(), state: zone.state().clone(), opener: zone.opener(), absent, held }
+        let free = zone.targets().values().filter_map(|t| t.capabilities().free_bytes);
+        let merge_room = free.min().map_or(u64::MAX, |free| free / 2);
+        Self { home: zone.home.clone(), state: zone.state().clone(), opener: zone.opener(), absent, held, merge_room }
     }
 
     fn held_layers(&self) -> BTreeSet<LayerId> {
@@ -270,8 +276,13 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
     }
     // A prune that may leave all waste moves nothing.
     if all_known && max_waste < 100 {
-        let small = small_sectors(state, out.sectors.iter().filter(|s| !fixed.contains(&s.sector)));
-        out.leave.extend(small.into_values().flat_map(fold));
+        let whole = state.copies.values().filter(|c| c.is_stored() && !archived::is_marked(c));
+        let readable: BTreeSet<SectorId> = whole.map(|c| c.sector).collect();
+        let free = out.sectors.iter().filter(|s| readable.contains(&s.sector) && !fixed.contains(&s.sector));
+        for small in small_sectors(state, free).into_values() {
+            let merged = fold(small, reading.merge_room.saturating_sub(out.moved()));
+            out.merged += merged.into_iter().filter(|sector| out.leave.insert(*sector)).count();
+        }
     }
     out.overlaps = alive.overlaps(&out.leave.iter().map(|s| reading.opener.table().number(*s)).collect());
     Ok(out)
@@ -291,15 +302,15 @@ fn small_sectors<'a>(state: &State, all: impl Iterator<Item = &'a Stand>) -> BTr
 }
 
 /// Chooses small sectors to merge, because a restore pays several requests for each. One is taken only if the smaller
-/// ones together have half its size, so that no prune moves much to gain little.
-fn fold(mut small: Vec<(u64, SectorId)>) -> Vec<SectorId> {
+/// ones together have half its size, so that no prune moves much to gain little. Together they fit into `room`.
+fn fold(mut small: Vec<(u64, SectorId)>, room: u64) -> Vec<SectorId> {
     if small.len() < FOLD_MIN {
         return Vec::new();
     }
     small.sort_unstable();
     let (mut sum, mut count) = (0, 0);
     for (i, (len, _)) in small.iter().enumerate() {
-        if *len <= 2 * sum {
+        if *len <= 2 * sum && sum + len <= room {
             count = i + 1;
         }
         sum += len;
@@ -337,13 +348,14 @@ mod tests {
 
     #[test]
     fn many_small_sectors_are_merged_and_a_larger_one_waits_for_its_like() {
-        let folded = |lens: &[u64]| {
+        let folded = |lens: &[u64], room| {
             let all = lens.iter().zip(0..).map(|(len, n)| (*len, SectorId([n; 16])));
-            fold(all.collect()).into_iter().map(|s| usize::from(s.0[0])).collect::<Vec<_>>()
+            fold(all.collect(), room).into_iter().map(|s| usize::from(s.0[0])).collect::<Vec<_>>()
         };
-        assert_eq!(folded(&[10; FOLD_MIN - 1]).len(), 0);
+        assert_eq!(folded(&[10; FOLD_MIN - 1], u64::MAX).len(), 0);
         let small: Vec<usize> = (0..FOLD_MIN).collect();
-        assert_eq!(folded(&[&[10; FOLD_MIN][..], &[1000]].concat()), small);
-        assert_eq!(folded(&[&[10; FOLD_MIN][..], &[300, 900]].concat()).len(), FOLD_MIN + 2);
+        assert_eq!(folded(&[&[10; FOLD_MIN][..], &[1000]].concat(), u64::MAX), small);
+        assert_eq!([19, 35].map(|room| folded(&[10; FOLD_MIN], room).len()), [0, 3]);
+        assert_eq!(folded(&[&[10; FOLD_MIN][..], &[300, 900]].concat(), u64::MAX).len(), FOLD_MIN + 2);
     }
 }

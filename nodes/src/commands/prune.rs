@@ -181,6 +181,9 @@ fn tell(out: Out, seen: &Outlook, max_waste: u8) {
             bytes(seen.moved())
         ));
     }
+    if seen.merged > 0 {
+        out.say(format!("{} of them are only merged, because many small sectors slow a restore down", seen.merged));
+    }
 }
 
 fn document(seen: &Outlook, made: Option<(&Summary, f64)>) -> serde_json::Value {

@@ -202,7 +202,12 @@ fn a_daemon_reads_the_copies_at_once() {
 
 #[test]
 fn the_golden_zone_with_shared_leaves_is_recovered_and_checked() {
-    let (b, golden) = (Bench::new(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/v2/shared"));
+    recover_golden("v2/shared");
+}
+
+/// Recovers and checks a golden zone of one file. Returns what its folder says of it.
+pub fn recover_golden(name: &str) -> (Bench, Value) {
+    let (b, golden) = (Bench::new(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden").join(name));
     let told: Value = serde_json::from_slice(&fs::read(golden.join("expected.json")).unwrap()).unwrap();
     let text_of = |key: &str| told[key].as_str().unwrap();
     copy_all(&golden.join("store"), &b.path("store"));
@@ -213,4 +218,5 @@ fn the_golden_zone_with_shared_leaves_is_recovered_and_checked() {
     assert_eq!(zoneward_sectors::crypto::sha256(&[&content]).to_string(), text_of("sha256"));
     b.expect(0, &["recover", "--finish"]);
     b.expect(0, &["check", "--read-data"]);
+    (b, told)
 }

@@ -3,8 +3,9 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 
+use crate::hashing::recover_golden;
 use crate::retention::{level, mend, trouble};
-use crate::support::{Bench, files_below, noise, sector_files, settled};
+use crate::support::{Bench, files_below, largest_sector, noise, rescue_script, sector_files, settled, text};
 
 const LEN: usize = 24 << 20;
 /// Each day writes so many blocks of 8 KiB, all over the image.
@@ -60,6 +61,8 @@ fn patches_cost_little_and_a_prune_merges_their_sectors() {
     b.expect(0, &["forget", "--keep-last", "2", "--now", "--apply", "--owner"]);
     b.expect(0, &["prune", "--apply", "--owner"]);
     assert!(b.data_sectors().len() <= 2 && stored(&b) < LEN as u64 * 11 / 10, "{} bytes", stored(&b));
+    b.expect(0, &["prune", "--apply", "--owner", "--max-waste", "0"]);
+    assert_eq!(b.json(&["prune", "--max-waste", "0"])["moved_bytes"], 0, "a fresh sector looks partly dead");
     cats(&b, "18", &versions[0]);
     cats(&b, "19", &versions[1]);
     assert!(day(&b, 19) < 2.0);
@@ -94,4 +97,33 @@ fn a_home_that_cannot_keep_block_hashes_still_backs_up() {
     b.expect(0, &["backup", "src"]);
     day(&b, 1);
     b.restores("out", &[]);
+}
+
+#[test]
+fn a_prune_merges_no_sector_that_is_lost() {
+    let b = Bench::new();
+    b.init();
+    for n in 0..18 {
+        fs::write(b.path(&format!("src/{n}")), noise(n, if n == 5 { 150_000 } else { 100_000 })).unwrap();
+        settled(&b.path(&format!("src/{n}")));
+        b.expect(0, &["backup", "src"]);
+    }
+    fs::remove_file(largest_sector(&b.path("target"))).unwrap();
+    b.expect(5, &["check"]);
+    b.run(&["backup"]);
+    assert!(b.expect(0, &["prune"]).contains("of them are only merged"));
+    assert!(!text(&b.run(&["prune", "--apply"])).contains("could not be moved"));
+    b.restores("out", &[]);
+}
+
+#[test]
+fn the_golden_zone_with_patches_is_recovered_and_rescued() {
+    let (b, told) = recover_golden("v3/patches");
+    if let Some(mut script) = rescue_script() {
+        let text_of = |key: &str| told[key].as_str().unwrap();
+        script.args(["--target", &b.arg("store"), "--to", &b.arg("rescued")]).env("ZONEWARD_WORDS", text_of("words"));
+        assert!(script.output().unwrap().status.success());
+        let read = |top| fs::read(b.arg(top) + text_of("path")).unwrap();
+        assert!(read("rescued") == read("out"));
+    }
 }

@@ -59,6 +59,9 @@ pub(super) fn weeks(dice: &Net, report: &mut Report) -> Result<(), Failure> {
             house.absent.insert(server);
             count("target hangs");
         }
+        for (id, target) in &mut house.state.targets {
+            target.reached_by = (!house.absent.contains(id)).then_some(s::node()).into_iter().collect();
+        }
         let goes_back = dice.roll(6) == 0;
         if goes_back {
             let which = if dice.roll(2) == 0 && house.answers(server) { server } else { here };

@@ -74,10 +74,15 @@ impl Alive {
     pub fn bytes(&mut self) -> HashMap<u32, u64> {
         self.join();
         let mut out: HashMap<u32, u64> = HashMap::new();
+        let mut last = None;
         for range in &self.ranges {
             let len = u64::from(range.len);
+            // A gap that holds no more than a header is that of the member of these patches.
+            let end =
+                last.replace((range.sector, range.end())).filter(|(of, _)| *of == range.sector).map(|(_, end)| end);
+            let header = end.and_then(|end| range.offset.checked_sub(end)).filter(|gap| *gap <= Self::AROUND);
             *out.entry(range.sector).or_default() +=
-                if range.is_member { len.next_multiple_of(512) + Self::AROUND } else { len };
+                if range.is_member { len.next_multiple_of(512) + Self::AROUND } else { len + header.unwrap_or(0) };
         }
         out
     }
