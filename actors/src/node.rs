@@ -234,12 +234,15 @@ impl Node {
     pub(crate) fn announce_start(&self) {
         let (incarnation, version) = (self.incarnation, self.version.to_owned());
         let begun = Instant::now();
-        // A copy of a running node gets links, and no entries. It learns what it is from the refusal.
+        // A copy of a running node gets links, and no entries. It learns what it is at the door.
         while !(self.cluster.takes_part() || (begun.elapsed() > MEET_WAIT && self.cluster.is_linked_with_majority())) {
             if self.stopping() {
                 return;
             }
             std::thread::sleep(MEET_LOOK);
+        }
+        if !self.cluster.may_announce_start() {
+            return;
         }
         let count = || {
             let counted = crate::home::count_start(self.cluster.home(), incarnation);

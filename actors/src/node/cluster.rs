@@ -88,6 +88,8 @@ pub(crate) struct Parts {
     known: Mutex<Option<Known>>,
     /// The members of which a second machine has knocked, and when it did last.
     doubled: Mutex<BTreeMap<NodeId, Instant>>,
+    /// The number of this start, until another node has said whether it is new.
+    unchecked_start: tokio::sync::Mutex<Option<u64>>,
     wait: Duration,
     clock: ZoneClock,
     /// Set when the node stops: nobody waits for an answer any more.
@@ -159,6 +161,7 @@ impl Cluster {
             introduced,
             known: Mutex::new(Known::file(&settings.home).load_if_readable()),
             doubled: Mutex::default(),
+            unchecked_start: tokio::sync::Mutex::new(Some(settings.incarnation)),
             home: settings.home,
             wait,
             clock: ZoneClock::default(),

@@ -28,6 +28,8 @@ pub enum Knock {
     Meet { roster: Roster, generation: u32 },
     /// Asks for a state that has all that the visitor may have forgotten. Its home has counted `starts` starts.
     Refetch { starts: u64 },
+    /// Asks whether the zone has had the visitor's start with this number already.
+    Start { incarnation: u64 },
     /// Says that the visitor is a second machine of its node, and still runs.
     Double,
     /// Asks for a piece of the snapshot that was offered.
@@ -44,6 +46,8 @@ pub enum Answer {
     Offer(SnapshotMeta),
     /// A machine with the visitor's key takes part in the zone.
     Doubled,
+    /// Another process has used the number of the visitor's start.
+    Counted,
     /// This node does not lead a majority.
     NoLead {
         members: BTreeMap<NodeId, Peer>,
@@ -85,6 +89,10 @@ impl Consensus {
             (Knock::Meet { roster, generation }, _) => self.meet(visitor.peer, &roster, generation),
             (_, None) => Answer::Stranger,
             (Knock::Double, Some(_)) => Answer::Doubled,
+            (Knock::Start { incarnation }, Some(node)) => match self.view().nodes.get(&node) {
+                Some(known) if known.incarnation >= incarnation => Answer::Counted,
+                _ => Answer::Welcome,
+            },
             (Knock::Refetch { starts }, Some(node)) => self.offer_state(node, starts, time_ms).await,
             (Knock::Read { snapshot, offset }, Some(_)) => {
                 let piece = self.0.storage.snapshot_piece(snapshot, offset).await;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, error, info};
 use zoneward_consensus::raft::{Answer, Knock, Peer, Visitor};
 use zoneward_sectors::ids::NodeId;
@@ -100,6 +100,31 @@ pub(super) async fn keep_known(parts: Weak<Parts>) {
 }
 
 impl Parts {
+    /// Asks the others whether this start's number is new, unless one has said so. A copy of a running node may have
+    /// the same number as its original, and links cannot tell the two apart. False if this node gives up its store.
+    pub(super) async fn check_start(&self) -> bool {
+        let mut unchecked = self.unchecked_start.lock().await;
+        if let Some(incarnation) = *unchecked {
+            let mut asked = JoinSet::new();
+            for id in self.consensus.known().into_keys().filter(|id| *id != self.me) {
+                let endpoint = self.endpoint.clone();
+                asked.spawn(
+                    async move { timeout(KNOCK_EVERY, knock(&endpoint, id, &Knock::Start { incarnation })).await },
+                );
+            }
+            while let Some(answer) = asked.join_next().await {
+                match answer {
+                    Ok(Ok(Ok(Answer::Counted))) => self.consensus.doubt_store(),
+                    Ok(Ok(Ok(Answer::Welcome))) => {}
+                    _ => continue,
+                }
+                *unchecked = None;
+                break;
+            }
+        }
+        !self.consensus.has_forgotten()
+    }
+
     fn write_known(&self) -> Result<(), HomeError> {
         let (mut written, view) = (crate::sync::lock(&self.known), self.consensus.view());
         let mut members = peers::with_keys(self.consensus.known(), &view);
@@ -129,6 +154,15 @@ impl Cluster {
         let mut doubled = crate::sync::lock(&self.parts.doubled);
         doubled.retain(|_, at| at.elapsed() < DOUBLED_FOR);
         doubled.keys().copied().collect()
+    }
+
+    /// True if this node may announce its start. Nobody is asked afterwards, because the zone will know the number.
+    pub(crate) fn may_announce_start(&self) -> bool {
+        self.block(async {
+            let is_new = self.parts.check_start().await;
+            *self.parts.unchecked_start.lock().await = None;
+            is_new
+        })
     }
 
     /// Records that the zone knows a later start of this node than this one. True if the node will refetch its state.

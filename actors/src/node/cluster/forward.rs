@@ -172,7 +172,8 @@ pub(super) async fn announce(parts: Weak<Parts>) {
                     // Whatever keeps it from being done now, it is tried again.
                     crate::log::dropped("tell where this device is", p.consensus.set_peer(p.me, peer).await);
                 }
-                _ if mine.public_key != p.key => {}
+                // A copy must not draw the leader's entries away from its original.
+                _ if mine.public_key != p.key || !p.check_start().await => {}
                 _ => {
                     // The leader may be one that this node has not heard of, because it looks for this node in the wrong
                     // place; and whom this node takes for the leader may be long gone. So all are told, and the one that
