@@ -47,13 +47,18 @@ class Relay:
     async def carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, way: int) -> None:
         loop = asyncio.get_running_loop()
         arrival = 0.0
+
+        def deliver(data: bytes) -> None:
+            if not writer.is_closing():
+                writer.write(data)
+
         with suppress(ConnectionError):
             while data := await reader.read(MIB):
                 self.requests += data.count(b" HTTP/1.1\r\n") if way == 0 else 0
                 if self.is_long:
                     self.free_at[way] = max(self.free_at[way], loop.time()) + len(data) / BYTES_PER_S
                     arrival = self.free_at[way] + ONE_WAY_S
-                    loop.call_at(arrival, writer.write, data)
+                    loop.call_at(arrival, deliver, data)
                     await asyncio.sleep(self.free_at[way] - loop.time() - ONE_WAY_S)
                 else:
                     writer.write(data)
@@ -150,11 +155,13 @@ def measure(args: argparse.Namespace, work: Path, relay: Relay | None) -> None:
         if day in (30, args.days):
             cost, hashes = (size(work / "target") - first) / changed, size(work / "home/blocks") / file.stat().st_size
             print(f"day {day}: {cost:.2f} stored bytes for each changed byte, backup {seconds:.2f} s, hashes {hashes:.2%}")
+            print(f"cached catalogs: {size(work / 'home/catalogs') / file.stat().st_size:.2%}")
     read(f"day {args.days}")
     run("check", "--read-data")
     run("forget", "--keep-last", "3", "--now", "--apply", "--owner")
     seconds = run("prune", "--apply", "--owner")
     print(f"prune: {seconds:.2f} s, to {size(work / 'target') / first:.2f} times the bytes of day 0")
+    print(f"cached catalogs: {size(work / 'home/catalogs') / file.stat().st_size:.2%}")
     read("after the prune")
 
 

@@ -64,7 +64,9 @@ fn checkpoint(zone: &mut Zone, trees: &mut [Tree], (real, like): (&RawSector, &C
         commands.push(Command::OpenLayer { layer, checkpoint, source, full });
         let file = tree.change(number, sector, zone.table().number(sector))?;
         let mut writer = PartWriter::new(zone.table(), sector, source, layer, 0);
-        tree.entries[if full { 0..tree.entries.len() } else { file..file + 1 }].iter().for_each(|e| writer.push(e));
+        tree.entries[if full { 0..tree.entries.len() } else { file..file + 1 }]
+            .iter()
+            .try_for_each(|e| writer.push(e))?;
         let (bytes, entries) = writer.finish();
         std::fs::write(zone.home.catalog_part(layer, 0), local_form(&zstd::bulk::compress(&bytes, 1)?))?;
         parts.push((layer, Part { sector, part: 0, offset: 0, length: bytes.len() as u64, entries }));
@@ -124,7 +126,7 @@ impl Tree {
         let files: Vec<usize> = (0..self.entries.len()).filter(|i| self.entries[*i].meta.kind == Kind::File).collect();
         let file = files[number.checked_rem(files.len()).ok_or("a source has no file")?];
         let fingerprint = *blake3::hash(&number.to_le_bytes()).as_bytes();
-        self.entries[file].extents = vec![Extent::Data { sector: known_as, offset: 0, len: 1, fingerprint }];
+        self.entries[file].extents = vec![Extent::Data { sector: known_as, offset: 0, len: 1, fingerprint }].into();
         self.entries[file].meta.size = 1;
         self.changed.insert(file, sector);
         Ok(file)

@@ -236,7 +236,7 @@ fn pack_group(
     let far = group.iter().map(|p| p.stand.far.clone()).min_by_key(|far| far.len()).unwrap_or_default();
     let mut meagre = of.apart(zone);
     meagre.extend(far.iter().map(|s| zone.table().number(*s)));
-    let patches = patches::are_allowed(zone, group.iter().map(|p| p.survey.scanned.counts.changed_large).sum())?;
+    let patches = patches::are_allowed(zone, group.iter().map(|p| &p.survey.scanned.counts))?;
     let blocks = Some(files::BLOCKS.path(zone.home.dir()));
     let settings = Settings { meagre, whole_len: time.whole_len(), blocks, patches, ..live };
     let index = if request.kind == CheckpointKind::Full {

@@ -34,6 +34,7 @@ use zoneward_consensus::model::{Checkpoint, Head, State};
 use zoneward_consensus::store::Store;
 use zoneward_sectors::catalog::SectorTable;
 use zoneward_sectors::crypto::Signer;
+use zoneward_sectors::extents::Overflow;
 use zoneward_sectors::ids::Digest;
 use zoneward_sectors::ids::{NodeId, TargetId};
 use zoneward_sectors::owner::{OwnerKeys, OwnerPublic};
@@ -422,7 +423,7 @@ impl ZoneParts {
         let identity = Arc::new(identity);
         let secrets = ZoneSecrets::from_json(&at_rest::read(&home, &home.zone_secret())?)?;
         let keys = Arc::new(ZoneKeys::derive(zone.id, secrets, zone.secret_epoch));
-        let (owner, table) = (Arc::new(owner), SectorTable::default());
+        let (owner, table) = (Arc::new(owner), SectorTable::new(Overflow::to(home.index())));
         let pace = Arc::new(Pace::default());
         pace.set(&state.policy);
         Ok(Self { home, keys, identity, owner, pace, table, suspects: Arc::default() })

@@ -1123,17 +1123,18 @@ class Entry:
             self.link = path_or_text(line, "l")
         if self.type == "f":
             self.size = number(line.get("s"), 0, 2**63 - 1)
-            self.extend(line.get("e", []), known)
+            self.extents.extend(extents_of(line.get("e", []), known))
 
-    def extend(self, extents, known):
-        check(isinstance(extents, list) and len(extents) <= 1024, "too many extents in a line")
-        for e in extents:
-            check(isinstance(e, list) and len(e) in (1, 4), "an extent is odd")
-            if len(e) == 1:
-                self.extents.append((None, 0, number(e[0], 0, 2**63 - 1)))
-            else:
-                check(isinstance(e[0], int) and e[0] in known, "an extent names an unknown sector")
-                self.extents.append((known[e[0]], number(e[1], 0, 2**62), number(e[2], 0, MAX_EXTENT)))
+
+def extents_of(extents, known):
+    check(isinstance(extents, list) and len(extents) <= 1024, "too many extents in a line")
+    for e in extents:
+        check(isinstance(e, list) and len(e) in (1, 4), "an extent is odd")
+        if len(e) == 1:
+            yield None, 0, number(e[0], 0, 2**63 - 1)
+        else:
+            check(isinstance(e[0], int) and e[0] in known, "an extent names an unknown sector")
+            yield known[e[0]], number(e[1], 0, 2**62), number(e[2], 0, MAX_EXTENT)
 
 
 def lines(pieces):
@@ -1148,9 +1149,10 @@ def lines(pieces):
 def layer_entries(sectors, layer, rank, tell, lost=None):
     """The entries of a layer in order, as (sort key, -rank, entry). A part that is lost is told, added to `lost` and
     passed over."""
-    last, entry = None, None
+    last, entry, lists = None, None, {}  # lists: the extents of the parts that hold nothing else
     for i, part in enumerate(need(layer, "parts", list)):
         try:
+            has_entries = False
             home, length = hex_id(part, "sector"), number(part.get("length"), 0, MAX_PART)
             offset = number(part.get("offset"), 0, 2**62)
             rows, known = lines(sectors.read(home, offset, length, 256 * 1024)), {0: home}
@@ -1158,8 +1160,8 @@ def layer_entries(sectors, layer, rank, tell, lost=None):
             check(next(rows, None) == head, "the first line is not that of this part")
             for row in rows:
                 if "+" in row:
-                    check(entry is not None and entry.type == "f", "extents without a file")
-                    entry.extend(row["+"], known)
+                    check(not has_entries or entry is not None and entry.type == "f", "extents without a file")
+                    (entry.extents if has_entries else lists.setdefault(i, [])).extend(extents_of(row["+"], known))
                     continue
                 if entry is not None:
                     yield entry.key, -rank, entry
@@ -1169,7 +1171,10 @@ def layer_entries(sectors, layer, rank, tell, lost=None):
                 else:
                     found = Entry(row, known)
                     check(last is None or found.key > last, "entries are out of order")
-                    entry = found
+                    if found.type == "f":  # if a list is lost, the file's size tells
+                        before = range(i - number(row.get("c", 0), 0, i), i)
+                        found.extents[:0] = [x for n in before for x in lists.get(n, [])]
+                    entry, has_entries, lists = found, True, {}
         except (Bad, AttributeError, UnicodeError) as e:
             if lost is not None:
                 lost.append(i)

@@ -115,7 +115,7 @@ impl Making<'_> {
     ) {
         let (path, link) = (path.to_vec(), link.to_vec());
         let unsteady = path == b"unsteady";
-        self.entries.push((Entry { path, meta, xattrs, link, extents, unsteady }, whole));
+        self.entries.push((Entry { path, meta, xattrs, link, extents: extents.into(), unsteady }, whole));
     }
 
     fn member(&mut self, name: &[u8], content: &[u8]) {
@@ -174,7 +174,7 @@ impl Making<'_> {
         let mut part = PartWriter::new(&self.zone.table, sector, SOURCE, layer, 0);
         let mut told = Vec::new();
         for (e, whole) in &self.entries {
-            part.push(e);
+            part.push(e).unwrap();
             told.push(describe::entry(e, &self.zone.table, whole.as_deref()));
         }
         if !gone.is_empty() {
@@ -249,7 +249,7 @@ fn basic(zone: &Zone) -> (Copy, Vec<u8>, Value, (u64, Vec<u8>)) {
     let (index, told, part) = m.close(copy.facts.sector, LAYERS[0], b"");
     let frames: Vec<Vec<u8>> = m.tar.chunks(20_000).map(<[u8]>::to_vec).collect();
     let plain = m.entries.iter().find(|e| e.0.path == b"plain").unwrap();
-    let Extent::Data { offset, .. } = plain.0.extents[0] else { panic!() };
+    let Extent::Data { offset, .. } = plain.0.extents.first().unwrap() else { panic!() };
     let shared = (offset, plain.1.clone().unwrap());
     let (bytes, done) = copy.write(&frames, &index);
     zone.save("basic", "awkward entries of every kind, in small frames", &copy, &bytes, &done, told);

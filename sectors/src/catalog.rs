@@ -7,15 +7,20 @@ mod writer;
 use std::collections::HashMap;
 use std::sync::{Arc, RwLock};
 
+use crate::extents::{Builder, Overflow};
 use crate::ids::SectorId;
 
 pub use merge::{Lines, Merge};
-pub use reader::{CatalogError, Line, PartReader, path_is_inside};
-pub use writer::{DATA_EXTENT_LEN, PartWriter, extents_len, hole_len};
+pub use reader::{CatalogError, Earlier, Line, PartReader, path_is_inside};
+pub use writer::{DATA_EXTENT_LEN, PartWriter, hole_len};
 
 /// The sectors that extents refer to, numbered from 0 for this process. Shared by readers and writers.
 #[derive(Clone, Debug, Default)]
-pub struct SectorTable(Arc<RwLock<Table>>);
+pub struct SectorTable {
+    table: Arc<RwLock<Table>>,
+    /// Without it, all lists of extents stay in memory.
+    overflow: Option<Arc<Overflow>>,
+}
 
 #[derive(Debug, Default)]
 struct Table {
@@ -24,9 +29,18 @@ struct Table {
 }
 
 impl SectorTable {
+    pub fn new(overflow: Overflow) -> Self {
+        Self { table: Arc::default(), overflow: Some(Arc::new(overflow)) }
+    }
+
+    /// Begins a list of extents that name these sectors.
+    pub(crate) fn extents(&self) -> Builder {
+        Builder::new(self.overflow.clone())
+    }
+
     /// The number of a sector, new or known.
     pub fn number(&self, id: SectorId) -> u32 {
-        let mut t = self.0.write().unwrap_or_else(|e| e.into_inner());
+        let mut t = self.table.write().unwrap_or_else(|e| e.into_inner());
         if let Some(n) = t.numbers.get(&id) {
             return *n;
         }
@@ -38,7 +52,7 @@ impl SectorTable {
 
     /// The sector behind a number.
     pub fn id(&self, number: u32) -> Option<SectorId> {
-        self.0.read().unwrap_or_else(|e| e.into_inner()).ids.get(number as usize).copied()
+        self.table.read().unwrap_or_else(|e| e.into_inner()).ids.get(number as usize).copied()
     }
 }
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use crate::beneath::split;
 use crate::blocks::TRACKED_MIN;
-use crate::catalog::{CatalogError, extents_len};
-use crate::entry::{Entry, Extent, Kind, Meta, is_at_or_below, mark_of, path_cmp};
+use crate::catalog::CatalogError;
+use crate::entry::{Entry, Kind, Meta, is_at_or_below, path_cmp};
 use crate::limits::EXTENTS_LEN_MAX;
 use crate::walk::{Former, Found, InUse, LOOK_AT, Seen, Why};
 
@@ -32,6 +32,9 @@ impl Change {
     }
 }
 
+/// A shorter file has its extents in one catalog part, unless it has very many holes. Bytes.
+const VERY_LARGE: u64 = 4 << 30;
+
 /// The figures of a comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
@@ -53,6 +56,8 @@ pub struct Counts {
     pub changed_data: u64,
     /// The part of these in large files that the base has another version of.
     pub changed_large: u64,
+    /// Files to be read that may have more extents than one catalog part holds.
+    pub very_large: u64,
     pub sockets: u64,
     pub excluded: u64,
     pub other_file_systems: u64,
@@ -269,8 +274,7 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
     }
 
     fn is_gone(&self, base: &Entry) -> bool {
-        let gone = |x: &Extent| matches!(x, Extent::Data { sector, .. } if self.gone.contains(sector));
-        !self.gone.is_empty() && base.extents.iter().any(gone)
+        !self.gone.is_empty() && base.extents.sectors().any(|sector| self.gone.contains(&sector))
     }
 
     fn trouble(&mut self, t: Trouble) {
@@ -330,7 +334,7 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
             let same = !self.all && named && unchanged(&seen.meta, &b.meta, kind);
             let exchanged = self.is_exchanged(&seen, &b.meta);
             // An earlier release cut it into more extents than a part may hold.
-            let is_too_long = self.whole && extents_len(&b.extents) > EXTENTS_LEN_MAX;
+            let is_too_long = self.whole && !b.extents.is_split && b.extents.sums().catalog_len > EXTENTS_LEN_MAX;
             again = same && (racy || exchanged || seen.in_use.is_some() || self.is_gone(&b) || is_too_long);
             if same && !again {
                 return self.stays(b);
@@ -353,6 +357,7 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
                 if kind == Kind::File {
                     self.counts.changed_bytes += seen.meta.size;
                     self.counts.changed_data += seen.data;
+                    self.counts.very_large += u64::from(seen.meta.size >= VERY_LARGE);
                 }
                 Some(Change::Put(seen))
             }
@@ -360,7 +365,7 @@ impl<W: Iterator<Item = Found>, B: Iterator<Item = Result<Entry, CatalogError>>>
     }
 
     fn stays(&mut self, e: Entry) -> Option<Change> {
-        self.large_kept.extend(is_large(&e).then(|| mark_of(&e.extents)));
+        self.large_kept.extend(is_large(&e).then(|| e.extents.mark()));
         self.whole.then_some(Change::Keep(e))
     }
 

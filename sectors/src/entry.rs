@@ -2,6 +2,8 @@
 
 use std::cmp::Ordering;
 
+use crate::extents::Extents;
+
 /// A moment as the file system keeps it: seconds since 1970 (negative before) and 0…999,999,999 nanoseconds after that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Stamp {
@@ -70,20 +72,6 @@ impl Extent {
     }
 }
 
-/// The mark of the content that these extents describe, wherever it is stored. Caches on disk are keyed by it.
-pub fn mark_of(extents: &[Extent]) -> u64 {
-    if extents.is_empty() {
-        return 0;
-    }
-    let mut hash = blake3::Hasher::new();
-    for extent in extents {
-        hash.update(&extent.len().to_le_bytes());
-        hash.update(if let Extent::Data { fingerprint, .. } = extent { fingerprint } else { &[0; 32] });
-    }
-    let hash = hash.finalize();
-    u64::from_le_bytes(std::array::from_fn(|i| hash.as_bytes()[i]))
-}
-
 /// Names and values of extended attributes, sorted by name. ACLs are among them (`system.posix_acl_*`).
 pub type Xattrs = Vec<(Vec<u8>, Vec<u8>)>;
 
@@ -96,7 +84,7 @@ pub struct Entry {
     pub xattrs: Xattrs,
     /// Target of a symbolic link, or for a hard link the path of the entry that holds the rest.
     pub link: Vec<u8>,
-    pub extents: Vec<Extent>,
+    pub extents: Extents,
     /// The file changed while it was read, so its content may mix two moments.
     pub unsteady: bool,
 }
@@ -154,7 +142,7 @@ mod tests {
             meta,
             xattrs: Vec::new(),
             link: Vec::new(),
-            extents: Vec::new(),
+            extents: Extents::default(),
             unsteady: false,
         };
         let device = entry(b"a", meta(Kind::CharDevice, (1, 3), 0));

@@ -145,6 +145,8 @@ pub struct ExtractRoot {
     needed: Vec<PathBuf>,
     /// The disks that were entered, by device, each with a folder on it that can be read.
     disks: Mutex<BTreeMap<u64, Option<OwnedFd>>>,
+    /// Another directory whose files have the same paths, and may have much of the content.
+    pub(crate) older: Option<OwnedFd>,
 }
 
 impl ExtractRoot {
@@ -190,6 +192,7 @@ impl ExtractRoot {
             known_parents: Vec::new(),
             needed: Vec::new(),
             disks: Mutex::default(),
+            older: None,
         }
     }
 
@@ -201,6 +204,11 @@ impl ExtractRoot {
     /// These folders above what is restored get their stored mode and owner, if they are missing.
     pub fn with_known_parents(self, known_parents: Vec<(Vec<u8>, Above)>) -> Self {
         Self { known_parents, ..self }
+    }
+
+    /// Content is taken from the files of this directory where they have it. They are only read.
+    pub fn with_older(self, older: OwnedFd) -> Self {
+        Self { older: Some(older), ..self }
     }
 
     /// With another rule for what is there already.

@@ -19,6 +19,7 @@ pub mod database;
 mod database_files;
 pub mod diff;
 pub mod entry;
+pub mod extents;
 pub mod extract;
 pub mod frames;
 pub mod glob;

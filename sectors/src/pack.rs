@@ -22,6 +22,7 @@ mod links;
 mod moving;
 mod outlet;
 mod patch;
+mod spans;
 mod tracking;
 mod unit;
 mod untold;
@@ -145,8 +146,8 @@ pub struct Bounds {
     frames: usize,
     parts: usize,
     refs: usize,
-    /// Patches grow longer, so that a file stays near this many extents. Each backup of it writes them all.
-    fragments: u64,
+    /// Extents of one file in a part, where it may have several. Their text takes 10 MB.
+    listed: usize,
 }
 
 impl Bounds {
@@ -158,7 +159,7 @@ impl Bounds {
         frames: FRAMES_MAX as usize - 200_000,
         parts: 2000,
         refs: 25_000,
-        fragments: 250_000,
+        listed: 128 << 10,
     };
 }
 
@@ -181,7 +182,8 @@ pub struct Settings {
     pub bounds: Bounds,
     /// The folder of block hashes, which has a folder for each source. Without it none are kept.
     pub blocks: Option<PathBuf>,
-    /// Whether an extent may name a part of an older one. A prune below feature level 3 would confuse the two.
+    /// Whether an extent may name a part of an older one, and a file's extents may fill several parts. Both need
+    /// feature level 3.
     pub patches: bool,
 }
 

@@ -30,7 +30,7 @@ use crate::extract::{Aside, Entered, ExtractError, ExtractRoot, Extractor, Folde
 use crate::sector_reader::{SectorReadError, SectorReader};
 
 pub use dry_run::{Around, Fate, dry_run};
-pub use in_order::InOrder;
+pub use in_order::{InOrder, Piece};
 pub use limits::{Limit, Limits};
 pub use rights::WithoutRights;
 use spare::Spare;

@@ -138,7 +138,8 @@ impl OpenSectors for Shelf {
 fn lost(files: Vec<Vec<u8>>) -> BTreeSet<String> {
     let dir = tempfile::tempdir().unwrap();
     let shelf = Shelf(files.into_iter().map(Memory::of).collect());
-    let root = Entry { path: Vec::new(), meta: meta(Kind::Dir), extents: Vec::new(), ..SECTOR.files[0].0.clone() };
+    let root =
+        Entry { path: Vec::new(), meta: meta(Kind::Dir), extents: Default::default(), ..SECTOR.files[0].0.clone() };
     let all = std::iter::once(root).chain(SECTOR.files.iter().map(|(e, _)| e.clone()));
     let settings = Settings { threads: 2, verify: false, fresh: true, fingerprint_key: KEY };
     let (all, place) = (all.map(Ok::<_, CatalogError>), ExtractRoot::open(dir.path()).unwrap());
@@ -178,7 +179,7 @@ fn in_segments(gone: &BTreeSet<u64>) -> BTreeSet<String> {
             raw.any(|r| gone.range(r.start / SEGMENT_LEN as u64..=(r.end - 1) / SEGMENT_LEN as u64).next().is_some())
         }
     };
-    let hit = SECTOR.files.iter().filter(|(e, _)| e.extents.iter().any(touches));
+    let hit = SECTOR.files.iter().filter(|(e, _)| e.extents.to_vec().unwrap().iter().any(touches));
     hit.map(|(e, _)| String::from_utf8(e.path.clone()).unwrap()).collect()
 }
 

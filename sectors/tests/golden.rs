@@ -86,7 +86,7 @@ fn open_good(owner: &OwnerKeys, want: &Value) -> SectorReader {
 /// The content of a file, from whatever sectors it lies in; every chunk is checked against its fingerprint.
 fn content(e: &Entry, readers: &HashMap<u32, Arc<SectorReader>>, key: &[u8; 32]) -> Vec<u8> {
     let mut out = Vec::new();
-    for x in &e.extents {
+    for x in &e.extents.to_vec().unwrap() {
         match *x {
             Extent::Hole(n) => out.resize(out.len() + n as usize, 0),
             Extent::Data { sector, offset, len, fingerprint } => {

@@ -57,7 +57,7 @@ fn entry(path: &str, kind: Kind, mtime: i64) -> Entry {
     let mode = if kind == Kind::Dir { 0o755 } else { 0o644 };
     let m = Meta { mode, uid, gid, nlink: 1, mtime: Stamp { secs: mtime, nanos: 0 }, ..meta(kind) };
     let path = path.as_bytes().to_vec();
-    Entry { path, meta: m, xattrs: Vec::new(), link: Vec::new(), extents: Vec::new(), unsteady: false }
+    Entry { path, meta: m, xattrs: Vec::new(), link: Vec::new(), extents: Default::default(), unsteady: false }
 }
 
 fn file(path: &str, content: usize, mtime: i64) -> Entry {
@@ -65,7 +65,7 @@ fn file(path: &str, content: usize, mtime: i64) -> Entry {
     let fingerprint = keyed_fingerprint(&KEY, STORED[content]);
     let e = entry(path, Kind::File, mtime);
     let extents = vec![Extent::Data { sector: 0, offset: content as u64 * 64, len, fingerprint }];
-    Entry { extents, meta: Meta { size: len, ..e.meta }, ..e }
+    Entry { extents: extents.into(), meta: Meta { size: len, ..e.meta }, ..e }
 }
 
 fn settings() -> Settings {
@@ -341,7 +341,7 @@ proptest! {
         for w in &wishes {
             let path = Path::new(std::ffi::OsStr::from_bytes(&w.entry.path));
             let (was, is) = (before.get(path), after.get(path));
-            let is_stored = is.is_some_and(|(.., content)| match &w.entry.extents[..] {
+            let is_stored = is.is_some_and(|(.., content)| match w.entry.extents.as_slice().unwrap() {
                 [Extent::Data { offset, .. }] => *content == STORED[*offset as usize / 64],
                 _ => *content == w.entry.link,
             });

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use zoneward_base::ids::{CopyId, Digest, TargetId, ZoneAlias};
 
@@ -33,8 +34,8 @@ const PAGE_LEN: usize = if cfg!(test) { 7 } else { crate::limits::PAGE_LEN };
 
 /// Carries calls to the lender of one target.
 pub trait Line: Send + Sync {
-    /// Sends a call, and returns the lender's answer.
-    fn call(&self, call: &[u8]) -> Result<Vec<u8>, Failed>;
+    /// Sends the parts of a call, and returns the lender's answer.
+    fn call(&self, call: &[Bytes]) -> Result<Vec<u8>, Failed>;
 }
 
 /// A target that is used through another device.
@@ -63,8 +64,8 @@ impl LentTarget {
     }
 
     /// One call with bytes in both directions. A late one is repeated once: a disk may have been asleep.
-    fn exchange<T: DeserializeOwned>(&self, op: Op, call: &Call<'_>) -> Result<(T, Vec<u8>), TargetError> {
-        let call = call.to_bytes();
+    fn exchange<T: DeserializeOwned>(&self, op: Op, call: &Call<'_>) -> Result<(T, Bytes), TargetError> {
+        let call = [call.to_bytes().into()];
         let once = || wire::read_answer(self.line.call(&call)?);
         once().or_else(|e| if matches!(e, Failed::Late) { once() } else { Err(e) }).map_err(|e| self.error(op, e))
     }
@@ -73,7 +74,7 @@ impl LentTarget {
         Ok(self.exchange(op, &Call { alias, ask, bytes: &[] })?.0)
     }
 
-    fn fetch(&self, op: Op, alias: ZoneAlias, ask: Ask) -> Result<Vec<u8>, TargetError> {
+    fn fetch(&self, op: Op, alias: ZoneAlias, ask: Ask) -> Result<Bytes, TargetError> {
         Ok(self.exchange::<()>(op, &Call { alias, ask, bytes: &[] })?.1)
     }
 }
@@ -162,7 +163,7 @@ impl Target for LentTarget {
     }
 
     fn get_object(&self, alias: ZoneAlias, name: ObjectName, limit: u64) -> Result<Vec<u8>, TargetError> {
-        self.fetch(Op::GetObject, alias, Ask::GetObject { name, limit })
+        self.fetch(Op::GetObject, alias, Ask::GetObject { name, limit }).map(Vec::from)
     }
 
     fn reserve_is_whole(&self) -> Result<bool, TargetError> {

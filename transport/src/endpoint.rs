@@ -6,9 +6,10 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use bytes::Bytes;
 use quinn::congestion::CubicConfig;
 use quinn::{MtuDiscoveryConfig, TransportConfig, VarInt};
-use socket2::{Domain, Socket, Type};
+use socket2::{Domain, SockRef, Socket, Type};
 use tokio::time::{Instant, timeout_at};
 use zoneward_base::crypto::fill_random;
 use zoneward_base::ids::NodeId;
@@ -168,7 +169,18 @@ impl Endpoint {
     /// Calls the service `kind` of `node`, and dials first if needed. During the wait after a failed dial, it fails at
     /// once.
     pub async fn call(&self, node: NodeId, kind: u16, body: &[u8], deadline: Duration) -> Result<Vec<u8>, CallError> {
-        check_call(node, body, deadline)?;
+        self.call_with_parts(node, kind, &[Bytes::copy_from_slice(body)], deadline).await
+    }
+
+    /// Like [`Self::call`], for a long body. Its parts are sent without a copy.
+    pub async fn call_with_parts(
+        &self,
+        node: NodeId,
+        kind: u16,
+        body: &[Bytes],
+        deadline: Duration,
+    ) -> Result<Vec<u8>, CallError> {
+        check_call(node, crate::rpc::len_of(body), deadline)?;
         let until = Instant::now() + deadline;
         let peer = self.0.dialer.peer(node)?;
         let ready = async {
@@ -228,7 +240,7 @@ impl Endpoint {
 
 impl Caller for Endpoint {
     fn send(&self, to: NodeId, kind: u16, body: Vec<u8>, deadline: Duration) -> Boxed<'_, Result<Vec<u8>, CallError>> {
-        Box::pin(async move { self.call(to, kind, &body, deadline).await })
+        Box::pin(async move { self.call_with_parts(to, kind, &[body.into()], deadline).await })
     }
 }
 
@@ -241,6 +253,7 @@ pub(crate) fn open_socket(addr: SocketAddr, server: Option<quinn::ServerConfig>)
     let mut config = quinn::EndpointConfig::new(Arc::new(reset_key));
     config.max_udp_payload_size(UDP_PAYLOAD_MAX).map_err(|_| BindError::Payload)?;
     let socket = bind_udp(addr).map_err(failed)?;
+    SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER_LEN).map_err(failed)?;
     quinn::Endpoint::new(config, server, socket, Arc::new(quinn::TokioRuntime)).map_err(failed)
 }
 

@@ -33,6 +33,9 @@ pub const STREAM_WINDOW: u32 = 2 << 20;
 pub const CONNECTION_WINDOW: u32 = 32 << 20;
 /// Bytes in flight towards this node before the peer's hello, and while a node joins.
 pub const STRANGER_WINDOW: u32 = 64 << 10;
+/// Bytes of packets that the kernel holds for this node, as far as `net.core.rmem_max` allows. With the usual 208 KiB, a
+/// node that is busy for a moment loses packets, and its peer slows down.
+pub const RECEIVE_BUFFER_LEN: usize = 4 << 20;
 /// Bytes sent and not yet acknowledged on one connection.
 pub const SEND_WINDOW: u64 = 8 << 20;
 

@@ -161,7 +161,7 @@ pub struct MemoryLink {
 impl Caller for MemoryLink {
     fn send(&self, to: NodeId, kind: u16, body: Vec<u8>, deadline: Duration) -> Boxed<'_, Result<Vec<u8>, CallError>> {
         Box::pin(async move {
-            check_call(to, &body, deadline)?;
+            check_call(to, body.len(), deadline)?;
             let (net, from) = (self.net.clone(), self.node);
             if !net.lock().nodes.contains_key(&to) {
                 return Err(CallError::Unreachable { node: to, source: DialError::NoAddress });

@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use quinn::{RecvStream, SendStream, VarInt};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -158,6 +159,11 @@ impl Sending {
         }
     }
 
+    /// Like [`Self::write`], without a copy.
+    async fn hand_over(&mut self, bytes: Bytes) -> Result<(), quinn::WriteError> {
+        self.0.as_mut().ok_or(quinn::WriteError::ClosedStream)?.write_chunk(bytes).await
+    }
+
     /// Marks the end. Returns the stream, for callers that wait until everything has arrived.
     pub fn finish(mut self) -> Option<SendStream> {
         let mut stream = self.0.take()?;
@@ -217,11 +223,11 @@ impl From<quinn::ReadExactError> for ReadError {
     }
 }
 
-/// Reads a body of the announced length, which was checked before, and the end of the stream. Memory grows with the
-/// bytes that arrive, not with the announced length.
+/// Reads a body of the announced length, which was checked before, and the end of the stream. Pages are touched only
+/// as bytes arrive, whatever length was announced.
 pub(crate) async fn read_body(recv: &mut RecvStream, len: u32) -> Result<Vec<u8>, ReadError> {
     let len = len as usize;
-    let mut body = Vec::new();
+    let mut body = Vec::with_capacity(len);
     loop {
         match recv.read_chunk(len + 1 - body.len(), true).await {
             Ok(Some(chunk)) => body.extend_from_slice(&chunk.bytes),
@@ -248,15 +254,25 @@ pub(crate) async fn read_response(recv: &mut RecvStream, max: usize) -> Result<R
     Ok(Err(Refusal::with(header.status, header.retry, text)))
 }
 
-/// The bytes of an answer.
-pub(crate) fn response_bytes(answer: &Result<Vec<u8>, Refusal>) -> Vec<u8> {
+/// The header of an answer, and its body.
+fn response(answer: Result<Vec<u8>, Refusal>) -> ([u8; RESPONSE_LEN], Vec<u8>) {
     let (status, retry, body) = match answer {
-        Ok(body) => (Status::Ok, Retry::Never, body.as_slice()),
-        Err(r) => (r.status, r.retry, r.text.as_bytes()),
+        Ok(body) => (Status::Ok, Retry::Never, body),
+        Err(r) => (r.status, r.retry, r.text.into_bytes()),
     };
     // Callers keep bodies below RPC_BODY_MAX, which fits.
     let body_len = u32::try_from(body.len()).unwrap_or(u32::MAX);
-    [&Response { status, retry, body_len }.to_bytes()[..], body].concat()
+    (Response { status, retry, body_len }.to_bytes(), body)
+}
+
+/// The bytes of a short answer.
+pub(crate) fn response_bytes(answer: &Result<Vec<u8>, Refusal>) -> Vec<u8> {
+    let (header, body) = response(answer.clone());
+    [&header[..], &body].concat()
+}
+
+pub(crate) fn len_of(body: &[Bytes]) -> usize {
+    body.iter().map(Bytes::len).sum()
 }
 
 /// Makes one call on a connection.
@@ -264,7 +280,7 @@ pub(crate) async fn call(
     connection: &quinn::Connection,
     node: NodeId,
     kind: u16,
-    body: &[u8],
+    body: &[Bytes],
     until: Instant,
     after: Duration,
 ) -> Result<Vec<u8>, CallError> {
@@ -276,12 +292,15 @@ pub(crate) async fn call(
         let mut send = Sending::new(send);
         let left = until.saturating_duration_since(Instant::now()).as_millis();
         let deadline_ms = u32::try_from(left).unwrap_or(DEADLINE_MS_MAX).clamp(1, DEADLINE_MS_MAX);
-        let body_len = u32::try_from(body.len()).unwrap_or(u32::MAX); // The caller checked the limit.
+        let body_len = u32::try_from(len_of(body)).unwrap_or(u32::MAX); // The caller checked the limit.
         trace!(%node, kind, bytes = body_len, "calls");
         let header = Request { kind, deadline_ms, body_len }.to_bytes();
         let sent = async {
             send.write(&header).await?;
-            send.write(body).await
+            for part in body {
+                send.hand_over(part.clone()).await?;
+            }
+            Ok(())
         };
         match sent.await {
             // A peer that wants no more bytes has said why.
@@ -312,8 +331,12 @@ pub(crate) async fn serve(
     let Some(answer) = answer(magic, &mut recv, &send, from, services, limits).await else {
         return; // The caller is gone.
     };
-    let bytes = response_bytes(&answer);
-    let written = timeout(Duration::from_millis(u64::from(DEADLINE_MS_MAX)), send.write(&bytes)).await;
+    let (header, body) = response(answer);
+    let writing = async {
+        send.write(&header).await?;
+        send.hand_over(body.into()).await
+    };
+    let written = timeout(Duration::from_millis(u64::from(DEADLINE_MS_MAX)), writing).await;
     if matches!(written, Ok(Ok(()))) {
         let _ = send.finish(); // A caller that left meanwhile misses nothing.
     }
@@ -396,12 +419,12 @@ impl<T> Drop for Task<T> {
 }
 
 /// Checks a call before it is sent.
-pub(crate) fn check_call(node: NodeId, body: &[u8], deadline: Duration) -> Result<(), CallError> {
+pub(crate) fn check_call(node: NodeId, len: usize, deadline: Duration) -> Result<(), CallError> {
     if deadline.is_zero() || deadline.as_millis() > u128::from(DEADLINE_MS_MAX) {
         return Err(CallError::BadDeadline(deadline));
     }
-    if body.len() > RPC_BODY_MAX {
-        let (got, max) = (body.len() as u64, RPC_BODY_MAX as u64);
+    if len > RPC_BODY_MAX {
+        let (got, max) = (len as u64, RPC_BODY_MAX as u64);
         return Err(CallError::TooLarge { node, what: "call", got, max });
     }
     Ok(())

@@ -22,10 +22,10 @@ pub(crate) fn learn<'a>(
         // Content of an unreadable catalog is stored again if its source still has it.
         let Ok(entries) = catalogs.entries(chain) else { continue };
         for entry in entries.map_while(Result::ok) {
-            for (i, x) in entry.extents.iter().enumerate() {
+            let mut extents = entry.extents.iter().map_while(Result::ok).peekable();
+            while let Some(x) = &extents.next() {
                 // The chunker cuts a short chunk only where data ends. Other short extents are patches.
-                let is_patch =
-                    x.len() < CHUNK_MIN as u64 && matches!(entry.extents.get(i + 1), Some(Extent::Data { .. }));
+                let is_patch = x.len() < CHUNK_MIN as u64 && matches!(extents.peek(), Some(Extent::Data { .. }));
                 if !is_patch
                     && let Extent::Data { sector, offset, len, fingerprint } = x
                     && let Ok(len) = u32::try_from(*len)

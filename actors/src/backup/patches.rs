@@ -5,6 +5,7 @@ use std::io;
 
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
+use zoneward_sectors::diff::Counts;
 use zoneward_sectors::ids::SourceId;
 use zoneward_sectors::{blocks, fsx};
 
@@ -18,9 +19,9 @@ const MUCH_LEN: u64 = 16 << 20;
 /// The newest checkpoints that are looked at for that.
 const RECENT: usize = 10;
 
-/// Whether a backup may store patches. If large files with `changed` bytes wait for that, a new zone allows it now.
-pub(super) fn are_allowed(zone: &mut Zone, changed: u64) -> Result<bool, ZoneError> {
-    if changed > 0 {
+/// Whether a backup may store patches. If its scans found files that gain by level 3, a new zone allows it now.
+pub(super) fn are_allowed<'a>(zone: &mut Zone, mut scans: impl Iterator<Item = &'a Counts>) -> Result<bool, ZoneError> {
+    if scans.any(|counts| counts.changed_large > 0 || counts.very_large > 0) {
         raise_new(zone, Command::AllowPatches { devices: 1 })?;
     }
     Ok(zone.state().allows_patches())

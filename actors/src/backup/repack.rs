@@ -218,7 +218,7 @@ fn look(reading: &Reading, runs: &Runs, max_waste: u8) -> Result<Outlook, ZoneEr
     for run in runs.runs.iter().filter(|r| !mine(r)) {
         for line in reading.lines(run)? {
             let Line::Entry(e) = line? else { continue };
-            alive.add(&e.extents);
+            alive.add(&e.extents).map_err(CatalogError::Io)?;
         }
     }
     let mut used = alive.bytes();

@@ -13,7 +13,7 @@ use zoneward_consensus::model::CheckpointKind;
 use zoneward_consensus::names;
 use zoneward_sectors::catalog::{CatalogError, Line};
 use zoneward_sectors::diff::Unseen;
-use zoneward_sectors::entry::{Entry, Extent, Kind, path_cmp};
+use zoneward_sectors::entry::{Entry, Kind, path_cmp};
 use zoneward_sectors::ids::{CheckpointId, LayerId, SourceId};
 use zoneward_sectors::index::ChunkIndex;
 use zoneward_sectors::pack::{Moving, PackError, PackReport, Packer, Progress, Settings, Task};
@@ -224,7 +224,7 @@ fn look_in(catalogs: Catalogs<'_>, chains: Chains, unread: &Unread) -> Result<Op
     for line in Lines::new(catalogs, &chains, unread, &holders)? {
         any = true;
         let Line::Entry(e) = line? else { continue };
-        bytes += 1024 + e.extents.iter().map(|x| x.len()).sum::<u64>();
+        bytes += 1024 + e.extents.sums().len;
         if unread.failed.contains_key(&e.path) && matches!(e.meta.kind, Kind::File | Kind::HardLink) {
             files.push(e.path);
         }
@@ -262,11 +262,7 @@ fn holders(catalogs: Catalogs<'_>, chains: &Chains, unread: &Unread) -> Result<H
 }
 
 fn is_same_content(a: &Entry, b: &Entry) -> bool {
-    let content = |x: &Extent| match *x {
-        Extent::Data { len, fingerprint, .. } => (len, Some(fingerprint)),
-        Extent::Hole(len) => (len, None),
-    };
-    a.meta.kind == b.meta.kind && a.link == b.link && a.extents.iter().map(content).eq(b.extents.iter().map(content))
+    a.meta.kind == b.meta.kind && a.link == b.link && a.extents.has_content_of(&b.extents)
 }
 
 /// Stores the last version of all that these sources lack. Answers the sectors that it took, and their bytes.
@@ -352,7 +348,7 @@ pub(crate) fn keep(
 
 #[cfg(test)]
 mod tests {
-    use zoneward_sectors::entry::{Meta, Stamp};
+    use zoneward_sectors::entry::{Extent, Meta, Stamp};
 
     use super::*;
 
@@ -361,7 +357,7 @@ mod tests {
         let (mtime, ctime) = (Stamp::default(), Stamp::default());
         let meta = Meta { kind, mode: 0o600, uid: 0, gid: 0, mtime, ctime, ino: 1, nlink: 2, size: 1, rdev: (0, 0) };
         let extent = Extent::Data { sector: 0, offset: 0, len: 1, fingerprint: [content; 32] };
-        let extents = if link.is_empty() { vec![extent] } else { Vec::new() };
+        let extents = link.is_empty().then_some(extent).into_iter().collect();
         let (path, link) = (path.into(), link.into());
         Entry { path, meta, xattrs: Vec::new(), link, extents, unsteady: false }
     }

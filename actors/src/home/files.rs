@@ -177,7 +177,7 @@ table! {
     WENT_ALONE = "went-alone.json", Then, len_max(64 * KIB), synced(), unreadable(Empty);
     /// A cache of catalog parts and their indexes, with checksums.
     CATALOGS = "catalogs/", Then, unsynced(), unreadable(Empty), initial();
-    /// The chunk index, a cache with checksums, and the temporary files of a backup.
+    /// The chunk index, a cache with checksums, and temporary files.
     INDEX = "index/", Then, unreadable(Empty), initial();
     /// A cache of block hashes of large files that change in place, with a folder for each source (decision 0140).
     BLOCKS = "blocks/", Then, unsynced(), unreadable(Empty);

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::sync::Semaphore;
 use tracing::debug;
 use zoneward_consensus::model::{Standing, State, Target};
@@ -66,7 +67,7 @@ impl Default for Routes {
 struct Link(Arc<Node>, TargetId);
 
 impl Line for Link {
-    fn call(&self, call: &[u8]) -> Result<Vec<u8>, Failed> {
+    fn call(&self, call: &[Bytes]) -> Result<Vec<u8>, Failed> {
         self.0.carry(self.1, call)
     }
 }
@@ -225,7 +226,7 @@ impl Node {
         // Each question to a target behind a network may cost money.
         let purpose = if is_disk || before.is_none() { Purpose::Look } else { Purpose::Recall };
         let (mut found, mut errors) = (BTreeMap::new(), BTreeMap::new());
-        for (id, answer) in self.cluster.ask_all(&nodes, kind::TARGET, &purpose.body(t.id, &[]), LOOK_TIME) {
+        for (id, answer) in self.cluster.ask_all(&nodes, kind::TARGET, &purpose.head(t.id), LOOK_TIME) {
             let count = match &answer {
                 Err(e) if is_late(e) => misses(&id).saturating_add(1),
                 Ok(_) | Err(CallError::Refused { .. }) => 0,
@@ -272,8 +273,8 @@ impl Node {
     }
 
     /// Carries a call to the node that has the target. If that fails, it looks for the target and tries once more.
-    pub fn carry(&self, target: TargetId, call: &[u8]) -> Result<Vec<u8>, Failed> {
-        let body = Purpose::Call.body(target, call);
+    pub fn carry(&self, target: TargetId, call: &[Bytes]) -> Result<Vec<u8>, Failed> {
+        let body = [&[Purpose::Call.head(target).into()], call].concat();
         if let Some(node) = self.lender(target) {
             match self.call_lender(node, &body) {
                 Err(Failed::Lost(_)) if !self.stopping() => drop(lock(&self.routes.ways).remove(&target)),
@@ -284,7 +285,7 @@ impl Node {
             LenderSearch::Found { node, .. } => self.call_lender(node, &body),
             // The disk has moved here.
             LenderSearch::Closed { .. } if self.reaches(target) => {
-                self.lend(self.id(), target, call).map_err(|e| Failed::Lost(e.text))
+                self.lend(self.id(), target, &call.concat()).map_err(|e| Failed::Lost(e.text))
             }
             LenderSearch::Closed { hint } => {
                 Err(Failed::Lost(hint.unwrap_or_else(|| "no device has it now: connect it to one of them".into())))
@@ -292,10 +293,10 @@ impl Node {
         }
     }
 
-    fn call_lender(&self, node: NodeId, body: &[u8]) -> Result<Vec<u8>, Failed> {
+    fn call_lender(&self, node: NodeId, body: &[Bytes]) -> Result<Vec<u8>, Failed> {
         let call = async {
             let _place = self.routes.calls.acquire().await;
-            self.cluster.endpoint().call(node, kind::TARGET, body, CALL_TIME).await
+            self.cluster.endpoint().call_with_parts(node, kind::TARGET, body, CALL_TIME).await
         };
         let stopped = async {
             while !self.stopping() {

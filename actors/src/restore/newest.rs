@@ -25,7 +25,7 @@ pub(super) struct WithNewest<I> {
 enum Newest {
     /// This is the newest checkpoint.
     This,
-    Other(std::iter::Peekable<Lines>),
+    Other(Box<std::iter::Peekable<Lines>>),
     /// Nothing is there, or the catalog cannot be read: then nothing counts as stored.
     Unknown,
 }
@@ -85,7 +85,7 @@ fn newest(
     }
     // Where nothing lies around the branch, there may be several inside it: they are in path order too.
     let lines: Lines = Box::new(lines.into_iter().flatten());
-    Ok(Newest::Other(lines.peekable()))
+    Ok(Newest::Other(Box::new(lines.peekable())))
 }
 
 impl<I: Iterator<Item = Result<Wish, CatalogError>>> Iterator for WithNewest<I> {

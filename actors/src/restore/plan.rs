@@ -9,7 +9,7 @@ use std::sync::Arc;
 use zoneward_consensus::names;
 use zoneward_sectors::entry::is_at_or_below;
 use zoneward_sectors::entry::is_below;
-use zoneward_sectors::entry::{Entry, Extent, Kind};
+use zoneward_sectors::entry::{Entry, Kind};
 use zoneward_sectors::extract::LinkPolicy;
 use zoneward_sectors::ids::CheckpointId;
 use zoneward_sectors::shown::show_path;
@@ -241,8 +241,7 @@ fn closed_of(zone: &Zone, opener: &Opener, all: &[Held], wanted: Wanted<'_>) -> 
             continue;
         }
         let numbers: BTreeSet<u32> = sectors.iter().map(|s| zone.table().number(*s)).collect();
-        let inside = |x: &Extent| matches!(x, Extent::Data { sector, .. } if numbers.contains(sector));
-        if wants_any(catalogs, held, wanted, &|e| e.extents.iter().any(inside))? {
+        if wants_any(catalogs, held, wanted, &|e| e.extents.sectors().any(|sector| numbers.contains(&sector)))? {
             out.insert(i);
         }
     }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use zoneward_sectors::entry::{Extent, Kind};
+use zoneward_sectors::entry::Kind;
 
 use super::plan::Plan;
 use super::{Filter, RestoreRequest, by_name, entries_of};
@@ -26,8 +26,7 @@ pub fn wanted_size(zone: &Zone, request: &RestoreRequest<'_>, stop: &AtomicBool)
         for wish in Filter::new(entries, &branch.top, &wanted) {
             let entry = wish?.entry;
             size.files += u64::from(entry.meta.kind != Kind::Dir);
-            size.bytes +=
-                entry.extents.iter().filter(|x| matches!(x, Extent::Data { .. })).map(Extent::len).sum::<u64>();
+            size.bytes += entry.extents.sums().data_len;
         }
     }
     if stop.load(Ordering::Relaxed) { Err(ZoneError::Interrupted) } else { Ok(size) }

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::io::Cursor;
+use std::sync::Arc;
 
 use zoneward_consensus::model::{Layer, Part, State};
 use zoneward_sectors::above::Above;
 use zoneward_sectors::accounts::Accounts;
-use zoneward_sectors::catalog::{CatalogError, Merge, PartReader, SectorTable};
+use zoneward_sectors::catalog::{CatalogError, Line, Merge, PartReader, SectorTable};
 use zoneward_sectors::entry::Entry;
 use zoneward_sectors::fsx;
-use zoneward_sectors::ids::{LayerId, SectorId};
+use zoneward_sectors::ids::{LayerId, SectorId, SourceId};
 use zoneward_sectors::limits::CATALOG_PART_MAX;
 use zoneward_sectors::pack::IndexJson;
 use zoneward_sectors::restore::NoCopy;
@@ -67,24 +68,17 @@ impl<'a> Catalogs<'a> {
     }
 
     /// The lines of one layer: its parts one after another, each opened when the one before ends.
-    fn layer(
-        &self,
-        layer: &Layer,
-    ) -> impl Iterator<Item = Result<zoneward_sectors::catalog::Line, CatalogError>> + Send + 'static {
-        let parts: Vec<LazyPart> = layer
-            .parts
-            .iter()
-            .map(|p| LazyPart {
-                part: *p,
-                source: layer.source,
-                layer: layer.id,
-                local: self.home.catalog_part(layer.id, p.part),
-                opener: self.opener.clone(),
-            })
-            .collect();
-        parts.into_iter().flat_map(|p| {
-            let (lines, error) = match p.open() {
-                Ok(r) => (Some(r), None),
+    fn layer(&self, layer: &Layer) -> impl Iterator<Item = Result<Line, CatalogError>> + Send + 'static {
+        let local: Vec<_> = layer.parts.iter().map(|p| self.home.catalog_part(layer.id, p.part)).collect();
+        let opener = self.opener.clone();
+        let read = move |part: &Part| {
+            let here = local.get(part.part as usize).and_then(|path| local_part(path, part));
+            here.map_or_else(|| fetch_part(&opener, part), Ok)
+        };
+        let parts = LayerParts::new(layer, self.table(), read);
+        (0..layer.parts.len()).flat_map(move |at| {
+            let (lines, error) = match parts.lines(at) {
+                Ok(lines) => (Some(lines), None),
                 Err(e) => (None, Some(Err(e))),
             };
             lines.into_iter().flatten().chain(error)
@@ -92,25 +86,34 @@ impl<'a> Catalogs<'a> {
     }
 }
 
-struct LazyPart {
-    part: Part,
-    source: zoneward_sectors::ids::SourceId,
+/// The parts of a layer, and the way to their bytes.
+pub(crate) struct LayerParts<R> {
+    source: SourceId,
     layer: LayerId,
-    local: std::path::PathBuf,
-    opener: Opener,
+    parts: Vec<Part>,
+    table: SectorTable,
+    read: R,
 }
 
-impl LazyPart {
-    fn open(&self) -> Result<PartReader<'static>, CatalogError> {
-        let bytes = local_part(&self.local, &self.part).map_or_else(|| fetch_part(&self.opener, &self.part), Ok)?;
-        PartReader::new(
-            Cursor::new(bytes),
-            self.opener.table(),
-            self.part.sector,
-            self.source,
-            self.layer,
-            self.part.part,
-        )
+impl<R: Fn(&Part) -> Result<Vec<u8>, CatalogError> + Send + Sync + 'static> LayerParts<R> {
+    pub fn new(layer: &Layer, table: &SectorTable, read: R) -> Arc<Self> {
+        Arc::new(Self { source: layer.source, layer: layer.id, parts: layer.parts.clone(), table: table.clone(), read })
+    }
+
+    fn open(&self, at: usize) -> Result<PartReader<'static>, CatalogError> {
+        let part = self.parts.get(at).ok_or(CatalogError::Other)?;
+        PartReader::new(Cursor::new((self.read)(part)?), &self.table, part.sector, self.source, self.layer, part.part)
+    }
+
+    /// The lines of a part. One without entries is not read: its extents come with their entry.
+    pub fn lines(
+        self: &Arc<Self>,
+        at: usize,
+    ) -> Result<impl Iterator<Item = Result<Line, CatalogError>> + Send + use<R>, CatalogError> {
+        let is_list = self.parts.get(at).is_some_and(|part| part.entries == 0);
+        let all = self.clone();
+        let reader = (!is_list).then(|| self.open(at)).transpose()?;
+        Ok(reader.map(|reader| reader.after(Box::new(move |part| all.open(part as usize)))).into_iter().flatten())
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::warn;
 use zoneward_actors::restore::history::{History, content};
 use zoneward_actors::zone::errors::ZoneError;
-use zoneward_sectors::entry::{Extent, Kind};
+use zoneward_sectors::entry::Kind;
 use zoneward_sectors::ids::CheckpointId;
 
 use super::file_jobs::unread;
@@ -70,9 +70,10 @@ fn read(api: &Api, checkpoint: CheckpointId, name: &[u8], to: &mpsc::Sender<Piec
     if file.meta.kind != Kind::File {
         return Err(Problem::value("of", "only a file can be downloaded: restore a folder or a link"));
     }
-    let len = file.extents.iter().map(Extent::len).sum();
-    for piece in content(&zone, file, AHEAD_LEN).chain((len == 0).then(|| Ok(Vec::new()))) {
-        if to.blocking_send(Ok((piece.map_err(|e| failed(e.into()))?.into(), len))).is_err() {
+    let len = file.extents.sums().len;
+    let pieces = content(&zone, file, AHEAD_LEN).map(|piece| piece.map(Bytes::from_owner));
+    for piece in pieces.chain((len == 0).then(|| Ok(Bytes::new()))) {
+        if to.blocking_send(Ok((piece.map_err(|e| failed(e.into()))?, len))).is_err() {
             break;
         }
     }

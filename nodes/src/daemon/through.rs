@@ -29,7 +29,7 @@ async fn way(shared: web::Data<Shared>, id: web::Path<String>) -> HttpResponse {
 
 async fn carry(shared: web::Data<Shared>, id: web::Path<String>, call: web::Bytes) -> HttpResponse {
     let Ok(id) = id.parse() else { return HttpResponse::NotFound().finish() };
-    let answer = on_node(&shared, move |node| match node.carry(id, &call) {
+    let answer = on_node(&shared, move |node| match node.carry(id, &[call]) {
         Err(_) if node.stopping() => Err(ZoneError::Interrupted),
         done => Ok(done.unwrap_or_else(|e| e.to_answer())),
     });
@@ -58,8 +58,8 @@ impl Lenders for Client {
 struct Socket(Client, String);
 
 impl Line for Socket {
-    fn call(&self, call: &[u8]) -> Result<Vec<u8>, Failed> {
-        match self.0.ask(Method::POST, &self.1, call.to_vec()) {
+    fn call(&self, call: &[web::Bytes]) -> Result<Vec<u8>, Failed> {
+        match self.0.ask(Method::POST, &self.1, call.concat()) {
             Ok(answer) => Ok(answer.unwrap_or_default().into()),
             Err(ClientError::Late) => Err(Failed::Late),
             Err(e) => Err(Failed::Lost(chain(&e))),

@@ -13,7 +13,7 @@ use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags}
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::support::{Bench, Running, daemon, fill, first_line, noise, text, until_or_tell, xattrs};
+use crate::support::{Bench, Running, daemon, fill, first_line, noise, text, until, until_or_tell, xattrs};
 
 /// A workplace for who may mount and make devices. Anybody else is told that nothing was tried.
 fn bench() -> Option<Bench> {
@@ -299,6 +299,11 @@ fn a_patched_image_with_a_hole_is_read_in_order() {
     let m = mount(&b, "mnt", &[]);
     let (shown, content) = (m.latest(&path), fs::read(&path).unwrap());
     let mut rest = vec![0; 25 << 20];
+    File::open(&shown).unwrap().read_exact_at(&mut rest[..4 << 20], 0).unwrap();
+    until("the mount has read ahead", || {
+        let io = fs::read_to_string(format!("/proc/{}/io", m.child.id())).unwrap();
+        (io.split_whitespace().nth(1)?.parse::<u64>().ok()? > 12 << 20).then_some(())
+    });
     File::open(&shown).unwrap().read_exact_at(&mut rest, 27 << 20).unwrap();
     assert!(rest == content[27 << 20..] && fs::read(&shown).unwrap() == content);
 }

@@ -5,7 +5,9 @@ use std::os::unix::fs::FileExt;
 
 use crate::hashing::recover_golden;
 use crate::retention::{level, mend, trouble};
-use crate::support::{Bench, files_below, largest_sector, noise, rescue_script, sector_files, settled, text};
+use crate::support::{
+    Bench, Zone, files_below, largest_sector, last_json, noise, rescue_script, sector_files, settled, text, tree, until,
+};
 
 const LEN: usize = 24 << 20;
 /// Each day writes so many blocks of 8 KiB, all over the image.
@@ -21,6 +23,11 @@ fn with_image() -> Bench {
 
 fn stored(b: &Bench) -> u64 {
     sector_files(&b.path("target")).iter().map(|file| file.metadata().unwrap().len()).sum()
+}
+
+/// The bytes of the sectors that hold files.
+fn data_len(b: &Bench) -> u64 {
+    b.data_sectors().iter().map(|sector| sector["raw_bytes"].as_u64().unwrap()).sum()
 }
 
 /// Changes the image and backs it up. Returns the stored bytes for each changed byte.
@@ -58,8 +65,12 @@ fn patches_cost_little_and_a_prune_merges_their_sectors() {
     b.restores("out", &[]);
     cats(&b, "latest", &versions[1]);
     b.expect(0, &["check", "--read-data"]);
+    let (promised, before) = (b.json(&["forget", "--keep-last", "2"])["freed_bytes"].as_u64().unwrap(), data_len(&b));
     b.expect(0, &["forget", "--keep-last", "2", "--now", "--apply", "--owner"]);
     b.expect(0, &["prune", "--apply", "--owner"]);
+    // Padding may add 3 % to the new sector.
+    let freed = before - data_len(&b);
+    assert!(promised > LEN as u64 / 5 && freed.abs_diff(promised) < LEN as u64 / 30, "{freed} of {promised} bytes");
     assert!(b.data_sectors().len() <= 2 && stored(&b) < LEN as u64 * 11 / 10, "{} bytes", stored(&b));
     b.expect(0, &["prune", "--apply", "--owner", "--max-waste", "0"]);
     assert_eq!(b.json(&["prune", "--max-waste", "0"])["moved_bytes"], 0, "a fresh sector looks partly dead");
@@ -114,6 +125,130 @@ fn a_prune_merges_no_sector_that_is_lost() {
     assert!(b.expect(0, &["prune"]).contains("of them are only merged"));
     assert!(!text(&b.run(&["prune", "--apply"])).contains("could not be moved"));
     b.restores("out", &[]);
+}
+
+/// `ZONEWARD_SEEDS` gives the number of seeds.
+#[test]
+fn every_version_survives_backups_and_prunes_that_are_killed() {
+    const POINTS: [&str; 6] = [
+        "open-sector:after",
+        "seal:before",
+        "seal-recorded:after",
+        "finish-task:after",
+        "system:before",
+        "publish:before",
+    ];
+    for seed in 0..std::env::var("ZONEWARD_SEEDS").map_or(1, |seeds| seeds.parse().unwrap()) {
+        let (b, mut dice) = (with_image(), noise(seed, 1 << 12).into_iter().map(usize::from));
+        let mut roll = |bound: usize| (dice.next().unwrap() << 8 | dice.next().unwrap()) % bound;
+        let (path, mut versions) = (b.path("src/disk.img"), Vec::new());
+        let change = |roll: &mut dyn FnMut(usize) -> usize| {
+            let file = fs::File::options().write(true).open(&path).unwrap();
+            (0..20).for_each(|i| file.write_all_at(&noise(i, 1 + roll(30_000)), roll(LEN / 512) as u64 * 512).unwrap());
+            settled(&path);
+        };
+        b.expect(0, &["backup", "src"]);
+        for step in 0..POINTS.len() {
+            let killed = |args: &[&str], n: usize| {
+                let point = format!("{}:1", POINTS[n % POINTS.len()]);
+                b.command(args).env("ZONEWARD_POINT", point).output().unwrap().status.code().is_none()
+            };
+            change(&mut roll);
+            assert!(killed(&["backup"], step), "seed {seed}, step {step}");
+            change(&mut roll);
+            // The first one finishes the backup that was killed.
+            b.expect(0, &["backup"]);
+            let made = b.json(&["backup"]);
+            versions.push((made["checkpoint"].as_str().unwrap().to_owned(), fs::read(&path).unwrap()));
+            versions.drain(..versions.len().saturating_sub(2));
+            if step % 2 == 1 {
+                b.expect(0, &["forget", "--keep-last", "4", "--now", "--apply", "--owner"]);
+                let prune = ["prune", "--apply", "--owner", "--max-waste", "0"];
+                assert!(killed(&prune, roll(POINTS.len())), "seed {seed}, step {step}");
+                b.expect(0, &prune);
+            }
+            versions.iter().for_each(|(checkpoint, content)| cats(&b, checkpoint, content));
+        }
+        b.expect(0, &["check", "--read-data"]);
+    }
+}
+
+#[test]
+fn a_rollback_fetches_only_what_the_current_files_lack() {
+    let b = with_image();
+    fs::write(b.path("src/note"), "a file of one extent").unwrap();
+    b.expect(0, &["backup", "src"]);
+    let first = largest_sector(&b.path("target"));
+    day(&b, 1);
+    let wanted = tree(&b.path("src"));
+    let image = fs::File::options().write(true).open(b.path("src/disk.img")).unwrap();
+    image.write_all_at(b"into the first block that the day has changed", 24 << 10).unwrap();
+    fs::write(&first, vec![0; first.metadata().unwrap().len() as usize]).unwrap();
+    b.expect(0, &["rollback", "latest", "--apply"]);
+    b.expect(0, &["rollback", "--release", "--apply"]);
+    assert!(tree(&b.path("src")) == wanted);
+}
+
+#[test]
+fn patches_of_a_side_backup_and_of_another_device_are_read_by_all() {
+    let mut zone = Zone::new();
+    zone.join(1, "laptop");
+    zone.ok(0, &["zone", "upgrade"]);
+    let (source, path) = (zone.path("source"), zone.path("source/disk.img"));
+    fs::create_dir(&source).unwrap();
+    fs::write(&path, noise(0, LEN)).unwrap();
+    settled(&path);
+    zone.ok(1, &["backup", source.to_str().unwrap()]);
+    for (n, exit) in [(1, 0), (2, 3), (3, 0)] {
+        fs::File::options().write(true).open(&path).unwrap().write_all_at(&noise(n, 8192), n << 22).unwrap();
+        settled(&path);
+        if exit == 3 {
+            zone.kill(0);
+        }
+        let done = zone.run(1, &["--json", "backup"]);
+        assert_eq!(done.status.code(), Some(exit), "{}", text(&done));
+        assert_eq!(last_json(&done)["sources"][0]["new_bytes"], 8192, "{}", text(&done));
+        if exit == 3 {
+            zone.start(0);
+        }
+        let made = last_json(&done)["checkpoint"].as_str().unwrap().to_owned();
+        let read = until("the other device knows it", || {
+            Some(zone.run(0, &["cat", &made, path.to_str().unwrap()])).filter(|cat| cat.status.success())
+        });
+        assert!(read.stdout == fs::read(&path).unwrap(), "backup {n} differs");
+    }
+}
+
+#[test]
+fn a_file_of_very_many_extents_comes_back_by_every_way() {
+    const PIECES: u64 = 70_000;
+    let b = Bench::new();
+    let image = fs::File::create(b.path("src/long.img")).unwrap();
+    let write = |i: u64| image.write_all_at(&(i % 1000 + 1).to_le_bytes(), i << 16).unwrap();
+    (0..PIECES).for_each(write);
+    ["a", "z"].iter().for_each(|name| fs::write(b.path("src").join(name), name).unwrap());
+    settled(&b.path("src/z"));
+    b.expect(0, &["init", "--target", "target"]);
+    b.expect(0, &["backup", "src"]);
+    assert_eq!(level(&b), 3);
+    write(PIECES);
+    settled(&b.path("src/long.img"));
+    assert!(b.json(&["backup"])["sources"][0]["new_bytes"].as_u64() < Some(10_000));
+    fs::remove_dir_all(b.path("zone/catalogs")).unwrap();
+    let listed = b.expect(0, &["ls", "latest", &b.arg("src")]);
+    assert!(listed.contains("long.img") && b.run(&["cat", "latest", &b.arg("src/z")]).stdout == b"z", "{listed}");
+    b.expect(0, &["forget", "1", "--now", "--apply", "--owner"]);
+    b.expect(0, &["prune", "--apply", "--owner", "--max-waste", "0"]);
+    b.expect(0, &["check"]);
+    let is_right = |to: &str| {
+        let (file, mut piece) = (fs::File::open(b.restored(to).join("long.img")).unwrap(), [0; 8]);
+        assert_eq!(file.metadata().unwrap().len(), (PIECES << 16) + 8);
+        (0..=PIECES)
+            .all(|i| file.read_exact_at(&mut piece, i << 16).is_ok() && u64::from_le_bytes(piece) == i % 1000 + 1)
+    };
+    b.expect(0, &["restore", "latest", "--to", "out"]);
+    assert!(is_right("out"));
+    assert!(!b.rescue("target", "rescued") || is_right("rescued"));
 }
 
 #[test]

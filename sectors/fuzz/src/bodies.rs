@@ -167,7 +167,7 @@ pub fn fuzz_catalog(data: &[u8]) {
         match line {
             Ok(Line::Entry(e)) => {
                 assert!(e.path.len() <= PATH_LEN_MAX && e.link.len() <= PATH_LEN_MAX);
-                writer.push(&e);
+                writer.push(&e).unwrap();
                 all.push(Line::Entry(e));
             }
             Ok(Line::Gone(p)) => {

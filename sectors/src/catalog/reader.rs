@@ -12,6 +12,7 @@ use serde::de::{self, Deserializer, SeqAccess, Visitor};
 
 use super::SectorTable;
 use crate::entry::{Entry, Extent, Kind, Meta, Stamp, Xattrs, path_cmp};
+use crate::extents::{Builder, Extents};
 use crate::ids::{LayerId, SectorId, SourceId};
 use crate::limits::{
     CATALOG_LINE_MAX, CATALOG_PART_MAX, EXTENTS_PER_LINE, FRAME_TAR_MAX, PATH_LEN_MAX, XATTRS_LEN_MAX,
@@ -125,10 +126,21 @@ struct Raw<'a> {
     s: Option<u64>,
     e: Option<Vec<RawExtent>>,
     w: Option<u8>,
+    c: Option<u32>,
     k: Option<u32>,
     sector: Option<SectorId>,
     #[serde(rename = "+")]
     more: Option<Vec<RawExtent>>,
+}
+
+/// Opens the part with this number in the same layer.
+pub type Earlier<'a> = Box<dyn Fn(u32) -> Result<PartReader<'a>, CatalogError> + Send + 'a>;
+
+/// A line whose extents may still go on.
+struct Open {
+    line: Line,
+    extents: Builder,
+    is_split: bool,
 }
 
 /// Reads the lines of one part.
@@ -141,7 +153,9 @@ pub struct PartReader<'a> {
     /// Number within the part to process-wide number.
     sectors: Vec<u32>,
     /// The line that was read ahead while looking for continuations.
-    ahead: Option<Line>,
+    ahead: Option<Open>,
+    part: u32,
+    earlier: Option<Earlier<'a>>,
     last_path: Option<Vec<u8>>,
     done: bool,
 }
@@ -186,6 +200,8 @@ impl<'a> PartReader<'a> {
             table: table.clone(),
             sectors: vec![table.number(own)],
             ahead: None,
+            part,
+            earlier: None,
             last_path: None,
             done: false,
         };
@@ -200,6 +216,12 @@ impl<'a> PartReader<'a> {
             return Err(CatalogError::Other);
         }
         Ok(r)
+    }
+
+    /// Gives it the way to earlier parts. A long entry has most of its extents there.
+    pub fn after(mut self, earlier: Earlier<'a>) -> Self {
+        self.earlier = Some(earlier);
+        self
     }
 
     fn json(&self, e: &serde_json::Error) -> CatalogError {
@@ -227,7 +249,7 @@ impl<'a> PartReader<'a> {
         Ok(true)
     }
 
-    fn extents(&self, raw: Vec<RawExtent>, out: &mut Vec<Extent>) -> Result<(), CatalogError> {
+    fn extents(&self, raw: Vec<RawExtent>, out: &mut Builder) -> Result<(), CatalogError> {
         if raw.len() > EXTENTS_PER_LINE {
             return Err(self.bad("too many extents in a line"));
         }
@@ -256,7 +278,7 @@ impl<'a> PartReader<'a> {
     }
 
     /// Takes what the buffer holds: a line, or `None` if it was a definition, or more extents for `open`.
-    fn take(&mut self, open: Option<&mut Line>) -> Result<Option<Line>, CatalogError> {
+    fn take_line(&mut self, open: Option<&mut Builder>) -> Result<Option<Open>, CatalogError> {
         let buf = std::mem::take(&mut self.buf);
         let raw: Raw<'_> = serde_json::from_slice(&buf).map_err(|e| self.json(&e))?;
         let line = self.understand(raw, open);
@@ -264,15 +286,26 @@ impl<'a> PartReader<'a> {
         line
     }
 
-    fn understand(&mut self, raw: Raw<'_>, open: Option<&mut Line>) -> Result<Option<Line>, CatalogError> {
-        if let Some(more) = raw.more {
-            return match open {
-                Some(Line::Entry(e)) if e.meta.kind == Kind::File => {
-                    self.extents(more, &mut e.extents)?;
-                    Ok(None)
+    /// Begins the extents of an entry with those of the `lists` parts before this one.
+    fn listed(&self, lists: u32) -> Result<Builder, CatalogError> {
+        let first = self.part.checked_sub(lists).filter(|_| lists > 0);
+        let (first, earlier) =
+            first.zip(self.earlier.as_ref()).ok_or_else(|| self.bad("a part of extents is missing"))?;
+        let mut extents = self.table.extents();
+        for part in first..self.part {
+            let mut list = earlier(part)?;
+            while list.fill()? {
+                if list.take_line(Some(&mut extents))?.is_some() {
+                    return Err(list.bad("a part of extents has an entry"));
                 }
-                _ => Err(self.bad("extents without a file")),
-            };
+            }
+        }
+        Ok(extents)
+    }
+
+    fn understand(&mut self, raw: Raw<'_>, open: Option<&mut Builder>) -> Result<Option<Open>, CatalogError> {
+        if let Some(more) = raw.more {
+            return self.extents(more, open.ok_or_else(|| self.bad("extents without a file"))?).map(|()| None);
         }
         if let (Some(k), Some(sector)) = (raw.k, raw.sector) {
             if k as usize != self.sectors.len() {
@@ -280,6 +313,9 @@ impl<'a> PartReader<'a> {
             }
             self.sectors.push(self.table.number(sector));
             return Ok(None);
+        }
+        if raw.c.is_some() && self.last_path.is_some() {
+            return Err(self.bad("only the first entry of a part may have extents before it"));
         }
         let path = bytes_of(raw.p, raw.p64).map_err(|w| self.bad(w))?.ok_or_else(|| self.bad("no path"))?;
         if !path_is_inside(&path) {
@@ -290,7 +326,9 @@ impl<'a> PartReader<'a> {
         }
         self.last_path = Some(path.clone());
         let kind = match raw.t.as_deref() {
-            Some("-") => return Ok(Some(Line::Gone(path))),
+            Some("-") => {
+                return Ok(Some(Open { line: Line::Gone(path), extents: Builder::default(), is_split: false }));
+            }
             Some("f") => Kind::File,
             Some("d") => Kind::Dir,
             Some("l") => Kind::Symlink,
@@ -329,15 +367,16 @@ impl<'a> PartReader<'a> {
             || (!link.is_empty() && !is(&[Kind::Symlink, Kind::HardLink]))
             || (raw.r.is_some() && !is(&[Kind::CharDevice, Kind::BlockDevice]))
             || (raw.n.is_some() && is(&[Kind::Dir]))
-            || ((raw.e.is_some() || raw.w.is_some()) && !is(&[Kind::File]));
+            || ((raw.e.is_some() || raw.w.is_some() || raw.c.is_some()) && !is(&[Kind::File]));
         if foreign {
             return Err(self.bad("a field that this type of entry does not have"));
         }
         let xattrs = self.xattrs(raw.x, raw.x64)?;
-        let mut extents = Vec::new();
+        let mut extents = raw.c.map_or_else(|| Ok(self.table.extents()), |lists| self.listed(lists))?;
         self.extents(raw.e.unwrap_or_default(), &mut extents)?;
         let unsteady = raw.w.unwrap_or(0) != 0;
-        Ok(Some(Line::Entry(Entry { path, meta, xattrs, link, extents, unsteady })))
+        let line = Line::Entry(Entry { path, meta, xattrs, link, extents: Extents::default(), unsteady });
+        Ok(Some(Open { line, extents, is_split: raw.c.is_some() }))
     }
 
     fn xattrs(
@@ -367,12 +406,14 @@ impl<'a> PartReader<'a> {
     }
 
     /// Checks a file that is now complete.
-    fn complete(&self, line: Line) -> Result<Line, CatalogError> {
-        if let Line::Entry(e) = &line
+    fn complete(&self, Open { mut line, extents, is_split }: Open) -> Result<Line, CatalogError> {
+        if let Line::Entry(e) = &mut line
             && e.meta.kind == Kind::File
         {
-            let sum = e.extents.iter().try_fold(0u64, |a, x| a.checked_add(x.len()));
-            if sum != Some(e.meta.size) {
+            e.extents = extents.finish();
+            e.extents.is_split = is_split;
+            // A sum that overflows ends at the largest number.
+            if e.extents.sums().len != e.meta.size || e.meta.size == u64::MAX {
                 return Err(self.bad("the extents do not add up to the file's size"));
             }
         }
@@ -386,7 +427,9 @@ impl<'a> PartReader<'a> {
                 self.done = true;
                 return current.map(|l| self.complete(l)).transpose();
             }
-            if let Some(next) = self.take(current.as_mut())? {
+            let file =
+                current.as_mut().filter(|open| matches!(&open.line, Line::Entry(e) if e.meta.kind == Kind::File));
+            if let Some(next) = self.take_line(file.map(|open| &mut open.extents))? {
                 match current {
                     None => current = Some(next),
                     Some(l) => {

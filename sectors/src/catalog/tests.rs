@@ -22,7 +22,7 @@ fn entry(path: &[u8], kind: Kind, extents: Vec<Extent>) -> Entry {
         },
         xattrs: vec![(b"user.a\xff".to_vec(), vec![]), (b"user.b".to_vec(), vec![0, 1, 255])],
         link,
-        extents,
+        extents: extents.into(),
         unsteady: kind == Kind::File,
     }
 }
@@ -53,7 +53,7 @@ fn the_longest_line_that_is_written_is_read() {
     longest.xattrs = names.map(|n| (n, vec![0xFF; 3800])).collect();
     longest.xattrs.sort();
     let mut w = PartWriter::new(&table, own, source, layer, 0);
-    w.push(&longest);
+    w.push(&longest).unwrap();
     let (bytes, _) = w.finish();
     assert!(bytes.len() > 2 << 20, "the test is to reach far: {}", bytes.len());
     assert_eq!(read_all(&bytes, &table).unwrap(), [Line::Entry(longest)]);
@@ -72,8 +72,8 @@ fn a_line_that_does_not_fit_leaves_no_trace() {
     let file = |path, extents| sorted_xattrs(entry(path, Kind::File, extents));
     let (long, short) = (file(b"a", (10..90).map(data).collect()), file(b"b", vec![data(20), Extent::Hole(10)]));
     let mut w = PartWriter::new(&table, own, source, layer, 0);
-    assert!(w.try_add(|w| w.push(&long), 1000).is_err() && w.is_empty());
-    assert_eq!(w.try_add(|w| w.push(&short), 1000), Ok(()));
+    assert!(w.try_add(|w| w.push(&long).unwrap(), 1000).is_err() && w.is_empty());
+    assert_eq!(w.try_add(|w| w.push(&short).unwrap(), 1000), Ok(()));
     assert_eq!(w.refs(), [SectorId([20; 16])]);
     assert_eq!(read_all(&w.finish().0, &table).unwrap(), [Line::Entry(short)]);
 }
@@ -85,9 +85,9 @@ fn a_part_that_an_earlier_release_wrote_too_long_is_read() {
     let data = Extent::Data { sector: table.number(own), offset: 1 << 42, len: 1 << 20, fingerprint: [7; 32] };
     let image = sorted_xattrs(entry(b"image", Kind::File, vec![data; 950_000]));
     let mut w = PartWriter::new(&table, own, source, layer, 0);
-    w.push(&image);
+    w.push(&image).unwrap();
     let len = w.len() as u64;
-    assert!(crate::limits::CATALOG_PART_WRITTEN_MAX < len && len < extents_len(&image.extents), "{len}");
+    assert!(crate::limits::CATALOG_PART_WRITTEN_MAX < len && len < image.extents.sums().catalog_len, "{len}");
     assert!(read_all(&w.finish().0, &table).unwrap() == [Line::Entry(image)]);
 }
 
@@ -111,7 +111,7 @@ fn every_kind_of_entry_comes_back() {
     all.iter_mut().for_each(|e| *e = sorted_xattrs(e.clone()));
     let mut w = PartWriter::new(&table, own, source, layer, 0);
     for e in &all {
-        w.push(e);
+        w.push(e).unwrap();
     }
     w.push_gone(b"e/f");
     let (bytes, n) = w.finish();
@@ -124,7 +124,7 @@ fn every_kind_of_entry_comes_back() {
     let other = SectorTable::default();
     other.number(SectorId([8; 16]));
     let Line::Entry(a) = read_all(&bytes, &other).unwrap().remove(1) else { panic!() };
-    let Extent::Data { sector, .. } = a.extents[2] else { panic!() };
+    let Extent::Data { sector, .. } = a.extents.to_vec().unwrap()[2] else { panic!() };
     assert_eq!(other.id(sector), Some(SectorId([9; 16])));
 }
 
@@ -175,7 +175,7 @@ fn adjacent_holes_become_one_hole() {
         format!("{first}{{\"p\":\"a\",\"t\":\"f\",\"s\":9,\"e\":[[0],[2],[0],[3]],{common}}}\n{{\"+\":[[4],[0]]}}\n");
     let lines = read_all(text.as_bytes(), &SectorTable::default()).unwrap();
     let Line::Entry(e) = &lines[0] else { panic!() };
-    assert_eq!(e.extents, [Extent::Hole(9)]);
+    assert_eq!(e.extents.to_vec().unwrap(), [Extent::Hole(9)]);
     let many = vec!["[1]"; 1025].join(",");
     let text = format!("{first}{{\"p\":\"a\",\"t\":\"f\",\"s\":1025,\"e\":[{many}],{common}}}\n");
     assert!(read_all(text.as_bytes(), &SectorTable::default()).is_err());
@@ -222,11 +222,44 @@ proptest! {
         let (own, source, layer) = ids();
         let table = SectorTable::default();
         let mut w = PartWriter::new(&table, own, source, layer, 0);
-        w.push(&entry(b"a", Kind::Symlink, vec![]));
-        w.push(&entry(b"b", Kind::File, vec![Extent::Hole(5)]));
+        w.push(&entry(b"a", Kind::Symlink, vec![])).unwrap();
+        w.push(&entry(b"b", Kind::File, vec![Extent::Hole(5)])).unwrap();
         let (mut text, _) = w.finish();
         let cut = cut.min(text.len());
         text.splice(cut..cut.saturating_add(bytes.len() / 2).min(text.len()), bytes);
         let _ = read_all(&text, &table);
+    }
+}
+
+#[test]
+fn extents_in_earlier_parts_must_all_be_there_and_stand_alone() {
+    let (own, source, layer) = ids();
+    let read = |parts: &[&str]| {
+        let open = |n: u32| {
+            let head = format!("{{\"catalog\":1,\"source\":\"{source}\",\"layer\":\"{layer}\",\"part\":{n}}}\n");
+            let text = std::io::Cursor::new(head + parts[n as usize]);
+            PartReader::new(text, &SectorTable::default(), own, source, layer, n)
+        };
+        open(parts.len() as u32 - 1)?.after(Box::new(open)).collect::<Result<Vec<_>, _>>()
+    };
+    let line = |path: &str, rest: &str| {
+        format!("{{\"p\":\"{path}\",\"m\":0,\"u\":0,\"g\":0,\"mt\":[0,0],\"ct\":[0,0],\"i\":1,{rest}}}\n")
+    };
+    let file = |path, lists| line(path, &format!("\"t\":\"f\",\"s\":7,\"c\":{lists},\"e\":[[1]]"));
+    let (list, dir) = ("{\"+\":[[3]]}\n", line("a", "\"t\":\"d\""));
+    let lines = read(&[&dir, list, list, &file("b", 2)]).unwrap();
+    assert!(
+        matches!(&lines[..], [Line::Entry(e)] if e.extents.as_slice() == Some(&[Extent::Hole(7)]) && e.extents.is_split)
+    );
+    for (parts, why) in [
+        (&[list, list, &file("b", 1)], "do not add up"),
+        (&[list, list, &file("b", 3)], "is missing"),
+        (&[list, list, &file("b", 0)], "is missing"),
+        (&[list, &(list.to_owned() + &dir), &file("b", 2)], "has an entry"),
+        (&[list, list, &(dir.clone() + &file("b", 2))], "only the first entry"),
+        (&[list, list, &line("b", "\"t\":\"d\",\"c\":2")], "does not have"),
+    ] {
+        let told = read(parts).unwrap_err().to_string();
+        assert!(told.contains(why), "{why}: {told}");
     }
 }

@@ -1,6 +1,7 @@
 //! Writing catalog parts.
 
 use std::collections::HashMap;
+use std::io;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -19,11 +20,6 @@ pub const fn hole_len(hole: u64) -> u64 {
     (hole | 1).ilog10() as u64 + 4
 }
 
-/// Bytes that these extents take at most.
-pub fn extents_len(extents: &[Extent]) -> u64 {
-    extents.iter().map(|x| if let Extent::Hole(n) = x { hole_len(*n) } else { DATA_EXTENT_LEN }).sum()
-}
-
 /// Collects the lines of one part.
 #[derive(Debug)]
 pub struct PartWriter {
@@ -33,6 +29,7 @@ pub struct PartWriter {
     numbers: HashMap<u32, u32>,
     lines: Vec<u8>,
     entries: u64,
+    is_empty: bool,
 }
 
 fn push_u64(out: &mut Vec<u8>, mut v: u64) {
@@ -151,6 +148,7 @@ impl PartWriter {
             numbers: HashMap::new(),
             lines: lines.into_bytes(),
             entries: 0,
+            is_empty: true,
         }
     }
 
@@ -173,16 +171,36 @@ impl PartWriter {
         k
     }
 
-    /// Adds an entry. Entries must come in the order of [`crate::entry::path_cmp`] over the whole layer.
-    pub fn push(&mut self, e: &Entry) {
-        let ks: Vec<u32> = e
-            .extents
-            .iter()
-            .map(|x| match x {
-                Extent::Data { sector, .. } => self.number_in_part(*sector),
-                Extent::Hole(_) => 0,
-            })
-            .collect();
+    /// The numbers of these extents' sectors in this part. New ones get their lines.
+    fn numbers_of(&mut self, extents: &[Extent]) -> Vec<u32> {
+        let number = |x: &Extent| if let Extent::Data { sector, .. } = x { self.number_in_part(*sector) } else { 0 };
+        extents.iter().map(number).collect()
+    }
+
+    /// Adds extents of an entry that follows in a later part. This part must hold nothing else.
+    pub fn push_list(&mut self, extents: &[Extent]) {
+        let ks = self.numbers_of(extents);
+        self.push_more(extents, &ks);
+    }
+
+    fn push_more(&mut self, extents: &[Extent], ks: &[u32]) {
+        for (some, ks) in extents.chunks(EXTENTS_PER_LINE).zip(ks.chunks(EXTENTS_PER_LINE)) {
+            self.lines.extend_from_slice(b"{\"+\":[");
+            push_extents(&mut self.lines, some, ks);
+            self.lines.extend_from_slice(b"]}\n");
+        }
+        self.is_empty = false;
+    }
+
+    /// Adds an entry with all its extents. Entries must come in the order of [`crate::entry::path_cmp`] over the whole layer.
+    pub fn push(&mut self, e: &Entry) -> io::Result<()> {
+        self.push_end(e, 0, &e.extents.to_vec()?);
+        Ok(())
+    }
+
+    /// Adds an entry with its last extents. The `lists` parts before this one have the others.
+    pub fn push_end(&mut self, e: &Entry, lists: u32, extents: &[Extent]) {
+        let ks = self.numbers_of(extents);
         let out = &mut self.lines;
         out.push(b'{');
         push_bytes(out, "p", &e.path);
@@ -213,23 +231,17 @@ impl PartWriter {
         if e.unsteady {
             out.extend_from_slice(b",\"w\":1");
         }
-        let mut rest = &e.extents[..];
-        let mut ks = &ks[..];
-        let mut open = b",\"e\":[".as_slice();
-        loop {
-            let n = rest.len().min(EXTENTS_PER_LINE);
-            if n > 0 {
-                out.extend_from_slice(open);
-                push_extents(out, &rest[..n], &ks[..n]);
-                out.push(b']');
-            }
-            out.extend_from_slice(b"}\n");
-            (rest, ks) = (&rest[n..], &ks[n..]);
-            if rest.is_empty() {
-                break;
-            }
-            open = b"{\"+\":[";
+        if lists > 0 {
+            push_num(out, ",\"c\":", u64::from(lists));
         }
+        let n = extents.len().min(EXTENTS_PER_LINE);
+        if n > 0 {
+            out.extend_from_slice(b",\"e\":[");
+            push_extents(out, &extents[..n], &ks[..n]);
+            out.push(b']');
+        }
+        out.extend_from_slice(b"}\n");
+        self.push_more(&extents[n..], &ks[n..]);
         self.entries += 1;
     }
 
@@ -239,11 +251,12 @@ impl PartWriter {
         push_bytes(&mut self.lines, "p", path);
         self.lines.extend_from_slice(b",\"t\":\"-\"}\n");
         self.entries += 1;
+        self.is_empty = false;
     }
 
     /// Adds lines, unless the part would be too long then. In that case it stays as it was, and that length is returned.
     pub fn try_add(&mut self, add: impl FnOnce(&mut Self), len_max: u64) -> Result<(), u64> {
-        let (len, numbers, entries) = (self.lines.len(), self.numbers.len(), self.entries);
+        let (len, numbers, before) = (self.lines.len(), self.numbers.len(), (self.entries, self.is_empty));
         add(self);
         let grown = self.lines.len() as u64;
         if grown <= len_max {
@@ -251,7 +264,7 @@ impl PartWriter {
         }
         self.lines.truncate(len);
         self.numbers.retain(|_, k| *k as usize <= numbers);
-        self.entries = entries;
+        (self.entries, self.is_empty) = before;
         Err(grown)
     }
 
@@ -260,9 +273,9 @@ impl PartWriter {
         self.lines.len()
     }
 
-    /// True while it holds no entries.
+    /// True while it holds neither entries nor extents.
     pub fn is_empty(&self) -> bool {
-        self.entries == 0
+        self.is_empty
     }
 
     /// The lines and the number of entries.

@@ -2,13 +2,20 @@ use std::fs;
 use std::path::Path;
 
 use super::*;
-use crate::entry::Stamp;
+use crate::entry::{Extent, Stamp};
 use crate::walk::{Filter, Walk, WalkOptions};
 
 fn entry(path: &str, kind: Kind) -> Entry {
     let (mtime, ctime) = (Stamp::default(), Stamp::default());
     let meta = Meta { kind, mode: 0o600, uid: 0, gid: 0, mtime, ctime, ino: 1, nlink: 1, size: 1, rdev: (0, 0) };
-    Entry { path: path.into(), meta, xattrs: Vec::new(), link: Vec::new(), extents: Vec::new(), unsteady: false }
+    Entry {
+        path: path.into(),
+        meta,
+        xattrs: Vec::new(),
+        link: Vec::new(),
+        extents: Default::default(),
+        unsteady: false,
+    }
 }
 
 fn scan(root: &Path, out: &'static [&'static str]) -> Walk {
@@ -121,7 +128,7 @@ fn a_file_of_too_many_extents_is_read_again_for_a_whole_catalog() {
     fs::write(dir.path().join("image"), "i").unwrap();
     let meta = crate::attrs::meta_of(fs::File::open(dir.path().join("image")).unwrap()).unwrap();
     for (extents, again) in [(800_000, 0), (900_000, 1)] {
-        let extents = vec![Extent::Data { sector: 0, offset: 0, len: 1, fingerprint: [0; 32] }; extents];
+        let extents = vec![Extent::Data { sector: 0, offset: 0, len: 1, fingerprint: [0; 32] }; extents].into();
         let base = [Ok(Entry { meta, extents, ..entry("image", Kind::File) })].into_iter();
         let mut differ = Differ::new(scan(dir.path(), &[]), base, false, true);
         differ.by_ref().for_each(drop);

@@ -1,4 +1,4 @@
-//! Keeps the extents of one file within one catalog part.
+//! Keeps the extents of one file within one catalog part, as zones below feature level 3 need it.
 //!
 //! A file is cut by its content for as long as its rest would still fit as blocks, the longest extents that there are.
 //! From there on it is cut into such blocks. They lie at fixed places, so the next backup finds them again.
@@ -13,13 +13,13 @@ pub(super) const BLOCK: u64 = FRAME_TAR_MAX as u64;
 /// Catalog bytes for what is cut between two looks at the budget, and for a hole at the file's end.
 const MARGIN: u64 = 5 * DATA_EXTENT_LEN + 3 * hole_len(u64::MAX);
 /// Why a file is not stored.
-pub(super) const TOO_LARGE: &str = "it is too large: a file may be 6.3 TiB long, or 5 TiB if it has many holes";
+pub(super) const TOO_LARGE: &str =
+    "it is too large: until `zoneward zone upgrade`, a file may be 6.3 TiB long, or 5 TiB if it has many holes";
 
-/// The extents that fit into `len` bytes besides those of these spans, however they are cut. `None` if those may not fit.
-pub(super) fn spare_extents(spans: &[(u64, u64)], len: u64) -> Option<u64> {
+/// Whether the extents of these spans fit into `len` bytes, however they are cut.
+fn always_fits(spans: &[(u64, u64)], len: u64) -> bool {
     let chunks: u64 = spans.iter().map(|(a, b)| (b - a).div_ceil(CHUNK_MIN as u64)).sum();
-    let needed = chunks * DATA_EXTENT_LEN + (spans.len() as u64 + 1) * hole_len(u64::MAX);
-    len.checked_sub(needed).map(|spare| spare / DATA_EXTENT_LEN)
+    chunks * DATA_EXTENT_LEN + (spans.len() as u64 + 1) * hole_len(u64::MAX) <= len
 }
 
 /// The data in one block, with the holes between.
@@ -42,7 +42,7 @@ pub(super) struct Budget {
 impl Budget {
     /// For a file with data in these spans, and `len` bytes for its extents. `None`: it fits however it is cut.
     pub fn of(spans: &[(u64, u64)], len: u64) -> io::Result<Option<Self>> {
-        if spare_extents(spans, len).is_some() {
+        if always_fits(spans, len) {
             return Ok(None);
         }
         let (mut blocks, mut rest) = (Vec::<Block>::new(), 0);

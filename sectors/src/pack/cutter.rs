@@ -9,6 +9,7 @@ use super::Shared;
 use super::budget::{BLOCK, Budget};
 use super::outlet::{Behind, Outlet};
 use super::patch::{Patcher, Same};
+use super::spans::Span;
 use super::work::{Large, LargeEnd, Mode, Part, PieceBody};
 use crate::catalog::{DATA_EXTENT_LEN, hole_len};
 use crate::fsx;
@@ -83,12 +84,12 @@ impl Cutter<'_, '_> {
     }
 
     /// Reads all spans, cuts chunks and sends pieces; the last piece stays with the caller.
-    pub fn run(&mut self, spans: &[(u64, u64)]) -> Result<Cut, Behind> {
+    pub fn run(&mut self, spans: impl Iterator<Item = Span>) -> Result<Cut, Behind> {
         let (mut cut, mut at) = (self.begin(), 0);
         'spans: for (start, end) in spans {
             self.hole(&mut cut, start - at);
-            at = *start;
-            while at < *end {
+            at = start;
+            while at < end {
                 if let Some(blocks) = self.budget.as_mut().and_then(|budget| budget.blocks_from(at)) {
                     self.end_chunk(&mut cut);
                     at = self.blocks(&mut cut, at, &blocks)?;
@@ -100,7 +101,7 @@ impl Cutter<'_, '_> {
                 let want = ((end - at) as usize).min(READ_LEN);
                 self.read(&mut cut, at, want);
                 at += want as u64;
-                self.find_chunks(&mut cut, want, at == *end);
+                self.find_chunks(&mut cut, want, at == end);
             }
         }
         self.hole(&mut cut, self.large.meta.size - at);
@@ -108,13 +109,13 @@ impl Cutter<'_, '_> {
     }
 
     /// Like [`Self::run`], but cuts only the runs that differ from the file's former content.
-    pub fn patch(&mut self, spans: &[(u64, u64)], mut patcher: Patcher<'_>) -> Result<Cut, Behind> {
+    pub fn patch(&mut self, spans: impl Iterator<Item = Span>, mut patcher: Patcher<'_>) -> Result<Cut, Behind> {
         let (mut cut, mut at, mut room) = (self.begin(), 0, Vec::new());
         for (start, end) in spans {
             self.hole(&mut cut, start - at);
-            at = *start;
-            while at < *end {
-                let len = patcher.step(at, *end);
+            at = start;
+            while at < end {
+                let len = patcher.step(at, end);
                 room.resize(room.len().max(len), 0);
                 self.input.read(&mut room[..len], at, self.shared);
                 patcher.compare(at, &room[..len], &mut |bytes, same| self.take(&mut cut, bytes, same))?;

@@ -1,14 +1,14 @@
 //! The first stage: takes changes in path order, groups small ones, and has large files read and cut.
 
-use std::fs::File;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::budget::{Budget, spare_extents};
+use super::budget::Budget;
 use super::cutter::{Cutter, Input};
 use super::outlet::{Behind, Outlet};
 use super::patch::Patcher;
+use super::spans::{Span, Spans, split};
 use super::tracking::{Tracking, is_written_in_place};
 use super::work::{Large, LargeEnd, Mode, PieceBody, is_too_deep};
 use super::{PackError, Shared, Task};
@@ -17,7 +17,7 @@ use crate::blocks::{Hashes, TRACKED_MIN};
 use crate::catalog::CatalogError;
 use crate::database;
 use crate::diff::Change;
-use crate::entry::{Kind, mark_of};
+use crate::entry::Kind;
 use crate::limits::SMALL_FILE_MAX;
 use crate::pax::{self, SparseMap};
 use crate::walk::{InUse, Seen};
@@ -155,12 +155,16 @@ impl Feed<'_> {
                 Some((image, meta)) => (image, meta, true),
                 None => (f, meta, false),
             };
-            let spans = data_spans(&f, meta.size)?;
-            let cut_spans = split(&spans, last);
-            let budget = Budget::of(&cut_spans, self.shared.settings.bounds.extents_len)?;
-            Ok((f, meta, still, xattrs, spans, cut_spans, budget))
+            // A file has any number of spans where it needs no budget. Those beyond the tar's map are found later.
+            let (settings, all) = (self.shared.settings, Spans::of(&f, meta.size));
+            let most = if settings.patches { SPARSE_MAP_MAX + 1 } else { usize::MAX };
+            let spans = all.take(most).collect::<io::Result<Vec<Span>>>()?;
+            let cut_spans: Vec<Span> = spans.iter().flat_map(|span| split(*span, last)).collect();
+            let budget = if settings.patches { None } else { Budget::of(&cut_spans, settings.bounds.extents_len)? };
+            let later_from = spans.last().filter(|_| spans.len() == most).map_or(meta.size, |(_, end)| *end);
+            Ok((f, meta, still, xattrs, spans, (cut_spans, later_from), budget))
         });
-        let (file, meta, still, xattrs, spans, cut_spans, budget) = match opened {
+        let (file, meta, still, xattrs, spans, (cut_spans, later_from), budget) = match opened {
             Ok(all) => all,
             Err(e) => {
                 self.send(PieceBody::Failed { path: seen.path.clone(), error: e, fallback: seen.fallback() }, 0)?;
@@ -182,16 +186,15 @@ impl Feed<'_> {
         // A file that needs a budget has no room for further extents.
         let dir = shared.blocks.as_deref().filter(|_| meta.size >= TRACKED_MIN && budget.is_none());
         let former = seen.former.as_deref().filter(|_| dir.is_some());
-        let mark = former.map(|former| mark_of(&former.extents));
+        let mark = former.map(|former| former.extents.mark());
         let hashes = dir.zip(mark).and_then(|(dir, mark)| Hashes::open(dir, mark));
         let tracking = match dir {
             None => Tracking::Never,
             Some(_) if hashes.is_some() || is_written_in_place(&seen.path, &file, holes) => Tracking::Always,
             Some(_) => mark.map_or(Tracking::Never, Tracking::IfChanged),
         };
-        let spare = spare_extents(&cut_spans, shared.settings.bounds.extents_len).unwrap_or(0);
         let former = former.filter(|_| shared.settings.patches);
-        let patcher = former.map(|former| Patcher::new(shared, former, hashes, data_len, spare));
+        let patcher = former.map(|former| Patcher::new(shared, former, hashes));
         let mode = match &patcher {
             Some(_) => Mode::Patches,
             None if whole => Mode::Whole,
@@ -200,11 +203,15 @@ impl Feed<'_> {
         let large = Arc::new(Large { path, meta, xattrs, prefix, fallback, stored, tracking });
         let input = Input { file: &file, short: false, error: None };
         let mut cutter = Cutter { shared, out: &mut self.out, input, large, mode, sparse, budget, sent: 0 };
+        let mut unfound = None;
+        let later =
+            Spans::of(&file, meta.size).from(later_from).map_while(|span| span.map_err(|e| unfound = Some(e)).ok());
+        let spans = cut_spans.into_iter().chain(later.flat_map(|span| split(span, last)));
         let cut = match patcher {
-            Some(patcher) => cutter.patch(&cut_spans, patcher)?,
-            None => cutter.run(&cut_spans)?,
+            Some(patcher) => cutter.patch(spans, patcher)?,
+            None => cutter.run(spans)?,
         };
-        let (short, error) = (cutter.input.short, cutter.input.error.take());
+        let (short, error) = (cutter.input.short, cutter.input.error.take().or(unfound));
         let now = attrs::meta_of(&file);
         let same = |n: &crate::entry::Meta| (n.size, n.mtime, n.ctime) == (meta.size, meta.mtime, meta.ctime);
         // A clone has times of its own, and does not change.
@@ -214,36 +221,4 @@ impl Feed<'_> {
         cutter.send(cut, Some(end))?;
         Ok(again.then_some(meta.size))
     }
-}
-
-/// Splits the spans at the file's former end, so that its old content falls into the same chunks again.
-fn split(spans: &[(u64, u64)], at: u64) -> Vec<(u64, u64)> {
-    let parts = |(a, b)| if a < at && at < b { vec![(a, at), (at, b)] } else { vec![(a, b)] };
-    spans.iter().copied().flat_map(parts).collect()
-}
-
-/// The stretches of a file that hold data: (start, end), ascending.
-fn data_spans(file: &File, size: u64) -> io::Result<Vec<(u64, u64)>> {
-    use rustix::fs::{SeekFrom, seek};
-    let mut spans: Vec<(u64, u64)> = Vec::new();
-    let mut at = 0;
-    while at < size {
-        let start = match seek(file, SeekFrom::Data(at)) {
-            Ok(s) => s.min(size),
-            Err(rustix::io::Errno::NXIO) => break,
-            // A file system that knows no holes: all of it is data.
-            Err(_) => return Ok(vec![(0, size)]),
-        };
-        let end = seek(file, SeekFrom::Hole(start))?.min(size);
-        // GNU tar looks for every stretch at a new block: all but the last must be whole blocks, so they are rounded
-        // outwards, into the zeros around them, and joined where they then touch.
-        let (start, end) = (start / 512 * 512, end.next_multiple_of(512).min(size));
-        match spans.last_mut() {
-            Some((_, last)) if *last >= start => *last = end.max(*last),
-            _ if end > start => spans.push((start, end)),
-            _ => {}
-        }
-        at = end.max(start + 1);
-    }
-    Ok(spans)
 }

@@ -1,5 +1,7 @@
 //! The last stage: takes pieces in order, lays them out, writes catalog and index, opens and seals sectors.
 
+mod parts;
+
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,12 +19,12 @@ use crate::above::Above;
 use crate::accounts::{Accounts, IndexAccounts};
 use crate::catalog::{PartWriter, SectorTable};
 use crate::entry::{Entry, Extent, Kind, Meta};
+use crate::extents::{Builder, Extents};
 use crate::frames::FrameWriter;
 use crate::ids::{LayerId, SectorId, SourceId};
 use crate::index::ChunkLocation;
 use crate::limits::CATALOG_PART_MAX;
-use crate::pax;
-use crate::sector_writer::{SealJob, SectorWriteError, SectorWriter};
+use crate::sector_writer::{SealJob, SectorWriter};
 use crate::shown::show_path;
 use crate::walk::Fallback;
 
@@ -57,10 +59,10 @@ struct Current {
     part: Option<PartWriter>,
     /// Bytes still expected, with later tasks.
     remaining: u64,
-    extents: Vec<Extent>,
+    extents: Builder,
     tracker: Tracker,
     /// A large file that changed while it was read, with its extents then: it is read again.
-    before: Option<(Arc<Large>, Vec<Extent>)>,
+    before: Option<(Arc<Large>, Extents)>,
     /// A whole member is under way: the sector must not end.
     inside: bool,
     /// Paths that could not be read, and whether the base's line stays for each.
@@ -73,6 +75,8 @@ pub(super) struct Layout<'a, S: Sectors> {
     writer: FrameWriter,
     fingerprint_key: [u8; 32],
     bounds: Bounds,
+    /// The extents of a file may fill several parts.
+    may_split: bool,
     open: Option<Open>,
     current: Option<Current>,
     jobs: Option<Sender<SealJob>>,
@@ -96,6 +100,7 @@ impl<'a, S: Sectors> Layout<'a, S> {
             writer,
             fingerprint_key,
             bounds,
+            may_split: settings.patches,
             open: None,
             current: None,
             jobs: None,
@@ -124,7 +129,7 @@ impl<'a, S: Sectors> Layout<'a, S> {
             next_part: 0,
             part: None,
             remaining: task.estimate + estimate_after,
-            extents: Vec::new(),
+            extents: self.table.extents(),
             tracker: Tracker::new(shared.blocks.clone()),
             before: None,
             inside: false,
@@ -275,10 +280,12 @@ impl<'a, S: Sectors> Layout<'a, S> {
         // All of them first: the sector may end with any line of the catalog.
         for news in &mut unit.news {
             match news {
-                News::Entry(Entry { extents, .. })
-                | News::Moved(Entry { extents, .. }, _)
-                | News::Extents(extents)
-                | News::Overlaps(extents) => self.settle(extents, base, !unit.is_patches, shared)?,
+                News::Entry(e) | News::Moved(e, _) => {
+                    self.settle(e.extents.in_memory(), base, !unit.is_patches, shared)?
+                }
+                News::Extents(extents) | News::Overlaps(extents) => {
+                    self.settle(extents, base, !unit.is_patches, shared)?
+                }
                 _ => {}
             }
         }
@@ -339,14 +346,14 @@ impl<'a, S: Sectors> Layout<'a, S> {
                 Ok(())
             }
             News::MovedLarge(mut e, unmoved) => {
-                e.extents = self.current.as_mut().map(|c| std::mem::take(&mut c.extents)).unwrap_or_default();
+                e.extents = self.take_extents();
                 self.unmoved(unmoved);
                 self.again(&e)
             }
             News::Gone(path) => self.line(|p| p.push_gone(&path), CATALOG_PART_MAX).map(drop),
-            News::Extents(mut extents) => {
+            News::Extents(extents) => {
                 if let Some(c) = &mut self.current {
-                    c.extents.append(&mut extents);
+                    extents.into_iter().for_each(|extent| c.extents.push(extent));
                 }
                 Ok(())
             }
@@ -418,14 +425,18 @@ impl<'a, S: Sectors> Layout<'a, S> {
         }
     }
 
+    /// The extents of the large file under way.
+    fn take_extents(&mut self) -> Extents {
+        let next = self.table.extents();
+        self.current.as_mut().map(|c| std::mem::replace(&mut c.extents, next).finish()).unwrap_or_default()
+    }
+
     fn large_end(&mut self, large: &Arc<Large>, end: LargeEnd, shared: &Shared<'_>) -> Result<(), PackError> {
-        let (extents, before) = match &mut self.current {
-            Some(c) => {
-                c.tracker.end(large.tracking, &c.extents, end.error.is_none());
-                (std::mem::take(&mut c.extents), c.before.take())
-            }
-            None => Default::default(),
-        };
+        let extents = self.take_extents();
+        let before = self.current.as_mut().and_then(|c| {
+            c.tracker.end(large.tracking, &extents, end.error.is_none());
+            c.before.take()
+        });
         if let Some(e) = end.error {
             return self.unread(large.path.clone(), e.to_string(), large.fallback.clone());
         }
@@ -435,7 +446,7 @@ impl<'a, S: Sectors> Layout<'a, S> {
             }
             return Ok(());
         }
-        let grew = |(was, then): &(Arc<Large>, Vec<Extent>)| was.path == large.path && begins(&extents, then);
+        let grew = |(was, then): &(Arc<Large>, Extents)| was.path == large.path && begins(&extents, then);
         let before = before.filter(|before| end.unsteady && end.full && grew(before));
         if end.unsteady && before.is_none() {
             self.unsteady(large.path.clone());
@@ -460,7 +471,7 @@ impl<'a, S: Sectors> Layout<'a, S> {
             // It may change once more within the same tick of the clock: no inode makes the next scan look again.
             e.meta.ino = 0;
         }
-        if !self.line(|p| p.push(&e), self.bounds.part_len)? {
+        if !self.write_entry(&e, self.bounds.part_len)? {
             return self.unread(e.path, TOO_LARGE.into(), fallback.clone());
         }
         self.report.entries += 1;
@@ -470,82 +481,10 @@ impl<'a, S: Sectors> Layout<'a, S> {
 
     /// Writes the entry of an earlier backup again. It is kept even if it is too long for earlier releases.
     fn again(&mut self, e: &Entry) -> Result<(), PackError> {
-        match self.line(|p| p.push(e), CATALOG_PART_MAX)? {
+        match self.write_entry(e, CATALOG_PART_MAX)? {
             true => Ok(()),
             false => Err(PackError::TooLong(show_path(&e.path))),
         }
-    }
-
-    /// Adds to the catalog: in the part under way, in a new one, or in a new sector. False if a part of `len_max` bytes
-    /// cannot hold it.
-    fn line(&mut self, add: impl Fn(&mut PartWriter), len_max: u64) -> Result<bool, PackError> {
-        if self.try_add(&add, self.bounds.part_len)?.is_ok() {
-            return Ok(true);
-        }
-        self.flush_part()?;
-        let Err(len) = self.try_add(&add, len_max)? else { return Ok(true) };
-        if len > len_max {
-            return Ok(false);
-        }
-        self.make_room(len + len / 32 + 1024)?;
-        self.try_add(&add, len_max)?.map_err(|_| SectorWriteError::TooLarge)?;
-        Ok(true)
-    }
-
-    /// Adds to the part under way, or to a new one, if that and the sector have room. Else tells the length it would have.
-    fn try_add(&mut self, add: &impl Fn(&mut PartWriter), len_max: u64) -> Result<Result<(), u64>, PackError> {
-        if self.current.as_ref().is_some_and(|c| c.part.is_none()) && self.is_crowded() {
-            self.make_room(0)?;
-        }
-        let open = self.open.as_ref().ok_or(PackError::Threads)?;
-        let room = open.writer.room(self.reserve_with(0)) / 65 * 64;
-        let c = self.current.as_mut().ok_or(PackError::Threads)?;
-        let part = c
-            .part
-            .get_or_insert_with(|| PartWriter::new(&self.table, open.writer.sector(), c.source, c.layer, c.next_part));
-        let added = part.try_add(add, len_max.min(room));
-        c.part.take_if(|part| part.is_empty());
-        Ok(added)
-    }
-
-    /// Writes the part under way as a member.
-    fn flush_part(&mut self) -> Result<(), PackError> {
-        let (Some(c), Some(open)) = (&mut self.current, &mut self.open) else { return Ok(()) };
-        let Some(part) = c.part.take() else { return Ok(()) };
-        let refs = part.refs();
-        let (lines, entries) = part.finish();
-        let mut head = Vec::new();
-        pax::append_simple(&mut head, &format!(".zoneward/catalog/{:06}.jsonl", open.parts.len()), lines.len() as u64);
-        open.writer.add_tar(&mut self.writer, &head)?;
-        let offset = open.writer.tar_len();
-        let mut frames = Vec::new();
-        for piece in lines.chunks(1 << 20) {
-            let before = frames.len();
-            self.writer.append(piece, &mut frames).map_err(PackError::Compress)?;
-            open.writer.add_frame(&frames[before..], piece.len())?;
-        }
-        let pad = pax::padding(lines.len() as u64);
-        if pad > 0 {
-            open.writer.add_tar(&mut self.writer, &[0; 512][..pad])?;
-        }
-        let placed = PlacedPart {
-            source: c.source,
-            layer: c.layer,
-            part: c.next_part,
-            offset,
-            length: lines.len() as u64,
-            entries,
-            refs,
-        };
-        c.next_part += 1;
-        if !c.above.is_empty() {
-            open.above.push(IndexAbove { layer: c.layer, folders: std::mem::take(&mut c.above) });
-        }
-        open.accounts.add(c.layer, std::mem::take(&mut c.accounts));
-        self.sectors.cache_part(&placed, &frames)?;
-        open.refs.extend(placed.refs.iter().map(|sector| (placed.layer, *sector)));
-        open.parts.push(placed);
-        Ok(())
     }
 
     fn close_sector(&mut self) -> Result<(), PackError> {
@@ -585,13 +524,13 @@ impl<'a, S: Sectors> Layout<'a, S> {
 }
 
 /// Whether content that was read again begins as it was.
-fn begins(now: &[Extent], then: &[Extent]) -> bool {
-    let same = |(i, pair): (usize, (&Extent, &Extent))| match pair {
-        (Extent::Data { len, fingerprint, .. }, Extent::Data { len: l, fingerprint: f, .. }) => {
+fn begins(now: &Extents, then: &Extents) -> bool {
+    let same = |(i, pair)| match pair {
+        (Ok(Extent::Data { len, fingerprint, .. }), Ok(Extent::Data { len: l, fingerprint: f, .. })) => {
             (len, fingerprint) == (l, f)
         }
         // A hole at its end may have grown.
-        (Extent::Hole(len), Extent::Hole(l)) => len == l || (i + 1 == then.len() && len > l),
+        (Ok(Extent::Hole(len)), Ok(Extent::Hole(l))) => len == l || (i + 1 == then.len() && len > l),
         _ => false,
     };
     now.len() >= then.len() && now.iter().zip(then).enumerate().all(same)

@@ -71,7 +71,7 @@ impl Holders {
         kept.extend_from_slice(&tar[from..]);
         for news in &mut unit.news {
             let (News::Entry(entry) | News::Moved(entry, _)) = news else { continue };
-            for extent in &mut entry.extents {
+            for extent in entry.extents.in_memory() {
                 if let Extent::Data { sector: HERE, offset, .. } = extent {
                     let before = &shifts[..shifts.partition_point(|(end, _)| *end <= *offset)];
                     *offset -= before.last().map_or(0, |(_, removed)| *removed);

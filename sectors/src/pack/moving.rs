@@ -10,6 +10,7 @@ mod alive;
 pub use alive::{Alive, Overlaps};
 
 use std::collections::{HashMap, HashSet};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -35,6 +36,8 @@ const WINDOW_BYTES: u64 = 32 << 20;
 const PIECE_LINES: usize = 2048;
 /// Extents of a large file in one piece.
 const PIECE_EXTENTS: usize = 4096;
+/// Extents of a large file that are looked at together.
+const BATCH_EXTENTS: usize = 8 * PIECE_EXTENTS;
 /// Tar bytes that are read together, about.
 const READ_TAR: u64 = 4 << 20;
 /// Bytes between two stretches that are still read together.
@@ -67,7 +70,11 @@ where
         if feed.out.is_stopped() {
             return Err(PackError::Interrupted);
         }
-        if feed.line(line?).is_err() {
+        let sent = match line? {
+            Line::Entry(e) if is_large(shared, &e) => feed.large(e).map_err(CatalogError::Io)?,
+            line => feed.small(line),
+        };
+        if sent.is_err() {
             return feed.out.ended();
         }
     }
@@ -91,30 +98,38 @@ impl Feed<'_> {
         self.out.send(PieceBody::Lines(batch), bound)
     }
 
-    fn line(&mut self, line: Line) -> Result<(), Behind> {
-        let moves = match &line {
-            Line::Entry(e) => moving_bytes(self.shared, &e.extents),
-            Line::Gone(_) => 0,
-        };
-        match line {
-            Line::Entry(e) if moves > PIECE_BYTES || e.extents.len() > PIECE_EXTENTS => {
-                self.flush()?;
-                return self.large(e);
-            }
-            line => self.batch.push(line),
-        }
-        self.bytes += moves;
+    fn small(&mut self, line: Line) -> Result<(), Behind> {
+        self.bytes += moving_bytes(self.shared, extents_of(&line));
+        self.batch.push(line);
         if self.bytes >= PIECE_BYTES || self.batch.len() >= PIECE_LINES {
             self.flush()?;
         }
         Ok(())
     }
 
-    fn large(&mut self, mut e: Entry) -> Result<(), Behind> {
+    /// The outer error is one of reading its extents.
+    fn large(&mut self, mut e: Entry) -> io::Result<Result<(), Behind>> {
         let extents = std::mem::take(&mut e.extents);
         let is_patched = e.meta.size / (extents.len().max(1) as u64) < CHUNK_MIN as u64;
-        let (path, mut end, mut rest) = (e.path.clone(), Some(Box::new(e)), &extents[..]);
-        while end.is_some() {
+        let (path, mut end) = (e.path.clone(), Some(Box::new(e)));
+        let (mut batches, mut sent) = (extents.batches(BATCH_EXTENTS).peekable(), self.flush());
+        while sent.is_ok()
+            && let Some(batch) = batches.next()
+        {
+            sent = self.extents(&path, &batch?, is_patched, end.take_if(|_| batches.peek().is_none()));
+        }
+        Ok(sent)
+    }
+
+    /// Sends some extents of a large file. Its entry comes with the last ones.
+    fn extents(
+        &mut self,
+        path: &[u8],
+        mut rest: &[Extent],
+        is_patched: bool,
+        mut end: Option<Box<Entry>>,
+    ) -> Result<(), Behind> {
+        while !rest.is_empty() {
             let (window, mut pieces, mut bytes) = (rest, Vec::new(), 0);
             while pieces.is_empty() || (is_patched && bytes < WINDOW_BYTES && !rest.is_empty()) {
                 let (count, moves) = next_piece(self.shared, rest);
@@ -125,11 +140,24 @@ impl Feed<'_> {
             let contents = is_patched.then(|| Arc::new(read(self.shared, window)));
             for (i, (some, moves)) in pieces.iter().enumerate() {
                 let end = end.take_if(|_| rest.is_empty() && i + 1 == pieces.len());
-                let piece = MovedPiece { path: path.clone(), extents: some.to_vec(), contents: contents.clone(), end };
+                let piece = MovedPiece { path: path.to_vec(), extents: some.to_vec(), contents: contents.clone(), end };
                 self.out.send(PieceBody::Extents(piece), moves + 4096 * some.len() as u64)?;
             }
         }
         Ok(())
+    }
+}
+
+/// Whether an entry is sent in pieces of its own.
+fn is_large(shared: &Shared<'_>, e: &Entry) -> bool {
+    e.extents.as_slice().is_none_or(|all| all.len() > PIECE_EXTENTS || moving_bytes(shared, all) > PIECE_BYTES)
+}
+
+/// The extents of a line that is not large.
+fn extents_of(line: &Line) -> &[Extent] {
+    match line {
+        Line::Entry(e) => e.extents.as_slice().unwrap_or_default(),
+        Line::Gone(_) => &[],
     }
 }
 
@@ -372,11 +400,7 @@ impl<'a> Mover<'a> {
 impl Worker<'_> {
     /// Lines of small files and of all else: one run of frames.
     pub(super) fn moved_lines(&mut self, lines: Vec<Line>) -> Result<Unit, PackError> {
-        let extents = lines.iter().flat_map(|l| match l {
-            Line::Entry(e) => e.extents.as_slice(),
-            Line::Gone(_) => &[],
-        });
-        let contents = read(self.shared, extents.copied());
+        let contents = read(self.shared, lines.iter().flat_map(extents_of).copied());
         let mut mover = Mover::new(self.shared, &contents);
         let mut unit = Unit { news: Vec::with_capacity(lines.len()), ..Unit::default() };
         let mut tar = std::mem::take(&mut self.tar);
@@ -390,7 +414,7 @@ impl Worker<'_> {
                 }
                 Line::Entry(e) => e,
             };
-            let old = std::mem::take(&mut e.extents);
+            let old = std::mem::take(e.extents.in_memory());
             if old.is_empty() && self.shared.moving.is_some_and(|m| m.foreign.is_some()) {
                 let start = tar.len();
                 self.bare_member(&mut tar, &e);
@@ -417,7 +441,7 @@ impl Worker<'_> {
                 };
                 new.push(mover.extent(&e.path, x, &mut add)?);
             }
-            e.extents = new;
+            e.extents = new.into();
             unit.news.push(News::Moved(e, mover.unmoved.take()));
         }
         unit.news.push(News::Overlaps(mover.overlaps));

@@ -9,6 +9,7 @@ use super::Shared;
 use crate::blocks::{BlockHash, Hashes, blocks};
 use crate::crypto::keyed_fingerprint;
 use crate::entry::Extent;
+use crate::extents::{Extents, Iter};
 use crate::limits::{CHUNK_MIN, FRAME_TAR_MAX};
 use crate::walk::Former;
 
@@ -34,13 +35,12 @@ pub(super) struct Patcher<'a> {
     shared: &'a Shared<'a>,
     former: &'a Former,
     hashes: Option<Hashes>,
-    /// The former extents that are not passed yet, where the first one begins, and the number of its first hash.
-    rest: &'a [Extent],
+    /// The first former extent that is not passed yet, where it begins, and the number of its first hash.
+    next: Option<Extent>,
     rest_at: u64,
     rest_hash: u64,
-    run_min: u64,
-    /// The extents that may still be added to those of the chunker.
-    spare: u64,
+    /// Those after it. If they cannot be read, the rest of the file looks changed.
+    later: Iter<&'a Extents>,
     /// Bytes of the change that has not ended yet.
     changed: u64,
     /// A short unchanged run. It joins a change that follows it.
@@ -48,34 +48,30 @@ pub(super) struct Patcher<'a> {
 }
 
 impl<'a> Patcher<'a> {
-    /// For a file with `len` bytes of data, whose catalog entry has room for `spare` more extents.
-    pub fn new(shared: &'a Shared<'a>, former: &'a Former, hashes: Option<Hashes>, len: u64, spare: u64) -> Self {
-        // No two neighbours are both short, so this length bounds the number of extents.
-        let most = shared.settings.bounds.fragments;
-        let run_min = if former.extents.len() as u64 > most / 2 { RUN_MIN.max(2 * len / most) } else { RUN_MIN };
-        let rest = &former.extents[..];
-        Self { shared, former, hashes, rest, rest_at: 0, rest_hash: 0, run_min, spare, changed: 0, held: None }
+    pub fn new(shared: &'a Shared<'a>, former: &'a Former, hashes: Option<Hashes>) -> Self {
+        let mut later = former.extents.iter();
+        let next = later.next().and_then(Result::ok);
+        Self { shared, former, hashes, next, rest_at: 0, rest_hash: 0, later, changed: 0, held: None }
     }
 
     /// The number of bytes to read at `at`, if the data goes on until `end`.
     pub fn step(&mut self, at: u64, end: u64) -> usize {
-        while let [first, rest @ ..] = self.rest
-            && self.rest_at + first.len() <= at
-        {
-            if let Extent::Data { len, .. } = first {
-                self.rest_hash += blocks(self.rest_at, *len).len() as u64;
+        while let Some(passed) = self.next.filter(|next| self.rest_at + next.len() <= at) {
+            if let Extent::Data { len, .. } = passed {
+                self.rest_hash += blocks(self.rest_at, len).len() as u64;
             }
-            (self.rest, self.rest_at) = (rest, self.rest_at + first.len());
+            (self.next, self.rest_at) = (self.later.next().and_then(Result::ok), self.rest_at + passed.len());
         }
-        let end = self.rest.first().map_or(end, |first| end.min(self.rest_at + first.len()));
+        let end = self.next.map_or(end, |next| end.min(self.rest_at + next.len()));
         (if self.usable().is_some() { end - at } else { STEP.min(end - at) }) as usize
     }
 
     /// The next former extent, if new data may rely on it.
     fn usable(&self) -> Option<Extent> {
-        let is_sound = |sector| !self.former.gone.contains(sector) && !self.shared.settings.meagre.contains(sector);
-        let is_usable = |x: &&'a Extent| matches!(*x, Extent::Data { sector, len, .. } if *len <= FRAME_TAR_MAX as u64 && is_sound(sector));
-        self.rest.first().filter(is_usable).copied()
+        let is_sound = |sector| !self.former.gone.contains(&sector) && !self.shared.settings.meagre.contains(&sector);
+        self.next.filter(
+            |x| matches!(*x, Extent::Data { sector, len, .. } if len <= FRAME_TAR_MAX as u64 && is_sound(sector)),
+        )
     }
 
     /// Compares the bytes that [`Self::step`] asked for.
@@ -116,14 +112,13 @@ impl<'a> Patcher<'a> {
     }
 
     fn same<E>(&mut self, bytes: &[u8], same: Same, sink: &mut Sink<'_, E>) -> Result<(), E> {
-        let is_short = (bytes.len() as u64) < self.run_min;
-        let joins = is_short && (1..JOINED_MAX * self.run_min).contains(&self.changed);
+        let is_short = (bytes.len() as u64) < RUN_MIN;
+        let joins = is_short && (1..JOINED_MAX * RUN_MIN).contains(&self.changed);
         // Content that has moved still has zeros in some of the same places. They must not break up its chunks.
         let is_chance = self.changed >= CHUNK_MIN as u64 && bytes.iter().all(|byte| *byte == 0);
-        // A run is an extent, and may cut a chunk short.
-        let spare = self.spare.checked_sub(1 + u64::from(self.changed > 0));
-        let Some(spare) = spare.filter(|_| !joins && !is_chance) else { return self.change(bytes, sink) };
-        self.spare = spare;
+        if joins || is_chance {
+            return self.change(bytes, sink);
+        }
         self.end(sink)?;
         if is_short {
             self.held = Some((bytes.to_vec(), same));

@@ -124,14 +124,14 @@ impl Shelf {
     fn entries(&self, layers: &[LayerId]) -> Vec<Entry> {
         let all = layers.iter().map(|layer| {
             let mine: Vec<_> = self.parts.iter().filter(|(_, p, _)| p.layer == *layer).collect();
-            let lines: Vec<Result<Line, CatalogError>> = mine
-                .into_iter()
-                .flat_map(|(sector, p, frames)| {
-                    let plain = zstd::decode_all(&frames[..]).unwrap();
-                    let reader = PartReader::new(io::Cursor::new(plain), &self.table, *sector, SOURCE, *layer, p.part);
-                    reader.unwrap().collect::<Vec<_>>()
-                })
-                .collect();
+            let open = |part: u32| {
+                let (sector, _, frames) = mine[part as usize];
+                let plain = zstd::decode_all(&frames[..]).unwrap();
+                PartReader::new(io::Cursor::new(plain), &self.table, *sector, SOURCE, *layer, part)
+            };
+            let with_entries = mine.iter().filter(|(_, p, _)| p.entries > 0);
+            let lines: Vec<Result<Line, CatalogError>> =
+                with_entries.flat_map(|(_, p, _)| open(p.part).unwrap().after(Box::new(open))).collect();
             Box::new(lines.into_iter()) as Box<dyn Iterator<Item = _> + Send>
         });
         Merge::new(all.collect()).unwrap().map(Result::unwrap).collect()
@@ -476,7 +476,7 @@ fn files_in_sectors_that_are_gone_count_as_changed_and_no_others() {
     let (one, _) = pack(&mut shelf, src.path(), &[], || ());
     let before = shelf.entries(&[one]);
     let first = before.iter().find(|e| e.path == b"first").unwrap();
-    let Extent::Data { sector, .. } = first.extents[0] else { panic!("{first:?}") };
+    let Extent::Data { sector, .. } = first.extents.first().unwrap() else { panic!("{first:?}") };
     fs::write(src.path().join("second"), noise(2, 100_000)).unwrap();
     fs::hard_link(src.path().join("second"), src.path().join("second name")).unwrap();
     let (two, _) = pack(&mut shelf, src.path(), &[one], || ());

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use crate::blocks::{BlockHash, NewHashes};
 use crate::database;
-use crate::entry::{Extent, mark_of};
+use crate::extents::Extents;
 
 /// Ends of the names of files that programs write in place: disks, mail stores, encrypted volumes and databases.
 const IN_PLACE: &str = "img raw qcow qcow2 vmdk vdi vhd vhdx avhdx hds pst ost hc tc luks ibd mdf fdb mdb accdb";
@@ -51,10 +51,10 @@ impl Tracker {
     }
 
     /// Ends the file under way, which has these extents.
-    pub fn end(&mut self, tracking: Tracking, extents: &[Extent], was_read: bool) {
+    pub fn end(&mut self, tracking: Tracking, extents: &Extents, was_read: bool) {
         let shares = std::mem::take(&mut self.shares);
         let Some(hashes) = self.hashes.take().filter(|_| was_read) else { return };
-        let mark = mark_of(extents);
+        let mark = extents.mark();
         if matches!(tracking, Tracking::IfChanged(former) if former == mark || !shares) {
             return;
         }

@@ -18,6 +18,7 @@ use crate::blocks::BlockHash;
 use crate::catalog::Line;
 use crate::diff::Change;
 use crate::entry::{Entry, Extent, Kind, Meta, Xattrs};
+use crate::extents::Extents;
 use crate::frames::FrameWriter;
 use crate::fsx;
 use crate::leaves::ChunkHash;
@@ -269,7 +270,7 @@ impl Worker<'_> {
     }
 
     fn entry(&self, seen: &Seen, meta: Meta, xattrs: Xattrs) -> Entry {
-        Entry { path: seen.path.clone(), meta, xattrs, link: Vec::new(), extents: Vec::new(), unsteady: false }
+        Entry { path: seen.path.clone(), meta, xattrs, link: Vec::new(), extents: Extents::default(), unsteady: false }
     }
 
     fn link(&self, tar: &mut Vec<u8>, seen: &Seen, holder: Vec<u8>) -> News {
@@ -378,11 +379,11 @@ impl Worker<'_> {
             match known {
                 Some(extent) => {
                     tar.truncate(start);
-                    entry.extents.push(extent);
+                    entry.extents.in_memory().push(extent);
                 }
                 None => {
                     let (offset, len) = (body as u64, meta.size);
-                    entry.extents.push(Extent::Data { sector: HERE, offset, len, fingerprint });
+                    entry.extents.in_memory().push(Extent::Data { sector: HERE, offset, len, fingerprint });
                     tar.resize(tar.len() + pax::padding(meta.size), 0);
                 }
             }

@@ -3,34 +3,80 @@
 //! A window is read in the order in which its content is stored, so a frame with many short extents is opened once.
 
 use std::collections::{HashSet, VecDeque};
+use std::io;
+use std::ops::{Deref, Range};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
-use super::{NoCopy, OpenSectors, open_frames};
+use crossbeam_channel::{Receiver, Sender, unbounded};
+
+use super::{NoCopy, OpenSectors};
 use crate::crypto::keyed_fingerprint;
 use crate::entry::Extent;
-use crate::sector_reader::{SEGMENTS_AHEAD, SectorReadError, SectorReader};
+use crate::extents::{Extents, Iter};
+use crate::frames::FrameReader;
+use crate::sector_reader::{RawBuffer, SEGMENTS_AHEAD, SectorReadError, SectorReader};
 
 /// Bytes of a window, for each sector that it needs: each costs at least a segment.
 const WINDOW_LEN: u64 = 4 << 20;
 const WINDOW_LEN_MAX: u64 = 16 << 20;
-/// Tar bytes that are opened at once, about, and the longest gap among them.
-const READ_LEN: u64 = 4 << 20;
-const READ_GAP: u64 = 1 << 20;
+/// Windows that are read at once from a near target. More would only take memory.
+const NEAR_WINDOWS: usize = 3;
+/// A distant target gets so many long ones, because the segment between two windows is fetched twice.
+const DISTANT_WINDOWS: u64 = 4;
 
-/// The bytes of a window up to the first extent that cannot be had, and the reason for that.
-type Window = (Vec<u8>, Option<NoCopy>);
+/// The bytes of a window up to the first extent that cannot be had, the reason for that, and the room that read it.
+type Window = (Vec<u8>, Option<NoCopy>, Room);
 
 /// The pieces of a file. Each extent is compared with its fingerprint before it is handed out.
 pub struct InOrder {
-    sectors: Arc<dyn OpenSectors + Send>,
-    key: [u8; 32],
-    /// The extents that no window has yet.
-    rest: VecDeque<Extent>,
+    source: Arc<Source>,
+    /// The extents that no window has yet. The first may be the rest of a long hole.
+    next: Option<io::Result<Extent>>,
+    later: Iter<Extents>,
     /// The windows that are being read, and their lengths.
     windows: VecDeque<(JoinHandle<Window>, u64)>,
     ahead: u64,
     failure: Option<NoCopy>,
+    /// Buffers are used again, because new pages cost more than decrypting does.
+    rooms: Vec<Room>,
+    dropped: (Sender<Vec<u8>>, Receiver<Vec<u8>>),
+}
+
+struct Source {
+    sectors: Arc<dyn OpenSectors + Send>,
+    key: [u8; 32],
+    /// One of the sectors so far lies behind a network.
+    is_distant: AtomicBool,
+}
+
+/// Some bytes of the file.
+#[derive(Debug)]
+pub struct Piece {
+    bytes: Vec<u8>,
+    back: Sender<Vec<u8>>,
+}
+
+impl Deref for Piece {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl AsRef<[u8]> for Piece {
+    fn as_ref(&self) -> &[u8] {
+        self
+    }
+}
+
+impl Drop for Piece {
+    fn drop(&mut self) {
+        // After the end of the file nobody needs the buffer.
+        let _ = self.back.send(std::mem::take(&mut self.bytes));
+    }
 }
 
 impl std::fmt::Debug for InOrder {
@@ -40,39 +86,55 @@ impl std::fmt::Debug for InOrder {
 }
 
 impl InOrder {
-    /// Reads about `ahead` bytes before they are asked for. `key` is that of fingerprints.
-    pub fn new(sectors: Arc<dyn OpenSectors + Send>, key: [u8; 32], extents: Vec<Extent>, ahead: u64) -> Self {
-        Self { sectors, key, rest: extents.into(), windows: VecDeque::new(), ahead, failure: None }
+    /// Reads up to about `ahead` bytes before they are asked for. `key` is that of fingerprints.
+    pub fn new(sectors: Arc<dyn OpenSectors + Send>, key: [u8; 32], extents: Extents, ahead: u64) -> Self {
+        let (source, mut later) = (Arc::new(Source { sectors, key, is_distant: false.into() }), extents.into_iter());
+        let (windows, failure, rooms) = Default::default();
+        Self { source, next: later.next(), later, windows, ahead, failure, rooms, dropped: unbounded() }
     }
 
-    fn begin_window(&mut self) -> Result<(), NoCopy> {
+    fn begin_window(&mut self, least: u64) -> Result<(), NoCopy> {
         let (mut stretches, mut sectors, mut len) = (Vec::new(), HashSet::new(), 0);
-        while len < (WINDOW_LEN * sectors.len() as u64).clamp(WINDOW_LEN, WINDOW_LEN_MAX)
-            && let Some(extent) = self.rest.pop_front()
+        let mut out = self.dropped.1.try_recv().unwrap_or_default();
+        while len < (WINDOW_LEN * sectors.len() as u64).min(WINDOW_LEN_MAX).max(least)
+            && let Some(extent) = self.next.take()
         {
-            len += match extent {
-                Extent::Hole(n) if n > WINDOW_LEN => {
-                    self.rest.push_front(Extent::Hole(n - WINDOW_LEN));
-                    WINDOW_LEN
+            len += match extent.map_err(|e| local(e.to_string()))? {
+                Extent::Hole(n) => {
+                    self.next = (n > WINDOW_LEN).then(|| Ok(Extent::Hole(n - WINDOW_LEN)));
+                    let (n, used) = (n.min(WINDOW_LEN), out.len());
+                    out[used.min(len as usize)..used.min((len + n) as usize)].fill(0);
+                    n
                 }
-                Extent::Hole(n) => n,
                 Extent::Data { sector, offset, len: n, fingerprint } => {
                     sectors.insert(sector);
                     stretches.push(Stretch { sector, offset, len: n, fingerprint, at: len as usize });
                     n
                 }
             };
+            self.next = self.next.take().or_else(|| self.later.next());
         }
-        let (sectors, key) = (self.sectors.clone(), self.key);
-        let read = move || read_window(&*sectors, &key, stretches, len as usize);
+        let (source, mut room) = (self.source.clone(), self.rooms.pop().unwrap_or_default());
+        let read = move || {
+            out.resize(len as usize, 0);
+            let failure = room.read_window(&source, stretches, &mut out);
+            (out, failure, room)
+        };
         let thread = std::thread::Builder::new().name("content".into()).spawn(read);
         self.windows.push_back((thread.map_err(|e| local(format!("a thread cannot be started: {e}")))?, len));
         Ok(())
     }
 
     fn next_window(&mut self) -> Result<Option<Window>, NoCopy> {
-        while !self.rest.is_empty() && self.windows.iter().map(|(_, len)| len).sum::<u64>() < self.ahead.max(1) {
-            self.begin_window()?;
+        let (most, least) = match self.source.is_distant.load(Ordering::Relaxed) {
+            true => (usize::MAX, WINDOW_LEN.max(self.ahead / DISTANT_WINDOWS)),
+            false => (NEAR_WINDOWS, WINDOW_LEN),
+        };
+        while self.next.is_some()
+            && self.windows.len() < most
+            && self.windows.iter().map(|(_, len)| len).sum::<u64>() < self.ahead.max(1)
+        {
+            self.begin_window(least)?;
         }
         let joined = self.windows.pop_front().map(|(thread, _)| thread.join());
         joined.transpose().map_err(|_| local("a reading thread ended unexpectedly".into()))
@@ -84,19 +146,21 @@ fn local(why: String) -> NoCopy {
 }
 
 impl Iterator for InOrder {
-    type Item = Result<Vec<u8>, NoCopy>;
+    type Item = Result<Piece, NoCopy>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if let Some(failure) = self.failure.take() {
             return Some(Err(failure));
         }
-        let (bytes, failure) = self.next_window().unwrap_or_else(|e| Some((Vec::new(), Some(e))))?;
+        let (bytes, failure, room) =
+            self.next_window().unwrap_or_else(|e| Some((Vec::new(), Some(e), Room::default())))?;
+        self.rooms.push(room);
         if failure.is_some() {
-            self.rest.clear();
+            self.next = None;
             self.windows.clear();
         }
         self.failure = failure;
-        if bytes.is_empty() { self.next() } else { Some(Ok(bytes)) }
+        if bytes.is_empty() { self.next() } else { Some(Ok(Piece { bytes, back: self.dropped.0.clone() })) }
     }
 }
 
@@ -109,72 +173,95 @@ struct Stretch {
     at: usize,
 }
 
-fn read_window(sectors: &dyn OpenSectors, key: &[u8; 32], mut stretches: Vec<Stretch>, len: usize) -> Window {
-    stretches.sort_unstable_by_key(|s| (s.sector, s.offset));
-    let (mut out, mut failures) = (vec![0; len], Vec::new());
-    for all in stretches.chunk_by(|a, b| a.sector == b.sector) {
-        let reader = match sectors.open(all[0].sector) {
-            Ok(reader) => reader,
-            Err(no) => {
-                failures.extend(all.iter().map(|s| s.at).min().map(|at| (at, no)));
-                continue;
-            }
-        };
-        let reads = neighbours(all);
-        let mut segments: Vec<u64> = reads.iter().flat_map(|some| reader.segments_of(range(some))).collect();
-        segments.dedup();
-        let _ahead = reader.announce(segments.into_iter(), SEGMENTS_AHEAD);
-        for some in reads {
-            if read(&reader, key, some, &mut out).is_err() {
-                let failed = |s: &Stretch| Some((s.at, read_any(sectors, reader.clone(), key, s, &mut out).err()?));
-                failures.extend(some.iter().filter_map(failed));
+impl Stretch {
+    fn range(&self) -> Range<u64> {
+        self.offset..self.offset.saturating_add(self.len)
+    }
+}
+
+/// The buffers of a reading thread.
+#[derive(Default)]
+struct Room {
+    raw: RawBuffer,
+    frames: Option<FrameReader>,
+    /// The last frame of which only a part was needed, and its number.
+    tar: Vec<u8>,
+    frame: Option<usize>,
+}
+
+impl Room {
+    /// Fills `out`, and cuts it off at the first stretch that cannot be had.
+    fn read_window(&mut self, source: &Source, mut stretches: Vec<Stretch>, out: &mut Vec<u8>) -> Option<NoCopy> {
+        stretches.sort_unstable_by_key(|s| (s.sector, s.offset));
+        let mut failure = None;
+        for all in stretches.chunk_by(|a, b| a.sector == b.sector) {
+            let mut reader = source.sectors.open(all[0].sector);
+            let _ahead = reader.as_ref().ok().map(|reader| {
+                source.is_distant.fetch_or(reader.is_distant(), Ordering::Relaxed);
+                let mut segments: Vec<u64> = all.iter().flat_map(|s| reader.segments_of(s.range())).collect();
+                segments.sort_unstable();
+                segments.dedup();
+                reader.announce(segments.into_iter(), SEGMENTS_AHEAD)
+            });
+            self.raw.forget();
+            self.frame = None;
+            for s in all {
+                let Some(to) = out.get_mut(s.at..s.at + s.len as usize) else { continue };
+                if let Err(no) = reader.as_mut().map_err(|no| no.clone()).and_then(|r| self.read_any(source, r, s, to))
+                {
+                    out.truncate(s.at);
+                    failure = Some(no);
+                }
             }
         }
+        failure
     }
-    let Some((at, no)) = failures.into_iter().min_by_key(|(at, _)| *at) else { return (out, None) };
-    out.truncate(at);
-    (out, Some(no))
-}
 
-/// Splits sorted stretches into those that are read together.
-fn neighbours(mut rest: &[Stretch]) -> Vec<&[Stretch]> {
-    let mut all = Vec::new();
-    while let Some(first) = rest.first() {
-        let is_far =
-            |w: &[Stretch]| w[1].offset - first.offset >= READ_LEN || w[1].offset - w[0].offset > w[0].len + READ_GAP;
-        let (some, after) = rest.split_at(rest.windows(2).position(is_far).map_or(rest.len(), |i| i + 1));
-        all.push(some);
-        rest = after;
+    /// Reads one stretch in whatever way is left. `reader` becomes the one that had it.
+    fn read_any(
+        &mut self,
+        source: &Source,
+        reader: &mut Arc<SectorReader>,
+        s: &Stretch,
+        to: &mut [u8],
+    ) -> Result<(), NoCopy> {
+        // Each failure takes a way out: there is an end.
+        while let Err(e) = self.read(reader, &source.key, s, to) {
+            self.frame = None;
+            *reader = source.sectors.after_failure(s.sector, reader, &e)?;
+        }
+        Ok(())
     }
-    all
-}
 
-/// The range of the tar stream that sorted stretches lie in.
-fn range(some: &[Stretch]) -> std::ops::Range<u64> {
-    some.first().map_or(0, |s| s.offset)..some.iter().map(|s| s.offset.saturating_add(s.len)).max().unwrap_or(0)
-}
-
-fn read(reader: &SectorReader, key: &[u8; 32], some: &[Stretch], out: &mut [u8]) -> Result<(), SectorReadError> {
-    let range = range(some);
-    let (tar, start) = open_frames(reader, range.start, range.end)?;
-    some.iter().try_for_each(|s| {
-        let content = &tar[(s.offset - start) as usize..][..s.len as usize];
-        out[s.at..][..content.len()].copy_from_slice(content);
-        if keyed_fingerprint(key, content) == s.fingerprint { Ok(()) } else { Err(SectorReadError::Fingerprint) }
-    })
-}
-
-/// Reads one stretch in whatever way is left.
-fn read_any(
-    sectors: &dyn OpenSectors,
-    mut reader: Arc<SectorReader>,
-    key: &[u8; 32],
-    stretch: &Stretch,
-    out: &mut [u8],
-) -> Result<(), NoCopy> {
-    // Each failure takes a way out: there is an end.
-    while let Err(e) = read(&reader, key, std::slice::from_ref(stretch), out) {
-        reader = sectors.after_failure(stretch.sector, &reader, &e)?;
+    fn read(
+        &mut self,
+        reader: &SectorReader,
+        key: &[u8; 32],
+        s: &Stretch,
+        to: &mut [u8],
+    ) -> Result<(), SectorReadError> {
+        let frames = match &mut self.frames {
+            Some(frames) => frames,
+            none => none.insert(FrameReader::new()?),
+        };
+        let (table, mut left) = (reader.table(), s.range());
+        while !left.is_empty() {
+            let number = table.find(left.start);
+            let (raw, tar) = number.and_then(|n| table.frame(n)).ok_or(SectorReadError::Range)?;
+            let wanted = left.start..left.end.min(tar.end);
+            let part = &mut to[(wanted.start - s.offset) as usize..(wanted.end - s.offset) as usize];
+            if wanted == tar {
+                frames.read(reader.read_raw_into(raw, &mut self.raw)?, part)?;
+            } else {
+                if self.frame != number {
+                    self.tar.resize((tar.end - tar.start) as usize, 0);
+                    frames.read(reader.read_raw_into(raw, &mut self.raw)?, &mut self.tar)?;
+                    self.frame = number;
+                }
+                part.copy_from_slice(&self.tar[(wanted.start - tar.start) as usize..][..part.len()]);
+            }
+            left.start = wanted.end;
+        }
+        if keyed_fingerprint(key, to) == s.fingerprint { Ok(()) } else { Err(SectorReadError::Fingerprint) }
     }
-    Ok(())
 }

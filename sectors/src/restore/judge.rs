@@ -163,7 +163,8 @@ pub(super) fn is_right(extractor: &mut Extractor<'_>, at: &[u8], entry: &Entry, 
     }
     let (mut at, mut buf) = (0, Vec::new());
     for x in &entry.extents {
-        let right = match x {
+        let Ok(x) = x else { return false };
+        let right = match &x {
             Extent::Hole(n) => is_hole(&file, at, *n),
             Extent::Data { len, fingerprint, .. } => {
                 buf.resize(*len as usize, 0);

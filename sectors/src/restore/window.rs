@@ -1,14 +1,14 @@
 //! One window of a restore. Its content is sorted by stored position, and written by several threads.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::database::{Logs, Owners, is_index, refuse_beside_database, refuse_if_used, refuse_log_of_used};
 use super::judge::{First, Look, Stands, is_right};
 use super::{Cause, OpenSectors, Progress, RestoreError, RestoreReport, Settings, SharedReport, Wish, join, link};
 use crate::database;
-use crate::entry::{Entry, Extent, Kind};
+use crate::entry::{Entry, Kind};
 use crate::extract::{ExtractError, ExtractRoot, Extractor, Overwrite, PlacedFile};
 
 mod lanes;
@@ -26,7 +26,7 @@ struct Wanted {
     wish: Wish,
     at: Vec<u8>,
     /// Stretches not written yet.
-    left: AtomicU32,
+    left: AtomicU64,
     failed: AtomicBool,
     /// It is already right.
     kept: AtomicBool,
@@ -79,11 +79,11 @@ impl Window {
         match entry.meta.kind {
             Kind::File if !entry.extents.is_empty() => {
                 self.extents += entry.extents.len();
-                let data = entry.extents.iter().filter(|x| matches!(x, Extent::Data { .. })).count();
+                let data = entry.extents.sums().data_count;
                 self.files.push(Wanted {
                     wish,
                     at,
-                    left: AtomicU32::new(data as u32),
+                    left: AtomicU64::new(data),
                     failed: AtomicBool::new(false),
                     kept: AtomicBool::new(false),
                     open: Mutex::new(None),
@@ -351,7 +351,7 @@ impl Run<'_, '_> {
         match done {
             Ok(warnings) => {
                 self.count(e);
-                let bytes = e.extents.iter().filter(|x| matches!(x, Extent::Data { .. })).map(Extent::len).sum::<u64>();
+                let bytes = e.extents.sums().data_len;
                 self.with_report(|r| r.bytes += bytes);
                 if !warnings.is_empty() {
                     self.with_report(|r| r.lacks(at, false, &warnings));
@@ -383,7 +383,7 @@ impl Run<'_, '_> {
             w.database.store(database::begins_one(data), Ordering::SeqCst);
             w.lone_log.fetch_and(database::begins_log(data), Ordering::SeqCst);
         }
-        if let [Extent::Data { .. }] = w.wish.entry.extents[..] {
+        if w.wish.entry.extents.len() == 1 {
             w.left.store(0, Ordering::SeqCst);
             self.write_whole(extractor, w, data);
             return true;
@@ -427,8 +427,7 @@ impl Run<'_, '_> {
     }
 
     fn untouched(&self, w: &Wanted) -> bool {
-        let holes_only = w.wish.entry.extents.iter().all(|x| matches!(x, Extent::Hole(_)));
-        holes_only && !w.kept.load(Ordering::SeqCst)
+        w.wish.entry.extents.sectors().next().is_none() && !w.kept.load(Ordering::SeqCst)
     }
 
     /// A stretch is dealt with; the last one completes the file.

@@ -15,7 +15,8 @@ use rustix::fs::{AtFlags, CWD, Mode, OFlags, openat, readlinkat};
 use super::Root;
 use crate::attrs::{self, Told};
 use crate::beneath::{open_beneath, split};
-use crate::entry::{Entry, Extent, Kind, Meta};
+use crate::entry::{Entry, Kind, Meta};
+use crate::extents::Extents;
 use crate::fsx::{Call, gate};
 use crate::kernel::{hold_unmounted, status};
 
@@ -49,7 +50,7 @@ pub struct Seen {
 /// The stored content of a large file that has changed since.
 #[derive(Debug)]
 pub struct Former {
-    pub extents: Vec<Extent>,
+    pub extents: Extents,
     /// Numbers of the sectors that nothing is left of.
     pub gone: Arc<BTreeSet<u32>>,
 }

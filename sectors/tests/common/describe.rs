@@ -32,6 +32,8 @@ fn letter(kind: Kind) -> &'static str {
 pub fn entry(e: &Entry, table: &SectorTable, content: Option<&[u8]>) -> Value {
     let extents: Vec<Value> = e
         .extents
+        .to_vec()
+        .unwrap()
         .iter()
         .map(|x| match x {
             Extent::Hole(n) => json!([n]),

@@ -44,7 +44,14 @@ fn entry(path: &[u8], kind: Kind, link: &[u8], extents: Vec<Extent>) -> Entry {
     let size = extents.iter().fold(0u64, |n, x| n.saturating_add(x.len()));
     // A mode and times that would show.
     let m = Meta { size, mode: 0o777, ..meta(kind) };
-    Entry { path: path.to_vec(), meta: m, xattrs: Vec::new(), link: link.to_vec(), extents, unsteady: false }
+    Entry {
+        path: path.to_vec(),
+        meta: m,
+        xattrs: Vec::new(),
+        link: link.to_vec(),
+        extents: extents.into(),
+        unsteady: false,
+    }
 }
 
 fn data(sector: u32, offset: u64, len: u64) -> Extent {

@@ -6,12 +6,14 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 
+use bytes::Bytes;
 use zoneward_base::ids::{CopyId, ZoneAlias};
 
 use super::wire::{Ask, Call, Failed, read_answer};
 use super::{CALL_TIME, LentTarget, Line};
 use crate::errors::{Op, TargetError};
 use crate::limits::{SEAL_TIME, SECTOR_LEN_MAX, TURN_TIME};
+use crate::net::Buffers;
 use crate::target::{Incoming, Target};
 
 /// Bytes of a batch.
@@ -29,6 +31,7 @@ struct Writer {
     number: u64,
     offset: u64,
     queue: Mutex<Queue>,
+    buffers: Buffers,
     /// Wakes stretches that wait for those before them.
     turn: Condvar,
     /// The first failure.
@@ -57,12 +60,12 @@ pub(super) fn open(
     let number = RandomState::new().hash_one(copy);
     let offset = target.ask(Op::Open, alias, Ask::Open { writer: number, copy, epoch, urgent })?;
     let queue = Mutex::new(Queue { end: offset, ..Queue::default() });
-    let (target, turn, failed) = (target.clone(), Condvar::new(), Arc::default());
-    Ok(Box::new(Writer { target, alias, number, offset, queue, turn, failed, abandoned: false }))
+    let (target, (buffers, turn, failed)) = (target.clone(), Default::default());
+    Ok(Box::new(Writer { target, alias, number, offset, queue, buffers, turn, failed, abandoned: false }))
 }
 
 /// Brings one batch to the lender, or notes why not.
-fn deliver(line: &dyn Line, call: &[u8], failed: &OnceLock<Failed>) {
+fn deliver(line: &dyn Line, call: &[Bytes], failed: &OnceLock<Failed>) {
     for tries in 1..=TRIES {
         match line.call(call).and_then(read_answer::<()>) {
             Ok(_) => return,
@@ -94,8 +97,8 @@ impl Writer {
     fn send(&self, queue: &mut Queue, seal: Option<u64>) -> Result<(), Failed> {
         self.settle(queue, UNDER_WAY_MAX - 1)?;
         let ask = Ask::Write { writer: self.number, n: queue.next, pieces: std::mem::take(&mut queue.pieces), seal };
-        let call = Call { alias: self.alias, ask, bytes: &queue.bytes }.to_bytes();
-        queue.bytes.clear();
+        let bytes = self.buffers.share(std::mem::replace(&mut queue.bytes, self.buffers.take()));
+        let call = [Call { alias: self.alias, ask, bytes: &[] }.to_bytes().into(), bytes];
         queue.next += 1;
         let (line, failed) = (self.target.line.clone(), self.failed.clone());
         let batch = std::thread::Builder::new().name("through".into()).spawn(move || deliver(&*line, &call, &failed));

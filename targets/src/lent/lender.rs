@@ -76,9 +76,11 @@ impl Lender {
             Ask::Reader { copy } => answer(target.reader(alias, copy)?.len(), &[]),
             Ask::Read { len, .. } if len > READ_LEN_MAX => return Err(unreadable()),
             Ask::Read { copy, offset, len } => {
-                let mut buf = vec![0; len];
-                target.read_at(alias, copy, offset, &mut buf)?;
-                answer((), &buf)
+                let mut all = answer((), &[]);
+                let head_len = all.len();
+                all.resize(head_len + len, 0);
+                target.read_at(alias, copy, offset, &mut all[head_len..])?;
+                all
             }
             Ask::List { after } => {
                 let all = target.list(alias)?;

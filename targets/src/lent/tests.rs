@@ -23,8 +23,8 @@ struct Device {
 struct Wire<F>(Arc<Device>, F);
 
 impl<F: Fn(&Device, usize, &[u8]) -> Answer + Send + Sync> Line for Wire<F> {
-    fn call(&self, call: &[u8]) -> Answer {
-        self.1(&self.0, self.0.calls.fetch_add(1, SeqCst), call)
+    fn call(&self, call: &[bytes::Bytes]) -> Answer {
+        self.1(&self.0, self.0.calls.fetch_add(1, SeqCst), &call.concat())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use zoneward_base::ids::{CopyId, ZoneAlias};
@@ -142,11 +143,10 @@ pub(super) fn answer(value: impl Serialize, bytes: &[u8]) -> Vec<u8> {
     join(&Ok::<_, ()>(value), bytes)
 }
 
-pub(super) fn read_answer<T: DeserializeOwned>(mut answer: Vec<u8>) -> Result<(T, Vec<u8>), Failed> {
+pub(super) fn read_answer<T: DeserializeOwned>(answer: Vec<u8>) -> Result<(T, Bytes), Failed> {
     let (head, bytes) = split::<Result<T, Failed>>(&answer)?;
     let start = answer.len() - bytes.len();
-    answer.drain(..start);
-    Ok((head?, answer))
+    Ok((head?, Bytes::from(answer).slice(start..)))
 }
 
 /// Reads the reason of [`TargetError::Foreign`]. It must be a constant, so it becomes a general one.

@@ -173,7 +173,8 @@ fn write_group(
     progress: &Arc<Progress>,
     out: &mut Rewritten,
 ) -> Result<(), ZoneError> {
-    let settings = Settings::of_stored(threads, reading.state.zone.as_ref().map_or(3, |z| z.zstd_level));
+    let level = reading.state.zone.as_ref().map_or(3, |z| z.zstd_level);
+    let settings = Settings { patches: reading.state.allows_patches(), ..Settings::of_stored(threads, level) };
     let leaves: HashSet<u32> = outlook.leave.iter().map(|s| zone.table().number(*s)).collect();
     let moving = Moving { sectors: &reading.opener, leaves: &leaves, overlaps: Some(&outlook.overlaps), foreign: None };
     for t in group {

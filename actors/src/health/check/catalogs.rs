@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::ffi::OsStr;
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use zoneward_sectors::entry::{Extent, Kind};
+use zoneward_sectors::extents::Extents;
 use zoneward_sectors::homes::Finder;
 use zoneward_sectors::shown::show_path;
 
@@ -68,24 +70,26 @@ impl Checker<'_> {
             // Damaged files that have further names, which are as damaged.
             let mut holders: HashMap<Vec<u8>, bool> = HashMap::new();
             for entry in entries {
-                match entry {
+                let looked =
+                    entry.and_then(|e| Ok((outside(&e.extents, &ends)?, reached(&e.extents, &self.reach)?, e)));
+                match looked {
                     Err(e) => {
                         self.unreadable_catalog(&seqs, &e.into());
                         break;
                     }
-                    Ok(e) => {
+                    Ok((outside, reached, e)) => {
                         self.report.entries += 1;
                         let path = || [&top[..], b"/", &e.path].concat();
                         finder.see(&e.path);
                         if !kits.is_empty() && kits.contains(Path::new(OsStr::from_bytes(&absolute(&top, &e.path)))) {
                             self.report.secrets.entry(absolute(&top, &e.path)).or_default().extend(&seqs);
                         }
-                        if let Some(what) = outside(&e.extents, &ends) {
+                        if let Some(what) = outside {
                             let shown = show_path(&path());
                             self.find(None, None, None, format!("{shown}: {what}"), true);
                         }
                         let holder = || holders.get(&e.link).copied().filter(|_| e.meta.kind == Kind::HardLink);
-                        if let Some(other_copy) = reached(&e.extents, &self.reach).or_else(holder) {
+                        if let Some(other_copy) = reached.or_else(holder) {
                             self.damaged_file(path(), &seqs, other_copy);
                             if e.meta.nlink > 1 {
                                 holders.insert(e.path, other_copy);
@@ -114,13 +118,14 @@ impl Checker<'_> {
     }
 }
 
-fn outside(extents: &[Extent], ends: &HashMap<u32, u64>) -> Option<&'static str> {
-    extents.iter().find_map(|x| match x {
-        Extent::Hole(_) => None,
-        Extent::Data { sector, offset, len, .. } => match ends.get(sector) {
-            None => Some("its content lies in a sector that the zone does not hold"),
-            Some(end) if offset + len > *end => Some("its content lies beyond the end of its sector"),
-            Some(_) => None,
-        },
-    })
+fn outside(extents: &Extents, ends: &HashMap<u32, u64>) -> io::Result<Option<&'static str>> {
+    for x in extents {
+        let Extent::Data { sector, offset, len, .. } = x? else { continue };
+        match ends.get(&sector) {
+            None => return Ok(Some("its content lies in a sector that the zone does not hold")),
+            Some(end) if offset + len > *end => return Ok(Some("its content lies beyond the end of its sector")),
+            Some(_) => {}
+        }
+    }
+    Ok(None)
 }

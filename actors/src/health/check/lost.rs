@@ -1,10 +1,12 @@
 //! Finds the content that damage affects, and the part of it that no copy has intact.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io;
 use std::ops::Range;
 
 use zoneward_consensus::model::{Copy as BackupCopy, State};
 use zoneward_sectors::entry::Extent;
+use zoneward_sectors::extents::Extents;
 use zoneward_sectors::frames::SeekTable;
 use zoneward_sectors::ids::{CopyId, SectorId};
 use zoneward_sectors::limits::SEGMENT_LEN;
@@ -130,22 +132,22 @@ fn touches(ranges: &[Range<u64>], offset: u64, len: u64) -> bool {
 }
 
 /// Whether damage reaches content; and then whether other copies have all of it.
-pub(super) fn reached(extents: &[Extent], of: &HashMap<u32, Reach>) -> Option<bool> {
+pub(super) fn reached(extents: &Extents, of: &HashMap<u32, Reach>) -> io::Result<Option<bool>> {
     if of.is_empty() {
-        return None;
+        return Ok(None);
     }
     let mut reached = None;
     for x in extents {
-        let Extent::Data { sector, offset, len, .. } = *x else { continue };
+        let Extent::Data { sector, offset, len, .. } = x? else { continue };
         let Some(reach) = of.get(&sector) else { continue };
         if touches(&reach.every, offset, len) {
-            return Some(false);
+            return Ok(Some(false));
         }
         if touches(&reach.some, offset, len) {
             reached = Some(true);
         }
     }
-    reached
+    Ok(reached)
 }
 
 /// Copies of one sector with which something is wrong.
@@ -228,9 +230,9 @@ mod tests {
         assert_eq!(reach(&[1]), [std::ops::Range { start: 200, end: u64::MAX }]);
         assert_eq!(reach(&[7]), [std::ops::Range { start: 400, end: u64::MAX }]);
         let of = HashMap::from([(1, Together::of(&[segments(&[0]), segments(&[0, 1])], false).reach(Some(&table)))]);
-        let file = |offset, len| [Extent::Data { sector: 1, offset, len, fingerprint: [0; 32] }];
-        assert_eq!(reached(&file(299, 2), &of), Some(false));
-        assert_eq!(reached(&file(300, 100), &of), Some(true));
-        assert_eq!(reached(&[Extent::Hole(7)], &of), None);
+        let file = |offset, len| vec![Extent::Data { sector: 1, offset, len, fingerprint: [0; 32] }].into();
+        assert_eq!(reached(&file(299, 2), &of).unwrap(), Some(false));
+        assert_eq!(reached(&file(300, 100), &of).unwrap(), Some(true));
+        assert_eq!(reached(&vec![Extent::Hole(7)].into(), &of).unwrap(), None);
     }
 }

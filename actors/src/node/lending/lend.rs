@@ -28,8 +28,8 @@ pub(super) enum Purpose {
 }
 
 impl Purpose {
-    pub fn body(self, target: TargetId, call: &[u8]) -> Vec<u8> {
-        [&[self as u8][..], &target.0, call].concat()
+    pub fn head(self, target: TargetId) -> Vec<u8> {
+        [&[self as u8][..], &target.0].concat()
     }
 
     fn parse(body: &[u8]) -> Result<(Self, TargetId, &[u8]), Refusal> {

@@ -34,7 +34,10 @@ impl Chain {
         let (mut low, mut high) = (count.min(1), count);
         while low < high && !path.is_empty() {
             let middle = low.midpoint(high);
-            match self.parts.start((layer, middle))?.as_deref().is_some_and(|start| path_cmp(start, path).is_le()) {
+            // A part of extents has no path. The entry that they belong to begins a later one.
+            let mut starts = (middle..high).map(|part| self.parts.start((layer, part)));
+            let start = starts.find(|start| !start.as_ref().is_ok_and(|start| start.is_none())).transpose()?;
+            match start.as_deref().and_then(Option::as_deref).is_some_and(|start| path_cmp(start, path).is_le()) {
                 true => low = middle + 1,
                 false => high = middle,
             }

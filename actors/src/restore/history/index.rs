@@ -17,7 +17,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use zoneward_sectors::catalog::{CatalogError, Line};
-use zoneward_sectors::entry::{Entry, Extent, Kind, Meta, Stamp, mark_of, path_cmp};
+use zoneward_sectors::entry::{Entry, Extent, Kind, Meta, Stamp, path_cmp};
 use zoneward_sectors::limits::CATALOG_PART_MAX;
 
 /// Lines in a block. Unit tests take few, so that small trees have many borders.
@@ -51,7 +51,7 @@ struct Packed {
 
 /// The mark that an entry from an index carries.
 pub(super) fn mark_in(entry: &Entry) -> u64 {
-    if let Some(Extent::Data { fingerprint, .. }) = entry.extents.first() { first_number(fingerprint) } else { 0 }
+    if let Some(Extent::Data { fingerprint, .. }) = entry.extents.first() { first_number(&fingerprint) } else { 0 }
 }
 
 fn first_number(hash: &[u8; 32]) -> u64 {
@@ -241,7 +241,7 @@ impl Last {
             put_bytes(out, name);
             put_bytes(out, value);
         }
-        let mark = mark_of(&entry.extents).to_le_bytes();
+        let mark = entry.extents.mark().to_le_bytes();
         put_bytes(out, if entry.extents.is_empty() { &[] } else { &mark });
     }
 
@@ -268,7 +268,7 @@ impl Last {
         let mut fingerprint = [0; 32];
         fingerprint.get_mut(..mark.len())?.copy_from_slice(mark);
         let extent = Extent::Data { sector: u32::MAX, offset: 0, len: meta.size, fingerprint };
-        let extents = if mark.is_empty() { Vec::new() } else { vec![extent] };
+        let extents = (!mark.is_empty()).then_some(extent).into_iter().collect();
         Some(Some(Line::Entry(Entry { path: self.path.clone(), meta, xattrs, link: link.to_vec(), extents, unsteady })))
     }
 }

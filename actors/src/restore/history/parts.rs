@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::Hash;
-use std::io::{self, BufReader, Cursor};
+use std::io::{self, BufReader};
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -21,7 +21,7 @@ use super::index::{Block, Index};
 use crate::home::{Home, is_being_wiped};
 use crate::log::{chain, dropped};
 use crate::sync::lock;
-use crate::zone::catalogs::{fetch_part, local_part_in};
+use crate::zone::catalogs::{LayerParts, fetch_part, local_part_in};
 use crate::zone::copy_reader::Opener;
 use crate::zone::read_only::LateOpener;
 
@@ -45,8 +45,8 @@ pub(super) struct Parts {
     table: SectorTable,
     /// The sectors that cannot be opened with the keys at hand.
     closed: BTreeSet<SectorId>,
-    connect: LateOpener,
-    opener: OnceLock<Result<Opener, String>>,
+    /// The way to the targets, and their opener once a part had no local copy.
+    targets: Arc<(LateOpener, OnceLock<Result<Opener, String>>)>,
     starts: Cache<PartId, Option<Vec<u8>>>,
     indexes: Cache<PartId, Index>,
     blocks: Cache<(PartId, usize), Block>,
@@ -62,8 +62,7 @@ impl Parts {
             home,
             table,
             closed,
-            connect,
-            opener: OnceLock::new(),
+            targets: Arc::new((connect, OnceLock::new())),
             starts,
             indexes,
             blocks,
@@ -88,21 +87,25 @@ impl Parts {
     }
 
     /// Reads the part itself.
-    pub fn lines(&self, id: PartId) -> Result<PartReader<'static>, CatalogError> {
-        let (layer, part) = self.record(id)?;
-        let bytes = match local_part_in(&self.home.catalog_part(layer.id, part.part), part, room_for(part)) {
-            Some(bytes) => bytes,
+    pub fn lines(&self, id: PartId) -> Result<impl Iterator<Item = Result<Line, CatalogError>> + use<>, CatalogError> {
+        let (layer, _) = self.record(id)?;
+        let (home, targets) = (self.home.clone(), self.targets.clone());
+        let read = move |part: &Part| match local_part_in(&home.catalog_part(id.0, part.part), part, room_for(part)) {
+            Some(bytes) => Ok(bytes),
             None => {
-                let opener = self.opener.get_or_init(|| (self.connect)().map_err(|e| chain(&e)));
-                fetch_part(opener.as_ref().map_err(|why| io::Error::other(why.clone()))?, part)?
+                let opener = targets.1.get_or_init(|| (targets.0)().map_err(|e| chain(&e)));
+                fetch_part(opener.as_ref().map_err(|why| io::Error::other(why.clone()))?, part)
             }
         };
-        PartReader::new(Cursor::new(bytes), &self.table, part.sector, layer.source, layer.id, part.part)
+        LayerParts::new(layer, &self.table, read).lines(id.1)
     }
 
     /// The first path of a part. It may come from an unchecked local copy, so it only guides a search.
     pub fn start(&self, id: PartId) -> Result<Arc<Option<Vec<u8>>>, CatalogError> {
         let (layer, part) = self.record(id)?;
+        if part.entries == 0 {
+            return Ok(Arc::new(None));
+        }
         let peek = || {
             let file = fsx::open_read(&self.home.catalog_part(layer.id, part.part)).ok()?;
             let input = BufReader::new(zstd::Decoder::new(file).ok()?);

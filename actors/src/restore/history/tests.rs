@@ -124,7 +124,7 @@ impl World {
             let data = Extent::Data { sector: self.table.number(SECTOR), offset: 0, len: 5, fingerprint: [n / 2; 32] };
             let extents = if kind == Kind::File { vec![data] } else { Vec::new() };
             let xattrs = if n == 3 { vec![(b"user.a".to_vec(), vec![0, 255])] } else { Vec::new() };
-            Entry { path, meta, xattrs, link, extents, unsteady: n == 4 }
+            Entry { path, meta, xattrs, link, extents: extents.into(), unsteady: n == 4 }
         };
         found.into_iter().map(entry).collect()
     }
@@ -162,7 +162,7 @@ impl World {
         let mut writer = PartWriter::new(&self.table, SECTOR, source, layer, part);
         for line in lines {
             match line {
-                Line::Entry(entry) => writer.push(entry),
+                Line::Entry(entry) => writer.push(entry).unwrap(),
                 Line::Gone(path) => writer.push_gone(path),
             }
         }
@@ -216,12 +216,7 @@ impl World {
         let mut all = Vec::new();
         for branch in tree_of(&self.state, ME, checkpoint) {
             let told = branch.entries(&branch.top, |l| self.open(l)).unwrap().map(Result::unwrap);
-            all.extend(
-                told.map(|t| Item {
-                    content: zoneward_sectors::entry::mark_of(&t.entry.extents),
-                    ..Item::of(&branch, t)
-                }),
-            );
+            all.extend(told.map(|t| Item { content: t.entry.extents.mark(), ..Item::of(&branch, t) }));
         }
         all
     }
@@ -322,8 +317,7 @@ fn compare(world: &World, paths: &[Vec<u8>]) {
     }
     let names: Vec<_> = paths.iter().map(|path| join(b"/x", path)).collect();
     for (name, past) in names.iter().cloned().zip(history.pasts(&names, u64::MAX).unwrap()) {
-        let content =
-            |id| world.true_entry(id, &name).map(|e| (e.meta.kind, zoneward_sectors::entry::mark_of(&e.extents)));
+        let content = |id| world.true_entry(id, &name).map(|e| (e.meta.kind, e.extents.mark()));
         let each = world.state.complete().into_iter().map(|c| (c.seq, content(c.id)));
         let each: Vec<_> = each.skip_while(|(_, content)| content.is_none()).collect();
         let runs: Vec<_> = each.chunk_by(|a, b| a.1 == b.1).map(|r| (r[0].0, r[r.len() - 1].0, r[0].1)).collect();

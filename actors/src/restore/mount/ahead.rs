@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use zoneward_sectors::entry::Extent;
-use zoneward_sectors::restore::InOrder;
+use zoneward_sectors::restore::{InOrder, Piece};
 
 use super::table::{Record, Table};
 use crate::zone::frozen_zone::Still;
@@ -35,7 +35,7 @@ struct Reading {
 
 struct Stream {
     rest: InOrder,
-    pieces: VecDeque<Vec<u8>>,
+    pieces: VecDeque<Piece>,
     /// The part of the file that the pieces hold.
     held: Range<u64>,
 }
@@ -87,7 +87,7 @@ impl Stream {
             }
             _ => first,
         };
-        let rest = InOrder::new(Arc::new(still.opener()), *still.fingerprint_key(), extents, AHEAD_LEN);
+        let rest = InOrder::new(Arc::new(still.opener()), *still.fingerprint_key(), extents.into(), AHEAD_LEN);
         Some(Self { rest, pieces: VecDeque::new(), held: start..start })
     }
 

@@ -10,7 +10,7 @@ use zoneward_sectors::entry::{Entry, Kind, Meta, Stamp};
 use zoneward_sectors::fsx;
 use zoneward_sectors::limits::PATH_LEN_MAX;
 
-use super::table::{ROOT, Table, patch, record};
+use super::table::{ROOT, Table, extent_record, patch, record};
 use crate::home::Home;
 
 /// Bytes that are written at once.
@@ -101,6 +101,12 @@ impl Builder {
         let at = self.end();
         let parent = self.open.last().map_or(at, |d| d.at);
         self.append(&record(at, parent, name, e))?;
+        let mut start = 0;
+        for extent in &e.extents {
+            let extent = extent?;
+            self.append(&extent_record(start, extent))?;
+            start += extent.len();
+        }
         let is_dir = e.meta.kind == Kind::Dir;
         if let Some(dir) = self.open.last_mut() {
             dir.children.push(at);

@@ -96,7 +96,7 @@ pub(super) fn patch(at: u64, count: u64, nlink: u32) -> Vec<u8> {
     [&at.to_le_bytes()[..], &count.to_le_bytes(), &nlink.to_le_bytes()].concat()
 }
 
-/// The record of an entry that will lie at `place`, with its extents behind it.
+/// The record of an entry that will lie at `place`. Its extents follow it.
 pub(super) fn record(place: u64, parent: u64, name: &[u8], e: &Entry) -> Vec<u8> {
     let link = &e.link[..];
     let mut xattrs = Vec::new();
@@ -108,8 +108,7 @@ pub(super) fn record(place: u64, parent: u64, name: &[u8], e: &Entry) -> Vec<u8>
     }
     let m = &e.meta;
     let extents_at = place + (FIXED + name.len() + link.len() + xattrs.len()) as u64;
-    let data = e.extents.iter().filter(|x| matches!(x, Extent::Data { .. }));
-    let stored: u64 = data.map(Extent::len).sum();
+    let stored = e.extents.sums().data_len;
     let mut out = patch(extents_at, e.extents.len() as u64, m.nlink);
     for n in [m.size, stored, parent, m.mtime.secs as u64, m.ctime.secs as u64] {
         out.extend_from_slice(&n.to_le_bytes());
@@ -125,20 +124,17 @@ pub(super) fn record(place: u64, parent: u64, name: &[u8], e: &Entry) -> Vec<u8>
     for part in [name, link, &xattrs] {
         out.extend_from_slice(part);
     }
-    let mut start = 0u64;
-    for x in &e.extents {
-        let (sector, offset, fingerprint) = match *x {
-            Extent::Hole(_) => (HOLE, 0, [0; 32]),
-            Extent::Data { sector, offset, fingerprint, .. } => (sector, offset, fingerprint),
-        };
-        out.extend_from_slice(&start.to_le_bytes());
-        out.extend_from_slice(&x.len().to_le_bytes());
-        out.extend_from_slice(&sector.to_le_bytes());
-        out.extend_from_slice(&offset.to_le_bytes());
-        out.extend_from_slice(&fingerprint);
-        start += x.len();
-    }
     out
+}
+
+/// The record of an extent that begins at `start` in its file.
+pub(super) fn extent_record(start: u64, x: Extent) -> Vec<u8> {
+    let (sector, offset, fingerprint) = match x {
+        Extent::Hole(_) => (HOLE, 0, [0; 32]),
+        Extent::Data { sector, offset, fingerprint, .. } => (sector, offset, fingerprint),
+    };
+    let (start, len) = (start.to_le_bytes(), x.len().to_le_bytes());
+    [&start[..], &len, &sector.to_le_bytes(), &offset.to_le_bytes(), &fingerprint].concat()
 }
 
 /// An index that is complete.

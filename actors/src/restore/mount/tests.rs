@@ -74,7 +74,8 @@ fn every_entry_is_found_by_name_and_by_place() {
 fn attributes_links_and_content_come_back() {
     let data = |offset, len| Extent::Data { sector: 3, offset, len, fingerprint: [offset as u8; 32] };
     let mut f = entry("f", Kind::File);
-    f.extents = vec![Extent::Hole(10), data(5, 20), data(77, 1), Extent::Hole(1 << 40)];
+    let extents = vec![Extent::Hole(10), data(5, 20), data(77, 1), Extent::Hole(1 << 40)];
+    f.extents = extents.clone().into();
     f.meta.size = (1 << 40) + 31;
     f.xattrs = vec![(b"user.a".to_vec(), vec![0; 300]), (b"user.b".to_vec(), Vec::new())];
     let mut link = entry("l", Kind::Symlink);
@@ -89,11 +90,11 @@ fn attributes_links_and_content_come_back() {
     assert_eq!(r.meta, Meta { ino: at, ..f.meta });
     assert_eq!((t.xattrs(&r).unwrap(), r.stored), (f.xattrs, 21));
     let from = |offset| t.stretches(&r, offset).unwrap().map(|s| s.unwrap().extent).collect::<Vec<_>>();
-    assert_eq!(from(0), f.extents);
-    assert_eq!(from(9), f.extents);
-    assert_eq!(from(10), f.extents[1..]);
-    assert_eq!(from(30), f.extents[2..]);
-    assert_eq!(from(1 << 40), f.extents[3..]);
+    assert_eq!(from(0), extents);
+    assert_eq!(from(9), extents);
+    assert_eq!(from(10), extents[1..]);
+    assert_eq!(from(30), extents[2..]);
+    assert_eq!(from(1 << 40), extents[3..]);
     assert_eq!(from(f.meta.size), []);
     assert_eq!(get(b"l").1.link, link.link);
     let (hard, lost) = (get(b"h"), get(b"i"));

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
 
-use zoneward_sectors::entry::{Extent, Kind, Xattrs};
+use zoneward_sectors::entry::{Kind, Xattrs};
 use zoneward_sectors::shown::show_path;
 
 use super::build::build;
@@ -176,7 +176,7 @@ impl Trees {
         let first = first.map(|told| told.entry);
         let e =
             first.filter(|e| e.path.is_empty()).ok_or_else(|| failed("its catalog does not name its root".into()))?;
-        let (m, data) = (&e.meta, e.extents.iter().filter(|x| matches!(x, Extent::Data { .. })));
+        let m = &e.meta;
         let node = Node {
             ino,
             kind: m.kind,
@@ -185,7 +185,7 @@ impl Trees {
             gid: m.gid,
             nlink: m.nlink,
             size: if m.kind == Kind::Symlink { e.link.len() as u64 } else { m.size },
-            stored: data.map(Extent::len).sum(),
+            stored: e.extents.sums().data_len,
             mtime: m.mtime,
             ctime: m.ctime,
             rdev: m.rdev,

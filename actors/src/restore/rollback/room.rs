@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{stat, statvfs};
-use zoneward_sectors::entry::{Entry, Extent, Kind};
+use zoneward_sectors::entry::{Entry, Kind};
 
 use super::RollbackError;
 use super::swap::failed;
@@ -27,11 +27,10 @@ impl Needs {
 
     /// Of one entry. Holes take nothing, nor do further names.
     pub fn of(entry: &Entry) -> Self {
-        let data = |x: &Extent| if matches!(x, Extent::Data { .. }) { x.len() } else { 0 };
         match entry.meta.kind {
             Kind::HardLink => Self::default(),
             Kind::File => {
-                let content: u64 = entry.extents.iter().map(data).fold(0, u64::saturating_add);
+                let content = entry.extents.sums().data_len;
                 Self { bytes: content.div_ceil(PIECE).saturating_mul(PIECE), entries: 1 }
             }
             _ => Self { bytes: PIECE, entries: 1 },
@@ -81,14 +80,21 @@ pub(super) fn short(all: &[(PathBuf, Needs)]) -> Result<Vec<Short>, RollbackErro
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zoneward_sectors::entry::{Meta, Stamp};
+    use zoneward_sectors::entry::{Extent, Meta, Stamp};
 
     fn entry(kind: Kind, extents: Vec<Extent>) -> Entry {
         let size = extents.iter().map(Extent::len).sum();
         let (uid, gid, rdev) = (0, 0, (0, 0));
         let times = Stamp::default();
         let meta = Meta { kind, mode: 0, uid, gid, mtime: times, ctime: times, ino: 1, nlink: 1, size, rdev };
-        Entry { path: b"a".to_vec(), meta, xattrs: Vec::new(), link: Vec::new(), extents, unsteady: false }
+        Entry {
+            path: b"a".to_vec(),
+            meta,
+            xattrs: Vec::new(),
+            link: Vec::new(),
+            extents: extents.into(),
+            unsteady: false,
+        }
     }
 
     #[test]

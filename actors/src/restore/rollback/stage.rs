@@ -71,7 +71,8 @@ fn one(
     let entries = entries.filter_map(|e| e.map(|mut e| passes(&mut e).then_some(e)).transpose());
     let mut owners = Owners::new(places.zone.state(), &opener, false, [(Vec::new(), held)].into_iter());
     let entries = entries.map(|e| e.and_then(|mut e| owners.pass(&mut e).map(|()| e)));
-    let mut report = restore(entries, top, &ExtractRoot::at(new), &opener, &settings, progress).map_err(of_restore)?;
+    let root = ExtractRoot::at(new).with_older(place);
+    let mut report = restore(entries, top, &root, &opener, &settings, progress).map_err(of_restore)?;
     report.limits.add(&filter.taken);
     report.owners = owners.warnings();
     report.bad_copies = opener.take_told();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use zoneward_sectors::catalog::{CatalogError, Merge};
 use zoneward_sectors::entry::is_at_or_below;
-use zoneward_sectors::entry::{Entry, Extent, Kind, Meta, path_cmp};
+use zoneward_sectors::entry::{Entry, Kind, Meta, path_cmp};
 
 use super::logs::Logs;
 use super::{Speaker, Word, below, join, speaks_for};
@@ -121,13 +121,12 @@ fn is_same_file(other: &Entry, seen: &Entry, together: bool) -> bool {
         return a.ino == b.ino;
     }
     // A fresh file is stored without its inode, because it may change again and keep its times.
-    let content = |x: &Extent| match *x {
-        Extent::Hole(len) => (len, None),
-        Extent::Data { len, fingerprint, .. } => (len, Some(fingerprint)),
-    };
     let whole = a.kind != Kind::HardLink && Meta { ino: b.ino, ..*a } == *b;
-    let equal = || other.extents.iter().map(content).eq(seen.extents.iter().map(content));
-    together || (whole && other.link == seen.link && other.xattrs == seen.xattrs && equal())
+    together
+        || (whole
+            && other.link == seen.link
+            && other.xattrs == seen.xattrs
+            && other.extents.has_content_of(&seen.extents))
 }
 
 /// The deepest path that two paths lie in, or are.
@@ -253,7 +252,7 @@ impl Entries {
                     continue;
                 }
                 // A source always has its root. An empty log does no harm.
-                (entry.meta.size, entry.extents) = (0, Vec::new());
+                (entry.meta.size, entry.extents) = Default::default();
             }
             side.links.mend(&mut entry);
             if entry.meta.kind == Kind::HardLink {

@@ -75,11 +75,11 @@ impl Logs {
     /// People call their own files so too. One that cannot be read comes through, and the restore names it.
     fn begins_as_log(&self, file: &Entry) -> bool {
         let Some(Extent::Data { sector, offset, len, .. }) = file.extents.first() else { return false };
-        let (len, mut reader) = ((*len).min(4), self.opener.sector(*sector));
+        let (len, mut reader) = (len.min(4), self.opener.sector(sector));
         while let Ok(copy) = reader {
-            match copy.read_tar(*offset, len, len) {
+            match copy.read_tar(offset, len, len) {
                 Ok(head) => return database::begins_log(&head),
-                Err(e) => reader = self.opener.next_copy(*sector, &copy, &e),
+                Err(e) => reader = self.opener.next_copy(sector, &copy, &e),
             }
         }
         false

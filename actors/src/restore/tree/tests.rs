@@ -320,7 +320,7 @@ fn fresh_hard_links_stay_linked_unless_a_later_backup_saw_other_content() {
     use Kind::{Dir, File, HardLink};
     let data = |byte| zoneward_sectors::entry::Extent::Data { sector: 0, offset: 0, len: 7, fingerprint: [byte; 32] };
     let file = |path: &str, ino, byte| {
-        let mut e = Entry { extents: vec![data(byte)], ..entry(path, File, 7) };
+        let mut e = Entry { extents: vec![data(byte)].into(), ..entry(path, File, 7) };
         (e.meta.ino, e.meta.nlink) = (ino, 2);
         e
     };
@@ -333,7 +333,11 @@ fn fresh_hard_links_stay_linked_unless_a_later_backup_saw_other_content() {
             held.put(&source("/x/in", &[]), inner_ms, vec![entry("", Dir, 0), file("a", inner_ino, byte)]);
             let all: Vec<_> = held.told("x").into_iter().filter(|e| e.meta.kind != Dir).collect();
             let case = format!("inodes {outer_ino} and {inner_ino}, content {byte} at {inner_ms}");
-            assert_eq!((&all[0].extents[..], all[1].meta.kind), (&[data(byte)][..], second_name), "{case}");
+            assert_eq!(
+                (all[0].extents.as_slice().unwrap(), all[1].meta.kind),
+                (&[data(byte)][..], second_name),
+                "{case}"
+            );
         }
     }
 }

@@ -431,7 +431,8 @@ fn pack(
     if todo.is_empty() {
         return Ok((0, 0));
     }
-    let settings = Settings::of_stored(wish.threads, work.state().zone.as_ref().map_or(3, |z| z.zstd_level));
+    let level = work.state().zone.as_ref().map_or(3, |z| z.zstd_level);
+    let settings = Settings { patches: work.state().allows_patches(), ..Settings::of_stored(wish.threads, level) };
     let priority = held.iter().map(|h| h.priority).min().unwrap_or(0);
     let (opener, all, index) = (zone.opener(), HashSet::new(), ChunkIndex::temporary(&zone.home.index(), work.table()));
     let moving =

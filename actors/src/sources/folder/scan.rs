@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use zoneward_consensus::limits::MOUNTS_MAX;
 use zoneward_sectors::catalog::CatalogError;
 use zoneward_sectors::diff::Differ;
-use zoneward_sectors::entry::{Entry, Extent};
+use zoneward_sectors::entry::Entry;
 
 use super::mounts::ground_of;
 use super::rules::{Rules, Watched};
@@ -88,11 +88,9 @@ pub(super) fn survey(
             false => entry,
         };
         base.entries.map(until_stopped).inspect(move |entry| {
-            for x in entry.iter().flat_map(|e| &e.extents) {
+            for sector in entry.iter().flat_map(|e| e.extents.sectors()) {
                 // Neighbours lie together.
-                if let Extent::Data { sector, .. } = *x
-                    && last.replace(sector) != Some(sector)
-                {
+                if last.replace(sector) != Some(sector) {
                     relies_on.lock().unwrap_or_else(PoisonError::into_inner).insert(sector);
                 }
             }

@@ -1,8 +1,10 @@
 //! The content that catalogs name, with each byte counted once. Extents overlap where one names a part of another.
 
 use std::collections::{HashMap, HashSet};
+use std::io;
 
 use crate::entry::Extent;
+use crate::extents::Extents;
 use crate::limits::{CHUNK_MIN, FRAME_TAR_MAX};
 
 /// Stretches that are remembered before those that overlap are joined.
@@ -39,10 +41,10 @@ impl Alive {
     pub const AROUND: u64 = 1024;
 
     /// Adds the extents of one file.
-    pub fn add(&mut self, extents: &[Extent]) {
+    pub fn add(&mut self, extents: &Extents) -> io::Result<()> {
         let mut is_first = true;
         for extent in extents {
-            let Extent::Data { sector, offset, len, .. } = *extent else { continue };
+            let Extent::Data { sector, offset, len, .. } = extent? else { continue };
             let is_member = std::mem::take(&mut is_first) || len >= CHUNK_MIN as u64;
             let len = u32::try_from(len).unwrap_or(u32::MAX);
             self.ranges.push(Range { sector, offset, len, is_member, is_overlap: false });
@@ -50,6 +52,7 @@ impl Alive {
                 self.join();
             }
         }
+        Ok(())
     }
 
     fn join(&mut self) {
@@ -119,7 +122,9 @@ mod tests {
     fn content_named_twice_counts_as_live_once() {
         let mut a = Alive::default();
         for _ in 0..3 {
-            [data(1, 512, 100), data(1, 2048, 600), data(2, 512, 100)].iter().for_each(|x| a.add(&[*x]));
+            [data(1, 512, 100), data(1, 2048, 600), data(2, 512, 100)]
+                .iter()
+                .for_each(|x| a.add(&vec![*x].into()).unwrap());
         }
         let bytes = a.bytes();
         assert_eq!((bytes[&1], bytes[&2]), (512 + 1024 + 2 * Alive::AROUND, 512 + Alive::AROUND));
@@ -129,8 +134,8 @@ mod tests {
     #[test]
     fn parts_that_overlap_count_and_move_as_one_and_neighbours_do_not() {
         let mut a = Alive::default();
-        a.add(&[data(9, 0, 1), data(1, 1000, 3000), data(1, 4000, 500), data(2, 1000, 9000)]);
-        a.add(&[data(9, 0, 1), data(1, 500, 1000), data(1, 2000, 100), data(2, 1000, 10)]);
+        a.add(&vec![data(9, 0, 1), data(1, 1000, 3000), data(1, 4000, 500), data(2, 1000, 9000)].into()).unwrap();
+        a.add(&vec![data(9, 0, 1), data(1, 500, 1000), data(1, 2000, 100), data(2, 1000, 10)].into()).unwrap();
         assert_eq!((a.bytes()[&1], a.bytes()[&2]), (4000, 9000));
         let overlaps = a.overlaps(&[1].into());
         let around = [(1, 2000, 100), (1, 500, 1000), (1, 4000, 500), (2, 1000, 10), (0, 600, 1)];

@@ -39,7 +39,8 @@ fn a_file_of_more_extents_than_a_part_holds_ends_in_blocks() {
         let (layer, report) = pack(&mut shelf, src.path(), &[], || {});
         assert_eq!((report.unread_count, report.unsteady_count), (0, 0), "{report:?}");
         let extents = shelf.entries(&[layer]).pop().unwrap().extents;
-        assert!(crate::catalog::extents_len(&extents) <= extents_len && longest_part(&shelf) <= bounds.part_len);
+        assert!(extents.sums().catalog_len <= extents_len && longest_part(&shelf) <= bounds.part_len);
+        let extents = extents.to_vec().unwrap();
         assert!(extents[0].len() <= 4 * MIB, "its beginning is cut as ever");
         assert!(extents.iter().any(|x| matches!(x, Extent::Data { len, .. } if *len > 7 * MIB)));
         comes_back(&shelf, &[layer], src.path());

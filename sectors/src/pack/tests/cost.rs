@@ -32,7 +32,11 @@ fn a_file_of_the_longest_chunks_fits_the_read_buffer() {
     fs::write(src.path().join("f"), &content).unwrap();
     let mut shelf = Shelf::new(26);
     let (layer, _) = pack(&mut shelf, src.path(), &[], || {});
-    assert!(shelf.entries(&[layer])[1].extents[..2].iter().all(|x| x.len() == crate::limits::CHUNK_MAX as u64));
+    assert!(
+        shelf.entries(&[layer])[1].extents.to_vec().unwrap()[..2]
+            .iter()
+            .all(|x| x.len() == crate::limits::CHUNK_MAX as u64)
+    );
     bring_back(&shelf, &[layer], out.path(), true);
     assert!(fs::read(out.path().join("src/f")).unwrap() == content);
 }

@@ -5,6 +5,7 @@ use std::os::unix::fs::FileExt;
 use rustix::fs::{FallocateFlags, fallocate};
 
 use super::*;
+use crate::extents::{Extents, Overflow};
 use crate::restore::InOrder;
 
 const MIB: usize = 1 << 20;
@@ -27,6 +28,12 @@ impl History {
         fs::write(history.path(), noise(0, LEN)).unwrap();
         history.back_up();
         history
+    }
+
+    /// From here on a few extents count as many: they go to temporary files, and fill several parts.
+    fn make_lists_long(&mut self) {
+        self.shelf.table = SectorTable::new(Overflow { dir: self.dir.path().into(), memory_max: 7 });
+        self.shelf.bounds.listed = 50;
     }
 
     fn path(&self) -> PathBuf {
@@ -62,12 +69,12 @@ impl History {
         report.new_bytes as usize
     }
 
-    fn extents(&self, layer: LayerId) -> Vec<Extent> {
+    fn extents(&self, layer: LayerId) -> Extents {
         self.shelf.entries(&[layer]).pop().unwrap().extents
     }
 
     fn newest(&self) -> Vec<Extent> {
-        self.extents(self.kept.last().unwrap().0)
+        self.extents(self.kept.last().unwrap().0).to_vec().unwrap()
     }
 
     /// The sealed sectors, for reading while the shelf takes more.
@@ -86,11 +93,12 @@ impl History {
     fn prune(&mut self, mut chosen: impl FnMut() -> bool) -> (u64, u64) {
         let (old, table, mut alive) = (self.sealed(), self.shelf.table.clone(), Alive::default());
         let leaves: HashSet<u32> = old.sectors.keys().filter(|_| chosen()).map(|id| table.number(*id)).collect();
-        self.kept.iter().for_each(|(layer, _)| alive.add(&self.extents(*layer)));
+        self.kept.iter().for_each(|(layer, _)| alive.add(&self.extents(*layer)).unwrap());
         let live = alive.bytes().into_iter().filter(|(sector, _)| leaves.contains(sector)).map(|(_, len)| len).sum();
         let overlaps = alive.overlaps(&leaves);
         let moving = Moving { sectors: &old, leaves: &leaves, overlaps: Some(&overlaps), foreign: None };
-        let (settings, progress) = (Settings::of_stored(2, 2), Progress::default());
+        let (settings, progress) =
+            (Settings { patches: true, bounds: self.shelf.bounds, ..Settings::of_stored(2, 2) }, Progress::default());
         let index = ChunkIndex::temporary(self.dir.path(), &table);
         for (layer, _) in self.kept.iter_mut().rev() {
             let lines = self.shelf.entries(&[*layer]).into_iter().map(|entry| Ok(Line::Entry(entry)));
@@ -112,7 +120,7 @@ impl History {
         for (i, (layer, model)) in self.kept.iter().enumerate() {
             let pieces = InOrder::new(Arc::new(self.sealed()), KEY, self.extents(*layer), 8 << 20);
             assert!(
-                pieces.map(Result::unwrap).collect::<Vec<_>>().concat() == *model,
+                pieces.map(|piece| piece.unwrap().to_vec()).collect::<Vec<_>>().concat() == *model,
                 "{context}: version {i}, in order"
             );
             let report = bring_back(&self.shelf, &[*layer], out.path(), i == 0);
@@ -137,7 +145,9 @@ fn dice(seed: u64) -> impl FnMut(usize) -> usize {
 fn every_kept_version_equals_its_model() {
     for seed in 0..std::env::var("ZONEWARD_SEEDS").map_or(4, |seeds| seeds.parse().unwrap()) {
         let (mut h, mut roll) = (History::new("disk.img"), dice(seed));
-        h.shelf.bounds.fragments = [250_000, 60][roll(2)];
+        if seed % 2 == 1 {
+            h.make_lists_long();
+        }
         for step in 0..24 {
             for _ in 0..=roll(30) {
                 let len = fs::metadata(h.path()).unwrap().len() as usize;
@@ -233,21 +243,22 @@ fn no_patch_relies_on_a_sector_that_is_gone() {
 }
 
 #[test]
-fn extents_stay_near_their_budget_and_within_their_limit() {
-    for (bounds, most) in [
-        (Bounds { fragments: 100, ..Bounds::FORMAT }, 130),
-        (Bounds { extents_len: 60 * crate::catalog::DATA_EXTENT_LEN, ..Bounds::FORMAT }, 60),
-    ] {
-        let (mut h, mut roll) = (History::new("disk.img"), dice(1));
-        h.shelf.bounds = bounds;
-        for day in 0..20 {
-            (0..20).for_each(|_| h.write(roll(LEN), &[day; 10]));
-            h.back_up();
-            h.kept.drain(..h.kept.len() - 1);
-            assert!(h.newest().len() <= most, "day {day}: {}", h.newest().len());
-        }
-        h.check("at the end");
-    }
+fn a_file_of_many_extents_fills_several_parts_and_is_patched_and_pruned_like_any_other() {
+    let mut h = History::new("disk.img");
+    h.make_lists_long();
+    h.shelf.bounds = Bounds { listed: 1500, extents_len: 1000, part_len: 150_000, ..Bounds::FORMAT };
+    // More spans than are looked for at first.
+    (0..10_100).for_each(|i| h.write(LEN + 8192 * i, &i.to_le_bytes()));
+    h.back_up();
+    h.write(LEN + 8192 * 10_050, b"changed");
+    assert_eq!(h.back_up(), 4096);
+    h.prune(|| true);
+    let (layer, _) = h.kept[2];
+    let entries: Vec<u64> =
+        h.shelf.parts.iter().filter(|(_, p, _)| p.layer == layer).map(|(_, p, _)| p.entries).collect();
+    assert_eq!(entries, [&[1][..], &[0; 13], &[1]].concat());
+    assert!(h.extents(layer).as_slice().is_none());
+    h.check("at the end");
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn a_hard_link_on_another_disk_gets_a_copy_with_all_metadata() {
         meta: Meta { kind: Kind::HardLink, mode: 0o640, ..now },
         xattrs: Vec::new(),
         link: b"first".to_vec(),
-        extents: Vec::new(),
+        extents: Default::default(),
         unsteady: false,
     };
     let root = ExtractRoot::open(Path::new("/")).unwrap();

@@ -2,11 +2,16 @@
 //!
 //! The older file is only read. Its bytes count where they have the wanted fingerprint, as those of a target do.
 
+use std::fs::{File, Metadata};
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::Run;
+use rustix::fs::{Mode, OFlags};
+
 use super::reading::Stretch;
-use crate::entry::Kind;
+use super::{Run, Wanted};
+use crate::beneath::open_beneath;
+use crate::entry::{Kind, Meta};
 use crate::extract::{Extractor, Overwrite};
 use crate::fsx;
 use crate::restore::RestoreError;
@@ -21,30 +26,51 @@ impl Run<'_, '_> {
     /// Reads and writes the content of all files of the window.
     pub(super) fn all_content(&self) -> Result<(), RestoreError> {
         let (files, mut extractor) = (&self.window.files, self.root.worker());
-        // With `Always`, the older file must give up its room first.
-        let may_read = !self.settings.fresh && self.root.overwrite() != Overwrite::Always;
-        let has_older = |i: &usize| {
-            let is_file = |seen| matches!(seen, Ok(Some(Some(crate::entry::Meta { kind: Kind::File, size: 1.., .. }))));
-            may_read && files[*i].wish.entry.extents.len() > 1 && is_file(extractor.seen(&files[*i].at))
-        };
         let wanted = (0..files.len()).filter(|i| !files[*i].kept.load(Ordering::SeqCst));
-        let (older, new): (Vec<usize>, Vec<usize>) = wanted.partition(has_older);
-        self.read_content(self.stretches(&new))?;
+        let (older, new): (Vec<usize>, Vec<usize>) = wanted.partition(|i| self.has_older(&mut extractor, &files[*i]));
+        self.in_batches(&new, |all| self.read_content(all))?;
+        let with_older = |files: &[usize]| self.in_batches(files, |all| self.read_content(self.take_from_older(all)?));
+        // A file of one extent is never incomplete.
+        let (short, older): (Vec<usize>, Vec<usize>) =
+            older.iter().partition(|i| files[**i].wish.entry.extents.len() == 1);
+        with_older(&short)?;
         let (mut batch, mut len) = (Vec::new(), 0u64);
         for (n, i) in older.iter().enumerate() {
             batch.push(*i);
             len = len.saturating_add(files[*i].wish.entry.meta.size);
             if batch.len() == BATCH_FILES || len >= BATCH_LEN || n + 1 == older.len() {
-                self.read_content(self.take_from_older(&std::mem::take(&mut batch))?)?;
+                with_older(&std::mem::take(&mut batch))?;
                 len = 0;
             }
         }
         Ok(())
     }
 
-    /// Writes the stretches of these files that their older ones have. Returns the others.
-    fn take_from_older(&self, files: &[usize]) -> Result<Vec<Stretch>, RestoreError> {
-        let all: Vec<_> = self.stretches(files).into_iter().map(|s| (s, AtomicBool::new(false))).collect();
+    fn has_older(&self, extractor: &mut Extractor<'_>, wanted: &Wanted) -> bool {
+        if let Some(dir) = &self.root.older {
+            return is_file_in(dir, &wanted.at);
+        }
+        // With `Always`, the older file must give up its room first. And one of a single extent was compared already.
+        let may_read = !self.settings.fresh && self.root.overwrite() != Overwrite::Always;
+        let is_file = |seen| matches!(seen, Ok(Some(Some(Meta { kind: Kind::File, size: 1.., .. }))));
+        may_read && wanted.wish.entry.extents.len() > 1 && is_file(extractor.seen(&wanted.at))
+    }
+
+    /// The older file and its size. One that cannot be read is no failure: the target has all of it.
+    fn open_older(&self, extractor: &mut Extractor<'_>, at: &[u8]) -> Option<(u64, File)> {
+        let file = match &self.root.older {
+            Some(dir) => {
+                let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY;
+                open_beneath(dir.as_fd(), at, flags, Mode::empty()).ok()?.into()
+            }
+            None => extractor.existing(at).ok()??.1,
+        };
+        file.metadata().ok().filter(Metadata::is_file).map(|meta| (meta.len(), file))
+    }
+
+    /// Writes those of these stretches that the older files have. Returns the others.
+    fn take_from_older(&self, all: Vec<Stretch>) -> Result<Vec<Stretch>, RestoreError> {
+        let all: Vec<_> = all.into_iter().map(|s| (s, AtomicBool::new(false))).collect();
         let of_files = all.chunk_by(|a, b| a.0.file == b.0.file);
         let tasks: Vec<_> = of_files.flat_map(|of_one| of_one.chunks(TASK_STRETCHES)).collect();
         self.parallel(tasks.len(), |extractor, i| self.take_some(extractor, tasks[i]))?;
@@ -53,17 +79,22 @@ impl Run<'_, '_> {
 
     fn take_some(&self, extractor: &mut Extractor<'_>, some: &[(Stretch, AtomicBool)]) {
         let wanted = &self.window.files[some[0].0.file as usize];
-        // An older file that cannot be read is no failure: the target has all of it.
-        let Ok(Some((meta, file))) = extractor.existing(&wanted.at) else { return };
+        let Some((size, file)) = self.open_older(extractor, &wanted.at) else { return };
         let mut room = Vec::new();
         for (stretch, is_done) in some {
             room.resize(stretch.len as usize, 0);
             // After an insertion or a cut, the rest of a file lies as far from its end as before.
-            let from_end = meta.size.checked_sub(wanted.wish.entry.meta.size.saturating_sub(stretch.file_offset));
+            let from_end = size.checked_sub(wanted.wish.entry.meta.size.saturating_sub(stretch.file_offset));
             let mut places =
                 std::iter::once(stretch.file_offset).chain(from_end.filter(|at| *at != stretch.file_offset));
             let has = |at| fsx::read_exact_at(&file, &mut room, at).is_ok() && self.write(extractor, stretch, &room);
-            is_done.store(meta.kind == Kind::File && places.any(has), Ordering::SeqCst);
+            is_done.store(places.any(has), Ordering::SeqCst);
         }
     }
+}
+
+/// Whether a regular file with content lies at this path. Nothing is opened, because that would start some devices.
+fn is_file_in(dir: &OwnedFd, path: &[u8]) -> bool {
+    let meta = open_beneath(dir.as_fd(), path, OFlags::PATH, Mode::empty()).and_then(|fd| File::from(fd).metadata());
+    meta.is_ok_and(|meta| meta.is_file() && meta.len() > 0)
 }

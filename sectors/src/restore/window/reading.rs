@@ -10,11 +10,12 @@ use std::sync::atomic::Ordering;
 
 use super::Run;
 use super::lanes::{self, Lanes};
+use crate::catalog::CatalogError;
 use crate::entry::Extent;
 use crate::extract::Extractor;
 use crate::frames::FrameReader;
 use crate::limits::FRAME_TAR_MAX;
-use crate::restore::{Cause, NoCopy, RestoreError};
+use crate::restore::{Cause, NoCopy, RestoreError, WINDOW_EXTENTS};
 use crate::sector_reader::{SectorReadError, SectorReader};
 
 /// Bytes of tar that one task opens, about.
@@ -65,20 +66,30 @@ impl Run<'_, '_> {
         })
     }
 
-    /// The stretches of these files of the window, in the order of each file.
-    pub(super) fn stretches(&self, files: &[usize]) -> Vec<Stretch> {
+    /// Gives `each` the stretches of these files of the window, in the order of each file. A long file has many batches.
+    pub(super) fn in_batches(
+        &self,
+        files: &[usize],
+        each: impl Fn(Vec<Stretch>) -> Result<(), RestoreError>,
+    ) -> Result<(), RestoreError> {
         let extents = |i: &usize| &self.window.files[*i].wish.entry.extents;
-        let mut all = Vec::with_capacity(files.iter().map(|i| extents(i).len()).sum());
+        let most = WINDOW_EXTENTS.min(files.iter().map(|i| extents(i).len()).sum());
+        let mut batch = Vec::new();
         for i in files {
             let mut file_offset = 0;
             for x in extents(i) {
-                if let Extent::Data { sector, offset, len, fingerprint } = *x {
-                    all.push(Stretch { sector, offset, len, fingerprint, file: *i as u32, file_offset });
+                let x = x.map_err(CatalogError::Io)?;
+                if let Extent::Data { sector, offset, len, fingerprint } = x {
+                    if batch.len() == most {
+                        each(std::mem::take(&mut batch))?;
+                    }
+                    batch.reserve_exact(most - batch.len());
+                    batch.push(Stretch { sector, offset, len, fingerprint, file: *i as u32, file_offset });
                 }
                 file_offset += x.len();
             }
         }
-        all
+        each(batch)
     }
 
     /// Opens the sectors and groups stretches by neighbouring frames.

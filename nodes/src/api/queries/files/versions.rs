@@ -10,7 +10,6 @@ use zoneward_actors::restore::history::{History, Kept, Version};
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_ops::units::{show_path, utc_time};
-use zoneward_sectors::entry::Extent;
 use zoneward_sectors::ids::{SectorId, TargetId};
 
 use super::{FileView, MomentView, Pending, stored_name};
@@ -151,7 +150,5 @@ fn hindrance(zone: &Zone, history: &History, q: &Question, version: &Version) ->
     }
     // Only the catalog itself tells where the content lies. If it cannot be read, it lies in such a sector too.
     let Ok(entry) = history.entry(version.last.checkpoint, &q.name) else { return Some(worst.clone()) };
-    let sector =
-        |extent: &Extent| if let Extent::Data { sector, .. } = extent { zone.table().id(*sector) } else { None };
-    entry?.extents.iter().filter_map(sector).filter_map(of).min().cloned()
+    entry?.extents.sectors().filter_map(|sector| zone.table().id(sector)).filter_map(of).min().cloned()
 }

@@ -1,0 +1,373 @@
+//! The extents of one file. A long list lies in a temporary file, so memory does not depend on a file's size
+//! (decision 0141).
+
+use std::borrow::Borrow;
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::catalog::{DATA_EXTENT_LEN, hole_len};
+use crate::entry::Extent;
+use crate::{fsx, scratch};
+
+/// Extents that stay in memory: 1.8 MB.
+const MEMORY_MAX: usize = 32 << 10;
+/// Extents that are read from a temporary file at once.
+const READ_COUNT: usize = 1024;
+/// Bytes of an extent in a temporary file: length, offset, sector and fingerprint.
+const RECORD_LEN: usize = 8 + 8 + 4 + 32;
+/// The sector of a hole's record.
+const HOLE: u32 = u32::MAX;
+
+/// Where long lists go.
+#[derive(Clone, Debug)]
+pub struct Overflow {
+    pub(crate) dir: PathBuf,
+    pub(crate) memory_max: usize,
+}
+
+impl Overflow {
+    pub fn to(dir: PathBuf) -> Self {
+        Self { dir, memory_max: MEMORY_MAX }
+    }
+}
+
+/// The figures of some extents. Sums end at `u64::MAX`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sums {
+    /// Bytes of the file, with holes.
+    pub len: u64,
+    /// The extents that are no holes, and their bytes.
+    pub data_count: u64,
+    pub data_len: u64,
+    /// Bytes in a catalog, at most.
+    pub catalog_len: u64,
+}
+
+impl Sums {
+    fn with(mut self, extent: &Extent) -> Self {
+        self.len = self.len.saturating_add(extent.len());
+        match *extent {
+            Extent::Hole(len) => self.catalog_len += hole_len(len),
+            Extent::Data { len, .. } => {
+                self.data_count += 1;
+                self.data_len = self.data_len.saturating_add(len);
+                self.catalog_len += DATA_EXTENT_LEN;
+            }
+        }
+        self
+    }
+}
+
+/// The beginning of a long list, and all that is known of it without reading it.
+#[derive(Clone, Debug)]
+struct Spilled {
+    file: Arc<File>,
+    count: usize,
+    first: Option<Extent>,
+    sums: Sums,
+    content: blake3::Hasher,
+    sectors: BTreeSet<u32>,
+}
+
+/// The extents of a file, in its order. Clones share the temporary file.
+#[derive(Clone, Debug, Default)]
+pub struct Extents {
+    spilled: Option<Arc<Spilled>>,
+    rest: Vec<Extent>,
+    /// The catalog has them in several parts.
+    pub(crate) is_split: bool,
+}
+
+fn hash_content(hash: &mut blake3::Hasher, extent: &Extent) {
+    hash.update(&extent.len().to_le_bytes());
+    hash.update(if let Extent::Data { fingerprint, .. } = extent { fingerprint } else { &[0; 32] });
+}
+
+fn sector_of(extent: &Extent) -> Option<u32> {
+    if let Extent::Data { sector, .. } = extent { Some(*sector) } else { None }
+}
+
+impl Extents {
+    fn spilled_count(&self) -> usize {
+        self.spilled.as_ref().map_or(0, |spilled| spilled.count)
+    }
+
+    pub fn len(&self) -> usize {
+        self.spilled_count() + self.rest.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    pub fn first(&self) -> Option<Extent> {
+        self.spilled.as_ref().and_then(|spilled| spilled.first).or(self.rest.first().copied())
+    }
+
+    pub fn sums(&self) -> Sums {
+        self.rest.iter().fold(self.spilled.as_ref().map(|spilled| spilled.sums).unwrap_or_default(), Sums::with)
+    }
+
+    /// The sectors that hold the content. One may come several times.
+    pub fn sectors(&self) -> impl Iterator<Item = u32> {
+        let spilled = self.spilled.iter().flat_map(|spilled| &spilled.sectors).copied();
+        spilled.chain(self.rest.iter().filter_map(sector_of))
+    }
+
+    fn content_hash(&self) -> blake3::Hash {
+        let mut hash = self.spilled.as_ref().map(|spilled| spilled.content.clone()).unwrap_or_default();
+        self.rest.iter().for_each(|extent| hash_content(&mut hash, extent));
+        hash.finalize()
+    }
+
+    /// Whether both describe the same content in the same pieces, wherever it is stored.
+    pub fn has_content_of(&self, other: &Self) -> bool {
+        self.len() == other.len() && (self.is_empty() || self.content_hash() == other.content_hash())
+    }
+
+    /// The mark of the content, wherever it is stored. Caches on disk are keyed by it.
+    pub fn mark(&self) -> u64 {
+        if self.is_empty() {
+            return 0;
+        }
+        let hash = self.content_hash();
+        u64::from_le_bytes(std::array::from_fn(|i| hash.as_bytes()[i]))
+    }
+
+    /// All of them, if none lies in a temporary file.
+    pub fn as_slice(&self) -> Option<&[Extent]> {
+        self.spilled.is_none().then_some(&self.rest[..])
+    }
+
+    /// Those that lie in memory. A list that was made from a vector has no others.
+    pub(crate) fn in_memory(&mut self) -> &mut Vec<Extent> {
+        &mut self.rest
+    }
+
+    pub fn to_vec(&self) -> io::Result<Vec<Extent>> {
+        self.iter().collect()
+    }
+
+    pub fn iter(&self) -> Iter<&Self> {
+        Iter::of(self)
+    }
+
+    /// The extents in vectors of `count`. The last one may be shorter.
+    pub fn batches(&self, count: usize) -> impl Iterator<Item = io::Result<Vec<Extent>>> {
+        let mut all = self.iter();
+        (0..self.len().div_ceil(count)).map(move |_| all.by_ref().take(count).collect())
+    }
+}
+
+impl From<Vec<Extent>> for Extents {
+    fn from(rest: Vec<Extent>) -> Self {
+        Self { rest, ..Self::default() }
+    }
+}
+
+impl FromIterator<Extent> for Extents {
+    fn from_iter<I: IntoIterator<Item = Extent>>(all: I) -> Self {
+        Vec::from_iter(all).into()
+    }
+}
+
+/// A list that cannot be read equals no other.
+impl PartialEq for Extents {
+    fn eq(&self, other: &Self) -> bool {
+        self.len() == other.len() && self.iter().zip(other).all(|pair| matches!(pair, (Ok(a), Ok(b)) if a == b))
+    }
+}
+
+impl Eq for Extents {}
+
+impl IntoIterator for Extents {
+    type Item = io::Result<Extent>;
+    type IntoIter = Iter<Self>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        Iter::of(self)
+    }
+}
+
+impl IntoIterator for &Extents {
+    type Item = io::Result<Extent>;
+    type IntoIter = Iter<Self>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        Iter::of(self)
+    }
+}
+
+/// Reads a list. It ends after an error.
+#[derive(Debug)]
+pub struct Iter<E> {
+    of: E,
+    next: usize,
+    read: std::vec::IntoIter<Extent>,
+}
+
+impl<E> Iter<E> {
+    fn of(of: E) -> Self {
+        Self { of, next: 0, read: Default::default() }
+    }
+}
+
+impl<E: Borrow<Extents>> Iterator for Iter<E> {
+    type Item = io::Result<Extent>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let all = self.of.borrow();
+        let extent = match all.spilled.as_ref().filter(|spilled| self.next < spilled.count) {
+            None => *all.rest.get(self.next - all.spilled_count())?,
+            Some(spilled) => {
+                if self.read.len() == 0 {
+                    match spilled.read(self.next) {
+                        Ok(some) => self.read = some.into_iter(),
+                        Err(e) => {
+                            self.next = all.len();
+                            return Some(Err(e));
+                        }
+                    }
+                }
+                self.read.next()?
+            }
+        };
+        self.next += 1;
+        Some(Ok(extent))
+    }
+}
+
+impl Spilled {
+    fn new(file: File) -> Self {
+        let (first, sums, content, sectors) = Default::default();
+        Self { file: Arc::new(file), count: 0, first, sums, content, sectors }
+    }
+
+    fn append(&mut self, extents: &[Extent]) -> io::Result<()> {
+        let mut bytes = Vec::with_capacity(extents.len() * RECORD_LEN);
+        for extent in extents {
+            let (sector, offset, fingerprint) = match *extent {
+                Extent::Hole(_) => (HOLE, 0, [0; 32]),
+                Extent::Data { sector, offset, fingerprint, .. } => (sector, offset, fingerprint),
+            };
+            for field in [&extent.len().to_le_bytes()[..], &offset.to_le_bytes(), &sector.to_le_bytes(), &fingerprint] {
+                bytes.extend_from_slice(field);
+            }
+        }
+        fsx::write_all_at(&self.file, &bytes, (self.count * RECORD_LEN) as u64)?;
+        self.count += extents.len();
+        self.first = self.first.or(extents.first().copied());
+        self.sums = extents.iter().fold(self.sums, Sums::with);
+        self.sectors.extend(extents.iter().filter_map(sector_of));
+        extents.iter().for_each(|extent| hash_content(&mut self.content, extent));
+        Ok(())
+    }
+
+    /// Some extents, from the one with this number on.
+    fn read(&self, from: usize) -> io::Result<Vec<Extent>> {
+        fn field<const N: usize>(record: &[u8], at: usize) -> [u8; N] {
+            std::array::from_fn(|i| record[at + i])
+        }
+        let mut bytes = vec![0; READ_COUNT.min(self.count - from) * RECORD_LEN];
+        let failed = |e: io::Error| io::Error::other(format!("a temporary file in the home cannot be read: {e}"));
+        fsx::read_exact_at(&self.file, &mut bytes, (from * RECORD_LEN) as u64).map_err(failed)?;
+        let extent = |record: &[u8]| {
+            let (len, offset) = (u64::from_le_bytes(field(record, 0)), u64::from_le_bytes(field(record, 8)));
+            match u32::from_le_bytes(field(record, 16)) {
+                HOLE => Extent::Hole(len),
+                sector => Extent::Data { sector, offset, len, fingerprint: field(record, 20) },
+            }
+        };
+        Ok(bytes.chunks_exact(RECORD_LEN).map(extent).collect())
+    }
+}
+
+/// Makes a list. If no temporary file can be written, the list stays in memory: a restore must work with a full home.
+#[derive(Debug, Default)]
+pub struct Builder {
+    overflow: Option<Arc<Overflow>>,
+    spilled: Option<Box<Spilled>>,
+    rest: Vec<Extent>,
+}
+
+impl Builder {
+    pub fn new(overflow: Option<Arc<Overflow>>) -> Self {
+        Self { overflow, ..Self::default() }
+    }
+
+    pub fn push(&mut self, extent: Extent) {
+        if self.overflow.as_ref().is_some_and(|overflow| self.rest.len() >= overflow.memory_max)
+            && self.spill().is_err()
+        {
+            self.overflow = None;
+        }
+        self.rest.push(extent);
+    }
+
+    fn spill(&mut self) -> io::Result<()> {
+        let Some(overflow) = &self.overflow else { return Ok(()) };
+        let spilled = match &mut self.spilled {
+            Some(spilled) => spilled,
+            none => none.insert(Box::new(Spilled::new(scratch::file(&overflow.dir)?))),
+        };
+        spilled.append(&self.rest).map(|()| self.rest.clear())
+    }
+
+    pub fn last_mut(&mut self) -> Option<&mut Extent> {
+        self.rest.last_mut()
+    }
+
+    pub fn finish(self) -> Extents {
+        Extents { spilled: self.spilled.map(Arc::from), rest: self.rest, is_split: false }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn some(count: u64) -> Vec<Extent> {
+        let data =
+            |i: u64| Extent::Data { sector: i as u32 / 700, offset: i << 33, len: i + 1, fingerprint: [i as u8; 32] };
+        (0..count).map(|i| if i % 3 == 1 { Extent::Hole(i << 20) } else { data(i) }).collect()
+    }
+
+    fn built(dir: PathBuf, all: &[Extent]) -> Extents {
+        let mut builder = Builder::new(Some(Arc::new(Overflow { dir, memory_max: 100 })));
+        all.iter().for_each(|extent| builder.push(*extent));
+        builder.finish()
+    }
+
+    #[test]
+    fn a_list_in_a_temporary_file_tells_the_same_as_one_in_memory() {
+        let dir = tempfile::tempdir().unwrap();
+        for count in [0, 100, 101, 200, 2500] {
+            let (all, plain) = (some(count), Extents::from(some(count)));
+            let list = built(dir.path().into(), &all);
+            assert!(list.rest.len() <= 100 && list.as_slice().is_some() == (count <= 100));
+            assert_eq!(list.batches(999).map(Result::unwrap).collect::<Vec<_>>().concat(), all);
+            let told = |list: &Extents| (list.first(), list.sums(), list.mark(), BTreeSet::from_iter(list.sectors()));
+            assert_eq!(told(&list), told(&plain));
+            assert!(list == plain && list.has_content_of(&plain));
+            assert!(count == 0 || !list.has_content_of(&all.iter().rev().copied().collect()));
+        }
+        assert_eq!(fsx::list(dir.path()).unwrap().len(), 0);
+    }
+
+    #[test]
+    fn a_list_stays_in_memory_where_no_file_can_be_made() {
+        assert_eq!(built("/dev/null/none".into(), &some(500)).as_slice(), Some(&some(500)[..]));
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_read_ends_the_list_with_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let list = built(dir.path().into(), &some(2500));
+        list.spilled.as_ref().unwrap().file.set_len(1500 * RECORD_LEN as u64).unwrap();
+        let read: Vec<bool> = list.iter().map(|extent| extent.is_ok()).collect();
+        assert_eq!(read, [&[true; READ_COUNT][..], &[false]].concat());
+    }
+}
