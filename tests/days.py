@@ -6,7 +6,7 @@
 
 Each day an image gets 1 % of new bytes in writes of 4 to 64 KiB, or an SQLite database 0.05 % of new rows. At the end,
 all but three backups are forgotten and pruned. With --bucket the target is `rclone serve s3`, and restores pass a relay
-that counts requests and acts as a line of 30 ms and 500 Mbit/s.
+that counts requests and acts as a line of 30 ms and 500 Mbit/s. The mount needs /dev/fuse.
 """
 
 import argparse
@@ -101,9 +101,9 @@ def start_bucket(work: Path, stack: ExitStack) -> Relay:
     (work / "target/bucket").mkdir(parents=True)
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    serve = ["rclone", "-q", "--config=", "serve", "s3", "--auth-key=days-key,days-secret"]
+    serve = ["rclone", "--config=", "serve", "s3", "--auth-key=days-key,days-secret"]
     serve += [f"--addr=127.0.0.1:{port}", str(work / "target")]
-    stack.callback(stack.enter_context(subprocess.Popen(serve)).terminate)
+    stack.callback(stack.enter_context(subprocess.Popen(serve, stderr=subprocess.DEVNULL)).terminate)
     for _ in range(300):
         with suppress(ConnectionError), socket.create_connection(("127.0.0.1", port)):
             return Relay(port)
@@ -121,8 +121,19 @@ def measure(args: argparse.Namespace, work: Path, relay: Relay | None) -> None:
         subprocess.run([args.program, "--quiet", *words], env=env, check=True, stdout=subprocess.DEVNULL)
         return time.monotonic() - begun
 
+    def read_mounted() -> float:
+        (work / "mount").mkdir(exist_ok=True)
+        command = [args.program, "--json", "mount", work / "mount"]
+        with subprocess.Popen(command, env=env, stdout=subprocess.PIPE) as mount, ExitStack() as stack:
+            stack.callback(mount.terminate)
+            if not mount.stdout or not mount.stdout.readline():
+                raise SystemExit("nothing was mounted")
+            begun = time.monotonic()
+            subprocess.run(["cat", work / "mount/latest" / file.relative_to("/")], check=True, stdout=subprocess.DEVNULL)
+            return time.monotonic() - begun
+
     def read(when: str) -> None:
-        restores, cats, requests = [], [], 0
+        restores, cats, mounts, requests = [], [], [], 0
         for _ in range(args.rounds):
             if relay:
                 relay.is_long, relay.requests = True, 0
@@ -132,7 +143,9 @@ def measure(args: argparse.Namespace, work: Path, relay: Relay | None) -> None:
                 raise SystemExit("the restored file differs")
             shutil.rmtree(work / "out")
             cats.append(run("cat", "latest", file))
-        said = f"{when}: restore {statistics.median(restores):.3f} s, cat {statistics.median(cats):.3f} s"
+            mounts.append(read_mounted())
+        restore, cat, mount = map(statistics.median, (restores, cats, mounts))
+        said = f"{when}: restore {restore:.3f} s, cat {cat:.3f} s, mount {mount:.3f} s"
         print(said + (f", {requests} requests for a restore" if relay else ""), flush=True)
         if relay:
             relay.is_long = False

@@ -62,6 +62,11 @@ fn patches_cost_little_and_a_prune_merges_their_sectors() {
     }
     let hashes = files_below(&b.path("zone/blocks"));
     assert!(hashes.len() == 1 && hashes[0].metadata().unwrap().len() < LEN as u64 / 200, "{hashes:?}");
+    let cached: u64 = files_below(&b.path("zone/catalogs")).iter().map(|file| file.metadata().unwrap().len()).sum();
+    assert!(cached < LEN as u64 / 80, "{cached} bytes of catalogs");
+    fs::rename(b.path("target"), b.path("away")).unwrap();
+    assert_eq!(b.json(&["versions", &b.arg("src/disk.img")])["versions"].as_array().unwrap().len(), 19);
+    fs::rename(b.path("away"), b.path("target")).unwrap();
     b.restores("out", &[]);
     cats(&b, "latest", &versions[1]);
     b.expect(0, &["check", "--read-data"]);

@@ -2,7 +2,9 @@
 //!
 //! A window is read in the order in which its content is stored, so a frame with many short extents is opened once.
 
-use std::collections::{HashSet, VecDeque};
+mod borders;
+
+use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::io;
 use std::ops::{Deref, Range};
 use std::sync::Arc;
@@ -11,20 +13,23 @@ use std::thread::JoinHandle;
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 
+use self::borders::{Borders, Claim};
+use super::window::open_all;
 use super::{NoCopy, OpenSectors};
 use crate::crypto::keyed_fingerprint;
 use crate::entry::Extent;
 use crate::extents::{Extents, Iter};
 use crate::frames::FrameReader;
-use crate::sector_reader::{RawBuffer, SEGMENTS_AHEAD, SectorReadError, SectorReader};
+use crate::limits::SEGMENT_LEN;
+use crate::sector_reader::{RawBuffer, SectorReadError, SectorReader};
 
 /// Bytes of a window, for each sector that it needs: each costs at least a segment.
 const WINDOW_LEN: u64 = 4 << 20;
 const WINDOW_LEN_MAX: u64 = 16 << 20;
 /// Windows that are read at once from a near target. More would only take memory.
 const NEAR_WINDOWS: usize = 3;
-/// A distant target gets so many long ones, because the segment between two windows is fetched twice.
-const DISTANT_WINDOWS: u64 = 4;
+/// Sectors of which a window fetches segments at the same time.
+const SECTORS_AT_ONCE: usize = 8;
 
 /// The bytes of a window up to the first extent that cannot be had, the reason for that, and the room that read it.
 type Window = (Vec<u8>, Option<NoCopy>, Room);
@@ -49,6 +54,17 @@ struct Source {
     key: [u8; 32],
     /// One of the sectors so far lies behind a network.
     is_distant: AtomicBool,
+    borders: Borders,
+}
+
+impl Source {
+    /// Prepares the reading of stretches of one sector. A near one is simply read again where windows meet.
+    fn claim(&self, reader: Option<&SectorReader>, all: &[Stretch]) -> Claim {
+        let Some(reader) = reader.filter(|reader| reader.is_distant()) else { return Claim::default() };
+        self.is_distant.store(true, Ordering::Relaxed);
+        let segments: BTreeSet<u64> = all.iter().flat_map(|s| reader.segments_of(s.range())).collect();
+        self.borders.claim(reader, all[0].sector, &Vec::from_iter(segments))
+    }
 }
 
 /// Some bytes of the file.
@@ -86,17 +102,18 @@ impl std::fmt::Debug for InOrder {
 }
 
 impl InOrder {
-    /// Reads up to about `ahead` bytes before they are asked for. `key` is that of fingerprints.
+    /// Reads up to about `ahead` bytes before they are asked for, and keeps as many for later windows. `key` is that of fingerprints.
     pub fn new(sectors: Arc<dyn OpenSectors + Send>, key: [u8; 32], extents: Extents, ahead: u64) -> Self {
-        let (source, mut later) = (Arc::new(Source { sectors, key, is_distant: false.into() }), extents.into_iter());
+        let (borders, mut later) = (Borders::new(ahead as usize / SEGMENT_LEN), extents.into_iter());
+        let source = Arc::new(Source { sectors, key, is_distant: false.into(), borders });
         let (windows, failure, rooms) = Default::default();
         Self { source, next: later.next(), later, windows, ahead, failure, rooms, dropped: unbounded() }
     }
 
-    fn begin_window(&mut self, least: u64) -> Result<(), NoCopy> {
+    fn begin_window(&mut self) -> Result<(), NoCopy> {
         let (mut stretches, mut sectors, mut len) = (Vec::new(), HashSet::new(), 0);
         let mut out = self.dropped.1.try_recv().unwrap_or_default();
-        while len < (WINDOW_LEN * sectors.len() as u64).min(WINDOW_LEN_MAX).max(least)
+        while len < (WINDOW_LEN * sectors.len() as u64).clamp(WINDOW_LEN, WINDOW_LEN_MAX)
             && let Some(extent) = self.next.take()
         {
             len += match extent.map_err(|e| local(e.to_string()))? {
@@ -126,15 +143,12 @@ impl InOrder {
     }
 
     fn next_window(&mut self) -> Result<Option<Window>, NoCopy> {
-        let (most, least) = match self.source.is_distant.load(Ordering::Relaxed) {
-            true => (usize::MAX, WINDOW_LEN.max(self.ahead / DISTANT_WINDOWS)),
-            false => (NEAR_WINDOWS, WINDOW_LEN),
-        };
+        let most = if self.source.is_distant.load(Ordering::Relaxed) { usize::MAX } else { NEAR_WINDOWS };
         while self.next.is_some()
             && self.windows.len() < most
             && self.windows.iter().map(|(_, len)| len).sum::<u64>() < self.ahead.max(1)
         {
-            self.begin_window(least)?;
+            self.begin_window()?;
         }
         let joined = self.windows.pop_front().map(|(thread, _)| thread.join());
         joined.transpose().map_err(|_| local("a reading thread ended unexpectedly".into()))
@@ -183,6 +197,7 @@ impl Stretch {
 #[derive(Default)]
 struct Room {
     raw: RawBuffer,
+    claim: Claim,
     frames: Option<FrameReader>,
     /// The last frame of which only a part was needed, and its number.
     tar: Vec<u8>,
@@ -193,27 +208,32 @@ impl Room {
     /// Fills `out`, and cuts it off at the first stretch that cannot be had.
     fn read_window(&mut self, source: &Source, mut stretches: Vec<Stretch>, out: &mut Vec<u8>) -> Option<NoCopy> {
         stretches.sort_unstable_by_key(|s| (s.sector, s.offset));
-        let mut failure = None;
-        for all in stretches.chunk_by(|a, b| a.sector == b.sector) {
-            let mut reader = source.sectors.open(all[0].sector);
-            let _ahead = reader.as_ref().ok().map(|reader| {
-                source.is_distant.fetch_or(reader.is_distant(), Ordering::Relaxed);
-                let mut segments: Vec<u64> = all.iter().flat_map(|s| reader.segments_of(s.range())).collect();
-                segments.sort_unstable();
-                segments.dedup();
-                reader.announce(segments.into_iter(), SEGMENTS_AHEAD)
-            });
-            self.raw.forget();
-            self.frame = None;
-            for s in all {
-                let Some(to) = out.get_mut(s.at..s.at + s.len as usize) else { continue };
-                if let Err(no) = reader.as_mut().map_err(|no| no.clone()).and_then(|r| self.read_any(source, r, s, to))
-                {
-                    out.truncate(s.at);
-                    failure = Some(no);
+        let (of_sectors, mut failure) = (Vec::from_iter(stretches.chunk_by(|a, b| a.sector == b.sector)), None);
+        for some in of_sectors.chunks(SECTORS_AT_ONCE) {
+            let readers = match open_all(&*source.sectors, &Vec::from_iter(some.iter().map(|all| all[0].sector))) {
+                Ok(readers) => readers,
+                Err(e) => {
+                    out.clear();
+                    return Some(local(e.to_string()));
+                }
+            };
+            let claims: Vec<Claim> =
+                readers.iter().zip(some).map(|(reader, all)| source.claim(reader.as_deref().ok(), all)).collect();
+            for ((mut reader, claim), all) in readers.into_iter().zip(claims).zip(some) {
+                self.raw.forget();
+                (self.frame, self.claim) = (None, claim);
+                for s in *all {
+                    let Some(to) = out.get_mut(s.at..s.at + s.len as usize) else { continue };
+                    if let Err(no) =
+                        reader.as_mut().map_err(|no| no.clone()).and_then(|r| self.read_any(source, r, s, to))
+                    {
+                        out.truncate(s.at);
+                        failure = Some(no);
+                    }
                 }
             }
         }
+        self.claim = Claim::default();
         failure
     }
 
@@ -227,7 +247,7 @@ impl Room {
     ) -> Result<(), NoCopy> {
         // Each failure takes a way out: there is an end.
         while let Err(e) = self.read(reader, &source.key, s, to) {
-            self.frame = None;
+            (self.frame, self.claim) = Default::default();
             *reader = source.sectors.after_failure(s.sector, reader, &e)?;
         }
         Ok(())
@@ -244,6 +264,7 @@ impl Room {
             Some(frames) => frames,
             none => none.insert(FrameReader::new()?),
         };
+        let read_segment = |n, scratch: &mut Vec<u8>, out: &mut [u8]| self.claim.read_segment(reader, n, scratch, out);
         let (table, mut left) = (reader.table(), s.range());
         while !left.is_empty() {
             let number = table.find(left.start);
@@ -251,11 +272,11 @@ impl Room {
             let wanted = left.start..left.end.min(tar.end);
             let part = &mut to[(wanted.start - s.offset) as usize..(wanted.end - s.offset) as usize];
             if wanted == tar {
-                frames.read(reader.read_raw_into(raw, &mut self.raw)?, part)?;
+                frames.read(reader.read_raw_with(raw, &mut self.raw, &read_segment)?, part)?;
             } else {
                 if self.frame != number {
                     self.tar.resize((tar.end - tar.start) as usize, 0);
-                    frames.read(reader.read_raw_into(raw, &mut self.raw)?, &mut self.tar)?;
+                    frames.read(reader.read_raw_with(raw, &mut self.raw, &read_segment)?, &mut self.tar)?;
                     self.frame = number;
                 }
                 part.copy_from_slice(&self.tar[(wanted.start - tar.start) as usize..][..part.len()]);

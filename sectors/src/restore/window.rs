@@ -15,6 +15,7 @@ mod lanes;
 mod older;
 mod reading;
 
+pub(super) use lanes::open_all;
 use reading::Stretch;
 pub(crate) use reading::open_frames;
 

@@ -30,9 +30,22 @@ impl RawBuffer {
     }
 }
 
+/// Works like [`SectorReader::read_segment`].
+type ReadSegment<'a> = dyn Fn(u64, &mut Vec<u8>, &mut [u8]) -> Result<(), SectorReadError> + 'a;
+
 impl SectorReader {
     /// Any range of the raw sector. Whole segments are read, as an outsider may see.
     pub fn read_raw_into<'b>(&self, range: Range<u64>, buffer: &'b mut RawBuffer) -> Result<&'b [u8], SectorReadError> {
+        self.read_raw_with(range, buffer, &|segment, scratch, out| self.read_segment(segment, scratch, out))
+    }
+
+    /// The same, with another way to a segment's plaintext.
+    pub(crate) fn read_raw_with<'b>(
+        &self,
+        range: Range<u64>,
+        buffer: &'b mut RawBuffer,
+        read_segment: &ReadSegment<'_>,
+    ) -> Result<&'b [u8], SectorReadError> {
         if range.start > range.end || range.end > self.layout().raw_len() {
             return Err(SectorReadError::Range);
         }
@@ -52,7 +65,7 @@ impl SectorReader {
             let segment = held.end / SEGMENT_LEN as u64;
             let (at, len) = ((held.end - held.start) as usize, self.layout().segment_len(segment));
             plain.resize(plain.len().max(at + len), 0);
-            self.read_segment(segment, sealed, &mut plain[at..at + len])?;
+            read_segment(segment, sealed, &mut plain[at..at + len])?;
             held.end += len as u64;
         }
         Ok(&plain[(range.start - held.start) as usize..(range.end - held.start) as usize])

@@ -17,8 +17,8 @@ use crate::zone::errors::ZoneError;
 /// A prune is due if it frees this part of all bytes. Less would have it run after each backup.
 const WORTH_PART: u64 = 20;
 const WORTH_LEN_MIN: u64 = 64 << 10;
-/// Catalogs with so many entries are read in a moment.
-const QUICK_ENTRIES: u64 = 100_000;
+/// Catalogs of so many bytes are read in a moment. That is about 100,000 entries.
+const QUICK_LEN: u64 = 20 << 20;
 /// Longer ones are read at most so often, ms.
 const SLOW_EVERY_MS: u64 = 20 * 3_600_000;
 
@@ -57,7 +57,7 @@ fn leavers(state: &State) -> (u64, u64) {
 }
 
 fn is_quick(state: &State) -> bool {
-    state.layers.values().flat_map(|l| &l.parts).map(|p| p.entries).sum::<u64>() <= QUICK_ENTRIES
+    state.layers.values().flat_map(|l| &l.parts).map(|p| p.length).sum::<u64>() <= QUICK_LEN
 }
 
 /// True if something is stored that a checkpoint wrote which does not stay.

@@ -41,7 +41,7 @@ pub(super) type PartId = (LayerId, usize);
 pub(super) struct Parts {
     pub state: Arc<State>,
     pub watch: Arc<Watch>,
-    home: Arc<Home>,
+    pub home: Arc<Home>,
     table: SectorTable,
     /// The sectors that cannot be opened with the keys at hand.
     closed: BTreeSet<SectorId>,
@@ -201,15 +201,18 @@ fn room_for(part: &Part) -> Vec<u8> {
     room
 }
 
-fn is_local(home: &Home, layer: &Layer, part: &Part) -> bool {
+pub(super) fn is_local(home: &Home, layer: &Layer, part: &Part) -> bool {
     home.catalog_part(layer.id, part.part).exists()
+}
+
+pub(super) fn is_write_only(state: &State, layer: &Layer, part: &Part) -> bool {
+    state.source_ever(layer.source).is_some_and(|s| s.write_only)
+        || state.sectors.get(&part.sector).is_some_and(|s| s.write_only)
 }
 
 /// Names of a write-only source are saved only in a home that has them anyway.
 fn may_keep(home: &Home, state: &State, layer: &Layer, part: &Part) -> bool {
-    let is_write_only = state.source_ever(layer.source).is_some_and(|s| s.write_only)
-        || state.sectors.get(&part.sector).is_some_and(|s| s.write_only);
-    !is_write_only || is_local(home, layer, part)
+    !is_write_only(state, layer, part) || is_local(home, layer, part)
 }
 
 /// Deletes the indexes of layers that have left the zone, and of sources that have become write-only.

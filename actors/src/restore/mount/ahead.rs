@@ -13,10 +13,10 @@ use super::table::{Record, Table};
 use crate::zone::frozen_zone::Still;
 
 /// Bytes that a program reads in order before anything is read ahead.
-const STREAK_LEN: u64 = 2 << 20;
+const STREAK_LEN: u64 = 1 << 20;
 /// The kernel's reads come out of order by up to so many bytes.
 const NEAR: u64 = 1 << 20;
-const AHEAD_LEN: u64 = 24 << 20;
+const AHEAD_LEN: u64 = 32 << 20;
 /// Bytes of a file whose extents are looked up at once.
 const STREAM_LEN: u64 = 512 << 20;
 /// Files that are read ahead at once.
@@ -43,7 +43,7 @@ struct Stream {
 impl Ahead {
     /// The bytes of a range of a file, if they were read ahead.
     pub fn read(&self, still: &Still, ino: u64, table: &Table, file: &Record, range: Range<u64>) -> Option<Vec<u8>> {
-        if file.meta.size < 4 * STREAK_LEN || range.is_empty() {
+        if file.meta.size < 8 * STREAK_LEN || range.is_empty() {
             return None;
         }
         let reading = self.reading(ino);

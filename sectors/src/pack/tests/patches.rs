@@ -261,6 +261,60 @@ fn a_file_of_many_extents_fills_several_parts_and_is_patched_and_pruned_like_any
     h.check("at the end");
 }
 
+/// Sectors behind a network, opened once.
+struct Distant(BTreeMap<u32, Arc<SectorReader>>);
+
+struct Far(Arc<Bytes>);
+
+impl SectorIn for Far {
+    fn len(&self) -> io::Result<u64> {
+        self.0.len()
+    }
+
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        self.0.read_at(buf, offset)
+    }
+
+    fn is_distant(&self) -> bool {
+        true
+    }
+}
+
+impl OpenSectors for Distant {
+    fn open(&self, sector: u32) -> Result<Arc<SectorReader>, NoCopy> {
+        Ok(self.0[&sector].clone())
+    }
+
+    fn after_failure(&self, _: u32, _: &Arc<SectorReader>, why: &SectorReadError) -> Result<Arc<SectorReader>, NoCopy> {
+        panic!("{why}")
+    }
+}
+
+#[test]
+fn reading_in_order_fetches_no_distant_segment_twice() {
+    let mut h = History::new("disk.img");
+    h.write(LEN, &noise(9, 40 * MIB));
+    for day in 0..4 {
+        (0..40).for_each(|i| h.write(i * MIB + day * 65536, &noise((day * 100 + i) as u64, 8192)));
+        h.back_up();
+    }
+    let open = |(id, (header, dek, bytes)): (&SectorId, &(Header, Secret32, Arc<Bytes>))| {
+        let reader =
+            SectorReader::open(Arc::new(Far(bytes.clone())), header, &owner().public_key(), dek, &Expected::default());
+        bytes.1.store(0, Ordering::SeqCst);
+        (h.shelf.table.number(*id), Arc::new(reader.unwrap()))
+    };
+    let (distant, (layer, model)) =
+        (Arc::new(Distant(h.shelf.sectors.iter().map(open).collect())), h.kept.last().unwrap());
+    let pieces = InOrder::new(distant.clone(), KEY, h.extents(*layer), 32 << 20);
+    assert!(pieces.map(|piece| piece.unwrap().to_vec()).collect::<Vec<_>>().concat() == *model);
+    for (id, (_, _, bytes)) in &h.shelf.sectors {
+        let (reads, segments) =
+            (bytes.1.load(Ordering::SeqCst) as u64, distant.0[&h.shelf.table.number(*id)].layout().segments());
+        assert!(reads <= segments, "{reads} reads of {segments} segments");
+    }
+}
+
 #[test]
 fn a_prune_moves_shared_bytes_once() {
     let (mut h, mut roll) = (History::new("disk.img"), dice(2));

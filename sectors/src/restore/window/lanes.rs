@@ -21,7 +21,7 @@ const OPENED_AT_ONCE: usize = 8;
 type Opened = Result<Arc<SectorReader>, NoCopy>;
 
 /// Opens sectors: one by one, and several at once after a distant one.
-pub(super) fn open_all(sectors: &dyn OpenSectors, numbers: &[u32]) -> Result<Vec<Opened>, RestoreError> {
+pub(in crate::restore) fn open_all(sectors: &dyn OpenSectors, numbers: &[u32]) -> Result<Vec<Opened>, RestoreError> {
     let mut all: Vec<Opened> = Vec::with_capacity(numbers.len());
     while let [first, rest @ ..] = &numbers[all.len()..] {
         let distant = matches!(all.last(), Some(Ok(reader)) if reader.is_distant());
