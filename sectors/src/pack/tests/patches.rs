@@ -310,7 +310,7 @@ fn reading_in_order_fetches_no_distant_segment_twice() {
     assert!(pieces.map(|piece| piece.unwrap().to_vec()).collect::<Vec<_>>().concat() == *model);
     for (id, (_, _, bytes)) in &h.shelf.sectors {
         let (reads, segments) =
-            (bytes.1.load(Ordering::SeqCst) as u64, distant.0[&h.shelf.table.number(*id)].layout().segments());
+            (bytes.1.load(Ordering::SeqCst), distant.0[&h.shelf.table.number(*id)].layout().segments());
         assert!(reads <= segments, "{reads} reads of {segments} segments");
     }
 }

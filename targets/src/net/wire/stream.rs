@@ -6,7 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 
 use super::{Ask, Wire, WireError, is_range, reasons, request_ms};
 
@@ -21,17 +21,21 @@ async fn in_time<T>(bytes: usize, work: impl Future<Output = Result<T, WireError
     tokio::time::timeout(limit, work).await.unwrap_or(Err(WireError::TimedOut(limit)))
 }
 
+/// Some servers send a range with the status of a whole file.
+fn expect_range(asked: &HeaderMap, status: StatusCode, answer: &HeaderMap) -> Result<(), WireError> {
+    match status {
+        StatusCode::OK | StatusCode::PARTIAL_CONTENT if is_range(asked, answer) => Ok(()),
+        StatusCode::PARTIAL_CONTENT => Err(WireError::Nonsense("it sends another range".to_owned())),
+        status => Err(WireError::status(status, String::new())),
+    }
+}
+
 impl Wire {
     /// Sends a request for a range. The answer must name exactly this range.
     pub async fn open_range(&self, ask: Ask) -> Result<OpenRange, WireError> {
         let sent = self.client.get(ask.url).headers(ask.headers.clone()).send();
         let response = in_time(0, async { sent.await.map_err(|e| WireError::Unreachable(reasons(&e))) }).await?;
-        if response.status() != StatusCode::PARTIAL_CONTENT {
-            return Err(WireError::status(response.status(), String::new()));
-        }
-        if !is_range(&ask.headers, response.headers()) {
-            return Err(WireError::Nonsense("it sends another range".to_owned()));
-        }
+        expect_range(&ask.headers, response.status(), response.headers())?;
         Ok(OpenRange { response, received: Bytes::new() })
     }
 
@@ -49,5 +53,23 @@ impl Wire {
             Ok(piece.freeze())
         };
         in_time(len, fill).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::header::{CONTENT_RANGE, RANGE};
+
+    use super::*;
+
+    #[test]
+    fn an_answer_counts_if_it_names_the_range_whether_its_status_is_200_or_206() {
+        let asked = HeaderMap::from_iter([(RANGE, "bytes=5-9".parse().unwrap())]);
+        let counts = |status, range: Option<&str>| {
+            let answer = range.map(|range| (CONTENT_RANGE, range.parse().unwrap())).into_iter().collect();
+            expect_range(&asked, StatusCode::from_u16(status).unwrap(), &answer).is_ok()
+        };
+        assert_eq!([200, 206, 416].map(|status| counts(status, Some("bytes 5-9/20"))), [true, true, false]);
+        assert!(!counts(200, None) && !counts(206, Some("bytes 0-4/20")));
     }
 }
