@@ -62,11 +62,6 @@ fn patches_cost_little_and_a_prune_merges_their_sectors() {
     }
     let hashes = files_below(&b.path("zone/blocks"));
     assert!(hashes.len() == 1 && hashes[0].metadata().unwrap().len() < LEN as u64 / 200, "{hashes:?}");
-    let cached: u64 = files_below(&b.path("zone/catalogs")).iter().map(|file| file.metadata().unwrap().len()).sum();
-    assert!(cached < LEN as u64 / 80, "{cached} bytes of catalogs");
-    fs::rename(b.path("target"), b.path("away")).unwrap();
-    assert_eq!(b.json(&["versions", &b.arg("src/disk.img")])["versions"].as_array().unwrap().len(), 19);
-    fs::rename(b.path("away"), b.path("target")).unwrap();
     b.restores("out", &[]);
     cats(&b, "latest", &versions[1]);
     b.expect(0, &["check", "--read-data"]);
@@ -89,6 +84,25 @@ fn patches_cost_little_and_a_prune_merges_their_sectors() {
     fs::rename(b.path("src/disk.img"), b.path("src/disk.old")).unwrap();
     b.expect(0, &["backup"]);
     assert_eq!(files_below(&b.path("zone/blocks")).len(), 0, "the hashes go with the image");
+}
+
+#[test]
+fn the_home_keeps_old_lists_of_extents_only_until_two_targets_have_them() {
+    let b = with_image();
+    let is_part = |file: &&std::path::PathBuf| file.extension().is_some_and(|end| end == "zst");
+    let cached = || files_below(&b.path("zone/catalogs")).iter().filter(is_part).count();
+    b.expect(0, &["backup", "src"]);
+    (1..=8).for_each(|n| _ = day(&b, n));
+    let old = fs::read(b.path("src/disk.img")).unwrap();
+    assert_eq!(cached(), 9);
+    b.expect(0, &["target", "add", "second", "--domain", "far"]);
+    b.expect(0, &["source", "set", "src", "--copies", "2"]);
+    b.expect(0, &["backup", "--full"]);
+    // The full backup's part stays, and so do the two short ones from before there were many patches.
+    assert!(cached() <= 3, "{} parts", cached());
+    cats(&b, "9", &old);
+    ["target", "second"].iter().for_each(|dir| fs::rename(b.path(dir), b.path(&format!("{dir}.away"))).unwrap());
+    assert_eq!(b.json(&["versions", &b.arg("src/disk.img")])["versions"], 10);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Indexes long catalogs after a backup, so that the first search need not wait for that. Then it deletes the local copies
 //! of old catalogs of patched files, which would otherwise grow with each version (decision 0140).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use zoneward_consensus::model::{Layer, Part, Target};
@@ -26,7 +26,8 @@ impl History {
         !self.to_index().is_empty() || !self.to_replace().is_empty()
     }
 
-    /// The local parts that hold mostly extents of older versions, and that a disk of this device has too.
+    /// The local parts that hold mostly extents of older versions, and that two targets have, one of them a disk
+    /// of this device. Beside a single copy, the local one keeps a backup readable if that is damaged.
     fn to_replace(&self) -> Vec<PartId> {
         let (state, patched) = (self.state(), tracked(&self.parts.home));
         let Some(newest) = state.newest().filter(|_| !patched.is_empty() && state.allows_patches()) else {
@@ -36,6 +37,8 @@ impl History {
             t.url.starts_with("file:") && !t.is_swapped() && (state.nodes.len() == 1 || t.reached_by.contains(&self.me))
         };
         let near = state.sectors_on(|id| state.targets.get(&id).is_some_and(is_near));
+        let mut copies = BTreeMap::<_, usize>::new();
+        state.copies.values().filter(|c| c.is_stored()).for_each(|c| *copies.entry(c.sector).or_default() += 1);
         let bases = state.running_all().into_iter().chain([newest]);
         let in_use: BTreeSet<_> = bases.flat_map(|c| &c.tasks).flat_map(|t| &t.layers).collect();
         let is_old = |l: &&Layer| {
@@ -44,6 +47,7 @@ impl History {
         let goes = |layer: &Layer, part: &Part| {
             part.length / ENTRY_LEN > part.entries + FEW_ENTRIES
                 && near.contains(&part.sector)
+                && copies.get(&part.sector) >= Some(&2)
                 && !is_write_only(state, layer, part)
                 && is_local(&self.parts.home, layer, part)
         };
