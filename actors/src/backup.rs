@@ -39,7 +39,7 @@ use crate::sources::survey::{Base, Compare, Survey};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
-use plan_source::{PackOptions, Planned, Surveyed, plan_source};
+use plan_source::{PackOptions, Planned, Surveyed, plan_second_pass, plan_source};
 pub use source_report::SourceReport;
 use source_report::{recount, report_of};
 
@@ -124,7 +124,9 @@ pub(crate) fn pack_sources(
             Err(e) => return Err(e),
         }
     }
-    Ok(Packed { refused, ..pack_all(zone, checkpoint, planned, &request, progress, tell)? })
+    let mut packed = pack_all(zone, checkpoint, planned, &request, progress, tell)?;
+    packed.refused.splice(..0, refused);
+    Ok(packed)
 }
 
 /// Handles a source that this node cannot read. Another node may try if one answers. Each node passes a source on
@@ -167,18 +169,38 @@ fn pack_all(
         raise_copies(zone, &p.base, &p.survey.relies_on, p.group.copies)?;
     }
     let is_own = |l: &LayerId| zone.state().layers.get(l).is_some_and(|l| l.checkpoint == checkpoint);
-    let resumed: Vec<SourceId> = planned.iter().filter(|p| p.base.iter().any(is_own)).map(|p| p.source.id).collect();
+    let resumed: Vec<SourceId> = planned
+        .iter()
+        .filter(|p| p.base.iter().any(is_own) || p.ready.needs_second_pass())
+        .map(|p| p.source.id)
+        .collect();
     // One group after another: the content of one sector has the same number of copies and expires together.
     let mut groups: BTreeMap<std::cmp::Reverse<Group>, Vec<Planned>> = BTreeMap::new();
     for p in planned {
         groups.entry(std::cmp::Reverse(p.group)).or_default().push(p);
     }
-    let mut packed = Packed::default();
-    for (of, group) in groups {
-        let (mut done, sectors, bytes) = pack_group(zone, checkpoint, of.0, group, request, progress, tell)?;
-        packed.sources.append(&mut done);
-        packed.sectors += sectors;
-        packed.stored_bytes += bytes;
+    let (mut packed, mut refusals) = (Packed::default(), Vec::new());
+    for group in groups.into_values() {
+        // Each second pass runs alone, so that its containers wait for no other source.
+        for (first, new_bytes) in pack_group(zone, checkpoint, group, request, progress, tell, &mut packed)? {
+            let source = first.source.id;
+            match plan_second_pass(zone, first, request, checkpoint, &progress.stop) {
+                Err(e) if e.is_about_the_source() => refusals.push((source, e)),
+                second => {
+                    pack_group(zone, checkpoint, vec![second?], request, progress, tell, &mut packed)?;
+                    packed.sources.last_mut().into_iter().for_each(|r| r.packed.new_bytes += new_bytes);
+                }
+            }
+        }
+    }
+    refusals
+        .extend(packed.sources.extract_if(.., |r| r.refusal.is_some()).filter_map(|r| Some((r.source, r.refusal?))));
+    for (source, e) in refusals {
+        if !e.is_about_the_source() {
+            return Err(e);
+        }
+        zone.propose(in_trouble(zone, checkpoint, source, &e, &[], &|_| false))?;
+        packed.refused.push(e);
     }
     for r in &mut packed.sources {
         if resumed.contains(&r.source) {
@@ -220,15 +242,18 @@ fn finish_task(zone: &mut Zone, checkpoint: CheckpointId, r: &SourceReport) -> R
     Ok(())
 }
 
+/// Packs sources of one [`Group`], and adds the result to `total`. Returns those that need a second pass, with the new
+/// bytes of their first.
 fn pack_group(
     zone: &mut Zone,
     checkpoint: CheckpointId,
-    of: Group,
     group: Vec<Planned>,
     request: &PackOptions,
     progress: &Arc<Progress>,
     tell: &mut dyn FnMut(Event<'_>),
-) -> Result<(Vec<SourceReport>, u64, u64), ZoneError> {
+    total: &mut Packed,
+) -> Result<Vec<(Planned, u64)>, ZoneError> {
+    let Some(of) = group.first().map(|p| p.group) else { return Ok(Vec::new()) };
     let started = group.iter().map(|p| p.begun_ms).min().unwrap_or_else(now_ms);
     let zstd_level = zone.state().zone.as_ref().map_or(3, |z| z.zstd_level);
     let (time, live) = (SectorTime::of(zone)?, Settings::of_live(request.threads, zstd_level, started));
@@ -288,7 +313,7 @@ fn pack_group(
     provider.time = Some(time);
     let mut packer = Packer::new(&settings, &index, &table, keys.gear(), *keys.fingerprint_key(), &mut provider)?;
     let (mut reports, mut unread, mut tracked) = (Vec::new(), Vec::new(), BTreeMap::new());
-    let mut failed = None;
+    let (mut failed, mut unfinished) = (None, Vec::new());
     for ((mut p, layer), (changes, found)) in todo.into_iter().zip(scans) {
         let bytes = estimate(&p.survey);
         after = after.saturating_sub(bytes);
@@ -313,9 +338,15 @@ fn pack_group(
             dropped("keep the block hashes of a file", packed.untracked_why.take().map_or(Ok(()), Err));
             tracked.insert(p.source.id, [&packed.tracked[..], &p.survey.scanned.large_kept].concat());
         }
+        if p.ready.needs_second_pass() {
+            unfinished.push((p, packed.new_bytes));
+            continue;
+        }
         let unseen = std::mem::take(&mut p.survey.scanned.unseen);
-        unread.push(Unread::new(unseen, std::mem::take(&mut packed.lacking)));
-        reports.push(report_of(p, packed, failed.is_some()));
+        let lacking = std::mem::take(&mut packed.lacking);
+        let report = report_of(p, packed, failed.is_some());
+        unread.push(if report.refusal.is_none() { Unread::new(unseen, lacking) } else { Unread::default() });
+        reports.push(report);
     }
     let finished = match failed {
         Some(e) => Err(e),
@@ -335,7 +366,10 @@ fn pack_group(
     if request.kind != CheckpointKind::Full {
         index.commit().map_err(crate::home::io_at("write", &zone.home.index()))?;
     }
-    Ok((reports, sectors + kept.0, bytes + kept.1))
+    total.sources.extend(reports);
+    total.sectors += sectors + kept.0;
+    total.stored_bytes += bytes + kept.1;
+    Ok(unfinished)
 }
 
 /// Estimates a source's bytes: content without holes, plus headers and a catalog line for each entry.

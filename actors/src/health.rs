@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod check;
+pub mod drill;
 pub mod identify;
 pub mod suspects;
 pub(crate) mod verify_copy;

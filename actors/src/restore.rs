@@ -18,6 +18,7 @@ pub mod size;
 mod strays;
 pub mod tree;
 pub mod users;
+pub mod volumes;
 mod way_in;
 
 use std::collections::BTreeSet;

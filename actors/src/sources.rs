@@ -4,17 +4,24 @@
 //!
 //! 1. `admit` refuses a source before anything is fetched or started for it.
 //! 2. `prepare` runs commands and makes snapshots. Its `Ready` has the members in one of a few shapes.
-//! 3. `Ready::survey` compares the members with the last backup, and `check_scan` judges the result.
-//! 4. The packer reads `Ready::task`, and `Ready::finish` cleans up and gives the verdict.
+//! 3. `Shape::survey` compares the members with the last backup, and `check_scan` judges the result.
+//! 4. The packer reads `Shape::task`, and `Shape::finish` cleans up and gives the verdict.
 //!
-//! A kind is a folder beside `folder/`, a variant of [`SourceName`], and an arm in `kind_of`. Kinds share `allowed` and
-//! `run` for their commands.
+//! A kind is a folder beside `folder/`, a [`Workload`], and an arm in `kind_of`. Kinds share `allowed`, `run` and `tool`
+//! for their programs.
 
 pub mod allowed;
+pub mod database;
+pub mod discovery;
+pub mod docker;
+mod dump;
 pub mod folder;
 pub(crate) mod ready;
 pub mod run;
+pub mod stream;
 pub mod survey;
+pub mod tool;
+mod workload;
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -24,12 +31,14 @@ use std::sync::atomic::AtomicBool;
 
 use zoneward_consensus::model::{Source, State};
 use zoneward_consensus::names::SourceName;
+use zoneward_consensus::workloads::Workload;
 use zoneward_sectors::ids::{NodeId, SourceId};
 
 use self::ready::Ready;
 use self::survey::Survey;
+use self::tool::Patience;
 use crate::zone::Zone;
-use crate::zone::errors::ZoneError;
+use crate::zone::errors::{WorkloadError, ZoneError};
 
 /// The device that is to read a source. Checks need neither keys nor targets.
 #[derive(Clone, Copy, Debug)]
@@ -65,27 +74,57 @@ pub(crate) enum Purpose {
     Backlog,
 }
 
+/// The provided methods are those of workloads.
 trait SourceKind {
     /// Fails unless somebody on this device has allowed the source. The error reveals nothing about its content.
-    fn check_allowed(&self, here: Here<'_>, source: &Source) -> Result<(), ZoneError>;
+    fn check_allowed(&self, here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
+        require_allowed(here, source)
+    }
 
     /// Fails if this device cannot read the source, or must never store it.
-    fn check(&self, here: Here<'_>, source: &Source) -> Result<(), ZoneError>;
+    fn check(&self, _: Here<'_>, _: &Source) -> Result<(), ZoneError> {
+        Ok(())
+    }
+
+    /// See [`probe`].
+    fn probe(&self, _: &Source, _: &Patience) -> Result<Vec<String>, WorkloadError> {
+        Ok(Vec::new())
+    }
 
     /// Makes the members ready to be read. Dropping `Ready` cleans up; after a crash, the next start does.
     fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<Ready, ZoneError>;
 
     /// Refuses a source that was emptied or exchanged.
-    fn check_scan(&self, zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError>;
+    fn check_scan(&self, _: &Zone, _: &Source, _: &Survey) -> Result<(), ZoneError> {
+        Ok(())
+    }
 
     /// See [`live_path`].
-    fn live_path(&self, state: &State, node: NodeId, name: &[u8]) -> Option<PathBuf>;
+    fn live_path(&self, _: &State, _: NodeId, _: &[u8]) -> Option<PathBuf> {
+        None
+    }
 }
 
 fn kind_of(name: &[u8]) -> &'static dyn SourceKind {
-    match SourceName::parse(name) {
-        SourceName::Path(_) | SourceName::Dfs(_) => &folder::Folder,
+    match SourceName::parse(name).workload() {
+        None => &folder::Folder,
+        Some(Workload::Stream) => &stream::Stream,
+        Some(Workload::Docker) => &docker::Docker,
+        Some(Workload::Database(_)) => &database::DatabaseServer,
     }
+}
+
+/// Fails unless somebody on this device has allowed a workload.
+pub fn require_allowed(here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
+    match allowed::has_workload(here.home, source)? {
+        true => Ok(()),
+        false => Err(ZoneError::PathNotAllowed { path: source_path(source), device: here.state.label(here.node) }),
+    }
+}
+
+/// Tries the programs and the server that a workload needs, and returns warnings. The caller checks that it is allowed.
+pub fn probe(source: &Source, stop: &Arc<AtomicBool>) -> Result<Vec<String>, ZoneError> {
+    kind_of(&source.path).probe(source, &Patience::of(source, stop)).map_err(|e| e.of(&source.path))
 }
 
 /// Fails if this device cannot read a source, or must never store it. The source need not be added or allowed yet.
@@ -94,7 +133,7 @@ pub fn check(here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
 }
 
 /// Like [`check`], for a source that is about to be read: it must be this device's, and allowed here.
-pub(crate) fn admit(here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
+pub fn admit(here: Here<'_>, source: &Source) -> Result<(), ZoneError> {
     if !source.is_on(here.node) {
         // On this device the same name means other content.
         return Err(ZoneError::Elsewhere { path: source_path(source), devices: devices_of(here.state, source) });

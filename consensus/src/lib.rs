@@ -36,5 +36,5 @@ pub(crate) use state::samples;
 pub use state::{
     already_done, apart, apply, audits, choose, command, decide, devices, edit_check, export, habit, heads, hosts,
     keyless, levels, mandate, model, names, owner, parallel, plan, policy, reading, retention_rules, reunion, roster,
-    secrets, side, sizes, stripes, terms, time, turns, users, work,
+    secrets, side, sizes, stripes, terms, time, turns, users, work, workloads,
 };

@@ -42,6 +42,7 @@ pub mod time;
 pub mod turns;
 pub mod users;
 pub mod work;
+pub mod workloads;
 
 #[cfg(test)]
 mod tests {

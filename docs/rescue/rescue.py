@@ -988,7 +988,8 @@ class State:
         name = names.get(node)
         if name is None:
             return node[:8]
-        if "/" in name or name == "dfs" or (node not in self.nodes and list(names.values()).count(name) > 1):
+        is_scheme = name == "dfs" or any(source_path(s).startswith(name.encode() + b"://") for s in self.sources.values())
+        if "/" in name or is_scheme or (node not in self.nodes and list(names.values()).count(name) > 1):
             return "%s~%s" % (name.replace("/", "_"), node[:8])
         return name
 
@@ -1272,7 +1273,7 @@ class Voice:
     def __init__(self, source, name, task, chain, sectors, tell, readings):
         path = source_path(source)
         self.shown, self.layers, self.tell, self.lost, self.changing = shown(name), len(chain), tell, [], 0
-        self.base = components((b"dfs:/" + path[6:] if path.startswith(b"dfs://") else name).strip(b"/"))
+        self.base = components((name if path.startswith(b"/") else path.replace(b"://", b":/", 1)).strip(b"/"))
         self.at, self.apart, self.root = b"/".join(self.base), not name.startswith(b"/"), path
         self.priority = number(source.get("priority", 0), -1000, 1000)
         self.readings, self.source = readings, task["source"]

@@ -133,6 +133,8 @@ pub enum Command {
     Rollback(RollbackArgs),
     /// Mount backups as a read-only file system, until Ctrl-C
     Mount(MountArgs),
+    /// Run a private copy of a stored database server, until Ctrl-C
+    Start(StartArgs),
     /// Bring a lost zone back on this device. Needs one target, and the 24 words or the passphrase
     Recover(RecoverArgs),
     /// Check that all stored data is there and undamaged
@@ -183,7 +185,7 @@ pub enum Command {
     /// List raw sectors, the archives that backups are packed in, or open one
     #[command(subcommand)]
     Sector(SectorCommand),
-    /// List, add, change and remove sources: the folders that the zone backs up
+    /// List, add, change and remove sources: the folders, databases, containers and streams that the zone backs up
     #[command(subcommand)]
     Source(SourceCommand),
     /// Give one name, dfs://NAME/…, to a share that has different paths on different devices
@@ -284,6 +286,10 @@ pub struct BackupArgs {
     /// Device that can read the source (repeatable) [default: unchanged; this device for a new source]
     #[arg(long, requires = "paths", value_name = "NODE")]
     pub node: Vec<String>,
+    /// Store standard input as the named stream://NAME. If the program before the pipe fails, its cut output is stored:
+    /// `source add --command` notices that
+    #[arg(long, requires = "paths", conflicts_with_all = ["dry_run", "stop", "shared", "node"])]
+    pub stdin: bool,
     /// Show what would be backed up. Changes nothing
     #[arg(short = 'n', long)]
     pub dry_run: bool,
@@ -322,6 +328,10 @@ pub struct CheckArgs {
     /// Read a random part of the stored bytes, in percent
     #[arg(long, value_name = "PERCENT", conflicts_with = "read_data", value_parser = zoneward_ops::units::parse_percent)]
     pub read_data_subset: Option<f64>,
+    /// Prove the newest backup of these databases instead: start a private copy of each, and test it [default: those of
+    /// this device]
+    #[arg(long, value_name = "SOURCE", num_args = 0.., conflicts_with_all = ["read_data", "read_data_subset"])]
+    pub drill: Option<Vec<std::ffi::OsString>>,
 }
 
 #[derive(Debug, Subcommand)]

@@ -39,6 +39,7 @@ mod ui;
 mod up;
 pub(crate) mod usage;
 mod user;
+mod workloads;
 
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -62,7 +63,7 @@ use zoneward_ops::machine::threads;
 use zoneward_ops::{Context, Outcome};
 use zoneward_sectors::ids::NodeId;
 
-use crate::cli::{Cli, Command, Global, KeyCommand, TargetCommand};
+use crate::cli::{CheckArgs, Cli, Command, Global, KeyCommand, TargetCommand};
 use crate::daemon::client::{Client, ClientError};
 use crate::daemon::presence::is_expected;
 use crate::daemon::refetch;
@@ -272,7 +273,9 @@ pub fn run(cli: Cli) -> Result<i32, Failure> {
         Command::Restore(a) => restore::restore(g, out, &a),
         Command::Rollback(a) => rollback::rollback(g, out, &a),
         Command::Mount(a) => mount::mount(g, out, &a),
+        Command::Start(a) => workloads::start(g, out, &a),
         Command::Recover(a) => begin(g, out, recover::recover(g, out, &a)?),
+        Command::Check(CheckArgs { drill: Some(named), .. }) => workloads::drill(g, out, &named),
         Command::Check(a) => check::check(g, out, &a),
         Command::Forget(a) => forget::forget(g, out, &a),
         Command::Undelete(a) => forget::undelete(g, out, &a),

@@ -119,7 +119,10 @@ impl Summary {
         let refused = made.iter().flat_map(|c| c.refused.iter().filter(move |r| !r.was_away() && took(r.source, c.id)));
         let refused = refused.map(|r| {
             let name = name(&r.source);
-            let failure = Failure::new(table::of_refused_source(r.code), format!("{name}: {}", r.why));
+            let failure = Failure::new(
+                table::of_refused_source(r.code),
+                format!("{name}: {}", r.why.strip_prefix(&format!("{name}: ")).unwrap_or(&r.why)),
+            );
             match r.code {
                 RefusedSource::EMPTY | RefusedSource::MOVED => failure.help(format!(
                     "its stored backups are untouched. If it is right as it is: zoneward backup {} --allow-empty",
@@ -170,6 +173,10 @@ impl Summary {
                 Some(seq) => out.say(format!("backup {seq} is unfinished, and goes on by itself when it can")),
                 None => out.say("nothing was backed up now"),
             },
+            // Its checkpoint only records the failure.
+            Some(_) if self.sources.is_empty() && self.refused.iter().any(|f| f.is(table::TOOL_FAILED)) => {
+                out.say("nothing was backed up now")
+            }
             Some(id) => {
                 let made = if self.resumed { "finished what was cut" } else { "done" };
                 let (kind, layers) = match &self.rewritten {

@@ -9,9 +9,37 @@ use fastcdc::v2020::MASKS;
 
 use crate::limits::{CHUNK_AVG, CHUNK_MAX, CHUNK_MIN};
 
-/// Normalisation 1: a cut is one bit harder before the average length, and one bit easier after it.
-const HARD: u64 = MASKS[CHUNK_AVG.ilog2() as usize + 1];
-const EASY: u64 = MASKS[CHUNK_AVG.ilog2() as usize - 1];
+/// The lengths of chunks, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Sizes {
+    min: usize,
+    avg: usize,
+    max: usize,
+    /// Normalisation 1: a cut is one bit harder before the average length, and one bit easier after it.
+    hard: u64,
+    easy: u64,
+}
+
+impl Sizes {
+    pub const OF_FILES: Self = Self::new(CHUNK_MIN, CHUNK_AVG, CHUNK_MAX);
+
+    const fn new(min: usize, avg: usize, max: usize) -> Self {
+        let (hard, easy) = (MASKS[avg.ilog2() as usize + 1], MASKS[avg.ilog2() as usize - 1]);
+        assert!((hard | easy) >> WINDOW == 0);
+        Self { min, avg, max, hard, easy }
+    }
+
+    /// The sizes at an offset of a stream. A dump shifts and changes in many places, so its chunks are short. They grow
+    /// in a long stream, because each backup lists all of them.
+    pub fn of_stream(offset: u64) -> Self {
+        match offset >> 30 {
+            0..8 => const { Self::new(8 << 10, 16 << 10, 64 << 10) },
+            8..64 => const { Self::new(64 << 10, 128 << 10, 512 << 10) },
+            _ => Self::OF_FILES,
+        }
+    }
+}
+
 /// Each byte shifts the hash by one bit, so older bytes than these lie above the masks.
 const WINDOW: usize = 48;
 /// Bytes that share one shift of the hash.
@@ -19,7 +47,7 @@ const STEP: usize = 4;
 /// Bytes that each of the two chains scans at a time.
 const LANE: usize = 4096;
 
-const _: () = assert!((HARD | EASY) >> WINDOW == 0 && WINDOW + STEP <= 64);
+const _: () = assert!(WINDOW + STEP <= 64);
 
 /// Cuts with the zone's own gear table, so that chunk sizes tell an outsider nothing.
 pub struct Chunker {
@@ -42,24 +70,30 @@ impl Chunker {
     ///
     /// `searched` is the length at which an earlier call for this chunk returned `None`, or 0.
     pub fn cut(&self, data: &[u8], searched: usize, at_end: bool) -> Option<usize> {
-        let len = data.len().min(CHUNK_MAX);
+        self.cut_to(Sizes::OF_FILES, data, searched, at_end)
+    }
+
+    /// Like [`Self::cut`], for chunks of any sizes.
+    pub fn cut_to(&self, sizes: Sizes, data: &[u8], searched: usize, at_end: bool) -> Option<usize> {
+        let Sizes { min, avg, max, hard, easy } = sizes;
+        let len = data.len().min(max);
         // FastCDC tests bytes in pairs, and so never the last one of an odd length.
-        let (from, to) = ((searched & !1).max(CHUNK_MIN), len & !1);
-        self.find(data, from..to.min(CHUNK_AVG), HARD)
-            .or_else(|| self.find(data, from.max(CHUNK_AVG)..to, EASY))
-            .or((len == CHUNK_MAX || (at_end && len > 0)).then_some(len))
+        let (from, to) = ((searched & !1).max(min), len & !1);
+        self.find(data, min, from..to.min(avg), hard)
+            .or_else(|| self.find(data, min, from.max(avg)..to, easy))
+            .or((len == max || (at_end && len > 0)).then_some(len))
     }
 
     /// The first position in the range whose hash has no bit of the mask.
-    fn find(&self, data: &[u8], range: Range<usize>, mask: u64) -> Option<usize> {
+    fn find(&self, data: &[u8], min: usize, range: Range<usize>, mask: u64) -> Option<usize> {
         range.clone().step_by(2 * LANE).find_map(|at| {
             let mut block = &data[at..range.end.min(at + 2 * LANE)];
-            let mut hash = self.hash_before(data, at);
+            let mut hash = self.hash_before(data, min, at);
             if let [a, b] = block.as_chunks::<LANE>().0 {
                 if block[1..] == block[..block.len() - 1] {
                     // In a run of one byte the hash stops changing. Disk images have long runs of zeros.
                     block = &block[..WINDOW];
-                } else if !self.has_cut([a, b], [hash, self.hash_before(data, at + LANE)], mask) {
+                } else if !self.has_cut([a, b], [hash, self.hash_before(data, min, at + LANE)], mask) {
                     return None;
                 }
             }
@@ -75,8 +109,8 @@ impl Chunker {
         (hash << 1).wrapping_add(self.gear[0][usize::from(*byte)])
     }
 
-    fn hash_before(&self, data: &[u8], at: usize) -> u64 {
-        data[(at - WINDOW).max(CHUNK_MIN)..at].iter().fold(0, |hash, byte| self.roll(hash, byte))
+    fn hash_before(&self, data: &[u8], min: usize, at: usize) -> u64 {
+        data[(at - WINDOW).max(min)..at].iter().fold(0, |hash, byte| self.roll(hash, byte))
     }
 
     /// The hot loop. It is not inlined, so that the hashes and the masks stay in registers.
@@ -193,7 +227,7 @@ mod tests {
     #[test]
     fn a_cut_is_found_at_every_edge_of_the_scan() {
         let (gear, noise) = (gear(1), noise(16 << 20));
-        let found = Chunker::new(&gear).find(&noise, CHUNK_MIN..noise.len(), HARD).unwrap();
+        let found = Chunker::new(&gear).find(&noise, CHUNK_MIN, CHUNK_MIN..noise.len(), Sizes::OF_FILES.hard).unwrap();
         let trigger = &noise[found + 1 - WINDOW..=found];
         for edge in [CHUNK_MIN + WINDOW, CHUNK_MIN + LANE, CHUNK_MIN + 2 * LANE, 700_007, CHUNK_AVG, CHUNK_MAX] {
             for at in edge - STEP..=edge + STEP {

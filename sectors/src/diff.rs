@@ -17,14 +17,39 @@ pub enum Change {
     /// A new or changed entry.
     Put(Seen),
     /// A further name of a file whose content is held by the entry `holder`.
-    Link { seen: Seen, holder: Vec<u8> },
+    Link {
+        seen: Seen,
+        holder: Vec<u8>,
+    },
     /// Unchanged, but the catalog is to be whole.
     Keep(Entry),
     /// A path of the base that is no longer there.
     Gone(Vec<u8>),
+    Made(Made),
+}
+
+/// An entry that lies on no disk: a folder, or a file whose content is read once and has no known length.
+pub struct Made {
+    pub path: Vec<u8>,
+    pub meta: Meta,
+    /// `None` for a folder. After an error, the file counts as unread.
+    pub content: Option<Box<dyn std::io::Read + Send>>,
+}
+
+impl std::fmt::Debug for Made {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Made({:?})", String::from_utf8_lossy(&self.path))
+    }
 }
 
 impl Change {
+    pub fn path(&self) -> &[u8] {
+        match self {
+            Self::Put(seen) | Self::Link { seen, .. } => &seen.path,
+            Self::Keep(Entry { path, .. }) | Self::Gone(path) | Self::Made(Made { path, .. }) => path,
+        }
+    }
+
     /// The memory that it takes, as a number of plain changes.
     pub fn weight(&self) -> usize {
         let Self::Put(Seen { former: Some(former), .. }) = self else { return 1 };

@@ -23,6 +23,7 @@ mod moving;
 mod outlet;
 mod patch;
 mod spans;
+mod stream;
 mod tracking;
 mod unit;
 mod untold;

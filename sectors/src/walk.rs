@@ -85,6 +85,19 @@ pub enum Found {
     },
 }
 
+impl Found {
+    /// The result as if the root of its scan lay at `top` in a larger tree.
+    pub fn below(mut self, top: &[u8]) -> Self {
+        let (Self::Entry(Seen { path, .. }) | Self::Problem { path, .. } | Self::Skipped { path, .. }) = &mut self;
+        let prefix = [top, if path.is_empty() { b"" } else { b"/" }].concat();
+        path.splice(..0, prefix.iter().copied());
+        if let Self::Entry(seen) = &mut self {
+            seen.added += prefix.len();
+        }
+        self
+    }
+}
+
 /// Why a scan cannot begin.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {what} {path}")]

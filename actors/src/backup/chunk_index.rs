@@ -21,12 +21,14 @@ pub(crate) fn learn<'a>(
         let catalogs = zone.catalogs(&opener);
         // Content of an unreadable catalog is stored again if its source still has it.
         let Ok(entries) = catalogs.entries(chain) else { continue };
+        let source = chain.first().and_then(|layer| zone.state().source_ever(zone.state().layers.get(layer)?.source));
+        let is_dumped = source.is_some_and(|source| source.is_dumped());
         for entry in entries.map_while(Result::ok) {
             let mut extents = entry.extents.iter().map_while(Result::ok).peekable();
             while let Some(x) = &extents.next() {
-                // The chunker cuts a short chunk only where data ends. Other short extents are patches.
+                // In a file, the chunker cuts a short chunk only where data ends. Other short extents are patches.
                 let is_patch = x.len() < CHUNK_MIN as u64 && matches!(extents.peek(), Some(Extent::Data { .. }));
-                if !is_patch
+                if (is_dumped || !is_patch)
                     && let Extent::Data { sector, offset, len, fingerprint } = x
                     && let Ok(len) = u32::try_from(*len)
                     && counts(*sector)

@@ -130,6 +130,9 @@ pub(crate) fn plan_source(
             (base, compare) = (Vec::new(), Compare::All);
         }
     }
+    if source.is_dumped() {
+        (base, compare) = (if stand.moves { base } else { Vec::new() }, Compare::All);
+    }
     // A catalog that cannot be read stops its source alone.
     let of_base = |e: ZoneError| match e {
         ZoneError::Catalogs(_) => ZoneError::NoBase { path: path.clone(), source: Box::new(e) },
@@ -155,4 +158,22 @@ pub(crate) fn plan_source(
     let group = Group { copies: zone.state().copies_wanted(&source), write_only: source.write_only };
     let files_before = files_of(zone.state(), source.id);
     Ok(Planned { begun_ms, source, ready, survey, base, gone, stand, compare, group, files_before })
+}
+
+/// Compares a source with what its first pass has stored in a checkpoint.
+pub(super) fn plan_second_pass(
+    zone: &Zone,
+    mut first: Planned,
+    request: &PackOptions,
+    checkpoint: CheckpointId,
+    stop: &Arc<AtomicBool>,
+) -> Result<Planned, ZoneError> {
+    let (base, opener, compare) =
+        (base_of(zone, first.source.id, request, Some(checkpoint)), zone.opener(), Compare::Changes);
+    let (entries, begun_ms) = (zone.catalogs(&opener).entries(&base)?, now_ms());
+    let mut survey = first.ready.survey(Base { entries, gone: first.gone.clone(), compare }, request.threads, stop)?;
+    survey.scanned.counts.dropped = first.survey.scanned.counts.dropped;
+    // The index knows the chunks of the base by now.
+    first.stand.moves = false;
+    Ok(Planned { begun_ms, survey, base, compare, ..first })
 }

@@ -43,6 +43,8 @@ pub struct SourceReport {
     pub notes: Vec<String>,
     /// The number of notes that report a failure.
     pub hooks_failed: u64,
+    /// Why the packed files do not count.
+    pub(super) refusal: Option<ZoneError>,
 }
 
 impl SourceReport {
@@ -69,8 +71,9 @@ pub(crate) fn unpacked(mut planned: Vec<Planned>) -> Vec<SourceReport> {
 }
 
 /// Finishes the reading of a source, and makes its report.
-pub(super) fn report_of(p: Planned, packed: PackReport, has_failed: bool) -> SourceReport {
-    let Verdict { mut notes, failures, own_files, doubtful } = p.ready.finish(has_failed, &p.survey.scanned.counts);
+pub(super) fn report_of(mut p: Planned, packed: PackReport, has_failed: bool) -> SourceReport {
+    let Verdict { mut notes, failures, own_files, doubtful, refusal } =
+        p.ready.finish(has_failed, &mut p.survey.scanned.counts);
     notes.extend(super::dropped::notes(p.files_before, &p.survey.scanned.counts));
     notes.extend(own_files);
     notes.extend(packed.untold.iter().map(|u| {
@@ -91,6 +94,7 @@ pub(super) fn report_of(p: Planned, packed: PackReport, has_failed: bool) -> Sou
         doubtful,
         notes,
         hooks_failed: failures,
+        refusal,
     }
 }
 

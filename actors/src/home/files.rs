@@ -191,6 +191,10 @@ table! {
     SPOOL = "spool/", Then, synced();
     /// A record of each snapshot of a source that must be removed.
     SOURCE_SNAPSHOTS = "source-snapshots/", Then, len_max(64 * KIB), synced(), unreadable(Error);
+    /// A record of each group of containers that a backup stopped, until they run again.
+    STOPPED_CONTAINERS = "stopped-containers/", Then, len_max(MIB), synced(), unreadable(Error);
+    /// A folder for each stream from standard input, with the socket that brings it to the packer.
+    INPUTS = "inputs/", Then;
     /// Marks a zone that is being recovered. Nothing is backed up meanwhile.
     RECOVERY = "recovery.json", Then, len_max(4 * KIB), synced(), unreadable(Error), initial();
     /// The journal of a rollback, until the files that it replaced are deleted.

@@ -13,6 +13,7 @@ pub mod backlog;
 pub mod calendar;
 pub mod chores;
 pub(crate) mod claimed;
+mod driller;
 pub(crate) mod indexer;
 pub(crate) mod memory;
 pub mod no_room;

@@ -36,6 +36,7 @@ pub fn secrets(dir: &Path) -> Result<(), HomeError> {
     for why in crate::sources::folder::snapshot::sweep(dir) {
         tracing::debug!(error = why, "an old snapshot of a source stays");
     }
+    crate::log::dropped("start stopped containers", crate::sources::docker::pause::resume_left(dir));
     erase_all(dir, &wiped(Wipe::First))?;
     erase_all(dir, &wiped(Wipe::Then))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use zoneward_sectors::ids::SourceId;
 
 use crate::sources::folder::permitted::is_listed;
-use crate::sources::live_path;
+use crate::sources::{Here, live_path, require_allowed};
 use crate::zone::Zone;
 use crate::zone::errors::ZoneError;
 
@@ -19,7 +19,11 @@ pub(crate) fn foreign(zone: &Zone, among: impl Iterator<Item = SourceId>) -> Res
         let by_others = source.grounds.keys().any(|node| *node != me && (!is_heir || state.nodes.contains_key(node)));
         let place = live_path(state, me, &source.path);
         let is_mine = source.is_on(me) || source.grounds.contains_key(&me);
-        is_mine && !by_others && place.is_some_and(|place| is_listed(&allowed, &place))
+        let is_allowed = match place {
+            Some(place) => is_listed(&allowed, &place),
+            None => require_allowed(Here::of(zone), source).is_ok(),
+        };
+        is_mine && !by_others && is_allowed
     };
     Ok(among.filter(|id| !is_own(id)).collect())
 }

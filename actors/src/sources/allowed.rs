@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use zoneward_consensus::model::Source;
 use zoneward_consensus::reading::ReadOptions;
 use zoneward_sectors::crypto::sha256;
 use zoneward_sectors::ids::{Digest, SourceId};
@@ -37,6 +38,27 @@ fn line(source: SourceId, what: &str, command: &str) -> String {
 /// Lets this node run the commands of a source as they are now.
 pub fn allow(home: &Path, source: SourceId, reading: &ReadOptions) -> Result<(), HomeError> {
     add(home, reading.commands().map(|(what, c)| line(source, what, c)))
+}
+
+/// A workload and the way to its server, as a line of the list. A password file is allowed for one address only.
+fn workload_line(source: &Source) -> String {
+    let access: String = source.reading.access().flat_map(|(what, text)| ["\0", what, "\0", text]).collect();
+    sha256(&[b"workload\0", &source.id.0, &source.path, access.as_bytes()]).to_string()
+}
+
+/// Lets this node read, load and drill a workload, as long as the way to its server stays the same.
+pub fn allow_workload(home: &Path, source: &Source) -> Result<(), HomeError> {
+    add(home, [workload_line(source)])
+}
+
+pub fn disallow_workload(home: &Path, source: &Source) -> Result<(), HomeError> {
+    let mut all = read(home)?;
+    all.remove(&workload_line(source));
+    write(home, all)
+}
+
+pub fn has_workload(home: &Path, source: &Source) -> Result<bool, HomeError> {
+    Ok(read(home)?.contains(&workload_line(source)))
 }
 
 /// A command that takes notices, as a line of the list.
@@ -79,6 +101,10 @@ fn add(home: &Path, lines: impl IntoIterator<Item = String>) -> Result<(), HomeE
         let why = io::Error::other(format!("it names {COMMANDS_MAX} commands already: remove it and allow them again"));
         return Err(io_at("write", &path)(why));
     }
+    write(home, all)
+}
+
+fn write(home: &Path, all: BTreeSet<String>) -> Result<(), HomeError> {
     let text: String = all.into_iter().map(|l| l + "\n").collect();
     files::ALLOWED_COMMANDS.write(home, text.as_bytes())
 }

@@ -6,13 +6,13 @@ mod lost;
 pub mod mounts;
 pub mod own;
 pub mod permitted;
-mod prepare;
+pub(super) mod prepare;
 pub(crate) mod root_mount;
 pub mod rules;
 mod sanity_check;
 pub mod scan;
 pub(crate) mod snapshot;
-mod sqlite;
+pub(super) mod sqlite;
 pub(super) mod tree;
 mod weigh;
 
@@ -47,7 +47,7 @@ impl SourceKind for Folder {
         let here = Here::of(pass.zone);
         // A link may lead elsewhere since the source was admitted.
         permitted::require(here, source)?;
-        Tree::open(pass, source, located(here.state, here.node, source)?).map(Ready::Folder)
+        Tree::open(pass, source, located(here.state, here.node, source)?).map(|tree| Box::new(tree) as Ready)
     }
 
     fn check_scan(&self, zone: &Zone, source: &Source, scan: &Survey) -> Result<(), ZoneError> {

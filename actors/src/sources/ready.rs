@@ -10,7 +10,6 @@ use zoneward_sectors::diff::{Change, Counts};
 use zoneward_sectors::ids::LayerId;
 use zoneward_sectors::pack::Task;
 
-use super::folder::tree::Tree;
 use super::survey::{Base, Scanned, Survey};
 use crate::zone::errors::ZoneError;
 
@@ -18,14 +17,13 @@ use crate::zone::errors::ZoneError;
 pub(crate) type Changes = Box<dyn Iterator<Item = Result<Change, CatalogError>> + Send>;
 
 /// A source that is ready to be read. Dropping it counts as a failure, and cleans up.
-#[derive(Debug)]
-pub(crate) enum Ready {
-    Folder(Tree),
-}
+pub(crate) type Ready = Box<dyn Shape>;
 
 /// A kind's report on a source that is no longer read.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Verdict {
+    /// Why the packed members do not count. The source keeps its last backup.
+    pub refusal: Option<ZoneError>,
     pub notes: Vec<String>,
     /// The number of notes that report a failed command or a snapshot that is left.
     pub failures: u64,
@@ -35,39 +33,25 @@ pub(crate) struct Verdict {
     pub doubtful: BTreeMap<Vec<u8>, String>,
 }
 
-impl Ready {
+/// A folder, the output of programs, or the folders of containers.
+pub(crate) trait Shape: Send {
     /// Adds a note to the verdict.
-    pub fn note(&mut self, note: &str) {
-        match self {
-            Self::Folder(tree) => tree.note(note),
-        }
-    }
+    fn note(&mut self, note: &str);
 
     /// Compares the members with the base.
-    pub fn survey(&mut self, base: Base, threads: usize, stop: &Arc<AtomicBool>) -> Result<Survey, ZoneError> {
-        match self {
-            Self::Folder(tree) => tree.survey(base, threads, stop),
-        }
-    }
+    fn survey(&mut self, base: Base, threads: usize, stop: &Arc<AtomicBool>) -> Result<Survey, ZoneError>;
 
     /// Compares them again, if the survey's changes cannot be used. The findings are set after the last change.
-    pub fn scan_again(&self, base: Base, threads: usize) -> Result<(Changes, Arc<OnceLock<Scanned>>), ZoneError> {
-        match self {
-            Self::Folder(tree) => tree.scan_again(base, threads),
-        }
-    }
+    fn scan_again(&mut self, base: Base, threads: usize) -> Result<(Changes, Arc<OnceLock<Scanned>>), ZoneError>;
 
     /// The packer's instructions for reading the changed members, which have about `estimate` bytes.
-    pub fn task(&mut self, source: &Source, layer: LayerId, estimate: u64) -> Task {
-        match self {
-            Self::Folder(tree) => tree.task(source, layer, estimate),
-        }
+    fn task(&mut self, source: &Source, layer: LayerId, estimate: u64) -> Task;
+
+    /// Whether the last survey was only a first pass. Then another one follows, with the packed result as its base.
+    fn needs_second_pass(&self) -> bool {
+        false
     }
 
-    /// Cleans up. `counts` are those of the last scan.
-    pub fn finish(self, has_failed: bool, counts: &Counts) -> Verdict {
-        match self {
-            Self::Folder(tree) => tree.finish(has_failed, counts),
-        }
-    }
+    /// Cleans up. `counts` are those of the last scan, and get the figures that only the reading could tell.
+    fn finish(&mut self, has_failed: bool, counts: &mut Counts) -> Verdict;
 }

@@ -65,7 +65,7 @@ pub fn run_with_input(
     Err(RunError::Failed(failure(status, said)))
 }
 
-fn failure(status: ExitStatus, said: &[u8]) -> String {
+pub(super) fn failure(status: ExitStatus, said: &[u8]) -> String {
     let end = match (status.code(), status.signal()) {
         (Some(code), _) => format!("it ended with exit code {code}"),
         (None, Some(signal)) => format!("signal {signal} ended it"),

@@ -52,7 +52,7 @@ pub struct LeftOut {
 }
 
 /// The result of a survey.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Survey {
     pub scanned: Scanned,
     /// All changes, if they are few enough to keep.

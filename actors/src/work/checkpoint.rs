@@ -62,6 +62,10 @@ pub fn backup(
     progress: &Arc<Progress>,
     tell: &mut dyn FnMut(Event<'_>),
 ) -> Result<BackupReport, ZoneError> {
+    if !request.dry_run {
+        // The backup of their source reports a failure.
+        dropped("start stopped containers", crate::sources::docker::pause::resume_left(zone.home.dir()));
+    }
     until_it_fits(|| backup_once(zone, request, progress, tell))
 }
 

@@ -89,6 +89,8 @@ pub enum ZoneError {
     DiskChanged { path: PathBuf, at: PathBuf, was: String, now: String },
     #[error("the command {what} {path} failed: {why}")]
     Hook { path: PathBuf, what: &'static str, why: String },
+    #[error("{path}")]
+    Workload { path: PathBuf, source: WorkloadError },
     #[error("no snapshot of {path} could be made: {why}")]
     Snapshot { path: PathBuf, why: String },
     #[error("the {what} command of {path} was not allowed on this device")]
@@ -144,6 +146,8 @@ impl ZoneError {
             Self::SourceEmpty { .. } | Self::SourceUnrestored { .. } => RefusedSource::EMPTY,
             Self::SourceMoved { .. } | Self::DiskChanged { .. } => RefusedSource::MOVED,
             Self::Hook { .. } => RefusedSource::HOOK,
+            Self::Workload { source: WorkloadError::Empty(_), .. } => RefusedSource::EMPTY,
+            Self::Workload { .. } => RefusedSource::TOOL,
             Self::Snapshot { .. } => RefusedSource::SNAPSHOT,
             Self::NotAllowed { .. } => RefusedSource::NOT_ALLOWED,
             Self::PathNotAllowed { .. } => Self::PATH_NOT_ALLOWED,
@@ -168,6 +172,7 @@ impl ZoneError {
                 | Self::SourceMoved { .. }
                 | Self::DiskChanged { .. }
                 | Self::Hook { .. }
+                | Self::Workload { .. }
                 | Self::Snapshot { .. }
                 | Self::NotAllowed { .. }
                 | Self::PathNotAllowed { .. }
@@ -232,6 +237,55 @@ impl ZoneError {
 impl From<CatalogError> for ZoneError {
     fn from(e: CatalogError) -> Self {
         Self::Catalogs(e.into())
+    }
+}
+
+/// Why a workload could not be read, loaded or started.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum WorkloadError {
+    #[error("{0}")]
+    Failed(String),
+    /// This device lacks a program or an image.
+    #[error("{0}")]
+    Missing(String),
+    #[error("{0}")]
+    Empty(&'static str),
+    #[error("{0} exists already, and is never written over")]
+    Exists(String),
+    /// The request does not fit the source or its backup.
+    #[error("{0}")]
+    Unfit(String),
+    #[error(transparent)]
+    Stored(#[from] NoCopy),
+    #[error("interrupted")]
+    Stopped,
+}
+
+impl WorkloadError {
+    /// The error of the source with this name.
+    pub fn of(self, name: &[u8]) -> ZoneError {
+        match self {
+            Self::Stopped => ZoneError::Interrupted,
+            Self::Stored(e) => e.into(),
+            source => ZoneError::Workload { path: String::from_utf8_lossy(name).into_owned().into(), source },
+        }
+    }
+
+    pub(crate) fn at(path: &std::path::Path) -> impl Fn(std::io::Error) -> Self {
+        move |e| Self::Failed(format!("{}: {e}", path.display()))
+    }
+}
+
+/// Unwraps an error that has passed through a reader.
+impl From<std::io::Error> for WorkloadError {
+    fn from(e: std::io::Error) -> Self {
+        e.downcast().unwrap_or_else(|e| Self::Failed(crate::log::chain(&e)))
+    }
+}
+
+impl From<WorkloadError> for std::io::Error {
+    fn from(e: WorkloadError) -> Self {
+        Self::other(e)
     }
 }
 

@@ -40,6 +40,7 @@ impl fmt::Display for Shown<'_> {
 pub(crate) fn whole(e: &ZoneError) -> String {
     match e {
         ZoneError::Hook { what, .. } => format!("the command {what} a source failed"),
+        ZoneError::Workload { .. } => "a program of a source failed".into(),
         e => chain(e),
     }
 }

@@ -9,9 +9,10 @@ use crate::command::{Entry, FIRST_LEVEL, LEVEL};
 use crate::model::State;
 
 /// The commands that the first release does not know. This list does not rely on `Command::level`.
-const NEW_COMMANDS: [&str; 11] = [
+const NEW_COMMANDS: [&str; 12] = [
     "allow_patches",
     "by_owner",
+    "drilled",
     "give_mandate",
     "identify_copy",
     "raise_level",

@@ -49,10 +49,13 @@ pub fn took_effect(state: &State, node: NodeId, command: &Command) -> bool {
                 // These fields stay when the source exists already.
                 reading: crate::reading::ReadOptions::default(),
                 write_only: false,
+                drill: None,
                 ..s.clone()
             };
             learned(s) == learned(source)
         }),
+        // Recording it twice does no harm.
+        Command::Drilled { .. } => false,
         Command::SetReading { source, reading } => state.sources.get(source).is_some_and(|s| s.reading == *reading),
         Command::MapName { name, node, path } => {
             let mapped = state.policy.names.get(name);

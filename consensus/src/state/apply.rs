@@ -16,6 +16,7 @@ mod sectors;
 mod targets;
 mod tokens;
 mod users;
+mod workloads;
 
 use std::collections::BTreeSet;
 
@@ -27,6 +28,7 @@ use crate::RefusalCode;
 use crate::command::Command;
 use crate::limits::{COPIES_MAX, NAME_LEN_MAX};
 use crate::model::{Pointer, State, Zone};
+use crate::reading::{ReadFault, ReadOptions};
 
 /// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -255,9 +257,7 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::SetReading { source, reading } => {
             users::unlocked(c, *source)?;
             let s = c.state.sources.get_mut(source).ok_or(Refusal::Unknown("the source"))?;
-            if let Some(fault) = reading.fault() {
-                return Err(Refusal::Range(fault.subject()));
-            }
+            reading_ok(s, reading)?;
             s.reading.clone_from(reading);
             c.rows.insert(Row::Source(*source));
             Ok(())
@@ -331,6 +331,7 @@ fn carry_out(c: &mut Change<'_>, command: &Command) -> Applied {
         Command::SetStripes { sets } => crate::stripes::set(c, sets),
         Command::SpendStripes { copies } => crate::stripes::spend(c, copies),
         Command::RaiseCopies { sectors, copies } => sectors::raise_copies(c, sectors, *copies),
+        Command::Drilled { source, seq, failure } => workloads::drilled(c, *source, *seq, failure.as_deref()),
         Command::Adopt { parcel } => adopt::adopt(c, parcel),
         Command::Redate { to_ms } => crate::time::redate(c, *to_ms),
     }
@@ -425,6 +426,11 @@ pub(crate) fn credentials_ok(sealed: &str) -> Applied {
     Ok(())
 }
 
+fn reading_ok(source: &crate::model::Source, reading: &ReadOptions) -> Applied {
+    let misplaced = (reading.is_of_workload() && source.workload().is_none()).then_some(ReadFault::Command);
+    reading.fault().or(misplaced).map_or(Ok(()), |fault| Err(Refusal::Range(fault.subject())))
+}
+
 fn put_source(c: &mut Change<'_>, source: &crate::model::Source) -> Applied {
     if !source.name().is_valid() {
         return Err(Refusal::Range("the source's path"));
@@ -441,9 +447,7 @@ fn put_source(c: &mut Change<'_>, source: &crate::model::Source) -> Applied {
     if source.nodes.len() > crate::limits::NODES_MAX || source.nodes.iter().any(|n| c.state.device_name(*n).is_none()) {
         return Err(Refusal::Unknown("a node that is to read the source"));
     }
-    if let Some(fault) = source.reading.fault() {
-        return Err(Refusal::Range(fault.subject()));
-    }
+    reading_ok(source, &source.reading)?;
     users::may_be(c, source)?;
     let mut record = source.clone();
     if let Some(old) = c.state.sources.get(&source.id) {
@@ -457,8 +461,13 @@ fn put_source(c: &mut Change<'_>, source: &crate::model::Source) -> Applied {
         record.reading.clone_from(&old.reading);
         record.write_only = old.write_only;
         record.added_ms = old.added_ms;
+        record.drill.clone_from(&old.drill);
     } else {
         record.added_ms = c.now;
+        record.drill = None;
+    }
+    if source.workload().is_some() {
+        workloads::raise_level(c);
     }
     if let Some(old) = c.state.sources.insert(source.id, record) {
         devices::keep_apart(c, &old, source);

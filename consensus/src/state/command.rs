@@ -537,6 +537,12 @@ pub enum Command {
     Adopt {
         parcel: Box<Parcel>,
     },
+    /// Records a drill of a database in the checkpoint of this number. Needs level 3.
+    Drilled {
+        source: SourceId,
+        seq: u64,
+        failure: Option<String>,
+    },
 }
 
 impl Command {
@@ -550,6 +556,12 @@ impl Command {
             Self::Redate { .. } => crate::time::LEVEL,
             Self::SetSwap { .. } => crate::apart::LEVEL,
             Self::Adopt { .. } => crate::side::LEVEL,
+            Self::PutSource { source } if source.workload().is_some() || source.reading.is_of_workload() => {
+                crate::workloads::LEVEL
+            }
+            Self::SetReading { reading, .. } if reading.is_of_workload() => crate::workloads::LEVEL,
+            Self::PutSchedule { schedule, .. } if schedule.drill.is_some() => crate::workloads::LEVEL,
+            Self::Drilled { .. } => crate::workloads::LEVEL,
             Self::AllowPatches { .. } => crate::keyless::PATCHES_LEVEL,
             Self::SetAutoPrune { .. } => crate::policy::AUTO_PRUNE_LEVEL,
             Self::Under { command, .. } | Self::IfSeen { command, .. } => command.level(),

@@ -99,7 +99,8 @@ impl State {
         let short = || format!("{:.8}", id.to_string());
         let Some(name) = self.device_name(id) else { return short() };
         let is_taken = || self.devices().into_iter().any(|other| other != id && self.device_name(other) == Some(name));
-        if name.contains('/') || name == "dfs" || (!self.nodes.contains_key(&id) && is_taken()) {
+        let is_scheme = self.sources_ever().any(|s| s.workload().is_some() && s.kind_name() == name);
+        if name.contains('/') || name == "dfs" || is_scheme || (!self.nodes.contains_key(&id) && is_taken()) {
             return format!("{}~{}", name.replace('/', "_"), short());
         }
         name.to_owned()

@@ -51,7 +51,10 @@ pub fn of_schedule(name: &str, s: Option<&Schedule>) -> Digest {
         let Schedule { cron, time_zone, window, sources, checkpoint_kind, idle_wait_min, paused, .. } = s;
         (cron, time_zone, window, sources, checkpoint_kind, idle_wait_min, paused)
     });
-    digest(&("schedule", name, settings))
+    match s.and_then(|s| s.drill) {
+        Some(plan) => digest(&("drills", name, settings, plan)),
+        None => digest(&("schedule", name, settings)),
+    }
 }
 
 pub fn of_conditions(c: &Conditions) -> Digest {

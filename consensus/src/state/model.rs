@@ -353,7 +353,7 @@ pub struct SourceMounts {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Source {
     pub id: SourceId,
-    /// Absolute path, or `dfs://name/…`. Bytes, written as text where they are UTF-8.
+    /// Absolute path, `dfs://name/…`, or `KIND://NAME`. Bytes, written as text where they are UTF-8.
     #[serde(with = "path_text")]
     pub path: Vec<u8>,
     pub priority: i32,
@@ -377,6 +377,8 @@ pub struct Source {
     /// Only the owner's key opens this source's backups, once their copies are made.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub write_only: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill: Option<crate::workloads::Drill>,
 }
 
 impl Source {
@@ -396,6 +398,7 @@ impl Source {
             nodes,
             reading: ReadOptions::default(),
             write_only: false,
+            drill: None,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The names of sources: an absolute path, or `dfs://name/…`.
+//! The names of sources: an absolute path, `dfs://name/…`, or `KIND://NAME` for a workload.
 //!
 //! A dfs path lies in a different folder on each node. A table of the zone has the folders of each name. Backups of
 //! such a source keep its dfs name, so that any node that has a folder for the name can pack it.
@@ -13,6 +13,7 @@ use zoneward_base::ids::NodeId;
 
 use crate::limits::{NAME_LEN_MAX, PATH_LEN_MAX};
 use crate::model::{Source, State};
+use crate::workloads::{SCHEMES, Workload};
 
 const DFS_SCHEME: &str = "dfs://";
 
@@ -23,12 +24,22 @@ pub enum SourceName<'a> {
     Path(&'a [u8]),
     /// The text after `dfs://`.
     Dfs(&'a [u8]),
+    /// `rest` is the text after `://`.
+    Workload { kind: Workload, scheme: &'static str, rest: &'a [u8] },
 }
 
 impl<'a> SourceName<'a> {
     /// Finds the kind of any text. [`Self::is_valid`] checks the rest.
     pub fn parse(text: &'a [u8]) -> Self {
-        text.strip_prefix(DFS_SCHEME.as_bytes()).map_or(Self::Path(text), Self::Dfs)
+        let workload = |(scheme, kind): (&'static str, Workload)| {
+            Some(Self::Workload { kind, scheme, rest: text.strip_prefix(scheme.as_bytes())?.strip_prefix(b"://")? })
+        };
+        let dfs = text.strip_prefix(DFS_SCHEME.as_bytes()).map(Self::Dfs);
+        dfs.or_else(|| SCHEMES.into_iter().find_map(workload)).unwrap_or(Self::Path(text))
+    }
+
+    pub fn workload(self) -> Option<Workload> {
+        if let Self::Workload { kind, .. } = self { Some(kind) } else { None }
     }
 
     /// Whether the name begins with `KIND://`, and so is no path of any device.
@@ -42,24 +53,26 @@ impl<'a> SourceName<'a> {
         std::str::from_utf8(rest.split(|b| *b == b'/').next()?).ok()
     }
 
-    /// The name as it is stored. A dfs path loses doubled slashes and those at its end. A path stays as it is.
+    /// The name as it is stored. One with a scheme loses doubled slashes and those at its end. A path stays as it is.
     pub fn normalised(self) -> Vec<u8> {
-        match self {
-            Self::Path(path) => path.to_vec(),
-            // Without its name the path stays invalid, so that it is refused later.
-            Self::Dfs(rest) if rest.starts_with(b"/") => [DFS_SCHEME.as_bytes(), rest].concat(),
-            Self::Dfs(rest) => {
-                let parts: Vec<&[u8]> = rest.split(|b| *b == b'/').filter(|p| !p.is_empty()).collect();
-                [DFS_SCHEME.as_bytes(), &parts.join(&b'/')].concat()
-            }
-        }
+        let (scheme, rest) = match self {
+            Self::Path(path) => return path.to_vec(),
+            Self::Dfs(rest) => ("dfs", rest),
+            Self::Workload { scheme, rest, .. } => (scheme, rest),
+        };
+        // Without its name the path stays invalid, so that it is refused later.
+        let parts = rest.split(|b| *b == b'/').filter(|p| !p.is_empty() || rest.starts_with(b"/"));
+        [scheme.as_bytes(), b"://", &parts.collect::<Vec<_>>().join(&b'/')].concat()
     }
 
-    /// Whether a source may have this name: an absolute path, or a normalised dfs path.
+    /// Whether a source may have this name: an absolute path, a normalised dfs path, or a workload with a plain name.
     pub fn is_valid(self) -> bool {
         let fits = |scheme: &str, rest: &[u8]| !rest.contains(&0) && scheme.len() + rest.len() <= PATH_LEN_MAX;
         match self {
             Self::Path(path) => fits("", path) && path.starts_with(b"/"),
+            Self::Workload { rest, .. } => {
+                str::from_utf8(rest).is_ok_and(|name| is_name(name) && !name.starts_with('-'))
+            }
             Self::Dfs(rest) => {
                 let good = |c: &[u8]| !c.is_empty() && c != b"." && c != b"..";
                 fits(DFS_SCHEME, rest) && self.dfs_name().is_some_and(is_name) && rest.split(|b| *b == b'/').all(good)
@@ -110,6 +123,7 @@ pub fn inside(name: &[u8]) -> Vec<u8> {
     match SourceName::parse(name) {
         SourceName::Path(path) => path.strip_prefix(b"/").unwrap_or(path).to_vec(),
         SourceName::Dfs(rest) => [b"dfs:/", rest].concat(),
+        SourceName::Workload { scheme, rest, .. } => [scheme.as_bytes(), b":/", rest].concat(),
     }
 }
 
@@ -124,6 +138,7 @@ impl State {
     pub fn place_on(&self, node: NodeId, name: &[u8]) -> Option<Vec<u8>> {
         match SourceName::parse(name) {
             SourceName::Path(path) => Some(path.to_vec()),
+            SourceName::Workload { .. } => None,
             dfs @ SourceName::Dfs(rest) => {
                 let name = dfs.dfs_name()?;
                 let (at, below) = (self.policy.names.get(name)?.at(node)?, rest.get(name.len() + 1..).unwrap_or(&[]));

@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 use zoneward_base::ids::{NodeId, SourceId};
 
 use crate::audits::Audits;
-use crate::model::CheckpointKind;
+use crate::model::{CheckpointKind, Source};
 use crate::names::Mapped;
 use crate::retention_rules::Rules;
+use crate::workloads::DrillPlan;
 
 /// The feature level at which a zone can prune by itself.
 pub const AUTO_PRUNE_LEVEL: u32 = 3;
@@ -73,6 +74,25 @@ pub struct Schedule {
     pub since_ms: u64,
     /// The last moment of the calendar that was begun.
     pub begun_ms: u64,
+    /// Set if the schedule makes drills, and no backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill: Option<DrillPlan>,
+}
+
+impl Schedule {
+    /// Whether the schedule's kind of work is done for a source, unless it is paused.
+    pub fn covers(&self, source: &Source) -> bool {
+        let fits = if self.drill.is_some() { source.is_database() } else { !source.is_piped() };
+        fits && (self.sources.is_empty() || self.sources.contains(&source.id))
+    }
+
+    pub fn makes_backups(&self) -> bool {
+        !self.paused && self.drill.is_none()
+    }
+
+    pub fn backs_up(&self, source: &Source) -> bool {
+        self.makes_backups() && self.covers(source)
+    }
 }
 
 /// Minutes of a day, from `from_min` to before `to_min`. If `to_min` is smaller, the window goes over midnight.
@@ -141,6 +161,7 @@ impl Default for Policy {
             paused: false,
             since_ms: 0,
             begun_ms: 0,
+            drill: None,
         };
         Self {
             schedules: BTreeMap::from([("daily".to_owned(), daily)]),

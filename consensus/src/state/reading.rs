@@ -18,11 +18,33 @@ pub struct ReadOptions {
     pub snapshot: SnapshotKind,
     /// Shell command that prints the path to read, for [`SnapshotKind::Command`].
     pub snapshot_command: Option<String>,
+    /// Shell command that prints a stream. Without one, the stream comes from standard input.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// The user and address of a database server. Without them, its usual socket is taken.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// The path of the file with that user's password.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub password_file: Option<String>,
+    /// Shell command that tests the private copy in a drill.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drill: Option<String>,
 }
 
 impl Default for ReadOptions {
     fn default() -> Self {
-        Self { before: None, after: None, limit_s: HOOK_S, snapshot: SnapshotKind::Auto, snapshot_command: None }
+        Self {
+            before: None,
+            after: None,
+            limit_s: HOOK_S,
+            snapshot: SnapshotKind::Auto,
+            snapshot_command: None,
+            command: None,
+            from: None,
+            password_file: None,
+            drill: None,
+        }
     }
 }
 
@@ -85,14 +107,31 @@ impl ReadFault {
 impl ReadOptions {
     /// The commands, each with its purpose.
     pub fn commands(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        let all = [("before", &self.before), ("after", &self.after), ("snapshot", &self.snapshot_command)];
+        let all = [
+            ("before", &self.before),
+            ("after", &self.after),
+            ("snapshot", &self.snapshot_command),
+            ("stream", &self.command),
+            ("drill", &self.drill),
+        ];
         all.into_iter().filter_map(|(what, c)| Some((what, c.as_deref()?)))
+    }
+
+    /// The settings that lead to a database server, each with its option.
+    pub fn access(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let all = [("--from", &self.from), ("--password-file", &self.password_file)];
+        all.into_iter().filter_map(|(what, text)| Some((what, text.as_deref()?)))
+    }
+
+    /// Whether it has settings that only workloads have. An older release would drop them.
+    pub fn is_of_workload(&self) -> bool {
+        self.command.is_some() || self.drill.is_some() || self.access().next().is_some()
     }
 
     /// The first invalid field, if there is one.
     pub fn fault(&self) -> Option<ReadFault> {
         let bad = |c: &str| c.trim().is_empty() || c.len() > HOOK_LEN_MAX || c.contains('\0');
-        if self.commands().any(|(_, c)| bad(c)) {
+        if self.commands().chain(self.access()).any(|(_, c)| bad(c)) {
             return Some(ReadFault::Command);
         }
         if !(1..=HOOK_S_MAX).contains(&self.limit_s) {

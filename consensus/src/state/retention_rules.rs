@@ -104,6 +104,8 @@ fn changes(state: &State, figures: fn(&Checkpoint, &Task) -> Option<(u64, u64)>)
     let sudden = |(c, t): (&Checkpoint, &Task)| {
         figures(c, t).map(|(files, of)| Sudden { source: t.source, seq: c.seq, files, of })
     };
+    // Each dump changes all its files.
+    let tasks = tasks.filter(|(_, t)| !state.source_ever(t.source).is_some_and(|s| s.is_dumped()));
     let mut all: Vec<_> = tasks.filter(|(_, t)| t.state == TaskState::Done).filter_map(sudden).collect();
     all.sort_by_key(|change| change.seq);
     all

@@ -347,6 +347,7 @@ pub fn map_name(name: &str, path: Option<&str>) -> Command {
 
 pub fn put_schedule(name: &str, sources: &[u8]) -> Command {
     let schedule = Schedule {
+        drill: None,
         cron: "0 3 * * 0".into(),
         time_zone: Some("UTC".into()),
         window: Some(Window { from_min: 1320, to_min: 360 }),

@@ -122,7 +122,8 @@ fn date_all(state: &mut State, now: u64, rows: &mut BTreeSet<Row>) {
         put(rows, Row::Target(t.id), now, now, [&mut t.added_ms].into_iter().chain(misshown));
     }
     for s in state.sources.values_mut() {
-        put(rows, Row::Source(s.id), now, now, [&mut s.added_ms]);
+        let drills = s.drill.iter_mut().flat_map(|d| d.proven_ms.iter_mut().chain([&mut d.at_ms]));
+        put(rows, Row::Source(s.id), now, now, drills.chain([&mut s.added_ms]));
     }
     for s in state.former.values_mut() {
         put(rows, Row::Former(s.id), now, now, [&mut s.added_ms]);

@@ -44,6 +44,11 @@ pub fn no_source() -> Failure {
         .conflict("the zone has no source yet")
 }
 
+/// The sources of a backup that names none.
+pub fn all_sources(state: &State) -> Vec<SourceId> {
+    state.sources.values().filter(|s| !s.is_piped()).map(|s| s.id).collect()
+}
+
 /// Whether a rollback on one device stops the backups of all.
 pub fn maintenance_stops_zone(state: &State) -> bool {
     !state.is_parallel()

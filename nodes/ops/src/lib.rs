@@ -51,5 +51,6 @@ pub mod troubles;
 pub mod units;
 pub mod window;
 pub mod words;
+pub mod workloads;
 
 pub use context::{Asker, Context, Outcome, Reports};

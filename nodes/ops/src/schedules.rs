@@ -11,9 +11,10 @@ use zoneward_actors::node::engine::calendar::{self, Stands};
 use zoneward_actors::node::engine::turns::fit_of;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::limits::NAME_LEN_MAX;
-use zoneward_consensus::model::{CheckpointKind, State};
+use zoneward_consensus::model::{CheckpointKind, Source, Standing, State};
 use zoneward_consensus::policy::{Schedule, Window};
 use zoneward_consensus::turns::{Fit, OFF_MS};
+use zoneward_consensus::workloads::DrillPlan;
 use zoneward_sectors::ids::{Digest, NodeId, SourceId};
 
 use crate::errors::{Failure, table, typed};
@@ -36,6 +37,10 @@ pub struct SetSchedule {
     /// An empty list means all sources, also later ones.
     pub sources: Option<Vec<SourceId>>,
     pub kind: Option<CheckpointKind>,
+    /// Whether it makes drills instead of backups.
+    pub drills: Option<bool>,
+    /// The device that drills. `Some(None)`: each source's own.
+    pub drill_node: Option<Option<NodeId>>,
     pub idle_wait_min: Option<u32>,
     pub paused: Option<bool>,
     /// The settings that the change is based on. The zone refuses the change if they differ by then.
@@ -50,8 +55,26 @@ pub fn set(cx: &Context, request: SetSchedule) -> Result<Outcome<Option<Schedule
     let old = state.policy.schedules.get(&name).cloned();
     let stays_paused = request.paused.is_none() && old.as_ref().is_some_and(|s| s.paused);
     let schedule = changed(&state, old.clone().unwrap_or_else(nightly), request)?;
-    let state = cx.propose_if(seen, Command::PutSchedule { name: name.clone(), schedule })?;
+    let helper = schedule.drill.and_then(|plan| plan.node);
+    let foreign = state
+        .sources
+        .values()
+        .filter(|s| schedule.covers(s))
+        .filter_map(|s| Some((helper.filter(|id| !s.is_on(*id))?, s)));
+    let steps: Vec<String> = foreign
+        .map(|(id, s)| {
+            format!(
+                "{} drills only what is allowed there: zoneward source allow {}",
+                state.label(id),
+                show_path(&s.path)
+            )
+        })
+        .collect();
+    let command = Command::PutSchedule { name: name.clone(), schedule };
+    crate::sources::devices::demand_level(cx, &state, &command, "the zone cannot have drills yet")?;
+    let state = cx.propose_if(seen, command)?;
     let mut warnings = old.as_ref().map(|old| dropped_sources(&state, &name, old)).unwrap_or_default();
+    warnings.extend(steps);
     if stays_paused {
         warnings.push(format!("schedule {name} is still paused: zoneward schedule set {} --resume", typed(&name)));
     }
@@ -93,6 +116,7 @@ fn nightly() -> Schedule {
         paused: false,
         since_ms: 0,
         begun_ms: 0,
+        drill: None,
     }
 }
 
@@ -112,7 +136,15 @@ fn changed(state: &State, old: Schedule, request: SetSchedule) -> Result<Schedul
     {
         return Err(crate::sources::no_source(&id.to_string()).at(format!("/sources/{i}"), "no source has this id"));
     }
+    let node = request.drill_node.unwrap_or(old.drill.and_then(|plan| plan.node));
+    let drill = request.drills.unwrap_or(old.drill.is_some()).then_some(DrillPlan { node });
+    let can_drill = |id| drill.is_some() && state.nodes.get(&id).is_some_and(|n| n.standing != Standing::Witness);
+    if request.drill_node.flatten().is_some_and(|id| !can_drill(id)) {
+        let what = "only a schedule of drills names a device, and that must be no witness";
+        return Err(Failure::new(table::WORKLOAD_UNFIT, what).at("/drill/node", what));
+    }
     let schedule = Schedule {
+        drill,
         cron,
         time_zone,
         window,
@@ -122,6 +154,10 @@ fn changed(state: &State, old: Schedule, request: SetSchedule) -> Result<Schedul
         paused: request.paused.unwrap_or(old.paused),
         ..old
     };
+    if let Some(source) = schedule.sources.iter().filter_map(|id| state.sources.get(id)).find(|s| !schedule.covers(s)) {
+        let what = format!("a schedule of this kind can do nothing with {}", show_path(&source.path));
+        return Err(Failure::new(table::WORKLOAD_UNFIT, &what).at("/sources", what));
+    }
     if !calendar::meets_window(&schedule, now_ms()) {
         let (cron, window) = (&schedule.cron, window.map_or_else(String::new, show_window));
         return Err(Failure::new(
@@ -155,11 +191,11 @@ fn window_at(text: &str, field: &str) -> Result<Window, Failure> {
 
 /// Warns of the sources that a schedule had and has no longer.
 fn dropped_sources(state: &State, name: &str, old: &Schedule) -> Vec<String> {
-    let has = |s: &Schedule, id: SourceId| s.sources.is_empty() || s.sources.contains(&id);
+    let has = |s: &Schedule, source: &Source| s.drill.is_none() && s.covers(source);
     let (new, mut warnings) = (state.policy.schedules.get(name), Vec::new());
-    for source in state.sources.values().filter(|x| has(old, x.id) && !new.is_some_and(|new| has(new, x.id))) {
+    for source in state.sources.values().filter(|x| has(old, x) && !new.is_some_and(|new| has(new, x))) {
         let path = show_path(&state.full_name(source));
-        if !state.policy.schedules.values().any(|s| !s.paused && has(s, source.id)) {
+        if !state.policy.schedules.values().any(|s| s.backs_up(source)) {
             warnings.push(format!("{path} has left schedule {name}, and no other one backs it up"));
         } else if new.is_some() {
             warnings.push(format!("{path} has left schedule {name}"));

@@ -8,6 +8,7 @@ pub mod paths;
 pub mod patterns;
 mod settings;
 pub mod typed_patterns;
+mod workload;
 
 use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::SourceId;

@@ -23,7 +23,7 @@ use super::troubles::{Found, find};
 use super::{Api, HttpResult, Problem, views};
 
 /// Every metric: name, type, meaning.
-pub const METRICS: [(&str, &str, &str); 30] = [
+pub const METRICS: [(&str, &str, &str); 33] = [
     ("zoneward_trouble", "gauge", "1 for each open trouble, as this node sees it"),
     ("zoneward_build_info", "gauge", "1; the release as a label"),
     ("zoneward_last_checkpoint_timestamp_seconds", "gauge", "The moment that the newest backup of a source is of"),
@@ -35,6 +35,9 @@ pub const METRICS: [(&str, &str, &str); 30] = [
     ("zoneward_checkpoints_total", "counter", "Checkpoints by what came of them"),
     ("zoneward_source_bytes", "gauge", "Bytes of a source's files at its newest backup"),
     ("zoneward_source_files", "gauge", "Files of a source at its newest backup"),
+    ("zoneward_source_info", "gauge", "1; the kind of a source as a label"),
+    ("zoneward_last_drill_success", "gauge", "1 if the last drill of a database passed, 0 if it failed"),
+    ("zoneward_last_proven_timestamp_seconds", "gauge", "When a drill of a database last passed; 0 if none has"),
     ("zoneward_copies_wanted", "gauge", "Copies that a source's sectors are to have"),
     ("zoneward_copies_present", "gauge", "Stored copies of that sector of a source's newest backup that has fewest"),
     ("zoneward_sectors", "gauge", "Copies of sectors on a target, by state"),
@@ -211,6 +214,16 @@ impl Figures<'_> {
             let wanted = state.sources.get(&id).map(|s| f64::from(state.copies_wanted(s)));
             put("zoneward_copies_wanted", wanted);
             put("zoneward_copies_present", stored.get(&id).and_then(|s| s.copies).map(|n| n as f64));
+            let Some(source) = state.sources.get(&id) else { continue };
+            let proven_ms = source.drill.as_ref().and_then(|last| last.proven_ms).unwrap_or(0);
+            put(
+                "zoneward_last_drill_success",
+                source.drill.as_ref().map(|last| f64::from(u8::from(last.failure.is_none()))),
+            );
+            put("zoneward_last_proven_timestamp_seconds", source.is_database().then_some(proven_ms as f64 / 1000.0));
+            all.entry("zoneward_source_info")
+                .or_default()
+                .push((format!("{labels},{}", label("kind", source.kind_name())), 1.0));
         }
         // Abandoned checkpoints never leave the state.
         let abandoned = state.checkpoints.values().filter(|c| c.state == CheckpointState::Abandoned).count();

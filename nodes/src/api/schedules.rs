@@ -16,7 +16,7 @@ use zoneward_ops::units::utc_time;
 use zoneward_ops::window::show_window;
 
 use super::actions::backups::Kind;
-use super::actions::schedules::NewSchedule;
+use super::actions::schedules::{DrillPlan, NewSchedule};
 use super::actions::{self, Basis};
 use super::asker::of_token;
 use super::changes::operate;
@@ -39,6 +39,8 @@ pub struct ScheduleView {
     /// Ids; empty: all sources.
     pub sources: Vec<String>,
     pub kind: Kind,
+    /// Set if it makes drills instead of backups.
+    pub drill: Option<DrillPlan>,
     #[schema(minimum = 0, maximum = 10080)]
     pub idle_wait_minutes: u32,
     pub paused: bool,
@@ -138,6 +140,7 @@ pub fn view(name: &str, s: &Schedule, stands: Option<&Stands>) -> ScheduleView {
             CheckpointKind::Incremental | CheckpointKind::Synthetic => Kind::Incremental,
             CheckpointKind::Differential => Kind::Differential,
         },
+        drill: s.drill.map(|plan| DrillPlan { node: plan.node.map(|id| id.to_string()) }),
         idle_wait_minutes: s.idle_wait_min,
         paused: s.paused,
         begun: (s.begun_ms > 0).then(|| utc_time(s.begun_ms)),

@@ -67,7 +67,7 @@ pub struct CatArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(group(clap::ArgGroup::new("destination").required(true).args(["to", "in_place"])))]
+#[command(group(clap::ArgGroup::new("destination").required(true).args(["to", "in_place", "into"])))]
 pub struct RestoreArgs {
     /// Backup: latest, its number, its id or the beginning of its id. CP:PATH names a path in it
     pub checkpoint: OsString,
@@ -79,6 +79,12 @@ pub struct RestoreArgs {
     /// Restore to the original paths. Files that are already right are left alone
     #[arg(long)]
     pub in_place: bool,
+    /// Load a stored server, database or volume into a new one, as in postgres://main/shop_old. Nothing is written over
+    #[arg(long, value_name = "KIND://NAME", conflicts_with_all = ["include", "exclude", "overwrite", "delete", "owners_by_name", "verify", "dry_run"])]
+    pub into: Option<String>,
+    /// Keep only this table or collection in the new database
+    #[arg(long, value_name = "TABLE", requires = "into", conflicts_with_all = ["to", "in_place"])]
+    pub table: Option<String>,
     /// Restore only what matches this pattern (repeatable)
     #[arg(long, value_name = "GLOB")]
     pub include: Vec<String>,
@@ -108,6 +114,15 @@ pub struct RestoreArgs {
     /// Show for each path what would happen. Changes nothing
     #[arg(short = 'n', long)]
     pub dry_run: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct StartArgs {
+    /// Backup and source, as in latest:postgres://main
+    #[arg(value_name = "CP:SOURCE")]
+    pub stored: OsString,
+    /// New or empty folder for the copy. It stays afterwards
+    pub dir: PathBuf,
 }
 
 /// When a restore replaces a file that is there.

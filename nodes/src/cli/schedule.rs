@@ -27,6 +27,7 @@ pub enum Kind {
     Full,
     Incremental,
     Differential,
+    Drill,
 }
 
 /// Whether scheduled work may begin.
@@ -55,9 +56,12 @@ pub struct ScheduleArgs {
     /// Path or id of a source to back up (repeatable). Use all for every source [in a new schedule: all]
     #[arg(long, value_name = "SOURCE")]
     pub source: Vec<String>,
-    /// Kind of backup [in a new schedule: incremental]
+    /// Kind of backup, or drill to prove the backups of databases [in a new schedule: incremental]
     #[arg(long, value_name = "KIND")]
     pub kind: Option<Kind>,
+    /// Device that makes the drills. Use '' for each source's own [in a new schedule: each source's own]
+    #[arg(long, value_name = "NODE")]
+    pub node: Option<String>,
     /// Minutes to wait at most until the devices are idle [in a new schedule: 0]
     #[arg(long, value_name = "MIN", value_parser = clap::value_parser!(u32).range(0..=10_080))]
     pub idle_wait: Option<u32>,

@@ -37,7 +37,8 @@ pub enum SourceCommand {
 
 #[derive(Debug, Args)]
 pub struct SourceArgs {
-    /// Path of the source, or DEVICE:PATH. `source set` also takes its id
+    /// Path of the source, DEVICE:PATH, or KIND://NAME. KIND is stream, docker, postgres, mariadb, mysql, mongodb, redis or
+    /// valkey. `source set` also takes its id
     pub path: PathBuf,
     /// Priority from -50 to 50. Sources with a higher one are backed up first [default: unchanged; 0 for a new source]
     #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = clap::value_parser!(i32).range(-50..=50))]
@@ -95,13 +96,26 @@ impl RuleArgs {
 /// How a source is read.
 #[derive(Debug, Default, Args)]
 pub struct ReadingArgs {
+    /// Command whose output a stream:// stores. If any part of it fails, the source keeps its last backup
+    #[arg(long, value_name = "CMD")]
+    pub command: Option<String>,
+    /// Address of a database server: its socket, HOST:PORT or container:NAME, with USER@ in front if needed [initially:
+    /// the usual socket or port]
+    #[arg(long, value_name = "ADDRESS")]
+    pub from: Option<String>,
+    /// File whose first line is that user's password. '' removes it
+    #[arg(long, value_name = "FILE")]
+    pub password_file: Option<String>,
+    /// Command that tests the private copy in a drill. It finds the copy's socket in ZONEWARD_SOCKET. '' removes the command
+    #[arg(long, value_name = "CMD")]
+    pub drill: Option<String>,
     /// Command to run before the source is read. If it fails, the source keeps its last backup. '' removes the command
     #[arg(long, value_name = "CMD")]
     pub before: Option<String>,
     /// Command to run after the source was read, even if that failed. '' removes the command
     #[arg(long, value_name = "CMD")]
     pub after: Option<String>,
-    /// Seconds that each command may take [initially: 600]
+    /// Seconds that each command may take, a dump may be silent, and containers may be stopped [initially: 600]
     #[arg(long, value_name = "S", value_parser = clap::value_parser!(u32).range(1..=i64::from(zoneward_consensus::limits::HOOK_S_MAX)))]
     pub hook_limit: Option<u32>,
     /// Read the source from a snapshot: btrfs, zfs, lvm, or command for one of your own. auto takes btrfs or ZFS where

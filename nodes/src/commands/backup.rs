@@ -1,6 +1,7 @@
 //! `backup`.
 
 mod side;
+mod stdin;
 mod stop;
 pub(super) mod via_daemon;
 
@@ -108,7 +109,7 @@ fn chosen_sources(
     let mut waiting = Vec::new();
     if a.paths.is_empty() {
         let state = zone.state();
-        ids = state.sources.keys().copied().collect();
+        ids = backups::all_sources(state);
         // Without its daemon, or for a try, this device reads what is its own, and nothing else.
         if !zone.has_workers() || a.dry_run {
             let is_mine =
@@ -180,6 +181,7 @@ pub fn backup(g: &Global, out: Out, a: &BackupArgs) -> Result<i32, Failure> {
     let mut asked = Vec::new();
     let done = chosen_sources(g, &mut zone, a, &mut remembered).and_then(|Chosen { sources, missing, waiting }| {
         missing.iter().for_each(|f| out.warn(format!("{}: the other paths are backed up", f.what)));
+        let _input = stdin::offer(&zone, a, &sources)?;
         asked.clone_from(&sources);
         let request = BackupRequest {
             sources,

@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde_json::json;
 use zoneward_actors::clock::now_ms;
 use zoneward_actors::places::Places;
+use zoneward_actors::sources::discovery;
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::levels::Cause;
 use zoneward_consensus::model::{Scope, State};
@@ -142,8 +143,24 @@ fn examine(dir: &Path, zone: &Zone, served: Option<&Status>) -> Vec<Trouble> {
     all.extend(service::check(dir, zone.state(), served, &me));
     all.extend(home::check(dir, &me));
     all.extend(nobody_told(dir, zone.state()));
+    all.extend(uncovered(zone, &me));
     all.extend(probes::check(zone).into_iter().map(|t| t.part(me.name()).on(me.name().to_owned())));
     all
+}
+
+/// The databases and Compose projects of this device that no source covers.
+fn uncovered(zone: &Zone, device: &Subject) -> Vec<Trouble> {
+    let (state, me, all) = (zone.state(), zone.node(), discovery::servers());
+    // One whose files lie in a source has a trouble already.
+    let servers = all
+        .iter()
+        .filter(|s| !s.is_covered(state, me) && !state.sources.values().any(|source| s.lies_in(state, me, source)));
+    let servers =
+        servers.map(|s| (s.from(), Kind::DatabaseUncovered { source: s.free_name(state, me, &all), from: s.from() }));
+    let projects = discovery::uncovered_projects(state, me)
+        .into_iter()
+        .map(|source| (source.clone(), Kind::ProjectUncovered { source }));
+    servers.chain(projects).map(|(part, kind)| Trouble::new(kind, device.clone()).part(part)).collect()
 }
 
 fn nobody_told(dir: &Path, state: &State) -> Option<Trouble> {

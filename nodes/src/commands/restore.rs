@@ -110,7 +110,10 @@ fn rule(when: OverwriteWhen) -> Overwrite {
 
 pub fn restore(g: &Global, out: Out, a: &RestoreArgs) -> Result<i32, Failure> {
     let mut zone = open_for(g, Purpose::Read)?;
-    let done = restore_from(g, out, &zone, a);
+    let done = match &a.into {
+        Some(into) => super::workloads::restore_into(g, out, &mut zone, a, into),
+        None => restore_from(g, out, &zone, a),
+    };
     // A dry run changes nothing.
     if !a.dry_run && !damage::record(g, &mut zone) && matches!(done, Ok(exit::DAMAGE)) {
         out.say("next: zoneward check records the damage; then zoneward backup repairs it where it can");
@@ -213,6 +216,15 @@ pub(super) fn check_devices(out: Out, zone: &Zone, checkpoint: CheckpointId, s: 
         return Err(Failure::new(table::DEVICE_NEEDED, "the files of several devices would go to one place")
             .why(listed(choice.colliding.iter().map(|h| &h.name)))
             .help("name the paths of one device, or restore with --to DIR; nothing was changed"));
+    }
+    if !choice.workloads.is_empty() {
+        let names = listed(choice.workloads.iter().map(|h| &h.name));
+        let text = format!("these are no folders, and need zoneward restore with --into or --to: {names}");
+        if s.paths.iter().any(|path| choice.workloads.iter().any(|h| within(path, &h.name))) {
+            return Err(Failure::new(table::WORKLOAD_UNFIT, text));
+        } else if s.paths.iter().all(|path| path == b"/") {
+            out.warn(text);
+        }
     }
     if choice.left.is_empty() || s.paths.iter().any(|path| path != b"/") {
         return Ok(());

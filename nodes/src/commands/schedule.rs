@@ -75,9 +75,14 @@ fn set(g: &Global, out: Out, zone: &mut Zone, a: ScheduleArgs) -> Result<String,
         sources: (!a.source.is_empty()).then(|| sources(zone, &a.source)).transpose()?,
         kind: a.kind.map(|kind| match kind {
             Kind::Full => CheckpointKind::Full,
-            Kind::Incremental => CheckpointKind::Incremental,
+            Kind::Incremental | Kind::Drill => CheckpointKind::Incremental,
             Kind::Differential => CheckpointKind::Differential,
         }),
+        drills: a.kind.map(|kind| kind == Kind::Drill),
+        drill_node: a
+            .node
+            .map(|name| (!name.is_empty()).then(|| super::node_by_name(zone.state(), &name)).transpose())
+            .transpose()?,
         idle_wait_min: a.idle_wait,
         paused: (a.pause || a.resume).then_some(a.pause),
         seen: None,
@@ -182,7 +187,8 @@ fn lines(state: &State, stands: &BTreeMap<String, Stands>) -> Vec<String> {
     let mut out = Vec::new();
     for (name, s) in &policy.schedules {
         let stands = stands.get(name).map_or_else(String::new, text);
-        let mut more = vec![word(kind_text(s.checkpoint_kind))];
+        let mut more = vec![word(if s.drill.is_some() { "drill" } else { kind_text(s.checkpoint_kind) })];
+        more.extend(s.drill.and_then(|plan| plan.node).map(|id| state.label(id)));
         more.extend(s.time_zone.clone());
         more.extend(s.window.map(|w| listed(&format!("begins within {}", show_window(w))).into_owned()));
         if s.idle_wait_min > 0 {
@@ -195,7 +201,7 @@ fn lines(state: &State, stands: &BTreeMap<String, Stands>) -> Vec<String> {
         out.push(format!("{:12} {}", "", more.join("; ")));
     }
     let mut push = |line: &str| out.push(listed(line).into_owned());
-    if policy.schedules.is_empty() {
+    if policy.schedules.values().all(|s| s.drill.is_some()) {
         push("no schedule: nothing is backed up unless somebody asks for it");
     }
     push(&format!("scheduled work {}", said_of(&policy.conditions)));
@@ -211,7 +217,7 @@ fn json(state: &State, stands: &BTreeMap<String, Stands>) -> serde_json::Value {
         let (state_name, at, why) = schedules::state_fields(stands.get(name));
         serde_json::json!({
             "name": name, "cron": s.cron, "time_zone": s.time_zone, "window": s.window.map(show_window),
-            "sources": s.sources, "kind": s.checkpoint_kind, "idle_wait_minutes": s.idle_wait_min, "state": state_name,
+            "sources": s.sources, "kind": s.checkpoint_kind, "drill": s.drill, "idle_wait_minutes": s.idle_wait_min, "state": state_name,
             "at": at.map(utc_time), "why": why, "begun": (s.begun_ms > 0).then(|| utc_time(s.begun_ms)),
         })
     };

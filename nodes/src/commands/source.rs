@@ -15,7 +15,7 @@ use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::Source;
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_ops::errors::Failure;
-use zoneward_ops::sources::{self, devices};
+use zoneward_ops::sources::{self, AddSource, IfKnown, devices};
 use zoneward_ops::units::{show_path, shown};
 use zoneward_ops::words::next;
 use zoneward_sectors::glob::Excludes;
@@ -35,11 +35,18 @@ pub fn source(g: &Global, out: Out, command: SourceCommand) -> Result<i32, Failu
     let said = match command {
         SourceCommand::Ls => None,
         SourceCommand::Add(a) => {
-            let change = remember(g, &mut zone, &a, false)?;
+            let request = AddSource { if_known: IfKnown::ChangeOwn, ..request::add(&zone, &a, false)? };
+            let change = operate(g, &mut zone, |cx| sources::add(cx, request)).inspect(notes::tell_path)?;
             tell_patterns(&change, false);
             notes::tell_dropped(zone.state(), &change);
             tell_readers(&zone, out, &change.source, change.before.as_ref());
-            Some(format!("source {} added; zoneward backup includes it from now on", change.source.id))
+            Some(match change.source.is_piped() {
+                true => format!(
+                    "it has no --command, so only this backs it up: zoneward backup {} --stdin",
+                    show_path(&change.source.path)
+                ),
+                false => format!("source {} added; zoneward backup includes it from now on", change.source.id),
+            })
         }
         SourceCommand::Set(a) => {
             let request = request::change(&zone, &a)?;
@@ -95,6 +102,8 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
         "excludes": s.excludes, "exclude_caches": s.exclude_caches, "one_file_system": s.one_file_system, "entries": s.last_entries,
         "before": s.reading.before, "after": s.reading.after, "hook_limit_s": s.reading.limit_s,
         "snapshot": s.reading.snapshot.name(), "snapshot_command": s.reading.snapshot_command,
+        "kind": s.kind_name(), "command": s.reading.command, "from": s.reading.from, "password_file": s.reading.password_file,
+        "drill_command": s.reading.drill, "drill": zoneward_ops::workloads::DrillView::of(state, s),
     })).collect::<Vec<_>>()}));
     for s in all {
         let (copies, name) = (state.copies_wanted(s), show_path(&state.name_on(me, s)));
@@ -122,7 +131,7 @@ fn list(out: Out, zone: &Zone) -> Result<(), Failure> {
         if s.reading.snapshot != SnapshotKind::Auto {
             out.answer(format!("      {}: {}", word("snapshot"), s.reading.snapshot.name()));
         }
-        for (what, text) in s.reading.commands() {
+        for (what, text) in s.reading.access().chain(s.reading.commands()) {
             out.answer(format!("      {}: {}", word(what), zoneward_ops::escape::one_line(text)));
         }
     }

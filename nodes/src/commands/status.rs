@@ -10,15 +10,16 @@ use zoneward_actors::places::{Places, is_encrypted};
 use zoneward_actors::zone::{Zone, at_rest};
 use zoneward_consensus::keyless::with_keys;
 use zoneward_consensus::levels::{Levels, levels};
-use zoneward_consensus::model::{CheckpointState, State, TaskState};
+use zoneward_consensus::model::{CheckpointState, Source, State, TaskState};
 use zoneward_ops::errors::Failure;
 use zoneward_ops::escape::one_line;
 use zoneward_ops::observations::seen;
 use zoneward_ops::status::{Status, all_read, head_code};
 use zoneward_ops::targets::alone;
 use zoneward_ops::troubles::{Area, Brief, Here, Kind, Sight, Trouble, TroubleView, brief, device_name, troubles};
-use zoneward_ops::units::{bytes, count, duration, local_time, plural, utc_time};
+use zoneward_ops::units::{bytes, count, duration, local_time, plural, show_path, utc_time};
 use zoneward_ops::words::{self, Ladder, Lang, local};
+use zoneward_ops::workloads::DrillView;
 use zoneward_transport::zone_fingerprint;
 
 use super::{Purpose, node, open, open_for, schedule, serving};
@@ -52,7 +53,7 @@ fn concerns(troubles: &[Trouble]) -> Vec<String> {
             kind,
             Level(_) | BackupLate { .. } | CommandFailed { .. } | ReleaseOlder { .. } | KitUnproved {} | KitOutdated {}
         ) || matches!(kind, Kind::SourceLate { .. } | Kind::BacklogGrows { .. } | Kind::RecoveryUnfinished {})
-            || matches!(kind, Kind::RulesWait { .. } | Kind::PruneDue { .. })
+            || matches!(kind, Kind::RulesWait { .. } | Kind::PruneDue { .. } | Kind::DatabaseInFolder { .. })
             || kind.area() == Area::Notices
     };
     troubles.iter().filter(|t| !is_left_out(&t.kind)).map(|t| words::troubles::text(Lang::En, t)).collect()
@@ -206,6 +207,7 @@ fn lines(zone: &Zone, served: Option<&Status>, look: &Look, lang: Lang, all: boo
         Some(t) => out.push(format!("every stored byte was last read and found whole on {}", local_time(t))),
         None => out.push("not every stored byte has been read back yet: zoneward check --read-data".into()),
     }
+    out.extend(zoneward_ops::workloads::proof_lines(state));
     out.push(theft_line(is_encrypted(zone.home.dir()), &zone.home));
     if all {
         trouble_lines(&mut out, look, &me, lang);
@@ -239,6 +241,7 @@ fn json(zone: &Zone, served: Option<&Status>, Look { levels, troubles, brief, ..
     });
     let (copies, stored_bytes) = stored(state);
     let z = state.zone.as_ref();
+    let database = |s: &Source| serde_json::json!({"source": show_path(&s.path), "drill": DrillView::of(state, s)});
     serde_json::json!({
         "schema": "zoneward.status/1", "zone": z.map(|z| z.id), "name": z.map(|z| &z.name), "home": zoneward_ops::units::shown(zone.home.dir()),
         "owner_fingerprint": z.map(|z| z.owner_fingerprint), "fingerprint": zone_fingerprint(zone.owner().sign_public()), "nodes": state.nodes.len(), "sources": state.sources.len(),
@@ -250,6 +253,7 @@ fn json(zone: &Zone, served: Option<&Status>, Look { levels, troubles, brief, ..
         "head": head_code(state).map(|c| c.to_string()), "running": state.running_on(zone.node()).next().map(|c| c.seq),
         "running_all": super::backup::running_all(state), "maintenance": super::rollback::maintenance(state),
         "home_encrypted": is_encrypted(zone.home.dir()), "home_sealed": at_rest::is_sealed(&zone.home),
+        "databases": state.sources.values().filter(|s| s.is_database()).map(database).collect::<Vec<_>>(),
         "to_do": brief.to_do.iter().map(|t| &t.key).collect::<Vec<_>>(),
         "daemon": served, "troubles": troubles.iter().map(TroubleView::from).collect::<Vec<_>>(),
     })

@@ -125,7 +125,7 @@ impl Worker<'_> {
                 Stretch::New(fingerprint, chunk) => (fingerprint, chunk),
             };
             let len = chunk.range.len() as u64;
-            if mode == Mode::Patches && len < CHUNK_MIN as u64 {
+            if mode != Mode::Extents && len < CHUNK_MIN as u64 {
                 let offset = MEMBER_HEAD_LEN + patches.len() as u64;
                 extents.push(Extent::Data { sector: HERE, offset, len, fingerprint });
                 patches.extend_from_slice(&buf[chunk.range]);
@@ -148,6 +148,8 @@ impl Worker<'_> {
             units.push(unit);
         }
         units.push(self.patches(seq, units.len(), patches, extents)?);
+        // The next dump looks its chunks up in the index.
+        units.iter_mut().for_each(|unit| unit.is_patches &= mode != Mode::Stream);
         Ok(units)
     }
 

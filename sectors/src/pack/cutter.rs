@@ -18,11 +18,11 @@ use crate::limits::CHUNK_MAX;
 use crate::pax::{self, SparseMap};
 
 /// Bytes read of a large file at a time. They are still in the processor's cache when they are cut.
-const READ_LEN: usize = 256 << 10;
+pub(super) const READ_LEN: usize = 256 << 10;
 /// A piece is sent once its chunks have this many bytes.
-const PIECE_LEN: usize = 1 << 20;
+pub(super) const PIECE_LEN: usize = 1 << 20;
 /// Room for the longest piece. Most pieces touch only the first pages.
-const BUFFER_LEN: usize = LOOK_AHEAD * CHUNK_MAX + 2 * READ_LEN;
+pub(super) const BUFFER_LEN: usize = LOOK_AHEAD * CHUNK_MAX + 2 * READ_LEN;
 const _: () = assert!(BUFFER_LEN as u64 >= BLOCK);
 /// Chunks at its start that tell whether a large file is known already.
 const LOOK_AHEAD: usize = 2;

@@ -16,7 +16,7 @@ use crate::attrs;
 use crate::blocks::{Hashes, TRACKED_MIN};
 use crate::catalog::CatalogError;
 use crate::database;
-use crate::diff::Change;
+use crate::diff::{Change, Made};
 use crate::entry::Kind;
 use crate::limits::SMALL_FILE_MAX;
 use crate::pax::{self, SparseMap};
@@ -55,6 +55,9 @@ where
             Change::Put(seen) if is_too_deep(task, &seen) => feed.small(Change::Put(seen)),
             Change::Put(seen) if seen.in_use == Some(InUse::Log) => feed.log(seen),
             Change::Put(seen) if seen.in_use.is_some() => feed.large(seen),
+            Change::Made(Made { path, meta, content: Some(content) }) => {
+                feed.flush().and_then(|()| super::stream::feed(shared, &mut feed.out, &path, meta, content))
+            }
             change => feed.file(change),
         };
         if sent.is_err() {

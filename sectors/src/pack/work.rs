@@ -16,7 +16,7 @@ use super::{PackError, Shared, Task};
 use crate::attrs;
 use crate::blocks::BlockHash;
 use crate::catalog::Line;
-use crate::diff::Change;
+use crate::diff::{Change, Made};
 use crate::entry::{Entry, Extent, Kind, Meta, Xattrs};
 use crate::extents::Extents;
 use crate::frames::FrameWriter;
@@ -84,6 +84,8 @@ pub(super) enum Mode {
     Extents,
     /// The same, but only for the runs that differ from the former content. Short ones share a member.
     Patches,
+    /// Like `Extents`, for the short chunks of a stream. They share a member.
+    Stream,
 }
 
 pub(super) enum Part {
@@ -210,7 +212,7 @@ impl Worker<'_> {
                 let shares = stretches.iter().any(|s| matches!(s, Stretch::Known(Extent::Data { .. })));
                 let mut units = match mode {
                     Mode::Whole => vec![self.whole(&large, &head, &buf, stretches, pad, end.is_none())?],
-                    Mode::Extents | Mode::Patches => self.extents(piece.seq, &buf, stretches, mode)?,
+                    Mode::Extents | Mode::Patches | Mode::Stream => self.extents(piece.seq, &buf, stretches, mode)?,
                 };
                 if let Some(last) = units.last_mut().filter(|_| !hashes.is_empty()) {
                     last.news.push(News::Hashes { hashes, shares });
@@ -252,6 +254,11 @@ impl Worker<'_> {
             let news = match change {
                 Change::Gone(path) => News::Gone(path),
                 Change::Keep(entry) => News::Kept(entry),
+                Change::Made(Made { path, meta, .. }) => {
+                    pax::append_header(&mut tar, &member_name(&self.task.prefix, &path), &meta, b"", &[], 0, None);
+                    let (xattrs, link, extents) = Default::default();
+                    News::Entry(Entry { path, meta, xattrs, link, extents, unsteady: false })
+                }
                 Change::Put(seen) | Change::Link { seen, .. } if is_too_deep(self.task, &seen) => {
                     failed(&seen, io::Error::other(format!("its path is longer than {WHOLE_PATH_LEN_MAX} bytes")))
                 }

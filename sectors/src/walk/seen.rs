@@ -45,6 +45,8 @@ pub struct Seen {
     pub in_use: Option<InUse>,
     dev: u64,
     root: Arc<Root>,
+    /// The bytes at the start of `path` that are not on the disk.
+    pub(super) added: usize,
 }
 
 /// The stored content of a large file that has changed since.
@@ -126,7 +128,18 @@ thread_local! {
 
 impl Seen {
     pub(super) fn new(root: &Arc<Root>, path: Vec<u8>, meta: Meta, dev: u64, data: u64) -> Self {
-        Self { path, meta, data, had_base: false, line: None, former: None, in_use: None, dev, root: root.clone() }
+        Self {
+            path,
+            meta,
+            data,
+            had_base: false,
+            line: None,
+            former: None,
+            in_use: None,
+            dev,
+            root: root.clone(),
+            added: 0,
+        }
     }
 
     /// Device and inode, which are equal for hard links of one file.
@@ -139,10 +152,11 @@ impl Seen {
         if let Some(name) = &self.root.file {
             return f(&self.root.fd, name);
         }
-        if self.path.is_empty() {
+        let path = &self.path[self.added..];
+        if path.is_empty() {
             return f(&self.root.fd, b".");
         }
-        let (dir, name) = split(&self.path);
+        let (dir, name) = split(path);
         LAST_DIR.with_borrow_mut(|last| {
             if last.as_ref().is_none_or(|l| l.root != self.root.id || l.path != dir) {
                 let flags = OFlags::PATH | OFlags::DIRECTORY;

@@ -105,14 +105,34 @@ pub fn look(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -
 
 /// The sources that schedules would begin with now if no checkpoint or rollback were in the way.
 pub fn overdue(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> BTreeSet<SourceId> {
-    let all = state.policy.schedules.iter().map(|(name, s)| stands(state, name, s, now_ms, nodes, true));
+    let all = state
+        .policy
+        .schedules
+        .iter()
+        .filter(|(_, s)| s.makes_backups())
+        .map(|(name, s)| stands(state, name, s, now_ms, nodes, true));
     let sources = |s| if let Stands::Begins(due) = s { due.sources } else { Vec::new() };
     all.flat_map(sources).collect()
 }
 
-/// The first schedule that begins now.
+/// The first schedule that begins a backup now.
 pub fn due(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<Due> {
-    look(state, now_ms, nodes).into_values().find_map(|s| match s {
+    first_due(state, now_ms, nodes, Schedule::makes_backups)
+}
+
+/// The first source that one of these nodes is to drill now.
+pub fn due_drill(state: &State, now_ms: u64, nodes: &BTreeMap<NodeId, MachineLoad>) -> Option<SourceId> {
+    first_due(state, now_ms, nodes, |s| s.drill.is_some())?.sources.first().copied()
+}
+
+fn first_due(
+    state: &State,
+    now_ms: u64,
+    nodes: &BTreeMap<NodeId, MachineLoad>,
+    counts: fn(&Schedule) -> bool,
+) -> Option<Due> {
+    let mut all = state.policy.schedules.iter().filter(|(_, s)| counts(s));
+    all.find_map(|(name, s)| match stands(state, name, s, now_ms, nodes, false) {
         Stands::Begins(due) => Some(due),
         _ => None,
     })
@@ -141,8 +161,7 @@ pub fn repair(state: &State, nodes: &BTreeMap<NodeId, MachineLoad>, tried: &BTre
     }
     let c = &state.policy.conditions;
     let can_begin = |source: &&Source| {
-        let mut schedules = state.policy.schedules.values().filter(|s| !s.paused);
-        let wanted = schedules.any(|s| s.sources.is_empty() || s.sources.contains(&source.id));
+        let wanted = state.policy.schedules.values().any(|s| s.backs_up(source));
         wanted && state.obstacle(source.id).is_none() && readers(state, source, nodes).any(|a| is_fit(c, a))
     };
     let (mut sources, mut all) = (Vec::new(), BTreeSet::new());
@@ -179,7 +198,7 @@ fn stands(
     };
     // Runs that were due before the schedule was set are skipped.
     let since = past(s.since_ms, now_ms).max(past(state.zone.as_ref().map_or(0, |z| z.created_ms), now_ms));
-    let of_it = state.sources.values().filter(|x| s.sources.is_empty() || s.sources.contains(&x.id));
+    let of_it = state.sources.values().filter(|x| s.covers(x));
     let all: Vec<&Source> = of_it.collect();
     if all.is_empty() {
         return match tab.after(since.max(past(s.begun_ms, now_ms))) {
@@ -205,7 +224,11 @@ fn stands(
         return Stands::Waits(at, Wait::Window);
     }
     let c = &state.policy.conditions;
-    let readable = |(x, _): &&(&Source, u64)| readers(state, x, nodes).any(|a| is_fit(c, a));
+    let workers = |x: &Source| match s.drill {
+        Some(plan) => Vec::from_iter(plan.node_for(state, x).and_then(|id| nodes.get(&id)).copied()),
+        None => readers(state, x, nodes).copied().collect(),
+    };
+    let readable = |(x, _): &&(&Source, u64)| workers(x).iter().any(|a| is_fit(c, a));
     let fit: Vec<(&Source, u64)> = due.iter().filter(readable).copied().collect();
     let Some(at) = fit.iter().map(|(_, at)| *at).min() else {
         return Stands::Waits(at, Wait::Nodes);
@@ -215,7 +238,7 @@ fn stands(
         let since = if state.is_parallel() { own } else { at };
         now_ms < since.saturating_add(u64::from(s.idle_wait_min) * 60_000)
     };
-    let idle = |x: &Source| readers(state, x, nodes).any(|a| is_fit(c, a) && is_idle(c, a));
+    let idle = |x: &Source| workers(x).iter().any(|a| is_fit(c, a) && is_idle(c, a));
     let sources: Vec<SourceId> = fit.iter().filter(|(x, at)| !patient(*at) || idle(x)).map(|(x, _)| x.id).collect();
     if sources.is_empty() || (!state.is_parallel() && sources.len() < fit.len()) {
         return Stands::Waits(at, Wait::Idle);
@@ -229,9 +252,16 @@ fn past(ms: u64, now_ms: u64) -> u64 {
     if ms > now_ms { 0 } else { ms }
 }
 
-/// The first moment of a schedule since which a source was not read, if there is one.
+/// The first moment of a schedule since which a source was not read or drilled, if there is one.
 fn missed(state: &State, s: &Schedule, source: &Source, tab: &Moments, since_ms: u64, now_ms: u64) -> Option<u64> {
     let since = since_ms.max(past(source.added_ms, now_ms));
+    if s.drill.is_some() {
+        // A date that is ahead of this clock must not make it drill again and again.
+        let drilled = source.drill.as_ref().map_or(0, |d| d.at_ms);
+        return tab
+            .after(since.max(drilled))
+            .filter(|at| *at <= now_ms && crate::health::drill::newest_of(state, source).is_some());
+    }
     let read = state.checkpoints.values().filter_map(|c| read_ms(state, c, source.id, now_ms)).max();
     let at = tab.after(since.max(read.unwrap_or(0))).filter(|at| *at <= now_ms)?;
     // Somebody gave up a backup that stood for this moment: they do not want it again before the next one.

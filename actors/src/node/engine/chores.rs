@@ -142,6 +142,7 @@ fn remove_leftovers(node: &Node) {
         failure_log::failed("clean the spool", &e);
     }
     let Some(parts) = &node.parts else { return };
+    crate::sources::database::private_copy::Scratch::sweep(node.id());
     let view = node.cluster.view();
     // Side backups have catalogs and pieces that the zone's state does not know yet.
     if !crate::zone::side_state::exists(&parts.home) {

@@ -58,8 +58,9 @@ fn is_mine(state: &State, node: &Arc<Node>) -> bool {
 
 /// True if the moment lies in the window of a schedule, or none has a window. Paused ones count only if all are.
 fn is_in_window(policy: &Policy, now_ms: u64) -> bool {
-    let all_paused = policy.schedules.values().all(|s| s.paused);
-    let counted = policy.schedules.values().filter(|s| all_paused || !s.paused);
+    let of_backups = || policy.schedules.values().filter(|s| s.drill.is_none());
+    let all_paused = of_backups().all(|s| s.paused);
+    let counted = of_backups().filter(|s| all_paused || !s.paused);
     let holds = counted.filter_map(|s| Some(s.window?.holds(minute_of_day(now_ms, s.time_zone.as_deref()))));
     holds.reduce(|a, b| a || b).unwrap_or(true)
 }

@@ -9,7 +9,7 @@ use zoneward_consensus::plan::Work;
 use zoneward_consensus::raft;
 use zoneward_sectors::ids::TargetId;
 
-use super::{adopter, pruning, scheduler, target_check};
+use super::{adopter, driller, pruning, scheduler, target_check};
 use crate::node::Node;
 use crate::node::restore_queue;
 use crate::zone::errors::ZoneError;
@@ -36,10 +36,12 @@ pub enum Role {
     Restorer,
     /// Makes the scheduled side backups while the zone is out of reach, and has the zone adopt those of all devices.
     Adopter,
+    /// Makes scheduled drills.
+    Driller,
 }
 
 impl Role {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Scheduler,
         Self::Packer,
         Self::Uploader,
@@ -49,6 +51,7 @@ impl Role {
         Self::HealthChecker,
         Self::Restorer,
         Self::Adopter,
+        Self::Driller,
     ];
 
     pub fn name(self) -> &'static str {
@@ -62,6 +65,7 @@ impl Role {
             Self::HealthChecker => "health-checker",
             Self::Restorer => "restorer",
             Self::Adopter => "adopter",
+            Self::Driller => "driller",
         }
     }
 
@@ -80,6 +84,7 @@ impl Role {
             Self::HealthChecker => true,
             Self::Restorer => node.restores.waits(),
             Self::Adopter => adopter::is_due(node),
+            Self::Driller => driller::is_due(state, node),
             Self::Packer => return claim(Kind::Pack, state, node),
             Self::Uploader => return claim(Kind::Upload, state, node),
             Self::Stager => return claim(Kind::Stage, state, node),
@@ -96,6 +101,7 @@ impl Role {
             (Chosen::Look, Self::HealthChecker) => Ok(pruning::step(node)? || target_check::check(node)?),
             (Chosen::Look, Self::Restorer) => restore_queue::run(node),
             (Chosen::Look, Self::Adopter) => adopter::step(node),
+            (Chosen::Look, Self::Driller) => driller::step(node),
             (Chosen::Look, _) => scheduler::schedule(node),
             (Chosen::Nothing, _) => Ok(false),
         }

@@ -50,6 +50,8 @@ pub struct Planned {
 pub enum LeftWhy {
     /// The checkpoint does not hold it.
     NotHeld,
+    /// It is no folder.
+    Workload,
     /// It is for these nodes to put back.
     Elsewhere(Vec<NodeId>),
     /// It goes back with this source, in which it lies.
@@ -100,6 +102,7 @@ pub fn outlook(zone: &Zone, checkpoint: CheckpointId) -> Result<Outlook, Rollbac
     for source in state.sources.values() {
         let why = match held.iter().find(|h| h.source == source.id) {
             None => LeftWhy::NotHeld,
+            Some(_) if source.workload().is_some() => LeftWhy::Workload,
             Some(_) if !state.can_read(zone.node(), source) => {
                 LeftWhy::Elsewhere(state.readers(source).filter(|n| *n != zone.node()).collect())
             }

@@ -10,7 +10,7 @@ use crate::home::consent::Consent;
 use crate::log::dropped;
 use crate::sources::folder::link::follow;
 use crate::sources::folder::mounts::{is_on_share, share_of};
-use crate::sources::{Here, live_path, source_path};
+use crate::sources::{Here, allowed, live_path, source_path};
 use crate::zone::errors::ZoneError;
 
 /// Whether a place is an allowed path, or leads into one. A link that was allowed itself may lead anywhere.
@@ -42,6 +42,9 @@ pub fn note_share(state: &State, me: NodeId, source: &mut Source) {
 
 /// Whether this node may read a source; `None` if it is not one of its readers.
 pub fn is_permitted(consent: Consent<'_>, source: &Source) -> Result<Option<bool>, ZoneError> {
+    if source.workload().is_some() && source.is_on(consent.me) {
+        return Ok(Some(allowed::has_workload(consent.home, source)?));
+    }
     let Some(place) = consent.state.folder_read_by(consent.me, source) else {
         return Ok(None);
     };

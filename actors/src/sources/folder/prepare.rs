@@ -204,7 +204,7 @@ fn take(
 }
 
 /// The kind of snapshot that costs nothing where a path lies.
-fn own_kind(path: &Path) -> Option<SnapshotKind> {
+pub fn own_kind(path: &Path) -> Option<SnapshotKind> {
     const BTRFS: i64 = 0x9123_683e;
     const ZFS: i64 = 0x2fc1_2fc1;
     // The survey reports a path that cannot be examined.

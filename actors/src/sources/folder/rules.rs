@@ -30,6 +30,8 @@ pub struct Rules {
     patterns: Arc<Excludes>,
     /// The source's own path: patterns are written for it.
     top: Vec<u8>,
+    /// The path of the scanned folder in its source, if the source has several.
+    within: Vec<u8>,
     /// Recovery kits in it.
     kits: Arc<BTreeSet<Vec<u8>>>,
     /// The names of the folders that hold the zone's backups.
@@ -104,6 +106,7 @@ impl Rules {
         Ok(Self {
             patterns: Arc::new(patterns_of(source)?),
             top: source.path.clone(),
+            within: Vec::new(),
             kits: Arc::new(inside.map(|kit| kit.as_os_str().as_bytes().to_vec()).collect()),
             stores: Arc::default(),
             ground: None,
@@ -169,11 +172,11 @@ impl Rules {
     }
 
     /// Begins to scan `root`, which is no snapshot if it is `live`.
-    pub(super) fn walk(&self, root: &Path, live: bool, threads: usize) -> Result<Watched, ZoneError> {
+    pub(crate) fn walk(&self, root: &Path, live: bool, threads: usize) -> Result<Watched, ZoneError> {
         let (rules, top) = (self.clone(), root.to_owned());
         let out: Filter = Arc::new(move |path: &[u8], is_dir| {
             let is_ours = rules.is_ours(path, is_dir) && !(is_dir && only_looks_so(&top, path));
-            is_ours || rules.is_lost(path) || fits(&rules.patterns, &rules.top, path, is_dir)
+            is_ours || rules.is_lost(path) || rules.excludes(path, is_dir)
         });
         let (one_file_system, skip_caches) = (self.one_file_system, self.caches);
         let silent = Arc::new(silent_in(root));
@@ -183,6 +186,18 @@ impl Rules {
         let walk = Walk::start_with(root, options, Some(self.spill.clone()))
             .map_err(|e| ZoneError::Source { path: root.to_owned(), source: std::io::Error::other(e) })?;
         Ok(Watched { walk, rules: self.clone() })
+    }
+
+    /// The rules for a folder that is stored at this path of its source.
+    pub(crate) fn within(self, path: &[u8]) -> Self {
+        Self { within: path.to_vec(), ..self }
+    }
+
+    fn excludes(&self, path: &[u8], is_dir: bool) -> bool {
+        match self.within.is_empty() {
+            true => fits(&self.patterns, &self.top, path, is_dir),
+            false => fits(&self.patterns, &self.top, &crate::paths::absolute(&self.within, path), is_dir),
+        }
     }
 
     fn is_lost(&self, path: &[u8]) -> bool {

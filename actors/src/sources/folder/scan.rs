@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use zoneward_consensus::limits::MOUNTS_MAX;
-use zoneward_sectors::catalog::CatalogError;
+use zoneward_sectors::catalog::{CatalogError, Merge};
 use zoneward_sectors::diff::Differ;
 use zoneward_sectors::entry::Entry;
+use zoneward_sectors::walk::Found;
 
 use super::mounts::ground_of;
 use super::rules::{Rules, Watched};
@@ -20,13 +21,15 @@ use crate::zone::errors::ZoneError;
 /// Changes kept from the survey; if there are more, the source is scanned a second time.
 const KEEP_MAX: usize = 100_000;
 
-fn findings(scan: &mut Scan) -> Scanned {
+fn findings(scan: &mut Scan<impl Iterator<Item = Found>>) -> Scanned {
     let (troubles, unseen) = (std::mem::take(&mut scan.troubles), std::mem::take(&mut scan.unseen_paths));
     Scanned { counts: scan.counts.clone(), troubles, unseen, large_kept: std::mem::take(&mut scan.large_kept) }
 }
 
 /// The changes of a scan, and its findings, which are set after the last change.
-pub(super) fn with_findings(mut scan: Scan) -> (Changes, Arc<OnceLock<Scanned>>) {
+pub(crate) fn with_findings(
+    mut scan: Scan<impl Iterator<Item = Found> + Send + 'static>,
+) -> (Changes, Arc<OnceLock<Scanned>>) {
     let found = Arc::new(OnceLock::new());
     let at_end = found.clone();
     let changes = std::iter::from_fn(move || {
@@ -40,7 +43,8 @@ pub(super) fn with_findings(mut scan: Scan) -> (Changes, Arc<OnceLock<Scanned>>)
 }
 
 /// The scan of a source against its base.
-pub type Scan = Differ<Watched, Box<dyn Iterator<Item = Result<Entry, CatalogError>> + Send>>;
+pub type Scan<W = Watched> = Differ<W, BaseEntries>;
+pub type BaseEntries = Box<dyn Iterator<Item = Result<Entry, CatalogError>> + Send>;
 
 /// Begins to compare a source with its base. It is read at `root`, which may be a snapshot of `live`.
 pub fn scan(
@@ -78,6 +82,17 @@ pub(super) fn survey(
     ground.below.extend(rules.lost().iter().filter_map(|l| l.mount.clone()));
     ground.below.sort_unstable();
     ground.below.truncate(MOUNTS_MAX);
+    let begin = |entries| scan(rules, live, root, entries, &base.gone, base.compare, threads);
+    let (survey, server) = survey_by(begin, base.entries, stop)?;
+    Ok((Survey { live: live.to_owned(), ground, left_out: rules.weights(), ..survey }, server))
+}
+
+/// Like [`survey`], for any scan. The result says nothing of where the source lies.
+pub(crate) fn survey_by<W: Iterator<Item = Found>>(
+    begin: impl FnOnce(BaseEntries) -> Result<Scan<W>, ZoneError>,
+    base: Merge,
+    stop: &Arc<AtomicBool>,
+) -> Result<(Survey, Option<Vec<u8>>), ZoneError> {
     let relies_on = Arc::new(Mutex::new(BTreeSet::new()));
     let entries = {
         let (relies_on, mut last) = (relies_on.clone(), None);
@@ -87,7 +102,7 @@ pub(super) fn survey(
             true => Err(CatalogError::Io(std::io::ErrorKind::Interrupted.into())),
             false => entry,
         };
-        base.entries.map(until_stopped).inspect(move |entry| {
+        base.map(until_stopped).inspect(move |entry| {
             for sector in entry.iter().flat_map(|e| e.extents.sectors()) {
                 // Neighbours lie together.
                 if last.replace(sector) != Some(sector) {
@@ -96,7 +111,7 @@ pub(super) fn survey(
             }
         })
     };
-    let mut scan = scan(rules, live, root, entries, &base.gone, base.compare, threads)?;
+    let mut scan = begin(Box::new(entries))?;
     let (mut kept, mut total) = (Vec::new(), 0usize);
     for change in scan.by_ref() {
         if stop.load(Ordering::Relaxed) {
@@ -114,11 +129,9 @@ pub(super) fn survey(
         scanned: findings(&mut scan),
         changes: (total <= KEEP_MAX).then_some(kept),
         any_change: total > 0,
-        live: live.to_owned(),
         newly_out: scan.newly_out.take(),
-        ground,
-        left_out: rules.weights(),
         relies_on: std::mem::take(&mut *relies_on.lock().unwrap_or_else(PoisonError::into_inner)),
+        ..Survey::default()
     };
     Ok((survey, scan.server.take()))
 }

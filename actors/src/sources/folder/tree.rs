@@ -21,7 +21,7 @@ use super::scan::{scan, survey, with_findings};
 use super::sqlite::Copies;
 use crate::mounts::probe::refuse_silent;
 use crate::path_warnings::told;
-use crate::sources::ready::{Changes, Verdict};
+use crate::sources::ready::{Changes, Shape, Verdict};
 use crate::sources::survey::{Base, Scanned, Survey};
 use crate::sources::{Pass, Purpose, source_path};
 use crate::zone::errors::ZoneError;
@@ -69,12 +69,14 @@ impl Tree {
     fn is_live(&self) -> bool {
         self.prepared.root == self.live
     }
+}
 
-    pub fn note(&mut self, note: &str) {
+impl Shape for Tree {
+    fn note(&mut self, note: &str) {
         self.prepared.notes.push(note.to_owned());
     }
 
-    pub fn survey(&mut self, base: Base, threads: usize, stop: &Arc<AtomicBool>) -> Result<Survey, ZoneError> {
+    fn survey(&mut self, base: Base, threads: usize, stop: &Arc<AtomicBool>) -> Result<Survey, ZoneError> {
         let (survey, server) = survey(&self.rules, &self.live, &self.prepared.root, base, threads, stop)?;
         if let Some(path) = server.filter(|_| self.is_live() && !self.has_before) {
             self.note(&told(&path, OF_A_SERVER));
@@ -82,12 +84,12 @@ impl Tree {
         Ok(survey)
     }
 
-    pub fn scan_again(&self, base: Base, threads: usize) -> Result<(Changes, Arc<OnceLock<Scanned>>), ZoneError> {
+    fn scan_again(&mut self, base: Base, threads: usize) -> Result<(Changes, Arc<OnceLock<Scanned>>), ZoneError> {
         let Base { entries, gone, compare } = base;
         scan(&self.rules, &self.live, &self.prepared.root, entries, &gone, compare, threads).map(with_findings)
     }
 
-    pub fn task(&mut self, source: &Source, layer: LayerId, estimate: u64) -> Task {
+    fn task(&mut self, source: &Source, layer: LayerId, estimate: u64) -> Task {
         let root = self.prepared.root.clone();
         self.databases = copies_databases(&root, self.is_live()).then(|| Arc::new(Copies::new(&self.home)));
         Task {
@@ -105,11 +107,17 @@ impl Tree {
         }
     }
 
-    pub fn finish(mut self, has_failed: bool, counts: &Counts) -> Verdict {
+    fn finish(&mut self, has_failed: bool, counts: &mut Counts) -> Verdict {
         self.prepared.notes.extend(self.databases.iter().flat_map(|copies| copies.lock_notes()));
         let doubtful = self.databases.take().map(|copies| copies.take_failed()).unwrap_or_default();
         self.prepared.end(if has_failed { Outcome::Failed } else { Outcome::Read });
         let notes = std::mem::take(&mut self.prepared.notes);
-        Verdict { notes, failures: self.prepared.failed, own_files: self.rules.own_line(counts), doubtful }
+        Verdict {
+            notes,
+            failures: self.prepared.failed,
+            own_files: self.rules.own_line(counts),
+            doubtful,
+            refusal: None,
+        }
     }
 }

@@ -35,6 +35,7 @@ pub static EVERYDAY: LazyLock<Vec<Command>> = LazyLock::new(|| {
         Command::SeparateBackups {},
         Command::RaiseLevel {},
         Command::AllowPatches { devices: 7 },
+        Command::Drilled { source: s::source(1), seq: 1, failure: None },
         Command::SetAutoPrune { on: true },
         Command::Adopt { parcel: Box::default() },
         Command::SetSwap { target: s::target(1), swap_s: Some(1) },

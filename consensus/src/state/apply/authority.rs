@@ -58,7 +58,7 @@ table! {
             SetAudits, SetRetention, SetTags, Remember, PutToken, RemoveToken, PutUser, SetUserKey, RemoveUser, Claim,
             ResumeCheckpoint, Rebase, OpenLayer, OpenSector, OpenCopy, SealSector, StoreCopy, AbandonCopy, MarkCopy,
             RaiseCopies, FinishTask, PassTask, Verified, Audited, SetStripes, SpendStripes, HandOver,
-            PublishedPointer, Misshown, RaiseLevel, AllowPatches, IdentifyCopy, SetAutoPrune, SetSwap, Adopt];
+            PublishedPointer, Misshown, RaiseLevel, AllowPatches, IdentifyCopy, SetAutoPrune, SetSwap, Adopt, Drilled];
 }
 
 /// Refuses a command that its sender may not say without the owner.

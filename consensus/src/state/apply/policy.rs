@@ -37,6 +37,9 @@ pub fn put_schedule(c: &mut Change<'_>, name: &str, schedule: &Schedule) -> Appl
     // caught up on.
     let record = Schedule { since_ms: c.now, begun_ms: old.map_or(0, |s| s.begun_ms), ..schedule.clone() };
     schedules.insert(name.to_owned(), record);
+    if schedule.drill.is_some() {
+        super::workloads::raise_level(c);
+    }
     c.rows.insert(Row::Policy);
     Ok(())
 }
@@ -160,7 +163,7 @@ pub fn run(c: &mut Change<'_>, command: &Command) -> Applied {
         return Err(Refusal::Unknown("the command"));
     };
     let s = c.state.policy.schedules.get(name).ok_or(Refusal::Unknown("the schedule"))?;
-    if s.paused || *after_ms != s.begun_ms || *due_ms <= s.begun_ms.max(s.since_ms) {
+    if !s.makes_backups() || *after_ms != s.begun_ms || *due_ms <= s.begun_ms.max(s.since_ms) {
         return Err(Refusal::State("the schedule"));
     }
     if !s.sources.is_empty() && sources.iter().any(|id| !s.sources.contains(id)) {

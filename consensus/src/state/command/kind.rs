@@ -98,6 +98,7 @@ impl Command {
             Self::RemoveUser { .. } => "remove_user",
             Self::Redate { .. } => "redate",
             Self::Adopt { .. } => "adopt",
+            Self::Drilled { .. } => "drilled",
         }
     }
 

@@ -135,6 +135,8 @@ impl RefusedSource {
     pub const SILENT: u16 = 1420;
     /// Another device reads the source, and no daemon runs that could ask it.
     pub const ELSEWHERE: u16 = 1423;
+    /// The program that reads a workload failed.
+    pub const TOOL: u16 = 1430;
     /// No node looked at the source: all devices that have it were away.
     pub const AWAY: u16 = 1630;
     /// No node looked at the source yet: its device comes after the one that this checkpoint reads.

@@ -42,8 +42,8 @@ pub struct BeginBackup {
 pub fn begin(cx: &Context, request: BeginBackup) -> Result<Outcome<()>, Failure> {
     let state = cx.state();
     let sources = match &request.sources[..] {
-        [] if state.sources.is_empty() => return Err(no_source()),
-        [] => state.sources.keys().copied().collect(),
+        [] if state.sources.values().all(|s| s.is_piped()) => return Err(no_source()),
+        [] => super::all_sources(&state),
         named => named.to_vec(),
     };
     // Until the zone lets devices back up at once, any checkpoint that begins in the same moment is in the way.

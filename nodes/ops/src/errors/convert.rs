@@ -8,6 +8,7 @@ use rustix::io::Errno;
 use zoneward_actors::home::HomeError;
 use zoneward_actors::log::chain;
 use zoneward_actors::zone::errors::CommandError;
+use zoneward_actors::zone::errors::WorkloadError;
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::RefusalCode;
 use zoneward_consensus::apply::Refusal;
@@ -129,6 +130,7 @@ impl From<&ZoneError> for Failure {
             }
             ZoneError::SourceEmpty { .. } | ZoneError::SourceUnrestored { .. } | ZoneError::SourceMoved { .. } | ZoneError::DiskChanged { .. } | ZoneError::Source { .. } => of_source(e),
             ZoneError::Hook { .. }
+            | ZoneError::Workload { .. }
             | ZoneError::Snapshot { .. }
             | ZoneError::NotAllowed { .. }
             | ZoneError::PathNotAllowed { .. }
@@ -255,6 +257,20 @@ pub fn of_source(e: &ZoneError) -> Failure {
         ZoneError::Hook { .. } => Failure::new(table::HOOK_FAILED, text).help(
             "fix the command, or set another one: zoneward source set PATH --snapshot-command CMD. Stored data stays",
         ),
+        ZoneError::Workload { path, source } => match source {
+            WorkloadError::Empty(_) => Failure::new(table::SOURCE_EMPTY, text).help(format!(
+                "its stored backups are untouched. If it is right as it is: zoneward backup {} --allow-empty",
+                named(path)
+            )),
+            WorkloadError::Exists(_) => {
+                Failure::new(table::DESTINATION_EXISTS, text).help("choose a new name. Nothing was changed")
+            }
+            WorkloadError::Unfit(_) => Failure::new(table::WORKLOAD_UNFIT, text),
+            _ => Failure::new(table::TOOL_FAILED, text).help(format!(
+                "its stored backups are untouched; zoneward explain ZW-{} says what to do",
+                table::TOOL_FAILED.number
+            )),
+        },
         ZoneError::Snapshot { .. } => Failure::new(table::SNAPSHOT_FAILED, text)
             .help("to read the live files when no snapshot can be made: zoneward source set PATH --snapshot auto"),
         ZoneError::NoBase { path, source } => {

@@ -107,6 +107,10 @@ rows! {
     SOURCE_OF_OTHER_DEVICE = 1422, REFUSED;
     DEVICE_NEEDED = 1426, USAGE;
     SOURCE_NEEDS_DAEMON = RefusedSource::ELSEWHERE, REFUSED;
+    TOOL_FAILED = RefusedSource::TOOL, HOOK;
+    DESTINATION_EXISTS = 1431, REFUSED;
+    WORKLOAD_UNFIT = 1432, USAGE;
+    DRILL_FAILED = 1433, DAMAGE;
     SOURCE_DEVICE_AWAY = RefusedSource::AWAY, OK;
     SOURCE_COMES_NEXT = RefusedSource::NEXT, OK;
     CHECKPOINT_STUCK = 1632, INCOMPLETE;
@@ -303,7 +307,7 @@ rows! {
 ///
 /// Any number without an exit code of its own counts as a refusal, even one from a newer release.
 pub fn of_refused_source(number: u16) -> Kind {
-    [SOURCE_UNREADABLE, HOOK_FAILED, SNAPSHOT_FAILED, SOURCE_SILENT, SOURCE_DEVICE_AWAY, SOURCE_COMES_NEXT]
+    [SOURCE_UNREADABLE, HOOK_FAILED, TOOL_FAILED, SNAPSHOT_FAILED, SOURCE_SILENT, SOURCE_DEVICE_AWAY, SOURCE_COMES_NEXT]
         .into_iter()
         .find(|kind| kind.number == number)
         .unwrap_or(Kind::new(number, &[exit::REFUSED]))

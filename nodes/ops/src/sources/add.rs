@@ -47,6 +47,8 @@ pub enum Readers {
 pub enum IfKnown {
     /// Changes that source and allows it on this device. Another device's source on the same network share counts too.
     Change,
+    /// The same, but refuses the workload of another device: two servers may both be called `main` by mistake.
+    ChangeOwn,
     Refuse,
 }
 
@@ -63,17 +65,18 @@ pub enum SharedPath {
 pub fn add(cx: &Context, request: AddSource) -> Result<Outcome<Change>, Failure> {
     let (state, me) = (cx.state(), cx.me());
     let name = SourceName::parse(request.path.as_os_str().as_bytes());
-    let is_dfs = name.has_scheme();
+    let (is_named, is_workload) = (name.has_scheme(), name.workload().is_some());
     let asked = match &request.readers {
-        Readers::Default if is_dfs => Vec::new(),
+        Readers::Default if is_named && !is_workload => Vec::new(),
         Readers::Default => vec![me],
         Readers::Device(device) => vec![*device],
         Readers::These(nodes) => checked_readers(&state, nodes)?,
     };
     // Another device's path is not looked up on this disk.
-    let is_here = !is_dfs && (asked.is_empty() || asked.contains(&me));
+    let is_here = !is_named && (asked.is_empty() || asked.contains(&me));
     let is_resolved = is_here && (asked == [me] || request.shared_path == SharedPath::Resolve);
-    let (path, link_warning) = match (is_dfs, is_resolved) {
+    let (path, link_warning) = match (is_named, is_resolved) {
+        _ if is_workload => (super::workload::path(name)?, None),
         (true, _) => (dfs_path(&state, name, &request.path)?, None),
         (_, true) => resolved(&state, me, &request.path)?,
         _ => (request.path.as_os_str().as_bytes().to_vec(), None),
@@ -89,9 +92,16 @@ pub fn add(cx: &Context, request: AddSource) -> Result<Outcome<Change>, Failure>
     let mut notes: Vec<Note> = targets.into_iter().map(Note::HoldsTarget).collect();
     let old = match request.if_known {
         IfKnown::Refuse => refuse_known(&state, &new, link_warning.as_deref()).map(|()| None)?,
-        IfKnown::Change if is_dfs => state.sources_at(&new.path).pop(),
-        IfKnown::Change => known(&state, me, &new, &request.readers, &mut notes)?,
+        _ if is_named => state.sources_at(&new.path).pop(),
+        _ => known(&state, me, &new, &request.readers, &mut notes)?,
     };
+    if let Some(old) = old.filter(|old| is_workload && request.if_known == IfKnown::ChangeOwn && old.nodes != new.nodes)
+    {
+        return Err(Failure::new(table::SOURCE_OF_OTHER_DEVICE, whose(&state, old)).help(format!(
+            "choose another name, or change that source: zoneward source set {}",
+            show_path(&old.path)
+        )));
+    }
     let source = match (old, &request.readers) {
         (None, _) => new,
         (Some(old), Readers::These(_)) => Source { nodes: new.nodes, ..old.clone() },
@@ -102,7 +112,7 @@ pub fn add(cx: &Context, request: AddSource) -> Result<Outcome<Change>, Failure>
     let mut change = put.run(cx, old.cloned(), source)?;
     // Naming a source that another device added allows it too. A dfs name does not: it may lead anywhere by now.
     let state = cx.state();
-    if let Some(consent) = cx.consent(&state).filter(|_| !is_dfs && request.if_known == IfKnown::Change)
+    if let Some(consent) = cx.consent(&state).filter(|_| !is_named && request.if_known != IfKnown::Refuse)
         && cx.asker.is_of_this_device(consent)?
     {
         consent.allow_source(&change.source, |node| node != me || is_here)?;

@@ -13,9 +13,9 @@ use zoneward_consensus::model::{Source, State};
 use zoneward_sectors::ids::{Digest, NodeId, SourceId};
 
 use super::devices::{self, Before};
-use super::known;
 use super::settings::{Settings, checked_readers};
 use super::typed_patterns::Notes;
+use super::{known, workload};
 use crate::errors::{Failure, table};
 use crate::units::show_path;
 use crate::{Context, Outcome};
@@ -59,6 +59,8 @@ pub enum Note {
     SamePath(String),
     /// The first release would show the source as one tree with another device's. The text is the whole warning.
     Mixed(String),
+    /// A finding about a workload's server or containers. The text is the whole warning.
+    Workload(String),
 }
 
 impl Change {
@@ -90,7 +92,8 @@ pub fn remove(cx: &Context, id: SourceId, seen: Option<Digest>) -> Result<Outcom
     let schedules = before.policy.schedules.iter();
     let emptied = schedules.filter(|(_, s)| !s.sources.is_empty() && s.sources.iter().all(|source| *source == id));
     let warnings = emptied.map(|(name, _)| format!("schedule {name} had no other source, and is removed too"));
-    Ok(Outcome::with_warnings((), warnings.collect()))
+    let stopped = sources::docker::pause::resume_left(cx.home()).err().map(|e| zoneward_actors::log::chain(&e));
+    Ok(Outcome::with_warnings((), warnings.chain(stopped).collect()))
 }
 
 /// Takes back the readers, settings and consent that a backup or a dry run gave to a source.
@@ -161,7 +164,12 @@ pub(super) struct Put<'a> {
 impl Put<'_> {
     pub fn run(mut self, cx: &Context, before: Option<Source>, mut source: Source) -> Result<Change, Failure> {
         let pattern_notes = self.settings.apply(cx, &mut source)?;
+        workload::check(&source)?;
         self.make_way(cx, &source)?;
+        if source.workload().is_some() {
+            let warnings = workload::admit(cx, before.as_ref(), &source, &self.settings.reading, self.dry_run)?;
+            self.notes.extend(warnings.into_iter().map(Note::Workload));
+        }
         // The consent comes before the zone learns of the source, because a backup may begin at once.
         let state = cx.state();
         if let Some(consent) = cx.consent(&state)

@@ -39,6 +39,7 @@ pub fn allow(cx: &Context, request: Allow) -> Result<Outcome<Allowed>, Failure> 
     };
     path.as_ref().map(|path| consent.allow(path)).transpose()?;
     commands.map(|s| allowed::allow(cx.home(), s.id, &s.reading)).transpose()?;
+    commands.filter(|s| s.workload().is_some()).map(|s| allowed::allow_workload(cx.home(), s)).transpose()?;
     Ok(Outcome::new(Allowed { path, commands: commands.is_some() }))
 }
 
@@ -52,6 +53,10 @@ pub fn disallow(cx: &Context, typed: &Path, source: Option<SourceId>) -> Result<
     let state = cx.state();
     let consent = cx.consent(&state).ok_or_else(not_a_reader)?;
     let source = source.and_then(|id| state.sources.get(&id));
+    if let Some(workload) = source.filter(|s| s.workload().is_some()) {
+        allowed::disallow_workload(cx.home(), workload)?;
+        return Ok(Outcome::new(zoneward_actors::sources::source_path(workload)));
+    }
     let of_source = source.and_then(|s| state.folder_read_by(cx.me(), s));
     let meant = [of_source, std::path::absolute(typed).ok(), Some(zoneward_actors::home::real(typed))];
     let listed = consent.paths()?;

@@ -108,6 +108,7 @@ fn mixed_with<'s>(state: &'s State, old: &Source, new: &Source) -> Option<&'s So
 
 /// The next step for a device that took over a source with backups. `before` are the earlier readers.
 pub fn restore_step(state: &State, source: &Source, before: &[NodeId]) -> Option<String> {
+    source.workload().is_none().then_some(())?;
     let heir = source.nodes.iter().find(|n| !before.is_empty() && !before.contains(n))?;
     let (device, path) = (state.label(*heir), crate::words::next::path(&source.path));
     let is_stored = state.layers.values().any(|l| l.source == source.id);

@@ -23,7 +23,7 @@ pub struct Settings {
     pub exclude_caches: Option<bool>,
     pub one_file_system: Option<bool>,
     pub write_only: Option<bool>,
-    /// Only the command line sets this: the commands in it may run on this device from then on.
+    /// Only the command line sets its commands: they may run on this device from then on.
     pub reading: ReadChange,
 }
 
@@ -43,6 +43,10 @@ pub struct ReadChange {
     pub limit_s: Option<u32>,
     pub snapshot: Option<SnapshotKind>,
     pub snapshot_command: Option<String>,
+    pub command: Option<String>,
+    pub from: Option<String>,
+    pub password_file: Option<String>,
+    pub drill: Option<String>,
 }
 
 impl Settings {
@@ -121,7 +125,14 @@ impl ReadChange {
     pub fn commands(&self) -> ReadOptions {
         let (before, after, snapshot_command) =
             (self.before.clone(), self.after.clone(), self.snapshot_command.clone());
-        ReadOptions { before, after, snapshot_command, ..ReadOptions::default() }
+        ReadOptions {
+            before,
+            after,
+            snapshot_command,
+            command: self.command.clone(),
+            drill: self.drill.clone(),
+            ..ReadOptions::default()
+        }
     }
 
     fn apply(&self, options: &mut ReadOptions) -> Result<(), Failure> {
@@ -133,6 +144,10 @@ impl ReadChange {
         put(&mut options.before, &self.before);
         put(&mut options.after, &self.after);
         put(&mut options.snapshot_command, &self.snapshot_command);
+        put(&mut options.command, &self.command);
+        put(&mut options.from, &self.from);
+        put(&mut options.password_file, &self.password_file);
+        put(&mut options.drill, &self.drill);
         options.limit_s = self.limit_s.unwrap_or(options.limit_s);
         options.snapshot = self.snapshot.unwrap_or(options.snapshot);
         if options.snapshot != SnapshotKind::Command && self.snapshot_command.is_none() {

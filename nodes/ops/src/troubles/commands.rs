@@ -83,6 +83,13 @@ impl Trouble {
             | Kind::Backlog { path, .. }
             | Kind::CommandFailed { path, .. }
             | Kind::SourceUnopened { path, .. } => format!("zoneward backup {}", typed(path)),
+            Kind::DrillFailed { path, .. } | Kind::DrillLate { path, .. } => {
+                format!("zoneward check --drill {}", typed(path))
+            }
+            Kind::DatabaseInFolder { source, from, .. } | Kind::DatabaseUncovered { source, from } => {
+                format!("zoneward source add {} --from {}", typed(source), typed(from))
+            }
+            Kind::ProjectUncovered { source } => format!("zoneward source add {}", typed(source)),
             Kind::SuddenChange { checkpoint, before, .. } => {
                 let look = match before {
                     Some(before) => format!("zoneward diff {before} {checkpoint}"),

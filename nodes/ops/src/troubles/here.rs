@@ -1,7 +1,7 @@
 //! Facts that only this device knows. This is the one part of the list that reads files or asks targets.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use zoneward_actors::backup::repack::dead_data::DeadData;
@@ -12,6 +12,7 @@ use zoneward_actors::node::engine::chores::ChoreReport;
 use zoneward_actors::node::engine::{Health, HealthBoard};
 use zoneward_actors::restore::recover::pending;
 use zoneward_actors::restore::rollback::{Journal, Phase};
+use zoneward_actors::sources::discovery;
 use zoneward_actors::zone::Zone;
 use zoneward_actors::zone::copy_reader::Targets;
 use zoneward_consensus::terms::Outlook;
@@ -43,6 +44,8 @@ pub struct Here {
     pub(super) side_backups: u64,
     /// The sources with large files that may change in place.
     pub(super) tracked: BTreeSet<SourceId>,
+    /// The database servers that run on it.
+    pub(super) servers: Arc<[discovery::Running]>,
     /// Its measurement of dead data. Daemons put theirs into their reports.
     pub(super) dead_data: Option<DeadData>,
     /// Its rollback, or why the journal cannot be read.
@@ -133,6 +136,7 @@ impl Here {
             notes: Notes::read(home.dir()),
             side_backups: zoneward_actors::zone::side_state::count(home),
             tracked: zoneward_actors::backup::patches::tracked(home),
+            servers: discovery::servers(),
             refused_by: zoneward_actors::node::removal::refused_by(home.dir()),
             ..Self::default()
         }

@@ -104,6 +104,9 @@ kinds! {
     Backlog { path: String, bytes: u64, files: u64, age_ms: u64 } = "backlog", Warning, Source;
     SourcePassed { node: String, why: String } = "source-passed", Info, Source;
     CommandFailed { path: String, failures: u64 } = "command-failed", Warning, Source;
+    DrillFailed { path: String, checkpoint: u64, why: String } = "drill-failed", Error, Source;
+    DrillLate { path: String, schedule: String } = "drill-late", Warning, Source;
+    DatabaseInFolder { folder: String, source: String, from: String } = "database-in-folder", Warning, Source;
     SuddenChange { checkpoint: u64, before: Option<u64>, files: u64, of: u64 } = "sudden-change", Error, Source;
 
     KitInHome { path: String } = "kit-in-home", Warning, Kit;
@@ -132,6 +135,8 @@ kinds! {
     AddressForeign { address: String } = "address-foreign", Warning, Devices;
     TargetFails { code: Option<u64>, why: String, has_credentials: bool } = "target-fails", Error, Target;
     SourceUnopened { path: String, why: String } = "source-unopened", Error, Source;
+    DatabaseUncovered { source: String, from: String } = "database-uncovered", Info, Source;
+    ProjectUncovered { source: String } = "project-uncovered", Info, Source;
     SnapshotToolMissing { tool: String, package: String } = "snapshot-tool-missing", Warning, Source;
     SnapshotNeedsRoot { path: String } = "snapshot-needs-root", Warning, Source;
     HomeFull { path: String, free_bytes: u64, largest: Vec<(String, u64)> } = "home-full", Warning, Home;
@@ -168,6 +173,7 @@ impl Kind {
                 | Self::DeviceRemoved { .. }
                 | Self::SideBackups { .. }
                 | Self::PatchesOff { .. }
+                | Self::DatabaseInFolder { .. }
                 | Self::StateRepaired { .. }
                 | Self::DatesAhead { .. }
                 | Self::TargetUnusable { .. }
@@ -190,6 +196,8 @@ impl Kind {
             | Self::TargetUnusable { why: text }
             | Self::SourcePassed { why: text, .. }
             | Self::KitInHome { path: text }
+            | Self::DrillFailed { why: text, .. }
+            | Self::DatabaseInFolder { folder: text, .. }
             | Self::ChannelsUnreadable { why: text }
             | Self::ZoneUnopened { why: text, .. }
             | Self::TargetFails { why: text, .. }

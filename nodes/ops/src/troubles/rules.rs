@@ -38,6 +38,7 @@ pub(super) fn find(sight: Sight<'_>) -> Vec<Trouble> {
     sight.of_releases(&mut all);
     sight.of_rollbacks(&mut all);
     sight.state.sources.values().for_each(|s| sight.of_source(s, &mut all));
+    sight.state.sources.values().for_each(|s| sight.of_databases(s, &mut all));
     sight.of_checkpoints(&mut all);
     sight.of_retention(&mut all);
     let grows = |(bytes, before)| Trouble::new(Kind::BacklogGrows { bytes, before }, Subject::Zone);
@@ -205,8 +206,7 @@ impl Sight<'_> {
         let backed_up = backed_up_ms(self.state, s);
         let age_ms = self.now_ms.saturating_sub(backed_up);
 
-        let covers = |x: &Schedule| !x.paused && (x.sources.is_empty() || x.sources.contains(&s.id));
-        let schedules = self.state.policy.schedules.iter().filter(|(_, x)| covers(x));
+        let schedules = self.state.policy.schedules.iter().filter(|(_, x)| x.backs_up(s));
         let late = schedules.clone().filter_map(|(name, x)| Some((late_at(x, backed_up)?, name))).min();
         let awake = s.nodes.is_empty() || s.nodes.iter().any(|n| self.is_awake(*n));
         if let Some((at, name)) = late.filter(|(at, _)| awake && *at <= self.now_ms) {
@@ -239,6 +239,32 @@ impl Sight<'_> {
             let node = device_name(self.state, *node);
             let kind = Kind::SourcePassed { node: node.clone(), why: passed.why.clone() };
             all.push(self.on_source(s.id, kind).part(&node).on(node).since(passed.at_ms));
+        }
+    }
+
+    fn of_databases(&self, s: &Source, all: &mut Vec<Trouble>) {
+        let (state, me, path) = (self.state, self.here.me, || path_text(&s.path));
+        if let Some((last, why)) = s.drill.as_ref().and_then(|last| Some((last, last.failure.clone()?))) {
+            let kind = Kind::DrillFailed { path: path(), checkpoint: last.seq, why };
+            all.push(self.on_source(s.id, kind).on(device_name(state, last.node)).since(last.at_ms));
+        }
+        let drills = state.policy.schedules.iter().filter(|(_, x)| x.drill.is_some() && !x.paused && x.covers(s));
+        let late = drills
+            .filter_map(|(name, x)| Some((late_at(x, s.drill.as_ref().map_or(s.added_ms, |d| d.at_ms))?, name)))
+            .min();
+        if let Some((at, name)) = late.filter(|(at, _)| *at <= self.now_ms) {
+            all.push(self.on_source(s.id, Kind::DrillLate { path: path(), schedule: name.clone() }).since(at));
+        }
+        for server in
+            self.here.servers.iter().filter(|server| server.lies_in(state, me, s) && !server.is_covered(state, me))
+        {
+            let folder = server.folder.as_deref().map(crate::units::shown).unwrap_or_default();
+            let kind = Kind::DatabaseInFolder {
+                folder,
+                source: server.free_name(state, me, &self.here.servers),
+                from: server.from(),
+            };
+            all.push(self.on_source(s.id, kind).part(server.from()).on(device_name(state, me)));
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use actix_web::web;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use zoneward_consensus::edit_check;
 use zoneward_consensus::model::State;
@@ -35,6 +35,18 @@ pub struct NewSchedule {
     pub idle_wait_minutes: u32,
     #[serde(default)]
     pub paused: bool,
+    /// Makes it drill its databases instead of backing them up.
+    #[serde(default)]
+    pub drill: Option<DrillPlan>,
+}
+
+/// The settings of a schedule of drills.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DrillPlan {
+    /// The id of the node that drills; `null`: each source's own.
+    #[serde(default)]
+    pub node: Option<String>,
 }
 
 /// Puts a schedule in the place of the one that was seen. Without a `basis` it must be new.
@@ -56,6 +68,7 @@ pub async fn put(
     let id = |(i, text): (usize, &String)| {
         text.parse().map_err(|_| Problem::value(&format!("/sources/{i}"), "no source has this id"))
     };
+    let drill_node = new.drill.as_ref().and_then(|plan| plan.node.as_deref()).map(str::parse).transpose();
     let request = SetSchedule {
         name: name.to_owned(),
         cron: Some(new.cron),
@@ -63,6 +76,8 @@ pub async fn put(
         window: Some(new.window),
         sources: Some(new.sources.iter().enumerate().map(id).collect::<Result<_, _>>()?),
         kind: Some(new.kind.into()),
+        drills: Some(new.drill.is_some()),
+        drill_node: Some(drill_node.map_err(|_| Problem::value("/drill/node", "no device has this id"))?),
         idle_wait_min: Some(new.idle_wait_minutes),
         paused: Some(new.paused),
         seen: Some(seen),

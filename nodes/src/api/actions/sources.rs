@@ -17,7 +17,7 @@ use zoneward_ops::errors::Failure;
 use zoneward_ops::sources::consent::{self, Allow};
 use zoneward_ops::sources::paths::targets_met;
 use zoneward_ops::sources::{
-    self, AddSource, Change, ChangeSource, IfKnown, Note, PatternChange, Readers, Settings, SharedPath,
+    self, AddSource, Change, ChangeSource, IfKnown, Note, PatternChange, ReadChange, Readers, Settings, SharedPath,
 };
 use zoneward_ops::{Asker, Context, Outcome};
 use zoneward_sectors::ids::{NodeId, SourceId};
@@ -35,8 +35,14 @@ const EXCLUDES_MAX: usize = 1000;
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewSource {
-    /// Absolute, without `.` and `..`.
+    /// Absolute, without `.` and `..`; or `KIND://NAME`, which is read only after `zoneward source allow` on its device.
     pub path: String,
+    /// For a database server: `[USER@]` and a socket, `HOST:PORT` or `container:NAME`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// The absolute path of the file with that user's password, on the source's device.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_file: Option<String>,
     /// -50 … 50
     #[serde(default)]
     #[schema(minimum = -50, maximum = 50)]
@@ -98,6 +104,7 @@ pub async fn add(api: &web::Data<Api>, by: Asker, id: SourceId, new: NewSource) 
         patterns: patterns(Some(new.excludes))?,
         exclude_caches: Some(new.exclude_caches),
         one_file_system: Some(new.one_file_system),
+        reading: ReadChange { from: new.from, password_file: new.password_file, ..ReadChange::default() },
         ..Settings::default()
     };
     let (if_known, shared_path) = (IfKnown::Refuse, SharedPath::Literal);
@@ -167,7 +174,7 @@ fn warnings(cx: &Context, outcome: Outcome<Change>) -> Result<Vec<String>, Failu
         Note::HoldsTarget(target) => {
             Some(format!("it holds files of the target {target}: the zone's backups are left out"))
         }
-        Note::Mixed(text) => Some(text),
+        Note::Mixed(text) | Note::Workload(text) => Some(text),
         // Warnings stay with the source, and these notes name nothing to mend.
         Note::SameShare(_) | Note::SamePath(_) => None,
     }));

@@ -14,6 +14,7 @@ pub fn source_names(state: &State) -> BTreeMap<SourceId, String> {
     let mut names = Vec::new();
     for s in all {
         let last = s.path.rsplit(|b| *b == b'/').find(|p| !p.is_empty());
+        let last = if s.workload().is_some() { Some(&s.path[..]) } else { last };
         let name = last.map_or_else(|| "root".to_owned(), show_path);
         let n = counts.entry(name.clone()).or_default();
         *n += 1;

@@ -13,6 +13,9 @@ pub fn id(name: &str) -> String {
 /// A source that was backed up last night.
 pub fn source(device: &str, path: &str, bytes: u64) -> SourceView {
     SourceView {
+        kind: "folder".into(),
+        from: None,
+        drill: None,
         id: id(path),
         path: path.into(),
         name: path.into(),

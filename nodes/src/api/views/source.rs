@@ -10,6 +10,7 @@ use zoneward_consensus::edit_check;
 use zoneward_consensus::model::{RefusedSource, Source, State, Task, TaskState};
 use zoneward_ops::troubles::device_name;
 use zoneward_ops::units::{show_path, utc_time};
+use zoneward_ops::workloads::DrillView;
 use zoneward_sectors::ids::{SectorId, SourceId};
 
 use crate::api::Api;
@@ -23,6 +24,12 @@ pub struct SourceView {
     pub path: String,
     /// The path as the answering node shows it: `laptop:/home/ann` if it could be taken for another device's.
     pub name: String,
+    /// `folder`, or the `KIND` of a path `KIND://NAME`.
+    pub kind: String,
+    /// The user and address of a database server; `null`: the usual ones.
+    pub from: Option<String>,
+    /// The last drill of a database server.
+    pub drill: Option<DrillView>,
     /// -50 … 50
     #[schema(minimum = -50, maximum = 50)]
     pub priority: i32,
@@ -38,7 +45,7 @@ pub struct SourceView {
     pub snapshot: String,
     /// Only the owner's key opens its backups. It is set on the command line only.
     pub write_only: bool,
-    /// For what it has commands: `before`, `after`, `snapshot`. They are shown and set on the command line only.
+    /// For what it has commands: `before`, `after`, `snapshot`, `stream`, `drill`. They are shown and set on the command line only.
     pub commands: Vec<String>,
     /// Nodes that can read it; empty: all can.
     pub nodes: Vec<String>,
@@ -96,6 +103,9 @@ impl SourceView {
             id: s.id.to_string(),
             path: show_path(&s.path),
             name: show_path(&state.name_on(api.node.id(), s)),
+            kind: s.kind_name().into(),
+            from: s.reading.from.clone(),
+            drill: DrillView::of(state, s),
             priority: s.priority,
             copies: s.copies,
             copies_wanted: state.copies_wanted(s),
@@ -115,16 +125,16 @@ impl SourceView {
             bytes: stored.newest.map(|n| n.bytes),
             files: stored.newest.map(|n| n.files),
             copies_present: stored.copies,
-            next_run: next_run_ms(state, s.id, now_ms()).map(utc_time),
+            next_run: next_run_ms(state, s, now_ms()).map(utc_time),
             refused: stored.refused.map(refusal),
             seen: edit_check::of_source(s).to_string(),
         }
     }
 }
 
-fn next_run_ms(state: &State, source: SourceId, now_ms: u64) -> Option<u64> {
+fn next_run_ms(state: &State, source: &Source, now_ms: u64) -> Option<u64> {
     let all = state.policy.schedules.values();
-    let covering = all.filter(|s| !s.paused && (s.sources.is_empty() || s.sources.contains(&source)));
+    let covering = all.filter(|s| s.backs_up(source));
     covering.filter_map(|s| calendar::parse(&s.cron, s.time_zone.as_deref()).ok()?.after(now_ms)).min()
 }
 

@@ -29,7 +29,8 @@ fn difference(a: &Item, b: &Item) -> Option<&'static str> {
     if a.meta.kind != b.meta.kind {
         return Some("type");
     }
-    if !a.has_content_of(b) {
+    // A further name has no fingerprints, so its time has to tell.
+    if !a.has_content_of(b) || (a.meta.kind == Kind::HardLink && a.meta.mtime != b.meta.mtime) {
         return Some("content");
     }
     let meta = |e: &Item| (e.meta.mode, e.meta.uid, e.meta.gid, e.meta.mtime);

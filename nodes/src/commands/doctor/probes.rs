@@ -1,12 +1,13 @@
 //! Tries each target, and each source of this device. All are tried at once, and none can hold up the answer.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use rustix::fs::Access;
 use zoneward_actors::log::chain;
 use zoneward_actors::mounts::{mount_of, mounts};
+use zoneward_actors::sources::{self, Here};
 use zoneward_actors::zone::Zone;
 use zoneward_consensus::model::{self, Source};
 use zoneward_consensus::reading::SnapshotKind;
@@ -77,14 +78,28 @@ fn target(zone: &Zone, t: &model::Target) -> Option<Probe> {
 /// `None` if this device does not read the source.
 fn source(zone: &Zone, s: &Source) -> Option<Probe> {
     let (state, me) = (zone.state(), zone.node());
-    let place = state.folder_read_by(me, s)?;
     let (subject, path) = (Subject::source(state, s), path_text(&state.full_name(s)));
     let about = move |kind| Trouble::new(kind, subject.clone());
     let (asked, is_prepared) = (s.reading.snapshot, s.reading.before.is_some() || s.reading.snapshot_command.is_some());
-    Some(Probe::start(about(Kind::SourceUnopened { path: path.clone(), why: no_answer() }), move || {
+    let silent = about(Kind::SourceUnopened { path: path.clone(), why: no_answer() });
+    if s.workload().is_some() && s.is_on(me) && !is_prepared {
+        let (allowed, source) = (sources::admit(Here::of(zone), s), s.clone());
+        return Some(Probe::start(silent, move || {
+            let why = chain(&allowed.and_then(|()| sources::probe(&source, &Default::default())).err()?);
+            Some(about(Kind::SourceUnopened { path, why }))
+        }));
+    }
+    let place = state.folder_read_by(me, s)?;
+    Some(Probe::start(silent, move || {
         match file_system(&place) {
             Ok(found) => {
-                let lack = snapshot_lack(asked, &found, path, is_installed, rustix::process::geteuid().is_root())?;
+                let lack = snapshot_lack(
+                    asked,
+                    &found,
+                    path,
+                    |tool| sources::tool::which(tool).is_some(),
+                    rustix::process::geteuid().is_root(),
+                )?;
                 // Without a snapshot that was asked for by name, the source is refused.
                 Some(about(lack).rated_if(asked != SnapshotKind::Auto, Severity::Error))
             }
@@ -99,13 +114,6 @@ fn source(zone: &Zone, s: &Source) -> Option<Probe> {
 fn file_system(path: &Path) -> std::io::Result<String> {
     rustix::fs::access(path, Access::READ_OK)?;
     Ok(mount_of(&mounts()?, &path.canonicalize()?).map(|m| m.fs_type).unwrap_or_default())
-}
-
-fn is_installed(tool: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    // A service has these two in its path, even if the user does not.
-    let mut folders = std::env::split_paths(&path).chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
-    folders.any(|dir| rustix::fs::access(dir.join(tool), Access::EXEC_OK).is_ok())
 }
 
 /// Finds the tool or right that is missing for the snapshot that a backup would try.

@@ -80,8 +80,14 @@ impl Services<'_> {
             all.push(Kind::DaemonDiffers { version: version.to_owned(), user });
         }
         let schedules = &state.policy.schedules;
-        if timer.is_none() && schedules.values().all(|s| s.paused) {
-            all.push(Kind::NoSchedule { schedule: schedules.keys().next().map_or("daily", String::as_str).to_owned() });
+        if timer.is_none() && schedules.values().all(|s| !s.makes_backups()) {
+            all.push(Kind::NoSchedule {
+                schedule: schedules
+                    .iter()
+                    .find(|(_, s)| s.drill.is_none())
+                    .map_or("daily", |(name, _)| name)
+                    .to_owned(),
+            });
         }
         all
     }

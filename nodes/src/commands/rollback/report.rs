@@ -41,6 +41,7 @@ fn why_left(state: &State, seq: u64, why: &LeftWhy) -> String {
             format!("on {}, run zoneward rollback {seq}", names.join(" or "))
         }
         LeftWhy::Along(path) => format!("it lies in {}, which goes back as a whole", show_path(path)),
+        LeftWhy::Workload => "it is no folder, and needs zoneward restore with --into or --to".into(),
         LeftWhy::Here(why) => why.clone(),
     }
 }

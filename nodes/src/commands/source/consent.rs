@@ -28,7 +28,7 @@ pub(super) fn allow(g: &Global, out: Out, zone: &mut Zone, text: &OsStr) -> Resu
         said.push(format!("the zone may back up {} on this device, with all below it", shown(&real(&path))));
     }
     if let Some(s) = source.and_then(|id| zone.state().sources.get(&id)).filter(|_| allowed.commands) {
-        for (what, text) in s.reading.commands() {
+        for (what, text) in s.reading.access().chain(s.reading.commands()) {
             out.say(format!("{what}: {}", one_line(text)));
         }
         let name = show_path(&zone.state().name_on(zone.node(), s));

@@ -20,7 +20,7 @@ pub(super) fn tell_path(change: &Change) {
             }
             Note::SameShare(whose) => format!("note: {whose}, on the same share. To let any device read it: --shared"),
             Note::SamePath(whose) => format!("note: {whose} too. Each device's folder is backed up separately"),
-            Note::Mixed(text) => format!("note: {text}"),
+            Note::Mixed(text) | Note::Workload(text) => format!("note: {text}"),
         });
     }
 }
@@ -82,7 +82,9 @@ pub(crate) fn tell_readers(zone: &Zone, out: Out, source: &Source, before: Optio
     let is_new = |id: NodeId| id != zone.node() && source.is_on(id) && !before.is_some_and(|s| s.is_on(id));
     let others = state.nodes.values().filter(|n| n.standing != Standing::Witness && is_new(n.id));
     let others: Vec<String> = others.map(|n| state.label(n.id)).collect();
-    if !others.is_empty() {
+    if !others.is_empty() && source.workload().is_some() {
+        tell_commands(zone, out, source);
+    } else if !others.is_empty() {
         out.say(format!(
             "next, on {}, unless it is this machine and user or has the same network share: zoneward source allow {}",
             others.join(", "),

@@ -58,6 +58,15 @@ fn settings(a: &SourceArgs) -> Settings {
         reading: ReadChange {
             before: a.reading.before.clone(),
             after: a.reading.after.clone(),
+            command: a.reading.command.clone(),
+            from: a.reading.from.clone(),
+            // An empty path, which removes the file, has no absolute form.
+            password_file: a
+                .reading
+                .password_file
+                .clone()
+                .map(|path| std::path::absolute(&path).map_or(path, |p| p.display().to_string())),
+            drill: a.reading.drill.clone(),
             limit_s: a.reading.hook_limit,
             snapshot: a.reading.snapshot,
             snapshot_command: a.reading.snapshot_command.clone(),

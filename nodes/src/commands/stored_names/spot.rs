@@ -45,7 +45,9 @@ impl Spot {
         let typed = typed.as_bytes();
         let (text, path) = split(typed);
         let text = String::from_utf8_lossy(text).into_owned();
-        let is_path = text.contains('/') || text == "dfs" || device_and_path(zone.state(), typed).0.is_some();
+        let is_path = text.contains('/')
+            || zoneward_consensus::names::SourceName::parse(typed).has_scheme()
+            || device_and_path(zone.state(), typed).0.is_some();
         let checkpoint = zone.state().find_checkpoint(&text).map_err(|e| match is_path {
             true => Failure::from(e).help(format!("name a backup before the path: latest:{}", next::path(typed))),
             false => e.into(),

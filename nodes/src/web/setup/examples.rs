@@ -21,6 +21,7 @@ use crate::web::{Example, Page, Visit};
 
 fn empty() -> Setup {
     let daily = ScheduleView {
+        drill: None,
         name: "daily".into(),
         cron: "0 1 * * *".into(),
         time_zone: None,

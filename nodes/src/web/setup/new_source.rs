@@ -34,7 +34,17 @@ pub async fn add(api: Data<Api>, v: Visit, fields: Fields) -> Answer {
     let added = async {
         let Settings { priority, copies, excludes, exclude_caches, one_file_system } = Settings::typed(&fields)?;
         let (path, nodes) = (path(&fields), Some(vec![fields.text("device")]));
-        let new = NewSource { path, priority, copies, excludes, exclude_caches, one_file_system, nodes };
+        let new = NewSource {
+            from: None,
+            password_file: None,
+            path,
+            priority,
+            copies,
+            excludes,
+            exclude_caches,
+            one_file_system,
+            nodes,
+        };
         actions::sources::add(&api, Asker::Browser, id, new).await
     };
     match added.await {

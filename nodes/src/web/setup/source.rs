@@ -5,6 +5,8 @@ use actix_web::{get, post};
 use maud::{Markup, html};
 use zoneward_actors::zone::errors::ZoneError;
 use zoneward_consensus::model::RefusedSource;
+use zoneward_consensus::names::SourceName;
+use zoneward_consensus::workloads::Workload;
 use zoneward_ops::Asker;
 use zoneward_ops::errors::typed;
 use zoneward_ops::units::bytes;
@@ -75,6 +77,7 @@ pub fn page(v: &Visit, setup: &Setup, s: &SourceView, allowed: Allowed, retry: &
     let here = format!("sources/{}", s.id);
     let now = parts::post(v, "backups", say!(v, "Back up now", "立即备份"), false, &[("source", &s.id)]);
     let title = s.path.rsplit('/').find(|part| !part.is_empty()).unwrap_or(&s.path);
+    let title = if s.kind == "folder" { title } else { &s.path };
     let body = html! {
         (up(v))
         (states::source(v, setup, s).hero(title, now))
@@ -111,6 +114,12 @@ pub fn devices(v: &Visit, s: &SourceView) -> Markup {
 fn consent(v: &Visit, s: &SourceView, Allowed { allowed }: Allowed) -> Markup {
     let refused = s.refused.as_ref().is_some_and(|r| r.result_code == ZoneError::PATH_NOT_ALLOWED);
     let content = match allowed {
+        Some(false) | None if s.kind != "folder" && (allowed.is_some() || refused || s.last_success.is_none()) => {
+            html! {
+                p { (named(say!(v, "It is read only after somebody has typed this on @:", "只有在 @ 上输入此命令之后，才会读取它："), &[s.devices.join(", ").as_str()])) }
+                (command(v, &format!("zoneward source allow {}", typed(&s.path))))
+            }
+        }
         Some(false) => html! {
             p { (say!(v, "This device does not read the folder until you allow it.", "在您允许之前，本设备不会读取此文件夹。")) }
             (parts::post(v, &format!("sources/{}/allow", s.id), say!(v, "Allow it on this device", "在本设备上允许"), false, &[("seen", &s.seen)]))
@@ -131,7 +140,9 @@ fn refusal(v: &Visit, s: &SourceView) -> Markup {
         html! {
             p { (parts::english_sentence(v, &r.why)) }
             @if [RefusedSource::EMPTY, RefusedSource::MOVED].contains(&r.result_code) {
-                p { (say!(v, "Is its disk plugged in? If the folder is meant to be as it is now, type this once:", "它所在的磁盘接好了吗？如果文件夹现在的样子正是您想要的，请输入一次：")) }
+                @if s.kind == "folder" {
+                    p { (say!(v, "Is its disk plugged in? If the folder is meant to be as it is now, type this once:", "它所在的磁盘接好了吗？如果文件夹现在的样子正是您想要的，请输入一次：")) }
+                } @else { p { (say!(v, "If that is as it should be, type this once:", "如果这正是您想要的，请输入一次：")) } }
                 (command(v, &format!("zoneward backup --allow-empty {}", typed(&s.name))))
                 p { a href=(v.to(format!("files?at={}", encoded(&s.name)))) { (say!(v, "If its files are lost, restore them", "如果其中的文件已丢失，请恢复它们")) } }
             }
@@ -156,12 +167,29 @@ fn figures(v: &Visit, setup: &Setup, s: &SourceView) -> Markup {
     }
 }
 
+fn kind(v: &Visit, s: &SourceView) -> String {
+    match SourceName::parse(s.path.as_bytes()).workload() {
+        None => say!(v, "Folder", "文件夹"),
+        Some(Workload::Stream) => say!(v, "Stream", "数据流"),
+        Some(Workload::Docker) => say!(v, "Project or volume", "项目或卷"),
+        Some(Workload::Database(_)) => say!(v, "Database server", "数据库服务器"),
+    }
+}
+
 fn facts(v: &Visit, s: &SourceView) -> Markup {
     html! {
         div.card { dl.facts {
-            dt { (say!(v, "Folder", "文件夹")) }
+            dt { (kind(v, s)) }
             dd { @if s.last_success.is_some() { a href=(v.to(format!("files?at={}", encoded(&s.name)))) { (name(&s.path)) } } @else { (name(&s.path)) } }
             dt { (say!(v, "Device", "设备")) } dd { (devices(v, s)) }
+            @if let Some(from) = &s.from { dt { (say!(v, "Address", "地址")) } dd { (name(from)) } }
+            @if matches!(SourceName::parse(s.path.as_bytes()).workload(), Some(Workload::Database(_))) {
+                dt { (say!(v, "Proven by a drill", "通过演练验证")) }
+                dd { @match s.drill.as_ref().and_then(|last| last.proven.as_ref()) {
+                    Some(at) => (v.moment(at)),
+                    None => { (say!(v, "Not yet", "尚未验证")) (command(v, &format!("zoneward check --drill {}", typed(&s.path)))) }
+                } }
+            }
             dt { (say!(v, "Next backup", "下次备份")) }
             dd {
                 @match &s.next_run { Some(at) => (v.moment(at)), None => (say!(v, "Only when you ask", "仅手动")) }

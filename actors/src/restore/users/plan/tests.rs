@@ -26,6 +26,7 @@ fn user(name: &str, rights: Rights) -> User {
 
 fn schedule(sources: &[u8]) -> Schedule {
     Schedule {
+        drill: None,
         cron: "0 3 * * *".into(),
         time_zone: None,
         window: None,

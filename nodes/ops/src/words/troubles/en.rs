@@ -167,6 +167,17 @@ pub fn text(t: &Trouble) -> String {
         Kind::CommandFailed { .. } => {
             format!("after the last backup of {name}, its command failed or its snapshot was not removed")
         }
+        Kind::DrillFailed { checkpoint, why, .. } => {
+            format!("the drill of {name} in backup {checkpoint} failed: {why}")
+        }
+        Kind::DrillLate { schedule, .. } => format!("schedule {schedule} has come twice without a drill of {name}"),
+        Kind::DatabaseInFolder { folder, .. } => {
+            format!(
+                "{name} holds the files of a running database, whose copy may not start: {folder}. The database needs a source of its own"
+            )
+        }
+        Kind::DatabaseUncovered { from, .. } => format!("no source covers the database server at {from}"),
+        Kind::ProjectUncovered { source } => format!("no source covers the Compose project {source}"),
         Kind::SuddenChange { checkpoint, files, of, .. } => format!(
             "{}: was that you? The earlier files are kept for 30 days, unless the owner forgets them",
             holds::sudden_text(name, *checkpoint, *files, *of)

@@ -137,6 +137,13 @@ pub fn text(t: &Trouble) -> String {
             format!("上次备份时 {node} 无法读取 {name}，已由其他设备代为读取：{why}", why = told(why))
         }
         Kind::CommandFailed { .. } => format!("上次备份 {name} 之后，命令执行失败或快照未能删除"),
+        Kind::DrillFailed { checkpoint, why, .. } => format!("备份 {checkpoint} 中 {name} 的演练失败：{}", told(why)),
+        Kind::DrillLate { schedule, .. } => format!("计划 {schedule} 已两次到期，但 {name} 仍未演练"),
+        Kind::DatabaseInFolder { folder, .. } => {
+            format!("{name} 中有正在运行的数据库的文件，其副本可能无法启动：{folder}。该数据库需要单独的备份源")
+        }
+        Kind::DatabaseUncovered { from, .. } => format!("位于 {from} 的数据库服务器不在任何备份源中"),
+        Kind::ProjectUncovered { source } => format!("Compose 项目 {source} 不在任何备份源中"),
         Kind::SuddenChange { checkpoint, files, of, .. } => format!(
             "在备份 {checkpoint} 中，{name} 的 {of} 个文件里有 {files} 个同时改变或消失：是您本人操作的吗？\
              之前的文件会保留 30 天，除非所有者将其删除"

@@ -1,0 +1,115 @@
+//! Loads a stored server, database or table into a running server. Nothing that exists there is changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use zoneward_consensus::model::Source;
+
+use super::Result;
+use super::server::Server;
+use super::stored::Stored;
+use crate::sources::tool::Patience;
+use crate::zone::errors::WorkloadError;
+
+/// One database of a backup.
+#[derive(Clone, Copy, Debug)]
+pub struct Part<'a> {
+    pub database: &'a str,
+    pub new_name: &'a str,
+    pub table: Option<&'a str>,
+}
+
+/// The result of a load.
+#[derive(Debug, Default)]
+pub struct Loaded {
+    /// The new databases or volumes.
+    pub made: Vec<String>,
+    /// The users that the server lacked.
+    pub users: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+/// A load under way. The engine lists each database in `done` as soon as it has made it.
+pub(super) struct Load<'a> {
+    pub stored: &'a Stored,
+    pub server: &'a Server,
+    /// The new name of each stored database that is loaded.
+    pub names: BTreeMap<&'a str, &'a str>,
+    pub is_whole: bool,
+    /// The only table that is wanted, by its name in the list of tables.
+    pub table: Option<String>,
+    pub done: Loaded,
+}
+
+impl Load<'_> {
+    /// Whether a user comes along. One database must not bring back a removed user who had no part in it.
+    pub fn needs_user(&self, user: &str) -> bool {
+        self.is_whole || self.names.keys().any(|name| self.stored.about.databases[*name].users.contains(user))
+    }
+}
+
+/// Loads one part, or else everything, into the server of a source of the same family.
+pub fn into_source(stored: &Stored, part: Option<Part<'_>>, to: &Source, stop: &Arc<AtomicBool>) -> Result<Loaded> {
+    into_server(stored, part, &Server::of(to, stored.engine.usual(), &Patience::of(to, stop))?)
+}
+
+pub(super) fn into_server(stored: &Stored, part: Option<Part<'_>>, server: &Server) -> Result<Loaded> {
+    let (engine, tables, all) = (stored.engine, stored.tables()?, &stored.about.databases);
+    let mut names: BTreeMap<&str, &str> = match part {
+        Some(part) if all.contains_key(part.database) => [(part.database, part.new_name)].into(),
+        Some(Part { database, .. }) => {
+            return Err(WorkloadError::Unfit(format!(
+                "the backup has no database {database}, only: {}",
+                some(all.keys())
+            )));
+        }
+        None => all.keys().map(|name| (&**name, &**name)).collect(),
+    };
+    let table = part.and_then(|part| Some(table_meant(part.table?, tables.get(part.database)))).transpose()?;
+    let mut there = engine.databases(server)?;
+    if let Some(built_in) = engine.built_in().filter(|name| part.is_none() && there.contains(*name)) {
+        if engine.tables(server, &[built_in.to_owned()].into())?.values().all(BTreeSet::is_empty) {
+            there.remove(built_in);
+        } else if tables.get(built_in).is_none_or(BTreeSet::is_empty) {
+            names.remove(built_in);
+        }
+    }
+    if let Some(taken) = names.values().find(|name| there.contains(**name)) {
+        return Err(WorkloadError::Exists((*taken).into()));
+    }
+    let server = &server.with_patience(Patience::long(&server.site.patience.stop));
+    let mut load = Load { stored, server, names, is_whole: part.is_none(), table, done: Loaded::default() };
+    let Err(e) = engine.load(&mut load) else { return Ok(load.done) };
+    let server = server.to_clean_up();
+    let left: Vec<_> = load.done.made.iter().filter(|name| engine.remove(&server, name).is_err()).collect();
+    if left.is_empty() {
+        return Err(e);
+    }
+    Err(WorkloadError::Failed(format!(
+        "{e}; these databases are half loaded, so drop them: {}",
+        some(left.into_iter())
+    )))
+}
+
+/// Finds a table by its name, or by the part of that after its schema.
+fn table_meant(typed: &str, all: Option<&BTreeSet<String>>) -> Result<String> {
+    let all = || all.into_iter().flatten();
+    let short: Vec<_> = all().filter(|name| name.split_once('.').is_some_and(|(_, rest)| rest == typed)).collect();
+    match (all().find(|name| *name == typed), &short[..]) {
+        (Some(name), _) | (None, &[name]) => Ok(name.clone()),
+        (None, []) => Err(WorkloadError::Unfit(format!("the backup has no table {typed}, only: {}", some(all())))),
+        (None, _) => Err(WorkloadError::Unfit(format!("name one of these tables: {}", some(short.into_iter())))),
+    }
+}
+
+/// The first names of a list, for a message.
+pub(super) fn some(mut names: impl Iterator<Item = impl AsRef<str>>) -> String {
+    let mut first: Vec<String> = names.by_ref().take(8).map(|name| name.as_ref().to_owned()).collect();
+    first.extend(names.next().map(|_| "…".into()));
+    first.join(", ")
+}
+
+pub(super) fn bad_name(name: &str) -> WorkloadError {
+    WorkloadError::Unfit(format!("a database of this kind cannot be called {name:?}"))
+}

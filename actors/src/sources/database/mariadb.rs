@@ -1,0 +1,249 @@
+//! MariaDB and MySQL: all databases in one dump, which is one transaction.
+
+mod rename;
+mod users;
+
+use std::collections::BTreeSet;
+use std::io::BufReader;
+
+use serde::de::DeserializeOwned;
+
+use super::address::Address;
+use super::load::{Load, bad_name, some};
+use super::private_copy::Folder;
+use super::server::Server;
+use super::site::{Call, Site};
+use super::stored::Stored;
+use super::{About, Database, Engine, Result, SETTINGS, Tables, Usual, quoted};
+use crate::sources::dump::{Judged, Member};
+use crate::sources::tool::unexpected;
+use crate::zone::errors::WorkloadError;
+
+const DUMP: &str = "databases.sql";
+const USERS: &str = "users.sql";
+const OF_THE_SYSTEM: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
+/// The fact that is set if the users could be read.
+const HAS_USERS: &str = "users";
+/// The setting that says whether the names of tables have case.
+const CASE: &str = "lower-case-table-names";
+const LONG_ROWS: &str = "--max-allowed-packet=1G";
+
+pub(super) struct Mariadb;
+
+fn is_mariadb(version: &str) -> bool {
+    version.contains("MariaDB")
+}
+
+/// Leads a tool to a server. Files of options are not read: they could name another server, or hide errors.
+fn connected(call: Call, server: &Server) -> Call {
+    let place = match &server.address {
+        Address::Socket(path) => vec!["--protocol=socket".into(), format!("--socket={path}")],
+        Address::Tcp(host, port) => vec!["--protocol=tcp".into(), format!("--host={host}"), format!("--port={port}")],
+        Address::Container(_) => Vec::new(),
+    };
+    // Only a container's own options know its socket.
+    call.args((!place.is_empty()).then_some("--no-defaults"))
+        .args(place)
+        .args(server.user.iter().map(|user| format!("--user={user}")))
+        .args(["--default-character-set=utf8mb4", "--skip-force", LONG_ROWS])
+        .password("MYSQL_PWD", server.password.as_ref())
+}
+
+/// The client. In binary mode it runs no local commands that a dump might hold.
+fn client(server: &Server) -> Result<Call> {
+    let options = ["--batch", "--raw", "--skip-column-names", "--binary-mode", "--comments", "--local-infile=0"];
+    Ok(connected(server.site.find(&["mariadb", "mysql"])?, server).args(options))
+}
+
+fn sql(server: &Server, script: &str) -> Result<String> {
+    client(server)?.feed(script.as_bytes())
+}
+
+/// The answer to a query that gives one JSON value in each row.
+fn rows<T: DeserializeOwned>(server: &Server, query: &str) -> Result<Vec<T>> {
+    sql(server, query)?.lines().map(|row| serde_json::from_str(row).map_err(|_| unexpected("mariadb"))).collect()
+}
+
+fn dump_program(site: &Site, version: &str) -> Result<Call> {
+    site.find(if is_mariadb(version) { &["mariadb-dump", "mysqldump"] } else { &["mysqldump"] })
+}
+
+/// Each table and view of these databases: its database, name and type, and whether it has transactions.
+fn all_tables(server: &Server, databases: &BTreeSet<String>) -> Result<Vec<[String; 4]>> {
+    let query = r"select json_array(table_schema, table_name, table_type, coalesce(transactions, 'YES'))
+        from information_schema.tables left join information_schema.engines using (engine)";
+    Ok(rows::<[String; 4]>(server, query)?.into_iter().filter(|row| databases.contains(&row[0])).collect())
+}
+
+impl Engine for Mariadb {
+    fn usual(&self) -> &'static Usual {
+        &Usual {
+            accounts: &["mysql"],
+            user: Some("root"),
+            sockets: &["/run/mysqld/mysqld.sock", "/var/lib/mysql/mysql.sock"],
+            port: 3306,
+            user_variables: &[],
+            password_variables: &["MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD"],
+            socket_name: "mysqld.sock",
+            stop_signal: "TERM",
+            guide: include_str!("mariadb/RESTORE.txt"),
+        }
+    }
+
+    fn databases(&self, server: &Server) -> Result<BTreeSet<String>> {
+        let all: Vec<[String; 1]> = rows(server, r"select json_array(schema_name) from information_schema.schemata")?;
+        // The server takes each folder for a database, also `lost+found`.
+        Ok(all
+            .into_iter()
+            .flatten()
+            .filter(|name| !OF_THE_SYSTEM.contains(&&**name) && !name.starts_with("#mysql50#"))
+            .collect())
+    }
+
+    fn about(&self, server: &Server, databases: &BTreeSet<String>) -> Result<About> {
+        let facts: Vec<(String, u8)> = rows(server, r"select json_array(version(), @@lower_case_table_names)")?;
+        let (version, case) = facts.into_iter().next().ok_or_else(|| unexpected("mariadb"))?;
+        let tool = dump_program(&server.site, &version)?.version()?;
+        if is_mariadb(&tool) != is_mariadb(&version) {
+            return Err(WorkloadError::Missing(format!(
+                "the tools of MariaDB and MySQL do not fit each other: install those of {version}"
+            )));
+        }
+        let mut about = About { version, tool, facts: [(CASE.into(), case.to_string())].into(), ..About::default() };
+        let query = r"select json_array(schema_name, default_collation_name) from information_schema.schemata";
+        for [name, collation] in
+            rows::<[String; 2]>(server, query)?.into_iter().filter(|row| databases.contains(&row[0]))
+        {
+            about.databases.insert(name, Database { options: format!(r"collate {collation}"), ..Database::default() });
+        }
+        for [database, user] in rows::<[String; 2]>(server, include_str!("mariadb/users_of.sql"))? {
+            about.databases.entry(database.replace('\\', "")).and_modify(|database| database.users.extend([user]));
+        }
+        if users::are_readable(server)? {
+            about.facts.insert(HAS_USERS.into(), USERS.into());
+        } else {
+            about.warnings.push(
+                "this user may not read mysql.user, so no users are stored, and only the databases that they can see"
+                    .into(),
+            );
+        }
+        let tables = all_tables(server, databases)?;
+        let named = |column: usize, value: &str| {
+            let names = tables.iter().filter(|row| row[column] == value).map(|row| format!("{}.{}", row[0], row[1]));
+            Some(some(names)).filter(|names| !names.is_empty())
+        };
+        about.warnings.extend(
+            named(3, "NO")
+                .map(|names| format!("these tables have no transactions, and may be of different moments: {names}")),
+        );
+        about.warnings.extend(
+            named(2, "SYSTEM VERSIONED").map(|names| format!("these tables are stored without their history: {names}")),
+        );
+        Ok(about)
+    }
+
+    fn tables(&self, server: &Server, databases: &BTreeSet<String>) -> Result<Tables> {
+        let mut tables = Tables::new();
+        for [database, name, ..] in all_tables(server, databases)?.into_iter().filter(|row| row[2] != "VIEW") {
+            tables.entry(database).or_default().insert(name);
+        }
+        Ok(tables)
+    }
+
+    fn members(&self, server: &Server, about: &About) -> Result<Vec<Member>> {
+        let mut all = vec![Member::text(SETTINGS, sql(server, r"show global variables")?)];
+        if about.facts.contains_key(HAS_USERS) {
+            all.push(Member::text(USERS, users::script(server, is_mariadb(&about.version))?));
+        }
+        let dump = connected(dump_program(&server.site, &about.version)?, server)
+            .args(["--single-transaction", "--routines", "--events", "--hex-blob", "--no-tablespaces", "--comments"])
+            .args(
+                ["--skip-add-drop-table"]
+                    .into_iter()
+                    .chain((!is_mariadb(&about.version)).then_some("--set-gtid-purged=OFF")),
+            )
+            .args(["--databases", "--"])
+            .args(about.databases.keys());
+        let is_whole = |tail: &[u8]| match String::from_utf8_lossy(tail).lines().next_back() {
+            Some(last) if last.starts_with(r"-- Dump completed") => Ok(()),
+            _ => Err(unexpected("mariadb-dump")),
+        };
+        all.push(match about.databases.is_empty() {
+            true => Member::text(DUMP, String::new()),
+            false => Member::file(DUMP, move || Ok(Judged::new(dump.output()?, is_whole))),
+        });
+        Ok(all)
+    }
+
+    fn set_up(&self, site: &Site, folder: &Folder, stored: &Stored) -> Result<Call> {
+        let case = stored.about.facts.get(CASE).map(|value| format!("--{CASE}={value}"));
+        let own = |call: Call| {
+            call.args(["--no-defaults", &format!("--datadir={}", folder.data), &format!("--tmpdir={}", folder.top)])
+                .args(&case)
+        };
+        let server = if is_mariadb(&stored.about.version) {
+            let install = own(site.find(&["mariadb-install-db", "mysql_install_db"])?);
+            install
+                .args(["--auth-root-authentication-method=normal", "--skip-test-db", "--skip-name-resolve"])
+                .text()?;
+            own(site.find(&["mariadbd", "mysqld"])?)
+        } else {
+            let program = site.find(&["mysqld"])?;
+            if is_mariadb(&program.clone().version()?) {
+                return Err(crate::sources::tool::not_installed("mysqld (MySQL)"));
+            }
+            own(program.clone()).arg("--initialize-insecure").text()?;
+            own(program).args(["--loose-mysqlx=OFF", "--skip-log-bin", "--secure-file-priv=NULL"])
+        };
+        Ok(server.args([
+            "--skip-networking",
+            "--event-scheduler=OFF",
+            LONG_ROWS,
+            &format!("--socket={}", folder.socket),
+        ]))
+    }
+
+    fn load(&self, load: &mut Load<'_>) -> Result<()> {
+        let (server, stored) = (load.server, load.stored);
+        // The parts of the dump are found by their lines.
+        if let Some(name) =
+            load.names.iter().flat_map(|(old, new)| [old, new]).find(|name| !load.is_whole && name.contains('\n'))
+        {
+            return Err(bad_name(name));
+        }
+        for (old, new) in &load.names {
+            sql(server, &format!(r"create database {} {}", quoted(new, "`"), stored.about.databases[*old].options))?;
+            load.done.made.push((*new).into());
+        }
+        let script = if stored.has(USERS) { stored.text(USERS)? } else { String::new() };
+        users::around(load, &script, |load| {
+            let dump = stored.read(DUMP)?;
+            let Some((old, new)) = load.names.first_key_value().filter(|_| !load.is_whole) else {
+                return client(server)?.feed(dump).map(drop);
+            };
+            client(server)?.feed(rename::one_database(
+                BufReader::new(dump),
+                stored.about.databases.keys(),
+                old,
+                new,
+            ))?;
+            load.table.as_ref().map_or(Ok(()), |table| keep_one(server, new, table))
+        })
+    }
+
+    fn remove(&self, server: &Server, database: &str) -> Result<()> {
+        sql(server, &format!(r"drop database {}", quoted(database, "`"))).map(drop)
+    }
+}
+
+/// Drops all views of a new database, and all tables but one.
+fn keep_one(server: &Server, database: &str, table: &str) -> Result<()> {
+    let mut script = String::from(r"set foreign_key_checks = 0;");
+    for [_, name, kind, _] in all_tables(server, &[database.to_owned()].into())? {
+        if name != table && kind != "SEQUENCE" {
+            let kind = if kind == "VIEW" { "view" } else { "table" };
+            script += &format!(r"drop {kind} {}.{};", quoted(database, "`"), quoted(&name, "`"));
+        }
+    }
+    sql(server, &script).map(drop)
+}

@@ -1,0 +1,236 @@
+//! PostgreSQL: the roles by `pg_dumpall`, and each database by `pg_dump`.
+
+mod roles;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use serde::de::DeserializeOwned;
+
+use super::address::Address;
+use super::load::Load;
+use super::private_copy::Folder;
+use super::server::Server;
+use super::site::{Call, Site};
+use super::stored::Stored;
+use super::{About, Engine, Result, SETTINGS, Tables, Usual, quoted};
+use crate::sources::dump::Member;
+use crate::sources::tool::{is_program, program_folders, unexpected};
+use crate::zone::errors::WorkloadError;
+
+const GLOBALS: &str = "globals.sql";
+const BUILT_IN: &str = "postgres";
+/// The fact that is set if the user may read passwords and rules of access.
+const SUPERUSER: &str = "superuser";
+/// Bytes of a name. The server would cut a longer one.
+const NAME_LEN_MAX: usize = 63;
+/// The settings of a private copy: no network, and no background work that extensions or subscriptions could start.
+const PRIVATE: [&str; 5] = [
+    "listen_addresses=",
+    "port=5432",
+    "max_worker_processes=0",
+    "max_locks_per_transaction=1024",
+    "unix_socket_permissions=0700",
+];
+
+pub(super) struct Postgres;
+
+/// The file of a database. Signs that a file's name cannot have are written as `%2F`.
+fn file_of(database: &str) -> String {
+    let sign = |c: char| if c.is_ascii_control() || "/%".contains(c) { format!("%{:02X}", c as u8) } else { c.into() };
+    format!("databases/{}.dump", database.chars().map(sign).collect::<String>())
+}
+
+/// The first number in a text such as `pg_dump (PostgreSQL) 15.4`.
+fn major(version: &str) -> u32 {
+    version.split(|c: char| !c.is_ascii_digit()).find_map(|number| number.parse().ok()).unwrap_or(0)
+}
+
+/// The oldest installed version of a program that is not older than `version`. A newer one writes statements that the
+/// server may not know.
+fn program(site: &Site, name: &str, version: &str) -> Result<Call> {
+    if site.container.is_some() {
+        return site.find(&[name, &format!("/usr/lib/postgresql/{}/bin/{name}", major(version))]);
+    }
+    let wanted = major(version);
+    let packaged =
+        (wanted..wanted + 40).flat_map(|n| [format!("/usr/lib/postgresql/{n}/bin"), format!("/usr/pgsql-{n}/bin")]);
+    let mut newer = Vec::new();
+    for path in packaged.map(PathBuf::from).chain(program_folders()).map(|dir| dir.join(name)).filter(|p| is_program(p))
+    {
+        let call = site.call(&path.to_string_lossy());
+        match if wanted == 0 { Ok(0) } else { call.clone().version().map(|text| major(&text)) } {
+            Ok(found) if found == wanted => return Ok(call),
+            Ok(found) if found > wanted => newer.push((found, call)),
+            Err(WorkloadError::Stopped) => return Err(WorkloadError::Stopped),
+            _ => {}
+        }
+    }
+    newer.into_iter().min_by_key(|(found, _)| *found).map(|(_, call)| call).ok_or_else(|| match wanted {
+        0 => crate::sources::tool::not_installed(name),
+        _ => WorkloadError::Missing(format!("this device needs {name} of PostgreSQL {wanted} or newer")),
+    })
+}
+
+/// Leads a tool to a database. A bare name with `=` in it would count as settings of the connection.
+fn connected(call: Call, server: &Server, database: &str) -> Call {
+    let place = match &server.address {
+        Address::Socket(path) if Path::new(path).is_dir() => Some((&**path, "5432".into())),
+        Address::Socket(path) => {
+            Some(path.rsplit_once("/.s.PGSQL.").map_or((&**path, "5432".into()), |(dir, port)| (dir, port.into())))
+        }
+        Address::Tcp(host, port) => Some((&**host, port.to_string())),
+        Address::Container(_) => None,
+    };
+    call.args(place.iter().flat_map(|(host, port)| [format!("--host={host}"), format!("--port={port}")]))
+        .args(server.user.iter().map(|user| format!("--username={user}")))
+        .args(["--no-password", &format!("--dbname=dbname='{}'", database.replace('\\', r"\\").replace('\'', r"\'"))])
+        .env("PGAPPNAME", "zoneward")
+        .env("PGCONNECT_TIMEOUT", "60")
+        .password("PGPASSWORD", server.password.as_ref())
+}
+
+/// Runs a script, which gets `name` as the variable of that name.
+fn psql(server: &Server, database: &str, name: &str, script: &str) -> Result<String> {
+    // The owner of a database could otherwise put functions of their own before those of the system.
+    let script = [r"set search_path = pg_catalog; set standard_conforming_strings = on;", script].join("\n");
+    connected(program(&server.site, "psql", "")?, server, database)
+        .args(["-XAtq", "--set=ON_ERROR_STOP=1", "--set=VERBOSITY=terse", &format!("--set=name={name}")])
+        .env("PGCLIENTENCODING", "UTF8")
+        .feed(script.as_bytes())
+}
+
+fn ask<T: DeserializeOwned>(server: &Server, database: &str, query: &str) -> Result<T> {
+    serde_json::from_str(&psql(server, database, "", query)?).map_err(|_| unexpected("psql"))
+}
+
+impl Engine for Postgres {
+    fn usual(&self) -> &'static Usual {
+        &Usual {
+            accounts: &["postgres"],
+            user: Some("postgres"),
+            sockets: &["/run/postgresql/.s.PGSQL.5432"],
+            port: 5432,
+            user_variables: &["POSTGRES_USER"],
+            password_variables: &["POSTGRES_PASSWORD"],
+            socket_name: ".s.PGSQL.5432",
+            stop_signal: "INT",
+            guide: include_str!("postgres/RESTORE.txt"),
+        }
+    }
+
+    fn databases(&self, server: &Server) -> Result<BTreeSet<String>> {
+        ask(
+            server,
+            BUILT_IN,
+            r"select json_agg(datname) from pg_database where datname !~ '^template[01]$' and datconnlimit <> -2",
+        )
+    }
+
+    fn about(&self, server: &Server, databases: &BTreeSet<String>) -> Result<About> {
+        let mut about: About = ask(server, BUILT_IN, include_str!("postgres/server.sql"))?;
+        about.tool = program(&server.site, "pg_dump", &about.version)?.version()?;
+        for name in databases {
+            about.databases.insert(name.clone(), ask(server, name, include_str!("postgres/database.sql"))?);
+        }
+        if !about.facts.contains_key(SUPERUSER) {
+            about
+                .warnings
+                .push("the passwords of its users are not stored, because only a superuser may read them".into());
+        }
+        if major(&about.tool) > major(&about.version) {
+            let wanted = major(&about.version);
+            about.warnings.push(format!(
+                "pg_dump is newer than the server, which may not load its dumps: install that of PostgreSQL {wanted}"
+            ));
+        }
+        Ok(about)
+    }
+
+    fn tables(&self, server: &Server, databases: &BTreeSet<String>) -> Result<Tables> {
+        let query = [include_str!("postgres/tables.sql"), r"select coalesce(json_agg(name), '[]') from own"].concat();
+        databases.iter().map(|name| Ok((name.clone(), ask(server, name, &query)?))).collect()
+    }
+
+    fn members(&self, server: &Server, about: &About) -> Result<Vec<Member>> {
+        let globals = connected(program(&server.site, "pg_dumpall", &about.version)?, server, BUILT_IN)
+            .args(["--globals-only", "--no-tablespaces"])
+            .args((!about.facts.contains_key(SUPERUSER)).then_some("--no-role-passwords"))
+            .env("PGCLIENTENCODING", "UTF8");
+        let settings = psql(server, BUILT_IN, "", include_str!("postgres/settings.sql"))?;
+        let mut all = vec![
+            Member::folder("databases"),
+            Member::file(GLOBALS, || globals.output()),
+            Member::text(SETTINGS, settings),
+        ];
+        // A session that waits for a lock does not notice that its client has gone.
+        let wait = format!("--lock-wait-timeout={}s", server.site.patience.silence.as_secs());
+        let dump = program(&server.site, "pg_dump", &about.version)?.args(["--format=custom", "--compress=0", &wait]);
+        for name in about.databases.keys() {
+            let dump = connected(dump.clone(), server, name);
+            all.push(Member::file(&file_of(name), || dump.output()));
+        }
+        Ok(all)
+    }
+
+    fn set_up(&self, site: &Site, folder: &Folder, stored: &Stored) -> Result<Call> {
+        let (about, data) = (&stored.about, ["-D", &folder.data]);
+        let fact = |name: &str, option: &str| about.facts.get(name).map(|value| format!("{option}={value}"));
+        program(site, "initdb", &about.tool)?
+            .args(data)
+            .args(["--username=postgres", "--auth-local=trust", "--auth-host=reject", "--no-locale"])
+            .args(fact("encoding", "--encoding"))
+            .text()?;
+        let settings = PRIVATE.map(String::from).into_iter().chain(fact("libraries", "shared_preload_libraries"));
+        Ok(program(site, "postgres", &about.tool)?
+            .args(data)
+            .args(["-k", &folder.top])
+            .args(settings.map(|s| format!("--{s}"))))
+    }
+
+    fn load(&self, load: &mut Load<'_>) -> Result<()> {
+        let (server, about) = (load.server, &load.stored.about);
+        if let Some(name) = load.names.values().find(|name| name.len() > NAME_LEN_MAX) {
+            return Err(super::load::bad_name(name));
+        }
+        let restore = program(&server.site, "pg_restore", &about.tool)?.args(["--exit-on-error", "--no-tablespaces"]);
+        let there: BTreeSet<String> = ask(server, BUILT_IN, r"select json_agg(rolname) from pg_roles")?;
+        let (script, users) = roles::missing(&load.stored.text(GLOBALS)?, &there, |role| load.needs_user(role));
+        psql(server, BUILT_IN, "", &script)?;
+        load.done.users = users;
+        // The built-in database cannot be removed after a failure. So it comes last, and in one transaction.
+        let mut names = Vec::from_iter(load.names.clone());
+        names.sort_by_key(|(_, new)| *new == BUILT_IN);
+        for (old, new) in names {
+            let (database, is_new) = (&about.databases[old], new != BUILT_IN);
+            if is_new {
+                psql(server, BUILT_IN, "", &format!(r"create database {} {}", quoted(new, "\""), database.options))?;
+                load.done.made.push(new.into());
+            }
+            let restore = restore.clone().args((!is_new).then_some("--single-transaction"));
+            connected(restore, server, new).feed(load.stored.read(&file_of(old))?)?;
+            if let Some(table) = &load.table {
+                psql(
+                    server,
+                    new,
+                    table,
+                    &[include_str!("postgres/tables.sql"), include_str!("postgres/keep_one.sql")].concat(),
+                )?;
+            }
+            if is_new {
+                psql(server, BUILT_IN, new, &database.statements.join(";\n"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn built_in(&self) -> Option<&'static str> {
+        Some(BUILT_IN)
+    }
+
+    fn remove(&self, server: &Server, database: &str) -> Result<()> {
+        let script = r#"select pg_terminate_backend(pid) from pg_stat_activity
+            where datname = :'name' and application_name = 'zoneward'; drop database :"name""#;
+        psql(server, BUILT_IN, database, script).map(drop)
+    }
+}

@@ -1,0 +1,267 @@
+//! Runs a stored server in a folder of its own. The copy listens on one socket in that folder, and never runs as root.
+
+use std::fs::{self, File, Permissions};
+use std::io::{ErrorKind, Read, Seek, SeekFrom};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use rustix::process::{getegid, geteuid};
+use zoneward_sectors::ids::{NodeId, SourceId};
+
+use super::Result;
+use super::address::Address;
+use super::load::{into_server, some};
+use super::server::Server;
+use super::site::{Account, Site, TETHER};
+use super::stored::Stored;
+use crate::log::dropped;
+use crate::sources::docker::client;
+use crate::sources::tool::{Patience, Tool, cause};
+use crate::zone::errors::WorkloadError;
+
+/// The server's log in the copy's folder. It also tells a private copy from a server that needs a backup.
+pub(crate) const LOG: &str = "zoneward-copy.log";
+/// Runs the server in the folder `$0`, with its output in the log.
+const LOGGED: &str = r#"cd "$0" && exec "$@" >>zoneward-copy.log 2>&1"#;
+/// Seconds that a server may take to start, and to stop.
+const START_S: u64 = 3600;
+const STOP_S: u64 = 600;
+const LOOK: Duration = Duration::from_millis(100);
+/// Bytes of the folder's path, so that the path of a socket in it has at most 107.
+const PATH_LEN_MAX: usize = 80;
+
+/// The paths of a private copy.
+pub(super) struct Folder {
+    pub top: String,
+    pub data: String,
+    pub socket: String,
+}
+
+/// A running copy. Dropping it stops the server cleanly.
+pub struct PrivateCopy {
+    pub(super) server: Server,
+    pub warnings: Vec<String>,
+    folder: Folder,
+    process: Option<Tool>,
+    container: Option<Tool>,
+}
+
+impl PrivateCopy {
+    /// Starts a copy in a new or empty folder. After a failure the folder is as it was.
+    pub fn start(stored: &Stored, dir: &Path, stop: &Arc<AtomicBool>) -> Result<Self> {
+        let dir = &crate::home::real(dir);
+        // Servers and their scripts split paths at spaces and commas.
+        let is_plain = |text: &&str| {
+            text.len() <= PATH_LEN_MAX && text.chars().all(|c| c.is_alphanumeric() || "/._-+".contains(c))
+        };
+        let top = dir.to_str().filter(is_plain).ok_or_else(|| {
+            WorkloadError::Unfit(format!(
+                "a server needs a folder whose path has at most {PATH_LEN_MAX} letters, digits and /._-+, unlike {}",
+                dir.display()
+            ))
+        })?;
+        let before = match fs::read_dir(dir).map(|mut names| names.next()) {
+            Ok(None) => Some(dir.metadata()?),
+            Ok(Some(_)) => return Err(WorkloadError::Exists(top.into())),
+            Err(e) if e.kind() == ErrorKind::NotFound => {
+                fs::create_dir_all(dir).map(|()| None).map_err(WorkloadError::at(dir))?
+            }
+            Err(e) => return Err(WorkloadError::at(dir)(e)),
+        };
+        let lock = File::open(dir)?;
+        lock.try_lock().map_err(|_| WorkloadError::Exists(top.into()))?;
+        Self::start_in(stored, top, stop).inspect_err(|_| dropped("remove a private copy", put_back(dir, before)))
+    }
+
+    fn start_in(stored: &Stored, top: &str, stop: &Arc<AtomicBool>) -> Result<Self> {
+        let (engine, usual) = (stored.engine, stored.engine.usual());
+        let account = geteuid()
+            .is_root()
+            .then(|| usual.accounts.iter().find_map(|name| Account::called(name)).unwrap_or(Account::NOBODY));
+        fs::set_permissions(top, Permissions::from_mode(0o700))
+            .and_then(|()| std::os::unix::fs::lchown(top, account.map(|a| a.uid), account.map(|a| a.gid)))
+            .map_err(WorkloadError::at(top.as_ref()))?;
+        let folder =
+            Folder { top: top.into(), data: format!("{top}/data"), socket: format!("{top}/{}", usual.socket_name) };
+        let patience = Patience { silence: Duration::from_secs(START_S), stop: stop.clone() };
+        let (site, address) =
+            (Site { container: None, account, patience: patience.clone() }, Address::Socket(folder.socket.clone()));
+        let server = Server { site, address, user: usual.user.map(str::to_owned), password: None, image: Vec::new() };
+        let mut copy = Self { server, warnings: Vec::new(), folder, process: None, container: None };
+        if !stored.about.image.is_empty() {
+            copy.open_container(&stored.about.image)?;
+        }
+        let site = &copy.server.site;
+        site.call("mkdir").args(["-m", "700", &copy.folder.data]).text().map_err(|e| match e {
+            WorkloadError::Failed(why) => WorkloadError::Unfit(format!(
+                "the server's user cannot write to the folder, so choose one in /var/tmp: {why}"
+            )),
+            e => e,
+        })?;
+        let call = engine.set_up(site, &copy.folder, stored)?.through(LOGGED, top).through(TETHER, usual.stop_signal);
+        copy.process = Some(call.start(&Patience::unstoppable(STOP_S))?);
+        let since = Instant::now();
+        loop {
+            match Path::new(&copy.folder.socket).exists().then(|| engine.databases(&copy.server)) {
+                Some(Ok(_)) => break,
+                None | Some(Err(WorkloadError::Failed(_))) => copy.check_running()?,
+                Some(Err(e)) => return Err(e),
+            }
+            patience.check(&copy.folder.socket, since)?;
+            std::thread::sleep(LOOK);
+        }
+        if !engine.starts_loaded() {
+            copy.warnings = into_server(stored, None, &copy.server)?.warnings;
+        }
+        Ok(copy)
+    }
+
+    /// Starts an idle container for the server and its tools, so that versions and extensions fit. It ends with its input.
+    fn open_container(&mut self, images: &[String]) -> Result<()> {
+        let (site, top) = (&mut self.server.site, &self.folder.top);
+        let mut docker = client::command()?;
+        let image = images.iter().find(|image| client::run(["image", "inspect", "--", image], &site.patience).is_ok());
+        let wanted = crate::paths::typed(images.last().map_or("", String::as_str));
+        let image = image.ok_or_else(|| {
+            WorkloadError::Missing(format!("this device lacks the server's image: docker pull {wanted}"))
+        })?;
+        let Account { uid, gid } = site.account.unwrap_or(Account { uid: geteuid().as_raw(), gid: getegid().as_raw() });
+        let name = format!("zoneward-copy-{:.12}", SourceId::random().to_string());
+        docker.args([
+            "run",
+            "--rm",
+            "-i",
+            "--network=none",
+            "--no-healthcheck",
+            "--shm-size=1g",
+            "--entrypoint=/bin/sh",
+        ]);
+        docker.args(["--name", &name, &format!("--user={uid}:{gid}"), &format!("--volume={top}:{top}:z")]);
+        // Servers ask for the name of their user.
+        docker.args(["--volume=/etc/passwd:/etc/passwd:ro", "--", image, "-c", r"echo; read _; exit 0"]);
+        self.container
+            .insert(Tool::start("docker", &mut docker, &Patience::unstoppable(STOP_S))?)
+            .read_exact(&mut [0])?;
+        site.container = Some(name);
+        Ok(())
+    }
+
+    pub fn socket(&self) -> &str {
+        &self.folder.socket
+    }
+
+    pub fn data_folder(&self) -> &str {
+        &self.folder.data
+    }
+
+    fn check_running(&mut self) -> Result<()> {
+        if self.process.as_mut().is_some_and(|process| !process.has_ended()) {
+            return Ok(());
+        }
+        let (mut log, mut tail) = (File::open(Path::new(&self.folder.top).join(LOG))?, Vec::new());
+        log.seek(SeekFrom::Start(log.metadata()?.len().saturating_sub(4096)))?;
+        log.take(4096).read_to_end(&mut tail)?;
+        Err(WorkloadError::Failed(format!(
+            "the private copy's server has ended: {}",
+            cause(&String::from_utf8_lossy(&tail))
+        )))
+    }
+
+    /// Waits for the stop flag. Fails if the server ends before.
+    pub fn serve(mut self, stop: &AtomicBool) -> Result<()> {
+        while !stop.load(Ordering::Relaxed) {
+            self.check_running()?;
+            std::thread::sleep(LOOK);
+        }
+        Ok(())
+    }
+
+    /// Fails unless the copy has all tables that the live server had. Returns their number.
+    pub fn check_tables(&self, stored: &Stored) -> Result<usize> {
+        let wanted = stored.tables()?;
+        let found = stored.engine.tables(&self.server, &wanted.keys().cloned().collect())?;
+        let all = || wanted.iter().flat_map(|(database, names)| names.iter().map(move |name| (database, name)));
+        let lacking = all().filter(|(database, name)| !found.get(*database).is_some_and(|names| names.contains(*name)));
+        match &*some(lacking.map(|(database, name)| format!("{database}/{name}"))) {
+            "" => Ok(all().count()),
+            names => Err(WorkloadError::Failed(format!("the private copy lacks these tables: {names}"))),
+        }
+    }
+}
+
+impl Drop for PrivateCopy {
+    fn drop(&mut self) {
+        for tool in [self.process.take(), self.container.take()].into_iter().flatten() {
+            dropped("stop a private copy", tool.close_input().text());
+        }
+    }
+}
+
+/// Empties a folder and gives it its old owner and mode, or removes one that is new.
+fn put_back(dir: &Path, before: Option<fs::Metadata>) -> std::io::Result<()> {
+    let Some(before) = before else { return fs::remove_dir_all(dir) };
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() { fs::remove_dir_all(entry.path()) } else { fs::remove_file(entry.path()) }?;
+    }
+    std::os::unix::fs::lchown(dir, Some(before.uid()), Some(before.gid()))?;
+    fs::set_permissions(dir, before.permissions())
+}
+
+/// A temporary place for a private copy. Its lock tells it from that of a killed run.
+pub struct Scratch {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl Scratch {
+    pub fn new(node: NodeId) -> Result<Self> {
+        Self::sweep(node);
+        let path = Self::parent().join(format!("{}{:.8}", Self::prefix(node), SourceId::random().to_string()));
+        let make = || {
+            fs::DirBuilder::new().mode(0o700).create(&path)?;
+            let lock = File::open(&path)?;
+            lock.lock()?;
+            // The server's user must pass through.
+            lock.set_permissions(Permissions::from_mode(0o711)).map(|()| lock)
+        };
+        let lock = make().map_err(|e| WorkloadError::Unfit(WorkloadError::at(&path)(e).to_string()))?;
+        Ok(Self { path, _lock: lock })
+    }
+
+    pub fn folder(&self) -> PathBuf {
+        self.path.join("copy")
+    }
+
+    /// Not `/tmp`, which may lie in memory.
+    fn parent() -> PathBuf {
+        std::env::var_os("TMPDIR").filter(|dir| !dir.is_empty()).map_or_else(|| "/var/tmp".into(), PathBuf::from)
+    }
+
+    fn prefix(node: NodeId) -> String {
+        format!("zoneward-{:.8}-", node.to_string())
+    }
+
+    /// Removes the copies that killed runs of this node have left.
+    pub fn sweep(node: NodeId) {
+        let all = fs::read_dir(Self::parent()).into_iter().flatten().flatten();
+        for entry in all.filter(|entry| entry.file_name().to_string_lossy().starts_with(&Self::prefix(node))) {
+            // A folder gets this mode after its lock.
+            let is_ours = entry
+                .metadata()
+                .is_ok_and(|m| m.is_dir() && m.uid() == geteuid().as_raw() && m.mode() & 0o777 == 0o711);
+            if is_ours && File::open(entry.path()).is_ok_and(|folder| folder.try_lock().is_ok()) {
+                dropped("remove a private copy", fs::remove_dir_all(entry.path()));
+            }
+        }
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        dropped("remove a private copy", fs::remove_dir_all(&self.path));
+    }
+}

@@ -1,0 +1,38 @@
+//! The kind of source that is a Compose project, or else a volume of Docker.
+
+pub(crate) mod client;
+mod passes;
+pub mod pause;
+pub(crate) mod project;
+
+use zoneward_consensus::model::Source;
+
+use self::passes::Passes;
+use self::project::Project;
+use super::ready::Ready;
+use super::tool::Patience;
+use super::{Pass, Purpose, SourceKind, workload};
+use crate::zone::errors::{WorkloadError, ZoneError};
+
+pub(super) struct Docker;
+
+impl SourceKind for Docker {
+    fn probe(&self, source: &Source, patience: &Patience) -> Result<Vec<String>, WorkloadError> {
+        Ok(Project::of(source, patience)?.warnings(|_| false))
+    }
+
+    fn prepare(&self, pass: Pass<'_>, source: &Source) -> Result<Ready, ZoneError> {
+        let mut prepared = workload::begin(pass, source)?;
+        if pass.purpose == Purpose::Backup
+            && let Err(e) = pause::resume_left(pass.zone.home.dir())
+        {
+            prepared.failed += 1;
+            prepared.notes.push(crate::log::chain(&e));
+        }
+        let project = Project::of(source, &Patience::of(source, pass.stop)).map_err(|e| e.of(&source.path))?;
+        let (state, me) = (pass.zone.state(), pass.zone.node());
+        let folders: Vec<_> = state.sources.values().filter_map(|s| state.folder_read_by(me, s)).collect();
+        prepared.notes.extend(project.warnings(|path| folders.iter().any(|folder| path.starts_with(folder))));
+        Ok(Box::new(Passes::new(pass, source, prepared, project)?))
+    }
+}

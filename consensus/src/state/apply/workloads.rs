@@ -1,0 +1,26 @@
+//! The level of workloads, and the results of drills.
+
+use zoneward_base::ids::SourceId;
+
+use super::{Applied, Change, Refusal, Row};
+use crate::limits::WHY_LEN_MAX;
+use crate::workloads::{Drill, LEVEL};
+
+/// An older release would take a workload for a folder, and a drill for a backup.
+pub fn raise_level(c: &mut Change<'_>) {
+    if let Some(zone) = c.state.zone.as_mut().filter(|zone| zone.feature_level < LEVEL) {
+        zone.feature_level = LEVEL;
+        c.rows.insert(Row::Zone);
+    }
+}
+
+pub fn drilled(c: &mut Change<'_>, id: SourceId, seq: u64, failure: Option<&str>) -> Applied {
+    let source = c.state.sources.get_mut(&id).filter(|s| s.is_database()).ok_or(Refusal::Unknown("the source"))?;
+    if failure.is_some_and(|why| why.len() > WHY_LEN_MAX) {
+        return Err(Refusal::Range("the reason"));
+    }
+    let proven_ms = if failure.is_none() { Some(c.now) } else { source.drill.as_ref().and_then(|d| d.proven_ms) };
+    source.drill = Some(Drill { at_ms: c.now, node: c.node, seq, failure: failure.map(str::to_owned), proven_ms });
+    c.rows.insert(Row::Source(id));
+    Ok(())
+}

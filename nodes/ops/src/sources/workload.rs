@@ -1,0 +1,90 @@
+//! The rules for the name and the settings of a workload, and this device's consent to it.
+
+use zoneward_actors::sources::database::address::Login;
+use zoneward_actors::sources::{self, allowed};
+use zoneward_consensus::command::Command;
+use zoneward_consensus::model::Source;
+use zoneward_consensus::names::SourceName;
+use zoneward_consensus::reading::SnapshotKind;
+use zoneward_consensus::workloads::{Family, Workload};
+
+use super::devices::demand_level;
+use super::settings::ReadChange;
+use crate::errors::{Failure, table};
+use crate::units::show_path;
+use crate::{Asker, Context};
+
+fn unfit(field: &str, what: impl Into<String>) -> Failure {
+    let what = what.into();
+    Failure::new(table::WORKLOAD_UNFIT, &what).at(field, what)
+}
+
+/// The stored form of a name. The error does not repeat it: people type URLs with passwords here.
+pub(super) fn path(name: SourceName<'_>) -> Result<Vec<u8>, Failure> {
+    Some(name.normalised()).filter(|path| SourceName::parse(path).is_valid()).ok_or_else(|| {
+        unfit("/path", "the name after :// is a label of letters, digits and -_. for a whole server, project or stream")
+            .help("for example: zoneward source add postgres://main --from USER@HOST:PORT --password-file FILE")
+    })
+}
+
+/// Refuses the settings that a source of any kind would ignore.
+pub(super) fn check(source: &Source) -> Result<(), Failure> {
+    let (kind, reading) = (source.workload(), &source.reading);
+    let has_parts =
+        matches!(kind, None | Some(Workload::Docker | Workload::Database(Family::Postgres | Family::Mariadb)));
+    let takes_snapshot = match reading.snapshot {
+        SnapshotKind::Auto => true,
+        SnapshotKind::Reflink | SnapshotKind::Command => kind.is_none(),
+        _ => !source.is_dumped(),
+    };
+    let misfits = [
+        ("--command", "/path", reading.command.is_some() && kind != Some(Workload::Stream)),
+        ("--from", "/from", reading.from.is_some() && !source.is_database()),
+        ("--password-file", "/password_file", reading.password_file.is_some() && !source.is_database()),
+        ("--drill", "/path", reading.drill.is_some() && !source.is_database()),
+        ("--exclude", "/excludes", !source.excludes.is_empty() && !has_parts),
+        ("--snapshot", "/path", !takes_snapshot),
+    ];
+    if let Some((option, field, _)) = misfits.into_iter().find(|(.., is_misfit)| *is_misfit) {
+        return Err(unfit(field, format!("this {option} does not apply to {}", show_path(&source.path))));
+    }
+    if kind.is_some() && source.nodes.len() != 1 {
+        return Err(unfit("/nodes", "a source of this kind belongs to exactly one device"));
+    }
+    if reading.password_file.as_ref().is_some_and(|path| !path.starts_with('/')) {
+        return Err(unfit("/password_file", "the password file needs an absolute path"));
+    }
+    reading.from.as_deref().map(Login::parse).transpose().map(drop).map_err(|why| unfit("/from", why))
+}
+
+/// Tries and allows a workload before the zone learns of it, and returns warnings.
+///
+/// Only a typed command does that, and only for settings that were typed or allowed here. Otherwise a token or another
+/// device could have the first line of any file sent to its own server.
+pub(super) fn admit(
+    cx: &Context,
+    before: Option<&Source>,
+    source: &Source,
+    typed: &ReadChange,
+    dry_run: bool,
+) -> Result<Vec<String>, Failure> {
+    let (state, put) = (cx.state(), Command::PutSource { source: source.clone() });
+    if dry_run && state.feature_level() < put.level() {
+        return Err(super::no_source(&show_path(&source.path)));
+    }
+    demand_level(cx, &state, &put, "the zone cannot have this kind of source yet")?;
+    let is_all_typed =
+        typed.from.is_some() && (typed.password_file.is_some() || source.reading.password_file.is_none());
+    let is_known_here = is_all_typed || before.map_or(Ok(true), |old| allowed::has_workload(cx.home(), old))?;
+    if !matches!(cx.asker, Asker::Typed) || !is_known_here {
+        return Ok(Vec::new());
+    }
+    let is_new = before.is_none() || typed.from.is_some() || typed.password_file.is_some() || typed.command.is_some();
+    // The command before a backup may be what starts the server.
+    let can_try = is_new && source.is_on(cx.me()) && source.reading.before.is_none();
+    let tried = can_try.then(|| sources::probe(source, &cx.stop())).transpose().map_err(|e| {
+        Failure::from(e).help("nothing was changed; zoneward explain ZW-1430 lists what each kind needs")
+    })?;
+    allowed::allow_workload(cx.home(), source)?;
+    Ok(tried.into_iter().flatten().map(|warning| format!("{}: {warning}", show_path(&source.path))).collect())
+}

@@ -1,0 +1,31 @@
+//! `backup --stdin`.
+
+use std::io::IsTerminal;
+
+use zoneward_actors::sources::stream::input::Offer;
+use zoneward_actors::zone::Zone;
+use zoneward_ops::errors::{Failure, table};
+use zoneward_sectors::ids::SourceId;
+
+use crate::cli::BackupArgs;
+
+/// Offers standard input to the packer. The option and a stream without a command need each other.
+pub(super) fn offer(zone: &Zone, a: &BackupArgs, sources: &[SourceId]) -> Result<Option<Offer>, Failure> {
+    let piped = sources.iter().filter_map(|id| zone.state().sources.get(id)).find(|s| s.is_piped());
+    match piped {
+        None if !a.stdin => Ok(None),
+        Some(s) if a.stdin && a.paths.len() == 1 && s.is_on(zone.node()) && !std::io::stdin().is_terminal() => {
+            // A checkpoint that is under way would take the input, and this command would not wait for that one.
+            if let Some(c) = zone.state().reading(s.id).filter(|_| zone.has_workers()) {
+                return Err(Failure::new(table::CONFLICT, format!("backup {} is being made", c.seq)));
+            }
+            let offer = Offer::new(zone.home.dir(), s.id, std::io::stdin(), zoneward_ops::interrupt::stop());
+            Ok(Some(offer.map_err(|e| e.of(&s.path))?))
+        }
+        _ => Err(Failure::new(
+            table::WORKLOAD_UNFIT,
+            "--stdin goes with a pipe, and with one stream of this device that has no --command",
+        )
+        .help("pipe a program's output into: zoneward backup stream://NAME --stdin")),
+    }
+}

@@ -1,0 +1,196 @@
+//! Each kind of server comes back by each way.
+
+use rustix::process::Signal;
+
+use crate::servers::{Kind, MARIADB, MONGODB, MYSQL, NEWER_POSTGRES, POSTGRES, REDIS, Server, VALKEY};
+use crate::shell::{PASSWORD, descendants, parent, signal};
+use crate::support::{start, until};
+
+/// `address` is that of the kind's page.
+fn comes_back(kind: Kind, address: &str) {
+    let Some(sh) = kind.shell() else { return };
+    let (live, main, [shop, old]) = (Server::filled(&sh, kind, "live"), kind.source("main"), kind.databases());
+    let (facts, latest) = (format!("facts {shop}"), format!("latest:{main}"));
+    let wanted = live.types(&facts);
+    assert!(sh.advice_on(&live.socket).unwrap().contains(&main));
+    sh.follows(
+        &format!("databases/{}.md", kind.family),
+        &[(address, &live.socket), (&format!("{}://main", kind.family), &main)],
+    );
+    assert_eq!(sh.advice_on(&live.socket), None);
+    assert_eq!(live.types(&format!("facts {old}")), wanted);
+    assert_eq!(live.types(&facts), wanted);
+    if kind.family != "redis" {
+        assert_eq!(live.types("tables one; orders one"), live.types("echo 1; orders shop"));
+    }
+
+    let spoiled = live.types(&format!("spoil >/dev/null; {facts}"));
+    assert_ne!(spoiled, wanted);
+    for stored in [&latest, &format!("{latest}/{shop}")] {
+        sh.says(4, &["restore", stored, "--into", &main], "exists already");
+    }
+    sh.says(2, &["restore", &format!("{latest}/9"), "--into", &main], "the backup has no database 9");
+    assert_eq!(live.types(&facts), spoiled);
+    drop(live);
+
+    let new = Server::new(&sh, kind, "new");
+    let second = new.add_as("new");
+    assert!(!sh.expect(0, &["restore", &latest, "--into", &second]).contains("warning"));
+    assert_eq!(new.types(&facts), wanted);
+    // The user is back, with their password.
+    sh.expect(
+        0,
+        &["source", "set", &second, "--from", &format!("saver@{}", new.socket), "--password-file", "password"],
+    );
+    sh.expect(0, &["--log", "debug", "backup", &second]);
+    assert!(!sh.succeeds("grep -rqaF 'w#rd' zone"), "{PASSWORD} lies in the home");
+    new.types("empty");
+    sh.says(4, &["backup", &second], "held data and has none now");
+    sh.expect(0, &["backup", &second, "--allow-empty"]);
+    sh.types("echo wrong >password");
+    sh.expect(8, &["backup", &second]);
+    drop(new);
+
+    let (mut copy, told) = start(sh.command(&["--json", "start", &latest, "copy"]));
+    assert_eq!(sh.types(&kind.lines(told["socket"].as_str().unwrap(), &facts)), wanted);
+    assert_eq!(sh.types("stat -c %a copy; find copy -uid 0"), "700");
+    let processes = descendants(copy.id());
+    signal(copy.id(), Signal::INT);
+    assert!(copy.wait().unwrap().success());
+    until("the copy's end", || processes.iter().all(|(pid, _)| parent(*pid).is_none()).then_some(()));
+    sh.says(4, &["start", &latest, "copy"], "exists already");
+
+    let by_hand = Server::new(&sh, kind, "hand");
+    if !sh.rescues(&main, &kind.lines(&by_hand.socket, "set +e")) {
+    } else if kind.family == "redis" {
+        let at_own_server = |lines: &str| kind.lines(&sh.arg(&format!("rescued/{main}/redis.sock")), lines);
+        until("the server's start", || sh.succeeds(&at_own_server("answers")).then_some(()));
+        assert_eq!(sh.types(&at_own_server("trap 'cli shutdown nosave' EXIT; facts 0")), wanted);
+    } else {
+        assert_eq!(by_hand.types(&facts), wanted);
+    }
+}
+
+#[test]
+fn postgres_comes_back() {
+    comes_back(POSTGRES, "/run/postgresql/.s.PGSQL.5432");
+}
+
+#[test]
+fn a_newer_postgres_comes_back() {
+    comes_back(NEWER_POSTGRES, "/run/postgresql/.s.PGSQL.5432");
+}
+
+#[test]
+fn mariadb_comes_back() {
+    comes_back(MARIADB, "/run/mysqld/mysqld.sock");
+}
+
+#[test]
+fn mysql_comes_back() {
+    comes_back(MYSQL, "/run/mysqld/mysqld.sock");
+}
+
+#[test]
+fn mongodb_comes_back() {
+    comes_back(MONGODB, "localhost:27017");
+}
+
+#[test]
+fn redis_comes_back() {
+    comes_back(REDIS, "localhost:6379");
+}
+
+#[test]
+fn valkey_comes_back() {
+    comes_back(VALKEY, "localhost:6379");
+}
+
+#[test]
+fn names_of_databases_and_tables_stay_text() {
+    const NAME: &str = r#"--host=x a'b"c`d;\ $(e) %2F//雪"#;
+    for (kind, mark) in [(POSTGRES, "\""), (MARIADB, "`")] {
+        let Some(sh) = kind.shell() else { continue };
+        let (live, quoted) =
+            (Server::filled(&sh, kind, "live"), [mark, &NAME.replace(mark, &mark.repeat(2)), mark].concat());
+        let sql = |database: &str, query: String| {
+            let done =
+                sh.script(&kind.lines(&live.socket, r#"sql "$0" "$1""#)).args([database, &query]).output().unwrap();
+            assert!(done.status.success(), "{done:?}");
+            String::from_utf8(done.stdout).unwrap()
+        };
+        sql("shop", format!("create database {quoted}"));
+        sql(NAME, format!("create table {quoted} as select 7 n; create table other(n int)"));
+        let main = live.add_as("main");
+        sh.expect(0, &["backup", &main, "--exclude", "shop"]);
+        sh.expect(
+            0,
+            &[
+                "restore",
+                &format!("latest:{main}/{NAME}"),
+                &format!("--table={NAME}"),
+                "--into",
+                &format!("{main}/{NAME}2"),
+            ],
+        );
+        assert_eq!(sql(&format!("{NAME}2"), format!("select n from {quoted}")), "7\n");
+        sh.says(
+            2,
+            &["restore", &format!("latest:{main}/shop"), "--into", &format!("{main}/x")],
+            "has no database shop",
+        );
+        sh.says(0, &["check", "--drill"], "with 2 tables");
+    }
+}
+
+#[test]
+fn a_load_that_meets_damage_removes_its_database() {
+    for kind in [POSTGRES, MARIADB] {
+        let Some(sh) = kind.shell() else { continue };
+        let live = Server::filled(&sh, kind, "live");
+        // Rows that do not compress put the damage far behind the small files.
+        let rows = if kind.family == "postgres" { "generate_series(1, 400000) seq" } else { "seq_1_to_400000" };
+        live.types(&format!("sql shop 'create table noise as select md5(concat(seq)) s from {rows}'"));
+        let main = live.add_as("main");
+        sh.expect(0, &["backup"]);
+        sh.expect(0, &["backup", "--full"]);
+        sh.damage_largest_sector();
+        sh.expect(5, &["restore", &format!("latest:{main}/shop"), "--into", &format!("{main}/half")]);
+        assert!(!sh.succeeds(&kind.lines(&live.socket, "sql half 'select 1'")));
+        sh.says(5, &["check", "--drill"], "ZW-1433");
+    }
+}
+
+#[test]
+fn a_replica_set_is_stored_with_its_log() {
+    let Some(sh) = MONGODB.shell() else { return };
+    let mut live = Server::filled(&sh, MONGODB, "live");
+    let main = live.add_as("main");
+    sh.says(0, &["backup"], "no replica set");
+    live.end(Signal::TERM);
+    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    live.start(&format!(",127.0.0.1 --replSet one --port {port}"));
+    live.types(&format!(r#"py 'c.admin.command("replSetInitiate", {{"_id": "one", "members": [{{"_id": 0, "host": "127.0.0.1:{port}"}}]}})'"#));
+    until("an election", || sh.succeeds(&MONGODB.lines(&live.socket, "is_unlocked")).then_some(()));
+    sh.expect(
+        0,
+        &["source", "set", &main, "--from", &format!("saver@127.0.0.1:{port}"), "--password-file", "password"],
+    );
+    assert!(!sh.expect(0, &["backup"]).contains("no replica set"));
+    sh.says(0, &["check", "--drill"], "with 3 tables");
+    sh.says(0, &["restore", "latest:mongodb://main/shop", "--into", "mongodb://main/a*b"], "only the whole server");
+    assert_eq!(live.types("facts 'a*b'"), live.types("facts shop"));
+}
+
+#[test]
+fn a_folder_with_a_running_database_has_a_trouble_until_its_advice_is_typed() {
+    let Some(sh) = POSTGRES.shell() else { return };
+    let live = Server::filled(&sh, POSTGRES, "src/db");
+    sh.expect(0, &["source", "add", "src", "--exclude", "db"]);
+    assert_eq!(sh.trouble("database-in-folder"), None);
+    sh.expect(0, &["source", "set", "src", "--exclude", ""]);
+    let trouble = sh.trouble("database-in-folder").unwrap();
+    assert_eq!(trouble["facts"]["from"], live.socket);
+    sh.types(trouble["commands"][0].as_str().unwrap());
+    assert_eq!(sh.trouble("database-in-folder"), None);
+}

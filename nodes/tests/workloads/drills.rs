@@ -1,0 +1,111 @@
+//! Drills: by hand, on a schedule, and on another device.
+
+use serde_json::{Value, json};
+
+use crate::servers::{POSTGRES, REDIS, Server};
+use crate::shell::{descendants, parent};
+use crate::support::{Zone, rest, start, text, until};
+
+#[test]
+fn a_drill_judges_the_backup_and_not_the_live_server() {
+    let Some(sh) = POSTGRES.shell() else { return };
+    let live = Server::filled(&sh, POSTGRES, "live");
+    sh.follows("databases.md", &[("add postgres://main", &format!("add postgres://main --from {}", live.socket))]);
+    live.types("spoil");
+    sh.says(0, &["check", "--drill"], "is proven: backup 1");
+    let proven = sh.status()["databases"][0]["drill"]["proven"].clone();
+    sh.says(0, &["status"], "postgres://main was last proven");
+
+    sh.expect(0, &["backup"]);
+    live.types("sql shop 'insert into orders default values'");
+    sh.expect(0, &["check", "--read-data"]);
+    sh.says(5, &["check", "--drill"], "--drill: it ended with exit code 1");
+    assert_eq!(sh.status()["databases"][0]["drill"]["proven"], proven);
+    sh.expect(0, &["backup"]);
+    sh.types(sh.trouble("drill-failed").unwrap()["commands"][0].as_str().unwrap());
+    assert_eq!(sh.trouble("drill-failed"), None);
+
+    // The bytes of this dump are whole, but its rows break their own rule.
+    live.types(
+        r#"sql shop "alter table buyers add check (public.twice(id) = 2);
+        create or replace function twice(n int) returns int language sql as 'select 0'""#,
+    );
+    sh.expect(0, &["backup"]);
+    sh.says(5, &["check", "--drill"], "violates check constraint");
+}
+
+#[test]
+fn a_killed_drill_leaves_no_server_and_the_next_one_removes_its_folder() {
+    let Some(sh) = POSTGRES.shell() else { return };
+    let live = Server::filled(&sh, POSTGRES, "live");
+    let (main, seen) = (live.add_as("main"), sh.arg("seen"));
+    sh.expect(
+        0,
+        &[
+            "source",
+            "set",
+            &main,
+            "--drill",
+            &format!("[ -L {seen} ] || {{ ln -s ${{ZONEWARD_SOCKET%/*}} {seen}; sleep 600; }}"),
+        ],
+    );
+    sh.expect(0, &["backup"]);
+    let drill = sh.begin(&["check", "--drill"]);
+    until("the drill's test", || sh.path("seen").exists().then_some(()));
+    let processes = descendants(drill.id());
+    assert!(processes.iter().any(|(_, line)| line.contains("checkpointer")));
+    drop(drill);
+    until("their end", || processes.iter().all(|(pid, _)| parent(*pid).is_none()).then_some(()));
+    assert!(sh.path("seen").exists());
+    sh.expect(0, &["check", "--drill"]);
+    assert!(!sh.path("seen").exists());
+}
+
+#[test]
+fn a_schedule_drills_on_another_device_once_that_allows_it() {
+    let Some(sh) = REDIS.shell() else { return };
+    let (live, mut zone) = (Server::filled(&sh, REDIS, "live"), Zone::new().apart());
+    zone.join(1, "second");
+    zone.ok(0, &["source", "add", "redis://main", "--from", &live.socket]);
+    zone.ok(0, &["backup"]);
+    drop(live);
+    let set = zone.run(0, &["schedule", "set", "often", "--kind", "drill", "--node", "second", "--cron", "* * * * *"]);
+    assert!(text(&set).contains("zoneward source allow redis://main"), "{}", text(&set));
+    let drill = |passed: bool| {
+        until("a drill", || {
+            Some(zone.json(0, &["status"])["databases"][0]["drill"].clone()).filter(|d| d["passed"] == passed)
+        })
+    };
+    assert_eq!(drill(false)["proven"], Value::Null);
+    assert!(zone.ok(0, &["status"]).contains("nobody has allowed redis://main on second"));
+    assert_eq!(zone.run(1, &["source", "add", "redis://main"]).status.code(), Some(4));
+    zone.ok(1, &["source", "allow", "redis://main"]);
+    assert_eq!(drill(true)["device"], "second");
+    assert_eq!(zone.json(0, &["status"])["checkpoints"], 1);
+}
+
+#[test]
+fn a_server_that_a_token_names_is_called_only_after_a_typed_command() {
+    let Some(sh) = REDIS.shell() else { return };
+    let live = Server::filled(&sh, REDIS, "live");
+    let token = sh.json(&["token", "create", "--label", "t", "--scope", "admin", "--setup"])["token"].clone();
+    let (_daemon, up) = start(sh.command(&["--json", "up", "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"]));
+    let ask = |request: &str, body: &str| rest(up["api"].as_str().unwrap(), token.as_str().unwrap(), request, body);
+    let add = |body: Value| ask("POST /api/v1/sources", &body.to_string());
+    assert_eq!(add(json!({"path": "redis://main", "from": "nowhere"})).0, 422);
+    let (status, body) = add(
+        json!({"path": "redis://main", "from": format!("saver@{}", live.socket), "password_file": sh.arg("password")}),
+    );
+    assert!(status == 201 && body.contains("zoneward source allow"), "{body}");
+    sh.expect(0, &["source", "set", "redis://main", "--priority", "1"]);
+    sh.says(4, &["backup", "redis://main"], "nobody has allowed");
+    sh.says(0, &["source", "allow", "redis://main"], &sh.arg("password"));
+    sh.expect(0, &["backup"]);
+    sh.expect(0, &["check", "--drill"]);
+    let sources = ask("GET /api/v1/sources", "").1;
+    assert!(sources.contains(r#""kind":"redis""#) && sources.contains(r#""passed":true"#), "{sources}");
+    let metrics = ask("GET /metrics", "").1;
+    assert!(metrics.contains(r#"zoneward_last_drill_success{source="redis://main"} 1"#), "{metrics}");
+    sh.expect(0, &["source", "disallow", "redis://main"]);
+    sh.says(4, &["restore", "latest:redis://main/0", "--into", "redis://main/1"], "nobody has allowed");
+}

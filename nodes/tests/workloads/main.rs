@@ -1,0 +1,18 @@
+//! Streams, databases and Docker, with real servers. They have a program of their own, because `doctor` in the other
+//! tests would find these servers.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+#[allow(dead_code, unused_imports, reason = "the other program uses the rest")]
+#[path = "../it"]
+mod it {
+    pub mod support;
+}
+use it::support;
+
+mod databases;
+mod docker;
+mod drills;
+mod kills;
+mod servers;
+mod shell;
+mod streams;

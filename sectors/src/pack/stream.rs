@@ -1,0 +1,58 @@
+//! Reads a stream to its end, cuts it into short chunks, and sends them on in pieces.
+
+use std::io::{ErrorKind, Read};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::Shared;
+use super::cutter::{BUFFER_LEN, PIECE_LEN, READ_LEN};
+use super::outlet::{Behind, Outlet};
+use super::tracking::Tracking;
+use super::work::{Large, LargeEnd, Mode, Part, PieceBody};
+use crate::chunk::Sizes;
+use crate::entry::Meta;
+
+pub(super) fn feed(
+    shared: &Shared<'_>,
+    out: &mut Outlet<'_>,
+    path: &[u8],
+    meta: Meta,
+    mut content: impl Read,
+) -> Result<(), Behind> {
+    shared.progress.current.tell(path);
+    let (mut buf, mut parts) = (shared.buffers.take_full(BUFFER_LEN), Vec::new());
+    // The buffer begins `at` this offset. It has `used` bytes, of which the first `cut` are chunks.
+    let (mut at, mut used, mut cut) = (0, 0, 0);
+    loop {
+        let (added, error) = match content.read(&mut buf[used..used + READ_LEN]) {
+            Ok(added) => (added, None),
+            Err(e) if e.kind() == ErrorKind::Interrupted => continue,
+            Err(e) => (0, Some(e)),
+        };
+        shared.progress.read.fetch_add(added as u64, Ordering::Relaxed);
+        let (mut searched, at_end) = (used - cut, added == 0);
+        used += added;
+        while let Some(len) =
+            shared.chunker.cut_to(Sizes::of_stream(at + cut as u64), &buf[cut..used], searched, at_end)
+        {
+            parts.push(Part::Data(len, None));
+            (cut, searched) = (cut + len, 0);
+        }
+        if cut < PIECE_LEN && !at_end {
+            continue;
+        }
+        let mut next = shared.buffers.take_full(BUFFER_LEN);
+        next[..used - cut].copy_from_slice(&buf[cut..used]);
+        // The size of the last piece's record counts.
+        let (path, meta, tracking) = (path.to_vec(), Meta { size: at + cut as u64, ..meta }, Tracking::Never);
+        let (xattrs, prefix, fallback, head) = Default::default();
+        let large = Arc::new(Large { path, meta, xattrs, prefix, fallback, stored: 0, tracking });
+        let end = at_end.then_some(LargeEnd { unsteady: false, full: true, again: false, error });
+        out.send(PieceBody::Large { large, mode: Mode::Stream, at, head, buf, parts, pad: 0, end }, cut as u64 + 4096)?;
+        if at_end {
+            shared.buffers.give(next);
+            return Ok(());
+        }
+        (buf, parts, at, used, cut) = (next, Vec::new(), meta.size, used - cut, 0);
+    }
+}
