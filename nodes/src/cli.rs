@@ -287,7 +287,7 @@ pub struct BackupArgs {
     #[arg(long, requires = "paths", value_name = "NODE")]
     pub node: Vec<String>,
     /// Store standard input as the named stream://NAME. If the program before the pipe fails, its cut output is stored:
-    /// `source add --command` notices that
+    /// a source with its own command notices that
     #[arg(long, requires = "paths", conflicts_with_all = ["dry_run", "stop", "shared", "node"])]
     pub stdin: bool,
     /// Show what would be backed up. Changes nothing

@@ -10,6 +10,7 @@ use zoneward_consensus::reading::ReadOptions;
 
 use crate::log::chain;
 use crate::path_warnings::shorten;
+use crate::sources::database::load::Errors;
 use crate::sources::database::private_copy::{PrivateCopy, Scratch};
 use crate::sources::database::stored::Stored;
 use crate::sources::stream::strict_shell;
@@ -42,7 +43,7 @@ pub fn drill(
     }
     let start_and_test = |stored: Stored| {
         let scratch = Scratch::new(zone.node())?;
-        let copy = PrivateCopy::start(&stored, &scratch.folder(), stop)?;
+        let copy = PrivateCopy::start(&stored, &scratch.folder(), Errors::Fail, stop)?;
         let tables = copy.check_tables(&stored)?;
         let Some(text) = &own_test.drill else { return Ok(tables) };
         let mut shell = strict_shell();

@@ -39,9 +39,10 @@ pub fn restore(
     zone: &Zone,
     wanted: &Wanted<'_>,
     progress: &Progress,
+    warnings: &mut Vec<String>,
 ) -> Result<Vec<(String, RestoreReport)>, ZoneError> {
     let (patience, of_source) = (Patience::unstoppable(600), |e: WorkloadError| e.of(&wanted.source.path));
-    let (names, there) = (new_names(zone, wanted)?, client::volumes(&patience).map_err(of_source)?);
+    let (names, there) = (new_names(zone, wanted, warnings)?, client::volumes(&patience).map_err(of_source)?);
     if let Some(taken) = there.into_iter().find(|volume| names.values().any(|new| *new == volume.name)) {
         return Err(of_source(WorkloadError::Exists(taken.name)));
     }
@@ -82,7 +83,11 @@ pub fn restore(
 }
 
 /// The new name of each volume, by its stored path.
-fn new_names(zone: &Zone, wanted: &Wanted<'_>) -> Result<BTreeMap<Vec<u8>, String>, ZoneError> {
+fn new_names(
+    zone: &Zone,
+    wanted: &Wanted<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<BTreeMap<Vec<u8>, String>, ZoneError> {
     let (history, stored) = (History::new(zone), |path: &str| absolute(&wanted.source.path, path.as_bytes()));
     let mut about = Vec::new();
     for piece in
@@ -98,7 +103,16 @@ fn new_names(zone: &Zone, wanted: &Wanted<'_>) -> Result<BTreeMap<Vec<u8>, Strin
         let name = match wanted.inside {
             "" if *volume == old => new.to_owned(),
             "" if old == new => volume.clone(),
-            "" => format!("{new}_{}", volume.strip_prefix(&format!("{old}_")).unwrap_or(volume)),
+            "" => {
+                let short = volume.strip_prefix(&format!("{old}_"));
+                let name = format!("{new}_{}", short.unwrap_or(volume));
+                warnings.extend(short.is_none().then(|| {
+                    format!(
+                        "name the volume {name} in the new Compose file, or the new project may use the live {volume}"
+                    )
+                }));
+                name
+            }
             inside if inside.trim_end_matches('/') == path => new.to_owned(),
             _ => continue,
         };

@@ -257,7 +257,7 @@ fn pour(mut input: impl Read, mut pipe: ChildStdin) -> io::Result<()> {
 /// The line of a log that names the cause of a failure. Other lines may quote data.
 pub(super) fn cause(log: &str) -> &str {
     let lines = || log.lines().filter(|line| !line.trim().is_empty());
-    let marks = ["ERROR", "FATAL", "error:", "Failed:"];
+    let marks = ["ERROR", "FATAL", "error:", "Failed:", r"Error response"];
     lines()
         .find(|line| marks.iter().any(|mark| line.contains(mark)))
         .or_else(|| lines().next_back())

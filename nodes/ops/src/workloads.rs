@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use zoneward_actors::health::drill::{self, Finding};
 use zoneward_actors::restore::{sources_of, volumes};
-use zoneward_actors::sources::database::load::{self, Loaded, Part};
+use zoneward_actors::sources::database::load::{self, Errors, Loaded, Part};
 use zoneward_actors::sources::database::private_copy::PrivateCopy;
 use zoneward_actors::sources::database::stored::Stored;
 use zoneward_actors::sources::{Here, admit};
 use zoneward_actors::zone::Zone;
+use zoneward_actors::zone::errors::WorkloadError;
 use zoneward_consensus::model::{Checkpoint, Source, State};
 use zoneward_consensus::names::SourceName;
 use zoneward_consensus::workloads::Workload;
@@ -101,7 +102,9 @@ pub fn restore_into(cx: &Context, request: &RestoreInto<'_>, watch: &Watch) -> R
                 as_stored: request.as_stored,
                 threads,
             };
-            return Ok(Outcome::new(Restored::Volumes(volumes::restore(zone, &wanted, &watch.files)?)));
+            let mut warnings = Vec::new();
+let made = volumes::restore(zone, &wanted, &watch.files, &mut warnings)?;
+return Ok(Outcome::with_warnings(Restored::Volumes(made), warnings));
         }
         let to = zone.state().source_on(zone.node(), destination.as_bytes()).ok_or_else(|| {
             Failure::new(table::NO_SUCH_SOURCE, format!("{destination} is no source of this device"))
@@ -111,7 +114,10 @@ pub fn restore_into(cx: &Context, request: &RestoreInto<'_>, watch: &Watch) -> R
         let new_name = if new_name.is_empty() { inside } else { new_name };
         let part = (!inside.is_empty()).then_some(Part { database: inside, new_name, table: request.table });
         let stored = Stored::open(zone, checkpoint, source, watch.read.clone())?;
-        let mut loaded = load::into_source(&stored, part, to, &watch.files.stop).map_err(|e| e.of(&to.path))?;
+        let mut loaded = load::into_source(&stored, part, to, &watch.files.stop).map_err(|e| match e {
+ WorkloadError::Failed(_) => Failure::from(e.of(&to.path)).help("if the dump is the cause, zoneward start runs a copy of all that loads, and --to gives the dump as files"),
+ e => e.of(&to.path).into(),
+})?;
         let warnings = std::mem::take(&mut loaded.warnings);
         Ok(Outcome::with_warnings(Restored::Databases(loaded), warnings))
     })
@@ -132,7 +138,8 @@ pub fn start(
     cx.read_zone(|zone| {
         let (checkpoint, source) = held(zone, checkpoint, name)?;
         let stored = Stored::open(zone, checkpoint, source, watch.read.clone())?;
-        let mut copy = PrivateCopy::start(&stored, dir, &watch.files.stop).map_err(|e| e.of(&source.path))?;
+        let mut copy =
+            PrivateCopy::start(&stored, dir, Errors::Skip, &watch.files.stop).map_err(|e| e.of(&source.path))?;
         let warnings = std::mem::take(&mut copy.warnings);
         Ok(Outcome::with_warnings(copy, warnings))
     })

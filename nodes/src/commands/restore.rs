@@ -187,6 +187,8 @@ fn base(zone: &Zone, checkpoint: CheckpointId, path: &Path) -> Result<Vec<u8>, F
     let is_file = history.item(checkpoint, &top)?.is_some_and(|item| item.meta.kind != Kind::Dir);
     if is_file && !(leads_to_source && has_more()) {
         top.truncate(top.iter().rposition(|b| *b == b'/').unwrap_or(0));
+        // The folder around `stream://NAME` is `stream:`.
+        top.pop_if(|last| *last == b'/');
     }
     Ok(top)
 }
@@ -363,7 +365,7 @@ fn shown(path: &[u8], in_place: bool) -> String {
 }
 
 fn tell_aside(out: Out, r: &RestoreReport) {
-    let aside = |m: &Moved| format!("{} was in no backup: it is kept as {}", show_path(&m.from), show_path(&m.to));
+    let aside = |m: &Moved| format!("{} may be in no backup: it is kept as {}", show_path(&m.from), show_path(&m.to));
     out.warn_some(r.put_aside.iter().map(aside), r.put_aside_count);
     r.left_by_cut.iter().for_each(|folder| tell_left(out, folder));
     r.is_told();

@@ -226,7 +226,11 @@ fn with_a_daemon() -> BTreeSet<String> {
 }
 
 /// Kinds that this test does not bring about or end, and why. The unit tests parse their commands.
-const LEFT_OUT: [(&str, &str); 7] = [
+const LEFT_OUT: [(&str, &str); 8] = [
+    (
+        "the tests in `workloads/` have the servers that these need",
+        "drill-failed drill-late database-in-folder database-uncovered project-uncovered",
+    ),
     (
         "`retention.rs` and `patches.rs` have the zones that these need, and type their advice",
         "no-room rules-wait prune-due target-full patches-off",

@@ -146,7 +146,7 @@ fn an_interrupt_stops_cleanly_and_the_next_run_goes_on() {
     let moved = || fs::read_dir(b.path("out")).unwrap().count() > 1;
     let cut = interrupt(spawn(&["restore", "latest", "--to", "out"]), Signal::INT, moved);
     let said = String::from_utf8_lossy(&cut.stderr);
-    assert!(cut.status.code() == Some(130) && said.contains(" was in no backup: it is kept as "), "{said}");
+    assert!(cut.status.code() == Some(130) && said.contains(" may be in no backup: it is kept as "), "{said}");
     b.expect(0, &["restore", "latest", "--to", "out"]);
     assert_eq!(tree(&b.path("src")), tree(&b.restored("out")));
     b.expect(0, &["check", "--read-data"]);

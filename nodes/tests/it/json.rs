@@ -207,8 +207,8 @@ fn the_script_runs_every_command() {
     let script = script();
     let done: BTreeSet<_> =
         steps(&script).filter(|step| [0, 3].contains(&step.exit)).filter_map(|s| command_of(&s)).collect();
-    // `key seal` succeeds only with a TPM, in sealing.rs.
-    let is_lacking = |name: &String| !done.contains(name) && name != "key seal";
+    // `key seal` succeeds only with a TPM, in sealing.rs, and `start` only with a server, in `workloads/`.
+    let is_lacking = |name: &String| !done.contains(name) && name != "key seal" && name != "start";
     let lacking: Vec<_> = leaves(&zoneward::command_tree()).into_iter().filter(is_lacking).collect();
     assert!(lacking.is_empty(), "add a line to nodes/tests/it/json/commands.txt for each of {lacking:?}");
 }

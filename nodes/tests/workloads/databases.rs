@@ -144,6 +144,59 @@ fn names_of_databases_and_tables_stay_text() {
 }
 
 #[test]
+fn a_copy_beside_the_live_database_does_not_reach_into_it() {
+    let Some(sh) = MARIADB.shell() else { return };
+    let live = Server::filled(&sh, MARIADB, "live");
+    live.types(
+        "sql shop 'create sequence s; create table t(id int default nextval(s), f float); insert into t(f) values (1);
+        create table zoo.z as select 1 id; create view both_ as select t.f from t join zoo.z using (id);
+        create trigger\n shop.late after update\n on shop.t for each row\ndelete from shop.seen'",
+    );
+    sh.says(0, &["backup", &live.add_as("main")], "FLOAT values in these tables: shop.t");
+    let facts = "facts shop; sql shop 'select f from t; select next_not_cached_value from s'";
+    let wanted = live.types(&format!("sql shop 'drop trigger late'; {facts}"));
+    sh.types("zoneward restore latest:mariadb://main/shop --into mariadb://main/old");
+    let changes =
+        "sql old 'update both_ set f = 2; insert into t values (); select sum(f) from t; select count(*) from seen'";
+    assert_eq!((live.types(changes), live.types(facts)), ("2\n0".into(), wanted));
+    live.types("sql mysql 'drop database zoo'; zoneward restore latest:mariadb://main/shop --table t --into mariadb://main/one");
+
+    // The dump has this table before its sequence.
+    live.types("sql shop 'drop view both_, old.both_; create database a; create table a.t(id int default nextval(shop.s))'; zoneward backup");
+    sh.expect(5, &["check", "--drill"]);
+    let (_copy, told) = start(sh.command(&["--json", "start", "latest:mariadb://main", "copy"]));
+    assert_eq!(sh.types(&MARIADB.lines(told["socket"].as_str().unwrap(), "orders shop")), live.types("orders shop"));
+}
+
+#[test]
+fn one_table_keeps_the_columns_whose_type_is_another_table() {
+    let Some(sh) = POSTGRES.shell() else { return };
+    let live = Server::filled(&sh, POSTGRES, "live");
+    live.types(
+        r#"sql shop "create table t as select array[b] b from buyers b;
+        create function note() returns event_trigger language plpgsql as 'begin delete from public.orders; end';
+        create event trigger notes on ddl_command_end execute function note()""#,
+    );
+    sh.expect(0, &["backup", &live.add_as("main")]);
+    sh.types("zoneward restore latest:postgres://main/shop --table t --into postgres://main/one");
+    assert_eq!(live.types("sql one 'table t'; tables one"), "{(1)}\n2");
+}
+
+#[test]
+fn one_database_brings_back_the_members_of_its_roles_and_no_strangers() {
+    for kind in [POSTGRES, MARIADB, MYSQL] {
+        let Some(sh) = kind.shell() else { continue };
+        let live = Server::filled(&sh, kind, "live");
+        let main = live.add_as("main");
+        live.types(&format!(
+            "sql shop 'create user app; create user stranger; create role team; grant clerk to team; grant team to app'
+            zoneward backup; sql shop 'drop user app, stranger; drop role team'
+            zoneward restore latest:{main}/shop --into {main}/old; sql shop 'drop user app; create user stranger'"
+        ));
+    }
+}
+
+#[test]
 fn a_load_that_meets_damage_removes_its_database() {
     for kind in [POSTGRES, MARIADB] {
         let Some(sh) = kind.shell() else { continue };
@@ -153,7 +206,6 @@ fn a_load_that_meets_damage_removes_its_database() {
         live.types(&format!("sql shop 'create table noise as select md5(concat(seq)) s from {rows}'"));
         let main = live.add_as("main");
         sh.expect(0, &["backup"]);
-        sh.expect(0, &["backup", "--full"]);
         sh.damage_largest_sector();
         sh.expect(5, &["restore", &format!("latest:{main}/shop"), "--into", &format!("{main}/half")]);
         assert!(!sh.succeeds(&kind.lines(&live.socket, "sql half 'select 1'")));

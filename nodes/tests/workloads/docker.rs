@@ -80,7 +80,8 @@ fn a_project_comes_back_of_one_moment() {
     let facts = |volume: &str| docker.types(&format!("cd $(at {volume}); cksum photo; stat -c '%u:%g %a %h' . twin"));
     let (wanted, first) = (facts("_data"), docker.stored_count());
     assert_eq!([facts("_data2"), facts("2_data")], [&*wanted; 2]);
-    assert_eq!(docker.types("ls -A ${NAME}2 | xargs"), ".env deep docker-compose.yml");
+    assert_eq!(docker.types("ls -A ${NAME}2 | xargs"), ".env conf deep docker-compose.yml");
+    docker.types("diff <(cd $NAME; stat -c '%u %a' . conf conf/*) <(cd ${NAME}2; stat -c '%u %a' . conf conf/*)");
     sh.says(4, &["restore", &format!("latest:{source}"), "--into", &source], "exists already");
     sh.says(0, &["backup", "--full"], "outside, which this source does not store");
     assert_ne!(docker.stored_count(), first);
@@ -88,6 +89,9 @@ fn a_project_comes_back_of_one_moment() {
     docker.runs();
     let starts = docker.types("wc -l <outside/starts");
     docker.types("zoneward source add docker://${NAME}_more --snapshot off; zoneward backup docker://${NAME}_more");
+    sh.types("mv outside moved");
+    sh.says(0, &["backup", &source], "would not survive a stop");
+    sh.types("mv moved outside");
     assert_eq!(docker.types("wc -l <outside/starts"), starts);
     docker.types("cd $NAME; compose down");
     sh.says(4, &["backup", &source], "has no container");
@@ -180,7 +184,8 @@ fn postgres_in_a_container_is_found_stored_and_drilled_in_its_image() {
     let Some(docker) = Docker::new(&sh) else { return };
     let bin = sh.tools.as_ref().unwrap().display();
     docker.types(&format!(
-        r#"image {bin}/{{initdb,postgres,psql,pg_dump,pg_dumpall,pg_restore}} {bin}/../lib/{{plpgsql,dict_snowball}}.so $(pg_config --sharedir) /usr/share/zoneinfo/{{UTC,GMT}}
+        r#"mkdir -p image/usr/bin; ln -s {bin}/psql image/usr/bin
+        image {bin}/{{initdb,postgres,psql,pg_dump,pg_dumpall,pg_restore}} {bin}/../lib/{{plpgsql,dict_snowball}}.so $(pg_config --sharedir) /usr/share/zoneinfo/{{UTC,GMT}}
         docker run -d --name $NAME --network none -u postgres -e PATH={bin}:/bin -e POSTGRES_USER=boss -e POSTGRES_PASSWORD="$PASSWORD" $NAME sh -c \
           'echo "$POSTGRES_PASSWORD" >/tmp/pw; initdb -N -D /tmp/data -U boss -A scram-sha-256 --pwfile /tmp/pw && exec postgres -D /tmp/data'"#
     ));

@@ -2,9 +2,10 @@
 
 # image PATH...: has busybox, these files, and the libraries that they need.
 image() {
-  mkdir -p image/usr/bin image/tmp image/run/postgresql image/run/mysqld
+  mkdir -p image/usr/bin image/tmp image/var image/run/postgresql image/run/mysqld
   chmod 1777 image/tmp image/run/*
   ln -s usr/bin image/bin
+  ln -s ../run image/var/run
   cp "$(command -v busybox)" image/usr/bin
   for applet in sh cat mkdir rm usleep sleep; do ln -s busybox "image/usr/bin/$applet"; done
   { find -L image/usr/bin/busybox "$@" -type f -perm -1 -exec ldd {} + || true; } | sed -n 's,^\s[^/]*\(/[^ ]*\) (0x.*,\1,p' | sort -u |
@@ -19,6 +20,9 @@ project() {
   image
   mkdir -p "$NAME/deep/files" outside
   echo KEY=1 >"$NAME/.env"
+  mkdir "$NAME/conf"
+  echo KEY=2 >"$NAME/conf/app variables"
+  chown 1234 "$NAME" "$NAME/conf"
   echo unused >"$NAME/notes"
   cat >"$NAME/docker-compose.yml" <<END
 version: "3"
@@ -26,6 +30,8 @@ services:
   app:
     image: $NAME
     network_mode: none
+    env_file:
+      - ./conf/app variables # not: notes
     stop_grace_period: 5m
     volumes: ["data:/a", "more:/b", "./deep/files:/c", "$PWD/outside:/o"]
     command: [/bin/sh, -c, 'trap end=1 TERM; rm -f /a/stopped; echo >>/o/starts; until [ "\$\$end" ]; do for d in a b c; do echo >>/\$\$d/count; done;

@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 
+use crate::it::schema::Schemas;
 use crate::servers::{POSTGRES, REDIS, Server};
 use crate::shell::{descendants, parent};
-use crate::support::{Zone, rest, start, text, until};
+use crate::support::{Zone, json_lines, rest, start, text, until};
 
 #[test]
 fn a_drill_judges_the_backup_and_not_the_live_server() {
@@ -32,6 +33,12 @@ fn a_drill_judges_the_backup_and_not_the_live_server() {
     );
     sh.expect(0, &["backup"]);
     sh.says(5, &["check", "--drill"], "violates check constraint");
+    sh.says(8, &["restore", "latest:postgres://main/shop", "--into", "postgres://main/old"], "zoneward start");
+    let (_copy, told) = crate::support::start(sh.command(&["--json", "start", "latest:postgres://main", "copy"]));
+    assert_eq!(
+        sh.types(&POSTGRES.lines(told["socket"].as_str().unwrap(), "sql shop 'select count(*) from orders'")),
+        "1"
+    );
 }
 
 #[test]
@@ -108,4 +115,35 @@ fn a_server_that_a_token_names_is_called_only_after_a_typed_command() {
     assert!(metrics.contains(r#"zoneward_last_drill_success{source="redis://main"} 1"#), "{metrics}");
     sh.expect(0, &["source", "disallow", "redis://main"]);
     sh.says(4, &["restore", "latest:redis://main/0", "--into", "redis://main/1"], "nobody has allowed");
+}
+
+#[test]
+fn the_json_of_workloads_fits_its_schema() {
+    let Some(sh) = REDIS.shell() else { return };
+    let (live, empty, mut schemas) =
+        (Server::filled(&sh, REDIS, "live"), Server::new(&sh, REDIS, "new"), Schemas::read());
+    let me = sh.json(&["node", "ls"])["nodes"][0]["name"].as_str().unwrap().to_owned();
+    let mut faults = Vec::new();
+    for (code, line) in [
+        (0, &*format!("source add redis://main --from saver@{} --password-file password --drill false", live.socket)),
+        (0, "source add stream://date --command date"),
+        (1, "check --drill"),
+        (0, "backup"),
+        (5, "check --drill"),
+        (0, "status"),
+        (0, "source set redis://main --drill true"),
+        (0, "check --drill"),
+        (0, &format!("source add redis://new --from {}", empty.socket)),
+        (0, "status"),
+        (0, "restore latest:redis://main --into redis://new"),
+        (0, "schedule set weekly --kind drill"),
+        (0, &format!("schedule set weekly --node {me}")),
+    ] {
+        let done = sh.run(&Vec::from_iter(["--json"].into_iter().chain(line.split(' '))));
+        assert_eq!(done.status.code(), Some(code), "{line}: {}", text(&done));
+        faults.extend(schemas.check(&json_lines(&done)));
+    }
+    faults.extend(schemas.check(&[start(sh.command(&["--json", "start", "latest:redis://main", "copy"])).1]));
+    schemas.keep();
+    assert!(faults.is_empty(), "{faults:#?}");
 }

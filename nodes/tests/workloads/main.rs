@@ -5,6 +5,8 @@
 #[allow(dead_code, unused_imports, reason = "the other program uses the rest")]
 #[path = "../it"]
 mod it {
+    #[path = "json/schema.rs"]
+    pub mod schema;
     pub mod support;
 }
 use it::support;

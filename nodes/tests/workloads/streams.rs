@@ -28,6 +28,7 @@ fn the_page_works_and_the_rescue_script_reads_its_streams() {
     sh.says(0, &["restore", "latest", "--in-place"], "these are no folders");
     sh.says(2, &["restore", "latest:stream://etc", "--in-place"], "these are no folders");
     sh.types("zoneward restore latest --to out; tar -tf out/stream:/etc");
+    sh.types("zoneward restore latest:stream://etc --to one --verify; cmp one/etc out/stream:/etc");
     if sh.rescue("target", "rescued") {
         sh.types("diff -r out rescued");
     }
@@ -48,7 +49,7 @@ fn a_command_that_fails_makes_no_backup_and_stops_no_other_source() {
             assert!(sh.trouble("source-refused").is_some());
         }
     }
-    sh.types("echo 'cat next' >make; zoneward backup; zoneward prune --apply; zoneward check --read-data");
+    sh.types("echo 'cat next' >make; zoneward backup; zoneward prune --apply --owner; zoneward check --read-data");
     has(&sh, "dump", "next");
 }
 
@@ -93,7 +94,7 @@ fn a_stream_that_shifts_stores_little_also_after_a_prune_and_without_an_index() 
     let sh = with_stream();
     sh.types("seq 1000000 >good; zoneward backup");
     for (n, between) in
-        ["", "rm zone/index/*", "zoneward forget 1 2 3 --now --apply; zoneward prune --apply --max-waste 0"]
+        ["", "rm zone/index/*", "zoneward forget 1 2 3 --now --apply; zoneward prune --apply --owner --max-waste 0"]
             .iter()
             .enumerate()
     {

@@ -8,6 +8,7 @@ use zoneward_consensus::model::Source;
 
 use super::Result;
 use super::server::Server;
+use super::site::Call;
 use super::stored::Stored;
 use crate::sources::tool::Patience;
 use crate::zone::errors::WorkloadError;
@@ -30,6 +31,13 @@ pub struct Loaded {
     pub warnings: Vec<String>,
 }
 
+/// The way of a load with statements that the server refuses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Errors {
+    Fail,
+    Skip,
+}
+
 /// A load under way. The engine lists each database in `done` as soon as it has made it.
 pub(super) struct Load<'a> {
     pub stored: &'a Stored,
@@ -39,10 +47,19 @@ pub(super) struct Load<'a> {
     pub is_whole: bool,
     /// The only table that is wanted, by its name in the list of tables.
     pub table: Option<String>,
+    pub errors: Errors,
     pub done: Loaded,
 }
 
 impl Load<'_> {
+    /// Gives a dump to the tool that loads it.
+    pub fn feed(&self, tool: Call, dump: impl std::io::Read + Send) -> Result<()> {
+        match tool.feed(dump) {
+            Err(WorkloadError::Failed(_)) if self.errors == Errors::Skip => Ok(()),
+            done => done.map(drop),
+        }
+    }
+
     /// Whether a user comes along. One database must not bring back a removed user who had no part in it.
     pub fn needs_user(&self, user: &str) -> bool {
         self.is_whole || self.names.keys().any(|name| self.stored.about.databases[*name].users.contains(user))
@@ -51,10 +68,10 @@ impl Load<'_> {
 
 /// Loads one part, or else everything, into the server of a source of the same family.
 pub fn into_source(stored: &Stored, part: Option<Part<'_>>, to: &Source, stop: &Arc<AtomicBool>) -> Result<Loaded> {
-    into_server(stored, part, &Server::of(to, stored.engine.usual(), &Patience::of(to, stop))?)
+    into_server(stored, part, &Server::of(to, stored.engine.usual(), &Patience::of(to, stop))?, Errors::Fail)
 }
 
-pub(super) fn into_server(stored: &Stored, part: Option<Part<'_>>, server: &Server) -> Result<Loaded> {
+pub(super) fn into_server(stored: &Stored, part: Option<Part<'_>>, server: &Server, errors: Errors) -> Result<Loaded> {
     let (engine, tables, all) = (stored.engine, stored.tables()?, &stored.about.databases);
     let mut names: BTreeMap<&str, &str> = match part {
         Some(part) if all.contains_key(part.database) => [(part.database, part.new_name)].into(),
@@ -79,7 +96,7 @@ pub(super) fn into_server(stored: &Stored, part: Option<Part<'_>>, server: &Serv
         return Err(WorkloadError::Exists((*taken).into()));
     }
     let server = &server.with_patience(Patience::long(&server.site.patience.stop));
-    let mut load = Load { stored, server, names, is_whole: part.is_none(), table, done: Loaded::default() };
+    let mut load = Load { stored, server, names, is_whole: part.is_none(), table, errors, done: Loaded::default() };
     let Err(e) = engine.load(&mut load) else { return Ok(load.done) };
     let server = server.to_clean_up();
     let left: Vec<_> = load.done.made.iter().filter(|name| engine.remove(&server, name).is_err()).collect();

@@ -8,8 +8,9 @@ use std::io::BufReader;
 
 use serde::de::DeserializeOwned;
 
+use self::rename::Rename;
 use super::address::Address;
-use super::load::{Load, bad_name, some};
+use super::load::{Errors, Load, bad_name, some};
 use super::private_copy::Folder;
 use super::server::Server;
 use super::site::{Call, Site};
@@ -139,6 +140,19 @@ impl Engine for Mariadb {
         about.warnings.extend(
             named(2, "SYSTEM VERSIONED").map(|names| format!("these tables are stored without their history: {names}")),
         );
+        let query = r"select distinct json_array(table_schema, table_name) from information_schema.columns
+            join information_schema.tables using (table_schema, table_name)
+            where table_type <> 'VIEW' and data_type = 'float' and numeric_scale is null";
+        let rounded = rows::<[String; 2]>(server, query)?.into_iter().filter(|row| databases.contains(&row[0]));
+        about.warnings.extend(
+            Some(some(rounded.map(|row| row.join("."))))
+                .filter(|names| !names.is_empty())
+                .map(|names| format!("the server gives only six digits of the FLOAT values in these tables: {names}")),
+        );
+        let rights = sql(server, r"show grants")?;
+        if !rights.contains(r"ALL PRIVILEGES") && !rights.contains("TRIGGER") {
+            about.warnings.push("this user lacks the right TRIGGER, so no triggers are stored".into());
+        }
         Ok(about)
     }
 
@@ -158,7 +172,8 @@ impl Engine for Mariadb {
         let dump = connected(dump_program(&server.site, &about.version)?, server)
             .args(["--single-transaction", "--routines", "--events", "--hex-blob", "--no-tablespaces", "--comments"])
             .args(
-                ["--skip-add-drop-table"]
+                // A locked table could not reach its sequence.
+                ["--skip-add-drop-table", "--skip-add-locks"]
                     .into_iter()
                     .chain((!is_mariadb(&about.version)).then_some("--set-gtid-purged=OFF")),
             )
@@ -218,15 +233,14 @@ impl Engine for Mariadb {
         let script = if stored.has(USERS) { stored.text(USERS)? } else { String::new() };
         users::around(load, &script, |load| {
             let dump = stored.read(DUMP)?;
+            // A wide table may have been made without this check.
+            let client = client(server)?.arg(r"--init-command=set @a = 0 /*M! , innodb_strict_mode = 0 */");
             let Some((old, new)) = load.names.first_key_value().filter(|_| !load.is_whole) else {
-                return client(server)?.feed(dump).map(drop);
+                return load.feed(client.args((load.errors == Errors::Skip).then_some("--force")), dump);
             };
-            client(server)?.feed(rename::one_database(
-                BufReader::new(dump),
-                stored.about.databases.keys(),
-                old,
-                new,
-            ))?;
+            let tables = stored.tables()?.remove(*old).unwrap_or_default();
+            let rename = Rename { old, new, tables, with_views: load.table.is_none() };
+            load.feed(client, rename.apply(BufReader::new(dump), &Vec::from_iter(stored.about.databases.keys())))?;
             load.table.as_ref().map_or(Ok(()), |table| keep_one(server, new, table))
         })
     }

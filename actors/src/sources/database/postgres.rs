@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::de::DeserializeOwned;
 
 use super::address::Address;
-use super::load::Load;
+use super::load::{Errors, Load};
 use super::private_copy::Folder;
 use super::server::Server;
 use super::site::{Call, Site};
@@ -193,7 +193,7 @@ impl Engine for Postgres {
         if let Some(name) = load.names.values().find(|name| name.len() > NAME_LEN_MAX) {
             return Err(super::load::bad_name(name));
         }
-        let restore = program(&server.site, "pg_restore", &about.tool)?.args(["--exit-on-error", "--no-tablespaces"]);
+        let restore = program(&server.site, "pg_restore", &about.tool)?.arg("--no-tablespaces");
         let there: BTreeSet<String> = ask(server, BUILT_IN, r"select json_agg(rolname) from pg_roles")?;
         let (script, users) = roles::missing(&load.stored.text(GLOBALS)?, &there, |role| load.needs_user(role));
         psql(server, BUILT_IN, "", &script)?;
@@ -207,8 +207,12 @@ impl Engine for Postgres {
                 psql(server, BUILT_IN, "", &format!(r"create database {} {}", quoted(new, "\""), database.options))?;
                 load.done.made.push(new.into());
             }
-            let restore = restore.clone().args((!is_new).then_some("--single-transaction"));
-            connected(restore, server, new).feed(load.stored.read(&file_of(old))?)?;
+            let strict = if is_new { "--exit-on-error" } else { "--single-transaction" };
+            // Dropping the subscription of a copy would drop the slot of the live one.
+            let options =
+                [(load.errors == Errors::Fail).then_some(strict), (old != new).then_some("--no-subscriptions")];
+            let restore = connected(restore.clone().args(options.into_iter().flatten()), server, new);
+            load.feed(restore, load.stored.read(&file_of(old))?)?;
             if let Some(table) = &load.table {
                 psql(
                     server,

@@ -13,7 +13,7 @@ use zoneward_sectors::ids::{NodeId, SourceId};
 
 use super::Result;
 use super::address::Address;
-use super::load::{into_server, some};
+use super::load::{Errors, into_server, some};
 use super::server::Server;
 use super::site::{Account, Site, TETHER};
 use super::stored::Stored;
@@ -51,7 +51,7 @@ pub struct PrivateCopy {
 
 impl PrivateCopy {
     /// Starts a copy in a new or empty folder. After a failure the folder is as it was.
-    pub fn start(stored: &Stored, dir: &Path, stop: &Arc<AtomicBool>) -> Result<Self> {
+    pub fn start(stored: &Stored, dir: &Path, errors: Errors, stop: &Arc<AtomicBool>) -> Result<Self> {
         let dir = &crate::home::real(dir);
         // Servers and their scripts split paths at spaces and commas.
         let is_plain = |text: &&str| {
@@ -73,10 +73,11 @@ impl PrivateCopy {
         };
         let lock = File::open(dir)?;
         lock.try_lock().map_err(|_| WorkloadError::Exists(top.into()))?;
-        Self::start_in(stored, top, stop).inspect_err(|_| dropped("remove a private copy", put_back(dir, before)))
+        Self::start_in(stored, top, errors, stop)
+            .inspect_err(|_| dropped("remove a private copy", put_back(dir, before)))
     }
 
-    fn start_in(stored: &Stored, top: &str, stop: &Arc<AtomicBool>) -> Result<Self> {
+    fn start_in(stored: &Stored, top: &str, errors: Errors, stop: &Arc<AtomicBool>) -> Result<Self> {
         let (engine, usual) = (stored.engine, stored.engine.usual());
         let account = geteuid()
             .is_root()
@@ -114,7 +115,16 @@ impl PrivateCopy {
             std::thread::sleep(LOOK);
         }
         if !engine.starts_loaded() {
-            copy.warnings = into_server(stored, None, &copy.server)?.warnings;
+            copy.warnings = match into_server(stored, None, &copy.server, Errors::Fail) {
+                // A tool that skips errors may not report them, so it runs second.
+                Err(WorkloadError::Failed(why)) if errors == Errors::Skip => {
+                    let warning = format!("the copy lacks what did not load. The first error: {why}");
+                    let loaded =
+                        into_server(stored, None, &copy.server, errors).map_err(|_| WorkloadError::Failed(why))?;
+                    [loaded.warnings, vec![warning]].concat()
+                }
+                loaded => loaded?.warnings,
+            };
         }
         Ok(copy)
     }

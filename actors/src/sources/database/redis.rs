@@ -188,7 +188,7 @@ impl Engine for Redis {
             }
         }
         let scratch = Scratch::new(load.stored.node)?;
-        let copy = PrivateCopy::start(load.stored, &scratch.folder(), &load.server.site.patience.stop)?;
+        let copy = PrivateCopy::start(load.stored, &scratch.folder(), load.errors, &load.server.site.patience.stop)?;
         let from = client(&copy.server)?.arg("-e");
         for (old, new) in &load.names {
             load.done.made.push((*new).into());

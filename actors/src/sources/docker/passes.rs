@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::io::Cursor;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
@@ -10,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use zoneward_consensus::model::{CheckpointKind, Source};
 use zoneward_consensus::reading::SnapshotKind;
 use zoneward_sectors::database::Databases;
-use zoneward_sectors::diff::{Counts, Differ};
+use zoneward_sectors::diff::{Change, Counts, Differ, Made};
 use zoneward_sectors::entry::{Kind, is_below, path_cmp};
 use zoneward_sectors::ids::LayerId;
 use zoneward_sectors::pack::Task;
@@ -190,11 +191,17 @@ impl Passes {
     /// Merges the entries that lie on no disk into the changes of a scan.
     fn with_made(&self, scanned: Changes) -> Changes {
         let (mut scanned, mut made) = (scanned.peekable(), self.made().into_iter().peekable());
+        let dir = self.project.about["folder"].as_str().map(PathBuf::from);
+        let live = move |path: &str| dir.as_ref()?.join(Path::new(path).strip_prefix(FOLDER).ok()?).metadata().ok();
         Box::new(std::iter::from_fn(move || {
             let next = scanned.peek().and_then(|change| change.as_ref().ok());
             match made.next_if(|(path, _)| next.is_none_or(|next| path_cmp(path.as_bytes(), next.path()).is_lt())) {
                 Some((path, text)) => {
-                    Some(Ok(workload::made(&path, text.map(|text| Box::new(Cursor::new(text)) as Content))))
+                    let mut change = workload::made(&path, text.map(|text| Box::new(Cursor::new(text)) as Content));
+                    if let (Change::Made(Made { meta, .. }), Some(live)) = (&mut change, live(&path)) {
+                        (meta.mode, meta.uid, meta.gid) = (live.mode() & 0o7777, live.uid(), live.gid());
+                    }
+                    Some(Ok(change))
                 }
                 None => scanned.next(),
             }

@@ -85,6 +85,9 @@ impl Project {
         let named = label("config_files").chain(label("environment_file")).flat_map(|list| list.split(','));
         let files: BTreeSet<PathBuf> =
             named.filter_map(|file| Some(dir?.join(file))).chain(dir.into_iter().flat_map(env_files)).collect();
+        for live in files.iter().zip(dir.iter().cycle()).flat_map(|(file, dir)| mentioned(file, dir)) {
+            wanted.extend(inside(&live).map(|at| Root { at, live, is_data: false }));
+        }
         for (n, live) in files.into_iter().enumerate() {
             let elsewhere = || format!("{ELSEWHERE}/{n}-{}", live.file_name().unwrap_or_default().display());
             match live.is_file() {
@@ -127,10 +130,12 @@ impl Project {
     }
 }
 
-/// A stop would remove a container of `docker run --rm`. And nobody could start the one that this program runs in.
+/// A stop would remove a container of `docker run --rm`. One whose mount has been moved would not start again. And nobody
+/// could start the one that this program runs in.
 pub(super) fn can_stop(container: &Container) -> bool {
     let own_file = format!("/{}/hostname /etc/hostname ", container.id);
     !container.host_config.auto_remove
+        && !container.mounts.iter().any(|m| m.kind == "bind" && matches!(m.source.try_exists(), Ok(false)))
         && !std::fs::read_to_string("/proc/self/mountinfo").is_ok_and(|all| all.contains(&own_file))
 }
 
@@ -156,14 +161,29 @@ fn env_files(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
         .filter(|path| path.is_file())
 }
 
+/// The files and folders in `dir` that a word of a Compose file names: variables, secrets, the context of a build.
+/// Docker does not know them, and Compose may not be installed. A word that only looks like one stores a little more.
+fn mentioned(file: &Path, dir: &Path) -> Vec<PathBuf> {
+    // The backup reports a file that cannot be read.
+    let text = file.is_file().then(|| std::fs::read(file).ok()).flatten().unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    let lines = text.lines().filter_map(|line| line.split('#').next());
+    let words = lines
+        .flat_map(|line| line.split(|c| "\"'[]{},:=".contains(c)))
+        .map(|word| word.trim().trim_start_matches("- "));
+    let paths = words.filter(|word| !word.is_empty() && !word.starts_with('/')).map(|word| dir.join(word));
+    paths.filter(|path| path.symlink_metadata().is_ok_and(|m| m.is_dir()) || path.is_file()).collect()
+}
+
 /// Follows links, and drops the roots that lie in others. A link that leads out of the outer one is stored as a link.
 fn outermost(mut all: Vec<Root>, omitted: &mut BTreeSet<PathBuf>) -> Result<Vec<Root>, WorkloadError> {
     all.sort_by(|a, b| path_cmp(a.at.as_bytes(), b.at.as_bytes()));
     let mut kept: Vec<Root> = Vec::new();
     for root in all {
         let live = root.live.canonicalize().map_err(WorkloadError::at(&root.live))?;
-        match kept.last().filter(|outer| Path::new(&root.at).starts_with(&outer.at)) {
-            Some(outer) => omitted.extend(Some(live).filter(|live| !live.starts_with(&outer.live))),
+        match kept.last_mut().filter(|outer| Path::new(&root.at).starts_with(&outer.at)) {
+            Some(outer) if live.starts_with(&outer.live) => outer.is_data |= root.is_data,
+            Some(_) => drop(omitted.insert(live)),
             None => kept.push(Root { live, ..root }),
         }
     }

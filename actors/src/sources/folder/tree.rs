@@ -28,7 +28,7 @@ use crate::zone::errors::ZoneError;
 
 /// The note for a file that marks the folder of a database server.
 const OF_A_SERVER: &str = "a database server keeps its data here, in files that fit together only if all are read at one moment: \
-     the source needs --before or a snapshot";
+     the server needs a source of its own, or this one --before or a snapshot";
 
 #[derive(Debug)]
 pub(crate) struct Tree {

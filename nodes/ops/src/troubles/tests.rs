@@ -198,3 +198,15 @@ fn the_first_line_tells_the_worst_fact() {
     assert_eq!(h.look(3 * HOUR_MS).1.headline, Headline::Stopped);
     assert_eq!([Headline::of(5, 6, true), Headline::of(6, 7, true)], [Headline::Unreadable, Headline::Level(6)]);
 }
+
+#[test]
+fn a_schedule_of_drills_that_comes_twice_in_vain_is_a_trouble() {
+    let mut h = House::new();
+    h.state.sources.values_mut().for_each(|s| s.path = b"postgres://main".to_vec());
+    h.state.policy.schedules.values_mut().for_each(|s| s.drill = Some(Default::default()));
+    assert_eq!(h.alarms(3 * DAY_MS), ["drill-late/postgres://main"]);
+    let (at_ms, node) = (2 * DAY_MS, Default::default());
+    let passed = zoneward_consensus::workloads::Drill { at_ms, node, seq: 1, failure: None, proven_ms: Some(at_ms) };
+    h.state.sources.values_mut().for_each(|s| s.drill = Some(passed.clone()));
+    assert_eq!(h.alarms(3 * DAY_MS), [""; 0]);
+}

@@ -227,6 +227,12 @@ pub fn examples() -> Vec<Example> {
         one("source-empty", |v| of_source(v, new_source(), None)),
         one("source-good", |v| of_source(v, good(), Some(true))),
         one("source-bad", |v| of_source(v, bad(), Some(true))),
+        one("source-database-good", |v| {
+            let mut all = good();
+            all.sources[1] = made::source("laptop", "postgres://main", 1 << 30);
+            all.sources[1].from = Some("container:immich_postgres".into());
+            of_source(v, all, Some(true))
+        }),
         one("source-command-bad", |v| {
             let mut all = good();
             all.sources[1] = made::refused(all.sources[1].clone(), 1410, crate::web::home::examples::COMMAND_FAILED);

@@ -26,8 +26,8 @@ orders() { sql "$1" "select md5(string_agg(s, '' order by id)) from orders"; }
 tables() { sql "$1" "select count(*) from pg_tables where schemaname = 'public'"; }
 facts() {
   orders "$1"
-  sql "$1" "select twice(4), has_table_privilege('clerk', 'orders', 'select'), datdba::regrole, datacl from pg_database
-    where datname = current_database(); show search_path; show work_mem"
+  sql "$1" "select twice(4), has_table_privilege('clerk', 'orders', 'select'), datdba::regrole,
+    array(select unnest(datacl)::text order by 1) from pg_database where datname = current_database(); show search_path; show work_mem"
 }
 spoil() { sql shop 'truncate orders'; }
 empty() { sql postgres 'drop database shop'; }

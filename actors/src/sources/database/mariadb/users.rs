@@ -23,6 +23,11 @@ fn account([name, host]: &[String; 2]) -> String {
     if host.is_empty() { quoted(name, "`") } else { [quoted(name, "`"), quoted(host, "`")].join("@") }
 }
 
+fn grants_role(line: &str, role: &[String; 2]) -> bool {
+    let roles = line.strip_prefix(r"GRANT ").and_then(|rest| rest.split_once(r" TO "));
+    roles.is_some_and(|(roles, _)| roles.split(',').any(|name| name == account(role)))
+}
+
 pub(super) fn script(server: &Server, is_mariadb: bool) -> Result<String> {
     // Roles come first, because users name them.
     let is_role = if is_mariadb { "is_role" } else { "account_locked" };
@@ -63,10 +68,21 @@ pub(super) fn around(load: &mut Load<'_>, script: &str, load_data: impl FnOnce(&
     for line in script.lines() {
         if let Some((kind, user)) = [USER, RIGHTS].iter().find_map(|kind| Some((*kind, line.strip_prefix(kind)?))) {
             let user: [String; 2] = serde_json::from_str(user).map_err(|_| unexpected("mariadb"))?;
-            section = (!there.contains(&user) && load.needs_user(&user.join("@"))).then_some((kind, user));
+            section = Some((kind, user));
         } else if let Some((kind, user)) = &section {
             (if *kind == USER { &mut users } else { &mut rights }).push((user.clone(), line));
         }
+    }
+    let all = users.iter().chain(&rights).map(|(user, _)| user.clone());
+    let mut needed: BTreeSet<_> = all.filter(|user| load.needs_user(&user.join("@"))).collect();
+    // The members of a role have its rights.
+    while let Some((member, _)) =
+        rights.iter().find(|(user, line)| !needed.contains(user) && needed.iter().any(|role| grants_role(line, role)))
+    {
+        needed.insert(member.clone());
+    }
+    for lines in [&mut users, &mut rights] {
+        lines.retain(|(user, _)| needed.contains(user) && !there.contains(user));
     }
     // A user's way of logging in may not be installed, and a right may name a table that is gone.
     let (client, mut made, mut warnings) = (client(server)?, Vec::new(), Vec::new());

@@ -30,11 +30,12 @@ select json_build_object(
       from pg_db_role_setting, unnest(setconfig) line, split_part(line, '=', 1) name, substr(line, length(name) + 2) value
       where setdatabase = d.oid and name !~ '_tablespaces?$'),
   'users', array(
-    select rolname from pg_roles
+    with recursive needed(id) as (
+      select refobjid from pg_shdepend where dbid = d.oid or (classid = 'pg_database'::regclass and objid = d.oid)
+      union select setrole from pg_db_role_setting where setdatabase = d.oid
+      union select member from pg_auth_members join needed on roleid = id)
     -- The first superuser, number 10, has no records in pg_shdepend.
-    where oid = 10
-      or oid in (select refobjid from pg_shdepend where dbid = d.oid or (classid = 'pg_database'::regclass and objid = d.oid))
-      or oid in (select setrole from pg_db_role_setting where setdatabase = d.oid)),
+    select rolname from pg_roles where oid = 10 or oid in (table needed)),
   'extensions', array(select extname || ' ' || extversion from pg_extension order by 1))
 from pg_database d, to_jsonb(d) j
 where datname = current_database();

@@ -1,7 +1,7 @@
 -- The content of settings.txt.
 select '# postgresql.conf';
 select format('%s = %L', name, reset_val) from pg_settings
-where source in ('configuration file', 'command line') order by name;
+where source in ('configuration file', 'command line', 'global') order by name;
 select current_setting('is_superuser') as may_read \gset
 \if :may_read
 select E'\n# pg_hba.conf';

@@ -164,6 +164,9 @@ pub fn text(t: &Trouble) -> String {
         Kind::SourcePassed { node, why } => {
             format!("device {node} could not read {name} for the last backup, so another device did: {why}")
         }
+        Kind::CommandFailed { path, .. } if path.starts_with("docker://") => {
+            format!("after the last backup of {name}, a container did not start again, or a command failed")
+        }
         Kind::CommandFailed { .. } => {
             format!("after the last backup of {name}, its command failed or its snapshot was not removed")
         }

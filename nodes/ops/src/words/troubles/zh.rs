@@ -136,6 +136,9 @@ pub fn text(t: &Trouble) -> String {
         Kind::SourcePassed { node, why } => {
             format!("上次备份时 {node} 无法读取 {name}，已由其他设备代为读取：{why}", why = told(why))
         }
+        Kind::CommandFailed { path, .. } if path.starts_with("docker://") => {
+            format!("上次备份 {name} 之后，有容器未能重新启动，或命令执行失败")
+        }
         Kind::CommandFailed { .. } => format!("上次备份 {name} 之后，命令执行失败或快照未能删除"),
         Kind::DrillFailed { checkpoint, why, .. } => format!("备份 {checkpoint} 中 {name} 的演练失败：{}", told(why)),
         Kind::DrillLate { schedule, .. } => format!("计划 {schedule} 已两次到期，但 {name} 仍未演练"),
