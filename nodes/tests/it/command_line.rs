@@ -167,6 +167,18 @@ fn a_source_that_is_no_longer_backed_up_stays_in_its_checkpoints() {
 }
 
 #[test]
+fn diff_shows_new_content_under_each_name_of_a_file() {
+    let b = Bench::new();
+    b.init();
+    fs::write(b.path("src/a"), b"a").unwrap();
+    fs::hard_link(b.path("src/a"), b.path("src/b")).unwrap();
+    b.expect(0, &["backup", "src"]);
+    fs::write(b.path("src/a"), b"b").unwrap();
+    b.expect(0, &["backup"]);
+    assert_eq!(b.expect(0, &["diff", "1", "2"]).matches("M content").count(), 2);
+}
+
+#[test]
 fn a_path_that_neither_checkpoint_holds_is_an_error_of_diff_too() {
     let b = Bench::new();
     b.init();

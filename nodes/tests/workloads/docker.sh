@@ -39,7 +39,7 @@ services:
   once: {image: $NAME, network_mode: none, volumes: ["$PWD/outside:/o"], command: [/bin/sh, -c, 'echo >>/o/once']}
 volumes: {data: {}, more: {}}
 END
-  (cd "$NAME" && compose up -d)
+  compose -f "$NAME/docker-compose.yml" up -d
 }
 at() { docker volume inspect -f '{{.Mountpoint}}' "$NAME$1"; }
 running() { docker ps -q --filter "ancestor=$NAME"; }

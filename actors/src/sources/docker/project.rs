@@ -83,8 +83,10 @@ impl Project {
             }
         }
         let named = label("config_files").chain(label("environment_file")).flat_map(|list| list.split(','));
-        let files: BTreeSet<PathBuf> =
-            named.filter_map(|file| Some(dir?.join(file))).chain(dir.into_iter().flat_map(env_files)).collect();
+        let files: BTreeSet<PathBuf> = named
+            .filter_map(|file| Some(place_in(dir?, Path::new(file))))
+            .chain(dir.into_iter().flat_map(env_files))
+            .collect();
         for live in files.iter().zip(dir.iter().cycle()).flat_map(|(file, dir)| mentioned(file, dir)) {
             wanted.extend(inside(&live).map(|at| Root { at, live, is_data: false }));
         }
@@ -151,6 +153,13 @@ fn place_of(volume: &Volume) -> Result<Option<PathBuf>, WorkloadError> {
             volume.name
         ))),
     }
+}
+
+/// The place of a file that a label names. Compose 1 notes the path as it was typed, in a folder that it does not note.
+fn place_in(dir: &Path, typed: &Path) -> PathBuf {
+    let parts = Vec::from_iter(typed);
+    let mut tails = (0..parts.len()).map(|first| dir.join(PathBuf::from_iter(&parts[first..])));
+    tails.find(|path| typed.is_relative() && path.is_file()).unwrap_or_else(|| dir.join(typed))
 }
 
 fn env_files(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
