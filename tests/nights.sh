@@ -26,8 +26,8 @@ stored() { du -sbc target restic | tail -1 | cut -f1; }
 measure() {
   local before
   before=$(stored)
-  /usr/bin/time -o time -f '%e s, %U + %S s of CPU, %M KiB of memory' "${@:2}" >/dev/null
-  echo "night $night, $1: $(<time), $((($(stored) - before) >> 10)) KiB stored"
+  /usr/bin/time -o usage -f '%e s, %U + %S s of CPU, %M KiB of memory' "${@:2}" >/dev/null
+  echo "night $night, $1: $(<usage), $((($(stored) - before) >> 10)) KiB stored"
 }
 for night in 1 2 3; do
   ((night == 1)) || sleep "$day"

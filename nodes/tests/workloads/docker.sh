@@ -1,6 +1,7 @@
 # shellcheck shell=bash disable=SC2154 # docker.rs sets NAME, which begins the name of all that a test makes.
 
 # image PATH...: has busybox, these files, and the libraries that they need.
+# shellcheck disable=SC2120 # The tests pass the paths.
 image() {
   mkdir -p image/usr/bin image/tmp image/var image/run/postgresql image/run/mysqld
   chmod 1777 image/tmp image/run/*
