@@ -130,7 +130,7 @@ impl Trouble {
     /// The trouble as it may be told outside the zone: `instead` replaces the words of errors and the names of files.
     pub fn without_details(&self, instead: &str) -> Self {
         let mut told = self.clone();
-        told.kind.detail().into_iter().for_each(|text| instead.clone_into(text));
+        told.kind.details().into_iter().for_each(|text| instead.clone_into(text));
         told
     }
 

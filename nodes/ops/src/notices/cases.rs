@@ -141,8 +141,11 @@ pub(super) fn line(t: &Trouble) -> Line {
         severity: t.severity.name().into(),
         subject: serde_json::json!(t.subject),
         device: t.device.clone(),
-        // That command would say where the kit lies.
-        commands: if matches!(t.kind, Kind::KitInHome { .. }) { vec!["zoneward status".into()] } else { t.commands() },
+        commands: match t.kind {
+            // Their commands would say where the kit or a socket lies.
+            Kind::KitInHome { .. } | Kind::DatabaseInFolder { .. } => vec!["zoneward status".into()],
+            _ => t.commands(),
+        },
         en: said(Lang::En),
         zh: said(Lang::Zh),
     }

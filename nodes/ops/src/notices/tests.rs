@@ -436,6 +436,10 @@ fn no_notice_holds_an_errors_words_or_the_name_of_a_file() {
     }
     let kit = Trouble::new(Kind::KitInHome { path: "/planted/kit.html".into() }, Subject::Zone);
     assert!(!format!("{:?}", cases::line(&kit)).contains("planted"));
+    let [folder, source, from] = ["/planted/data", "postgres://main", "/planted/socket"].map(String::from);
+    let told =
+        format!("{:?}", cases::line(&Trouble::new(Kind::DatabaseInFolder { folder, source, from }, Subject::Zone)));
+    assert!(!told.contains("planted") && !told.contains("source add"), "{told}");
 
     let mut w = World::new();
     let c = add_checkpoint(&mut w.house.state, START_MS);

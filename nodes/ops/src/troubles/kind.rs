@@ -184,8 +184,8 @@ impl Kind {
         )
     }
 
-    /// The fact that is free text or the name of a file, if there is one.
-    pub(super) fn detail(&mut self) -> Option<&mut String> {
+    /// The facts that are free text or names of files.
+    pub(super) fn details(&mut self) -> Vec<&mut String> {
         match self {
             Self::Level(Cause::Unread { first: text, .. } | Cause::Refused { why: text, .. })
             | Self::RollbackUnreadable { why: text }
@@ -197,13 +197,13 @@ impl Kind {
             | Self::SourcePassed { why: text, .. }
             | Self::KitInHome { path: text }
             | Self::DrillFailed { why: text, .. }
-            | Self::DatabaseInFolder { folder: text, .. }
             | Self::ChannelsUnreadable { why: text }
             | Self::ZoneUnopened { why: text, .. }
             | Self::TargetFails { why: text, .. }
             | Self::SourceUnopened { why: text, .. }
-            | Self::HomeUnchecked { why: text } => Some(text),
-            _ => None,
+            | Self::HomeUnchecked { why: text } => vec![text],
+            Self::DatabaseInFolder { folder, source, from } => vec![folder, source, from],
+            _ => Vec::new(),
         }
     }
 
