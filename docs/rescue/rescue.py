@@ -1791,7 +1791,7 @@ class Tell:
 
 def arguments(argv):
     p = argparse.ArgumentParser(description="Restores files from a Zoneward target. See README.md beside this file.")
-    p.add_argument("--target", required=True, action="append", help="the target's folder (the one that holds zones/). "
+    p.add_argument("--target", required=True, action="append", help="the target's folder (it holds zones/), or its disk. "
                    "Of further ones, each with its own --target, comes what is damaged or missing in the first")
     p.add_argument("--words", action="store_true", help="ask for the 24 words (or set ZONEWARD_WORDS)")
     p.add_argument("--words-file", help="read the 24 words from this file")
@@ -1859,9 +1859,29 @@ def open_owner(args, folder):
     return Owner(args.key, words, passphrase) if args.key else find_owner(folder, words, passphrase)
 
 
-def zone_folder(target, chosen, is_first):
+def zones_in(target: str) -> "list[str]":
     home = os.path.join(target, "zones")
-    zones = sorted(z for z in (os.listdir(home) if os.path.isdir(home) else []) if re.fullmatch("[0-9a-f]{32}", z))
+    return sorted(z for z in (os.listdir(home) if os.path.isdir(home) else []) if re.fullmatch("[0-9a-f]{32}", z))
+
+
+def target_near(folder: str, tell: Tell) -> str:
+    """The target that is meant: the folder itself, one that it lies in (up to zones/<alias>/sectors), or one in it."""
+    def targets(folders: "list[str]") -> "list[str]":
+        return [f for f in folders if os.access(os.path.join(f, "zones"), os.R_OK) and zones_in(f)]
+
+    if not os.path.isdir(folder) or zones_in(folder):
+        return folder
+    above = [os.path.abspath(os.path.join(folder, *[os.pardir] * up)) for up in (1, 2, 3)]
+    found = targets(above)[:1] or targets([os.path.join(folder, name) for name in sorted(os.listdir(folder))])
+    if len(found) > 1:
+        raise Stop("%d targets lie in %s: choose by --target %s" % (len(found), folder, " | ".join(found)))
+    for target in found:
+        tell.say("the target is " + target)
+    return found[0] if found else folder
+
+
+def zone_folder(target, chosen, is_first):
+    home, zones = os.path.join(target, "zones"), zones_in(target)
     if chosen and (is_first or len(zones) > 1):
         zones = [z for z in zones if z in chosen]
     if len(zones) != 1:
@@ -1936,7 +1956,8 @@ def restore_group(voices, top, out, tell):
 
 
 def run(args, tell):
-    (folder, alias), *more = (zone_folder(target, args.zone, i == 0) for i, target in enumerate(args.target))
+    targets = [target_near(folder, tell) for folder in args.target]
+    (folder, alias), *more = (zone_folder(target, args.zone, i == 0) for i, target in enumerate(targets))
     owner = open_owner(args, folder)
     tell.say("zone folder %s: the owner key is open" % alias)
     sectors, state = Sectors(folder, owner, [other for other, _ in more]), None

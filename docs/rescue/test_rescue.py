@@ -938,6 +938,18 @@ class Rescue(unittest.TestCase):
             code, err, _ = self.run_it(root=zone.root)
             self.assertEqual((code, "first line" in err), (5, True), err)
 
+    def test_a_target_is_found_from_its_disk_and_from_inside(self):
+        for named in (self.tmp, os.path.join(self.root, "zones"), os.path.join(self.zone.dir, "sectors")):
+            code, said, _ = self.run_it(root=named)
+            self.assertEqual(code, 0, said)
+            self.assertIn("the target is %s\n" % self.root, said)
+        self.assertNotIn("the target is", self.run_it()[1])
+        self.assertEqual(self.run_it(root=os.path.join(self.root, "mistyped"))[0], 1)
+        other = shutil.copytree(self.root, os.path.join(self.tmp, "other"))
+        code, said, _ = self.run_it(root=self.tmp)
+        self.assertEqual(code, 1)
+        self.assertIn("choose by --target %s | %s" % (other, self.root), said)
+
     def test_a_full_layer_needs_none_before_it(self):
         layer = os.urandom(16).hex()
         tar = Tar()
