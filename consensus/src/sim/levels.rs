@@ -54,7 +54,7 @@ impl Levels {
 
     fn stops_nobody(&self, index: u64, state: &State, found: &mut Found) {
         if let Some(id) = self.old.iter().find(|id| state.nodes.contains_key(&n(**id))) {
-            found.broke("C8", format!("entry {index} stops node {id}, which runs the first release"));
+            found.broke("C8", format!("entry {index} stops node {id}, which has feature level 1"));
         }
     }
 }

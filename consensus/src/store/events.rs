@@ -303,7 +303,13 @@ fn of_members(state: &State, a: &Applied<'_>, command: &Command) -> bool {
         Command::SetMaintenance { reason: None } => info!(revision, node = by, "rollback ended"),
         Command::SeparateDevices { .. } | Command::SeparateBackups {} | Command::RaiseLevel {} => {
             let (feature_level, kind) = (state.feature_level(), command.kind());
-            info!(revision, feature_level, kind, by, "feature switched on: the first release cannot open this zone");
+            info!(
+                revision,
+                feature_level,
+                kind,
+                by,
+                "feature switched on: a program of a lower feature level cannot open this zone"
+            );
         }
         Command::AllowPatches { .. } => {
             info!(revision, by, "patches switched on: older releases cannot open this zone")

@@ -84,6 +84,19 @@ fn a_cookie_opens_nothing_of_the_api_and_a_token_no_page() {
 }
 
 #[test]
+fn the_page_of_a_device_shows_the_commit_of_its_program() {
+    let d = Daemon::new();
+    let banner = text(&d.run(&["--version"]));
+    let commit = banner.split(['(', ')']).nth(1).expect(&banner);
+    let listed: Value = serde_json::from_slice(&d.run(&["--json", "node", "ls"]).stdout).unwrap();
+    let page = d.page(&d.cookie(), &format!("/devices/{}", listed["nodes"][0]["id"].as_str().unwrap()));
+    let page = String::from_utf8_lossy(&page.body);
+    let release = page.split_once("<dt>Release</dt>").and_then(|(_, rest)| rest.split_once("</dd>")).expect(&page).0;
+    assert!(release.contains(env!("CARGO_PKG_VERSION")) && release.contains(commit), "{release}");
+    assert!(text(&d.run(&["node", "ls"])).contains(commit));
+}
+
+#[test]
 fn an_open_page_has_the_newest_backup_indexed_before_anybody_searches() {
     let d = Daemon::new();
     let indexes = || {
