@@ -229,6 +229,17 @@ pub fn get(file: Option<&Path>, variable: &str, question: &str) -> Result<Zeroiz
     corrected(not_empty(ask(question, variable, true)?, variable)?, variable, question)
 }
 
+/// Like [`get`], where only the 24 words open the keys.
+pub fn get_words(file: Option<&Path>, variable: &str, question: &str) -> Result<Zeroizing<String>, Failure> {
+    if is_given(file, variable) || std::io::stdin().is_terminal() {
+        return get(file, variable, question);
+    }
+    let option = option_of(variable);
+    Err(Failure::new(table::PASSPHRASE_NEEDED, "the 24 words are needed")
+        .why("there is no terminal to ask on")
+        .help(format!("put them into {variable}, or into a file: {option} FILE")))
+}
+
 /// Asks for the rest of the 24 words, row by row, up to an empty one.
 pub fn rest_of_words(mut typed: Zeroizing<String>, variable: &str) -> Result<Zeroizing<String>, Failure> {
     while Words::split(&typed).len() < WORD_COUNT {
@@ -238,7 +249,7 @@ pub fn rest_of_words(mut typed: Zeroizing<String>, variable: &str) -> Result<Zer
         }
         typed = Zeroizing::new([typed.as_str(), row.as_str()].join(" "));
     }
-    corrected(typed, variable, "24 words, or passphrase")
+    corrected(typed, variable, "24 words of the recovery kit")
 }
 
 fn corrected(mut typed: Zeroizing<String>, variable: &str, question: &str) -> Result<Zeroizing<String>, Failure> {

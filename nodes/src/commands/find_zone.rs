@@ -17,11 +17,12 @@ use zoneward_ops::units::plural;
 use zoneward_sectors::fsx;
 use zoneward_sectors::header::Header;
 use zoneward_sectors::ids::{Digest, ZoneAlias};
-use zoneward_sectors::keyfile::{FILE_LEN_MAX, Opened, Opener, OwnerKeyFile, Secret, Words, printed};
+use zoneward_sectors::keyfile::{FILE_LEN_MAX, KeyFileError, Opened, Opener, OwnerKeyFile, Secret, Words, printed};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::Target;
 
 use crate::output::Out;
+use crate::passphrase;
 
 /// Zones of one target that a passphrase is tried on.
 const TRIED_MAX: usize = 16;
@@ -29,6 +30,9 @@ const TRIED_MAX: usize = 16;
 const ASKED_MAX: usize = 16;
 /// Fingerprints that a message shows.
 const SHOWN_MAX: usize = 4;
+/// The help where a passphrase was given for a key file that has none.
+const WORDS_ONLY: &str =
+    "give the 24 words of the recovery kit. The passphrase needs the owner-key.json of a device: --key FILE";
 
 /// The owner's zone, and its keys.
 pub(super) struct Chosen {
@@ -47,6 +51,23 @@ pub(super) fn lacking(state: &State, keys: &OwnerKeys) -> Option<Digest> {
         Some(header.core().owner_fingerprint)
     };
     state.copies.values().filter(|c| c.is_stored()).filter_map(sealed_for).find(|key| !known.contains(key))
+}
+
+/// False for a key file that only the 24 words open. A damaged one may be mended.
+pub(super) fn may_take_passphrase(bytes: &[u8]) -> bool {
+    OwnerKeyFile::from_bytes(bytes).ok().is_none_or(|file| file.has_passphrase())
+}
+
+/// Gets the secret for [`choose`]. Where no passphrase opens a key, it asks with `of_words`.
+pub(super) fn secret_for(
+    (zones, key): (&[ZoneOn], Option<&Path>),
+    (file, variable): (Option<&Path>, &str),
+    (question, of_words): (&str, &str),
+) -> Result<Zeroizing<String>, Failure> {
+    if key.is_some() || zones.iter().flat_map(|z| &z.keys).any(|bytes| may_take_passphrase(bytes)) {
+        return passphrase::get(file, variable, question);
+    }
+    passphrase::get_words(file, variable, of_words)
 }
 
 /// Sealed keys that did not open.
@@ -185,18 +206,19 @@ fn none_opened(on: &str, tried: &Tried, passphrase: Option<&str>) -> Failure {
     let what = if passphrase.is_some() { "this passphrase opens" } else { "these 24 words open" };
     let names: Vec<String> = tried.names.iter().take(SHOWN_MAX).map(grouped).collect();
     let mut why = format!("owner key fingerprints there: {}", names.join("; "));
+    let mut help = "compare with the fingerprint on the recovery kit. If it differs, this is another zone's target. If it \
+                    is the same, look for a typing mistake. If there is none, the file is damaged: use another target, \
+                    or the kit's third sheet (--key FILE)";
     match passphrase.map(crate::passphrase::fault_of_words) {
         Some(Some(e)) => why = format!("{e}; {why}"),
         Some(None) if tried.without_passphrase => {
             why = format!("the key on the target is sealed under the 24 words only; {why}");
+            help = WORDS_ONLY;
         }
         _ => {}
     }
-    Failure::new(table::WRONG_PASSPHRASE, format!("{what} no sealed key on the target {on}: {files} tried")).why(why).help(
-        "compare with the fingerprint on the recovery kit. If it differs, this is another zone's target. If it is the \
-         same, look for a typing mistake in the 24 words. If there is none, the file is damaged: use another target, \
-         or the kit's third sheet (--key FILE)",
-    )
+    let what = format!("{what} no sealed key on the target {on}: {files} tried");
+    Failure::new(table::WRONG_PASSPHRASE, what).why(why).help(help)
 }
 
 /// Opens the owner's own key file, or the keys on the third sheet of the kit.
@@ -215,7 +237,10 @@ fn by_file(path: &Path, opener: &mut Opener<'_>, words: Option<&Words>) -> Resul
                 format!("{} does not open with this passphrase or these words", path.display()),
             )
             .why(e.to_string())
-            .help("compare the fingerprint with that on the recovery kit, and look for a typing mistake"),
+            .help(match e {
+                KeyFileError::NoPassphrase => WORDS_ONLY,
+                _ => "compare the fingerprint with that on the recovery kit, and look for a typing mistake",
+            }),
             false => fail(e.to_string()),
         });
     }

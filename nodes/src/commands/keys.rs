@@ -85,7 +85,10 @@ pub(super) fn unlock_file(
             .help(OTHER_KEY_FILE)
     })?;
     let file = g.passphrase_file.as_deref();
-    let passphrase = passphrase::get(file, VARIABLE, "passphrase, or the 24 words")?;
+    let passphrase = match super::find_zone::may_take_passphrase(&bytes) {
+        true => passphrase::get(file, VARIABLE, "passphrase, or the 24 words")?,
+        false => passphrase::get_words(file, VARIABLE, "24 words of the recovery kit")?,
+    };
     // Somebody's passphrase may look like words.
     let words = Words::parse(&passphrase).ok();
     let mut opener = words.as_ref().map(|words| Opener::new(Secret::Words(words)));

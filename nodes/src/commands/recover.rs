@@ -9,7 +9,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use zeroize::Zeroizing;
 use zoneward_actors::copies::keyless::closed;
 use zoneward_actors::heads::adoption::SideBackup;
 use zoneward_actors::home::{Home, HomeError, files};
@@ -31,7 +30,7 @@ use zoneward_sectors::keyfile::{OwnerKeyFile, Words};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_targets::Target;
 
-use super::find_zone::{Chosen, choose, lacking};
+use super::find_zone::{Chosen, choose, lacking, secret_for};
 use super::init::host_name;
 use super::keys::unlock;
 use super::restore::{Selection, check_devices, missing, tell};
@@ -157,7 +156,8 @@ fn look(g: &Global, out: Out, a: &RecoverArgs, url: &str, dir: &Path) -> Result<
     let beginning = a.zone.as_deref().unwrap_or_default().to_lowercase();
     let zones = zones_on(target.as_ref(), &beginning).map_err(ZoneError::from)?;
     let (by_file, variable) = (g.passphrase_file.as_deref(), "ZONEWARD_PASSPHRASE");
-    let secret: Zeroizing<String> = passphrase::get(by_file, variable, "24 words, or passphrase")?;
+    let questions = ("24 words, or passphrase", "24 words of the recovery kit");
+    let secret = secret_for((&zones, a.key.as_deref()), (by_file, variable), questions)?;
     let chosen = match choose(out, &target, &zones, a.key.as_deref(), &secret) {
         // It was no passphrase, but the first row of the words.
         Err(f) if f.is(table::WRONG_PASSPHRASE) && is_person(g, out) && Words::is_beginning(&secret) => {

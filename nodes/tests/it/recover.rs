@@ -9,7 +9,9 @@ use zoneward_sectors::keyfile::{OwnerKeyFile, Words};
 use zoneward_sectors::owner::OwnerKeys;
 use zoneward_sectors::stream::{Layout, RecordKeys};
 
-use crate::support::{Bench, PASSPHRASE, copy_all, daemon, file_of_copy, pointer, sector_files, text, tree, until};
+use crate::support::{
+    Bench, PASSPHRASE, Terminal, copy_all, daemon, file_of_copy, pointer, sector_files, text, tree, until,
+};
 
 /// A lost zone's owner: a workplace, and the words.
 struct Owner {
@@ -69,6 +71,30 @@ impl Owner {
 }
 
 #[test]
+fn a_passphrase_is_asked_for_only_where_one_opens_the_keys() {
+    let (o, open) = (Owner::new(), Bench::new());
+    open.expect(0, &["init", "--target", "one", "--passphrase-on-targets"]);
+    let unanswered = |b: &Bench, args: &[&str]| {
+        let mut command = b.command(&[&["--home", "new"], args].concat());
+        command.env_remove("ZONEWARD_PASSPHRASE");
+        command
+    };
+    let question = |b: &Bench, args: &[&str]| Terminal::start(unanswered(b, args)).between("24 words", ":");
+    let recover = ["recover", "--target", "one", "--state-only"];
+    assert_eq!(question(&o.b, &recover), " of the recovery kit");
+    assert_eq!(question(&o.b, &[&recover[..], &["--key", "zone/owner-key.json"]].concat()), ", or passphrase");
+    assert_eq!(question(&open, &recover), ", or passphrase");
+    assert!(text(&unanswered(&o.b, &recover).output().unwrap()).contains("the 24 words are needed"));
+
+    let of_target = pointer(&o.b.path("one")).with_file_name("owner-key.json");
+    let said = o.b.expect(12, &[&["--home", "new"], &recover[..], &["--key", of_target.to_str().unwrap()]].concat());
+    assert!(said.contains("give the 24 words") && !said.contains("typing mistake"), "{said}");
+
+    o.recover(0, &["--home", "new", "--target", "one", "--state-only"]);
+    assert_eq!(question(&o.b, &["key", "passphrase"]), " of the recovery kit");
+}
+
+#[test]
 fn one_target_and_the_words_bring_all_of_it_back() {
     let o = Owner::new();
     fs::write(o.b.path("src/b"), b"second").unwrap();
@@ -78,7 +104,7 @@ fn one_target_and_the_words_bring_all_of_it_back() {
     // Wrong words open nothing and leave nothing.
     let (code, all) = o.run_with(PASSPHRASE, &["recover", "--target", "one", "--to", "out"]);
     assert_eq!(code, 12, "{all}");
-    assert!(all.contains("under the 24 words only"), "{all}");
+    assert!(all.contains("under the 24 words only") && !all.contains("typing mistake"), "{all}");
     assert!(!o.b.path("zone/zone.redb").exists());
     let all = o.recover(0, &["--target", "one", "--to", "out", "--verify"]);
     assert!(all.contains("newest checkpoint 2"), "{all}");

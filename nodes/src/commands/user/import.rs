@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use zeroize::Zeroizing;
 use zoneward_actors::home::target_around;
 use zoneward_actors::restore::recover::{Note, find, zones_on};
 use zoneward_actors::restore::users::import::{begin, begun, dir_of, give_up, go_on};
@@ -26,7 +25,7 @@ use super::export::failed;
 use super::name_fits;
 use crate::cli::{Global, UserImportArgs};
 use crate::columns::{left, right, word};
-use crate::commands::find_zone::{Chosen, choose};
+use crate::commands::find_zone::{Chosen, choose, secret_for};
 use crate::commands::recover::refuse_while_pending;
 use crate::commands::restore::limits;
 use crate::commands::target_place::{existing, parse_url, place};
@@ -105,9 +104,9 @@ fn look(out: Out, zone: &Zone, a: &UserImportArgs, from: &TargetAccess, dir: &Pa
     let target = zoneward_targets::open(&from.url, None, from.credentials.as_ref()).map_err(ZoneError::from)?;
     let target: Arc<dyn Target> = Arc::from(target);
     let zones = zones_on(target.as_ref(), "").map_err(ZoneError::from)?;
-    let question = "24 words, or passphrase, of the user";
+    let questions = ("24 words, or passphrase, of the user", "24 words of the user");
     let (by_file, variable) = (a.user_passphrase_file.as_deref(), "ZONEWARD_USER_PASSPHRASE");
-    let secret: Zeroizing<String> = passphrase::get(by_file, variable, question)?;
+    let secret = secret_for((&zones, a.key.as_deref()), (by_file, variable), questions)?;
     let chosen = choose(out, &target, &zones, a.key.as_deref(), &secret);
     let Chosen { alias, file, keys: owner, .. } = chosen.map_err(|f| passphrase::named(f, by_file, variable))?;
     let found = find(&target, alias, &owner, true).map_err(crate::commands::recover::failed)?;
