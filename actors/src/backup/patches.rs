@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use zoneward_consensus::apart::Within;
 use zoneward_consensus::command::Command;
 use zoneward_consensus::model::State;
 use zoneward_sectors::diff::Counts;
@@ -50,9 +51,26 @@ pub fn missed(state: &State, tracked: &BTreeSet<SourceId>) -> Option<u64> {
     much.map(|s| s.new_bytes).max()
 }
 
-/// Deletes the hashes of these sources but those with the given marks, and all hashes of sources that were removed.
-pub(super) fn keep_only(zone: &Zone, marks: BTreeMap<SourceId, Vec<u64>>) -> io::Result<()> {
-    let all = files::BLOCKS.path(zone.home.dir());
+/// The marks of a source's large files in the last whole backups of absent disks. After a swap, a backup builds on those.
+fn marks_for_absent(zone: &Zone, source: SourceId) -> Vec<u64> {
+    let (state, absent, mut marks) = (zone.state(), zone.absent(), Vec::new());
+    for disk in state.targets.values().filter(|t| t.is_disk() && absent.contains(&t.id)) {
+        let Some((_, task)) = Within::target(state, disk.id).last(&state.complete(), source) else { continue };
+        let opener = zone.opener();
+        // Without the catalog, the next backup to that disk stores whole chunks.
+        let entries = zone.catalogs(&opener).entries(&task.layers).into_iter().flatten().map_while(Result::ok);
+        marks.extend(entries.filter(|e| e.meta.size >= blocks::TRACKED_MIN).map(|e| e.extents.mark()));
+    }
+    marks
+}
+
+/// Deletes the hashes of these sources but those with the given marks and those that absent disks need. Also deletes all
+/// hashes of sources that were removed.
+pub(super) fn keep_only(zone: &Zone, mut marks: BTreeMap<SourceId, Vec<u64>>) -> io::Result<()> {
+    let (all, tracked) = (files::BLOCKS.path(zone.home.dir()), tracked(&zone.home));
+    for (source, marks) in marks.iter_mut().filter(|(source, _)| tracked.contains(*source)) {
+        marks.extend(marks_for_absent(zone, *source));
+    }
     for name in fsx::list(&all)? {
         let source = zone.state().sources.keys().find(|id| name.as_os_str() == id.to_string().as_str());
         match source.map(|id| marks.get(id)) {
